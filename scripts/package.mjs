@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { ARCHITECTURES, architectureOf } from './package/architectures.mjs';
 import { packDeb, packNpm, packTarball } from './package/formats.mjs';
@@ -45,6 +46,15 @@ function chooseNode({ name }, given) {
   const [missing] = readNeeds(node).foreign;
   if (missing === undefined) return node;
   throw new Error(`${node} cannot be shipped, because it needs ${missing}: ${NODE_REMEDY}`);
+}
+
+/** @param {string[]} nodes The programs that were shipped. */
+async function warnOfOldNodes(nodes) {
+  const built = pathToFileURL(join(root, 'dist/src/cli/setup/node-support.js'));
+  const { checkNodeSupport, readNodeMajor } = await import(built.href);
+  for (const major of new Set(nodes.map((path) => readNodeMajor(readFileSync(path)))))
+    for (const text of checkNodeSupport(major, Date.now(), 'give --node FOLDER/bin/node'))
+      console.error(`shoal: warning: ${text}`);
 }
 
 /** @param {string} work An empty folder. */
@@ -112,6 +122,7 @@ async function main(work) {
     return `${createHash('sha256').update(bytes).digest('hex')}  ${name}\n`;
   });
   writeFileSync(join(out, 'SHA256SUMS'), sums.join(''));
+  await warnOfOldNodes([...nodes.values()]);
 }
 
 const work = mkdtempSync(join(tmpdir(), 'shoal-package-'));

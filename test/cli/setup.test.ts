@@ -18,6 +18,8 @@ import {
   choosePackage,
   compareVersions,
   type PackageFacts,
+  warnOfEngines,
+  warnOfPackage,
 } from '../../src/cli/setup/checks.js';
 import {
   type HostAddress,
@@ -137,6 +139,12 @@ t.test('a host gets a package, or a sentence with the remedy', async (t) => {
     [{}, [], /--package shoal-0.5.0\+node-linux-x64.tar.gz/],
     [{ machine: 'armv7l' }, [TARBALL], /has the processor armv7l/],
     [{ glibc: '2.4' }, [TARBALL], /has glibc 2.4, and the package needs 2.34/],
+    [{ missingLibraries: ['libatomic.so.1'] }, [TARBALL], TARBALL],
+    [
+      { missingLibraries: ['libatomic.so.1'] },
+      [{ ...TARBALL, libraries: ['libatomic.so.1', 'libstdc++.so.6'] }],
+      /^lacks libatomic.so.1, which the package needs: install libatomic1 [^\n]*$/,
+    ],
     [{ glibc: '' }, [TARBALL], /has no glibc/],
     [{ system: 'FreeBSD', glibc: '' }, [TARBALL], /^runs FreeBSD, and Shoal needs Linux$/],
     [{ hasSystemd: false, hasTun: false }, [TARBALL], /not run systemd.*\nhas no \/dev\/net\/tun/],
@@ -164,6 +172,33 @@ const hostOf = (name: string, facts: Partial<HostFacts>, agent?: Partial<AgentFa
   },
 });
 const MEMBERS = [{ id: 'id1', hostname: 'old' }];
+
+t.test('a Node is named from the day after its end of life', async (t) => {
+  for (const [nodeMajor, end] of [
+    [20, '2026-04-30'],
+    [21, '2024-06-01'],
+    [22, '2027-04-30'],
+    [24, '2028-04-30'],
+    [25, '2026-06-01'],
+    [26, '2029-04-30'],
+    [27, '2030-04-30'],
+  ] as const) {
+    const warn = (hours: number, isOwn: boolean) =>
+      warnOfPackage({ ...TARBALL, nodeMajor }, isOwn, Date.parse(end) + hours * 3_600_000).join();
+    t.equal(warn(23, true), '');
+    t.match(warn(24, true), new RegExp(`Node ${nodeMajor}, .* on ${end} .*nodejs.org.* in PATH`));
+    t.match(warn(24, false), /and make a new package, with 'npm run package -- --node /);
+  }
+  t.strictSame(warnOfPackage(DEB, false, Date.parse('2099-01-01')), [], 'an unknown Node');
+});
+
+t.test('a host without the socket of an engine is told what it needs', async (t) => {
+  const warn = (text: string) => warnOfEngines([hostOf('a', parseFacts(text))]).join();
+  t.match(warn(''), /^no container engine on a: .* install Docker or podman$/);
+  t.match(warn('podman=/usr/bin/podman'), /'systemctl enable --now podman.socket'$/);
+  t.match(warn('dockerd=/usr/sbin/dockerd'), /'systemctl enable --now docker'$/);
+  t.equal(warn('podman=/usr/bin/podman\nengine=/run/podman/podman.sock'), '');
+});
 
 t.test('only empty hosts and members of this swarm pass', async (t) => {
   const cases: [Partial<HostFacts>, Partial<AgentFacts> | undefined, RegExp][] = [
@@ -339,7 +374,7 @@ t.test('a package says what it is, or is refused', async (t) => {
   const node = Buffer.concat([
     Buffer.alloc(18),
     Buffer.from([183, 0]),
-    Buffer.from('GLIBC_2.28\0'),
+    Buffer.from('GLIBC_2.28\0libatomic.so.1\0node.js/v26.1.0\0'),
   ]);
   const files = Object.entries({
     'bin/node': node,
@@ -353,6 +388,9 @@ t.test('a package says what it is, or is refused', async (t) => {
     version: '0.6.0+abc1234',
     architecture: 'arm64',
     glibc: '2.34',
+    libraries: ['libatomic.so.1'],
+    missingParts: ['shoal-shim', 'shoal-load'],
+    nodeMajor: 26,
   });
   t.has(read('shoal_0.6.0_amd64.deb', '!<arch>\n'), { format: 'deb', architecture: 'x64' });
   const wrong = [tarball.subarray(0, -9), gzipSync(encodeTar(files.slice(1))), '', '!<arch>\n'];

@@ -1,4 +1,7 @@
 import t from 'tap';
+import { packageRoot } from '../../src/base/io/package-root.js';
+import { quoteWord } from '../../src/base/shell-words.js';
+import { EVENT_TIMEOUT_MS, until } from './support/process.js';
 import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.js';
 
 t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
@@ -22,6 +25,17 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     t.strictSame(await onAll('ls /opt /usr/local/bin | grep shoal || true'), ['', '', '']);
   });
 
+  await t.test('a library that the shipped Node needs is missed before the upload', async (t) => {
+    const folder = await a.sh('echo /usr/lib/$(uname -m)-linux-gnu');
+    await a.sh(`mv ${folder}/libstdc++.so.6* /root; ldconfig`);
+    const { code, stderr } = await site.run('shoal node add root@a');
+    await a.sh(`mv /root/libstdc++.so.6* ${folder}; ldconfig`);
+    t.equal(code, 1);
+    t.match(stderr, /^Checking 1 host\nerror: root@a lacks libstdc\+\+.so.6, .*\nshoal: 1 problem/);
+  });
+
+  // From here on, the laptop's checkout was built without a compiler. The lab of upgrades ships the native parts.
+  await site.laptop.sh(`mount -t tmpfs none ${quoteWord(`${packageRoot()}/build`)}`);
   // Each host has a private address that leads nowhere, as behind a hypervisor's NAT.
   await onAll('ip link add nat up type veth peer name out; ip link set out up');
   await onAll('ip address add 10.0.2.15/24 dev nat');
@@ -36,6 +50,8 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     const { code, stdout, stderr } = await site.run(add);
     t.equal(code, 0, stderr);
     t.match(stderr, /^ {2}admin@b +b +192\.0\.2\.2 +manager +empty$/m);
+    t.match(stderr, /^warning: the agent was built without .*shoal-shim.*: install g\+\+/m);
+    t.match(stdout, /^NOTE .*built without .*\[native_missing\]$/m);
     t.match(stdout, /Examined 3 nodes and 6 paths: 0 failures/);
     t.match(stdout, /\nexport SHOAL_HOST=ssh:\/\/root@a\n$/);
     const format =
@@ -58,4 +74,20 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     t.match(stdout, /The swarm has 3 nodes and 3 managers/);
     t.strictSame(await listAgents(), before);
   });
+
+  await t.test(
+    'tasks run without the native parts, and not on a node without runtimes',
+    async (t) => {
+      await c.sh('cd /var/lib/shoal/host; rmdir trash; touch trash; systemctl restart shoal');
+      await until('the cause is named', EVENT_TIMEOUT_MS, async () =>
+        /c: cannot run tasks of the image 'host' \(EEXIST/.test(await a.sh('shoal status || true')),
+      );
+      await a.sh('shoal service create --detach --name nap --mode global host sleep 600');
+      const tasks = await until('two tasks run', EVENT_TIMEOUT_MS, async () => {
+        const text = await a.sh('shoal service ps --no-trunc nap');
+        return text.match(/Running +Running/g)?.length === 2 && /no host task/.test(text) && text;
+      });
+      t.match(tasks, / c +Running +Pending .*no host task support on 1 node/);
+    },
+  );
 });

@@ -7,7 +7,13 @@ import { parseDestination } from '../client/ssh-words.js';
 import { usage } from '../error.js';
 import { formatTable } from '../output.js';
 import { chooseByRoute, chooseFirstAddress, selectAddresses } from './addresses.js';
-import { checkDuplicates, checkMembership, compareVersions, hostnameOf } from './checks.js';
+import {
+  checkDuplicates,
+  checkMembership,
+  compareVersions,
+  hostnameOf,
+  warnOfEngines,
+} from './checks.js';
 import type { Host } from './host.js';
 import { countPromotions, findUnready, isManager, nameOf, versionOf } from './plan.js';
 import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
@@ -50,6 +56,7 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   const isOrBecomesManager = (host: Host) =>
     host === first || promoted.includes(host) || host.agent?.isManager === true;
   printPlan(rollout, hosts, addresses, isOrBecomesManager);
+  rollout.warnOfPackages(packages);
   if (flags.dryRun) return rollout.progress.event(DRY_RUN_END);
 
   await rollout.stage(packages);
@@ -192,11 +199,7 @@ function printPlan(
   ]);
   for (const line of formatTable(['HOST', 'NAME', 'ADDRESS', 'ROLE', 'NOW'], rows).split('\n'))
     progress.event(`  ${line}`);
-  const bare = hosts.filter(({ facts }) => !facts.hasEngine).map(({ name }) => name);
-  if (bare.length > 0)
-    progress.event(
-      `warning: no container engine on ${bare.join(', ')}: only tasks of the image host run there until you install Docker or podman`,
-    );
+  for (const text of warnOfEngines(hosts)) progress.event(`warning: ${text}`);
 }
 
 async function createSwarm(

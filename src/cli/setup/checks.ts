@@ -1,6 +1,8 @@
 // Decides from the facts of hosts whether they can be set up. Each obstacle is a sentence with its remedy.
+import { nativeFindings, PODMAN_SOCKET_ON } from '../../diagnose/index.js';
 import { formatBytes } from '../terminal/units.js';
 import type { HostFacts } from './facts.js';
+import { checkNodeSupport } from './node-support.js';
 
 /** Each row has the names of Node, uname and Debian, and the field `e_machine` of ELF. */
 export const ARCHITECTURES = [
@@ -15,7 +17,19 @@ export interface PackageFacts {
   readonly architecture: string;
   /** Its binaries need this version. It is empty if that is not known. */
   readonly glibc: string;
+  /** The entries of `LIBRARIES` that its binaries need. This field and the next ones are not known of a .deb. */
+  readonly libraries?: readonly string[];
+  /** The native parts that were not compiled. */
+  readonly missingParts?: readonly string[];
+  readonly nodeMajor?: number | undefined;
 }
+
+/** The libraries beyond glibc that a package may need, each with the package of Debian and of Fedora that has it. */
+export const LIBRARIES = new Map([
+  ['libatomic.so.1', 'libatomic1 (apt) or libatomic (dnf)'],
+  ['libgcc_s.so.1', 'libgcc-s1 (apt) or libgcc (dnf)'],
+  ['libstdc++.so.6', 'libstdc++6 (apt) or libstdc++ (dnf)'],
+]);
 
 /** This is what a host's agent says about itself. */
 export interface AgentFacts {
@@ -113,10 +127,50 @@ export function choosePackage<Package extends PackageFacts>(
         ? `has Shoal from a .deb: add --package shoal_${release}_${architecture.debian}.deb, which 'npm run package' builds`
         : `needs a package for Linux on ${architecture.name} with a Node from nodejs.org: add --package shoal-${release}+node-linux-${architecture.name}.tar.gz, which 'npm run package -- --node NODE' builds`,
     ];
-  if (compareVersions(facts.glibc, chosen.glibc) >= 0) return chosen;
+  const unmet = checkLibraries(facts, chosen);
+  return unmet.length > 0 ? unmet : chosen;
+}
+
+function checkLibraries(facts: HostFacts, { glibc, libraries = [] }: PackageFacts): string[] {
+  if (compareVersions(facts.glibc, glibc) < 0)
+    return [
+      `has glibc ${facts.glibc}, and the package needs ${glibc}: upgrade the host, or give a --package that was built on a system as old`,
+    ];
+  return libraries
+    .filter((name) => facts.missingLibraries.includes(name))
+    .map((name) => `lacks ${name}, which the package needs: install ${LIBRARIES.get(name)}`);
+}
+
+/** Returns the drawbacks of a package. @param isOwn The package is made of the running program and its Node. */
+export function warnOfPackage(facts: PackageFacts, isOwn: boolean, nowMs: number): string[] {
+  const use = isOwn
+    ? 'run this command with FOLDER/bin first in PATH; a shoal that contains its Node needs a new package'
+    : 'make a new package';
   return [
-    `has glibc ${facts.glibc}, and the package needs ${chosen.glibc}: upgrade the host, or give a --package that was built on a system as old`,
+    ...checkNodeSupport(
+      facts.nodeMajor,
+      nowMs,
+      `${use}, with 'npm run package -- --node FOLDER/bin/node'`,
+    ),
+    ...nativeFindings(facts.missingParts ?? []).map(({ text, remedy }) => `${text}: ${remedy}`),
   ];
+}
+
+const ENGINE_REMEDIES = {
+  none: 'install Docker or podman',
+  docker: "start Docker with 'systemctl enable --now docker'",
+  podman: `switch podman's socket on with '${PODMAN_SOCKET_ON}'`,
+};
+
+/** Names the hosts that have no socket of an engine, with what each needs. */
+export function warnOfEngines(hosts: readonly SurveyedHost[]): string[] {
+  return Object.entries(ENGINE_REMEDIES).flatMap(([installed, remedy]) => {
+    const bare = hosts.filter(
+      ({ facts }) => !facts.hasEngine && facts.installedEngine === installed,
+    );
+    if (bare.length === 0) return [];
+    return `no container engine on ${bare.map(({ name }) => name).join(', ')}: only tasks of the image host run there until you ${remedy}`;
+  });
 }
 
 /** Such a host should have an agent. Any other without one can be installed again. */

@@ -23,10 +23,14 @@ export interface HostFacts {
   /** ssh has connected to this address of the host. */
   readonly sshAddress: string;
   readonly missingPrograms: readonly string[];
+  /** The list is empty if the loader's cache cannot be read. */
+  readonly missingLibraries: readonly string[];
   readonly hasSystemd: boolean;
   readonly hasTun: boolean;
   readonly hasApt: boolean;
+  /** The socket of an engine exists. */
   readonly hasEngine: boolean;
+  readonly installedEngine: 'docker' | 'podman' | 'none';
   readonly readOnlyFolders: readonly string[];
   readonly freeBytes: { readonly '/opt': number; readonly '/var/lib': number };
   /** A program listens on these ports of Shoal. */
@@ -86,10 +90,12 @@ export function parseFacts(text: string): HostFacts {
     identity: read('identity'),
     sshAddress: canonicalAddress(words('connection')[2] ?? '') ?? '',
     missingPrograms: words('missing'),
+    missingLibraries: words('missing-libraries'),
     hasSystemd: has('systemd'),
     hasTun: has('tun'),
     hasApt: has('apt'),
     hasEngine: has('engine'),
+    installedEngine: has('dockerd') ? 'docker' : has('podman') ? 'podman' : 'none',
     readOnlyFolders: words('read-only'),
     freeBytes: { '/opt': free('free-opt'), '/var/lib': free('free-data') },
     takenPorts: [...new Set(words('listening'))].sort(),

@@ -2,10 +2,15 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { gunzipSync, gzip } from 'node:zlib';
-import { nativePart, packageRoot } from '../../base/io/package-root.js';
+import {
+  NATIVE_PARTS,
+  nativePart,
+  PORTABLE_SHIM,
+  packageRoot,
+} from '../../base/io/package-root.js';
 import { parseJson } from '../../base/json.js';
 import {
   decodeTarHeader,
@@ -15,7 +20,8 @@ import {
   tarPaddingBytes,
 } from '../../base/tar.js';
 import { usage } from '../error.js';
-import { ARCHITECTURES, compareVersions, type PackageFacts } from './checks.js';
+import { ARCHITECTURES, compareVersions, LIBRARIES, type PackageFacts } from './checks.js';
+import { readNodeMajor } from './node-support.js';
 
 export interface Package extends PackageFacts {
   /** The first call compresses the running program, which takes seconds. */
@@ -23,7 +29,6 @@ export interface Package extends PackageFacts {
 }
 
 const PACKAGE_BYTES_MAX = 1 << 30;
-const NATIVE_PARTS = ['shoal-native.node', 'shoal-shim', 'shoal-load'];
 const KOFFI_FILES = ['package.json', 'index.js', 'src/koffi/index.js', 'src/koffi/src/static.js'];
 
 /** Returns the named packages, else the running program. The result is empty if no host could run that. */
@@ -98,7 +103,14 @@ function describeTree(files: readonly TarFile[]): PackageFacts | undefined {
   if (architecture === undefined || !/^\d[\w.+-]{0,60}$/.test(version)) return undefined;
   const binaries = files.filter(({ name }) => /[/.]node$/.test(name)).map(asBuffer);
   const glibc = binaries.flatMap(listGlibcVersions).sort(compareVersions).at(-1) ?? '';
-  return { format: 'tar', version, architecture, glibc };
+  const libraries = [...LIBRARIES.keys()].filter((name) =>
+    binaries.some((binary) => binary.includes(`\0${name}\0`)),
+  );
+  const missingParts = NATIVE_PARTS.filter(
+    (name) => read(`build/${architecture}/${name}`).length === 0,
+  );
+  const nodeMajor = readNodeMajor(node);
+  return { format: 'tar', version, architecture, glibc, libraries, missingParts, nodeMajor };
 }
 
 const asBuffer = (file: TarFile | undefined) =>
@@ -126,6 +138,7 @@ function listOwnFiles(): TarFile[] {
   };
   for (const name of readdirSync(root)) if (/^package\.json$|LICENSE/.test(name)) add(name);
   for (const name of listBundle(join(root, 'dist'))) add(`dist/${name}`);
+  for (const name of listModules(join(root, 'dist'), PORTABLE_SHIM)) add(`dist/${name}`);
   for (const name of readdirSync(join(root, 'packaging'), { recursive: true }))
     add(`packaging/${name}`);
   for (const name of NATIVE_PARTS) add(`build/${process.arch}/${name}`, nativePart(name));
@@ -155,5 +168,16 @@ function listBundle(dist: string): Set<string> {
   for (const name of names)
     for (const [chunk] of readFileSync(join(dist, name), 'latin1').matchAll(/chunk-\w{8}\.js/g))
       names.add(chunk);
+  return names;
+}
+
+/** Lists a program that is not bundled, and all that it imports. The result is empty if the program is absent. */
+function listModules(dist: string, program: string): Set<string> {
+  const names = new Set(existsSync(join(dist, program)) ? [program] : []);
+  for (const name of names)
+    for (const [, path = ''] of readFileSync(join(dist, name), 'latin1').matchAll(
+      / from '(\.[\w./-]+)'/g,
+    ))
+      names.add(join(dirname(name), path));
   return names;
 }

@@ -8,7 +8,7 @@ import { CliError, usage } from '../error.js';
 import { parseDurationFlag } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
 import { formatBytes } from '../terminal/units.js';
-import { choosePackage, releaseOf } from './checks.js';
+import { choosePackage, releaseOf, warnOfPackage } from './checks.js';
 import { Host } from './host.js';
 import { type Package, readPackages } from './package.js';
 import { Progress } from './progress.js';
@@ -101,6 +101,12 @@ export class Rollout {
       else assigned.set(host, chosen);
     }
     return assigned;
+  }
+
+  warnOfPackages(assigned: ReadonlyMap<Host, Package>): void {
+    const isOwn = !this.#flags.package?.length;
+    const texts = [...assigned.values()].flatMap((one) => warnOfPackage(one, isOwn, Date.now()));
+    for (const text of new Set(texts)) this.progress.event(`warning: ${text}`);
   }
 
   /** Uploads and verifies the packages, which changes nothing that runs. */

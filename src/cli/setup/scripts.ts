@@ -2,7 +2,7 @@
 import type { HostPort } from '../../base/host-port.js';
 import { quoteWord } from '../../base/shell-words.js';
 import { SOCKET_DEFAULT } from '../client/address.js';
-import type { PackageFacts } from './checks.js';
+import { LIBRARIES, type PackageFacts } from './checks.js';
 
 /** Each release has a folder of its own here, so a running agent never sees the files of another one. */
 const RELEASES = '/opt/shoal-releases';
@@ -45,10 +45,14 @@ say glibc "$(getconf GNU_LIBC_VERSION)"
 say identity "$(cat /proc/sys/kernel/random/boot_id; readlink /proc/self/ns/net)"
 say connection "$1"
 say missing "$(for name in ${PROGRAMS.join(' ')}; do command -v $name >/dev/null || echo $name; done)"
+cached=$(ldconfig -p | grep -E 'x86-64|AArch64')
+say missing-libraries "$(for name in ${[...LIBRARIES.keys()].join(' ')}; do case $cached in '' | *"$name ("*) ;; *) echo $name; esac; done)"
 say systemd "$(ls -d /run/systemd/system)"
 say tun "$(ls /dev/net/tun)"
 say apt "$(command -v apt-get)"
 say engine "$(ls /run/docker.sock /run/podman/podman.sock)"
+say dockerd "$(command -v dockerd)"
+say podman "$(command -v podman)"
 say read-only "$(for folder in /opt /usr/local/bin; do [ ! -e $folder ] || [ -w $folder ] || echo $folder; done)"
 say free-opt "$(free /opt)"
 say free-data "$(free /var/lib)"

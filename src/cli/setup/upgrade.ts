@@ -45,6 +45,7 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
     );
   for (const { node, host, one } of listLeft(nodes))
     progress.event(`  ${nameOf(node)} (${host.name}): ${versionOf(node)} to ${one.version}`);
+  rollout.warnOfPackages(packages);
 
   const look = (ids: readonly string[]) => findSwarmObstacle(swarm, ids, flags);
   const before = await rollout.waitFor(() => look([...packages.keys()].map((one) => one.nodeId)));

@@ -1,0 +1,27 @@
+// Tells whether the Node inside a package still gets security fixes. `npm run package` uses this file too.
+
+/** Reads the version from the program's bytes, since it may be for another processor. Node's inspector reports this text. */
+export function readNodeMajor(program: Buffer): number | undefined {
+  const at = program.indexOf('node.js/v');
+  const [, major] = /^node\.js\/v(\d+)\./.exec(program.toString('latin1', at, at + 16)) ?? [];
+  return major === undefined ? undefined : Number(major);
+}
+
+/**
+ * Returns the last day of support by Node's release schedule. A release of April lasts three years. Up to 26 those had
+ * the even numbers, and the odd ones ended in the next June; since then the number is that of the year.
+ */
+function findEndOfLife(major: number): string {
+  if (major >= 26) return `${2003 + major}-04-30`;
+  return major % 2 === 0 ? `${2016 + major / 2}-04-30` : `${2013 + (major + 1) / 2}-06-01`;
+}
+
+/** Returns a warning if the Node is past its end of life. @param use Says what to do with a current one in FOLDER. */
+export function checkNodeSupport(major: number | undefined, nowMs: number, use: string): string[] {
+  if (major === undefined) return [];
+  const end = findEndOfLife(major);
+  if (nowMs <= Date.parse(`${end}T23:59:59Z`)) return [];
+  return [
+    `the package contains Node ${major}, which reached its end of life on ${end} and gets no security fixes: unpack a current LTS build for Linux from https://nodejs.org/dist/ into FOLDER, and ${use}`,
+  ];
+}
