@@ -18,6 +18,7 @@ import type {
   TaskInput,
   TaskReady,
 } from '../../../src/runtime/core/task-input.js';
+import { pluginsWith } from '../../control/orchestrate/objects.js';
 import { REGISTRATION } from '../../control/support.js';
 import { addressOf, Counts, idOf } from './counts.js';
 import { type Host, LATENCY_MS, LinkEnd } from './link.js';
@@ -75,7 +76,7 @@ export class FleetWorker implements Host {
     this.id = idOf('n', index) as NodeId;
     this.registration = {
       ...{ ...REGISTRATION, address, dataPathAddress: address, gossipAddress: address },
-      description: { ...REGISTRATION.description, ...own },
+      description: { ...REGISTRATION.description, plugins: pluginsWith('engine'), ...own },
     };
     this.#time = time;
     this.#prng = prng;
