@@ -1,4 +1,3 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import { Answers } from '../../src/agent/page/answers.js';
 import { limitRows, ROWS_MAX, table } from '../../src/agent/page/blocks.js';
@@ -14,6 +13,7 @@ import type { TaskState } from '../../src/base/service-model.js';
 import type { NodeId, TaskId } from '../../src/base/swarm-model.js';
 import type { NodeOverview, Overview } from '../../src/problems/index.js';
 import { fc } from '../support/properties.js';
+import { until } from '../support/until.js';
 
 const sample = (atMs: number, count: number, loss = 0) => ({
   atMs,
@@ -203,7 +203,7 @@ t.test('a sample that cannot be read does not end the agent', async (t) => {
         throw Object.assign(new Error('too many open files'), { code: 'EMFILE' });
       },
     } as never);
-  while (tries < 2) await delay(50);
+  await until(() => tries >= 2);
   t.equal(tries, 2);
 });
 

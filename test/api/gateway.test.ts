@@ -14,6 +14,7 @@ import {
 } from '../../src/api/index.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { taskObject } from '../support/tasks.js';
+import { until } from '../support/until.js';
 import { FakeBackend } from './fake-backend.js';
 import { call, temporaryFolder } from './harness.js';
 
@@ -323,8 +324,7 @@ t.test('forwards the response head at once and cancels when the client disconnec
   asked.end();
   await once(asked, 'response');
   asked.destroy();
-  for (let tries = 0; engine.aborted.length === 0 && tries < 200; tries++)
-    await new Promise((resolve) => setTimeout(resolve, 10));
+  await until(() => engine.aborted.length > 0);
   t.strictSame(engine.aborted, ['/v1.41/containers/c1/wait']);
 });
 

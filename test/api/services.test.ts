@@ -304,19 +304,24 @@ t.test('stops reading logs when a follower disconnects', async (t) => {
   await gone;
 });
 
-t.test('lists ten thousand tasks in a few hundred milliseconds, and faster again', async (t) => {
+t.test('lists ten thousand tasks within seconds, and converts a task only once', async (t) => {
   const { call, backend, service } = await withWeb(t);
   backend.taskObjects = Array.from({ length: 10_000 }, (_, at) =>
     taskObject(service, at + 1, { id: String(at).padStart(25, 't') as TaskId }),
   );
+  let reads = 0;
+  Object.defineProperty(backend.taskObjects[0], 'version', { get: () => ++reads });
   const timed = async () => {
+    reads = 0;
     const startedMs = performance.now();
     const { bytes } = await call('GET', '/tasks');
-    return { ms: performance.now() - startedMs, bytes: bytes.length };
+    return { ms: performance.now() - startedMs, bytes: bytes.length, reads };
   };
   const first = await timed();
   const second = await timed();
   t.comment(`${first.bytes} bytes in ${Math.round(first.ms)} ms, then ${Math.round(second.ms)} ms`);
+  t.ok(first.reads > 0);
+  t.has(second, { bytes: first.bytes, reads: 0 }, 'the second list comes from the cache');
   t.ok(first.bytes > 3_000_000);
   t.ok(second.ms < 2_000 && first.ms < 4_000, 'even on a busy machine');
 });

@@ -28,15 +28,16 @@ const { unlinkSync } = require('node:fs');
 const socket = process.argv[process.argv.indexOf('--socket') + 1];
 try { unlinkSync(socket); } catch {}
 let state = 'inactive';
+let looks = 0;
 createServer((request, response) => {
   let body = '';
   request.on('data', (chunk) => { body += chunk; });
   request.on('end', () => {
     if (request.url === '/_ping') return response.end('OK');
+    if (request.url === '/info' && state === 'pending' && ++looks > 1) state = process.argv.at(-1);
     if (request.url === '/info') return response.end(JSON.stringify({ Swarm: { LocalNodeState: state, ControlAvailable: state === 'active' } }));
     if (request.url === '/swarm/join' && process.argv.includes('--after-timeout')) {
       state = 'pending';
-      setTimeout(() => { state = process.argv.at(-1); }, 200);
       return response.writeHead(503).end('{"message":"Timeout was reached before node joined."}');
     }
     if (request.method === 'POST') { state = 'active'; console.log(request.url, body); return response.end('""'); }

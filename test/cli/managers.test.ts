@@ -89,8 +89,7 @@ t.test('keeps the old snapshot if the download fails', async (t) => {
   const socket = join(scratch(t), 'agent.sock');
   const server = createServer((request, response) => {
     if (request.url !== '/shoal/v1/snapshot') return response.writeHead(404).end();
-    response.write('half of it');
-    return setTimeout(() => response.destroy(), 20);
+    return response.write('half of it', () => response.destroy());
   });
   await new Promise<void>((done) => server.listen(socket, done));
   t.teardown(() => server.close());

@@ -12,8 +12,8 @@ import {
   type OpenDriver,
   openIngress,
   udpBackend,
-  until,
 } from '../support/ingress-lab.js';
+import { until } from '../support/until.js';
 import { proxyConformance } from './proxy.js';
 import { datagramConformance, udpClient } from './proxy-datagrams.js';
 import { shareConformance } from './proxy-shares.js';

@@ -12,9 +12,9 @@ import {
   type OpenDriver,
   openIngress,
   udpBackend,
-  until,
 } from '../support/ingress-lab.js';
 import { UNREADY_CASES } from '../support/unready-tasks.js';
+import { until } from '../support/until.js';
 
 const NAMES = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
 

@@ -13,8 +13,8 @@ import {
   openIngress,
   refusal,
   udpBackend,
-  until,
 } from '../support/ingress-lab.js';
+import { until } from '../support/until.js';
 import { udpClient } from './proxy-datagrams.js';
 
 export type SmallDriver = (options: {

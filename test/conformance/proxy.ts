@@ -14,9 +14,9 @@ import {
   openIngress,
   readAll,
   refusal,
-  until,
   warnings,
 } from '../support/ingress-lab.js';
+import { until } from '../support/until.js';
 
 const NAMES = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
 

@@ -68,7 +68,7 @@ t.test(
             JSON.stringify([hour.edges, hour.coveredMs])
         );
       }),
-      { numRuns: fuzzRuns(60), seed: 1 },
+      { numRuns: fuzzRuns(200), seed: 1 },
     );
     t.pass();
   },

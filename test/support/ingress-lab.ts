@@ -221,8 +221,3 @@ export async function askUdp(
     clearInterval(timer);
   }
 }
-
-/** Polls a condition: drivers report events later than clients see their effects. */
-export async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 5));
-}

@@ -26,9 +26,9 @@ import {
   isOpenAt,
   refusal,
   udpBackend,
-  until,
 } from '../../support/ingress-lab.js';
 import { enterNewNetns, cannotMakeNamespaces as skip } from '../../support/netns-fixture.js';
+import { until } from '../../support/until.js';
 
 if (!skip) enterNewNetns();
 const TASKS = ['127.0.0.2', '127.0.0.3', '127.0.0.4'];

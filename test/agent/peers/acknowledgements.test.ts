@@ -1,4 +1,3 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { openLog } from '../../../src/agent/host/log.js';
 import {
@@ -12,6 +11,7 @@ import {
 import type { AcknowledgementRequest } from '../../../src/gossip/core/acknowledgements.js';
 import type { RoundChannel } from '../../../src/gossip/index.js';
 import { fc } from '../../support/properties.js';
+import { until } from '../../support/until.js';
 
 const log = openLog({ logLevel: 'silent' } as never);
 const never = new AbortController().signal;
@@ -96,7 +96,7 @@ t.test('confirms records once the packet thread has applied them', async (t) => 
   node.onApplied = () => order.push('applied');
   const confirmed = node.acknowledgements.confirm('b', ['has net 1 5', 'has other 1 5'], never);
   t.strictSame(await confirmed, ['has other 1 5'], 'records of unsubscribed topics do not matter');
-  while (node.synced.length === 0) await delay(10);
+  await until(() => node.synced.length > 0);
   t.strictSame(node.synced, ['b'], 'requests the missing records');
 
   const waiting = node.acknowledgements.confirm('b', ['has net 1 5'], never);
@@ -173,7 +173,7 @@ t.test('requests only those records that gossip does not deliver', async (t) => 
   );
   node.set('b', 5);
   await Promise.all(requests);
-  while (node.synced.length === 0) await delay(10);
+  await until(() => node.synced.length > 0);
   t.strictSame(node.synced, ['c']);
 });
 

@@ -1,4 +1,4 @@
-import { setTimeout as delay } from 'node:timers/promises';
+import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import type { Log } from '../../../src/agent/host/log.js';
 import { EncryptionReport } from '../../../src/agent/swarm/encryption-report.js';
@@ -83,7 +83,9 @@ t.test('a step is confirmed only when it is applied and saved', async (t) => {
   const after = async (change: () => unknown) => {
     change();
     report.update();
-    await delay(5);
+    // A confirmation begins with a timer of no delay, which fires before a later one.
+    await setImmediate();
+    await delay(0);
     return sent.splice(0);
   };
   t.strictSame(await after(() => report.start()), []);
@@ -91,7 +93,6 @@ t.test('a step is confirmed only when it is applied and saved', async (t) => {
   t.strictSame(await after(() => Object.assign(cluster, { encryptionStep: 8 })), []);
   t.strictSame(await after(() => finish()), [{ step: 7, staticVnis: [9] }]);
   isSaved = false;
-  await delay(5);
   t.strictSame(await after(() => finish()), []);
   report.close();
 });

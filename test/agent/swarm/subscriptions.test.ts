@@ -1,6 +1,7 @@
-import { setTimeout as delay, setImmediate } from 'node:timers/promises';
+import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { Subscriptions } from '../../../src/agent/swarm/subscriptions.js';
+import { until } from '../../support/until.js';
 
 function open(t: Test, lingerMs: number) {
   const task = (networkId: string, desiredState: string) => ({
@@ -52,7 +53,7 @@ t.test('subscribes to the networks that the node takes part in', async (t) => {
     ['ingress', 'attached', 'task'],
     'only a removed network ends at once',
   );
-  while (!node.calls.includes('expired')) await delay(5);
+  await until(() => node.calls.includes('expired'));
   t.strictSame([...node.topics], ['ingress', 'attached']);
 });
 

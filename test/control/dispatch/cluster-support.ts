@@ -38,6 +38,8 @@ export class Log {
   readonly managers: TestManager[] = [];
   /** False: commits fail. */
   quorum = true;
+  /** Counts the commits that failed without a quorum. */
+  refusals = 0;
 
   get state(): State {
     return this.#committed;
@@ -53,8 +55,10 @@ export class Log {
 
   /** @throws SwarmError the store's refusal, or `SWARM_NO_QUORUM`. */
   commit(command: CommandBody): string {
-    if (!this.quorum)
+    if (!this.quorum) {
+      this.refusals++;
       throw new SwarmError({ code: 'SWARM_NO_QUORUM' }, 'too few managers are online');
+    }
     const { changes, id } = decide(this.#committed, { ...command, atMs: 1 });
     this.#committed.commit(changes);
     this.#entries.push(command);

@@ -14,6 +14,7 @@ t.test(
         cluster.join(a);
         const session = await cluster.agent(a);
         await until('the assignments arrive', () => session.tables?.nodes.size === 4);
+        // The end of a session that is younger than a second is followed by a backoff.
         await sleep(1_000);
         const first = cluster.managerOf(session);
         t.equal(cluster.log.state.row('node', a)?.session?.manager, first.id);
@@ -221,6 +222,7 @@ t.test('of two agents with the same identity the later one keeps the session', a
     const second = await cluster.agent(a, { localManager: () => y.remote });
     await until('the second is connected', () => second.connected);
     await until('the first is disconnected', () => !first.connected);
+    // An ordinary retry would come within this time.
     await sleep(300);
     t.ok(second.connected);
     t.notOk(first.connected);
@@ -233,11 +235,17 @@ t.test('an agent finds managers with new addresses through gossip, and saves the
     const [old] = cluster.managers;
     if (old === undefined) throw new Error('no manager');
     const extra: { address: string; port: number }[] = [];
-    const session = await cluster.agent(a, { extraManagers: () => extra });
+    let rounds = 0;
+    const extraManagers = () => {
+      rounds++;
+      return extra;
+    };
+    const session = await cluster.agent(a, { extraManagers });
     await until('connected', () => session.connected);
     await cluster.stop(old);
     const moved = await cluster.start(old.id);
-    await sleep(500);
+    rounds = 0;
+    await until('the known addresses have failed', () => rounds >= 2);
     t.notOk(session.connected);
     extra.push(moved.remote);
     await until('connected again', () => session.connected);
@@ -290,6 +298,7 @@ t.test('assignments survive the loss of all managers and a restart of the agent'
       await until('the attachment arrives', () => session.tables?.attachments.size === 1);
       const ids = cluster.managers.map(({ id }) => id);
       for (const manager of [...cluster.managers]) await cluster.stop(manager, 'kill');
+      // The outage lasts more than three heartbeat periods.
       await sleep(1_000);
       t.equal(session.tables?.attachments.size, 1);
       t.equal(session.ended, undefined);

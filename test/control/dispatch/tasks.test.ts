@@ -1,6 +1,5 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import type { TaskState, TaskStatus } from '../../../src/base/service-model.js';
 import { ASSIGNMENTS_NAME } from '../../../src/control/dispatch/index.js';
@@ -185,7 +184,7 @@ t.test('a report that was not committed is repeated', async (t) => {
     log.quorum = false;
     session.reportTasks([{ taskId: taskId(1), status: status('running') }]);
     await until('a report arrives', () => (cluster.managers[0]?.reports.length ?? 0) > 0);
-    await sleep(150);
+    await until('its commit fails', () => log.refusals > 0);
     log.quorum = true;
     await until('committed', () => log.state.row('task', taskId(1))?.status.state === 'running');
     t.pass('committed');
@@ -199,8 +198,13 @@ t.test('a node receives its own assignments with the shared ones, and no others'
     for (const id of [a, b]) cluster.join(id);
     const [one, other] = [await cluster.agent(a), await cluster.agent(b)];
     await until('both are connected', () => one.connected && other.connected);
-    await until('the first assignments arrive', () => one.tables !== undefined);
-    await sleep(100);
+    // Updates arrive in order, so none is under way once both have the last change.
+    log.commit({ kind: 'network_create', id: networkId(2), spec: networkSpec('last') });
+    const haveNetworks = (size: number) =>
+      [one, other].every(({ tables }) => tables?.networks.size === size);
+    await until('the first assignments arrive', () => haveNetworks(1));
+    log.commit({ kind: 'network_remove', ref: networkId(2) });
+    await until('the last change arrives', () => haveNetworks(0));
     let updates = 0;
     other.onChange(() => updates++);
     const seen: string[] = [];

@@ -137,6 +137,7 @@ t.test('a connection without pongs is closed; a slow response is awaited', async
   const pair = new Pair(server.propose, {}, 150);
   const slow = pair.client.propose('slow', COMMAND, SOON);
   await until('the request arrives', () => server.requests.length === 1);
+  // The response takes more than twice as long as a connection may be silent.
   await new Promise((resolve) => setTimeout(resolve, 400));
   server.requests[0]?.answer({ kind: 'unknown' });
   t.match(await slow, { kind: 'unknown' }, 'pings were answered');

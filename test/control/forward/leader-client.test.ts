@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { AgentError } from '../../../src/base/error.js';
 import { SwarmError } from '../../../src/base/swarm-error.js';
@@ -192,8 +193,10 @@ t.test(
     t.equal(none.committed.size, 0);
 
     const late = new World(undefined);
-    setTimeout(() => late.elect(at(A)), 50);
-    t.match(await play(late), { index: 1 });
+    const waiting = play(late);
+    await setImmediate();
+    late.elect(at(A));
+    t.match(await waiting, { index: 1 });
 
     const lost = new World(at(A));
     lost.scripts['a'] = ['never'];
@@ -212,15 +215,20 @@ t.test(
 );
 
 t.test('a proposal resolves when it is applied locally', async (t) => {
+  let isWaiting = false;
   const world = new World(at(A), {
-    waitApplied: () => until('applied', () => world.appliedIndex >= 99),
+    waitApplied: () => {
+      isWaiting = true;
+      return until('applied', () => world.appliedIndex >= 99);
+    },
   });
   let answered = false;
   const done = world.client.propose(COMMAND).then(() => {
     answered = true;
   });
   await until('committed', () => world.committed.size === 1);
-  await new Promise((resolve) => setTimeout(resolve, 30));
+  await until('the client has the response', () => isWaiting);
+  await setImmediate();
   t.notOk(answered);
   world.appliedIndex = 99;
   await done;

@@ -244,7 +244,7 @@ t.test('slow clients time out and do not delay others', async (t) => {
     await until('all connections are closed', () => world.ca.stats().conversations === 0);
     t.match(world.ca.stats(), { timeouts: 1, abandoned: 0, joins: 1 });
     const silent = connectTcp(world.remote.port, HOST);
-    await sleep(20);
+    await new Promise((resolve) => silent.once('connect', resolve));
     silent.destroy();
   }, 1_000);
 });

@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { cannotMakeNamespaces, inside, linkByVeth } from '../../support/netns-fixture.js';
+import { until } from '../../support/until.js';
 import { makeSite, reaches, shell } from './site.js';
 
 const missing = ['nft', 'iptables-nft', 'iptables-legacy', 'ping'].find(
@@ -169,7 +170,7 @@ t.test('marks open nothing, and a transparent proxy keeps working', { skip }, as
   t.strictSame(echoesAt(server), ['0', '0']);
 
   shell(host, 'ip route add 172.31.0.0/16 dev eth1 table 7');
-  await delay(200);
+  await until(async () => String((await agent.ask('list')).hidden) !== '', 15_000);
   t.strictSame((await agent.ask('list')).hidden, ['172.31.0.0/16'], 'a hidden route is noticed');
 });
 

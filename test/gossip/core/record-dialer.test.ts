@@ -41,7 +41,7 @@ t.test('the members form a connected graph, in which each has six neighbours at 
         }
       },
     ),
-    { numRuns: 30 },
+    { numRuns: 50 },
   );
 });
 

@@ -7,7 +7,8 @@ import {
   listenPort,
   startNode,
 } from '../../../src/gossip/io/libp2p-node.js';
-import { seedOf, until } from './planes.js';
+import { until } from '../../support/until.js';
+import { seedOf } from './planes.js';
 
 async function openNode(id: string) {
   const node = await createNode({
@@ -31,7 +32,7 @@ t.test('a connection that closes while a stream opens does not end the process',
   const address = await dialAddress('127.0.0.1', listenPort(b), b.peerId.toString());
   const connection = await a.dial(address);
   // Then yamux also increases the window of new streams, even if the connection has just closed.
-  t.not(await until(() => (connection as unknown as Muxed).muxer.rtt >= 0), -1);
+  await t.resolves(until(() => (connection as unknown as Muxed).muxer.rtt >= 0));
   const opening = connection.newStream('/none/1');
   connection.abort(new Error('gone'));
   await t.rejects(opening, 'opening the stream fails');
@@ -47,7 +48,7 @@ t.test('the heartbeat slows down in silence, and returns with a subscriber', asy
   paceHeartbeat(gossip);
   gossip.subscribe('topic');
   await a.dial(await dialAddress('127.0.0.1', listenPort(b), b.peerId.toString()));
-  t.not(await until(() => gossip.opts.heartbeatInterval === 300), -1);
+  await t.resolves(until(() => gossip.opts.heartbeatInterval === 300));
 
   // Longer than the test: only a heartbeat out of turn can follow.
   gossip.opts.heartbeatInterval = 3_600_000;
@@ -73,7 +74,7 @@ t.test('gossipsub opens its stream again if the first attempt has failed', async
   const connection = await a.dial(await dialAddress('127.0.0.1', listenPort(b), `${b.peerId}`));
   const subscribers = () =>
     [a, b].flatMap(({ services }) => services.gossip.getSubscribers('topic'));
-  t.not(await until(() => subscribers().length === 2, 20_000), -1);
+  await t.resolves(until(() => subscribers().length === 2, 20_000));
   connection.abort(new Error('gone'));
-  t.not(await until(() => subscribers().length === 0), -1);
+  await t.resolves(until(() => subscribers().length === 0));
 });

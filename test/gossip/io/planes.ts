@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto';
-import { setTimeout as delay } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import type { Logger } from '../../../src/base/logger.js';
 import {
@@ -67,21 +66,6 @@ export class Planes {
   async close(): Promise<void> {
     await Promise.all([...this.byId.values()].map((plane) => plane.close()));
   }
-}
-
-/**
- * Polls until `what` holds. The default timeout is longer than two rounds of anti-entropy (13 s each), which deliver what
- * gossip loses on a busy machine.
- *
- * @returns The time taken in milliseconds, or -1 after the timeout.
- */
-export async function until(what: () => boolean, deadlineMs = 30_000): Promise<number> {
-  const start = performance.now();
-  while (!what()) {
-    if (performance.now() - start > deadlineMs) return -1;
-    await delay(1);
-  }
-  return performance.now() - start;
 }
 
 export const text = (value: Uint8Array | undefined) =>

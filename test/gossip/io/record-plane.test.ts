@@ -3,7 +3,8 @@ import t from 'tap';
 import { quantileOf } from '../../../src/base/quantile.js';
 import { SwarmError } from '../../../src/base/swarm-error.js';
 import { peerIdOf } from '../../../src/gossip/io/record-plane.js';
-import { openPlane, Planes, seedOf, until, valueAt } from './planes.js';
+import { until } from '../../support/until.js';
+import { openPlane, Planes, seedOf, valueAt } from './planes.js';
 
 const NET = 'net';
 const bytes = (value: string) => Buffer.from(value);
@@ -28,22 +29,28 @@ t.test('a write reaches all subscribers, and a late subscriber receives all reco
   for (const id of ['a', 'b']) planes.get(id).records.subscribe(NET);
   for (let i = 0; i < 50; i++) planes.get('a').records.publish(NET, `k${i}`, bytes(`v${i}`));
   t.equal(valueAt(planes.get('a'), NET, 'a', 'k0'), 'v0', 'immediately in the own table');
-  t.not(await until(() => valueAt(planes.get('b'), NET, 'a', 'k49') === 'v49'), -1);
+  await t.resolves(until(() => valueAt(planes.get('b'), NET, 'a', 'k49') === 'v49'));
   t.ok(changes.includes(NET));
   stop();
 
   const lateMs = performance.now();
   planes.get('c').records.subscribe(NET);
-  t.not(await until(() => agree(planes, NET, 50)), -1, 'by anti-entropy');
+  await t.resolves(
+    until(() => agree(planes, NET, 50)),
+    'by anti-entropy',
+  );
   t.comment(`late subscriber had 50 records after ${(performance.now() - lateMs).toFixed(0)} ms`);
 
   planes.get('a').records.publish(NET, 'k0', undefined);
-  t.not(await until(() => agree(planes, NET, 49)), -1, 'a deletion');
+  await t.resolves(
+    until(() => agree(planes, NET, 49)),
+    'a deletion',
+  );
 
   planes.get('a').records.unsubscribe(NET);
   t.same(planes.get('a').records.entries(NET), []);
   const gone = () => ['b', 'c'].every((id) => planes.get(id).records.entries(NET).length === 0);
-  t.not(await until(gone), -1, 'unsubscribing removes the records on all nodes');
+  await t.resolves(until(gone), 'unsubscribing removes the records on all nodes');
 });
 
 t.test('a round brings a write to all planes, and their answers back', async (t) => {
@@ -65,7 +72,7 @@ t.test('a round brings a write to all planes, and their answers back', async (t)
     });
   }
   const { records, rounds } = planes.get('a');
-  t.not(await until(() => ids.every((id) => rounds.takesRounds(id))), -1);
+  await t.resolves(until(() => ids.every((id) => rounds.takesRounds(id))));
   let lastRequest = 0;
   /** Asks again, as the agent does, while members have not admitted or reached each other. */
   const ask = async (value: string, expected: readonly string[]) => {
@@ -94,7 +101,10 @@ t.test('latency of a write to eight planes', async (t) => {
   await planes.add(...ids);
   planes.setMembers();
   for (const id of ids) planes.get(id).records.publish(NET, 'hello', bytes(id));
-  t.not(await until(() => agree(planes, NET, 8)), -1, 'settled');
+  await t.resolves(
+    until(() => agree(planes, NET, 8)),
+    'settled',
+  );
   const tookMs: number[] = [];
   for (let i = 0; i < 40; i++) {
     const owner = ids[i % ids.length] ?? 'a';
@@ -102,7 +112,6 @@ t.test('latency of a write to eight planes', async (t) => {
     const ms = await until(() =>
       ids.every((id) => valueAt(planes.get(id), NET, owner, 'key') === `${i}`),
     );
-    t.not(ms, -1, `write ${i}`);
     tookMs.push(ms);
   }
   tookMs.sort((a, b) => a - b);
@@ -121,10 +130,9 @@ t.test('replicates many large records', async (t) => {
     planes.get('a').records.publish(NET, `k${i}`, Buffer.alloc(4096, i));
   }
   const both = () => planes.get('a').records.digest(NET) === planes.get('b').records.digest(NET);
-  t.not(await until(both, 20_000), -1);
+  await t.resolves(until(both, 20_000));
   planes.get('c').records.subscribe(NET);
   const ms = await until(() => agree(planes, NET, 1_000), 20_000);
-  t.not(ms, -1);
   t.comment(`4 MB to a late subscriber: ${ms.toFixed(0)} ms`);
   t.throws(() => planes.get('a').records.publish(NET, 'k', Buffer.alloc(4097)), SwarmError);
   t.throws(() => planes.get('a').records.publish(NET, '', bytes('v')), SwarmError);
@@ -140,7 +148,7 @@ t.test('rejects unknown peers and removed members', async (t) => {
   await planes.add('a', 'b');
   planes.setMembers();
   for (const id of ['a', 'b']) planes.get(id).records.publish(NET, 'k', bytes(id));
-  t.not(await until(() => agree(planes, NET, 2)), -1);
+  await t.resolves(until(() => agree(planes, NET, 2)));
 
   const stranger = await openPlane('stranger');
   t.teardown(() => stranger.close());
@@ -148,13 +156,16 @@ t.test('rejects unknown peers and removed members', async (t) => {
   stranger.setAdmitted(new Map([['a', a.peerId]]));
   stranger.setMembers([{ id: 'a', address: '127.0.0.1', port: a.port, state: 'alive' }]);
   stranger.records.publish(NET, 'k', bytes('x'));
-  t.not(await until(() => (a.stats().counters['stranger_refused'] ?? 0) > 0), -1);
+  await t.resolves(until(() => (a.stats().counters['stranger_refused'] ?? 0) > 0));
   t.equal(a.stats().connections, 1, 'only b is connected');
   t.equal(stranger.records.entries(NET).length, 1, 'it receives no records');
   t.notOk(a.records.entries(NET).some(({ owner }) => owner === 'stranger'));
 
   a.setAdmitted(new Map([['a', a.peerId]]));
-  t.not(await until(() => a.stats().connections === 0), -1, 'b was removed');
+  await t.resolves(
+    until(() => a.stats().connections === 0),
+    'b was removed',
+  );
   t.equal(a.records.entries(NET).length, 1, 'its records are removed');
 });
 
@@ -167,17 +178,17 @@ t.test('a restart invalidates the earlier records of an owner', async (t) => {
   planes.get('a').records.publish('other', 'k', bytes('a'));
   planes.get('b').records.subscribe('other');
   planes.get('a').records.publish(NET, 'old', bytes('old'));
-  t.not(await until(() => agree(planes, NET, 4)), -1);
-  t.not(await until(() => planes.get('b').records.entries('other').length === 1), -1);
+  await t.resolves(until(() => agree(planes, NET, 4)));
+  await t.resolves(until(() => planes.get('b').records.entries('other').length === 1));
 
   await planes.get('a').close();
   await planes.add('a');
   planes.setMembers();
   planes.get('a').records.publish(NET, 'new', bytes('new'));
-  t.not(await until(() => agree(planes, NET, 3)), -1);
+  await t.resolves(until(() => agree(planes, NET, 3)));
   t.equal(valueAt(planes.get('c'), NET, 'a', 'new'), 'new');
   const voided = () => planes.get('b').records.entries('other').length === 0;
-  t.not(await until(voided), -1, 'also in topics without a new subscription');
+  await t.resolves(until(voided), 'also in topics without a new subscription');
 });
 
 t.test('suspends records during a partition and merges after it', async (t) => {
@@ -187,14 +198,14 @@ t.test('suspends records during a partition and merges after it', async (t) => {
   await planes.add(...ids);
   planes.setMembers();
   for (const id of ids) planes.get(id).records.publish(NET, 'k', bytes(id));
-  t.not(await until(() => agree(planes, NET, 6)), -1);
+  await t.resolves(until(() => agree(planes, NET, 6)));
 
   planes.setMembers((id) => (id < 'd' ? 0 : 1));
   const apart = () => ids.every((id) => planes.get(id).stats().connections === 2);
-  t.not(await until(apart), -1, 'connections to dead members are closed');
+  await t.resolves(until(apart), 'connections to dead members are closed');
   for (const id of ids) planes.get(id).records.publish(NET, 'k', bytes(`${id}2`));
   planes.get('a').records.publish(NET, 'more', bytes('more'));
-  t.not(await until(() => valueAt(planes.get('b'), NET, 'a', 'more') === 'more'), -1);
+  await t.resolves(until(() => valueAt(planes.get('b'), NET, 'a', 'more') === 'more'));
   const suspended = planes
     .get('a')
     .records.entries(NET)
@@ -203,9 +214,11 @@ t.test('suspends records during a partition and merges after it', async (t) => {
   t.equal(valueAt(planes.get('a'), NET, 'd', 'k'), 'd', 'keeps the last known value');
 
   planes.setMembers();
-  const ms = await until(() => agree(planes, NET, 7));
+  await t.resolves(
+    until(() => agree(planes, NET, 7)),
+    'healed',
+  );
   // The limit of 3 s is checked in test/sim, independent of the load of this machine.
-  t.not(ms, -1, 'healed');
   t.notOk(
     planes
       .get('a')
@@ -224,11 +237,14 @@ t.test('a connection to the old address of a member is closed', async (t) => {
     await planes.add('b');
     planes.setMembers();
     const [a, { port }] = [planes.get('a'), planes.get('b')];
-    t.not(await until(() => a.stats().connections === 1), -1);
+    await t.resolves(until(() => a.stats().connections === 1));
     a.setMembers([{ id: 'b', address: '127.0.0.1', port, state }]);
     t.strictSame(closed, []);
     a.setMembers([{ id: 'b', address: '127.0.0.2', port, state: 'alive' }]);
-    t.not(await until(() => closed.length > 0), -1, `after the state ${state}`);
+    await t.resolves(
+      until(() => closed.length > 0),
+      `after the state ${state}`,
+    );
   }
 });
 

@@ -4,7 +4,8 @@ import { buffer } from 'node:stream/consumers';
 import t from 'tap';
 import { encodeFrame } from '../../../src/base/frames.js';
 import { Prng } from '../../../src/base/prng.js';
-import { openPlane, Planes, text, until, valueAt } from './planes.js';
+import { until } from '../../support/until.js';
+import { openPlane, Planes, text, valueAt } from './planes.js';
 
 const { signal } = new AbortController();
 const planes = new Planes();
@@ -32,7 +33,7 @@ for (const plane of [hub, a, b]) {
 t.test('records pass a relay that does not subscribe to them', async (t) => {
   b.records.subscribe('net');
   a.records.publish('net', 'key', Buffer.from('one'));
-  t.not(await until(() => valueAt(b, 'net', 'a', 'key') === 'one'), -1);
+  await t.resolves(until(() => valueAt(b, 'net', 'a', 'key') === 'one'));
   t.strictSame(hub.records.entries('net'), []);
   t.ok(hub.stats().counters['circuits_relayed']);
 });
@@ -70,11 +71,11 @@ t.test('datagrams pass the relay, also after malformed ones', async (t) => {
 t.test('circuits are restored after the relay lost its connections', async (t) => {
   hub.reconnect();
   a.records.publish('net', 'key', Buffer.from('two'));
-  t.not(await until(() => valueAt(b, 'net', 'a', 'key') === 'two'), -1);
+  await t.resolves(until(() => valueAt(b, 'net', 'a', 'key') === 'two'));
 });
 
 t.test('a relay does not serve a removed member', async (t) => {
   hub.setAdmitted(new Map([['a', a.peerId]]));
-  t.not(await until(() => a.stats().connections === 1), -1);
+  await t.resolves(until(() => a.stats().connections === 1));
   await t.rejects(a.tunnels.open('b', signal), { code: 'SWARM_UNREACHABLE' });
 });

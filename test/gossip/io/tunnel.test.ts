@@ -3,7 +3,8 @@ import { createServer, request } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import t, { type Test } from 'tap';
-import { Planes, until } from './planes.js';
+import { until } from '../../support/until.js';
+import { Planes } from './planes.js';
 
 const never = new AbortController().signal;
 
@@ -36,7 +37,7 @@ t.test('transfers bytes in both directions, with half-close', async (t) => {
   tunnel.end(bytes);
   t.equal(String(await buffer(tunnel)), '5000000 bytes');
   t.strictSame(heard, ['a'], 'the sender is known');
-  t.not(await until(() => planes.get('b').stats().tunnels === 0), -1);
+  await t.resolves(until(() => planes.get('b').stats().tunnels === 0));
   t.equal(planes.get('a').stats().tunnels, 0);
 });
 
@@ -74,18 +75,15 @@ t.test('a paused reader stops the writer without data loss', async (t) => {
     }
     sender.end();
   })();
-  t.not(await until(() => readBytes > 20_000_000), -1);
+  await t.resolves(until(() => readBytes > 20_000_000));
   reader.pause();
-  let before = -1;
-  const standsStill = () => {
-    const still = before === sentBytes;
-    before = sentBytes;
-    return still;
+  // No event reports a full window: the writer has stopped once it sends nothing for a while.
+  const standsStill = async () => {
+    const before = sentBytes;
+    await new Promise((resolve) => setTimeout(resolve, 300));
+    return before === sentBytes;
   };
-  await new Promise((resolve) => setTimeout(resolve, 300));
-  standsStill();
-  await new Promise((resolve) => setTimeout(resolve, 100));
-  t.ok(standsStill(), 'the writer waits');
+  await t.resolves(until(standsStill, 5_000), 'the writer waits');
   t.ok(sentBytes - readBytes < 8_000_000, `${sentBytes - readBytes} bytes in flight`);
   isOver = true;
   reader.resume();
@@ -176,7 +174,7 @@ t.test('fails without a listener and for unknown, removed or dead members', asyn
   planes.get('b').tunnels.onTunnel((tunnel) => tunnel.resume());
   planes.get('b').setAdmitted(new Map());
   const a = planes.get('a');
-  t.not(await until(() => a.stats().connections === 0), -1);
+  await t.resolves(until(() => a.stats().connections === 0));
   await t.rejects(tunnels.open('b', never), { code: 'SWARM_UNREACHABLE' });
 
   planes.setMembers();

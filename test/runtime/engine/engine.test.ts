@@ -7,6 +7,7 @@ import { EngineRuntime } from '../../../src/runtime/engine/index.js';
 import type { RuntimeEvent, RuntimeTask } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../../support/dockerd.js';
+import { until } from '../../support/until.js';
 
 const never = new AbortController().signal;
 const log = silentLogger;
@@ -216,13 +217,13 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
     const polite = 'polite' as TaskId;
     await runtime.prepare(
       taskOf(polite, {
-        ...shell('trap "exit 5" USR1; while :; do sleep 0.1; done'),
+        ...shell('trap "exit 5" USR1; echo trapped; while :; do sleep 0.1; done'),
         stopSignal: 'SIGUSR1',
       }),
       never,
     );
     await runtime.start(polite);
-    await new Promise((resolve) => setTimeout(resolve, 500));
+    await until(async () => (await linesOf(polite)).length > 0);
     await runtime.stop(polite, { graceMs: 20_000 });
     t.match(
       events.find((event) => event.id === polite),

@@ -9,6 +9,7 @@ import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
 import { Images } from '../../../src/runtime/engine/io/images.js';
 import type { ImagePeers, RuntimeTask } from '../../../src/runtime/index.js';
 import { temporaryFolder } from '../../api/harness.js';
+import { until } from '../../support/until.js';
 
 const never = new AbortController().signal;
 /** Longer than any test: a task that waited this long would fail it. */
@@ -56,12 +57,13 @@ async function open(
     client.close();
     server.close().closeAllConnections();
   });
+  let joined = 0;
   const ensure = (image: string, more: Partial<RuntimeTask> = {}, signal = never) =>
-    images.ensure({ container: { image }, ...more } as RuntimeTask, signal);
+    images.ensure({ container: { image }, ...more } as RuntimeTask, signal, () => joined++);
   const untilPulls = async (count: number) => {
     while (pulls.length < count) await once(server, 'pull');
   };
-  return { ensure, pulls, untilPulls };
+  return { ensure, pulls, joined: () => joined, untilPulls };
 }
 
 const outcomeAfter = (ms: number, work: Promise<unknown>) =>
@@ -106,12 +108,12 @@ t.test('a pull without progress ends', async (t) => {
 });
 
 t.test('a shared pull is cancelled with its last task', async (t) => {
-  const { ensure, pulls, untilPulls } = await open(t, 'stalling');
+  const { ensure, pulls, joined, untilPulls } = await open(t, 'stalling');
   const tasks = [new AbortController(), new AbortController()];
   const [first, second] = tasks.map(({ signal }) => t.rejects(ensure('missing:1', {}, signal)));
   await untilPulls(1);
   const closed = once(pulls[0] as ServerResponse, 'close');
-  await delay(200);
+  await until(() => joined() === tasks.length);
   tasks[0]?.abort();
   await first;
   t.equal(await outcomeAfter(50, closed), 'waiting');

@@ -4,15 +4,9 @@ import t from 'tap';
 import { loadNative, nativeUnavailableReason } from '../../../../../src/dataplane/io/index.js';
 import { openTcpListenerInNetns } from '../../../../../src/dataplane/io/netns.js';
 import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.js';
-import {
-  client,
-  ending,
-  freePort,
-  openIngress,
-  readAll,
-  until,
-} from '../../../../support/ingress-lab.js';
+import { client, ending, freePort, openIngress, readAll } from '../../../../support/ingress-lab.js';
 import { cannotMakeNamespaces, inside, makeNetns } from '../../../../support/netns-fixture.js';
+import { until } from '../../../../support/until.js';
 
 const binding = loadNative();
 const skip = cannotMakeNamespaces || (binding === undefined && nativeUnavailableReason());
