@@ -178,7 +178,7 @@ export class SimulatedNode {
         },
       },
       inherited: () => new Map(),
-      nameServersOf: () => [],
+      nameServersOf: () => ({ requested: [] }),
       data: {
         set: (table, key, row) => {
           const change = { table, key, row } as RowChange;

@@ -20,6 +20,7 @@ import type { AgentConfig } from './host/config.js';
 import { lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
 import { AGENT_ID_FILE, readFacts } from './host/facts.js';
+import { NAMES_FOLDER } from './host/locations.js';
 import { type Log, openLog } from './host/log.js';
 import { stopAgent } from './host/replace.js';
 import { removeDetachedGroup } from './host/service-cgroup.js';
@@ -116,7 +117,7 @@ async function withRuntimes(
   );
   try {
     await work(runtimes.all, log);
-    if (hasEngine) await stopSandboxes(engine, facts.id);
+    if (hasEngine) await stopSandboxes(engine, facts.id, config.dataDir);
     return hasEngine;
   } finally {
     await runtimes.close();
@@ -147,13 +148,13 @@ async function removeWorkloads(
 }
 
 /** Containers of `docker run` are the user's and stay; the processes that hold their overlay networks end. */
-async function stopSandboxes(engine: Engine, owner: string): Promise<void> {
+async function stopSandboxes(engine: Engine, owner: string, dataDir: string): Promise<void> {
   const containers = new UserContainers(
-    { socketPath: () => engine.socketPath, owner },
+    { socketPath: () => engine.socketPath, owner, namesDir: join(dataDir, NAMES_FOLDER) },
     { onConnected: () => {}, onEvent: () => {} },
   );
   try {
-    for (const name of await containers.sandboxes()) await containers.stopSandbox(name);
+    for (const name of (await containers.sandboxes()).keys()) await containers.stopSandbox(name);
   } finally {
     containers.close();
   }

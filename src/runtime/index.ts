@@ -29,9 +29,9 @@ export {
   type UserContainer,
   UserContainers,
   type UserPort,
-  userHostNames,
   userNameServers,
   userPorts,
+  userSysctls,
 } from './engine/index.js';
 export { type HostRuntimeOptions, openHostRuntime } from './host/index.js';
 export { gracePeriodMs, stopForShutdown } from './io/shutdown.js';

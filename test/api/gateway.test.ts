@@ -350,10 +350,11 @@ class FakeNetworks implements ContainerNetworks {
   plan(...[body, asked]: Parameters<ContainerNetworks['plan']>) {
     const wanted = [...asked].filter(([ref]) => this.overlay(ref) !== undefined);
     if (wanted.length === 0) return undefined;
-    const onCreated = async (id: string) => {
-      this.asked.push(`made ${id} ${JSON.stringify(wanted)}`);
+    return async (send: (body: unknown) => Promise<{ status: number; json: unknown }>) => {
+      const answer = await send({ ...(body as object), Parted: true });
+      this.asked.push(`made ${(answer.json as { Id: string }).Id} ${JSON.stringify(wanted)}`);
+      return answer;
     };
-    return { body: { ...(body as object), Parted: true }, onCreated };
   }
 
   async find(ref: string) {
@@ -384,7 +385,13 @@ class FakeNetworks implements ContainerNetworks {
     return Id === 'c1' ? { Id, Shown: true } : undefined;
   }
 
-  addToList(list: readonly unknown[]) {
+  async sandboxEndpoint(_id: string, _network: string, endpoint: unknown) {
+    return endpoint;
+  }
+
+  async settle() {}
+
+  async addToList(list: readonly unknown[]) {
     return list.map((one) => {
       const { Id } = one as { Id: string };
       return Id === 'c1' ? { Id, NetworkSettings: { Networks: { mesh: {} } } } : one;

@@ -1,4 +1,5 @@
 import { createSocket } from 'node:dgram';
+import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import dns from 'dns-packet';
@@ -144,12 +145,59 @@ t.test(
       /^default via \S+ dev eth2 /m,
       'the link to the outside follows the overlays',
     );
-    const late = await docker(`run -d --dns-search example.test ${TEST_IMAGE}`);
+    const late = await docker(
+      `run -d --dns-option timeout:3 --dns-search example.test ${TEST_IMAGE}`,
+    );
     await docker(`network connect mesh ${late}`);
     t.equal(
       await docker(`exec ${late} cat /etc/resolv.conf`),
-      'nameserver 127.0.0.11\nsearch example.test\noptions ndots:0',
-      'a container that is connected later keeps its search domains',
+      'nameserver 127.0.0.12\nsearch example.test\noptions timeout:3 ndots:0',
+      'a container that is connected later keeps its search domains and options',
     );
+
+    await docker('network create -d overlay --attachable --ipv6 six');
+    await docker(`service create -d --no-resolve-image --name far --network six ${TEST_IMAGE}`);
+    await until('a task runs on IPv6', TIMEOUT_MS, async () =>
+      /Running \d/.test(await docker('service ps far')),
+    );
+    await docker('network create project');
+    await docker(`run -d --name near --network project ${TEST_IMAGE}`);
+    const reaches = async (from: string, to: string) =>
+      t.match(
+        await docker(`exec ${from} ping -c1 -W10 ${to}`),
+        /bytes from/,
+        `${from} reaches ${to}`,
+      );
+    for (const [first, second] of [
+      ['six', 'project'],
+      ['project', 'six'],
+    ]) {
+      const name = `${first}-first`;
+      await docker(
+        `run -d --name ${name} --network ${first} --dns-search . --dns-option ndots:2 ${TEST_IMAGE}`,
+      );
+      await docker(`network connect ${second} ${name}`);
+      for (const isRestarted of [false, true]) {
+        if (isRestarted) await docker(`restart -t0 ${name}`);
+        await reaches(name, '-6 tasks.far');
+        await reaches(name, 'near');
+        await reaches('near', name);
+      }
+      t.equal(await docker('inspect -f {{.Mounts}}', name), '[]', 'the name files are hidden');
+    }
+    const members = (await docker('ps -f network=project --format {{.Names}}')).split('\n').sort();
+    t.strictSame(members, ['near', 'project-first', 'six-first']);
+    await docker('rm -f', ...members);
+    t.equal(await docker('network rm project'), 'project', 'no sandbox outlives its container');
+
+    const mine = join(dir, 'resolv.conf');
+    writeFileSync(mine, '# mine');
+    for (const network of ['second', 'own']) {
+      const id = await docker(
+        `run -d --network ${network} -v ${mine}:/etc/resolv.conf ${TEST_IMAGE}`,
+      );
+      await docker(`network connect mesh ${id}`);
+      t.match(await docker(`exec ${id} cat /etc/resolv.conf`), /^# mine/, "a user's mount stays");
+    }
   },
 );

@@ -288,7 +288,10 @@ t.test(
         t.strictSame(Object.keys(networks).sort(), ['bridge', 'mesh', 'net1']);
         const ofNet1 = ['ps', '--filter', 'network=net1', '--format', '{{.Names}} {{.Networks}}'];
         // The CLI prints the networks in random order.
-        t.match(await must(...ofNet1), /^b1 (bridge,net1|net1,bridge)\nc1 (net1,mesh|mesh,net1)$/);
+        const rows = (await must(...ofNet1))
+          .split('\n')
+          .map((row) => row.split(/[ ,]/).sort().join());
+        t.strictSame(rows, ['b1,bridge,net1', 'bridge,c1,mesh,net1']);
         t.equal((await running.stop()).code, 0, 'the agent stops');
         t.match(
           engine.docker('exec', 'c1', 'ip', '-o', 'addr', 'show', 'eth0'),

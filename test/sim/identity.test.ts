@@ -143,7 +143,7 @@ class Node {
       attachments: { list: () => [...this.own.values()].map(({ attachment }) => attachment) },
       dataplane: { publish: (change) => writer.write(change) },
       inherited: () => new Map(),
-      nameServersOf: () => [],
+      nameServersOf: () => ({ requested: [] }),
       data: this.data,
       ingress: { update: ignore, flush: () => this.data.flush() },
       checks: { update: ignore },

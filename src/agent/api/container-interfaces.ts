@@ -3,21 +3,26 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { ApiError, attachRefusal, type Backend, type LocalAttachment } from '../../api/index.js';
 import { withoutPrefix } from '../../base/ip-address.js';
-import { overlayResolvConf } from '../../base/resolv-conf.js';
+import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../base/network-sysctls.js';
+import {
+  NAME_SERVER_ADDRESS,
+  overlayResolvConf,
+  withSecondNameServer,
+} from '../../base/resolv-conf.js';
 import { SwarmError } from '../../base/swarm-error.js';
+import { parseUpstreams, usableUpstreams } from '../../dataplane/names/index.js';
 import {
   SHORT_ID_CHARS,
+  type UserContainer,
   type UserContainers,
   type UserPort,
-  userHostNames,
   userNameServers,
+  userSysctls,
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
+import { setNamespaceSysctls } from '../host/namespace-sysctls.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import type { ContainerRecord, ContainerRecords, RequestedNetwork } from './container-records.js';
-
-/** Network modes in which the container uses the host's resolvers instead of the engine's. */
-const DEFAULT_BRIDGE = /^(?:default|bridge|none)$/;
 
 export interface ContainerInterfacesOptions {
   readonly node: SwarmNode;
@@ -49,38 +54,59 @@ export class ContainerInterfaces {
    */
   async create(record: ContainerRecord): Promise<void> {
     const { engine } = this.#options;
-    const { id, sandbox, wishes } = record;
-    if (sandbox === undefined) {
-      const container = await engine.find(id);
-      if (container === undefined || container.pid === 0) return;
-      const netns = `/proc/${container.pid}/ns/net`;
-      const addresses = await this.#attachAll(record, netns);
-      // On user-defined networks the engine's own resolver must stay.
-      if (wishes.length > 0 && DEFAULT_BRIDGE.test(container.networkMode))
-        await this.#replaceResolver(id, container.resolvConfPath);
-      await this.#publishPorts(id, addresses[0], netns);
-      return;
-    }
-    await this.createSandbox(record);
-    const { netns, pid } = await engine.startSandbox(sandbox.name, id);
-    const addresses = await this.#attachAll(record, netns);
+    const { id, sandbox } = record;
+    const container = await engine.find(id);
+    if (container === undefined) return;
+    if (sandbox === undefined) return this.#createInOwnNamespace(record, container);
+    const { name, said, token = id } = sandbox;
+    if (await engine.ensureSandbox(name, token, said)) await this.joinEngineNetworks(record);
+    const started = await engine.startSandbox(name, token);
+    const { netns } = started;
+    if (!container.isAlive) await engine.resetNames(name, said, started);
+    if (!this.#isAttached(id, netns))
+      setNamespaceSysctls(netns, UNPRIVILEGED_SYSCTLS, IPV6_SYSCTLS, userSysctls(said));
+    // Podman's resolver is at the gateway of a bridge, and the engine's file names it.
+    const hasGateway = (await engine.isPodman()) && (await engine.networkNames(name)).length > 0;
+    const servers = hasGateway
+      ? parseUpstreams(await readResolvConf(await engine.find(name)))
+      : usableUpstreams(userNameServers(said));
+    const addresses = await this.#attachAll(record, netns, servers);
     // Add this link after the overlays, so that they take the lower interface numbers.
     await this.#addEgress(record, netns);
-    const names = userHostNames(sandbox.said, id).join(' ');
-    await engine.addHosts(
-      pid,
-      addresses.map((address) => `${address}\t${names}`),
-    );
+    await engine.addAddresses(name, addresses, started);
     await this.#publishPorts(id, addresses[0], netns);
   }
 
-  /** Creates the sandbox, and connects it to the engine's networks that the container requested. */
-  async createSandbox({ id, sandbox }: ContainerRecord): Promise<void> {
+  async #createInOwnNamespace(record: ContainerRecord, container: UserContainer): Promise<void> {
+    if (container.pid === 0) return;
+    const netns = `/proc/${container.pid}/ns/net`;
+    if (!this.#isAttached(record.id, netns))
+      setNamespaceSysctls(netns, IPV6_SYSCTLS, container.sysctls);
+    // The engine writes its file again at each start, and when it connects a network.
+    const current = await readResolvConf(container);
+    const isReplaced = current === withSecondNameServer(current);
+    const before = isReplaced ? (record.resolver?.before ?? '') : current;
+    const servers = container.networkMode === 'none' ? [] : parseUpstreams(before);
+    const addresses = await this.#attachAll(record, netns, [NAME_SERVER_ADDRESS, ...servers]);
+    if (!isReplaced && container.resolvConfPath !== '')
+      await this.#replaceResolver(record.id, container.resolvConfPath, before);
+    await this.#publishPorts(record.id, addresses[0], netns);
+  }
+
+  #isAttached(id: string, netns: string): boolean {
+    return this.attachments(id).some(
+      ({ target }) => target.kind === 'netns' && target.path === netns,
+    );
+  }
+
+  /** Connects a new sandbox to the engine's networks that the container requested. */
+  async joinEngineNetworks({ id, name, sandbox }: ContainerRecord): Promise<void> {
     const { engine } = this.#options;
     if (sandbox === undefined) return;
-    if (!(await engine.ensureSandbox(sandbox.name, id, sandbox.said))) return;
-    for (const [network, endpoint] of Object.entries(sandbox.endpoints))
+    for (const [network, asked] of Object.entries(sandbox.endpoints)) {
+      const endpoint = await engine.namedEndpoint({ id, name }, network, asked);
       await engine.joinEngineNetwork(sandbox.name, network, endpoint);
+    }
   }
 
   /** Removes everything that `create` made, except the resolver configuration. */
@@ -108,19 +134,24 @@ export class ContainerInterfaces {
   }
 
   /** @returns The addresses on all overlays. */
-  async #attachAll(record: ContainerRecord, netns: string): Promise<string[]> {
+  async #attachAll(
+    record: ContainerRecord,
+    netns: string,
+    nameServers: readonly string[],
+  ): Promise<string[]> {
     const addresses: string[] = [];
     for (const network of record.wishes) {
-      const attachment = await this.#attach(record, network, netns);
+      const attachment = await this.#attach(record, network, netns, nameServers);
       addresses.push(...attachment.addresses.map(withoutPrefix));
     }
     return addresses;
   }
 
   async #attach(
-    { id, name, sandbox }: ContainerRecord,
+    { id, name }: ContainerRecord,
     { networkId, networkName, aliases, ip }: RequestedNetwork,
     netns: string,
+    nameServers: readonly string[],
   ): Promise<LocalAttachment> {
     const existing = this.attachments(id).find((one) => one.networkId === networkId);
     if (existing?.target.kind === 'netns' && existing.target.path === netns) return existing;
@@ -133,7 +164,7 @@ export class ContainerInterfaces {
         aliases: [...aliases, id.slice(0, SHORT_ID_CHARS)],
         ...(ip !== undefined && { ip }),
         container: id,
-        ...(sandbox && { nameServers: userNameServers(sandbox.said) }),
+        nameServers,
       });
     } catch (error) {
       throw attachRefusal(networkName, error);
@@ -151,16 +182,17 @@ export class ContainerInterfaces {
     }
   }
 
-  /** Makes the container use the overlays' resolver, which forwards other names to the host's. */
-  async #replaceResolver(id: string, path: string): Promise<void> {
+  /** Makes the container use the overlays' resolver, which forwards other names to the engine's servers. */
+  async #replaceResolver(id: string, path: string, before: string): Promise<void> {
     const { records, log } = this.#options;
     const record = records.get(id);
-    if (record === undefined || record.resolver !== undefined) return;
+    if (record === undefined) return;
     try {
-      const before = await readFile(path, 'utf8');
+      // Release 0.5 wrote such a file, and saved the engine's.
+      const isSaved = record.resolver && before === overlayResolvConf(record.resolver.before);
+      if (!isSaved) records.set({ ...record, resolver: { path, before } });
       // Written in place: the file is bind-mounted into the container.
-      await writeFile(path, overlayResolvConf(before));
-      records.set({ ...record, resolver: { path, before } });
+      await writeFile(path, withSecondNameServer(before));
     } catch (error) {
       const detail = { container: id, error: (error as Error).message };
       log.warn(detail, 'setting the resolver of a container failed');
@@ -190,6 +222,9 @@ export class ContainerInterfaces {
     );
   }
 }
+
+const readResolvConf = (container: UserContainer | undefined) =>
+  readFile(container?.resolvConfPath ?? '', 'utf8').catch(() => '');
 
 /** Checks that fixed ports are free, and chooses a free port where none is given. @throws ApiError */
 async function allocatePorts({ id, name, ports }: ContainerRecord): Promise<UserPort[]> {

@@ -21,6 +21,7 @@ import {
   UserContainers,
   userPorts,
 } from '../../runtime/index.js';
+import { NAMES_FOLDER } from '../host/locations.js';
 import type { Log } from '../host/log.js';
 import { findNetwork } from '../swarm/networks.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
@@ -35,8 +36,8 @@ import { hostPortsOf, localTask } from './local-tasks.js';
 
 /** Id of the task to which a container or sandbox of the engine runtime belongs. */
 const TASK_LABEL = 'com.docker.shoal.task';
-/** Events after which a container's interfaces may have to change. */
-const RELEVANT_EVENTS = /^(?:start|die|destroy|rename)$/;
+/** Events after which a container's interfaces may have to change. Podman says `remove` for `destroy`. */
+const RELEVANT_EVENTS = /^(?:start|die|destroy|remove|rename)$/;
 /** Network modes in which the container shares its namespace. */
 const SHARED_NAMESPACE = /^(?:host$|container:)/;
 const RETRY_MS = 30_000;
@@ -65,6 +66,8 @@ export class EngineNetworks implements ContainerNetworks {
   /** Last operation of each container; operations on one container are serialized. */
   readonly #lastOperations = new Map<string, Promise<unknown>>();
   readonly #retries = new Map<string, NodeJS.Timeout>();
+  /** Sandboxes whose containers are being created, and have no record yet. */
+  readonly #planned = new Set<string>();
   #isClosed = false;
 
   constructor(options: EngineNetworksOptions) {
@@ -74,7 +77,7 @@ export class EngineNetworks implements ContainerNetworks {
       log.error('containers.json is corrupt: containers lose their overlay networks'),
     );
     this.#engine = new UserContainers(
-      { socketPath, owner },
+      { socketPath, owner, namesDir: join(dataDir, NAMES_FOLDER) },
       {
         onConnected: () => void this.#reconcileAll(),
         onEvent: ({ id, action }) => {
@@ -128,27 +131,34 @@ export class EngineNetworks implements ContainerNetworks {
         { code: 'API_CONFLICT' },
         `this node has the maximum of ${CONTAINERS_MAX} containers on overlay networks: remove one first`,
       );
-    const name = `shoal-sandbox.${randomBytes(8).toString('hex')}`;
-    const { container, sandboxOptions, endpoints } = splitCreate(
-      body,
-      name,
-      (ref) => this.overlay(ref) !== undefined,
-    );
-    const ports = userPorts(sandboxOptions);
+    const token = randomBytes(8).toString('hex');
+    const name = `shoal-sandbox.${token}`;
+    const split = splitCreate(body, name, (ref) => this.overlay(ref) !== undefined);
+    const { sandboxOptions: said, endpoints } = split;
+    const ports = userPorts(said);
     if (typeof ports === 'string') throw new ApiError({ code: 'API_BAD_REQUEST' }, ports);
     const wishes = [...overlays.values()];
-    return {
-      body: container,
-      onCreated: (id) =>
-        this.#queue(id, async () => {
-          const created = await this.#engine.find(id);
-          if (created === undefined) return;
-          const sandbox = { name, said: sandboxOptions, endpoints };
-          const record: ContainerRecord = { id, name: created.name, sandbox, ports, wishes };
-          // Saved first: `#reconcileAll` removes sandboxes without a record.
+    return async (send) => {
+      const sandbox = { name, said, endpoints, ...((await this.#engine.isPodman()) && { token }) };
+      this.#planned.add(name);
+      try {
+        const answer = await this.#engine.createContainer(sandbox, split, send);
+        const { Id: id } = (answer.json ?? {}) as ListedParts;
+        const created = id === undefined ? undefined : await this.#engine.find(id);
+        if (created === undefined) {
+          await this.#engine.removeSandbox(name);
+          return answer;
+        }
+        const record = { id: created.id, name: created.name, sandbox, ports, wishes };
+        await this.#queue(record.id, async () => {
           this.#records.set(record);
-          await this.#interfaces.createSandbox(record);
-        }),
+          await this.#engine.ensureSandbox(name, sandbox.token ?? record.id, said);
+          await this.#interfaces.joinEngineNetworks(record);
+        });
+        return answer;
+      } finally {
+        this.#planned.delete(name);
+      }
     };
   }
 
@@ -236,22 +246,40 @@ export class EngineNetworks implements ContainerNetworks {
     return this.#records.get(id)?.sandbox?.name;
   }
 
+  async sandboxEndpoint(id: string, network: string, endpoint: unknown): Promise<unknown> {
+    return this.#engine.namedEndpoint(await this.#mustFind(id), network, endpoint);
+  }
+
+  settle(id: string): Promise<void> {
+    return this.#reconcileLater(id);
+  }
+
   async addToInspect(inspected: unknown): Promise<unknown> {
     const { Id: id, Config: config } = inspected as InspectedParts;
     const record = this.#records.get(id ?? '');
     const task = config?.Labels?.[TASK_LABEL];
     if (record === undefined && task === undefined) return undefined;
     const sandbox = record?.sandbox && (await this.#engine.networkSettings(record.sandbox.name));
-    return shownInspect(inspected, this.#shownOf(inspected, record, task), sandbox);
+    return shownInspect(
+      this.#engine.withoutNameFiles(inspected),
+      this.#shownOf(inspected, record, task),
+      sandbox,
+    );
   }
 
-  addToList(list: readonly unknown[]): readonly unknown[] {
+  async addToList(list: readonly unknown[]): Promise<readonly unknown[]> {
+    const sandboxes = this.#records.size === 0 ? undefined : await this.#engine.sandboxes();
     return list.map((one) => {
       const { Id: id, Labels: labels } = one as ListedParts;
       const record = this.#records.get(id ?? '');
       const task = labels?.[TASK_LABEL];
       if (record === undefined && task === undefined) return one;
-      return shownInList(one, this.#shownOf(one, record, task));
+      const sandbox = sandboxes?.get(record?.sandbox?.name ?? '');
+      return shownInList(
+        this.#engine.withoutNameFiles(one),
+        this.#shownOf(one, record, task),
+        sandbox,
+      );
     });
   }
 
@@ -336,8 +364,12 @@ export class EngineNetworks implements ContainerNetworks {
     for (const { id } of this.#records.all()) await this.#reconcileLater(id);
     try {
       const sandboxes = await this.#engine.sandboxes();
-      const known = new Set(this.#records.all().map(({ sandbox }) => sandbox?.name));
-      for (const name of sandboxes) if (!known.has(name)) await this.#engine.removeSandbox(name);
+      const known = new Set([
+        ...this.#planned,
+        ...this.#records.all().map(({ sandbox }) => sandbox?.name),
+      ]);
+      for (const name of sandboxes.keys())
+        if (!known.has(name)) await this.#engine.removeSandbox(name);
     } catch (error) {
       const detail = { error: (error as Error).message };
       this.#options.log.warn(detail, 'removing unused sandboxes failed');

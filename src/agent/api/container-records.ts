@@ -21,7 +21,13 @@ const containerRecord = z.object({
   name: z.string(),
   /** This is absent if the container was created on the engine's own networks and connected later. */
   sandbox: z
-    .object({ name: z.string(), said: z.object({ config: json, host: json }), endpoints: json })
+    .object({
+      name: z.string(),
+      said: z.object({ config: json, host: json }),
+      endpoints: json,
+      /** Stands for the container's id in a sandbox that was created first. */
+      token: z.string().optional(),
+    })
     .optional(),
   ports,
   /** `ports` as published while the container runs, with port 0 replaced by the allocated one. */

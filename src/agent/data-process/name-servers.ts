@@ -2,6 +2,7 @@ import { randomInt } from 'node:crypto';
 import { closeSync, readFileSync } from 'node:fs';
 import { addCounts } from '../../base/collections.js';
 import type { Logger } from '../../base/logger.js';
+import { SECOND_NAME_SERVER_ADDRESS } from '../../base/resolv-conf.js';
 import {
   type InheritedSockets,
   openTcpListenerInNetns,
@@ -19,6 +20,8 @@ import { currentIdentityOf } from '../host/namespaces.js';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
 
 const DNS_PORT = 53;
+
+const serverKey = (netnsId: string, address: string) => `${netnsId} ${address}`;
 
 /** Totals over all resolvers of this node since the proxy process started. */
 export interface NameTotals {
@@ -54,13 +57,15 @@ export interface NamespaceNames {
   readonly hasUpstreams: boolean;
   /** The `--dns` of the task or container; read when the resolver opens. */
   readonly requested: readonly string[];
+  /** A resolver also listens at `SECOND_NAME_SERVER_ADDRESS`. */
+  readonly hasSecondAddress?: boolean;
 }
 
 /** Keeps one resolver at 127.0.0.11 in each attached namespace, from its first attachment to its last. */
 export class NameServers {
   readonly #log: Logger;
   readonly #inherited: InheritedSockets;
-  /** Maps the identity of a namespace to its resolver. The promise resolves to `undefined` if opening failed. */
+  /** Maps a `serverKey` to its resolver. The promise resolves to `undefined` if opening failed. */
   readonly #servers = new Map<string, Promise<NameServer | undefined>>();
   readonly #open = new Map<string, NameServer>();
   readonly #withUpstreams = new Set<string>();
@@ -75,23 +80,37 @@ export class NameServers {
 
   /** Opens or updates the resolver of the namespace with this identity; `undefined` closes it. */
   set(id: string, namespace: NamespaceNames | undefined): void {
-    const opening = this.#servers.get(id);
-    if (namespace?.hasUpstreams) this.#withUpstreams.add(id);
-    else this.#withUpstreams.delete(id);
+    const requested =
+      namespace?.requested.filter((one) => one !== SECOND_NAME_SERVER_ADDRESS) ?? [];
+    const first = namespace && { ...namespace, requested: usableUpstreams(requested) };
+    this.#setAt(id, NAME_SERVER_ADDRESS, first);
+    // The resolver at the first address, Docker's or ours, knows the further servers.
+    const second =
+      first && requested.includes(NAME_SERVER_ADDRESS)
+        ? { ...first, requested: [NAME_SERVER_ADDRESS] }
+        : first;
+    this.#setAt(id, SECOND_NAME_SERVER_ADDRESS, first?.hasSecondAddress ? second : undefined);
+  }
+
+  #setAt(id: string, address: string, namespace: NamespaceNames | undefined): void {
+    const key = serverKey(id, address);
+    const opening = this.#servers.get(key);
+    if (namespace?.hasUpstreams) this.#withUpstreams.add(key);
+    else this.#withUpstreams.delete(key);
     if (namespace === undefined) {
-      const open = this.#open.get(id);
-      this.#servers.delete(id);
-      this.#open.delete(id);
+      const open = this.#open.get(key);
+      this.#servers.delete(key);
+      this.#open.delete(key);
       // Close it at once if possible, because the next update may open it again.
       if (open !== undefined) void this.#close(open);
       else void opening?.then((server) => this.#close(server));
     } else if (opening === undefined) {
       this.reloadUpstreams();
-      this.#servers.set(id, this.#openServer(id, namespace));
+      this.#servers.set(key, this.#openServer(id, address, namespace));
     } else {
       void opening.then((server) => {
         server?.setNames(namespace.names);
-        server?.setUpstreams(this.#upstreamsOf(id));
+        server?.setUpstreams(this.#upstreamsOf(key));
       });
     }
   }
@@ -101,8 +120,8 @@ export class NameServers {
     const before = this.#upstreams;
     this.#upstreams = hostUpstreams();
     if (before.join() === this.#upstreams.join()) return;
-    for (const [id, opening] of this.#servers)
-      void opening.then((server) => server?.setUpstreams(this.#upstreamsOf(id)));
+    for (const [key, opening] of this.#servers)
+      void opening.then((server) => server?.setUpstreams(this.#upstreamsOf(key)));
   }
 
   /** Resolves when each namespace passed to `set` has its resolver, or opening it has failed. */
@@ -132,8 +151,8 @@ export class NameServers {
     await Promise.all(servers.map(async (server) => this.#close(await server)));
   }
 
-  #upstreamsOf(id: string): readonly string[] {
-    return this.#withUpstreams.has(id) ? this.#upstreams : [];
+  #upstreamsOf(key: string): readonly string[] {
+    return this.#withUpstreams.has(key) ? this.#upstreams : [];
   }
 
   async #close(server: NameServer | undefined): Promise<void> {
@@ -142,8 +161,12 @@ export class NameServers {
     await server.close();
   }
 
-  #openSockets(id: string, netns: string | undefined): { udpFd: number; tcpFd: number } {
-    const at = [NAME_SERVER_ADDRESS, DNS_PORT] as const;
+  #openSockets(
+    id: string,
+    address: string,
+    netns: string | undefined,
+  ): { udpFd: number; tcpFd: number } {
+    const at = [address, DNS_PORT] as const;
     const udpFd = this.#inherited.take(id, 'udp', ...at)?.fd ?? openUdpInNetns(netns, ...at);
     try {
       const tcpFd =
@@ -157,21 +180,23 @@ export class NameServers {
 
   async #openServer(
     id: string,
+    address: string,
     { netns, names, requested }: NamespaceNames,
   ): Promise<NameServer | undefined> {
     // The namespace may have been deleted since the agent saw it.
     if (currentIdentityOf(netns) !== id) return undefined;
     try {
+      const key = serverKey(id, address);
       const seed = randomInt(2 ** 32);
       const server = await NameServer.open({
-        ...this.#openSockets(id, netns),
+        ...this.#openSockets(id, address, netns),
         names,
-        upstreams: this.#upstreamsOf(id),
-        requested: requestedIn(netns, usableUpstreams(requested)),
+        upstreams: this.#upstreamsOf(key),
+        requested: requestedIn(netns, requested),
         seed,
         log: this.#log,
       });
-      if (this.#servers.has(id)) this.#open.set(id, server);
+      if (this.#servers.has(key)) this.#open.set(key, server);
       return server;
     } catch (error) {
       // The namespace's networks work without names.

@@ -6,6 +6,7 @@ import { listNamedDevices } from '../../base/devices.js';
 import { readRoutedPort } from '../../base/http-routes.js';
 import { oncePerTick } from '../../base/io/once-per-tick.js';
 import type { Throttle } from '../../base/io/throttle.js';
+import { NAME_SERVER_ADDRESS } from '../../base/resolv-conf.js';
 import { isTerminal } from '../../base/service-model.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
@@ -763,12 +764,14 @@ export class ActiveSwarm {
     return this.hasEgress(networkIds) ? networkIds.length : undefined;
   }
 
-  #nameServersOf(attachmentId: string, taskId: string | undefined): readonly string[] {
+  #nameServersOf(attachmentId: string, taskId: string | undefined) {
     const saved =
       this.attachments.list().find((one) => one.saved.id === attachmentId)?.saved ??
       this.#options.state.attachments.find(({ id }) => id === attachmentId);
+    if (saved?.container !== undefined)
+      return { requested: saved.nameServers ?? [NAME_SERVER_ADDRESS], hasSecondAddress: true };
     const task = this.#assignments.tasks.find(({ id }) => id === taskId);
-    return saved?.nameServers ?? task?.spec.container.dns?.nameservers ?? [];
+    return { requested: saved?.nameServers ?? task?.spec.container.dns?.nameservers ?? [] };
   }
 
   #readLog(...query: Parameters<ReadTaskLog>): ReturnType<ReadTaskLog> {

@@ -10,6 +10,7 @@ import {
   type OwnerState,
 } from '../../dataplane/overlay/index.js';
 import type { DataClient } from '../data-process/client.js';
+import type { RowTypes } from '../data-process/rows.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Attachment } from '../network/attachment.js';
 import type { Attachments } from '../network/attachments.js';
@@ -53,8 +54,11 @@ export interface TablePublisherOptions {
   readonly dataplane: Pick<NodeDataplane, 'publish'>;
   /** `ingress.flush` sends the rows that are set here. */
   readonly data: Pick<DataClient, 'set'>;
-  /** The `--dns` of a container or task. */
-  readonly nameServersOf: (attachmentId: string, taskId: string | undefined) => readonly string[];
+  /** The settings of the resolver that a container or task decides. */
+  readonly nameServersOf: (
+    attachmentId: string,
+    taskId: string | undefined,
+  ) => Pick<RowTypes['resolvers'], 'requested' | 'hasSecondAddress'>;
   readonly paths: Pick<NodePaths, 'adapt' | 'noteRecord'>;
   readonly ingress: Pick<NodeIngress, 'update' | 'flush'>;
   readonly checks: Pick<NodeChecks, 'update'>;
@@ -402,7 +406,7 @@ export class TablePublisher {
         networks: networkIds.flatMap((each) => this.#joined.get(each)?.names ?? []),
         serviceId: first.record.service?.id,
         hasUpstreams: !areInternal(assignments(), networkIds),
-        requested: nameServersOf(ids[0] ?? '', first.record.service?.taskId),
+        ...nameServersOf(ids[0] ?? '', first.record.service?.taskId),
       },
     );
   }

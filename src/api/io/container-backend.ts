@@ -83,13 +83,10 @@ export interface EngineAnswer {
   readonly json: unknown;
 }
 
-/** A container that starts with interfaces on overlays. */
-export interface ContainerPlan {
-  /** The create request for the engine, instead of the client's. */
-  readonly body: unknown;
-  /** Called after the engine has created the container. */
-  onCreated(containerId: string): Promise<void>;
-}
+/** Creates a container that starts with interfaces on overlays. `send` passes a create request to the engine. */
+export type ContainerPlan = (
+  send: (body: unknown) => Promise<EngineAnswer>,
+) => Promise<EngineAnswer>;
 
 /** Connects the engine's containers to the swarm's overlays. Rejects with an ApiError in Docker's words. */
 export interface ContainerNetworks {
@@ -112,8 +109,12 @@ export interface ContainerNetworks {
    * connected to the sandbox.
    */
   sandboxOf(containerId: string): string | undefined;
+  /** Adds the container's names to the `EndpointConfig` of its sandbox on one of the engine's networks. */
+  sandboxEndpoint(containerId: string, network: string, endpoint: unknown): Promise<unknown>;
+  /** Resolves when sandbox, interfaces and names have followed a change that the engine made to the container. */
+  settle(containerId: string): Promise<void>;
   /** Adds overlays to an inspected container; `undefined` if it has none. */
   addToInspect(inspected: unknown): Promise<unknown>;
-  /** Adds overlays to the entries of a container list. */
-  addToList(list: readonly unknown[]): readonly unknown[];
+  /** Adds overlays and the networks of sandboxes to the entries of a container list. */
+  addToList(list: readonly unknown[]): Promise<readonly unknown[]>;
 }

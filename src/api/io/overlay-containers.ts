@@ -1,5 +1,6 @@
 import { CONTAINER_FILTERS, parseFilters } from '../core/filters.js';
 import { connectRequest, requestedEndpoints } from '../wire/engine-json.js';
+import { asList, asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
 import { type Call, empty, json, type Method, type Reply } from './call.js';
 import type { ContainerNetworks, EngineAnswer } from './container-backend.js';
@@ -8,10 +9,13 @@ import { requestJson, type Upstream } from './upstream.js';
 const CREATE = /^(?:\/v[\d.]+)?\/containers\/create(?:\?|$)/;
 const CONTAINER = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)\/(start|restart|json)(?:\?|$)/;
 const NETWORK = /^(?:\/v[\d.]+)?\/networks\/([^/?]+)\/(connect|disconnect)(?:\?|$)/;
+const REMOVAL = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)(?:\?|$)/;
 const LIST = /^(?:\/v[\d.]+)?\/containers\/json(?:\?|$)/;
 
 /** Interface names tried until the engine finds a free one. */
 const NAMES_TRIED_MAX = 32;
+/** The engine may have to delete large volumes. */
+const REMOVAL_MS_MAX = 3_600_000;
 
 /** `pass`: forward the request to the engine, with the body that was read. `undefined`: forward it unread. */
 export type Served = Reply | { readonly kind: 'pass'; readonly body: unknown } | undefined;
@@ -26,6 +30,7 @@ export class OverlayContainers {
 
   async serve(method: Method, call: Call, engine: Upstream): Promise<Served> {
     if (method === 'POST' && CREATE.test(call.url)) return this.#create(call, engine);
+    if (method === 'DELETE') return this.#remove(call, engine);
     const [, network = '', change] = NETWORK.exec(call.url) ?? [];
     if (method === 'POST' && change !== undefined)
       return this.#change(decodeURIComponent(network), change === 'connect', call, engine);
@@ -42,25 +47,37 @@ export class OverlayContainers {
     );
   }
 
-  /** The engine's containers with their overlays. Applies `network` filters that name overlays. */
+  /** The engine's containers with their overlays. The filter `network` also matches overlays and the networks of sandboxes. */
   async list(call: Call, engine: Upstream): Promise<EngineAnswer> {
     const filters = LIST.test(call.url) ? call.query.get('filters') : null;
     const wanted = filters === null ? undefined : networksOf(filters);
-    const overlays = wanted?.refs.map((ref) => this.#networks.overlay(ref)?.name);
-    if (wanted === undefined || overlays === undefined || overlays.includes(undefined)) {
+    if (wanted === undefined) {
       const { status, json: list } = await requestJson(engine, { path: call.url });
-      return { status, json: Array.isArray(list) ? this.#networks.addToList(list) : list };
+      return { status, json: Array.isArray(list) ? await this.#networks.addToList(list) : list };
     }
+    const isLocal = wanted.refs.some((ref) => this.#networks.overlay(ref) === undefined);
+    const direct = isLocal ? (await requestJson(engine, { path: call.url })).json : [];
+    const ids = new Set(asList(direct).map((one) => asObject(one)['Id']));
     const query = new URLSearchParams(call.query);
     query.set('filters', JSON.stringify(wanted.others));
     const path = `${call.url.split('?')[0]}?${query}`;
     const { status, json: list } = await requestJson(engine, { path });
     if (!Array.isArray(list)) return { status, json: list };
-    const matching = this.#networks.addToList(list).filter((one) => {
-      const { NetworkSettings: settings } = one as ListedNetworks;
-      return overlays.some((name) => settings?.Networks?.[name ?? ''] !== undefined);
-    });
+    const refs = wanted.refs.map((ref) => this.#networks.overlay(ref)?.name ?? ref);
+    const matching = (await this.#networks.addToList(list)).filter(
+      (one) => ids.has(asObject(one)['Id']) || refs.some((ref) => isOnNetwork(one, ref)),
+    );
     return { status, json: matching };
+  }
+
+  /** Answers when the sandbox is gone too, because the client may remove the container's networks next. */
+  async #remove({ url: path }: Call, engine: Upstream): Promise<Served> {
+    const ref = REMOVAL.exec(path)?.[1];
+    const id = ref && (await this.#networks.find(decodeURIComponent(ref)));
+    if (!id) return undefined;
+    const answer = await requestJson(engine, { method: 'DELETE', path, timeoutMs: REMOVAL_MS_MAX });
+    await this.#networks.settle(id);
+    return answered(answer);
   }
 
   async #create(call: Call, engine: Upstream): Promise<Served> {
@@ -68,10 +85,7 @@ export class OverlayContainers {
     const plan = this.#networks.plan(body, requestedEndpoints(body));
     if (plan === undefined) return { kind: 'pass', body };
     const path = call.url;
-    const answer = await requestJson(engine, { method: 'POST', path, json: plan.body });
-    const { Id: id } = (answer.json ?? {}) as { readonly Id?: unknown };
-    if (answer.status === 201 && typeof id === 'string') await plan.onCreated(id);
-    return answered(answer);
+    return answered(await plan((json) => requestJson(engine, { method: 'POST', path, json })));
   }
 
   async #inspect(call: Call, engine: Upstream): Promise<Served> {
@@ -95,20 +109,29 @@ export class OverlayContainers {
       return empty(200);
     }
     const id = await this.#networks.find(container);
-    const sandbox = id === undefined ? undefined : this.#networks.sandboxOf(id);
-    if (sandbox === undefined) return { kind: 'pass', body };
+    if (id === undefined) return { kind: 'pass', body };
+    const sandbox = this.#networks.sandboxOf(id);
+    const asked = asObject(body)['EndpointConfig'];
     // In the engine, the network namespace belongs to the sandbox.
+    const ofSandbox = sandbox && {
+      Container: sandbox,
+      ...(isConnect && {
+        EndpointConfig: await this.#networks.sandboxEndpoint(id, network, asked),
+      }),
+    };
     const send = (path: string, name: string) =>
       requestJson(engine, {
         method: 'POST',
         path: path.replace(/\/networks\/[^/]+\//, `/networks/${encodeURIComponent(name)}/`),
-        json: { ...(body as object), Container: sandbox },
+        json: { ...(body as object), ...ofSandbox },
       });
-    if (isConnect) await send(call.url.replace(/\/connect(?=\?|$)/, '/disconnect'), 'none');
+    if (isConnect && sandbox)
+      await send(call.url.replace(/\/connect(?=\?|$)/, '/disconnect'), 'none');
     let answer = await send(call.url, network);
     // The engine numbers interfaces (eth0, …) without regard to ours, and tries the next on each attempt.
     for (let tries = 1; tries < NAMES_TRIED_MAX && isNameTaken(answer); tries++)
       answer = await send(call.url, network);
+    await this.#networks.settle(id);
     return answered(answer);
   }
 }
@@ -116,8 +139,14 @@ export class OverlayContainers {
 const isNameTaken = ({ status, json: value }: EngineAnswer) =>
   status >= 500 && /"eth\d+": file exists/.test(String((value as { message?: unknown })?.message));
 
-interface ListedNetworks {
-  readonly NetworkSettings?: { readonly Networks?: Readonly<Record<string, unknown>> };
+/** @param ref A network's name, or the beginning of its id. */
+function isOnNetwork(listed: unknown, ref: string): boolean {
+  const networks = asObject(asObject(asObject(listed)['NetworkSettings'])['Networks']);
+  return Object.entries(networks).some(([name, endpoint]) => {
+    // Podman 4 gives the name as the id.
+    const id = String(asObject(endpoint)['NetworkID'] ?? '');
+    return name === ref || (id !== name && id.startsWith(ref));
+  });
 }
 
 const answered = ({ status, json: value }: EngineAnswer): Reply =>

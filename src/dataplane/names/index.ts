@@ -1,9 +1,10 @@
 /** The resolver that tasks see at 127.0.0.11: names of their networks, and the host's upstreams. */
 
+export { NAME_SERVER_ADDRESS } from '../../base/resolv-conf.js';
 export { NameDirectory, NameView } from './core/name-directory.js';
 export { type NameEntry, NameIndex, type Names, type NameTable } from './core/name-table.js';
 export type { NamedEndpoint, NamedService } from './core/service-names.js';
-export { NAME_SERVER_ADDRESS, parseUpstreams, usableUpstreams } from './core/upstreams.js';
+export { parseUpstreams, usableUpstreams } from './core/upstreams.js';
 export {
   NameServer,
   type NameServerConfig,

@@ -1,5 +1,5 @@
 /** The contents of `/etc/hosts` and `/etc/resolv.conf`, for every runtime. */
-import { resolverOptions, searchLines } from '../../base/resolv-conf.js';
+import { NAME_SERVER_ADDRESS, resolverOptions, searchLines } from '../../base/resolv-conf.js';
 import type { ContainerSpec } from '../../base/service-model.js';
 import type { RuntimeTask } from './runtime.js';
 import { rejected } from './runtime-error.js';
@@ -39,7 +39,7 @@ export function resolvConfOf({ container, network }: NameSettings, hostConf: str
   const hostLines = (keyword: string) =>
     hostConf.split('\n').filter((line) => line.split(/\s/, 1)[0] === keyword);
   // The resolver forwards to the requested servers.
-  const servers = network === 'resolver' ? ['127.0.0.11'] : nameservers;
+  const servers = network === 'resolver' ? [NAME_SERVER_ADDRESS] : nameservers;
   const options = network === 'resolver' ? resolverOptions(asked) : asked;
   return [
     ...(servers.length > 0 ? servers.map((one) => `nameserver ${one}`) : hostLines('nameserver')),

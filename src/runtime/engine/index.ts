@@ -15,7 +15,7 @@ export {
   shownInspect,
   splitCreate,
   type UserPort,
-  userHostNames,
   userNameServers,
   userPorts,
+  userSysctls,
 } from './wire/user-container.js';

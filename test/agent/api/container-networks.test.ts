@@ -84,7 +84,7 @@ t.test("shows a task's first network instead of its hidden sandbox", async (t) =
   const shown = async (task: string, NetworkMode: string) => {
     const Labels = { 'com.docker.shoal.task': task };
     const container = { Id: 'c1', Labels, Config: { Labels }, HostConfig: { NetworkMode } };
-    const [listed] = networks.addToList([container]);
+    const [listed] = await networks.addToList([container]);
     const inspected = await networks.addToInspect(container);
     return [listed, inspected].map(
       (one) => (one as typeof container | undefined)?.HostConfig.NetworkMode,
@@ -92,7 +92,9 @@ t.test("shows a task's first network instead of its hidden sandbox", async (t) =
   };
   t.same(await shown('task1', 'container:0123'), ['mesh', 'mesh']);
   const Labels = { 'com.docker.shoal.task': 'task1' };
-  const [listed] = networks.addToList([{ Labels, HostConfig: { NetworkMode: 'container:0' } }]);
+  const [listed] = await networks.addToList([
+    { Labels, HostConfig: { NetworkMode: 'container:0' } },
+  ]);
   t.match(listed, { Ports: [{ PrivatePort: 80, PublicPort: 8080, Type: 'tcp' }, { IP: '::' }] });
   t.equal((listed as { Ports: unknown[] }).Ports.length, 2, 'those of publish mode host');
   t.same(await shown('task2', 'container:0123'), ['default', 'default']);

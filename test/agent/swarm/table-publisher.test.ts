@@ -99,7 +99,7 @@ function open(t: Test, inputs: Inputs) {
     attachments: { list: () => [...inputs.attachments.values()] },
     dataplane: { publish: (change) => changes.push(change) },
     inherited: () => inputs.inherited,
-    nameServersOf: () => [],
+    nameServersOf: () => ({ requested: [] }),
     data: {
       set: (table, key, row) => {
         const change = rows.apply(JSON.parse(JSON.stringify({ table, key, row })));

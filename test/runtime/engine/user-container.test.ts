@@ -48,8 +48,8 @@ t.test('splits a container request between the container and its sandbox', async
     Labels: { 'com.docker.shoal.sandbox': id },
     HostConfig: {
       NetworkMode: 'none',
-      Dns: ['127.0.0.11', '10.0.0.1'],
-      DnsOptions: ['ndots:0'],
+      Dns: ['127.0.0.12'],
+      DnsOptions: ['attempts:2'],
       ExtraHosts: ['db:10.0.0.9'],
       Sysctls: { 'net.core.somaxconn': '9' },
     },

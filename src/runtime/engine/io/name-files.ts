@@ -55,6 +55,20 @@ export class NameFiles {
     await writeFile(join(folder, 'resolv.conf'), resolvConfOf(settings, hostConf));
   }
 
+  /**
+   * Adds the missing lines of a running container's own addresses, and keeps what the container has written. The engine's
+   * file gets them too, for a container that was created without the agent's.
+   */
+  async addAddresses(name: string, addresses: readonly string[], sandbox: Sandbox): Promise<void> {
+    const lines = addresses.map((one) => `${one}\t${ownNames(sandbox.hostname).join(' ')}`);
+    for (const path of [join(this.root, name, 'hosts'), engineHostsPath(sandbox)].filter(
+      existsSync,
+    )) {
+      const present = new Set((await readOptional(path)).split('\n'));
+      for (const line of lines) if (!present.has(line)) await appendFile(path, `${line}\n`);
+    }
+  }
+
   async remove(name: string): Promise<void> {
     await rm(join(this.root, name), { recursive: true, force: true });
   }

@@ -1,10 +1,24 @@
-import { readFile, writeFile } from 'node:fs/promises';
 import * as z from 'zod';
+import { podmanJson } from '../wire/container-json.js';
 import { inspectJson, listJson } from '../wire/inspect-json.js';
-import { type SandboxOptions, USER_OWNER_LABEL, userSandboxJson } from '../wire/user-container.js';
+import {
+  type SandboxOptions,
+  SHORT_ID_CHARS,
+  type SplitCreate,
+  USER_OWNER_LABEL,
+  userFileSystem,
+  userHostname,
+  userNames,
+  userSandboxJson,
+  userSysctls,
+  withAliases,
+  withFiles,
+  withoutFilesOf,
+} from '../wire/user-container.js';
 import { EngineClient, EngineError, type EngineSocket, WORK_MS_MAX } from './engine-client.js';
 import { type EngineEvent, EngineEvents } from './engine-events.js';
 import { Images, SANDBOX_IMAGE } from './images.js';
+import { NameFiles } from './name-files.js';
 import { type Sandbox, startSandbox } from './sandbox.js';
 
 export interface UserContainer {
@@ -14,9 +28,11 @@ export interface UserContainer {
   readonly isAlive: boolean;
   readonly pid: number;
   readonly networkMode: string;
+  readonly sysctls: Readonly<Record<string, string>>;
   readonly autoRemove: boolean;
   /** The engine tried to apply its restart policy while the sandbox was stopped, as after the engine's own start. */
   readonly awaitsSandbox: boolean;
+  /** The engine's file; empty if there is none, or the user has mounted another. */
   readonly resolvConfPath: string;
   readonly labels: Readonly<Record<string, string>>;
 }
@@ -24,6 +40,8 @@ export interface UserContainer {
 export interface UserContainersConfig {
   readonly socketPath: EngineSocket;
   readonly owner: string;
+  /** Folder for the containers' `hosts` and `resolv.conf`. */
+  readonly namesDir: string;
 }
 
 export interface UserContainersListener {
@@ -35,13 +53,17 @@ export interface UserContainersListener {
 const userInspect = inspectJson.extend({
   HostConfig: z.object({
     NetworkMode: z.string().default(''),
+    Sysctls: z.record(z.string(), z.string()).nullish(),
     AutoRemove: z.boolean().default(false),
     RestartPolicy: z.object({ Name: z.string() }).nullish(),
   }),
+  Mounts: z.array(z.object({ Destination: z.string() })).nullish(),
   ResolvConfPath: z.string().default(''),
 });
 
 const settingsJson = z.object({ NetworkSettings: z.unknown() });
+const sandboxesJson = z.array(listJson.element.extend({ NetworkSettings: z.unknown().optional() }));
+const networkJson = z.object({ Name: z.string() });
 
 /**
  * Connects containers that users create through the engine's API to overlay networks. Like a task, each has a sandbox,
@@ -51,12 +73,17 @@ export class UserContainers {
   readonly #owner: string;
   readonly #client: EngineClient;
   readonly #images: Images;
+  readonly #names: NameFiles;
   readonly #events: EngineEvents;
 
-  constructor({ socketPath, owner }: UserContainersConfig, listener: UserContainersListener) {
+  constructor(
+    { socketPath, owner, namesDir }: UserContainersConfig,
+    listener: UserContainersListener,
+  ) {
     this.#owner = owner;
     this.#client = new EngineClient(socketPath);
     this.#images = new Images(this.#client, { prefersLocalImages: true });
+    this.#names = new NameFiles(namesDir);
     this.#events = new EngineEvents(this.#client, {
       onConnected: () => listener.onConnected(),
       onEvent: (event) => listener.onEvent(event),
@@ -84,11 +111,14 @@ export class UserContainers {
         isAlive: found.State.Running || found.State.Status === 'restarting',
         pid: found.State.Pid,
         networkMode: found.HostConfig.NetworkMode,
+        sysctls: found.HostConfig.Sysctls ?? {},
         autoRemove: found.HostConfig.AutoRemove,
         awaitsSandbox:
           (found.HostConfig.RestartPolicy?.Name || 'no') !== 'no' &&
           found.State.Error.includes('cannot join network'),
-        resolvConfPath: found.ResolvConfPath,
+        resolvConfPath: found.Mounts?.some((one) => one.Destination === '/etc/resolv.conf')
+          ? ''
+          : found.ResolvConfPath,
         labels: found.Config.Labels,
       };
     } catch (error) {
@@ -97,30 +127,64 @@ export class UserContainers {
     }
   }
 
+  isPodman(): Promise<boolean> {
+    return this.#client.isPodman();
+  }
+
+  /**
+   * Creates a container that joins the sandbox `name`, with the agent's name files if the engine can see them.
+   *
+   * @param token Set for podman, which requires the sandbox to exist: it stands for the container's id.
+   * @param send Sends the request to the engine.
+   */
+  async createContainer<Answer extends { readonly status: number; readonly json: unknown }>(
+    { name, token }: { readonly name: string; readonly token?: string | undefined },
+    { container, sandboxOptions: options }: SplitCreate,
+    send: (body: unknown) => Promise<Answer>,
+  ): Promise<Answer> {
+    let body = container;
+    if (token !== undefined) {
+      await this.ensureSandbox(name, token, options);
+      body = podmanJson(body, userHostname(options, token), userSysctls(options));
+    }
+    const { targets, isWritable } = userFileSystem(body);
+    const answer = await send(withFiles(body, await this.#names.create(name, targets, isWritable)));
+    const isUnseen =
+      answer.status >= 400 && JSON.stringify(answer.json ?? '').includes(this.#names.root);
+    return isUnseen ? send(body) : answer;
+  }
+
+  withoutNameFiles(container: unknown): unknown {
+    return withoutFilesOf(this.#names.root, container);
+  }
+
   /** @returns `false` if the sandbox existed already. */
   async ensureSandbox(
     name: string,
     containerId: string,
     options: SandboxOptions,
   ): Promise<boolean> {
+    if ((await this.find(name)) !== undefined) return false;
     await this.#images.ensureSandbox();
-    try {
-      await this.#client.act({
-        method: 'POST',
-        path: '/containers/create',
-        query: { name },
-        json: userSandboxJson(options, {
-          id: containerId,
-          owner: this.#owner,
-          image: SANDBOX_IMAGE,
-        }),
-        msMax: WORK_MS_MAX,
-      });
-      return true;
-    } catch (error) {
-      if (error instanceof EngineError && error.status === 409) return false;
-      throw error;
-    }
+    const isPodman = await this.isPodman();
+    const of = { id: containerId, owner: this.#owner, image: SANDBOX_IMAGE, isPodman };
+    await this.#client.act({
+      method: 'POST',
+      path: '/containers/create',
+      query: { name },
+      json: userSandboxJson(options, of),
+      msMax: WORK_MS_MAX,
+    });
+    if (isPodman)
+      for (const network of await this.networkNames(name))
+        await this.leaveEngineNetwork(name, network);
+    return true;
+  }
+
+  /** Returns the engine's networks of a sandbox. */
+  async networkNames(name: string): Promise<string[]> {
+    const settings = (await this.networkSettings(name)) as { Networks?: object } | undefined;
+    return Object.keys(settings?.Networks ?? {});
   }
 
   /** `NetworkSettings` of a sandbox from the engine; `undefined` if it cannot be inspected. */
@@ -136,13 +200,18 @@ export class UserContainers {
     return startSandbox(this.#client, name, containerId);
   }
 
-  /** Adds lines to `/etc/hosts` of a running sandbox, which its container shares. */
-  async addHosts(pid: number, lines: readonly string[]): Promise<void> {
-    // Only Shoal's own program runs in the sandbox, so no symbolic link can redirect this path.
-    const path = `/proc/${pid}/root/etc/hosts`;
-    const before = await readFile(path, 'utf8');
-    const missing = lines.filter((line) => !before.split('\n').includes(line));
-    if (missing.length > 0) await writeFile(path, `${before}${missing.join('\n')}\n`);
+  /** Writes the name files anew, as an engine does before each start. */
+  async resetNames(name: string, options: SandboxOptions, sandbox: Sandbox): Promise<void> {
+    await this.#names.create(name, [], true);
+    await this.#names.write(
+      name,
+      { network: 'resolver', hosts: [], container: userNames(options) },
+      sandbox,
+    );
+  }
+
+  addAddresses(name: string, addresses: readonly string[], sandbox: Sandbox): Promise<void> {
+    return this.#names.addAddresses(name, addresses, sandbox);
   }
 
   async stopSandbox(name: string): Promise<void> {
@@ -150,8 +219,24 @@ export class UserContainers {
   }
 
   async removeSandbox(name: string): Promise<void> {
+    // Podman would wait 10 s for a sandbox, which ignores SIGTERM.
+    await this.stopSandbox(name);
     const query = { force: '1' };
     await this.#quietly({ method: 'DELETE', path: `/containers/${name}`, query }, [404, 409]);
+    await this.#names.remove(name);
+  }
+
+  /** Returns the settings with which a sandbox answers to its container's names on one of the engine's networks. */
+  async namedEndpoint(
+    { id, name }: Pick<UserContainer, 'id' | 'name'>,
+    network: string,
+    endpoint: unknown,
+  ): Promise<unknown> {
+    const path = `/networks/${encodeURIComponent(network)}`;
+    const found = await this.#client.call(networkJson, { path }).catch(() => undefined);
+    // The default bridge has no names, and refuses aliases.
+    if (found === undefined || found.Name === 'bridge') return endpoint;
+    return withAliases(endpoint, [name, id.slice(0, SHORT_ID_CHARS)]);
   }
 
   /** Connects a sandbox to one of the engine's own networks. */
@@ -171,14 +256,16 @@ export class UserContainers {
     await this.#quietly({ method: 'POST', path, json }, [403, 404, 409, 500]);
   }
 
-  /** Names of all sandboxes of this agent. */
-  async sandboxes(): Promise<readonly string[]> {
+  /** Maps the name of each sandbox of this agent to its `NetworkSettings`. */
+  async sandboxes(): Promise<ReadonlyMap<string, unknown>> {
     const filters = JSON.stringify({ label: [`${USER_OWNER_LABEL}=${this.#owner}`] });
-    const found = await this.#client.call(listJson, {
+    const found = await this.#client.call(sandboxesJson, {
       path: '/containers/json',
       query: { all: '1', filters },
     });
-    return found.map(({ Id, Names }) => Names[0]?.replace(/^\//, '') ?? Id);
+    return new Map(
+      found.map((one) => [one.Names[0]?.replace(/^\//, '') ?? one.Id, one.NetworkSettings]),
+    );
   }
 
   async startContainer(id: string): Promise<void> {

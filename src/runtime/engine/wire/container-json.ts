@@ -3,7 +3,7 @@ import {
   type Sysctls,
   UNPRIVILEGED_SYSCTLS,
 } from '../../../base/network-sysctls.js';
-import { resolverOptions } from '../../../base/resolv-conf.js';
+import { NAME_SERVER_ADDRESS, resolverOptions } from '../../../base/resolv-conf.js';
 import type { ContainerSpec, HealthConfig, Mount, Resources } from '../../../base/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 
@@ -138,7 +138,7 @@ function namesJson({ container, network, hosts }: RuntimeTask, hostname: string 
   // The resolver forwards to the requested servers.
   const hasResolver = network === 'resolver';
   return {
-    Dns: hasResolver ? ['127.0.0.11'] : dns?.nameservers,
+    Dns: hasResolver ? [NAME_SERVER_ADDRESS] : dns?.nameservers,
     DnsSearch: dns?.search,
     DnsOptions: hasResolver ? resolverOptions(dns?.options ?? []) : dns?.options,
     ExtraHosts: [

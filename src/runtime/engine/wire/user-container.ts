@@ -1,6 +1,6 @@
-import { isNetworkSysctl } from '../../../base/network-sysctls.js';
-import { resolverOptions } from '../../../base/resolv-conf.js';
-import { ownNames, SANDBOX_LABEL } from './container-json.js';
+import { isNetworkSysctl, type Sysctls } from '../../../base/network-sysctls.js';
+import { SECOND_NAME_SERVER_ADDRESS } from '../../../base/resolv-conf.js';
+import { fileJson, SANDBOX_LABEL, type TaskFile } from './container-json.js';
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -76,7 +76,12 @@ export function splitCreate(
 /** Body of `POST /containers/create` for the sandbox of a user's container. */
 export function userSandboxJson(
   { config, host }: SandboxOptions,
-  of: { readonly id: string; readonly owner: string; readonly image: string },
+  of: {
+    readonly id: string;
+    readonly owner: string;
+    readonly image: string;
+    readonly isPodman?: boolean;
+  },
 ): Json {
   const sysctls = Object.entries(objectOf(host['Sysctls'])).filter(([name]) =>
     isNetworkSysctl(name),
@@ -85,14 +90,20 @@ export function userSandboxJson(
     Image: of.image,
     // Identifies the process in /proc even if its PID is reused.
     Cmd: [of.id],
-    Hostname: config['Hostname'] || of.id.slice(0, SHORT_ID_CHARS),
+    Hostname: userHostname({ config, host }, of.id),
     Domainname: config['Domainname'] ?? '',
     Labels: { [SANDBOX_LABEL]: of.id, [USER_OWNER_LABEL]: of.owner },
     HostConfig: {
-      NetworkMode: 'none',
-      // The engine needs the user's servers too: its resolver replaces Shoal's on a user-defined bridge.
-      Dns: ['127.0.0.11', ...textsOf(host['Dns'])],
-      DnsOptions: resolverOptions(textsOf(host['DnsOptions'])),
+      // Podman connects no network to a container that was created with `none`.
+      NetworkMode: of.isPodman ? 'bridge' : 'none',
+      // On a user-defined bridge, Docker's resolver answers first and forwards to Shoal's. Podman's is asked by Shoal's.
+      Dns: of.isPodman ? textsOf(host['Dns']) : [SECOND_NAME_SERVER_ADDRESS],
+      // With any `ndots`, Docker's resolver forwards no name without a dot. The C library's default for `attempts` keeps
+      // the host's options out.
+      DnsOptions: [
+        'attempts:2',
+        ...textsOf(host['DnsOptions']).filter((one) => !one.startsWith('ndots:')),
+      ],
       DnsSearch: textsOf(host['DnsSearch']),
       ExtraHosts: textsOf(host['ExtraHosts']),
       Sysctls: Object.fromEntries(sysctls),
@@ -104,10 +115,56 @@ export function userSandboxJson(
   };
 }
 
-/** Names of the container's own lines in `/etc/hosts`. */
-export function userHostNames({ config }: SandboxOptions, id: string): string[] {
-  const parts = [config['Hostname'] || id.slice(0, SHORT_ID_CHARS), config['Domainname']];
-  return ownNames(parts.filter(Boolean).join('.'));
+export const userHostname = ({ config }: SandboxOptions, id: string): string =>
+  String(config['Hostname'] || id.slice(0, SHORT_ID_CHARS));
+
+export const userSysctls = ({ host }: SandboxOptions) => objectOf(host['Sysctls']) as Sysctls;
+
+/** Returns `--dns-search`, `--dns-option` and `--add-host` as a service has them. */
+export const userNames = ({ host }: SandboxOptions) => ({
+  dns: { search: textsOf(host['DnsSearch']), options: textsOf(host['DnsOptions']) },
+  hosts: textsOf(host['ExtraHosts']).map((one) => one.replace(/^([^:]*):(.*)/, '$2 $1')),
+});
+
+const mountsOf = (json: Json): Json[] =>
+  Array.isArray(json['Mounts']) ? json['Mounts'].map(objectOf) : [];
+
+/** Reads the targets of the mounts in a request to create a container, and whether its root is writable. */
+export function userFileSystem(container: Json): { targets: string[]; isWritable: boolean } {
+  const host = objectOf(container['HostConfig']);
+  const targets = [
+    ...mountsOf(host).map((one) => one['Target']),
+    ...textsOf(host['Binds']).map((one) => one.split(':')[1]),
+  ];
+  return { targets: textsOf(targets), isWritable: host['ReadonlyRootfs'] !== true };
+}
+
+export function withFiles(container: Json, files: readonly TaskFile[]): Json {
+  const host = objectOf(container['HostConfig']);
+  return {
+    ...container,
+    HostConfig: { ...host, Mounts: [...mountsOf(host), ...files.map(fileJson)] },
+  };
+}
+
+/** Hides the mounts from a folder in an inspected or listed container: tools copy what they see to a new container. */
+export function withoutFilesOf(folder: string, json: unknown): Json {
+  const shown = objectOf(json);
+  const isOther = (source: unknown) => !String(source).startsWith(`${folder}/`);
+  const { Mounts, Binds, HostConfig } = shown;
+  return {
+    ...shown,
+    ...(Array.isArray(Mounts) && {
+      Mounts: mountsOf(shown).filter((one) => isOther(one['Source'])),
+    }),
+    ...(Array.isArray(Binds) && { Binds: Binds.filter(isOther) }),
+    ...(HostConfig !== undefined && { HostConfig: withoutFilesOf(folder, HostConfig) }),
+  };
+}
+
+export function withAliases(endpoint: unknown, names: readonly string[]): Json {
+  const settings = objectOf(endpoint);
+  return { ...settings, Aliases: [...new Set([...textsOf(settings['Aliases']), ...names])] };
 }
 
 /** The servers of `--dns`. */
@@ -211,10 +268,12 @@ export function shownInspect(
 export function shownInList(
   json: unknown,
   { sandboxOptions, attachments, ports }: ShownContainer,
+  sandbox?: unknown,
 ): unknown {
   const listed = objectOf(json);
   const host = objectOf(listed['HostConfig']);
-  const settings = objectOf(listed['NetworkSettings']);
+  const settings = objectOf(sandbox ?? listed['NetworkSettings']);
+  const { none: _, ...networks } = objectOf(settings['Networks']);
   const mode = sandboxOptions?.host['NetworkMode'];
   const own = ports.flatMap(({ protocol, targetPort, publishedPort }) =>
     ['0.0.0.0', '::'].map((address) => ({
@@ -230,7 +289,7 @@ export function shownInList(
     HostConfig: mode === undefined ? host : { ...host, NetworkMode: mode },
     NetworkSettings: {
       ...settings,
-      Networks: { ...objectOf(settings['Networks']), ...networksJson(attachments) },
+      Networks: { ...networks, ...networksJson(attachments) },
     },
   };
 }
