@@ -42,6 +42,13 @@ const PACK_BUSYBOX = `mkdir -p /run/box/{bin,etc,tmp}; cd /run/box
   echo root:x:0:0::/:/bin/sh >etc/passwd
   tar -cf /run/box.tar .`;
 
+const lookUp = (type: 'a' | 'aaaa', name: string) =>
+  `nslookup -type=${type} ${name} | awk '/^Address: / { print $2 }'`;
+
+/** Succeeds in a task that knows and reaches all tasks of the stack. */
+const REACH_ALL = `set -e -- $(${lookUp('a', 'tasks.web')}); [ $# = 3 ]
+  for server in "$@" web store; do get $server; done`;
+
 /** Why the suite cannot run here with these further tools, for tap's `skip`. */
 export function cannotRunSuite(...tools: readonly string[]): string | false {
   const missing = ['docker-cli-29', ...tools].filter((name) => toolFolder(name) === undefined);
@@ -77,6 +84,8 @@ export class Suite {
   readonly #manager: SuiteHost;
   readonly #worker: SuiteHost;
   readonly #waitSeconds: number;
+  /** A replica of `web` that the deployment has put on the manager, and thus not beside the store. */
+  #managerTask = '';
 
   constructor(options: Required<SuiteOptions>, pebble: Pebble, folder: string) {
     this.#options = options;
@@ -95,7 +104,6 @@ export class Suite {
     await step('exec and logs', (t) => this.#checkStreams(t));
     await step('visitors keep their addresses', (t) => this.#checkVisitors(t));
     await step('names, secrets and volumes', (t) => this.#checkTasks(t));
-    await step('an unhealthy task is replaced', (t) => this.#failHealthCheck(t));
     await step('a compose project on an overlay and a bridge', (t) => this.#runProject(t));
     await step('an image comes from a peer', (t) => this.#fetchFromPeer(t));
     await step('the agents restart', (t) => this.#restartAgents(t));
@@ -103,6 +111,8 @@ export class Suite {
       await this.#worker.sh(`systemctl restart ${this.#options.engine.program}`);
       await this.checkRecovery(t);
     });
+    // After the restarts, so the agent must follow the engine's events again.
+    await step('an unhealthy task is replaced', (t) => this.#failHealthCheck(t));
   }
 
   /** Runs a script on the laptop, in the stack's folder and with `SHOAL_HOST`. Throws if it fails. */
@@ -120,11 +130,9 @@ export class Suite {
   async checkRecovery(t: Test): Promise<void> {
     // The manager may still list tasks that have ended, so the tasks themselves must answer.
     await this.#retry('all tasks answer', async () => {
-      for (const task of ['store', 'web.1', 'web.2', 'web.3'])
-        await this.#exec(task, 'get store && get web');
+      for (const task of ['store', this.#managerTask]) await this.#exec(task, REACH_ALL);
       for (const { address } of this.#options.hosts) await this.#fetchSecurely(address, '/');
     });
-    await this.sh(`shoal status --wait --brief --ignore-warnings --timeout ${this.#waitSeconds}s`);
     await this.#checkVisitors(t);
     await this.#checkTasks(t);
     t.match(this.#pebble.count(), { certificates: 1 }, 'the first certificate still serves');
@@ -173,6 +181,7 @@ export class Suite {
       t.equal(await this.#fetchSecurely(address, '/'), 'shop', `${name} serves HTTPS at once`);
       t.match(tasks, new RegExp(`^shop_web\\.\\d ${name} `, 'm'), `${name} runs the built image`);
     }
+    this.#managerTask = new RegExp(`(web\\.\\d) ${this.#manager.name} `).exec(tasks)?.[1] ?? '';
     await this.sh(deploy);
     t.equal(await this.#listTasks(), tasks, 'an unchanged source replaces no task');
   }
@@ -203,12 +212,10 @@ export class Suite {
   }
 
   async #checkTasks(t: Test): Promise<void> {
-    const lookUp = (type: string, name: string) =>
-      `nslookup -type=${type} ${name} | awk '/^Address: / { print $2 }'`;
     const outside = Object.fromEntries(
       Object.keys(OUTSIDE_NAMES).map((name) => [`get ${name}`, 'outside']),
     );
-    await this.#checkCommands(t, `web.${await this.#findSlot(this.#manager)}`, {
+    await this.#checkCommands(t, this.#managerTask, {
       ...outside,
       'get store': 'stored',
       'get $(hostname)': 'shop',
@@ -253,15 +260,15 @@ export class Suite {
       this.sh(`${TOOLS_CACHE}/docker-cli-29/bin/docker -H unix://${socket} ${args}`);
     const compose = (args: string) => docker(`compose -f project.yml ${args}`);
     const get = (from: string, name: string) =>
-      this.#retry(`${from} reaches ${name}`, () =>
-        compose(`exec -T ${from} ${this.#inShell(`get ${name}`)}`),
-      );
+      compose(`exec -T ${from} ${this.#inShell(`get ${name}`)}`);
     t.match(await docker(`version --format '{{.Client.Version}}'`), /^29\./, 'docker CLI 29');
     // conda's compose gives its version as "dev". The path of its Go module has the major version.
     const module = `grep -aom1 'docker/compose/v[0-9]*' ~/.docker/cli-plugins/docker-compose | sort -u`;
     t.equal(await this.sh(module), 'docker/compose/v5', 'compose 5');
 
     await compose('up -d');
+    for (const name of ['app', 'cache'])
+      await this.#retry(`${name} listens`, () => get(name, '127.0.0.1'));
     t.equal(await get('app', 'cache'), 'cache', 'a name of the bridge');
     t.equal(await get('app', 'shop_web'), 'shop', 'a name of the overlay');
     t.equal(await get('app', 'four.example.org'), 'outside', 'an outside name');
@@ -301,17 +308,13 @@ export class Suite {
     for (const host of this.#options.hosts) await host.sh('systemctl restart shoal');
     await this.checkRecovery(t);
     t.equal(await this.#listTasks(), tasks, 'the agents have adopted all tasks');
+    await this.sh(`shoal status --wait --brief --ignore-warnings --timeout ${this.#waitSeconds}s`);
   }
 
   #listTasks(): Promise<string> {
     return this.sh(
       `shoal stack ps shop -f desired-state=running --format '{{.Name}} {{.Node}} {{.ID}}' | sort`,
     );
-  }
-
-  /** Returns the slot of a task of `web` on a host. */
-  async #findSlot({ name }: SuiteHost): Promise<string | undefined> {
-    return new RegExp(`^shop_web\\.(\\d) ${name} `, 'm').exec(await this.#listTasks())?.[1];
   }
 
   /** Compares the output of each command with its value. One exec runs them all. */
