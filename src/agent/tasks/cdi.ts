@@ -31,18 +31,18 @@ const editsSchema = z.looseObject({
   deviceNodes: listOf(
     z.object({
       path,
-      hostPath: path.optional(),
+      hostPath: path.nullish(),
       permissions: z
         .string()
         .regex(/^(none|[rwm]{0,3})$/, 'it must be letters of rwm, or none')
-        .optional(),
+        .nullish(),
     }),
   ),
   mounts: listOf(
     z.object({
       hostPath: z.string(),
       containerPath: path,
-      type: z.string().optional(),
+      type: z.string().nullish(),
       options: listOf(z.string()),
     }),
   ),
@@ -59,8 +59,8 @@ const fileSchema = z.object({
 type Edits = z.output<typeof editsSchema>;
 
 const listNodes = (edits: Edits | null | undefined): DeviceMapping[] =>
-  (edits?.deviceNodes ?? []).map(({ path: target, hostPath = target, permissions }) => ({
-    ...{ source: hostPath, target },
+  (edits?.deviceNodes ?? []).map(({ path: target, hostPath, permissions }) => ({
+    ...{ source: hostPath ?? target, target },
     permissions: permissions === 'none' ? NO_ACCESS : permissions || 'rwm',
   }));
 

@@ -22,7 +22,7 @@ containerEdits:
   mounts: [{hostPath: /usr/lib/libacme.so, containerPath: /usr/lib/libacme.so, options: [ro, bind]}]
 devices:
   - {name: "0", containerEdits: {deviceNodes: [{path: /dev/zero}]}}
-  - {name: 1, containerEdits: {deviceNodes: [{path: /dev/full}]}}
+  - {name: 1, containerEdits: {deviceNodes: [{path: /dev/full, hostPath: , permissions: }]}}
   - {name: "2", containerEdits: {deviceNodes: [{path: /dev/removed}]}}
   - {name: GPU-aa, containerEdits: {deviceNodes: [{path: /dev/zero}]}}
   - {name: all, containerEdits: {deviceNodes: [{path: /dev/zero}, {path: /dev/full}]}}
