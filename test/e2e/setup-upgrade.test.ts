@@ -1,18 +1,35 @@
-/** `SHOAL_TEST_OLD_PACKAGE` names a tarball of an earlier release, with Node inside, from which the swarm is upgraded. */
+/** The hosts begin with the real release 0.5, or with the tarball that `SHOAL_TEST_OLD_PACKAGE` names. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { readPackages } from '../../src/cli/setup/package.js';
+import { buildReleased, hasReleasedSource } from '../chaos/released.js';
 import { scratch, skipUnless } from './support/lab.js';
-import { start, until } from './support/process.js';
+import { must, start, until } from './support/process.js';
 import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.js';
 
-const skip = cannotRunSshHosts || skipUnless('nft', 'tc');
-const oldPackage = process.env['SHOAL_TEST_OLD_PACKAGE'];
-const add = `shoal node add ${oldPackage ? `--package ${oldPackage}` : ''}`;
+const skip =
+  cannotRunSshHosts ||
+  skipUnless('nft', 'tc') ||
+  (!hasReleasedSource('0.5') && 'needs the git history');
 const SELECT = 'export SHOAL_HOST=ssh://root@a';
 
+/** The release packs itself, as it does for its own `node add`. */
+async function packReleased(folder: string): Promise<string> {
+  const path = join(folder, 'released.tar.gz');
+  const module = join(buildReleased('0.5'), 'dist/src/cli/setup/package.js');
+  const script = `import(process.argv[1]).then(async ({ readPackages }) =>
+    fs.writeFileSync(process.argv[2], (await readPackages()[0].pack()).bytes))`;
+  await must([process.execPath, '-e', script, module, path], {
+    timeoutMs: 120_000,
+    env: { NODE_OPTIONS: '' },
+  });
+  return path;
+}
+
 t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) => {
+  const oldPackage = process.env['SHOAL_TEST_OLD_PACKAGE'] ?? (await packReleased(scratch(t)));
+  const add = `shoal node add --package ${oldPackage}`;
   const site = await SshHosts.boot(t);
   const [a, b, c, d] = await Promise.all([
     site.add('a'),
