@@ -138,6 +138,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     docker,
     runtimes,
     throttle,
+    pinImage: (image) => images.pin(image),
   });
   reloader.handle(['label', 'generic-resource'], ({ labels, genericResources }, isChanged) => {
     Object.assign(facts, { labels, genericResources });

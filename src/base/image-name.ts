@@ -7,3 +7,10 @@ export function familiarImageName(image: string): string {
 /** Returns `caddy` for `docker.io/library/caddy:2`. */
 export const shortImageName = (image: string) =>
   (image.split('@')[0]?.split('/').at(-1) ?? '').split(':')[0] ?? '';
+
+/** Splits `registry:5000/app/web` after its registry, which is Docker Hub unless the first part looks like a host. */
+export function splitRegistry(image: string): readonly [registry: string, rest: string] {
+  const [, registry = 'docker.io', rest = image] =
+    /^(localhost|[^/.:A-Z]*[.:A-Z][^/]*)\/(.*)/.exec(image) ?? [];
+  return [registry, rest];
+}

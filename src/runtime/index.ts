@@ -14,11 +14,19 @@ export type {
 export { RuntimeError, type RuntimeErrorDetail } from './core/runtime-error.js';
 export { type ChecksReady, TaskChecks } from './core/task-checks.js';
 export type { EndpointState, PublishedTask } from './core/task-input.js';
-export type { EngineSocket, ImageOrder, ImagePeers, RegistryConfig } from './engine/index.js';
+export type {
+  Distribution,
+  EngineSocket,
+  ImageOrder,
+  ImagePeers,
+  RegistryConfig,
+} from './engine/index.js';
 export {
+  EngineError,
   EngineImages,
   EngineRuntime,
   type EngineRuntimeConfig,
+  imageParts,
   OWNER_LABEL,
   requestedOfSandbox,
   SHORT_ID_CHARS,

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createReadStream, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import t from 'tap';
@@ -53,7 +53,8 @@ t.test('plain and compressed archives give the same blobs, which GNU tar gets ba
     for (const [digest, { path }] of saved.blobs) t.equal(digestOf(readFileSync(path)), digest);
     const paths = new Map([...saved.blobs].map(([digest, { path }]) => [digest, path]));
     const folder = mkdtempSync(join(root, 'tar-'));
-    execFileSync('tar', ['-xC', folder], { input: await buffer(packImage(saved, 'a:1', paths)) });
+    const packed = packImage(saved, 'a:1', paths, (one) => createReadStream(paths.get(one) ?? ''));
+    execFileSync('tar', ['-xC', folder], { input: await buffer(packed) });
     t.match(JSON.parse(readFileSync(join(folder, 'manifest.json'), 'utf8')), [
       { RepoTags: ['a:1'] },
     ]);

@@ -31,6 +31,8 @@ class FakeSwarm {
   /** Requests that had registry credentials. */
   readonly authorized = new Set<string | undefined>();
   requests = 0;
+  /** Look-ups at the registry `silent.test`, which get no answer. */
+  unanswered = 0;
   #next = 1;
 
   answer(method: string, path: string, body: Json): { status: number; value: unknown } {
@@ -87,6 +89,7 @@ async function fakeApi(t: Test): Promise<{ swarm: FakeSwarm; api: SwarmApi }> {
   };
   const server = createServer(async (request, response) => {
     const text = await textOf(request);
+    if (request.url?.startsWith('/distribution/silent.test/')) return void swarm.unanswered++;
     if (request.headers['x-registry-auth'] === 'login') swarm.authorized.add(request.url);
     const { status, value } = swarm.answer(
       request.method ?? '',
@@ -352,10 +355,17 @@ t.test('resolves images as requested, and sends credentials', async (t) => {
   const rows = [
     ['never', 'x', 'sha256:1', 'x'],
     ['changed', 'x', 'sha256:1', 'x'],
+    [undefined, 'x', 'sha256:1', 'x'],
     ['always', 'x', 'sha256:1', 'x:latest@sha256:1'],
     ['changed', 'x', 'sha256:2', 'x:latest@sha256:1'],
     ['always', 'x', undefined, 'x:latest@sha256:1'],
     ['changed', 'x:2', 'sha256:2', 'x:2@sha256:2'],
+    [undefined, 'x:2', 'sha256:3', 'x:2@sha256:3'],
+    [undefined, 'x:2', undefined, 'x:2@sha256:3'],
+    [undefined, 'x', undefined, 'x'],
+    [undefined, 'x', undefined, 'x'],
+    [undefined, 'host', 'sha256:4', 'host'],
+    [undefined, 'x', 'sha256:4', 'x:latest@sha256:4'],
   ] as const;
   const warnings: string[] = [];
   for (const [resolveImage, image, digest, want] of rows) {
@@ -367,7 +377,12 @@ t.test('resolves images as requested, and sends credentials', async (t) => {
     });
     t.equal((await api.service('st_a')).Spec.TaskTemplate.ContainerSpec.Image, want);
   }
-  t.match(warnings, [/x:latest was not resolved/]);
+  t.match(warnings, [
+    /x:latest was not resolved/,
+    /x:2 was not/,
+    /x:latest.*resolve-image always$/,
+  ]);
+  t.equal(warnings.length, 3);
   t.strictSame(
     [...swarm.authorized],
     [
@@ -377,6 +392,19 @@ t.test('resolves images as requested, and sends credentials', async (t) => {
       '/distribution/x:2/json',
     ],
   );
+});
+
+t.test('a silent registry delays only the first deployment, and only once', async (t) => {
+  const { swarm, api } = await fakeApi(t);
+  const stack = stackOf(
+    [...'abcdeff'].map((one, at) => `s${at}: {image: silent.test/${one}}`).join(),
+  );
+  const seen: string[] = [];
+  const warn = (text: string) => seen.push(`${swarm.unanswered} ${text}`);
+  for (const _ of [1, 2]) await deploy(api, stack, [], { resolveImage: undefined, warn });
+  t.match(seen, { length: 6, 0: /^4 image .* no answer within 5 s/ });
+  t.equal(swarm.objects['services']?.size, 7);
+  t.equal(swarm.unanswered, 4);
 });
 
 t.test('formats tasks like docker', async (t) => {

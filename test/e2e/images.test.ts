@@ -187,6 +187,14 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
     await on('service', 'rm', 'api');
   });
 
+  await t.test("Docker's look-up of a tag passes through the agent", async (t) => {
+    const [tag, digest] = (await push('team/tool:1', 10)).split('@');
+    const lookUp = (name = '') => lab.call('node2', 'GET', `/distribution/${name}/json`);
+    t.match(await lookUp(tag), { Descriptor: { digest }, Platforms: [{ os: 'linux' }] });
+    for (const name of ['host', 'host:1', formatBuiltImage('web', digest ?? '')])
+      t.match(await lookUp(name), { Descriptor: { digest: /^$/ } }, name);
+  });
+
   await t.test('a node outside a site turns to its peers when the registry stops', async (t) => {
     await lab.lab.stopAgent('node3');
     await lab.lab.startAgent('node3', { extraFlags: ['--engine-socket', engines[1].socket] });

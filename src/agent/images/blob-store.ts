@@ -9,7 +9,7 @@ import {
   type ImageConfig,
   parseImageConfig,
 } from '../../base/images.js';
-import { FILE_CHUNK_BYTES, unpackSavedImage } from '../../base/io/saved-image.js';
+import { FILE_CHUNK_BYTES, type SavedImage, type unpackFiles } from '../../base/io/saved-image.js';
 
 /** A blob that no service needs stays this long after its last use. */
 export const UNUSED_MS = 3_600_000;
@@ -41,6 +41,8 @@ export interface Incoming {
   readonly offset: number;
   readonly chunks: AsyncIterable<Buffer>;
 }
+
+export type Unpack<Saved> = (...source: Parameters<typeof unpackFiles>) => Promise<Saved>;
 
 export interface BlobStoreOptions {
   readonly folder: string;
@@ -143,14 +145,17 @@ export class BlobStore {
     });
   }
 
-  /** Adds the blobs of an engine's archive. @returns The digest of the configuration. */
-  addSaved(archive: AsyncIterable<Buffer>): Promise<string> {
+  /** Adds the blobs that `unpack` finds in an engine's archive. */
+  addSaved<Saved extends Pick<SavedImage, 'blobs'>>(
+    archive: AsyncIterable<Buffer>,
+    unpack: Unpack<Saved>,
+  ): Promise<Saved> {
     return this.#write(SAVING, async () => {
       const folder = await fs.mkdtemp(join(this.#options.folder, SAVING));
       try {
-        const saved = await unpackSavedImage(archive, folder, (bytes) => this.#makeRoom(bytes));
+        const saved = await unpack(archive, folder, (bytes) => this.#makeRoom(bytes));
         for (const [digest, { path }] of saved.blobs) await fs.rename(path, this.pathOf(digest));
-        return saved.configDigest;
+        return saved;
       } finally {
         await fs.rm(folder, { recursive: true, force: true });
       }

@@ -103,15 +103,20 @@ export class Keeper {
   async #sweepEngine(nowMs: number): Promise<void> {
     const engine = this.#parts.local.engine();
     const tags = (await engine?.listLocalTags()) ?? [];
-    const own = this.#parts.swarm.ownImages()?.map(localTagOf);
-    if (own === undefined) return;
+    const images = this.#parts.swarm.ownImages();
+    if (images === undefined) return;
+    const own = images.map(localTagOf);
     const unused = tags.filter((tag) => !own.includes(tag));
     for (const tag of this.#unusedSinceMs.keys())
       if (!unused.includes(tag)) this.#unusedSinceMs.delete(tag);
+    let bases: string[] | undefined;
     for (const tag of unused) {
       const sinceMs = this.#unusedSinceMs.get(tag) ?? nowMs;
       this.#unusedSinceMs.set(tag, sinceMs);
-      if (nowMs - sinceMs >= UNUSED_MS) await engine?.untag(tag).catch(() => {});
+      if (nowMs - sinceMs < UNUSED_MS) continue;
+      bases ??= await this.#parts.local.listBaseTags(images);
+      if (bases.includes(tag)) this.#unusedSinceMs.set(tag, nowMs);
+      else await engine?.untag(tag).catch(() => {});
     }
   }
 }

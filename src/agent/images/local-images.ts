@@ -1,13 +1,23 @@
-import { localTagOf, parseBuiltImage } from '../../base/images.js';
-import { packImage } from '../../base/io/saved-image.js';
+import { isBuiltImage, isLocalTag, localTagOf, parseBuiltImage } from '../../base/images.js';
+import {
+  IncompleteImage,
+  type Manifest,
+  packImage,
+  type SavedImage,
+  unpackFiles,
+  unpackSavedImage,
+} from '../../base/io/saved-image.js';
 import { WorkSlots } from '../../base/io/work-slots.js';
 import type { EngineImages } from '../../runtime/index.js';
-import { type BlobStore, WrongContent } from './blob-store.js';
+import { type BlobStore, type Unpack, WrongContent } from './blob-store.js';
+import { packBlobIndex } from './incomplete.js';
 
 /** Requests in this time after a save get its result, so that a failing one is not repeated for each. */
 const SAVE_RESULT_MS = 30_000;
 const SAVE_SLOT_MS = 600_000;
 const CONFIGS_MAX = 1024;
+
+type Contents = Pick<SavedImage, 'configDigest' | 'layers'>;
 
 /** The node has an image in its store, in its engine, or in both. */
 export interface HeldImage {
@@ -32,8 +42,8 @@ export class LocalImages {
   readonly #closing: AbortSignal;
   readonly #saves = new Map<string, Promise<string>>();
   readonly #saveSlots = new WorkSlots(1, SAVE_SLOT_MS);
-  /** These are the configurations of the images that were saved, by their ids. */
-  readonly #configs = new Map<string, string>();
+  /** The contents of the images that were saved, by their ids. */
+  readonly #contents = new Map<string, Contents>();
 
   constructor(store: BlobStore, engine: () => EngineImages | undefined, closing: AbortSignal) {
     this.store = store;
@@ -51,8 +61,11 @@ export class LocalImages {
     if (engine === undefined || local === undefined) return undefined;
     const { id } = local;
     if (built !== undefined) return { id, config: built, isStored: false };
-    if (local.platform !== (platform ?? local.platform)) return undefined;
-    const config = this.#configs.get(id) ?? ((await engine.areIdsConfigDigests()) ? id : undefined);
+    if (platform !== undefined && platform !== (local.platform ?? (await engine.platform())))
+      return undefined;
+    const config =
+      this.#contents.get(id)?.configDigest ??
+      ((await engine.areIdsConfigDigests()) ? id : undefined);
     return { id, config, isStored: config !== undefined && (await this.store.hasImage(config)) };
   }
 
@@ -61,16 +74,14 @@ export class LocalImages {
     const running = this.#saves.get(id);
     if (running !== undefined) return running;
     const saved = this.#saveSlots.run(async () => {
-      const ending = new AbortController();
-      try {
-        const signal = AbortSignal.any([ending.signal, this.#closing]);
-        const config = await this.store.addSaved(await this.requireEngine().save(id, signal));
-        if (this.#configs.size >= CONFIGS_MAX) this.#configs.clear();
-        this.#configs.set(id, config);
-        return config;
-      } finally {
-        ending.abort();
-      }
+      const { configDigest, layers } = await this.#export(id, unpackSavedImage).catch((error) =>
+        error instanceof IncompleteImage
+          ? this.#saveIncomplete(error.manifest)
+          : Promise.reject(error),
+      );
+      if (this.#contents.size >= CONFIGS_MAX) this.#contents.clear();
+      this.#contents.set(id, { configDigest, layers });
+      return configDigest;
     });
     this.#saves.set(id, saved);
     const forget = () => setTimeout(() => this.#saves.delete(id), SAVE_RESULT_MS).unref();
@@ -95,26 +106,46 @@ export class LocalImages {
       throw new Error(
         `the image is for ${platform}, but this node is ${ownPlatform}: build it for that platform, or constrain the service by node.platform.arch`,
       );
-    const loadWith = async (sent: readonly string[]) => {
+    const tag = localTagOf(image) ?? '';
+    const damaged = new Set<string>();
+    const loadWith = async (sent: readonly string[]): Promise<Error | undefined> => {
       await this.#needLayers(configDigest, sent, need);
       const paths = new Map([configDigest, ...sent].map((one) => [one, this.store.pathOf(one)]));
-      const archive = packImage({ configDigest, layers }, localTagOf(image) ?? '', paths);
-      return engine.load(archive, signal).then(
-        () => undefined,
-        (error: Error) => error,
-      );
+      const damagedBefore = damaged.size;
+      const read = (digest: string) => this.#read(digest, damaged);
+      try {
+        await engine.load(packImage({ configDigest, layers }, tag, paths, read), tag, signal);
+        return undefined;
+      } catch (error) {
+        // The store has deleted a damaged blob, and each is fetched once more.
+        return damaged.size > damagedBefore ? loadWith(sent) : (error as Error);
+      }
     };
-    const base = await engine.findBase(layers);
-    let failure = await loadWith(layers.slice(base.count));
-    if (failure !== undefined && base.id !== undefined && !signal.aborted) {
+    const [base] = await engine.listBases(layers);
+    let failure = await loadWith(layers.slice(base?.count));
+    if (failure !== undefined && base !== undefined && !signal.aborted) {
       // Podman and containerd's store want all layers in the archive. The engine itself has the lower ones.
       if ((await this.store.findMissing(layers)).length > 0)
         await this.save(base.id).catch(() => {});
       failure = await loadWith(layers);
     }
-    if (failure === undefined) return;
-    if (!signal.aborted) await this.#dropDamaged(layers);
-    throw failure;
+    if (failure !== undefined) throw failure;
+  }
+
+  /** Lists the local tags that may hold the only blobs of these images' lower layers. See incomplete.ts. */
+  async listBaseTags(images: readonly string[]): Promise<string[]> {
+    const engine = this.requireEngine();
+    if (await engine.areIdsConfigDigests()) return [];
+    const needed: string[] = [];
+    for (const image of new Set(images)) {
+      const local = localTagOf(image) && !isBuiltImage(image) && (await engine.find(image));
+      if (!local) continue;
+      if (local.platform === undefined && !this.#contents.has(local.id))
+        await this.save(local.id).catch(() => {});
+      const bases = await engine.listBases((this.#contents.get(local.id) ?? local).layers);
+      needed.push(...(bases.find(({ tags }) => tags.some(isLocalTag))?.tags ?? []));
+    }
+    return needed;
   }
 
   requireEngine(): EngineImages {
@@ -140,14 +171,39 @@ export class LocalImages {
     }
   }
 
-  /** The next attempt fetches the layers that the disk has damaged. */
-  async #dropDamaged(layers: readonly string[]): Promise<void> {
-    for (const digest of layers) {
-      try {
-        for await (const _ of this.store.read(digest));
-      } catch (error) {
-        if (!(error instanceof WrongContent)) return;
-      }
+  async *#read(digest: string, damaged: Set<string>): AsyncGenerator<Buffer> {
+    try {
+      yield* this.store.read(digest);
+    } catch (error) {
+      if (error instanceof WrongContent) damaged.add(digest);
+      throw error;
     }
+  }
+
+  async #export<Saved extends Pick<SavedImage, 'blobs'>>(name: string, unpack: Unpack<Saved>) {
+    const ending = new AbortController();
+    try {
+      const signal = AbortSignal.any([ending.signal, this.#closing]);
+      return await this.store.addSaved(await this.requireEngine().save(name, signal), unpack);
+    } finally {
+      ending.abort();
+    }
+  }
+
+  /** Saves the blobs that the engine has of an image, and takes the other layers from images that share them. */
+  async #saveIncomplete(manifest: Manifest): Promise<Contents> {
+    const engine = this.requireEngine();
+    const configDigest = manifest.config.digest;
+    // The keeper removes a local tag that a crash leaves behind.
+    const tag = localTagOf(`blobs@${configDigest}`) ?? '';
+    await engine.load(packBlobIndex(manifest, tag), tag, this.#closing);
+    await this.#export(tag, unpackFiles).finally(() => engine.untag(tag).catch(() => {}));
+    const { layers } = await this.#needConfig(configDigest, () =>
+      Promise.reject(new IncompleteImage(manifest)),
+    );
+    for (const { id, count } of await engine.listBases(layers))
+      if ((await this.store.findMissing(layers.slice(0, count))).length > 0)
+        await this.#export(id, unpackSavedImage).catch(() => {});
+    return { configDigest, layers };
   }
 }

@@ -9,19 +9,22 @@ export const MANIFESTS_MAX = 6;
 /** A whole chain must fit into one answer of a node. A manifest of 127 layers has about 30 kB. */
 export const CHAIN_BYTES_MAX = 200_000;
 
+export const platformJson = z.object({ os: z.string(), architecture: z.string() });
 /** A document that is both an index and a manifest is refused, because engines read it differently. */
 const documentJson = z.union([
   z.object({
     manifests: z.array(
       z.object({
         digest: z.string(),
-        platform: z.object({ os: z.string(), architecture: z.string() }).nullish(),
+        platform: platformJson.nullish(),
       }),
     ),
     config: z.never().optional(),
   }),
   z.object({ config: z.object({ digest: digestSchema }), manifests: z.never().optional() }),
 ]);
+
+export const parseManifest = (text: string) => documentJson.safeParse(parseJson(text)).data;
 
 export interface Proof {
   /** These are the registry's exact texts, from the one that the service names downwards. */
@@ -54,7 +57,7 @@ export function followChain(
     if (digests.size > MANIFESTS_MAX || !digestSchema.safeParse(digest).success) return {};
     const text = byDigest.get(digest);
     if (text === undefined) return { missing: digest };
-    const { data } = documentJson.safeParse(parseJson(text));
+    const data = parseManifest(text);
     if (data === undefined) return {};
     manifests.push(text);
     if (data.config) configs.push(data.config.digest);

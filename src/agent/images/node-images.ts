@@ -11,6 +11,7 @@ import { onLinkTest } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import type { Peer } from './choices.js';
+import { distributionRoute, pinImage } from './distribution.js';
 import type { ImageExchange } from './exchange.js';
 import { PEER_PATHS, TIMES } from './protocol.js';
 
@@ -51,7 +52,7 @@ export function imageRoutes(open: () => Promise<ImageExchange>): Route[] {
 /** Connects the exchange of images to the agent. Nothing of it is loaded before the swarm uses it. */
 export class NodeImages implements ImagePeers {
   readonly sharesPulls: boolean;
-  readonly routes = imageRoutes(() => this.#open());
+  readonly routes = [...imageRoutes(() => this.#open()), distributionRoute(() => this.#engine())];
   readonly #options: Options;
   readonly #folder: string;
   readonly #engineImages: EngineImages;
@@ -78,6 +79,16 @@ export class NodeImages implements ImagePeers {
       );
   }
 
+  /** Adds its registry's digest to an image, if this node can learn it. Never rejects. */
+  async pin(image: string): Promise<string> {
+    const engine = this.#engine();
+    if (engine === undefined) return image;
+    return pinImage(engine, image).catch(({ message }: Error) => {
+      this.#options.log.info({ image, error: message }, 'image not pinned');
+      return image;
+    });
+  }
+
   async problems(): Promise<readonly string[]> {
     return (await this.#exchange)?.keeper.problems ?? [];
   }
@@ -87,6 +98,10 @@ export class NodeImages implements ImagePeers {
     clearTimeout(this.#timer);
     (await this.#exchange)?.close();
     this.#engineImages.close();
+  }
+
+  #engine(): EngineImages | undefined {
+    return this.#options.engine?.isAway === false ? this.#engineImages : undefined;
   }
 
   async #tick(): Promise<void> {
@@ -106,7 +121,7 @@ export class NodeImages implements ImagePeers {
   }
 
   #open(): Promise<ImageExchange> {
-    const { node, upstream, engine, throttle, log } = this.#options;
+    const { node, upstream, throttle, log } = this.#options;
     const hasLeft = () => node().describe().state === 'inactive';
     const ownImages = () =>
       node()
@@ -117,7 +132,7 @@ export class NodeImages implements ImagePeers {
         new ImageExchange({
           folder: this.#folder,
           manifestsFolder: join(this.#options.config.dataDir, 'manifests'),
-          engine: () => (engine?.isAway === false ? this.#engineImages : undefined),
+          engine: () => this.#engine(),
           swarm: {
             ...{ upstream, throttle, log, hasLeft, ownImages, times: TIMES },
             self: () => node().requireActive().identity.nodeId,

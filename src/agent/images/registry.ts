@@ -5,10 +5,18 @@ import { join } from 'node:path';
 import { rootCertificates } from 'node:tls';
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
+import { splitRegistry } from '../../base/image-name.js';
 import { describeError, fetchText, type Reply } from '../../base/io/fetch-text.js';
 import { parseJson } from '../../base/json.js';
-import type { RegistryConfig } from '../../runtime/index.js';
-import { CHAIN_BYTES_MAX, digestOfText, followChain, type Proof } from './manifests.js';
+import { type Distribution, imageParts, type RegistryConfig } from '../../runtime/index.js';
+import {
+  CHAIN_BYTES_MAX,
+  digestOfText,
+  followChain,
+  type Proof,
+  parseManifest,
+  platformJson,
+} from './manifests.js';
 
 const HUB = 'docker.io';
 const HUB_API = 'registry-1.docker.io';
@@ -45,6 +53,8 @@ export interface RegistryOrder {
   readonly certsFolders?: readonly string[];
 }
 
+type Access = Omit<RegistryOrder, 'platform'>;
+
 interface Endpoint {
   readonly host: string;
   readonly repository: string;
@@ -60,8 +70,7 @@ export function listEndpoints({
   auth,
   config,
 }: Pick<RegistryOrder, 'image' | 'auth' | 'config'>): Endpoint[] {
-  const name = image.replace(/(:[^:/@]*)?@.*/, '');
-  const [, named = HUB, path = name] = /^(localhost|[^/.:A-Z]*[.:A-Z][^/]*)\/(.*)/.exec(name) ?? [];
+  const [named, path] = splitRegistry(imageParts(image).name);
   const host = unifyHub(named);
   const given = loginJson.safeParse(parseJson(Buffer.from(auth ?? '', 'base64').toString())).data;
   const login = given && unifyHub(hostOf(given.serveraddress || host)) === host ? given : {};
@@ -71,18 +80,41 @@ export function listEndpoints({
   return [...mirrors, { host: HUB_API, login }].map((one) => ({ ...one, repository }));
 }
 
+export const fetchProof = (order: RegistryOrder): Promise<Proof> =>
+  askEndpoints(order, async (registry) => {
+    for (const texts: string[] = []; ; ) {
+      const { proof, missing } = followChain(order.image, order.platform, texts);
+      if (proof !== undefined) return proof;
+      if (missing === undefined) throw new Error(`no usable manifest for ${order.platform}`);
+      texts.push((await registry.read('manifests', missing)).text);
+    }
+  });
+
+/** Describes an image as Docker's `GET /distribution/NAME/json` does. */
+export const fetchDistribution = (order: Access): Promise<Distribution> =>
+  askEndpoints(order, async (registry) => {
+    const { text, headers } = await registry.read('manifests', imageParts(order.image).tagOrDigest);
+    const document = parseManifest(text);
+    if (document === undefined) throw new Error('it sends no usable manifest');
+    const Platforms = document.manifests?.flatMap(({ platform }) => platform ?? []) ?? [];
+    if (document.config) {
+      const config = await registry.read('blobs', document.config.digest).catch(() => undefined);
+      const { data } = platformJson.safeParse(parseJson(config?.text ?? ''));
+      if (data !== undefined) Platforms.push(data);
+    }
+    const [mediaType, size] = [headers['content-type'], Buffer.byteLength(text)];
+    return { Descriptor: { mediaType, digest: digestOfText(text), size }, Platforms };
+  });
+
 /** @throws Error with the reason of the last endpoint. */
-export async function fetchProof(order: RegistryOrder): Promise<Proof> {
+async function askEndpoints<Result>(
+  order: Access,
+  ask: (registry: Registry) => Promise<Result>,
+): Promise<Result> {
   let failure = '';
   for (const endpoint of listEndpoints(order)) {
     try {
-      const registry = new Registry(endpoint, order);
-      for (const texts: string[] = []; ; ) {
-        const { proof, missing } = followChain(order.image, order.platform, texts);
-        if (proof !== undefined) return proof;
-        if (missing === undefined) throw new Error(`no usable manifest for ${order.platform}`);
-        texts.push(await registry.readManifest(missing));
-      }
+      return await ask(new Registry(endpoint, order));
     } catch (error) {
       failure = `${endpoint.host}: ${describeError(error)}`;
     }
@@ -92,21 +124,22 @@ export async function fetchProof(order: RegistryOrder): Promise<Proof> {
 
 class Registry {
   readonly #endpoint: Endpoint;
-  readonly #order: RegistryOrder;
+  readonly #order: Access;
   #scheme: 'https' | 'http' = 'https';
   #authorization: string | undefined;
   #tls: ReturnType<typeof readCertificates> | undefined;
 
-  constructor(endpoint: Endpoint, order: RegistryOrder) {
+  constructor(endpoint: Endpoint, order: Access) {
     this.#endpoint = endpoint;
     this.#order = order;
   }
 
-  async readManifest(digest: string): Promise<string> {
+  /** @param reference A tag, or a digest, which the text must have. */
+  async read(kind: 'manifests' | 'blobs', reference: string): Promise<Reply> {
     const { host, repository } = this.#endpoint;
     const get = () =>
       this.#send(
-        new URL(`${this.#scheme}://${host}/v2/${repository}/manifests/${digest}`),
+        new URL(`${this.#scheme}://${host}/v2/${repository}/${kind}/${reference}`),
         this.#authorization,
       );
     let reply = await get().catch(async (error) => {
@@ -120,7 +153,7 @@ class Registry {
       reply = await get();
     }
     if (reply.status !== 200) throw new Error(`it answers with status ${reply.status}`);
-    if (digestOfText(reply.text) === digest) return reply.text;
+    if (!reference.includes(':') || digestOfText(reply.text) === reference) return reply;
     throw new Error('the manifest is too large, or does not match its digest');
   }
 

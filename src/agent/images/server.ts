@@ -88,7 +88,9 @@ export class ImageServer {
     }
     const bytes = await store.size(digest);
     // The grant is for this image, and the store has the blobs of others too.
-    if (isPart !== true || bytes === undefined) throw notFound();
+    if (isPart !== true) throw notFound();
+    if (bytes === undefined)
+      throw new ApiError({ code: 'API_NOT_FOUND' }, `its engine cannot export the layer ${digest}`);
     if (this.#sends >= SENDS_MAX) return LATER;
     this.#sends += 1;
     const send = (response: ServerResponse) => this.#send(response, asker, request, bytes);

@@ -36,7 +36,7 @@ import {
 import type { Log } from '../host/log.js';
 import { STATE_FILE } from '../host/state-file.js';
 
-export interface LocalManagerOptions {
+export interface LocalManagerOptions extends Pick<ManagerOptions, 'pinImage'> {
   readonly dataDir: string;
   readonly log: Log;
   readonly onFatal: (error: Error) => void;
@@ -261,7 +261,7 @@ export class LocalManager {
   }
 
   #managerOptions({ listen, advertise }: ManagerAddresses): ManagerOptions {
-    const { dataDir, log, onFatal, addressHint } = this.#options;
+    const { dataDir, log, onFatal, addressHint, pinImage } = this.#options;
     return {
       dataDir,
       listen,
@@ -269,6 +269,7 @@ export class LocalManager {
       log: log.child({ part: 'control' }),
       onFatal,
       addressHint,
+      pinImage,
       acme: { directory: process.env['SHOAL_ACME_DIRECTORY'] ?? 'letsencrypt' },
     };
   }

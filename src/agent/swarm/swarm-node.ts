@@ -63,6 +63,7 @@ export interface SwarmNodeOptions {
   /** This node's Docker API, served to managers. */
   readonly docker?: NodeDocker;
   readonly throttle?: Throttle | undefined;
+  readonly pinImage?: (image: string) => Promise<string>;
   readonly runtimes: Runtimes;
 }
 
@@ -105,6 +106,7 @@ export class SwarmNode {
       dataDir: config.dataDir,
       log,
       onFatal,
+      pinImage: options.pinImage,
       addressHint: (nodeId) => this.active && gossipAddress(this.active, nodeId),
     });
     this.#role = new ManagerRole({

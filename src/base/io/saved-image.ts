@@ -1,6 +1,6 @@
 /** This file reads and writes the archives of `docker save` and `docker load`. It needs nothing of Linux. */
 import { createHash } from 'node:crypto';
-import { createReadStream, createWriteStream } from 'node:fs';
+import { createWriteStream } from 'node:fs';
 import { readFile, rename, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
@@ -9,6 +9,7 @@ import * as z from 'zod';
 import {
   CONFIG_BYTES_MAX,
   digestHex,
+  digestSchema,
   type ImageConfig,
   LAYERS_MAX,
   parseImageConfig,
@@ -29,6 +30,12 @@ const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
 export const FILE_CHUNK_BYTES = 1 << 18;
 
 const manifestJson = z.array(z.object({ Config: z.string() }));
+const descriptorJson = z.object({ mediaType: z.string(), digest: digestSchema, size: z.number() });
+const ociManifestJson = z.object({
+  config: descriptorJson,
+  layers: z.array(descriptorJson).max(LAYERS_MAX),
+});
+export type Manifest = z.infer<typeof ociManifestJson>;
 
 export interface BlobFile {
   readonly path: string;
@@ -43,26 +50,46 @@ export interface SavedImage extends ImageConfig {
 
 const damaged = (why: string) => new Error(`the engine's archive of the image ${why}`);
 
+/** The engine has saved only the manifest of an image, because it lacks one of its blobs. */
+export class IncompleteImage extends Error {
+  readonly manifest: Manifest;
+
+  constructor(manifest: Manifest) {
+    super(
+      "its pull skipped layers that other images had unpacked, as Docker up to 29.7 does with containerd's store: remove it and the images with the same base, and pull it again",
+    );
+    this.manifest = manifest;
+  }
+}
+
 /**
- * Unpacks the archive of one image into an empty folder, which the caller removes. Files are named by their digests, so the
- * layouts of all engines give the same result, and no name in the archive reaches the disk.
+ * Unpacks an archive into an empty folder, which the caller removes. Files are named by their digests, so the layouts of all
+ * engines give the same result, and no name in the archive reaches the disk.
  *
  * @param onFile Called with the size of each file before it is written. It may reject.
- * @throws Error if the archive is damaged or incomplete.
+ * @returns The files by their digests, and the digests by the names in the archive.
  */
-export async function unpackSavedImage(
+export async function unpackFiles(
   archive: AsyncIterable<Buffer>,
   folder: string,
   onFile?: (bytes: number) => Promise<void>,
-): Promise<SavedImage> {
-  const files = new Map<string, BlobFile>();
+) {
+  const blobs = new Map<string, BlobFile>();
   const digests = new Map<string, string>();
   for await (const { name, bytes, start, rest } of readFiles(new ByteReader(archive))) {
     await onFile?.(bytes);
     const [digest, file] = await writeBlob(folder, start, rest);
-    files.set(digest, file);
+    blobs.set(digest, file);
     digests.set(name, digest);
   }
+  return { blobs, digests };
+}
+
+/** Unpacks the archive of one image. @throws IncompleteImage, or Error if the archive is damaged. */
+export async function unpackSavedImage(
+  ...source: Parameters<typeof unpackFiles>
+): Promise<SavedImage> {
+  const { blobs: files, digests } = await unpackFiles(...source);
   const readText = async (name: string) => {
     const file = files.get(digests.get(name) ?? '');
     return file && file.bytes <= CONFIG_BYTES_MAX ? await readFile(file.path, 'utf8') : '';
@@ -70,7 +97,14 @@ export async function unpackSavedImage(
   const [entry] = manifestJson.safeParse(parseJson(await readText('manifest.json'))).data ?? [];
   const configDigest = entry && digests.get(entry.Config);
   const config = entry && parseImageConfig(await readText(entry.Config));
-  if (configDigest === undefined || config === undefined) throw damaged('has no configuration');
+  if (configDigest === undefined || config === undefined) {
+    for (const name of digests.keys()) {
+      const { data } = ociManifestJson.safeParse(parseJson(await readText(name)));
+      if (data && entry?.Config.endsWith(digestHex(data.config.digest)))
+        throw new IncompleteImage(data);
+    }
+    throw damaged('has no configuration');
+  }
   const blobs = new Map<string, BlobFile>();
   for (const digest of [configDigest, ...config.layers]) {
     const file = files.get(digest);
@@ -84,18 +118,20 @@ export async function unpackSavedImage(
  * Writes an archive that gives the image exactly one tag.
  *
  * @param paths A layer without a path is left out. Docker's classic store accepts that if it has the layer and all below it.
+ * @param read Reads a blob. If it throws, the archive has no manifest, and an engine stores no image.
  */
 export async function* packImage(
   { configDigest, layers }: Pick<SavedImage, 'configDigest' | 'layers'>,
   tag: string,
   paths: ReadonlyMap<string, string>,
+  read: (digest: string) => AsyncIterable<Buffer>,
 ): AsyncGenerator<Buffer> {
   const nameOf = (digest: string) =>
     `${digestHex(digest)}.${digest === configDigest ? 'json' : 'tar'}`;
   for (const [digest, path] of paths) {
     const { size } = await stat(path);
     yield encodeTarHeader(nameOf(digest), 0o644, size);
-    yield* createReadStream(path, { highWaterMark: FILE_CHUNK_BYTES });
+    yield* read(digest);
     yield Buffer.alloc(tarPaddingBytes(size));
   }
   const manifest = [{ Config: nameOf(configDigest), RepoTags: [tag], Layers: layers.map(nameOf) }];

@@ -2,7 +2,7 @@ import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
 import type { Overview, ProblemList, RouteStatus } from '../../problems/index.js';
 import { CliError } from '../error.js';
-import { type AgentClient, notFound } from './agent-client.js';
+import { AgentClient, notFound } from './agent-client.js';
 import type {
   BlobJson,
   BlobKind,
@@ -132,9 +132,14 @@ export class SwarmApi {
   }
 
   /** Asks the image's registry, through the node's container engine. */
-  async distribution(image: string, auth: string | undefined): Promise<DistributionJson> {
+  async distribution(
+    image: string,
+    auth: string | undefined,
+    signal: AbortSignal,
+  ): Promise<DistributionJson> {
+    const client = new AgentClient(this.#client.socketPath, undefined, signal);
     const path = `/distribution/${image}/json`;
-    return (await this.#client.call('GET', path, undefined, authHeader(auth))) as DistributionJson;
+    return (await client.call('GET', path, undefined, authHeader(auth))) as DistributionJson;
   }
 
   async createService(spec: unknown, auth?: string): Promise<string> {

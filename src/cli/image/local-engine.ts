@@ -33,8 +33,8 @@ const versionSchema = z.object({
 });
 const imageSchema = z.object({
   Id: z.string(),
-  Os: z.string(),
-  Architecture: z.string(),
+  Os: z.string().default(''),
+  Architecture: z.string().default(''),
   Config: z.unknown().optional(),
   RootFS: z.object({ Layers: z.array(z.string()).nullish() }),
 });

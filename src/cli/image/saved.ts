@@ -16,7 +16,8 @@ export async function withSavedImage<Result>(
   use: (saved: SavedImage) => Promise<Result>,
 ): Promise<Result> {
   const wanted = withoutVariant(platform);
-  const isForeign = platformOf(image) !== wanted;
+  // Docker 28 tells no platform for an incomplete image.
+  const isForeign = image.Os !== '' && platformOf(image) !== wanted;
   const cannotWrite = ({ message }: Error) =>
     engine.failure(
       `cannot save the image to ${tmpdir()}: ${message}: set TMPDIR to a folder with space for it`,

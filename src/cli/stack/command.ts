@@ -258,9 +258,10 @@ export function addStackCommands(program: Command): void {
     .option('--detach=false', 'same as --wait')
     .option(...REGISTRY_AUTH_FLAG)
     .addOption(
-      new Option('--resolve-image <when>', "pin images to the registry's digest")
-        .choices(RESOLVE_MODES)
-        .default('never'),
+      new Option(
+        '--resolve-image <when>',
+        "pin images to the registry's digest (default: always, but a service that has the bare tag keeps it)",
+      ).choices(RESOLVE_MODES),
     )
     .option('--wait-timeout <seconds>', 'timeout for each service', String(WAIT_SECONDS))
     .option('-q, --quiet', 'suppress progress output')

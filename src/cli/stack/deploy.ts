@@ -4,7 +4,7 @@ import type { Variables } from '../compose/interpolate.js';
 import { about } from '../error.js';
 import { type BlobId, deployBlob, planBlobs, removeOldBlobs, withBlobIds } from './blobs.js';
 import { type PlannedService, planStack } from './check.js';
-import { type ImageOptions, resolveImage } from './images.js';
+import { type ImageOptions, ImageResolver } from './images.js';
 import { DeployOrder } from './order.js';
 import { waitForRoutes, withCertificateVersions } from './routes.js';
 import { deployService } from './update.js';
@@ -38,12 +38,14 @@ export async function deployStack(
   const { print, waiting } = options;
   const plan = await planStack(api, stack, options.prune);
   const blobs = await planBlobs(api, stack, options.variablesOf);
-  const services: ResolvedService[] = [];
-  for (const service of plan.services)
-    services.push({
+  const resolver = new ImageResolver(api, options, waiting.signal);
+  // Registries that do not answer delay the deployment once, not once for each image.
+  const services: ResolvedService[] = await Promise.all(
+    plan.services.map(async (service) => ({
       ...service,
-      ...(await about(`${service.where}.image`, resolveImage(api, service, options))),
-    });
+      ...(await about(`${service.where}.image`, resolver.resolve(service))),
+    })),
+  );
   waiting.signal.throwIfAborted();
   for (const warning of plan.warnings) options.warn(warning);
 

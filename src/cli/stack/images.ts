@@ -1,6 +1,15 @@
-import { familiarImageName } from '../../base/image-name.js';
-import { isBuiltImage } from '../../base/images.js';
-import { containerOf, type Json, type PlatformJson, withContainer } from '../client/docker-json.js';
+import { isHostImage } from '../../base/host-image.js';
+import { familiarImageName, splitRegistry } from '../../base/image-name.js';
+import { isBuiltImage, PIN_MS_MAX } from '../../base/images.js';
+import { timeoutSignal } from '../../base/io/timeout-signal.js';
+import { WorkSlots } from '../../base/io/work-slots.js';
+import {
+  containerOf,
+  type DistributionJson,
+  type Json,
+  type PlatformJson,
+  withContainer,
+} from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import { CliError } from '../error.js';
 import type { PlannedService } from './check.js';
@@ -9,45 +18,96 @@ import type { PlannedService } from './check.js';
 export const RESOLVE_MODES = ['always', 'changed', 'never'] as const;
 
 export interface ImageOptions {
-  readonly resolveImage: (typeof RESOLVE_MODES)[number];
+  readonly resolveImage: (typeof RESOLVE_MODES)[number] | undefined;
   /** Value of `X-Registry-Auth` for an image, if any is to be sent. */
   readonly authOf: (image: string) => string | undefined;
   readonly warn: (message: string) => void;
 }
 
-/** Pins the image of the file to the registry's digest, or else to the service's digest for the same name and tag. */
-export async function resolveImage(
-  api: SwarmApi,
-  { spec, present }: PlannedService,
-  options: ImageOptions,
-): Promise<{ readonly spec: Json; readonly auth: string | undefined }> {
-  const image = familiarImageName(String(containerOf(spec)['Image']));
-  if (isBuiltImage(image)) return { spec, auth: undefined };
-  const auth = options.authOf(image);
-  if (image.includes('@')) return { spec, auth };
-  const before = present?.Spec.TaskTemplate;
-  const [name = '', digest] = before?.ContainerSpec.Image.split('@') ?? [];
-  const isSame = familiarImageName(name) === image;
-  if (options.resolveImage === 'always' || (options.resolveImage === 'changed' && !isSame)) {
-    try {
-      const { Descriptor, Platforms } = await api.distribution(image, auth);
+const STATUS_NO_ENGINE = 501;
+/** Over ssh each look-up takes a session, of which sshd allows ten by default. */
+const LOOK_UPS_MAX = 4;
+const SLOT_MS = 60_000;
+
+/** Pins the images of one deployment. Each is looked up once, so its services get the same digest. */
+export class ImageResolver {
+  readonly #api: SwarmApi;
+  readonly #options: ImageOptions;
+  readonly #signal: AbortSignal;
+  readonly #answers = new Map<string, Promise<DistributionJson | undefined>>();
+  readonly #slots = new WorkSlots(LOOK_UPS_MAX, SLOT_MS);
+  /** Registries that have used up their time, and are asked no more. */
+  readonly #silent = new Set<string>();
+
+  constructor(api: SwarmApi, options: ImageOptions, signal: AbortSignal) {
+    this.#api = api;
+    this.#options = options;
+    this.#signal = signal;
+  }
+
+  /** Pins the image of the file to the registry's digest, or else to the service's digest for the same name and tag. */
+  async resolve({
+    spec,
+    present,
+  }: PlannedService): Promise<{ readonly spec: Json; readonly auth: string | undefined }> {
+    const image = familiarImageName(String(containerOf(spec)['Image']));
+    if (isBuiltImage(image)) return { spec, auth: undefined };
+    const auth = this.#options.authOf(image);
+    if (image.includes('@') || isHostImage(image)) return { spec, auth };
+    const before = present?.Spec.TaskTemplate;
+    const [name = '', digest] = before?.ContainerSpec.Image.split('@') ?? [];
+    const isSame = familiarImageName(name) === image;
+    const kept = isSame ? digest : undefined;
+    // The first digest for a tag that a service already has would replace its tasks, although nothing has changed.
+    const mode = this.#options.resolveImage ?? (kept === undefined ? 'changed' : 'always');
+    if (mode === 'always' || (mode === 'changed' && !isSame)) {
+      if (!this.#answers.has(image))
+        this.#answers.set(
+          image,
+          this.#slots.run(() => this.#lookUp(image, auth)),
+        );
+      const { Descriptor, Platforms } = (await this.#answers.get(image)) ?? {};
       // Nodes report 32-bit ARM as `armv7l` and the like, which `arm` would not match.
       const platforms = Platforms?.map(({ architecture, os }) => ({
         Architecture: architecture === 'arm' ? '' : architecture,
         OS: os,
       }));
-      if (Descriptor.digest !== '')
+      if (Descriptor?.digest && Descriptor.digest !== kept)
         return { spec: pinned(spec, `${image}@${Descriptor.digest}`, platforms), auth };
-    } catch (error) {
-      if (!(error instanceof CliError)) throw error;
-      options.warn(`image ${image} was not resolved to a digest: ${error.message}`);
     }
+    if (kept === undefined) return { spec, auth };
+    return { spec: pinned(spec, `${name}@${kept}`, before?.Placement?.Platforms), auth };
   }
-  if (!isSame || digest === undefined) return { spec, auth };
-  return { spec: pinned(spec, `${name}@${digest}`, before?.Placement?.Platforms), auth };
+
+  async #lookUp(image: string, auth: string | undefined): Promise<DistributionJson | undefined> {
+    const isDefault = this.#options.resolveImage === undefined;
+    const [registry] = splitRegistry(image);
+    const limit = isDefault ? timeoutSignal(PIN_MS_MAX) : undefined;
+    const signal = limit ? AbortSignal.any([this.#signal, limit]) : this.#signal;
+    let reason = `${registry} gave no answer within ${PIN_MS_MAX / 1000} s`;
+    try {
+      if (!this.#silent.has(registry)) return await this.#api.distribution(image, auth, signal);
+    } catch (error) {
+      this.#signal.throwIfAborted();
+      if (limit?.aborted) this.#silent.add(registry);
+      else if (!(error instanceof CliError)) throw error;
+      else if (isDefault && lacksEngine(error)) return undefined;
+      else reason = error.message;
+    }
+    const remedy = isDefault ? '; if a registry has it, deploy with --resolve-image always' : '';
+    this.#options.warn(`image ${image} was not resolved to a digest: ${reason}${remedy}`);
+    return undefined;
+  }
 }
 
-function pinned(spec: Json, Image: string, Platforms: readonly PlatformJson[] | undefined): Json {
+const lacksEngine = ({ detail }: CliError) =>
+  detail.code === 'CLI_REFUSED' && detail.status === STATUS_NO_ENGINE;
+
+function pinned(spec: Json, Image: string, platforms: readonly PlatformJson[] | undefined): Json {
   const { Placement } = spec['TaskTemplate'] as { readonly Placement?: Json };
+  // The API leaves out what is empty. A job whose spec got another hash by that would run again.
+  const Platforms = platforms?.length
+    ? platforms.map(({ Architecture = '', OS = '' }) => ({ Architecture, OS }))
+    : undefined;
   return withContainer(spec, { Image }, { Placement: { ...Placement, Platforms } });
 }

@@ -55,7 +55,7 @@ export class LeaderTasks {
 
   constructor(group: ManagerGroup) {
     this.#group = group;
-    this.#proxy = new ProxyKeeper(group);
+    this.#proxy = new ProxyKeeper(group, () => this.wake());
     this.#stopChecks = addHousekeeping(() => this.#check());
     this.#unwatch = group.replica.watch((changes) => {
       this.#proxy.note(changes);

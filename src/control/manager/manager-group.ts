@@ -66,6 +66,8 @@ export interface ManagerOptions {
   readonly addressHint?: (nodeId: NodeId) => string | undefined;
   /** The issuer at `directory` applies unless a label names one, and it validates names at `port`. The defaults are none and 80. */
   readonly acme?: { readonly directory?: string; readonly port?: number };
+  /** Adds its registry's digest to an image, if possible. Never rejects. */
+  readonly pinImage?: ((image: string) => Promise<string>) | undefined;
 }
 
 export interface GroupParts {

@@ -1,8 +1,15 @@
+import { isHostImage } from '../../base/host-image.js';
 import { HTTP_LEVEL, isProxyTask } from '../../base/http-routes.js';
 import { newId } from '../../base/io/ids.js';
 import type { ServiceObject, TaskObject } from '../../base/service-model.js';
 import type { ServiceId } from '../../base/swarm-model.js';
-import { attachProxies, type Change, clusterLevel, planProxy } from '../store/index.js';
+import {
+  attachProxies,
+  type Change,
+  type CommandBody,
+  clusterLevel,
+  planProxy,
+} from '../store/index.js';
 import type { ManagerGroup } from './manager-group.js';
 
 /** Returns whether the change may give the leader work for the HTTP proxy at once. */
@@ -22,9 +29,14 @@ export class ProxyKeeper {
   #settledVersion = 0;
   /** No service has had a label for HTTP since a pass that found nothing to do. */
   #isUnused = false;
+  readonly #wake: () => void;
+  /** The last look-up of the proxy's image, with its result once that is there. */
+  #pin: { readonly image: string; pinned?: string } | undefined;
 
-  constructor(group: ManagerGroup) {
+  /** @param wake Asks for another call of `settle`. */
+  constructor(group: ManagerGroup, wake: () => void) {
     this.#group = group;
+    this.#wake = wake;
   }
 
   /** Every manager notes all changes, because it may become the leader. */
@@ -37,7 +49,10 @@ export class ProxyKeeper {
     const { version } = replica.state;
     if (this.#isUnused || version === this.#settledVersion) return;
     if (clusterLevel(replica.state) < HTTP_LEVEL) return;
-    const { command } = planProxy(replica.state, newId<ServiceId>());
+    const planned = planProxy(replica.state, newId<ServiceId>()).command;
+    const command = planned && this.#withPinnedImage(planned);
+    const isWaiting = planned !== undefined && command === undefined;
+    if (!isWaiting) this.#pin = undefined;
     if (command !== undefined) {
       await this.#group.propose(command);
       log.info({ change: command.kind }, 'HTTP proxy service changed');
@@ -45,6 +60,26 @@ export class ProxyKeeper {
     if (attachProxies(replica.state, { atMs: 0 }).changes.length > 0)
       await this.#group.propose({ kind: 'proxy_attach' });
     else this.#isUnused = ![...replica.state.rows('service')].some(hasHttpLabel);
-    this.#settledVersion = version;
+    if (!isWaiting) this.#settledVersion = version;
+  }
+
+  /** Returns `undefined` while the registry is asked, for which the leader's other tasks must not wait. */
+  #withPinnedImage(command: CommandBody): CommandBody | undefined {
+    const { pinImage } = this.#group.options;
+    if (command.kind !== 'service_create' && command.kind !== 'service_update') return command;
+    const { spec } = command;
+    if (spec === undefined) return command;
+    const { image } = spec.task.container;
+    if (pinImage === undefined || isHostImage(image)) return command;
+    if (this.#pin?.image !== image) {
+      this.#pin = { image };
+      void pinImage(image).then((pinned) => {
+        if (this.#pin?.image === image) this.#pin.pinned = pinned;
+        this.#wake();
+      });
+    }
+    if (this.#pin.pinned === undefined) return undefined;
+    const container = { ...spec.task.container, image: this.#pin.pinned };
+    return { ...command, spec: { ...spec, task: { ...spec.task, container } } };
   }
 }

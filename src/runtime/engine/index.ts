@@ -1,8 +1,9 @@
-export type { EngineSocket } from './io/engine-client.js';
-export type { RegistryConfig } from './io/engine-images.js';
+export { EngineError, type EngineSocket } from './io/engine-client.js';
+export type { Distribution, RegistryConfig } from './io/engine-images.js';
 export { EngineImages } from './io/engine-images.js';
 export { EngineRuntime, type EngineRuntimeConfig } from './io/engine-runtime.js';
 export type { ImageOrder, ImagePeers } from './io/images.js';
+export { imageParts } from './io/pull.js';
 export {
   type UserContainer,
   UserContainers,

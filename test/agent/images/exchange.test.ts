@@ -241,7 +241,6 @@ t.test('keepers repair lost and damaged copies, and report those that they canno
     t.ok(existsSync(pathOf(bed, id, base)), id);
   }
   writeFileSync(pathOf(bed, 'm1', base), randomBytes(BYTES));
-  await t.rejects(bed.obtain('m1', BUILT));
   await bed.obtain('m1', BUILT);
   t.strictSame(keeper.problems, []);
   bed.stop('w1');

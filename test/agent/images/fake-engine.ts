@@ -66,7 +66,11 @@ export class FakeEngine {
     if (path === '/info') return send({ DriverStatus: [['driver-type', type]], RegistryConfig });
     if (path === '/images/json')
       return send([...this.tags].map(([tag, one]) => ({ Id: this.#idOf(one), RepoTags: [tag] })));
-    if (path === '/images/load') return send(this.#load(readTar(await buffer(request))));
+    if (path === '/images/load')
+      return buffer(request).then(
+        (archive) => send(this.#load(readTar(archive))),
+        () => {},
+      );
     const [, name = '', action] = /^\/images\/(.*?)(?:\/(json|get))?$/.exec(path) ?? [];
     const image =
       this.tags.get(name) ?? [...this.tags.values()].find((one) => this.#idOf(one) === name);

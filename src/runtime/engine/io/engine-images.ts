@@ -1,7 +1,6 @@
 import * as z from 'zod';
-import { isLocalTag, localTagOf } from '../../../base/images.js';
+import { digestSchema, isLocalTag, localTagOf } from '../../../base/images.js';
 import { parseJson } from '../../../base/json.js';
-import { pullJson } from '../wire/inspect-json.js';
 import { EngineClient, EngineError, type EngineSocket } from './engine-client.js';
 
 /** The classic store copies all layers before it answers a save, and unpacks them before it answers a load. */
@@ -22,6 +21,7 @@ const listJson = z.array(
     RepoTags: z.array(z.string()).nullish(),
   }),
 );
+const loadJson = z.object({ error: z.string().optional(), stream: z.string().optional() });
 const platformJson = z.object({ Os: z.string(), Arch: z.string() });
 const storeJson = z.object({ DriverStatus: z.array(z.array(z.string())).nullish() });
 const registryJson = z.object({
@@ -32,17 +32,26 @@ const registryJson = z.object({
   }),
 });
 export type RegistryConfig = z.infer<typeof registryJson>['RegistryConfig'];
+const distributionJson = z.looseObject({ Descriptor: z.looseObject({ digest: digestSchema }) });
+export type Distribution = z.infer<typeof distributionJson>;
+
+interface Base {
+  readonly id: string;
+  readonly tags: readonly string[];
+  readonly count: number;
+}
 
 export interface LocalImage {
   readonly id: string;
-  /** This is the form `linux/amd64`. */
-  readonly platform: string;
+  /** The form is `linux/amd64`. Docker 28 tells neither platform nor layers of an image of which it lacks a blob. */
+  readonly platform: string | undefined;
   readonly layers: readonly string[];
 }
 
 /** Reads, saves and loads the images of an engine. All methods throw EngineError. */
 export class EngineImages {
   readonly #client: EngineClient;
+  #info: Promise<z.infer<typeof registryJson>> | undefined;
 
   constructor(socket: EngineSocket) {
     this.#client = new EngineClient(socket);
@@ -53,8 +62,29 @@ export class EngineImages {
     return `${Os}/${Arch}`;
   }
 
+  /** Concurrent callers share a request, for which podman runs the package manager several times. */
   async registryConfig(): Promise<RegistryConfig> {
-    return (await this.#client.call(registryJson, { path: '/info' })).RegistryConfig;
+    this.#info ??= this.#client.call(registryJson, { path: '/info' }).finally(() => {
+      this.#info = undefined;
+    });
+    return (await this.#info).RegistryConfig;
+  }
+
+  /** Asks an image's registry. Returns `undefined` if the engine has no route for that, like podman. */
+  async distribution(
+    image: string,
+    auth: string | undefined,
+    msMax: number,
+  ): Promise<Distribution | undefined> {
+    const path = `/distribution/${encodeURI(image)}/json`;
+    const headers = auth === undefined ? {} : { 'x-registry-auth': auth };
+    try {
+      return await this.#client.call(distributionJson, { path, headers, msMax });
+    } catch (error) {
+      // Docker's 404 for an unknown image has the registry's reason instead of the bare status.
+      if (error instanceof EngineError && error.message === 'Not Found') return undefined;
+      throw error;
+    }
   }
 
   /** Finds a pinned image under its own name, or under the tag of a copy. */
@@ -69,24 +99,25 @@ export class EngineImages {
     return !status?.some(([, value]) => value?.startsWith('io.containerd.snapshotter'));
   }
 
-  /** Returns the image that has the most of these layers in the same order from the bottom, and their number. */
-  async findBase(layers: readonly string[]): Promise<{ id?: string; count: number }> {
-    let best: { id?: string; count: number } = { count: 0 };
+  /** Lists the images that have the lowest `count` of these layers in the same order, those with the most first. */
+  async listBases(layers: readonly string[]): Promise<Base[]> {
+    const bases: Base[] = [];
     const newest = (await this.#list()).toSorted((a, b) => b.Created - a.Created);
-    for (const { Id: id } of newest.slice(0, BASES_MAX)) {
+    for (const { Id: id, RepoTags: tags } of newest.slice(0, BASES_MAX)) {
       const own = (await this.#inspect(id))?.layers ?? [];
       const differsAt = layers.findIndex((layer, at) => own[at] !== layer);
-      if (differsAt < 0) return { id, count: layers.length };
-      if (differsAt > best.count) best = { id, count: differsAt };
+      const count = differsAt < 0 ? layers.length : differsAt;
+      if (count > 0) bases.push({ id, count, tags: tags ?? [] });
     }
-    return best;
+    return bases.sort((a, b) => b.count - a.count);
   }
 
   save(id: string, signal: AbortSignal): Promise<AsyncIterable<Buffer>> {
     return this.#client.stream({ path: `/images/${id}/get`, msMax: ARCHIVE_MS_MAX, signal });
   }
 
-  async load(archive: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<void> {
+  /** @param tag The tag that the archive gives its image. */
+  async load(archive: AsyncIterable<Uint8Array>, tag: string, signal: AbortSignal): Promise<void> {
     const text = await this.#client.act({
       method: 'POST',
       path: '/images/load',
@@ -98,8 +129,12 @@ export class EngineImages {
     });
     // A load can fail after the engine has answered with status 200.
     for (const line of text.split('\n')) {
-      const error = pullJson.safeParse(parseJson(line)).data?.error;
+      const { error, stream } = loadJson.safeParse(parseJson(line)).data ?? {};
       if (error !== undefined) throw new EngineError(0, error);
+      // containerd's store reports this failure as ordinary output, and keeps an image that cannot run.
+      if (!stream?.startsWith('Error unpacking image')) continue;
+      await this.untag(tag).catch(() => {});
+      throw new EngineError(0, stream.trim());
     }
   }
 
@@ -126,7 +161,11 @@ export class EngineImages {
     try {
       const path = `/images/${encodeURI(name)}/json`;
       const { Id: id, Os, Architecture, RootFS } = await this.#client.call(imageJson, { path });
-      return { id, platform: `${Os}/${Architecture}`, layers: RootFS?.Layers ?? [] };
+      return {
+        id,
+        platform: Os ? `${Os}/${Architecture}` : undefined,
+        layers: RootFS?.Layers ?? [],
+      };
     } catch (error) {
       if (error instanceof EngineError && error.status === 404) return undefined;
       throw error;

@@ -206,8 +206,8 @@ t.test('the leader of a swarm without routes reads no table for the proxy', asyn
   const bench = benchAt(8);
   const { state } = bench;
   const propose = async (body: CommandBody) => bench.do(body);
-  const group = { replica: { state }, log: silentLogger, propose };
-  const keeper = new ProxyKeeper(group as unknown as ManagerGroup);
+  const group = { replica: { state }, log: silentLogger, propose, options: {} };
+  const keeper = new ProxyKeeper(group as unknown as ManagerGroup, () => {});
   const commit = state.commit.bind(state);
   state.commit = (changes) => {
     keeper.note(changes);
@@ -221,4 +221,34 @@ t.test('the leader of a swarm without routes reads no table for the proxy', asyn
   bench.do(create(2, { host: 'a.example' }));
   await keeper.settle();
   t.ok(findMadeProxy(state), 'the first route ends the rest');
+});
+
+t.test("the leader pins the proxy's image once, and does not wait for the registry", async (t) => {
+  const bench = benchAt(8);
+  const answers: ((image: string) => void)[] = [];
+  const options = { pinImage: () => new Promise((resolve) => answers.push(resolve)) };
+  const propose = async (body: CommandBody) => bench.do(body);
+  const group = { replica: { state: bench.state }, log: silentLogger, propose, options };
+  const wake = t.captureFn(() => {});
+  const keeper = new ProxyKeeper(group as unknown as ManagerGroup, wake);
+  const settle = async () => {
+    await keeper.settle();
+    await keeper.settle();
+    return findMadeProxy(bench.state)?.spec.task.container.image;
+  };
+  bench.do(create(1, { host: 'a.example' }));
+  for (const image of ['caddy:1', 'caddy:2']) {
+    setImage(bench, image);
+    t.equal(await settle(), undefined);
+  }
+  const digest = `sha256:${'a'.repeat(64)}`;
+  answers[0]?.(`caddy:1@${digest}`);
+  t.equal(await settle(), undefined, 'the answer is for an earlier setting');
+  answers[1]?.(`caddy:2@${digest}`);
+  t.equal(await settle(), `caddy:2@${digest}`);
+  setImage(bench, 'local:1');
+  t.equal(await settle(), `caddy:2@${digest}`);
+  answers[2]?.('local:1');
+  t.equal(await settle(), 'local:1');
+  t.strictSame([answers.length, wake.calls.length], [3, 3]);
 });
