@@ -12,6 +12,8 @@ const NS_PER_SECOND = 1e9;
 const HANDSHAKE_NS = 2 * NS_PER_SECOND;
 /** The default up to Caddy 2.11.4. Later versions would refuse large cookies, from 16 KiB on. */
 const HEADER_BYTES_MAX = 1 << 20;
+/** A client may pause an upload or a download for this long. */
+const STALL_NS_MAX = 86_400 * NS_PER_SECOND;
 const MARKER_PORT_BASE = 2000;
 /** A token is base64url (RFC 8555 §8.3), so the answer cannot echo other text. */
 const CHALLENGE_PATTERN = '^/\\.well-known/acme-challenge/([A-Za-z0-9_-]+)$';
@@ -42,8 +44,20 @@ export interface CaddyInput {
 
 export const ADMIN_SOCKET = 'admin.sock';
 
-/** @param isGraceful The next reload leaves WebSockets and handshakes alone. Caddy before 2.7 refuses this form. */
-export function buildCaddyConfig(input: CaddyInput, isGraceful: boolean): Json {
+/**
+ * Settings that an older Caddy refuses by their name. From 2.7 on, a reload can leave WebSockets and handshakes alone.
+ * After 2.11.4, Caddy has limits for stalled transfers, of one minute unless they are set.
+ */
+export const NEWER_SETTINGS = ['stream_close_delay', 'read_idle_timeout'] as const;
+export type NewerSetting = (typeof NEWER_SETTINGS)[number];
+
+/** @param known The newer settings that the configuration may use. */
+export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting[]): Json {
+  const isGraceful = known.includes('stream_close_delay');
+  const stalls = known.includes('read_idle_timeout') && {
+    read_idle_timeout: STALL_NS_MAX,
+    write_idle_timeout: STALL_NS_MAX,
+  };
   const { sites, runFolder, httpsPort } = input;
   const forward = ({ routes }: ServedSite) =>
     routes.map((route) => ({
@@ -82,16 +96,20 @@ export function buildCaddyConfig(input: CaddyInput, isGraceful: boolean): Json {
       http: {
         ...(isGraceful && { shutdown_delay: HANDSHAKE_NS }),
         servers: {
-          http: server(PROXY_PORTS.http, marker, [
-            ...answerChallenges(input),
-            ...sites.map((site) => routeOf(site, plain(site))),
-          ]),
+          http: {
+            ...server(PROXY_PORTS.http, marker, [
+              ...answerChallenges(input),
+              ...sites.map((site) => routeOf(site, plain(site))),
+            ]),
+            ...stalls,
+          },
           https: {
             ...server(
               PROXY_PORTS.https,
               marker,
               sites.map((site) => routeOf(site, site.certificate ? forward(site) : [])),
             ),
+            ...stalls,
             tls_connection_policies: [{}],
           },
         },
@@ -105,7 +123,7 @@ export function buildCaddyConfig(input: CaddyInput, isGraceful: boolean): Json {
  * these, but only those that lose an address in the reload. So each configuration has a loopback address of its own.
  */
 function deriveMarker(input: CaddyInput): string {
-  const text = JSON.stringify(buildCaddyConfig(input, false));
+  const text = JSON.stringify(buildCaddyConfig(input, []));
   const bytes = createHash('sha256').update(text).digest().subarray(0, 3);
   return `127.${bytes.map((byte) => 1 + (byte % 254)).join('.')}`;
 }

@@ -6,7 +6,12 @@ import type { Assignments } from '../../control/index.js';
 import { inNetnsOrHere } from '../../dataplane/io/index.js';
 import type { Attachments } from '../network/attachments.js';
 import { type LoadResult, loadConfig, prepareReload } from './caddy-admin.js';
-import { buildCaddyConfig, type CaddyInput } from './caddy-config.js';
+import {
+  buildCaddyConfig,
+  type CaddyInput,
+  NEWER_SETTINGS,
+  type NewerSetting,
+} from './caddy-config.js';
 import { type ProxyFiles, RUN_FOLDER } from './proxy-files.js';
 import { digestSites, listServedSites } from './served-sites.js';
 
@@ -54,7 +59,7 @@ export class CaddyTask {
   #status: CaddyStatus = { missingNetworkIds: [] };
   #unsettledSinceMs: number | undefined;
   #loaded: string | undefined;
-  #isGraceful = true;
+  #settings: readonly NewerSetting[] = NEWER_SETTINGS;
   /** False while the file may be an earlier agent's, with certificates that were never on the disk. */
   #ownsConfig = false;
   #last = Promise.resolve();
@@ -180,7 +185,7 @@ export class CaddyTask {
   async #load(input: CaddyInput): Promise<LoadResult> {
     const { files, log } = this.#deps;
     const { id } = this.#task;
-    const config = JSON.stringify(buildCaddyConfig(input, this.#isGraceful));
+    const config = JSON.stringify(buildCaddyConfig(input, this.#settings));
     if (config === this.#loaded) return { kind: 'loaded' };
     try {
       prepareReload(files.socketOf(id), this.#netns);
@@ -195,11 +200,14 @@ export class CaddyTask {
       log.info({ task: id, names: input.sites.length }, 'HTTP proxy configured');
     } else if (result.kind === 'silent') {
       // The version of the next Caddy is not known, and all accept this form.
-      files.writeConfig(id, JSON.stringify(buildCaddyConfig(input, false)));
+      files.writeConfig(id, JSON.stringify(buildCaddyConfig(input, [])));
       this.#loaded = undefined;
-    } else if (this.#isGraceful && result.error.includes('"stream_close_delay"')) {
-      this.#isGraceful = false;
-      log.warn({ task: id }, 'Caddy before 2.7 closes WebSockets at each reload');
+    } else {
+      const unknown = this.#settings.find((name) => result.error.includes(`"${name}"`));
+      if (unknown === undefined) return result;
+      this.#settings = this.#settings.filter((name) => name !== unknown);
+      if (unknown === 'stream_close_delay')
+        log.warn({ task: id }, 'Caddy before 2.7 closes WebSockets at each reload');
       return this.#load(input);
     }
     return result;

@@ -64,7 +64,7 @@ for (const caddy of skip ? [] : findCaddies())
       },
     };
     const configOf = (delays: boolean, more = {}) =>
-      JSON.stringify(buildCaddyConfig({ ...input, ...more }, delays));
+      JSON.stringify(buildCaddyConfig({ ...input, ...more }, delays ? ['stream_close_delay'] : []));
     const file = join(folder, 'caddy.json');
     const socket = join(folder, ADMIN_SOCKET);
     writeFileSync(file, configOf(false));

@@ -13,7 +13,7 @@ import { taskOf } from '../../control/orchestrate/objects.js';
 const task = { ...taskOf('t'), serviceLabels: { 'shoal.http.proxy': 'true' } };
 
 /** Starts a proxy's task as the worker does, on a node that has its assignments only from the disk. */
-async function startWithoutManager(t: Test, file: string | undefined) {
+async function startWithoutManager(t: Test, file: string | undefined, unknown: string[] = []) {
   const folder = temporaryFolder(t);
   const socket = join(folder, 'admin.sock');
   const seen = { file, loaded: [] as string[], isAnnounced: false };
@@ -35,7 +35,10 @@ async function startWithoutManager(t: Test, file: string | undefined) {
     announce: async () => (seen.isAnnounced = true),
   } as unknown as TaskNetworks);
   const caddy = createServer(async (request, response) => {
-    seen.loaded.push(await text(request));
+    const config = await text(request);
+    const refused = unknown.find((name) => config.includes(name));
+    if (refused) return void response.writeHead(400).end(`json: unknown field "${refused}"`);
+    seen.loaded.push(config);
     response.end();
   });
   t.teardown(() => {
@@ -59,4 +62,14 @@ t.test('after a power failure Caddy is configured from the saved assignments', a
 t.test("an earlier agent's file stays, because it may have more certificates", async (t) => {
   const { file, loaded } = await startWithoutManager(t, 'earlier');
   t.strictSame([file, loaded], ['earlier', []]);
+});
+
+t.test('each Caddy gets all the settings that it knows', async (t) => {
+  const stalls = ['read_idle_timeout', 'write_idle_timeout'];
+  for (const unknown of [[], stalls]) {
+    const { file = '', loaded } = await startWithoutManager(t, undefined, unknown);
+    t.strictSame(loaded, [file]);
+    t.match(file, 'shutdown_delay');
+    for (const name of stalls) t.equal(file.includes(name), !unknown.includes(name), name);
+  }
 });
