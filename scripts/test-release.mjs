@@ -1,9 +1,10 @@
 // `npm run test:release`: every test, on every engine, Node and kernel. A skip is a failure.
-import { spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { root } from './setup.mjs';
+import { root, setup } from './setup.mjs';
 import { addToTally, printSummary, readTally } from './tally.mjs';
 import { installTools } from './tools.mjs';
 
@@ -11,35 +12,41 @@ import { installTools } from './tools.mjs';
 const PLATFORMS = readdirSync(join(root, 'test/engines'))
   .filter((name) => name.endsWith('.release.ts'))
   .map((name) => `test/engines/${name}`);
-const COMMANDS = [
-  ['test'],
-  ['test:labs'],
-  ['test:hosts'],
-  ['test:problems'],
-  ['test:kernels'],
-  ['test', '--', '--jobs=2', '--timeout=3600', ...PLATFORMS],
-];
 
 installTools({ isForRelease: true });
+setup();
 const folder = mkdtempSync(join(tmpdir(), 'shoal-release-'));
 process.on('exit', () => rmSync(folder, { recursive: true }));
 process.env['CI'] = 'true';
 process.env['SHOAL_TEST_TALLY'] = join(folder, 'tally');
 
-const durations = COMMANDS.map((words) => {
+/** @type {string[]} */
+const endings = [];
+
+/** @param {string[]} words */
+async function run(...words) {
   const name = `npm run ${words.join(' ')}`;
-  const [startMs, resultCount] = [performance.now(), readTally().length];
+  const startMs = performance.now();
   process.stdout.write(`== ${name}\n`);
-  const { status } = spawnSync('npm', ['run', '--silent', ...words], {
-    cwd: root,
-    stdio: 'inherit',
-  });
-  const hasFailedTest = readTally()
-    .slice(resultCount)
-    .some(({ failed }) => failed > 0);
-  if (status !== 0 && !hasFailedTest)
-    addToTally([{ name, passed: 0, failed: 1, skipped: [], failure: `exit ${status}` }]);
-  return `${String(Math.round((performance.now() - startMs) / 1000)).padStart(5)} s  ${name}\n`;
-});
-process.stdout.write(`== the whole run\n${durations.join('')}`);
+  const child = spawn('npm', ['run', '--silent', ...words], { cwd: root, stdio: 'inherit' });
+  const [code, signal] = await once(child, 'close');
+  const seconds = Math.round((performance.now() - startMs) / 1000);
+  endings.push(`${code === 0 ? 'ok  ' : 'FAIL'} ${name} # time=${seconds}s\n`);
+  // A command may fail before its first test.
+  if (code !== 0 && readTally().every(({ failed }) => failed === 0))
+    addToTally([{ name, passed: 0, failed: 1, skipped: [], failure: `exit ${code ?? signal}` }]);
+}
+
+await run('test');
+// The guests have a low priority and clocks that count instructions, so they can take what the labs leave idle.
+const kernels = run('test:kernels');
+await run('test:labs');
+// Each of these commands has one lab at a time.
+await Promise.all([
+  kernels,
+  run('test:hosts'),
+  run('test:problems'),
+  run('test', '--', '--jobs=1', '--timeout=3600', ...PLATFORMS),
+]);
+process.stdout.write(`== the whole run\n${endings.join('')}`);
 process.exitCode = printSummary(readTally());

@@ -45,4 +45,11 @@ function readArguments() {
 
 const { files, ...options } = readArguments();
 setup();
+// Several labs upgrade from these releases. Their builds would use up the time limits of the labs beside them.
+if (files.some((file) => /^test\/e2e\/.*upgrade/.test(file))) {
+  const { buildReleased, hasReleasedSource, RELEASES } = await import(
+    new URL('../dist/test/chaos/released.js', import.meta.url).href
+  );
+  for (const release of RELEASES.filter(hasReleasedSource)) buildReleased(release);
+}
 process.exitCode = await runTests(files, options);
