@@ -39,13 +39,17 @@ function docker(tools: readonly string[], install: string, settings: object): En
   };
 }
 
-/** A host of namespaces may have no cgroup controllers, cannot raise its limits, and has no D-Bus. The laptop shares /dev/shm. */
+/**
+ * A host of namespaces has no D-Bus, may lack cgroup controllers, and may be unable to raise its limits, which crun needs.
+ * The laptop shares /dev/shm, where podman has its locks by default, with the real host.
+ */
 const podmanSettings = (more: string) => `[containers]
 default_ulimits = []
 pids_limit = 0
 [engine]
 cgroup_manager = "cgroupfs"
 lock_type = "file"
+runtime = "runc"
 ${more}`;
 
 function podman(tools: readonly string[], install: string, settings: string): Engine {
@@ -79,8 +83,7 @@ export const PODMAN_4 = podman([], '', '');
 export const PODMAN_5 = podman(
   ['podman-5'],
   replacePrograms('podman-5', 'podman,conmon,runc'),
-  `runtime = "runc"
-helper_binaries_dir = ["${TOOLS_CACHE}/podman-5/lib/podman", "/usr/lib/podman"]
+  `helper_binaries_dir = ["${TOOLS_CACHE}/podman-5/lib/podman", "/usr/lib/podman"]
 [network]
 network_config_dir = "/etc/containers/networks"`,
 );
