@@ -80,10 +80,18 @@ export const DOCKER_CURRENT = docker(
 
 export const PODMAN_4 = podman([], '', '');
 
-export const PODMAN_5 = podman(
+const CONDA_PODMAN = podman(
   ['podman-5'],
-  replacePrograms('podman-5', 'podman,conmon,runc'),
+  // conda's podman reads its settings from its own folder.
+  `${replacePrograms('podman-5', 'podman,conmon,runc')}
+  mount --bind /etc/containers ${TOOLS_CACHE}/podman-5/etc/containers`,
   `helper_binaries_dir = ["${TOOLS_CACHE}/podman-5/lib/podman", "/usr/lib/podman"]
 [network]
 network_config_dir = "/etc/containers/networks"`,
 );
+
+/** conda's podman is built without systemd, so it makes no timers for health checks. This loop runs the command of those timers. */
+const RUN_HEALTH_CHECKS = `systemd-run -q -u health-checks sh -c 'while sleep 2; do
+  podman ps -q -f health=starting -f health=healthy | xargs -rn1 podman healthcheck run; done'`;
+
+export const PODMAN_5 = { ...CONDA_PODMAN, onHost: `${CONDA_PODMAN.onHost}\n${RUN_HEALTH_CHECKS}` };
