@@ -4,7 +4,7 @@ import { asList, asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
 import { type Call, empty, json, type Method, type Reply } from './call.js';
 import type { ContainerNetworks, EngineAnswer } from './container-backend.js';
-import { requestJson, type Upstream } from './upstream.js';
+import { optionalJson, requestJson, type Upstream } from './upstream.js';
 
 const CREATE = /^(?:\/v[\d.]+)?\/containers\/create(?:\?|$)/;
 const CONTAINER = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)\/(start|restart|json)(?:\?|$)/;
@@ -53,7 +53,7 @@ export class OverlayContainers {
     const wanted = filters === null ? undefined : networksOf(filters);
     if (wanted === undefined) {
       const { status, json: list } = await requestJson(engine, { path: call.url });
-      return { status, json: Array.isArray(list) ? await this.#networks.addToList(list) : list };
+      return { status, json: Array.isArray(list) ? await this.#completeList(list, engine) : list };
     }
     const isLocal = wanted.refs.some((ref) => this.#networks.overlay(ref) === undefined);
     const direct = isLocal ? (await requestJson(engine, { path: call.url })).json : [];
@@ -64,10 +64,24 @@ export class OverlayContainers {
     const { status, json: list } = await requestJson(engine, { path });
     if (!Array.isArray(list)) return { status, json: list };
     const refs = wanted.refs.map((ref) => this.#networks.overlay(ref)?.name ?? ref);
-    const matching = (await this.#networks.addToList(list)).filter(
+    const matching = (await this.#completeList(list, engine)).filter(
       (one) => ids.has(asObject(one)['Id']) || refs.some((ref) => isOnNetwork(one, ref)),
     );
     return { status, json: matching };
+  }
+
+  /** Podman 4 gives a network's name as its id, so compose would replace the container at each `up`. */
+  async #completeList(list: readonly unknown[], engine: Upstream): Promise<readonly unknown[]> {
+    const shown = await this.#networks.addToList(list);
+    const misnamed = shown
+      .flatMap(endpointsOf)
+      .filter(([name, one]) => asObject(one)['NetworkID'] === name);
+    if (misnamed.length === 0) return shown;
+    const networks = asList(await optionalJson(engine, { path: '/networks' })).map(asObject);
+    const ids = new Map(networks.map(({ Name, Id }) => [Name, Id]));
+    for (const [name, endpoint] of misnamed)
+      Object.assign(asObject(endpoint), { NetworkID: ids.get(name) ?? name });
+    return shown;
   }
 
   /** Answers when the sandbox is gone too, because the client may remove the container's networks next. */
@@ -139,15 +153,14 @@ export class OverlayContainers {
 const isNameTaken = ({ status, json: value }: EngineAnswer) =>
   status >= 500 && /"eth\d+": file exists/.test(String((value as { message?: unknown })?.message));
 
+const endpointsOf = (listed: unknown) =>
+  Object.entries(asObject(asObject(asObject(listed)['NetworkSettings'])['Networks']));
+
 /** @param ref A network's name, or the beginning of its id. */
-function isOnNetwork(listed: unknown, ref: string): boolean {
-  const networks = asObject(asObject(asObject(listed)['NetworkSettings'])['Networks']);
-  return Object.entries(networks).some(([name, endpoint]) => {
-    // Podman 4 gives the name as the id.
-    const id = String(asObject(endpoint)['NetworkID'] ?? '');
-    return name === ref || (id !== name && id.startsWith(ref));
-  });
-}
+const isOnNetwork = (listed: unknown, ref: string) =>
+  endpointsOf(listed).some(
+    ([name, one]) => name === ref || String(asObject(one)['NetworkID'] ?? '').startsWith(ref),
+  );
 
 const answered = ({ status, json: value }: EngineAnswer): Reply =>
   value === undefined ? empty(status) : json(value, status);

@@ -85,6 +85,8 @@ async function extraHosts(lines: readonly string[], sandbox: Sandbox): Promise<s
   const known = new Map<string, string[]>();
   for (const line of (await readOptional(engineHostsPath(sandbox))).split('\n')) {
     const [address = '', ...names] = splitWords(line);
+    // Podman 4.3 copies the word into its file.
+    if (address === HOST_GATEWAY) continue;
     for (const name of names) {
       if (!known.has(name)) known.set(name, []);
       known.get(name)?.push(address);
