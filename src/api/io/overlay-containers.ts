@@ -126,29 +126,34 @@ export class OverlayContainers {
     if (id === undefined) return { kind: 'pass', body };
     const sandbox = this.#networks.sandboxOf(id);
     const asked = asObject(body)['EndpointConfig'];
-    // In the engine, the network namespace belongs to the sandbox.
-    const ofSandbox = sandbox && {
-      Container: sandbox,
-      ...(isConnect && {
-        EndpointConfig: await this.#networks.sandboxEndpoint(id, network, asked),
-      }),
-    };
-    const send = (path: string, name: string) =>
+    const joinsSandbox = isConnect && sandbox !== undefined;
+    const settings = joinsSandbox
+      ? await this.#networks.sandboxEndpoint(id, network, asked)
+      : asked;
+    const send = (path: string, EndpointConfig?: unknown) =>
       requestJson(engine, {
         method: 'POST',
-        path: path.replace(/\/networks\/[^/]+\//, `/networks/${encodeURIComponent(name)}/`),
-        json: { ...(body as object), ...ofSandbox },
+        path,
+        // In the engine, the network namespace belongs to the sandbox.
+        json: { ...(body as object), Container: sandbox ?? container, EndpointConfig },
       });
-    if (isConnect && sandbox)
-      await send(call.url.replace(/\/connect(?=\?|$)/, '/disconnect'), 'none');
-    let answer = await send(call.url, network);
-    // The engine numbers interfaces (eth0, …) without regard to ours, and tries the next on each attempt.
+    if (joinsSandbox) await send(call.url.replace(/\/networks\/.*/, '/networks/none/disconnect'));
+    let answer = await send(call.url, settings);
+    // Docker numbers interfaces without regard to ours. Before version 28, which takes a name, each attempt tries the next.
     for (let tries = 1; tries < NAMES_TRIED_MAX && isNameTaken(answer); tries++)
-      answer = await send(call.url, network);
+      answer = await send(call.url, withInterfaceName(settings, `eth${tries}`));
     await this.#networks.settle(id);
     return answered(answer);
   }
 }
+
+const withInterfaceName = (endpoint: unknown, name: string) => ({
+  ...asObject(endpoint),
+  DriverOpts: {
+    'com.docker.network.endpoint.ifname': name,
+    ...asObject(asObject(endpoint)['DriverOpts']),
+  },
+});
 
 const isNameTaken = ({ status, json: value }: EngineAnswer) =>
   status >= 500 && /"eth\d+": file exists/.test(String((value as { message?: unknown })?.message));
