@@ -136,6 +136,13 @@ t.test("current Docker with containerd's store", { skip, timeout: 180_000 }, asy
       t.match(pushed, new RegExp(`^${digestOf(base)}|its pull skipped layers`));
     });
 
+  await t.test('nodes and the client read zstd layers', async (t) => {
+    const image = imageWith(createLayer(), createLayer());
+    const name = await pull(publish(image, 'zstd').index);
+    t.ok(await canSupply(name));
+    t.strictSame(await saveLayers(client, name), image.layers.map(digestOf));
+  });
+
   await t.test('a tag is pinned', async (t) => {
     const { index } = publish(imageWith(createLayer()));
     const tag = '127.0.0.1:5000/app:index';

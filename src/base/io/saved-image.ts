@@ -1,7 +1,7 @@
 /** This file reads and writes the archives of `docker save` and `docker load`. It needs nothing of Linux. */
 import { createHash } from 'node:crypto';
 import { createWriteStream } from 'node:fs';
-import { readFile, rename, stat } from 'node:fs/promises';
+import { readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
@@ -22,6 +22,7 @@ import {
   TAR_BLOCK_BYTES,
   tarPaddingBytes,
 } from '../tar.js';
+import { isZstd, readZstdFile, ZSTD_MAGIC_BYTES } from './zstd.js';
 
 /** Docker writes up to four entries for a layer. */
 const ENTRIES_MAX = 8 * LAYERS_MAX;
@@ -108,7 +109,7 @@ export async function unpackSavedImage(
   const blobs = new Map<string, BlobFile>();
   for (const digest of [configDigest, ...config.layers]) {
     const file = files.get(digest);
-    if (file === undefined) throw damaged(`lacks the layer ${digest}, or compresses it with zstd`);
+    if (file === undefined) throw damaged(`lacks the layer ${digest}`);
     blobs.set(digest, file);
   }
   return { ...config, configDigest, blobs };
@@ -151,16 +152,23 @@ async function writeBlob(
     yield start;
     yield* rest;
   }
-  async function* measure(chunks: AsyncIterable<Buffer>) {
+  async function* measure(chunks: AsyncIterable<Uint8Array>) {
     for await (const chunk of chunks) {
       hash.update(chunk);
       bytes += chunk.length;
       yield chunk;
     }
   }
+  async function* unzstd(chunks: AsyncIterable<Buffer>) {
+    const packed = join(folder, 'packed');
+    await writeFile(packed, chunks, { mode: 0o600 });
+    yield* readZstdFile(packed);
+    await rm(packed);
+  }
   const incoming = join(folder, 'incoming');
   const sink = createWriteStream(incoming, { mode: 0o600, highWaterMark: FILE_CHUNK_BYTES });
-  if (start.equals(GZIP_MAGIC)) await pipeline(whole, createGunzip(), measure, sink);
+  if (start.indexOf(GZIP_MAGIC) === 0) await pipeline(whole, createGunzip(), measure, sink);
+  else if (isZstd(start)) await pipeline(whole, unzstd, measure, sink);
   else await pipeline(whole, measure, sink);
   const hex = hash.digest('hex');
   const path = join(folder, hex);
@@ -168,7 +176,7 @@ async function writeBlob(
   return [`sha256:${hex}`, { path, bytes }];
 }
 
-/** Yields the regular files, each with its first two bytes apart. The caller reads one to its end before the next. */
+/** Yields the regular files, each with its first four bytes apart. The caller reads one to its end before the next. */
 async function* readFiles(reader: ByteReader) {
   let paxBytes: number | undefined;
   try {
@@ -180,7 +188,7 @@ async function* readFiles(reader: ByteReader) {
       const bytes = paxBytes ?? header.bytes;
       paxBytes = undefined;
       if (header.type === '0') {
-        const start = await reader.read(Math.min(bytes, GZIP_MAGIC.length));
+        const start = await reader.read(Math.min(bytes, ZSTD_MAGIC_BYTES));
         yield { name: header.name, bytes, start, rest: reader.stream(bytes - start.length) };
       } else {
         if (bytes > PAX_BYTES_MAX) throw damaged('has an unknown kind of entry');
