@@ -54,10 +54,11 @@ const BOOT = `
   exec unshare --cgroup sh -ec 'mount -t cgroup2 cgroup /sys/fs/cgroup
     exec env -i container=test /lib/systemd/systemd --unit=multi-user.target'`;
 
+/** podman logs each request, and those that succeed would hide its errors. */
 const JOURNAL_ENDS = `
-  show() { echo "== $(hostname): journalctl $*"; journalctl -q --no-pager -o short-precise "$@"; }
-  show -n 60 -u shoal
-  show -n 20 -u docker -u podman`;
+  show() { journalctl -q --no-pager -o short-precise "$@"; }
+  echo "== $(hostname): shoal"; show -n 60 -u shoal
+  echo "== $(hostname): engine"; show -u docker -u podman | grep -v 'HTTP/1.1" 20' | tail -n 20`;
 
 /** Prints the ends of a host's journals of Shoal and of the engine, as lines that the runner shows. */
 export async function printJournals(host: Pick<SystemdHost, 'sh'>): Promise<void> {
