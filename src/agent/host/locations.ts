@@ -70,8 +70,7 @@ function readLocations(path: string): Locations | undefined {
 
 function isValid(key: string, value: unknown): boolean {
   try {
-    parseConfig({ [key]: value }, {});
-    return true;
+    return parseConfig({ [key]: value }, {}).warnings.length === 0;
   } catch {
     return false;
   }
