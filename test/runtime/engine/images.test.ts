@@ -174,3 +174,19 @@ t.test('other nodes are asked only for a pinned image, and after its registry', 
   t.equal(asked.length, 2);
   t.equal(pulls.length, 2, 'a built image is never pulled');
 });
+
+t.test("tasks that start together import the sandbox's image once", async (t) => {
+  let imports = 0;
+  const server = createServer(({ url = '' }, response) => {
+    if (url.includes('/images/create')) imports++;
+    response.writeHead(url.endsWith('/json') ? 404 : 200, { connection: 'close' }).end('{}');
+  });
+  const socket = join(temporaryFolder(t), 'engine.sock');
+  await once(server.listen(socket), 'listening');
+  t.teardown(() => server.close());
+  const images = new Images(new EngineClient(socket), {});
+  await Promise.all([images.ensureSandbox(), images.ensureSandbox()]);
+  t.equal(imports, 1);
+  await images.ensureSandbox();
+  t.equal(imports, 2, 'an image that was pruned is imported again');
+});

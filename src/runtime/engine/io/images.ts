@@ -64,6 +64,7 @@ export class Images {
   readonly #pulls = new Map<string, Pull>();
   /** A pull that has ended made its last progress then. */
   #endedProgressMs = Number.NEGATIVE_INFINITY;
+  #sandboxImport: Promise<void> | undefined;
 
   constructor(
     client: EngineClient,
@@ -158,7 +159,15 @@ export class Images {
   }
 
   /** Creates the image of the sandboxes if it is missing. @throws EngineError */
-  async ensureSandbox(): Promise<void> {
+  ensureSandbox(): Promise<void> {
+    // containerd's store refuses the second of two imports that run at once.
+    this.#sandboxImport ??= this.#importSandbox().finally(() => {
+      this.#sandboxImport = undefined;
+    });
+    return this.#sandboxImport;
+  }
+
+  async #importSandbox(): Promise<void> {
     const signal = new AbortController().signal;
     if (await this.#has(SANDBOX_IMAGE, signal)) return;
     const architecture: PauseArchitecture = process.arch === 'arm64' ? 'arm64' : 'x64';
