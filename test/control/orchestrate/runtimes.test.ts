@@ -88,7 +88,7 @@ t.test('only a task that has not started leaves a node whose engine stays away',
   for (const [mode, moved] of [
     [ONE, ['b web']],
     [JOB, ['b web']],
-    [GLOBAL, [`a ${NO_ENGINE}`, 'b web']],
+    [GLOBAL, ['b web']],
   ] as const)
     for (const state of [
       'assigned',
@@ -114,7 +114,7 @@ t.test('only a task that has not started leaves a node whose engine stays away',
 t.test('a node without an engine does not hold up the update of a global service', async (t) => {
   const swarm = new Swarm().announce('a', 'host').announce('b', 'engine');
   swarm.deploy(GLOBAL, 'web:1').reach('running').deploy(GLOBAL, 'web:2').reach('running');
-  t.strictSame(swarm.after(60_000), [`a ${NO_ENGINE}`, 'b web:2']);
+  t.strictSame(swarm.after(60_000), ['b web:2']);
   t.equal(swarm.store.service(id)?.updateStatus?.state, 'completed');
   t.strictSame(swarm.announce('a', 'engine').after(1_000), ['a web:2', 'b web:2']);
 });
@@ -124,3 +124,21 @@ t.test('an update to an image that no node can run stops at the first node', asy
   swarm.deploy(GLOBAL, 'host').reach('running').deploy(GLOBAL, 'web').reach('running');
   t.strictSame(swarm.after(60_000), [`a ${NO_ENGINE}`, 'b host']);
 });
+
+t.test(
+  'global services and jobs leave out a node without the runtime, until it has it',
+  async (t) => {
+    for (const mode of [GLOBAL, { kind: 'global-job' } as const]) {
+      const swarm = new Swarm().announce('a', 'host').announce('b', 'engine').deploy(mode, 'web');
+      t.strictSame(swarm.after(1_000), ['b web']);
+      t.strictSame(swarm.announce('a', 'engine').after(1_000), ['a web', 'b web']);
+    }
+    const swarm = new Swarm().announce('a', 'host').deploy(GLOBAL, 'web');
+    t.strictSame(swarm.after(1_000), [`a ${NO_ENGINE}`]);
+    t.strictSame(
+      swarm.announce('b', 'engine').after(1_000),
+      ['b web'],
+      'the pending task is removed',
+    );
+  },
+);

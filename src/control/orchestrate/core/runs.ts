@@ -6,6 +6,7 @@ import { isTerminal, type JobSchedule, type TaskObject } from '../../../base/ser
 import { lacksDevices } from './devices.js';
 import type { Draft } from './draft.js';
 import { isAllowed } from './outdated.js';
+import { findUnfitNodes } from './runtimes.js';
 import { isInvalid, isOfIteration, isWanted, slotRows } from './task-state.js';
 
 /** The leader's timers do not follow a step of the wall clock, so it looks at that clock this often. */
@@ -88,6 +89,7 @@ function findOutcome(draft: Draft): 'complete' | 'failed' | undefined {
 
 /** Returns whether a node without a task may get one soon: after an election, or a restart of its agent. */
 function awaitsNode(draft: Draft, tasks: readonly TaskObject[]): boolean {
+  const isUnfit = findUnfitNodes(draft);
   const served = new Set(tasks.map(({ nodeId }) => nodeId));
   return [...draft.scope.view.nodes()].some(
     (node) =>
@@ -95,6 +97,7 @@ function awaitsNode(draft: Draft, tasks: readonly TaskObject[]): boolean {
       node.state !== 'down' &&
       node.spec.availability === 'active' &&
       isAllowed(draft, node) &&
+      !isUnfit(node) &&
       !lacksDevices(node, draft.service.spec.task),
   );
 }

@@ -3,8 +3,9 @@ import { hasRuntime, runtimeOfImage } from '../../../base/host-image.js';
 import { compareTaskStates, type TaskObject, type TaskSpec } from '../../../base/service-model.js';
 import type { NodeObject } from '../../../base/swarm-model.js';
 import type { Draft } from './draft.js';
+import { isAllowed } from './outdated.js';
 import type { Slot } from './slots.js';
-import { isFinished, isWanted } from './task-state.js';
+import { isFinished, isInvalid, isWanted } from './task-state.js';
 
 /** An engine that restarts within this time keeps the tasks that it was preparing. */
 const RUNTIME_AWAY_MS = 30_000;
@@ -39,9 +40,25 @@ function isUnstarted({ isScheduled }: Draft, task: TaskObject): boolean {
 }
 
 /**
- * Returns whether the update of a global service passes over a node, as over one that is down. An update to an image of
+ * Returns whether the update of a global service skips a node, like one that is down. An update to an image of
  * another runtime does wait: it would otherwise stop the working tasks of all nodes that lack that runtime.
  */
 export function awaitsRuntime({ service }: Draft, node: NodeObject, { rows }: Slot): boolean {
   return !canRun(node, service.spec.task) && !rows.some(({ spec }) => canRun(node, spec));
+}
+
+/**
+ * Returns a test for the nodes that a global service or job leaves out for lack of its runtime. If no node has the
+ * runtime, none is left out, so that pending tasks show the reason.
+ */
+export function findUnfitNodes(draft: Draft): (node: NodeObject) => boolean {
+  const { task } = draft.service.spec;
+  let hasFitNode: boolean | undefined;
+  return (node) => {
+    if (canRun(node, task)) return false;
+    hasFitNode ??= [...draft.scope.view.nodes()].some(
+      (other) => !isInvalid(other) && canRun(other, task) && isAllowed(draft, other),
+    );
+    return hasFitNode;
+  };
 }

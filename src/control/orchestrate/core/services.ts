@@ -4,7 +4,7 @@ import { offersDevices } from './devices.js';
 import type { Draft } from './draft.js';
 import { isAllowed } from './outdated.js';
 import { restart } from './restart.js';
-import { awaitsRuntime } from './runtimes.js';
+import { awaitsRuntime, findUnfitNodes } from './runtimes.js';
 import { type Slot, slotsOf } from './slots.js';
 import {
   hasEndedByItself,
@@ -78,13 +78,18 @@ export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
   const slots = new Map<SlotKey, Slot>(occupied.map((slot) => [slot.key, slot]));
   const updatable: Slot[] = [];
   const frozen: Slot[] = [];
+  const isUnfit = findUnfitNodes(draft);
   for (const node of view.nodes()) {
     if (isInvalid(node) || !isAllowed(draft, node)) continue;
     const slot = slots.get(node.id);
-    if (slot !== undefined && awaitsRuntime(draft, node, slot)) continue;
+    if (slot !== undefined && awaitsRuntime(draft, node, slot)) {
+      for (const task of slot.live)
+        if (task.status.state === 'pending' && isUnfit(node)) draft.desire(task, 'remove');
+      continue;
+    }
     if (node.spec.availability === 'pause') frozen.push(...(slot ? [slot] : []));
     else if (slot !== undefined) updatable.push(slot);
-    else if (offersDevices(node, draft.service.spec.task))
+    else if (!isUnfit(node) && offersDevices(node, draft.service.spec.task))
       fillSlot(draft, { slot: 0, nodeId: node.id }, vacant.get(node.id) ?? []);
   }
   return update(draft, updatable, frozen);
@@ -132,6 +137,7 @@ export function reconcileGlobalJob(draft: Draft): void {
       else if (isTerminal(task.status.state)) restart(draft, task, rows);
     }
   const slots = slotRows(draft);
+  const isUnfit = findUnfitNodes(draft);
   for (const node of draft.scope.view.nodes()) {
     const isCandidate = node.spec.availability === 'active' && node.state === 'ready';
     if (!isCandidate || !isAllowed(draft, node)) continue;
@@ -142,7 +148,7 @@ export function reconcileGlobalJob(draft: Draft): void {
         isOfIteration(draft, task) &&
         (draft.isScheduled || isWanted(task) || hasEndedByItself(task)),
     );
-    if (!isSettled && offersDevices(node, draft.service.spec.task))
+    if (!isSettled && !isUnfit(node) && offersDevices(node, draft.service.spec.task))
       fillSlot(draft, { slot: 0, nodeId: node.id }, rows);
   }
 }
