@@ -14,4 +14,7 @@ export const IPV6_SYSCTLS: Sysctls = {
 
 export const isNetworkSysctl = (name: string) => name.startsWith('net.');
 
+/** The setting belongs to an interface that the agent adds after the engine has made the namespace. */
+export const isInterfaceSysctl = (name: string) => /^net\.\w+\.(conf|neigh)\.eth\d+\./.test(name);
+
 export const sysctlPath = (name: string) => `/proc/sys/${name.replaceAll('.', '/')}`;

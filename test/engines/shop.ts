@@ -12,6 +12,7 @@ services:
   web:
     build: {context: ., args: {BASE: $BASE}}
     ports: ["${PUBLISHED_PORT}:80"]
+    sysctls: {net.core.somaxconn: 777, net.ipv4.conf.eth0.arp_notify: 1}
     extra_hosts: ["printer:192.0.2.77"]
     deploy: {replicas: 3, labels: {shoal.http.host: ${SHOP_NAME}}}
   store:

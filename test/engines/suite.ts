@@ -220,6 +220,7 @@ export class Suite {
       'get store': 'stored',
       'get $(hostname)': 'shop',
       'get localhost': 'shop',
+      'cat /proc/sys/net/core/somaxconn /proc/sys/net/ipv4/conf/eth0/arp_notify': '777 1',
       [`get $(${lookUp('a', 'store')})`]: 'stored',
       [`get [$(${lookUp('aaaa', 'store')})]`]: 'stored',
       [`get [$(${lookUp('aaaa', 'tasks.store')})]`]: 'stored',

@@ -2,14 +2,17 @@ import { writeFileSync } from 'node:fs';
 import { isNetworkSysctl, type Sysctls, sysctlPath } from '../../base/network-sysctls.js';
 import { inNetnsOrHere } from '../../dataplane/io/index.js';
 
-/** Writes the network sysctls of a container's namespace. A later set overrides an earlier one. */
-export function setNamespaceSysctls(netns: string, ...sets: readonly Sysctls[]): void {
+/** Writes the network sysctls of a container's namespace. A later set overrides an earlier one. @returns The names that failed. */
+export function setNamespaceSysctls(netns: string, ...sets: readonly Sysctls[]): string[] {
+  const failed: string[] = [];
   for (const [name, value] of sets.flatMap((set) => Object.entries(set))) {
     if (!isNetworkSysctl(name)) continue;
     try {
       inNetnsOrHere(netns, () => writeFileSync(sysctlPath(name), value));
     } catch {
-      // The kernel lacks the setting, or the container has ended. The engine refuses a user's invalid setting.
+      // The kernel lacks the setting, or the container has ended.
+      failed.push(name);
     }
   }
+  return failed;
 }

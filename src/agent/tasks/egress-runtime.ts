@@ -1,6 +1,15 @@
-import { UNPRIVILEGED_SYSCTLS } from '../../base/network-sysctls.js';
+import {
+  isInterfaceSysctl,
+  type Sysctls,
+  UNPRIVILEGED_SYSCTLS,
+} from '../../base/network-sysctls.js';
 import type { TaskId } from '../../base/swarm-model.js';
-import type { PreparedTask, Runtime, RuntimeTask } from '../../runtime/index.js';
+import {
+  type PreparedTask,
+  type Runtime,
+  type RuntimeTask,
+  rejected,
+} from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
 import { setNamespaceSysctls } from '../host/namespace-sysctls.js';
 import type { HostClient } from '../network/host-client.js';
@@ -17,6 +26,8 @@ export class EgressRuntime implements Runtime {
   readonly #tasks: EgressTasks;
   readonly #overlayCount: (id: TaskId) => number | undefined;
   readonly #log: Log;
+  /** The sysctls that wait for a container's interfaces, until its start. */
+  readonly #lateSysctls = new Map<TaskId, { netns: string; sysctls: Sysctls }>();
   readonly exec?: NonNullable<Runtime['exec']>;
   readonly stats?: NonNullable<Runtime['stats']>;
   readonly top?: NonNullable<Runtime['top']>;
@@ -51,8 +62,12 @@ export class EgressRuntime implements Runtime {
       this.#needsResolver(task.id);
     const network = needsResolver ? 'resolver' : task.network;
     const prepared = await this.#inner.prepare({ ...task, network }, signal, onPull);
-    if (this.kind === 'engine' && prepared.netns !== undefined)
-      setNamespaceSysctls(prepared.netns, SANDBOX_SYSCTLS, task.container.sysctls ?? {});
+    if (this.kind === 'engine' && prepared.netns !== undefined) {
+      const { sysctls = {} } = task.container;
+      setNamespaceSysctls(prepared.netns, SANDBOX_SYSCTLS, sysctls);
+      const late = Object.entries(sysctls).filter(([name]) => isInterfaceSysctl(name));
+      this.#lateSysctls.set(task.id, { netns: prepared.netns, sysctls: Object.fromEntries(late) });
+    }
     const overlayCount = this.#overlayCount(task.id);
     if (prepared.netns === undefined || overlayCount === undefined) return prepared;
     this.#tasks.add(task.id, { netns: prepared.netns, needsResolver });
@@ -73,6 +88,11 @@ export class EgressRuntime implements Runtime {
   }
 
   async start(id: TaskId) {
+    const late = this.#lateSysctls.get(id);
+    const [failed] = late ? setNamespaceSysctls(late.netns, late.sysctls) : [];
+    if (failed !== undefined)
+      throw rejected(`cannot set sysctl ${failed}: check its interface, its name and its value`);
+    this.#lateSysctls.delete(id);
     await this.#tasks.starting(id);
     return this.#inner.start(id);
   }
@@ -82,6 +102,7 @@ export class EgressRuntime implements Runtime {
   }
 
   remove(id: TaskId) {
+    this.#lateSysctls.delete(id);
     this.#tasks.remove(id);
     return this.#inner.remove(id);
   }

@@ -1,4 +1,5 @@
 import {
+  isInterfaceSysctl,
   isNetworkSysctl,
   type Sysctls,
   UNPRIVILEGED_SYSCTLS,
@@ -118,7 +119,7 @@ export function sandboxJson(
     HostConfig: compact({
       NetworkMode: 'none',
       ...namesJson(task, hostname),
-      Sysctls: sysctls(task.container, isNetworkSysctl),
+      Sysctls: sysctls(task.container, (name) => isNetworkSysctl(name) && !isInterfaceSysctl(name)),
       ReadonlyRootfs: true,
       CapDrop: ['ALL'],
       SecurityOpt: ['no-new-privileges'],
