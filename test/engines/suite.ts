@@ -279,6 +279,10 @@ export class Suite {
     t.match(containers, /^\w+\n\w+$/);
     await compose('up -d');
     t.equal(await compose('ps -q | sort'), containers, 'a second up replaces no container');
+    await docker('network disconnect shop_default project-app-1');
+    t.equal(await get('app', 'cache'), 'cache', 'a name of the bridge, without the overlay');
+    await docker('network connect shop_default project-app-1');
+    t.equal(await get('app', 'shop_web'), 'shop', 'a name of the overlay, after a return');
     await compose('down');
     t.equal(await docker('network ls -q -f name=project_default'), '', 'down removes the bridge');
   }

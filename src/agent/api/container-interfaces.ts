@@ -62,14 +62,18 @@ export class ContainerInterfaces {
     if (await engine.ensureSandbox(name, token, said)) await this.joinEngineNetworks(record);
     const started = await engine.startSandbox(name, token);
     const { netns } = started;
-    if (!container.isAlive) await engine.resetNames(name, said, started);
-    if (!this.#isAttached(id, netns))
+    const isAttached = this.#isAttached(id, netns);
+    if (!isAttached)
       setNamespaceSysctls(netns, UNPRIVILEGED_SYSCTLS, IPV6_SYSCTLS, userSysctls(said));
     // Podman's resolver is at the gateway of a bridge, and the engine's file names it.
     const hasGateway = (await engine.isPodman()) && (await engine.networkNames(name)).length > 0;
     const servers = hasGateway
       ? parseUpstreams(await readResolvConf(await engine.find(name)))
       : usableUpstreams(userNameServers(said));
+    // Without an overlay, nothing answers at 127.0.0.11 under podman.
+    const direct = hasGateway && record.wishes.length === 0 ? servers : undefined;
+    if (!container.isAlive || (hasGateway && !isAttached))
+      await engine.resetNames(name, said, started, direct);
     const addresses = await this.#attachAll(record, netns, servers);
     // Add this link after the overlays, so that they take the lower interface numbers.
     await this.#addEgress(record, netns);

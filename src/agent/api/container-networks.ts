@@ -240,6 +240,7 @@ export class EngineNetworks implements ContainerNetworks {
         await this.#interfaces.restoreResolver(record);
       }
     });
+    if (this.#records.get(container.id)?.wishes.length === 0) await this.settle(container.id);
   }
 
   sandboxOf(id: string): string | undefined {

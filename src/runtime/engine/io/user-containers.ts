@@ -200,14 +200,22 @@ export class UserContainers {
     return startSandbox(this.#client, name, containerId);
   }
 
-  /** Writes the name files anew, as an engine does before each start. */
-  async resetNames(name: string, options: SandboxOptions, sandbox: Sandbox): Promise<void> {
+  /**
+   * Writes the name files anew, as an engine does before each start.
+   *
+   * @param nameservers Servers in place of the resolver at 127.0.0.11.
+   */
+  async resetNames(
+    name: string,
+    options: SandboxOptions,
+    sandbox: Sandbox,
+    nameservers?: readonly string[],
+  ): Promise<void> {
+    const asked = userNames(options);
+    const container = nameservers ? { ...asked, dns: { ...asked.dns, nameservers } } : asked;
+    const network = nameservers ? 'isolated' : 'resolver';
     await this.#names.create(name, [], true);
-    await this.#names.write(
-      name,
-      { network: 'resolver', hosts: [], container: userNames(options) },
-      sandbox,
-    );
+    await this.#names.write(name, { network, hosts: [], container }, sandbox);
   }
 
   addAddresses(name: string, addresses: readonly string[], sandbox: Sandbox): Promise<void> {
