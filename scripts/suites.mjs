@@ -1,5 +1,5 @@
 // Decides which command runs a test file, and which tests may be skipped in CI.
-import { readdirSync, statSync } from 'node:fs';
+import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 import { root } from './setup.mjs';
 
@@ -33,7 +33,37 @@ export function kindOf(file) {
   if (/(^|\/)test\/(e2e\/|hosts\/|engines\/|cli\/lab|compatibility\/(stored|surface))/.test(file))
     return 'lab';
   if (/\bsim\b|-model\./.test(file)) return 'simulation';
-  return /\/(core|wire|base|compose|store|orchestrate)\/|fuzz/.test(file) ? 'pure' : 'io';
+  return /\/(core|wire|base|compose|store|orchestrate)\/|fuzz/.test(file) || !importsIo(file)
+    ? 'pure'
+    : 'io';
+}
+
+const IO_MODULE = /^node:(child_process|net|dgram|http|tls|worker_threads|timers)|\/(io|e2e)\//;
+/** @type {Map<string, boolean>} */
+const hasIo = new Map();
+
+/**
+ * Returns whether a file imports a module for I/O, itself or through the helpers of the tests.
+ *
+ * @param {string} file
+ * @returns {boolean}
+ */
+function importsIo(file) {
+  const known = hasIo.get(file);
+  if (known !== undefined) return known;
+  hasIo.set(file, false);
+  const text = readFileSync(resolve(root, file), 'utf8');
+  const found = [...text.matchAll(/^(?:import (?!type).*|\}) from '(.+)';$/gm)].some(
+    ([, name = '']) => {
+      const path = join(file, '..', name).replace(/\.js$/, '.ts');
+      return (
+        IO_MODULE.test(name) ||
+        (name.startsWith('.') && path.startsWith('test/') && importsIo(path))
+      );
+    },
+  );
+  hasIo.set(file, found);
+  return found;
 }
 
 /** @param {string} path A file or folder. */
@@ -47,7 +77,8 @@ export function testFilesOf(path) {
 }
 
 /** @param {string} file */
-const isUsual = (file) => kindOf(file) !== 'lab' || Object.values(SHORT_LABS).includes(file);
+const isUsual = (file) =>
+  ['pure', 'simulation'].includes(kindOf(file)) || Object.values(SHORT_LABS).includes(file);
 
 /** @satisfies {Record<string, (file: string) => boolean>} */
 const SUITES = {

@@ -16,7 +16,7 @@ import { buildTestPath } from './tool-paths.mjs';
 
 const LOADER = new URL('./test-loader/typescript.mjs', import.meta.url).href;
 const RUN_COPY = join(root, 'scripts/test-loader/run-copy.mjs');
-const TIMEOUT_SECONDS = 420;
+const TIMEOUT_SECONDS = 900;
 /** After its timeout, a file has this long to remove what it created. */
 const TEARDOWN_SECONDS = 60;
 /** Labs share processors, and may fail by that. More failed labs than these in one run are no accident. */

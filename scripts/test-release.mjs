@@ -9,9 +9,10 @@ import { addToTally, printSummary, readTally } from './tally.mjs';
 import { installTools } from './tools.mjs';
 
 /** The platforms that CI leaves out. */
-const PLATFORMS = readdirSync(join(root, 'test/engines'))
-  .filter((name) => name.endsWith('.release.ts'))
-  .map((name) => `test/engines/${name}`);
+const listPlatforms = () =>
+  readdirSync(join(root, 'test/engines'))
+    .filter((name) => name.endsWith('.release.ts'))
+    .map((name) => `test/engines/${name}`);
 
 installTools({ isForRelease: true });
 setup();
@@ -46,7 +47,7 @@ await Promise.all([
   kernels,
   run('test:hosts'),
   run('test:problems'),
-  run('test', '--', '--jobs=1', '--timeout=3600', ...PLATFORMS),
+  run('test', '--', '--jobs=1', '--timeout=3600', ...listPlatforms()),
 ]);
 process.stdout.write(`== the whole run\n${endings.join('')}`);
 process.exitCode = printSummary(readTally());
