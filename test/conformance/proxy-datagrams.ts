@@ -75,7 +75,8 @@ export function datagramConformance(t: Test, { driver, knowsTarget }: DatagramCo
       await askUdp(socket, 'up', published, host);
       const texts = ['', 'x'.repeat(60_000), ...Array.from({ length: 100 }, (_, i) => `${i}`)];
       const heard: string[] = [];
-      socket.on('message', (message) => heard.push(String(message)));
+      // `askUdp` may have repeated its request.
+      socket.on('message', (message) => `${message}`.endsWith(' up') || heard.push(`${message}`));
       for (const text of texts) socket.send(text, published, host);
       await until(() => heard.length === texts.length);
       t.strictSame(
