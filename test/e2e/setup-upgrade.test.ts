@@ -93,7 +93,13 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) =>
       /^error: admin@d is a member of another swarm: run 'shoal swarm leave'/m,
     );
     await d.sh('shoal swarm leave --force');
-    const added = await site.run(`${SELECT}; ${add} admin@d`);
+    // The check of the control port passes, and the join outlasts the API's time limit, as on a slow host.
+    await d.sh(`nft 'add table inet test; add chain inet test out { type filter hook output priority 0; }
+      add rule inet test out tcp dport 2377 meta length > 200 drop'`);
+    const adding = start(t, site.laptop.argv(`${SELECT}; ${add} admin@d`));
+    await until('the join is late', 60_000, () => adding.output().includes('has not joined yet'));
+    await d.sh('nft delete table inet test');
+    const added = await adding.finished;
     t.match(added, { code: 0, stdout: /The swarm has 4 nodes and 3 managers/ });
     const byWorker = await site.run(`${add} --dry-run admin@d`);
     t.match(byWorker, { code: 0, stderr: /The swarm is that of admin@192\.0\.2\.[123]:/ });

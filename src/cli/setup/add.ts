@@ -207,7 +207,7 @@ async function createSwarm(
   host: Host,
   addresses: ReadonlyMap<Host, string>,
 ): Promise<Swarm> {
-  await host.enterSwarm('init', { AdvertiseAddr: addresses.get(host) });
+  await host.enterSwarm('init', { AdvertiseAddr: addresses.get(host) }, rollout);
   rollout.progress.event(`${host.name}: created the swarm`);
   return new Swarm(host);
 }
@@ -225,7 +225,7 @@ async function joinSwarm(
     hosts.filter((host) => !isMember(host)),
     async (host) => {
       const AdvertiseAddr = addresses.get(host);
-      await host.enterSwarm('join', { AdvertiseAddr, RemoteAddrs, JoinToken });
+      await host.enterSwarm('join', { AdvertiseAddr, RemoteAddrs, JoinToken }, rollout);
       rollout.progress.event(`${host.name}: joined`);
     },
   );

@@ -93,8 +93,16 @@ export class Host implements SurveyedHost {
     await this.#run('the installation', script, STEP_MS_MAX);
   }
 
-  /** The request, and with it the token, travels on the standard input of ssh. */
-  async enterSwarm(verb: 'init' | 'join', request: object): Promise<void> {
+  /**
+   * The request, and with it the token, travels on the standard input of ssh.
+   *
+   * @param rollout Its time limit applies to a join that goes on after the API's own, as on a slow host.
+   */
+  async enterSwarm(
+    verb: 'init' | 'join',
+    request: object,
+    rollout: { waitFor(look: () => Promise<string | undefined>): Promise<unknown> },
+  ): Promise<void> {
     await this.#askAgent();
     // An agent goes on trying after a timeout or an interruption, perhaps with another token or address.
     if (this.agent?.state === 'joining') await this.client.call('POST', '/swarm/leave');
@@ -103,9 +111,15 @@ export class Host implements SurveyedHost {
       await this.client.call('POST', `/swarm/${verb}`, { ListenAddr: '0.0.0.0', ...request });
     } catch (error) {
       if (!(error instanceof CliError) || error.code !== 'CLI_REFUSED') throw error;
-      throw failed(`${this.name}: ${error.message}`);
+      const refusal = `${this.name}: ${error.message}`;
+      if ((await this.#askAgent()) === 'inactive') throw failed(refusal);
+      await rollout.waitFor(async () =>
+        (await this.#askAgent()) === 'joining' ? refusal : undefined,
+      );
+      if (this.agent?.state === 'joining') throw failed(refusal);
     }
-    await this.#askAgent();
+    if ((await this.#askAgent()) !== 'active')
+      throw failed(`${this.name} has not entered the swarm: see 'journalctl -u shoal' there`);
   }
 
   /** Returns the report of `shoal doctor`, and whether it is free of failures. */
@@ -114,7 +128,7 @@ export class Host implements SurveyedHost {
     return { text: stdout || stderr, isWell: code === 0 };
   }
 
-  async #askAgent(): Promise<void> {
+  async #askAgent(): Promise<AgentFacts['state']> {
     const { Name, Swarm } = (await this.client.get('/info')) as InfoJson & {
       Name: string;
       Swarm: { Error?: string };
@@ -128,6 +142,7 @@ export class Host implements SurveyedHost {
       isManager: Swarm.ControlAvailable,
       managerAddresses: (Swarm.RemoteManagers ?? []).map(({ Addr }) => Addr),
     };
+    return this.agent.state;
   }
 
   async #dial(): Promise<Duplex> {
