@@ -151,12 +151,7 @@ async function runFile(
   const [failure] = failures;
   if (failure === undefined) rmSync(logs, { recursive: true, force: true });
   const heading = `${failure ? 'FAIL' : 'ok  '} ${file} # time=${Math.round(performance.now() - startMs)}ms`;
-  const journals = failure ? lines.filter((line) => /^ *# log: /.test(line)) : [];
-  const shown = [
-    heading,
-    ...(isVerbose ? lines : [...failures, ...journals]),
-    ...readLogEnds(logs),
-  ];
+  const shown = [heading, ...(isVerbose ? lines : failures), ...readLogEnds(logs)];
   process.stdout.write(`${shown.join('\n    ')}\n`);
   return {
     name: file,

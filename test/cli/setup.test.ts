@@ -192,7 +192,7 @@ t.test('a Node is named from the day after its end of life', async (t) => {
   t.strictSame(warnOfPackage(DEB, false, Date.parse('2099-01-01')), [], 'an unknown Node');
 });
 
-t.test('a host without the socket of an engine is told what it needs', async (t) => {
+t.test('names the remedy for a host without the socket of an engine', async (t) => {
   const warn = (text: string) => warnOfEngines([hostOf('a', parseFacts(text))]).join();
   t.match(warn(''), /^no container engine on a: .* install Docker or podman$/);
   t.match(warn('podman=/usr/bin/podman'), /'systemctl enable --now podman.socket'$/);

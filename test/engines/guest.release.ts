@@ -5,6 +5,7 @@ import t from 'tap';
 import { scratch } from '../e2e/support/lab.js';
 import { must, type Teardown } from '../e2e/support/process.js';
 import { SshHosts } from '../e2e/support/ssh-hosts.js';
+import { keepJournals } from '../e2e/support/systemd-host.js';
 import { DOCKER_20 } from './engines.js';
 import { cannotBootGuest, GUEST_TIMEOUT_MS, Guest } from './guest.js';
 import { checkGuest } from './guest-checks.js';
@@ -37,9 +38,9 @@ t.test('Debian 13 under qemu', { skip, timeout: 6 * GUEST_TIMEOUT_MS }, async (t
     site.add('a'),
     packDeb(t),
   ]);
+  t.teardown(() => t.passing() || keepJournals(guest));
   await guest.sh(PREPARE_GUEST);
   await manager.sh(`sysctl -q ${FORWARDING}\n${DOCKER_20.onHost}`);
   const suite = await runSuite(t, { site, hosts: [manager, guest], packages, timeFactor: 4 });
   if (t.passing()) await checkGuest(t, guest, suite);
-  if (!t.passing()) t.comment(await guest.sh('journalctl -u shoal -u docker -n 150'));
 });

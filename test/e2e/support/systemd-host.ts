@@ -1,5 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { keepLog } from '../../support/logs.js';
 import { scratch } from './lab.js';
 import { launch, must, type Running, type Teardown, until } from './process.js';
 
@@ -54,16 +55,17 @@ const BOOT = `
   exec unshare --cgroup sh -ec 'mount -t cgroup2 cgroup /sys/fs/cgroup
     exec env -i container=test /lib/systemd/systemd --unit=multi-user.target'`;
 
+const JOURNAL = 'journalctl -q --no-pager -o short-precise';
 /** podman logs each request, and those that succeed would hide its errors. */
-const JOURNAL_ENDS = `
-  show() { journalctl -q --no-pager -o short-precise "$@"; }
-  echo "== $(hostname): shoal"; show -n 60 -u shoal
-  echo "== $(hostname): engine"; show -u docker -u podman | grep -v 'HTTP/1.1" 20' | tail -n 20`;
+const JOURNALS = {
+  shoal: `${JOURNAL} -u shoal`,
+  engine: `${JOURNAL} -u docker -u podman | sed '/HTTP.1.1" 20/d'`,
+};
 
-/** Prints the ends of a host's journals of Shoal and of the engine, as lines that the runner shows. */
-export async function printJournals(host: Pick<SystemdHost, 'sh'>): Promise<void> {
-  const text = await host.sh(JOURNAL_ENDS).catch((error) => `no journal: ${error}`);
-  process.stdout.write(`${text.replace(/^/gm, '# log: ')}\n`);
+/** Gives the runner a host's journals of Shoal and of the engine. */
+export async function keepJournals(host: Pick<SystemdHost, 'sh'>): Promise<void> {
+  for (const [name, script] of Object.entries(JOURNALS))
+    keepLog(name, await host.sh(script).catch((error) => `no journal: ${error}`));
 }
 
 let bootedCount = 0;
@@ -93,7 +95,7 @@ export class SystemdHost {
     });
     const host = new SystemdHost(cgroup, firmware);
     t.teardown(async () => {
-      if (t.passing?.() === false) await printJournals(host);
+      if (t.passing?.() === false) await keepJournals(host);
       await firmware.stop('SIGKILL');
       await until('the control groups are removed', BOOT_MS_MAX, () => removeCgroup(cgroup));
     });
