@@ -85,9 +85,9 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
       await a.sh('shoal service create --detach --name nap --mode global host sleep 600');
       const tasks = await until('two tasks run', EVENT_TIMEOUT_MS, async () => {
         const text = await a.sh('shoal service ps --no-trunc nap');
-        return text.match(/Running +Running/g)?.length === 2 && /no host task/.test(text) && text;
+        return text.match(/Running +Running/g)?.length === 2 && text;
       });
-      t.match(tasks, / c +Running +Pending .*no host task support on 1 node/);
+      t.notMatch(tasks, / c +Running /, 'the global service leaves the node out');
     },
   );
 });
