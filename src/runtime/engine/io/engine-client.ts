@@ -155,7 +155,8 @@ export class EngineClient {
     const body = call.json === undefined ? call.bytes : JSON.stringify(call.json);
     const sent = request({
       socketPath: this.socketPath(),
-      agent: this.#agent,
+      // A streamed body cannot be sent again, so it gets a new connection.
+      agent: call.chunks === undefined ? this.#agent : false,
       method: call.method ?? 'GET',
       path,
       signal,
@@ -175,10 +176,18 @@ export class EngineClient {
       answer.on('error', () => undefined);
       return answer;
     } catch (error) {
+      // Podman closes idle connections. The pool is finite, so the repetitions end at a new connection.
+      if (sent.reusedSocket && isSafeToRepeat(error as Error, sent.method))
+        return this.#request(path, call, signal);
       this.renegotiateVersion();
       throw unanswered(error as Error, call.signal);
     }
   }
+}
+
+/** A unix socket fails a write or a read only if its peer has closed it without reading the whole request. */
+function isSafeToRepeat({ code, syscall }: NodeJS.ErrnoException, method: string): boolean {
+  return (code === 'EPIPE' || code === 'ECONNRESET') && (syscall !== undefined || method === 'GET');
 }
 
 function unanswered(error: Error, callSignal: AbortSignal | undefined): Error {
