@@ -43,11 +43,8 @@ await run('test');
 const kernels = run('test:kernels');
 await run('test:labs');
 // Each of these commands has one lab at a time.
-await Promise.all([
-  kernels,
-  run('test:hosts'),
-  run('test:problems'),
-  run('test', '--', '--jobs=1', '--timeout=3600', ...listPlatforms()),
-]);
+await Promise.all([kernels, run('test:hosts'), run('test:problems')]);
+// The guest with Debian 13 keeps real time, and its manager takes it for down if it must share the processors.
+await run('test', '--', '--jobs=1', '--timeout=3600', ...listPlatforms());
 process.stdout.write(`== the whole run\n${endings.join('')}`);
 process.exitCode = printSummary(readTally());
