@@ -7,14 +7,14 @@ export const SECRET = 'open sesame';
 export const PUBLISHED_PORT = 8080;
 
 /** `$BASE` is busybox in the registry. A task of the store is healthy while it has `/tmp/well`. */
-const STACK = `
+const formatStack = (labels: string) => `
 services:
   web:
     build: {context: ., args: {BASE: $BASE}}
     ports: ["${PUBLISHED_PORT}:80"]
     sysctls: {net.core.somaxconn: 777, net.ipv4.conf.eth0.arp_notify: 1}
     extra_hosts: ["printer:192.0.2.77"]
-    deploy: {replicas: 3, labels: {shoal.http.host: ${SHOP_NAME}}}
+    deploy: {replicas: 3, labels: {shoal.http.host: ${SHOP_NAME}${labels && `, ${labels}`}}}
   store:
     image: $BASE
     command: [sh, -c, 'touch /tmp/well; echo to stdout; echo to stderr >&2; exec httpd -f -h /data']
@@ -61,9 +61,10 @@ networks:
   shop_default: {external: true}
 `;
 
-export function writeShop(folder: string): void {
+/** @param labels Further labels of `web`, as the entries of a YAML mapping. */
+export function writeShop(folder: string, labels: string): void {
   const files = {
-    'compose.yml': STACK,
+    'compose.yml': formatStack(labels),
     'project.yml': PROJECT,
     Dockerfile: DOCKERFILE,
     'index.html': 'shop',

@@ -71,7 +71,8 @@ export async function runSuite(t: Test, options: SuiteOptions): Promise<Suite> {
     hosts.map(({ address }) => address),
   );
   const folder = scratch(t);
-  writeShop(folder);
+  // An emulated host stalls for seconds while it starts containers, and would lose its replicas.
+  writeShop(folder, timeFactor > 1 ? 'shoal.replace-after: 1m' : '');
   const suite = new Suite({ site, hosts, engine, packages, timeFactor }, pebble, folder);
   await suite.run(t);
   return suite;
