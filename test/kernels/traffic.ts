@@ -167,19 +167,19 @@ async function checkAllWays(t: Test): Promise<void> {
   for (const way of [...local, ...egress]) await checkWay(t, way, false);
 }
 
-async function readReceived(
+async function readCounters(
   host: Host,
   link: string,
-): Promise<Record<'packets' | 'bytes', number>> {
-  return JSON.parse(await host.sh(`ip -j -s link show ${link}`))[0].stats64.rx;
+): Promise<Record<'rx' | 'tx', Record<'packets' | 'bytes', number>>> {
+  return JSON.parse(await host.sh(`ip -j -s link show ${link}`))[0].stats64;
 }
 
 /** Runs `checkAllWays`, and checks that the traffic between the nodes has arrived on this link. */
 async function checkAllWaysOn(t: Test, link: string): Promise<void> {
   const { site, ways } = await world();
-  const before = await readReceived(site.nodes[1], link);
+  const { rx: before } = await readCounters(site.nodes[1], link);
   await checkAllWays(t);
-  const { bytes } = await readReceived(site.nodes[1], link);
+  const { bytes } = (await readCounters(site.nodes[1], link)).rx;
   const count = [ways.overlay, ways.vip, ways.published].flat().length;
   t.ok(bytes - before.bytes > count * ECHO_BYTES, `${link} has carried it`);
 }
@@ -221,6 +221,8 @@ t.test('bond, also after a failover', async (t) => {
   const { site, ways } = await world();
   await useBond(t, site);
   await checkAllWaysOn(t, 'bond0');
+  for (const node of site.nodes)
+    t.equal((await readCounters(node, 'eth1')).tx.packets, 0, 'the backup link has sent nothing');
   const open = await Promise.all(
     Object.values(ways)
       .flat()

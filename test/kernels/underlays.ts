@@ -30,11 +30,17 @@ export async function useVlan(t: Teardown, { nodes, outside }: Site): Promise<vo
   }
 }
 
-/** Each node gets a second link to the bridge, `eth1`. The bond takes the MAC of `eth0`, which is active. */
+/**
+ * Each node gets a second link to the bridge, `eth1`. The bond takes the MAC of `eth0`, which is active.
+ *
+ * `eth1` has no IPv6. On a host that forwards IPv6, Linux 6.12 would send MLD reports from it for a second, with the bond's
+ * MAC. The bridge would then send the node's frames to the backup link, where the bond drops them.
+ */
 export async function useBond(t: Teardown, { nodes, wire }: Site): Promise<void> {
   for (const [i, host] of nodes.entries()) {
     await host.sh(`
       ip link add eth1 type veth peer name spare${i} netns ${wire}
+      sysctl -q net.ipv6.conf.eth1.disable_ipv6=1
       ip -n ${wire} link set spare${i} master br0 up
       ip link add bond0 up type bond mode active-backup miimon 100
       ${moveAddresses(host, 'eth0', 'bond0')}
