@@ -456,6 +456,14 @@ t.test('formats tasks like docker', async (t) => {
       ['c3', 'web.10', 'a:1', 'node1', 'Running', 'Running 3 minutes ago', ''],
     ],
   );
+  const waiting = ['2026-01-01T00:03:37Z', '2026-01-01T00:02:59Z'].map((NextAttemptAt) => ({
+    ...task('d4', 2, '2026-01-01T00:02:40Z', 'ready'),
+    NextAttemptAt,
+  }));
+  t.equal(
+    formatList(view, waiting, { format: '{{.CurrentState}}' }),
+    'Ready 20 seconds ago, next attempt in 37 s\nReady 20 seconds ago\n',
+  );
 });
 
 t.test('formats relative times like docker', async (t) => {

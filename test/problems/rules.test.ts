@@ -147,6 +147,8 @@ t.test('services that are short of tasks or crash', async (t) => {
     t.strictSame(brief(facts), [expected]);
     t.match(find(facts)[0]?.summary, summary);
   }
+  const waiting = { ...makeTask('ready', 6), desiredState: 'ready', startsAtMs: ago(-34) } as const;
+  t.match(find(withTasks([...loop, waiting], 1))[0]?.evidence, [/; next attempt in 34 s$/]);
   const { spec } = makeService([]).stored as ServiceObject;
   t.strictSame(brief(withTasks([], 0, { spec: { ...spec, mode: { kind: 'global' } } })), [
     'failure tasks_missing web',

@@ -1,4 +1,5 @@
 import { familiarImageName } from '../../base/image-name.js';
+import { RESTART_DELAY_MS } from '../../base/restart-delay.js';
 import type {
   ConfigReference,
   ContainerSpec,
@@ -9,8 +10,6 @@ import type {
   ServiceSpec,
   TaskSpec,
 } from '../../base/service-model.js';
-
-const RESTART_DELAY_MS = 5_000;
 
 /**
  * Clients write equal specs differently: docker adds `:latest` and empty privileges, and sorts ports. The orchestrator

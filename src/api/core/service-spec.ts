@@ -5,6 +5,7 @@ import { hasSchedule } from '../../base/job-schedule.js';
 import { bindWarnings, labelRefusal, labelWarnings } from '../../base/label-problems.js';
 import { readLabel } from '../../base/labels.js';
 import { isPolicyLabel } from '../../base/policy-rules.js';
+import { firstDelayMs } from '../../base/restart-delay.js';
 import {
   type ContainerSpec,
   MONITOR_MS,
@@ -25,7 +26,6 @@ const UPDATE: UpdateConfig = {
   monitorMs: MONITOR_MS,
   order: 'stop-first',
 };
-const RESTART_DELAY_MS = 5_000;
 const STOP_GRACE_MS = 10_000;
 
 /** Fills in Docker's defaults (`insertDefaults=true`). The previous spec is not changed. */
@@ -47,7 +47,7 @@ function defaultsOf(spec: ServiceSpec): ServiceSpec {
       resources: task.resources ?? {},
       restart: {
         ...(task.restart ?? { condition: 'any' }),
-        delayMs: task.restart?.delayMs ?? RESTART_DELAY_MS,
+        delayMs: firstDelayMs(task.restart),
       },
       placement: task.placement ?? {},
     },

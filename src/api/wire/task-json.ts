@@ -1,3 +1,4 @@
+import { nextAttemptAtMs } from '../../base/restart-delay.js';
 import type { TaskObject, TaskStatus } from '../../base/service-model.js';
 import type { NetworkObject } from '../../base/swarm-model.js';
 import { flag, list, map, number, sorted, text } from './go-json.js';
@@ -65,6 +66,7 @@ const slotOf = ({ slot, jobIteration }: TaskObject) =>
 
 /** @param networkOf `undefined` for a removed network, of which only the id is shown. */
 export function taskJson(task: TaskObject, networkOf: (id: string) => NetworkObject | undefined) {
+  const attemptAtMs = nextAttemptAtMs(task);
   return {
     ID: task.id,
     Version: { Index: task.version },
@@ -91,6 +93,7 @@ export function taskJson(task: TaskObject, networkOf: (id: string) => NetworkObj
     JobIteration:
       task.jobIteration === undefined ? undefined : { Index: number(task.jobIteration) },
     DueAt: task.dueMs === undefined ? undefined : formatTimeMs(task.dueMs),
+    NextAttemptAt: attemptAtMs === undefined ? undefined : formatTimeMs(attemptAtMs),
     Volumes: null,
   };
 }

@@ -156,6 +156,7 @@ export interface TaskJson {
   readonly Slot?: number;
   readonly JobIteration?: { readonly Index?: number };
   readonly DueAt?: string;
+  readonly NextAttemptAt?: string;
   readonly CreatedAt: string;
   readonly DesiredState: string;
   readonly Spec: { readonly ContainerSpec?: { readonly Image: string } };

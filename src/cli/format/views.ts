@@ -2,6 +2,7 @@ import { compareNames } from '../../base/compare-names.js';
 import { isBuiltImage } from '../../base/images.js';
 import { readLabel } from '../../base/labels.js';
 import { PATH_LABELS } from '../../base/path-status.js';
+import { formatSpan } from '../../problems/index.js';
 import type {
   BlobJson,
   BlobKind,
@@ -164,10 +165,12 @@ export function viewTasks(
     const isCut = truncate && Err.length > ERROR_CHARS;
     return Err && `"${isCut ? `${Err.slice(0, ERROR_CHARS - 1)}…` : Err}"`;
   };
-  const stateOf = ({ Status: { State, Timestamp, Message = '' } }: TaskJson) =>
-    State === 'preparing' && Message.includes(' image')
-      ? `Preparing: ${Message}`
-      : titleCase(`${State} ${ago(Timestamp, nowMs)}`);
+  const stateOf = ({ Status: { State, Timestamp, Message = '' }, NextAttemptAt }: TaskJson) => {
+    if (State === 'preparing' && Message.includes(' image')) return `Preparing: ${Message}`;
+    const waitMs = Date.parse(NextAttemptAt ?? '') - nowMs;
+    const next = waitMs > 0 ? `, next attempt in ${formatSpan(waitMs)}` : '';
+    return titleCase(`${State} ${ago(Timestamp, nowMs)}`) + next;
+  };
   const portsOf = ({ Status }: TaskJson) =>
     (Status.PortStatus?.Ports ?? []).map(formatPort).join(',');
   const shorten = isPiped ? withoutDigest : (image: string) => shortImage(shortBuiltImage(image));

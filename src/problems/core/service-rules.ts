@@ -1,6 +1,7 @@
 /** These rules judge the tasks of services. A start, a rolling update and a single restart are normal. */
 import { groupBy } from '../../base/collections.js';
 import { readDevices } from '../../base/devices.js';
+import { firstDelayMs, nextAttemptAtMs, RESTART_DELAY_MS } from '../../base/restart-delay.js';
 import { isTerminal, monitorMsOf, type TaskObject } from '../../base/service-model.js';
 import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
@@ -19,7 +20,6 @@ import { byName, counted, formatSpan, listNodes, listWords, shellName } from './
 
 /** A task may wait this long for a node, for the pull and the first health check, and after one failure. */
 const PATIENCE_MS = { placement: 5000, start: 300_000, restart: 30_000 };
-const RESTART_DELAY_MS = 5000;
 /** Failures that are further apart than this and the restart delay are not one series. */
 const SERIES_GAP_MS = 600_000;
 /** A task ends a series of failures when it has run twice as long as its predecessors, and at least this long. */
@@ -76,7 +76,7 @@ function failuresOf(service: ServiceFacts, slot: Slot): TaskObject[] {
   return end < 0 ? ended : ended.slice(0, end);
 }
 
-const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + (spec.restart?.delayMs ?? RESTART_DELAY_MS);
+const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + firstDelayMs(spec.restart);
 
 function isCrashing({ atMs }: Scene, service: ServiceFacts, slot: Slot): boolean {
   const [last, before] = failuresOf(service, slot);
@@ -152,6 +152,9 @@ export const crashingTasks: Rule = (scene) =>
       ),
     ).length;
     const nodes = nodesOf(scene, failures);
+    const attemptsMs = [...crashing].flatMap(([newest]) => nextAttemptAtMs(newest) ?? []);
+    const waitMs = attemptsMs.reduce((a, b) => Math.min(a, b), Infinity) - scene.atMs;
+    const next = waitMs > 0 && waitMs < Infinity ? `; next attempt in ${formatSpan(waitMs)}` : '';
     return [
       {
         ...about(service),
@@ -161,7 +164,7 @@ export const crashingTasks: Rule = (scene) =>
             ? `the tasks of ${service.name} keep exiting with 0, and are restarted`
             : `the tasks of ${service.name} keep failing: ${describeEnd(scene, last)}`,
         evidence: [
-          `${working} of ${counted(Math.max(service.desired, slots.length), 'task')} work; the last one ended ${formatSpan(scene.atMs - endOf(last))} ago on ${listNodes(nodesOf(scene, [last]))}`,
+          `${working} of ${counted(Math.max(service.desired, slots.length), 'task')} work; the last one ended ${formatSpan(scene.atMs - endOf(last))} ago on ${listNodes(nodesOf(scene, [last]))}${next}`,
         ],
         remedy: adviseOnFailure(service, last),
         nodes,

@@ -1,8 +1,6 @@
+import { firstDelayMs, plannedDelayMs } from '../../base/restart-delay.js';
 import type { TaskObject } from '../../base/service-model.js';
 import type { RuntimeTask } from './runtime.js';
-
-/** Docker's default. */
-const RESTART_DELAY_MS = 5000;
 
 /** A task is stored at most this long after the leader has chosen its start time. */
 const COMMIT_MS_MAX = 1000;
@@ -11,31 +9,22 @@ const COMMIT_MS_MAX = 1000;
 export const RESTARTS_REMEMBERED_MAX = 100;
 
 /**
- * When a task that ended may be restarted by its own node; `undefined`: never.
+ * Returns whether a task that ended may be restarted by its own node.
  *
  * @param restartsMs Times of earlier restarts, oldest first.
  */
-export function restartAtMs(
+export function mayRestart(
   task: Pick<TaskObject, 'spec' | 'jobIteration'>,
   hasFailed: boolean,
   restartsMs: readonly number[],
   nowMs: number,
-): number | undefined {
-  const {
-    condition = 'any',
-    delayMs = RESTART_DELAY_MS,
-    maxAttempts = 0,
-    windowMs = 0,
-  } = task.spec.restart ?? {};
+): boolean {
+  const { condition = 'any', maxAttempts = 0, windowMs = 0 } = task.spec.restart ?? {};
   const isJob = task.jobIteration !== undefined;
-  if (condition === 'none') return undefined;
-  if (!hasFailed && (isJob || condition === 'on-failure')) return undefined;
-  if (maxAttempts > 0) {
-    const counted =
-      windowMs > 0 ? restartsMs.filter((atMs) => atMs > nowMs - windowMs) : restartsMs;
-    if (counted.length >= Math.min(maxAttempts, RESTARTS_REMEMBERED_MAX)) return undefined;
-  }
-  return nowMs + delayMs;
+  if (condition === 'none') return false;
+  if (!hasFailed && (isJob || condition === 'on-failure')) return false;
+  const counted = windowMs > 0 ? restartsMs.filter((atMs) => atMs > nowMs - windowMs) : restartsMs;
+  return maxAttempts === 0 || counted.length < Math.min(maxAttempts, RESTARTS_REMEMBERED_MAX);
 }
 
 /**
@@ -51,7 +40,7 @@ export function restartOf(
   wallMs: number,
 ): RuntimeTask['restart'] {
   const { startsAtMs, createdAtMs, spec } = task;
-  const delayMs = spec.restart?.delayMs ?? RESTART_DELAY_MS;
+  const delayMs = Math.max(firstDelayMs(spec.restart), plannedDelayMs(task));
   if (startsAtMs === undefined || startsAtMs - createdAtMs <= delayMs - COMMIT_MS_MAX)
     return undefined;
   const isDue = task.desiredState !== 'ready';

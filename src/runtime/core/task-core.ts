@@ -458,6 +458,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         );
         return true;
       case 'report':
+        if (step.state === 'running') entry.runningAtMs = nowMs;
         this.#out.setState(entry, step.state, step.message);
         return true;
       case 'finish':
@@ -542,12 +543,12 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
 
   /** Returns when this node restarts the task itself, because no manager can replace it. */
   #restartDueMs(entry: TaskEntry): number | undefined {
-    const { restartAtMs: atMs, presence, pending, retryAtMs } = entry;
-    if (this.#isolatedSinceMs === undefined || atMs === undefined) return undefined;
+    const { restart, presence, pending, retryAtMs } = entry;
+    if (this.#isolatedSinceMs === undefined || restart === undefined) return undefined;
     if (presence === 'unknown' || pending !== undefined || retryAtMs !== undefined)
       return undefined;
     if (entry.isAcknowledged || !shouldRun(entry) || !isEnded(entry)) return undefined;
-    return Math.max(atMs, this.#isolatedSinceMs + this.#config.isolatedMs);
+    return Math.max(restart.atMs, this.#isolatedSinceMs + this.#config.isolatedMs);
   }
 
   #restartIfDue(entry: TaskEntry, nowMs: number): boolean {
@@ -555,7 +556,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     if (dueMs === undefined || dueMs > nowMs) return false;
     entry.restartsMs.push(nowMs);
     if (entry.restartsMs.length > RESTARTS_REMEMBERED_MAX) entry.restartsMs.shift();
-    entry.restartAtMs = undefined;
+    entry.lastDelayMs = entry.restart?.delayMs;
+    entry.restart = undefined;
     // The task is prepared again, because namespaces and files of secrets do not survive a reboot.
     if (entry.presence === 'exited') entry.presence = 'partial';
     entry.exitCode = undefined;

@@ -78,8 +78,12 @@ export interface TaskEntry {
 
   /** A manager has stored the end of the task and is responsible for its replacement. */
   isAcknowledged: boolean;
-  /** From then on the task may be restarted locally, if no manager is reachable. */
-  restartAtMs: number | undefined;
+  /** From `atMs` on the task may be restarted locally, if no manager is reachable. */
+  restart: { readonly atMs: number; readonly delayMs: number } | undefined;
+  /** The delay before the last local restart. */
+  lastDelayMs: number | undefined;
+  /** This agent reported the present run as `running` then. */
+  runningAtMs: number | undefined;
   readonly restartsMs: number[];
 }
 
@@ -114,7 +118,9 @@ export function createEntry(id: TaskId, runtime: RuntimeKind): TaskEntry {
     retryAtMs: undefined,
     retries: 0,
     isAcknowledged: false,
-    restartAtMs: undefined,
+    restart: undefined,
+    lastDelayMs: undefined,
+    runningAtMs: undefined,
     restartsMs: [],
   };
 }

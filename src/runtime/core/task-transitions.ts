@@ -1,8 +1,9 @@
 import { unreachable } from '../../base/assert.js';
+import { nextDelayMs, plannedDelayMs } from '../../base/restart-delay.js';
 import { isTerminal, type TaskState } from '../../base/service-model.js';
 import type { TaskId } from '../../base/swarm-model.js';
 import { WIRE_MS_MAX } from './next-step.js';
-import { restartAtMs } from './restart.js';
+import { mayRestart } from './restart.js';
 import {
   isBefore,
   isEnded,
@@ -226,6 +227,8 @@ export class TaskTransitions {
     entry.userRestart = undefined;
     if (isEnded(entry)) return;
     this.#out.unwire(entry);
+    // A task that an earlier agent has started may have run for long.
+    const ranMs = entry.state === 'running' ? nowMs - (entry.runningAtMs ?? -Infinity) : 0;
     entry.state = state;
     entry.error = error;
     entry.pid = 0;
@@ -233,7 +236,7 @@ export class TaskTransitions {
     if (state === 'complete') entry.message = 'finished';
     if (state === 'shutdown') entry.message = 'shutdown';
     entry.isAcknowledged = false;
-    planRestart(entry, nowMs);
+    planRestart(entry, nowMs, ranMs);
     this.#out.report(entry);
   }
 
@@ -245,13 +248,16 @@ export class TaskTransitions {
 }
 
 /** Sets the time at which this node restarts an ended task if no manager is reachable. */
-export function planRestart(entry: TaskEntry, nowMs: number): void {
+export function planRestart(entry: TaskEntry, nowMs: number, ranMs = Infinity): void {
   const { assigned, state } = entry;
   const wasStopped = shouldStop(entry) || state === 'shutdown' || state === 'orphaned';
-  entry.restartAtMs =
-    assigned === undefined || assigned.refusal !== undefined || wasStopped
-      ? undefined
-      : restartAtMs(assigned.task, state !== 'complete', entry.restartsMs, nowMs);
+  entry.restart = undefined;
+  if (assigned === undefined || assigned.refusal !== undefined || wasStopped) return;
+  const { task } = assigned;
+  if (!mayRestart(task, state !== 'complete', entry.restartsMs, nowMs)) return;
+  const run = { delayMs: entry.lastDelayMs ?? plannedDelayMs(task), ranMs };
+  const delayMs = nextDelayMs(task.spec.restart, run);
+  entry.restart = { atMs: nowMs + delayMs, delayMs };
 }
 
 export function restoreStatus(

@@ -13,6 +13,7 @@ t.test('recognizes the replacement of a crashed task', async (t) => {
     ['crashed', REPLACEMENT, NOW + 990, 4000],
     ['without a delay', { startsAtMs: NOW - 5, spec: { restart: { delayMs: 0 } } }, NOW, 0],
     ['on a clock that is behind', REPLACEMENT, NOW - 3_600_000, 5000],
+    ['in a crash loop', { ...REPLACEMENT, startsAtMs: NOW + 60_000 }, NOW + 1000, 59_000],
     ['assigned late', { ...REPLACEMENT, desiredState: 'running' }, NOW - 3_600_000, 0],
   ];
   for (const [name, task, wallMs, dueInMs] of cases)

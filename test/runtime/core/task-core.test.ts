@@ -540,7 +540,7 @@ t.test('follows the restart policy', async (t) => {
     driven.step({ kind: 'managers', isReachable: false }).pass(60_000);
     let count = 0;
     for (; count < 5; count += 1) {
-      driven.step({ kind: 'exited', id: ID, exitCode }).pass(6000);
+      driven.step({ kind: 'exited', id: ID, exitCode }).pass(60_000);
       if (driven.actions.at(-1)?.kind !== 'prepare') break;
       bringUp(driven);
     }
@@ -555,6 +555,23 @@ t.test('follows the restart policy', async (t) => {
   t.equal(restarts({ container, restart: { maxAttempts: 2, windowMs: 1000 } }, 1), 5);
   t.equal(restarts({ container }, 0, 1), 0, 'a completed job is not restarted');
   t.equal(restarts({ container }, 1, 1), 5);
+});
+
+t.test('local restarts back off, until a run lasts a minute', async (t) => {
+  const delays = (overrides: Parameters<typeof taskObject>[0], runsMs: readonly number[]) => {
+    const driven = new Driven().step({ kind: 'managers', isReachable: false }).pass(60_000);
+    driven.assign(taskObject({ networks: MESH, ...overrides }));
+    return runsMs.map((ranMs) => {
+      bringUp(driven).pass(ranMs).step({ kind: 'exited', id: ID, exitCode: 1 });
+      let seconds = 0;
+      for (; driven.actions.at(-1)?.kind !== 'prepare'; seconds++) driven.pass(1000);
+      return seconds;
+    });
+  };
+  t.strictSame(delays({}, [0, 0, 0, 0, 0, 59_000, 60_000, 0]), [5, 10, 20, 40, 60, 60, 5, 10]);
+  t.strictSame(delays({ spec: { restart: { delayMs: 2000 } } }, [0, 0, 0]), [2, 2, 2]);
+  const startsAtMs = taskObject().createdAtMs + 19_990;
+  t.strictSame(delays({ startsAtMs }, [0, 0]), [40, 60], "the leader's back-off goes on");
 });
 
 t.test('prepares a task again if the runtime has lost it before a restart', async (t) => {

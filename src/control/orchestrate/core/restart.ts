@@ -1,8 +1,8 @@
+import { firstDelayMs, nextDelayMs, plannedDelayMs } from '../../../base/restart-delay.js';
 import { isTerminal, type TaskObject } from '../../../base/service-model.js';
 import type { Draft } from './draft.js';
 import { isDown, isFinished, isInvalid, isWanted, keyOf, slotRows } from './task-state.js';
 
-const RESTART_DELAY_MS = 5_000;
 /**
  * A replacement waits at most this long for the previous task to stop, or its stop grace period if
  * that is longer.
@@ -31,7 +31,7 @@ export function restart(draft: Draft, task: TaskObject, rows: readonly TaskObjec
     const node = draft.nodeOf(task);
     // The restart delay applies to failed tasks, not to tasks moved from their node.
     const isMoved = isInvalid(node) || draft.isNoncompliant(task);
-    const delayMs = isMoved ? 0 : (task.spec.restart?.delayMs ?? RESTART_DELAY_MS);
+    const delayMs = isMoved ? 0 : delayAfterMs(draft, task);
     draft.create({
       slot: task.slot,
       ...(task.slot === 0 && task.nodeId !== undefined && { nodeId: task.nodeId }),
@@ -40,6 +40,17 @@ export function restart(draft: Draft, task: TaskObject, rows: readonly TaskObjec
     });
   });
 }
+
+/** Each task carries its own delay, so the back-off needs no history and survives an election. */
+function delayAfterMs(draft: Draft, task: TaskObject): number {
+  const { endedAtMs = draft.nowMs, runningAtMs = endedAtMs } = task;
+  const delayMs = isUpdated(draft, task) ? 0 : plannedDelayMs(task);
+  return nextDelayMs(task.spec.restart, { delayMs, ranMs: endedAtMs - runningAtMs });
+}
+
+/** Any update of the service ends the back-off, also one that replaces no task. */
+const isUpdated = ({ service }: Draft, task: TaskObject) =>
+  task.specVersion !== service.specVersion;
 
 /**
  * Returns whether the slot has another active task. During a start-first update, the outdated task that
@@ -72,10 +83,10 @@ export function startReady(draft: Draft): void {
 }
 
 /** Limits the wait to the intended delay even if the previous leader's clock was ahead. */
-function startTimeMs({ scope }: Draft, task: TaskObject): number {
-  const { startsAtMs = task.createdAtMs, createdAtMs } = task;
-  const delayMs = Math.max(0, startsAtMs - createdAtMs);
-  return Math.min(startsAtMs, scope.firstSeenMs(task) + delayMs);
+function startTimeMs(draft: Draft, task: TaskObject): number {
+  const limitMs = isUpdated(draft, task) ? firstDelayMs(task.spec.restart) : Infinity;
+  const sinceMs = Math.min(task.createdAtMs, draft.scope.firstSeenMs(task));
+  return sinceMs + Math.min(plannedDelayMs(task), limitMs);
 }
 
 /** Deadline of the wait for stopping tasks in the slot. */

@@ -1,0 +1,44 @@
+/** The delay before a task that has ended runs again. The leader and a node without managers use the same rule. */
+import type { RestartPolicy, TaskObject } from './service-model.js';
+
+/** Docker's default. */
+export const RESTART_DELAY_MS = 5_000;
+const DELAY_MS_MAX = 60_000;
+const BACKOFF_MS = [RESTART_DELAY_MS, 10_000, 20_000, 40_000, DELAY_MS_MAX];
+
+export interface EndedRun {
+  /** The restart delay that preceded the run; 0 if it had none. */
+  readonly delayMs: number;
+  /** How long the task was `running`. */
+  readonly ranMs: number;
+}
+
+export const firstDelayMs = (policy: RestartPolicy | undefined) =>
+  policy?.delayMs ?? RESTART_DELAY_MS;
+
+/**
+ * Returns the delay after a run. The default grows while tasks keep ending within a minute, so a crash loop starts at
+ * most one task a minute.
+ *
+ * A delay of exactly 5 s counts as the default: the docker CLI sends it with any restart flag, and `inspect` fills it in.
+ * A policy that limits the attempts within a window does not back off, because it would never reach its limit.
+ */
+export function nextDelayMs(policy: RestartPolicy | undefined, run: EndedRun): number {
+  const firstMs = firstDelayMs(policy);
+  const hasWindow = (policy?.maxAttempts ?? 0) > 0 && (policy?.windowMs ?? 0) > 0;
+  if (firstMs !== RESTART_DELAY_MS || hasWindow || run.ranMs >= DELAY_MS_MAX) return firstMs;
+  // The factor leaves room for the error of `plannedDelayMs`.
+  return BACKOFF_MS.find((ms) => ms >= 1.5 * run.delayMs) ?? DELAY_MS_MAX;
+}
+
+/** Returns the restart delay that the leader gave a task, less the moment that it took to propose the task. */
+export function plannedDelayMs(task: Pick<TaskObject, 'startsAtMs' | 'createdAtMs'>): number {
+  return Math.max(0, (task.startsAtMs ?? 0) - task.createdAtMs);
+}
+
+/** Returns the end of the restart delay for which the task's slot waits, if it does. */
+export function nextAttemptAtMs(
+  task: Pick<TaskObject, 'startsAtMs' | 'createdAtMs' | 'desiredState'>,
+): number | undefined {
+  return task.desiredState === 'ready' && plannedDelayMs(task) > 0 ? task.startsAtMs : undefined;
+}
