@@ -54,7 +54,7 @@ t.test('feature level', async (t) => {
       );
       await until('applied', () => levelOf(manager.cluster()) === SUPPORTED_LEVEL, WAIT_MS);
       t.strictSame(manager.levelObstacles(), []);
-      t.equal(schema(), 10);
+      t.equal(schema(), 11);
     });
 
     await t.test('an older node can then be a worker only', async (t) => {
