@@ -25,10 +25,11 @@ const skip = !isRoot
 
 const IP_HEADERS_BYTES = 20 + 8;
 const ETHERNET_HEADERS_IPV6_BYTES = 40 + 8;
+const SEGMENT_BYTES = 1_400;
 
 interface IperfEnd {
-  readonly sum_sent: { readonly retransmits?: number; readonly bits_per_second: number };
-  readonly sum_received: { readonly bits_per_second: number };
+  readonly sum_sent: { readonly retransmits?: number };
+  readonly sum_received: { readonly bytes: number; readonly bits_per_second: number };
   readonly sum?: { readonly lost_percent: number; readonly packets: number };
 }
 
@@ -55,6 +56,19 @@ async function iperf(t: Teardown, lab: Lab, ...args: string[]): Promise<IperfEnd
   // The next server needs the port.
   await exited;
   return result.end;
+}
+
+/**
+ * A path that loses super-frames or full segments still carries TCP, but only by retransmissions. Their share shows that
+ * on any machine, while the rate depends on its speed and load.
+ */
+function checkTcp(t: Test, { sum_sent, sum_received }: IperfEnd, what: string): void {
+  const { retransmits = 0 } = sum_sent;
+  const segments = sum_received.bytes / SEGMENT_BYTES;
+  const gigabits = (sum_received.bits_per_second / 1e9).toFixed(2);
+  t.comment(`${what}: ${gigabits} Gbit/s, ${retransmits} retransmitted`);
+  t.ok(segments > 1_000, `${what} moves`);
+  t.ok(retransmits < segments / 20, `${what} needs few retransmissions`);
 }
 
 function pings(lab: Lab, sizes: readonly number[], target: string, from: 0 | 1 = 0): void {
@@ -87,14 +101,8 @@ async function carriesEverything(t: Test, lab: Lab, label: string): Promise<void
     ['TCP over IPv4', ['-c', '10.8.0.2']],
     ['TCP over IPv4, reversed', ['-c', '10.8.0.2', '-R']],
     ['TCP over IPv6, four streams', ['-c', 'fd08::2', '-P', '4']],
-  ] as const) {
-    const end = await iperf(t, lab, ...args);
-    const gigabits = end.sum_received.bits_per_second / 1e9;
-    const retransmits = end.sum_sent.retransmits ?? 0;
-    t.comment(`${label}, ${what}: ${gigabits.toFixed(2)} Gbit/s, ${retransmits} retransmitted`);
-    // Only detects a collapse; every machine is much faster.
-    t.ok(gigabits > 0.3, `${what} moves`);
-  }
+  ] as const)
+    checkTcp(t, await iperf(t, lab, ...args), `${label}, ${what}`);
   const udp = await iperf(t, lab, '-c', '10.8.0.2', '-u', '-b', '50M', '-l', '1000');
   t.ok((udp.sum?.lost_percent ?? 100) < 20, 'UDP arrives');
 }
@@ -137,9 +145,65 @@ t.test(
     const lab = makeLab(t);
     const hub = await startNative(t, lab, 0, { apps: [0, 1] });
     pings(lab, pingSizes(lab.mtuBytes), '10.8.0.2');
-    const end = await iperf(t, lab, '-c', '10.8.0.2');
-    t.comment(`port to port: ${(end.sum_received.bits_per_second / 1e9).toFixed(2)} Gbit/s`);
-    t.ok(end.sum_received.bits_per_second > 3e8, 'copies do not affect local delivery');
+    checkTcp(t, await iperf(t, lab, '-c', '10.8.0.2'), 'TCP from port to port');
+    t.ok(
+      hub.stats().datagramsSent > hub.stats().portFramesRead,
+      'super-frames were copied in segments',
+    );
+
+    const dropsBefore = hub.stats();
+    t.throws(() => inside(lab.apps[0], 'ping', '-c', '1', '-W', '1', '10.8.0.99'));
+    t.match(inside(lab.apps[0], 'ip', 'neighbour', 'show', '10.8.0.99'), SCRATCH_MAC);
+    t.ok(
+      hub.stats().datagramSendDrops > dropsBefore.datagramSendDrops,
+      'an unknown VTEP is counted',
+    );
+    t.ok(
+      hub.stats().portWriteDrops > dropsBefore.portWriteDrops,
+      'frames to an unknown port are counted',
+    );
+  },
+);
+
+t.test(
+  'an underlay too small for the datagrams carries them in fragments',
+  { skip, timeout: 60_000 },
+  async (t) => {
+    const lab = makeLab(t, { underlayMtuBytes: 1300 });
+    const a = await startNative(t, lab, 0);
+    await startNative(t, lab, 1);
+    pings(lab, pingSizes(lab.mtuBytes), '10.8.0.2');
+    // The kernel rejects oversized datagrams in a GSO send, but fragments single ones.
+    checkTcp(t, await iperf(t, lab, '-c', '10.8.0.2'), 'TCP in fragments');
+    t.equal(a.stats().datagramSendDrops, 0);
+  },
+);
+
+t.test('two native hosts over IPv6, on a wire', { skip, timeout: 100_000 }, async (t) => {
+  const lab = makeLab(t, { ipv6: true, wire: true });
+  await startNative(t, lab, 0);
+  await startNative(t, lab, 1);
+  await carriesEverything(t, lab, 'native to native, IPv6');
+});
+
+for (const wire of [false, true]) {
+  const where = wire ? 'on a wire' : 'with super-frames on the underlay';
+  t.test(`a native host and the kernel's vxlan ${where}`, { skip, timeout: 100_000 }, async (t) => {
+    const lab = makeLab(t, { wire });
+    await startNative(t, lab, 0);
+    startKernel(lab, 1);
+    await carriesEverything(t, lab, `native and kernel ${where}`);
+  });
+}
+
+t.test(
+  'two ports of one host, with a copy of every frame for a VTEP',
+  { skip, timeout: 60_000 },
+  async (t) => {
+    const lab = makeLab(t);
+    const hub = await startNative(t, lab, 0, { apps: [0, 1] });
+    pings(lab, pingSizes(lab.mtuBytes), '10.8.0.2');
+    checkTcp(t, await iperf(t, lab, '-c', '10.8.0.2'), 'TCP from port to port');
     t.ok(
       hub.stats().datagramsSent > hub.stats().portFramesRead,
       'super-frames were copied in segments',
