@@ -340,6 +340,20 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     },
   );
 
+  t.test('a released task has its exit code and log, but no process, and runs again', async (t) => {
+    const runtime = await bed.open(t);
+    const task = sh('echo run; exit 6');
+    await run(t, runtime, task);
+    const { netns, isReleased } = (await stateOf(runtime, task.id)) ?? {};
+    t.notOk(isReleased);
+    await runtime.releaseTask(task.id);
+    await runtime.releaseTask(task.id);
+    await until('its namespace is gone', 30_000, async () => !existsSync(netns ?? '/'));
+    t.match(await stateOf(runtime, task.id), { state: 'exited', exitCode: 6, isReleased: true });
+    t.equal((await logsOf(runtime, task.id)).length, 1);
+    t.equal((await run(t, runtime, task)).stdout, 'run\nrun\n');
+  });
+
   t.test('sets environment, working directory and host name', async (t) => {
     const runtime = await bed.open(t);
     const container = { env: ['GREETING=hello'], dir: '/usr', hostname: 'box' };

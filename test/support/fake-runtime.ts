@@ -13,7 +13,7 @@ import type {
 } from '../../src/runtime/core/runtime.js';
 import { RuntimeError } from '../../src/runtime/core/runtime-error.js';
 
-type Step = 'prepare' | 'start' | 'stop' | 'remove' | 'list';
+type Step = 'prepare' | 'start' | 'stop' | 'release' | 'remove' | 'list';
 
 interface FakeTask {
   readonly task: RuntimeTask;
@@ -116,6 +116,10 @@ export class FakeRuntime implements Runtime {
   async stop(id: TaskId): Promise<void> {
     await this.#step('stop', id);
     this.exit(id, 143);
+  }
+
+  async releaseTask(id: TaskId): Promise<void> {
+    await this.#step('release', id);
   }
 
   async remove(id: TaskId): Promise<void> {

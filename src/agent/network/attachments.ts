@@ -10,6 +10,8 @@ import type {
 } from '../../api/index.js';
 import { AgentError } from '../../base/error.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
+import { QueueLimits } from '../../base/io/queue-limits.js';
+import { untilAborted } from '../../base/io/until-aborted.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { AttachmentId, AttachmentObject, NetworkId } from '../../base/swarm-model.js';
 import { freeLinkName, type TargetPorts } from '../../dataplane/io/index.js';
@@ -34,6 +36,8 @@ const ALIASES_MAX = 32;
 const NAME_BYTES_MAX = 1024;
 
 const RELEASE_WAIT_MS = 3000;
+/** A task's attachment fails if neither it nor an operation before it ends for this long. */
+const STALL_MS_MAX = 30_000;
 
 export interface AttachableNetwork {
   readonly id: NetworkId;
@@ -95,6 +99,7 @@ export class Attachments {
   readonly #unreleased = new Set<AttachmentId>();
   readonly #stopSweeps: () => void;
   readonly #operations = new OperationQueue();
+  readonly #limits = new QueueLimits();
   /** Concurrent attachments share table updates and gossip messages. */
   readonly #convoys = { opening: new Convoy(), configuring: new Convoy() };
   #closed = false;
@@ -148,7 +153,7 @@ export class Attachments {
 
   /** Adds an attachment that the managers created. Resolves when its interface is up. Idempotent. */
   addAssigned({ object, target, ifname, assigned }: AssignedAttachment): Promise<Attachment> {
-    return this.#queue(async () => {
+    const add = async () => {
       const existing = this.#attachments.get(object.id);
       if (existing !== undefined) return existing;
       this.#refuseIfClosed();
@@ -161,7 +166,9 @@ export class Attachments {
         ifname: ifname ?? freeLinkName(netns, 'eth'),
       };
       return this.#open(saved, network, assigned);
-    }, ifname && object.id);
+    };
+    const key = ifname && object.id;
+    return assigned.purpose === 'task' ? this.#queueLimited(add, key) : this.#queue(add, key);
   }
 
   /** Removes an attachment made by `addAssigned`. Unknown ids are ignored. */
@@ -248,7 +255,17 @@ export class Attachments {
   }
 
   #queue<Result>(operation: () => Promise<Result>, key?: string): Promise<Result> {
-    return this.#operations.run(operation, key);
+    return this.#limits.run(undefined, () => this.#operations.run(operation, key));
+  }
+
+  /** The operation keeps its place in the queue after it has failed for its time. */
+  #queueLimited<Result>(operation: () => Promise<Result>, key?: string): Promise<Result> {
+    return this.#limits.run(STALL_MS_MAX, (late) =>
+      untilAborted(this.#operations.run(operation, key), late).catch((error) => {
+        if (error !== late.reason) throw error;
+        throw new Error(`networks not attached within ${STALL_MS_MAX / 1000} s`);
+      }),
+    );
   }
 
   #refuseIfClosed(): void {

@@ -101,6 +101,11 @@ export class EgressRuntime implements Runtime {
     return this.#inner.stop(...how);
   }
 
+  releaseTask(id: TaskId) {
+    this.#tasks.remove(id);
+    return this.#inner.releaseTask(id);
+  }
+
   remove(id: TaskId) {
     this.#lateSysctls.delete(id);
     this.#tasks.remove(id);
@@ -110,8 +115,8 @@ export class EgressRuntime implements Runtime {
   /** Lists the tasks, and adopts those of the previous agent. */
   async list() {
     const known = await this.#inner.list();
-    for (const { id, netns, state } of known) {
-      if (netns === undefined || this.#tasks.has(id)) continue;
+    for (const { id, netns, state, isReleased } of known) {
+      if (netns === undefined || isReleased || this.#tasks.has(id)) continue;
       if (this.#overlayCount(id) === undefined) continue;
       this.#tasks.add(id, { netns, needsResolver: this.#needsResolver(id) });
       if (state === 'running') void this.#tasks.started(id);

@@ -30,6 +30,10 @@ export type TaskStep =
   | { readonly kind: 'restart' }
   | { readonly kind: 'forget' };
 
+/**
+ * A task that is to stop waits this long for its interfaces. Otherwise `wire` has no limit here: it waits in a queue,
+ * and only the queue can tell whether it moves.
+ */
 export const WIRE_MS_MAX = 30_000;
 const CHOOSE_MS_MAX = 10_000;
 /** The worker's own limit is shorter; this one covers a worker that hangs. */
@@ -46,7 +50,7 @@ export const GRACE_MS = 10_000;
  * Returns the next step of a task without an action in progress. It is derived from the task's present state alone, so
  * any order of events, and a restart of the agent, lead to the right one. An undisturbed task takes these steps:
  *
- *   prepare ──► wire ──► start ──► choose ──► announce ──► (runs) ──► drain ──► stop ──► remove
+ *   prepare ──► wire ──► start ──► choose ──► announce ──► (runs) ──► drain ──► stop ──► release ──► remove
  *   reported:    ready    starting             running                          shutdown
  *
  * `wire` comes before `start`, so the first instruction has its network. `announce` comes before the report `running`,
@@ -138,17 +142,18 @@ function stepAfterEnd(entry: TaskEntry): TaskStep | undefined {
     presence === 'partial' ||
     presence === 'prepared' ||
     compareTaskStates(entry.desired, 'remove') >= 0;
-  if (!isUseless) return { kind: 'restart' };
-  return entry.retryAtMs === undefined ? act({ kind: 'remove' }, REMOVE_MS_MAX) : undefined;
+  const mayRunAgain = entry.restart !== undefined && !entry.isAcknowledged && shouldRun(entry);
+  if (!isUseless && (mayRunAgain || entry.isReleased)) return { kind: 'restart' };
+  if (entry.retryAtMs !== undefined) return undefined;
+  return act({ kind: isUseless ? 'remove' : 'release' }, REMOVE_MS_MAX);
 }
 
-function wire(
-  { assigned, netns, state }: TaskEntry,
-  running: 'ready' | 'draining' = 'ready',
-): TaskStep | undefined {
+function wire(entry: TaskEntry, running: 'ready' | 'draining' = 'ready'): TaskStep | undefined {
+  const { assigned, netns, state } = entry;
   if (assigned === undefined || netns === undefined) return undefined;
   const endpoint = state === 'running' ? running : 'starting';
-  return act({ kind: 'wire', task: assigned.task, netns, endpoint }, WIRE_MS_MAX);
+  const timeoutMs = mustStop(entry) ? WIRE_MS_MAX : undefined;
+  return act({ kind: 'wire', task: assigned.task, netns, endpoint }, timeoutMs);
 }
 
 function act(draft: ActionDraft, timeoutMs: number | undefined): TaskStep {

@@ -40,6 +40,11 @@ export interface Runtime {
    * if it does not run.
    */
   stop(id: TaskId, how: { readonly signal?: string; readonly graceMs: number }): Promise<void>;
+  /**
+   * Ends the process that holds the namespaces of an exited task, which needs `prepare` before another start. Its files
+   * and logs stay. Idempotent.
+   */
+  releaseTask(id: TaskId): Promise<void>;
   /** Kills the task if it runs, and deletes its namespaces, files and logs. Idempotent. */
   remove(id: TaskId): Promise<void>;
   /** All tasks of this runtime, including those that previous agents started. */
@@ -138,6 +143,8 @@ export interface KnownTask {
   readonly state: 'prepared' | 'running' | 'exited';
   readonly pid: number;
   readonly netns?: string;
+  /** No process holds the task's namespaces. */
+  readonly isReleased?: boolean;
   readonly exitCode?: number;
   readonly error?: string;
   /** The kernel killed a process of the task that exceeded the memory limit. */

@@ -9,7 +9,7 @@ import {
   type TaskState,
 } from '../../base/service-model.js';
 import type { TaskId } from '../../base/swarm-model.js';
-import { nextStep, type TaskStep } from './next-step.js';
+import { nextStep, type TaskStep, WIRE_MS_MAX } from './next-step.js';
 import { PrepareSlots } from './prepare-slots.js';
 import { RESTARTS_REMEMBERED_MAX } from './restart.js';
 import type { KnownTask, RuntimeKind } from './runtime.js';
@@ -114,7 +114,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         this.#isolatedSinceMs = input.isReachable ? undefined : (this.#isolatedSinceMs ?? nowMs);
         break;
       case 'acknowledged':
-        for (const id of input.ids) this.#onAcknowledged(id);
+        for (const id of input.ids) this.#onAcknowledged(id, nowMs);
         break;
       case 'done':
         this.#onDone(input.id, input.action, input.outcome, nowMs);
@@ -306,6 +306,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     entry.containerId = task.containerId;
     entry.netns = task.netns;
     entry.health = task.health;
+    entry.isReleased = task.isReleased === true;
     switch (task.state) {
       case 'prepared':
         entry.presence = 'prepared';
@@ -352,9 +353,11 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     }
   }
 
-  #onAcknowledged(id: TaskId): void {
+  #onAcknowledged(id: TaskId, nowMs: number): void {
     const entry = this.#entries.get(id);
-    if (entry !== undefined && isEnded(entry)) entry.isAcknowledged = true;
+    if (entry === undefined || !isEnded(entry)) return;
+    entry.isAcknowledged = true;
+    this.#advance(entry, nowMs);
   }
 
   #onRestart(id: TaskId, options: StopOptions, nowMs: number): void {
@@ -507,6 +510,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       entry.pending = undefined;
       return;
     }
+    if (pending.kind === 'wire' && mustStop(entry)) pending.deadlineMs ??= nowMs + WIRE_MS_MAX;
     if (!mustEnd) return;
     if (pending.kind === 'prepare' && !pending.isCancelled) {
       this.#out.cancel(entry, pending, nowMs + CANCEL_MS_MAX);

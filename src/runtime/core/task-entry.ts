@@ -59,6 +59,8 @@ export interface TaskEntry {
   knownPorts: HostPorts;
   /** The task is beyond `ENDED_KEPT_MAX`, so it is removed although it is still assigned. */
   isSurplus: boolean;
+  /** No process holds the namespaces of the ended task any more. */
+  isReleased: boolean;
 
   state: TaskState;
   message: string;
@@ -108,6 +110,7 @@ export function createEntry(id: TaskId, runtime: RuntimeKind): TaskEntry {
     userRestart: undefined,
     knownPorts: [],
     isSurplus: false,
+    isReleased: false,
     state: 'new',
     message: '',
     error: undefined,

@@ -134,6 +134,8 @@ export type TaskAction =
       readonly signal: string | undefined;
       readonly graceMs: number;
     })
+  /** Ends the process that holds the namespaces of an ended task. Its files and logs stay. */
+  | (Action & { readonly kind: 'release' })
   | (Action & { readonly kind: 'remove' })
   /** Withdraws the task's endpoints at once and removes its interfaces. */
   | { readonly kind: 'unwire'; readonly id: TaskId };

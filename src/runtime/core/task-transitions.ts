@@ -35,6 +35,7 @@ export class TaskTransitions {
     switch (outcome.kind) {
       case 'prepared':
         entry.presence = 'prepared';
+        entry.isReleased = false;
         entry.containerId = outcome.containerId;
         entry.netns = outcome.netns;
         return;
@@ -59,6 +60,7 @@ export class TaskTransitions {
       }
     } else if (kind === 'announce') entry.isAnnounced = true;
     else if (kind === 'drain') entry.isDrained = true;
+    else if (kind === 'release') entry.isReleased = true;
     else if (kind === 'remove') this.#onRemoved(entry);
     else if (kind === 'stop' && entry.userRestart !== undefined)
       this.#onStoppedForRestart(entry, nowMs);
@@ -144,6 +146,7 @@ export class TaskTransitions {
         else if (entry.userRestart !== undefined) this.#abandonRestart(entry, nowMs);
         else this.#retryLater(entry, `stop failed: ${error}`, nowMs);
         return;
+      case 'release':
       case 'remove':
         if (isGone) this.#onRemoved(entry);
         else this.#retryLater(entry, undefined, nowMs);

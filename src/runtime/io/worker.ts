@@ -31,7 +31,7 @@ import { TaskJournal } from './task-journal.js';
 
 /** Creates the interfaces of tasks and publishes their endpoints to other nodes. */
 export interface TaskNetworks {
-  /** Creates the task's interfaces in the namespace, with their addresses. Idempotent. */
+  /** Creates the task's interfaces in the namespace, with their addresses. Idempotent. Rejects if that hangs. */
   wire(task: TaskObject, netns: string, endpoint: EndpointState): Promise<void>;
   /** Withdraws the endpoints at once; the interfaces may be removed later. */
   unwire(id: TaskId): void;
@@ -416,6 +416,9 @@ export class TaskWorker {
         await runtime.stop(id, { graceMs, ...(signal !== undefined && { signal }) });
         return { kind: 'done' };
       }
+      case 'release':
+        await runtime.releaseTask(action.id);
+        return { kind: 'done' };
       case 'remove':
         await runtime.remove(action.id);
         return { kind: 'done' };

@@ -28,6 +28,8 @@ const PORT = { protocol: 'tcp', targetPort: 80, publishMode: 'host' } as const;
 interface Real {
   has: 'none' | 'made' | 'live' | 'ended';
   isWired: boolean;
+  /** A process holds the task's namespaces. */
+  isHeld: boolean;
   pid: number;
   exitCode: number;
 }
@@ -149,6 +151,7 @@ class World {
     this.pass(200_000);
     for (const id of this.#assigned.keys()) {
       if (this.#real.get(id)?.has === 'live') throw new Error(`${id} still runs`);
+      if (this.#real.get(id)?.isHeld) throw new Error(`${id} keeps a process`);
       const reported = this.#reported.get(id)?.state ?? 'new';
       if (!isTerminal(reported)) throw new Error(`${id} is ${reported}, not ended`);
     }
@@ -192,7 +195,13 @@ class World {
   }
 
   #realOf(id: TaskId): Real {
-    const real = this.#real.get(id) ?? { has: 'none', isWired: false, pid: 0, exitCode: 0 };
+    const real = this.#real.get(id) ?? {
+      has: 'none',
+      isWired: false,
+      isHeld: false,
+      pid: 0,
+      exitCode: 0,
+    };
     this.#real.set(id, real);
     return real;
   }
@@ -227,14 +236,17 @@ class World {
     if (kind === 'cancel') return;
     const before = this.#pending.get(id);
     // These are repeated when they time out: they are idempotent, or the task must go.
-    const isRepeatable = ['wire', 'choose', 'drain', 'stop', 'remove'].includes(kind);
+    const isRepeatable = ['wire', 'choose', 'drain', 'stop', 'release', 'remove'].includes(kind);
     if (before !== undefined && !isRepeatable)
       throw new Error(`${id}: ${kind} while action ${before} is under way`);
     if (kind === 'start') {
       if (real.has === 'live') throw new Error(`${id} would run twice`);
+      if (real.has !== 'none' && !real.isHeld)
+        throw new Error(`${id} would start after its release`);
       if (!real.isWired) throw new Error(`${id} would start without its networks`);
     }
-    if (kind === 'remove' && real.has === 'live') throw new Error(`${id} is removed while it runs`);
+    if ((kind === 'remove' || kind === 'release') && real.has === 'live')
+      throw new Error(`${id}: ${kind} while it runs`);
     if (kind === 'prepare' && real.has === 'live')
       throw new Error(`${id} is prepared while it runs`);
     this.#pending.set(id, action.action);
@@ -262,6 +274,7 @@ class World {
       case 'prepare':
         if (isFailed) return { kind: 'failed', error: 'no such image' };
         if (real.has === 'none') real.has = 'made';
+        real.isHeld = true;
         return { kind: 'prepared', containerId: id, netns: '/n' };
       case 'wire':
         if (isFailed) return { kind: 'failed', error: 'no network' };
@@ -284,9 +297,14 @@ class World {
         if (isFailed) return { kind: 'failed', error: 'busy' };
         this.#exit(id, 143);
         return { kind: 'done' };
+      case 'release':
+        if (isFailed) return { kind: 'failed', error: 'busy' };
+        real.isHeld = false;
+        return { kind: 'done' };
       case 'remove':
         if (isFailed) return { kind: 'failed', error: 'busy' };
         real.has = 'none';
+        real.isHeld = false;
         real.isWired = false;
         return { kind: 'done' };
       default:

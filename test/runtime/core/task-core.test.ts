@@ -236,7 +236,7 @@ t.test('drains and stops a task that is to shut down', async (t) => {
   t.strictSame(driven.takeReports(), [], 'the exit code has not arrived');
   driven.step({ kind: 'exited', id: ID, exitCode: 137 });
   t.strictSame(driven.takeReports(), ['shutdown: shutdown']);
-  t.strictSame(driven.takeActionKinds(), ['unwire'], 'keeps the log');
+  t.strictSame(driven.takeActionKinds(), ['unwire', 'release'], 'keeps the log');
 });
 
 t.test('reports a stopped task without an exit code after a time limit', async (t) => {
@@ -285,10 +285,33 @@ t.test(
   },
 );
 
-t.test('rejects a task whose networks are not attached in time', async (t) => {
-  const driven = new Driven().assign(taskObject({ networks: MESH })).answer('prepare', PREPARED);
-  driven.pass(30_000);
-  t.equal(driven.takeReports().at(-1), 'rejected: preparing (networks not attached within 30 s)');
+t.test('a task waits for each step of its start for any time, until it is to stop', async (t) => {
+  const HOUR_MS = 3_600_000;
+  const wired = () =>
+    new Driven()
+      .assign(taskObject({ networks: MESH }))
+      .pass(HOUR_MS)
+      .answer('prepare', PREPARED)
+      .pass(HOUR_MS);
+  const slow = wired().answer('wire', DONE).pass(HOUR_MS).answer('start', STARTED).pass(HOUR_MS);
+  t.equal(slow.takeReports().at(-1), 'running: started');
+  const stopped = wired().assign(taskObject({ networks: MESH, desiredState: 'shutdown' }));
+  t.match(stopped.pass(30_000).takeReports().at(-1), /^shutdown: /);
+  t.strictSame(stopped.takeActionKinds(), ['prepare', 'wire', 'unwire', 'remove']);
+});
+
+t.test('releases an ended task once, when its node can no longer restart it', async (t) => {
+  const driven = runningTask().step({ kind: 'exited', id: ID, exitCode: 1 });
+  t.strictSame(driven.takeActionKinds(), ['unwire']);
+  driven.step({ kind: 'acknowledged', ids: [ID] }).answer('release', failed('busy'));
+  driven.pass(1000).answer('release', DONE).pass(600_000);
+  t.strictSame(driven.takeActionKinds(), ['release', 'release']);
+
+  for (const isReleased of [false, true]) {
+    const next = new Driven([{ ...running, state: 'exited', exitCode: 1, isReleased }]);
+    next.assign(taskObject({ networks: MESH })).step({ kind: 'acknowledged', ids: [ID] });
+    t.equal(next.takeActionKinds().includes('release'), !isReleased, 'it ended without an agent');
+  }
 });
 
 t.test('handles an exit event that arrives before the answer to start', async (t) => {
@@ -777,7 +800,11 @@ t.test('a user restarts a task in its container', async (t) => {
 
   const unwanted = restarting().assign(taskObject({ networks: MESH, desiredState: 'shutdown' }));
   unwanted.step(exited).answer('stop', DONE);
-  t.strictSame(unwanted.takeActionKinds(), ['stop', 'unwire'], 'no start of a task that is to end');
+  t.strictSame(
+    unwanted.takeActionKinds(),
+    ['stop', 'unwire', 'release'],
+    'no start of a task that is to end',
+  );
   t.strictSame(unwanted.takeReports(), ['shutdown: shutdown']);
 
   const broken = restarting()

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { Agent, type IncomingMessage, request } from 'node:http';
 import { pipeline, Readable } from 'node:stream';
 import type { z } from 'zod';
+import { QueueLimits } from '../../../base/io/queue-limits.js';
 import { timeoutSignal } from '../../../base/io/timeout-signal.js';
 import { parseJson } from '../../../base/json.js';
 import { minorVersion } from '../wire/api-versions.js';
@@ -47,11 +48,12 @@ export interface EngineCall {
 
 /**
  * Client of a Docker Engine API socket. Every call has a time limit, so a hanging engine causes errors instead of
- * blocking tasks.
+ * blocking tasks. The limit leaves out the time in which the engine answers earlier calls.
  */
 export class EngineClient {
   readonly #socket: EngineSocket;
   readonly #agent: Agent;
+  readonly #limits = new QueueLimits();
   #version: Promise<string> | undefined;
   #isPodman = false;
 
@@ -103,11 +105,12 @@ export class EngineClient {
     }
   }
 
-  async #fetch(call: EngineCall): Promise<string> {
+  #fetch(call: EngineCall): Promise<string> {
     const { msMax = CALL_MS_MAX } = call;
-    const limit = timeoutSignal(msMax);
-    const signal = call.signal === undefined ? limit : AbortSignal.any([limit, call.signal]);
-    return await textOf(await this.#send(call, signal), signal, msMax);
+    return this.#limits.run(msMax, async (late) => {
+      const signal = call.signal === undefined ? late : AbortSignal.any([late, call.signal]);
+      return await textOf(await this.#send(call, signal), signal, msMax);
+    });
   }
 
   /** Returns the newest version that both sides support, such as `1.41`. @throws EngineError */

@@ -191,6 +191,10 @@ export class EngineRuntime implements Runtime {
     });
   }
 
+  async releaseTask(id: TaskId): Promise<void> {
+    await withRuntimeErrors(() => this.#killSandboxes(`${SANDBOX_LABEL}=${id}`));
+  }
+
   async remove(id: TaskId): Promise<void> {
     await withRuntimeErrors(async () => {
       for (const label of [TASK_LABEL, SANDBOX_LABEL]) {
@@ -231,7 +235,8 @@ export class EngineRuntime implements Runtime {
         // Without its sandbox's process the container cannot start.
         if (state === 'prepared' && found === undefined && !usesHostNetwork(inspected))
           return [orphanTask(id, containerId)];
-        return [knownTask(inspected, id, found?.netns)];
+        const task = knownTask(inspected, id, found?.netns);
+        return [found === undefined && state === 'exited' ? { ...task, isReleased: true } : task];
       });
       // Sandboxes whose task container was never created: the caller must know them to remove them.
       const orphans = [...sandboxes].filter(([id]) => !tasks.has(id as TaskId));
@@ -275,9 +280,13 @@ export class EngineRuntime implements Runtime {
     });
   }
 
+  release(): Promise<void> {
+    return this.#killSandboxes(SANDBOX_LABEL);
+  }
+
   /** A sandbox ignores SIGTERM, so the engine would wait 10 s for it. */
-  async release(): Promise<void> {
-    const query = { filters: this.#filters(SANDBOX_LABEL) };
+  async #killSandboxes(label: string): Promise<void> {
+    const query = { filters: this.#filters(label) };
     const sandboxes = await this.#client.call(listJson, { path: '/containers/json', query });
     await mapConcurrently(sandboxes, INSPECTS_MAX, ({ Id }) => this.#kill(Id, 'SIGKILL'));
   }

@@ -5,7 +5,11 @@ import { type EngineClient, EngineError, WORK_MS_MAX } from './engine-client.js'
 
 /** Time for the process of a new container to execute its program. */
 const EXEC_POLLS_MAX = 20;
+/** A process that is still the container runtime's own has this long: on a starved node it waits for a processor. */
+const RUNTIME_POLLS_MAX = 1200;
 const EXEC_POLL_MS = 50;
+/** Matches the command line of runc or crun. Older ones execute `/proc/self/exe`. */
+const CONTAINER_RUNTIME = /^(?:[^\0]{0,200}\/)?(?:runc|crun|exe)\0/;
 
 /** A running sandbox: a container that only holds a network namespace. */
 export interface Sandbox {
@@ -55,9 +59,10 @@ export async function findSandbox(
   const hostname = [inspected?.Config.Hostname, inspected?.Config.Domainname]
     .filter(Boolean)
     .join('.');
-  for (let polls = 0; polls < EXEC_POLLS_MAX; polls++) {
+  for (let polls = 1; polls <= RUNTIME_POLLS_MAX; polls++) {
     const command = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
     if (command.split('\0').includes(token)) return { pid, netns: `/proc/${pid}/ns/net`, hostname };
+    if (polls >= EXEC_POLLS_MAX && !CONTAINER_RUNTIME.test(command)) break;
     await delay(EXEC_POLL_MS);
   }
   return undefined;

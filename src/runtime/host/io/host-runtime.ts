@@ -5,6 +5,7 @@ import { rm } from 'node:fs/promises';
 import { release } from 'node:os';
 import { join } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
+import { QueueLimits } from '../../../base/io/queue-limits.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Health } from '../../../base/service-model.js';
 import type { TaskId } from '../../../base/swarm-model.js';
@@ -56,8 +57,7 @@ export interface HostRuntimeOptions {
 
 /** Includes exited tasks. */
 const TASKS_MAX = 4096;
-/** Exited tasks that keep their supervisor and namespaces for a restart. */
-const RESTARTABLE_MAX = 100;
+const START_MS_MAX = 30_000;
 
 /** Opens the runtime and takes over the tasks of previous agents. */
 export async function openHostRuntime(options: HostRuntimeOptions): Promise<Runtime> {
@@ -84,6 +84,8 @@ class HostRuntime implements Runtime {
   readonly #tasks = new Map<TaskId, HostTask>();
   readonly #preparing = new Map<TaskId, Promise<PreparedTask>>();
   readonly #events = new EventEmitter<{ event: [RuntimeEvent] }>();
+  /** Supervisors that start at once wait for each other in the kernel. */
+  readonly #starts = new QueueLimits();
   #isClosed = false;
 
   private constructor(options: HostRuntimeOptions, shim: Shim) {
@@ -192,7 +194,6 @@ class HostRuntime implements Runtime {
   readonly #listener = {
     onExit: ({ id }: HostTask, { exitCode, error, oomKilled }: Exit) => {
       if (this.#isClosed) return;
-      this.#releaseOldest();
       this.#events.emit('event', {
         kind: 'exited',
         id,
@@ -206,16 +207,8 @@ class HostRuntime implements Runtime {
     },
   };
 
-  /** Limits the number of exited tasks that keep their namespaces, which use kernel memory. */
-  #releaseOldest(): void {
-    // Ordered by creation, which approximates the order of exits.
-    const exited = [...this.#tasks.values()].filter((task) => task.isRestartable);
-    for (const task of exited.slice(0, Math.max(0, exited.length - RESTARTABLE_MAX)))
-      task.release();
-  }
-
   async start(id: TaskId): Promise<RunningTask> {
-    return await this.#find(id).start();
+    return await this.#starts.run(START_MS_MAX, (late) => this.#find(id).start(late));
   }
 
   async stop(
@@ -227,6 +220,11 @@ class HostRuntime implements Runtime {
     const number = how.signal === undefined ? task.record.stopSignal : signalOf(how.signal);
     if (number === undefined) throw rejected(`invalid signal: ${how.signal}`);
     await task.stop(number, how.graceMs);
+  }
+
+  async releaseTask(id: TaskId): Promise<void> {
+    const task = this.#tasks.get(id);
+    if (task?.running === undefined) await task?.end();
   }
 
   async remove(id: TaskId): Promise<void> {

@@ -1,3 +1,4 @@
+import { timeoutSignal } from '../../../base/io/timeout-signal.js';
 import type { Health } from '../../../base/service-model.js';
 import type { TaskId } from '../../../base/swarm-model.js';
 import { type HealthState, hasHealthCheck } from '../../core/health.js';
@@ -19,7 +20,6 @@ import type { Exit, Start, TaskFolder } from './task-folder.js';
 
 const EXIT_KILLED = 137;
 const HEALTH_FILE = 'health.json';
-const START_MS_MAX = 30_000;
 
 interface HostTaskListener {
   onExit(task: HostTask, exit: Exit): void;
@@ -104,6 +104,7 @@ export class HostTask {
       ...this.prepared,
       state: exit !== undefined ? 'exited' : running !== undefined ? 'running' : 'prepared',
       pid: running?.first.pid ?? 0,
+      ...(this.#hasSupervisorExited && { isReleased: true }),
       ...(exit === undefined ? {} : { exitCode: exit.exitCode }),
       ...(exit?.error === undefined ? {} : { error: exit.error }),
       ...(exit?.oomKilled === true ? { oomKilled: true } : {}),
@@ -139,10 +140,11 @@ export class HostTask {
   /**
    * Starts the command, or restarts it after its exit.
    *
+   * @param late Aborts when the supervisor has had enough time.
    * @throws RuntimeError RUNTIME_FAILED
    */
-  async start(): Promise<RunningTask> {
-    if (this.running === undefined) await this.#startRun();
+  async start(late: AbortSignal): Promise<RunningTask> {
+    if (this.running === undefined) await this.#startRun(late);
     const { running } = this;
     const { containerId } = this.record;
     if (running !== undefined) return { containerId, pid: running.first.pid, health: this.health };
@@ -157,13 +159,15 @@ export class HostTask {
     );
   }
 
-  async #startRun(): Promise<void> {
+  async #startRun(late: AbortSignal): Promise<void> {
     // The last run may be one that a previous agent requested, so look at both files.
     const last = Math.max(this.#start?.run ?? 0, this.#exit?.run ?? 0);
     this.folder.send(`go ${last + 1}`);
     const isDone = () =>
       this.#hasSupervisorExited || (this.#start?.run ?? 0) > last || (this.#exit?.run ?? 0) > last;
-    await this.#until(isDone, START_MS_MAX);
+    await this.#until(isDone, late);
+    // In a starved agent the timer comes before the supervisor's message.
+    if (!isDone()) this.#refresh();
   }
 
   async stop(signal: number, graceMs: number): Promise<void> {
@@ -171,7 +175,7 @@ export class HostTask {
     if (running === undefined) return;
     const isDone = () => this.running !== running;
     this.folder.send(`sig ${signal}`);
-    await this.#until(isDone, graceMs);
+    await this.#until(isDone, timeoutSignal(Math.max(0, graceMs)));
     if (isDone()) return;
     this.folder.send('sig 9');
     await this.#until(isDone);
@@ -183,19 +187,9 @@ export class HostTask {
     await this.#until(() => this.#hasSupervisorExited);
   }
 
-  /** Ends the supervisor of an exited task. This frees its namespaces; it can no longer be restarted. */
-  release(): void {
-    if (this.isRestartable) this.folder.send('end');
-  }
-
   /** Without it the task's namespaces are gone. */
   get hasSupervisor(): boolean {
     return !this.#hasSupervisorExited;
-  }
-
-  /** Returns whether the task has exited and its supervisor still exists. */
-  get isRestartable(): boolean {
-    return this.exit !== undefined && !this.#hasSupervisorExited;
   }
 
   /** Stops watching the task without stopping it. */
@@ -259,15 +253,15 @@ export class HostTask {
     for (const change of [...this.#changes]) change();
   }
 
-  async #until(isDone: () => boolean, limitMs?: number): Promise<void> {
+  async #until(isDone: () => boolean, late?: AbortSignal): Promise<void> {
     if (isDone()) return;
     await new Promise<void>((resolve) => {
-      const timer = limitMs === undefined ? undefined : setTimeout(end, limitMs);
+      late?.addEventListener('abort', end);
       const stop = this.onChange(() => {
         if (isDone()) end();
       });
       function end() {
-        clearTimeout(timer);
+        late?.removeEventListener('abort', end);
         stop();
         resolve();
       }
