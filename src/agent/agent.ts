@@ -4,6 +4,7 @@ import { ApiServer } from '../api/index.js';
 import { AssertionFailed } from '../base/assert.js';
 import { descriptorProblems } from '../base/descriptor-limits.js';
 import { raiseDescriptorLimits } from '../base/io/descriptor-limits.js';
+import { protectFromOomKiller } from '../base/io/oom-score.js';
 import { Throttle } from '../base/io/throttle.js';
 import { labelWarnings } from '../base/label-problems.js';
 import { MetricsServer } from '../observe/index.js';
@@ -72,6 +73,7 @@ class ExitCode {
  */
 export async function runAgent(config: AgentConfig, load: () => AgentConfig): Promise<number> {
   preflight(config.outsideSubnet);
+  protectFromOomKiller();
   let unlock = () => {};
   try {
     await beforeAgentStarts(config, async () => {

@@ -13,6 +13,7 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { assert } from '../../src/base/assert.js';
 import type { DescriptorLimits } from '../../src/base/descriptor-limits.js';
+import { chooseTaskOomScore } from '../../src/base/io/oom-score.js';
 import type { ContainerSpec, Mount } from '../../src/base/service-model.js';
 import type { ConfigId, SecretId, TaskId } from '../../src/base/swarm-model.js';
 import type {
@@ -352,6 +353,27 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     t.match(await stateOf(runtime, task.id), { state: 'exited', exitCode: 6, isReleased: true });
     t.equal((await logsOf(runtime, task.id)).length, 1);
     t.equal((await run(t, runtime, task)).stdout, 'run\nrun\n');
+  });
+
+  testWith('exec', 'a task and its further commands do not inherit the OOM score', async (t) => {
+    const runtime = await bed.open(t);
+    const script = 'cat /proc/self/oom_score_adj';
+    const expected = `${chooseTaskOomScore()}\n`;
+    t.equal((await run(t, runtime, sh(script))).stdout, expected);
+    const named = sh(script, { container: { oomScoreAdj: 1000 } });
+    t.equal((await run(t, runtime, named)).stdout, '1000\n');
+    const task = taskOf(['sleep', '100']);
+    await runtime.prepare(task, never);
+    await runtime.start(task.id);
+    let output = '';
+    const streams: ExecStreams = {
+      output: (_, data) => {
+        output += text(data);
+      },
+    };
+    const spec = { command: ['sh', '-c', script], tty: false };
+    await (await runtime.exec?.(task.id, spec, streams, never))?.exited;
+    t.equal(output, expected);
   });
 
   t.test('sets environment, working directory and host name', async (t) => {

@@ -2,6 +2,7 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { FULL_VERSION } from '../../base/io/build-info.js';
+import { protectFromOomKiller } from '../../base/io/oom-score.js';
 import type { Logger } from '../../base/logger.js';
 import { InheritedSockets, listeningSockets } from '../../dataplane/io/index.js';
 import { Channel } from './channel.js';
@@ -203,6 +204,8 @@ process.on('uncaughtExceptionMonitor', ({ message, stack }) =>
   log.error({ error: message, stack }, 'uncaught exception'),
 );
 writeFileSync('/proc/self/comm', 'shoal-proxy');
+// The predecessor that has started this process may be of a release without the protection.
+protectFromOomKiller();
 // Only root may connect.
 process.umask(0o077);
 const isRestarted = process.env[RESTARTED_VARIABLE] !== undefined;

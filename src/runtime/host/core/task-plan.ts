@@ -78,7 +78,7 @@ export function taskPlanOf(
   if (log !== undefined) settings.push(['L', `${log.fileBytesMax}`, `${log.filesMax}`]);
   if (cgroups.oomEvents !== undefined) settings.push(['O', cgroups.oomEvents]);
   const score = container.oomScoreAdj;
-  if (score !== undefined && score !== 0) {
+  if (score !== undefined) {
     if (!Number.isInteger(score) || Math.abs(score) > OOM_SCORE_MAX) {
       throw rejected(`invalid value for oom-score-adj, range is [-1000, 1000]: ${score}`);
     }

@@ -1,5 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Duplex } from 'node:stream';
+import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
 import type { ExecProcess, ExecSpec, ExecStreams } from '../../core/runtime.js';
 import { failed, RuntimeError, rejected } from '../../core/runtime-error.js';
 import { ALL_CAPABILITIES } from '../core/capabilities.js';
@@ -73,6 +74,7 @@ function execRecords(
     ['D', folder],
     ['X', `${first.pid}`, first.startTime],
     ...commandRecords(command),
+    ['S', `${chooseTaskOomScore()}`],
     ...record.cgroups.procs.map((path): PlanRecord => ['G', path]),
   ];
   const { rows = 24, columns = 80 } = spec.size ?? {};

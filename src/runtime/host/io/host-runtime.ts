@@ -5,6 +5,7 @@ import { rm } from 'node:fs/promises';
 import { release } from 'node:os';
 import { join } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
+import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
 import { QueueLimits } from '../../../base/io/queue-limits.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Health } from '../../../base/service-model.js';
@@ -68,6 +69,12 @@ export async function openHostRuntime(options: HostRuntimeOptions): Promise<Runt
 function writePublic(path: string, text: string): void {
   writeFileSync(path, text);
   chmodSync(path, 0o644);
+}
+
+/** Without a score of its own, a task would inherit the agent's. */
+function withOomScore(task: RuntimeTask): RuntimeTask {
+  const oomScoreAdj = task.container.oomScoreAdj || chooseTaskOomScore();
+  return { ...task, container: { ...task.container, oomScoreAdj } };
 }
 
 class HostRuntime implements Runtime {
@@ -139,7 +146,7 @@ class HostRuntime implements Runtime {
     if (known?.hasSupervisor === true) return known.prepared;
     known?.close();
     this.#tasks.delete(task.id);
-    const running = this.#preparing.get(task.id) ?? this.#prepare(task, signal);
+    const running = this.#preparing.get(task.id) ?? this.#prepare(withOomScore(task), signal);
     this.#preparing.set(task.id, running);
     try {
       return await running;
