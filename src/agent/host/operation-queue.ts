@@ -7,6 +7,7 @@ export class OperationQueue {
   /** The last operation of each lane, and the lanes of the keys, since the last exclusive operation. */
   readonly #lanes: Promise<unknown>[] = [];
   readonly #laneOf = new Map<string, number>();
+  #keyCount = 0;
 
   /** @param key Absent: the operation runs alone. */
   run<Result>(operation: () => Promise<Result>, key?: string): Promise<Result> {
@@ -14,12 +15,20 @@ export class OperationQueue {
       const result = Promise.all([this.#exclusive, ...this.#lanes.splice(0)]).then(operation);
       this.#exclusive = result.catch(() => undefined);
       this.#laneOf.clear();
+      this.#keyCount = 0;
       return result;
     }
-    const lane = this.#laneOf.get(key) ?? this.#laneOf.size % LANES;
+    const lane = this.#laneOf.get(key) ?? this.#keyCount++ % LANES;
     this.#laneOf.set(key, lane);
     const result = (this.#lanes[lane] ?? this.#exclusive).then(operation);
-    this.#lanes[lane] = result.catch(() => undefined);
+    const settled: Promise<unknown> = result
+      .catch(() => undefined)
+      .then(() => {
+        if (this.#lanes[lane] !== settled) return;
+        // The lane is idle, so its keys may choose another.
+        for (const [other, at] of this.#laneOf) if (at === lane) this.#laneOf.delete(other);
+      });
+    this.#lanes[lane] = settled;
     return result;
   }
 }

@@ -1,4 +1,5 @@
 import { setMaxListeners } from 'node:events';
+import { abortWith } from '../../base/io/abort-with.js';
 import type { TaskId } from '../../base/swarm-model.js';
 import type { LogQuery, Runtime } from '../../runtime/index.js';
 import { type LogBlock, LogMerge } from './log-merge.js';
@@ -17,7 +18,7 @@ export async function* readLocalLogs(
   signal: AbortSignal,
 ): AsyncIterable<LogBlock> {
   const stopping = new AbortController();
-  const stopped = AbortSignal.any([signal, stopping.signal]);
+  const stopped = abortWith(stopping, signal);
   setMaxListeners(0, stopped);
   const { follow } = query;
   const merge = new LogMerge({ follow, waitMs: taskWaitMs(follow), signal: stopped });

@@ -74,6 +74,13 @@ export class LogMerge {
     }
   }
 
+  /** Returns whether items of the task may still wait for `read`. */
+  holds(taskId: string): boolean {
+    return this.#sources.some(({ blocks }) =>
+      blocks.some((block) => block.some((item) => item.taskId === taskId)),
+    );
+  }
+
   /** No source will be added any more. */
   end(): void {
     this.#isEnded = true;

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request } from 'node:http';
 import type * as z from 'zod';
 import type { HostPort } from '../../base/host-port.js';
+import { abortWith } from '../../base/io/abort-with.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { LogQuery } from '../../runtime/index.js';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
@@ -46,17 +47,22 @@ export class PeerClient {
   }
 
   /** Logs of tasks on one node, which may be this one. @throws SwarmError SWARM_UNREACHABLE */
-  logs(
+  async *logs(
     nodeId: string,
     tasks: readonly string[],
     query: LogQuery,
     signal: AbortSignal,
   ): AsyncIterable<LogBlock> {
     const { self, readLog } = this.#options;
-    const stopped = AbortSignal.any([signal, this.#closing.signal]);
-    return nodeId === self
-      ? readLocalLogs(readLog, tasks, query, stopped)
-      : this.#remoteLogs(nodeId, tasks, query, stopped);
+    const reading = new AbortController();
+    const stopped = abortWith(reading, signal, this.#closing.signal);
+    try {
+      yield* nodeId === self
+        ? readLocalLogs(readLog, tasks, query, stopped)
+        : this.#remoteLogs(nodeId, tasks, query, stopped);
+    } finally {
+      reading.abort();
+    }
   }
 
   /** Opens a request without sending its body. @throws SwarmError SWARM_UNREACHABLE */

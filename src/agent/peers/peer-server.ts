@@ -9,6 +9,7 @@ import {
   SHOAL_PREFIX,
 } from '../../api/index.js';
 import type { HostPort } from '../../base/host-port.js';
+import { abortWith } from '../../base/io/abort-with.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { LogQuery } from '../../runtime/index.js';
@@ -191,7 +192,7 @@ export class PeerServer {
   #closedSignal(response: ServerResponse): AbortSignal {
     const disconnected = new AbortController();
     response.once('close', () => disconnected.abort());
-    return AbortSignal.any([disconnected.signal, this.#closing.signal]);
+    return abortWith(disconnected, this.#closing.signal);
   }
 }
 

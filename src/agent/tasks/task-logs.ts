@@ -1,5 +1,7 @@
+import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { TaskLogQuery, TaskLogRecord } from '../../api/index.js';
+import { abortWith } from '../../base/io/abort-with.js';
 import {
   compareTaskStates,
   isTerminal,
@@ -54,7 +56,9 @@ export async function* taskLogs(
   signal: AbortSignal,
 ): AsyncGenerator<readonly TaskLogRecord[], void, undefined> {
   const stopping = new AbortController();
-  const run = new LogRun(sources, query, AbortSignal.any([signal, stopping.signal]));
+  // Each node that waits for a retry has a listener.
+  setMaxListeners(0, stopping.signal);
+  const run = new LogRun(sources, query, abortWith(stopping, signal));
   try {
     yield* run.read();
   } finally {
@@ -100,8 +104,18 @@ class LogRun {
     this.#isScheduled = true;
     setImmediate(() => {
       this.#isScheduled = false;
-      if (!this.#signal.aborted) this.#update();
+      if (this.#signal.aborted) return;
+      this.#update();
+      this.#forgetRemoved();
     });
+  }
+
+  /** Forgets the tasks that the managers have removed, once the client has their last lines. */
+  #forgetRemoved(): void {
+    const existing = new Set<string>(this.#sources.tasks(this.#query).map(({ id }) => id));
+    for (const [id, { state }] of this.#readings)
+      if (state !== 'reading' && !existing.has(id) && !this.#merge.holds(id))
+        this.#readings.delete(id);
   }
 
   /** Starts reading new tasks. Ends the stream if no more lines can follow. */

@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import {
   createServer,
   type IncomingMessage,
@@ -104,6 +105,8 @@ export class ApiServer {
     { closeGraceMs = CLOSE_GRACE_MS }: ApiConfig,
     { backend, log, containers, nodes, routes = [] }: ApiDependencies,
   ) {
+    // Each stream of logs or events has a listener, and their numbers have limits of their own.
+    setMaxListeners(0, this.#closing.signal);
     this.#closeGraceMs = closeGraceMs;
     this.#log = log;
     this.#backend = backend;

@@ -1,3 +1,6 @@
+import { setImmediate } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import t from 'tap';
 import type { LogBlock, NodeLogItem } from '../../../src/agent/peers/log-merge.js';
 import { type TaskLogSources, taskLogs } from '../../../src/agent/tasks/task-logs.js';
@@ -190,3 +193,32 @@ t.test(
     t.equal((await next).done, true);
   },
 );
+
+t.test('a follower keeps nothing of removed tasks, and loses none of their lines', async (t) => {
+  const ids = Array.from({ length: 50 }, (_, i) => `t${i}`);
+  const nodes = new FakeNodes({ n1: ids.map((id) => () => items(line(id, 1))) });
+  const seen: WeakRef<TaskObject>[] = [];
+  const replace = async (id: string) => {
+    nodes.all = [task(id, { node: 'n1' })];
+    seen.push(new WeakRef(nodes.all[0] as TaskObject));
+    nodes.listener();
+    await setImmediate();
+    await setImmediate();
+  };
+  await replace('t0');
+  const stop = new AbortController();
+  t.teardown(() => stop.abort());
+  const records = itemsOf(taskLogs(nodes, { ...QUERY, follow: true }, stop.signal));
+  const reader = records[Symbol.asyncIterator]();
+  const readId = async () => ((await reader.next()).value as TaskLogRecord).taskId;
+  const read = [await readId()];
+  // The client reads nothing while the tasks come and go.
+  for (const id of ids.slice(1)) await replace(id);
+  while (read.length < ids.length) read.push(await readId());
+  t.strictSame(read, ids);
+  await replace('t49');
+  setFlagsFromString('--expose-gc');
+  runInNewContext('gc')();
+  const kept = seen.filter((one) => one.deref() !== undefined).length;
+  t.ok(kept <= 5, `${kept} tasks are kept`);
+});

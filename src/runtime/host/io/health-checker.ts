@@ -1,3 +1,4 @@
+import { abortWith } from '../../../base/io/abort-with.js';
 import { CoreDriver, nowMs } from '../../../base/io/driver.js';
 import { timeoutSignal } from '../../../base/io/timeout-signal.js';
 import type { HealthConfig } from '../../../base/service-model.js';
@@ -70,8 +71,9 @@ export class HealthChecker {
       },
     };
     const spec = { command: healthCommand(this.#config), tty: false };
+    const probing = new AbortController();
     try {
-      const signal = AbortSignal.any([late, this.#stop.signal]);
+      const signal = abortWith(probing, late, this.#stop.signal);
       const { exited } = await this.#exec(spec, streams, signal);
       const exitCode = await exited;
       const text = Buffer.concat(output).toString();
@@ -81,6 +83,8 @@ export class HealthChecker {
       return { kind: 'result', exitCode: undefined, output: full };
     } catch (error) {
       return { kind: 'result', exitCode: undefined, output: String(error) };
+    } finally {
+      probing.abort();
     }
   }
 }
