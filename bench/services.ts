@@ -72,8 +72,9 @@ type Note = (metric: string, value: number) => void;
 const secondsSince = (fromMs: number) => (performance.now() - fromMs) / 1000;
 
 /** Creates a service and waits until all replicas run. */
-async function create(swarm: BenchSwarm, replicas: number): Promise<string> {
-  const id = await createService(swarm, `bench-${Math.round(performance.now())}`, replicas);
+async function create(swarm: BenchSwarm, replicas: number, labels = {}): Promise<string> {
+  const name = `bench-${Math.round(performance.now())}`;
+  const id = await createService(swarm, name, replicas, [], [], labels);
   await untilTasks(swarm.client, id, 'create', (tasks) => runningCount(tasks) === replicas);
   return id;
 }
@@ -112,15 +113,22 @@ async function update(swarm: BenchSwarm, note: Note): Promise<void> {
 
 /** The killed node is not restarted, so this part is the last one. */
 async function lost(swarm: BenchSwarm, note: Note): Promise<void> {
-  const id = await create(swarm, 6);
+  const services = {
+    nodeLost: await create(swarm, 6),
+    // Docker ignores the label.
+    nodeLostNoWait: await create(swarm, 6, { 'shoal.replace-after': '0' }),
+  };
   const gone = swarm.nodes[2];
   const fromMs = performance.now();
   await swarm.kill(2);
-  await untilTasks(swarm.client, id, 'replacement of the lost tasks', (tasks) => {
-    const elsewhere = tasks.filter(({ NodeID }) => NodeID !== gone);
-    return runningCount(elsewhere) === 6;
+  const waits = Object.entries(services).map(async ([metric, id]) => {
+    await untilTasks(swarm.client, id, 'replacement of the lost tasks', (tasks) => {
+      const elsewhere = tasks.filter(({ NodeID }) => NodeID !== gone);
+      return runningCount(elsewhere) === 6;
+    });
+    note(metric, secondsSince(fromMs));
   });
-  note('nodeLost', secondsSince(fromMs));
+  await Promise.all(waits);
 }
 
 /** Time to schedule many tasks that fit on no node, so that none is started. */

@@ -73,9 +73,11 @@ export async function createService(
   replicas: number,
   constraints: readonly string[] = [],
   networks: readonly string[] = [],
+  labels: Readonly<Record<string, string>> = {},
 ): Promise<string> {
   const { ID } = (await client.call('POST', '/services/create', {
     Name: name,
+    Labels: labels,
     TaskTemplate: {
       ContainerSpec: { Image: task.image, Args: task.args, StopGracePeriod: 0 },
       Placement: { Constraints: constraints },

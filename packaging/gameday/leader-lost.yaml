@@ -9,4 +9,5 @@ steps:
 expect:
   - requests.success >= 99.9%
   - healed within 10s
+  - tasks.replaced == 0
   - writes.lost == 0

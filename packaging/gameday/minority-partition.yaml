@@ -1,6 +1,6 @@
 description: The leader is cut off in a minority of the managers.
 variables:
-  for: 20s
+  for: 15s # after 20 s the tasks of the nodes that are cut off would be replaced
 steps:
   - wait: 3s
   - fault: partition @leader-minority
@@ -9,4 +9,5 @@ steps:
 expect:
   - requests.outage <= 5s
   - healed within 10s
+  - tasks.replaced == 0
   - writes.lost == 0

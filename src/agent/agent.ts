@@ -31,7 +31,7 @@ import { Engine } from './host/engine.js';
 import { readFacts } from './host/facts.js';
 import { recordLocations, SERVICE_FOLDER } from './host/locations.js';
 import { type Log, LogOutput, openLog } from './host/log.js';
-import { preflight } from './host/preflight.js';
+import { PreflightError, preflight } from './host/preflight.js';
 import { openPullProxy } from './host/pull-proxy.js';
 import { logConfigWarnings, Reloader } from './host/reloader.js';
 import { detachFromService } from './host/service-cgroup.js';
@@ -49,6 +49,8 @@ import { openVolumes } from './volumes/routes.js';
 const SHUTDOWN_TIMEOUT_MS = 10_000;
 /** EX_SOFTWARE of sysexits(3). */
 const EXIT_SOFTWARE = 70;
+/** The service unit does not restart the agent after this exit code. */
+const EXIT_FINAL = 2;
 
 /** The exit code of the process: the first one requested. */
 class ExitCode {
@@ -117,7 +119,9 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   const facts = readFacts(config);
   const onFatal = (error: Error) => {
     log.fatal({ error: error.message, stack: error.stack }, 'unrecoverable error');
-    exitCode.request(1);
+    exitCode.request(
+      error instanceof PreflightError && error.code === 'PREFLIGHT_CLONED' ? EXIT_FINAL : 1,
+    );
   };
   const engine = await Engine.watch(config, log);
   const docker = {

@@ -449,7 +449,7 @@ export const LABELS = {
     // Gossip forgets a member after a day.
     syntax: duration('a duration from 0 to 24h, such as 90s or 10m', 0, 24 * HOUR_MS),
     default: '60s',
-    help: 'time that a node keeps its tasks while its host is up and its agent is not running',
+    help: 'time that a node keeps its tasks while its host is up and its agent is away or does not respond',
   },
 
   'shoal.replace-after': {
@@ -461,8 +461,8 @@ export const LABELS = {
       Infinity,
       duration('a duration from 0 to 480h, such as 90s or 10m', 0, 480 * HOUR_MS),
     ),
-    default: '0',
-    help: 'time that a node is down before its tasks are replaced',
+    default: '20s',
+    help: 'time that a node is away before its tasks are replaced',
   },
   'shoal.on-return': {
     ...SITE,

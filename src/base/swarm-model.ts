@@ -32,6 +32,8 @@ export type NodeState = 'unknown' | 'down' | 'ready' | 'disconnected';
 
 /** `stateMessage` of a node that is down and will not return. */
 export const NODE_LEFT_MESSAGE = 'the node left the swarm';
+/** `stateMessage` of a node that is down and has stopped its tasks. */
+export const NODE_SHUT_DOWN_MESSAGE = 'the host was shut down';
 /** Routes that a node reports. */
 export const ROUTES_MAX = 64;
 

@@ -24,7 +24,9 @@ export {
   type AcknowledgementInput,
   type AcknowledgementReady,
   Acknowledgements,
+  HOLD_MS,
   REQUEST_FACTS_MAX,
+  REQUEST_MS_MAX,
   type Settled,
 } from './core/acknowledgements.js';
 export type { RoundResult } from './core/rounds.js';

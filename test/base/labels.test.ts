@@ -208,7 +208,7 @@ t.test(
   'the first object that has a label decides, and an invalid value gives the safe one',
   async (t) => {
     const name = 'shoal.replace-after';
-    t.equal(readLabel(name, {}, {}), 0);
+    t.equal(readLabel(name, {}, {}), 20_000);
     t.equal(readLabel(name, {}, { [name]: 'never' }), Infinity);
     t.equal(readLabel(name, { [name]: '0' }, { [name]: 'never' }), 0);
     t.equal(readLabel(name, { [name]: 'soon' }, { [name]: '1m' }), 60_000);

@@ -167,7 +167,7 @@ t.test('tasks stay on a node while only its agent is away', { skip }, async (t) 
   };
   await untilState('node2', 'ready');
   await docker(
-    'service create -d --name idle --replicas 3 --network mesh --stop-grace-period 0s host sleep 600',
+    'service create -d --name idle --replicas 3 --label shoal.replace-after=0 --network mesh --stop-grace-period 0s host sleep 600',
   );
   await until('the tasks run', 30_000, async () => (await running()).length === 3);
   const before = await running();

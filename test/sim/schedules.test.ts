@@ -16,6 +16,8 @@ const ID = 'cronx'.padEnd(25, '0') as ServiceId;
 const EPOCH_S = 1_000;
 const ONE: ServiceMode = { kind: 'replicated-job', maxConcurrent: 1, totalCompletions: 1 };
 
+const AT_ONCE = { 'shoal.replace-after': '0' };
+
 const calm = (runMs: number): Conditions => ({
   timing: { stepMs: [10, 10], stopMs: [50, 50], runMs: [runMs, runMs] },
   ...{ delayMs: [1, 1], lossChance: 0, repeatChance: 0, commitMs: [1, 1] },
@@ -105,11 +107,11 @@ t.test('after an outage the last missed run is made up, within its deadline', as
 t.test(
   'a node that is lost before the start loses no run, and after it fails the run',
   async (t) => {
-    const before = play(jobOf());
+    const before = play(jobOf(AT_ONCE));
     before.at(9.9, () => before.lose('a'));
     t.equal(before.until(19), '10b');
     t.match(before.schedule(), { isRunning: false, failedRuns: 0 });
-    const after = play(jobOf());
+    const after = play(jobOf(AT_ONCE));
     after.at(10.5, () => after.lose('a'));
     t.equal(after.until(19), '10a');
     t.match(after.schedule(), { isRunning: false, failedRuns: 1 });
@@ -156,7 +158,10 @@ function runSeed(seed: number, orchestrator?: OrchestratorClass): number {
   for (let i = 0; i < 3; i++) nemesis.addNode();
   const modes = [ONE, { ...ONE, totalCompletions: 3 }, { kind: 'global-job' }] as ServiceMode[];
   const labels = { 'shoal.schedule.overlap': ['wait', 'skip', 'replace'][prng.nextBelow(3)] ?? '' };
-  const spec = jobOf(labels, modes[prng.nextBelow(3)], { container: { image: 'flaky:1' } });
+  const delay = prng.chance(0.7) ? AT_ONCE : {};
+  const spec = jobOf({ ...labels, ...delay }, modes[prng.nextBelow(3)], {
+    container: { image: 'flaky:1' },
+  });
   world.commit(() => [{ kind: 'service_create', id: ID, spec }]);
   for (let i = 0; i < 25; i++) time.at(prng.nextBelow(90_000), () => nemesis.injectFault());
   // Leaders change around the due times too, where a proposal may be in flight.

@@ -6,6 +6,8 @@ import {
   type AcknowledgementInput,
   type AcknowledgementReady,
   Acknowledgements,
+  HOLD_MS,
+  REQUEST_MS_MAX,
   type Records,
   type RecordVersion,
   type RoundChannel,
@@ -14,16 +16,12 @@ import {
 } from '../../gossip/index.js';
 import type { Log } from '../host/log.js';
 
-/** Long poll: a request is answered with an empty list after this time, which shows that the node is alive. */
-const HOLD_MS = 2000;
 /** Interval of flow counts while a drain is waiting. */
 const FLOWS_POLL_MS = 10;
 /** A request often overtakes the gossip message with its records: they count as lost after this time. */
 const OVERDUE_MS = 50;
 /** Requests held at a time; further ones are answered immediately. */
 const HELD_REQUESTS_MAX = 1024;
-/** Timeout of a request: `HOLD_MS` plus the round trip. */
-const ANSWER_MS_MAX = 4000;
 
 /** Minimum drain time, for packets in flight when the last node stopped sending work. */
 const DRAIN_MS_MIN = 50;
@@ -333,7 +331,7 @@ export class NodeAcknowledgements {
   }
 
   async #request(request: number, member: string, facts: readonly string[]): Promise<void> {
-    const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(ANSWER_MS_MAX)]);
+    const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(REQUEST_MS_MAX)]);
     const found = await this.#deps.request(member, facts, signal).catch(({ message }: Error) => {
       this.#deps.log.debug({ node: member, error: message }, 'acknowledgement request failed');
       return [];

@@ -11,6 +11,7 @@ import type { LogBlock, NodeLogItem } from './log-merge.js';
 import {
   FACTS_PATH,
   factsMessage,
+  HEARTBEAT_MS,
   LOGS_PATH,
   MANAGERS_PATH,
   managersResponse,
@@ -19,7 +20,7 @@ import {
 import { TunnelPool } from './tunnel-pool.js';
 
 /** Ends a log stream without records or heartbeats; allows for two lost heartbeats. */
-const SILENCE_MS_MAX = 35_000;
+const SILENCE_MS_MAX = 3.5 * HEARTBEAT_MS;
 const BLOCK_BYTES = 32_768;
 
 export interface PeerClientOptions {

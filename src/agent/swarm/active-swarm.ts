@@ -478,6 +478,9 @@ export class ActiveSwarm {
   async shutDown(): Promise<void> {
     await this.#leaveAddresses();
     await this.#tasks?.shutDown();
+    // Without this report the managers wait for the node as for one whose link is down.
+    const isAwaited = this.session.hasQuorum && this.#assignments.nodes.length > 1;
+    if (isAwaited) await this.session.reportShutdown(LEAVE_GOSSIP_MS).catch(() => {});
   }
 
   async #leaveAddresses(): Promise<void> {
@@ -589,11 +592,14 @@ export class ActiveSwarm {
       );
     this.acknowledgements.setMembers(
       peers.map(({ id }) => id),
-      members.flatMap(({ id, state }) => (state === 'restarting' ? id : [])),
+      members.flatMap(({ id, state, isStalled }) =>
+        state === 'restarting' && !isStalled ? id : [],
+      ),
     );
     this.paths.schedule();
-    this.manager?.reportMembership(new Map(members.map(({ id, state }) => [id, state])), (id) =>
-      this.gossip.check(id),
+    this.manager?.reportMembership(
+      new Map(members.map(({ id, state, isStalled }) => [id, isStalled ? 'stalled' : state])),
+      (id) => this.gossip.check(id),
     );
     this.#tables.schedule();
   }

@@ -7,7 +7,7 @@ import { onLinkTest } from '../host/interfaces.js';
 /** Managers that relay gossip. Each node keeps a connection to each of them. */
 const HUBS_MAX = 3;
 
-type Session = Pick<ManagerSession, 'remoteAddress' | 'abandon'>;
+type Session = Pick<ManagerSession, 'remoteAddress' | 'abandon' | 'probe'>;
 
 /** Configures gossip from the managers' assignments: keys, admitted members, addresses, hubs, metered links. */
 export class GossipSync {
@@ -33,6 +33,9 @@ export class GossipSync {
     this.#isMetered = assignments.nodes.some(({ id, isMetered }) => id === this.#self && isMetered);
     const peers = assignments.nodes.filter(({ id }) => id !== this.#self);
     this.#gossip.setAdmitted(new Map(peers.map(({ id, peerId }) => [id, peerId])));
+    const isMonitored = assignments.nodes.some(
+      ({ id, role }) => id === this.#self && role === 'manager',
+    );
     this.#gossip.setExpected(
       new Map(
         peers
@@ -42,6 +45,7 @@ export class GossipSync {
             {
               endpoint: { address, port },
               graceMs: restartGraceMs ?? readLabel('shoal.restart-grace'),
+              isMonitored,
             },
           ]),
       ),
@@ -55,11 +59,12 @@ export class GossipSync {
     );
   }
 
-  /** Gossip notices before the session's heartbeats that a manager has moved, or on a metered link, failed. */
-  onMember({ member, previousAddress }: MemberChange): void {
-    const isGone =
-      previousAddress !== member.address || (this.#isMetered && member.state === 'dead');
-    if (isGone && previousAddress !== undefined) this.#session.abandon(previousAddress);
+  /** Gossip notices before the session's heartbeats that a manager has moved or failed. */
+  onMember({ member: { address, state }, previousAddress }: MemberChange): void {
+    if (previousAddress === undefined) return;
+    if (previousAddress !== address || (this.#isMetered && state === 'dead'))
+      this.#session.abandon(previousAddress);
+    else if (state === 'dead' || state === 'restarting') this.#session.probe(address);
   }
 
   /** The session may reach a manager at an address that is not advertised: a forwarded one, or of the other family. */

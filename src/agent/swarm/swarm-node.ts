@@ -226,7 +226,11 @@ export class SwarmNode {
   async #reconnect(saved: SavedSwarm): Promise<void> {
     const { log } = this.#options;
     const identity = await this.#local.loadIdentity();
-    await this.#clones.check(saved.managers, identity);
+    // A manager's agent has its session with its own manager, at the address that a copy has saved as its own.
+    await this.#clones.check(
+      [...saved.managers, ...(saved.manager ? [saved.advertise] : [])],
+      identity,
+    );
     log.info(
       { node: identity.nodeId, manager: saved.manager },
       'restoring the connection to the swarm',

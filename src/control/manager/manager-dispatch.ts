@@ -94,7 +94,7 @@ export function dispatchBackend(
       log.info({ node: nodeId }, 'node left');
     },
     setState: async (nodeId, nodeState, stateMessage, ifSession) => {
-      log.info({ node: nodeId, state: nodeState, stateMessage }, 'node state changed');
+      const before = state.row('node', nodeId)?.state;
       try {
         await group.propose({
           kind: 'node_observe',
@@ -102,6 +102,9 @@ export function dispatchBackend(
           observation: { state: nodeState, stateMessage },
           ifSession,
         });
+        // The store ignores a report about an earlier session.
+        if (before !== nodeState && state.row('node', nodeId)?.state === nodeState)
+          log.info({ node: nodeId, state: nodeState, stateMessage }, 'node state changed');
       } catch (error) {
         log.warn({ node: nodeId, err: error }, 'node state not saved');
       }

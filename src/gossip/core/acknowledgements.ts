@@ -14,8 +14,10 @@ const BURST_REQUESTS = 6;
 const PACE_MS = 150;
 /** Facts per request. */
 export const REQUEST_FACTS_MAX = ROUND_FACTS_MAX;
-/** A request times out after this. Members answer sooner, with an empty list if no fact holds yet. */
-const REQUEST_MS_MAX = 4000;
+/** A member holds a request for this time at most. It then answers with an empty list, which shows that it is alive. */
+export const HOLD_MS = 2000;
+/** A request times out after this, which leaves as much again for the round trip. */
+export const REQUEST_MS_MAX = 2 * HOLD_MS;
 /** The delay after a failed request or an empty answer begins with this, and doubles each time. */
 const RETRY_MS = 50;
 const RETRY_MS_MAX = 1000;

@@ -5,7 +5,10 @@ import type { Change } from './membership.js';
 import type { Connect } from './outbox.js';
 import type { ConnectResult } from './probe.js';
 
-/** SWIM's state, or `restarting`: the process has exited, its host is up, and its grace period has not ended. */
+/**
+ * SWIM's state, or `restarting`: the process has exited and its host is up, or it is dead to SWIM and its data path
+ * answers; and its grace period has not ended.
+ */
 export type MemberStatus = MemberState | 'restarting';
 
 /** A host is gone after this many unanswered probes in a row. */
@@ -19,7 +22,8 @@ const JOINING_MS = 60_000;
 
 /**
  * In a larger group, a suspect is probed only after an exit report or its death. If its process is paused, the probes of
- * all members would fill its backlog (128 before Linux 5.4), and its host would then seem silent.
+ * all members would fill its backlog (128 before Linux 5.4), and its host would then seem silent. The few members that
+ * monitor it do probe it.
  */
 const SMALL_GROUP_MAX = 24;
 
@@ -29,6 +33,8 @@ export interface ExpectedMember {
   readonly endpoint: Endpoint;
   /** A restart may take this long. */
   readonly graceMs: number;
+  /** This member decides whether that one is down, so it must know early, and for long, whether its host is up. */
+  readonly isMonitored?: boolean;
 }
 
 export type RestartsInput =
@@ -46,8 +52,10 @@ export type RestartsInput =
 export interface RestartsReady {
   /** It is the same object until its contents change. */
   readonly restarting: ReadonlySet<string>;
+  /** The process of these members is frozen or starved, and their grace period has not ended. Its identity is kept too. */
+  readonly stalled: ReadonlySet<string>;
   readonly connects: readonly Connect[];
-  /** The data path, which outlives the process, must probe these indirect members. An answer counts as `refused`. */
+  /** The data path, which outlives the process, must probe these members. An answer counts as `refused`. */
   readonly pings: readonly Ping[];
 }
 
@@ -62,14 +70,27 @@ interface Absent {
   /** The exit is known without a probe of this member. */
   isReported: boolean;
   isSuspect: boolean;
+  /** The host has accepted a connection before any exit: only it answers, or the data path too. */
+  stall: 'host' | 'data' | undefined;
+  /** The next probe of a stalled member goes to its data path. */
+  isPingNext: boolean;
   failures: number;
   /** This is infinite while a probe is in progress. */
   probeAtMs: number;
 }
 
+interface Probe {
+  readonly member: string;
+  readonly absent: Absent;
+  readonly sentMs: number;
+}
+
 /**
  * Tells a restarting process from a lost host. Only a running kernel refuses a TCP connection, so a member is
  * restarting from its exit until its host stops answering such probes, or its grace period ends.
+ *
+ * The kernel accepts connections for a process that is frozen or starved. Such a member is *stalled*, with the same grace
+ * period. It also counts as restarting while its data path answers, which still serves its endpoints.
  *
  * Each member decides for itself. SWIM's states are not affected, so this also works for members of versions
  * that know nothing of restarts.
@@ -79,9 +100,10 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
   /** Members that SWIM lists. */
   readonly #listed = new Set<string>();
   readonly #absent = new Map<string, Absent>();
-  readonly #probes = new Map<number, { readonly absent: Absent; readonly sentMs: number }>();
+  readonly #probes = new Map<number, Probe>();
   #expected: ReadonlyMap<string, ExpectedMember> = new Map();
   #restarting: ReadonlySet<string> = new Set();
+  #stalled: ReadonlySet<string> = new Set();
   #indirect: ReadonlySet<string> = new Set();
   #connects: Connect[] = [];
   #pings: Ping[] = [];
@@ -103,7 +125,12 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
   }
 
   takeReady(): RestartsReady {
-    const ready = { restarting: this.#restarting, connects: this.#connects, pings: this.#pings };
+    const ready = {
+      restarting: this.#restarting,
+      stalled: this.#stalled,
+      connects: this.#connects,
+      pings: this.#pings,
+    };
     this.#connects = [];
     this.#pings = [];
     return ready;
@@ -147,41 +174,70 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
     const probe = this.#probes.get(id);
     if (probe === undefined) return;
     this.#probes.delete(id);
-    const { absent, sentMs } = probe;
+    const { member, absent, sentMs } = probe;
     absent.probeAtMs = sentMs + this.#probeMs;
+    if (absent.isPingNext) {
+      this.#onStalledPing(probe, result !== 'timeout');
+      return;
+    }
     absent.hasExited ||= result === 'refused';
     // After an exit, an accepted connection is the next process starting; before, it is a stalled one.
-    absent.failures = absent.hasExited && result !== 'timeout' ? 0 : absent.failures + 1;
+    const isUp = result !== 'timeout' && (absent.hasExited || this.#listed.has(member));
+    absent.failures = isUp ? 0 : absent.failures + 1;
+    if (!isUp || absent.hasExited) return;
+    Object.assign(absent, { stall: 'host', isPingNext: true, probeAtMs: sentMs });
+  }
+
+  /**
+   * While the data path answers, the host needs no probe. Otherwise only a member that monitors the host connects again,
+   * after several pings, because each connection stays in the backlog of the process.
+   */
+  #onStalledPing({ member, absent, sentMs }: Probe, hasAnswered: boolean): void {
+    if (hasAnswered) Object.assign(absent, { stall: 'data', failures: 0 });
+    else absent.failures++;
+    // An exit may have been reported meanwhile.
+    if (absent.hasExited) Object.assign(absent, { isPingNext: false, failures: 0 });
+    else if (absent.failures >= FAILURES_MAX && this.#expected.get(member)?.isMonitored)
+      Object.assign(absent, { stall: 'host', isPingNext: false, failures: 0, probeAtMs: sentMs });
   }
 
   #evaluate(nowMs: number): void {
     const restarting = new Set<string>();
+    const stalled = new Set<string>();
     const due: [string, Absent][] = [];
     this.#deadlineMs = Number.POSITIVE_INFINITY;
     for (const [id, absent] of this.#absent) {
-      const endMs = absent.sinceMs + (this.#expected.get(id)?.graceMs ?? 0);
+      const { graceMs = 0, isMonitored = false } = this.#expected.get(id) ?? {};
+      const endMs = absent.sinceMs + graceMs;
       if (nowMs >= endMs || absent.failures >= FAILURES_MAX) continue;
       if (absent.hasExited) restarting.add(id);
-      else if (absent.isSuspect && this.#listed.size > SMALL_GROUP_MAX) continue;
+      else if (absent.stall !== undefined) {
+        stalled.add(id);
+        if (absent.stall === 'data' && !absent.isSuspect) restarting.add(id);
+      } else if (absent.isSuspect && !isMonitored && this.#listed.size > SMALL_GROUP_MAX) continue;
       const isDue = absent.probeAtMs <= nowMs;
       if (isDue && !(absent.isReported && this.#indirect.has(id))) due.push([id, absent]);
       this.#deadlineMs = Math.min(this.#deadlineMs, endMs, isDue ? endMs : absent.probeAtMs);
     }
     due.sort(([, a], [, b]) => a.probeAtMs - b.probeAtMs);
     for (const one of due.slice(0, PROBES_MAX - this.#probes.size)) this.#probe(...one, nowMs);
-    const before = this.#restarting;
-    if (restarting.size !== before.size || [...restarting].some((id) => !before.has(id)))
-      this.#restarting = restarting;
+    this.#restarting = keepIfEqual(this.#restarting, restarting);
+    this.#stalled = keepIfEqual(this.#stalled, stalled);
   }
 
   #probe(member: string, absent: Absent, nowMs: number): void {
     const id = ++this.#probeCount;
     absent.probeAtMs = Number.POSITIVE_INFINITY;
-    this.#probes.set(id, { absent, sentMs: nowMs });
+    this.#probes.set(id, { member, absent, sentMs: nowMs });
     const timeoutMs = this.#probeMs;
-    if (this.#indirect.has(member)) this.#pings.push({ id, member, timeoutMs });
+    if (absent.isPingNext || this.#indirect.has(member))
+      this.#pings.push({ id, member, timeoutMs });
     else this.#connects.push({ id, endpoint: absent.endpoint, timeoutMs });
   }
+}
+
+function keepIfEqual(before: ReadonlySet<string>, after: ReadonlySet<string>): ReadonlySet<string> {
+  return after.size === before.size && [...after].every((id) => before.has(id)) ? before : after;
 }
 
 function absentAt(endpoint: Endpoint, nowMs: number): Absent {
@@ -191,6 +247,8 @@ function absentAt(endpoint: Endpoint, nowMs: number): Absent {
     hasExited: false,
     isReported: false,
     isSuspect: false,
+    stall: undefined,
+    isPingNext: false,
     failures: 0,
     probeAtMs: nowMs,
   };

@@ -21,12 +21,14 @@ export interface Member {
   readonly rttMs?: number;
   /** UDP does not reach it at its address, because of NAT or a firewall: gossip takes a detour. */
   readonly isIndirect?: boolean;
+  /** Its process is frozen or starved: its host is up, and its grace period has not ended. */
+  readonly isStalled?: boolean;
 }
 
 export interface MemberChange {
   readonly member: Member;
   /**
-   * This is the previous state, or `undefined` for a new member. It equals the current one if only the address changed,
+   * This is the previous state, or `undefined` for a new member. It equals the current one if only the address or `isStalled` changed,
    * or for this member itself, the incarnation.
    */
   readonly from: MemberStatus | undefined;
@@ -47,6 +49,7 @@ export class MemberList {
   readonly #bindAddress: string;
   #expected: ReadonlyMap<string, ExpectedMember> = new Map();
   #restarting: ReadonlySet<string> = new Set();
+  #stalled: ReadonlySet<string> = new Set();
   #indirect: ReadonlySet<string> = new Set();
   readonly #behindNat = new Set<string>();
   /**
@@ -119,17 +122,24 @@ export class MemberList {
     this.#restarts.input({ kind: 'indirect', members });
   }
 
-  #perform({ restarting, connects, pings }: RestartsReady): void {
-    const before = this.#restarting;
+  #perform({ restarting, stalled, connects, pings }: RestartsReady): void {
+    const [before, stalledBefore] = [this.#restarting, this.#stalled];
     // Only the last change of a member corresponds to `restarting`.
     const changes = new Map(this.#pending.map((change) => [change.update.member, change]));
     this.#restarting = restarting;
+    this.#stalled = stalled;
     this.#pending = [];
     for (const change of changes.values()) this.#apply(change);
     if (restarting !== before) for (const id of [...before, ...restarting]) this.#refresh(id);
+    if (stalled !== stalledBefore)
+      for (const id of [...stalledBefore, ...stalled]) this.#refresh(id);
     for (const { id, endpoint, timeoutMs } of connects)
-      probeTcp(endpoint, timeoutMs, this.#bindAddress, (result) =>
-        this.#restarts.input({ kind: 'connect', id, result }),
+      probeTcp(
+        endpoint,
+        timeoutMs,
+        this.#bindAddress,
+        (result) => this.#restarts.input({ kind: 'connect', id, result }),
+        'host',
       );
     for (const { id, member, timeoutMs } of pings)
       void this.ping(member, timeoutMs).then((hasAnswered) =>
@@ -150,7 +160,8 @@ export class MemberList {
     const known = this.#members.get(id);
     const endpoint = known ?? this.#expected.get(id)?.endpoint;
     const state = this.#statusOf(id);
-    if (endpoint !== undefined && known?.state !== state)
+    const isSame = known?.state === state && (known.isStalled === true) === this.#stalled.has(id);
+    if (endpoint !== undefined && !isSame)
       this.#put({ id, incarnation: 0, ...endpoint, state }, false);
   }
 
@@ -158,7 +169,8 @@ export class MemberList {
     return this.#restarting.has(id) ? 'restarting' : (this.#states.get(id) ?? 'dead');
   }
 
-  #put(member: Member, forgotten: boolean): void {
+  #put({ isStalled: _, ...rest }: Member, forgotten: boolean): void {
+    const member = this.#stalled.has(rest.id) ? { ...rest, isStalled: true } : rest;
     const { state: from, address: previousAddress } = this.#members.get(member.id) ?? {};
     if (forgotten) this.#members.delete(member.id);
     else this.#members.set(member.id, member);

@@ -10,12 +10,14 @@ const GREETING = Buffer.from('\x13/multistream/1.0.0\n', 'latin1');
  *
  * @param localAddress Source address; chosen by the system if it is a wildcard.
  * @param done Called exactly once, asynchronously.
+ * @param subject A probe of the host ends with the handshake.
  */
 export function probeTcp(
   endpoint: Endpoint,
   timeoutMs: number,
   localAddress: string,
   done: (result: ConnectResult) => void,
+  subject: 'process' | 'host' = 'process',
 ): void {
   const family = isIP(endpoint.address);
   const isWildcard = localAddress === '0.0.0.0' || localAddress === '::';
@@ -38,7 +40,8 @@ export function probeTcp(
   const timer = setTimeout(() => setImmediate(expire), timeoutMs);
   socket.on('connect', () => {
     isConnected = true;
-    socket.write(GREETING);
+    if (subject === 'host') finish('connected');
+    else socket.write(GREETING);
   });
   socket.on('data', () => finish('answered'));
   socket.on('close', expire);

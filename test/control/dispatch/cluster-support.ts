@@ -76,6 +76,7 @@ export class TestManager {
   readonly #server: Server;
   readonly #sockets = new Set<TLSSocket>();
   #applied = 0;
+  #isFrozen = false;
   /** Task reports received, one entry per message. */
   readonly reports: { readonly from: NodeId; readonly reports: readonly TaskReport[] }[] = [];
   /** Disconnected from the other managers. */
@@ -139,9 +140,15 @@ export class TestManager {
     return this.#log.commit(command);
   }
 
+  /** Reads no more from its connections. */
+  freeze(): void {
+    for (const socket of this.#sockets) socket.pause();
+    this.#isFrozen = true;
+  }
+
   /** Closes the sessions with a `goodbye`, or the sockets as if the process was killed. */
   async close(kind: 'goodbye' | 'kill' = 'goodbye'): Promise<void> {
-    if (kind === 'kill') for (const socket of this.#sockets) socket.destroy();
+    if (kind === 'kill' || this.#isFrozen) for (const socket of this.#sockets) socket.destroy();
     this.dispatcher.close();
     const index = this.#log.managers.indexOf(this);
     if (index >= 0) this.#log.managers.splice(index, 1);

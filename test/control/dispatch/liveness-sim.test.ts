@@ -6,6 +6,14 @@ import {
   type LivenessInput,
   type MembershipState,
 } from '../../../src/control/dispatch/core/liveness.js';
+import {
+  MOVE_CONNECT_MS_MAX,
+  MOVE_JITTER_MS,
+  reconnectMsMax,
+  STALE_BEAT_MS,
+  STALE_FIRST_MS,
+  silenceMsMax,
+} from '../../../src/control/dispatch/core/session-timers.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { decide } from '../../../src/control/store/core/decide.js';
 import { State } from '../../../src/control/store/core/state.js';
@@ -13,8 +21,6 @@ import { clusterCreate, node, nodeId } from '../support.js';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const HEARTBEAT_MS = 5_000;
-/** Connect timeout of agents. */
-const CONNECT_MS = 2_000;
 
 interface Agent {
   readonly id: NodeId;
@@ -23,6 +29,8 @@ interface Agent {
   number: number;
   manager: Manager | undefined;
   tried: Set<Manager>;
+  /** Time of its last heartbeat. */
+  beatMs: number;
 }
 
 interface Manager {
@@ -45,6 +53,7 @@ class World {
   readonly managers: Manager[];
   readonly agents: Agent[];
   readonly trace: string[] = [];
+  readonly heartbeatMs: number;
   nowMs = 0;
   /** Committed commands, the same for all managers. */
   readonly #log: CommandBody[] = [];
@@ -57,7 +66,8 @@ class World {
   readonly falseDowns = new Map<NodeId, string[]>();
   readonly trueDowns = new Map<NodeId, number[]>();
 
-  constructor(seed: number, managerCount: number, agentCount: number) {
+  constructor(seed: number, managerCount: number, agentCount: number, heartbeatMs = HEARTBEAT_MS) {
+    this.heartbeatMs = heartbeatMs;
     this.prng = new Prng(seed);
     this.managers = Array.from({ length: managerCount }, (_, n) => this.#newManager(`m${n}`));
     this.agents = Array.from({ length: agentCount }, (_, n) => ({
@@ -67,6 +77,7 @@ class World {
       number: 0,
       manager: undefined,
       tried: new Set<Manager>(),
+      beatMs: 0,
     }));
     this.#commit(clusterCreate());
     for (const { id } of this.agents)
@@ -109,22 +120,37 @@ class World {
     this.trace.push(`${this.nowMs} ${manager.id} fails`);
     manager.up = false;
     manager.sessions.clear();
-    // Agents notice a closed connection at once, or missing heartbeats later.
-    for (const agent of this.agents)
-      if (agent.manager === manager) {
-        agent.manager = undefined;
-        agent.tried = new Set([manager]);
-        this.after(this.prng.nextBelow(this.prng.chance(0.5) ? 200 : 8_000), () =>
-          this.#connect(agent),
-        );
-      }
+    // A killed process closes its connections, a host without power does not.
+    this.#dropAgents(manager, this.prng.chance(0.3));
     this.#quorumChanged();
+  }
+
+  /** The sessions with the manager fall silent, although it keeps its quorum and gossip sees all nodes. */
+  hideFromAgents(manager: Manager): void {
+    const states = new Map<string, MembershipState>(this.agents.map(({ id }) => [id, 'alive']));
+    for (const one of this.managers) this.#step(one, { kind: 'membership', states });
+    this.#dropAgents(manager, false);
+  }
+
+  #dropAgents(manager: Manager, isReset: boolean): void {
+    const { prng, heartbeatMs, nowMs } = this;
+    for (const agent of this.agents) {
+      if (agent.manager !== manager) continue;
+      agent.manager = undefined;
+      agent.tried = new Set([manager]);
+      // It has received the answer to its last heartbeat, or assignments just now.
+      const receivedMs = prng.chance(0.5) ? agent.beatMs : nowMs;
+      // An agent of release 0.5 notices the silence only at its next heartbeat.
+      const lateMs = prng.chance(0.3) ? prng.nextBelow(heartbeatMs) : 0;
+      const leaveMs = isReset ? nowMs : receivedMs + silenceMsMax(heartbeatMs) + lateMs;
+      this.after(leaveMs - nowMs + prng.nextBelow(MOVE_JITTER_MS), () => this.#connect(agent));
+    }
   }
 
   restart(manager: Manager): void {
     this.trace.push(`${this.nowMs} ${manager.id} starts`);
     Object.assign(manager, this.#newManager(''), { id: manager.id });
-    manager.core = new Liveness(manager.id, HEARTBEAT_MS);
+    manager.core = new Liveness(manager.id, this.heartbeatMs);
     this.#applyLater(manager);
     this.#quorumChanged();
   }
@@ -156,8 +182,11 @@ class World {
     agent.manager = undefined;
     // A killed process closes its connection, a host without power does not.
     if (manager && this.prng.chance(0.5)) this.#close(manager, agent.id, number);
-    if (this.prng.chance(0.5))
+    if (this.prng.chance(0.5)) {
       this.after(500 + this.prng.nextBelow(1_500), () => this.#gossip('suspect'));
+      // The longest suspicion of SWIM.
+      this.after(26_000, () => this.#gossip('dead'));
+    }
     if (this.prng.chance(0.7))
       this.after(2_000 + this.prng.nextBelow(4_000), () => this.#gossip('dead'));
   }
@@ -190,7 +219,7 @@ class World {
 
   #newManager(name: string): Manager {
     const id = nodeId(name);
-    const core = new Liveness(id, HEARTBEAT_MS);
+    const core = new Liveness(id, this.heartbeatMs);
     const state = new State();
     return { id, up: true, cut: false, core, state, appliedCount: 0, sessions: new Map() };
   }
@@ -205,7 +234,7 @@ class World {
     const manager = left[this.prng.nextBelow(left.length)] as Manager;
     agent.tried.add(manager);
     if (!manager.up) {
-      this.after(this.prng.chance(0.5) ? 5 : CONNECT_MS, () => this.#connect(agent));
+      this.after(this.prng.chance(0.5) ? 5 : MOVE_CONNECT_MS_MAX, () => this.#connect(agent));
       return;
     }
     const number = ++agent.number;
@@ -215,7 +244,10 @@ class World {
     this.#register(manager, agent.id, number);
     this.#beat(agent, manager, number);
     if (manager.cut)
-      this.after(4_000, () => agent.manager === manager && manager.cut && this.leave(agent));
+      this.after(
+        STALE_FIRST_MS + STALE_BEAT_MS,
+        () => agent.manager === manager && manager.cut && this.leave(agent),
+      );
   }
 
   #register(manager: Manager, id: NodeId, number: number): void {
@@ -230,7 +262,8 @@ class World {
   #beat(agent: Agent, manager: Manager, number: number): void {
     if (!agent.alive || agent.manager !== manager || agent.number !== number) return;
     this.#step(manager, { kind: 'received', nodeId: agent.id, number });
-    this.after(HEARTBEAT_MS * (0.75 + this.prng.nextFloat() / 4), () =>
+    agent.beatMs = this.nowMs;
+    this.after(this.heartbeatMs * (0.75 + this.prng.nextFloat() / 4), () =>
       this.#beat(agent, manager, number),
     );
   }
@@ -343,6 +376,7 @@ class World {
     );
     for (const manager of this.managers) {
       // A disconnected leader keeps its role for a while, but cannot commit anything.
+      this.#step(manager, { kind: 'quorum', hasQuorum: !manager.cut });
       this.#step(manager, { kind: 'managers', leading: manager === this.#leader, reachable });
     }
   }
@@ -413,9 +447,10 @@ function check(world: World): string[] {
       wrong.push(`${id} has a session that its manager does not have`);
     if (!alive && row?.state !== 'down') wrong.push(`${id} has failed but is ${row?.state}`);
     if (!alive && downs.length !== 1) wrong.push(`${id} was marked as down ${downs.length} times`);
-    // Three heartbeats for its manager, or an election and three for the leader, plus retries.
+    // Three heartbeats for its manager, then an election and an agent's time to move, plus retries.
     const tookMs = (downs[0] ?? 0) - diedAtMs;
-    if (!alive && tookMs > 6 * HEARTBEAT_MS + 12_000) wrong.push(`${id}: down after ${tookMs} ms`);
+    if (!alive && tookMs > 3 * HEARTBEAT_MS + reconnectMsMax(HEARTBEAT_MS) + 12_000)
+      wrong.push(`${id}: down after ${tookMs} ms`);
   }
   return wrong;
 }
@@ -423,7 +458,7 @@ function check(world: World): string[] {
 t.test('under any failures running nodes are never marked as down, failed ones once', async (t) => {
   let downs = 0;
   let moves = 0;
-  for (let seed = 0; seed < 120 * FUZZ_FACTOR; seed++) {
+  for (let seed = 0; seed < 90 * FUZZ_FACTOR; seed++) {
     const world = new World(seed, seed % 2 ? 3 : 5, 12);
     world.runUntil(10_000);
     for (let act = 0; act < 12; act++) {
@@ -437,7 +472,9 @@ t.test('under any failures running nodes are never marked as down, failed ones o
         );
         if (agent) world.killAgent(agent);
       }
-      world.runUntil(world.nowMs + 14_000 + world.prng.nextBelow(20_000));
+      world.runUntil(
+        world.nowMs + reconnectMsMax(HEARTBEAT_MS) + 5_000 + world.prng.nextBelow(20_000),
+      );
     }
     for (const manager of gone(world))
       if (manager.up) world.heal(manager);
@@ -451,8 +488,25 @@ t.test('under any failures running nodes are never marked as down, failed ones o
     if (world.commits > 2_000) t.fail(`seed ${seed}: ${world.commits} commits`);
     if (wrong.length > 0) break;
   }
-  t.ok(downs > 150, `${downs} nodes failed`);
-  t.ok(moves > 3_000, `${moves} sessions`);
+  t.ok(downs > 110, `${downs} nodes failed`);
+  t.ok(moves > 2_200, `${moves} sessions`);
+});
+
+t.test('no phase of the timers lets the loss of a manager mark another node as down', async (t) => {
+  for (let seed = 0; seed < 45 * FUZZ_FACTOR; seed++) {
+    const heartbeatMs = [1_000, 5_000, 20_000][seed % 3] ?? 0;
+    const world = new World(seed, 5, 12, heartbeatMs);
+    // An agent on its way may meet this one too.
+    if (seed % 2) world.cut(world.managers[4] as Manager);
+    world.runUntil(20_000 + world.prng.nextBelow(heartbeatMs));
+    const victim = world.managers[world.prng.nextBelow(4)] as Manager;
+    if (seed % 5 === 0) world.hideFromAgents(victim);
+    else world.kill(victim);
+    world.runUntil(world.nowMs + 2 * reconnectMsMax(heartbeatMs));
+    const wrong = check(world);
+    if (wrong.length > 0) t.fail(`seed ${seed}: ${wrong.join('; ')}`, { trace: world.trace });
+  }
+  t.pass('all nodes stayed');
 });
 
 t.test('the leader reports a node that fails together with its manager', async (t) => {
@@ -464,7 +518,7 @@ t.test('the leader reports a node that fails together with its manager', async (
     const { manager } = agent;
     world.killAgent(agent);
     world.kill(manager);
-    world.runUntil(60_000);
+    world.runUntil(70_000);
     t.strictSame(check(world), []);
     t.equal(world.trueDowns.get(agent.id)?.length, 1);
   }

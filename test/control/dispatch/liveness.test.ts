@@ -14,6 +14,7 @@ const a = nodeId('a');
 const GONE = 'no session, and gossip reports the node as failed';
 const BLOCKED =
   'heartbeat failure; the node answers gossip: check that it reaches the managers on their control port (2377/tcp by default)';
+const STALLED = 'the agent does not respond, but its host is up';
 const ORPHAN = 'heartbeat failure: no session after the failure of its manager';
 
 type Step = readonly [number, ...LivenessInput[]];
@@ -237,31 +238,93 @@ t.test('a restarted manager waits three heartbeats for its nodes', async (t) => 
 });
 
 t.test(
-  'only the leader reports nodes of an unreachable manager, after three heartbeats',
+  'only the leader reports nodes of an unreachable manager, after their time to move',
   async (t) => {
     const theirs = row('ready', OTHER);
+    const downs = (...steps: Step[]) => play(...steps).seen.filter((one) => one.includes(' down '));
     t.strictSame(play([0, theirs, follow, gossip('dead')], [60_000, timeout]).seen, []);
     t.strictSame(play([0, theirs, lead(OTHER), gossip('dead')], [60_000, timeout]).seen, []);
     t.strictSame(
-      play([0, theirs, lead(OTHER)], [1_000, lead()], [15_999, timeout], [16_000, timeout]).seen,
-      [`16000 down #1 ${ORPHAN}`],
+      play(
+        [0, theirs, lead(OTHER)],
+        [1_000, lead()],
+        [16_000, timeout, row('disconnected', OTHER)],
+        [33_199, timeout],
+        [33_200, timeout],
+      ).seen,
+      [`16000 disconnected #1 ${ORPHAN}`, `33200 down #1 ${ORPHAN}`],
     );
     t.strictSame(
-      play([0, theirs, lead()], [14_000, lead(OTHER)], [14_500, lead()], [29_499, timeout]).seen,
+      downs([0, theirs, lead()], [14_000, lead(OTHER)], [14_500, lead()], [46_699, timeout]),
       [],
       'a returning manager is responsible for its nodes again',
     );
     t.strictSame(
-      play([0, theirs, lead()], [14_000, row('ready', nodeId('third'), 2)], [28_999, timeout]).seen,
+      downs([0, theirs, lead()], [14_000, row('ready', nodeId('third'), 2)], [46_199, timeout]),
       [],
-      'a new session restarts the three heartbeats, even if its manager fails too',
+      'a new session restarts the time, even if its manager fails too',
     );
     t.strictSame(
       play([0, theirs, lead()], [5_000, gossip('dead')]).seen,
       [`5000 down #1 ${GONE}`],
       'gossip shortens the wait here, too',
     );
-    t.strictSame(play([0, theirs, follow], [100_000, lead()], [114_999, timeout]).seen, []);
+    t.strictSame(downs([0, theirs, follow], [100_000, lead()], [132_199, timeout]), []);
+  },
+);
+
+t.test('a manager commits nothing that it has concluded without a quorum', async (t) => {
+  const quorum = (hasQuorum: boolean): LivenessInput => ({ kind: 'quorum', hasQuorum });
+  const cutOff: Step[] = [
+    [0, open(), mine],
+    [500, quorum(false)],
+    [1_000, close(), gossip('dead')],
+  ];
+  t.strictSame(
+    play(...cutOff, [9_000, timeout, quorum(true)], [11_000, gossip('alive')], [23_999, timeout])
+      .seen,
+    [],
+    'it was cut off itself',
+  );
+  t.strictSame(
+    play(...cutOff, [9_000, quorum(true)], [13_999, timeout], [14_000, timeout]).seen,
+    [`14000 down #1 ${GONE}`],
+    'the node is lost',
+  );
+  t.strictSame(
+    play(...cutOff, [1_500, quorum(true)]).seen,
+    [`1500 down #1 ${GONE}`],
+    'an election',
+  );
+});
+
+t.test(
+  'a node whose agent is frozen or starved keeps its tasks for its restart grace',
+  async (t) => {
+    const frozen: Step[] = [
+      [0, open(), mine],
+      [1_000, gossip('suspect')],
+      [1_010, gossip('stalled')],
+      [3_000, timeout, row('disconnected', ME)],
+    ];
+    const after = (...steps: Step[]) => play(...frozen, ...steps).seen.slice(3);
+    t.strictSame(play(...frozen).seen, [
+      '1000 probe',
+      `3000 disconnected #1 ${STALLED}`,
+      '3000 close #1 timeout',
+    ]);
+    t.strictSame(after([59_999, timeout], [60_000, timeout]), [`60000 down #1 ${STALLED}`]);
+    t.strictSame(after([9_000, gossip('dead')]), [`9000 down #1 ${GONE}`], 'its host is lost');
+    t.strictSame(
+      after(
+        [20_000, gossip('alive')],
+        [40_000, gossip('stalled')],
+        [59_999, timeout],
+        [60_000, timeout],
+      ),
+      [`60000 down #1 ${STALLED}`],
+      'answers to gossip alone do not renew the grace',
+    );
   },
 );
 
@@ -318,9 +381,9 @@ t.test('a node whose agent restarts is disconnected, not down', async (t) => {
   t.strictSame(after(), [first]);
   t.strictSame(after([400_000, gossip('dead')]), [first, `400000 down #1 ${GONE}`]);
   t.strictSame(
-    after([400_000, gossip('alive')], [414_999, timeout], [415_000, timeout]),
-    [first, `415000 down #1 ${BLOCKED}`],
-    'the new agent has three heartbeats to open a session',
+    after([400_000, gossip('alive')], [459_999, timeout], [460_000, timeout]),
+    [first, `460000 down #1 ${BLOCKED}`],
+    'the new agent has its own time to open a session',
   );
   t.strictSame(after([400_000, open(2), row('ready', ME, 2)], [410_000, timeout]), [first]);
   t.strictSame(
@@ -366,6 +429,10 @@ t.test('a node on a metered link is down after ten minutes', async (t) => {
 });
 
 t.test('a node that is down although it answers gossip points to the control port', async (t) => {
-  const { seen } = play([0, open(), mine, gossip('alive')], [15_000, timeout]);
-  t.equal(seen[0], `15000 down #1 ${BLOCKED}`);
+  const { seen } = play([0, open(), mine, gossip('alive')], [15_000, timeout], [60_000, timeout]);
+  t.strictSame(seen, [
+    `15000 disconnected #1 ${BLOCKED}`,
+    '15000 close #1 timeout',
+    `60000 down #1 ${BLOCKED}`,
+  ]);
 });

@@ -1,6 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
+import { newId } from '../../../src/base/io/ids.js';
 import type { AttachmentId } from '../../../src/base/swarm-model.js';
+import { NODE_SHUT_DOWN_MESSAGE } from '../../../src/base/swarm-model.js';
 import { attachmentId, networkId, networkSpec, nodeId } from '../support.js';
 import { Cluster, HOST, until } from './cluster-support.js';
 
@@ -164,6 +166,46 @@ t.test('an agent leaves a manager without quorum after three seconds', async (t)
       () => cluster.log.state.row('node', a)?.session?.manager !== first.id,
     );
     await until('with a quorum', () => session.hasQuorum);
+  });
+});
+
+t.test(
+  'an agent leaves a manager that gossip calls dead only if it does not respond',
+  async (t) => {
+    await Cluster.run(
+      2,
+      async (cluster) => {
+        cluster.join(a);
+        const session = await cluster.agent(a);
+        await until('registered', () => session.hasQuorum);
+        const first = cluster.managerOf(session);
+        session.probe(HOST);
+        // The answer to the probe comes before this one.
+        await session.detach(newId());
+        t.equal(cluster.managerOf(session), first);
+        first.freeze();
+        session.probe(HOST);
+        await until(
+          'another manager serves the agent',
+          () => session.hasQuorum && cluster.managerOf(session) !== first,
+        );
+      },
+      600_000,
+    );
+  },
+);
+
+t.test('a node that reports its shutdown is down, although its session is open', async (t) => {
+  await Cluster.run(1, async (cluster) => {
+    cluster.join(a);
+    const session = await cluster.agent(a);
+    await until('registered', () => session.hasQuorum);
+    await session.reportShutdown(8_000);
+    await session.detach(newId());
+    t.match(cluster.log.state.row('node', a), {
+      state: 'down',
+      stateMessage: NODE_SHUT_DOWN_MESSAGE,
+    });
   });
 });
 

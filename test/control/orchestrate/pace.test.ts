@@ -41,7 +41,9 @@ t.test('a site with many services is cut off, and returns', async (t) => {
   swarm.run(5_000);
 
   setSite('down');
-  const first = reconciledWithin(50).size;
+  swarm.run(19_990);
+  t.equal(tasksIn('running', 'assigned').length, 0, 'the managers wait for the site');
+  const first = reconciledWithin(60).size;
   t.ok(first > 300 && first < 500, `${first} tasks are replaced at once`);
   swarm.run(12_000);
   report(tasksIn('running', 'assigned'), 'running');

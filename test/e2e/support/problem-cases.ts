@@ -519,7 +519,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a frozen agent': {
-    ...{ code: 'agent_down', severity: 'failure', object: 'node4' },
+    ...{ code: 'agent_down', severity: 'warning', object: 'node4' },
     summary: /^the agent of node4 is away, while its data process still forwards/,
     async cause({ lab: { lab } }) {
       const { pid } = lab.node('node4').agent!;

@@ -4,32 +4,33 @@ import { Restarts, type RestartsInput } from '../../../src/gossip/core/restarts.
 import type { MemberState, MemberUpdate } from '../../../src/gossip/wire/update.js';
 
 const endpoint = { address: '192.0.2.1', port: 7946 };
-const grace = (graceMs: number, ids = ['a']): RestartsInput => ({
+const grace = (graceMs: number, ids = ['a'], isMonitored = false): RestartsInput => ({
   kind: 'expected',
-  members: new Map(ids.map((id) => [id, { endpoint, graceMs }])),
+  members: new Map(ids.map((id) => [id, { endpoint, graceMs, isMonitored }])),
 });
 function swim(from: MemberState | undefined, state: MemberState, more = {}): RestartsInput {
   const update = { member: 'a', state, incarnation: 1, endpoint, ...more } as MemberUpdate;
   return { kind: 'changes', changes: [{ update, from, forgotten: false }] };
 }
 
-/** Runs inputs at their times against a host, until no deadline is left. @returns When restarts begin and end. */
-function play(
-  host: (atMs: number, isPing: boolean) => ConnectResult,
-  ...inputs: [number, RestartsInput][]
-) {
+type Host = (atMs: number, isPing: boolean) => ConnectResult;
+
+/** Runs inputs at their times against a host, until no deadline is left. @returns When restarts and stalls begin and end. */
+function observe(host: Host, ...inputs: [number, RestartsInput][]) {
   const core = new Restarts(500);
   const queue: typeof inputs = [[0, grace(60_000)], ...inputs];
-  const times: number[] = [];
+  const seen = { restarts: [] as number[], stalls: [] as number[], connects: 0 };
   for (;;) {
     queue.sort((a, b) => a[0] - b[0]);
     const deadlineMs = core.nextDeadlineMs() ?? Infinity;
     if (deadlineMs < (queue[0]?.[0] ?? Infinity)) queue.unshift([deadlineMs, { kind: 'timeout' }]);
     const [nowMs = 0, input] = queue.shift() ?? [];
-    if (input === undefined) return times;
+    if (input === undefined) return seen;
     core.step(input, nowMs);
-    const { restarting, connects, pings } = core.takeReady();
-    if (restarting.size !== times.length % 2) times.push(nowMs);
+    const { restarting, stalled, connects, pings } = core.takeReady();
+    if (restarting.size !== seen.restarts.length % 2) seen.restarts.push(nowMs);
+    if (stalled.size !== seen.stalls.length % 2) seen.stalls.push(nowMs);
+    seen.connects += connects.length;
     for (const probe of [...connects, ...pings]) {
       const { id, timeoutMs } = probe;
       const result = host(nowMs, 'member' in probe);
@@ -38,9 +39,12 @@ function play(
   }
 }
 
+const play = (...args: Parameters<typeof observe>) => observe(...args).restarts;
 const up = () => 'refused' as const;
 const alive: [number, RestartsInput] = [0, swim(undefined, 'alive')];
 const exit: [number, RestartsInput] = [1000, swim('alive', 'dead', { exited: true })];
+const dead: [number, RestartsInput] = [5000, swim('suspect', 'dead')];
+const monitored: [number, RestartsInput] = [0, grace(60_000, ['a'], true)];
 const suspect: [number, RestartsInput] = [1000, swim('alive', 'suspect')];
 
 t.test('a member restarts from its exit until it is back or its grace period ends', async (t) => {
@@ -61,12 +65,45 @@ t.test('a member that joins later gets a minute before its host is probed', asyn
   t.strictSame(play(up, alive, joins), [61_001, 91_000]);
 });
 
-t.test('a lost host and a stalled process are not restarting', async (t) => {
-  for (const result of ['timeout', 'connected'] as const)
+t.test('a lost host is neither restarting nor stalled', async (t) => {
+  t.strictSame(
+    observe(() => 'timeout', alive, monitored, suspect, dead),
+    { restarts: [], stalls: [], connects: 4 },
+  );
+});
+
+t.test(
+  'a frozen process whose data path answers is restarting once SWIM gives it up',
+  async (t) => {
+    const frozen: Host = (_, isPing) => (isPing ? 'refused' : 'connected');
+    t.strictSame(observe(frozen, alive, suspect, dead), {
+      restarts: [5000, 61_000],
+      stalls: [1001, 61_000],
+      connects: 1,
+    });
+    const lost: Host = (atMs, isPing) => (atMs < 9000 ? frozen(atMs, isPing) : 'timeout');
     t.strictSame(
-      play(() => result, alive, suspect, [5000, swim('suspect', 'dead')]),
-      [],
+      observe(lost, alive, suspect, dead).restarts,
+      [5000, 11_001],
+      'until its host is lost',
     );
+    t.strictSame(observe(lost, alive, monitored, suspect, dead).stalls, [1001, 13_001]);
+    const killed: Host = (atMs, isPing) =>
+      isPing ? 'timeout' : atMs < 2000 ? 'connected' : 'refused';
+    t.strictSame(
+      observe(killed, alive, monitored, suspect, dead).restarts,
+      [3002, 61_000],
+      'or it exits',
+    );
+  },
+);
+
+t.test('a host on which only the kernel answers is stalled, and serves nothing', async (t) => {
+  const kernel: Host = (_, isPing) => (isPing ? 'timeout' : 'connected');
+  const { restarts, stalls, connects } = observe(kernel, alive, monitored, suspect, dead);
+  t.strictSame([restarts, stalls], [[], [1001, 61_000]]);
+  t.ok(connects <= 30, `${connects} connections fill its backlog`);
+  t.equal(observe(kernel, alive, suspect, dead).connects, 1, 'only managers go on connecting');
 });
 
 t.test('a restart ends two seconds after the host is lost, but survives packet loss', async (t) => {
@@ -124,5 +161,10 @@ t.test('in a large group a suspect is not probed until it is dead', async (t) =>
   t.strictSame(
     play(up, alive, ...others, suspect, [5000, swim('suspect', 'dead')]),
     [5001, 61_000],
+  );
+  t.strictSame(
+    play(up, alive, ...others, monitored, suspect),
+    [1001, 61_000],
+    'except by a manager',
   );
 });

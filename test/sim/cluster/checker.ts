@@ -22,7 +22,7 @@ export class Checker {
   readonly #running = new Map<string, Map<TaskId, { task: TaskObject; node: SimNode }>>();
   /** Replacement tasks of slots that an update has stopped. */
   readonly #replaced = new Map<ServiceId, Map<string, TaskId>>();
-  /** Running tasks whose node had been down when another task of their slot was created. */
+  /** Running tasks whose node had been down when another task of their slot was created; of a job, at any time. */
   readonly #standby = new Set<TaskId>();
   /** The original of each task that a move has created. The two may run together, and count as one. */
   readonly #moves = new Map<TaskId, TaskId>();
@@ -44,6 +44,10 @@ export class Checker {
       if (change.table === 'service') this.#onService(change.before, change.after);
       if (change.table === 'node' && change.before?.state === 'down')
         this.#downMs.set(change.before.id, this.#world.time.nowMs);
+      if (change.table === 'node' && change.after?.state === 'down')
+        for (const task of this.#world.store.tasksOnNode(change.after.id))
+          if (task.jobIteration !== undefined && /starting|running/.test(task.status.state))
+            this.#standby.add(task.id);
       if (change.table !== 'task') continue;
       const { before, after } = change;
       if (!before && after) this.#onCreated(after);

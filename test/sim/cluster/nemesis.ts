@@ -90,7 +90,7 @@ export class Nemesis {
       name,
       labels: {
         ...(prng.chance(0.2) && { 'shoal.strategy': this.#pick(['binpack', 'random']) }),
-        ...(prng.chance(0.3) && { 'shoal.replace-after': this.#pick(['5s', 'never']) }),
+        ...(prng.chance(0.7) && { 'shoal.replace-after': this.#pick(['0', '0', '5s', 'never']) }),
         ...(prng.chance(0.3) && { 'shoal.on-return': 'keep-original' }),
       },
       mode,

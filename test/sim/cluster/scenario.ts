@@ -1,5 +1,9 @@
 import type { ServiceSpec, TaskObject, UpdateConfig } from '../../../src/base/service-model.js';
-import type { NodeId, ServiceId } from '../../../src/base/swarm-model.js';
+import {
+  NODE_SHUT_DOWN_MESSAGE,
+  type NodeId,
+  type ServiceId,
+} from '../../../src/base/swarm-model.js';
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
 import { nodeOf } from '../../control/orchestrate/objects.js';
 import { ClusterWorld } from './world.js';
@@ -14,6 +18,7 @@ import { ClusterWorld } from './world.js';
  *   level 7                        raises the feature level
  *   at 5 COMMAND                   schedules a command:
  *     lose a, return a             the node crashes, and recovers
+ *     restart a, shutdown a        only its agent is away until `cut` or `return`; it reports that its host shuts down
  *     cut a, leave a               the node is cut off until `return`; it leaves the swarm
  *     cluster shoal.replace-after=1m        sets labels; also an option of `service`
  *     drain a, pause a, activate a
@@ -133,7 +138,14 @@ class Scenario {
       world.commit(() => [{ kind: 'volume_pin', service: target, slot: Number(args[0]) }]);
     else if (verb === 'leave')
       world.commit(() => [{ kind: 'node_leave', nodeId: target as NodeId }]);
-    else if (verb === 'cut' && node !== undefined) {
+    else if (verb === 'restart' || verb === 'shutdown') {
+      const observation =
+        verb === 'restart'
+          ? ({ state: 'disconnected' } as const)
+          : ({ state: 'down', stateMessage: NODE_SHUT_DOWN_MESSAGE } as const);
+      if (verb === 'shutdown') node?.crash();
+      world.commit(() => [{ kind: 'node_observe', nodeId: target as NodeId, observation }]);
+    } else if (verb === 'cut' && node !== undefined) {
       node.isPartitioned = true;
       world.detect(node.id);
     } else if (verb === 'lose') {

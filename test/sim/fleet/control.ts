@@ -43,7 +43,11 @@ function specOf(index: number, forceUpdate = 0): ServiceSpec {
   const env = ['LOG_LEVEL=info', `RELEASE=${forceUpdate}`];
   return {
     name: `service${index}`,
-    labels: { 'com.docker.stack.namespace': `stack${Math.floor(index / SERVICES_PER_NETWORK)}` },
+    labels: {
+      'com.docker.stack.namespace': `stack${Math.floor(index / SERVICES_PER_NETWORK)}`,
+      // The scenarios measure the leader's pace, which the default wait would only delay.
+      'shoal.replace-after': '0',
+    },
     task: { container: { image: 'registry.example/team/app:1.0', env }, networks: [{ target }] },
     mode: { kind: 'replicated', replicas: REPLICAS },
     endpoint: { mode: 'vip', ports: index % PUBLISHING_EVERY === 0 ? [port] : [] },

@@ -22,6 +22,7 @@ import type {
 } from '../../../base/swarm-model.js';
 import type { GossipKeyText } from '../../wire/model.js';
 import type { AssignmentsChange, ClusterFacts, NodeEntry, TableChange } from '../wire/messages.js';
+import { restartGraceMsOf } from './liveness.js';
 import { type OwnAssignments, referencesOf } from './own-assignments.js';
 import type { Removal } from './removals.js';
 
@@ -77,11 +78,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     dataPathAddress: node.dataPathAddress,
     gossipAddress: node.gossipAddress,
     gossipPort: node.gossipPort,
-    restartGraceMs: readLabel(
-      'shoal.restart-grace',
-      node.spec.labels,
-      node.description.engineLabels,
-    ),
+    restartGraceMs: restartGraceMsOf(node),
     ...(isMetered(node.description.engineLabels) && { isMetered: true }),
     ...(levelOf(node.description) >= DATA_PROCESS_LEVEL && { hasDataProcess: true }),
   };

@@ -1,19 +1,24 @@
 import type { Core } from '../../../base/core.js';
+import { readLabel } from '../../../base/labels.js';
 import { heartbeatMsOf, isMetered } from '../../../base/link-profile.js';
 import type { NodeId, NodeObject } from '../../../base/swarm-model.js';
+import {
+  DEAD_PROBE_MS,
+  ELECTION_MS,
+  MOVE_MS_MAX,
+  reconnectMsMax,
+  SUSPECT_PROBE_MS,
+  silenceMsMax,
+} from './session-timers.js';
 
-/** State of a node according to gossip. `restarting`: its host is up, but its agent is not running. */
-export type MembershipState = 'alive' | 'suspect' | 'restarting' | 'dead' | 'left';
-
-/** Consecutive missed heartbeats after which a session times out, or a node without one is down. */
-const MISSED_HEARTBEATS_MAX = 3;
-/** Time to respond to a probe when gossip reports the node as dead. */
-const PROBE_MS_MAX = 1_000;
 /**
- * Time after which a suspected node without a session, or without a response on it, counts as down. Gossip
- * alone takes some seconds longer to declare it dead.
+ * State of a node according to gossip. `restarting`: its host is up, but its agent is not running. `stalled`: its host
+ * is up, and its agent runs but does not answer.
  */
-const SUSPECT_MS = 2_000;
+export type MembershipState = 'alive' | 'suspect' | 'restarting' | 'stalled' | 'dead' | 'left';
+
+/** Time for a manager that was without a quorum to hear of the nodes again. */
+const RESUME_MS = 5_000;
 /** Time for gossip to find a node again that was down and has opened a session. */
 const RETURN_MS = 10_000;
 /** Interval at which a report is repeated until the state shows it. */
@@ -21,6 +26,7 @@ const REPORT_RETRY_MS = 2_000;
 
 export type NodeRow = Pick<NodeObject, 'id' | 'state' | 'session'> & {
   readonly description?: Pick<NodeObject['description'], 'engineLabels'>;
+  readonly spec?: Pick<NodeObject['spec'], 'labels'>;
 };
 
 export type LivenessInput =
@@ -32,6 +38,7 @@ export type LivenessInput =
       readonly leading: boolean;
       readonly reachable: ReadonlySet<NodeId>;
     }
+  | { readonly kind: 'quorum'; readonly hasQuorum: boolean }
   /** A session with this manager. The node's row has its number, or will have it. */
   | { readonly kind: 'session_open'; readonly nodeId: NodeId; readonly number: number }
   | { readonly kind: 'session_close'; readonly nodeId: NodeId; readonly number: number }
@@ -91,13 +98,12 @@ interface MonitoredNode {
  * their manager; the leader also for nodes whose manager is unreachable. A report names the session it is
  * about, and the store ignores it once the node has a newer one, so managers cannot contradict each other.
  *
- * A session without messages for three heartbeats times out. A node without a session has as long to open
- * one with any manager, or less if gossip reports it as dead or suspects it for `SUSPECT_MS`. While a
- * session is open, gossip only triggers a probe: a TCP connection to a host without power stays open for
- * long, and gossip (UDP) may be blocked where TCP is not.
+ * A session without messages for three heartbeats times out. While a session is open, gossip only triggers a
+ * probe: a TCP connection to a host without power stays open for long, and gossip (UDP) may be blocked where TCP
+ * is not. A node without a session is down once gossip reports it as dead or suspects it for `SUSPECT_PROBE_MS`.
  *
- * A node whose agent is restarting is `disconnected`: it keeps its tasks and gets no new ones. Gossip limits
- * that time.
+ * While its host is up, such a node is only `disconnected`: it keeps its tasks for its restart grace, and gets no new
+ * ones. If its manager has failed, it always has the time that an agent needs to notice that and to move.
  *
  * Decisions are not stored here. A report is repeated until the state shows it, which makes up for lost
  * commands and leader changes.
@@ -109,6 +115,9 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   #reachable: ReadonlySet<NodeId> = new Set();
   #membership: ReadonlyMap<string, MembershipState> = new Map();
   #heartbeatMs: number;
+  #quorumLostMs: number | undefined;
+  /** No report is made before this time. */
+  #resumeAtMs = Number.NEGATIVE_INFINITY;
   #reports: LivenessReport[] = [];
   #closes: SessionClose[] = [];
   #probes: NodeId[] = [];
@@ -129,6 +138,9 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
         this.#isLeader = input.leading;
         this.#reachable = input.reachable;
         this.#evaluateAll(nowMs);
+        break;
+      case 'quorum':
+        this.#onQuorum(input.hasQuorum, nowMs);
         break;
       case 'session_open':
         this.#onOpen(input.nodeId, input.number, nowMs);
@@ -196,6 +208,18 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
       if (states.get(nodeId) !== before.get(nodeId)) this.#evaluate(nodeId, node, nowMs);
   }
 
+  /** A manager that is cut off misses all nodes. What it concludes meanwhile must not be committed when it is back. */
+  #onQuorum(hasQuorum: boolean, nowMs: number): void {
+    const lostMs = this.#quorumLostMs;
+    this.#quorumLostMs = hasQuorum ? undefined : (lostMs ?? nowMs);
+    if (hasQuorum && lostMs !== undefined && nowMs - lostMs > ELECTION_MS) {
+      this.#resumeAtMs = nowMs + RESUME_MS;
+      for (const node of this.#nodes.values())
+        if (node.lostSinceMs !== undefined) node.lostSinceMs = nowMs;
+    }
+    this.#evaluateAll(nowMs);
+  }
+
   #onOpen(nodeId: NodeId, number: number, nowMs: number): void {
     const node = this.#nodeOf(nodeId);
     if (node.local !== undefined && node.local.number > number) return;
@@ -243,12 +267,12 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
 
   #evaluate(nodeId: NodeId, node: MonitoredNode, nowMs: number): void {
     const { local } = node;
-    if (this.#membership.get(nodeId) !== 'suspect') node.suspectSinceMs = undefined;
-    else node.suspectSinceMs ??= nowMs;
-    if (this.#membership.get(nodeId) !== 'dead') node.returnedMs = undefined;
+    const member = this.#membership.get(nodeId);
+    if (member === 'suspect' || member === 'stalled') node.suspectSinceMs ??= nowMs;
+    else node.suspectSinceMs = undefined;
+    if (member !== 'dead') node.returnedMs = undefined;
     // After a refutation, a probe that is delayed by packet loss must not close the session.
-    if (local !== undefined && this.#membership.get(nodeId) === 'alive')
-      local.probeDeadlineMs = undefined;
+    if (local !== undefined && member === 'alive') local.probeDeadlineMs = undefined;
     if (local?.open === true) this.#evaluateSession(nodeId, node, local, nowMs);
     if (local?.open === true) {
       node.lostSinceMs = undefined;
@@ -260,7 +284,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   #evaluateSession(nodeId: NodeId, node: MonitoredNode, local: LocalSession, nowMs: number): void {
     const { row, suspectSinceMs } = node;
     const { number } = local;
-    const timeoutAtMs = local.receivedMs + this.#timeoutMs(row);
+    const timeoutAtMs = local.receivedMs + silenceMsMax(this.#heartbeatMsOf(row));
     if (numberOf(row) > number) {
       local.open = false;
       this.#closes.push({ nodeId, number, reason: 'moved' });
@@ -277,7 +301,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
         local.probeDeadlineMs === undefined &&
         (isSuspected || this.#isDead(nodeId, node, nowMs))
       ) {
-        local.probeDeadlineMs = nowMs + (isSuspected ? SUSPECT_MS : PROBE_MS_MAX);
+        local.probeDeadlineMs = nowMs + (isSuspected ? SUSPECT_PROBE_MS : DEAD_PROBE_MS);
         this.#probes.push(nodeId);
       }
       this.#wakeAt(Math.min(timeoutAtMs, local.probeDeadlineMs ?? timeoutAtMs));
@@ -311,27 +335,46 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     const { local } = node;
     const wasLocal = responsibility === 'own' && local?.number === ifSession;
     node.lostSinceMs ??= wasLocal && !node.wasRestarting ? local.receivedMs : nowMs;
-    const downAtMs = node.lostSinceMs + this.#timeoutMs(row);
+    const isStalled = this.#membership.get(nodeId) === 'stalled';
     // Ignore suspicions about sessions of other managers: after a start they may be out of date.
-    const suspectSinceMs = local?.number === ifSession ? node.suspectSinceMs : undefined;
-    const goneAtMs = (suspectSinceMs ?? Number.POSITIVE_INFINITY) + SUSPECT_MS;
+    const suspectSinceMs =
+      local?.number === ifSession && !isStalled ? node.suspectSinceMs : undefined;
+    const goneAtMs = (suspectSinceMs ?? Number.POSITIVE_INFINITY) + SUSPECT_PROBE_MS;
+    const silentAtMs = node.lostSinceMs + silenceMsMax(this.#heartbeatMsOf(row));
+    const downAtMs = node.lostSinceMs + this.#patienceMs(row, responsibility);
+    const hint = this.#gossipOf(row) === 'alive' ? BLOCKED : '';
+    const message = isStalled ? STALLED : TIMED_OUT[responsibility] + hint;
     if (this.#isDead(nodeId, node, nowMs) || nowMs >= goneAtMs)
       this.#report({ nodeId, state: 'down', message: GONE, ifSession }, node, nowMs);
     else if (nowMs >= downAtMs)
-      this.#report(
-        { nodeId, state: 'down', message: TIMED_OUT[responsibility] + this.#hint(row), ifSession },
-        node,
-        nowMs,
-      );
-    else this.#wakeAt(Math.min(downAtMs, goneAtMs));
+      this.#report({ nodeId, state: 'down', message, ifSession }, node, nowMs);
+    else {
+      this.#wakeAt(Math.min(downAtMs, goneAtMs));
+      if (isStalled || nowMs >= silentAtMs) this.#disconnect(row, node, message, nowMs);
+      else this.#wakeAt(silentAtMs);
+    }
+  }
+
+  /** Returns how long a node may be without a session, unless gossip reports it as failed. */
+  #patienceMs(row: NodeRow, responsibility: 'own' | 'orphan'): number {
+    const heartbeatMs = this.#heartbeatMsOf(row);
+    // It has no session to leave.
+    if (row.state === 'unknown') return Math.max(silenceMsMax(heartbeatMs), MOVE_MS_MAX);
+    if (this.#gossipOf(row) !== undefined)
+      return Math.max(reconnectMsMax(heartbeatMs), restartGraceMsOf(row));
+    return responsibility === 'own' ? silenceMsMax(heartbeatMs) : reconnectMsMax(heartbeatMs);
   }
 
   /** The time to open a session starts when the restart ends. */
   #onRestarting(row: NodeRow, node: MonitoredNode, nowMs: number): void {
     node.wasRestarting = true;
     node.lostSinceMs = undefined;
+    this.#disconnect(row, node, RESTARTING, nowMs);
+  }
+
+  #disconnect(row: NodeRow, node: MonitoredNode, message: string, nowMs: number): void {
     if (row.state === 'disconnected') return;
-    const report = { nodeId: row.id, message: RESTARTING, ifSession: numberOf(row) };
+    const report = { nodeId: row.id, message, ifSession: numberOf(row) };
     this.#report({ ...report, state: 'disconnected' }, node, nowMs);
   }
 
@@ -342,6 +385,11 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   }
 
   #report(report: LivenessReport, node: MonitoredNode, nowMs: number): void {
+    if (this.#quorumLostMs !== undefined) return;
+    if (nowMs < this.#resumeAtMs) {
+      this.#wakeAt(this.#resumeAtMs);
+      return;
+    }
     const dueMs = node.reportedMs === undefined ? nowMs : node.reportedMs + REPORT_RETRY_MS;
     if (nowMs >= dueMs) {
       node.reportedMs = nowMs;
@@ -360,17 +408,13 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     return state === 'dead' || state === 'left';
   }
 
-  /** Gossip does not poll a metered node, so `alive` says nothing about it. */
-  #hint({ id, description }: NodeRow): string {
-    const answers =
-      this.#membership.get(id) === 'alive' && !isMetered(description?.engineLabels ?? {});
-    return answers
-      ? '; the node answers gossip: check that it reaches the managers on their control port (2377/tcp by default)'
-      : '';
+  /** Gossip does not poll a metered node, so its state says nothing about it. */
+  #gossipOf({ id, description }: NodeRow): MembershipState | undefined {
+    return isMetered(description?.engineLabels ?? {}) ? undefined : this.#membership.get(id);
   }
 
-  #timeoutMs(row: NodeRow | undefined): number {
-    return MISSED_HEARTBEATS_MAX * heartbeatMsOf(row?.description?.engineLabels, this.#heartbeatMs);
+  #heartbeatMsOf(row: NodeRow | undefined): number {
+    return heartbeatMsOf(row?.description?.engineLabels, this.#heartbeatMs);
   }
 
   #wakeAt(deadlineMs: number): void {
@@ -379,11 +423,19 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   }
 }
 
+/** Time that a node keeps its tasks while its host is up and its agent has no session. */
+export function restartGraceMsOf({ spec, description }: NodeRow): number {
+  return readLabel('shoal.restart-grace', spec?.labels ?? {}, description?.engineLabels ?? {});
+}
+
 /** Number of the node's latest session; 0 if it never had one. */
 function numberOf(row: NodeRow | undefined): number {
   return row?.session?.number ?? 0;
 }
 
+const STALLED = 'the agent does not respond, but its host is up';
+const BLOCKED =
+  '; the node answers gossip: check that it reaches the managers on their control port (2377/tcp by default)';
 const RESTARTING = 'the agent is restarting';
 const GONE = 'no session, and gossip reports the node as failed';
 const TIMED_OUT = {

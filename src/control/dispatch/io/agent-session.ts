@@ -16,6 +16,7 @@ import {
   splitChange,
 } from '../core/assignments.js';
 import { NO_OWN_ASSIGNMENTS, type OwnAssignments } from '../core/own-assignments.js';
+import { QUERY_PROBE_MS } from '../core/session-timers.js';
 import type { AssignmentsChange, ManagerMessage } from '../wire/messages.js';
 
 /** Issuer of the certificate that authenticated the connection. */
@@ -25,8 +26,6 @@ export interface PeerFacts {
 
 const GOODBYE_MS_MAX = 2_000;
 const TIME_INTERVAL_MS = 300_000;
-/** Time for a live agent to respond to a probe. */
-const PROBE_MS_MAX = 2_000;
 const PROBE_POLL_MS = 50;
 
 /** Encoded shared assignments, for all agents that need them in full. */
@@ -122,7 +121,7 @@ export class AgentSession {
   async responds(): Promise<boolean> {
     const before = this.received;
     this.send({ kind: 'probe' });
-    for (let waitedMs = 0; waitedMs < PROBE_MS_MAX; waitedMs += PROBE_POLL_MS) {
+    for (let waitedMs = 0; waitedMs < QUERY_PROBE_MS; waitedMs += PROBE_POLL_MS) {
       await delay(PROBE_POLL_MS);
       if (this.channel.closed) return false;
       if (this.received > before) return true;

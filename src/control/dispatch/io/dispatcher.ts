@@ -4,12 +4,13 @@ import { CoreDriver } from '../../../base/io/driver.js';
 import { heartbeatMsOf } from '../../../base/link-profile.js';
 import type { Logger } from '../../../base/logger.js';
 import type { ServiceObject, TaskObject } from '../../../base/service-model.js';
-import type {
-  AttachmentId,
-  NodeId,
-  NodeObject,
-  NodeSession,
-  ServiceId,
+import {
+  type AttachmentId,
+  NODE_SHUT_DOWN_MESSAGE,
+  type NodeId,
+  type NodeObject,
+  type NodeSession,
+  type ServiceId,
 } from '../../../base/swarm-model.js';
 import { Channel } from '../../transport/channel.js';
 import type { CertificateRow } from '../../wire/certificate-model.js';
@@ -39,6 +40,7 @@ import {
   projectOwn,
 } from '../core/own-assignments.js';
 import { Removals } from '../core/removals.js';
+import { CATCH_UP_MS_MAX, PROVISIONAL_AFTER_MS } from '../core/session-timers.js';
 import {
   type AgentMessage,
   type GoodbyeReason,
@@ -50,10 +52,6 @@ import { AgentSession, type PeerFacts, SharedChange } from './agent-session.js';
 const HELLO_MS_MAX = 5_000;
 /** Unanswered requests per agent; the session is closed beyond it. */
 const REQUESTS_MAX = 256;
-/** Time for this manager to catch up with the state of a connecting agent. */
-const BEHIND_MS_MAX = 2_000;
-/** Time to register a session with the leader before it opens provisionally, as stale. */
-const PROVISIONAL_AFTER_MS = 1_000;
 const REGISTER_RETRY_MS = 1_000;
 /** Each report of gossip costs a pass over all members, so the next one waits: up to 50 ms among 1,000 members. */
 const MEMBERS_PER_DELAY_MS = 20;
@@ -218,6 +216,7 @@ export class Dispatcher {
     const stale = this.#backend.stale?.() === true;
     if (stale === this.#stale || this.#closed) return;
     this.#stale = stale;
+    this.#liveness.input({ kind: 'quorum', hasQuorum: !stale });
     for (const session of this.#sessions.values())
       session.send({ kind: 'heartbeat', ...this.#heartbeatOf(session) });
   }
@@ -378,7 +377,11 @@ export class Dispatcher {
     if (asker.requests++ > 0) return this.#refuse(asker);
     const session = this.#sessions.get(asker.nodeId);
     const isLive = session !== undefined && (await session.responds());
-    asker.send({ kind: 'session_state', ...(isLive && { address: session.remoteAddress }) });
+    // A manager's own agent connects from the loopback address.
+    const isLocal = asker.nodeId === this.#backend.self;
+    const address =
+      (isLocal && this.#backend.node(asker.nodeId)?.address) || session?.remoteAddress;
+    asker.send({ kind: 'session_state', ...(isLive && address !== undefined && { address }) });
     asker.channel.end();
   }
 
@@ -444,7 +447,7 @@ export class Dispatcher {
   }
 
   async #isCurrent(): Promise<boolean> {
-    const late = delay(BEHIND_MS_MAX, false, { ref: false });
+    const late = delay(CATCH_UP_MS_MAX, false, { ref: false });
     const current = (this.#backend.current?.() ?? Promise.resolve()).then(
       () => true,
       () => false,
@@ -462,7 +465,7 @@ export class Dispatcher {
     return Math.max(registered, this.#sessions.get(nodeId)?.number ?? 0);
   }
 
-  /** Waits up to `BEHIND_MS_MAX` until the local state is not older than the agent's. */
+  /** Waits up to `CATCH_UP_MS_MAX` until the local state is not older than the agent's. */
   #waitForVersion(era: number, version: number): Promise<boolean> {
     const isReached = () => {
       const source = this.#backend.source();
@@ -479,7 +482,7 @@ export class Dispatcher {
       const check = () => {
         if (this.#closed || isReached()) settle(!this.#closed);
       };
-      const timer = setTimeout(() => settle(false), BEHIND_MS_MAX);
+      const timer = setTimeout(() => settle(false), CATCH_UP_MS_MAX);
       this.#waiters.add(check);
     });
   }
@@ -580,7 +583,8 @@ export class Dispatcher {
     else {
       // First, or the open session would contradict the new state `down`.
       this.#liveness.input({ kind: 'session_close', nodeId, number });
-      await this.#backend.leave(nodeId);
+      if (message.kind === 'leave') await this.#backend.leave(nodeId);
+      else await this.#backend.setState(nodeId, 'down', NODE_SHUT_DOWN_MESSAGE, number);
     }
     return undefined;
   }

@@ -1,12 +1,12 @@
 import { ask, connectTls } from '../../transport/connect.js';
 import type { ControlAddress } from '../../wire/model.js';
 import { ALPN_DISPATCH } from '../../wire/protocol.js';
+import { QUERY_MS_MAX } from '../core/session-timers.js';
 import { type AgentMessage, parseManagerMessage } from '../wire/messages.js';
 import type { SessionCredentials } from './session.js';
 
 /** Delays the start of a node that boots while it is cut off. */
 const CONNECT_MS_MAX = 2_000;
-const ANSWER_MS_MAX = 5_000;
 
 /**
  * Asks all managers whether this node has a live session. Call while this agent has none.
@@ -22,7 +22,7 @@ export async function findOtherAgent(
   const replies = await Promise.all(
     managers.map((remote) =>
       connectTls({ remote, ...options })
-        .then((socket) => ask(socket, query, ANSWER_MS_MAX))
+        .then((socket) => ask(socket, query, QUERY_MS_MAX))
         .then(parseManagerMessage, () => undefined),
     ),
   );

@@ -20,6 +20,17 @@ import type { TaskReport } from '../../wire/task-model.js';
 import { type AssignmentTables, applyChange } from '../core/assignments.js';
 import { ManagerChoice } from '../core/manager-choice.js';
 import {
+  DEAD_PROBE_MS,
+  MOVE_CONNECT_MS_MAX,
+  MOVE_JITTER_MS,
+  RESPONSE_MS_MAX,
+  STALE_BEAT_MS,
+  STALE_FIRST_MS,
+  silenceMsMax,
+  staleMsMax,
+  WELCOME_MS_MAX,
+} from '../core/session-timers.js';
+import {
   type AgentMessage,
   type GoodbyeReason,
   type ManagerMessage,
@@ -30,35 +41,18 @@ import { ManagerClock } from './manager-clock.js';
 import { TaskReports } from './task-reports.js';
 
 const CONNECT_MS_MAX = 5_000;
-/** Shorter connect timeout while there are other managers to try. */
-const FIRST_CONNECT_MS_MAX = 2_000;
-const WELCOME_MS_MAX = 5_000;
 const RETRY_FIRST_MS = 100;
 const RETRY_MAX_MS = 2_000;
-/** Spreads the reconnects of all agents of a manager that stopped. */
-const MOVE_JITTER_MS = 200;
 /** After a shorter session the next attempt uses the backoff. */
 const SHORT_SESSION_MS = 1_000;
 /** Time to look for a manager whose state is not older than the saved assignments. */
 const BEHIND_MS_MAX = 30_000;
-/**
- * Time after which a manager without quorum is left for another. Longer than an election, shorter
- * than the three heartbeats after which the other managers report the node as down.
- */
-const STALE_FIRST_MS = 3_000;
-/** Heartbeat interval towards a manager without quorum. */
-const STALE_BEAT_MS = 1_000;
-/** `STALE_FIRST_MS` doubles up to this with each round in which no manager had a quorum. */
-const STALE_MAX_MS = 240_000;
 /** Pause after another agent with this node's identity took over the session. */
 const REPLACED_RETRY_MS = 10_000;
 const REQUEST_MS_MAX = 10_000;
 /** Unanswered requests; further ones are rejected. */
 const REQUESTS_MAX = 256;
-const MISSED_HEARTBEATS_MAX = 3;
 const DEFAULT_HEARTBEAT_MS = 5_000;
-/** Time for the manager to respond to any message, however long the heartbeat interval is. */
-const RESPONSE_MS_MAX = 30_000;
 /** The longest pause between attempts as a share of the heartbeat interval, which is long on a metered link. */
 const RETRY_SHARE = 0.15;
 
@@ -98,7 +92,7 @@ export type SessionEnd = 'removed' | 'left' | 'closed';
 type Request =
   | { readonly kind: 'attach'; readonly wish: AttachRequest }
   | { readonly kind: 'detach'; readonly id: AttachmentId }
-  | { readonly kind: 'leave' }
+  | { readonly kind: 'leave' | 'shutdown' }
   | { readonly kind: 'status'; readonly reports: readonly TaskReport[] };
 
 interface Pending {
@@ -264,6 +258,14 @@ export class Session {
     if (address === this.#remoteAddress) this.#channel?.destroy();
   }
 
+  /** Leaves a manager at this address unless it responds at once. Gossip may be blocked where the session is not. */
+  probe(address: string): void {
+    if (address !== this.#remoteAddress || !this.#isOpen) return;
+    this.#clearResponseTimer();
+    this.#awaitResponse(DEAD_PROBE_MS);
+    this.#send({ kind: 'heartbeat' });
+  }
+
   /** @throws SwarmError a refusal, or `SWARM_NO_MANAGER` after the timeout. */
   async attach(request: AttachRequest, timeoutMs = REQUEST_MS_MAX): Promise<KeyedAttachment> {
     const attachment = await this.#request({ kind: 'attach', wish: request }, timeoutMs);
@@ -297,6 +299,11 @@ export class Session {
     } finally {
       await this.#finish('left');
     }
+  }
+
+  /** Reports that the host shuts down, and has stopped its tasks. @throws SwarmError as `attach`. */
+  async reportShutdown(timeoutMs: number): Promise<void> {
+    await this.#request({ kind: 'shutdown' }, timeoutMs);
   }
 
   /** Resolves to true when the present assignments, or later ones, are on disk; to false if they cannot be written. */
@@ -358,7 +365,7 @@ export class Session {
         this.#logFailure(undefined, new Error('no manager is known'));
       this.#choice.startRound();
       if (this.#leftStale)
-        this.#stalePatienceMs = Math.min(STALE_MAX_MS, this.#stalePatienceMs * 2);
+        this.#stalePatienceMs = Math.min(staleMsMax(this.#heartbeatMs), this.#stalePatienceMs * 2);
       this.#leftStale = false;
       this.#failedRounds += 1;
       const slowMs = Math.min(
@@ -375,7 +382,7 @@ export class Session {
         remote,
         alpn: ALPN_DISPATCH,
         ...credentials,
-        timeoutMs: isOnly ? CONNECT_MS_MAX : FIRST_CONNECT_MS_MAX,
+        timeoutMs: isOnly ? CONNECT_MS_MAX : MOVE_CONNECT_MS_MAX,
         signal: this.#cancel.signal,
       });
       if ((await this.#config.renewedFor?.(socket, remote)) === true) {
@@ -481,7 +488,11 @@ export class Session {
   #send(message: AgentMessage): void {
     this.#channel?.send(message);
     if (this.#heartbeatMs > RESPONSE_MS_MAX && message.kind !== 'registration')
-      this.#responseTimer ??= setTimeout(() => this.#timeOut(), RESPONSE_MS_MAX).unref();
+      this.#awaitResponse(RESPONSE_MS_MAX);
+  }
+
+  #awaitResponse(limitMs: number): void {
+    this.#responseTimer ??= setTimeout(() => this.#timeOut(), limitMs).unref();
   }
 
   #onMessage(value: unknown): void {
@@ -558,8 +569,8 @@ export class Session {
 
   /** Sends heartbeats; closes the connection if nothing arrives or the manager has no quorum for too long. */
   #beat(): void {
-    const idleMs = performance.now() - this.#receivedAtMs;
-    if (idleMs > MISSED_HEARTBEATS_MAX * this.#heartbeatMs) {
+    const leftMs = this.#receivedAtMs + silenceMsMax(this.#heartbeatMs) - performance.now();
+    if (leftMs <= 0) {
       this.#timeOut();
       return;
     }
@@ -568,7 +579,7 @@ export class Session {
       return;
     }
     this.#send({ kind: 'heartbeat' });
-    const waitMs = this.#heartbeatMs * (0.75 + this.#prng.nextFloat() / 4);
+    const waitMs = Math.min(leftMs, this.#heartbeatMs * (0.75 + this.#prng.nextFloat() / 4));
     this.#timer = setTimeout(
       () => this.#beat(),
       this.#isStale ? Math.min(waitMs, STALE_BEAT_MS) : waitMs,

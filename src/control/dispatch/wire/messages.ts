@@ -156,7 +156,9 @@ export type AgentMessage =
   | { readonly kind: 'registration'; readonly registration: NodeRegistration }
   | { readonly kind: 'attach'; readonly request: number; readonly wish: AttachRequest }
   | { readonly kind: 'detach'; readonly request: number; readonly id: AttachmentId }
-  | { readonly kind: 'leave'; readonly request: number };
+  | { readonly kind: 'leave'; readonly request: number }
+  /** The host shuts down, and has stopped its tasks. */
+  | { readonly kind: 'shutdown'; readonly request: number };
 
 export interface Heartbeat {
   readonly heartbeatMs: number;
@@ -234,6 +236,7 @@ const agentMessageSchema: z.ZodType<AgentMessage> = z.discriminatedUnion('kind',
   }),
   z.object({ kind: z.literal('detach'), request: requestSchema, id: attachmentIdSchema }),
   z.object({ kind: z.literal('leave'), request: requestSchema }),
+  z.object({ kind: z.literal('shutdown'), request: requestSchema }),
 ]);
 
 const attachmentSchema: z.ZodType<KeyedAttachment> = z.object({

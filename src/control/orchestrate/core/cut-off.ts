@@ -1,13 +1,25 @@
 import { readLabel } from '../../../base/labels.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../base/service-model.js';
-import { NODE_LEFT_MESSAGE, type NodeObject } from '../../../base/swarm-model.js';
+import {
+  NODE_LEFT_MESSAGE,
+  NODE_SHUT_DOWN_MESSAGE,
+  type NodeObject,
+} from '../../../base/swarm-model.js';
 import type { Draft } from './draft.js';
 import { isAllowed, Outdated } from './outdated.js';
 import { shouldRestart } from './restart.js';
-import { isDown, isFinished, isInvalid, isWanted, keyOf, slotRows } from './task-state.js';
+import {
+  isDown,
+  isFinished,
+  isInvalid,
+  isOfIteration,
+  isWanted,
+  keyOf,
+  slotRows,
+} from './task-state.js';
 
 // A node that is down may only be cut off, and still serve its site. A desired state cannot be taken back, so its
-// tasks are stopped only when their replacements start.
+// tasks are stopped only when their replacements start, and a running job not even then.
 
 /** Time for a returning node to report tasks that have ended. */
 const REPORT_MS = 5_000;
@@ -23,9 +35,11 @@ export function settleCutOff(draft: Draft): void {
     if (!isCutOff(draft, task)) continue;
     // No other node can take over the task of a global service, or a pinned one.
     const isBound = draft.isPinned || (mode.kind === 'global' && task.status.state === 'running');
-    const sinceMs = (task.nodeId && draft.scope.downAtMs.get(task.nodeId)) ?? draft.nowMs;
-    if (isBound || waitsUntil(draft, sinceMs + delayMs)) draft.kept.add(task.id);
+    const sinceMs = (task.nodeId && draft.scope.awayAtMs.get(task.nodeId)) ?? draft.nowMs;
+    const mayRun = draft.nodeOf(task)?.stateMessage !== NODE_SHUT_DOWN_MESSAGE;
+    if (isBound || (mayRun && waitsUntil(draft, sinceMs + delayMs))) draft.kept.add(task.id);
   }
+  if (draft.isJob) for (const rows of slotRows(draft).values()) settleJobSlot(draft, rows);
   if (mode.kind !== 'replicated') return;
   const keepsOriginal = readLabel('shoal.on-return', labels, clusterLabels) === 'keep-original';
   const outdated = new Outdated(draft);
@@ -52,9 +66,50 @@ function settleSlot(
   if (!isAway && (isInvalid(node) || draft.isNoncompliant(original))) return;
   const isTakenOver = hasStarted(replacement) && !keepsOriginal;
   if (isTakenOver || (isAway && outdated.has(original))) draft.desire(original, 'shutdown');
-  else if (isAway || (!outdated.has(original) && isReporting(draft, node)))
+  else if (isAway || (!outdated.has(original) && awaitsReport(draft, node, replacement)))
     draft.setStandby(original);
   else withdraw(draft, rows.slice(rows.indexOf(original) + 1));
+}
+
+/** A task that the managers gave up with its node counts as failed while that is down, and may still complete. */
+function settleJobSlot(draft: Draft, all: readonly TaskObject[]): void {
+  if (draft.service.job?.schedule?.isRunning === false) {
+    for (const task of all)
+      if (hasStarted(task) && !mayOutliveRun(draft, task)) draft.desire(task, 'shutdown');
+    return;
+  }
+  const rows = all.filter((task) => isOfIteration(draft, task));
+  const [original, ...later] = rows.filter(isWanted);
+  const hasReturned = original !== undefined && !isInvalid(draft.nodeOf(original));
+  if (hasReturned && (original.status.state === 'complete' || hasStarted(original)))
+    withdraw(draft, later.filter(isUnstarted));
+  const lost = rows.filter(
+    (task) => isCutOff(draft, task) && !draft.kept.has(task.id) && hasStarted(task),
+  );
+  for (const task of lost) draft.setStandby(task);
+  const newest = rows.at(-1);
+  // No other node can take over the task of a global job.
+  if (newest === undefined || newest.slot === 0) return;
+  const isVacant = rows.every((task) => !isWanted(task) || lost.includes(task));
+  if (isVacant && lost.includes(newest) && shouldRestart(draft, newest, rows))
+    draft.create({ slot: newest.slot, desiredState: 'ready', startsAtMs: draft.nowMs });
+}
+
+/** Returns whether a task goes on although its run has ended, which it has only if the task was given up with its node. */
+export function mayOutliveRun(draft: Draft, task: TaskObject): boolean {
+  const isReplaced =
+    !isOfIteration(draft, task) &&
+    readLabel('shoal.schedule.overlap', draft.service.spec.labels) === 'replace';
+  const mayStay =
+    isCutOff(draft, task) || !(isInvalid(draft.nodeOf(task)) || draft.isNoncompliant(task));
+  return draft.isScheduled && hasStarted(task) && !isReplaced && mayStay;
+}
+
+/** Returns whether such a task is known to run, because its node is back. The next run must not overlap it. */
+export function hasReturnedTask(draft: Draft): boolean {
+  return [...draft.tasks.values()].some(
+    (task) => isWanted(task) && hasStarted(task) && !isDown(draft.nodeOf(task)),
+  );
 }
 
 function replace(draft: Draft, task: TaskObject, rows: readonly TaskObject[]): void {
@@ -95,9 +150,22 @@ function isCutOff(draft: Draft, task: TaskObject): boolean {
   return !isGivenUp && !draft.isNoncompliant(task) && isAllowed(draft, node);
 }
 
-function isReporting(draft: Draft, node: NodeObject | undefined): boolean {
+/**
+ * Returns whether the choice waits for a node that has just returned, whose task may have ended. A replacement that is
+ * on its way to a start cannot wait: it would win by starting.
+ */
+function awaitsReport(
+  draft: Draft,
+  node: NodeObject | undefined,
+  replacement: TaskObject,
+): boolean {
+  if (replacement.nodeId !== undefined && !hasStarted(replacement)) return false;
   const atMs = node && draft.scope.returnedAtMs.get(node.id);
   return atMs !== undefined && waitsUntil(draft, atMs + REPORT_MS);
+}
+
+function isUnstarted({ status: { state } }: TaskObject): boolean {
+  return compareTaskStates(state, 'starting') < 0;
 }
 
 function hasStarted({ status: { state } }: TaskObject): boolean {

@@ -20,8 +20,8 @@ export interface DraftScope {
   readonly newTaskId: () => TaskId;
   /** When this leader first saw a task with a delayed start. */
   readonly firstSeenMs: (task: TaskObject) => number;
-  /** Since when nodes have been down. */
-  readonly downAtMs: ReadonlyMap<NodeId, number>;
+  /** Since when nodes have been down, or disconnected before that. */
+  readonly awayAtMs: ReadonlyMap<NodeId, number>;
   /** When nodes that were down under this leader returned. */
   readonly returnedAtMs: ReadonlyMap<NodeId, number>;
   /** Tasks rejected by the constraint enforcer. */
@@ -161,7 +161,7 @@ export class Draft {
   setStandby(task: TaskObject): void {
     const stopped = { ...task, desiredState: 'shutdown' as const };
     this.kept.delete(task.id);
-    this.standby.set(task.slot, stopped);
+    this.standby.set(task.slot || (task.nodeId ?? 0), stopped);
     this.#set(task, stopped);
   }
 

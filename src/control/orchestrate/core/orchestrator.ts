@@ -102,10 +102,12 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #pending = new Set<TaskId>();
   readonly #wakes = new Map<ServiceId, number>();
   readonly #firstSeenMs = new Map<TaskId, number>();
-  readonly #downAtMs = new Map<NodeId, number>();
+  readonly #awayAtMs = new Map<NodeId, number>();
   readonly #returnedAtMs = new Map<NodeId, number>();
   /** Services that had standby tasks in their last pass. */
   readonly #withStandby = new Set<ServiceId>();
+  /** These keep tasks on nodes that are down. Their waits end together, so they are paced then too. */
+  readonly #withKept = new Set<ServiceId>();
   /** Services with refused commands, and the reason. */
   readonly #refused = new Map<ServiceId, { readonly untilMs: number; readonly reason: string }>();
   readonly #stats = { passes: 0, commands: 0, refused: 0 };
@@ -120,8 +122,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     this.#view = view;
     for (const node of view.nodes()) {
       this.#loads.setNode(node.id, node);
-      // The last change of a node that is down is usually that of its state.
-      if (node.state === 'down') this.#downAtMs.set(node.id, Math.min(node.updatedAtMs, nowMs));
+      // The last change of a node that is away is usually that of its state.
+      if (isAway(node)) this.#awayAtMs.set(node.id, Math.min(node.updatedAtMs, nowMs));
     }
     for (const task of view.tasks()) {
       this.#loads.change(undefined, task, nowMs);
@@ -202,7 +204,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     const id = (after ?? before)?.id;
     if (id === undefined) return;
     this.#loads.setNode(id, after);
-    this.#trackNode(id, after, nowMs);
+    this.#trackNode(id, before, after, nowMs);
     const isSameHost = before !== undefined && after !== undefined && isEquivalent(before, after);
     if (isSameHost && before.state === after.state && before.stateMessage === after.stateMessage)
       return;
@@ -224,10 +226,16 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     else this.#global.delete(id);
   }
 
-  #trackNode(id: NodeId, node: NodeObject | undefined, nowMs: number): void {
-    if (node?.state === 'down') this.#downAtMs.set(id, this.#downAtMs.get(id) ?? nowMs);
-    else if (this.#downAtMs.delete(id)) this.#returnedAtMs.set(id, nowMs);
-    if (isDown(node)) this.#returnedAtMs.delete(id);
+  #trackNode(
+    id: NodeId,
+    before: NodeObject | undefined,
+    after: NodeObject | undefined,
+    nowMs: number,
+  ): void {
+    if (isAway(after)) this.#awayAtMs.set(id, this.#awayAtMs.get(id) ?? nowMs);
+    else this.#awayAtMs.delete(id);
+    if (isDown(after)) this.#returnedAtMs.delete(id);
+    else if (before?.state === 'down') this.#returnedAtMs.set(id, nowMs);
   }
 
   #onTask(before: TaskObject | undefined, after: TaskObject | undefined, nowMs: number): void {
@@ -310,7 +318,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     for (const [id, atMs] of this.#wakes)
       if (atMs <= nowMs) {
         this.#wakes.delete(id);
-        this.#dirty.add(id);
+        if (!this.#withKept.has(id)) this.#dirty.add(id);
+        else {
+          this.#affected.add(id);
+          this.#passAtMs = nowMs;
+        }
       }
     const isDue = this.#passAtMs !== undefined && this.#passAtMs <= nowMs;
     if (!isDue && this.#dirty.size === 0) return;
@@ -323,7 +335,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         wallMs: this.#config.wallMs?.() ?? nowMs,
         newTaskId: this.#config.newTaskId,
         firstSeenMs: (task) => this.#firstSeenMs.get(task.id) ?? nowMs,
-        downAtMs: this.#downAtMs,
+        awayAtMs: this.#awayAtMs,
         returnedAtMs: this.#returnedAtMs,
         noncompliant: this.#findNoncompliant(),
         budget: { left: TASKS_PER_PASS_MAX },
@@ -373,11 +385,13 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     this.#affected.delete(id);
     this.#wakes.delete(id);
     this.#withStandby.delete(id);
+    this.#withKept.delete(id);
     if ((this.#refused.get(id)?.untilMs ?? 0) <= nowMs) this.#refused.delete(id);
     const draft = pass.draft(id);
     if (draft === undefined) return undefined;
     reconcile(draft);
     if (draft.standby.size > 0) this.#withStandby.add(id);
+    if (draft.kept.size > 0) this.#withKept.add(id);
     return draft;
   }
 
@@ -581,6 +595,9 @@ function inSchedulingOrder(drafts: Iterable<Draft>): Draft[] {
     .sort((a, b) => a.rank - b.rank)
     .map(({ draft }) => draft);
 }
+
+const isAway = (node: NodeObject | undefined) =>
+  node?.state === 'down' || node?.state === 'disconnected';
 
 /** Compares the fields that matter for reconciliation, except for the state. */
 function isEquivalent(a: NodeObject, b: NodeObject): boolean {

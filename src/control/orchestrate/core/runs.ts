@@ -3,6 +3,7 @@ import { findLastDueMs, findNextDueMs } from '../../../base/cron.js';
 import { readCalendar } from '../../../base/job-schedule.js';
 import { readLabel } from '../../../base/labels.js';
 import { isTerminal, type JobSchedule, type TaskObject } from '../../../base/service-model.js';
+import { hasReturnedTask } from './cut-off.js';
 import { lacksDevices } from './devices.js';
 import type { Draft } from './draft.js';
 import { isAllowed } from './outdated.js';
@@ -26,7 +27,7 @@ export function reconcileRuns(draft: Draft, schedule: JobSchedule, reconcileJob:
       return;
     }
   }
-  handleDueTime(draft, schedule);
+  handleDueTime(draft, { ...schedule, isRunning: schedule.isRunning || hasReturnedTask(draft) });
 }
 
 function handleDueTime(draft: Draft, { handledMs, isRunning }: JobSchedule): void {

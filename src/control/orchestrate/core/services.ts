@@ -1,5 +1,6 @@
 import { isTerminal, type TaskObject } from '../../../base/service-model.js';
 import type { NodeId, TaskId } from '../../../base/swarm-model.js';
+import { mayOutliveRun } from './cut-off.js';
 import { offersDevices } from './devices.js';
 import type { Draft } from './draft.js';
 import { isAllowed } from './outdated.js';
@@ -156,7 +157,11 @@ export function reconcileGlobalJob(draft: Draft): void {
 /** Stops tasks of previous job iterations; ended tasks remain as history. */
 function stopPreviousIterations(draft: Draft): void {
   for (const task of [...draft.tasks.values()])
-    if (!isOfIteration(draft, task) && !isTerminal(task.status.state))
+    if (
+      !isOfIteration(draft, task) &&
+      !isTerminal(task.status.state) &&
+      !mayOutliveRun(draft, task)
+    )
       draft.desire(task, draft.isScheduled ? 'shutdown' : 'remove');
 }
 
