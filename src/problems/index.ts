@@ -17,6 +17,7 @@ export {
   judgeHealth,
 } from './core/overview.js';
 export { findProblems, type Sightings } from './core/problems.js';
+export { distinguishTwins } from './core/twins.js';
 export {
   counted,
   countProblems,

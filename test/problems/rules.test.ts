@@ -5,6 +5,7 @@ import { packageRoot } from '../../src/base/io/package-root.js';
 import type { ServiceObject, TaskObject } from '../../src/base/service-model.js';
 import {
   buildOverview,
+  distinguishTwins,
   type Facts,
   findProblems,
   judgeHealth,
@@ -517,4 +518,29 @@ t.test('a large swarm gives a short list', async (t) => {
   t.equal(judgeHealth(buildOverview(facts, find(facts))), 'failing');
   const overview = buildOverview(facts, []);
   t.equal(overview.services.filter(({ running }) => running === 1).length, 100);
+});
+
+t.test('nodes with the same host name are told apart', async (t) => {
+  const factsWith = (twin: Partial<Facts['self']>) => {
+    const facts = makeFacts({ 4: { ...down(5), name: 'node1', ...twin } });
+    return { ...facts, nodes: distinguishTwins(facts.nodes, facts.self.id) };
+  };
+  t.strictSame(brief(factsWith({})), ['failure node_unreachable node1 (n4)'], 'on another host');
+  const reinstalled = factsWith({ address: '192.0.2.1', state: 'disconnected' });
+  t.match(find(reinstalled), [
+    {
+      ...{ severity: 'warning', code: 'node_unreachable', nodes: ['node1 (n4)'] },
+      remedy: "run 'shoal node rm --force n4'",
+    },
+  ]);
+  const { nodes, node } = buildOverview(reinstalled, []);
+  t.strictSame(
+    nodes.filter(({ name }) => name === node).map(({ id }) => id),
+    ['n1'],
+  );
+  const both = distinguishTwins(makeFacts({ 3: { name: 'node2' } }, {}, 3).nodes, 'n1');
+  t.strictSame(
+    both.map(({ name }) => name),
+    ['node1', 'node2 (n2)', 'node2 (n3)'],
+  );
 });

@@ -7,6 +7,7 @@ import { NODE_LEFT_MESSAGE, type NodeState } from '../../base/swarm-model.js';
 import type { NodeEntry } from '../../control/index.js';
 import type { Member } from '../../gossip/index.js';
 import type { Facts, Labelled, NodeFacts, NodeReport, ServiceFacts } from '../../problems/index.js';
+import { distinguishTwins } from '../../problems/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { checkPolicies, findUnprotected } from './flow-report.js';
 import { gatherHttp } from './http-facts.js';
@@ -83,11 +84,12 @@ async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Fa
   answers.set(identity.nodeId, { answer: 'full', report: own, ageMs: 0 });
   const atMs = Date.now();
   const history = readHistory(swarm);
-  const nodes = swarm.assignments.nodes.map((entry) => ({
+  const described = swarm.assignments.nodes.map((entry) => ({
     ...describeNode(swarm, entry, members.get(entry.id), answers.get(entry.id), atMs),
     awaySinceMs: toUnixMs(swarm.timeline.awaySinceMs(entry.id)) ?? history.awayAtMs.get(entry.id),
     isForwarding: forwarding.has(entry.id),
   }));
+  const nodes = distinguishTwins(described, identity.nodeId);
   const self = nodes.find(({ id }) => id === identity.nodeId) ?? {
     // The managers have removed this node.
     ...{ id: identity.nodeId, name: gathering.sources.config.hostname, address: '' },

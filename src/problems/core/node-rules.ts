@@ -26,7 +26,8 @@ const SILENT_MS = 10_000;
 const CUTS_OFF = { loss: 0.3, delay: 500 };
 
 const isManager = ({ role }: NodeFacts) => role !== 'worker';
-const isLost = (node: NodeFacts) => isAway(node) && node.state === 'down' && !node.isForwarding;
+const isLost = (node: NodeFacts) =>
+  node.isSuperseded === true || (isAway(node) && node.state === 'down' && !node.isForwarding);
 const hasLostAgent = (node: NodeFacts) => isAway(node) && !isLost(node);
 const conditions = (kind: 'lost' | 'node' | 'disk' | 'clock', nodes: readonly NodeFacts[]) =>
   nodes.map(({ id }): Condition => `${kind} ${id}`);
@@ -134,7 +135,7 @@ export const noManager: Rule = (scene) => {
   ];
 };
 
-/** Groups the lost nodes by when they were lost. Those that have left or were drained each stand alone. */
+/** Groups the lost nodes by when they were lost. Those that have left, were superseded or were drained each stand alone. */
 function groupLost({ nodes }: Scene): NodeFacts[][] {
   const lost = nodes.filter(isLost).sort((a, b) => (a.awaySinceMs ?? 0) - (b.awaySinceMs ?? 0));
   const groups: NodeFacts[][] = [];
@@ -147,7 +148,8 @@ function groupLost({ nodes }: Scene): NodeFacts[][] {
   return [...groups, ...lost.filter(isRetired).map((node) => [node])];
 }
 
-const isRetired = ({ hasLeft, availability }: NodeFacts) => hasLeft || availability === 'drain';
+const isRetired = ({ hasLeft, isSuperseded, availability }: NodeFacts) =>
+  hasLeft || isSuperseded || availability === 'drain';
 
 const aboutAway = (nodes: readonly NodeFacts[]) => ({
   nodes,
@@ -178,18 +180,22 @@ export const unreachableNodes: Rule = (scene) =>
   groupLost(scene).flatMap(([node, other]): Symptom[] => {
     if (node === undefined || other !== undefined) return [];
     const [name, word] = [node.name, shellName(node)];
+    const force = node.state === 'down' ? '' : '--force ';
+    const fate = node.isSuperseded
+      ? 'is an earlier node of a host that has joined again'
+      : node.hasLeft && 'has left the swarm';
     const demote = isManager(node) ? `shoal node demote ${word} && ` : '';
     const away = scene.hasEncryption ? scene.nodes.filter(hasLostAgent) : [];
     const caution = away.length > 0 ? `start the agent on ${listNodes(away)} and then ` : '';
-    const remove = `${caution}run '${demote}shoal node rm ${word}'${scene.scope === 'swarm' ? '' : ' on a manager'}`;
+    const remove = `${caution}run '${demote}shoal node rm ${force}${word}'${scene.scope === 'swarm' ? '' : ' on a manager'}`;
     return [
       {
         ...aboutAway([node]),
         severity: isRetired(node) ? 'warning' : 'failure',
         object: { kind: 'node', name },
-        summary: `${name} ${node.hasLeft ? 'has left the swarm' : 'is down or cut off'}`,
+        summary: `${name} ${fate || 'is down or cut off'}`,
         evidence: describeMargin(scene, [node]),
-        remedy: node.hasLeft
+        remedy: fate
           ? remove
           : `start or reconnect ${name} (${node.address}); if it is gone for good, ${remove}`,
       },
