@@ -1,4 +1,5 @@
 import { flows } from './flows.js';
+import { hiccups } from './hiccups.js';
 import { hostile } from './hostile.js';
 import { ingress } from './ingress.js';
 import { managers } from './managers.js';
@@ -9,6 +10,7 @@ import { upgrade } from './upgrade.js';
 const [part, ...args] = process.argv.slice(2);
 if (part === 'ingress') await ingress(args);
 else if (part === 'flows') await flows(args);
+else if (part === 'hiccups') await hiccups(args);
 else if (part === 'hostile') await hostile(args);
 else if (part === 'mixed') await mixed(args);
 else if (part === 'restart') await restart(args);
