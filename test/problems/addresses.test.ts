@@ -36,6 +36,12 @@ t.test('each state of an address gives its problem, or none', async (t) => {
     [withNodes([says('holder'), says('former')]), undefined],
     [withNodes([says('holder'), says('holder')], 'routed'), undefined],
     [withNodes([NO_LINK, silent]), undefined],
+    [withNodes([says('holder', { servedCount: 1 })]), undefined],
+    [withNodes([says('holder', { servedCount: 0 })]), /^node1 holds .* but cannot serve it/],
+    [
+      withNodes([says('standby', { holder: 'n2', servedCount: 0 }), silent]),
+      /^node2 holds .* but cannot/,
+    ],
     [withNodes([says('holder'), says('holder')]), /^node1 and node2 each hold 2001:db8::10 of web/],
     [withNodes([says('holder'), NO_LINK]), /^only node1 can hold/],
     [withNodes([NO_LINK, NO_LINK]), /^no node can hold/],

@@ -70,6 +70,7 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
     [
       'state_differs',
       'duplicate_address',
+      'address_unserved',
       'http_proxy_missing',
       // The labs of host names produce the next two.
       'http_proxy_unconfigured',

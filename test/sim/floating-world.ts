@@ -1,17 +1,20 @@
 /** Runs the elections of several nodes on a simulated link, with a model of each host's kernel. */
 import { Prng } from '../../src/base/prng.js';
-import { LIFETIME_MS, type Place } from '../../src/dataplane/floating/core/candidate.js';
+import type { Place } from '../../src/dataplane/floating/core/candidate.js';
 import { Election, type ElectionInput } from '../../src/dataplane/floating/core/election.js';
+import { TaskProbes } from '../../src/dataplane/floating/core/task-probes.js';
+import { LIFETIME_MS } from '../../src/dataplane/floating/core/timers.js';
 import { decodeMessage, encodeMessage } from '../../src/dataplane/floating/wire/messages.js';
 
 export const STEP_MS = 10;
 const RENEW_MS = 2000;
 const LINK = 'eth0';
 const FOREIGN_MAC = 999;
+const TASK = { address: '10.255.0.9', mac: 9, port: 80 };
 
 export class SimHost {
   readonly id: string;
-  readonly mac: number;
+  mac: number;
   /** This is absent while the data process is dead. */
   election: Election | undefined;
   /** The process is stopped, and its frames wait in its sockets. */
@@ -21,7 +24,15 @@ export class SimHost {
   isDrained = false;
   isLeaving = false;
   isBusy = false;
+  /** The rows promise this many services. */
   servedCount = 1;
+  /** No task answers, whatever the rows say. */
+  hasStaleRows = false;
+  /** The link sends, but receives nothing. */
+  isDeaf = false;
+  /** The node sends no receipts, as in release 0.5. */
+  isOld = false;
+  probes = new TaskProbes();
   /** Hosts with the same number hear each other. */
   segment = 0;
   readonly kernel = new Map<string, { readonly place: Place; readonly endMs: number }>();
@@ -40,6 +51,7 @@ export class SimHost {
 
   kill(): void {
     this.election = undefined;
+    this.probes = new TaskProbes();
     this.isFrozen = false;
     this.inbox.length = 0;
   }
@@ -90,7 +102,21 @@ export class FloatingWorld {
   /** Returns whether the host that the client sends to accepts packets for the address. */
   isReachable(address: string): boolean {
     const host = this.hosts.find(({ mac }) => mac === this.clientCache.get(address));
-    return host?.isOnLink === true && host.segment === 0 && host.kernel.has(address);
+    return (
+      host?.isOnLink === true && !host.isDeaf && host.segment === 0 && host.kernel.has(address)
+    );
+  }
+
+  /** Returns the hosts that a client's segment passes if none has its connection. */
+  listChain(address: string): SimHost[] {
+    const chain: SimHost[] = [];
+    for (let next = this.clientCache.get(address); chain.length <= this.hosts.length; ) {
+      const host = this.hosts.find(({ mac, isOnLink }) => mac === next && isOnLink);
+      if (!host?.kernel.has(address)) break;
+      chain.push(host);
+      next = host.election?.candidates.get(address)?.forwardTo;
+    }
+    return chain;
   }
 
   /** @param onStep Called after each step, to check an invariant. */
@@ -118,18 +144,36 @@ export class FloatingWorld {
     const { election } = host;
     if (election === undefined || host.isFrozen) return;
     for (const input of host.inbox.splice(0)) this.#step(host, election, input);
+    this.#probe(host);
     if (this.nowMs >= host.reconcileMs) this.#reconcile(host, election);
     if (this.nowMs >= (election.nextDeadlineMs() ?? Infinity))
       this.#step(host, election, { kind: 'timeout' });
   }
 
+  #probe(host: SimHost): void {
+    const { probes } = host;
+    const before = probes.reachOf('');
+    const isWatched = [...(host.election?.candidates.values() ?? [])].some(({ need }) => need);
+    const services = [{ id: '', hasUdp: false, isWatched, listTargets: () => [TASK] }];
+    probes.step({ kind: 'services', services }, this.nowMs);
+    for (const target of probes.takeReady())
+      if (!host.hasStaleRows && !this.prng.chance(this.lossShare))
+        probes.step({ kind: 'answer', ...target, isAccepted: true }, this.nowMs);
+    if (probes.reachOf('') !== before) host.reconcileMs = 0;
+  }
+
   #reconcile(host: SimHost, election: Election): void {
-    const { isDrained, isLeaving, isBusy, servedCount } = host;
+    const { isDrained, isLeaving, isBusy } = host;
+    const reach = host.probes.reachOf('');
+    const servedCount = reach === 'silent' ? 0 : host.servedCount;
     host.reconcileMs = this.nowMs + RENEW_MS;
     const situations = this.addresses.map((address) => ({
       ...{ address, isDrained, isLeaving, isBusy, servedCount },
       mode: 'link' as const,
       link: host.hasCarrier ? LINK : undefined,
+      mac: String(host.mac),
+      isUnplugged: !host.hasCarrier,
+      isConfirmed: reach !== 'unknown',
       place: host.kernel.get(address)?.place ?? 'none',
     }));
     this.#step(host, election, { kind: 'situations', situations });
@@ -140,14 +184,15 @@ export class FloatingWorld {
 
   #step(host: SimHost, election: Election, input: ElectionInput): void {
     election.step(input, this.nowMs);
-    const { entries, announcements, probes } = election.takeReady();
+    const { entries, announcements, probes, receipts } = election.takeReady();
+    const hasMessage = entries.length > 0 || (receipts.length > 0 && !host.isOld);
     for (const { wanted, situation } of election.candidates.values())
       if (wanted !== situation.place)
         host.reconcileMs = Math.min(host.reconcileMs, this.nowMs + this.prng.nextBelow(40));
     if (!host.isOnLink) return;
     const { mac, segment } = host;
     const message = decodeMessage(encodeMessage({ node: host.id, entries }));
-    if (message !== undefined && entries.length > 0 && !this.dropsMessages)
+    if (message !== undefined && hasMessage && !this.dropsMessages)
       this.#broadcast(host, (to) =>
         this.#receive(to, { kind: 'message', link: LINK, mac, message }),
       );
@@ -168,7 +213,8 @@ export class FloatingWorld {
   #broadcast(from: SimHost, deliver: (to: SimHost) => unknown): void {
     this.frameCount += 1;
     for (const to of this.hosts)
-      if (to !== from && to.segment === from.segment) this.#carry(() => to.isOnLink && deliver(to));
+      if (to !== from && to.segment === from.segment)
+        this.#carry(() => to.isOnLink && !to.isDeaf && deliver(to));
   }
 
   #carry(deliver: () => void): void {
@@ -177,6 +223,6 @@ export class FloatingWorld {
   }
 
   #receive(host: SimHost, input: ElectionInput): void {
-    if (host.election !== undefined) host.inbox.push(input);
+    if (host.election !== undefined && !host.isDeaf) host.inbox.push(input);
   }
 }

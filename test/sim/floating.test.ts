@@ -1,5 +1,5 @@
 import t from 'tap';
-import { LIFETIME_MS } from '../../src/dataplane/floating/core/candidate.js';
+import { LIFETIME_MS } from '../../src/dataplane/floating/core/timers.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { FloatingWorld, type SimHost } from './floating-world.js';
 
@@ -156,7 +156,100 @@ t.test('the frames at rest do not grow with the nodes', async (t) => {
     world.run(10_000);
     return world.frameCount;
   });
-  t.ok(Math.abs(Number(few) - Number(many)) <= 2 && Number(many) <= 60, `${few} and ${many}`);
+  t.ok(Math.abs(Number(few) - Number(many)) <= 2 && Number(many) <= 75, `${few} and ${many}`);
+});
+
+t.test('a holder that cannot serve is replaced within 5 s, for good', async (t) => {
+  for (const fault of ['hasStaleRows', 'isDeaf'] as const) {
+    const failed = seeds(18).filter((seed) => {
+      const { world, holder } = settle(seed, 2 + (seed % 3));
+      change(holder, { [fault]: true });
+      const isServed = () => world.isReachable(A) && world.listChain(A)[0] !== holder;
+      if (world.until(isServed) > 5000) return true;
+      const [next] = world.listChain(A) as [SimHost];
+      // Each announcement of a deaf node draws the clients away, until the holder has answered it.
+      if (countViolations(world, 20_000, isServed) > (fault === 'isDeaf' ? 20 : 0)) return true;
+      change(holder, { [fault]: false });
+      world.run(1000);
+      return countViolations(world, 5000, () => isOnly(world, next)) > 0;
+    });
+    t.strictSame(failed, [], fault);
+  }
+});
+
+t.test('a holder that serves keeps the address, whatever ails the standbys', async (t) => {
+  for (const fault of ['hasStaleRows', 'isDeaf', 'isOld'] as const) {
+    const failed = seeds(9).filter((seed) => {
+      const { world, holder } = settle(seed, 2 + (seed % 3));
+      for (const host of world.hosts) if (host !== holder) change(host, { [fault]: true });
+      if (fault === 'hasStaleRows') change(holder, { isDrained: true });
+      return countViolations(world, 20_000, () => world.holders(A).includes(holder)) > 0;
+    });
+    t.strictSame(failed, [], fault);
+  }
+});
+
+t.test(
+  'segments reach each former holder after several planned moves, without a loop',
+  async (t) => {
+    const failed = seeds(12).filter((seed) => {
+      const { world, holder: first } = settle(seed, 2 + (seed % 3));
+      change(first, { isBusy: true });
+      return [1, 2, 3].some(() => {
+        const [from] = world.holders(A);
+        for (const host of world.hosts) change(host, { isDrained: host === from });
+        world.run(14_000);
+        const chain = world.listChain(A);
+        return chain[0] === from || !chain.includes(first) || new Set(chain).size < chain.length;
+      });
+    });
+    t.strictSame(failed, []);
+  },
+);
+
+t.test('a holder that is back within 5 s gets the segments of its connections', async (t) => {
+  const failed = seeds(15).filter((seed) => {
+    const { world, holder } = settle(seed);
+    change(holder, { isBusy: true, hasCarrier: false });
+    const isKept = () =>
+      world
+        .holders(A)
+        .every(
+          (one) => one === holder || one.election?.candidates.get(A)?.forwardTo === holder.mac,
+        );
+    const resets = countViolations(world, 300 * seed, isKept);
+    change(holder, { hasCarrier: true });
+    return (
+      resets + countViolations(world, 12_000, isKept) > 0 || !world.listChain(A).includes(holder)
+    );
+  });
+  t.strictSame(failed, []);
+});
+
+t.test('the address stays with its holder through the restart of a switch', async (t) => {
+  const failed = seeds(12).filter((seed) => {
+    const { world, holder } = settle(seed);
+    for (const host of world.hosts) change(host, { hasCarrier: false });
+    world.run(2500 * seed);
+    // In half of the runs the ports have a carrier before they forward.
+    for (const host of world.hosts)
+      change(host, { hasCarrier: true, segment: (seed % 2) * host.mac });
+    world.run((seed % 2) * 5000);
+    for (const host of world.hosts) host.segment = 0;
+    world.run(1000);
+    return countViolations(world, 5000, () => isOnly(world, holder) && world.isReachable(A)) > 0;
+  });
+  t.strictSame(failed, []);
+});
+
+t.test('a new MAC is announced at once', async (t) => {
+  const { world, holder } = settle(5);
+  change(holder, { mac: 77 });
+  t.ok(world.until(() => world.isReachable(A)) <= 100);
+  t.equal(
+    countViolations(world, 5000, () => isOnly(world, holder)),
+    0,
+  );
 });
 
 const FAULTS: readonly ((host: SimHost, world: FloatingWorld) => void)[] = [
@@ -169,11 +262,13 @@ const FAULTS: readonly ((host: SimHost, world: FloatingWorld) => void)[] = [
   (host) => change(host, { isLeaving: !host.isLeaving }),
   (host) => change(host, { isBusy: !host.isBusy }),
   (host, { prng }) => change(host, { servedCount: prng.nextBelow(3) }),
+  (host) => change(host, { hasStaleRows: !host.hasStaleRows }),
 ];
 
 /** These can give an address two holders, until the link is whole again. */
 const LINK_FAULTS: typeof FAULTS = [
   (host) => change(host, { hasCarrier: !host.hasCarrier }),
+  (host) => change(host, { isDeaf: !host.isDeaf }),
   (host, { prng }) => change(host, { segment: prng.nextBelow(2) }),
   (_, world) => Object.assign(world, { lossShare: world.prng.nextBelow(2) * 0.4 }),
 ];
@@ -210,10 +305,11 @@ t.test(
       world.lossShare = 0;
       for (const host of world.hosts) {
         host.start();
-        change(host, { hasCarrier: true, segment: 0, isLeaving: false });
+        change(host, { hasCarrier: true, isDeaf: false, segment: 0, isLeaving: false });
       }
       world.run(500);
-      const fitnessOf = (host: SimHost) => 2 * host.servedCount + Number(!host.isDrained);
+      const fitnessOf = (host: SimHost) =>
+        (host.hasStaleRows ? 0 : 2 * host.servedCount) + Number(!host.isDrained);
       const best = Math.max(...world.hosts.map(fitnessOf));
       const isSingle = () => [A, B].every((address) => world.holders(address).length <= 1);
       const isSettled = () =>

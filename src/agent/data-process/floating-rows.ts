@@ -1,15 +1,24 @@
-import { entryOf, MultiMap } from '../../base/collections.js';
+import { entryOf, groupBy, MultiMap } from '../../base/collections.js';
+import { withoutPrefix } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
 import {
   type AddressStatus,
   FloatingAddresses,
+  type ProbedService,
+  type ProbeSource,
+  TaskProber,
   type WantedAddress,
 } from '../../dataplane/floating/index.js';
 import type { HostState } from '../../dataplane/host/index.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Listeners } from './listeners.js';
 import type { ServiceRow } from './port-rows.js';
-import type { AppliedChange, Rows } from './rows.js';
+import type { AppliedChange, LinkRow, Rows } from './rows.js';
+
+/** After a flow has failed, the node probes its tasks for this long. */
+const DOUBT_MS = 10_000;
+/** A move keeps at most this many of the proxy's earlier connections to one service. */
+const CONNECTIONS_MAX = 16_384;
 
 export interface FloatingRowsOptions {
   readonly self: string;
@@ -17,8 +26,9 @@ export interface FloatingRowsOptions {
   readonly listeners: Listeners;
   readonly host: HostState;
   readonly log: Logger;
-  /** Returns whether the host is on the ingress network. */
-  isAttached(): boolean;
+  hasAgent(): boolean;
+  /** Returns the host's interface on the ingress network. */
+  findIngress(): LinkRow | undefined;
 }
 
 type Port = ServiceRow['ports'][number];
@@ -27,6 +37,7 @@ type Port = ServiceRow['ports'][number];
 export class FloatingRows {
   readonly #options: FloatingRowsOptions;
   #addresses: FloatingAddresses | undefined;
+  #prober: TaskProber | undefined;
   #closed: Promise<void> | undefined;
   #ports: readonly Port[] = [];
   /** Maps the id of each service with floating addresses to the keys of its ready backends. */
@@ -89,6 +100,7 @@ export class FloatingRows {
 
   #start(): FloatingAddresses {
     const { self, host, log, rows, listeners } = this.#options;
+    this.#prober ??= new TaskProber(() => this.#addresses?.refresh());
     this.#addresses ??= new FloatingAddresses({
       ...{ self, host, log },
       parkingLink: INGRESS_IFNAME,
@@ -104,11 +116,15 @@ export class FloatingRows {
 
   #stop(keepsAddresses: boolean): void {
     this.#closed = this.#addresses?.close(keepsAddresses) ?? this.#closed;
-    this.#addresses = undefined;
+    this.#prober?.close();
+    this.#addresses = this.#prober = undefined;
   }
 
   #listAddresses(): WantedAddress[] {
-    const { rows, listeners, isAttached } = this.#options;
+    const { rows, listeners, findIngress } = this.#options;
+    const ingress = findIngress();
+    this.#prober?.set(ingress && findSource(ingress), this.#listProbed());
+    const reachOf = (id: string) => this.#prober?.reachOf(id);
     const openAt = new Map(listeners.ingress.portStates().map((one) => [one.key, one.openAt]));
     const byAddress = new Map<string, MultiMap<string, Port>>();
     for (const port of this.#ports)
@@ -119,14 +135,72 @@ export class FloatingRows {
       const [first] = services.get(ids[0] ?? '');
       const isServed = (id: string) =>
         this.#ready.get(id)?.size !== 0 &&
+        reachOf(id) !== 'silent' &&
         [...services.get(id)].every(({ key }) => openAt.get(key)?.includes(address));
+      const served = ingress === undefined ? [] : ids.filter(isServed);
       return {
         address,
         mode: first?.floating?.mode ?? 'link',
-        servedCount: isAttached() ? ids.filter(isServed).length : 0,
+        servedCount: served.length,
+        isConfirmed: served.every((id) => reachOf(id) !== 'unknown'),
         isOfNode: rows.one('floating')?.ofNodes.includes(address) === true,
         isBusy: () => ids.some((id) => listeners.flows(id, 0).total > 0),
+        listConnections: () => ids.flatMap((id) => this.#listConnections(id)),
       };
     });
   }
+
+  #listConnections(serviceId: string) {
+    const { flows } = this.#options.listeners.ingress.flows(serviceId, CONNECTIONS_MAX);
+    return flows.flatMap(({ client, clientPort, port: key }) => {
+      const port = this.#ports.find((one) => one.key === key && one.protocol === 'tcp')?.port;
+      return port === undefined || client.includes('%') ? [] : { client, clientPort, port };
+    });
+  }
+
+  /**
+   * A node probes for an address that it holds or wants on a link. Others probe only while they have reason to doubt
+   * their rows: a routed address has many holders, and a metered link has a price.
+   */
+  #listProbed(): ProbedService[] {
+    const { rows, listeners, hasAgent } = this.#options;
+    const isInDoubt = !hasAgent() || performance.now() - listeners.failedMs < DOUBT_MS;
+    const isMetered = rows.one('pathLocal')?.isMetered === true;
+    const needs = this.#addresses?.listNeeds();
+    const isNeeded = (address: string) =>
+      needs?.get(address) === 'claim' || (needs?.get(address) === 'hold' && !isMetered);
+    return [...groupBy(this.#ports, ({ serviceId }) => serviceId)].flatMap(([id, ports]) => {
+      if (this.#ready.get(id)?.size === 0) return [];
+      const [{ floating }] = ports;
+      return {
+        id,
+        hasUdp: ports.some(({ protocol }) => protocol === 'udp'),
+        isWatched: isInDoubt || (floating?.mode === 'link' && floating.addresses.some(isNeeded)),
+        listTargets: () => this.#listTargets(id, ports),
+      };
+    });
+  }
+
+  #listTargets(serviceId: string, ports: readonly Port[]) {
+    const tcp = ports.filter(({ protocol }) => protocol === 'tcp');
+    const numbers = [
+      ...new Set((tcp.length > 0 ? tcp : ports).map(({ targetPort }) => targetPort)),
+    ];
+    const backends = this.#options.rows.of('backends');
+    return [...(this.#ready.get(serviceId) ?? [])]
+      .flatMap((key) => backends.get(key) ?? [])
+      .sort((a, b) => Number(b.isLocal) - Number(a.isLocal))
+      .flatMap(({ addresses, identity }) => {
+        const address = addresses.find(isIpv4);
+        if (address === undefined || identity === undefined) return [];
+        return numbers.map((port) => ({ address, mac: identity.mac, port }));
+      });
+  }
+}
+
+const isIpv4 = (address: string) => !address.includes(':');
+
+function findSource({ name, mac, addresses }: LinkRow): ProbeSource | undefined {
+  const cidr = addresses.find(isIpv4);
+  return cidr === undefined ? undefined : { link: name, mac, address: withoutPrefix(cidr) };
 }

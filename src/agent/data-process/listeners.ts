@@ -40,6 +40,8 @@ export class Listeners {
   ports: NodePorts;
   /** The kernel path, while it carries the flows of outside clients. */
   offload: KernelFlows | undefined;
+  /** A flow failed to reach a task at this time, by `performance.now()`. */
+  failedMs = Number.NEGATIVE_INFINITY;
   readonly #rows: Rows;
   readonly #log: Logger;
   readonly #notify: NotifyAgent | undefined;
@@ -205,6 +207,7 @@ export class Listeners {
 
   #onFlowFailed(taskId: string): void {
     const nowMs = performance.now();
+    this.failedMs = nowMs;
     if (nowMs < this.#nextFailureMs) return;
     this.#nextFailureMs = nowMs + FAILURE_INTERVAL_MS;
     this.#notify?.('flowFailed', taskId);

@@ -34,6 +34,7 @@ export interface NodeNetworkOptions {
   readonly listeners: Listeners;
   readonly log: Logger;
   readonly notify: NotifyAgent;
+  hasAgent(): boolean;
 }
 
 /** Runs in the data process, and owns the overlay, the links of attachments and Shoal's state on the host. */
@@ -71,7 +72,8 @@ export class NodeNetwork {
       ...{ rows, host, log },
       self: settings.nodeId,
       listeners: options.listeners,
-      isAttached: () => this.links.findOnHost(INGRESS_IFNAME) !== undefined,
+      hasAgent: options.hasAgent,
+      findIngress: () => rows.of('links').get(this.links.findOnHost(INGRESS_IFNAME) ?? ''),
     });
     this.revocations = new Revocations(rows, (id, connections) => {
       const index = this.#tables.portIndexes.get(id);

@@ -3,6 +3,7 @@ import { entryOf, setOrDelete } from '../../base/collections.js';
 import type { NamespaceReach } from '../../dataplane/host/index.js';
 import type { NamedEndpoint, NamedService } from '../../dataplane/names/index.js';
 import type {
+  EndpointIdentity,
   EndpointPolicyIdentity,
   IdentityPolicy,
   OwnerState,
@@ -49,7 +50,7 @@ interface AgentRowTypes extends TableRowTypes {
    * without the agent. Their successor writes `down` until it has attached the host again.
    */
   overlay: 'kernel' | 'agent' | 'down' | 'up';
-  backends: IngressEndpoint;
+  backends: IngressEndpoint & { readonly identity?: EndpointIdentity };
   services: { readonly network: NetworkLabel; readonly service: NamedService };
   endpoints: { readonly network: NetworkLabel; readonly endpoint: NamedEndpoint };
   /** The key is the identity of the namespace. */

@@ -33,6 +33,7 @@ export interface DataProcessOptions {
   readonly settings: ProcessSettings;
   readonly log: Logger;
   readonly notify: NotifyAgent;
+  hasAgent(): boolean;
   readonly sockets: InheritedSockets;
   /** The process closes them. */
   readonly packetFds: PacketFds;
@@ -216,7 +217,7 @@ export class DataProcess {
     stopPredecessor?: (network: NodeNetwork) => Promise<PacketState | undefined>,
     flows?: readonly FlowItem[],
   ): Promise<void> {
-    const { settings, log, notify } = this.#options;
+    const { settings, log, notify, hasAgent } = this.#options;
     const applied = this.#write(new Rows(rows).changesFrom());
     const save: SetRow = (table, key, row) => this.#write([{ table, key, row } as RowChange]);
     const { listeners } = this;
@@ -224,6 +225,7 @@ export class DataProcess {
       settings,
       log,
       notify,
+      hasAgent,
       save,
       listeners,
       rows: this.rows,

@@ -58,6 +58,7 @@ const data = new DataProcess({
   settings,
   log,
   notify,
+  hasAgent: () => agent !== undefined,
   sockets: new InheritedSockets(
     Array.from({ length: Number(process.env[INHERITED_VARIABLE] ?? 0) }, (_, i) => 3 + i),
   ),

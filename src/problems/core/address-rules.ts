@@ -5,6 +5,7 @@ import { readLabel } from '../../base/labels.js';
 import type { ReportedAddress } from '../wire/node-report.js';
 import type { AddressOverview } from '../wire/overview.js';
 import type { Facts, NodeFacts, ServiceFacts } from './facts.js';
+import { deafTasksByService } from './port-rules.js';
 import { type Condition, linkBetween, type Rule, type Scene, type Symptom } from './rule.js';
 import { listNodes, listWords } from './words.js';
 
@@ -142,6 +143,33 @@ export const unheldAddresses: Rule = (scene) =>
         remedy: `a node needs release 0.5${one.mode === 'routed' ? ', must not be drained, and must reach a task' : ''}: see 'shoal node ls' and 'shoal service ps ${one.services[0]?.name}'`,
         patienceMs: SETTLE_MS,
         causes: one.services.map(({ id }): Condition => `service ${id}`),
+      },
+    ];
+  });
+
+/** Services without a running task, or whose tasks do not listen, have problems of their own. */
+export const unservedAddresses: Rule = (scene) =>
+  gather(scene).flatMap((one): Symptom[] => {
+    const [holder] = one.knownHolders;
+    const counts = one.reports.flatMap(({ servedCount }) => servedCount ?? []);
+    if (one.mode === 'routed' || holder === undefined || counts.length === 0) return [];
+    const deaf = deafTasksByService(scene);
+    const running = one.services.filter(
+      ({ name, tasks }) =>
+        !deaf.has(name) && tasks.some(({ status }) => status.state === 'running'),
+    );
+    const servedCount = Math.max(...counts);
+    if (servedCount >= running.length) return [];
+    const { object, subject } = describe(scene, one);
+    const extent = servedCount === 0 ? 'it' : 'all of its services';
+    return [
+      {
+        object,
+        summary: `${holder.name} holds ${subject} but cannot serve ${extent}, and no fitter node takes over`,
+        remedy: `run 'shoal doctor' on ${holder.name}: a holder must hear its link, have the ports open, and reach a task`,
+        nodes: [holder],
+        patienceMs: SETTLE_MS,
+        causes: running.map(({ id }): Condition => `service ${id}`),
       },
     ];
   });

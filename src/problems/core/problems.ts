@@ -6,6 +6,7 @@ import {
   loneHolders,
   splitAddresses,
   unheldAddresses,
+  unservedAddresses,
 } from './address-rules.js';
 import { expiringCertificates, refusedOrders, unreachedNames } from './certificate-rules.js';
 import type { Facts } from './facts.js';
@@ -81,6 +82,7 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   tasks_unhealthy: unhealthyTasks,
   address_conflict: conflictingAddresses,
   address_unheld: unheldAddresses,
+  address_unserved: unservedAddresses,
   address_split: splitAddresses,
   address_no_standby: loneHolders,
   wrong_target_port: wrongTargetPorts,

@@ -67,6 +67,7 @@ export const PROBLEMS = {
   tasks_unhealthy: { severity: 'warning', title: 'running tasks fail their checks' },
   address_conflict: { severity: 'failure', title: 'another host has a floating address' },
   address_unheld: { severity: 'failure', title: 'no node holds a floating address' },
+  address_unserved: { severity: 'failure', title: 'the holder of a floating address cannot serve' },
   address_split: { severity: 'warning', title: 'several nodes hold a floating address' },
   address_no_standby: { severity: 'warning', title: 'no other node can take a floating address' },
   http_proxy_missing: { severity: 'failure', title: 'no HTTP proxy serves the host names' },

@@ -97,6 +97,7 @@ const floatingAddress = z.object({
   obstacle: name.optional(),
   error: text.optional(),
   holder: name.optional(),
+  servedCount: z.number().optional(),
   foreignMac: name.optional(),
 });
 export type ReportedAddress = z.infer<typeof floatingAddress>;

@@ -4,6 +4,7 @@ import { labelRefusal } from '../../../src/base/label-problems.js';
 import type { Situation } from '../../../src/dataplane/floating/core/candidate.js';
 import { Election } from '../../../src/dataplane/floating/core/election.js';
 import { findSite } from '../../../src/dataplane/floating/core/sites.js';
+import { TaskProbes } from '../../../src/dataplane/floating/core/task-probes.js';
 import { decodeMessage, encodeMessage } from '../../../src/dataplane/floating/wire/messages.js';
 import {
   decodeAnswer,
@@ -130,6 +131,9 @@ t.test('a routed address is held while the node is healthy, and parked afterward
     address,
     mode: 'routed',
     link: 'lo',
+    mac: undefined,
+    isUnplugged: false,
+    isConfirmed: true,
     servedCount: 1,
     place: 'none',
     isDrained: false,
@@ -143,8 +147,45 @@ t.test('a routed address is held while the node is healthy, and parked afterward
       return election.candidates.get(address)?.wanted;
     });
     t.strictSame(places, ['held', 'parked', 'parked', 'parked', 'none', 'held']);
-    t.strictSame(election.takeReady(), { entries: [], announcements: [], probes: [] });
+    t.strictSame(election.takeReady(), {
+      entries: [],
+      announcements: [],
+      probes: [],
+      receipts: [],
+    });
   }
+});
+
+t.test('only a task that could serve keeps its service from being silent', async (t) => {
+  const targets = [1, 2, 3, 4, 5, 6].map((mac) => ({ address: `10.255.0.${mac}`, mac, port: 80 }));
+  /** The last task answers in the first way for 5 s, and then in the second. The others are gone. */
+  const findReach = (hasUdp: boolean, ways: readonly string[]) => {
+    const probes = new TaskProbes();
+    const services = [{ id: 's', hasUdp, isWatched: true, listTargets: () => targets }];
+    for (let nowMs = 0; nowMs < 7500; nowMs += 50) {
+      const way = ways[Number(nowMs >= 5000)];
+      probes.step({ kind: 'services', services }, nowMs);
+      for (const target of probes.takeReady())
+        if (target.mac === 6 && way !== 'drops')
+          probes.step({ kind: 'answer', ...target, isAccepted: way === 'accepts' }, nowMs);
+    }
+    return probes.reachOf('s');
+  };
+  const cases = [
+    ['accepts accepts', 'answers', 'answers'],
+    ['accepts drops', 'silent', 'silent'],
+    ['accepts refuses', 'silent', 'silent'],
+    ['refuses refuses', 'silent', 'answers'],
+    ['refuses drops', 'silent', 'silent'],
+    ['drops drops', 'silent', 'assumed'],
+    ['drops accepts', 'answers', 'answers'],
+  ] as const;
+  for (const [ways, ...expected] of cases)
+    t.strictSame(
+      [false, true].map((hasUdp) => findReach(hasUdp, ways.split(' '))),
+      expected,
+      ways,
+    );
 });
 
 t.test('ports on different addresses have their own keys and numbers', async (t) => {

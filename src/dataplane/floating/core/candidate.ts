@@ -1,12 +1,11 @@
 import type { AddressMode } from '../../../base/floating-addresses.js';
 import { hashText } from '../../core/hash.js';
 import type { Entry } from '../wire/messages.js';
+import { computeFitness, countServed, LEAVING, type Standing, UNABLE, UNHEARD } from './fitness.js';
+import { FormerHolders, type Peer } from './former-holders.js';
+import { Hearing } from './hearing.js';
+import { BEAT_MS, LIFETIME_MS, SILENCE_MS } from './timers.js';
 
-/** The kernel deletes an address this long after its last renewal. */
-export const LIFETIME_MS = 10_000;
-export const BEAT_MS = 200;
-/** A standby asks the link after three missed heartbeats. */
-const SILENCE_MS = 3 * BEAT_MS;
 /** Standbys start up to twice this much later, so that the first claim silences the others. */
 const SKEW_MS = 100;
 const PROBE_MS = 100;
@@ -22,27 +21,22 @@ const FOREIGN_MS = 1000;
 const ANNOUNCE_PAUSES_MS = [200, 800, 1000, 3000, 10_000];
 /** The least time covers the successor's start, or the withdrawal of a route. */
 const LINGER_MS = { min: 5000, max: 3_600_000 };
-/** The holder stops forwarding when its predecessor has been silent for this long. */
-const FORWARD_MS = 5000;
-
-const UNABLE = 0;
-const LEAVING = 1;
-const SERVED_MAX = 100;
+/** A holder that hears nothing leaves pauses in which a claim can end: it could not hear one. */
+const UNHEARD_BEAT_MS = 2.5 * BEAT_MS;
 
 /** A `parked` address is local to the host, but is neither answered for on the link nor seen by a routing daemon. */
 export type Place = 'held' | 'parked' | 'none';
 
 /** This is what the node knows about itself and one address. */
-export interface Situation {
+export interface Situation extends Standing {
   readonly address: string;
   readonly mode: AddressMode;
-  /** The address would go on this link. It is absent if the node cannot hold the address. */
-  readonly link: string | undefined;
-  /** The node has the ports open and reaches a task for this many of the address's services. */
-  readonly servedCount: number;
-  readonly isDrained: boolean;
-  /** The host shuts down, or the node leaves the swarm. */
-  readonly isLeaving: boolean;
+  /** The link has this MAC. */
+  readonly mac: string | undefined;
+  /** The link is absent because it is down or has lost its subnet, and may return. */
+  readonly isUnplugged: boolean;
+  /** Probes have confirmed `servedCount`. */
+  readonly isConfirmed: boolean;
   /** The node has open flows to the address's services. */
   readonly isBusy: boolean;
   /** The kernel has the address here. */
@@ -54,17 +48,13 @@ export interface Outbox {
   readonly entries: Entry[];
   readonly announcements: string[];
   readonly probes: string[];
+  /** These are names of links. */
+  readonly receipts: string[];
 }
 
-export interface Peer {
-  readonly node: string;
-  readonly mac: number;
-}
-
-function fitnessOf({ link, isLeaving, isDrained, servedCount }: Situation): number {
-  if (link === undefined) return UNABLE;
-  return isLeaving ? LEAVING : 2 + Number(!isDrained) + 2 * Math.min(servedCount, SERVED_MAX);
-}
+/** The rank is from 0 to 1, and the lowest wins. It differs between subjects, which spreads them over the nodes. */
+export const rankOf = (node: string, subject: string) =>
+  (hashText(`${node} ${subject}`, 0) >>> 0) / 2 ** 32;
 
 /**
  * Decides whether this node holds one address (ADR 53).
@@ -76,32 +66,42 @@ function fitnessOf({ link, isLeaving, isDrained, servedCount }: Situation): numb
  *      └──────────────────────────────────────────────────────────────────────────────┘
  *             a fitter claim, a better holder, a foreign host, the loss of the link
  *
- * A holder that yields to a claim *lingers*: it parks the address until its connections have ended, and its successor
- * forwards their packets to it. In routed mode nodes do not talk, and each holds the address while it is healthy.
+ * A holder that yields to a node, or loses its link, *lingers*: it parks the address until its connections have ended,
+ * and its successor forwards their packets to it. In routed mode nodes do not talk, and each holds the address while it is healthy.
  */
 export class Candidate {
   role: 'standby' | 'claiming' | 'holding' = 'standby';
   situation: Situation;
   readonly #self: string;
   readonly #out: Outbox;
+  readonly #hearing: Hearing;
+  readonly #former = new FormerHolders();
   #fitness: number;
   /** At this time a standby begins to claim, and the other roles send their next probe. */
   #dueMs: number;
   #probesLeft = 0;
   /** This is the last other node that was heard to hold the address. */
-  #holder: (Peer & { readonly heardMs: number; lingeredMs?: number }) | undefined;
+  #holder:
+    | (Peer & { readonly heardMs: number; readonly fitness: number; isLingering?: true })
+    | undefined;
   #foreign: { readonly mac: number; readonly sinceMs: number; heardMs: number } | undefined;
   #fitterSinceMs: number | undefined;
   #defersUntilMs = 0;
   #announcement = { count: 0, dueMs: 0 };
   #lingersSinceMs: number | undefined;
-  #forward: { readonly mac: number; heardMs: number } | undefined;
+  #forwardTo: number | undefined;
+  #beatMs = -Infinity;
+  /** The node has held the address among others, and has heard of no holder since. */
+  #isIncumbent = false;
+  /** The link has come back, and no holder has been heard on it yet. */
+  #isReplugged = false;
 
   constructor(self: string, situation: Situation, out: Outbox, nowMs: number) {
     this.#self = self;
     this.#out = out;
     this.situation = situation;
-    this.#fitness = fitnessOf(situation);
+    this.#hearing = new Hearing(nowMs);
+    this.#fitness = computeFitness(situation);
     this.#dueMs = nowMs + SILENCE_MS + this.#skewMs();
     // An earlier process has left the address, and the other nodes have seen the kernel answer for it.
     if (situation.place === 'held' && this.#fitness > UNABLE) this.role = 'holding';
@@ -114,24 +114,37 @@ export class Candidate {
 
   /** Packets of connections that this node does not have go to this MAC. */
   get forwardTo(): number | undefined {
-    return this.#forward?.mac;
+    return this.#forwardTo;
   }
 
-  /** Returns who else has the address at present. */
-  findOther(nowMs: number): { readonly node?: string; readonly mac: number } | undefined {
-    if (this.#foreign && nowMs - this.#foreign.heardMs < GUARD_MS && this.role !== 'holding')
+  /** Says why the node must find out whether its tasks answer: it holds the address, or wants it. */
+  get need(): 'hold' | 'claim' | undefined {
+    if (this.role === 'holding') return 'hold';
+    return this.role === 'claiming' || this.#fitterSinceMs !== undefined ? 'claim' : undefined;
+  }
+
+  /** Returns who else has the address at present, and how many services that node says it serves. */
+  findOther(
+    nowMs: number,
+  ): { node?: string; mac: number; servedCount?: number | undefined } | undefined {
+    if (this.role === 'holding') return undefined;
+    if (this.#foreign && nowMs - this.#foreign.heardMs < GUARD_MS)
       return { mac: this.#foreign.mac };
     const holder = this.#holder;
-    const isHeard = holder && nowMs - holder.heardMs < GUARD_MS && holder.lingeredMs === undefined;
-    return isHeard && this.role !== 'holding' ? holder : undefined;
+    if (holder === undefined || holder.isLingering || nowMs - holder.heardMs >= GUARD_MS)
+      return undefined;
+    return { node: holder.node, mac: holder.mac, servedCount: countServed(holder.fitness) };
   }
 
   update(situation: Situation, nowMs: number): void {
-    const before = this.#fitness;
+    const [before, fitness] = [this.situation, this.#fitness];
     this.situation = situation;
-    this.#fitness = fitnessOf(situation);
+    this.#fitness = computeFitness(situation);
     if (situation.mode === 'link') {
-      if (this.#fitness !== before) this.beat();
+      if (situation.link === undefined) this.#onLinkAbsent(nowMs);
+      else if (before.link === undefined) this.#onLinkBack(nowMs);
+      if (situation.mac !== before.mac) this.#announceFrom(nowMs);
+      if (this.#fitness !== fitness || situation.mac !== before.mac) this.#beat(nowMs);
       return;
     }
     const isHealthy = this.#fitness > LEAVING && situation.servedCount > 0 && !situation.isDrained;
@@ -140,21 +153,28 @@ export class Candidate {
     this.role = isHealthy ? 'holding' : 'standby';
   }
 
-  /** Returns whether `beat` has something to send. */
+  /** Returns whether `onBeat` has something to send. */
   get isBeating(): boolean {
-    return this.situation.mode === 'link' && this.wanted !== 'none';
+    return this.situation.mode === 'link' && this.#fitness > UNABLE && this.wanted !== 'none';
   }
 
-  beat(): void {
-    if (this.isBeating) this.#send(this.role === 'holding' ? 'hold' : 'linger');
+  onBeat(nowMs: number): void {
+    const isSlow = this.role === 'holding' && this.#hearing.isSilent(nowMs);
+    if (!isSlow || nowMs - this.#beatMs >= UNHEARD_BEAT_MS) this.#beat(nowMs);
+  }
+
+  /** Any message of another node has arrived on the link. Call it before `onEntry`. */
+  onFrame(nowMs: number): void {
+    this.#hearing.onFrame(nowMs);
+    if (this.role === 'holding' && this.#hearing.isProven(nowMs)) this.#isIncumbent = true;
   }
 
   onEntry(peer: Peer, { kind, fitness }: Entry, nowMs: number): void {
     if (kind === 'hold') this.#onHold(peer, fitness, nowMs);
     else if (kind === 'claim') this.#onClaim(peer, fitness, nowMs);
     else {
-      if (this.#holder?.mac === peer.mac) this.#holder.lingeredMs = nowMs;
-      if (this.#forward?.mac === peer.mac) this.#forward.heardMs = nowMs;
+      if (this.#holder?.node === peer.node) this.#holder.isLingering = true;
+      this.#former.onLinger(peer, this.role === 'holding', nowMs);
     }
   }
 
@@ -163,7 +183,7 @@ export class Candidate {
     const heardAgoMs = this.#holder?.mac === mac ? nowMs - this.#holder.heardMs : Infinity;
     if (this.role === 'holding') {
       if (heardAgoMs >= SILENCE_MS) this.#suspect(mac, nowMs);
-      else this.#announceFrom(nowMs);
+      else this.#defend(nowMs);
     } else if (heardAgoMs < LIFETIME_MS + GUARD_MS) {
       // The holder's data process is restarting or dead, or it has not parked the address yet.
       this.#probesLeft = PROBE_COUNTS.afterHolder;
@@ -176,11 +196,12 @@ export class Candidate {
   onTime(nowMs: number): void {
     const { address, mode, place, isBusy } = this.situation;
     const lingeredMs = nowMs - (this.#lingersSinceMs ?? nowMs);
-    if (lingeredMs >= (isBusy ? LINGER_MS.max : LINGER_MS.min)) this.#lingersSinceMs = undefined;
-    if (this.wanted === 'none' || nowMs - (this.#forward?.heardMs ?? nowMs) > FORWARD_MS)
-      this.#forward = undefined;
+    const isNeeded = isBusy || this.#forwardTo !== undefined;
+    if (lingeredMs >= (isNeeded ? LINGER_MS.max : LINGER_MS.min)) this.#lingersSinceMs = undefined;
     if (mode === 'routed') return;
     if (nowMs >= this.#dueMs) this.#onDue(nowMs);
+    this.#former.onTime(nowMs);
+    this.#forwardTo = this.wanted === 'none' ? undefined : this.#former.findNext(nowMs);
     if (this.role !== 'holding' || place !== 'held' || nowMs < this.#announcement.dueMs) return;
     const { count } = this.#announcement;
     const pauseMs = ANNOUNCE_PAUSES_MS[Math.min(count, ANNOUNCE_PAUSES_MS.length - 1)] as number;
@@ -201,55 +222,93 @@ export class Candidate {
     } else if (this.#fitness <= LEAVING) this.#standBy(nowMs);
     else if (this.role === 'claiming' && this.#probesLeft === 0) this.#take(nowMs);
     else {
-      const knowsHolder = this.#holder !== undefined && this.#foreign === undefined;
+      // After a switch has restarted, the others ask for longer than the former holder.
+      const knowsHolder = this.#isIncumbent || (this.#holder !== undefined && !this.#isReplugged);
+      const isBrief = knowsHolder && this.#foreign === undefined;
       if (this.role === 'standby')
-        this.#probesLeft = knowsHolder ? PROBE_COUNTS.afterHolder : PROBE_COUNTS.otherwise;
+        this.#probesLeft = isBrief ? PROBE_COUNTS.afterHolder : PROBE_COUNTS.otherwise;
       this.role = 'claiming';
       // Probes are counted and not timed, so a process that stalls still sends them all.
       this.#probesLeft -= 1;
       this.#dueMs = nowMs + PROBE_MS;
-      this.#send('claim');
+      this.#send('claim', this.#fitness);
       this.#out.probes.push(this.situation.address);
     }
   }
 
+  #onLinkAbsent(nowMs: number): void {
+    if (!this.situation.isUnplugged) this.#lingersSinceMs = undefined;
+    else if (this.role === 'holding') this.#lingersSinceMs = nowMs;
+    this.#fitterSinceMs = undefined;
+    this.#standBy(nowMs);
+  }
+
+  #onLinkBack(nowMs: number): void {
+    this.#isReplugged = true;
+    if (this.#isIncumbent) this.#dueMs = nowMs;
+    else this.#standBy(nowMs);
+  }
+
   #take(nowMs: number): void {
-    const { mac = 0, lingeredMs = -Infinity } = this.#holder ?? {};
-    this.#forward = nowMs - lingeredMs < FORWARD_MS ? { mac, heardMs: nowMs } : undefined;
+    this.#former.onTake(this.#holder, nowMs);
+    this.#hearing.onTake(nowMs);
     this.role = 'holding';
-    this.#lingersSinceMs = this.#foreign = this.#fitterSinceMs = undefined;
+    this.#holder = this.#lingersSinceMs = this.#foreign = this.#fitterSinceMs = undefined;
     this.#dueMs = nowMs + GUARD_MS;
     this.#announceFrom(nowMs);
-    this.beat();
+    this.#beat(nowMs);
   }
 
   #onHold(peer: Peer, fitness: number, nowMs: number): void {
-    this.#holder = { ...peer, heardMs: nowMs };
+    const known = this.#holder;
+    this.#former.onHold(peer);
+    // A deaf node cannot learn that it has been replaced, and goes on beside the holder.
+    const hasBetter =
+      known && !known.isLingering && known.node !== peer.node && known.fitness > fitness;
+    if (hasBetter && this.role !== 'holding' && nowMs - known.heardMs < SILENCE_MS) return;
+    this.#holder = { ...peer, fitness, heardMs: nowMs };
+    this.#isReplugged = false;
     if (this.#foreign?.mac === peer.mac || this.role !== 'holding') this.#foreign = undefined;
     if (this.role === 'holding') {
-      this.#announceFrom(nowMs);
-      if (!this.#isOutranked(peer, fitness)) return;
+      this.#defend(nowMs);
+      if (!this.#isOutranked(peer, fitness, this.#stateFitness(nowMs))) return;
       // The winner must hear of the conflict too, so that it announces the address again.
-      this.beat();
-      this.#standBy(nowMs);
+      this.#beat(nowMs);
+      this.#yield(nowMs);
       return;
     }
+    this.#isIncumbent = false;
     const isFitter = this.#fitness > Math.max(fitness, LEAVING) && nowMs >= this.#defersUntilMs;
     this.#fitterSinceMs = isFitter ? (this.#fitterSinceMs ?? nowMs) : undefined;
     const patienceMs = fitness === LEAVING ? 0 : CHALLENGE_MS;
-    if (nowMs - (this.#fitterSinceMs ?? Infinity) < patienceMs) this.#standBy(nowMs);
+    const isSure = this.situation.isConfirmed || fitness === LEAVING;
+    if (!isSure || nowMs - (this.#fitterSinceMs ?? Infinity) < patienceMs) this.#standBy(nowMs);
     else if (this.role === 'claiming') this.#probesLeft = PROBE_COUNTS.afterHolder;
     else this.#dueMs = Math.min(this.#dueMs, nowMs + this.#skewMs());
   }
 
   #onClaim(peer: Peer, fitness: number, nowMs: number): void {
     const isHolding = this.role === 'holding';
-    if (isHolding ? fitness > this.#fitness : this.#isOutranked(peer, fitness)) {
-      if (isHolding) this.#lingersSinceMs = nowMs;
+    if (isHolding ? fitness > this.#fitness : this.#isOutranked(peer, fitness, this.#fitness)) {
       this.#defersUntilMs = nowMs + SILENCE_MS;
-      this.#standBy(nowMs);
+      if (isHolding) this.#yield(nowMs);
+      else this.#standBy(nowMs);
     }
-    if (isHolding) this.beat();
+    if (isHolding) this.#beat(nowMs);
+  }
+
+  /** Another node has drawn the clients to itself. One that hears nothing will do so again, and gets an answer at once. */
+  #defend(nowMs: number): void {
+    this.#announceFrom(nowMs);
+    const isDeaf = (this.#holder?.fitness ?? Infinity) <= UNHEARD.incumbent;
+    if (isDeaf && this.#stateFitness(nowMs) > UNHEARD.incumbent && this.situation.place === 'held')
+      this.#out.announcements.push(this.situation.address);
+  }
+
+  #yield(nowMs: number): void {
+    this.#lingersSinceMs = nowMs;
+    this.#isIncumbent = false;
+    this.#standBy(nowMs);
   }
 
   #suspect(mac: number, nowMs: number): void {
@@ -272,23 +331,31 @@ export class Candidate {
     this.#dueMs = nowMs + SILENCE_MS + this.#skewMs();
   }
 
-  #send(kind: Entry['kind']): void {
-    this.#out.entries.push({ kind, address: this.situation.address, fitness: this.#fitness });
+  #beat(nowMs: number): void {
+    if (!this.isBeating) return;
+    this.#beatMs = nowMs;
+    this.#send(this.role === 'holding' ? 'hold' : 'linger', this.#stateFitness(nowMs));
   }
 
-  #isOutranked({ node }: Peer, fitness: number): boolean {
-    if (fitness !== this.#fitness) return fitness > this.#fitness;
-    const order = this.#rankOf(node) - this.#rankOf(this.#self);
+  /** Returns the fitness that this node states as a holder. */
+  #stateFitness(nowMs: number): number {
+    if (this.#fitness === LEAVING || this.#hearing.isProven(nowMs)) return this.#fitness;
+    return this.#isIncumbent ? UNHEARD.incumbent : UNHEARD.newcomer;
+  }
+
+  #send(kind: Entry['kind'], fitness: number): void {
+    this.#out.entries.push({ kind, address: this.situation.address, fitness });
+  }
+
+  #isOutranked({ node }: Peer, fitness: number, ownFitness: number): boolean {
+    if (fitness !== ownFitness) return fitness > ownFitness;
+    const { address } = this.situation;
+    const order = rankOf(node, address) - rankOf(this.#self, address);
     return order === 0 ? node < this.#self : order < 0;
   }
 
-  /** The rank is from 0 to 1, and the lowest wins. It differs between addresses, which spreads them over the nodes. */
-  #rankOf(node: string): number {
-    return (hashText(`${node} ${this.situation.address}`, 0) >>> 0) / 2 ** 32;
-  }
-
   #skewMs(): number {
-    const { isDrained, servedCount } = this.situation;
-    return SKEW_MS * (this.#rankOf(this.#self) + Number(isDrained || servedCount === 0));
+    const { address, isDrained, servedCount } = this.situation;
+    return SKEW_MS * (rankOf(this.#self, address) + Number(isDrained || servedCount === 0));
   }
 }

@@ -1,6 +1,10 @@
+import { entryOf } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
 import type { Message } from '../wire/messages.js';
-import { BEAT_MS, Candidate, LIFETIME_MS, type Outbox, type Situation } from './candidate.js';
+import { Candidate, type Outbox, rankOf, type Situation } from './candidate.js';
+import { UNHEARD } from './fitness.js';
+import { Receipts } from './hearing.js';
+import { BEAT_MS, LIFETIME_MS } from './timers.js';
 
 /** A process that was stopped for this long may have lost its addresses, and another node may have them. */
 const STALL_MS = LIFETIME_MS - 3000;
@@ -27,7 +31,9 @@ export class Election implements Core<ElectionInput, Outbox> {
   /** After each step the shell makes the kernel agree with their `wanted` and `forwardTo`. */
   readonly candidates = new Map<string, Candidate>();
   readonly #self: string;
-  readonly #out: Outbox = { entries: [], announcements: [], probes: [] };
+  readonly #out: Outbox = { entries: [], announcements: [], probes: [], receipts: [] };
+  /** The key is the name of the link. */
+  readonly #receipts = new Map<string, Receipts>();
   #beatMs = 0;
   #steppedMs = Infinity;
 
@@ -43,27 +49,28 @@ export class Election implements Core<ElectionInput, Outbox> {
     if (input.kind === 'situations') this.#setSituations(input.situations, nowMs);
     else if (input.kind === 'answer')
       this.#find(input.link, input.address)?.onAnswer(input.mac, nowMs);
-    else if (input.kind === 'message' && input.message.node !== this.#self) {
-      const peer = { node: input.message.node, mac: input.mac };
-      for (const entry of input.message.entries)
-        this.#find(input.link, entry.address)?.onEntry(peer, entry, nowMs);
-    }
+    else if (input.kind === 'message' && input.message.node !== this.#self)
+      this.#onMessage(input, nowMs);
     // Timers run only after the frames that have arrived, which may make them needless.
     if (input.kind === 'message' || input.kind === 'answer') return;
     const isBeatDue = nowMs >= this.#beatMs;
     if (isBeatDue) this.#beatMs = nowMs + BEAT_MS;
     for (const candidate of this.candidates.values()) {
-      if (isBeatDue) candidate.beat();
+      if (isBeatDue) candidate.onBeat(nowMs);
       candidate.onTime(nowMs);
     }
+    for (const [link, receipts] of this.#receipts)
+      if (receipts.takeDue(nowMs) && !this.#listOn(link).some(({ isBeating }) => isBeating))
+        this.#out.receipts.push(link);
   }
 
   takeReady(): Outbox {
-    const { entries, announcements, probes } = this.#out;
+    const { entries, announcements, probes, receipts } = this.#out;
     return {
       entries: entries.splice(0),
       announcements: announcements.splice(0),
       probes: probes.splice(0),
+      receipts: receipts.splice(0),
     };
   }
 
@@ -71,7 +78,27 @@ export class Election implements Core<ElectionInput, Outbox> {
     let deadlineMs = Infinity;
     for (const { dueMs, isBeating } of this.candidates.values())
       deadlineMs = Math.min(deadlineMs, dueMs, isBeating ? this.#beatMs : Infinity);
+    for (const { dueMs } of this.#receipts.values()) deadlineMs = Math.min(deadlineMs, dueMs);
     return deadlineMs === Infinity ? undefined : deadlineMs;
+  }
+
+  #onMessage(
+    { link, mac, message }: Extract<ElectionInput, { kind: 'message' }>,
+    nowMs: number,
+  ): void {
+    const { node, entries } = message;
+    for (const candidate of this.#listOn(link)) candidate.onFrame(nowMs);
+    for (const entry of entries)
+      this.#find(link, entry.address)?.onEntry({ node, mac }, entry, nowMs);
+    const receipts = entryOf(
+      this.#receipts,
+      link,
+      () => new Receipts(this.#self, rankOf(this.#self, link)),
+    );
+    const held = entries.filter(({ kind }) => kind === 'hold');
+    const isNew = held.some(({ fitness }) => fitness === UNHEARD.newcomer);
+    if (held.length > 0) receipts.onHeartbeat(node, isNew, nowMs);
+    else receipts.onMessage(node);
   }
 
   #setSituations(situations: readonly Situation[], nowMs: number): void {
@@ -81,16 +108,24 @@ export class Election implements Core<ElectionInput, Outbox> {
     for (const situation of situations) {
       const known = this.candidates.get(situation.address);
       const { link, mode } = known?.situation ?? {};
+      const isOtherLink =
+        link !== situation.link && (mode === 'routed' || (link && situation.link));
       if (known === undefined) this.#restart(situation, nowMs);
-      else if (link === situation.link && mode === situation.mode) known.update(situation, nowMs);
+      else if (mode === situation.mode && !isOtherLink) known.update(situation, nowMs);
       else this.#restart({ ...situation, place: 'none' }, nowMs);
     }
+    const links = new Set(situations.map(({ link }) => link));
+    for (const link of this.#receipts.keys()) if (!links.has(link)) this.#receipts.delete(link);
   }
 
   #restart(situation: Situation, nowMs: number): void {
     const candidate = new Candidate(this.#self, situation, this.#out, nowMs);
     candidate.update(situation, nowMs);
     this.candidates.set(situation.address, candidate);
+  }
+
+  #listOn(link: string): Candidate[] {
+    return [...this.candidates.values()].filter(({ situation }) => situation.link === link);
   }
 
   #find(link: string, address: string): Candidate | undefined {

@@ -4,7 +4,7 @@ import type { AddressMode } from '../../../base/floating-addresses.js';
 import { CoreDriver, nowMs } from '../../../base/io/driver.js';
 import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import type { Logger } from '../../../base/logger.js';
-import { type HostState, hasNftables, isPlainName, isShoalLink } from '../../host/index.js';
+import { type HostState, isShoalLink } from '../../host/index.js';
 import {
   findLink,
   ignoring,
@@ -16,9 +16,9 @@ import {
   watchLinks,
 } from '../../io/index.js';
 import { formatMac, parseMac } from '../../wire/ethernet.js';
-import { LIFETIME_MS, type Outbox, type Place, type Situation } from '../core/candidate.js';
+import type { Candidate, Outbox, Place, Situation } from '../core/candidate.js';
 import { Election, type ElectionInput } from '../core/election.js';
-import { forwardTable, type MoveTable, muteTable } from '../core/move-tables.js';
+import type { Connection } from '../core/move-tables.js';
 import {
   findSite,
   findSubnets,
@@ -27,9 +27,10 @@ import {
   type Obstacle,
   type Site,
 } from '../core/sites.js';
+import { LIFETIME_MS } from '../core/timers.js';
 import { LinkPort } from './link-port.js';
+import { Moves } from './moves.js';
 
-const OWNER = 'moves of floating addresses';
 const LOOPBACK_INDEX = 1;
 /** Tasks add and remove links in bursts. */
 const LINKS_SETTLE_MS = 100;
@@ -39,10 +40,12 @@ const RENEW_MS = 1500;
 const RETRY_MS = 10_000;
 const LEAVE_POLL_MS = 20;
 
-export interface WantedAddress extends Pick<Situation, 'address' | 'mode' | 'servedCount'> {
+export interface WantedAddress
+  extends Pick<Situation, 'address' | 'mode' | 'servedCount' | 'isConfirmed'> {
   /** A node of the swarm has registered with this address. */
   readonly isOfNode: boolean;
   isBusy(): boolean;
+  listConnections(): readonly Connection[];
 }
 
 export interface AddressStatus {
@@ -55,6 +58,8 @@ export interface AddressStatus {
   readonly error?: string | undefined;
   /** This node hears the heartbeats of the node with this id. */
   readonly holder?: string | undefined;
+  /** The holder, be it this node or that one, serves this many of the address's services. */
+  readonly servedCount?: number | undefined;
   /** A host with this MAC answers for the address, and is not a node that holds it. */
   readonly foreignMac?: string | undefined;
 }
@@ -89,12 +94,13 @@ export class FloatingAddresses {
   readonly #sites = new Map<string, Site>();
   readonly #errors = new Map<string, { readonly message: string; readonly atMs: number }>();
   readonly #renewedMs = new Map<string, number>();
+  readonly #moves: Moves;
+  #wanted: ReadonlyMap<string, WantedAddress> = new Map();
   #present: readonly HostAddress[] = [];
   #parkingIndex: number | undefined;
   /** With two links on one segment, the host hears its own answers. */
   #ownMacs: ReadonlySet<number | undefined> | undefined;
   #decisions = '';
-  #tables: { readonly text: string; readonly error: string | undefined } | undefined;
   #running: Promise<void> | undefined;
   #isStale = false;
   #linksTimer: NodeJS.Timeout | undefined;
@@ -104,6 +110,7 @@ export class FloatingAddresses {
   constructor(options: FloatingOptions) {
     this.#options = options;
     this.#election = new Election(options.self);
+    this.#moves = new Moves(options.host);
     this.#driver = new CoreDriver(this.#election, (ready) => this.#perform(ready));
     this.#stops = [
       addHousekeeping(() => this.refresh()),
@@ -122,17 +129,23 @@ export class FloatingAddresses {
     this.#running ??= this.#run();
   }
 
+  /** Returns `Candidate.need` of each address. */
+  listNeeds(): ReadonlyMap<string, Candidate['need']> {
+    return new Map(Array.from(this.#election.candidates, ([address, { need }]) => [address, need]));
+  }
+
   status(): AddressStatus[] {
     return Array.from(this.#election.candidates, ([address, candidate]) => {
-      const { mode, link, place } = candidate.situation;
+      const { mode, link, place, servedCount } = candidate.situation;
       const other = candidate.findOther(nowMs());
       const error = this.#errors.get(address)?.message;
-      const idle = link === undefined ? 'unable' : 'standby';
+      const state = ({ held: 'holder', parked: 'former', none: 'standby' } as const)[place];
       return {
         ...{ address, mode, link, error },
-        state: ({ held: 'holder', parked: 'former', none: idle } as const)[place],
+        state: link === undefined ? 'unable' : state,
         obstacle: error === undefined ? this.#sites.get(address)?.obstacle : 'error',
         holder: other?.node,
+        servedCount: place === 'held' ? servedCount : other?.servedCount,
         foreignMac: other && other.node === undefined ? formatMac(other.mac) : undefined,
       };
     });
@@ -167,14 +180,19 @@ export class FloatingAddresses {
     this.#netlink.close();
   }
 
-  #perform({ entries, announcements, probes }: Outbox): void {
+  #perform({ entries, announcements, probes, receipts }: Outbox): void {
     const { candidates } = this.#election;
     const portOf = (address: string) =>
       this.#ports.get(candidates.get(address)?.situation.link ?? '');
     for (const [port, own] of groupBy(entries, ({ address }) => portOf(address))) port?.send(own);
     for (const address of announcements) portOf(address)?.announce(address);
     for (const address of probes) portOf(address)?.probe(address);
-    const decisions = Array.from(candidates.values(), (one) => [one.wanted, one.forwardTo]).join();
+    for (const link of receipts) this.#ports.get(link)?.sendReceipt();
+    const decisions = Array.from(candidates.values(), (one) => [
+      one.wanted,
+      one.forwardTo,
+      one.need,
+    ]).join();
     if (decisions === this.#decisions) return;
     this.#decisions = decisions;
     this.refresh();
@@ -201,6 +219,7 @@ export class FloatingAddresses {
   /** Tells the election what the host and the node are like. */
   async #observe(): Promise<void> {
     const { addresses, isDrained } = this.#options.wanted();
+    this.#wanted = new Map(addresses.map((one) => [one.address, one]));
     const all = queryAddresses(this.#netlink);
     const indexes = addresses.flatMap(({ address }) =>
       findSubnets(address, all).map((a) => a.index),
@@ -222,17 +241,22 @@ export class FloatingAddresses {
         isOfNode ? { obstacle: 'own_address' } : findSite(address, mode, all, links),
       );
     this.#openPorts(addresses);
-    const situations = addresses.map(({ address, mode, servedCount, isBusy }): Situation => {
-      const link = this.#errors.has(address) ? undefined : this.#sites.get(address)?.link;
-      const place = this.#placeOf(address, link);
-      const isLingering = this.#election.candidates.get(address)?.wanted === 'parked';
-      return {
-        ...{ address, mode, servedCount, isDrained, place },
-        link: link?.name,
-        isLeaving: this.#isLeaving,
-        isBusy: isLingering && isBusy(),
-      };
-    });
+    const situations = addresses.map(
+      ({ address, mode, servedCount, isConfirmed, isBusy }): Situation => {
+        const site = this.#sites.get(address);
+        const link = this.#errors.has(address) ? undefined : site?.link;
+        const place = this.#placeOf(address, link);
+        const isLingering = this.#election.candidates.get(address)?.wanted === 'parked';
+        return {
+          ...{ address, mode, servedCount, isConfirmed, isDrained, place },
+          link: link?.name,
+          mac: link?.mac,
+          isUnplugged: site?.obstacle === 'no_carrier' || site?.obstacle === 'no_link',
+          isLeaving: this.#isLeaving,
+          isBusy: isLingering && isBusy(),
+        };
+      },
+    );
     this.#driver.input({ kind: 'situations', situations });
   }
 
@@ -309,21 +333,16 @@ export class FloatingAddresses {
   }
 
   /** @returns Whether the tables are in place. A move works without them, but ends open connections. */
-  async #applyTables(): Promise<boolean> {
-    const tables: MoveTable[] = [];
-    for (const [address, { wanted, forwardTo, situation }] of this.#election.candidates) {
-      const site = this.#sites.get(address);
-      if (site?.link === undefined || situation.mode === 'routed') continue;
-      if (wanted === 'parked' && !address.includes(':'))
-        tables.push(muteTable(address, site.ownAddress));
-      if (forwardTo !== undefined && isPlainName(site.link.name))
-        tables.push(forwardTable(address, site.link, forwardTo));
-    }
-    if (tables.length > 0 && !(await hasNftables())) return false;
-    const text = JSON.stringify(tables);
-    if (text !== this.#tables?.text)
-      this.#tables = { text, error: await this.#options.host.want(OWNER, tables) };
-    return this.#tables.error === undefined;
+  #applyTables(): Promise<boolean> {
+    const moves = [...this.#election.candidates].flatMap(
+      ([address, { wanted, forwardTo, situation }]) => {
+        if (situation.mode === 'routed' || wanted === 'none') return [];
+        const listConnections = () => this.#wanted.get(address)?.listConnections() ?? [];
+        const site = this.#sites.get(address);
+        return { address, site, isParked: wanted === 'parked', forwardTo, listConnections };
+      },
+    );
+    return this.#moves.apply(moves);
   }
 
   /** The election must learn of each change, because it announces only an address that the kernel has. */

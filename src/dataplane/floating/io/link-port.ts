@@ -83,15 +83,12 @@ export class LinkPort {
   }
 
   send(entries: readonly Entry[]): void {
-    const [key] = entries.length > 0 ? this.#options.keys() : [];
-    for (let at = 0; key !== undefined && at < entries.length; at += ENTRIES_MAX) {
-      const message = { node: this.#options.self, entries: entries.slice(at, at + ENTRIES_MAX) };
-      const header = new Uint8Array(ETHERNET_HEADER_BYTES);
-      const view = new DataView(header.buffer);
-      encodeEthernetHeader(view, 0, BROADCAST_MAC, this.#mac, ETHERTYPE_FLOATING);
-      const frame = Buffer.concat([header, encodeMessage(message)]);
-      this.#messages.send(Buffer.concat([frame, tagOf(key, frame)]));
-    }
+    for (let at = 0; at < entries.length; at += ENTRIES_MAX)
+      this.#sendMessage(entries.slice(at, at + ENTRIES_MAX));
+  }
+
+  sendReceipt(): void {
+    this.#sendMessage([]);
   }
 
   probe(address: string): void {
@@ -105,6 +102,21 @@ export class LinkPort {
   close(): void {
     this.#messages.close();
     for (const { socket } of this.#answers.values()) socket.close();
+  }
+
+  #sendMessage(entries: readonly Entry[]): void {
+    const [key] = this.#options.keys();
+    if (key === undefined) return;
+    const header = new Uint8Array(ETHERNET_HEADER_BYTES);
+    encodeEthernetHeader(
+      new DataView(header.buffer),
+      0,
+      BROADCAST_MAC,
+      this.#mac,
+      ETHERTYPE_FLOATING,
+    );
+    const frame = Buffer.concat([header, encodeMessage({ node: this.#options.self, entries })]);
+    this.#messages.send(Buffer.concat([frame, tagOf(key, frame)]));
   }
 
   #open(

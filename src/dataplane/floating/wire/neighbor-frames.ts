@@ -39,6 +39,7 @@ import {
   NEIGHBOR_ADVERTISEMENT_BYTES,
   NEIGHBOR_SOLICITATION,
 } from '../../wire/ndp.js';
+import { BPF, DROP, type Instruction, requireValue } from './socket-filters.js';
 
 export const BROADCAST_MAC = 2 ** 48 - 1;
 
@@ -110,19 +111,11 @@ export function decodeAnswer(frame: Uint8Array): { address: string; mac: number 
   return { address, mac: readMac(view, ETHERNET_SOURCE_OFFSET) };
 }
 
-/** These are instructions of classic BPF. */
-const BPF = { LOAD_WORD: 0x20, LOAD_BYTE: 0x30, JUMP_IF_EQUAL: 0x15, RETURN: 0x06 };
 const ANSWER_BYTES_MAX = 128;
-type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, operand: number];
 
 /** Returns a socket filter for the answers about these addresses of one family. Other traffic then wakes no process. */
 export function answerFilter(isV6: boolean, addresses: readonly string[]): Instruction[] {
-  const drop: Instruction = [BPF.RETURN, 0, 0, 0];
-  const requireByte = (at: number, value: number): Instruction[] => [
-    [BPF.LOAD_BYTE, 0, 0, at],
-    [BPF.JUMP_IF_EQUAL, 1, 0, value],
-    drop,
-  ];
+  const requireByte = (at: number, value: number) => requireValue(BPF.LOAD_BYTE, at, value);
   const at = isV6 ? NDP + NDP_TARGET_OFFSET + ADDRESS_BYTES - 4 : IP + ARP_SENDER_ADDRESS_OFFSET;
   return [
     ...(isV6 ? requireByte(IP + IPV6_NEXT_HEADER_OFFSET, PROTOCOL_ICMPV6) : []),
@@ -132,6 +125,6 @@ export function answerFilter(isV6: boolean, addresses: readonly string[]): Instr
       [BPF.JUMP_IF_EQUAL, 0, 1, lastWordOf(bytesOf(address))],
       [BPF.RETURN, 0, 0, ANSWER_BYTES_MAX],
     ]),
-    drop,
+    DROP,
   ];
 }
