@@ -230,8 +230,13 @@ export function encryptionConformance(
     await driver.allowNonces(FIRST, 1000);
     port.send(testFrame('four'));
     await until('after more nonces are allowed', t, () => has(peer, ours, testFrame('four')));
+    const raised = FIRST + 2n ** 48n;
+    await driver.allowNonces(raised, 1000);
+    port.send(testFrame('raised'));
+    await until('in a higher range', t, () => has(peer, ours, testFrame('raised')));
     const counters = peer.received().map(({ payload }) => counterOf(payload));
     t.equal(new Set(counters).size, counters.length, 'all nonces differ');
+    t.ok(counters.includes(raised), 'a key moves to the new range');
     t.notOk(has(peer, ours, testFrame('three')));
     await driver.removeVtep(7);
     await driver.setVtep(7, peer);

@@ -11,13 +11,13 @@ import { describeEncryption } from '../../src/control/store/core/decide-encrypti
 import { secretsOf } from '../../src/control/store/core/decision.js';
 import { State } from '../../src/control/store/core/state.js';
 import { PacketBatch, TO_VTEP_ENCRYPTED } from '../../src/dataplane/core/batch.js';
-import { DECRYPTION_KEYS_MAX } from '../../src/dataplane/core/encryption.js';
 import { newOverlayCounters } from '../../src/dataplane/overlay/core/counters.js';
 import { deriveTables } from '../../src/dataplane/overlay/core/derive.js';
 import { NOTHING_PUBLISHED } from '../../src/dataplane/overlay/core/diff.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.js';
 import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../src/dataplane/wire/address.js';
+import { KEYS_MAX } from '../../src/gossip/io/packet-cipher.js';
 import { clusterCreate, networkId, networkSpec, node, nodeId } from '../control/support.js';
 import { diffTables } from '../support/diff-tables.js';
 import { bytes, ethernet, ipv4, udp } from '../support/frames.js';
@@ -155,9 +155,7 @@ class World {
     const { ring, phases } = this.view();
     const { pending, rotatingKeys } = describeEncryption(this.state);
     const isSafe = (keys: typeof ring) => !keys.some(({ secret }) => this.leaked.has(secret));
-    ok(
-      ring.length <= DECRYPTION_KEYS_MAX && new Set(ring.map(({ id }) => id)).size === ring.length,
-    );
+    ok(ring.length <= KEYS_MAX && new Set(ring.map(({ id }) => id)).size === ring.length);
     ok(rotatingKeys || isSafe(ring), 'the ring has a key of a removed node');
     const current = [...this.nodes.values()].filter(({ isCurrent }) => isCurrent);
     for (const from of current) {

@@ -1,4 +1,5 @@
 /** Carriers with real encryption on a simulated underlay with NATs, firewalls, loss and small MTUs. */
+import { NonceCounter } from '../../src/agent/data-process/nonce-counter.js';
 import { entryOf } from '../../src/base/collections.js';
 import { rawPublicKeyOf } from '../../src/base/io/ed25519.js';
 import { Prng } from '../../src/base/prng.js';
@@ -76,6 +77,8 @@ export interface NodePlan {
   readonly nat?: NatKind | undefined;
   readonly isMetered?: boolean;
   readonly relayBytesPerSecond?: number;
+  /** The node is of release 0.5: it has no sessions, and never raises its counters. */
+  readonly isOld?: boolean;
   /** Default: all other nodes. */
   readonly peers?: readonly string[];
 }
@@ -106,16 +109,20 @@ export class PathsWorld {
   loss = 0;
   delayMs = 10;
   hasTcp = true;
+  /** Holds the end of each node's reserved nonce counters. The clocks stand still. */
+  readonly disks = new Map<string, bigint>();
   blocks: (from: string, to: string) => boolean = () => false;
   onDatagram: (envelope: Buffer, to: string) => void = () => {};
   readonly #nodes = new Map<string, SimNode>();
   readonly #byOutside = new Map<string, SimNode>();
   /** Latest first. */
   readonly #events: { readonly atMs: number; run(): void }[] = [];
+  readonly #noncePrng: Prng;
   #addresses = 0;
 
   constructor(seed: number, plans: Readonly<Record<string, NodePlan>>) {
     this.prng = new Prng(seed);
+    this.#noncePrng = new Prng(seed + 1);
     for (const [id, plan] of Object.entries(plans)) this.#add(id, plan);
     for (const node of this.#nodes.values())
       for (const peer of node.plan.peers ?? this.#nodes.keys()) this.introduce(node.id, peer);
@@ -164,11 +171,12 @@ export class PathsWorld {
   }
 
   /** Replaces the node's process. The successor gets `saved` by way of JSON, and the next range of nonces. */
-  restart(id: string, saved: ReturnType<PathsWorld['save']>): void {
-    const { routes, marks } = JSON.parse(JSON.stringify(saved)) as typeof saved;
+  restart(id: string, saved?: ReturnType<PathsWorld['save']>, plan = this.node(id).plan): void {
     const old = this.node(id);
-    this.#add(id, old.plan, { address: old.address, outside: old.outside, nat: old.nat });
+    this.#add(id, plan, { address: old.address, outside: old.outside, nat: old.nat });
     for (const peer of old.plan.peers ?? this.#nodes.keys()) this.introduce(id, peer);
+    if (saved === undefined) return;
+    const { routes, marks } = JSON.parse(JSON.stringify(saved)) as typeof saved;
     this.node(id).cipher.setReplayMarks(marks);
     this.step(id, { kind: 'restore', saved: routes });
     this.changes.length = 0;
@@ -204,7 +212,9 @@ export class PathsWorld {
     const cipher = new RingCipher(id, keysOf(id).seed, loadNative());
     const counters = new PathCounters();
     cipher.setRing([{ secret: Buffer.alloc(32, 1) }]);
-    cipher.allowNonces(BigInt(Math.ceil(this.nowMs)) << 20n, 2 ** 40);
+    const nonces = this.#reserveNonces(id);
+    cipher.allowNonces(nonces.first, nonces.count);
+    if (plan.isOld) Object.assign(cipher.sessions, { offerTo: () => undefined, accept: () => {} });
     const carrier = new Carrier({
       self: id,
       local: localOf(location.address, plan),
@@ -215,6 +225,9 @@ export class PathsWorld {
       sendUdp: (envelope, to, isFromDataPort) =>
         this.#sendUdp(node, envelope, to, isFromDataPort ? PORT : 40_000),
       sendTcp: (envelope, peer) => this.#sendTcp(node, envelope, this.node(peer)),
+      raiseCounters: () => {
+        if (!plan.isOld && nonces.raise()) cipher.allowNonces(nonces.first, nonces.count);
+      },
       report: (path) => {
         const before = node.reports.get(path.peer.id);
         node.reports.set(path.peer.id, path);
@@ -235,6 +248,15 @@ export class PathsWorld {
     };
     this.#nodes.set(id, node);
     this.#byOutside.set(node.outside, node);
+  }
+
+  #reserveNonces(id: string): NonceCounter {
+    const prng = this.#noncePrng;
+    return new NonceCounter(
+      { update: (change) => void this.disks.set(id, change(this.disks.get(id) ?? 0n)) },
+      0,
+      () => [0, 1, 2].reduce((bits) => (bits << 32n) | BigInt(prng.nextUint32()), 0n),
+    );
   }
 
   #sendUdp(from: SimNode, envelope: Buffer, to: Endpoint, port: number): boolean {

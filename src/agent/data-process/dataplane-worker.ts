@@ -34,11 +34,11 @@ import {
   PathPlane,
   type PathPlaneConfig,
   type PathReport,
+  type PeerKeysUpdate,
   type SavedPaths,
 } from '../../dataplane/paths/index.js';
 import type { VipOutliers } from '../../dataplane/services/index.js';
 import { type SavedFlows, ServiceVtep } from '../../dataplane/services/vtep/index.js';
-import type { PeerKeysUpdate } from './peer-keys.js';
 
 /** The packet thread's `workerData`. */
 export interface DataplaneWorkerData {
@@ -157,16 +157,13 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   );
   let io: PacketIo;
 
-  const setKeys = (updates: readonly PeerKeysUpdate[]) => {
-    for (const { index, keys } of updates) io.setKeys(index, keys);
-  };
   let savedMs: number | undefined;
   /** @returns False if the thread must stop. */
   const apply = (command: DataplaneCommand): boolean => {
     switch (command.kind) {
       case 'tables':
         programVteps(command.update, vteps);
-        setKeys(command.keys);
+        paths.vtepKeys.apply(command.keys);
         vtep.apply(command.update);
         if (command.policy !== undefined) vtep.policy.apply(command.policy);
         paths.handler.apply(command.update);
@@ -179,7 +176,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         paths.setSource(command.source);
         return true;
       case 'keys':
-        setKeys(command.keys);
+        paths.vtepKeys.apply(command.keys);
         return true;
       case 'nonces':
         io.allowNonces(command.first, command.count);
@@ -202,8 +199,9 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       case 'restore': {
         const { replayMarks = [], paths: saved, flows, counts } = command.state;
         if (counts !== undefined) vtep.policy.counts.addAll(counts);
-        io.setReplayMarks(replayMarks);
+        // The paths bring the peers' sessions, to whose keys some of the marks belong.
         if (saved !== undefined) paths.restore(saved);
+        io.setReplayMarks(replayMarks);
         if (flows !== undefined) vtep.restoreFlows(JSON.parse(flows) as SavedFlows);
         return true;
       }

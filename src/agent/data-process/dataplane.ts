@@ -96,6 +96,7 @@ export class Dataplane {
   readonly #keys: PeerKeys;
   readonly #nonces: NonceCounter;
   readonly #nonceTimer: NodeJS.Timeout;
+  readonly #log: Logger;
   readonly #source: SourceWatch;
   readonly #worker: Worker;
   readonly #exited: Promise<unknown>;
@@ -119,6 +120,7 @@ export class Dataplane {
   ) {
     const { events } = config;
     this.#nonces = config.nonces;
+    this.#log = config.log;
     this.#detachLookup = config.kernel?.connect(ready.receiverFds);
     if (ready.driver !== 'native') config.kernel?.joinForPacketThread();
     this.#worker = worker;
@@ -230,6 +232,17 @@ export class Dataplane {
     this.commandPaths({ kind: 'ring', ring });
     const keys = this.#keys.setRing(ring);
     if (keys.length > 0) this.#command({ kind: 'keys', keys });
+  }
+
+  /** Moves the packet thread to higher nonce counters. With a full disk it keeps its range. */
+  raiseCounters(): void {
+    try {
+      if (!this.#nonces.raise()) return;
+      this.#sendNonces();
+      this.#log.info({ first: String(this.#nonces.first) }, 'nonce counters raised for a silent peer');
+    } catch (error) {
+      this.#log.warn({ error: (error as Error).message }, 'raising the nonce counters failed');
+    }
   }
 
   /** Called when the node advertises another address. */

@@ -58,7 +58,10 @@ export class PathLink {
     if (event.kind === 'tcp-send') {
       notify('sendEnvelopes', event.peer, Buffer.from(event.bytes).toString('base64'));
       dataplane.commandPaths({ kind: 'tcp-taken', bytes: event.bytes.length });
-    } else if (!this.#isClosed) {
+    } else if (this.#isClosed) return;
+    else if (event.kind === 'raise-counters') dataplane.raiseCounters();
+    else if (event.kind === 'session') this.#saveSoon();
+    else {
       if (!notify('path', withoutKey(event.path))) this.#followAlone(event.path);
       this.#saveIfChanged(event.path);
     }
@@ -106,10 +109,14 @@ export class PathLink {
   }
 
   #saveIfChanged({ peer, state, route, mtuBytes }: PathReport): void {
-    const { dataplane, save } = this.#options;
     const facts = JSON.stringify([state, route, mtuBytes]);
     if (this.#saved.get(peer.id) === facts) return;
     this.#saved.set(peer.id, facts);
+    this.#saveSoon();
+  }
+
+  #saveSoon(): void {
+    const { dataplane, save } = this.#options;
     this.#saveTimer ??= setTimeout(async () => {
       this.#saveTimer = undefined;
       save('savedPaths', '', await dataplane.ask('paths'));

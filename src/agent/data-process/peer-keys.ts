@@ -3,15 +3,9 @@ import {
   type EncryptionKeys,
   type RingKey,
 } from '../../dataplane/io/index.js';
+import type { PeerKeysUpdate } from '../../dataplane/paths/index.js';
 
-/** New keys for one VTEP of the packet thread. */
-export interface PeerKeysUpdate {
-  readonly index: number;
-  /** `undefined`: delete the keys. */
-  readonly keys: EncryptionKeys | undefined;
-}
-
-/** Derives the encryption keys of each peer VTEP from the swarm's key ring. */
+/** Derives the pair keys of each peer VTEP from the swarm's key ring. */
 export class PeerKeys {
   readonly #self: string;
   #ring: readonly RingKey[];
@@ -30,17 +24,17 @@ export class PeerKeys {
       ring.every(({ secret }, i) => Buffer.from(secret).equals(this.#ring[i]?.secret ?? secret));
     this.#ring = ring;
     if (isSame) return [];
-    return [...this.#peers].map(([index, peer]) => ({ index, keys: this.#keysFor(peer) }));
+    return [...this.#peers].map(([index, peer]) => ({ index, peer, keys: this.#keysFor(peer) }));
   }
 
   /** @param peers Node ids by the index of the VTEP. */
   setPeers(peers: ReadonlyMap<number, string>): readonly PeerKeysUpdate[] {
     if (peers === this.#peers) return [];
     const updates: PeerKeysUpdate[] = [];
-    for (const index of this.#peers.keys())
-      if (!peers.has(index)) updates.push({ index, keys: undefined });
+    for (const [index, peer] of this.#peers)
+      if (!peers.has(index)) updates.push({ index, peer, keys: undefined });
     for (const [index, peer] of peers)
-      if (this.#peers.get(index) !== peer) updates.push({ index, keys: this.#keysFor(peer) });
+      if (this.#peers.get(index) !== peer) updates.push({ index, peer, keys: this.#keysFor(peer) });
     this.#peers = peers;
     return updates;
   }

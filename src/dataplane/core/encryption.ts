@@ -11,7 +11,7 @@ export interface EncryptionKey {
 /** Keys for the datagrams exchanged with one VTEP. */
 export interface EncryptionKeys {
   readonly encrypt: EncryptionKey;
-  /** These come from the ring's previous, current and next key. There are at most `DECRYPTION_KEYS_MAX`. */
+  /** These come from the ring's previous, current and next key: a pair key and a session key from each. */
   readonly decrypt: readonly EncryptionKey[];
 }
 
@@ -23,7 +23,7 @@ export interface ReplayMark {
   readonly counter: string;
 }
 
-export const DECRYPTION_KEYS_MAX = 3;
+export const DECRYPTION_KEYS_MAX = 6;
 export const KEY_SECRET_BYTES = 32;
 export const KEY_SALT_BYTES = 4;
 

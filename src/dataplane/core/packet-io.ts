@@ -67,7 +67,8 @@ export interface PacketIo {
   setKeys(index: number, keys: EncryptionKeys | undefined): void;
   /**
    * Allows `count` nonce counters starting at `first`, which no other process has used. May be called
-   * again with the same `first` and a higher count. Nothing is encrypted without.
+   * again with the same `first` and a higher count, or with a range above the last one, to which all keys then move.
+   * Nothing is encrypted without.
    */
   allowNonces(first: bigint, count: number): void;
   /** The newest counter of each receive key, for the process that takes over. */

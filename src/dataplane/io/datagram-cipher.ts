@@ -68,7 +68,11 @@ export class DatagramCipher {
 
   /** See `PacketIo.allowNonces`. */
   allow(first: bigint, count: number): void {
-    assert(this.#first === undefined || this.#first === first, 'the first counter never changes');
+    if (this.#first !== undefined && this.#first !== first) {
+      assert(first >= this.#first + BigInt(this.#used), 'a new range is above the last one');
+      this.#used = 0;
+      for (const { sending } of this.#peers.values()) sending.counter = first;
+    }
     this.#first = first;
     this.#allowed = count;
   }

@@ -12,10 +12,11 @@ export interface RingKey {
 }
 
 const LABEL = 'shoal sealed vxlan 1';
+const SESSION_LABEL = 'shoal session 1';
 const ID_BYTES = 3;
 
 /**
- * Derives the keys between this node and a peer (HKDF, RFC 5869): one per direction and ring key. They
+ * Derives the pair keys between this node and a peer (HKDF, RFC 5869): one per direction and ring key. They
  * depend on both node ids, which are never reused, so a node that takes over a peer's address gets
  * other keys.
  *
@@ -36,11 +37,18 @@ export function deriveEncryptionKeys(
   };
 }
 
+/** Derives the key that stands for a pair key during one run of the sender's data process. */
+export function deriveSessionKey({ secret }: EncryptionKey, session: string): EncryptionKey {
+  return expand(secret, Buffer.from(session, 'hex'), SESSION_LABEL);
+}
+
 function derive({ secret }: RingKey, from: string, to: string, label: string): EncryptionKey {
+  return expand(secret, new Uint8Array(0), `${label}\0${from}\0${to}`);
+}
+
+function expand(secret: Uint8Array, salt: Uint8Array, info: string): EncryptionKey {
   const bytes = KEY_SECRET_BYTES + KEY_SALT_BYTES + ID_BYTES;
-  const derived = Buffer.from(
-    hkdfSync('sha256', secret, new Uint8Array(0), `${label}\0${from}\0${to}`, bytes),
-  );
+  const derived = Buffer.from(hkdfSync('sha256', secret, salt, info, bytes));
   return {
     secret: derived.subarray(0, KEY_SECRET_BYTES),
     salt: derived.subarray(KEY_SECRET_BYTES, KEY_SECRET_BYTES + KEY_SALT_BYTES),

@@ -10,7 +10,7 @@ export {
 } from './client-routes.js';
 export { NOT_INSTALLED, runCommand } from './command.js';
 export { addDatagramRoutes } from './datagram-routes.js';
-export { deriveEncryptionKeys, type RingKey } from './derive-keys.js';
+export { deriveEncryptionKeys, deriveSessionKey, type RingKey } from './derive-keys.js';
 export { createMemoryFile, duplicate, withFileLock } from './descriptors.js';
 export {
   configureEgressLink,

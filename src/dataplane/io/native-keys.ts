@@ -63,9 +63,10 @@ export class NativeKeys {
     return this.#native.encrypt(this.handle, index, datagram);
   }
 
-  /** Decrypts in place. @returns Whether the datagram is from this peer, unmodified and new. */
-  decrypt(index: number, datagram: Uint8Array): boolean {
-    return this.#native.decrypt(this.handle, datagram) === index;
+  /** Decrypts in place. @returns Whether the datagram is under a key of either index, unmodified and new. */
+  decrypt(index: number, datagram: Uint8Array, otherIndex = index): boolean {
+    const found = this.#native.decrypt(this.handle, datagram);
+    return found === index || found === otherIndex;
   }
 
   #window(index: number, position: number): WindowedKey['window'] {

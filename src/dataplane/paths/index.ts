@@ -13,3 +13,4 @@ export {
   type PathPlaneConfig,
   type SavedPaths,
 } from './io/path-plane.js';
+export type { PeerKeysUpdate } from './io/vtep-keys.js';

@@ -35,8 +35,32 @@ t.test('reserves another range before the last one is exhausted', async (t) => {
   t.ok(next.first >= first + BigInt(nonces.count), 'the next process starts after both ranges');
 });
 
+t.test('starts from the same disk and clock are far apart', async (t) => {
+  const image: NonceStore = { update: (change) => void change(2n ** 61n) };
+  const firsts = Array.from({ length: 100 }, () => new NonceCounter(image, 1.8e12).first);
+  t.equal(new Set(firsts).size, 100);
+  t.ok(firsts.every((first) => first >= 2n ** 61n));
+  t.ok(firsts.some((first) => first >= 2n ** 61n + 2n ** 47n));
+});
+
+t.test('raises are limited, and all counters fit 64 bits', async (t) => {
+  for (const stored of [2n ** 64n - 2n ** 60n - 1n, 2n ** 64n - 2n ** 60n, 10n ** 20n - 1n]) {
+    let end = stored;
+    const store: NonceStore = {
+      update(change) {
+        end = change(end);
+      },
+    };
+    const nonces = new NonceCounter(store, 1.8e12);
+    let raises = 0;
+    for (let before = end; nonces.raise(); before = end, raises++) t.ok(nonces.first > before);
+    t.equal(raises, 16);
+    t.ok(end < 2n ** 64n, `from ${stored}`);
+  }
+});
+
 /**
- * Processes start, send, extend their range and are killed at any step, also within a write. Several run at once, as in an
+ * Processes start, send, raise or extend their range and are killed at any step, also within a write. Several run at once, as in an
  * upgrade, and the clock jumps both ways. @returns How often a process could use a counter of another.
  */
 function simulateNonces(seed: number, losesWrites: boolean): number {
@@ -57,9 +81,10 @@ function simulateNonces(seed: number, losesWrites: boolean): number {
     const one = [...running][prng.nextBelow(running.size + 1)];
     try {
       if (one === undefined) {
-        all.push(new NonceCounter(store, clockMs));
+        all.push(new NonceCounter(store, clockMs, () => BigInt(prng.nextUint32())));
         running.add(all.at(-1) as NonceCounter);
       } else if (prng.chance(0.3)) running.delete(one);
+      else if (prng.chance(0.25)) one.raise();
       else one.extend(one.count - prng.nextBelow(1000));
     } catch {
       if (one !== undefined) running.delete(one);
@@ -85,7 +110,7 @@ t.test('throws if the reserved range cannot be read or saved', async (t) => {
   writeFileSync(join(dir, 'seal-counter'), '188743');
   t.throws(() => new NonceCounter(nonceFile(dir), 1), /seal-counter is corrupt/, 'truncated');
   writeFileSync(join(dir, 'seal-counter'), `${2n ** 62n}\n`);
-  t.equal(new NonceCounter(nonceFile(dir), 1).first, 2n ** 62n);
+  t.ok(new NonceCounter(nonceFile(dir), 1).first >= 2n ** 62n);
   rmSync(dir, { recursive: true });
   t.throws(() => new NonceCounter(nonceFile(dir), 1), 'not writable');
 });

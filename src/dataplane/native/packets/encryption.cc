@@ -41,6 +41,11 @@ Encryption::Encryption(const NodeTag* own_tag, bool uses_vectors)
       uses_vectors_(uses_vectors) {}
 
 void Encryption::allow_nonces(uint64_t first, uint64_t count) {
+  if (first != first_counter_) {
+    used_ = 0;
+    for (Peer& peer : peers_)
+      if (peer.send_key) peer.send_key->counter = first;
+  }
   first_counter_ = first;
   allowed_ = count;
 }

@@ -56,7 +56,7 @@ class Encryption {
   const NodeTag& own_tag() const { return own_tag_; }
   NodeTag tag_of(int peer) const { return has(peer) ? peers_[peer].tag : NodeTag{}; }
 
-  /** Reserves `count` nonce counters from `first` for this process. */
+  /** Reserves `count` nonce counters from `first`. All keys move to a new `first`, which must be higher. */
   void allow_nonces(uint64_t first, uint64_t count);
   /** The first key encrypts, the others decrypt; none: removes the peer's keys. */
   void set_keys(int peer, const NodeTag& tag, const EncryptionKey* keys, uint32_t count);

@@ -22,6 +22,8 @@ import { fragmentsOf, MESSAGE_BYTES_MAX, Reassembly } from './fragments.js';
 import type { Path } from './path.js';
 import { type LocalNode, PathFinder, type PathInput, type SavedRoutes } from './path-finder.js';
 import { isDirect, type Route, TCP, VXLAN } from './route.js';
+import type { Sessions } from './sessions.js';
+import { SilenceWatch } from './silence-watch.js';
 
 /** Probes have their own limit, so that a saturated relay is not taken for a broken one. */
 const RELAYED_PROBE_BYTES_PER_SECOND = 2_000_000;
@@ -35,10 +37,11 @@ const TRAFFIC_REPORT_MS = 1000;
 
 /** Encrypts messages between this node and each member. */
 export interface EnvelopeCipher {
+  readonly sessions: Sessions;
   tagOf(node: string): number;
   peerOf(tag: number): string | undefined;
-  /** Returns `undefined` without a key or nonce. */
-  encrypt(peer: string, message: Buffer): Buffer | undefined;
+  /** Returns `undefined` without a key or nonce. A probe needs no session. */
+  encrypt(peer: string, message: Buffer, isProbe: boolean): Buffer | undefined;
   /** Returns `undefined` unless the envelope is a member's, unmodified and new. The message is a copy. */
   decrypt(envelope: Buffer): { readonly peer: string; readonly message: Buffer } | undefined;
 }
@@ -66,6 +69,8 @@ export interface CarrierOptions {
   sendUdp(envelope: Buffer, to: Endpoint, isFromDataPort: boolean): boolean;
   sendTcp(envelope: Buffer, peer: string): void;
   report(path: PathReport): void;
+  /** Asks for higher nonce counters: see `SilenceWatch`. */
+  raiseCounters(): void;
 }
 
 /** Tells a driver that builds envelopes itself where to send those for one peer. */
@@ -100,6 +105,7 @@ export class Carrier {
   readonly #counters: PathCounters;
   readonly #finder: PathFinder;
   readonly #reassembly = new Reassembly();
+  readonly #silence = new SilenceWatch();
   readonly #relayedFrames: TokenBucket;
   readonly #relayedProbes = bucketOf(RELAYED_PROBE_BYTES_PER_SECOND);
   readonly #tcpFrames = bucketOf(TCP_BYTES_PER_SECOND);
@@ -139,14 +145,23 @@ export class Carrier {
   }
 
   step(input: PathInput, nowMs: number): void {
-    if (input.kind === 'peers') for (const id of input.removed) this.#held.delete(id);
+    const { cipher, raiseCounters } = this.#options;
+    if (input.kind === 'peers') {
+      for (const id of input.removed) this.#held.delete(id);
+      for (const id of input.removed) this.#silence.forget(id);
+      for (const { id, isLive } of input.set) if (!isLive) this.#silence.forget(id);
+    }
     this.#hops.clear();
     this.#finder.step(input, nowMs);
     const { probes, updated } = this.#finder.takeReady();
     for (const { path, route, probe, packetBytes } of probes) {
       const paddedBytes = packetBytes && this.#messageBytesMax(path, route, packetBytes);
       this.#counters.add('probesSent');
-      this.#send(path, route, encodeMessage(probe, paddedBytes), true);
+      const peer = path.peer.id;
+      const session = cipher.sessions.offerTo(peer);
+      this.#send(path, route, encodeMessage({ ...probe, session }, paddedBytes), true);
+      const wantsAnswer = probe.kind === 'probe' && probe.id !== 0 && path.peer.isLive;
+      if (wantsAnswer && this.#silence.onProbeSent(peer, nowMs)) raiseCounters();
     }
     for (const path of updated) {
       this.#options.report(this.#reportOf(path));
@@ -244,7 +259,12 @@ export class Carrier {
     const peer = path.peer.id;
     if (!('body' in message)) {
       const route = routeBack(message);
-      if (route !== undefined) this.step({ kind: 'probe', peer, route, probe: message }, nowMs);
+      if (route === undefined) return undefined;
+      const { session, ...probe } = message;
+      this.#options.cipher.sessions.accept(peer, session);
+      if (probe.kind === 'answer') this.#silence.onAnswer(peer);
+      else if (this.#silence.onProbeReceived(peer, nowMs)) this.#options.raiseCounters();
+      this.step({ kind: 'probe', peer, route, probe }, nowMs);
       return undefined;
     }
     let whole: Message | undefined = message;
@@ -317,7 +337,7 @@ export class Carrier {
 
   #send({ peer }: Path, route: Route, message: Buffer, isProbe: boolean): undefined {
     const { cipher, sendTcp } = this.#options;
-    const body = cipher.encrypt(peer.id, message);
+    const body = cipher.encrypt(peer.id, message, isProbe);
     if (body === undefined) return this.#noRoute(isProbe);
     this.#counters.add('envelopesEncrypted');
     if (route.kind === 'tcp') sendTcp(body, peer.id);

@@ -1,15 +1,18 @@
-import { createHash } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { keyAgreement } from '../../../base/io/ed25519.js';
-import type { ReplayMark } from '../../core/encryption.js';
+import type { EncryptionKeys, ReplayMark } from '../../core/encryption.js';
 import {
   applyReplayMarks,
   deriveEncryptionKeys,
+  deriveSessionKey,
   type loadNative,
   NativeKeys,
   type RingKey,
   readReplayMarks,
+  type WindowedKey,
 } from '../../io/index.js';
 import type { EnvelopeCipher } from '../core/carrier.js';
+import { Sessions } from '../core/sessions.js';
 import {
   ENVELOPE_HEADER_BYTES,
   ENVELOPE_MARKER,
@@ -17,18 +20,19 @@ import {
   NODE_TAG_BYTES,
   SENDER_OFFSET,
 } from '../wire/envelope.js';
+import { SESSION_BYTES } from '../wire/messages.js';
 import { messageOf, PortableKeys } from './portable-keys.js';
 
 const LABEL = 'shoal path 1';
 
 interface Peer {
-  /** This is the peer's index in the table of keys. */
+  /** The table has the peer's pair keys at this even index, and its session keys at the next one. */
   readonly index: number;
   readonly tag: number;
   readonly publicKey: Uint8Array;
   /** The secret is computed on first use. */
   pairSecret?: Buffer | undefined;
-  /** Keys are derived on first use, and again after the ring has changed. */
+  /** Keys are derived on first use, and again after the ring or a session has changed. */
   hasKeys: boolean;
   /** An earlier process left these replay marks. They are kept here until the keys are derived. */
   marks?: readonly ReplayMark[] | undefined;
@@ -37,6 +41,7 @@ interface Peer {
 export interface PeerMarks {
   readonly peer: string;
   readonly marks: readonly ReplayMark[];
+  readonly session?: string | undefined;
 }
 
 export function nodeTag(id: string): number {
@@ -45,14 +50,17 @@ export function nodeTag(id: string): number {
 
 /**
  * Derives one key for each pair of nodes, direction and key of the swarm's ring. The key also depends on the private
- * key of either node, so that no relay can derive it.
+ * key of either node, so that no relay can derive it. Probes use these pair keys, and frames the session keys that
+ * follow from them, once the peer has those.
  */
 export class RingCipher implements EnvelopeCipher {
   readonly keys: NativeKeys | PortableKeys;
+  readonly sessions = new Sessions(randomBytes(SESSION_BYTES).toString('hex'));
   readonly #self: string;
   readonly #agree: ReturnType<typeof keyAgreement>;
   readonly #peers = new Map<string, Peer>();
   readonly #idsByTag = new Map<number, string>();
+  /** The position is half of the peer's index. */
   readonly #idsByIndex: (string | undefined)[] = [];
   #ring: readonly RingKey[] = [];
 
@@ -62,6 +70,10 @@ export class RingCipher implements EnvelopeCipher {
     this.keys = native?.canEncrypt() ? new NativeKeys(native, ownTag) : new PortableKeys(ownTag);
     this.#agree = keyAgreement(seed);
     this.#self = self;
+    this.sessions.onChange.add((id) => {
+      const peer = this.#peers.get(id);
+      if (peer?.hasKeys) this.#derive(id, peer);
+    });
   }
 
   /** Allows a range of nonce counters: see `PacketIo.allowNonces`. */
@@ -82,33 +94,38 @@ export class RingCipher implements EnvelopeCipher {
     this.removePeer(id);
     const tag = nodeTag(id);
     const free = this.#idsByIndex.indexOf(undefined);
-    const index = free === -1 ? this.#idsByIndex.length : free;
-    this.#peers.set(id, { index, tag, publicKey, hasKeys: false });
+    const position = free === -1 ? this.#idsByIndex.length : free;
+    this.#peers.set(id, { index: 2 * position, tag, publicKey, hasKeys: false });
     this.#idsByTag.set(tag, id);
-    this.#idsByIndex[index] = id;
+    this.#idsByIndex[position] = id;
   }
 
   removePeer(id: string): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
     this.keys.setKeys(peer.index, undefined);
-    this.#idsByIndex[peer.index] = undefined;
+    this.keys.setKeys(peer.index + 1, undefined);
+    this.#idsByIndex[peer.index / 2] = undefined;
     this.#idsByTag.delete(peer.tag);
     this.#peers.delete(id);
+    this.sessions.accept(id, undefined);
   }
 
   replayMarks(): PeerMarks[] {
     return Array.from(this.#peers, ([peer, { marks, index }]) => ({
       peer,
-      marks: marks ?? readReplayMarks(this.keys.receiveKeys(index)),
+      marks: marks ?? readReplayMarks(this.#receiveKeys(index)),
+      session: this.sessions.of(peer).receiving,
     }));
   }
 
   setReplayMarks(all: readonly PeerMarks[]): void {
-    for (const { peer: id, marks } of all) {
+    for (const { peer: id, marks, session } of all) {
       const peer = this.#peers.get(id);
-      if (peer?.hasKeys) applyReplayMarks(this.keys.receiveKeys(peer.index), marks);
-      else if (peer !== undefined) peer.marks = marks;
+      if (peer === undefined) continue;
+      if (session !== undefined) this.sessions.restore(id, session);
+      if (peer.hasKeys) applyReplayMarks(this.#receiveKeys(peer.index), marks);
+      else peer.marks = marks;
     }
   }
 
@@ -121,17 +138,18 @@ export class RingCipher implements EnvelopeCipher {
   }
 
   peerAt(index: number): string | undefined {
-    return this.#idsByIndex[index];
+    return this.#idsByIndex[index >> 1];
   }
 
-  /** Derives the peer's keys if necessary. @returns Its index in `keys`; -1 if it has none. */
-  prepare(id: string): number {
+  /** Derives the peer's keys if necessary. @returns The index in `keys` that encrypts the message; -1 if there is none. */
+  prepare(id: string, isProbe = false): number {
     const peer = this.#peers.get(id);
-    return peer !== undefined && (peer.hasKeys || this.#derive(id, peer)) ? peer.index : -1;
+    if (peer === undefined || !(peer.hasKeys || this.#derive(id, peer))) return -1;
+    return isProbe || this.sessions.of(id).sending === undefined ? peer.index : peer.index + 1;
   }
 
-  encrypt(id: string, message: Buffer): Buffer | undefined {
-    const index = this.prepare(id);
+  encrypt(id: string, message: Buffer, isProbe = false): Buffer | undefined {
+    const index = this.prepare(id, isProbe);
     if (index === -1) return undefined;
     const envelope = Buffer.allocUnsafe(message.length + ENVELOPE_OVERHEAD_BYTES);
     envelope.set(message, ENVELOPE_HEADER_BYTES);
@@ -142,10 +160,12 @@ export class RingCipher implements EnvelopeCipher {
     if (envelope.length <= ENVELOPE_OVERHEAD_BYTES || envelope[0] !== ENVELOPE_MARKER)
       return undefined;
     const peer = this.peerOf(envelope.readUIntBE(SENDER_OFFSET, NODE_TAG_BYTES));
-    const index = peer === undefined ? -1 : this.prepare(peer);
+    const index = peer === undefined ? -1 : this.prepare(peer, true);
     if (peer === undefined || index === -1) return undefined;
     const copy = Buffer.from(envelope);
-    return this.keys.decrypt(index, copy) ? { peer, message: messageOf(copy) } : undefined;
+    return this.keys.decrypt(index, copy, index + 1)
+      ? { peer, message: messageOf(copy) }
+      : undefined;
   }
 
   #derive(id: string, peer: Peer): boolean {
@@ -156,10 +176,24 @@ export class RingCipher implements EnvelopeCipher {
     const keys = deriveEncryptionKeys(ring, this.#self, id, LABEL);
     if (keys === undefined) return false;
     this.keys.setKeys(index, keys, encodeTag(peer.tag));
-    if (marks !== undefined) applyReplayMarks(this.keys.receiveKeys(index), marks);
+    this.keys.setKeys(index + 1, this.#sessionKeys(id, keys), encodeTag(peer.tag));
+    if (marks !== undefined) applyReplayMarks(this.#receiveKeys(index), marks);
     peer.marks = undefined;
     peer.hasKeys = true;
     return true;
+  }
+
+  #sessionKeys(id: string, { encrypt, decrypt }: EncryptionKeys): EncryptionKeys | undefined {
+    const { receiving } = this.sessions.of(id);
+    if (receiving === undefined) return undefined;
+    return {
+      encrypt: deriveSessionKey(encrypt, this.sessions.own),
+      decrypt: decrypt.map((key) => deriveSessionKey(key, receiving)),
+    };
+  }
+
+  #receiveKeys(index: number): WindowedKey[] {
+    return [...this.keys.receiveKeys(index), ...this.keys.receiveKeys(index + 1)];
   }
 }
 

@@ -19,6 +19,7 @@ import { ReportFilter } from '../core/report-filter.js';
 import { type PeerMarks, RingCipher } from './cipher.js';
 import { DriverHops } from './driver-hops.js';
 import { EnvelopeSockets } from './sockets.js';
+import { VtepKeys } from './vtep-keys.js';
 
 /** Envelopes for TCP that the main thread has not taken yet. */
 const TCP_QUEUE_BYTES_MAX = 2 << 20;
@@ -44,6 +45,10 @@ export type PathCommand =
 /** The packet thread sends these to the main thread. */
 export type PathEvent =
   | { readonly kind: 'path'; readonly path: PathReport }
+  /** A peer has a new session, which `saved` includes. */
+  | { readonly kind: 'session' }
+  /** A peer may take this process's nonce counters for replays. The main thread answers with a higher range. */
+  | { readonly kind: 'raise-counters' }
   /** Carries envelopes as frames of a stream. The main thread answers with `tcp-taken`. */
   | { readonly kind: 'tcp-send'; readonly peer: string; readonly bytes: Uint8Array };
 
@@ -69,6 +74,7 @@ export class PathPlane {
   /** The driver calls this in place of the overlay's packet core. */
   readonly handler: PacketHandler & Pick<PathHandler, 'apply'>;
   readonly cipher: RingCipher;
+  readonly vtepKeys: VtepKeys;
   readonly #handler: PathHandler;
   readonly #carrier: Carrier;
   readonly #sockets: EnvelopeSockets;
@@ -97,6 +103,8 @@ export class PathPlane {
       config.seed,
       io.kind === 'native' ? loadNative() : undefined,
     );
+    this.vtepKeys = new VtepKeys(io, this.cipher.sessions);
+    this.cipher.sessions.onChange.add(() => emit({ kind: 'session' }));
     if (io instanceof NativePacketIo && this.cipher.keys instanceof NativeKeys) {
       io.carryEnvelopes(this.cipher.keys);
       this.#hops = new DriverHops(io, this.cipher, dataPort);
@@ -113,6 +121,7 @@ export class PathPlane {
         this.#isStarted && this.#sockets.send(envelope, to, isFromDataPort),
       sendTcp: (envelope, peer) => (this.#isStarted ? this.#queueTcp(envelope, peer) : undefined),
       report: (path) => this.#report(path),
+      raiseCounters: () => emit({ kind: 'raise-counters' }),
     });
     const handler = new PathHandler({
       overlay,

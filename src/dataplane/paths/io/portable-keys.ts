@@ -35,6 +35,10 @@ export class PortableKeys {
   }
 
   allowNonces(first: bigint, count: number): void {
+    if (first !== this.#first) {
+      this.#used = 0;
+      for (const peer of this.#peers.values()) peer.counter = first;
+    }
     this.#first = first;
     this.#allowed = count;
   }
@@ -76,7 +80,14 @@ export class PortableKeys {
     return true;
   }
 
-  decrypt(index: number, envelope: Buffer): boolean {
+  decrypt(index: number, envelope: Buffer, otherIndex = index): boolean {
+    return (
+      this.#decrypt(index, envelope) ||
+      (otherIndex !== index && this.#decrypt(otherIndex, envelope))
+    );
+  }
+
+  #decrypt(index: number, envelope: Buffer): boolean {
     const counter = envelope.readBigUInt64BE(COUNTER_OFFSET);
     for (const { key, aead, window } of this.#peers.get(index)?.receiving ?? []) {
       if ((key.id & 0xff) !== envelope[KEY_ID_OFFSET]) continue;

@@ -8,6 +8,17 @@ export interface Endpoint {
   readonly port: number;
 }
 
+/** Tells the receiver which session keys the sender uses and has. Both fields are hexadecimal. */
+export interface SessionOffer {
+  /** The sender's session, of `SESSION_BYTES`. */
+  readonly own: string;
+  /** The first `SESSION_ECHO_BYTES` of the receiver's session, as far as the sender knows; otherwise zeros. */
+  readonly echo: string;
+}
+
+export const SESSION_BYTES = 16;
+export const SESSION_ECHO_BYTES = 4;
+
 /** Bytes after the fields are padding. */
 export interface Probe {
   readonly kind: 'probe' | 'answer';
@@ -28,6 +39,8 @@ export interface Probe {
   readonly publicEndpoint: Endpoint | undefined;
   /** An answer gives the source of the probe here. */
   readonly observed: Endpoint | undefined;
+  /** Releases up to 0.5 send none, and take it for padding. */
+  readonly session?: SessionOffer;
 }
 
 /** Part of a message that exceeds the path MTU. */
@@ -60,12 +73,12 @@ export const FORWARD_HEADER_BYTES = 2 + NODE_TAG_BYTES;
 const KINDS = ['probe', 'answer', 'frame', 'fragment', 'forward'] as const;
 const KIND_FRAME = KINDS.indexOf('frame');
 const KIND_FORWARD = KINDS.indexOf('forward');
-const FLAG = { vxlan: 1, searching: 2, newRoute: 4, metered: 8 };
+const FLAG = { vxlan: 1, searching: 2, newRoute: 4, metered: 8, session: 16 };
 
 /** @param paddedBytes Smallest size of a probe. */
 export function encodeMessage(message: Message, paddedBytes = 0): Buffer {
   const writer = new ByteWriter(
-    'body' in message ? message.body.length + FORWARD_HEADER_BYTES : 64,
+    'body' in message ? message.body.length + FORWARD_HEADER_BYTES : 96,
   );
   writer.u8(KINDS.indexOf(message.kind));
   switch (message.kind) {
@@ -146,13 +159,15 @@ function writeProbe(writer: ByteWriter, probe: Probe): void {
     (probe.isVxlan ? FLAG.vxlan : 0) |
       (probe.isSearching ? FLAG.searching : 0) |
       (probe.isNewRoute ? FLAG.newRoute : 0) |
-      (probe.isMetered ? FLAG.metered : 0),
+      (probe.isMetered ? FLAG.metered : 0) |
+      (probe.session ? FLAG.session : 0),
   );
   writer.u32(probe.id);
   writer.varint(probe.intervalSeconds);
   writer.u16(probe.mtuBytes);
   writeEndpoint(writer, probe.publicEndpoint);
   writeEndpoint(writer, probe.observed);
+  if (probe.session) writer.bytes(Buffer.from(probe.session.own + probe.session.echo, 'hex'));
 }
 
 function readProbe(reader: ByteReader, kind: Probe['kind']): Probe {
@@ -168,6 +183,12 @@ function readProbe(reader: ByteReader, kind: Probe['kind']): Probe {
     mtuBytes: reader.u16(),
     publicEndpoint: readEndpoint(reader),
     observed: readEndpoint(reader),
+    ...((flags & FLAG.session) !== 0 && {
+      session: {
+        own: reader.bytes(SESSION_BYTES).toString('hex'),
+        echo: reader.bytes(SESSION_ECHO_BYTES).toString('hex'),
+      },
+    }),
   };
 }
 

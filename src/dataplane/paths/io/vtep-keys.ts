@@ -1,0 +1,53 @@
+import { MultiMap } from '../../../base/collections.js';
+import { deriveSessionKey, type EncryptionKeys, type PacketIo } from '../../io/index.js';
+import type { Sessions } from '../core/sessions.js';
+
+/** New keys for one VTEP of the packet thread. */
+export interface PeerKeysUpdate {
+  readonly index: number;
+  /** The id of the VTEP's node. */
+  readonly peer: string;
+  /** The pair keys. `undefined`: delete the keys. */
+  readonly keys: EncryptionKeys | undefined;
+}
+
+/** Gives the driver the keys of encrypted networks: each VTEP's pair keys, and the session keys that follow from them. */
+export class VtepKeys {
+  readonly #io: Pick<PacketIo, 'setKeys'>;
+  readonly #sessions: Sessions;
+  readonly #byIndex = new Map<number, PeerKeysUpdate>();
+  readonly #byPeer = new MultiMap<string, PeerKeysUpdate>();
+
+  constructor(io: Pick<PacketIo, 'setKeys'>, sessions: Sessions) {
+    this.#io = io;
+    this.#sessions = sessions;
+    sessions.onChange.add((peer) => {
+      for (const vtep of this.#byPeer.get(peer)) this.#install(vtep);
+    });
+  }
+
+  apply(updates: readonly PeerKeysUpdate[]): void {
+    for (const update of updates) {
+      const before = this.#byIndex.get(update.index);
+      if (before !== undefined) this.#byPeer.set(before.peer, before, false);
+      this.#byIndex.delete(update.index);
+      this.#install(update);
+      if (update.keys === undefined) continue;
+      this.#byIndex.set(update.index, update);
+      this.#byPeer.set(update.peer, update);
+    }
+  }
+
+  #install({ index, peer, keys }: PeerKeysUpdate): void {
+    const { sending, receiving } = this.#sessions.of(peer);
+    this.#io.setKeys(
+      index,
+      keys && {
+        encrypt: sending === undefined ? keys.encrypt : deriveSessionKey(keys.encrypt, sending),
+        decrypt: keys.decrypt.flatMap((key) =>
+          receiving === undefined ? key : [key, deriveSessionKey(key, receiving)],
+        ),
+      },
+    );
+  }
+}
