@@ -58,7 +58,9 @@ class Swarm {
       .filter(({ desiredState }) => desiredState === 'running')
       .map(({ nodeId, status, assignedResources = [] }) =>
         status.state === 'running'
-          ? [nodeId, ...assignedResources.map(({ value }) => `${value}`.split('=')[1])].join(' ')
+          ? [nodeId, ...assignedResources.map(({ value }) => `${value}`.split('=UUID')[1])].join(
+              ' ',
+            )
           : `${status.error}`,
       )
       .sort();
@@ -114,4 +116,12 @@ t.test('no two tasks reserve one GPU, under any of its names', async (t) => {
   t.strictSame(swarm.tasks('one'), ['a 0', 'a 2', full], 'a rewritten CDI file stops no task');
   const other = { 'shoal.gpus': '1', 'shoal.gpus.kind': 'other.com/gpu' };
   t.match(swarm.create('other', other).tasks('other'), [/missing device other.com\/gpu/]);
+});
+
+t.test('a reservation outlives a CDI file with other indexes', async (t) => {
+  const swarm = new Swarm({ a: gpus(2) }).create('first', { 'shoal.gpus': '1' });
+  t.strictSame(swarm.tasks('first'), ['a 0']);
+  const units = [0, 1].map((i) => [`acme.com/gpu=${i}`, `acme.com/gpu=UUID${1 - i}`]);
+  swarm.announce('a', { ...gpus(2), units });
+  t.strictSame(swarm.create('second', { 'shoal.gpus': '1' }).tasks('second'), ['a 1']);
 });

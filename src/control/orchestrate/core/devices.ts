@@ -32,7 +32,12 @@ export function chooseUnits(load: NodeLoad, spec: TaskSpec): GenericResource[] |
         ? units
         : [...new Set(wanted.map(findNamed))];
   if (chosen.length === 0 || !chosen.every((names) => names && isFree(names))) return undefined;
-  return chosen.map((names) => ({ kind: 'named', name: CDI_RESOURCE, value: names?.[0] ?? '' }));
+  return chosen.map((names) => ({ kind: 'named', name: CDI_RESOURCE, value: stableName(names) }));
+}
+
+/** A new CDI file may give an index, such as `0` or `0:1`, to another unit. A UUID stays. */
+function stableName(names: readonly string[] = []): string {
+  return names.find((name) => !/=\d+(:\d+)?$/.test(name)) ?? names[0] ?? '';
 }
 
 /**
