@@ -104,6 +104,35 @@ t.test('after an outage the last missed run is made up, within its deadline', as
   }
 });
 
+t.test('a run that waits for a node ends at its deadline', async (t) => {
+  for (const [deadline, expected, failedRuns] of [
+    ['none', '10c', 0],
+    ['3s', '', 1],
+  ] as const) {
+    const placement = { constraints: ['node.id==c'] };
+    const { world, at, until, schedule } = play(
+      jobOf({ 'shoal.schedule.deadline': deadline }, ONE, { placement }),
+    );
+    at(15, () => world.addNode(nodeOf('c')));
+    t.equal(until(19), expected, deadline);
+    t.match(schedule(), { isRunning: false, failedRuns });
+    t.match(until(29), /20c$/);
+  }
+});
+
+t.test('a rollback of a scheduled job ends, and starts no run', async (t) => {
+  const { world, at, update, until } = play(jobOf());
+  at(2, () => update(jobOf({}, ONE, { container: { image: 'job:2' } })));
+  at(3, () =>
+    world.commit(() => {
+      const { version } = world.store.service(ID)!;
+      return [{ kind: 'service_update', id: ID, version, authFrom: 'spec' }];
+    }),
+  );
+  t.equal(until(9), '');
+  t.equal(world.store.service(ID)?.updateStatus?.state, 'rollback_completed');
+});
+
 t.test(
   'a node that is lost before the start loses no run, and after it fails the run',
   async (t) => {

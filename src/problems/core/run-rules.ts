@@ -1,6 +1,7 @@
 /** These rules judge the runs of scheduled jobs. Only managers know them. */
 import { formatUtc } from '../../base/cron.js';
 import { findNextRunMs } from '../../base/job-schedule.js';
+import { readLabel } from '../../base/labels.js';
 import { isTerminal, type TaskObject } from '../../base/service-model.js';
 import type { ServiceFacts } from './facts.js';
 import { exactly, type Rule, type Scene, type Symptom } from './rule.js';
@@ -10,7 +11,7 @@ import { formatSpan, listNodes } from './words.js';
 /** A run may start this long after its due time, for an election. */
 const LATE_MS = 10_000;
 /** The store forgets a due time at the next update if it is this far ahead. */
-const AHEAD_MS = 3_600_000;
+const AHEAD_MS = 60_000;
 const ERROR_CHARS_MAX = 400;
 
 const hasFailed = ({ status: { state }, desiredState }: TaskObject) =>
@@ -25,9 +26,14 @@ export const failedRuns: Rule = (scene) =>
       .sort((a, b) => b.createdAtMs - a.createdAtMs);
     const node = scene.nodeById.get(task?.nodeId ?? '');
     const hasOwnError = task?.status.state === 'failed' || task?.status.state === 'rejected';
+    const hasDeadline = Number.isFinite(
+      readLabel('shoal.schedule.deadline', stored?.spec.labels ?? {}),
+    );
     const reason = hasOwnError
       ? scene.quote(task.status.error ?? task.status.message).slice(0, ERROR_CHARS_MAX)
-      : 'a task was stopped, or lost with its node';
+      : task === undefined && hasDeadline
+        ? 'no node took it within its deadline'
+        : 'a task was stopped, or lost with its node';
     const runs = schedule.failedRuns === 1 ? 'run' : `${schedule.failedRuns} runs`;
     const look = hasOwnError
       ? adviseOnTask(name, task)

@@ -16,7 +16,9 @@ const CLOCK_CHECK_MS = 60_000;
 /** @param reconcileJob Creates and replaces the tasks of the present iteration. */
 export function reconcileRuns(draft: Draft, schedule: JobSchedule, reconcileJob: () => void): void {
   const { id, job } = draft.service;
+  completeRollback(draft);
   if (schedule.isRunning) {
+    if (abandonLateRun(draft, schedule)) return;
     withdrawUnstarted(draft);
     reconcileJob();
     const outcome = findOutcome(draft);
@@ -28,6 +30,36 @@ export function reconcileRuns(draft: Draft, schedule: JobSchedule, reconcileJob:
     }
   }
   handleDueTime(draft, { ...schedule, isRunning: schedule.isRunning || hasReturnedTask(draft) });
+}
+
+/** A rollback replaces no task of a scheduled job, so it is complete at once. */
+function completeRollback(draft: Draft): void {
+  const { id, specVersion, updateStatus: status } = draft.service;
+  if (status?.state !== 'rollback_started') return;
+  const completed = { completedAtMs: draft.nowMs, message: 'rollback completed' };
+  const updateStatus = { ...status, ...completed, state: 'rollback_completed' } as const;
+  draft.push({ kind: 'service_status', id, specVersion, updateStatus });
+}
+
+/** Ends a run as failed if none of its tasks has found a node within the deadline. @returns Whether it has done so. */
+function abandonLateRun(draft: Draft, { dueMs }: JobSchedule): boolean {
+  const { id, job, spec } = draft.service;
+  const deadlineMs = readLabel('shoal.schedule.deadline', spec.labels);
+  if (dueMs === undefined || !Number.isFinite(deadlineMs)) return false;
+  const tasks = [...draft.tasks.values()].filter(
+    (task) => isOfIteration(draft, task) && task.desiredState !== 'remove',
+  );
+  if (tasks.some(({ status: { state } }) => state !== 'new' && state !== 'pending')) return false;
+  const leftMs = dueMs + deadlineMs - draft.scope.wallMs;
+  if (leftMs > 0) {
+    draft.wakeAt(draft.nowMs + Math.min(leftMs, CLOCK_CHECK_MS));
+    return false;
+  }
+  draft.atomically(() => {
+    for (const task of tasks) draft.desire(task, 'remove');
+    draft.push({ kind: 'job_end', id, iteration: job?.iteration ?? 0, hasFailed: true });
+  });
+  return true;
 }
 
 function handleDueTime(draft: Draft, { handledMs, isRunning }: JobSchedule): void {

@@ -13,7 +13,7 @@ import { notFound, precondition } from './refuse.js';
 import type { ReadonlyState } from './state.js';
 
 /** A due time that is further ahead than this was handled by a leader with a wrong clock. */
-const CLOCK_SKEW_MS_MAX = 3_600_000;
+const maxSkewMs = (state: ReadonlyState) => (clusterLevel(state) < 9 ? 3_600_000 : 60_000);
 
 /** Returns the status of a job that gets this spec. Each new spec runs a job, unless it has a schedule. */
 export function respecifyJob(
@@ -31,7 +31,7 @@ export function respecifyJob(
     return { iteration: 0, lastExecutionMs: atMs, ...job, schedule };
   }
   const { handledMs } = job.schedule;
-  if (handledMs - atMs > CLOCK_SKEW_MS_MAX)
+  if (handledMs - atMs > maxSkewMs(state))
     return { ...job, schedule: { ...job.schedule, handledMs: atMs } };
   const isSameCalendar = ['shoal.schedule', 'shoal.schedule.timezone'].every(
     (name) => spec.labels[name] === before.spec.labels[name],
