@@ -40,11 +40,16 @@ class Swarm {
     this.#world.commit(() => [{ kind: 'node_observe', nodeId, observation: { description } }]);
   }
 
-  create(name: string, labels: Labels, replicas: number | 'global' = 1): this {
+  create(name: string, labels: Labels, replicas: number | 'global' = 1, more = {}): this {
     this.#settle();
     const mode: ServiceMode =
       replicas === 'global' ? { kind: 'global' } : { kind: 'replicated', replicas };
-    const spec = { name, labels: {}, mode, task: { container: { image: 'good:1', labels } } };
+    const spec = {
+      name,
+      labels: {},
+      mode,
+      task: { container: { image: 'good:1', labels }, ...more },
+    };
     const id = name.padEnd(25, '0') as ServiceId;
     this.#world.commit(() => [{ kind: 'service_create', id, spec }]);
     return this;
@@ -124,4 +129,15 @@ t.test('a reservation outlives a CDI file with other indexes', async (t) => {
   const units = [0, 1].map((i) => [`acme.com/gpu=${i}`, `acme.com/gpu=UUID${1 - i}`]);
   swarm.announce('a', { ...gpus(2), units });
   t.strictSame(swarm.create('second', { 'shoal.gpus': '1' }).tasks('second'), ['a 1']);
+});
+
+t.test('replugging uses up no restart attempts', async (t) => {
+  const restart = { condition: 'on-failure', maxAttempts: 1, delayMs: 100 };
+  const swarm = new Swarm({ a: has('/dev/ttyUSB0') }).create('modem', SERIAL, 1, { restart });
+  for (let replugs = 0; replugs < 4; replugs++) {
+    t.strictSame(swarm.tasks('modem'), ['a']);
+    swarm.announce('a', lacks('/dev/ttyUSB0'));
+    t.match(swarm.tasks('modem'), [/missing device/]);
+    swarm.announce('a', has('/dev/ttyUSB0'));
+  }
 });

@@ -1,5 +1,7 @@
+import { readDevices } from '../../../base/devices.js';
 import { firstDelayMs, nextDelayMs, plannedDelayMs } from '../../../base/restart-delay.js';
 import { isTerminal, type TaskObject } from '../../../base/service-model.js';
+import { lacksDevices } from './devices.js';
 import type { Draft } from './draft.js';
 import { isDown, isFinished, isInvalid, isWanted, keyOf, slotRows } from './task-state.js';
 
@@ -119,12 +121,18 @@ export function shouldRestart(
   if (condition === 'none') return false;
   const isComplete = task.status.state === 'complete';
   if (isComplete && (condition === 'on-failure' || draft.isJob)) return false;
-  if (maxAttempts === 0) return true;
+  const node = draft.nodeOf(task);
+  // The loss of a device is no failure of the task, and uses up no attempt.
+  if (maxAttempts === 0 || (node !== undefined && lacksDevices(node, task.spec))) return true;
+  const hasDevices = readDevices(task.spec).names.length > 0;
   // The reaper keeps the tasks that this count needs, so every leader gets the same result.
   const attempts = rows.filter(
     (row) => row.specVersion === task.specVersion && row.jobIteration === task.jobIteration,
   );
-  const restarts = attempts.slice(1).filter(({ movedFrom }) => movedFrom === undefined);
+  const restarts = attempts
+    .slice(1)
+    .filter((_, i) => !hasDevices || attempts[i]?.status.state !== 'shutdown')
+    .filter(({ movedFrom }) => movedFrom === undefined);
   if (windowMs === 0) return restarts.length < maxAttempts;
   const endedAtMs = task.endedAtMs ?? draft.nowMs;
   const recent = restarts.filter(
