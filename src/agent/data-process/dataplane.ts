@@ -239,7 +239,10 @@ export class Dataplane {
     try {
       if (!this.#nonces.raise()) return;
       this.#sendNonces();
-      this.#log.info({ first: String(this.#nonces.first) }, 'nonce counters raised for a silent peer');
+      this.#log.info(
+        { first: String(this.#nonces.first) },
+        'nonce counters raised for a silent peer',
+      );
     } catch (error) {
       this.#log.warn({ error: (error as Error).message }, 'raising the nonce counters failed');
     }
