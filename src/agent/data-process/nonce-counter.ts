@@ -9,7 +9,7 @@ const FILE = 'seal-counter';
 /** Nonces reserved at a time: enough for days, even at full packet rate. */
 const RESERVED = 2 ** 40;
 const MILLISECOND_BITS = 20n;
-/** A range begins at a random one of this many counters. ADR 64 derives the number. */
+/** A range begins at a random one of this many counters. ADR 61 derives the number. */
 const SPREAD = 2n ** 48n;
 /** Together these pass the ranges of more than 3,000 starts. */
 const RAISES_MAX = 16;

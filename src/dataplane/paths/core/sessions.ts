@@ -12,7 +12,7 @@ export interface PeerSessions {
 const NONE: PeerSessions = { sending: undefined, receiving: undefined };
 
 /**
- * A session is a random number that a data process draws at its start, and mixes into the keys of its frames (ADR 64).
+ * A session is a random number that a data process draws at its start, and mixes into the keys of its frames (ADR 61).
  * Each probe and answer carries it, with an echo of the peer's. So one round trip repairs whatever either side has lost.
  */
 export class Sessions {
