@@ -9,6 +9,9 @@ export type VolumeRuntime = (typeof VOLUME_RUNTIMES)[number];
 /** An archive is unpacked into a volume with this prefix, and gets its name only when it is verified. */
 export const INCOMING_PREFIX = 'shoal-incoming-';
 
+/** Format 1 hashes every byte of a file. Format 2 leaves out blocks of zeros, so that holes cost no time. */
+export type DigestFormat = 1 | 2;
+
 export interface NodeVolume {
   readonly name: string;
   readonly runtime: VolumeRuntime;
@@ -25,6 +28,8 @@ export interface NodeVolumes {
   readonly runtimes: readonly VolumeRuntime[];
   /** The node has a container engine that does not answer, so its volumes are unknown. */
   readonly isEngineAway?: boolean | undefined;
+  /** The newest format that the node knows. Release 0.5 states none, and knows format 1. */
+  readonly digestFormat?: number | undefined;
   /** It says why the list is incomplete. */
   readonly error?: string | undefined;
 }
@@ -37,6 +42,8 @@ export interface SwarmVolumes {
 export interface TreeSummary {
   /** This SHA-256 covers names, types, owners, modes, extended attributes, contents and links. */
   readonly digest: string;
+  /** Absent for format 1. */
+  readonly format?: DigestFormat | undefined;
   /** It changes with every write to the files on this node. */
   readonly stamp: string;
   readonly files: number;
@@ -51,7 +58,7 @@ export interface ImportResult extends Pick<TreeSummary, 'digest' | 'files' | 'by
 }
 
 /** An archive begins with a global pax header (POSIX.1-2008, pax) whose comment has these facts. */
-export interface ArchiveHead extends Pick<TreeSummary, 'digest' | 'bytes'> {
+export interface ArchiveHead extends Pick<TreeSummary, 'digest' | 'format' | 'bytes'> {
   readonly runtime: VolumeRuntime;
 }
 
@@ -59,14 +66,15 @@ export interface ArchiveHead extends Pick<TreeSummary, 'digest' | 'bytes'> {
 export const ARCHIVE_HEAD_BYTES = 1_024;
 const TYPE_FLAG_OFFSET = 156;
 
-export const formatArchiveHead = ({ digest, bytes, runtime }: ArchiveHead) =>
-  `shoal-volume-1:${digest}:${bytes}:${runtime}`;
+export const formatArchiveHead = ({ digest, format = 1, bytes, runtime }: ArchiveHead) =>
+  `shoal-volume-${format}:${digest}:${bytes}:${runtime}`;
 
 /** Returns `undefined` for an archive of another program. */
 export function parseArchiveHead(start: Uint8Array): ArchiveHead | undefined {
   const text = String.fromCharCode(...start.subarray(0, ARCHIVE_HEAD_BYTES));
-  const match = / comment=shoal-volume-1:([0-9a-f]{64}):(\d{1,16}):(engine|host)\n/.exec(text);
+  const match = / comment=shoal-volume-([12]):([0-9a-f]{64}):(\d{1,16}):(engine|host)\n/.exec(text);
   if (match === null || text[TYPE_FLAG_OFFSET] !== 'g') return undefined;
-  const [, digest = '', bytes, runtime] = match;
-  return { digest, bytes: Number(bytes), runtime: runtime as VolumeRuntime };
+  const [, format, digest = '', bytes, runtime] = match;
+  const head = { digest, bytes: Number(bytes), runtime: runtime as VolumeRuntime };
+  return format === '2' ? { ...head, format: 2 } : head;
 }

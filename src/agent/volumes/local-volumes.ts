@@ -8,6 +8,7 @@ import { untilAborted } from '../../base/io/until-aborted.js';
 import type { Labels } from '../../base/swarm-model.js';
 import {
   ARCHIVE_HEAD_BYTES,
+  type DigestFormat,
   formatArchiveHead,
   type ImportResult,
   INCOMING_PREFIX,
@@ -69,22 +70,22 @@ export class LocalVolumes {
       } catch (cause) {
         error = (cause as Error).message;
       }
-    return { volumes, runtimes: stores.map(({ runtime }) => runtime), error };
+    return { volumes, runtimes: stores.map(({ runtime }) => runtime), digestFormat: 2, error };
   }
 
-  async summarize(id: VolumeId, signal: AbortSignal): Promise<TreeSummary> {
-    return summarizeTree((await this.#requireIdle(id)).folder, signal);
+  async summarize(id: VolumeId, signal: AbortSignal, format?: DigestFormat): Promise<TreeSummary> {
+    return summarizeTree((await this.#requireIdle(id)).folder, signal, format);
   }
 
   /** Rejects if the files have changed since the summary, also after it has written the whole archive. */
   async export(
     id: VolumeId,
-    { digest, bytes, stamp }: Omit<TreeSummary, 'files'>,
+    { stamp, ...head }: Omit<TreeSummary, 'files'>,
     sink: Writable,
     signal: AbortSignal,
   ): Promise<void> {
     const { folder } = await this.#requireIdle(id);
-    await pack(folder, formatArchiveHead({ digest, bytes, runtime: id.runtime }), sink, signal);
+    await pack(folder, formatArchiveHead({ ...head, runtime: id.runtime }), sink, signal);
     if ((await stampTree(folder, signal)) !== stamp)
       throw conflict(`volume ${id.name} was changed while it was read`);
   }
@@ -139,7 +140,11 @@ export class LocalVolumes {
       const folder = await store.create(incoming, {});
       await checkSpace(folder, head?.bytes ?? 0);
       await unpack(folder, whole, signal);
-      const { digest, files, bytes } = await summarizeTree(folder, signal);
+      const { digest, files, bytes } = await summarizeTree(
+        folder,
+        signal,
+        head?.format ?? (head ? 1 : 2),
+      );
       if (head !== undefined && head.digest !== digest)
         throw conflict(
           "the unpacked files do not match the archive's digest: the archive is damaged, or this file system lacks a feature that they need",

@@ -31,7 +31,17 @@ const volumeId = z.object({
   name: z.string().refine(isVolumeName, 'a volume name consists of letters, digits, _, . and -'),
 });
 const hash = z.string().regex(/^[0-9a-f]{64}$/);
-const summary = z.object({ digest: hash, stamp: hash, bytes: z.coerce.number().int().min(0) });
+const digestFormat = z.object({
+  format: z.coerce
+    .number()
+    .pipe(z.literal([1, 2]))
+    .optional(),
+});
+const summary = digestFormat.extend({
+  digest: hash,
+  stamp: hash,
+  bytes: z.coerce.number().int().min(0),
+});
 const labels = z.record(z.string(), z.string());
 const pinChanges = z
   .array(
@@ -105,7 +115,10 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
       peers: 'managers',
       handle: async () => json(await list()),
     },
-    ofVolume('POST', '/summary', (id) => longOperation((signal) => local.summarize(id, signal))),
+    ofVolume('POST', '/summary', (id, query) => {
+      const { format } = readBody(digestFormat, Object.fromEntries(query));
+      return longOperation((signal) => local.summarize(id, signal, format));
+    }),
     ofVolume('GET', '/archive', (id, query) => {
       const expected = readBody(summary, Object.fromEntries(query));
       return {

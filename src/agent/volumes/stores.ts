@@ -4,6 +4,7 @@ import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as z from 'zod';
 import { ApiError, requestJson, type Upstream } from '../../api/index.js';
+import { isVolumeName } from '../../base/pins.js';
 import type { Labels } from '../../base/swarm-model.js';
 import type { VolumeRuntime } from '../../base/volumes.js';
 import { OWNER_LABEL } from '../../runtime/index.js';
@@ -25,14 +26,17 @@ export interface VolumeStore {
   remove(name: string): Promise<void>;
 }
 
-/** @param dataDir This is the folder of the host runtime, which empties its `trash` at each start. */
+/** No volume has a name with a leading dot. */
+const REMOVED_PREFIX = '.removed-';
+
+/** @param dataDir This is the folder of the host runtime. Its `volumes` may be a file system of its own. */
 export function openHostStore(dataDir: string): VolumeStore {
   const root = join(dataDir, 'volumes');
   const folderOf = (name: string) => join(root, name, '_data');
   return {
     runtime: 'host',
     list: async () =>
-      (await readdir(root)).map((name) => ({
+      (await readdir(root)).filter(isVolumeName).map((name) => ({
         ...{ name, folder: folderOf(name) },
         ...{ labels: {}, isForeign: false, containers: [] },
       })),
@@ -42,9 +46,11 @@ export function openHostStore(dataDir: string): VolumeStore {
     },
     async remove(name) {
       // An interrupted removal must not leave a part of the data under its name.
-      const trash = join(dataDir, 'trash', randomUUID());
-      await rename(join(root, name), trash);
-      await rm(trash, { recursive: true, force: true });
+      await rename(join(root, name), join(root, REMOVED_PREFIX + randomUUID()));
+      // The files of interrupted removals go too.
+      for (const removed of await readdir(root))
+        if (removed.startsWith(REMOVED_PREFIX))
+          await rm(join(root, removed), { recursive: true, force: true, maxRetries: 3 });
     },
   };
 }

@@ -22,6 +22,7 @@ const nodeVolumes = z.object({
   ),
   runtimes: z.array(runtime),
   isEngineAway: z.boolean().optional(),
+  digestFormat: z.number().optional(),
   error: z.string().optional(),
 });
 

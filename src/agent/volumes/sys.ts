@@ -5,12 +5,15 @@ import { getSystemErrorName, promisify } from 'node:util';
 
 const AT_FDCWD = -100;
 const RENAME_EXCHANGE = 2;
+const SEEK_DATA = 3;
 /** Linux limits a value, and the list of names, to this size (xattr(7)). */
 const XATTR_BYTES_MAX = 65_536;
 
 export interface VolumeSys {
   /** Returns a file's extended attributes, sorted by name. It does not follow a symbolic link. */
   readAttributes(path: Buffer): [name: string, value: Buffer][];
+  /** Returns the first offset from `offset` on that may be no hole, or `undefined` if only a hole follows (lseek(2)). */
+  findData(fd: number, offset: number): number | undefined;
   /** Swaps two folders atomically. */
   exchange(a: string, b: string): void;
   /** Writes everything on the folder's file system to the disk. */
@@ -30,6 +33,7 @@ async function load(): Promise<VolumeSys> {
   const llistxattr = libc.func('llistxattr', 'long', ['void *', 'void *', 'size_t']);
   const lgetxattr = libc.func('lgetxattr', 'long', ['void *', 'void *', 'void *', 'size_t']);
   const renameat2 = libc.func('renameat2', 'int', ['int', 'str', 'int', 'str', 'uint']);
+  const lseek = libc.func('lseek', 'long', ['int', 'long', 'int']);
   const syncfs = promisify(libc.func('syncfs', 'int', ['int']).async);
   const buffer = Buffer.alloc(XATTR_BYTES_MAX);
   const terminated = (bytes: Buffer) => Buffer.concat([bytes, Buffer.of(0)]);
@@ -50,6 +54,12 @@ async function load(): Promise<VolumeSys> {
         if (size < 0) throw failure('lgetxattr', path);
         return [name, Buffer.from(buffer.subarray(0, size))];
       });
+    },
+    findData(fd, offset) {
+      const found = Number(lseek(fd, offset, SEEK_DATA));
+      return found < 0 && koffi.errno() === constants.errno.ENXIO
+        ? undefined
+        : Math.max(found, offset);
     },
     exchange(a, b) {
       if (renameat2(AT_FDCWD, a, AT_FDCWD, b, RENAME_EXCHANGE) < 0) throw failure('renameat2', b);

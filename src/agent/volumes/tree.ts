@@ -1,14 +1,16 @@
 /** A copy is verified by reading both trees, so the check does not depend on the program that has made the copy. */
-import { createHash } from 'node:crypto';
+import { createHash, type Hash } from 'node:crypto';
 import { type BigIntStats, constants } from 'node:fs';
-import { lstat, open, readdir, readlink } from 'node:fs/promises';
-import type { TreeSummary } from '../../base/volumes.js';
+import { type FileHandle, lstat, open, readdir, readlink } from 'node:fs/promises';
+import type { DigestFormat, TreeSummary } from '../../base/volumes.js';
 import { loadSys } from './sys.js';
 
 /** A file's SELinux label belongs to its host, whose engine sets it at each mount. */
 export const HOST_ATTRIBUTE = 'security.selinux';
 const CHUNK_BYTES = 1 << 20;
 const BLOCK_BYTES = 512;
+/** Format 2 hashes a file in blocks of this size, which divides `CHUNK_BYTES`. */
+const ZEROS = Buffer.alloc(1 << 16);
 const SLASH = Buffer.from('/');
 
 interface Entry {
@@ -44,8 +46,12 @@ export async function stampTree(root: string, signal: AbortSignal): Promise<stri
   return stamp.digest('hex');
 }
 
-/** Archives carry the digest, so its input must not change. */
-export async function summarizeTree(root: string, signal: AbortSignal): Promise<TreeSummary> {
+/** Archives carry the digest, so the input of a format must not change. */
+export async function summarizeTree(
+  root: string,
+  signal: AbortSignal,
+  format: DigestFormat = 1,
+): Promise<TreeSummary> {
   const sys = await loadSys();
   const [digest, stamp] = [createHash('sha256'), createHash('sha256')];
   const chunk = Buffer.allocUnsafe(CHUNK_BYTES);
@@ -70,25 +76,60 @@ export async function summarizeTree(root: string, signal: AbortSignal): Promise<
       .readAttributes(path)
       .filter(([key]) => key !== HOST_ATTRIBUTE)
       .map(([key, value]) => [key, value.toString('base64')]);
-    const content = await describeContent(entry, chunk, signal);
+    const content = await describeContent(entry, format === 1 ? hashAll : hashData, chunk, signal);
     const owner = `${stats.mode} ${stats.uid} ${stats.gid}`;
     digest.update(JSON.stringify([name, owner, attributes, content]));
   }
-  return { digest: digest.digest('hex'), stamp: stamp.digest('hex'), files, bytes };
+  const summary = { digest: digest.digest('hex'), stamp: stamp.digest('hex'), files, bytes };
+  return format === 1 ? summary : { ...summary, format };
 }
 
-async function describeContent({ path, stats }: Entry, chunk: Buffer, signal: AbortSignal) {
+async function hashAll(file: FileHandle, hash: Hash, chunk: Buffer, signal: AbortSignal) {
+  for (let length = 1; length > 0; ) {
+    signal.throwIfAborted();
+    ({ bytesRead: length } = await file.read(chunk, 0, chunk.length));
+    hash.update(chunk.subarray(0, length));
+  }
+}
+
+/** Hashes the size, and each block that is not all zeros with its offset. So the result does not depend on where a file system makes holes. */
+async function hashData(file: FileHandle, hash: Hash, chunk: Buffer, signal: AbortSignal) {
+  const sys = await loadSys();
+  const { size } = await file.stat();
+  hash.update(`${size}\n`);
+  for (let next = 0; next < size; ) {
+    signal.throwIfAborted();
+    const found = sys.findData(file.fd, next);
+    if (found === undefined || found >= size) return;
+    const start = found - (found % ZEROS.length);
+    const length = Math.min(chunk.length, size - start);
+    for (let done = 0; done < length; ) {
+      const { bytesRead } = await file.read(chunk, done, length - done, start + done);
+      if (bytesRead === 0) throw new Error('a file of the volume was changed while it was read');
+      done += bytesRead;
+    }
+    for (let at = 0; at < length; at += ZEROS.length) {
+      const block = chunk.subarray(at, Math.min(at + ZEROS.length, length));
+      if (!block.equals(ZEROS.subarray(0, block.length)))
+        hash.update(`${start + at}\n`).update(block);
+    }
+    next = start + length;
+  }
+}
+
+async function describeContent(
+  { path, stats }: Entry,
+  hashFile: typeof hashAll,
+  chunk: Buffer,
+  signal: AbortSignal,
+) {
   if (stats.isSymbolicLink()) return readlink(path, { encoding: 'latin1' });
   if (!stats.isFile()) return `${stats.rdev}`;
   const hash = createHash('sha256');
   // The flags keep a file that has just become a link or a FIFO from being followed or blocking.
   const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   try {
-    for (let length = 1; length > 0; ) {
-      signal.throwIfAborted();
-      ({ bytesRead: length } = await file.read(chunk, 0, chunk.length));
-      hash.update(chunk.subarray(0, length));
-    }
+    await hashFile(file, hash, chunk, signal);
   } finally {
     await file.close();
   }

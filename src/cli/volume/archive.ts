@@ -20,7 +20,7 @@ import {
   refusal,
   resolveReplica,
 } from './inventory.js';
-import { describeSize, type ImportOptions, RemoteVolume } from './transfer.js';
+import { chooseFormat, describeSize, type ImportOptions, RemoteVolume } from './transfer.js';
 
 const GZIP_MAGIC = Buffer.of(0x1f, 0x8b);
 
@@ -35,7 +35,7 @@ export async function exportVolume(
   else if (process.stdout.isTTY) throw usage('an archive is binary: name a file, or use a pipe');
   const { node, volume } = locate(all, name, options);
   const source = new RemoteVolume(client, node, volume);
-  const summary = await source.summarize();
+  const summary = await source.summarize(chooseFormat(all.nodes));
   if (file === '-') await source.export(summary, process.stdout);
   else await writeWhole(file, (sink) => source.export(summary, sink));
   console.error(`Exported ${name} from ${node.hostname}: ${describeSize(summary)}.`);

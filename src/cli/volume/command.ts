@@ -7,7 +7,7 @@ import { clientOf, SOCKET_FLAG } from '../flags.js';
 import { findNode } from '../node-reference.js';
 import { formatTable, printJson } from '../output.js';
 import { exportVolume, importVolume } from './archive.js';
-import { type Choice, listRows, refusal } from './inventory.js';
+import { type Choice, explainGap, listRows, refusal } from './inventory.js';
 import { moveVolumes } from './move.js';
 import { releasePins, removeVolumes, setPins } from './pins.js';
 
@@ -127,9 +127,13 @@ async function list(
   const rows = listRows(all, flags.all === true).filter(
     ({ node }) => chosen === undefined || node === chosen.hostname,
   );
-  for (const { hostname, error } of chosen ? [chosen] : all.nodes)
-    if (error !== undefined)
-      console.error(printable(`warning: the volumes of ${hostname} are not all listed: ${error}`));
+  for (const node of chosen ? [chosen] : all.nodes) {
+    const gap = explainGap(node);
+    if (gap !== undefined)
+      console.error(
+        printable(`warning: the volumes of ${node.hostname} are not all listed: ${gap}`),
+      );
+  }
   if (flags.json) return printJson(rows);
   const cells = rows.map(({ name, node, runtime = '-', state, pinnedBy }) => [
     ...[name, node, runtime, state],

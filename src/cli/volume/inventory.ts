@@ -40,9 +40,28 @@ export function requireAnswer(node: VolumeNode): VolumeNode {
   throw refusal(`the volumes of node ${node.hostname} cannot be reached: ${node.error}`);
 }
 
+const ENGINE_AWAY = 'its container engine does not answer';
+
+/** Returns why the node may have volumes that it has not listed. */
+export const explainGap = ({ error, isEngineAway }: VolumeNode) =>
+  error ?? (isEngineAway ? ENGINE_AWAY : undefined);
+
+/** Precedes each statement that the node lacks a volume. */
+export function requireEngine({ hostname, isEngineAway }: VolumeNode): void {
+  if (isEngineAway)
+    throw refusal(`the volumes of node ${hostname} are unknown, because ${ENGINE_AWAY}: start it`);
+}
+
 export function checkVolumeName(name: string): void {
   if (!isVolumeName(name))
     throw usage(`'${name}' is not a volume name: use letters, digits, '_', '.' and '-'`);
+}
+
+/** A host that has joined again has left a node of the same name, which is down. The name means the one that answers. */
+export function findAnswering({ nodes }: SwarmVolumes, reference: string): VolumeNode {
+  const answering = nodes.filter(({ error }) => error === undefined);
+  const isAnswering = answering.some(({ hostname }) => hostname === reference);
+  return findNode(isAnswering ? answering : nodes, reference);
 }
 
 /** Returns the node that `--node` names, or else the only one on which the volume is pinned, or else the only one that has it. */
@@ -51,7 +70,7 @@ export function chooseNode(
   name: string,
   choice: Choice,
 ): VolumeNode | undefined {
-  if (choice.node !== undefined) return requireAnswer(findNode(all.nodes, choice.node));
+  if (choice.node !== undefined) return requireAnswer(findAnswering(all, choice.node));
   const pins = all.pins.filter(({ data }) => data.includes(name));
   const holders = all.nodes.filter(({ id, volumes }) =>
     pins.length > 0
@@ -79,6 +98,7 @@ export function locate(all: SwarmVolumes, name: string, choice: Choice): Located
   const node = chooseNode(all, name, choice);
   const volume = node && findOnNode(node, name, choice);
   if (node !== undefined && volume !== undefined) return { node, volume };
+  if (node !== undefined && choice.runtime !== 'host') requireEngine(node);
   const where = node ? `node ${node.hostname} has no` : 'no node that answers has a';
   throw usage(`${where} volume '${name}': see 'shoal volume ls'`);
 }
@@ -160,7 +180,8 @@ export function listRows(all: SwarmVolumes, withAnonymous: boolean): VolumeRow[]
     for (const name of pin.data.length > 0 ? pin.data : ['-']) {
       if (node?.volumes.some((volume) => volume.name === name)) continue;
       const kind = name.startsWith('/') ? 'bind mount' : isVolumeName(name) ? 'missing' : '-';
-      const state = node === undefined ? 'node removed' : node.error ? 'unknown' : kind;
+      const isUnknown = node?.error !== undefined || (kind === 'missing' && node?.isEngineAway);
+      const state = node === undefined ? 'node removed' : isUnknown ? 'unknown' : kind;
       const pinnedBy = [nameReplica(pin)];
       rows.push({ name, node: node?.hostname ?? pin.hostname, state, pinnedBy, usedBy: [] });
     }

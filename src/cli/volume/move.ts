@@ -1,9 +1,9 @@
 import { isVolumeName } from '../../base/pins.js';
 import type { NodeVolume, SwarmVolumes } from '../../base/volumes.js';
 import type { AgentClient } from '../client/agent-client.js';
-import { findNode } from '../node-reference.js';
 import {
   type Choice,
+  findAnswering,
   findGroup,
   listPins,
   locate,
@@ -12,9 +12,10 @@ import {
   type ReplicaPin,
   refusal,
   requireAnswer,
+  requireEngine,
   type VolumeNode,
 } from './inventory.js';
-import { describeSize, RemoteVolume } from './transfer.js';
+import { chooseFormat, describeSize, RemoteVolume } from './transfer.js';
 
 export interface MoveOptions extends Choice {
   readonly replace?: boolean;
@@ -30,7 +31,7 @@ export async function moveVolumes(
   [reference, target]: readonly [string, string],
   options: MoveOptions,
 ): Promise<void> {
-  const to = requireAnswer(findNode(all.nodes, target));
+  const to = requireAnswer(findAnswering(all, target));
   const pins = findGroup(all, reference, options.node);
   const { from, volumes } = findSource(all, reference, pins, options);
   if (from.id === to.id) {
@@ -82,6 +83,8 @@ function findSource(all: SwarmVolumes, name: string, pins: readonly ReplicaPin[]
       `${other} is a bind mount, or its name depends on the node: copy the replica's data yourself, and run ${byHand}`,
     );
   const volumes = from.volumes.filter((one) => data.includes(one.name));
+  // A volume that was not found may be one of the engine.
+  if (data.some((one) => !volumes.some(({ name }) => name === one))) requireEngine(from);
   if (volumes.length === 0)
     throw refusal(
       `node ${from.hostname} has no volume of ${nameReplica(pin)}: to start it elsewhere, run ${byHand}`,
@@ -99,11 +102,12 @@ async function copy(
   const { name, runtime, labels } = volume;
   const source = new RemoteVolume(client, from, volume);
   const target = new RemoteVolume(client, to, volume);
-  const summary = await source.summarize();
+  const format = chooseFormat([from, to]);
+  const summary = await source.summarize(format);
   const hasData = to.volumes.some(
     (one) => one.name === name && one.runtime === runtime && !one.isEmpty,
   );
-  if (hasData && (await target.summarize()).digest === summary.digest) {
+  if (hasData && (await target.summarize(format)).digest === summary.digest) {
     console.log(`${name}: ${to.hostname} has an equal copy`);
     return;
   }

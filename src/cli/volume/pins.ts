@@ -2,10 +2,10 @@ import { isVolumeName } from '../../base/pins.js';
 import type { SwarmVolumes } from '../../base/volumes.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { usage } from '../error.js';
-import { findNode } from '../node-reference.js';
 import { ask } from '../prompt.js';
 import {
   type Choice,
+  findAnswering,
   findGroup,
   findPins,
   listPins,
@@ -52,10 +52,7 @@ export async function setPins(
   [reference, target]: readonly [string, string],
   options: Forced,
 ): Promise<void> {
-  // A host that has joined again has left a node of the same name, which is down.
-  const answering = all.nodes.filter(({ error }) => error === undefined);
-  const isAnswering = answering.some(({ hostname }) => hostname === target);
-  const node = findNode(isAnswering ? answering : all.nodes, target);
+  const node = findAnswering(all, target);
   const group = findPins(all, reference).length > 0 ? findGroup(all, reference) : [];
   const replicas = group.length > 0 ? group : [parseReplica(reference)];
   const names = [...new Set(group.flatMap(({ data }) => data))].filter(isVolumeName);

@@ -1,7 +1,7 @@
 /** Archives pass through this process, so an interrupted command leaves nothing running on the nodes. */
 import { PassThrough, type Writable } from 'node:stream';
 import type { Labels } from '../../base/swarm-model.js';
-import type { ImportResult, NodeVolume, TreeSummary } from '../../base/volumes.js';
+import type { DigestFormat, ImportResult, NodeVolume, TreeSummary } from '../../base/volumes.js';
 import { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
 import { isReaderGone } from '../standard-streams.js';
@@ -21,6 +21,10 @@ export interface ImportOptions {
 export const describeSize = ({ files, bytes }: Pick<TreeSummary, 'files' | 'bytes'>) =>
   `${files} ${files === 1 ? 'file' : 'files'}, ${formatBytes(bytes)}`;
 
+/** Returns the newest format that all of these nodes can verify, as far as they answer. */
+export const chooseFormat = (nodes: readonly VolumeNode[]): DigestFormat =>
+  nodes.every(({ digestFormat, error }) => (digestFormat ?? error) !== undefined) ? 2 : 1;
+
 /** Stands for a volume on any node, which need not exist yet. */
 export class RemoteVolume {
   readonly #client: AgentClient;
@@ -35,8 +39,8 @@ export class RemoteVolume {
     this.#path = `/shoal/v1/nodes/${node.id}/node-volumes/${volume.runtime}/${volume.name}`;
   }
 
-  summarize(): Promise<TreeSummary> {
-    return this.#operate('/summary');
+  summarize(format: DigestFormat): Promise<TreeSummary> {
+    return this.#operate(`/summary?format=${format}`);
   }
 
   remove(): Promise<unknown> {
@@ -53,9 +57,13 @@ export class RemoteVolume {
     return this.#operate(`/archive?${query}`, source);
   }
 
-  async export({ digest, stamp, bytes }: TreeSummary, sink: Writable, signal?: AbortSignal) {
+  async export(
+    { digest, format = 1, stamp, bytes }: TreeSummary,
+    sink: Writable,
+    signal?: AbortSignal,
+  ) {
     const client = new AgentClient(this.#client.socketPath, ARCHIVE_SILENCE_MS_MAX, signal);
-    const query = new URLSearchParams({ digest, stamp, bytes: `${bytes}` });
+    const query = new URLSearchParams({ digest, stamp, bytes: `${bytes}`, format: `${format}` });
     let shownMs = performance.now();
     const show = (done: number) => {
       if (!process.stderr.isTTY || performance.now() - shownMs < PROGRESS_MS) return;

@@ -30,7 +30,7 @@ const idOf = (name: string) => ({ name, runtime: 'host' }) as const;
 function begin(t: Test) {
   const dir = mkdtempSync(join(tmpdir(), 'shv-'));
   t.teardown(() => rmSync(dir, { recursive: true, force: true }));
-  for (const name of ['volumes', 'trash', 'outside']) mkdirSync(join(dir, name));
+  for (const name of ['volumes', 'outside']) mkdirSync(join(dir, name));
   const users: string[] = [];
   const store = openHostStore(dir);
   const volumes = new LocalVolumes({ stores: () => [store], findTasks: () => users });
@@ -39,8 +39,8 @@ function begin(t: Test) {
     mkdirSync(folder(name), { recursive: true });
     return execFileSync('bash', ['-ec', script], { cwd: folder(name), encoding: 'latin1' });
   };
-  const save = async (name: string, meanwhile = () => {}) => {
-    const summary = await volumes.summarize(idOf(name), never());
+  const save = async (name: string, meanwhile = () => {}, format: 1 | 2 = 2) => {
+    const summary = await volumes.summarize(idOf(name), never(), format);
     meanwhile();
     const sink = new PassThrough();
     const bytes = buffer(sink);
@@ -227,3 +227,44 @@ t.test(
     t.strictSame([sh('c', 'cat *'), names()], ['written\n', ['a', 'b', 'c']]);
   },
 );
+
+t.test('holes are not read, and equal zeros in the digest', { skip }, async (t) => {
+  const { volumes, sh, save, load } = begin(t);
+  const digest = async (name: string, script: string) => {
+    sh(name, `${script}; touch -d @1 f`);
+    return (await volumes.summarize(idOf(name), never(), 2)).digest;
+  };
+  const put = (at: number) => `printf x | dd of=f bs=1 seek=${at} conv=notrunc status=none`;
+  const seen = new Set([
+    await digest('empty', ': >f'),
+    await digest('hole', 'truncate -s 3000001 f'),
+  ]);
+  const offsets = [0, 65_535, 65_536, 1_048_575, 1_048_576, 3_000_000];
+  for (const at of offsets) {
+    const sparse = await digest(`s${at}`, `truncate -s 3000001 f; ${put(at)}`);
+    t.equal(await digest(`d${at}`, `head -c 3000001 /dev/zero >f; ${put(at)}`), sparse);
+    seen.add(sparse);
+  }
+  t.equal(seen.size, offsets.length + 2, 'each size and each place of the data has its own digest');
+
+  const countRead = () => Number(/rchar: (\d+)/.exec(readFileSync('/proc/self/io', 'utf8'))?.[1]);
+  sh('disk', `truncate -s 1G f; ${put(500_000_000)}`);
+  const before = countRead();
+  t.match(await load('copy', await save('disk')), { isVerified: true });
+  t.ok(countRead() - before < 50e6, 'export and import of 1 GiB read under 50 MB');
+
+  const old = await save('s65536', undefined, 1);
+  t.match(old.toString('latin1', 0, 1_024), /comment=shoal-volume-1:/);
+  t.match(await load('old', old), { isVerified: true }, 'format 1 is verified too');
+});
+
+t.test('a removal stays in the file system of the volumes', { skip }, async (t) => {
+  const { dir, volumes, sh, names } = begin(t);
+  for (const name of ['a', 'lost+found', '.removed-interrupted']) sh(name, 'echo x >f');
+  t.strictSame(
+    (await volumes.list()).volumes.map(({ name }) => name),
+    ['a'],
+  );
+  await volumes.remove(idOf('a'));
+  t.strictSame([names(), readdirSync(dir).sort()], [['lost+found'], ['outside', 'volumes']]);
+});
