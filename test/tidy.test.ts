@@ -181,7 +181,7 @@ const AGENT_LEVELS = [
   ['host'],
   ['data-process'],
   ['network', 'peers'],
-  ['http'],
+  ['http', 'storage'],
   ['tasks'],
   ['swarm'],
   ['flows'],

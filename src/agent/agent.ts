@@ -42,6 +42,7 @@ import { createMetrics } from './metrics/agent-metrics.js';
 import { publicReason } from './page/disclosure.js';
 import { StatusPage } from './page/status-page.js';
 import { Overviews } from './problems/overviews.js';
+import type { LocalVolumes } from './storage/local-volumes.js';
 import { SwarmNode } from './swarm/swarm-node.js';
 import { Runtimes } from './tasks/runtimes.js';
 import { openVolumes } from './volumes/routes.js';
@@ -143,9 +144,11 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     onFatal,
     docker,
     runtimes,
+    volumes: (): LocalVolumes => volumes.local,
     throttle,
     pinImage: (image) => images.pin(image),
   });
+  const volumes = openVolumes({ config, node, nodes: swarmNodes(node), engine, log });
   reloader.handle(['label', 'generic-resource'], ({ labels, genericResources }, isChanged) => {
     Object.assign(facts, { labels, genericResources });
     if (isChanged) node.active?.session.refreshRegistration();
@@ -168,11 +171,11 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     engine,
     hostRuntimeError: runtimes.hostError,
     limitProblems,
+    surveyVolumes: volumes.survey,
     imageProblems: () => images.problems(),
     labels: () => facts.labels,
   });
   const metrics = createMetrics(node, overviews);
-  const volumes = openVolumes({ config, node, nodes: swarmNodes(node), engine, log });
   const backend = createBackend({
     prepareService: volumes.prepareService,
     facts,

@@ -128,6 +128,14 @@ export const HTTP_STATUSES: Syntax<readonly (readonly [number, number])[]> = {
   },
 };
 
+export const NAMES: Syntax<readonly string[]> = {
+  wanted: 'names such as backup,exporter',
+  parse(text) {
+    const names = text.split(',').map((one) => one.trim());
+    return names.every((one) => /^[a-zA-Z0-9][\w.-]*$/.test(one)) ? names : undefined;
+  },
+};
+
 /** A rule of the store reads these, so the syntax must not change. */
 export const IPV4_SUBNETS: Syntax<readonly string[]> = {
   wanted: 'IPv4 subnets such as 10.0.0.0/24,10.8.0.0/16',

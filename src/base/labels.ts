@@ -24,6 +24,7 @@ import {
   HTTP_STATUSES,
   IPV4_SUBNETS,
   LISTEN_ADDRESSES,
+  NAMES,
   oneOf,
   orWord,
   PERCENTAGE,
@@ -426,6 +427,14 @@ export const LABELS = {
     level: 7,
     syntax: anyCase(oneOf('pinned', 'free')),
     help: 'whether each replica stays on the node that has its data',
+  },
+  'shoal.volumes.shared-with': {
+    scopes: ['service'],
+    refusedOn: ['service'],
+    level: 9,
+    isKernelCapable: true,
+    syntax: NAMES,
+    help: 'services and containers that may write to its volumes while it runs',
   },
   'shoal.docker-socket': {
     scopes: ['service'],

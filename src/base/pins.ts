@@ -1,7 +1,10 @@
 /** A pin keeps a replica on the node that has its data. The store's rules use these functions, so their results must not change. */
 import { parseConstraint } from './constraint.js';
+import type { VolumeRuntime } from './data-identity.js';
+import { CLAIMS_MAX, type DataClaim, type DataVersion, type PinClaim } from './data-identity.js';
+import { isHostImage } from './host-image.js';
 import { readLabel } from './labels.js';
-import type { Mount, ServiceSpec, TaskSpec } from './service-model.js';
+import type { Mount, ServiceSpec, TaskObject, TaskSpec } from './service-model.js';
 import type { Labels, NodeId } from './swarm-model.js';
 import { expandTemplate, type TemplateValue } from './templates.js';
 
@@ -18,6 +21,10 @@ export interface Pin {
   readonly version: number;
   /** The data was copied from this node, and no task has run on the copy yet. */
   readonly movedFrom?: NodeId;
+  /** The identities of the replica's volumes, from feature level 9. Those that it no longer mounts stay, for a rollback. */
+  readonly claims?: readonly PinClaim[];
+  /** These services had the replica's data mounted before level 9, and may go on writing beside it. */
+  readonly sharedWith?: readonly string[];
 }
 
 /** Pins belong to a service's name, so that they outlive the service. */
@@ -34,6 +41,17 @@ export interface PinChange {
   readonly nodeId?: NodeId;
   /** The change follows a copy of the data, and is refused unless the pin still has this version. */
   readonly copiedVersion?: number;
+  /** The replica is to start on these copies, also if it is on the node already (level 9). */
+  readonly volumes?: readonly ChosenCopy[];
+}
+
+/** Without `version` and `isOpen` the volume exists, but its node keeps no marks. */
+export interface ChosenCopy extends Pick<DataClaim, 'name' | 'runtime' | 'isOpen'> {
+  readonly version?: DataVersion;
+  /** The highest generation that the copy's mark names. */
+  readonly generation: number;
+  /** The id of the copy on the replica's former node, if the pin does not know it. */
+  readonly formerId?: string;
 }
 
 /** The error of a task that waits for the node with its data begins with these words. */
@@ -72,21 +90,57 @@ export interface Mounting {
   readonly task: Pick<TaskSpec, 'container'>;
 }
 
-/** Returns a replica's local volumes and writable bind mounts. Templates that depend on the node or the task stay as they are. */
-export function listData({ name, labels, task }: Mounting, slot: number): string[] {
-  const sources = (task.container.mounts ?? []).filter(holdsLocalData).map(({ source = '' }) => {
-    const context: TemplateValue = {
-      Service: { Name: name, Labels: labels },
-      Task: { Slot: `${slot}` },
-    };
+/** Returns the mounts of a replica's local data. Templates that depend on the node or the task stay as they are. */
+export function listDataMounts({ name, labels, task }: Mounting, slot: number) {
+  const context: TemplateValue = {
+    Service: { Name: name, Labels: labels },
+    Task: { Slot: `${slot}` },
+  };
+  return (task.container.mounts ?? []).filter(holdsLocalData).map((mount) => {
+    const { source = '' } = mount;
     try {
-      return expandTemplate(source, context, new Map());
+      return { ...mount, source: expandTemplate(source, context, new Map()) };
     } catch {
-      return source;
+      return { ...mount, source };
     }
   });
-  return [...new Set(sources)].sort();
 }
+
+/** Returns a replica's local volumes and writable bind mounts. */
+export function listData(mounting: Mounting, slot: number): string[] {
+  return [...new Set(listDataMounts(mounting, slot).map(({ source }) => source))].sort();
+}
+
+export const toMounting = (task: TaskObject): Mounting => ({
+  name: task.serviceName,
+  labels: task.serviceLabels,
+  task: task.spec,
+});
+
+export const chooseVolumeRuntime = ({ task }: Mounting): VolumeRuntime =>
+  isHostImage(task.container.image) ? 'host' : 'engine';
+
+/** Returns the volumes that have an identity: those whose files are in a folder of the runtime, under one name on all nodes. */
+export function listIdentified(mounting: Mounting, slot: number) {
+  const runtime = chooseVolumeRuntime(mounting);
+  const mounts = listDataMounts(mounting, slot).filter(
+    ({ type, source, volume }) =>
+      type === 'volume' &&
+      isVolumeName(source) &&
+      Object.keys(volume?.driver?.options ?? {}).length === 0,
+  );
+  const byName = new Map(mounts.toReversed().map(({ source, target }) => [source, target]));
+  return [...byName].slice(0, CLAIMS_MAX).map(([name, target]) => ({ name, runtime, target }));
+}
+
+type Named = { readonly name: string; readonly runtime?: VolumeRuntime | undefined };
+
+export const isClaimOf = (claim: Named, { name, runtime }: Named) =>
+  claim.name === name && (claim.runtime ?? runtime) === (runtime ?? claim.runtime);
+
+/** Returns the claims on the volumes that the replica mounts now. */
+export const listPinnedVolumes = ({ claims = [], data }: Pin) =>
+  claims.filter(({ name }) => data.includes(name));
 
 /** Returns whether an entry of `Pin.data` names one volume, which is the same on every node. */
 export const isVolumeName = (text: string) => /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/.test(text);

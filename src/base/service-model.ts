@@ -1,3 +1,4 @@
+import type { TaskClaims, TaskData } from './data-identity.js';
 import type {
   ConfigId,
   GenericResource,
@@ -366,6 +367,8 @@ export interface TaskStatus {
   /** Ports published in host mode. */
   readonly ports?: readonly (PortConfig & { readonly publishedPort: number })[];
   readonly health?: Health;
+  /** Feature level 9. */
+  readonly data?: TaskData;
 }
 
 /** Addresses of a task on a network. */
@@ -409,6 +412,8 @@ export interface TaskObject extends ObjectMeta {
   readonly ports: readonly PortConfig[];
   /** Named generic resources of the node that are reserved for the task. */
   readonly assignedResources?: readonly GenericResource[];
+  /** What the node checks before it starts a pinned replica (feature level 9). */
+  readonly claims?: TaskClaims;
 }
 
 /** Fields of a new task that the orchestrator chooses; the store copies the others from the service. */

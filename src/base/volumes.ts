@@ -1,10 +1,7 @@
 /** These are the answers of the routes that `shoal volume` uses. */
+import type { DataCopy, VolumeRuntime } from './data-identity.js';
 import type { Pin } from './pins.js';
 import type { Labels } from './swarm-model.js';
-
-/** Containers have the engine's volumes, and host tasks have the agent's. One name can exist in both. */
-export const VOLUME_RUNTIMES = ['engine', 'host'] as const;
-export type VolumeRuntime = (typeof VOLUME_RUNTIMES)[number];
 
 /** An archive is unpacked into a volume with this prefix, and gets its name only when it is verified. */
 export const INCOMING_PREFIX = 'shoal-incoming-';
@@ -12,11 +9,10 @@ export const INCOMING_PREFIX = 'shoal-incoming-';
 /** Format 1 hashes every byte of a file. Format 2 leaves out blocks of zeros, so that holes cost no time. */
 export type DigestFormat = 1 | 2;
 
-export interface NodeVolume {
+export interface NodeVolume extends DataCopy {
   readonly name: string;
   readonly runtime: VolumeRuntime;
   readonly labels: Labels;
-  readonly isEmpty: boolean;
   /** A driver or a mount option decides where the files are, so the agent cannot copy them. */
   readonly isForeign: boolean;
   /** These tasks and containers have the volume mounted, or may mount it at any moment. */
@@ -30,6 +26,8 @@ export interface NodeVolumes {
   readonly isEngineAway?: boolean | undefined;
   /** The newest format that the node knows. Release 0.5 states none, and knows format 1. */
   readonly digestFormat?: number | undefined;
+  /** Release 0.5 keeps no marks. */
+  readonly hasMarks?: boolean | undefined;
   /** It says why the list is incomplete. */
   readonly error?: string | undefined;
 }

@@ -18,6 +18,7 @@ export {
 } from './core/overview.js';
 export { findProblems, type Sightings } from './core/problems.js';
 export { distinguishTwins } from './core/twins.js';
+export { waitsForData } from './core/volume-rules.js';
 export {
   counted,
   countProblems,

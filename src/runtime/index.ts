@@ -13,7 +13,7 @@ export type {
 } from './core/runtime.js';
 export { RuntimeError, type RuntimeErrorDetail, rejected } from './core/runtime-error.js';
 export { type ChecksReady, TaskChecks } from './core/task-checks.js';
-export type { EndpointState, PublishedTask } from './core/task-input.js';
+export type { DataCheck, EndpointState, PublishedTask } from './core/task-input.js';
 export type {
   Distribution,
   EngineSocket,

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import { requestJson } from '../../api/index.js';
 import {
   buildOverview,
@@ -8,6 +9,7 @@ import {
   type Overview,
   type RouteStatus,
   type Sightings,
+  waitsForData,
 } from '../../problems/index.js';
 import { NodeReporter } from './node-report.js';
 import { NodeSample } from './node-sample.js';
@@ -16,6 +18,8 @@ import { REQUEST_MS_MAX, type Request, Survey } from './survey.js';
 import { gatherFacts } from './swarm-facts.js';
 
 const SHARED_MS = 1000;
+
+const VOLUMES_MS_MAX = 500;
 
 export interface Question {
   /** The paths and ports of the answer may be incomplete. Its problems are the same. */
@@ -40,6 +44,8 @@ export class Examiner {
   readonly #full: Source;
   readonly #sample = new NodeSample();
   #sightings: Sightings = new Map();
+  #surveying: Promise<void> | undefined;
+  #volumes: Facts['volumes'];
 
   constructor(sources: ReportSources) {
     const request: Request = (nodeId, path) =>
@@ -68,9 +74,9 @@ export class Examiner {
 
   #gather({ isBrief = false, isThorough = false, chosen }: Question): Promise<Facts> {
     const source = isBrief ? this.#brief : this.#full;
-    const gather = () => {
+    const gather = async () => {
       const own = this.reporter.report(isBrief);
-      return gatherFacts({
+      const facts = await gatherFacts({
         sources: this.#sources,
         own,
         survey: source.survey,
@@ -78,6 +84,10 @@ export class Examiner {
         isThorough,
         chosen,
       });
+      const isNeeded = facts.services.some(
+        ({ stored, tasks }) => stored && tasks.some(waitsForData),
+      );
+      return isNeeded ? { ...facts, volumes: await this.#surveyVolumes() } : facts;
     };
     if (isThorough || chosen !== undefined) return gather();
     const forget = () => {
@@ -85,6 +95,23 @@ export class Examiner {
     };
     source.shared ??= gather().finally(() => setTimeout(forget, SHARED_MS).unref());
     return source.shared;
+  }
+
+  /** The copies are only evidence, so an answer does not wait long for them: a later one gets what has arrived. */
+  async #surveyVolumes(): Promise<Facts['volumes']> {
+    this.#surveying ??= this.#sources
+      .surveyVolumes()
+      .then(
+        (volumes) => {
+          this.#volumes = volumes;
+        },
+        () => {},
+      )
+      .finally(() => {
+        this.#surveying = undefined;
+      });
+    await Promise.race([this.#surveying, delay(VOLUMES_MS_MAX, undefined, { ref: false })]);
+    return this.#volumes;
   }
 
   /** Leaves out the paths to other nodes, and the problems that concern none of the chosen ones. */

@@ -1,4 +1,5 @@
 import type { SwarmNodes } from '../../api/index.js';
+import type { SwarmVolumes } from '../../base/volumes.js';
 import type { PartState } from '../../fault/index.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
@@ -14,6 +15,7 @@ export interface ReportSources {
   /** They say that the limit of open files is low. */
   readonly limitProblems: readonly string[];
   /** They say which copies of built images are missing. */
+  surveyVolumes(): Promise<SwarmVolumes>;
   imageProblems?(): Promise<readonly string[]>;
   /** The labels of the agent change with a reload. */
   labels(): Readonly<Record<string, string>>;

@@ -44,6 +44,7 @@ import { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { ReadTaskLog } from '../peers/local-logs.js';
 import { PeerClient } from '../peers/peer-client.js';
 import { type NodeDocker, PeerServer } from '../peers/peer-server.js';
+import type { LocalVolumes } from '../storage/local-volumes.js';
 import { EgressRuntime } from '../tasks/egress-runtime.js';
 import { EgressTasks } from '../tasks/egress-tasks.js';
 import { DeviceWatch } from '../tasks/node-devices.js';
@@ -86,6 +87,7 @@ export interface ActiveSwarmOptions {
   readonly docker?: NodeDocker;
   readonly throttle?: Throttle | undefined;
   readonly runtimes: Runtimes;
+  volumes(): LocalVolumes;
 }
 
 const LEAVE_GOSSIP_MS = 2000;
@@ -738,6 +740,7 @@ export class ActiveSwarm {
         this.ingress.setHostPorts(id, published === undefined ? [] : hostPortsOf(published)),
       node: { id: identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE },
       devices: this.devices,
+      volumes: this.#options.volumes(),
       httpProxies: this.httpProxies,
       dataPathAddress: () => this.underlay.address,
       log,

@@ -35,6 +35,7 @@ import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import { inWorkingFamily } from '../host/working-family.js';
 import { ProxyFiles } from '../http/proxy-files.js';
 import type { NodeDocker } from '../peers/peer-server.js';
+import type { LocalVolumes } from '../storage/local-volumes.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { ActiveSwarm } from './active-swarm.js';
 import { CloneGuard } from './clone-guard.js';
@@ -65,6 +66,7 @@ export interface SwarmNodeOptions {
   readonly throttle?: Throttle | undefined;
   readonly pinImage?: (image: string) => Promise<string>;
   readonly runtimes: Runtimes;
+  volumes(): LocalVolumes;
 }
 
 type Phase =
@@ -542,6 +544,7 @@ export class SwarmNode {
         assignments,
         onFatal,
         runtimes,
+        volumes: this.#options.volumes,
         throttle: this.#options.throttle,
         ...(docker === undefined ? {} : { docker }),
       });

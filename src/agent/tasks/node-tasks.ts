@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { type TaskObject, taskName } from '../../base/service-model.js';
+import { isTerminal, type TaskObject, taskName } from '../../base/service-model.js';
 import type { TaskId } from '../../base/swarm-model.js';
 import type { NodeFacts } from '../../base/templates.js';
 import type { Assignments, ManagerSession } from '../../control/index.js';
@@ -16,6 +16,7 @@ import {
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
 import type { NodeProxies } from '../http/node-proxies.js';
+import { DataGuard, type DataGuardOptions, describeUse } from '../storage/data-guard.js';
 import { withHello } from './hello-task.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
 import { SocketMounts, type SocketPaths } from './socket-mounts.js';
@@ -32,6 +33,7 @@ export interface NodeTasksOptions {
   publish(id: TaskId, published: PublishedTask | undefined): void;
   readonly node: NodeFacts;
   readonly devices: FoundDevices;
+  readonly volumes: DataGuardOptions['volumes'];
   readonly httpProxies: Pick<NodeProxies, 'extend' | 'mount' | 'lacks'>;
   dataPathAddress(): string;
   readonly log: Log;
@@ -47,6 +49,7 @@ export class NodeTasks {
   readonly #options: NodeTasksOptions;
   readonly #worker: TaskWorker;
   readonly #socketMounts: SocketMounts;
+  readonly #guard: DataGuard;
   readonly #kinds: ReadonlySet<Runtime['kind']>;
   readonly #unsubscribe: readonly (() => void)[];
   #assignments: Assignments;
@@ -57,6 +60,7 @@ export class NodeTasks {
     const { runtimes, session, networks, publish, node, log, dataDir, httpProxies } = options;
     this.#kinds = new Set(runtimes.map(({ kind }) => kind));
     this.#socketMounts = new SocketMounts(options.sockets, node, log);
+    this.#guard = new DataGuard(options);
     this.#worker = TaskWorker.open(
       { ...WORKER_CONFIG, journalPath: taskJournalPath(dataDir) },
       {
@@ -77,7 +81,12 @@ export class NodeTasks {
             task.serviceLabels,
           ),
         onRunning: (pids) => void this.#socketMounts.repair(this.#assignments.tasks, pids),
-        report: (reports) => session.reportTasks(reports),
+        checkData: (check) => this.#guard.check(check),
+        report: (reports) => {
+          for (const { taskId, status } of reports)
+            if (isTerminal(status.state)) this.#guard.onEnded(taskId);
+          session.reportTasks(reports);
+        },
       },
     );
     this.#unsubscribe = [
@@ -120,6 +129,7 @@ export class NodeTasks {
   /** Closes the worker, and leaves the tasks running. */
   async close(): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
+    this.#guard.close();
     await this.#worker.close();
   }
 
@@ -141,6 +151,7 @@ export class NodeTasks {
   async leave(timeoutMs: number): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     await this.#worker.leave(timeoutMs);
+    this.#guard.close();
   }
 
   #running(): RunningTask[] {
@@ -157,7 +168,10 @@ export class NodeTasks {
     const tasks = assignments.tasks.map((task) => {
       // Tasks that need a secret that was not saved wait for a manager.
       const lacks = isConfirmed ? undefined : this.#lacks(task);
-      return { task, ...this.#choose(task), ...(lacks !== undefined && { lacks }) };
+      const service =
+        task.spec.container.mounts && assignments.services.find(({ id }) => id === task.serviceId);
+      const data = describeUse(task, service?.labels ?? task.serviceLabels);
+      return { task, data, ...this.#choose(task), ...(lacks !== undefined && { lacks }) };
     });
     this.#worker.assign(tasks, isConfirmed);
   }

@@ -2,29 +2,41 @@ import { machine } from 'node:os';
 import { join } from 'node:path';
 import * as z from 'zod';
 import {
+  ApiError,
   json,
   longOperation,
   type Reply,
   type Route,
   readBody,
+  requestJson,
   type SwarmNodes,
   type Upstream,
   watchClose,
 } from '../../api/index.js';
+import { VOLUME_RUNTIMES } from '../../base/data-identity.js';
 import { levelOf } from '../../base/feature-level.js';
 import { isHostImage } from '../../base/host-image.js';
 import { parseJson } from '../../base/json.js';
 import { isVolumeName, PINS_LEVEL, type PinChange } from '../../base/pins.js';
-import { isTerminal, type ServiceSpec, taskName } from '../../base/service-model.js';
+import {
+  isTerminal,
+  type ServiceSpec,
+  type TaskStatus,
+  taskName,
+} from '../../base/service-model.js';
 import { expandContainer } from '../../base/templates.js';
-import { VOLUME_RUNTIMES } from '../../base/volumes.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Log } from '../host/log.js';
+import { LocalVolumes, type VolumeId } from '../storage/local-volumes.js';
+import { markAnswer, markRequest } from '../storage/marks.js';
+import { openEngineStore, openHostStore } from '../storage/stores.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { prepareService } from './existing-data.js';
-import { LocalVolumes, type VolumeId } from './local-volumes.js';
-import { openEngineStore, openHostStore } from './stores.js';
+import { Handover, SUPERSEDE_MS } from './handover.js';
 import { listPins, NODE_VOLUMES_PATH, surveyVolumes } from './survey.js';
+
+/** Writing a mark waits for a disk that may just have received a copy. */
+const MARK_MS_MAX = 20_000;
 
 const volumeId = z.object({
   runtime: z.enum(VOLUME_RUNTIMES),
@@ -50,6 +62,7 @@ const pinChanges = z
       slot: z.int().min(1),
       nodeId: z.string().max(64).optional(),
       copiedVersion: z.int().optional(),
+      only: z.string().optional(),
     }),
   )
   .min(1);
@@ -72,6 +85,23 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
   });
   const list = async () => ({ isEngineAway: engine?.isAway, ...(await local.list()) });
   const survey = () => surveyVolumes(node.manager, nodes, list);
+  const handover = new Handover(async (nodeId, volume, json) => {
+    if (nodeId === node.manager.identity.nodeId) return local.mark(volume, json);
+    const path = `${NODE_VOLUMES_PATH}/${volume.runtime}/${volume.name}/mark`;
+    const request = { method: 'POST', path, json, timeoutMs: MARK_MS_MAX };
+    const answer = await requestJson(nodes.upstream(nodeId), request).catch(() => undefined);
+    const parsed =
+      answer?.status === 404 ? { exists: true } : markAnswer.safeParse(answer?.json).data;
+    if (parsed !== undefined) return parsed;
+    const message = `volume ${volume.name} cannot be marked, because a node or its engine does not answer: repeat the command`;
+    throw new ApiError({ code: 'API_CONFLICT' }, message);
+  });
+  const supersede = async () => {
+    const manager = node.active?.manager;
+    if (manager !== undefined) await handover.supersede(manager).catch(() => {});
+    timer.refresh();
+  };
+  const timer = setTimeout(supersede, SUPERSEDE_MS).unref();
   const ofVolume = (
     method: Route['method'],
     suffix: string,
@@ -105,7 +135,8 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
       path: '/shoal/v1/pins',
       readsSwarm: true,
       async handle(call) {
-        await node.manager.changePins(readBody(pinChanges, await call.body()) as PinChange[]);
+        const changes = readBody(pinChanges, await call.body()) as PinChange[];
+        await handover.changePins(node.manager, changes);
         return json({});
       },
     },
@@ -114,6 +145,15 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
       path: NODE_VOLUMES_PATH,
       peers: 'managers',
       handle: async () => json(await list()),
+    },
+    {
+      method: 'POST',
+      path: `${NODE_VOLUMES_PATH}/:runtime/:name/mark`,
+      peers: 'managers',
+      async handle(call) {
+        const id = readBody(volumeId, { runtime: call.param('runtime'), name: call.param('name') });
+        return json(await local.mark(id, readBody(markRequest, await call.body())));
+      },
     },
     ofVolume('POST', '/summary', (id, query) => {
       const { format } = readBody(digestFormat, Object.fromEntries(query));
@@ -160,9 +200,14 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
   ];
   return {
     routes,
+    local,
+    survey,
     prepareService: (spec: ServiceSpec) => prepareService(node.manager, spec, survey),
   };
 }
+
+/** A task that waits for its data is checked again before it starts. */
+const mayMount = ({ state, data }: TaskStatus) => !isTerminal(state) && data?.wait === undefined;
 
 function findTasks({ active }: SwarmNode, { name, runtime }: VolumeId): string[] {
   if (active === undefined) return [];
@@ -172,7 +217,7 @@ function findTasks({ active }: SwarmNode, { name, runtime }: VolumeId): string[]
   return assignments.tasks
     .filter(({ spec }) => spec.container.mounts?.some(({ type }) => type === 'volume'))
     .filter(({ spec }) => isHostImage(spec.container.image) === (runtime === 'host'))
-    .filter(({ id, status }) => !isTerminal((tasks?.status(id) ?? status).state))
+    .filter(({ id, status }) => mayMount(tasks?.status(id) ?? status))
     .filter((task) => expandContainer(task, facts).mounts?.some(({ source }) => source === name))
     .map(taskName);
 }

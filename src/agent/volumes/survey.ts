@@ -1,7 +1,9 @@
 import * as z from 'zod';
 import { requestJson, type SwarmNodes } from '../../api/index.js';
+import { VOLUME_RUNTIMES } from '../../base/data-identity.js';
+import { markSchema } from '../../base/data-schemas.js';
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
-import { type NodeVolumes, type SwarmVolumes, VOLUME_RUNTIMES } from '../../base/volumes.js';
+import type { NodeVolumes, SwarmVolumes } from '../../base/volumes.js';
 import type { Manager } from '../../control/index.js';
 
 export const NODE_VOLUMES_PATH = '/shoal/v1/node-volumes';
@@ -16,6 +18,7 @@ const nodeVolumes = z.object({
       runtime,
       labels: z.record(z.string(), z.string()),
       isEmpty: z.boolean(),
+      mark: z.union([markSchema, z.enum(['damaged', 'unreadable'])]).optional(),
       isForeign: z.boolean(),
       users: z.array(z.string()),
     }),
@@ -23,6 +26,7 @@ const nodeVolumes = z.object({
   runtimes: z.array(runtime),
   isEngineAway: z.boolean().optional(),
   digestFormat: z.number().optional(),
+  hasMarks: z.boolean().optional(),
   error: z.string().optional(),
 });
 

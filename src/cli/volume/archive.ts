@@ -104,7 +104,11 @@ export async function importVolume(
     input.destroy();
   }
   const pins = all.pins.filter(({ data }) => data.includes(name));
-  if (!pins.some(({ nodeId }) => nodeId === node.id))
+  // The import is the user's choice of data for the replicas of that node.
+  const here = pins.filter(({ nodeId }) => nodeId === node.id);
+  const changes = here.map(({ service, slot, nodeId }) => ({ service, slot, nodeId, only: name }));
+  if (changes.length > 0) await client.call('POST', '/shoal/v1/pins', changes);
+  else
     for (const pin of pins)
       console.log(
         `${nameReplica(pin)} is pinned to ${pin.hostname}: 'shoal volume pin ${nameReplica(pin)} ${node.hostname}' gives it this data.`,

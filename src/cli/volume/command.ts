@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander';
+import { VOLUME_RUNTIMES } from '../../base/data-identity.js';
 import { printable } from '../../base/printable.js';
-import { type SwarmVolumes, VOLUME_RUNTIMES } from '../../base/volumes.js';
+import type { SwarmVolumes } from '../../base/volumes.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { notFound } from '../client/agent-client.js';
 import { clientOf, SOCKET_FLAG } from '../flags.js';
@@ -105,6 +106,7 @@ export function addVolumeCommands(program: Command): void {
   ])
     .alias('remove')
     .argument('<volume...>', 'names of the volumes')
+    .option('-f, --force', "also delete the newest copy of a pinned replica's data")
     .option(...NODE_FLAG)
     .addOption(createRuntimeOption());
 }

@@ -1,12 +1,9 @@
 /** These functions find what a user means in the list of all volumes and pins. */
+
 import { compareNames } from '../../base/compare-names.js';
+import { readMark, type VolumeRuntime } from '../../base/data-identity.js';
 import { isVolumeName } from '../../base/pins.js';
-import {
-  INCOMING_PREFIX,
-  type NodeVolume,
-  type SwarmVolumes,
-  type VolumeRuntime,
-} from '../../base/volumes.js';
+import { INCOMING_PREFIX, type NodeVolume, type SwarmVolumes } from '../../base/volumes.js';
 import { CliError, usage } from '../error.js';
 import { findNode } from '../node-reference.js';
 
@@ -195,5 +192,6 @@ function describeVolume(all: SwarmVolumes, nodeId: string, volume: NodeVolume): 
   if (name.startsWith(INCOMING_PREFIX)) return 'incomplete';
   if (all.pins.some((pin) => pin.movedFrom === nodeId && pin.data.includes(name)))
     return 'source of a move';
+  if (readMark(volume)?.superseded) return 'old copy';
   return isEmpty ? 'empty' : 'not in use';
 }

@@ -1,3 +1,5 @@
+import { judgeNode } from '../../base/data-copies.js';
+import { describeWait } from '../../base/data-identity.js';
 import { isVolumeName } from '../../base/pins.js';
 import type { NodeVolume, SwarmVolumes } from '../../base/volumes.js';
 import type { AgentClient } from '../client/agent-client.js';
@@ -88,6 +90,11 @@ function findSource(all: SwarmVolumes, name: string, pins: readonly ReplicaPin[]
   if (volumes.length === 0)
     throw refusal(
       `node ${from.hostname} has no volume of ${nameReplica(pin)}: to start it elsewhere, run ${byHand}`,
+    );
+  const [fault] = pins.flatMap((one) => judgeNode(one, from) ?? []);
+  if (fault !== undefined)
+    throw refusal(
+      `on ${from.hostname} ${describeWait(fault)}: choose the replica's data first, with ${byHand}`,
     );
   return { from, volumes };
 }

@@ -1,4 +1,6 @@
-import { isVolumeName } from '../../base/pins.js';
+import { judgeNode } from '../../base/data-copies.js';
+import { compareVersions, describeWait, readMark } from '../../base/data-identity.js';
+import { isClaimOf, isVolumeName } from '../../base/pins.js';
 import type { SwarmVolumes } from '../../base/volumes.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { usage } from '../error.js';
@@ -8,11 +10,14 @@ import {
   findAnswering,
   findGroup,
   findPins,
+  type Located,
   listPins,
   locate,
   nameReplica,
   nameReplicas,
+  type ReplicaPin,
   refusal,
+  type VolumeNode,
 } from './inventory.js';
 import { RemoteVolume } from './transfer.js';
 
@@ -66,21 +71,32 @@ export async function setPins(
       throw refusal(
         `the volumes on ${node.hostname} belong to ${nameReplica(other)}: choose another node`,
       );
-    const missing = names.filter(
-      (name) => !node.volumes.some((volume) => volume.name === name && !volume.isEmpty),
-    );
-    if (missing.length > 0)
-      await confirm(
-        `${missing.join(', ')} has no known data on ${node.hostname}, and this command copies none, unlike 'shoal volume move'`,
-        options,
-      );
   }
+  const loss = describeLoss(group, node);
+  if (loss !== undefined) await confirm(loss, options);
   const changes = replicas.map(({ service, slot }) => ({ service, slot, nodeId: node.id }));
   await client.call('POST', '/shoal/v1/pins', changes);
   console.log(`Pinned ${replicas.map(nameReplica).join(', ')} to ${node.hostname}.`);
   const service = replicas[0]?.service;
   if (group.length === 0 && (await client.find(`/services/${service}`)) === undefined)
     console.error(`warning: no service is called ${service} yet; the pin applies when one is`);
+}
+
+/** Returns what the replicas would lack on the node. Data that a user has put there, as by an import, needs no confirmation. */
+function describeLoss(group: readonly ReplicaPin[], node: VolumeNode) {
+  const find = (name: string) => node.volumes.find((one) => one.name === name && !one.isEmpty);
+  const waits = group.flatMap((pin) => judgeNode(pin, node) ?? []);
+  const stale = waits.find(({ reason }) => reason === 'superseded' || reason === 'older');
+  if (stale !== undefined)
+    return `on ${node.hostname} ${describeWait(stale)}, so the later writes would be missing`;
+  const isHome = group[0]?.nodeId === node.id;
+  const isRunning = (name: string) =>
+    isHome && node.volumes.some((one) => one.name === name && one.users.length > 0);
+  const names = [...new Set(group.flatMap(({ data }) => data))].filter(isVolumeName);
+  const missing = names.filter((name) => find(name) === undefined && !isRunning(name));
+  return missing.length === 0
+    ? undefined
+    : `${missing.join(', ')} has no known data on ${node.hostname}, and this command copies none, unlike 'shoal volume move'`;
 }
 
 function parseReplica(reference: string) {
@@ -93,27 +109,45 @@ export async function removeVolumes(
   client: AgentClient,
   all: SwarmVolumes,
   [names]: readonly [readonly string[]],
-  options: Choice,
+  options: Forced,
 ): Promise<void> {
   if (client.staleMs !== undefined)
     throw refusal('the managers have no quorum, so the pins may be out of date: repair that first');
   const located = [...new Set(names)].map((name) => locate(all, name, options));
-  for (const { node, volume } of located) {
-    const [pin] = listPins(all, node.id, volume.name);
-    if (pin !== undefined)
-      throw refusal(
-        `volume ${volume.name} on ${node.hostname} is the data of ${nameReplica(pin)}: run 'shoal volume release ${nameReplica(pin)}' first`,
-      );
-    const moved = all.pins.find(
-      ({ movedFrom, data }) => movedFrom === node.id && data.includes(volume.name),
-    );
-    if (moved !== undefined)
-      throw refusal(
-        `no task has run on the copy of ${volume.name} on ${moved.hostname} yet: start ${nameReplica(moved)} first`,
-      );
+  for (const one of options.force ? [] : located) {
+    const need = explainNeed(all, one);
+    if (need !== undefined) throw refusal(`${need}, or give --force to delete it anyway`);
   }
   for (const { node, volume } of located) {
     await new RemoteVolume(client, node, volume).remove();
     console.log(volume.name);
   }
+}
+
+/** Returns why a replica may still need the volume: it is its newest copy, or the only sound one. */
+export function explainNeed(all: SwarmVolumes, { node, volume }: Located): string | undefined {
+  const { name } = volume;
+  const mark = readMark(volume);
+  for (const pin of all.pins) {
+    const replica = nameReplica(pin);
+    const claim = pin.claims?.find((one) => isClaimOf(one, volume));
+    if (pin.nodeId === node.id && (pin.data.includes(name) || claim?.target !== undefined))
+      return `volume ${name} on ${node.hostname} is the data of ${replica}: run 'shoal volume release ${replica}' first`;
+    if (pin.movedFrom === node.id && pin.data.includes(name))
+      return `no task has run on the copy of ${name} on ${pin.hostname} yet: start ${replica} first`;
+    if (claim === undefined || pin.nodeId === node.id) continue;
+    const home = all.nodes.find(({ id }) => id === pin.nodeId);
+    const current = home?.volumes.find((one) => isClaimOf(claim, one));
+    const currentMark = readMark(current);
+    const isSameData = mark !== undefined && [claim.version?.id, currentMark?.id].includes(mark.id);
+    if (!isSameData && !claim.former?.some(({ nodeId }) => nodeId === node.id)) continue;
+    const isNewer =
+      mark &&
+      mark.id === currentMark?.id &&
+      !mark.superseded &&
+      compareVersions(mark, currentMark) > 0;
+    if (!home || !current || isNewer || judgeNode(pin, home, name) !== undefined)
+      return `volume ${name} on ${node.hostname} may be the newest copy of the data of ${replica}, since ${pin.hostname} has no current one: see 'shoal status'`;
+  }
+  return undefined;
 }

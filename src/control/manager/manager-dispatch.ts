@@ -1,10 +1,11 @@
 import { assert } from '../../base/assert.js';
+import { IDENTITY_LEVEL } from '../../base/data-identity.js';
 import { isProxyTask } from '../../base/http-routes.js';
 import { newId } from '../../base/io/ids.js';
 import type { AttachmentId, NodeId } from '../../base/swarm-model.js';
 import type { DispatchBackend } from '../dispatch/index.js';
 import { trustBundle } from '../identity/index.js';
-import { isNewStatus, ONLY_ROW } from '../store/index.js';
+import { clusterLevel, isNewStatus, ONLY_ROW } from '../store/index.js';
 import type { KeyedAttachment } from '../wire/model.js';
 import { addressesOf, trustOf } from './manager-ca.js';
 import type { ManagerGroup } from './manager-group.js';
@@ -87,7 +88,12 @@ export function dispatchBackend(
       await group.propose({ kind: 'attachment_remove', id, nodeId });
     },
     report: async (nodeId, reports) => {
-      await statuses.add({ kind: 'task_status', nodeId, reports });
+      // A node has claims from a higher level after the restore of an old snapshot.
+      const known =
+        clusterLevel(group.replica.state) >= IDENTITY_LEVEL
+          ? reports
+          : reports.map(({ taskId, status: { data: _, ...status } }) => ({ taskId, status }));
+      await statuses.add({ kind: 'task_status', nodeId, reports: known });
     },
     leave: async (nodeId) => {
       await group.propose({ kind: 'node_leave', nodeId });

@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { taskClaimsSchema, taskDataSchema } from '../../base/data-schemas.js';
 import {
   type ConfigReference,
   type ContainerSpec,
@@ -90,6 +91,7 @@ const statusFields = {
   state: stateSchema,
   atMs: number,
   health: z.enum(['none', 'starting', 'healthy', 'unhealthy']).exactOptional(),
+  data: taskDataSchema.exactOptional(),
 };
 const containerStatusFields = { pid: number, exitCode: number.exactOptional() };
 const statusSchema: z.ZodType<TaskStatus> = z.object({
@@ -290,6 +292,7 @@ export const assignedTaskSchema: z.ZodType<AssignedTask> = z.object({
   networks: z.array(taskNetworkSchema),
   ports: z.array(portSchema),
   assignedResources: z.array(genericResourceSchema).exactOptional(),
+  claims: taskClaimsSchema.exactOptional(),
   registryAuth: text.exactOptional(),
 });
 

@@ -2,12 +2,15 @@ import type { CertificateStatus } from '../../base/certificate-status.js';
 import type { LabelScope } from '../../base/labels.js';
 import type { ServiceObject, TaskObject } from '../../base/service-model.js';
 import type { Labels } from '../../base/swarm-model.js';
+import type { SwarmVolumes } from '../../base/volumes.js';
 import type { NodeReport } from '../wire/node-report.js';
 import type { NodeOverview, Overview, ServiceOverview } from '../wire/overview.js';
 import type { RouteStatus } from '../wire/routes.js';
 
 /** This is all that the answering node knows at one moment. Times are Unix times by its clock. */
 export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'staleMs' | 'sampled'> {
+  /** The volumes of all nodes. A manager asks for them while a replica waits for its data. */
+  readonly volumes?: SwarmVolumes | undefined;
   /** Outside a swarm the list has only the answering node. */
   readonly nodes: readonly NodeFacts[];
   readonly self: NodeFacts;

@@ -58,7 +58,7 @@ export const PROBLEMS = {
   task_blocked: { severity: 'warning', title: 'a task lacks a secret, a config or a socket' },
   no_active_node: { severity: 'failure', title: 'all nodes are drained or paused' },
   run_failed: { severity: 'warning', title: 'the last run of a scheduled job failed' },
-  volume_waiting: { severity: 'failure', title: 'a replica waits for the node with its data' },
+  volume_waiting: { severity: 'failure', title: 'a replica waits for its data' },
   tasks_crashing: { severity: 'failure', title: 'the tasks of a service keep failing' },
   tasks_missing: { severity: 'failure', title: 'a service is short of tasks' },
   run_late: { severity: 'warning', title: 'a run of a scheduled job is late or was skipped' },

@@ -3,6 +3,7 @@ import {
   isBefore,
   isConnected,
   isEnded,
+  listGenerations,
   mustStop,
   type PendingKind,
   shouldRun,
@@ -10,7 +11,7 @@ import {
   type TaskEntry,
   unnumberedPorts,
 } from './task-entry.js';
-import type { StopOptions, TaskAction } from './task-input.js';
+import type { DataCheck, StopOptions, TaskAction } from './task-input.js';
 
 /** This is an action without the fields that are common to all. */
 export type ActionDraft = TaskAction extends infer A
@@ -24,6 +25,7 @@ export type TaskStep =
   | { readonly kind: 'act'; readonly draft: ActionDraft; readonly timeoutMs: number | undefined }
   | { readonly kind: 'report'; readonly state: TaskState; readonly message: string }
   | { readonly kind: 'finish'; readonly state: 'shutdown' | 'rejected'; readonly error?: string }
+  | { readonly kind: 'check'; readonly phase: DataCheck['phase'] }
   /** Waits for a preparation slot. */
   | { readonly kind: 'enqueue' }
   /** The task has ended: restarts it if its policy says so and no manager can replace it. */
@@ -55,7 +57,7 @@ export const GRACE_MS = 10_000;
  *
  * `wire` comes before `start`, so the first instruction has its network. `announce` comes before the report `running`,
  * and `drain` before `stop`, so a rolling update loses no request. `choose` picks the numbers of host ports that have
- * none.
+ * none. A task with local data has a `check` before `prepare`, and another before `start`.
  *
  * @param takenPorts Returns the host ports of all tasks, as `portKey`.
  * @returns `undefined` if there is nothing to do until something changes.
@@ -78,7 +80,9 @@ export function nextStep(
 }
 
 function stepToStart(entry: TaskEntry): TaskStep | undefined {
-  const { presence, assigned } = entry;
+  const { presence, assigned, dataUse, dataCheck } = entry;
+  if (dataUse !== undefined && dataCheck === 'none')
+    return entry.retryAtMs === undefined ? { kind: 'check', phase: 'prepare' } : undefined;
   if (presence === 'absent' || presence === 'partial') {
     const lacks = assigned?.lacks;
     if (lacks === undefined) return { kind: 'enqueue' };
@@ -88,6 +92,7 @@ function stepToStart(entry: TaskEntry): TaskStep | undefined {
   if (!isConnected(entry)) return wire(entry);
   if (isBefore(entry, 'ready')) return { kind: 'report', state: 'ready', message: 'prepared' };
   if (!shouldRun(entry)) return undefined;
+  if (dataCheck === 'passed') return { kind: 'check', phase: 'start' };
   if (isBefore(entry, 'starting'))
     return { kind: 'report', state: 'starting', message: 'starting' };
   return act({ kind: 'start' }, undefined);
@@ -105,6 +110,7 @@ function stepToReady(
     if (isWaiting) return undefined;
     return act({ kind: 'choose', ports, taken: takenPorts() }, CHOOSE_MS_MAX);
   }
+  if (entry.markedFor !== listGenerations(entry)) return { kind: 'check', phase: 'adopt' };
   if (!isBefore(entry, 'running') || entry.health === 'starting') return undefined;
   // Rolling updates continue once a task is running, so by then all nodes must balance to it.
   if (entry.isWired && !entry.isAnnounced) return act({ kind: 'announce' }, ANNOUNCE_MS_MAX);

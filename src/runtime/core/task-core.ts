@@ -18,6 +18,8 @@ import {
   hostPorts,
   isBefore,
   isEnded,
+  listGenerations,
+  mayWrite,
   mustStop,
   nameDataOwner,
   outlivesItsEnd,
@@ -29,6 +31,7 @@ import {
 } from './task-entry.js';
 import type {
   AssignedTask,
+  DataCheck,
   Outcome,
   PublishedTask,
   RememberedTask,
@@ -199,6 +202,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       if (compareTaskStates(desiredState, entry.desired) > 0) entry.desired = desiredState;
       const isNew = entry.assigned === undefined;
       if (isNew) entry.dataOwner = nameDataOwner(assigned.task);
+      entry.dataUse = assigned.data;
       if (isNew) entry.assigned = this.#admit(assigned);
       // A refusal is final: it has been reported.
       else if (entry.assigned?.refusal === undefined) entry.assigned = assigned;
@@ -467,6 +471,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       case 'finish':
         this.#transitions.finish(entry, step.state, nowMs, step.error);
         return true;
+      case 'check':
+        return this.#check(entry, step.phase);
       case 'enqueue':
         if (!this.#waitsForPredecessor(entry)) this.#slots.enqueue(entry.id);
         return false;
@@ -480,6 +486,26 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       default:
         return unreachable(step);
     }
+  }
+
+  /** The check may take any time, since it waits for a disk or an engine. */
+  #check(entry: TaskEntry, phase: DataCheck['phase']): boolean {
+    const use = entry.dataUse;
+    entry.markedFor = listGenerations(entry);
+    if (use === undefined) {
+      entry.dataCheck = 'claimed';
+      return true;
+    }
+    if (phase === 'prepare' && this.#waitsForPredecessor(entry)) return false;
+    // A task of a runtime that has not been listed may run.
+    const others = [...this.#entries.values()].flatMap((other) => {
+      const mayRun =
+        other.presence === 'unknown' && !isEnded(other) && !isBefore(other, 'starting');
+      return other !== entry && (mayRun || mayWrite(other)) ? (other.dataUse ?? []) : [];
+    });
+    if (phase !== 'prepare') entry.dataCheck = 'claiming';
+    this.#out.act(entry, { kind: 'check', phase, use, others }, undefined);
+    return true;
   }
 
   #onPulling(id: TaskId, progress: string | undefined): void {
@@ -505,7 +531,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   /** Drops or cancels the action in progress if its result is no longer needed. */
   #reconsider(entry: TaskEntry, pending: PendingAction, nowMs: number): void {
     const mustEnd = shouldStop(entry) || isEnded(entry);
-    const isDroppable = pending.kind === 'announce' || pending.kind === 'choose';
+    const isDroppable = ['announce', 'choose', 'check'].includes(pending.kind);
     if (isDroppable && (mustEnd || entry.isUnhealthy)) {
       entry.pending = undefined;
       return;
@@ -570,6 +596,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     entry.isAnnounced = false;
     entry.isDrained = false;
     entry.hasStopTimedOut = false;
+    entry.dataCheck = 'none';
     this.#transitions.kept.delete(entry.id);
     this.#out.setState(entry, 'preparing', 'preparing');
     return true;

@@ -1,3 +1,4 @@
+import type { DataUse, TaskData } from '../../base/data-identity.js';
 import { listData } from '../../base/pins.js';
 import {
   compareTaskStates,
@@ -40,6 +41,13 @@ export interface TaskEntry {
   isRevoked: boolean;
   /** Names the task's replica if it has data on this node. The name stays after the task is revoked. */
   dataOwner: string | undefined;
+  /** It stays after the task is revoked, too. */
+  dataUse: DataUse | undefined;
+  /** How far the checks of the task's data have come. From `claiming` on the task counts as a writer. */
+  dataCheck: 'none' | 'passed' | 'claiming' | 'claimed';
+  /** The marks have been written for claims with these generations. */
+  markedFor: string | undefined;
+  data: TaskData | undefined;
 
   presence: Presence;
   containerId: string;
@@ -97,6 +105,10 @@ export function createEntry(id: TaskId, runtime: RuntimeKind): TaskEntry {
     desired: 'new',
     isRevoked: false,
     dataOwner: undefined,
+    dataUse: undefined,
+    dataCheck: 'none',
+    markedFor: undefined,
+    data: undefined,
     presence: 'unknown',
     containerId: '',
     pid: 0,
@@ -151,6 +163,15 @@ export function outlivesItsEnd(entry: TaskEntry): boolean {
   return mayRun && (isEnded(entry) || entry.isRevoked);
 }
 
+export function mayWrite(entry: TaskEntry): boolean {
+  const { presence, pending, dataCheck, abandonedAction } = entry;
+  if (presence === 'running' || pending?.kind === 'start') return true;
+  return dataCheck.startsWith('claim') && (!isEnded(entry) || abandonedAction !== undefined);
+}
+
+export const listGenerations = ({ dataUse }: TaskEntry) =>
+  dataUse?.claims?.map(({ generation }) => generation).join();
+
 /** Also returns false for a task that is only to be prepared. */
 export function shouldRun(entry: TaskEntry): boolean {
   return !shouldStop(entry) && compareTaskStates(entry.desired, 'running') >= 0;
@@ -187,6 +208,7 @@ export function statusOf(entry: TaskEntry): TaskStatusDraft {
     }),
     ...(state === 'running' && ports.length > 0 && { ports }),
     ...(health !== 'none' && { health }),
+    ...(entry.data && { data: entry.data }),
   };
 }
 

@@ -1,3 +1,4 @@
+import type { DataUse, TaskData } from '../../base/data-identity.js';
 import type { Health, PortConfig, TaskObject, TaskStatus } from '../../base/service-model.js';
 import type { TaskId } from '../../base/swarm-model.js';
 import type { KnownTask, RuntimeKind } from './runtime.js';
@@ -12,6 +13,8 @@ export interface AssignedTask {
   readonly refusal?: string;
   /** What must arrive before the task can be prepared, such as a secret that only managers have. */
   readonly lacks?: string;
+  /** Present if the task has local data, which is checked before its start. */
+  readonly data?: DataUse | undefined;
 }
 
 /** `TaskWorker` adds the time, since a core has no clock. */
@@ -77,6 +80,8 @@ export type Outcome =
       readonly health: Health;
     }
   | { readonly kind: 'chosen'; readonly ports: NonNullable<TaskStatus['ports']> }
+  /** With `data.wait` the task must not go on, and `error` says why. */
+  | { readonly kind: 'checked'; readonly data: TaskData; readonly error?: string }
   /** Success of any other action. */
   | { readonly kind: 'done' }
   | {
@@ -99,6 +104,17 @@ export interface PublishedTask {
 
 export type EndpointState = 'starting' | 'ready' | 'draining';
 
+export interface DataCheck {
+  /**
+   * `prepare` precedes the preparation, which would create a missing volume. `start` checks again, and records the start in
+   * the volumes' marks. `adopt` only records, for a task that runs already.
+   */
+  readonly phase: 'prepare' | 'start' | 'adopt';
+  readonly use: DataUse;
+  /** The other tasks with data that have a process, or are about to get one. */
+  readonly others: readonly DataUse[];
+}
+
 interface Action {
   readonly id: TaskId;
   readonly runtime: RuntimeKind;
@@ -118,6 +134,7 @@ export type TaskAction =
       readonly netns: string;
       readonly endpoint: EndpointState;
     })
+  | (Action & { readonly kind: 'check' } & DataCheck)
   | (Action & { readonly kind: 'start' })
   /** Finds free host ports for `ports`, other than `taken` (`tcp/80`). */
   | (Action & {

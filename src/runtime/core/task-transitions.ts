@@ -18,6 +18,8 @@ import type { TaskOutputs } from './task-outputs.js';
 
 /** The exit event has this long to arrive after a successful stop. */
 const EXIT_MS_MAX = 1000;
+/** The data of a task that waits is checked this often. */
+const RECHECK_MS = 2000;
 const RETRY_MS = 1000;
 const RETRY_MS_MAX = 30_000;
 
@@ -41,6 +43,9 @@ export class TaskTransitions {
         return;
       case 'started':
         this.#onStarted(entry, outcome, nowMs);
+        return;
+      case 'checked':
+        this.#onChecked(entry, outcome, nowMs);
         return;
       case 'chosen':
         entry.retries = 0;
@@ -66,6 +71,30 @@ export class TaskTransitions {
       this.#onStoppedForRestart(entry, nowMs);
     else if (kind === 'stop' && entry.presence === 'running')
       this.#out.setPending(entry, 'exit', nowMs + EXIT_MS_MAX);
+  }
+
+  #onChecked(
+    entry: TaskEntry,
+    { data, error }: Extract<Outcome, { readonly kind: 'checked' }>,
+    nowMs: number,
+  ): void {
+    const { versions = entry.data?.versions, wait } = data;
+    const hasWaited = entry.data?.wait !== undefined;
+    entry.data = (versions ?? wait) && { ...(versions && { versions }), ...(wait && { wait }) };
+    if (error === undefined) {
+      entry.dataCheck = entry.dataCheck === 'none' ? 'passed' : 'claimed';
+      if (hasWaited || entry.presence !== 'running') entry.error = undefined;
+      // The report `starting` follows a claim at once.
+      if (entry.dataCheck === 'passed' || entry.presence === 'running') this.#out.report(entry);
+      return;
+    }
+    entry.dataCheck = 'none';
+    // The managers take such a task for started, and would not see that it waits. Its replacement does the waiting.
+    if (entry.restartsMs.length > 0 || !isBefore(entry, 'starting'))
+      return void this.finish(entry, 'failed', nowMs, error);
+    entry.error = error;
+    entry.retryAtMs = nowMs + RECHECK_MS;
+    this.#out.report(entry);
   }
 
   /** A stopped task is like a prepared one: it has its container and its interfaces. */
@@ -131,6 +160,11 @@ export class TaskTransitions {
         if (isGone && entry.restartsMs.length > 0)
           this.#out.setState(entry, 'preparing', 'preparing');
         else this.#fail(entry, `starting container failed: ${error}`, nowMs, exitCode);
+        return;
+      case 'check':
+        if (entry.presence === 'running') return;
+        entry.dataCheck = 'none';
+        this.#retryLater(entry, error, nowMs);
         return;
       case 'choose':
         this.#retryLater(entry, error, nowMs);
@@ -234,6 +268,11 @@ export class TaskTransitions {
     const ranMs = entry.state === 'running' ? nowMs - (entry.runningAtMs ?? -Infinity) : 0;
     entry.state = state;
     entry.error = error;
+    if (entry.data?.wait !== undefined) {
+      const { versions } = entry.data;
+      entry.data = versions && { versions };
+      entry.retryAtMs = undefined;
+    }
     entry.pid = 0;
     entry.knownPorts = [];
     if (state === 'complete') entry.message = 'finished';

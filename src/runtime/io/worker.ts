@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { unreachable } from '../../base/assert.js';
+import type { TaskData } from '../../base/data-identity.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { Logger } from '../../base/logger.js';
 import type { TaskObject, TaskState, TaskStatus } from '../../base/service-model.js';
@@ -18,6 +19,7 @@ import { failed, notFound, RuntimeError } from '../core/runtime-error.js';
 import { TaskCore, type TaskCoreConfig } from '../core/task-core.js';
 import type {
   AssignedTask,
+  DataCheck,
   EndpointState,
   Outcome,
   PublishedTask,
@@ -63,6 +65,8 @@ export interface WorkerDependencies {
   readonly log: Logger;
   /** Expands templates and resolves references. @throws Error if that fails; its message becomes the task's error. */
   runtimeTask(task: TaskObject): RuntimeTask;
+  /** Checks the data of a task that has `AssignedTask.data`. */
+  checkData?(check: DataCheck): Promise<{ readonly data: TaskData; readonly error?: string }>;
   report(reports: readonly TaskReport[]): void;
   /** Receives the process of a task that has started, and of all running tasks whenever a runtime is listed. */
   onRunning?(pids: ReadonlyMap<TaskId, number>): void;
@@ -393,6 +397,8 @@ export class TaskWorker {
       case 'wire':
         await networks.wire(action.task, action.netns, action.endpoint);
         return { kind: 'done' };
+      case 'check':
+        return { kind: 'checked', data: {}, ...(await this.#deps.checkData?.(action)) };
       case 'start': {
         const { containerId, pid, health } = await runtime.start(action.id);
         this.#deps.onRunning?.(new Map([[action.id, pid]]));

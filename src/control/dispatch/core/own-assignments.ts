@@ -106,6 +106,7 @@ export function differsForNode(before: TaskObject, after: TaskObject): boolean {
     before.networks !== after.networks ||
     before.ports !== after.ports ||
     before.assignedResources !== after.assignedResources ||
+    before.claims !== after.claims ||
     isAssigned(before) !== isAssigned(after)
   );
 }

@@ -1,14 +1,18 @@
 /** The store keeps the pins, so that a pin and the assignment that it records are one change. */
 import { compareText, groupBy } from '../../../base/collections.js';
+import { IDENTITY_LEVEL } from '../../../base/data-identity.js';
 import { readLabel } from '../../../base/labels.js';
 import {
   findPin,
   isPinned,
+  isVolumeName,
   listData,
+  listIdentified,
   PINS_LEVEL,
   type Pin,
   type PinChange,
   type ServicePins,
+  toMounting,
 } from '../../../base/pins.js';
 import {
   compareTaskStates,
@@ -19,6 +23,14 @@ import {
 import type { NodeId } from '../../../base/swarm-model.js';
 import { type CommandOf, change, type Decision, touched } from './decision.js';
 import { clusterLevel } from './level.js';
+import {
+  chooseCopies,
+  claimExisting,
+  claimNew,
+  listSharers,
+  projectClaims,
+  recordStart,
+} from './pin-claims.js';
 import { exhausted, invalid, notFound, precondition } from './refuse.js';
 import type { Change, ReadonlyState } from './state.js';
 
@@ -29,6 +41,10 @@ const wasAssigned = ({ nodeId, status }: TaskObject) =>
   nodeId !== undefined && compareTaskStates(status.state, 'assigned') >= 0;
 const mayRun = (task: TaskObject) => wasAssigned(task) && !isTerminal(task.status.state);
 const isWanted = ({ desiredState }: TaskObject) => compareTaskStates(desiredState, 'shutdown') < 0;
+
+const hasRun = ({ runningAtMs, status }: TaskObject) =>
+  runningAtMs !== undefined || status.state === 'complete';
+const isSame = (a: unknown, b: unknown) => JSON.stringify(a) === JSON.stringify(b);
 
 export function isServicePinned(state: ReadonlyState, service: ServiceObject | undefined): boolean {
   return (
@@ -71,7 +87,14 @@ class PinEdit {
       data: before?.data ?? [],
       version: this.#state.version + 1,
       ...(movedFrom !== undefined && { movedFrom }),
+      ...(before?.claims && { claims: before.claims }),
+      ...(before?.sharedWith && { sharedWith: before.sharedWith }),
     });
+  }
+
+  update(slot: number, edit: (pin: Pin) => Pin): void {
+    const pin = this.#pins.get(slot);
+    if (pin !== undefined) this.#pins.set(slot, edit(pin));
   }
 
   delete(slot: number): void {
@@ -93,13 +116,50 @@ class PinEdit {
       (task) => wasAssigned(task) && task.desiredState !== 'remove' && task.slot !== except,
     );
     for (const [slot, rows] of groupBy(tasks, (task) => task.slot)) {
-      const hasRun = ({ runningAtMs }: TaskObject) => runningAtMs !== undefined;
+      const wasRunning = ({ runningAtMs }: TaskObject) => runningAtMs !== undefined;
       const { nodeId } =
-        rows.find((task) => isWanted(task) && mayRun(task) && hasRun(task)) ??
-        rows.findLast(hasRun) ??
+        rows.find((task) => isWanted(task) && mayRun(task) && wasRunning(task)) ??
+        rows.findLast(wasRunning) ??
         rows.findLast(mayRun) ??
         {};
       if (nodeId !== undefined && nodeId !== this.#pins.get(slot)?.nodeId) this.set(slot, nodeId);
+    }
+  }
+
+  /** Gives claims to the pins that have none: those of level 8, and those of a service that has just become pinned. */
+  identify(service: ServiceObject | undefined, except?: number): void {
+    const tasks = groupBy(service ? listTasks(this.#state, service) : [], (task) => task.slot);
+    for (const [slot, pin] of this.#pins) {
+      if (pin.claims !== undefined || slot === except) continue;
+      const rows = (tasks.get(slot) ?? []).filter(({ nodeId }) => nodeId === pin.nodeId);
+      const last = rows.findLast(hasRun);
+      const recorded = pin.data.filter(isVolumeName).map((name) => ({ name }));
+      const mounted = service ? listIdentified(last ? toMounting(last) : service.spec, slot) : [];
+      const existing = service ? mounted : recorded;
+      // A replica whose first task is about to start has no volumes yet.
+      const isNew = last === undefined && rows.some(mayRun);
+      this.#pins.set(slot, claimExisting(pin, isNew ? [] : existing));
+      for (const task of rows.filter(mayRun))
+        this.update(slot, (one) => claimNew(this.#state, one, task));
+    }
+  }
+
+  /** Copies the claims that have changed into the tasks that may start, and into `assigned`. */
+  informTasks(changes: Change[], assigned: readonly TaskObject[], atMs: number): void {
+    const state = this.#state;
+    const stored = new Map(state.row('pin', this.#name)?.pins.map((pin) => [pin.slot, pin]));
+    const ids = assigned.map(({ id }) => id as string);
+    for (const [slot, { nodeId, claims }] of this.#pins)
+      if (claims !== stored.get(slot)?.claims) ids.push(...state.tasksOnNode(nodeId));
+    for (const id of [...new Set(ids)].sort()) {
+      const at = changes.findIndex(({ table, key }) => table === 'task' && key === id);
+      const task = at < 0 ? state.row('task', id) : (changes[at]?.after as TaskObject | undefined);
+      const pin = task?.serviceName === this.#name ? this.#pins.get(task.slot) : undefined;
+      if (task === undefined || !mayRun(task) || pin?.nodeId !== task.nodeId || !pin) continue;
+      const claims = projectClaims(pin, task);
+      if (isSame(claims, task.claims)) continue;
+      const after = { ...touched(state, task, atMs), claims };
+      changes[at < 0 ? changes.length : at] = change(state, 'task', id, after);
     }
   }
 
@@ -123,9 +183,7 @@ class PinEdit {
   changes(): Change[] {
     const { row } = this;
     const before = this.#state.row('pin', this.#name);
-    return JSON.stringify(row) === JSON.stringify(before)
-      ? []
-      : [change(this.#state, 'pin', this.#name, row)];
+    return isSame(row, before) ? [] : [change(this.#state, 'pin', this.#name, row)];
   }
 }
 
@@ -154,11 +212,14 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
     if (!isServicePinned(state, before)) {
       // Existing pins know where the data is, and the tasks of a spec without mounts do not.
       if (row === undefined) edit(name).adopt(service);
+      if (row === undefined && hasIdentities) edit(name).identify(service);
       more.push(...edit(name).stopMisplaced(service, atMs));
     }
     edit(name).recordData(service);
   };
   const isActive = clusterLevel(state) >= PINS_LEVEL;
+  let hasIdentities = clusterLevel(state) >= IDENTITY_LEVEL;
+  const assigned: TaskObject[] = [];
   for (const { table, before, after } of decision.changes) {
     if (after === undefined) continue;
     if (table === 'cluster' && !isActive && (after.featureLevel ?? 1) >= PINS_LEVEL) {
@@ -173,19 +234,52 @@ export function withPins(state: ReadonlyState, decision: Decision, atMs: number)
     } else if (table === 'task' && isActive && after.nodeId !== undefined) {
       const isAssigned = mayRun(after) && !(before !== undefined && wasAssigned(before));
       const hasStarted = after.runningAtMs !== undefined && before?.runningAtMs === undefined;
-      const service = isAssigned || hasStarted ? state.row('service', after.serviceId) : undefined;
+      const hasVersions =
+        hasIdentities &&
+        (!isSame(after.status.data?.versions, before?.status.data?.versions) ||
+          (hasRun(after) && !(before !== undefined && hasRun(before))));
+      const isEvent = isAssigned || hasStarted || hasVersions;
+      const service = isEvent ? state.row('service', after.serviceId) : undefined;
       if (service === undefined || !isServicePinned(state, service)) continue;
       const { serviceName, slot, nodeId } = after;
       const pin = findPinOfTask(state, after);
+      const pins = edit(serviceName);
       if (isAssigned) {
-        edit(serviceName).set(slot, nodeId, pin?.movedFrom);
-        edit(serviceName).recordData(service, [slot]);
-      } else if (pin?.movedFrom !== undefined && pin.nodeId === nodeId)
-        edit(serviceName).set(slot, nodeId);
+        pins.set(slot, nodeId, pin?.movedFrom);
+        pins.recordData(service, [slot]);
+        if (hasIdentities) pins.update(slot, (one) => claimNew(state, one, after));
+        assigned.push(after);
+      } else if (pin?.nodeId === nodeId) {
+        if (hasStarted && pin.movedFrom !== undefined) pins.set(slot, nodeId);
+        if (hasVersions) pins.update(slot, (one) => recordStart(one, after));
+      }
+    }
+    if (table === 'cluster' && !hasIdentities && (after.featureLevel ?? 1) >= IDENTITY_LEVEL) {
+      hasIdentities = true;
+      const names = new Set([...edits.keys(), ...[...state.rows('pin')].map((row) => row.service)]);
+      identifyAll(state, new Map([...names].sort().map((name) => [name, edit(name)])));
     }
   }
-  for (const one of edits.values()) more.push(...one.changes());
-  return more.length === 0 ? decision : { ...decision, changes: [...decision.changes, ...more] };
+  if (edits.size === 0) return decision;
+  const changes = [...decision.changes, ...more];
+  for (const one of edits.values()) {
+    if (hasIdentities) one.informTasks(changes, assigned, atMs);
+    changes.push(...one.changes());
+  }
+  return { ...decision, changes };
+}
+
+/** The services that share a pinned replica's data when the level rises go on doing so. */
+function identifyAll(state: ReadonlyState, edits: ReadonlyMap<string, PinEdit>): void {
+  const sharers = edits.size === 0 ? undefined : listSharers(state);
+  for (const [name, edit] of edits) {
+    edit.identify(state.row('service', state.serviceByName(name) ?? ''));
+    for (const { slot, data } of edit.row?.pins ?? []) {
+      const others = new Set(data.flatMap((one) => [...(sharers?.get(one) ?? [])]));
+      others.delete(name);
+      if (others.size > 0) edit.update(slot, (pin) => ({ ...pin, sharedWith: [...others].sort() }));
+    }
+  }
 }
 
 function checkRoom(state: ReadonlyState, name: string): void {
@@ -198,26 +292,34 @@ function checkRoom(state: ReadonlyState, name: string): void {
 
 /** Sets or releases the pin of a replica that does not run, or whose node is down. */
 export function changePin(state: ReadonlyState, command: CommandOf<'volume_pin'>): Decision {
-  const { service: name, slot, nodeId, copiedVersion, atMs } = command;
+  const { service: name, slot, nodeId, copiedVersion, volumes, atMs } = command;
   if (!Number.isSafeInteger(slot) || slot < 1) throw invalid('replicas are numbered from 1');
   if (nodeId !== undefined && state.row('node', nodeId) === undefined)
     throw notFound('node', nodeId);
   const pin = findPin(state.row('pin', name), slot);
   if (copiedVersion !== undefined && copiedVersion !== pin?.version)
     throw precondition(`${name}.${slot} was started or released while its data was copied`);
-  if (nodeId === pin?.nodeId) return { id: name, changes: [] };
+  const staysOnNode = nodeId === pin?.nodeId;
+  if (staysOnNode && volumes === undefined) return { id: name, changes: [] };
   const service = state.row('service', state.serviceByName(name) ?? '');
   if (nodeId !== undefined) checkPinnable(state, name, service);
   checkStopped(state, command, pin, service);
 
   const edit = new PinEdit(state, name);
+  const isMove = copiedVersion !== undefined;
   if (nodeId === undefined) edit.delete(slot);
-  else edit.set(slot, nodeId, copiedVersion === undefined ? undefined : pin?.nodeId);
+  else edit.set(slot, nodeId, staysOnNode ? pin?.movedFrom : isMove ? pin?.nodeId : undefined);
+  if (volumes) edit.update(slot, (one) => chooseCopies(one, volumes, pin?.nodeId, isMove));
   if (service === undefined) return { id: name, changes: edit.changes() };
-  if (nodeId !== undefined && !isServicePinned(state, service)) edit.adopt(service, slot);
+  const hasIdentities = clusterLevel(state) >= IDENTITY_LEVEL;
+  if (nodeId !== undefined && !isServicePinned(state, service)) {
+    edit.adopt(service, slot);
+    if (hasIdentities) edit.identify(service, slot);
+  }
   edit.recordData(service);
-  const stops = edit.stopMisplaced(service, atMs, slot);
-  return { id: name, changes: [...stops, ...edit.changes()] };
+  const changes = edit.stopMisplaced(service, atMs, slot);
+  if (hasIdentities) edit.informTasks(changes, [], atMs);
+  return { id: name, changes: [...changes, ...edit.changes()] };
 }
 
 function checkPinnable(state: ReadonlyState, name: string, service: ServiceObject | undefined) {
@@ -244,6 +346,8 @@ function checkStopped(
   const isInUse = ids.some((id) => {
     const task = state.row('task', id);
     if (task?.serviceName !== name || task.slot !== slot || !mayRun(task)) return false;
+    // A task that waits for its data has no process. It may start during a copy, though.
+    if (task.status.data?.wait !== undefined && copiedVersion === undefined) return false;
     const node = state.row('node', task.nodeId ?? '');
     const isGone = node === undefined || (node.state === 'down' && copiedVersion === undefined);
     return !isGone && task.nodeId !== nodeId;

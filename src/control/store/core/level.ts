@@ -1,3 +1,4 @@
+import { IDENTITY_LEVEL } from '../../../base/data-identity.js';
 import { levelOf } from '../../../base/feature-level.js';
 import { type LevelNeed, swarmLevelNeed } from '../../../base/label-levels.js';
 import type { ServiceSpec } from '../../../base/service-model.js';
@@ -64,10 +65,10 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   task_create: 1,
   task_assign: 1,
   task_desired: 1,
-  task_status: 1,
+  task_status: ({ reports }) => (reports?.some(({ status }) => status.data) ? IDENTITY_LEVEL : 1),
   task_remove: 1,
   task_move: 6,
-  volume_pin: 7,
+  volume_pin: ({ volumes }) => (volumes ? IDENTITY_LEVEL : 7),
   acme_account: 8,
   certificate_put: 8,
   certificate_request: 8,

@@ -1,8 +1,10 @@
-import { mkdir, opendir, rename, statfs } from 'node:fs/promises';
+import { mkdir, rename, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { ApiError } from '../../api/index.js';
-import { errnoOf, syncFolder } from '../../base/io/durable-files.js';
+import type { VolumeRuntime } from '../../base/data-identity.js';
+import { syncFolder } from '../../base/io/durable-files.js';
+import { newId } from '../../base/io/ids.js';
 import { peek } from '../../base/io/peek.js';
 import { untilAborted } from '../../base/io/until-aborted.js';
 import type { Labels } from '../../base/swarm-model.js';
@@ -16,9 +18,17 @@ import {
   type NodeVolumes,
   parseArchiveHead,
   type TreeSummary,
-  type VolumeRuntime,
 } from '../../base/volumes.js';
-import type { StoredVolume, VolumeStore } from './stores.js';
+import {
+  type MarkAnswer,
+  MarkLocks,
+  type MarkRequest,
+  readCopy,
+  readStoredMark,
+  removeMark,
+  writeMark,
+} from './marks.js';
+import { isEmptyFolder, type StoredVolume, type VolumeStore } from './stores.js';
 import { loadSys } from './sys.js';
 import { pack, unpack } from './tar.js';
 import { stampTree, summarizeTree } from './tree.js';
@@ -47,6 +57,7 @@ const conflict = (message: string) => new ApiError({ code: 'API_CONFLICT' }, mes
 
 /** Lists, reads and writes this node's volumes. Only `remove` deletes data of a user. */
 export class LocalVolumes {
+  readonly locks = new MarkLocks();
   readonly #options: LocalVolumesOptions;
   readonly #imports = new Map<string, { readonly stop: AbortController; done: Promise<unknown> }>();
 
@@ -63,14 +74,50 @@ export class LocalVolumes {
         for (const volume of await store.list()) {
           const { name, labels, isForeign } = volume;
           const users = this.#findUsers(store, volume);
-          // A folder that cannot be read may have data.
-          const isEmpty = !isForeign && (await isEmptyFolder(volume.folder).catch(() => false));
-          volumes.push({ name, runtime: store.runtime, labels, isForeign, isEmpty, users });
+          const copy = await readCopy(volume);
+          volumes.push({ name, runtime: store.runtime, labels, isForeign, users, ...copy });
         }
       } catch (cause) {
         error = (cause as Error).message;
       }
-    return { volumes, runtimes: stores.map(({ runtime }) => runtime), digestFormat: 2, error };
+    return {
+      volumes,
+      runtimes: stores.map(({ runtime }) => runtime),
+      digestFormat: 2,
+      hasMarks: true,
+      error,
+    };
+  }
+
+  listStored(runtime: VolumeRuntime): Promise<StoredVolume[]> {
+    return this.#storeOf({ runtime }).list();
+  }
+
+  isImporting({ runtime, name }: VolumeId): boolean {
+    return this.#imports.has(`${runtime} ${name}`);
+  }
+
+  /** An empty request gives the volume an identity unless it has one, and accepts its present files. */
+  async mark(id: VolumeId, { copyOf, supersede }: MarkRequest): Promise<MarkAnswer> {
+    const volume = (await this.listStored(id.runtime)).find(({ name }) => name === id.name);
+    if (volume === undefined) return { exists: false };
+    return this.locks.run(volume.folder, async () => {
+      const copy = await readCopy(volume);
+      if (copy.mark === 'unreadable') return { exists: true };
+      const old = readStoredMark(copy);
+      if (supersede !== undefined) {
+        const { id, ...superseded } = supersede;
+        const newest = Math.max(old?.generation ?? 0, old?.superseded?.generation ?? 0);
+        if (old?.id === id && newest < superseded.generation)
+          await writeMark(volume.folder, { ...old, superseded });
+        return { exists: true };
+      }
+      if (copyOf?.hasFiles && copy.isEmpty) return { exists: false };
+      const known = copyOf ? { ...copyOf, superseded: undefined } : old;
+      const mark = { id: newId(), generation: 0, starts: 0, ...known, hasFiles: !copy.isEmpty };
+      await writeMark(volume.folder, mark);
+      return { exists: true, mark };
+    });
   }
 
   async summarize(id: VolumeId, signal: AbortSignal, format?: DigestFormat): Promise<TreeSummary> {
@@ -168,6 +215,8 @@ export class LocalVolumes {
     const kept = hasData ? `${id.name}-replaced-${time}` : undefined;
     // The old data never has the incoming volume's name, whose contents may be discarded.
     const destination = kept === undefined ? target : await store.create(kept, {});
+    // The imported files are not the data that the mark describes.
+    await this.locks.run(target, () => removeMark(target));
     // The call fails unless the destination is empty.
     await rename(folder, destination);
     await mkdir(folder);
@@ -210,7 +259,7 @@ export class LocalVolumes {
 
   #findUsers({ runtime }: VolumeStore, volume: Pick<StoredVolume, 'name' | 'containers'>) {
     const tasks = this.#options.findTasks({ name: volume.name, runtime });
-    return [...new Set([...tasks, ...volume.containers])];
+    return [...new Set([...tasks, ...volume.containers.map(({ name }) => name)])];
   }
 
   #storeOf({ runtime }: { readonly runtime: VolumeRuntime }): VolumeStore {
@@ -221,18 +270,6 @@ export class LocalVolumes {
         ? 'no container engine answers: start it, or give --runtime host for a volume of host tasks'
         : "the node runs no host tasks: read the agent's log",
     );
-  }
-}
-
-async function isEmptyFolder(path: string): Promise<boolean> {
-  const folder = await opendir(path).catch((error) => {
-    if (errnoOf(error) !== 'ENOENT') throw error;
-    throw conflict(`the agent cannot see the folder ${path}: run it on the engine's host`);
-  });
-  try {
-    return (await folder.read()) === null;
-  } finally {
-    await folder.close();
   }
 }
 

@@ -1,12 +1,14 @@
 /** Each runtime keeps its volumes in folders of its own. */
+
 import { randomUUID } from 'node:crypto';
-import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { mkdir, opendir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as z from 'zod';
 import { ApiError, requestJson, type Upstream } from '../../api/index.js';
+import type { VolumeRuntime } from '../../base/data-identity.js';
+import { errnoOf } from '../../base/io/durable-files.js';
 import { isVolumeName } from '../../base/pins.js';
 import type { Labels } from '../../base/swarm-model.js';
-import type { VolumeRuntime } from '../../base/volumes.js';
 import { OWNER_LABEL } from '../../runtime/index.js';
 
 export interface StoredVolume {
@@ -15,7 +17,11 @@ export interface StoredVolume {
   readonly labels: Labels;
   readonly isForeign: boolean;
   /** These running containers have it mounted. */
-  readonly containers: readonly string[];
+  readonly containers: readonly {
+    readonly name: string;
+    readonly isWriter: boolean;
+    readonly taskId: string | undefined;
+  }[];
 }
 
 export interface VolumeStore {
@@ -72,7 +78,9 @@ const containersJson = z.array(
     Names: z.array(z.string()).nullish(),
     State: z.string(),
     Labels: texts,
-    Mounts: z.array(z.object({ Name: z.string().optional() })).nullish(),
+    Mounts: z
+      .array(z.object({ Name: z.string().optional(), RW: z.boolean().optional() }))
+      .nullish(),
   }),
 );
 const STOPPED_STATES = ['created', 'configured', 'exited', 'stopped', 'dead'];
@@ -100,7 +108,11 @@ export function openEngineStore(engine: Upstream): VolumeStore {
         isForeign: Driver !== 'local' || Object.keys(Options ?? {}).length > 0,
         containers: usersOf(Name)
           .filter(({ State }) => !STOPPED_STATES.includes(State))
-          .map(({ Id, Names }) => Names?.[0]?.replace(/^\//, '') ?? Id),
+          .map(({ Id, Names, Mounts, Labels }) => ({
+            name: Names?.[0]?.replace(/^\//, '') ?? Id,
+            isWriter: Mounts?.some((mount) => mount.Name === Name && mount.RW !== false) === true,
+            taskId: Labels?.['com.docker.swarm.task.id'],
+          })),
       }));
     },
     async create(Name, Labels) {
@@ -115,4 +127,17 @@ export function openEngineStore(engine: Upstream): VolumeStore {
       await call({ method: 'DELETE', path: `/volumes/${name}`, timeoutMs: REMOVE_MS_MAX });
     },
   };
+}
+
+export async function isEmptyFolder(path: string): Promise<boolean> {
+  const folder = await opendir(path).catch((error) => {
+    if (errnoOf(error) !== 'ENOENT') throw error;
+    const message = `the agent cannot see the folder ${path}: run it on the engine's host`;
+    throw new ApiError({ code: 'API_CONFLICT' }, message);
+  });
+  try {
+    return (await folder.read()) === null;
+  } finally {
+    await folder.close();
+  }
 }

@@ -3,7 +3,7 @@ import { createHash, type Hash } from 'node:crypto';
 import { type BigIntStats, constants } from 'node:fs';
 import { type FileHandle, lstat, open, readdir, readlink } from 'node:fs/promises';
 import type { DigestFormat, TreeSummary } from '../../base/volumes.js';
-import { loadSys } from './sys.js';
+import { loadSys } from '../storage/sys.js';
 
 /** A file's SELinux label belongs to its host, whose engine sets it at each mount. */
 export const HOST_ATTRIBUTE = 'security.selinux';

@@ -1,0 +1,194 @@
+/**
+ * A pinned replica's data has an identity (ADR 54). The proof is a mark beside the volume's files, and the pin has a
+ * claim that the mark must satisfy. The store's rules use these functions, so their results must not change.
+ */
+import type { NodeId } from './swarm-model.js';
+
+/** Containers have the engine's volumes, and host tasks have the agent's. One name can exist in both. */
+export const VOLUME_RUNTIMES = ['engine', 'host'] as const;
+export type VolumeRuntime = (typeof VOLUME_RUNTIMES)[number];
+
+export const IDENTITY_LEVEL = 9;
+/** A pin remembers this many volumes, and a task reports as many. */
+export const CLAIMS_MAX = 256;
+
+/** Two copies with the same id have a common history. Of these the one with the higher numbers is the newer. */
+export interface DataVersion {
+  readonly id: string;
+  /** Rises with the first start after each move, and after each choice of a user among the copies. */
+  readonly generation: number;
+  /** Counts the tasks that have started on the data. */
+  readonly starts: number;
+}
+
+export interface DataMark extends DataVersion {
+  /** The time at which a task last started or ended on the data, by the clock of its node. */
+  readonly usedAtMs?: number | undefined;
+  /** The volume had files when the agent last looked at it on behalf of a task. */
+  readonly hasFiles: boolean;
+  /** The replica has gone on with another copy, which is written in this generation. */
+  readonly superseded?: { readonly generation: number; readonly hostname: string } | undefined;
+}
+
+/** What a replica requires of one volume. Without `version` and `isOpen` the volume only has to exist. */
+export interface DataClaim {
+  readonly name: string;
+  readonly runtime: VolumeRuntime;
+  /** The replica writes in this generation, or in a later one that it finds in the mark. */
+  readonly generation: number;
+  /** The copy must have this id, and must not be older. */
+  readonly version?: DataVersion;
+  /** The replica is new, or a user has agreed that it starts without data. The first start ends that. */
+  readonly isOpen?: true;
+}
+
+export interface PinClaim extends Omit<DataClaim, 'runtime'> {
+  /** Unknown if the service was removed before level 9. */
+  readonly runtime?: VolumeRuntime;
+  /** The replica last ran with the volume at this path. */
+  readonly target?: string;
+  /** The copies on which the replica ran before. The leader marks each as superseded when its node answers. */
+  readonly former?: readonly { readonly nodeId: NodeId; readonly id?: string }[];
+}
+
+export interface TaskClaim extends DataClaim {
+  /** The replica last ran with that other volume in this one's place. */
+  readonly replaces?: string;
+}
+
+/** The store copies these from a pin into its tasks, so that their node can check them without a manager. */
+export interface TaskClaims {
+  readonly volumes: readonly TaskClaim[];
+  readonly sharedWith?: readonly string[];
+}
+
+/** What a node has under a volume's name. `unreadable`: the agent cannot see the volume's folder. */
+export interface DataCopy {
+  readonly mark?: DataMark | 'damaged' | 'unreadable' | undefined;
+  readonly isEmpty: boolean;
+}
+
+export const WAIT_REASONS = [
+  ...['missing', 'superseded', 'emptied', 'foreign', 'older', 'damaged'],
+  ...['swapped', 'writer', 'unknown'],
+] as const;
+
+export interface DataWait {
+  readonly reason: (typeof WAIT_REASONS)[number];
+  /** The name of the volume, or the path of the bind mount. */
+  readonly volume: string;
+  /** The node of the newer copy, the volume that was replaced, the other writer, or the error, by the reason. */
+  readonly other?: string;
+  /** The writer's service, or its container if it is no task: the name that `shoal.volumes.shared-with` needs. */
+  readonly sharer?: string;
+}
+
+/** What a node reports about the data of a task. */
+export interface TaskData {
+  /** The versions on which the task has started. */
+  readonly versions?: readonly (DataVersion & { readonly name: string })[];
+  readonly wait?: DataWait;
+}
+
+export const compareVersions = (a: DataVersion, b: DataVersion) =>
+  a.generation - b.generation || a.starts - b.starts;
+
+export const toVersion = ({ id, generation, starts }: DataVersion) => ({ id, generation, starts });
+
+export const readMark = (copy: DataCopy | undefined) =>
+  typeof copy?.mark === 'object' ? copy.mark : undefined;
+
+/** Returns why a replica must not start on a copy. `undefined` stands for a volume that does not exist. */
+export function judgeCopy(claim: TaskClaim, copy: DataCopy | undefined): DataWait | undefined {
+  const { name: volume, version, isOpen, replaces } = claim;
+  if (replaces !== undefined) return { reason: 'swapped', volume, other: replaces };
+  if (copy === undefined) return isOpen ? undefined : { reason: 'missing', volume };
+  if (copy.mark === 'unreadable') return undefined;
+  if (copy.mark === 'damaged') return { reason: 'damaged', volume };
+  const { mark, isEmpty } = copy;
+  if (mark?.superseded !== undefined && mark.superseded.generation > claim.generation)
+    return { reason: 'superseded', volume, other: mark.superseded.hostname };
+  if (isOpen) return undefined;
+  if (version !== undefined && mark?.id !== version.id)
+    return { reason: isEmpty ? 'emptied' : 'foreign', volume };
+  if (mark?.hasFiles && isEmpty) return { reason: 'emptied', volume };
+  return mark && version && compareVersions(mark, version) < 0
+    ? { reason: 'older', volume }
+    : undefined;
+}
+
+/**
+ * Returns the version that a task writes into the mark of a copy that `judgeCopy` has passed, or on which it runs.
+ *
+ * @param isCounted The mark has this task's start already.
+ */
+export function stampVersion(
+  { generation, version }: DataClaim,
+  mark: DataVersion | undefined,
+  newId: string,
+  isCounted: boolean,
+): DataVersion {
+  const base = mark ?? version ?? { id: newId, generation, starts: 0 };
+  return {
+    id: base.id,
+    generation: Math.max(base.generation, generation),
+    starts: base.starts + (isCounted ? 0 : 1),
+  };
+}
+
+/** Returns a clause such as `volume data does not exist`. */
+export function describeWait({ reason, volume, other }: DataWait): string {
+  const subject = volume.startsWith('/') ? volume : `volume ${volume}`;
+  const predicates: Record<DataWait['reason'], string> = {
+    missing: 'does not exist',
+    superseded: `is an old copy, since the replica has moved to ${other}`,
+    emptied: 'is empty, and the replica had data in it',
+    foreign: "has other data than the replica's",
+    older: 'is older than what the replica has written',
+    damaged: 'has a damaged record of its identity',
+    swapped: `would take the place of volume ${other}, which has the replica's data`,
+    writer: `is also written by ${other}`,
+    unknown: `cannot be checked (${other})`,
+  };
+  return `${subject} ${predicates[reason]}`;
+}
+
+/** How a task uses the data of its node. */
+export interface DataUse {
+  readonly taskId: string;
+  readonly service: string;
+  readonly slot: number;
+  readonly runtime: VolumeRuntime;
+  readonly isPinned: boolean;
+  readonly isJob: boolean;
+  /** The names of its writable volumes, and the paths of its writable bind mounts. */
+  readonly writes: readonly string[];
+  /** The services and containers that may write beside it. */
+  readonly sharedWith: readonly string[];
+  /** Absent unless the swarm has level 9 and the task is pinned. */
+  readonly claims: readonly TaskClaim[] | undefined;
+  /** Its volumes with an identity. */
+  readonly volumes: readonly { readonly name: string; readonly target: string }[];
+}
+
+/** Returns the wait of a task that would write to a pinned replica's data beside another task. */
+export function findOtherWriter(use: DataUse, others: readonly DataUse[]): DataWait | undefined {
+  for (const other of others) {
+    const isShared =
+      (use.service === other.service && (use.slot !== other.slot || !use.isPinned)) ||
+      use.sharedWith.includes(other.service) ||
+      other.sharedWith.includes(use.service) ||
+      // The label on a job, such as a backup, says that it is meant to run on a service's data.
+      (use.isJob !== other.isJob && (use.isJob ? use : other).isPinned);
+    if (isShared || (use.claims ?? other.claims) === undefined) continue;
+    const volume = use.writes.find(
+      (one) =>
+        other.writes.includes(one) &&
+        (one.startsWith('/') ? use.isPinned && other.isPinned : use.runtime === other.runtime),
+    );
+    if (volume === undefined) continue;
+    const name = other.slot > 0 ? `${other.service}.${other.slot}` : other.service;
+    return { reason: 'writer', volume, other: `task ${name}`, sharer: other.service };
+  }
+  return undefined;
+}

@@ -1,0 +1,144 @@
+/** These rules keep the claims of a pin: what it knows about the identity of the replica's volumes (feature level 9). */
+import { compareText } from '../../../base/collections.js';
+import {
+  CLAIMS_MAX,
+  compareVersions,
+  type PinClaim,
+  type TaskClaims,
+  toVersion,
+} from '../../../base/data-identity.js';
+import {
+  type ChosenCopy,
+  isClaimOf,
+  listData,
+  listIdentified,
+  type Pin,
+  toMounting,
+} from '../../../base/pins.js';
+import type { TaskObject } from '../../../base/service-model.js';
+import type { NodeId } from '../../../base/swarm-model.js';
+import type { ReadonlyState } from './state.js';
+
+const FORMER_COPIES_MAX = 8;
+
+const listMounted = (task: TaskObject) => listIdentified(toMounting(task), task.slot);
+
+/** The changed claims come last, so the limit drops those that have not been used for the longest time. */
+function withClaims(pin: Pin, changed: readonly PinClaim[]): Pin {
+  const kept = (pin.claims ?? []).filter((old) => !changed.some((one) => isClaimOf(old, one)));
+  return { ...pin, claims: [...kept, ...changed].slice(-CLAIMS_MAX) };
+}
+
+/** Claims the volumes on which a replica has run before it had claims. Their identity is not known yet. */
+export function claimExisting(pin: Pin, volumes: readonly Omit<PinClaim, 'generation'>[]): Pin {
+  return withClaims(
+    pin,
+    volumes.map((volume) => ({ ...volume, generation: 0 })),
+  );
+}
+
+/** Claims the volumes that a task is the first of its replica to mount. A renamed service takes over the old one's claims. */
+export function claimNew(state: ReadonlyState, pin: Pin, task: TaskObject): Pin {
+  const added = listMounted(task)
+    .filter((volume) => !pin.claims?.some((claim) => isClaimOf(claim, volume)))
+    .map(({ name, runtime }): PinClaim => {
+      const known = [...state.rows('pin')]
+        .filter(({ pins }) => pins.some(({ nodeId }) => nodeId === pin.nodeId))
+        .sort((a, b) => compareText(a.service, b.service))
+        .flatMap(({ pins }) => pins.filter(({ nodeId }) => nodeId === pin.nodeId))
+        .flatMap(({ claims = [] }) => claims.filter((one) => isClaimOf(one, { name, runtime })))
+        .sort(
+          (a, b) =>
+            b.generation - a.generation || (b.version?.starts ?? 0) - (a.version?.starts ?? 0),
+        );
+      const { target: _, ...claim } = known[0] ?? { generation: 0, isOpen: true };
+      return { ...claim, name, runtime };
+    });
+  return withClaims(pin, added);
+}
+
+/** Records the versions on which a task has started. A node of an older release reports none, and only that the task has run. */
+export function recordStart(pin: Pin, task: TaskObject): Pin {
+  const changed = listMounted(task).flatMap((volume): PinClaim[] => {
+    const found = pin.claims?.find((one) => isClaimOf(one, volume));
+    if (found === undefined) return [];
+    const { isOpen: _, ...claim } = found;
+    const reported = task.status.data?.versions?.find(({ name }) => name === volume.name);
+    if (reported === undefined) return [{ ...claim, ...volume }];
+    const { version = reported } = claim;
+    // The report of a start may arrive after a user's choice of another copy.
+    const isCurrent =
+      reported.generation >= claim.generation &&
+      reported.id === version.id &&
+      compareVersions(reported, version) >= 0;
+    const { generation } = reported;
+    return isCurrent ? [{ ...claim, ...volume, generation, version: toVersion(reported) }] : [];
+  });
+  return withClaims(pin, changed);
+}
+
+/**
+ * Makes the replica go on with the chosen copies, in a generation that no copy has yet.
+ *
+ * @param from The replica's node before this change.
+ * @param isMove A move changes no data, and so does not agree to a change of the replica's volumes.
+ */
+export function chooseCopies(
+  pin: Pin,
+  copies: readonly ChosenCopy[],
+  from: NodeId | undefined,
+  isMove: boolean,
+): Pin {
+  const chosen = copies.map(({ formerId, ...copy }): PinClaim => {
+    const old = pin.claims?.find((claim) => isClaimOf(claim, copy));
+    const id = old?.version?.id ?? formerId;
+    const left = from === undefined ? [] : [{ nodeId: from, ...(id !== undefined && { id }) }];
+    const former = [...(old?.former ?? []).filter(({ nodeId }) => nodeId !== from), ...left]
+      .filter(({ nodeId }) => nodeId !== pin.nodeId)
+      .slice(-FORMER_COPIES_MAX);
+    return {
+      ...copy,
+      generation: Math.max(copy.generation, old?.generation ?? 0) + 1,
+      ...(isMove && old?.target !== undefined && { target: old.target }),
+      ...(former.length > 0 && { former }),
+    };
+  });
+  const retired = isMove ? pin.claims : pin.claims?.map(({ target: _, ...claim }) => claim);
+  return withClaims({ ...pin, claims: retired ?? [] }, chosen);
+}
+
+const overlap = (a: string, b: string) => {
+  const [first = '', second = ''] = [a, b].map((path) => (path.endsWith('/') ? path : `${path}/`));
+  return first.startsWith(second) || second.startsWith(first);
+};
+
+/** Returns what the node must check before it starts the task. */
+export function projectClaims({ claims = [], sharedWith }: Pin, task: TaskObject): TaskClaims {
+  const mounted = listMounted(task);
+  const unmounted = claims.filter((claim) => !mounted.some((one) => isClaimOf(claim, one)));
+  const volumes = mounted.flatMap((volume) => {
+    const found = claims.find((one) => isClaimOf(one, volume));
+    if (found === undefined) return [];
+    const { target, former: _, ...claim } = found;
+    const replaced =
+      target === volume.target
+        ? undefined
+        : unmounted.find((one) => one.target !== undefined && overlap(one.target, volume.target));
+    return { ...claim, runtime: volume.runtime, ...(replaced && { replaces: replaced.name }) };
+  });
+  return { volumes, ...(sharedWith && { sharedWith }) };
+}
+
+/** Maps each volume and bind mount to the services that have it mounted. */
+export function listSharers(state: ReadonlyState): Map<string, Set<string>> {
+  const sharers = new Map<string, Set<string>>();
+  const add = (service: string, data: readonly string[]) => {
+    for (const name of data) sharers.set(name, (sharers.get(name) ?? new Set()).add(service));
+  };
+  for (const { spec, pendingDelete } of state.rows('service'))
+    if (pendingDelete !== true) add(spec.name, listData(spec, 1));
+  for (const task of state.rows('task'))
+    if (sharers.size > 0 && state.row('service', task.serviceId)?.pendingDelete !== true)
+      add(task.serviceName, listData(toMounting(task), task.slot));
+  return sharers;
+}
