@@ -61,7 +61,7 @@ export interface NodeFacts extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks
   readonly isForwarding?: boolean | undefined;
   /** It has left the swarm for good. */
   readonly hasLeft?: boolean | undefined;
-  /** It is away, and another node has its host name and its address. */
+  /** The node is away, and another node has its host name and its address. */
   readonly isSuperseded?: boolean | undefined;
   /** It is a manager to which the answering manager has no connection. */
   readonly isUnreachableManager?: boolean | undefined;

@@ -358,7 +358,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   /** Returns how long a node may be without a session, unless gossip reports it as failed. */
   #patienceMs(row: NodeRow, responsibility: 'own' | 'orphan'): number {
     const heartbeatMs = this.#heartbeatMsOf(row);
-    // It has no session to leave.
+    // A node in the state `unknown` has no session to leave.
     if (row.state === 'unknown') return Math.max(silenceMsMax(heartbeatMs), MOVE_MS_MAX);
     if (this.#gossipOf(row) !== undefined)
       return Math.max(reconnectMsMax(heartbeatMs), restartGraceMsOf(row));

@@ -48,7 +48,7 @@ export interface Outbox {
   readonly entries: Entry[];
   readonly announcements: string[];
   readonly probes: string[];
-  /** These are names of links. */
+  /** The name of the link of each receipt. */
   readonly receipts: string[];
 }
 

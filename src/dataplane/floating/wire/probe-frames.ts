@@ -25,7 +25,7 @@ import {
 } from '../../wire/tcp.js';
 import { BPF, type Instruction, requireValue } from './socket-filters.js';
 
-/** It lies below the ports that the proxy's connections get. */
+/** The port of probes lies below the ports that the proxy's connections get. */
 const PROBE_PORT = 1023;
 const TTL = 64;
 const IP = ETHERNET_HEADER_BYTES;

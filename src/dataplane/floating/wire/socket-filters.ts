@@ -1,4 +1,4 @@
-/** These are instructions of classic BPF. */
+/** Opcodes of classic BPF. */
 export const BPF = {
   LOAD_WORD: 0x20,
   LOAD_HALF: 0x28,

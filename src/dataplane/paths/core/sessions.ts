@@ -4,7 +4,7 @@ const ECHO_DIGITS = 2 * SESSION_ECHO_BYTES;
 
 /** Names the sessions whose keys protect the frames between this node and a peer. `undefined` means the pair keys. */
 export interface PeerSessions {
-  /** This is the own session, while the peer's last probe or answer has echoed it. */
+  /** This node's session, while the peer's last probe or answer has echoed it. */
   readonly sending: string | undefined;
   readonly receiving: string | undefined;
 }
