@@ -15,7 +15,8 @@ export function judgeNode(pin: Pin, node: VolumeNode, only?: string): DataWait |
     if (volume === undefined && isUnknown)
       return { reason: 'unknown', volume: name, other: node.error ?? 'its engine does not answer' };
     // A node of release 0.5 knows no marks.
-    const copy = volume && (node.hasMarks ? volume : { ...volume, mark: 'unreadable' as const });
+    const copy =
+      volume && (node.digestFormat ? volume : { ...volume, mark: 'unreadable' as const });
     const wait = judgeCopy({ ...claim, runtime }, copy);
     if (wait !== undefined) return wait;
   }

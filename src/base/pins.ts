@@ -23,7 +23,7 @@ export interface Pin {
   readonly movedFrom?: NodeId;
   /** The identities of the replica's volumes, from feature level 9. Those that it no longer mounts stay, for a rollback. */
   readonly claims?: readonly PinClaim[];
-  /** These services had the replica's data mounted before level 9, and may go on writing beside it. */
+  /** These services had the replica's data mounted before level 9 or before an import, and may go on writing beside it. */
   readonly sharedWith?: readonly string[];
 }
 
@@ -43,6 +43,8 @@ export interface PinChange {
   readonly copiedVersion?: number;
   /** The replica is to start on these copies, also if it is on the node already (level 9). */
   readonly volumes?: readonly ChosenCopy[];
+  /** The services that wrote to the replica's data in the swarm from which it was imported (level 9). */
+  readonly sharedWith?: readonly string[];
 }
 
 /** Without `version` and `isOpen` the volume exists, but its node keeps no marks. */

@@ -24,10 +24,8 @@ export interface NodeVolumes {
   readonly runtimes: readonly VolumeRuntime[];
   /** The node has a container engine that does not answer, so its volumes are unknown. */
   readonly isEngineAway?: boolean | undefined;
-  /** The newest format that the node knows. Release 0.5 states none, and knows format 1. */
+  /** The newest format that the node knows. Release 0.5 states none: it knows format 1, and keeps no marks. */
   readonly digestFormat?: number | undefined;
-  /** Release 0.5 keeps no marks. */
-  readonly hasMarks?: boolean | undefined;
   /** It says why the list is incomplete. */
   readonly error?: string | undefined;
 }

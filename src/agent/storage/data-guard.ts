@@ -27,7 +27,7 @@ import type { NodeFacts } from '../../base/templates.js';
 import type { DataCheck } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
 import type { LocalVolumes } from '../storage/local-volumes.js';
-import { readCopy, readStoredMark, type StoredMark, writeMark } from '../storage/marks.js';
+import { type Marks, readStoredMark, type StoredMark } from '../storage/marks.js';
 import type { StoredVolume } from '../storage/stores.js';
 
 /** A mark learns this soon that its volume has got its first file, or has lost its last. */
@@ -57,19 +57,21 @@ export function describeUse(task: TaskObject, labels: Labels): DataUse | undefin
 }
 
 export interface DataGuardOptions {
-  readonly volumes: Pick<LocalVolumes, 'listStored' | 'isImporting' | 'locks'>;
+  readonly volumes: Pick<LocalVolumes, 'listStored' | 'isImporting' | 'marks'>;
   readonly node: Pick<NodeFacts, 'id' | 'hostname'>;
   readonly log: Pick<Log, 'warn'>;
 }
 
 export class DataGuard {
   readonly #options: DataGuardOptions;
+  readonly #marks: Marks;
   /** The folders of the volumes on which each task has started. */
   readonly #watched = new Map<string, Set<string>>();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(options: DataGuardOptions) {
     this.#options = options;
+    this.#marks = options.volumes.marks;
   }
 
   async check(check: DataCheck): Promise<{ readonly data: TaskData; readonly error?: string }> {
@@ -114,7 +116,7 @@ export class DataGuard {
       const stored = await volumes.listStored(runtime);
       for (const claim of claims) {
         const volume = stored.find(({ name }) => name === claim.name);
-        const result = await volumes.locks.run(volume?.folder ?? '', () =>
+        const result = await this.#marks.lock(volume?.folder ?? '', () =>
           this.#checkVolume(check, claim, volume),
         );
         if (result !== undefined && 'reason' in result) return { wait: result };
@@ -133,7 +135,7 @@ export class DataGuard {
 
   async #checkVolume(check: DataCheck, claim: TaskClaim, volume: StoredVolume | undefined) {
     const { use, phase } = check;
-    const copy = volume && (await readCopy(volume));
+    const copy = volume && (await this.#marks.read(volume));
     const old = copy && readStoredMark(copy);
     if (phase !== 'adopt') {
       const wait = judgeCopy(claim, copy) ?? (await this.#findWriter(check, claim, volume, old));
@@ -150,7 +152,7 @@ export class DataGuard {
     const isSuperseded = (old?.superseded?.generation ?? 0) > version.generation;
     try {
       if (!isCounted || old?.generation !== version.generation)
-        await writeMark(volume.folder, {
+        await this.#marks.write(volume.folder, {
           ...{ ...version, usedAtMs: Date.now(), hasFiles: !copy.isEmpty },
           ...{ taskId: use.taskId, nodeId: this.#options.node.id, sharedWith },
           superseded: isSuperseded ? old?.superseded : undefined,
@@ -177,7 +179,9 @@ export class DataGuard {
     if (volume === undefined || use.claims === undefined || !use.writes.includes(name))
       return undefined;
     const allowed = [...use.sharedWith, ...(mark?.sharedWith ?? [])];
-    const outsider = listOutsiders(check, volume).find((one) => !allowed.includes(one.name));
+    const outsider = listOutsiders(check, volume).find(
+      ({ name, service = name }) => !allowed.includes(name) && !allowed.includes(service),
+    );
     if (outsider !== undefined)
       return { ...wait, other: `container ${outsider.name}`, sharer: outsider.name };
     // No runtime lists the host tasks of an agent whose data folder is gone.
@@ -198,14 +202,14 @@ export class DataGuard {
 
   #refresh(taskId: string, folder: string, usedAtMs?: number): Promise<void> {
     const refresh = async () => {
-      const copy = await readCopy({ folder, isForeign: false });
+      const copy = await this.#marks.read({ folder, isForeign: false });
       const mark = readStoredMark(copy);
       if (mark?.taskId !== taskId) return;
       const hasFiles = !copy.isEmpty;
       if (hasFiles !== mark.hasFiles || usedAtMs !== undefined)
-        await writeMark(folder, { ...mark, hasFiles, usedAtMs: usedAtMs ?? mark.usedAtMs });
+        await this.#marks.write(folder, { ...mark, hasFiles, usedAtMs: usedAtMs ?? mark.usedAtMs });
     };
-    return this.#options.volumes.locks.run(folder, refresh).catch((error) => this.#warn(error));
+    return this.#marks.lock(folder, refresh).catch((error) => this.#warn(error));
   }
 
   #warn(error: unknown): void {

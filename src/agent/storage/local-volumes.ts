@@ -19,15 +19,7 @@ import {
   parseArchiveHead,
   type TreeSummary,
 } from '../../base/volumes.js';
-import {
-  type MarkAnswer,
-  MarkLocks,
-  type MarkRequest,
-  readCopy,
-  readStoredMark,
-  removeMark,
-  writeMark,
-} from './marks.js';
+import { type MarkAnswer, type MarkRequest, Marks, readStoredMark } from './marks.js';
 import { isEmptyFolder, type StoredVolume, type VolumeStore } from './stores.js';
 import { loadSys } from './sys.js';
 import { pack, unpack } from './tar.js';
@@ -57,11 +49,12 @@ const conflict = (message: string) => new ApiError({ code: 'API_CONFLICT' }, mes
 
 /** Lists, reads and writes this node's volumes. Only `remove` deletes data of a user. */
 export class LocalVolumes {
-  readonly locks = new MarkLocks();
+  readonly marks: Marks;
   readonly #options: LocalVolumesOptions;
   readonly #imports = new Map<string, { readonly stop: AbortController; done: Promise<unknown> }>();
 
-  constructor(options: LocalVolumesOptions) {
+  constructor(options: LocalVolumesOptions, marks = new Marks()) {
+    this.marks = marks;
     this.#options = options;
   }
 
@@ -74,7 +67,7 @@ export class LocalVolumes {
         for (const volume of await store.list()) {
           const { name, labels, isForeign } = volume;
           const users = this.#findUsers(store, volume);
-          const copy = await readCopy(volume);
+          const copy = await this.marks.read(volume);
           volumes.push({ name, runtime: store.runtime, labels, isForeign, users, ...copy });
         }
       } catch (cause) {
@@ -84,7 +77,6 @@ export class LocalVolumes {
       volumes,
       runtimes: stores.map(({ runtime }) => runtime),
       digestFormat: 2,
-      hasMarks: true,
       error,
     };
   }
@@ -101,21 +93,21 @@ export class LocalVolumes {
   async mark(id: VolumeId, { copyOf, supersede }: MarkRequest): Promise<MarkAnswer> {
     const volume = (await this.listStored(id.runtime)).find(({ name }) => name === id.name);
     if (volume === undefined) return { exists: false };
-    return this.locks.run(volume.folder, async () => {
-      const copy = await readCopy(volume);
+    return this.marks.lock(volume.folder, async () => {
+      const copy = await this.marks.read(volume);
       if (copy.mark === 'unreadable') return { exists: true };
       const old = readStoredMark(copy);
       if (supersede !== undefined) {
         const { id, ...superseded } = supersede;
         const newest = Math.max(old?.generation ?? 0, old?.superseded?.generation ?? 0);
         if (old?.id === id && newest < superseded.generation)
-          await writeMark(volume.folder, { ...old, superseded });
+          await this.marks.write(volume.folder, { ...old, superseded });
         return { exists: true };
       }
       if (copyOf?.hasFiles && copy.isEmpty) return { exists: false };
       const known = copyOf ? { ...copyOf, superseded: undefined } : old;
       const mark = { id: newId(), generation: 0, starts: 0, ...known, hasFiles: !copy.isEmpty };
-      await writeMark(volume.folder, mark);
+      await this.marks.write(volume.folder, mark);
       return { exists: true, mark };
     });
   }
@@ -216,7 +208,7 @@ export class LocalVolumes {
     // The old data never has the incoming volume's name, whose contents may be discarded.
     const destination = kept === undefined ? target : await store.create(kept, {});
     // The imported files are not the data that the mark describes.
-    await this.locks.run(target, () => removeMark(target));
+    await this.marks.lock(target, () => this.marks.remove(target));
     // The call fails unless the destination is empty.
     await rename(folder, destination);
     await mkdir(folder);

@@ -41,43 +41,45 @@ type Place = Pick<StoredVolume, 'folder' | 'isForeign'>;
 
 const locateMark = (folder: string) => join(dirname(folder), 'shoal-data.json');
 
-export async function readCopy({ folder, isForeign }: Place): Promise<StoredCopy> {
-  const isVisible = await access(dirname(folder)).then(
-    () => true,
-    () => false,
-  );
-  // A folder that cannot be read may have data.
-  if (isForeign || !isVisible || basename(folder) !== '_data')
-    return { mark: 'unreadable', isEmpty: false };
-  const isEmpty = await isEmptyFolder(folder).catch(async () => {
-    const names = await readdir(dirname(folder));
-    return !names.includes('_data');
-  });
-  const bytes = await readFileIfAny(locateMark(folder)).catch(() => Buffer.alloc(0));
-  if (bytes === undefined) return { isEmpty };
-  return { mark: storedMark.safeParse(parseJson(bytes.toString())).data ?? 'damaged', isEmpty };
-}
-
 export const readStoredMark = ({ mark }: StoredCopy) =>
   typeof mark === 'object' ? mark : undefined;
 
-export const writeMark = (folder: string, mark: StoredMark) =>
-  writeFileAtomic(locateMark(folder), `${JSON.stringify({ ...mark, schema: 1 })}\n`);
-
-export async function removeMark(folder: string): Promise<void> {
-  await rm(locateMark(folder), { force: true });
-  await syncFolder(dirname(folder));
-}
-
-/** Runs one change of each volume's mark at a time. */
-export class MarkLocks {
+/** The marks of one node. The simulator replaces the three methods that touch the disk. */
+export class Marks {
   readonly #last = new Map<string, Promise<unknown>>();
 
-  run<Result>(folder: string, work: () => Promise<Result>): Promise<Result> {
+  /** Runs one change of each volume's mark at a time. */
+  lock<Result>(folder: string, work: () => Promise<Result>): Promise<Result> {
     const result = Promise.resolve(this.#last.get(folder)).then(work);
     const forget = () => this.#last.get(folder) === done && this.#last.delete(folder);
     const done: Promise<unknown> = result.then(forget, forget);
     this.#last.set(folder, done);
     return result;
+  }
+
+  async read({ folder, isForeign }: Place): Promise<StoredCopy> {
+    const isVisible = await access(dirname(folder)).then(
+      () => true,
+      () => false,
+    );
+    // A folder that cannot be read may have data.
+    if (isForeign || !isVisible || basename(folder) !== '_data')
+      return { mark: 'unreadable', isEmpty: false };
+    const isEmpty = await isEmptyFolder(folder).catch(async () => {
+      const names = await readdir(dirname(folder));
+      return !names.includes('_data');
+    });
+    const bytes = await readFileIfAny(locateMark(folder)).catch(() => Buffer.alloc(0));
+    if (bytes === undefined) return { isEmpty };
+    return { mark: storedMark.safeParse(parseJson(bytes.toString())).data ?? 'damaged', isEmpty };
+  }
+
+  write(folder: string, mark: StoredMark): Promise<void> {
+    return writeFileAtomic(locateMark(folder), `${JSON.stringify({ ...mark, schema: 1 })}\n`);
+  }
+
+  async remove(folder: string): Promise<void> {
+    await rm(locateMark(folder), { force: true });
+    await syncFolder(dirname(folder));
   }
 }

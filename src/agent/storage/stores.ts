@@ -21,6 +21,8 @@ export interface StoredVolume {
     readonly name: string;
     readonly isWriter: boolean;
     readonly taskId: string | undefined;
+    /** The service of a task: of this swarm, of an earlier installation, or of Docker's swarm. */
+    readonly service?: string | undefined;
   }[];
 }
 
@@ -112,6 +114,7 @@ export function openEngineStore(engine: Upstream): VolumeStore {
             name: Names?.[0]?.replace(/^\//, '') ?? Id,
             isWriter: Mounts?.some((mount) => mount.Name === Name && mount.RW !== false) === true,
             taskId: Labels?.['com.docker.swarm.task.id'],
+            service: Labels?.['com.docker.swarm.service.name'],
           })),
       }));
     },

@@ -43,8 +43,11 @@ export class Handover {
   async changePins(manager: Store, requests: readonly Request[]): Promise<void> {
     const hasIdentities = levelOf(manager.cluster()) >= IDENTITY_LEVEL;
     const chosen = [];
-    for (const { only, ...change } of requests)
-      chosen.push(hasIdentities ? await this.#choose(manager, change, only) : change);
+    for (const { only, ...change } of requests) {
+      // The rise to level 9 finds the services that share data by then.
+      const { sharedWith: _, ...older } = change;
+      chosen.push(hasIdentities ? await this.#choose(manager, change, only) : older);
+    }
     await manager.changePins(chosen);
     await this.supersede(manager);
   }

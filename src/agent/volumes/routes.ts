@@ -37,6 +37,7 @@ import { listPins, NODE_VOLUMES_PATH, surveyVolumes } from './survey.js';
 
 /** Writing a mark waits for a disk that may just have received a copy. */
 const MARK_MS_MAX = 20_000;
+const SHARERS_MAX = 4_096;
 
 const volumeId = z.object({
   runtime: z.enum(VOLUME_RUNTIMES),
@@ -63,6 +64,7 @@ const pinChanges = z
       nodeId: z.string().max(64).optional(),
       copiedVersion: z.int().optional(),
       only: z.string().optional(),
+      sharedWith: z.array(z.string().max(255)).max(SHARERS_MAX).readonly().optional(),
     }),
   )
   .min(1);

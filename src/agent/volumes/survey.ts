@@ -26,7 +26,6 @@ const nodeVolumes = z.object({
   runtimes: z.array(runtime),
   isEngineAway: z.boolean().optional(),
   digestFormat: z.number().optional(),
-  hasMarks: z.boolean().optional(),
   error: z.string().optional(),
 });
 

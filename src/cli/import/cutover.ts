@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { WAITS_FOR_DATA } from '../../base/pins.js';
 import type { AgentClient } from '../client/agent-client.js';
 import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
@@ -26,6 +27,8 @@ const MONITOR_NS = 5e9;
 const RETURN_TIMEOUT_MS_MIN = 60_000;
 /** A task may fail once or twice while its neighbours start. */
 const FAILURES_PER_TASK_MAX = 3;
+/** A node checks the data of a task that waits every 2 s. */
+const DATA_WAIT_MS_MAX = 6_000;
 const SERVICE_UNAVAILABLE = 503;
 
 export interface Sockets {
@@ -202,7 +205,7 @@ export class Cutover {
     const wait = { ...this.#wait, signal: AbortSignal.any([this.#wait.signal, settled.signal]) };
     await Promise.race([
       waitConverged(this.#here, this.#name, wait, 'update'),
-      this.#refuseCrashLoop(before, wait),
+      this.#refuseHopeless(before, wait),
     ]).finally(() => settled.abort());
     const earlier = new Set((await this.#failedHere()).map(({ ID }) => ID));
     const { UpdateConfig } = (await this.#here.service(this.#name)).Spec;
@@ -224,11 +227,19 @@ export class Cutover {
     return (await this.#here.tasks({ service: [this.#name] })).filter(hasFailed);
   }
 
-  /** Never resolves. The service may be stopped in Docker, so it must not crash here until the timeout. */
-  #refuseCrashLoop(before: ReadonlySet<string>, wait: WaitOptions): Promise<never> {
+  /** Never resolves. The service may be stopped in Docker, so it must not crash or wait here until the timeout. */
+  #refuseHopeless(before: ReadonlySet<string>, wait: WaitOptions): Promise<never> {
     const failed = new Map<string, TaskJson>();
+    let unblockedAtMs = performance.now();
     return poll({ ...wait, timeoutMs: Number.POSITIVE_INFINITY }, async () => {
-      for (const task of await this.#failedHere()) {
+      const tasks = await this.#here.tasks({ service: [this.#name] });
+      const waiting = tasks.find(
+        (one) => isActive(one) && one.Status.Err?.startsWith(WAITS_FOR_DATA),
+      );
+      if (waiting === undefined) unblockedAtMs = performance.now();
+      else if (performance.now() - unblockedAtMs > DATA_WAIT_MS_MAX)
+        throw specError('', `a task ${waiting.Status.Err}`);
+      for (const task of tasks.filter(hasFailed)) {
         if (before.has(task.ID)) continue;
         failed.set(task.ID, task);
         const same = [...failed.values()].filter((one) => slotOf(one) === slotOf(task));

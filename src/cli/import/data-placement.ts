@@ -13,7 +13,11 @@ export interface DataPlacement {
   /** Two copies of the service would write to the same data. */
   readonly writes: boolean;
   /** These keep each replica on the node that has its own data. */
-  readonly pins?: readonly { readonly slot: number; readonly nodeId: string }[];
+  readonly pins?: readonly {
+    readonly slot: number;
+    readonly nodeId: string;
+    readonly sharedWith?: readonly string[];
+  }[];
   /** Without pins, it keeps the service on the nodes that have its data. */
   readonly constraint?: string;
   /** The same for Docker, whose scheduler forgets where a stopped task ran. */
@@ -49,12 +53,14 @@ export function placeNearData({ ID, Spec }: ServiceJson, swarms: Swarms): DataPl
     !isGlobal &&
     readLabel('shoal.volumes', Spec.Labels ?? {}) !== 'free' &&
     mounts.some((mount) => !mount.ReadOnly && !isOnEveryHost(mount));
+  const sharedWith = listSharers(ID, mounts, swarms);
   if (canPin && hosts.length > 0 && hosts.length === nodeIds.size)
     return {
       ...held,
       pins: tasks.map(({ Slot = 1, NodeID }) => ({
         slot: Slot,
         nodeId: counterpart(NodeID, swarms)?.ID ?? '',
+        ...(sharedWith.length > 0 && { sharedWith }),
       })),
       notes: [`pinned to ${hosts.join(', ')}, which ${hosts.length > 1 ? 'have' : 'has'} its data`],
     };
@@ -82,6 +88,16 @@ export function placeNearData({ ID, Spec }: ServiceJson, swarms: Swarms): DataPl
       `constrained to ${hosts.join(', ')}, which ${hosts.length > 1 ? 'have' : 'has'} its data`,
     ],
   };
+}
+
+/** Returns Docker's other services that write to one of these mounts. They may go on doing so, in either swarm. */
+function listSharers(id: string, mounts: readonly MountJson[], { source }: Swarms): string[] {
+  const isShared = ({ Source, ReadOnly }: MountJson) =>
+    !ReadOnly && mounts.some((one) => one.Source === Source);
+  return source.services
+    .filter(({ ID, Spec }) => ID !== id && Spec.TaskTemplate.ContainerSpec?.Mounts?.some(isShared))
+    .map(({ Spec }) => Spec.Name)
+    .sort();
 }
 
 function anyOf(hosts: readonly string[]): string {

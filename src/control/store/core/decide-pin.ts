@@ -292,7 +292,7 @@ function checkRoom(state: ReadonlyState, name: string): void {
 
 /** Sets or releases the pin of a replica that does not run, or whose node is down. */
 export function changePin(state: ReadonlyState, command: CommandOf<'volume_pin'>): Decision {
-  const { service: name, slot, nodeId, copiedVersion, volumes, atMs } = command;
+  const { service: name, slot, nodeId, copiedVersion, volumes, sharedWith, atMs } = command;
   if (!Number.isSafeInteger(slot) || slot < 1) throw invalid('replicas are numbered from 1');
   if (nodeId !== undefined && state.row('node', nodeId) === undefined)
     throw notFound('node', nodeId);
@@ -309,7 +309,9 @@ export function changePin(state: ReadonlyState, command: CommandOf<'volume_pin'>
   const isMove = copiedVersion !== undefined;
   if (nodeId === undefined) edit.delete(slot);
   else edit.set(slot, nodeId, staysOnNode ? pin?.movedFrom : isMove ? pin?.nodeId : undefined);
-  if (volumes) edit.update(slot, (one) => chooseCopies(one, volumes, pin?.nodeId, isMove));
+  const mounted = service === undefined || isMove ? [] : listIdentified(service.spec, slot);
+  if (volumes) edit.update(slot, (one) => chooseCopies(one, volumes, pin?.nodeId, mounted));
+  if (sharedWith) edit.update(slot, (one) => ({ ...one, sharedWith }));
   if (service === undefined) return { id: name, changes: edit.changes() };
   const hasIdentities = clusterLevel(state) >= IDENTITY_LEVEL;
   if (nodeId !== undefined && !isServicePinned(state, service)) {

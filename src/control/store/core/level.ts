@@ -68,7 +68,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   task_status: ({ reports }) => (reports?.some(({ status }) => status.data) ? IDENTITY_LEVEL : 1),
   task_remove: 1,
   task_move: 6,
-  volume_pin: ({ volumes }) => (volumes ? IDENTITY_LEVEL : 7),
+  volume_pin: ({ volumes, sharedWith }) => (volumes || sharedWith ? IDENTITY_LEVEL : 7),
   acme_account: 8,
   certificate_put: 8,
   certificate_request: 8,

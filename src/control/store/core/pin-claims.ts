@@ -81,14 +81,16 @@ export function recordStart(pin: Pin, task: TaskObject): Pin {
  * Makes the replica go on with the chosen copies, in a generation that no copy has yet.
  *
  * @param from The replica's node before this change.
- * @param isMove A move changes no data, and so does not agree to a change of the replica's volumes.
+ * @param mounted The volumes that the user has agreed to, in the place of those on which the replica last ran. A move
+ * changes no data, and so agrees to none.
  */
 export function chooseCopies(
   pin: Pin,
   copies: readonly ChosenCopy[],
   from: NodeId | undefined,
-  isMove: boolean,
+  mounted: ReturnType<typeof listIdentified>,
 ): Pin {
+  const agreed = mounted.filter((one) => copies.some((copy) => isClaimOf(copy, one)));
   const chosen = copies.map(({ formerId, ...copy }): PinClaim => {
     const old = pin.claims?.find((claim) => isClaimOf(claim, copy));
     const id = old?.version?.id ?? formerId;
@@ -96,18 +98,25 @@ export function chooseCopies(
     const former = [...(old?.former ?? []).filter(({ nodeId }) => nodeId !== from), ...left]
       .filter(({ nodeId }) => nodeId !== pin.nodeId)
       .slice(-FORMER_COPIES_MAX);
+    const target = (agreed.find((one) => isClaimOf(copy, one)) ?? old)?.target;
     return {
       ...copy,
       generation: Math.max(copy.generation, old?.generation ?? 0) + 1,
-      ...(isMove && old?.target !== undefined && { target: old.target }),
+      ...(target !== undefined && { target }),
       ...(former.length > 0 && { former }),
     };
   });
-  const retired = isMove ? pin.claims : pin.claims?.map(({ target: _, ...claim }) => claim);
-  return withClaims({ ...pin, claims: retired ?? [] }, chosen);
+  const retire = (claim: PinClaim): PinClaim => {
+    const { target, ...retired } = claim;
+    const isMounted = mounted.some((one) => isClaimOf(claim, one) && one.target === target);
+    return !isMounted && agreed.some((one) => overlap(one.target, target)) ? retired : claim;
+  };
+  const { claims = [] } = withClaims(pin, chosen);
+  return { ...pin, claims: claims.map(retire) };
 }
 
-const overlap = (a: string, b: string) => {
+const overlap = (a: string, b: string | undefined) => {
+  if (b === undefined) return false;
   const [first = '', second = ''] = [a, b].map((path) => (path.endsWith('/') ? path : `${path}/`));
   return first.startsWith(second) || second.startsWith(first);
 };
@@ -123,7 +132,8 @@ export function projectClaims({ claims = [], sharedWith }: Pin, task: TaskObject
     const replaced =
       target === volume.target
         ? undefined
-        : unmounted.find((one) => one.target !== undefined && overlap(one.target, volume.target));
+        : (claims.find((one) => one.target === volume.target) ??
+          unmounted.find((one) => overlap(volume.target, one.target)));
     return { ...claim, runtime: volume.runtime, ...(replaced && { replaces: replaced.name }) };
   });
   return { volumes, ...(sharedWith && { sharedWith }) };
