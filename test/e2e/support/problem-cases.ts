@@ -43,6 +43,9 @@ for _ in range(int(sys.argv[1])):
 print('ready', flush=True); time.sleep(600)`;
 const LISTEN =
   "import socket, time; s = socket.create_server(('', 8085)); print('ready', flush=True); time.sleep(600)";
+/** A server whose backlog is full, so that the kernel drops each SYN. */
+const HUNG =
+  "import socket, time; s = socket.create_server(('', 80), backlog=0); c = socket.socket(); c.connect_ex(('127.0.0.1', 80)); time.sleep(600)";
 const FLOOD = `
 import socket
 s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM); s.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
@@ -370,6 +373,12 @@ export const CASES: Readonly<Record<string, Case>> = {
     ...{ code: 'address_split', severity: 'warning', object: '192.0.2.10' },
     summary: /^node3 and node4 each hold 192.0.2.10 of float/,
     cause: (bed) => floatOn(bed, ['node3', 'node4']),
+  },
+  'a floating address whose task takes no connection': {
+    ...{ code: 'address_unserved', severity: 'failure', object: '10.213.0.98' },
+    summary: /^node\d holds 10.213.0.98 of float but cannot serve it, and no fitter node/,
+    cause: (bed) =>
+      bed.create('float', `-p 8086:80 --label shoal.address=10.213.0.98 host python3 -c "${HUNG}"`),
   },
   'a host name without a record': {
     ...{ code: 'host_unreached', severity: 'failure', object: 'shop.test' },
