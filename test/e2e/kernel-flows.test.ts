@@ -23,7 +23,14 @@ import {
 } from '../../src/dataplane/kernel/io/bpf.js';
 import { decode, loadedMapName, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
 import { clearDecapsulationFlags, instruction, OPCODES, skipWithoutBpf } from '../support/bpf.js';
-import { connectIn, datagramsIn, GREETER, GREETER_PORTS, nodesOf } from './support/flow-clients.js';
+import {
+  connectIn,
+  datagramsIn,
+  GREETER,
+  GREETER_PORTS,
+  greetingOf,
+  nodesOf,
+} from './support/flow-clients.js';
 import { hostOf, shared, skipUnless, TestLab } from './support/lab.js';
 import { Netns } from './support/netns.js';
 import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
@@ -446,7 +453,7 @@ t.test(
       await until('the flows are listed, and both tasks used', EVENT_TIMEOUT_MS, async () => {
         for (const { echoes } of open) await echoes();
         const { flows } = (await lab
-          .call('node2', 'GET', '/shoal/v1/flows')
+          .call('node2', 'GET', '/shoal/v1/flows?limit=1000')
           .catch(() => ({ flows: [] }))) as FlowsAnswer;
         for (const way of ways)
           if (new Set(await nodesOf(2, () => ask(t, way))).size < 2) return false;
@@ -563,6 +570,61 @@ t.test(
     await lab.lab.startAgent('node2', { driver: 'kernel' });
   },
 );
+
+t.test('a flow that has lost its port to another is one peer', { skip }, async (t) => {
+  const { lab, label, published } = await world();
+  await label({ 'shoal.balance': 'sh' });
+  t.teardown(() => label({}));
+  const others = [lab.lab.node('node1').address, lab.lab.node('node1').address6];
+  for (const [i, way] of published.entries())
+    await until('the client has one task through both nodes', EVENT_TIMEOUT_MS, async () => {
+      const nodes = [way, { ...way, host: others[i] ?? '' }].map((one) =>
+        nodesOf(2, () => ask(t, one)),
+      );
+      return new Set((await Promise.all(nodes)).flat()).size === 1;
+    });
+
+  // The second flow of each client has the first one's task, so it needs another port.
+  for (const [i, { netns, host }] of published.entries())
+    for (const hosts of [
+      [others[i] ?? '', host],
+      [host, others[i] ?? ''],
+    ])
+      await t.test(`each flow is one peer, through ${hosts.join(' and ')}`, async (t) => {
+        for (const sizes of [
+          [10, 10, 5000, 10, 1440],
+          [10, 1440, 5000, 10],
+          [5000, 10, 1440],
+        ]) {
+          const client = await datagramsIn(t, netns, host);
+          const peers = new Set<string>();
+          for (const entry of [...hosts, ...hosts])
+            for (const data of sizes.map((size) => randomBytes(size))) {
+              const { rest, from, node, address, port } = await client.ask(entry, 8080, data);
+              t.same([rest.equals(data), from], [true, `${entry} 8080`]);
+              peers.add(`${entry}: ${node} ${address} ${port}`);
+            }
+          t.equal(peers.size, 2, `${sizes}: ${[...peers]}`);
+        }
+        // A large datagram follows the first one before the collision is known. That may cost it, as it would a small one.
+        for (let round = 0; round < 4; round++) {
+          const [first = '', second = ''] = hosts;
+          const client = await datagramsIn(t, netns, host);
+          await client.ask(first, 8080);
+          const peers = new Set<string>();
+          client.socket.on('message', (bytes) => {
+            const { node, address, port } = greetingOf(bytes);
+            peers.add(`${node} ${address} ${port}`);
+          });
+          for (const size of [10, 5000]) client.socket.send(randomBytes(size), 8080, second);
+          const last = randomBytes(5000);
+          await until('a later large datagram is answered', EVENT_TIMEOUT_MS, async () =>
+            (await client.ask(second, 8080, last, 300).catch(() => undefined))?.rest.equals(last),
+          );
+          t.equal(peers.size, 1, `a burst: ${[...peers]}`);
+        }
+      });
+});
 
 t.test('leaving the swarm removes the table and the filters', { skip }, async (t) => {
   const { lab, on } = await world();

@@ -38,7 +38,7 @@ export async function nodesOf(
   return nodes.sort();
 }
 
-function greetingOf(bytes: Buffer) {
+export function greetingOf(bytes: Buffer) {
   const end = bytes.indexOf('\n');
   const [node = '', address = '', port] = bytes.toString('latin1', 0, end).split(' ');
   return { node, address, port: Number(port), rest: bytes.subarray(end + 1) };

@@ -62,8 +62,14 @@ INLINE bool locate_backend(__u32 vni, const struct flow_key* key, struct flow* f
   return true;
 }
 
-/** Moves the client's port until no other flow has the same replies. */
-INLINE bool find_port(const struct flow_key* key, struct flow* flow) {
+/** `from_outside` has checked the client's own port. */
+INLINE bool suits_proxy(Skb skb, const struct flow_key* key, const struct flow* flow) {
+  return !flow->ingress_ifindex || key->protocol != IPPROTO_UDP ||
+         flow->client_port == key->client_port || !is_port_held(skb, key, flow->client_port);
+}
+
+/** Moves the client's port until no other flow has the same replies, and the proxy can send large datagrams from it. */
+INLINE bool find_port(Skb skb, const struct flow_key* key, struct flow* flow) {
   struct flow_key back = *key;
   struct reply side = backend_of(flow);
   flow_key_swap(&back, &side);
@@ -72,7 +78,7 @@ INLINE bool find_port(const struct flow_key* key, struct flow* flow) {
 #pragma nounroll
   for (int i = 0; i < PORT_ATTEMPTS; i++) {
     struct flow* other = find_by_reply(&back, &side);
-    if (!other || other->state == FLOW_CLOSED) return true;
+    if ((!other || other->state == FLOW_CLOSED) && suits_proxy(skb, key, flow)) return true;
     back.client_port = flow->client_port = moved_port(bpf_get_prandom_u32());
   }
   return false;
@@ -132,7 +138,7 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   if (flow.attempts || is_direct) flow.client_port = moved_port(bpf_get_prandom_u32());
   else if (!flow.ingress_ifindex && !is_udp(&segment) && be16(key->client_port) >= EPHEMERAL_MIN)
     flow.client_port = moved_port(be16(key->client_port));
-  if (!locate_backend(port->vni, key, &flow, is_direct) || !find_port(key, &flow))
+  if (!locate_backend(port->vni, key, &flow, is_direct) || !find_port(skb, key, &flow))
     return decline(skb, port, key, &flow);
   flow.id = (__sync_fetch_and_add(&state->last_id, 1) & 0x3fffffff) + 1;
   flow.state = FLOW_OPENING;

@@ -47,6 +47,15 @@ INLINE bool is_published_task(__u16 flags) {
 /** While no data process runs, a refused SYN waits this often for its retransmission, which goes to the next backend. */
 #define SILENT_REFUSALS 2
 
+/**
+ * Whether an error concerns a large datagram that the proxy has sent just before its flow took another port or backend.
+ * The proxy would send it again from the node's address, as a second peer.
+ */
+INLINE bool is_late_refusal(const struct segment* segment, const struct flow* successor) {
+  return segment->is_error && is_udp(segment) && successor->ingress_ifindex &&
+         successor->attempts && age(successor->opened) < SECOND;
+}
+
 /** Rewrites a backend's packet to come from the frontend. */
 INLINE int to_client(Skb skb, __u32 veth) {
   struct segment segment;
@@ -54,8 +63,10 @@ INLINE int to_client(Skb skb, __u32 veth) {
   if (!read_segment(skb, veth, false, &segment))
     return segment.is_early && has_data_process() ? to_balancer(skb, veth, ASK_EARLY_DOWN)
                                                   : CONTINUE;
-  struct flow* flow = find_by_reply(&segment.key, &front);
+  struct flow* flow = find_latest_by_reply(&segment.key, &front);
   if (!flow) return CONTINUE;
+  if (flow->id != front.id)
+    return is_late_refusal(&segment, flow) ? drop(DROP_BACKEND_REFUSED) : CONTINUE;
   if (segment.is_error) {
     // The task's node may have this client port through another node. Without a data process to send the datagram again, the
     // next one takes another port.

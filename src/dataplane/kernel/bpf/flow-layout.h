@@ -133,7 +133,7 @@ struct reply {
   __u32 id;
 };
 
-/** A UDP flow of which the proxy gets large datagrams. The value is the number of its backend. */
+/** A UDP flow of which the proxy gets large datagrams, as the proxy sees it. The value is the number of its backend. */
 struct oversize_udp_flow {
   struct address client;
   __be16 client_port;

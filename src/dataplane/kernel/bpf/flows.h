@@ -82,15 +82,48 @@ INLINE void flow_key_swap(struct flow_key* key, struct reply* side) {
   *side = old;
 }
 
-/** The flow of a backend's packet. @param front Set to the flow's other side. */
-INLINE struct flow* find_by_reply(struct flow_key* key, struct reply* front) {
+/** As `find_by_reply`, but also finds the successor of a flow, which has another id than `front`. */
+INLINE struct flow* find_latest_by_reply(struct flow_key* key, struct reply* front) {
   struct reply* reply = is_marked(key) ? FIND(replies, key) : 0;
   if (!reply) return 0;
   *front = *reply;
   flow_key_swap(key, front);
   struct flow* flow = FIND(flows, key);
   flow_key_swap(key, front);
-  return flow && flow->id == front->id && flow->state >= FLOW_OPENING ? flow : 0;
+  return flow && flow->state >= FLOW_OPENING ? flow : 0;
+}
+
+/** The flow of a backend's packet. @param front Set to the flow's other side. */
+INLINE struct flow* find_by_reply(struct flow_key* key, struct reply* front) {
+  struct flow* flow = find_latest_by_reply(key, front);
+  return flow && flow->id == front->id ? flow : 0;
+}
+
+/**
+ * Whether a socket of this host has a UDP port that an outside client would use towards its backend. The proxy would then
+ * send the flow's large datagrams from another port, and the task would see two peers. The proxy does share the port that
+ * the datagram goes to.
+ */
+INLINE bool is_port_held(Skb skb, const struct flow_key* key, __be16 port) {
+  if (port == key->server_port) return false;
+  struct settings* config = lookup(&settings, 0);
+  // `select_socket` hides these.
+  if (!config || be16(port) == config->agent_port4 || be16(port) == config->agent_port6)
+    return true;
+  struct bpf_sock_tuple tuple = {};
+  void* socket;
+  if (is_mapped(&key->client)) {
+    tuple.ipv4.daddr = key->client.words[3];
+    tuple.ipv4.dport = port;
+    socket = bpf_sk_lookup_udp(skb, &tuple, sizeof tuple.ipv4, BPF_F_CURRENT_NETNS, 0);
+  } else {
+    *(struct address*)tuple.ipv6.daddr = key->client;
+    tuple.ipv6.dport = port;
+    socket = bpf_sk_lookup_udp(skb, &tuple, sizeof tuple.ipv6, BPF_F_CURRENT_NETNS, 0);
+  }
+  if (!socket) return false;
+  bpf_sk_release(socket);
+  return true;
 }
 
 /** A full ring loses the event; the data process's sweep corrects its counts. */

@@ -22,6 +22,8 @@ struct mac {
 #define SETTING_DECAP_GSO 4
 /** The data process is starting or stopping: the maps know endpoints that the packet thread does not. */
 #define SETTING_HANDOVER 8
+/** The node has only the portable proxy, which sends datagrams from the node's address and relays their answers. */
+#define SETTING_PORTABLE_PROXY 16
 
 struct settings {
   /** Hash of the id of the node whose tables the maps hold. */

@@ -24,32 +24,6 @@ INLINE bool replies_fit(Skb skb, const struct segment* segment, __u32 overlay_mt
          be16(option[1]) + segment->offset - ETH_HLEN + TCP_BYTES <= dev->mtu;
 }
 
-/**
- * Whether a socket of this host has the client's UDP port. The proxy would then send the flow's large datagrams from
- * another port, and the task would see two peers. It does share the port that the datagram goes to.
- */
-INLINE bool is_port_held(Skb skb, const struct flow_key* key, const struct settings* config) {
-  if (key->client_port == key->server_port) return false;
-  // `select_socket` hides these.
-  if (be16(key->client_port) == config->agent_port4 ||
-      be16(key->client_port) == config->agent_port6)
-    return true;
-  struct bpf_sock_tuple tuple = {};
-  void* socket;
-  if (is_mapped(&key->client)) {
-    tuple.ipv4.daddr = key->client.words[3];
-    tuple.ipv4.dport = key->client_port;
-    socket = bpf_sk_lookup_udp(skb, &tuple, sizeof tuple.ipv4, BPF_F_CURRENT_NETNS, 0);
-  } else {
-    *(struct address*)tuple.ipv6.daddr = key->client;
-    tuple.ipv6.dport = key->client_port;
-    socket = bpf_sk_lookup_udp(skb, &tuple, sizeof tuple.ipv6, BPF_F_CURRENT_NETNS, 0);
-  }
-  if (!socket) return false;
-  bpf_sk_release(socket);
-  return true;
-}
-
 /** Whether a socket of this host has the connection. Its entry in the LRU map may be gone, or was never made. */
 INLINE bool is_connected(Skb skb, const struct flow_key* key) {
   if (key->protocol != IPPROTO_TCP) return false;
@@ -101,7 +75,7 @@ INLINE void offer(Skb skb, const struct segment* segment, const struct port* por
   if (has_passed_prerouting(skb) || is_connected(skb, key) || is_flooded()) return;
   bool is_taken = is_whole && !(config->flags & SETTING_BYPASS) &&
                   is_routable(port->vni, &key->client) && replies_fit(skb, segment, port->mtu) &&
-                  !(is_udp(segment) && is_port_held(skb, key, config));
+                  !(is_udp(segment) && is_port_held(skb, key, key->client_port));
   struct flow flow = {.opened = now(), .ingress_ifindex = skb->ifindex};
   flow.seen = flow.opened;
   flow.next_up = be32(segment->header.sequence) + 1;
@@ -153,6 +127,22 @@ INLINE int begin(Skb skb, struct segment* segment, struct flow* flow, const stru
   return TC_ACT_UNSPEC;
 }
 
+/**
+ * Leaves a large datagram of a flow to the proxy, which sends it on from the port that it came from. So the datagram gets
+ * the port that the flow has towards its backend. The answers follow the flow, and never reach the proxy.
+ */
+INLINE int to_proxy(Skb skb, const struct segment* segment, struct flow* flow) {
+  const struct flow_key* key = &segment->key;
+  struct reply to = {key->server, flow->client_port, key->server_port, 0};
+  struct settings* config = lookup(&settings, 0);
+  if (config && (config->flags & SETTING_PORTABLE_PROXY)) to.client_port = key->client_port;
+  struct oversize_udp_flow oversize = {key->client, to.client_port, to.server_port};
+  flow->seen = now();
+  bpf_map_update_elem(&oversize_udp_flows, &oversize, &flow->backend, BPF_ANY);
+  if (to.client_port != key->client_port) rewrite(skb, segment, &to, true);
+  return TC_ACT_UNSPEC;
+}
+
 INLINE int enter(Skb skb, const struct port* port) {
   struct segment segment;
   if (!read_segment(skb, port->veth, true, &segment)) return TC_ACT_UNSPEC;
@@ -160,13 +150,7 @@ INLINE int enter(Skb skb, const struct port* port) {
   if (!flow || !is_usable(&segment, flow))
     return may_open(&segment) ? begin(skb, &segment, flow, port) : TC_ACT_UNSPEC;
   if (segment.is_error) return to_balancer(skb, port->veth, ASK_ERROR_UP);
-  if (is_udp(&segment) && !is_forwardable(skb, port->mtu)) {
-    struct oversize_udp_flow oversize = {segment.key.client, segment.key.client_port,
-                                         segment.key.server_port};
-    flow->seen = now();
-    bpf_map_update_elem(&oversize_udp_flows, &oversize, &flow->backend, BPF_ANY);
-    return TC_ACT_UNSPEC;
-  }
+  if (is_udp(&segment) && !is_forwardable(skb, port->mtu)) return to_proxy(skb, &segment, flow);
   set_macs(skb, to_backend(skb, &segment, flow), port->mac);
   return CONTINUE;
 }

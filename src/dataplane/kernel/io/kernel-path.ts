@@ -5,6 +5,7 @@ import {
   boundPort,
   findLink,
   listLinks,
+  loadNative,
   type Netlink,
   type NetworkChange,
   type VtepSource,
@@ -368,6 +369,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     const { programs, settings } = this.#started;
     const flags =
       programs.features |
+      (loadNative() === undefined ? CONSTANTS.SETTING_PORTABLE_PROXY : 0) |
       (this.bypassReason === undefined ? 0 : CONSTANTS.SETTING_BYPASS) |
       (this.#isFrozen || this.#tables.isAhead ? CONSTANTS.SETTING_HANDOVER : 0);
     programs.maps.settings.set(
