@@ -85,6 +85,13 @@ export function bindWarnings(labels: Labels, own: readonly string[]): string[] {
   ];
 }
 
+/** Returns the label that a key is, or that it probably means. */
+export function findMeantLabel(key: string): LabelName | undefined {
+  const suffix = suffixOf(key);
+  const nearest = suffix === undefined ? undefined : nearestWord(suffix, SUFFIXES);
+  return nearest === undefined ? undefined : (`${PREFIX}${nearest}` as LabelName);
+}
+
 /**
  * The part of a key after the prefix; `undefined` if the key is not meant for Shoal. After a misspelt prefix only a known
  * name counts, because other programs' labels may look similar.
@@ -116,10 +123,9 @@ function describeIneffective(scope: LabelScope, key: string): string {
   if (key === MULTICAST_OPTION)
     return `label ${key} has no effect: it is an option of a network, so set it with '--opt' or under 'driver_opts' in a compose file`;
   const unknown = `label ${quote(key)} is unknown and has no effect`;
-  const suffix = nearestWord(suffixOf(key) ?? '', SUFFIXES);
-  if (suffix === undefined)
+  const nearest = findMeantLabel(key);
+  if (nearest === undefined)
     return `${unknown}: remove it, or give it another prefix than ${PREFIX}`;
-  const nearest = `${PREFIX}${suffix}` as LabelName;
   const { help, scopes } = find(nearest);
   const question = `${unknown}: did you mean ${nearest} (${help})?`;
   return scopes.includes(scope) ? question : `${question} If so, ${describePlace(scope, nearest)}`;
@@ -135,7 +141,7 @@ function describePlace(scope: LabelScope, name: LabelName): string {
 }
 
 /** The docker CLI prints warnings as they are, and a header cannot hold half a surrogate pair. */
-function quote(text: string): string {
+export function quote(text: string): string {
   const start = text.slice(0, QUOTED_CHARS_MAX).replace(/[^\x20-\x7e]/g, '?');
   return text.length > QUOTED_CHARS_MAX ? `${start}…` : start;
 }

@@ -1,5 +1,6 @@
 import t from 'tap';
-import { checkServiceSpec, withScheduleDefaults } from '../../src/api/core/service-spec.js';
+import { withScheduleDefaults } from '../../src/api/core/schedule-spec.js';
+import { checkServiceSpec } from '../../src/api/core/service-spec.js';
 import type { ServiceSpec } from '../../src/base/service-model.js';
 import type { Labels } from '../../src/base/swarm-model.js';
 

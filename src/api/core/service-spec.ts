@@ -1,7 +1,6 @@
 import { readCheck } from '../../base/check-labels.js';
 import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../base/constraint.js';
 import { isHostImage } from '../../base/host-image.js';
-import { hasSchedule } from '../../base/job-schedule.js';
 import { bindWarnings, labelRefusal, labelWarnings } from '../../base/label-problems.js';
 import { readLabel } from '../../base/labels.js';
 import { isPolicyLabel } from '../../base/policy-rules.js';
@@ -18,6 +17,7 @@ import {
 } from '../../base/service-model.js';
 import { checkTemplates } from '../../base/templates.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
+import { scheduleRefusal, scheduleWarnings } from './schedule-spec.js';
 import { compareVersions } from './version.js';
 
 const UPDATE: UpdateConfig = {
@@ -92,19 +92,6 @@ export function checkServiceSpec(spec: ServiceSpec, stored?: ServiceSpec): void 
   }
 }
 
-const isJob = ({ mode }: ServiceSpec) => mode.kind.endsWith('-job');
-
-function scheduleRefusal(spec: ServiceSpec, stored: ServiceSpec | undefined): string | undefined {
-  if (!hasSchedule(spec) || isJob(spec) || (stored && hasSchedule(stored))) return undefined;
-  return "label shoal.schedule needs a job: create the service with '--mode replicated-job' or global-job, or set 'deploy.mode' in a compose file";
-}
-
-/** Docker's default restarts a failed job for ever, and a due time must not run twice unless the user says so. */
-export function withScheduleDefaults(spec: ServiceSpec): ServiceSpec {
-  if (!hasSchedule(spec) || !isJob(spec) || spec.task.restart !== undefined) return spec;
-  return { ...spec, task: { ...spec.task, restart: { condition: 'none' } } };
-}
-
 function portlessCheckRefusal({ labels, endpoint }: ServiceSpec): string | undefined {
   const kind = readLabel('shoal.check', labels);
   const ports = (endpoint?.ports ?? []).filter(({ publishMode }) => publishMode !== 'host');
@@ -127,6 +114,7 @@ export function serviceWarnings(spec: ServiceSpec, interfaces: readonly string[]
     ...bindWarnings(spec.labels, interfaces),
     ...hostNetworkWarnings(spec),
     ...labelWarnings('container', Object.fromEntries(ofContainer)),
+    ...scheduleWarnings(spec),
   ];
   return [...ofLabels.map((text) => `service ${spec.name}: ${text}`), ...rootWarnings(spec)];
 }

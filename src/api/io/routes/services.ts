@@ -19,6 +19,7 @@ import { parseFilters } from '../../core/filters.js';
 import { flagOf, versionOf } from '../../core/parameters.js';
 import { lostPolicyWarnings, refuseUnenforceable } from '../../core/policy-refusal.js';
 import { resolve } from '../../core/references.js';
+import { withScheduleDefaults } from '../../core/schedule-spec.js';
 import { countTasks, SERVICE_FILTERS, selectServices } from '../../core/selection.js';
 import {
   adjustForVersion,
@@ -26,7 +27,6 @@ import {
   randomName,
   serviceWarnings,
   withDefaults,
-  withScheduleDefaults,
 } from '../../core/service-spec.js';
 import { badRequest } from '../../wire/errors.js';
 import { serviceJson } from '../../wire/service-json.js';
