@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { LogOutput, openLog } from '../../../src/agent/host/log.js';
@@ -32,3 +32,14 @@ t.test(
     );
   },
 );
+
+t.test('a renamed log goes on in a new file when it is opened again', async (t) => {
+  const logFile = join(t.testdir(), 'log');
+  const output = new LogOutput(logFile);
+  renameSync(logFile, `${logFile}.1`);
+  output.write('old\n');
+  output.open(logFile);
+  output.write('new\n');
+  t.equal(readFileSync(`${logFile}.1`, 'utf8'), 'old\n');
+  t.equal(readFileSync(logFile, 'utf8'), 'new\n');
+});
