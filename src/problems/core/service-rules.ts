@@ -24,6 +24,7 @@ const PATIENCE_MS = { placement: 5000, start: 300_000, restart: 30_000 };
 const SERIES_GAP_MS = 600_000;
 /** A task ends a series of failures when it has run twice as long as its predecessors, and at least this long. */
 const PROVEN_MS_MIN = 10_000;
+const SKEW_MS_MAX = 60_000;
 const ROLLBACK_SHOWN_MS = 3_600_000;
 const NO_NODE = 'no suitable node';
 const ERROR_CHARS_MAX = 400;
@@ -181,6 +182,13 @@ interface Gap {
   readonly causes: readonly Condition[];
 }
 
+/** A global service has no task on a drained node, and a job's run has its own rules. */
+function isStoppedForGood({ stored }: ServiceFacts, { status, spec }: TaskObject): boolean {
+  const { condition, maxAttempts = 0 } = spec.restart ?? {};
+  const isLimited = condition === 'none' || maxAttempts > 0;
+  return stored?.spec.mode.kind === 'replicated' && status.state === 'shutdown' && isLimited;
+}
+
 /** Explains why a slot has no running task, unless that is normal. */
 function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefined {
   const { name } = service;
@@ -192,24 +200,35 @@ function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefin
   ).filter((node) => node.state === 'down' || isAway(node));
   const causes = lost.map(({ id }): Condition => `node ${id}`);
   const ran = slot.find((task) => task.runningAtMs !== undefined && isTerminal(task.status.state));
-  const previous = failed ?? (slot[1] === ran ? ran : undefined);
-  const sinceMs = lost[0]?.awaySinceMs ?? (previous ? endOf(previous) : slot[0].createdAtMs);
+  const isGivenUp = next === undefined && isStoppedForGood(service, slot[0]);
+  const previous = isGivenUp ? slot[0] : slot[1] === ran ? ran : undefined;
+  // An update may fill a slot long after its last task was stopped.
+  const emptyMs = failed
+    ? endOf(failed)
+    : Math.max(slot[0].createdAtMs, previous ? endOf(previous) : 0);
+  const sinceMs = lost[0]?.awaySinceMs ?? emptyMs;
   const after = (patienceMs: number, reason: string, remedy: string, more: Condition[] = []) =>
     scene.atMs - sinceMs < patienceMs
       ? undefined
       : { reason, remedy, sinceMs, causes: [...causes, ...more] };
   const look = `run 'shoal service ps --no-trunc ${name}'`;
 
-  if (next === undefined)
-    return (
-      failed &&
+  if (next === undefined) {
+    const retry = `'shoal service update --force ${name}' tries again`;
+    const giveUp = (end: string, advice: string) =>
       after(
         PATIENCE_MS.placement,
-        `the last one failed (${describeEnd(scene, failed)}), and the restart policy starts no other`,
-        `${adviseOnFailure(service, failed)}; 'shoal service update --force ${name}' tries again`,
+        `the last one ${end}, and the restart policy starts no other`,
+        `${advice}; ${retry}`,
         ['quorum'],
-      )
-    );
+      );
+    if (failed !== undefined)
+      return giveUp(`failed (${describeEnd(scene, failed)})`, adviseOnFailure(service, failed));
+    if (!isGivenUp) return undefined;
+    return readDevices(slot[0].spec).names.length > 0
+      ? giveUp('was stopped, as for the loss of a device', 'check that its device is plugged in')
+      : giveUp('was stopped', look);
+  }
   const { state, error, health } = next.status;
   if (error?.startsWith(NO_NODE))
     return after(
@@ -259,7 +278,7 @@ export const missingTasks: Rule = (scene) =>
     const { id, name, stored, desired } = service;
     if (stored === undefined || stored.job?.schedule?.isRunning === false) return [];
     const slots = slotsOf(service);
-    if (stored.spec.mode.kind === 'global' && !slots.flat().some(isMeantToRun))
+    if (stored.spec.mode.kind === 'global' && !slots.some(isMeantToRun))
       return scene.atMs - stored.updatedAtMs < PATIENCE_MS.placement
         ? []
         : [noNode(scene, service)];
@@ -271,7 +290,7 @@ export const missingTasks: Rule = (scene) =>
       .flatMap((slot) => findGap(scene, service, slot) ?? [])
       .sort((a, b) => a.sinceMs - b.sinceMs);
     const [first] = gaps;
-    if (first === undefined) return [];
+    if (first === undefined) return findShortage(scene, service, slots);
     const wanted = Math.max(desired, running + gaps.length);
     return [
       {
@@ -286,8 +305,45 @@ export const missingTasks: Rule = (scene) =>
     ];
   });
 
-const isMeantToRun = (task: TaskObject) =>
-  isWanted(task) || hasFailed(task) || task.status.state === 'complete';
+/** Names a replicated service that stays below its replicas for a reason that no other rule knows. */
+function findShortage(scene: Scene, service: ServiceFacts, slots: readonly Slot[]): Symptom[] {
+  const { id, name, stored, desired } = service;
+  if (stored?.spec.mode.kind !== 'replicated' || scene.findCause([`service ${id}`])) return [];
+  const empty = slots.filter((slot) => !slot.some((task) => isServing(scene, task)));
+  const short = empty.filter(([last]) => last.status.state !== 'complete' || hasFailed(last));
+  const starts = short.map((slot) => {
+    const ran = slot.find((task) => task.runningAtMs !== undefined);
+    // The report of a task on a lost node says nothing about when it stopped serving.
+    if (ran && !isTerminal(ran.status.state)) return slot[0].createdAtMs;
+    return ran ? endOf(ran) : (slot.at(-1) ?? slot[0]).createdAtMs;
+  });
+  if (slots.length < desired) starts.push(stored.updatedAtMs);
+  if (starts.length === 0) return [];
+  const sinceMs = Math.max(
+    stored.updatedAtMs,
+    starts.reduce((a, b) => Math.min(a, b)),
+  );
+  // Times from a clock that was ahead say nothing, so the first sighting counts.
+  const isDated = sinceMs - scene.atMs < SKEW_MS_MAX;
+  if (isDated && scene.atMs - sinceMs < PATIENCE_MS.start) return [];
+  const running = slots.length - empty.length;
+  const error = short[0]?.[0].status.error;
+  return [
+    {
+      ...about(service),
+      severity: judgeLoss(service, running),
+      summary: `${name} runs ${running} of ${counted(desired, 'task')}${error ? `: ${quote(scene, error)}` : ''}`,
+      remedy: `run 'shoal service ps --no-trunc ${name}', and read the leader's log; 'shoal service update --force ${name}' starts new tasks`,
+      since: isDated ? exactly(sinceMs) : undefined,
+      patienceMs: PATIENCE_MS.start,
+      causes: ['quorum'],
+    },
+  ];
+}
+
+/** Earlier failures in a slot do not count: its last task may have been stopped since, with its node or its device. */
+const isMeantToRun = (slot: Slot) =>
+  slot.some(isWanted) || hasFailed(slot[0]) || slot[0].status.state === 'complete';
 
 function noNode(scene: Scene, service: ServiceFacts): Symptom {
   const isConstrained =
