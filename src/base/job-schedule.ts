@@ -1,6 +1,6 @@
 import { type Calendar, findNextDueMs, NEVER } from './cron.js';
 import { readLabel } from './labels.js';
-import type { ServiceObject, ServiceSpec } from './service-model.js';
+import type { JobSchedule, ServiceObject, ServiceSpec } from './service-model.js';
 import type { Labels } from './swarm-model.js';
 
 export const SCHEDULE_LEVEL = 7;
@@ -18,5 +18,19 @@ export function readCalendar(labels: Labels): Calendar {
 
 /** Returns the first due time that has been neither run nor skipped. It is in the past while that run has to wait. */
 export function findNextRunMs({ spec, job }: ServiceObject): number | undefined {
-  return job?.schedule && findNextDueMs(readCalendar(spec.labels), job.schedule.handledMs);
+  const schedule = job?.schedule;
+  return schedule && findUnrunMs(readCalendar(spec.labels), schedule, schedule.handledMs);
+}
+
+/** Returns the first due time after `afterMs` that has not had its run. */
+export function findUnrunMs(
+  calendar: Calendar,
+  { ranSpans = [] }: JobSchedule,
+  afterMs: number,
+): number | undefined {
+  let dueMs = findNextDueMs(calendar, afterMs);
+  for (const [fromMs, toMs] of ranSpans)
+    if (dueMs !== undefined && fromMs <= dueMs && dueMs <= toMs)
+      dueMs = findNextDueMs(calendar, toMs);
+  return dueMs;
 }

@@ -1,4 +1,5 @@
 import type { TaskClaims, TaskData } from './data-identity.js';
+import type { Span } from './run-spans.js';
 import type {
   ConfigId,
   GenericResource,
@@ -283,8 +284,10 @@ export interface JobStatus {
 
 /** The runs of a job with the label `shoal.schedule`. Times are Unix times. */
 export interface JobSchedule {
-  /** Every due time up to this one has been run or skipped. */
+  /** The next run is that of a later due time. The leader sets this back if it is ahead of the clock. */
   readonly handledMs: number;
+  /** No due time in these spans runs again. Below their feature level, `handledMs` never goes back instead. */
+  readonly ranSpans?: readonly Span[];
   /** The job gets tasks only while this is true. */
   readonly isRunning: boolean;
   /** The present or last run was due, or was asked for, at this time. */
@@ -293,6 +296,8 @@ export interface JobSchedule {
   readonly endedAtMs?: number;
   /** This many runs have failed since the last one that completed. */
   readonly failedRuns: number;
+  /** This many runs were stopped by the next one since the last run that completed. */
+  readonly replacedRuns?: number;
   /** This due time was skipped, and no run has begun since. */
   readonly skippedMs?: number;
 }

@@ -135,6 +135,13 @@ function* scheduledRuns(state: ReadonlyState): Generator<CommandBody> {
   yield { ...due, iteration: 1, dueMs: 10, isSkipped: false };
   yield { ...due, iteration: 1, dueMs: 20, isSkipped: true };
   yield { kind: 'job_end', id, iteration: 1, hasFailed: true };
+  if (level > 8) {
+    yield { ...due, iteration: 1, dueMs: 1e9, isSkipped: false };
+    yield { ...due, kind: 'job_rewind', iteration: 2, handledMs: 5 };
+    yield { ...due, iteration: 2, dueMs: 10, isSkipped: false, isNext: true };
+    yield { ...due, iteration: 2, dueMs: 30, isSkipped: false, isNext: true };
+    yield { kind: 'job_end', id, iteration: 3, hasFailed: false };
+  }
   const version = state.row('service', id)?.version ?? 0;
   const paused = { ...spec, labels: { 'shoal.schedule': 'never' } };
   yield { kind: 'service_update', id, version, authFrom: 'spec', spec: paused };

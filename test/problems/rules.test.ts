@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
-import type { ServiceObject, TaskObject } from '../../src/base/service-model.js';
+import type { JobSchedule, ServiceObject, TaskObject } from '../../src/base/service-model.js';
 import {
   buildOverview,
   distinguishTwins,
@@ -93,7 +93,12 @@ t.test('what is normal for a service is no problem', async (t) => {
   const once = { spec: { restart: { condition: 'on-failure' } } } as const;
   const normal: Record<string, Parameters<typeof makeService>> = {
     'it runs': [[makeTask('running', 100)]],
-    'it has no task yet': [[], 3],
+    'it has no task yet': [[], 3, { updatedAtMs: ago(20) }],
+    'it was stopped long ago, and is forced to start': [
+      [makeTask('shutdown', 900), makeTask('starting', 2)],
+      1,
+      { updatedAtMs: ago(2) },
+    ],
     'it is scaled to zero': [[makeTask('failed', 100, EXIT)], 0],
     'its image is pulled': [[makeTask('preparing', 200)]],
     'it waits for its health check': [[makeTask('starting', 100)]],
@@ -154,6 +159,56 @@ t.test('services that are short of tasks or crash', async (t) => {
   const { spec } = makeService([]).stored as ServiceObject;
   t.strictSame(brief(withTasks([], 0, { spec: { ...spec, mode: { kind: 'global' } } })), [
     'failure tasks_missing web',
+  ]);
+});
+
+t.test('a service that stays below its replicas is named, whatever the reason', async (t) => {
+  const container = { image: 'host', labels: { 'shoal.devices': '/dev/ttyUSB0' } };
+  const unplugged = { spec: { container, restart: { condition: 'none' } } } as const;
+  const unstarted = [400, 200, 20].map((age) => makeTask('assigned', age));
+  const cases: [TaskObject[], RegExp][] = [
+    [
+      [makeTask('shutdown', 10, unplugged)],
+      /stopped, as for the loss of a device, and the restart/,
+    ],
+    [[makeTask('shutdown', 10, { spec: { restart: { maxAttempts: 1 } } })], /was stopped, and/],
+    [[makeTask('shutdown', 400)], /^web runs 0 of 1 task$/],
+    [unstarted, /^web runs 0 of 1 task$/],
+    [[], /^web runs 0 of 1 task$/],
+  ];
+  for (const [tasks, summary] of cases)
+    t.match(find(withTasks(tasks)), [{ code: 'tasks_missing', severity: 'failure', summary }]);
+
+  const { spec } = makeService([]).stored as ServiceObject;
+  const global = { ...spec, mode: { kind: 'global' }, task: { container } } as const;
+  const history = [makeTask('failed', 90, { slot: 0 }), makeTask('shutdown', 60, { slot: 0 })];
+  t.match(find(withTasks(history, 0, { spec: global })), [
+    { summary: 'web runs no task: no suitable node has /dev/ttyUSB0' },
+  ]);
+
+  const ahead = withTasks([makeTask('pending', -86_400, { error: NO_NODE })]);
+  const { problems, sightings } = findProblems(ahead);
+  t.strictSame(problems, []);
+  t.match(findProblems({ ...ahead, atMs: NOW_MS + 300_000 }, sightings).problems, [
+    { summary: /^web runs 0 of 1 task: no suitable node/ },
+  ]);
+});
+
+t.test('a schedule that does not complete its runs is named', async (t) => {
+  const { spec } = makeService([]).stored as ServiceObject;
+  const labels = { 'shoal.schedule': '@yearly' };
+  const judge = (more: Partial<JobSchedule>) => {
+    const schedule = { handledMs: ago(5), isRunning: false, failedRuns: 0, ...more };
+    const job = { iteration: 1, lastExecutionMs: ago(5), schedule };
+    return find(withTasks([], 0, { spec: { ...spec, labels, mode: { kind: 'global-job' } }, job }));
+  };
+  t.strictSame(judge({ isRunning: true, replacedRuns: 1 }), []);
+  t.match(judge({ isRunning: true, replacedRuns: 2 }), [
+    { code: 'run_failed', summary: /^the last 2 runs of web did not complete/ },
+  ]);
+  t.match(judge({ handledMs: ago(-3_000) }), [{ code: 'run_late', summary: /has no run before/ }]);
+  t.match(judge({ skippedMs: ago(5), ranSpans: [[ago(9), ago(-9)]] }), [
+    { code: 'run_late', evidence: [/had its run before/] },
   ]);
 });
 

@@ -104,6 +104,50 @@ t.test('after an outage the last missed run is made up, within its deadline', as
   }
 });
 
+const DAY_S = 86_400;
+
+t.test('a schedule follows a clock step of any size, and repeats no run', async (t) => {
+  for (const stepS of [60, 3_000, 30 * DAY_S, 3_650 * DAY_S, -900]) {
+    const { world, at, until } = play(jobOf());
+    at(15, () => world.setWallClock(stepS * 1_000));
+    at(35, () => world.setWallClock(0));
+    until(155);
+    const begun = (world.checker.runs.begun.get('cron') ?? []).map((ms) => ms / 1_000 - EPOCH_S);
+    const early = [20 + stepS, 30 + stepS];
+    const later = Array.from({ length: 12 }, (_, i) => 40 + 10 * i);
+    const expected = [10, ...early, ...later.filter((one) => !early.includes(one))];
+    t.strictSame(begun, expected, `${stepS} s`);
+  }
+});
+
+t.test('a clock that goes back over past runs pauses the job for as long', async (t) => {
+  const { world, at, until, schedule } = play(jobOf());
+  at(105, () => world.setWallClock(-40_000));
+  t.equal(until(145).split(' ').length, 10);
+  t.equal(schedule()?.skippedMs, undefined);
+  t.equal(until(155).split(' ').length, 11);
+});
+
+t.test('a due time just after the correction of a clock is not lost', async (t) => {
+  const { world, at, until } = play(jobOf({ 'shoal.schedule': '20 19 * * * *' }));
+  at(5, () => world.setWallClock(DAY_S * 1_000));
+  at(150, () => world.setWallClock(0));
+  t.equal(seconds(until(155)), `${160 + DAY_S - 3_600}`);
+  t.match(seconds(until(220)), /^160 /);
+});
+
+t.test('runs that their successors stop are counted until one completes', async (t) => {
+  const { at, update, until, schedule } = play(
+    jobOf({ 'shoal.schedule.overlap': 'replace' }),
+    24_000,
+  );
+  until(45);
+  t.match(schedule(), { replacedRuns: 3, failedRuns: 0 });
+  at(46, () => update(jobOf()));
+  until(75);
+  t.equal(schedule()?.replacedRuns, undefined);
+});
+
 t.test('a run that waits for a node ends at its deadline', async (t) => {
   for (const [deadline, expected, failedRuns] of [
     ['none', '10c', 0],
@@ -214,6 +258,35 @@ t.test('no due time runs twice under random faults, and runs go on after them', 
     }
   }
   t.ok(runs > 5 * seeds, `${runs} runs`);
+});
+
+t.test('no due time runs twice under random clock steps, and runs go on after them', async (t) => {
+  for (let seed = 1; seed <= fuzzRuns(15); seed++) {
+    const world = createWorld(seed, { ...ROUGH, timing: calm(200).timing });
+    const { prng, time, checker } = world;
+    world.addNode(nodeOf('a'));
+    world.commit(() => [{ kind: 'service_create', id: ID, spec: jobOf() }]);
+    // More steps than the store has spans may pause the job.
+    const steps = seed % 3 === 0 ? 40 : 10;
+    for (let i = 0; i < steps; i++) {
+      // No step reaches the last two minutes, whose runs are counted.
+      const ranges = [
+        [-900, 60],
+        [-30, 30],
+        [2_000, 2_100],
+        [DAY_S, 400 * DAY_S],
+      ] as const;
+      const offsetMs = 1_000 * world.within(ranges[prng.nextBelow(ranges.length)]!);
+      time.at(prng.nextBelow(300_000), () => world.setWallClock(offsetMs));
+      if (prng.chance(0.3)) time.at(prng.nextBelow(300_000), () => world.changeLeader());
+    }
+    time.at(300_000, () => world.setWallClock(0));
+    time.run(515_000);
+    if (steps > 10) continue;
+    const last = checker.runs.begun.get('cron')?.slice(-12);
+    const expected = Array.from({ length: 12 }, (_, i) => (EPOCH_S + 400 + 10 * i) * 1_000);
+    t.strictSame(last, expected, `seed ${seed}`);
+  }
 });
 
 t.test('no due time is lost through changes of the leader', async (t) => {

@@ -114,6 +114,7 @@ export function commandOf(command: OrchestrateCommand): CommandBody {
     case 'service_rollback':
     case 'service_purge':
     case 'job_due':
+    case 'job_rewind':
     case 'job_end':
       return command;
     default:

@@ -2,7 +2,8 @@
 import { formatUtc } from '../../base/cron.js';
 import { findNextRunMs } from '../../base/job-schedule.js';
 import { readLabel } from '../../base/labels.js';
-import { isTerminal, type TaskObject } from '../../base/service-model.js';
+import { hasRun } from '../../base/run-spans.js';
+import { isTerminal, type JobSchedule, type TaskObject } from '../../base/service-model.js';
 import type { ServiceFacts } from './facts.js';
 import { exactly, type Rule, type Scene, type Symptom } from './rule.js';
 import { adviseOnTask } from './task-advice.js';
@@ -10,9 +11,11 @@ import { formatSpan, listNodes } from './words.js';
 
 /** A run may start this long after its due time, for an election. */
 const LATE_MS = 10_000;
-/** The store forgets a due time at the next update if it is this far ahead. */
+/** A forced update forgets a due time that is this far ahead. */
 const AHEAD_MS = 60_000;
 const ERROR_CHARS_MAX = 400;
+/** A single run that its successor stops is what `overlap=replace` asks for. */
+const REPLACED_RUNS_MIN = 2;
 
 const hasFailed = ({ status: { state }, desiredState }: TaskObject) =>
   isTerminal(state) ? state !== 'complete' : desiredState === 'shutdown';
@@ -20,7 +23,8 @@ const hasFailed = ({ status: { state }, desiredState }: TaskObject) =>
 export const failedRuns: Rule = (scene) =>
   scene.services.flatMap(({ id, name, stored, tasks }): Symptom[] => {
     const { iteration = 0, schedule } = stored?.job ?? {};
-    if (schedule === undefined || schedule.failedRuns === 0) return [];
+    if (schedule === undefined) return [];
+    if (schedule.failedRuns === 0) return findReplacedRuns(name, schedule);
     const [task] = tasks
       .filter((one) => hasFailed(one) && (one.jobIteration === iteration) !== schedule.isRunning)
       .sort((a, b) => b.createdAtMs - a.createdAtMs);
@@ -56,6 +60,17 @@ export const failedRuns: Rule = (scene) =>
     ];
   });
 
+function findReplacedRuns(name: string, { replacedRuns = 0 }: JobSchedule): Symptom[] {
+  if (replacedRuns < REPLACED_RUNS_MIN) return [];
+  return [
+    {
+      object: { kind: 'service', name },
+      summary: `the last ${replacedRuns} runs of ${name} did not complete: each was stopped by the next one`,
+      remedy: `see 'shoal service ps --no-trunc ${name}'; give the job more time between its runs, or let each run end with the label shoal.schedule.overlap=wait`,
+    },
+  ];
+}
+
 export const lateRuns: Rule = (scene) =>
   scene.services.flatMap((service): Symptom[] => {
     const found = findDelay(scene, service);
@@ -68,22 +83,28 @@ function findDelay(
 ): Omit<Symptom, 'object'> | undefined {
   const { schedule, lastExecutionMs = 0 } = stored?.job ?? {};
   if (stored === undefined || schedule === undefined) return undefined;
-  const { handledMs, skippedMs, isRunning } = schedule;
+  const { handledMs, skippedMs, isRunning, ranSpans } = schedule;
   if (handledMs - atMs > AHEAD_MS)
     return {
       summary: `${name} has no run before ${formatUtc(handledMs)}, because a manager's clock was ahead`,
-      remedy: `correct the clocks of the managers, and run 'shoal service update --force ${name}'`,
+      remedy: `check the clocks of the managers; if they are right, 'shoal service update --force ${name}' ends the pause, and lets the times that ran early run again`,
     };
   const busy = {
     evidence: [`the present run began ${formatSpan(atMs - lastExecutionMs)} ago`],
     remedy: `see 'shoal service ps --no-trunc ${name}'; give the job more time between its runs, or let a new run stop the old one with the label shoal.schedule.overlap=replace`,
     causes: ['quorum', `service ${id}`],
   } as const;
+  const isRepeated = skippedMs !== undefined && hasRun(ranSpans, skippedMs);
   if (skippedMs !== undefined)
     return {
       summary: `the run of ${name} at ${formatUtc(skippedMs)} was skipped`,
       since: exactly(skippedMs),
-      ...(isRunning ? busy : { remedy: `'shoal service run ${name}' makes up for it` }),
+      ...(isRunning && !isRepeated
+        ? busy
+        : {
+            evidence: isRepeated ? ["that time had its run before a manager's clock changed"] : [],
+            remedy: `'shoal service run ${name}' makes up for it`,
+          }),
     };
   const dueMs = findNextRunMs(stored);
   if (dueMs === undefined || atMs - dueMs < LATE_MS) return undefined;

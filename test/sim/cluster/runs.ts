@@ -7,6 +7,8 @@ export class RunChecker {
   readonly begun = new Map<string, number[]>();
   /** The task that has run for each due time and slot. */
   readonly started = new Map<string, TaskObject>();
+  /** Due times advance until this is set. */
+  hasClockStepped = false;
 
   onService(before: ServiceObject | undefined, after: ServiceObject | undefined): void {
     const { schedule, iteration = 0 } = after?.job ?? {};
@@ -18,7 +20,8 @@ export class RunChecker {
       throw new Violation(`two runs of ${name} overlap`);
     const { dueMs = 0 } = schedule;
     const begun = this.begun.get(name) ?? [];
-    if (dueMs <= (begun.at(-1) ?? 0)) throw new Violation(`${name} begins ${dueMs} twice`);
+    if (this.hasClockStepped ? begun.includes(dueMs) : dueMs <= (begun.at(-1) ?? 0))
+      throw new Violation(`${name} begins ${dueMs} twice`);
     this.begun.set(name, [...begun, dueMs]);
   }
 

@@ -63,6 +63,7 @@ export class ClusterWorld {
   /** Proposals of the current leader that are not committed yet. */
   #inFlight: { groups: CommandGroup[]; atMs: number } | undefined;
   #latestMs = 0;
+  #wallStepMs = 0;
   readonly #options: WorldOptions;
 
   constructor(seed: number, options: WorldOptions) {
@@ -150,6 +151,12 @@ export class ClusterWorld {
     });
   }
 
+  /** Puts the leaders' wall clock this far from the true time. Their timers do not follow. */
+  setWallClock(offsetMs: number): void {
+    this.#wallStepMs = offsetMs;
+    this.checker.runs.hasClockStepped = true;
+  }
+
   #elect(): void {
     const { orchestrator, conditions } = this.#options;
     const skewMs = this.within([-conditions.skewMs, conditions.skewMs]);
@@ -157,7 +164,11 @@ export class ClusterWorld {
     const nowMs = this.time.nowMs + EPOCH_MS + skewMs;
     const offsetMs = skewMs + Math.max(0, this.#latestMs - nowMs);
     const core = new orchestrator(
-      { newTaskId: () => this.#newTaskId(), prng: new Prng(this.prng.nextUint32()) },
+      {
+        newTaskId: () => this.#newTaskId(),
+        prng: new Prng(this.prng.nextUint32()),
+        wallMs: () => this.time.nowMs + EPOCH_MS + offsetMs + this.#wallStepMs,
+      },
       this.store,
       this.time.nowMs + EPOCH_MS + offsetMs,
     );

@@ -1,6 +1,6 @@
 /** Starts and ends the runs of scheduled jobs. A run is one iteration of the job. */
 import { findLastDueMs, findNextDueMs } from '../../../base/cron.js';
-import { readCalendar } from '../../../base/job-schedule.js';
+import { findUnrunMs, readCalendar } from '../../../base/job-schedule.js';
 import { readLabel } from '../../../base/labels.js';
 import { isTerminal, type JobSchedule, type TaskObject } from '../../../base/service-model.js';
 import { hasReturnedTask } from './cut-off.js';
@@ -12,11 +12,14 @@ import { isInvalid, isOfIteration, isWanted, slotRows } from './task-state.js';
 
 /** The leader's timers do not follow a step of the wall clock, so it looks at that clock this often. */
 const CLOCK_CHECK_MS = 60_000;
+/** The clocks of managers may differ by this much without a step. */
+const SKEW_MS_MAX = 10_000;
 
 /** @param reconcileJob Creates and replaces the tasks of the present iteration. */
 export function reconcileRuns(draft: Draft, schedule: JobSchedule, reconcileJob: () => void): void {
   const { id, job } = draft.service;
   completeRollback(draft);
+  if (rewind(draft, schedule)) return;
   if (schedule.isRunning) {
     if (abandonLateRun(draft, schedule)) return;
     withdrawUnstarted(draft);
@@ -41,6 +44,23 @@ function completeRollback(draft: Draft): void {
   draft.push({ kind: 'service_status', id, specVersion, updateStatus });
 }
 
+/** Follows a clock that has gone back behind due times without a run. @returns Whether it has done so. */
+function rewind(draft: Draft, schedule: JobSchedule): boolean {
+  const { id, job, spec, specVersion } = draft.service;
+  const { wallMs } = draft.scope;
+  const aheadMs = schedule.handledMs - wallMs;
+  // Only a store that keeps the spans knows the command.
+  if (schedule.ranSpans === undefined || aheadMs <= SKEW_MS_MAX) return false;
+  // A due time may have passed since the step.
+  const afterMs = wallMs - Math.min(aheadMs, CLOCK_CHECK_MS);
+  const calendar = readCalendar(spec.labels);
+  const dueMs = findUnrunMs(calendar, schedule, afterMs);
+  if (dueMs === undefined || dueMs > schedule.handledMs) return false;
+  const handledMs = findLastDueMs(calendar, afterMs, dueMs - 1) ?? afterMs;
+  draft.push({ kind: 'job_rewind', id, iteration: job?.iteration ?? 0, specVersion, handledMs });
+  return true;
+}
+
 /** Ends a run as failed if none of its tasks has found a node within the deadline. @returns Whether it has done so. */
 function abandonLateRun(draft: Draft, { dueMs }: JobSchedule): boolean {
   const { id, job, spec } = draft.service;
@@ -62,15 +82,15 @@ function abandonLateRun(draft: Draft, { dueMs }: JobSchedule): boolean {
   return true;
 }
 
-function handleDueTime(draft: Draft, { handledMs, isRunning }: JobSchedule): void {
+function handleDueTime(draft: Draft, { handledMs, isRunning, ranSpans }: JobSchedule): void {
   const { id, job, spec, specVersion } = draft.service;
   const overlap = readLabel('shoal.schedule.overlap', spec.labels);
   if (isRunning && overlap === 'wait') return;
   const calendar = readCalendar(spec.labels);
   const { wallMs } = draft.scope;
   const dueMs = findLastDueMs(calendar, handledMs, wallMs);
+  const nextMs = findNextDueMs(calendar, handledMs);
   if (dueMs === undefined) {
-    const nextMs = findNextDueMs(calendar, handledMs);
     if (nextMs !== undefined) draft.wakeAt(draft.nowMs + Math.min(nextMs - wallMs, CLOCK_CHECK_MS));
     return;
   }
@@ -84,6 +104,7 @@ function handleDueTime(draft: Draft, { handledMs, isRunning }: JobSchedule): voi
     specVersion,
     dueMs,
     isSkipped,
+    ...(ranSpans !== undefined && dueMs === nextMs && { isNext: true }),
   });
 }
 

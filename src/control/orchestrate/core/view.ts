@@ -83,6 +83,14 @@ export type OrchestrateCommand =
       readonly specVersion: number;
       readonly dueMs: number;
       readonly isSkipped: boolean;
+      readonly isNext?: true;
+    }
+  | {
+      readonly kind: 'job_rewind';
+      readonly id: ServiceId;
+      readonly iteration: number;
+      readonly specVersion: number;
+      readonly handledMs: number;
     }
   | {
       readonly kind: 'job_end';

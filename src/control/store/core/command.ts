@@ -229,7 +229,7 @@ export type CommandBody =
       readonly specVersion: number;
       readonly updateStatus: UpdateStatus;
     }
-  /** Starts or skips the run of a scheduled job. No effect unless `dueMs` is later than all due times so far. */
+  /** Starts or skips the run of a scheduled job. No effect unless `dueMs` is later than the job's `handledMs`. */
   | {
       readonly kind: 'job_due';
       readonly id: ServiceId;
@@ -238,6 +238,16 @@ export type CommandBody =
       readonly specVersion: number;
       readonly dueMs: number;
       readonly isSkipped: boolean;
+      /** No due time lies between `handledMs` and this one. */
+      readonly isNext?: true;
+    }
+  /** Sets a job's `handledMs` back, after the clock has gone back. It has the conditions of `job_due`. */
+  | {
+      readonly kind: 'job_rewind';
+      readonly id: ServiceId;
+      readonly iteration: number;
+      readonly specVersion: number;
+      readonly handledMs: number;
     }
   /** Starts a run of a scheduled job outside its schedule. */
   | { readonly kind: 'job_run'; readonly id: ServiceId }

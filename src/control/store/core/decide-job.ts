@@ -1,5 +1,6 @@
 /** These rules keep the runs of scheduled jobs. They know no calendar: the leader names each due time. */
 import { hasSchedule, SCHEDULE_LEVEL } from '../../../base/job-schedule.js';
+import { addSpan, cutSpans, hasRun, SPANS_LEVEL } from '../../../base/run-spans.js';
 import {
   isTerminal,
   type JobSchedule,
@@ -12,8 +13,12 @@ import { clusterLevel } from './level.js';
 import { notFound, precondition } from './refuse.js';
 import type { ReadonlyState } from './state.js';
 
-/** A due time that is further ahead than this was handled by a leader with a wrong clock. */
-const maxSkewMs = (state: ReadonlyState) => (clusterLevel(state) < 9 ? 3_600_000 : 60_000);
+/** Below the level of spans, an update forgets a due time that is further ahead than this. */
+const OLD_SKEW_MS_MAX = 3_600_000;
+/** A forced update forgets the due times that are further ahead than this. Less may be the skew between managers. */
+const SKEW_MS_MAX = 60_000;
+
+const keepsSpans = (state: ReadonlyState) => clusterLevel(state) >= SPANS_LEVEL;
 
 /** Returns the status of a job that gets this spec. Each new spec runs a job, unless it has a schedule. */
 export function respecifyJob(
@@ -27,19 +32,36 @@ export function respecifyJob(
     return { iteration: job === undefined ? 0 : job.iteration + 1, lastExecutionMs: atMs };
   if (before === undefined || job?.schedule === undefined) {
     const isRunning = before !== undefined && hasUnfinishedTask(state, before);
-    const schedule = { handledMs: atMs, isRunning, failedRuns: 0 };
+    const schedule = {
+      handledMs: atMs,
+      isRunning,
+      failedRuns: 0,
+      ...(keepsSpans(state) && { ranSpans: [] }),
+    };
     return { iteration: 0, lastExecutionMs: atMs, ...job, schedule };
   }
-  const { handledMs } = job.schedule;
-  if (handledMs - atMs > maxSkewMs(state))
+  if (!keepsSpans(state) && job.schedule.handledMs - atMs > OLD_SKEW_MS_MAX)
     return { ...job, schedule: { ...job.schedule, handledMs: atMs } };
+  const isForced = (spec.task.forceUpdate ?? 0) > (before.spec.task.forceUpdate ?? 0);
+  const schedule = keepsSpans(state) && isForced ? forgetFuture(job.schedule, atMs) : job.schedule;
   const isSameCalendar = ['shoal.schedule', 'shoal.schedule.timezone'].every(
     (name) => spec.labels[name] === before.spec.labels[name],
   );
-  if (isSameCalendar) return job;
+  if (isSameCalendar) return { ...job, schedule };
   // The past times of a new calendar were never due, and those that the old one skipped no longer matter.
-  const { skippedMs: _, ...rest } = job.schedule;
-  return { ...job, schedule: { ...rest, handledMs: Math.max(handledMs, atMs) } };
+  const { skippedMs: _, ...rest } = schedule;
+  return { ...job, schedule: { ...rest, handledMs: Math.max(schedule.handledMs, atMs) } };
+}
+
+/** Lets the due times that ran early, under a clock that was ahead, run again. */
+function forgetFuture(schedule: JobSchedule, atMs: number): JobSchedule {
+  const { handledMs, ranSpans } = schedule;
+  if (Math.max(handledMs, ranSpans?.at(-1)?.[1] ?? 0) - atMs <= SKEW_MS_MAX) return schedule;
+  return {
+    ...schedule,
+    handledMs: Math.min(handledMs, atMs),
+    ...(ranSpans && { ranSpans: cutSpans(ranSpans, atMs) }),
+  };
 }
 
 function hasUnfinishedTask(state: ReadonlyState, { id }: ServiceObject): boolean {
@@ -48,22 +70,44 @@ function hasUnfinishedTask(state: ReadonlyState, { id }: ServiceObject): boolean
   );
 }
 
-/** Starts or skips the run of a due time. Due times only advance, so none is run twice, whichever leader names it. */
+/** Starts or skips the run of a due time. None is run twice, whichever leader names it. */
 export function handleDueTime(state: ReadonlyState, command: CommandOf<'job_due'>): Decision {
-  const { id, iteration, specVersion, dueMs, isSkipped, atMs } = command;
-  const row = state.row('service', id);
-  const job = row?.job;
-  const isCurrent = row?.specVersion === specVersion && job?.iteration === iteration;
-  if (!isCurrent || job.schedule === undefined || !(dueMs > job.schedule.handledMs))
+  const { id, dueMs, isSkipped, isNext, atMs } = command;
+  const found = findCurrent(state, command);
+  if (found === undefined || !(dueMs > found.before.handledMs)) return { id, changes: [] };
+  const { row, job, before } = found;
+  const schedule = { ...before, handledMs: dueMs };
+  if (isSkipped || hasRun(before.ranSpans, dueMs))
+    return withJob(state, row, { ...job, schedule: { ...schedule, skippedMs: dueMs } });
+  if (!keepsSpans(state)) return withJob(state, row, startRun(job, schedule, dueMs, atMs));
+  const { handledMs, isRunning, replacedRuns = 0 } = before;
+  // A job from below the level may have run any due time since its creation.
+  const earlier = before.ranSpans ?? [[Math.min(row.createdAtMs, handledMs), handledMs]];
+  const recorded = {
+    ...schedule,
+    ranSpans: addSpan(earlier, [isNext ? handledMs : dueMs, dueMs]),
+    ...(isRunning && { replacedRuns: replacedRuns + 1 }),
+  };
+  return withJob(state, row, startRun(job, recorded, dueMs, atMs));
+}
+
+export function rewindSchedule(state: ReadonlyState, command: CommandOf<'job_rewind'>): Decision {
+  const { id, handledMs } = command;
+  const found = findCurrent(state, command);
+  if (found?.before.ranSpans === undefined || !(handledMs < found.before.handledMs))
     return { id, changes: [] };
-  const schedule = { ...job.schedule, handledMs: dueMs };
-  return withJob(
-    state,
-    row,
-    isSkipped
-      ? { ...job, schedule: { ...schedule, skippedMs: dueMs } }
-      : startRun(job, schedule, dueMs, atMs),
-  );
+  const { row, job, before } = found;
+  const { skippedMs: _, ...rest } = before;
+  return withJob(state, row, { ...job, schedule: { ...rest, handledMs } });
+}
+
+/** Returns the job of a leader's command, unless a run has begun or the spec has changed since. */
+function findCurrent(state: ReadonlyState, command: CommandOf<'job_due' | 'job_rewind'>) {
+  const row = state.row('service', command.id);
+  const job = row?.job;
+  const isCurrent =
+    row?.specVersion === command.specVersion && job?.iteration === command.iteration;
+  return isCurrent && job.schedule ? { row, job, before: job.schedule } : undefined;
 }
 
 /** Starts a run that a user has asked for. */
@@ -93,7 +137,9 @@ export function endRun(state: ReadonlyState, command: CommandOf<'job_end'>): Dec
   if (row === undefined || job?.iteration !== iteration || job.schedule?.isRunning !== true)
     return { id, changes: [] };
   const failedRuns = hasFailed ? job.schedule.failedRuns + 1 : 0;
-  const schedule = { ...job.schedule, isRunning: false, endedAtMs: atMs, failedRuns };
+  const { replacedRuns: _, ...completed } = job.schedule;
+  const kept = hasFailed ? job.schedule : completed;
+  const schedule = { ...kept, isRunning: false, endedAtMs: atMs, failedRuns };
   return withJob(state, row, { ...job, schedule });
 }
 

@@ -6,7 +6,7 @@ import { changeCa, createCluster, updateCluster } from './decide-cluster.js';
 import { advanceEncryption, updateEncryption } from './decide-encryption.js';
 import { attachProxies } from './decide-http.js';
 import { attachNodesToIngress, createIngress } from './decide-ingress.js';
-import { endRun, handleDueTime, runJob } from './decide-job.js';
+import { endRun, handleDueTime, rewindSchedule, runJob } from './decide-job.js';
 import { replaceKeys, rotateGossipKeys } from './decide-keys.js';
 import {
   createAttachment,
@@ -92,6 +92,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   service_status: setUpdateStatus,
   service_rollback: rollBackService,
   job_due: handleDueTime,
+  job_rewind: rewindSchedule,
   job_run: runJob,
   job_end: endRun,
   task_create: createTask,

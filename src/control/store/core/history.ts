@@ -89,7 +89,7 @@ function entryOf(
 ): HistoryEntry | undefined {
   const objectKind = OBJECT_KINDS[change.table];
   // A frequent job would displace all other entries.
-  const isOfRun = command.kind === 'job_due' || command.kind === 'job_end';
+  const isOfRun = ['job_due', 'job_rewind', 'job_end'].includes(command.kind);
   if (objectKind === undefined || isOfRun || !isRecorded(change)) return undefined;
   const note = noteOf(change);
   return {

@@ -1,6 +1,7 @@
 import { IDENTITY_LEVEL } from '../../../base/data-identity.js';
 import { levelOf } from '../../../base/feature-level.js';
 import { type LevelNeed, swarmLevelNeed } from '../../../base/label-levels.js';
+import { SPANS_LEVEL } from '../../../base/run-spans.js';
 import type { ServiceSpec } from '../../../base/service-model.js';
 import type { SwarmError } from '../../../base/swarm-error.js';
 import type { NodeDescription, NodeObject } from '../../../base/swarm-model.js';
@@ -59,7 +60,8 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   service_purge: 1,
   service_status: 1,
   service_rollback: 1,
-  job_due: 7,
+  job_due: ({ isNext }) => (isNext ? SPANS_LEVEL : 7),
+  job_rewind: SPANS_LEVEL,
   job_run: 7,
   job_end: 7,
   task_create: 1,

@@ -71,3 +71,27 @@ t.test('below its level a label is refused, unless an older release has stored i
   run(update(jobOf(DAILY)));
   t.match(row()?.job, { iteration: 1, schedule: { isRunning: false } });
 });
+
+t.test('a schedule goes back only over due times without a run', async (t) => {
+  const { state, run, row, update, due } = createStore(7);
+  const rewind = (handledMs: number) => {
+    const { specVersion = 0, job } = row() ?? {};
+    const iteration = job?.iteration ?? 0;
+    return { kind: 'job_rewind', id, iteration, specVersion, handledMs } as const;
+  };
+  due(5_000);
+  t.match(levelRefusal(state, rewind(0))?.message, /needs feature level 9/);
+  run({ kind: 'cluster_level', level: 9 });
+  run(rewind(0));
+  t.equal(row()?.job?.schedule?.handledMs, 5_000, 'its earlier runs are not recorded yet');
+  due(1e9);
+  run(rewind(0));
+  t.strictSame([due(3_000), due(5_000), due(6_000), due(1e9)], [2, 2, 3, 3]);
+  t.equal(row()?.job?.schedule?.skippedMs, 1e9);
+
+  const spec = jobOf(DAILY);
+  run(update({ ...spec, labels: { ...DAILY, other: '1' } }), 7_000);
+  t.equal(due(1e9), 3, 'a manager with a wrong clock repeats nothing by an update');
+  run(update({ ...spec, task: { ...spec.task, forceUpdate: 1 } }), 7_000);
+  t.strictSame([due(6_000), due(1e9)], [3, 4], 'a forced update forgets the early runs');
+});
