@@ -3,7 +3,7 @@ import { dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { ApiError } from '../../api/index.js';
 import type { VolumeRuntime } from '../../base/data-identity.js';
-import { syncFolder } from '../../base/io/durable-files.js';
+import { errnoOf, syncFolder } from '../../base/io/durable-files.js';
 import { newId } from '../../base/io/ids.js';
 import { peek } from '../../base/io/peek.js';
 import { untilAborted } from '../../base/io/until-aborted.js';
@@ -19,11 +19,12 @@ import {
   parseArchiveHead,
   type TreeSummary,
 } from '../../base/volumes.js';
+import { PathShortener } from './long-paths.js';
 import { type MarkAnswer, type MarkRequest, Marks, readStoredMark } from './marks.js';
 import { isEmptyFolder, type StoredVolume, type VolumeStore } from './stores.js';
 import { loadSys } from './sys.js';
 import { pack, unpack } from './tar.js';
-import { stampTree, summarizeTree } from './tree.js';
+import { stampTree, summarizeTree, syncTree } from './tree.js';
 
 export type VolumeId = Pick<NodeVolume, 'name' | 'runtime'>;
 
@@ -113,7 +114,10 @@ export class LocalVolumes {
   }
 
   async summarize(id: VolumeId, signal: AbortSignal, format?: DigestFormat): Promise<TreeSummary> {
-    return summarizeTree((await this.#requireIdle(id)).folder, signal, format);
+    const { folder } = await this.#requireIdle(id);
+    return summarizeTree(folder, signal, format).catch(async (error) => {
+      throw await explainRemoval(this.#storeOf(id), id.name, error, `volume ${id.name}`);
+    });
   }
 
   /** Rejects if the files have changed since the summary, also after it has written the whole archive. */
@@ -175,10 +179,12 @@ export class LocalVolumes {
       if ((await store.list()).some(({ name }) => name === incoming)) await store.remove(incoming);
     };
     await discard();
+    const folder = await store.create(incoming, {});
     try {
-      const folder = await store.create(incoming, {});
       await checkSpace(folder, head?.bytes ?? 0);
-      await unpack(folder, whole, signal);
+      const shortener = new PathShortener(folder);
+      await unpack(folder, head === undefined ? whole : shortener.filter(whole), signal);
+      await shortener.removeLinks();
       const { digest, files, bytes } = await summarizeTree(
         folder,
         signal,
@@ -188,10 +194,12 @@ export class LocalVolumes {
         throw conflict(
           "the unpacked files do not match the archive's digest: the archive is damaged, or this file system lacks a feature that they need",
         );
-      await (await loadSys()).syncFileSystem(folder);
+      await syncTree(folder, files, signal);
       signal.throwIfAborted();
       const kept = await this.#install(id, folder, options);
       return { digest, files, bytes, isVerified: head !== undefined, ...(kept && { kept }) };
+    } catch (error) {
+      throw await explainRemoval(store, incoming, error, `the copy of volume ${id.name}`);
     } finally {
       // The next import removes what is left.
       await discard().catch(() => {});
@@ -213,8 +221,9 @@ export class LocalVolumes {
     await rename(folder, destination);
     await mkdir(folder);
     if (kept !== undefined) (await loadSys()).exchange(destination, target);
-    for (const path of [destination, target]) await syncFolder(dirname(path));
-    await (await loadSys()).syncFileSystem(target);
+    for (const path of new Set([destination, target])) await syncFolder(dirname(path));
+    // The volumes may be new.
+    await syncFolder(dirname(dirname(target)));
     return kept;
   }
 
@@ -263,6 +272,15 @@ export class LocalVolumes {
         : "the node runs no host tasks: read the agent's log",
     );
   }
+}
+
+/** An engine prunes a volume that no container has, also while the agent works on its files. */
+async function explainRemoval(store: VolumeStore, name: string, error: unknown, subject: string) {
+  const volumes = await store.list().catch(() => undefined);
+  const isGone = volumes?.every((one) => one.name !== name) || errnoOf(error) === 'ENOENT';
+  return isGone
+    ? conflict(`files of ${subject} were removed meanwhile, as by a prune: repeat the command`)
+    : error;
 }
 
 async function checkSpace(folder: string, bytes: number): Promise<void> {

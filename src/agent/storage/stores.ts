@@ -1,8 +1,10 @@
 /** Each runtime keeps its volumes in folders of its own. */
 
+import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { mkdir, opendir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import * as z from 'zod';
 import { ApiError, requestJson, type Upstream } from '../../api/index.js';
 import type { VolumeRuntime } from '../../base/data-identity.js';
@@ -57,10 +59,17 @@ export function openHostStore(dataDir: string): VolumeStore {
       await rename(join(root, name), join(root, REMOVED_PREFIX + randomUUID()));
       // The files of interrupted removals go too.
       for (const removed of await readdir(root))
-        if (removed.startsWith(REMOVED_PREFIX))
-          await rm(join(root, removed), { recursive: true, force: true, maxRetries: 3 });
+        if (removed.startsWith(REMOVED_PREFIX)) await removeTree(join(root, removed));
     },
   };
+}
+
+async function removeTree(path: string): Promise<void> {
+  await rm(path, { recursive: true, force: true, maxRetries: 3 }).catch((error) => {
+    if (errnoOf(error) !== 'ENAMETOOLONG') throw error;
+    // Unlike Node, rm(1) descends by descriptors, and so to any depth.
+    return promisify(execFile)('rm', ['-rf', '--', path]);
+  });
 }
 
 /** An engine deletes the files before it answers. */

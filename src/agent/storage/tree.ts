@@ -12,6 +12,14 @@ const BLOCK_BYTES = 512;
 /** Format 2 hashes a file in blocks of this size, which divides `CHUNK_BYTES`. */
 const ZEROS = Buffer.alloc(1 << 16);
 const SLASH = Buffer.from('/');
+/** A folder with a longer path is reached through a descriptor, so that no path exceeds PATH_MAX (4,096 bytes). */
+const FOLDER_BYTES_MAX = 3_500;
+/** The flags keep a file that has just become a link or a FIFO from being followed or blocking. */
+const OPEN_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+/** For more files one syncfs(2) is faster than an fsync(2) of each, although it also waits for the data of other programs. */
+const SYNCED_FILES_MAX = 256;
+/** Half of Node's thread pool stays free for the rest of the agent. */
+const SYNCS_MAX = 2;
 
 interface Entry {
   /** Paths are bytes, because a file's name need not be UTF-8. */
@@ -22,18 +30,53 @@ interface Entry {
 
 /** Yields the entries in the order of their names. Sockets are left out, because an archive cannot hold them. */
 async function* walk(root: string, signal: AbortSignal): AsyncGenerator<Entry> {
-  const start = Buffer.from(`${root}/.`);
-  const stack = [start];
-  for (let next = stack.pop(); next !== undefined; next = stack.pop()) {
-    signal.throwIfAborted();
-    const stats = await lstat(next, { bigint: true });
-    if (stats.isSocket()) continue;
-    yield { path: next, name: next.toString('latin1', start.length), stats };
-    if (!stats.isDirectory()) continue;
-    const names = await readdir(next, { encoding: 'buffer' });
-    for (const name of names.sort((a, b) => b.compare(a)))
-      stack.push(Buffer.concat([next, SLASH, name]));
+  const stack: (Omit<Entry, 'stats'> | 'close')[] = [{ path: Buffer.from(`${root}/.`), name: '' }];
+  const anchors: FileHandle[] = [];
+  try {
+    for (let next = stack.pop(); next !== undefined; next = stack.pop()) {
+      signal.throwIfAborted();
+      if (next === 'close') {
+        await anchors.pop()?.close();
+        continue;
+      }
+      const stats = await lstat(next.path, { bigint: true });
+      if (stats.isSocket()) continue;
+      yield { ...next, stats };
+      if (!stats.isDirectory()) continue;
+      let folder = next.path;
+      if (folder.length > FOLDER_BYTES_MAX) {
+        const anchor = await open(folder, constants.O_DIRECTORY | constants.O_NOFOLLOW);
+        anchors.push(anchor);
+        stack.push('close');
+        folder = Buffer.from(`/proc/self/fd/${anchor.fd}`);
+      }
+      const names = await readdir(folder, { encoding: 'buffer' });
+      for (const name of names.sort((a, b) => b.compare(a)))
+        stack.push({
+          path: Buffer.concat([folder, SLASH, name]),
+          name: `${next.name}/${name.toString('latin1')}`,
+        });
+    }
+  } finally {
+    for (const anchor of anchors) await anchor.close();
   }
+}
+
+/** Writes a tree of this many files to the disk. */
+export async function syncTree(root: string, files: number, signal: AbortSignal): Promise<void> {
+  if (files > SYNCED_FILES_MAX) return (await loadSys()).syncFileSystem(root);
+  const syncing: Promise<unknown>[] = [];
+  const errors: unknown[] = [];
+  for await (const { path, stats } of walk(root, signal)) {
+    // Other kinds of files have no contents, and are stored with their folder.
+    if (!stats.isFile() && !stats.isDirectory()) continue;
+    const file = await open(path, OPEN_FLAGS);
+    const synced = file.sync().finally(() => file.close());
+    syncing.push(synced.catch((error) => errors.push(error)));
+    if (syncing.length >= SYNCS_MAX) await syncing.shift();
+  }
+  await Promise.all(syncing);
+  if (errors.length > 0) throw errors[0];
 }
 
 const formatStamp = ({ name, stats }: Entry) =>
@@ -126,8 +169,7 @@ async function describeContent(
   if (stats.isSymbolicLink()) return readlink(path, { encoding: 'latin1' });
   if (!stats.isFile()) return `${stats.rdev}`;
   const hash = createHash('sha256');
-  // The flags keep a file that has just become a link or a FIFO from being followed or blocking.
-  const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  const file = await open(path, OPEN_FLAGS);
   try {
     await hashFile(file, hash, chunk, signal);
   } finally {

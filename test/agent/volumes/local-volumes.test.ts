@@ -5,7 +5,7 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
-  rmSync,
+  renameSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
@@ -29,7 +29,7 @@ const idOf = (name: string) => ({ name, runtime: 'host' }) as const;
 
 function begin(t: Test) {
   const dir = mkdtempSync(join(tmpdir(), 'shv-'));
-  t.teardown(() => rmSync(dir, { recursive: true, force: true }));
+  t.teardown(() => execFileSync('rm', ['-rf', dir]));
   for (const name of ['volumes', 'outside']) mkdirSync(join(dir, name));
   const users: string[] = [];
   const store = openHostStore(dir);
@@ -267,4 +267,51 @@ t.test('a removal stays in the file system of the volumes', { skip }, async (t) 
   );
   await volumes.remove(idOf('a'));
   t.strictSame([names(), readdirSync(dir).sort()], [['lost+found'], ['outside', 'volumes']]);
+});
+
+t.test('paths beyond PATH_MAX are copied and removed', { skip }, async (t) => {
+  const { volumes, sh, save, load, names } = begin(t);
+  sh(
+    'a',
+    String.raw`
+    echo top >top; exec 3<.; ln -s "$(printf 'x/%.0s' {1..2040})" far
+    for i in {1..50}; do
+      name=$(printf '\377%0199d' $i); mkdir $name; cd -P $name; echo $i >f; chown $i . f
+    done
+    ln f hard; ln /proc/self/fd/3/top; ln f /proc/self/fd/3/deep; ln -s /etc/passwd abs; ln -s f rel
+    truncate -s 9M sparse; echo end >>sparse; setfattr -n user.a -v 1 f .`,
+  );
+  const archive = await save('a');
+  const show = `find . -printf '%p %y %m %U %n %l\n' -type f -execdir cksum {} ';' | sort | cksum`;
+  for (const bytes of [333, archive.length]) {
+    const chunks = Array.from({ length: Math.ceil(archive.length / bytes) }, (_, i) =>
+      Buffer.from(archive.subarray(i * bytes, (i + 1) * bytes)),
+    );
+    t.match(await load('b', Readable.from(chunks)), { isVerified: true, files: 58 });
+    t.equal(sh('b', show), sh('a', show), `in chunks of ${bytes} bytes`);
+    await volumes.remove(idOf('b'));
+    t.strictSame(names(), ['a']);
+  }
+  const outward = archive.toString('latin1').replace(/(?<=\d{5} path=)\.\/.{7}/gs, '../../../');
+  await t.rejects(load('b', Buffer.from(outward, 'latin1')), /tar: /);
+  t.strictSame(names(), ['a'], 'a long path leads out no more than a short one');
+});
+
+t.test('an import says that its files were pruned', { skip }, async (t) => {
+  const { dir, sh, save, load, names, folder } = begin(t);
+  sh('a', 'seq 50000 > f; seq 50000 > g');
+  const archive = await save('a');
+  for (const sentBytes of [4_096, 200_000, archive.length]) {
+    const source = new PassThrough();
+    source.write(archive.subarray(0, sentBytes));
+    const failure = load('b', source).then(String, ({ message }) => message);
+    await until('it unpacks', 30_000, () => {
+      const incoming = folder('shoal-incoming-b');
+      return existsSync(incoming) && (sentBytes === 4_096 || readdirSync(incoming).length > 0);
+    });
+    renameSync(join(dir, 'volumes/shoal-incoming-b'), join(dir, `outside/${sentBytes}`));
+    source.end(archive.subarray(sentBytes));
+    t.match(await failure, /copy of volume b were removed meanwhile, as by a prune: repeat/);
+    t.strictSame(names(), ['a']);
+  }
 });
