@@ -6,6 +6,7 @@ import { managers } from './managers.js';
 import { mixed } from './mixed.js';
 import { restart } from './restart.js';
 import { upgrade } from './upgrade.js';
+import { volumes } from './volumes.js';
 
 const [part, ...args] = process.argv.slice(2);
 if (part === 'ingress') await ingress(args);
@@ -15,4 +16,5 @@ else if (part === 'hostile') await hostile(args);
 else if (part === 'mixed') await mixed(args);
 else if (part === 'restart') await restart(args);
 else if (part === 'upgrade') await upgrade(args);
+else if (part === 'volumes') await volumes(args);
 else await managers(process.argv.slice(2));

@@ -176,10 +176,12 @@ export async function withLab(
     readonly keep: boolean;
     /** Changes the lab's network before the agents start. */
     readonly rewire?: (lab: Lab) => Promise<void>;
+    /** Removes what else the lab has needed, when its agents have ended. */
+    readonly afterwards?: () => Promise<unknown>;
   },
   work: (test: TestLab) => Promise<void>,
 ): Promise<void> {
-  const { keep, rewire, ...shape } = options;
+  const { keep, rewire, afterwards, ...shape } = options;
   const parent = mkdtempSync(join(tmpdir(), 'shoal-chaos-'));
   const lab = new Lab({ dir: join(parent, 'lab') });
   let ending: Promise<void> | undefined;
@@ -189,7 +191,7 @@ export async function withLab(
     ending ??= (async () => {
       if (keep) return progress(`lab kept: ${lab.dir}`);
       keepLabLogs(lab.dir);
-      await lab.down();
+      await lab.down().finally(afterwards);
       rmSync(parent, { recursive: true, force: true });
     })();
     return ending;

@@ -1,0 +1,87 @@
+import { countOf, progress, readOptions, refuse } from '../../bench/support/command-line.js';
+import { Prng } from '../../src/base/prng.js';
+import type { Lab } from '../../src/cli/lab/lab.js';
+import { Dockerd, whyNoDockerd } from '../support/dockerd.js';
+import { closeConnections } from './api.js';
+import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results, withLab } from './test-lab.js';
+import { maybeKill, OPERATIONS, saveSnapshot } from './volumes/operations.js';
+import { settle } from './volumes/remedies.js';
+import { MANAGER, POSTGRES, Site, WORKERS } from './volumes/site.js';
+
+type Operation = keyof typeof OPERATIONS;
+const NAMES = Object.keys(OPERATIONS) as Operation[];
+
+const HELP = `npm run chaos -- volumes: a pinned PostgreSQL must lose no acknowledged row
+
+An operator works on the database and its volumes, and containers, agents, engines and hosts are killed between the
+operations. When the replica waits, the operator follows the remedy that keeps the newest data. A client writes to every
+server that runs. Each server must have all acknowledged rows, and no two may run on one copy. The first fault ends the run.
+
+  --operations N number of operations (default 200)
+  --seed N       chooses the operations and the kills (default 1)
+  --only LIST    ${NAMES.join(',')}
+${COMMON_HELP}
+Exit code 1: a row was lost, two servers ran, or no remedy helped; 2: wrong arguments or a missing tool.
+`;
+
+/** Each round has every operation once. */
+function planOperations(names: readonly Operation[], count: number, prng: Prng): Operation[] {
+  const rounds = Array.from({ length: Math.ceil(count / names.length) }, () => [...names]);
+  return rounds.flatMap((round) => prng.shuffle(round)).slice(0, count);
+}
+
+async function operate(site: Site, plan: readonly Operation[], prng: Prng, results: Results) {
+  const { faults, acknowledged } = site.judge;
+  await site.deploy();
+  await settle(site);
+  await saveSnapshot(site);
+  for (const [i, operation] of plan.entries()) {
+    const name = `${i + 1} of ${plan.length}, ${operation}`;
+    progress(name);
+    try {
+      await OPERATIONS[operation](site, prng);
+      await maybeKill(site, prng);
+      await settle(site);
+    } catch (error) {
+      faults.add((error as Error).message);
+    }
+    const text = [...faults].join('; ') || `${acknowledged.length} rows, on ${site.home}`;
+    results.add({ name, isGood: faults.size === 0, text });
+    if (faults.size > 0) return;
+  }
+  // Only a new server reads the rows that the last one has acknowledged.
+  await site.scale(0);
+  await site.scale(1);
+  await settle(site);
+  const text = [...faults].join('; ') || `all ${acknowledged.length} rows are there`;
+  results.add({ name: 'last start', isGood: faults.size === 0, text });
+}
+
+export async function volumes(args: string[]): Promise<void> {
+  const options = {
+    ...COMMON_OPTIONS,
+    operations: { type: 'string', default: '200' },
+    seed: { type: 'string', default: '1' },
+  } as const;
+  const values = readOptions(HELP, options, args);
+  const { cases, driver, keep, json } = commonFlags(values, NAMES);
+  const prng = new Prng(countOf('seed', values.seed));
+  const plan = planOperations(cases, countOf('operations', values.operations), prng);
+  const lack = whyNoDockerd() ?? (POSTGRES ? undefined : 'needs PostgreSQL');
+  if (lack !== undefined) refuse(lack);
+  const results = new Results(json);
+  const engines = new Map<string, Dockerd>();
+  const startAgents = async (lab: Lab) => {
+    for (const node of WORKERS) engines.set(node, await Dockerd.raise());
+    for (const node of [MANAGER, ...WORKERS]) {
+      const extraFlags = ['--engine-socket', engines.get(node)?.socket ?? 'none'];
+      await lab.startAgent(node, { driver, extraFlags });
+    }
+  };
+  const removeEngines = () => Promise.allSettled([...engines.values()].map((one) => one.remove()));
+  await withLab({ driver, keep, rewire: startAgents, afterwards: removeEngines }, async (test) => {
+    const site = new Site(test, engines, driver);
+    await operate(site, plan, prng, results).finally(() => site.judge.stop());
+  }).finally(closeConnections);
+  results.finish();
+}
