@@ -50,7 +50,8 @@ export class Judge {
         volume: Mounts.find(({ Destination }) => Destination === '/data')?.Name,
       }));
     });
-    return (await Promise.all(lists)).flat();
+    // The container that holds a task's network has no volume.
+    return (await Promise.all(lists)).flat().filter(({ volume }) => volume !== undefined);
   }
 
   async stop(): Promise<void> {

@@ -15,7 +15,9 @@ const pick = <Item>(prng: Prng, items: readonly Item[]) =>
 export async function maybeKill(site: Site, prng: Prng): Promise<void> {
   const what = pick(prng, ['container', 'agent', 'engine', 'host'] as const);
   const node = pick(prng, [site.home, site.home, site.home, site.away, MANAGER]);
-  if (prng.chance(2 / 3)) await site.kill(what, node);
+  // The manager has no engine.
+  if (prng.chance(2 / 3))
+    await site.kill(node === MANAGER && what !== 'agent' ? 'host' : what, node);
 }
 
 function rename(site: Site, prng: Prng): void {

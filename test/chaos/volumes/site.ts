@@ -1,5 +1,13 @@
 /** A manager, two workers with engines, and what their operator can do. */
-import { existsSync, readdirSync, readFileSync, readlinkSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { progress } from '../../../bench/support/command-line.js';
 import { findProxies } from '../../../src/agent/data-process/processes.js';
@@ -179,7 +187,8 @@ export class Site {
           const { stdout } = await this.docker(node, `inspect --format {{.State.Pid}} ${id}`);
           if (Number(stdout) > 1) pids.push(Number(stdout));
         }
-      if (what === 'engine') pids.push(engine.pid, Number(readFileSync(locatePidFile(engine), 'utf8')));
+      if (what === 'engine')
+        pids.push(engine.pid, Number(readFileSync(locatePidFile(engine), 'utf8')));
       if (what === 'host') pids.push(...this.#listEngineProcesses(engine));
     }
     if (hasAgent) await this.#lab.stopAgent(node, 'SIGKILL');
