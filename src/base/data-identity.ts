@@ -88,6 +88,8 @@ export interface TaskData {
   /** The versions on which the task has started. */
   readonly versions?: readonly (DataVersion & { readonly name: string })[];
   readonly wait?: DataWait;
+  /** The paths at which the task has an anonymous volume, as an image's `VOLUME` makes one. */
+  readonly anonymous?: readonly string[];
 }
 
 export const compareVersions = (a: DataVersion, b: DataVersion) =>
@@ -174,13 +176,14 @@ export interface DataUse {
 /** Returns the wait of a task that would write to a pinned replica's data beside another task. */
 export function findOtherWriter(use: DataUse, others: readonly DataUse[]): DataWait | undefined {
   for (const other of others) {
+    const isSameReplica = use.service === other.service && use.slot === other.slot && use.isPinned;
     const isShared =
-      (use.service === other.service && (use.slot !== other.slot || !use.isPinned)) ||
+      (use.service === other.service && !isSameReplica) ||
       use.sharedWith.includes(other.service) ||
       other.sharedWith.includes(use.service) ||
       // The label on a job, such as a backup, says that it is meant to run on a service's data.
       (use.isJob !== other.isJob && (use.isJob ? use : other).isPinned);
-    if (isShared || (use.claims ?? other.claims) === undefined) continue;
+    if (isShared || !(isSameReplica || (use.claims ?? other.claims))) continue;
     const volume = use.writes.find(
       (one) =>
         other.writes.includes(one) &&

@@ -23,6 +23,7 @@ export const markSchema = versionSchema.extend({
 
 export const taskDataSchema: z.ZodType<TaskData> = z.object({
   versions: z.array(versionSchema.extend({ name })).max(CLAIMS_MAX).exactOptional(),
+  anonymous: z.array(name).max(CLAIMS_MAX).exactOptional(),
   wait: z
     .object({
       // A later release may know more reasons.

@@ -144,6 +144,14 @@ export const isClaimOf = (claim: Named, { name, runtime }: Named) =>
 export const listPinnedVolumes = ({ claims = [], data }: Pin) =>
   claims.filter(({ name }) => data.includes(name));
 
+/** Returns the replica's mounts, and the volumes on which it last ran, which an update may have taken out of its spec. */
+export const listHeldData = ({ claims = [], data }: Pin) => [
+  ...new Set([
+    ...data,
+    ...claims.flatMap(({ name, target }) => (target === undefined ? [] : name)),
+  ]),
+];
+
 /** Returns whether an entry of `Pin.data` names one volume, which is the same on every node. */
 export const isVolumeName = (text: string) => /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/.test(text);
 

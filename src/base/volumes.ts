@@ -74,3 +74,6 @@ export function parseArchiveHead(start: Uint8Array): ArchiveHead | undefined {
   const head = { digest, bytes: Number(bytes), runtime: runtime as VolumeRuntime };
   return format === '2' ? { ...head, format: 2 } : head;
 }
+
+/** An engine gives an anonymous volume a random name of this form. */
+export const isAnonymous = (name: string) => /^[0-9a-f]{64}$/.test(name);

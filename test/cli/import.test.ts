@@ -140,6 +140,16 @@ t.test('a swarm with pins gets one for each replica in the place of a constraint
   ]);
   t.equal(specOf(steps).Labels?.['shoal.volumes'], 'pinned');
   t.strictSame([constraintsOf(specOf(steps)), steps.at(-1)?.move?.mayLackData], [[], false]);
+  const other = (Name: string, mount: object) => ({
+    ...source.services![0]!,
+    ID: Name,
+    Spec: { ...mounting({ Source: 'data', ...mount }).Spec, Name },
+  });
+  const services = [other('backup', {}), other('reader', { ReadOnly: true }), ...source.services!];
+  const sharing = plan({ ...source, services }, { nodes: NODES_HERE, pins: [] });
+  t.match(sharing.find(({ name }) => name === 'app')?.pins?.[0], {
+    sharedWith: { 0: 'backup', length: 1 },
+  });
   const lacking = plan(source, { nodes: NODES_HERE.slice(1), pins: [] }).at(-1);
   t.strictSame([lacking?.pins, lacking?.move?.mayLackData], [undefined, true]);
 });

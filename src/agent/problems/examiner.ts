@@ -20,6 +20,8 @@ import { gatherFacts } from './swarm-facts.js';
 const SHARED_MS = 1000;
 
 const VOLUMES_MS_MAX = 500;
+/** An older list may lack volumes that were created since. */
+const VOLUMES_AGE_MS_MAX = 30_000;
 
 export interface Question {
   /** The paths and ports of the answer may be incomplete. Its problems are the same. */
@@ -45,7 +47,7 @@ export class Examiner {
   readonly #sample = new NodeSample();
   #sightings: Sightings = new Map();
   #surveying: Promise<void> | undefined;
-  #volumes: Facts['volumes'];
+  #volumes: { readonly found: Facts['volumes']; readonly atMs: number } | undefined;
 
   constructor(sources: ReportSources) {
     const request: Request = (nodeId, path) =>
@@ -102,8 +104,8 @@ export class Examiner {
     this.#surveying ??= this.#sources
       .surveyVolumes()
       .then(
-        (volumes) => {
-          this.#volumes = volumes;
+        (found) => {
+          this.#volumes = { found, atMs: performance.now() };
         },
         () => {},
       )
@@ -111,7 +113,8 @@ export class Examiner {
         this.#surveying = undefined;
       });
     await Promise.race([this.#surveying, delay(VOLUMES_MS_MAX, undefined, { ref: false })]);
-    return this.#volumes;
+    const { found, atMs = 0 } = this.#volumes ?? {};
+    return performance.now() - atMs < VOLUMES_AGE_MS_MAX ? found : undefined;
   }
 
   /** Leaves out the paths to other nodes, and the problems that concern none of the chosen ones. */

@@ -1,6 +1,7 @@
 /** Checks the data of a task before it starts, and records the start in its volumes' marks. No manager is needed. */
 import { readdir, stat } from 'node:fs/promises';
 import {
+  CLAIMS_MAX,
   type DataUse,
   type DataWait,
   describeWait,
@@ -18,6 +19,7 @@ import {
   listData,
   listDataMounts,
   listIdentified,
+  type Mounting,
   toMounting,
   WAITS_FOR_DATA,
 } from '../../base/pins.js';
@@ -35,16 +37,31 @@ const WATCH_MS = 10_000;
 
 /** @param labels The service's present labels, so that a change of them needs no new task. */
 export function describeUse(task: TaskObject, labels: Labels): DataUse | undefined {
-  const { serviceName: service, slot, claims } = task;
-  const mounting = toMounting(task);
+  const { id: taskId, slot, claims } = task;
+  const isJob = task.jobIteration !== undefined;
+  return describeSpecUse(toMounting(task), { taskId, slot, isJob, claims }, labels);
+}
+
+type Replica = Pick<DataUse, 'taskId' | 'slot' | 'isJob'> & {
+  readonly claims: TaskObject['claims'];
+};
+
+export function describeSpecUse(
+  mounting: Mounting,
+  { taskId, slot, isJob, claims }: Replica,
+  labels = mounting.labels,
+): DataUse | undefined {
   if (listData(mounting, slot).length === 0) return undefined;
   const stack = labels[NAMESPACE_LABEL];
   const named = readLabel('shoal.volumes.shared-with', labels) ?? [];
   return {
-    ...{ taskId: task.id, service, slot, claims: claims?.volumes },
+    taskId,
+    slot,
+    isJob,
+    service: mounting.name,
+    claims: claims?.volumes,
     runtime: chooseVolumeRuntime(mounting),
-    isPinned: claims !== undefined || (slot > 0 && readLabel('shoal.volumes', labels) === 'pinned'),
-    isJob: task.jobIteration !== undefined,
+    isPinned: claims !== undefined || readLabel('shoal.volumes', labels) === 'pinned',
     writes: listDataMounts(mounting, slot).flatMap(({ source, readOnly }) =>
       readOnly ? [] : source,
     ),
@@ -109,11 +126,20 @@ export class DataGuard {
       use.claims ??
       use.volumes.map(({ name }) => ({ name, runtime, generation: 0, isOpen: true }) as const);
     const [first] = claims;
-    if (!use.isPinned || first === undefined) return {};
+    // A global service has no pins.
+    if (!use.isPinned || use.slot === 0 || first === undefined) return {};
     const { volumes } = this.#options;
     const versions = [];
+    let anonymous: string[];
     try {
       const stored = await volumes.listStored(runtime);
+      anonymous = stored
+        .flatMap(({ anonymousIn }) =>
+          anonymousIn?.taskId === use.taskId ? anonymousIn.target : [],
+        )
+        .map((target) => target.slice(0, WAIT_CHARS_MAX))
+        .sort()
+        .slice(0, CLAIMS_MAX);
       for (const claim of claims) {
         const volume = stored.find(({ name }) => name === claim.name);
         const result = await this.#marks.lock(volume?.folder ?? '', () =>
@@ -130,7 +156,7 @@ export class DataGuard {
       } as const;
       return phase === 'adopt' ? {} : { wait };
     }
-    return versions.length === 0 ? {} : { versions };
+    return versions.length === 0 ? {} : { versions, ...(anonymous.length > 0 && { anonymous }) };
   }
 
   async #checkVolume(check: DataCheck, claim: TaskClaim, volume: StoredVolume | undefined) {

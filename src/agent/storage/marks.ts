@@ -1,12 +1,12 @@
 /** A volume's mark is a file beside its folder `_data`, so it shares the volume's fate and is not among the user's files. */
-import { access, readdir, rm } from 'node:fs/promises';
+import { access, mkdir, opendir, readdir, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import * as z from 'zod';
 import type { DataCopy, DataMark } from '../../base/data-identity.js';
 import { markSchema } from '../../base/data-schemas.js';
 import { readFileIfAny, syncFolder, writeFileAtomic } from '../../base/io/durable-files.js';
 import { parseJson } from '../../base/json.js';
-import { isEmptyFolder, type StoredVolume } from './stores.js';
+import type { StoredVolume } from './stores.js';
 
 const storedMark = markSchema.extend({
   schema: z.literal(1),
@@ -41,6 +41,12 @@ type Place = Pick<StoredVolume, 'folder' | 'isForeign'>;
 
 const locateMark = (folder: string) => join(dirname(folder), 'shoal-data.json');
 
+/** A new ext4 file system has the folder `lost+found`. */
+async function hasNoData(folder: string): Promise<boolean> {
+  for await (const { name } of await opendir(folder)) if (name !== 'lost+found') return false;
+  return true;
+}
+
 export const readStoredMark = ({ mark }: StoredCopy) =>
   typeof mark === 'object' ? mark : undefined;
 
@@ -65,7 +71,7 @@ export class Marks {
     // A folder that cannot be read may have data.
     if (isForeign || !isVisible || basename(folder) !== '_data')
       return { mark: 'unreadable', isEmpty: false };
-    const isEmpty = await isEmptyFolder(folder).catch(async () => {
+    const isEmpty = await hasNoData(folder).catch(async () => {
       const names = await readdir(dirname(folder));
       return !names.includes('_data');
     });
@@ -74,8 +80,10 @@ export class Marks {
     return { mark: storedMark.safeParse(parseJson(bytes.toString())).data ?? 'damaged', isEmpty };
   }
 
-  write(folder: string, mark: StoredMark): Promise<void> {
-    return writeFileAtomic(locateMark(folder), `${JSON.stringify({ ...mark, schema: 1 })}\n`);
+  async write(folder: string, mark: StoredMark): Promise<void> {
+    // An engine starts no container on a volume whose folder was deleted.
+    await mkdir(folder, { recursive: true });
+    await writeFileAtomic(locateMark(folder), `${JSON.stringify({ ...mark, schema: 1 })}\n`);
   }
 
   async remove(folder: string): Promise<void> {

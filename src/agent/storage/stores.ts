@@ -11,6 +11,7 @@ import type { VolumeRuntime } from '../../base/data-identity.js';
 import { errnoOf } from '../../base/io/durable-files.js';
 import { isVolumeName } from '../../base/pins.js';
 import type { Labels } from '../../base/swarm-model.js';
+import { isAnonymous } from '../../base/volumes.js';
 import { OWNER_LABEL } from '../../runtime/index.js';
 
 export interface StoredVolume {
@@ -18,6 +19,8 @@ export interface StoredVolume {
   readonly folder: string;
   readonly labels: Labels;
   readonly isForeign: boolean;
+  /** The task for whose container the engine has made this volume without a name. */
+  readonly anonymousIn?: { readonly taskId: string; readonly target: string } | undefined;
   /** These running containers have it mounted. */
   readonly containers: readonly {
     readonly name: string;
@@ -90,11 +93,24 @@ const containersJson = z.array(
     State: z.string(),
     Labels: texts,
     Mounts: z
-      .array(z.object({ Name: z.string().optional(), RW: z.boolean().optional() }))
+      .array(
+        z.object({
+          Name: z.string().optional(),
+          Destination: z.string().optional(),
+          RW: z.boolean().optional(),
+        }),
+      )
       .nullish(),
   }),
 );
 const STOPPED_STATES = ['created', 'configured', 'exited', 'stopped', 'dead'];
+const TASK_LABEL = 'com.docker.swarm.task.id';
+
+function findMount([container]: z.infer<typeof containersJson>, volume: string) {
+  const taskId = container?.Labels?.[TASK_LABEL];
+  const target = container?.Mounts?.find(({ Name }) => Name === volume)?.Destination;
+  return taskId && target ? { taskId, target } : undefined;
+}
 
 export function openEngineStore(engine: Upstream): VolumeStore {
   const call = async (request: Parameters<typeof requestJson>[1]) => {
@@ -117,12 +133,13 @@ export function openEngineStore(engine: Upstream): VolumeStore {
         folder: Mountpoint,
         labels: Labels ?? {},
         isForeign: Driver !== 'local' || Object.keys(Options ?? {}).length > 0,
+        anonymousIn: isAnonymous(Name) ? findMount(usersOf(Name), Name) : undefined,
         containers: usersOf(Name)
           .filter(({ State }) => !STOPPED_STATES.includes(State))
           .map(({ Id, Names, Mounts, Labels }) => ({
             name: Names?.[0]?.replace(/^\//, '') ?? Id,
             isWriter: Mounts?.some((mount) => mount.Name === Name && mount.RW !== false) === true,
-            taskId: Labels?.['com.docker.swarm.task.id'],
+            taskId: Labels?.[TASK_LABEL],
             service: Labels?.['com.docker.swarm.service.name'],
           })),
       }));

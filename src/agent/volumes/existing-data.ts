@@ -7,7 +7,7 @@ import {
   isPinned,
   isVolumeName,
   listData,
-  listVolumesAtRisk,
+  listHeldData,
   PINS_LEVEL,
   type PinChange,
 } from '../../base/pins.js';
@@ -15,6 +15,7 @@ import type { ServiceSpec } from '../../base/service-model.js';
 import type { NodeId } from '../../base/swarm-model.js';
 import type { SwarmVolumes } from '../../base/volumes.js';
 import type { Manager } from '../../control/index.js';
+import { listWarnings } from './warnings.js';
 
 /** One transaction of the store holds the pins of this many replicas. */
 const SLOTS_MAX = 1_000;
@@ -32,14 +33,8 @@ export async function prepareService(
 ): Promise<string[]> {
   const { name, task } = spec;
   const stored = manager.pinsOf(name);
-  if (!isPinned(spec, stored)) return warnOfUnpinned(spec, listVolumesAtRisk(spec, stored));
-  const warnings = (task.container.mounts ?? [])
-    .filter(({ type, source }) => type === 'volume' && !source)
-    .map(
-      ({ target }) =>
-        `service ${name}: the volume at ${target} has no name, so each task gets a new one despite the pin: give it a name`,
-    );
-  if (levelOf(manager.cluster()) < PINS_LEVEL) return warnings;
+  const warnings = listWarnings(spec, manager);
+  if (!isPinned(spec, stored) || levelOf(manager.cluster()) < PINS_LEVEL) return warnings;
   const service = manager.services().find((one) => one.spec.name === name);
   const { placed, open } = listSlots(manager, spec, service?.id ?? '');
   if (open.length === 0) return warnings;
@@ -65,7 +60,7 @@ export async function prepareService(
     const isFollowed = pins.some(
       (pin) =>
         pin.service !== name &&
-        pin.data.some((one) => names.includes(one)) &&
+        listHeldData(pin).some((one) => names.includes(one)) &&
         candidates.some(({ id }) => id === pin.nodeId),
     );
     if (names.length === 0 || isFollowed) continue;
@@ -120,11 +115,4 @@ function listSlots(manager: Manager, { name, mode, task }: ServiceSpec, serviceI
   const open: number[] = [];
   for (let slot = 1; used.size + open.length < count; slot++) if (!used.has(slot)) open.push(slot);
   return { placed: new Set<string | undefined>(known.map(({ nodeId }) => nodeId)), open };
-}
-
-function warnOfUnpinned({ name }: ServiceSpec, volumes: readonly string[]): string[] {
-  if (volumes.length === 0) return [];
-  return [
-    `service ${name}: on another node it would start without the data of volume ${volumes.join(', ')}: set the label shoal.volumes=pinned (under deploy.labels in a compose file), or shoal.volumes=free if the data may be lost`,
-  ];
 }

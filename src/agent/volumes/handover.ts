@@ -83,44 +83,44 @@ export class Handover {
     const spec = manager
       .services()
       .find((one) => one.spec.name === service && !one.pendingDelete)?.spec;
+    const from = copiedVersion === undefined ? undefined : pin?.nodeId;
     const mounted = spec === undefined ? [] : listIdentified(spec, slot);
     const known = pin === undefined ? [] : listPinnedVolumes(pin);
+    const wanted = [...mounted, ...known].filter(
+      (one, at, all) =>
+        one.name === (only ?? one.name) && at === all.findIndex((other) => isClaimOf(other, one)),
+    );
     const volumes: ChosenCopy[] = [];
-    for (const { name, runtime } of [...mounted, ...known]) {
-      if (name !== (only ?? name) || volumes.some((one) => isClaimOf(one, { name, runtime })))
-        continue;
-      const from = copiedVersion === undefined ? undefined : pin?.nodeId;
-      // The runtime of a service that was removed before level 9 is that which has the volume.
-      const choices = [];
-      for (const one of runtime ? [runtime] : (['engine', 'host'] as const))
-        choices.push(await this.#chooseCopy({ name, runtime: one }, nodeId, from, !runtime));
-      volumes.push(
-        ...choices
-          .filter((one) => one !== undefined)
-          .sort((a, b) => Number(!!a.isOpen) - Number(!!b.isOpen))
-          .slice(0, 1),
-      );
+    for (const { name, runtime } of wanted) {
+      const volume = { name, runtime: runtime ?? (await this.#findRuntime(name, from ?? nodeId)) };
+      const isNew = !pin?.claims?.some((claim) => isClaimOf(claim, volume) && !claim.isOpen);
+      const chosen = await (from
+        ? this.#chooseMoved(volume, from, nodeId)
+        : this.#choosePresent(volume, nodeId, isNew));
+      if (chosen !== undefined) volumes.push(chosen);
     }
     return { ...change, volumes };
   }
 
-  /** @param from The source of a move. */
-  async #chooseCopy(
-    volume: VolumeId,
-    to: string,
-    from: string | undefined,
-    isGuess: boolean,
-  ): Promise<ChosenCopy | undefined> {
-    const absent: MarkAnswer = { exists: false };
-    if (from === undefined) {
-      // The user has agreed to a volume that is missing or unknown.
-      const { exists, mark } = await this.#ask(to, volume, {}).catch(() => absent);
-      return exists ? describeCopy(volume, mark) : { ...volume, generation: 0, isOpen: true };
-    }
-    const source = await this.#ask(from, volume, {}).catch((error) => {
-      if (isGuess) return absent;
-      throw error;
-    });
+  /** The pin of a service that was removed before level 9 does not name the runtime. */
+  async #findRuntime(name: string, nodeId: string): Promise<VolumeId['runtime']> {
+    const has = (runtime: VolumeId['runtime']) =>
+      this.#ask(nodeId, { name, runtime }, {}).then(
+        ({ exists }) => exists,
+        () => false,
+      );
+    return !(await has('engine')) && (await has('host')) ? 'host' : 'engine';
+  }
+
+  /** The user has agreed to a missing volume. If the node does not answer, a replica that has had data needs its volume to exist. */
+  async #choosePresent(volume: VolumeId, nodeId: string, isNew: boolean): Promise<ChosenCopy> {
+    const unknown: MarkAnswer = { exists: !isNew };
+    const { exists, mark } = await this.#ask(nodeId, volume, {}).catch(() => unknown);
+    return exists ? describeCopy(volume, mark) : { ...volume, generation: 0, isOpen: true };
+  }
+
+  async #chooseMoved(volume: VolumeId, from: string, to: string): Promise<ChosenCopy | undefined> {
+    const source = await this.#ask(from, volume, {});
     if (!source.exists) return undefined;
     const target = await this.#ask(to, volume, { copyOf: source.mark });
     if (!target.exists)

@@ -3,7 +3,12 @@
 import { compareNames } from '../../base/compare-names.js';
 import { readMark, type VolumeRuntime } from '../../base/data-identity.js';
 import { isVolumeName } from '../../base/pins.js';
-import { INCOMING_PREFIX, type NodeVolume, type SwarmVolumes } from '../../base/volumes.js';
+import {
+  INCOMING_PREFIX,
+  isAnonymous,
+  type NodeVolume,
+  type SwarmVolumes,
+} from '../../base/volumes.js';
 import { CliError, usage } from '../error.js';
 import { findNode } from '../node-reference.js';
 
@@ -154,8 +159,6 @@ export interface VolumeRow {
   readonly pinnedBy: readonly string[];
   readonly usedBy: readonly string[];
 }
-
-const isAnonymous = (name: string) => /^[0-9a-f]{64}$/.test(name);
 
 /** Returns a row for each volume, and for each pin whose data is not among them. */
 export function listRows(all: SwarmVolumes, withAnonymous: boolean): VolumeRow[] {

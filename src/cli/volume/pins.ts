@@ -73,7 +73,10 @@ export async function setPins(
       );
   }
   const loss = describeLoss(group, node);
-  if (loss !== undefined) await confirm(loss, options);
+  const doubt = loss ?? describeDoubt(all, group, node);
+  // Scripts that import a backup and pin the replica there need no flag.
+  if (doubt !== undefined && (loss || process.stdin.isTTY)) await confirm(doubt, options);
+  else if (doubt !== undefined) console.error(`warning: ${doubt}`);
   const changes = replicas.map(({ service, slot }) => ({ service, slot, nodeId: node.id }));
   await client.call('POST', '/shoal/v1/pins', changes);
   console.log(`Pinned ${replicas.map(nameReplica).join(', ')} to ${node.hostname}.`);
@@ -97,6 +100,15 @@ function describeLoss(group: readonly ReplicaPin[], node: VolumeNode) {
   return missing.length === 0
     ? undefined
     : `${missing.join(', ')} has no known data on ${node.hostname}, and this command copies none, unlike 'shoal volume move'`;
+}
+
+/** An import has no history that could be compared with that of the replica's own copy. */
+function describeDoubt({ nodes }: SwarmVolumes, [pin]: readonly ReplicaPin[], node: VolumeNode) {
+  const home = nodes.find(({ id }) => id === pin?.nodeId);
+  if (pin === undefined || home === undefined || home === node) return undefined;
+  const other = judgeNode(pin, node);
+  if (other?.reason !== 'foreign' || judgeNode(pin, home) !== undefined) return undefined;
+  return `${home.hostname} has the data on which ${nameReplica(pin)} last ran, and volume ${other.volume} on ${node.hostname} may lack the latest writes`;
 }
 
 function parseReplica(reference: string) {

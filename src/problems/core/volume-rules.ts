@@ -77,7 +77,7 @@ function adviseOnData(task: TaskObject, { reason, volume, other, sharer }: DataW
     case 'unknown':
       return `start the container engine of ${node}, or read its agent's log`;
     case 'swapped':
-      return `mount the former volume again, as with 'shoal service rollback ${task.serviceName}'; ${accept}`;
+      return `mount volume ${other ?? 'NAME'} again; ${pin(node)} starts the replica on volume ${volume} instead`;
     case 'superseded':
       return `run ${pin(other ?? 'NODE')} to go on with the newer copy; ${accept}`;
     default:
@@ -100,7 +100,19 @@ function advise(replica: string, error: string): string {
 }
 
 export const unpinnedVolumes: Rule = (scene) =>
-  scene.services.flatMap(({ name, volumesAtRisk = [] }): Symptom[] => {
+  scene.services.flatMap(({ name, tasks, volumesAtRisk = [] }): Symptom[] => {
+    const anonymous = tasks.find(({ status }) => status.state === 'running')?.status.data
+      ?.anonymous;
+    if (anonymous !== undefined)
+      return [
+        {
+          object: { kind: 'service', name },
+          severity: 'warning',
+          summary: `${name} is pinned, but loses what it writes to ${scene.isPublic ? 'an anonymous volume' : `the anonymous volume at ${anonymous.join(', ')}`} with each task`,
+          remedy:
+            "mount a named volume at that path, which the image's VOLUME names, or a tmpfs if the data may be lost",
+        },
+      ];
     if (volumesAtRisk.length === 0) return [];
     const volumes = scene.isPublic ? 'its volumes' : `volume ${volumesAtRisk.join(', ')}`;
     return [

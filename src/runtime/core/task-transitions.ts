@@ -78,9 +78,10 @@ export class TaskTransitions {
     { data, error }: Extract<Outcome, { readonly kind: 'checked' }>,
     nowMs: number,
   ): void {
-    const { versions = entry.data?.versions, wait } = data;
-    const hasWaited = entry.data?.wait !== undefined;
-    entry.data = (versions ?? wait) && { ...(versions && { versions }), ...(wait && { wait }) };
+    const { wait: waited, ...earlier } = entry.data ?? {};
+    const hasWaited = waited !== undefined;
+    const merged = { ...earlier, ...data };
+    entry.data = Object.keys(merged).length > 0 ? merged : undefined;
     if (error === undefined) {
       entry.dataCheck = entry.dataCheck === 'none' ? 'passed' : 'claimed';
       if (hasWaited || entry.presence !== 'running') entry.error = undefined;

@@ -1,4 +1,4 @@
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
@@ -46,6 +46,11 @@ type Node = Awaited<ReturnType<typeof begin>>;
 const HARMS: Record<string, (node: Node) => unknown> = {
   missing: ({ root }) => rmSync(root, { recursive: true }),
   emptied: ({ root }) => rmSync(join(root, '_data/rows')),
+  'emptied, as a new disk': ({ root }) => {
+    rmSync(join(root, '_data/rows'));
+    mkdirSync(join(root, '_data/lost+found'));
+  },
+  'emptied, with its folder': ({ root }) => rmSync(join(root, '_data'), { recursive: true }),
   foreign: ({ root }) => rmSync(join(root, 'shoal-data.json')),
   damaged: ({ root }) => writeFileSync(join(root, 'shoal-data.json'), '{'),
   older: ({ dir, root }) => cpSync(join(dir, 'image'), root, { recursive: true }),
@@ -58,9 +63,10 @@ for (const [reason, harm] of Object.entries(HARMS))
     const node = await begin(t);
     const { start, claim, volumes, root } = node;
     await harm(node);
-    t.match(await start(claim), { wait: { reason, volume: 'data' } });
+    t.match(await start(claim), { wait: { reason: reason.split(',')[0], volume: 'data' } });
     const { mark } = await volumes.mark(ID, {});
-    mkdirSync(join(root, '_data'), { recursive: true });
+    if (mark === undefined) mkdirSync(join(root, '_data'), { recursive: true });
+    t.ok(existsSync(join(root, '_data')));
     const chosen = { ...(mark ? { ...ID, version: mark } : NEW), generation: 2 };
     t.match(await start(chosen), { versions: [{ generation: 2 }] });
   });
@@ -100,4 +106,33 @@ t.test('who may write beside a pinned replica', async (t) => {
       what,
     );
   }
+});
+
+t.test('a task of a global service waits for that of its removed namesake', async (t) => {
+  const task = { slot: 0, claims: undefined };
+  t.match(findOtherWriter(createUse(task), [createUse(task)]), {
+    reason: 'writer',
+    other: 'task db',
+  });
+  const free = { ...task, isPinned: false };
+  t.equal(findOtherWriter(createUse(free), [createUse(free)]), undefined);
+});
+
+t.test("a start names the task's anonymous volumes", async (t) => {
+  const { volumes, claim } = await begin(t);
+  const use = createUse({ claims: [claim] });
+  const stored = await volumes.listStored('host');
+  const anonymous = (taskId: string, target: string) => ({
+    ...stored[0]!,
+    name: target,
+    anonymousIn: { taskId, target },
+  });
+  volumes.listStored = async () => [
+    ...stored,
+    anonymous(use.taskId, '/a'),
+    anonymous('other', '/b'),
+  ];
+  const guard = new DataGuard({ volumes, node: { id: 'a' }, log: {} } as never);
+  t.teardown(() => guard.close());
+  t.strictSame((await guard.check({ phase: 'start', use, others: [] })).data.anonymous, ['/a']);
 });

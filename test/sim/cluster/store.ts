@@ -10,6 +10,7 @@ import { clusterCreate } from '../../control/support.js';
 /** One store that stands for the replicas of all managers. */
 export class ClusterStore extends StoreView {
   readonly #state: State;
+  readonly #log: [commands: readonly CommandBody[], atMs: number][] = [];
 
   constructor() {
     const state = new State();
@@ -22,6 +23,17 @@ export class ClusterStore extends StoreView {
     return this.#state.version;
   }
 
+  get cluster() {
+    return clusterOf(this.#state);
+  }
+
+  /** Returns a store with the present state. */
+  copy(): ClusterStore {
+    const copy = new ClusterStore();
+    for (const entry of this.#log.slice(1)) copy.apply(...entry);
+    return copy;
+  }
+
   withLabels(labels: Record<string, string>): CommandBody {
     const { version, spec } = clusterOf(this.#state);
     return { kind: 'cluster_update', version, spec: { ...spec, labels }, joinTokens: {} };
@@ -31,6 +43,7 @@ export class ClusterStore extends StoreView {
   apply(commands: readonly CommandBody[], atMs: number): readonly ViewChange[] | string {
     try {
       const applied = apply(this.#state, { kind: 'transaction', commands, atMs });
+      this.#log.push([commands, atMs]);
       return viewChanges(applied.flatMap(({ changes }) => changes));
     } catch (error) {
       if (error instanceof SwarmError) return error.message;

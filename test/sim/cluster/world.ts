@@ -32,6 +32,7 @@ export interface WorldOptions {
   readonly orchestrator: OrchestratorClass;
   readonly conditions: Conditions;
   readonly trace?: ((line: string) => void) | undefined;
+  readonly createNode?: (...parts: ConstructorParameters<typeof SimNode>) => SimNode;
 }
 
 const TRANSACTION_COMMANDS = 16;
@@ -49,7 +50,7 @@ interface Leader {
 /** Managers (one store and at most one leader), nodes, and the messages between them. */
 export class ClusterWorld {
   readonly time = new Scheduler();
-  readonly store = new ClusterStore();
+  store = new ClusterStore();
   readonly nodes = new Map<NodeId, SimNode>();
   readonly prng: Prng;
   readonly checker: Checker;
@@ -59,6 +60,7 @@ export class ClusterWorld {
   leaders = 0;
   #leader: Leader | undefined;
   #term = 0;
+  #era = 0;
   #ids = 0;
   /** Proposals of the current leader that are not committed yet. */
   #inFlight: { groups: CommandGroup[]; atMs: number } | undefined;
@@ -87,7 +89,8 @@ export class ClusterWorld {
   addNode(node: NodeObject): SimNode {
     const { timing, skewMs } = this.#options.conditions;
     const clockSkewMs = this.within([-skewMs, skewMs]);
-    const made = new SimNode(
+    const { createNode = (...parts) => new SimNode(...parts) } = this.#options;
+    const made = createNode(
       node.id,
       this.time,
       this.prng,
@@ -107,14 +110,15 @@ export class ClusterWorld {
    * Commits a user's command, retrying while no leader is elected. `make` is called on the latest
    * state.
    */
-  commit(make: () => readonly CommandBody[]): void {
+  commit(make: () => readonly CommandBody[], done?: (refusal: string | undefined) => void): void {
     this.time.after(this.within(this.#options.conditions.commitMs), () => {
       if (this.#leader === undefined) {
-        this.time.after(200, () => this.commit(make));
+        this.time.after(200, () => this.commit(make, done));
         return;
       }
       const commands = make();
       const refusal = this.#apply(commands, this.time.nowMs + EPOCH_MS + this.#leader.offsetMs);
+      done?.(refusal);
       if (refusal === undefined) return;
       this.refusals++;
       this.trace(`refused: ${refusal}`);
@@ -155,6 +159,14 @@ export class ClusterWorld {
   setWallClock(offsetMs: number): void {
     this.#wallStepMs = offsetMs;
     this.checker.runs.hasClockStepped = true;
+  }
+
+  /** Goes back to a snapshot, as `shoal snapshot restore` does. */
+  restore(snapshot: ClusterStore): void {
+    this.changeLeader();
+    this.store = snapshot.copy();
+    this.#era++;
+    for (const { id } of this.store.nodes()) this.detect(id);
   }
 
   #elect(): void {
@@ -266,7 +278,7 @@ export class ClusterWorld {
     if (node === undefined || !node.isReachable) return;
     const isMember = this.store.node(id) !== undefined;
     const tasks = isMember ? [...this.store.tasksOnNode(id)] : [];
-    const { version } = this.store;
+    const version = this.#era * 1e9 + this.store.version;
     this.#message(node, () => node.onAssignments(version, tasks));
   }
 
@@ -314,15 +326,15 @@ export class ClusterWorld {
       }
       const node = this.nodes.get(id);
       const row = this.store.node(id);
-      if (node === undefined || row === undefined) return;
-      const state = node.isReachable ? 'ready' : 'down';
+      if (row === undefined) return;
+      const state = node?.isReachable ? 'ready' : 'down';
       if (row.state !== state)
         this.commit(() =>
           this.store.node(id) === undefined
             ? []
             : [{ kind: 'node_observe', nodeId: id, observation: { state } }],
         );
-      if (node.isReachable) this.#assign(id);
+      this.#assign(id);
     });
   }
 

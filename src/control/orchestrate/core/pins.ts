@@ -1,5 +1,12 @@
 /** The scheduler of a pinned service follows the pins. The store writes one with each first assignment, and refuses any other node. */
-import { findPin, isVolumeName, listData, type Pin, WAITS_FOR_DATA } from '../../../base/pins.js';
+import {
+  findPin,
+  isVolumeName,
+  listData,
+  listHeldData,
+  type Pin,
+  WAITS_FOR_DATA,
+} from '../../../base/pins.js';
 import type { TaskObject } from '../../../base/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeId, type NodeObject } from '../../../base/swarm-model.js';
 import type { Draft } from './draft.js';
@@ -120,7 +127,7 @@ export class PinScheduler {
     const draft = this.#draft;
     const { view } = draft.scope;
     this.#stored ??= [...view.allPins()].flatMap(({ service, pins }) =>
-      pins.map((pin) => ({ ...pin, service })),
+      pins.map((pin) => ({ ...pin, service, data: listHeldData(pin) })),
     );
     const all = [...this.#stored, ...this.#assumed];
     const isPossible = ({ service, nodeId }: ReplicaPin) => {

@@ -1,0 +1,68 @@
+import t from 'tap';
+import { DataGuard } from '../../src/agent/storage/data-guard.js';
+import type { DataCheck } from '../../src/runtime/index.js';
+import { fuzzRuns } from '../support/fuzz.js';
+import { runDataSeed } from './data/run.js';
+
+t.setTimeout(600_000);
+// The commands of `shoal volume` print their results.
+t.capture(console, 'log');
+t.capture(console, 'error');
+
+const SEEDS = 100;
+
+t.test(
+  'no task starts without the last write or beside another writer, and no replica is stuck',
+  async (t) => {
+    const sums: Record<string, number> = {};
+    for (let seed = 1; seed <= fuzzRuns(SEEDS); seed++) {
+      const { failure, counts } = await runDataSeed(seed);
+      if (failure !== undefined) t.fail(`seed ${seed}: ${failure}`);
+      for (const [event, count] of Object.entries(counts)) sums[event] = (sums[event] ?? 0) + count;
+    }
+    t.ok((sums['starts on data'] ?? 0) > 3 * SEEDS, `${sums['starts on data']} starts on data`);
+    const waits = ['node', 'missing', 'superseded', 'swapped', 'writer'].map(
+      (one) => `wait: ${one}`,
+    );
+    for (const event of [...waits, 'volume move', 'volume pin', 'volume rm'])
+      t.ok(sums[event], `${event}: ${sums[event]} times`);
+  },
+);
+
+/** Each fault leaves one check of the node without its input. */
+const FAULTS: Record<string, [(check: DataCheck) => DataCheck, RegExp]> = {
+  claims: [
+    (check) => ({
+      ...check,
+      use: {
+        ...check.use,
+        claims: check.use.claims?.map(({ name, runtime }) => ({
+          name,
+          runtime,
+          generation: 1e6,
+          isOpen: true,
+        })),
+      },
+    }),
+    /without the last write/,
+  ],
+  'other writers': [
+    (check) => ({ ...check, use: { ...check.use, writes: [] } }),
+    /beside another writer/,
+  ],
+};
+
+for (const [name, [blind, expected]] of Object.entries(FAULTS))
+  t.test(`detects a node that ignores ${name}`, async (t) => {
+    const { check } = DataGuard.prototype;
+    t.teardown(() => {
+      DataGuard.prototype.check = check;
+    });
+    DataGuard.prototype.check = function (input) {
+      return check.call(this, blind(input));
+    };
+    let found: string | undefined;
+    for (let seed = 1; seed <= SEEDS && found === undefined; seed++)
+      found = (await runDataSeed(seed)).failure;
+    t.match(found, expected);
+  });

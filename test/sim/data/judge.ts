@@ -1,0 +1,99 @@
+import type { TaskObject } from '../../../src/base/service-model.js';
+import type { TaskId } from '../../../src/base/swarm-model.js';
+import type { Container, Copy, Host } from './host.js';
+
+/** Knows the last write to each volume and of each replica from the processes that have run, without pins and marks. */
+export class Judge {
+  readonly counts: Record<string, number> = {};
+  failure: string | undefined;
+  /** The last write to a volume of each name, which a replica must find if that volume is new to it. */
+  readonly #ofVolume = new Map<string, number | undefined>();
+  /** The last write that each replica must find, on whichever volume. */
+  readonly #ofReplica = new Map<string, number | undefined>();
+  /** The same for each replica and volume. A user's choice can make two replicas mean different data by one name. */
+  readonly #ofMount = new Map<string, number | undefined>();
+  /** The tasks that have started since the last restore of a snapshot and the last choice, with their replicas. */
+  readonly #current = new Map<TaskId, string>();
+  /** The user has given these tasks up. Their nodes may be cut off, and still run them. */
+  readonly #abandoned = new Set<TaskId>();
+  readonly #trace: (line: string) => void;
+  #rows = 0;
+
+  constructor(trace: (line: string) => void) {
+    this.#trace = trace;
+  }
+
+  count(event: string): void {
+    this.counts[event] = (this.counts[event] ?? 0) + 1;
+  }
+
+  fail(failure: string): void {
+    this.#trace(failure);
+    this.failure ??= failure;
+  }
+
+  onStart(host: Host, container: Container): void {
+    const { task, volume } = container;
+    const copy = host.copies.get(volume);
+    const place = `${nameReplica(task)} (${task.id}) on ${volume} of ${host.name}`;
+    this.#trace(`start of ${place}: ${JSON.stringify(copy)}`);
+    if (host.listWriters(volume).length > 1) this.fail(`${place} starts beside another writer`);
+    if (this.#abandoned.has(task.id)) return;
+    const replica = nameReplica(task);
+    if (!this.hasLastRow(replica, volume, copy) || !this.hasOwnLastRow(replica, copy))
+      this.fail(`${place} starts without the last write`);
+    this.#current.set(task.id, replica);
+    if (copy?.rows.length) this.count('starts on data');
+    this.write(host, container);
+  }
+
+  write(host: Host, { task, volume }: Container): void {
+    const copy = host.copies.get(volume);
+    if (copy === undefined) return;
+    copy.rows = [...copy.rows, ++this.#rows];
+    if (this.#abandoned.has(task.id)) return;
+    if (this.#current.has(task.id)) this.#ofVolume.set(volume, this.#rows);
+    for (const [mount, row] of this.#ofMount)
+      if (row !== undefined && copy.rows.includes(row)) this.#ofMount.set(mount, this.#rows);
+    this.#ofMount.set(`${nameReplica(task)} ${volume}`, this.#rows);
+    if (this.#current.has(task.id)) this.#ofReplica.set(nameReplica(task), this.#rows);
+  }
+
+  hasLastRow(replica: string, volume: string, copy: Copy | undefined): boolean {
+    const mount = `${replica} ${volume}`;
+    return has(
+      copy,
+      this.#ofMount.has(mount) ? this.#ofMount.get(mount) : this.#ofVolume.get(volume),
+    );
+  }
+
+  hasOwnLastRow(replica: string, copy: Copy | undefined): boolean {
+    return has(copy, this.#ofReplica.get(replica));
+  }
+
+  /** A user has chosen the data with which a replica goes on. */
+  onChosen(replica: string, volume: string, copy: Copy | undefined): void {
+    const row = copy?.rows.at(-1);
+    for (const mount of this.#ofMount.keys())
+      if (mount.startsWith(`${replica} `)) this.#ofVolume.delete(mount.slice(replica.length + 1));
+    for (const [id, owner] of this.#current) if (owner === replica) this.#current.delete(id);
+    this.#ofVolume.set(volume, row);
+    this.#ofReplica.set(replica, row);
+    this.#ofMount.set(`${replica} ${volume}`, row);
+  }
+
+  /** A snapshot has the former specs, so the user goes back to the volumes that those mount. */
+  onRestored(): void {
+    this.#ofReplica.clear();
+    this.#current.clear();
+  }
+
+  abandon(id: TaskId): void {
+    this.#abandoned.add(id);
+  }
+}
+
+export const nameReplica = ({ serviceName, slot }: TaskObject) => `${serviceName}.${slot}`;
+
+const has = (copy: Copy | undefined, row: number | undefined) =>
+  row === undefined || copy?.rows.includes(row) === true;

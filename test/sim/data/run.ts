@@ -1,0 +1,319 @@
+import { SUPERSEDE_MS } from '../../../src/agent/volumes/handover.js';
+import { IDENTITY_LEVEL } from '../../../src/base/data-identity.js';
+import type { ServiceSpec, TaskObject } from '../../../src/base/service-model.js';
+import type { NodeId, ServiceId } from '../../../src/base/swarm-model.js';
+import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
+import { nodeOf } from '../../control/orchestrate/objects.js';
+import { conditionsOf } from '../cluster/run.js';
+import type { ClusterStore } from '../cluster/store.js';
+import { ClusterWorld } from '../cluster/world.js';
+import { Host, volumeOf } from './host.js';
+import { Judge, nameReplica } from './judge.js';
+import { DataNode } from './node.js';
+import { User } from './user.js';
+
+const OPERATIONS = 30;
+const REPLICAS_MAX = 2;
+/** The second name is that of the renamed service. */
+const NAMES = ['db', 'pg'];
+const SOURCES = ['a', 'b'];
+/** Promises settle between two slices of virtual time. */
+const SLICE_MS = 50;
+
+/** Runs a pinned database through a user's operations and faults, and then follows the remedies until it runs again. */
+export async function runDataSeed(seed: number, trace?: (line: string) => void) {
+  const run = new DataRun(seed, trace);
+  await run.play();
+  const { failure, counts } = run.judge;
+  return { failure, counts };
+}
+
+class DataRun {
+  readonly judge: Judge;
+  readonly #world: ClusterWorld;
+  readonly #user: User;
+  readonly #hosts = ['h1', 'h2', 'h3'].map((name) => new Host(name));
+  #joining: Host | undefined;
+  #snapshot: ClusterStore | undefined;
+  #ids = 0;
+
+  constructor(seed: number, trace?: (line: string) => void) {
+    this.#world = new ClusterWorld(seed, {
+      orchestrator: Orchestrator,
+      conditions: conditionsOf(seed),
+      trace,
+      createNode: (...parts) => new DataNode(this.#world, this.judge, this.#joining as Host, parts),
+    });
+    // The rules of that checker do not hold across the restore of a snapshot.
+    this.#world.checker.onChanges = () => {};
+    this.judge = new Judge((line) => this.#world.trace(line));
+    this.#user = new User(this.#world, this.judge);
+  }
+
+  async play(): Promise<void> {
+    const world = this.#world;
+    const { prng } = world;
+    // Half of the swarms begin with the pins of release 0.5.
+    const raise = (level: number) => world.commit(() => [{ kind: 'cluster_level', level }]);
+    world.changeLeader(10);
+    raise(prng.chance(0.5) ? 8 : IDENTITY_LEVEL);
+    for (const host of this.#hosts) this.#join(host);
+    await this.#pass(1_000);
+    this.#deploy('db');
+    await this.#until(() => this.#findWaiting().length === 0);
+    raise(IDENTITY_LEVEL);
+    await this.#pass(10_000);
+    this.#repeat(SUPERSEDE_MS, () => void this.#user.supersede());
+    this.#repeat(3_000, () => {
+      for (const host of this.#hosts)
+        for (const one of host.containers.values())
+          if (one.state === 'running') this.judge.write(host, one);
+    });
+    const operations = Object.entries(this.#operations());
+    for (let i = 0; i < OPERATIONS && this.judge.failure === undefined; i++) {
+      const [name, operate] = this.#pick(operations);
+      world.trace(`- ${name}`);
+      this.judge.count(name);
+      await this.#finish(operate());
+      await this.#pass(prng.nextBelow(prng.chance(0.3) ? 500 : 12_000));
+    }
+    if (this.judge.failure === undefined) await this.#heal();
+    for (const node of this.#nodes()) node.uninstall();
+  }
+
+  #operations(): Record<string, () => unknown> {
+    const world = this.#world;
+    const user = this.#user;
+    const anyNode = () => this.#pick(this.#nodes());
+    const anyVolume = () => `${this.#pick(SOURCES)}-${1 + world.prng.nextBelow(REPLICAS_MAX)}`;
+    const anyReplica = () => {
+      const { service = 'db', pins = [] } = this.#pick([...world.store.allPins()]) ?? {};
+      return `${service}.${this.#pick(pins)?.slot ?? 1}`;
+    };
+    const interrupt = (begin: (node: DataNode) => void, end: (node: DataNode) => void) => {
+      const node = anyNode();
+      begin(node);
+      world.detect(node.id);
+      world.time.after(world.within([500, 25_000]), () => {
+        if (world.nodes.has(node.id)) end(node);
+        world.detect(node.id);
+      });
+    };
+    return {
+      rename: () => this.#deploy(this.#pick(NAMES)),
+      prune: () => this.#remove(this.#pick(NAMES)),
+      scale: () => this.#scale(world.prng.nextBelow(REPLICAS_MAX + 1)),
+      update: () =>
+        this.#update(this.#pick(NAMES), (spec) => withSource(spec, this.#pick(SOURCES))),
+      rollback: () => this.#update(this.#pick(NAMES), () => undefined),
+      move: async () => {
+        this.#scale(0);
+        await this.#sleep(world.prng.nextBelow(15_000));
+        // The replica may start while its data is copied.
+        world.time.after(world.prng.nextBelow(6_000), () => this.#scale(REPLICAS_MAX));
+        await user.move(anyReplica(), anyNode().id);
+      },
+      pin: () => user.pin(anyReplica(), anyNode().id),
+      remedy: () => this.#followRemedies(),
+      rm: () => user.remove(anyVolume(), anyNode().id),
+      'engine prune': () => {
+        const { copies, containers } = anyNode().host;
+        for (const [id, { state }] of containers) if (state !== 'running') containers.delete(id);
+        for (const name of copies.keys())
+          if (![...containers.values()].some(({ volume }) => volume === name)) copies.delete(name);
+      },
+      save: () => {
+        // A snapshot from before a replica's first start knows nothing of its data.
+        const tasks = [...world.store.tasks()];
+        const claims = [...world.store.allPins()].flatMap(({ pins }) =>
+          pins.flatMap((pin) => pin.claims ?? []),
+        );
+        if (claims.every(({ version }) => version) && tasks.length > 0)
+          this.#snapshot = world.store.copy();
+      },
+      restore: () => this.#restore(),
+      reinstall: () => {
+        const old = anyNode();
+        old.uninstall();
+        world.nodes.delete(old.id);
+        world.detect(old.id);
+        this.#join(old.host);
+      },
+      'kill task': () => {
+        const node = anyNode();
+        for (const id of node.host.containers.keys()) node.kill(id);
+      },
+      'kill agent': () => anyNode().killAgent(),
+      'power failure': () =>
+        interrupt(
+          (node) => node.crash(),
+          (node) => (node.isUp = true),
+        ),
+      partition: () =>
+        interrupt(
+          (node) => (node.isPartitioned = true),
+          (node) => (node.isPartitioned = false),
+        ),
+      election: () => world.changeLeader(),
+    };
+  }
+
+  #restore(): void {
+    if (this.#snapshot === undefined) return;
+    this.#world.restore(this.#snapshot);
+    this.judge.onRestored();
+    for (const node of this.#nodes())
+      if (this.#world.store.node(node.id) === undefined) {
+        node.uninstall();
+        this.#world.nodes.delete(node.id);
+        this.#join(node.host);
+      }
+  }
+
+  /** No replica is stuck: with one service and all hosts up, the remedies of `status` make each run. */
+  async #heal(): Promise<void> {
+    await this.#pass(30_000);
+    this.#remove('pg');
+    await this.#pass(10_000);
+    this.#deploy('db');
+    this.#scale(REPLICAS_MAX);
+    for (let round = 0; round < 8; round++) {
+      await this.#pass(20_000);
+      if (this.#findWaiting().length === 0) return;
+      await this.#finish(this.#followRemedies());
+    }
+    this.judge.fail(`no way out: ${this.#findWaiting()}`);
+  }
+
+  #findWaiting(): string[] {
+    const { id, spec: { mode } = {} } = this.#find('db') ?? {};
+    const all = id === undefined ? [] : [...this.#world.store.tasksOfService(id)];
+    const tasks = all.filter((one) => one.desiredState === 'running');
+    const running = tasks.filter((task) => task.status.state === 'running' && this.#isUp(task));
+    if (mode?.kind === 'replicated' && running.length === mode.replicas) return [];
+    return ['db', ...tasks.map(({ status }) => status.error ?? status.state)];
+  }
+
+  async #followRemedies(): Promise<void> {
+    for (const task of [...this.#world.store.tasks()]) {
+      const { desiredState, status } = task;
+      const isUp = this.#isUp(task);
+      if (!['ready', 'running'].includes(desiredState) || (isUp && !status.error)) continue;
+      const reason = (isUp && status.data?.wait?.reason) || 'node';
+      this.judge.count(`wait: ${reason}`);
+      const volume = volumeOf(task) ?? '';
+      const nodes = this.#nodes().toSorted(
+        (a, b) => Number(b.id === task.nodeId) - Number(a.id === task.nodeId),
+      );
+      if (reason === 'writer') {
+        for (const node of nodes)
+          for (const { owner, task: orphan } of node.host.listWriters(volume))
+            if (owner !== node.id) node.kill(orphan.id);
+        continue;
+      }
+      const newest = nodes.find(({ host }) =>
+        this.judge.hasLastRow(nameReplica(task), volume, host.copies.get(volume)),
+      );
+      await this.#user.pin(nameReplica(task), (newest ?? nodes[0])?.id ?? '');
+    }
+  }
+
+  #isUp({ nodeId }: TaskObject): boolean {
+    return this.#world.store.node(nodeId as NodeId)?.state === 'ready';
+  }
+
+  #join(host: Host): void {
+    const row = nodeOf(`${host.name}n${this.#ids++}`);
+    this.#joining = host;
+    this.#world.addNode({ ...row, description: { ...row.description, hostname: host.name } });
+  }
+
+  #find(name: string) {
+    return [...this.#world.store.services()].find(
+      (one) => one.spec.name === name && !one.pendingDelete,
+    );
+  }
+
+  #deploy(name: string): void {
+    const id = `${name}${this.#ids++}x`.padEnd(25, '0') as ServiceId;
+    const order = this.#pick(['stop-first', 'start-first'] as const);
+    const spec: ServiceSpec = {
+      name,
+      labels: { 'shoal.volumes': 'pinned' },
+      mode: { kind: 'replicated', replicas: REPLICAS_MAX },
+      task: { container: { image: 'good:1' }, restart: { delayMs: 1_000 } },
+      update: { parallelism: 0, order },
+    };
+    this.#world.commit(() =>
+      this.#find(name) ? [] : [{ kind: 'service_create', id, spec: withSource(spec, 'a') }],
+    );
+  }
+
+  #remove(name: string): void {
+    this.#world.commit(() => {
+      const id = this.#find(name)?.id;
+      return id === undefined ? [] : [{ kind: 'service_remove', id }];
+    });
+  }
+
+  #scale(replicas: number): void {
+    for (const name of NAMES)
+      this.#update(name, (spec) => ({ ...spec, mode: { kind: 'replicated', replicas } }));
+  }
+
+  /** An `edit` that returns nothing rolls back. */
+  #update(name: string, edit: (spec: ServiceSpec) => ServiceSpec | undefined): void {
+    this.#world.commit(() => {
+      const service = this.#find(name);
+      if (service === undefined) return [];
+      const { id, version } = service;
+      const spec = edit(service.spec);
+      return [{ kind: 'service_update', id, version, authFrom: 'spec', ...(spec && { spec }) }];
+    });
+  }
+
+  #nodes(): DataNode[] {
+    return [...this.#world.nodes.values()] as DataNode[];
+  }
+
+  #pick<Item>(items: readonly Item[]): Item {
+    return items[this.#world.prng.nextBelow(Math.max(1, items.length))] as Item;
+  }
+
+  #repeat(everyMs: number, act: () => void): void {
+    this.#world.time.after(everyMs, () => {
+      act();
+      this.#repeat(everyMs, act);
+    });
+  }
+
+  #sleep(ms: number): Promise<void> {
+    return new Promise((done) => this.#world.time.after(ms, done));
+  }
+
+  async #finish(work: unknown): Promise<void> {
+    let isDone = false;
+    const done = Promise.resolve(work).finally(() => {
+      isDone = true;
+    });
+    await Promise.all([done, this.#until(() => isDone)]);
+  }
+
+  #pass(ms: number): Promise<void> {
+    const endMs = this.#world.time.nowMs + ms;
+    return this.#until(() => this.#world.time.nowMs >= endMs);
+  }
+
+  async #until(isDone: () => boolean): Promise<void> {
+    const { time } = this.#world;
+    while (!isDone()) {
+      time.run(time.nowMs + SLICE_MS);
+      await new Promise(setImmediate);
+    }
+  }
+}
+
+function withSource(spec: ServiceSpec, source: string): ServiceSpec {
+  const mounts = [{ type: 'volume', source: `${source}-{{.Task.Slot}}`, target: '/data' }] as const;
+  return { ...spec, task: { ...spec.task, container: { ...spec.task.container, mounts } } };
+}

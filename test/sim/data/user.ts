@@ -1,0 +1,161 @@
+import { Handover } from '../../../src/agent/volumes/handover.js';
+import { listPins } from '../../../src/agent/volumes/survey.js';
+import { ApiError } from '../../../src/api/index.js';
+import { listData, type PinChange } from '../../../src/base/pins.js';
+import type { NodeId } from '../../../src/base/swarm-model.js';
+import type { SwarmVolumes } from '../../../src/base/volumes.js';
+import { CliError } from '../../../src/cli/error.js';
+import { moveVolumes } from '../../../src/cli/volume/move.js';
+import { removeVolumes, setPins } from '../../../src/cli/volume/pins.js';
+import { RemoteVolume } from '../../../src/cli/volume/transfer.js';
+import type { ClusterWorld } from '../cluster/world.js';
+import type { Judge } from './judge.js';
+import type { DataNode } from './node.js';
+
+const refuse = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
+
+// The digest of the simulated files is the files, so an archive needs no stream.
+RemoteVolume.prototype.copyTo = (target, { digest }, options) =>
+  target.import(digest as never, options);
+
+/** Runs the product's `shoal volume` commands and its handover against the simulated swarm. */
+export class User {
+  readonly #world: ClusterWorld;
+  readonly #judge: Judge;
+  readonly #handover = new Handover(async (id, volume, request) =>
+    (await this.#reach(id)).volumes.mark(volume, request),
+  );
+  readonly #client = {
+    call: (_method: string, _path: string, changes: PinChange[]) =>
+      this.#handover.changePins(this.#manager, changes),
+    find: async () => ({}),
+    upload: async (path: string, rows: string) => ({ result: await this.#operate(path, rows) }),
+  } as never;
+  readonly #manager = {
+    cluster: () => this.#world.store.cluster,
+    services: () => [...this.#world.store.services()],
+    node: (id: NodeId) => this.#world.store.node(id),
+    pins: () => [...this.#world.store.allPins()],
+    pinsOf: (name: string) => this.#world.store.pinsOf(name),
+    changePins: (changes: PinChange[]) => this.#changePins(changes),
+  } as never;
+
+  constructor(world: ClusterWorld, judge: Judge) {
+    this.#world = world;
+    this.#judge = judge;
+  }
+
+  supersede(): Promise<void> {
+    return this.#handover.supersede(this.#manager);
+  }
+
+  move(replica: string, to: string) {
+    return this.#run(`move ${replica} ${to}`, (all) =>
+      moveVolumes(this.#client, all, [replica, to], { replace: true }),
+    );
+  }
+
+  pin(replica: string, to: string) {
+    return this.#run(`pin ${replica} ${to}`, (all) =>
+      setPins(this.#client, all, [replica, to], { force: true }),
+    );
+  }
+
+  remove(volume: string, node: string) {
+    return this.#run(`rm ${volume} ${node}`, (all) =>
+      removeVolumes(this.#client, all, [[volume]], { node }),
+    );
+  }
+
+  async #run(line: string, command: (all: SwarmVolumes) => Promise<void>): Promise<void> {
+    this.#world.trace(`$ volume ${line}`);
+    try {
+      await command(await this.#survey());
+      this.#world.trace(`done: ${line}`);
+      this.#judge.count(`volume ${line.split(' ')[0]}`);
+    } catch (error) {
+      if (!(error instanceof CliError || error instanceof ApiError)) throw error;
+      this.#world.trace(`refused: ${line}: ${error.message}`);
+    }
+  }
+
+  async #survey(): Promise<SwarmVolumes> {
+    const pins = listPins(this.#manager);
+    const nodes = [...this.#world.store.nodes()].map(async ({ id, description: { hostname } }) => {
+      const node = await this.#reach(id).catch(() => undefined);
+      const listed = await node?.volumes.list();
+      return { id, hostname, ...(listed ?? { volumes: [], runtimes: [], error: 'no answer' }) };
+    });
+    return { pins, nodes: await Promise.all(nodes) };
+  }
+
+  async #reach(id: string): Promise<DataNode> {
+    const { time, nodes } = this.#world;
+    await new Promise<void>((done) => time.after(this.#world.within([1, 200]), done));
+    const node = nodes.get(id as NodeId) as DataNode | undefined;
+    if (node?.isReachable) return node;
+    throw refuse(`${id} does not answer`);
+  }
+
+  async #operate(path: string, rows: string) {
+    const [, id = '', name = '', verb] = /nodes\/(\w+)\/.*engine\/(.+)\/(\w+)/.exec(path) ?? [];
+    const { volumes, host } = await this.#reach(id);
+    const listed = (await volumes.list()).volumes.find((one) => one.name === name);
+    if (listed?.users.length) throw refuse(`${name} is in use`);
+    if (verb === 'archive') {
+      host.copies.set(name, { rows: JSON.parse(rows) });
+      return {};
+    }
+    const copy = host.copies.get(name);
+    if (copy === undefined) throw refuse(`there is no ${name}`);
+    if (verb === 'summary') return { digest: JSON.stringify(copy.rows), files: 1, bytes: 1 };
+    const before = this.#listServed();
+    await volumes.remove({ name, runtime: 'engine' });
+    const after = this.#listServed();
+    for (const replica of before.filter((one) => !after.includes(one)))
+      this.#judge.fail(
+        `volume rm of ${name} on ${host.name} has deleted the last write of ${replica}`,
+      );
+    return {};
+  }
+
+  /** Returns the pinned replicas whose last write is on some disk. */
+  #listServed(): string[] {
+    const nodes = [...this.#world.nodes.values()] as DataNode[];
+    const copies = nodes.flatMap(({ host }) => [...host.copies.values()]);
+    return listPins(this.#manager)
+      .map(({ service, slot }) => `${service}.${slot}`)
+      .filter((replica) => copies.some((copy) => this.#judge.hasOwnLastRow(replica, copy)));
+  }
+
+  #changePins(changes: readonly PinChange[]): Promise<void> {
+    const commands = changes.map((one) => ({ kind: 'volume_pin' as const, ...one }));
+    return new Promise((resolve, reject) =>
+      this.#world.commit(
+        () => commands,
+        (refusal) => {
+          if (refusal !== undefined) return reject(refuse(refusal));
+          for (const change of changes)
+            if (change.copiedVersion === undefined) this.#choose(change);
+          resolve();
+        },
+      ),
+    );
+  }
+
+  /** `volume pin` is the user's consent to the data that the node has. A move is none. */
+  #choose({ service, slot, nodeId }: PinChange): void {
+    const { store, nodes } = this.#world;
+    const chosen = (nodes.get(nodeId as NodeId) as DataNode | undefined)?.host;
+    const spec = [...store.services()].find(
+      (one) => one.spec.name === service && !one.pendingDelete,
+    )?.spec;
+    const pin = store.pinsOf(service)?.pins.find((one) => one.slot === slot);
+    const [volume = ''] = spec ? listData(spec, slot) : (pin?.data ?? []);
+    this.#judge.onChosen(`${service}.${slot}`, volume, chosen?.copies.get(volume));
+    for (const node of nodes.values() as Iterable<DataNode>)
+      if (node.host !== chosen)
+        for (const task of node.listTasks())
+          if (task.serviceName === service && task.slot === slot) this.#judge.abandon(task.id);
+  }
+}
