@@ -70,9 +70,10 @@ const GAP_MS_MIN = 400;
 const signal = interruption();
 const wireOf = ({ netns }: LabNode) => netns.replace(/node\d+$/, 'wire');
 
+/** A former holder parks the address on another link while it has connections. */
 const findHolders = (lab: Lab, program: Program) =>
   lab.nodes.filter(({ netns }) =>
-    run('ip', '-n', netns, '-o', 'address', 'show', 'to', PROGRAMS[program].address),
+    run('ip', '-n', netns, '-o', 'address', 'show', 'dev', 'eth0', 'to', PROGRAMS[program].address),
   );
 
 const untilSettled = (lab: Lab) =>
