@@ -1,6 +1,6 @@
 import type { TaskObject } from '../../../src/base/service-model.js';
 import type { TaskId } from '../../../src/base/swarm-model.js';
-import type { Container, Copy, Host } from './host.js';
+import { type Container, type Copy, type Host, volumeOf } from './host.js';
 
 /** Knows the last write to each volume and of each replica from the processes that have run, without pins and marks. */
 export class Judge {
@@ -16,6 +16,10 @@ export class Judge {
   readonly #current = new Map<TaskId, string>();
   /** The user has given these tasks up. Their nodes may be cut off, and still run them. */
   readonly #abandoned = new Set<TaskId>();
+  /** The tasks that were assigned before the last restore. */
+  readonly #former = new Set<TaskId>();
+  readonly #chosenSinceSave = new Set<string>();
+  #hasRestored = false;
   readonly #trace: (line: string) => void;
   #rows = 0;
 
@@ -42,7 +46,7 @@ export class Judge {
     const replica = nameReplica(task);
     if (!this.hasLastRow(replica, volume, copy) || !this.hasOwnLastRow(replica, copy))
       this.fail(`${place} starts without the last write`);
-    this.#current.set(task.id, replica);
+    if (!this.#former.has(task.id)) this.#current.set(task.id, replica);
     if (copy?.rows.length) this.count('starts on data');
     this.write(host, container);
   }
@@ -78,14 +82,32 @@ export class Judge {
       if (mount.startsWith(`${replica} `)) this.#ofVolume.delete(mount.slice(replica.length + 1));
     for (const [id, owner] of this.#current) if (owner === replica) this.#current.delete(id);
     this.#ofVolume.set(volume, row);
-    this.#ofReplica.set(replica, row);
+    this.#chosenSinceSave.add(volume);
+    this.#ofReplica.set(replica, this.#hasRestored ? undefined : row);
     this.#ofMount.set(`${replica} ${volume}`, row);
   }
 
-  /** A snapshot has the former specs, so the user goes back to the volumes that those mount. */
-  onRestored(): void {
+  onSaved(): void {
+    this.#chosenSinceSave.clear();
+  }
+
+  /**
+   * A snapshot has the former specs and choices, so the user goes back to the data that those name. A move is no choice.
+   *
+   * @param assigned The tasks that the nodes have, which the snapshot may lack.
+   */
+  onRestored(assigned: readonly TaskObject[]): void {
     this.#ofReplica.clear();
     this.#current.clear();
+    this.#hasRestored = true;
+    for (const task of assigned) this.#former.add(task.id);
+    for (const task of assigned)
+      if (this.#chosenSinceSave.has(volumeOf(task) ?? '')) this.abandon(task.id);
+    for (const volume of this.#chosenSinceSave) {
+      this.#ofVolume.delete(volume);
+      for (const mount of this.#ofMount.keys())
+        if (mount.endsWith(` ${volume}`)) this.#ofMount.delete(mount);
+    }
   }
 
   abandon(id: TaskId): void {

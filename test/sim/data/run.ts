@@ -128,8 +128,9 @@ class DataRun {
         const claims = [...world.store.allPins()].flatMap(({ pins }) =>
           pins.flatMap((pin) => pin.claims ?? []),
         );
-        if (claims.every(({ version }) => version) && tasks.length > 0)
-          this.#snapshot = world.store.copy();
+        if (tasks.length === 0 || claims.some(({ version }) => !version)) return;
+        this.#snapshot = world.store.copy();
+        this.judge.onSaved();
       },
       restore: () => this.#restore(),
       reinstall: () => {
@@ -160,8 +161,8 @@ class DataRun {
 
   #restore(): void {
     if (this.#snapshot === undefined) return;
+    this.judge.onRestored(this.#nodes().flatMap((node) => node.listTasks()));
     this.#world.restore(this.#snapshot);
-    this.judge.onRestored();
     for (const node of this.#nodes())
       if (this.#world.store.node(node.id) === undefined) {
         node.uninstall();

@@ -9,6 +9,7 @@ import { moveVolumes } from '../../../src/cli/volume/move.js';
 import { removeVolumes, setPins } from '../../../src/cli/volume/pins.js';
 import { RemoteVolume } from '../../../src/cli/volume/transfer.js';
 import type { ClusterWorld } from '../cluster/world.js';
+import { volumeOf } from './host.js';
 import type { Judge } from './judge.js';
 import type { DataNode } from './node.js';
 
@@ -154,8 +155,10 @@ export class User {
     const [volume = ''] = spec ? listData(spec, slot) : (pin?.data ?? []);
     this.#judge.onChosen(`${service}.${slot}`, volume, chosen?.copies.get(volume));
     for (const node of nodes.values() as Iterable<DataNode>)
-      if (node.host !== chosen)
-        for (const task of node.listTasks())
-          if (task.serviceName === service && task.slot === slot) this.#judge.abandon(task.id);
+      for (const task of node.listTasks()) {
+        const isOnChosen = node.host === chosen && volumeOf(task) === volume;
+        if (task.serviceName === service && task.slot === slot && !isOnChosen)
+          this.#judge.abandon(task.id);
+      }
   }
 }
