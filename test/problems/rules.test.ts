@@ -70,7 +70,6 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
     [
       'state_differs',
       'duplicate_address',
-      'address_unserved',
       'http_proxy_missing',
       // The labs of host names produce the next two.
       'http_proxy_unconfigured',
@@ -548,6 +547,29 @@ t.test('a replica that waits for its data has a remedy beside that of its node',
     ['was removed', /shoal volume pin web\.1/],
   ] as const)
     t.match(find(withTasks([makeTask('pending', 60, waits(why))])), [{ remedy }], why);
+});
+
+t.test('a replica that waits for one volume shows the copies of all', async (t) => {
+  const task = makeTask('preparing', 60, { error: 'waits for its data on node node4' });
+  const mounts = ['logs', 'data'].map(
+    (source) => ({ type: 'volume', source, target: `/${source}` }) as const,
+  );
+  const waiting: TaskObject = {
+    ...task,
+    spec: { ...task.spec, container: { ...task.spec.container, mounts } },
+    status: { ...task.status, data: { wait: { reason: 'missing', volume: 'logs' } } },
+  };
+  const copy = { runtime: 'engine', labels: {}, isForeign: false, users: [] } as const;
+  for (const [name, evidence] of [
+    ['logs', ['no node has a volume data', 'logs on node2 has data']],
+    ['data', ['no node has a volume logs', 'data on node2 has data']],
+    ['other', ['no node has a volume logs', 'no node has a volume data']],
+  ] as const) {
+    const volumes = [{ ...copy, name, isEmpty: false }];
+    const nodes = [{ id: 'n2', hostname: 'node2', runtimes: [], volumes }];
+    const [problem] = find({ ...withTasks([waiting]), volumes: { nodes, pins: [] } });
+    t.strictSame(problem?.evidence.slice(1), evidence, name);
+  }
 });
 
 t.test('a large swarm gives a short list', async (t) => {

@@ -53,9 +53,11 @@ function describeCopies({ volumes, isPublic, atMs }: Scene, task: TaskObject, wa
   if (volumes === undefined || isPublic || wait?.reason === 'writer') return [];
   const mounted = listData(toMounting(task), task.slot).filter(isVolumeName);
   const replaced = wait?.reason === 'swapped' ? (wait.other ?? []) : [];
-  const copies = listCopies(volumes, (wait ? [wait.volume] : mounted).concat(replaced));
-  if (copies.length === 0) return wait ? [`no node has a volume ${wait.volume}`] : [];
-  return copies.slice(0, COPIES_SHOWN_MAX).map(({ volume, node, state, usedAtMs }) => {
+  // A wait names only the first volume that is wrong, and `volume pin` chooses all of them.
+  const names = [...new Set([wait?.volume ?? [], mounted, replaced].flat())];
+  const copies = listCopies(volumes, names);
+  const lost = wait ? names.filter((name) => copies.every(({ volume }) => volume !== name)) : [];
+  const lines = copies.map(({ volume, node, state, usedAtMs }) => {
     const what = {
       empty: 'is empty',
       superseded: 'is an old copy',
@@ -66,6 +68,8 @@ function describeCopies({ volumes, isPublic, atMs }: Scene, task: TaskObject, wa
       usedAtMs === undefined ? '' : `, last used ${formatSpan(Math.max(0, atMs - usedAtMs))} ago`;
     return `${volume} on ${node} ${what[state]}${age}`;
   });
+  const losses = lost.map((name) => `no node has a volume ${name}`);
+  return [...losses, ...lines].slice(0, COPIES_SHOWN_MAX);
 }
 
 function adviseOnData(task: TaskObject, { reason, volume, other, sharer }: DataWait, node: string) {

@@ -29,16 +29,13 @@ async function follow(site: Site, { summary, evidence, remedy }: Problem, backup
   if (kind === 'task') return site.attempt(`service rm ${writer?.replace(/\.1$/, '')}`);
   if (remedy.startsWith('mount the former volume')) return site.deploy();
   if (!/^(run 'shoal volume pin|if a node has the data)/.test(remedy)) return;
-  // The database can do without its logs.
-  if (summary.includes('volume shop_logs')) return site.attempt(`${pin} ${node} --force`);
   const copies = evidence.filter((line) => line.startsWith(`${VOLUME} on `));
   if (copies.some((line) => line.includes('is unknown'))) return;
-  if (backup !== undefined)
+  const current = copies.find((line) => line.includes('has data'));
+  if (backup !== undefined && current?.split(' ')[2] !== node)
     return site.attempt(`volume import --replace --node ${node} ${VOLUME} ${backup}`);
-  // The list begins with the copy that was used last.
-  const newest =
-    copies.find((line) => line.includes('has data')) ??
-    copies.find((line) => line.includes('is an old copy'));
+  // The list begins with the copy that was used last. The database can do without its logs.
+  const newest = current ?? copies.find((line) => line.includes('is an old copy'));
   if (newest === undefined) return;
   const command = `${pin} ${newest.split(' ')[2]}`;
   return (await site.attempt(command)) || site.attempt(`${command} --force`);
