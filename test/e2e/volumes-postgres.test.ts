@@ -1,6 +1,8 @@
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { builtProgram } from '../../src/base/io/package-root.js';
+import type { CaseResult } from '../chaos/test-lab.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
 import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
 import { run, start, until } from './support/process.js';
@@ -128,4 +130,13 @@ t.test('PostgreSQL keeps its rows', { skip, timeout: 900_000 }, async (t) => {
   t.match(imported, `'shoal volume pin shop_db.1 ${home}'`);
   await shoal(`volume pin shop_db.1 ${home}`);
   t.equal(await read(), rows);
+});
+
+t.test('random operations and kills lose no row', { skip, timeout: 900_000 }, async (t) => {
+  const flags = ['--only', 'rename,move,reinstall', '--operations', '3', '--json'];
+  const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), 'volumes', ...flags];
+  const { code, stdout, stderr } = await run(argv, { timeoutMs: 800_000 });
+  const results = JSON.parse(stdout || '[]') as CaseResult[];
+  for (const { name, isGood, text } of results) t.ok(isGood, `${name}: ${text}`);
+  t.strictSame([code, results.length], [0, 4], stderr);
 });
