@@ -1,4 +1,5 @@
 import { flows } from './flows.js';
+import { heap } from './heap.js';
 import { hiccups } from './hiccups.js';
 import { hostile } from './hostile.js';
 import { ingress } from './ingress.js';
@@ -11,6 +12,7 @@ import { volumes } from './volumes.js';
 const [part, ...args] = process.argv.slice(2);
 if (part === 'ingress') await ingress(args);
 else if (part === 'flows') await flows(args);
+else if (part === 'heap') await heap(args);
 else if (part === 'hiccups') await hiccups(args);
 else if (part === 'hostile') await hostile(args);
 else if (part === 'mixed') await mixed(args);

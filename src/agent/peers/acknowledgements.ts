@@ -1,6 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
 import { groupBy } from '../../base/collections.js';
+import { withTimeLimit } from '../../base/io/abort-with.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import {
   type AcknowledgementInput,
@@ -331,8 +332,9 @@ export class NodeAcknowledgements {
   }
 
   async #request(request: number, member: string, facts: readonly string[]): Promise<void> {
-    const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(REQUEST_MS_MAX)]);
-    const found = await this.#deps.request(member, facts, signal).catch(({ message }: Error) => {
+    const found = await withTimeLimit(REQUEST_MS_MAX, [this.#closing.signal], (signal) =>
+      this.#deps.request(member, facts, signal),
+    ).catch(({ message }: Error) => {
       this.#deps.log.debug({ node: member, error: message }, 'acknowledgement request failed');
       return [];
     });

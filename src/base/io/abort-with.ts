@@ -15,3 +15,27 @@ export function abortWith(own: AbortController, ...signals: readonly AbortSignal
   }
   return own.signal;
 }
+
+/** Gives `work` a signal that aborts with one of `signals`, or after `limitMs`. Nothing is retained once it has ended. */
+export async function withTimeLimit<Result>(
+  limitMs: number,
+  signals: readonly AbortSignal[],
+  work: (signal: AbortSignal) => Promise<Result>,
+): Promise<Result> {
+  const own = new AbortController();
+  const abort = () => own.abort(signals.find(({ aborted }) => aborted)?.reason);
+  const expire = () =>
+    own.abort(new DOMException('The operation was aborted due to timeout', 'TimeoutError'));
+  const timer = setTimeout(expire, limitMs).unref();
+  for (const signal of signals) {
+    if (signal.aborted) abort();
+    setMaxListeners(0, signal);
+    signal.addEventListener('abort', abort);
+  }
+  try {
+    return await work(own.signal);
+  } finally {
+    clearTimeout(timer);
+    for (const signal of signals) signal.removeEventListener('abort', abort);
+  }
+}

@@ -2,6 +2,7 @@ import { createHash, randomInt } from 'node:crypto';
 import type { Message, PublishResult, TopicValidatorResult } from '@libp2p/gossipsub';
 import type { Connection, PeerId, Stream } from '@libp2p/interface';
 import { utf8Bytes } from '../../base/bytes.js';
+import { withTimeLimit } from '../../base/io/abort-with.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../base/swarm-error.js';
@@ -448,12 +449,12 @@ export class RecordPlane {
     try {
       const [connection] = this.#connections.to(member);
       if (connection === undefined) throw new Error('not connected');
-      const signal = AbortSignal.any([
-        this.#closing.signal,
-        AbortSignal.timeout(STREAM_OPEN_MS_MAX),
-      ]);
-      const options = { signal, maxOutboundStreams: EXCHANGE_STREAMS_MAX };
-      stream.attach(await connection.newStream(EXCHANGE_PROTOCOL, options));
+      const open = (signal: AbortSignal) =>
+        connection.newStream(EXCHANGE_PROTOCOL, {
+          signal,
+          maxOutboundStreams: EXCHANGE_STREAMS_MAX,
+        });
+      stream.attach(await withTimeLimit(STREAM_OPEN_MS_MAX, [this.#closing.signal], open));
     } catch (error) {
       this.#log.debug({ error, member }, 'anti-entropy exchange failed');
       this.#driver.input({ kind: 'exchange_closed', exchange });

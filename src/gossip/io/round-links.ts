@@ -1,5 +1,6 @@
 import type { Stream } from '@libp2p/interface';
 import { encodeFrame, FrameDecoder } from '../../base/frames.js';
+import { withTimeLimit } from '../../base/io/abort-with.js';
 import {
   decodeRound,
   encodeRound,
@@ -61,11 +62,11 @@ export class RoundLinks {
 
   #open(member: string): Link {
     const link: Link = { stream: undefined, early: [], earlyBytes: 0 };
-    const signal = AbortSignal.any([this.#closing, AbortSignal.timeout(HANDSHAKE_MS_MAX)]);
     this.#links.set(member, link);
-    this.#connections
-      .connect(member, signal)
-      .then((connection) => connection.newStream(ROUND_PROTOCOL, { signal }))
+    withTimeLimit(HANDSHAKE_MS_MAX, [this.#closing], async (signal) => {
+      const connection = await this.#connections.connect(member, signal);
+      return connection.newStream(ROUND_PROTOCOL, { signal });
+    })
       .then((stream) => {
         if (this.#links.get(member) !== link) return stream.abort(new Error('link failed'));
         link.stream = stream;

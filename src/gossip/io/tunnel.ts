@@ -1,5 +1,6 @@
 import { Duplex } from 'node:stream';
 import type { Connection, Stream } from '@libp2p/interface';
+import { withTimeLimit } from '../../base/io/abort-with.js';
 import { SwarmError } from '../../base/swarm-error.js';
 
 export interface TunnelKind {
@@ -87,12 +88,13 @@ export class Tunnels {
       throw new SwarmError({ code: 'SWARM_EXHAUSTED', what }, `too many ${what}: close some first`);
     }
     try {
-      const limit = AbortSignal.timeout(TUNNEL_OPEN_MS_MAX);
-      const ending = AbortSignal.any([signal, limit, this.#closing.signal]);
-      const connection = await this.#connections.connect(member, ending);
-      const stream = await connection.newStream(this.kind.protocol, {
-        signal: ending,
-        maxOutboundStreams: this.kind.perMemberMax,
+      const signals = [signal, this.#closing.signal];
+      const stream = await withTimeLimit(TUNNEL_OPEN_MS_MAX, signals, async (ending) => {
+        const connection = await this.#connections.connect(member, ending);
+        return connection.newStream(this.kind.protocol, {
+          signal: ending,
+          maxOutboundStreams: this.kind.perMemberMax,
+        });
       });
       return this.#wrap(stream, release);
     } catch (error) {

@@ -1,3 +1,4 @@
+import { withTimeLimit } from '../../../base/io/abort-with.js';
 import { newId } from '../../../base/io/ids.js';
 import { SwarmError } from '../../../base/swarm-error.js';
 import type { NodeId } from '../../../base/swarm-model.js';
@@ -228,10 +229,11 @@ export class LeaderClient {
   }
 
   async #waitApplied(index: number): Promise<void> {
-    const cancel = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(APPLY_MS_MAX)]);
-    const applied = this.#config.waitApplied(index, cancel).then(() => true);
-    const late = aborted(cancel).then(() => false);
-    if (await Promise.race([applied, late])) return;
+    const isApplied = await withTimeLimit(APPLY_MS_MAX, [this.#closing.signal], (cancel) => {
+      const applied = this.#config.waitApplied(index, cancel).then(() => true);
+      return Promise.race([applied, aborted(cancel).then(() => false)]);
+    });
+    if (isApplied) return;
     throw new SwarmError(
       { code: 'SWARM_OUTCOME_UNKNOWN' },
       'the change was made, but this manager has not received it yet: check again later',

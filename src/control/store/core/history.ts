@@ -5,6 +5,8 @@ import type { TableName } from './rows.js';
 import type { Change } from './state.js';
 
 const HISTORY_MAX = 10_000;
+/** Trimming copies the array, so it waits for this many entries beyond the limit. */
+const HISTORY_SLACK = 500;
 
 export type HistoryObjectKind =
   | 'cluster'
@@ -64,8 +66,8 @@ export class History {
         continue;
       this.#entries.push(entry);
     }
-    // Amortized: trimming copies the array.
-    if (this.#entries.length >= 2 * HISTORY_MAX) this.#entries = this.#entries.slice(-HISTORY_MAX);
+    if (this.#entries.length >= HISTORY_MAX + HISTORY_SLACK)
+      this.#entries = this.#entries.slice(-HISTORY_MAX);
   }
 
   /** Oldest first. */

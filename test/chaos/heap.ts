@@ -1,0 +1,93 @@
+import { spawn } from 'node:child_process';
+import { createInterface } from 'node:readline';
+import { setTimeout as delay } from 'node:timers/promises';
+import { countOf, progress, readOptions } from '../../bench/support/command-line.js';
+import { requireRoot, requireTools } from '../../bench/support/tools.js';
+import { programPath, Results, type TestLab, withLab } from './test-lab.js';
+
+const SAMPLES = 40;
+/** The history of the store, which has an entry for each failed task, is full by then. */
+const FILLING_STARTS = 11_000;
+/** Raft's log in memory makes the heap swing by about as much. */
+const GROWTH_BYTES_MAX = 1_000_000;
+const SILENCE_MS_MAX = 120_000;
+/** A task without a network starts several times as fast. */
+const SERVICES = {
+  plain: ['--replicas', '8'],
+  wired: ['--replicas', '2', '--network', 'net', '--publish', '8000:80'],
+} as const;
+
+const HELP = `npm run chaos -- heap: the agent's heap must reach a plateau while tasks keep failing
+
+One manager runs two services whose tasks print a line and fail, one of them on an encrypted network and with a published
+port. Both logs are followed, and their lines count the starts. The live heap is read ${SAMPLES} times. The samples after
+${FILLING_STARTS} starts, when the history is full, are halved: the mean of the later ones may be ${GROWTH_BYTES_MAX / 1e6} MB above that of the earlier.
+
+  --starts N  task starts (default 20000, in about half an hour); too few give samples, but no verdict
+
+Exit code 1: the heap grows; 2: wrong arguments or a missing tool.
+`;
+
+interface Sample {
+  readonly starts: number;
+  readonly bytes: number;
+}
+
+async function readHeapBytes(test: TestLab): Promise<number> {
+  const options = JSON.stringify({ pid: test.lab.node('node1').agent?.pid });
+  const node = [process.execPath, '--no-warnings', '--experimental-websocket'];
+  return Number(await test.on('node1', ...node, programPath('live-heap'), options));
+}
+
+async function measure(test: TestLab, total: number): Promise<Sample[]> {
+  await test.docker('swarm', 'update', '--snapshot-interval', '1000', '--task-history-limit', '3');
+  await test.docker('network', 'create', '--driver', 'overlay', '--opt', 'encrypted', 'net');
+  let starts = 0;
+  let startedAtMs = performance.now();
+  for (const [name, flags] of Object.entries(SERVICES)) {
+    const create = ['service', 'create', '--detach', '--no-resolve-image', '--name', name];
+    const task = ['--restart-delay', '1ms', 'host', 'sh', '-c', 'echo started; exit 1'];
+    await test.docker(...create, ...flags, ...task);
+    const follower = spawn('docker', ['service', 'logs', '--follow', '--raw', name], {
+      env: { ...process.env, ...test.lab.envOf('node1') },
+      stdio: ['ignore', 'pipe', 'ignore'],
+    });
+    test.ending.addEventListener('abort', () => follower.kill());
+    createInterface(follower.stdout).on('line', () => {
+      starts += 1;
+      startedAtMs = performance.now();
+    });
+  }
+  const samples: Sample[] = [];
+  for (let i = 1; i <= SAMPLES; i++) {
+    while (starts < (total * i) / SAMPLES) {
+      if (performance.now() - startedAtMs > SILENCE_MS_MAX) throw new Error('the logs are silent');
+      await delay(200);
+    }
+    const sample = { starts, bytes: await readHeapBytes(test) };
+    progress(`${sample.starts} starts: ${formatMb(sample.bytes)}`);
+    samples.push(sample);
+  }
+  return samples;
+}
+
+const formatMb = (bytes: number) => `${(bytes / 1e6).toFixed(1)} MB`;
+const meanBytes = (samples: readonly Sample[]) =>
+  samples.reduce((sum, { bytes }) => sum + bytes, 0) / samples.length;
+
+export async function heap(args: string[]): Promise<void> {
+  const values = readOptions(HELP, { starts: { type: 'string', default: '20000' } }, args);
+  const total = countOf('starts', values.starts);
+  requireRoot();
+  requireTools(['ip', 'nsenter', 'docker']);
+  const results = new Results(false);
+  await withLab({ nodes: 1, keep: false }, async (test) => {
+    const full = (await measure(test, total)).filter(({ starts }) => starts >= FILLING_STARTS);
+    if (full.length < 2) return;
+    const half = Math.floor(full.length / 2);
+    const [earlier, later] = [meanBytes(full.slice(0, half)), meanBytes(full.slice(half))];
+    const text = `${formatMb(earlier)}, then ${formatMb(later)}`;
+    results.add({ name: 'plateau', isGood: later - earlier <= GROWTH_BYTES_MAX, text });
+  });
+  results.finish();
+}
