@@ -1,9 +1,9 @@
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import * as z from 'zod';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
-import { TASK_STATES, type TaskStatus } from '../../base/service-model.js';
+import { isTerminal, TASK_STATES, type TaskStatus } from '../../base/service-model.js';
 import type { TaskId } from '../../base/swarm-model.js';
 
 /** Combines status changes in quick succession into one write. */
@@ -35,11 +35,15 @@ const schema = z.object({ schema: z.literal(1), tasks: z.record(z.string(), stat
 /**
  * Saves the task statuses of this node for the next agent: the managers may not have received the last ones, and a
  * runtime does not know why a task ended. No task depends on the file, so a corrupt one is ignored.
+ *
+ * A write waits for the disk only while the file has an end that the managers have not stored. A power loss makes the
+ * other statuses obsolete.
  */
 export class TaskJournal {
   readonly #path: string;
   readonly #log: Logger;
   readonly #statuses: ReadonlyMap<TaskId, TaskStatus>;
+  readonly #acknowledged = new WeakSet<TaskStatus>();
   #timer: NodeJS.Timeout | undefined;
 
   /** @param statuses Live map, written as it is at the time of each write. */
@@ -60,6 +64,11 @@ export class TaskJournal {
     if (parsed.success) return new Map(Object.entries(parsed.data.tasks) as [TaskId, TaskStatus][]);
     this.#log.warn({ path: this.#path }, 'saved task statuses are corrupt: ignored');
     return new Map();
+  }
+
+  /** Notes that the managers have stored this status. */
+  acknowledge(status: TaskStatus): void {
+    this.#acknowledged.add(status);
   }
 
   /** Schedules a write. */
@@ -84,8 +93,16 @@ export class TaskJournal {
         },
       ]),
     );
+    const text = `${JSON.stringify({ schema: 1, tasks })}\n`;
+    const hasOnlyCopy = [...this.#statuses.values()].some(
+      (one) => isTerminal(one.state) && !this.#acknowledged.has(one),
+    );
     try {
-      writeFileAtomically(this.#path, `${JSON.stringify({ schema: 1, tasks })}\n`);
+      if (hasOnlyCopy) writeFileAtomically(this.#path, text);
+      else {
+        writeFileSync(`${this.#path}.partial`, text, { mode: 0o600 });
+        renameSync(`${this.#path}.partial`, this.#path);
+      }
     } catch (error) {
       this.#log.warn({ error: (error as Error).message }, 'task statuses not saved');
     }

@@ -149,9 +149,13 @@ export class TaskWorker {
 
   /** Called with reports that the managers have committed. */
   acknowledged(reports: readonly TaskReport[]): void {
-    const ids = reports.flatMap(({ taskId, status }) =>
-      this.#statuses.get(taskId)?.state === status.state ? [taskId] : [],
-    );
+    const ids: TaskId[] = [];
+    for (const { taskId, status } of reports) {
+      const own = this.#statuses.get(taskId);
+      if (own?.state !== status.state) continue;
+      this.#journal.acknowledge(own);
+      ids.push(taskId);
+    }
     if (ids.length > 0) this.#driver.input({ kind: 'acknowledged', ids });
   }
 

@@ -12,10 +12,14 @@ import { assignedCertificateSchema } from '../../wire/certificate-model.js';
 import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
 import { type AssignedTask, assignedSecretSchema } from '../../wire/task-model.js';
 import { type AssignmentTables, applyChange, fullChange } from '../core/assignments.js';
+import { differsOnlyInRestarts } from '../core/restart-changes.js';
 import { parseAssignmentsChange, type TableChange } from '../wire/messages.js';
 import { SecretCipher } from './secret-cipher.js';
 
 export const ASSIGNMENTS_NAME = 'assignments.json';
+
+/** The changes of one attempt of a crash loop arrive within this time, and share a write. */
+const RESTART_WRITE_DELAY_MS = 2_000;
 
 export interface SavedAssignments {
   readonly tables: AssignmentTables;
@@ -56,6 +60,8 @@ export class AssignmentsFile {
   #next: SavedAssignments | undefined;
   #writing: Promise<void> | undefined;
   #failed: SavedAssignments | undefined;
+  #latest: SavedAssignments | undefined;
+  #timer: NodeJS.Timeout | undefined;
 
   /** @param seed The node's private key. */
   constructor(dataDir: string, seed: Uint8Array, log: Logger) {
@@ -91,18 +97,33 @@ export class AssignmentsFile {
 
   /** During a write only the latest of further calls is kept. */
   write(saved: SavedAssignments): void {
+    const before = this.#latest;
+    this.#latest = saved;
     this.#next = saved;
-    this.#writing ??= this.#run();
+    if (
+      before !== undefined &&
+      before.manager === saved.manager &&
+      differsOnlyInRestarts(before.tables, saved.tables)
+    )
+      this.#timer ??= setTimeout(() => this.#begin(), RESTART_WRITE_DELAY_MS);
+    else this.#begin();
+  }
+
+  #begin(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    if (this.#next !== undefined) this.#writing ??= this.#run();
   }
 
   async flushed(): Promise<void> {
+    this.#begin();
     await this.#writing;
   }
 
   /** Waits for the writes so far, and repeats the last one if it had failed. @returns Whether it has succeeded. */
   async sync(): Promise<boolean> {
-    if (this.#failed !== undefined && this.#writing === undefined) this.write(this.#failed);
-    await this.#writing;
+    if (this.#writing === undefined) this.#next ??= this.#failed;
+    await this.flushed();
     return this.#failed === undefined;
   }
 

@@ -182,7 +182,11 @@ class HostRuntime implements Runtime {
       }
       for (const limit of missing)
         this.#log.warn({ task: task.id, limit }, 'limit not applied: no control group');
-      for (const name of ['root', 'private', 'hold']) mkdirSync(folder.file(name));
+      // A folder costs two blocks on ext4, so only the mount points in use are made.
+      for (const name of ['root', 'private'])
+        if (plan.records.some((record) => record.includes(`${facts.folder}/${name}`)))
+          mkdirSync(folder.file(name));
+      if (this.#shim.kind === 'portable') mkdirSync(folder.file('hold'));
       writePublic(folder.file('hosts'), hostsTextOf(task, plan.hostname));
       writePublic(folder.file('resolv.conf'), resolvConfOf(task, readText('/etc/resolv.conf')));
       writePublic(folder.file('hostname'), `${plan.hostname}\n`);

@@ -330,7 +330,7 @@ class Supervisor {
     this.#oomKills = kills;
     this.#child = undefined;
     this.#first = undefined;
-    this.#writeFile('exited', `${line}\n${failed?.[2] ?? ''}\n`, true);
+    this.#writeFile('exited', `${line}\n${failed?.[2] ?? ''}\n`, exitCode === 0);
     this.#wake();
     if (this.#isEnding || isTerminating) this.#end();
   }

@@ -261,7 +261,8 @@ static void finish_run(int code, const char* error) {
   write_record("exited", text);
   // Before the disk is waited for: other nodes send the task connections until they know.
   wake_agent();
-  sync_record("exited");
+  // A run without this record counts as killed, so only a success must outlive a power loss.
+  if (code == 0) sync_record("exited");
 }
 
 /// @param streams Receives the command's ends.

@@ -1,0 +1,68 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import type { AssignmentTables } from '../../../src/control/dispatch/core/assignments.js';
+import { differsOnlyInRestarts } from '../../../src/control/dispatch/core/restart-changes.js';
+import {
+  ASSIGNMENTS_NAME,
+  AssignmentsFile,
+} from '../../../src/control/dispatch/io/assignments-file.js';
+import type { AssignedTask } from '../../../src/control/wire/task-model.js';
+import { taskObject } from '../../support/tasks.js';
+import { nodeId, silent } from '../support.js';
+import { Cluster, until } from './cluster-support.js';
+
+const task = (id: string, more: Partial<AssignedTask> = {}): AssignedTask => ({
+  ...taskObject({ id }),
+  ...more,
+});
+const attempt = (id: string, more: Partial<AssignedTask> = {}) =>
+  task(id, { createdAtMs: 1, startsAtMs: 60_000, desiredState: 'ready', ...more });
+
+t.test('only the progress of a crash loop is saved late', async (t) => {
+  await Cluster.run(1, async (cluster) => {
+    cluster.join(nodeId('a'));
+    const session = await cluster.agent(nodeId('a'));
+    await until('assigned', () => session.isConfirmed);
+    const empty = session.tables as AssignmentTables;
+    const tablesOf = (version: number, ...tasks: AssignedTask[]): AssignmentTables => ({
+      ...empty,
+      version,
+      tasks: new Map(tasks.map((one) => [one.id, one])),
+    });
+    const [web, old] = [task('web'), task('old', { desiredState: 'shutdown' })];
+    const before = tablesOf(1, web, old);
+    const claims = {} as NonNullable<AssignedTask['claims']>;
+    const attachments = new Map([['own', {}]]) as unknown as AssignmentTables['attachments'];
+    const networks = [{ attachmentId: 'own' }] as unknown as AssignedTask['networks'];
+    const wired = tablesOf(2, web, attempt('next', { networks }));
+    for (const [what, after, isLate] of [
+      ['an attempt, and a shorter history', tablesOf(2, web, attempt('next')), true],
+      ['an attempt with its address', { ...wired, attachments }, true],
+      ['the address of another endpoint', { ...before, attachments }, false],
+      ['a first restart', tablesOf(2, web, attempt('next', { startsAtMs: 5_000 })), false],
+      ['an attempt on pinned data', tablesOf(2, web, attempt('next', { claims })), false],
+      ['a new task', tablesOf(2, web, old, task('new')), false],
+      ['a stopped task', tablesOf(2, task('web', { desiredState: 'shutdown' }), old), false],
+      ['a revoked task', tablesOf(2, old), false],
+      ['another table', { ...before, secrets: new Map() }, false],
+      ['another era', { ...before, era: before.era + 1 }, false],
+    ] as const)
+      t.equal(differsOnlyInRestarts(before, after), isLate, what);
+
+    const file = new AssignmentsFile(t.testdir(), Buffer.alloc(32), silent);
+    const path = join(t.testdirName, ASSIGNMENTS_NAME);
+    const savedVersion = () => JSON.parse(readFileSync(path, 'utf8')).version;
+    file.write({ tables: tablesOf(1), manager: undefined });
+    await file.flushed();
+    file.write({ tables: tablesOf(2, attempt('next')), manager: undefined });
+    t.equal(await file.sync(), true);
+    t.equal(savedVersion(), 2, 'a caller that needs the disk does not wait for the delay');
+    file.write({ tables: tablesOf(3, attempt('later')), manager: undefined });
+    await file.flushed();
+    t.equal(savedVersion(), 3);
+    file.write({ tables: tablesOf(4, attempt('later')), manager: undefined });
+    await until('the delay ends', () => savedVersion() === 4);
+    await file.flushed();
+  });
+});

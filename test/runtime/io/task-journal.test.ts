@@ -1,0 +1,30 @@
+import fs from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { join } from 'node:path';
+import t from 'tap';
+import { silentLogger } from '../../../src/base/logger.js';
+import type { TaskStatus } from '../../../src/base/service-model.js';
+import type { TaskId } from '../../../src/base/swarm-model.js';
+import { TaskJournal } from '../../../src/runtime/io/task-journal.js';
+
+t.test('waits for the disk only while it has the only record of an end', async (t) => {
+  const syncs = t.capture(fs, 'fsyncSync', fs.fsyncSync);
+  syncBuiltinESMExports();
+  const statuses = new Map<TaskId, TaskStatus>();
+  const journal = new TaskJournal(join(t.testdir(), 'tasks.json'), statuses, silentLogger);
+  const isSynced = (id: string, status: TaskStatus) => {
+    statuses.set(id as TaskId, status);
+    journal.touch();
+    journal.flush();
+    t.strictSame(journal.read(), statuses);
+    return syncs().length > 0;
+  };
+  const running: TaskStatus = { state: 'running', atMs: 1, message: 'started' };
+  const complete: TaskStatus = { state: 'complete', atMs: 2, message: 'finished' };
+  t.equal(isSynced('a', running), false);
+  journal.acknowledge(running);
+  t.equal(isSynced('a', complete), true);
+  t.equal(isSynced('b', running), true, 'a later write must not lose the end');
+  journal.acknowledge(complete);
+  t.equal(isSynced('c', running), false);
+});
