@@ -1,13 +1,15 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../base/swarm-error.js';
-import { ALPN_FORWARD, ForwardClient } from '../forward/index.js';
+import { ALPN_FORWARD, ForwardClient, PROPOSE_MS_MAX } from '../forward/index.js';
 import type { ControlAddress } from '../wire/model.js';
 import { errorOf } from '../wire/refusal.js';
 import { type Credentials, connectManager } from './manager-connection.js';
 
-/** A manager that has accepted the connection gets this time, in which the new member's log catches up. */
-const ANSWER_MS_MAX = 40_000;
+/** Time for a new member's log to catch up with the leader's. */
+export const CATCH_UP_MS_MAX = 30_000;
+/** Time for a manager that has accepted the connection: the log catches up, then the node's role is proposed. */
+const ANSWER_MS_MAX = CATCH_UP_MS_MAX + PROPOSE_MS_MAX + 1_000;
 const RETRY_MS = 300;
 /** An attempt follows the managers' hints to the leader until it has asked this many. */
 const ASKED_MAX = 3;

@@ -40,7 +40,7 @@ import { Listener } from '../transport/listener.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
 import type { ControlAddress } from '../wire/model.js';
 import { ALPN_CA, ALPN_DISPATCH, ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../wire/protocol.js';
-import { joinCancelled, requestJoin } from './join-request.js';
+import { CATCH_UP_MS_MAX, joinCancelled, requestJoin } from './join-request.js';
 import { type Credentials, connectManager } from './manager-connection.js';
 import { type MemberFile, openStorage, writeMember } from './manager-disk.js';
 import { Replica } from './replica.js';
@@ -49,8 +49,6 @@ import { StateChecks } from './state-checks.js';
 const NOTIFY_MS_MAX = 3_000;
 /** Time for another manager to hash its state. */
 const HASH_MS_MAX = 10_000;
-/** Time for a new member's log to catch up with the leader's. */
-const CATCH_UP_MS_MAX = 30_000;
 
 export interface ManagerOptions {
   readonly dataDir: string;

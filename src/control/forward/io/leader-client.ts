@@ -10,7 +10,7 @@ import { callMethod, type ForwardMethods, type Propose } from './local-calls.js'
 /** Time without a known leader after which a request fails. */
 const NO_LEADER_MS_MAX = 5_000;
 /** Deadline of a proposal over all attempts and leader changes. */
-const PROPOSE_MS_MAX = 15_000;
+export const PROPOSE_MS_MAX = 15_000;
 /** Timeout of one attempt. */
 const ATTEMPT_MS_MAX = 5_000;
 /** Time for the local state to apply an entry that the leader has committed. */

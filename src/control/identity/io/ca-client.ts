@@ -14,11 +14,13 @@ import { ALPN_CA } from '../../wire/protocol.js';
 import { errorOf } from '../../wire/refusal.js';
 import { type CaReply, type CaRequest, parseCaReply } from '../wire/ca-messages.js';
 import { type JoinToken, parseJoinToken } from '../wire/token.js';
+import { CONVERSATION_MS_MAX } from './ca-service.js';
 import { makeIdentity, type NodeIdentity, type SaveOptions, saveIdentity } from './identity.js';
 import { makeRequest } from './keys.js';
 
 const CONNECT_MS_MAX = 5_000;
-const ANSWER_MS_MAX = 10_000;
+/** Longer than the manager keeps a connection, so that no answer that it sends is missed. */
+const ANSWER_MS_MAX = CONVERSATION_MS_MAX + 1_000;
 const RETRY_FIRST_MS = 100;
 const RETRY_MAX_MS = 2_000;
 

@@ -18,7 +18,7 @@ import { checkRequest } from './keys.js';
 import { authorizePeer, type PeerRefusal } from './peer-authorizer.js';
 
 /** Timeout of a connection; it needs at most two messages each way. */
-const CONVERSATION_MS_MAX = 10_000;
+export const CONVERSATION_MS_MAX = 10_000;
 /** Open connections, in total and per address. Clients are not authenticated yet. */
 const CONVERSATIONS_MAX = 1_024;
 const CONVERSATIONS_PER_ADDRESS_MAX = 128;

@@ -4,10 +4,8 @@ import type { RaftId, SnapshotMeta, Term } from '../../core/types.js';
 import type { SnapshotWriter } from '../storage/storage.js';
 import { encodeSnapshotFrame, SNAPSHOT_BYTES_MAX, type SnapshotFrame } from './frames.js';
 import { SnapshotStream, SnapshotStreamEnd } from './snapshot-stream.js';
+import { CHUNK_MS_MAX, FIRST_MS_MAX } from './snapshot-timers.js';
 
-/** Time for hello and offer, each. */
-const FIRST_MS_MAX = 5_000;
-const CHUNK_MS_MAX = 30_000;
 /** Connections, including those being replaced. */
 const STREAMS_MAX = 8;
 

@@ -5,14 +5,12 @@ import type { Member, RaftId, Term } from '../../core/types.js';
 import type { SnapshotReader } from '../storage/storage.js';
 import { CHUNK_BYTES_MAX, encodeHello, encodeSnapshotFrame } from './frames.js';
 import { SnapshotStream, SnapshotStreamEnd } from './snapshot-stream.js';
+import { ANSWER_MS_MAX, DIAL_MS_MAX } from './snapshot-timers.js';
 
 /** Unacknowledged bytes. */
 const WINDOW_BYTES_MAX = 8 * CHUNK_BYTES_MAX;
 /** Rate limit, so that log replication on the same network and disks is not delayed. */
 const BYTES_PER_SECOND_MAX = 64 << 20;
-const DIAL_MS_MAX = 5_000;
-/** Time for the follower to store a chunk, or to finish. */
-const ANSWER_MS_MAX = 30_000;
 /** Delay before a failure is reported: the core then requests the snapshot again at once. */
 const RETRY_MS_MIN = 250;
 
