@@ -6,9 +6,9 @@ import { requireRoot, requireTools } from '../../bench/support/tools.js';
 import { programPath, Results, type TestLab, withLab } from './test-lab.js';
 
 const SAMPLES = 40;
-/** The history of the store, which has an entry for each failed task, is full by then. */
-const FILLING_STARTS = 11_000;
-/** Raft's log in memory makes the heap swing by about as much. */
+/** The store's history and the dispatcher's list of removals, which have an entry for each task, are full by then. */
+const FILLING_STARTS = 16_500;
+/** The trimming of those lists makes the heap swing by about as much. */
 const GROWTH_BYTES_MAX = 1_000_000;
 const SILENCE_MS_MAX = 120_000;
 /** A task without a network starts several times as fast. */
@@ -20,10 +20,10 @@ const SERVICES = {
 const HELP = `npm run chaos -- heap: the agent's heap must reach a plateau while tasks keep failing
 
 One manager runs two services whose tasks print a line and fail, one of them on an encrypted network and with a published
-port. Both logs are followed, and their lines count the starts. The live heap is read ${SAMPLES} times. The samples after
-${FILLING_STARTS} starts, when the history is full, are halved: the mean of the later ones may be ${GROWTH_BYTES_MAX / 1e6} MB above that of the earlier.
+port. Both logs are followed, and their lines count the starts, but for tasks removed unread. The live heap is read ${SAMPLES} times. The samples after
+${FILLING_STARTS} starts, when the bounded lists are full, are halved: the mean of the later ones may be ${GROWTH_BYTES_MAX / 1e6} MB above that of the earlier.
 
-  --starts N  task starts (default 20000, in about half an hour); too few give samples, but no verdict
+  --starts N  task starts (default 20000, in ten minutes on an idle host); too few give samples, but no verdict
 
 Exit code 1: the heap grows; 2: wrong arguments or a missing tool.
 `;
