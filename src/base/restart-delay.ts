@@ -36,6 +36,14 @@ export function plannedDelayMs(task: Pick<TaskObject, 'startsAtMs' | 'createdAtM
   return Math.max(0, (task.startsAtMs ?? 0) - task.createdAtMs);
 }
 
+/**
+ * Returns whether a task replaces one that ended, after more than the default delay. Its node saves its progress late, to
+ * spare the disk. A task that claims pinned data never counts.
+ */
+export function isBackingOff(task: Pick<TaskObject, 'startsAtMs' | 'createdAtMs' | 'claims'>): boolean {
+  return plannedDelayMs(task) > RESTART_DELAY_MS && task.claims === undefined;
+}
+
 /** Returns the end of the restart delay for which the task's slot waits, if it does. */
 export function nextAttemptAtMs(
   task: Pick<TaskObject, 'startsAtMs' | 'createdAtMs' | 'desiredState'>,

@@ -8,6 +8,8 @@ import type { TaskId } from '../../base/swarm-model.js';
 
 /** Combines status changes in quick succession into one write. */
 const WRITE_DELAY_MS = 200;
+/** Combines the changes of one attempt of a crash loop. */
+const LATE_WRITE_DELAY_MS = 1_500;
 
 const status: z.ZodType<TaskStatus> = z.object({
   state: z.enum(TASK_STATES),
@@ -45,6 +47,7 @@ export class TaskJournal {
   readonly #statuses: ReadonlyMap<TaskId, TaskStatus>;
   readonly #acknowledged = new WeakSet<TaskStatus>();
   #timer: NodeJS.Timeout | undefined;
+  #isTimerLate = false;
 
   /** @param statuses Live map, written as it is at the time of each write. */
   constructor(path: string, statuses: ReadonlyMap<TaskId, TaskStatus>, log: Logger) {
@@ -72,8 +75,11 @@ export class TaskJournal {
   }
 
   /** Schedules a write. */
-  touch(): void {
-    this.#timer ??= setTimeout(() => this.flush(), WRITE_DELAY_MS);
+  touch(mayBeLate = false): void {
+    if (this.#timer !== undefined && (mayBeLate || !this.#isTimerLate)) return;
+    clearTimeout(this.#timer);
+    this.#isTimerLate = mayBeLate;
+    this.#timer = setTimeout(() => this.flush(), mayBeLate ? LATE_WRITE_DELAY_MS : WRITE_DELAY_MS);
   }
 
   flush(): void {

@@ -4,6 +4,7 @@ import { unreachable } from '../../base/assert.js';
 import type { TaskData } from '../../base/data-identity.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { Logger } from '../../base/logger.js';
+import { isBackingOff } from '../../base/restart-delay.js';
 import type { TaskObject, TaskState, TaskStatus } from '../../base/service-model.js';
 import type { TaskId } from '../../base/swarm-model.js';
 import { restartOf } from '../core/restart.js';
@@ -108,6 +109,7 @@ export class TaskWorker {
   /** Callers that wait for the end of a task's restart, which they get with its error. */
   readonly #restarts = new Map<TaskId, ((error?: unknown) => void)[]>();
   #assigned: readonly TaskObject[] = [];
+  #backingOff: ReadonlySet<TaskId> = new Set();
   #reports = 0;
 
   private constructor(config: WorkerConfig, dependencies: WorkerDependencies) {
@@ -140,6 +142,7 @@ export class TaskWorker {
   /** Sets all tasks of this node; see `TaskInput` for `isConfirmed`. */
   assign(tasks: readonly AssignedTask[], isConfirmed: boolean): void {
     this.#assigned = tasks.map(({ task }) => task);
+    this.#backingOff = new Set(this.#assigned.filter(isBackingOff).map(({ id }) => id));
     this.#driver.input({ kind: 'assignments', tasks, isConfirmed });
   }
 
@@ -322,7 +325,8 @@ export class TaskWorker {
     }
     for (const id of forgotten) this.#statuses.delete(id);
     for (const id of this.#restarts.keys()) if (!this.#core.isRestarting(id)) this.#endRestart(id);
-    if (changed.size > 0 || forgotten.length > 0) this.#journal.touch();
+    if (changed.size > 0 || forgotten.length > 0)
+      this.#journal.touch([...changed.keys()].every((id) => this.#backingOff.has(id)));
     if (changed.size === 0) return;
     this.#reports += changed.size;
     this.#deps.report([...changed].map(([taskId, status]) => ({ taskId, status })));

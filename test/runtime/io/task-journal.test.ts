@@ -1,6 +1,7 @@
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
+import { mock } from 'node:test';
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import type { TaskStatus } from '../../../src/base/service-model.js';
@@ -27,4 +28,21 @@ t.test('waits for the disk only while it has the only record of an end', async (
   t.equal(isSynced('b', running), true, 'a later write must not lose the end');
   journal.acknowledge(complete);
   t.equal(isSynced('c', running), false);
+});
+
+t.test('a change that may be late never delays another', async (t) => {
+  mock.timers.enable({ apis: ['setTimeout'] });
+  t.teardown(() => mock.timers.reset());
+  const path = join(t.testdir(), 'tasks.json');
+  const journal = new TaskJournal(path, new Map(), silentLogger);
+  const isWrittenAfter = (ms: number) => {
+    fs.rmSync(path, { force: true });
+    mock.timers.tick(ms);
+    return fs.existsSync(path);
+  };
+  journal.touch(true);
+  t.equal(isWrittenAfter(1_000), false);
+  t.equal(isWrittenAfter(500), true);
+  for (const mayBeLate of [true, false, true]) journal.touch(mayBeLate);
+  t.equal(isWrittenAfter(200), true);
 });

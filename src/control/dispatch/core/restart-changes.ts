@@ -1,11 +1,8 @@
-import { plannedDelayMs, RESTART_DELAY_MS } from '../../../base/restart-delay.js';
+import { isBackingOff } from '../../../base/restart-delay.js';
 import { compareTaskStates } from '../../../base/service-model.js';
 import type { AssignedTask } from '../../wire/task-model.js';
 import type { AssignmentTables } from './assignments.js';
 
-/** The task replaces one that ended, after more than the default delay. Tasks that claim pinned data never count. */
-const isBackingOff = (task: AssignedTask) =>
-  plannedDelayMs(task) > RESTART_DELAY_MS && task.claims === undefined;
 const isStopped = (task: AssignedTask) => compareTaskStates(task.desiredState, 'shutdown') >= 0;
 
 /** Returns the keys of the rows that were added, replaced or removed. */
