@@ -40,7 +40,9 @@ export function plannedDelayMs(task: Pick<TaskObject, 'startsAtMs' | 'createdAtM
  * Returns whether a task replaces one that ended, after more than the default delay. Its node saves its progress late, to
  * spare the disk. A task that claims pinned data never counts.
  */
-export function isBackingOff(task: Pick<TaskObject, 'startsAtMs' | 'createdAtMs' | 'claims'>): boolean {
+export function isBackingOff(
+  task: Pick<TaskObject, 'startsAtMs' | 'createdAtMs' | 'claims'>,
+): boolean {
   return plannedDelayMs(task) > RESTART_DELAY_MS && task.claims === undefined;
 }
 
