@@ -26,8 +26,13 @@ const listMounted = (task: TaskObject) => listIdentified(toMounting(task), task.
 /** The changed claims come last, so the limit drops those that have not been used for the longest time. */
 function withClaims(pin: Pin, changed: readonly PinClaim[]): Pin {
   const kept = (pin.claims ?? []).filter((old) => !changed.some((one) => isClaimOf(old, one)));
-  return { ...pin, claims: [...kept, ...changed].slice(-CLAIMS_MAX) };
+  // Only one volume can be the last at a path.
+  const isDisplaced = ({ target }: PinClaim) => changed.some((one) => one.target === target);
+  const others = kept.map((old) => (isDisplaced(old) ? retire(old) : old));
+  return { ...pin, claims: [...others, ...changed].slice(-CLAIMS_MAX) };
 }
+
+const retire = ({ target: _, ...claim }: PinClaim): PinClaim => claim;
 
 /** Claims the volumes on which a replica has run before it had claims. Their identity is not known yet. */
 export function claimExisting(pin: Pin, volumes: readonly Omit<PinClaim, 'generation'>[]): Pin {
@@ -106,13 +111,11 @@ export function chooseCopies(
       ...(former.length > 0 && { former }),
     };
   });
-  const retire = (claim: PinClaim): PinClaim => {
-    const { target, ...retired } = claim;
-    const isMounted = mounted.some((one) => isClaimOf(claim, one) && one.target === target);
-    return !isMounted && agreed.some((one) => overlap(one.target, target)) ? retired : claim;
-  };
+  const isReplaced = (claim: PinClaim) =>
+    agreed.some(({ target }) => overlap(target, claim.target)) &&
+    !mounted.some((one) => isClaimOf(claim, one) && one.target === claim.target);
   const { claims = [] } = withClaims(pin, chosen);
-  return { ...pin, claims: claims.map(retire) };
+  return { ...pin, claims: claims.map((one) => (isReplaced(one) ? retire(one) : one)) };
 }
 
 const overlap = (a: string, b: string | undefined) => {

@@ -86,6 +86,11 @@ t.test('a choice agrees to no other change', async (t) => {
   t.equal(listSwaps(moved, 'b:/d'), 'b>a', 'a move');
 });
 
+t.test('a start takes the path from the volume that had it', async (t) => {
+  const started = recordStart(createPin('a:/d b:/e'), createTask('b:/d'));
+  t.equal(listSwaps(started, 'a:/d'), 'a>b');
+});
+
 t.test('a late report does not undo a choice', async (t) => {
   const report = (generation: number) =>
     createTask('a:/d', { versions: [{ ...version, name: 'a', generation, starts: 5 }] });
