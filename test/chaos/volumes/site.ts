@@ -183,7 +183,7 @@ export class Site {
     const pids: number[] = [];
     if (engine !== undefined && what !== 'agent') {
       if (what !== 'engine')
-        for (const { id } of (await this.judge.listServers()).filter((one) => one.node === node)) {
+        for (const id of await this.#listContainers(node, what === 'host')) {
           const { stdout } = await this.docker(node, `inspect --format {{.State.Pid}} ${id}`);
           if (Number(stdout) > 1) pids.push(Number(stdout));
         }
@@ -214,6 +214,12 @@ export class Site {
     await this.shoal(`node rm --force ${node}`);
     await this.startAgent(node);
     await formSwarm(this.#lab.nodes, undefined);
+  }
+
+  /** Besides the servers, an engine has the containers that hold their networks. */
+  async #listContainers(node: string, isAll: boolean): Promise<string[]> {
+    if (isAll) return (await this.docker(node, 'ps --quiet')).stdout.split('\n').filter(Boolean);
+    return (await this.judge.listServers()).filter((one) => one.node === node).map(({ id }) => id);
   }
 
   #listDataProcesses(node: string): number[] {
