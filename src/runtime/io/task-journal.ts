@@ -3,13 +3,18 @@ import * as z from 'zod';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
-import { isTerminal, TASK_STATES, type TaskStatus } from '../../base/service-model.js';
+import {
+  compareTaskStates,
+  isTerminal,
+  TASK_STATES,
+  type TaskStatus,
+} from '../../base/service-model.js';
 import type { TaskId } from '../../base/swarm-model.js';
 
 /** Combines status changes in quick succession into one write. */
 const WRITE_DELAY_MS = 200;
-/** Combines the changes of one attempt of a crash loop. */
-const LATE_WRITE_DELAY_MS = 1_500;
+/** The managers acknowledge the end of an attempt well within this time. */
+const ATTEMPT_DELAY_MS = 1_500;
 
 const status: z.ZodType<TaskStatus> = z.object({
   state: z.enum(TASK_STATES),
@@ -47,7 +52,7 @@ export class TaskJournal {
   readonly #statuses: ReadonlyMap<TaskId, TaskStatus>;
   readonly #acknowledged = new WeakSet<TaskStatus>();
   #timer: NodeJS.Timeout | undefined;
-  #isTimerLate = false;
+  readonly #attempts = new Map<TaskId, NodeJS.Timeout>();
 
   /** @param statuses Live map, written as it is at the time of each write. */
   constructor(path: string, statuses: ReadonlyMap<TaskId, TaskStatus>, log: Logger) {
@@ -75,17 +80,25 @@ export class TaskJournal {
   }
 
   /** Schedules a write. */
-  touch(mayBeLate = false): void {
-    if (this.#timer !== undefined && (mayBeLate || !this.#isTimerLate)) return;
-    clearTimeout(this.#timer);
-    this.#isTimerLate = mayBeLate;
-    this.#timer = setTimeout(() => this.flush(), mayBeLate ? LATE_WRITE_DELAY_MS : WRITE_DELAY_MS);
+  touch(): void {
+    this.#timer ??= setTimeout(() => this.flush(), WRITE_DELAY_MS);
+  }
+
+  /** Schedules a write for an attempt of a crash loop, which is dropped if the managers have stored the attempt's end by then. */
+  touchAttempt(id: TaskId): void {
+    if (this.#attempts.has(id)) return;
+    const check = () => {
+      this.#attempts.delete(id);
+      const status = this.#statuses.get(id);
+      if (status === undefined || compareTaskStates(status.state, 'ready') <= 0) return;
+      if (!isTerminal(status.state) || !this.#acknowledged.has(status)) this.touch();
+    };
+    this.#attempts.set(id, setTimeout(check, ATTEMPT_DELAY_MS));
   }
 
   flush(): void {
-    if (this.#timer === undefined) return;
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
+    if (this.#timer === undefined && this.#attempts.size === 0) return;
+    this.#stopTimers();
     const tasks = Object.fromEntries(
       [...this.#statuses].map(([id, { state, atMs, message, error, container, ports }]) => [
         id,
@@ -114,9 +127,14 @@ export class TaskJournal {
     }
   }
 
-  remove(): void {
-    clearTimeout(this.#timer);
+  #stopTimers(): void {
+    for (const timer of [this.#timer, ...this.#attempts.values()]) clearTimeout(timer);
     this.#timer = undefined;
+    this.#attempts.clear();
+  }
+
+  remove(): void {
+    this.#stopTimers();
     rmSync(this.#path, { force: true });
   }
 }

@@ -325,8 +325,11 @@ export class TaskWorker {
     }
     for (const id of forgotten) this.#statuses.delete(id);
     for (const id of this.#restarts.keys()) if (!this.#core.isRestarting(id)) this.#endRestart(id);
-    if (changed.size > 0 || forgotten.length > 0)
-      this.#journal.touch([...changed.keys()].every((id) => this.#backingOff.has(id)));
+    for (const id of changed.keys())
+      if (this.#backingOff.has(id)) this.#journal.touchAttempt(id);
+      else this.#journal.touch();
+    // A crash loop forgets a task with each attempt, which can leave the journal with a later write.
+    if (forgotten.length > 0 && this.#backingOff.size === 0) this.#journal.touch();
     if (changed.size === 0) return;
     this.#reports += changed.size;
     this.#deps.report([...changed].map(([taskId, status]) => ({ taskId, status })));

@@ -61,8 +61,16 @@ t.test('only the progress of a crash loop is saved late', async (t) => {
     file.write({ tables: tablesOf(3, attempt('later')), manager: undefined });
     await file.flushed();
     t.equal(savedVersion(), 3);
-    file.write({ tables: tablesOf(4, attempt('later')), manager: undefined });
-    await until('the delay ends', () => savedVersion() === 4);
+    const timers = t.capture(globalThis, 'setTimeout', setTimeout);
+    const countTimers = () => timers().filter(({ args }) => args[1] === 30_000).length;
+    file.write({ tables: tablesOf(4, attempt('last')), manager: undefined });
+    t.equal(countTimers(), 0, 'one waiting attempt is as good as another');
+    const running = attempt('last', { desiredState: 'running' });
+    file.write({ tables: tablesOf(5, running), manager: undefined });
+    const [write] = timers().filter(({ args }) => args[1] === 30_000);
+    t.equal(savedVersion(), 3);
+    (write!.args[0] as () => void)();
+    await until('an attempt that goes on is saved', () => savedVersion() === 5);
     await file.flushed();
   });
 });

@@ -30,19 +30,27 @@ t.test('waits for the disk only while it has the only record of an end', async (
   t.equal(isSynced('c', running), false);
 });
 
-t.test('a change that may be late never delays another', async (t) => {
+t.test('an attempt of a crash loop is saved unless the managers have its end', async (t) => {
   mock.timers.enable({ apis: ['setTimeout'] });
   t.teardown(() => mock.timers.reset());
   const path = join(t.testdir(), 'tasks.json');
-  const journal = new TaskJournal(path, new Map(), silentLogger);
-  const isWrittenAfter = (ms: number) => {
+  const [id, statuses] = ['a' as TaskId, new Map<TaskId, TaskStatus>()];
+  const journal = new TaskJournal(path, statuses, silentLogger);
+  for (const [state, isAcknowledged, isSaved] of [
+    ['ready', true, false],
+    ['running', true, true],
+    ['failed', false, true],
+    ['failed', true, false],
+  ] as const) {
     fs.rmSync(path, { force: true });
-    mock.timers.tick(ms);
-    return fs.existsSync(path);
-  };
-  journal.touch(true);
-  t.equal(isWrittenAfter(1_000), false);
-  t.equal(isWrittenAfter(500), true);
-  for (const mayBeLate of [true, false, true]) journal.touch(mayBeLate);
-  t.equal(isWrittenAfter(200), true);
+    const status = { state, atMs: 1, message: state };
+    statuses.set(id, status);
+    journal.touchAttempt(id);
+    if (isAcknowledged) journal.acknowledge(status);
+    for (const ms of [1_500, 200]) mock.timers.tick(ms);
+    t.equal(fs.existsSync(path), isSaved, `${state}, acknowledged: ${isAcknowledged}`);
+  }
+  journal.touchAttempt(id);
+  journal.flush();
+  t.ok(fs.existsSync(path), 'an agent that stops saves all');
 });

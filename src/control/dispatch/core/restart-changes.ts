@@ -33,3 +33,9 @@ export function differsOnlyInRestarts(before: AssignmentTables, after: Assignmen
     })
   );
 }
+
+/** Returns whether no attempt of a crash loop is to run. Two such tables that differ only in restarts start the same tasks. */
+export const isBetweenAttempts = ({ tasks }: AssignmentTables) =>
+  [...tasks.values()].every(
+    (task) => !isBackingOff(task) || isStopped(task) || task.desiredState === 'ready',
+  );

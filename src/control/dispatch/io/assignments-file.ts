@@ -12,14 +12,14 @@ import { assignedCertificateSchema } from '../../wire/certificate-model.js';
 import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
 import { type AssignedTask, assignedSecretSchema } from '../../wire/task-model.js';
 import { type AssignmentTables, applyChange, fullChange } from '../core/assignments.js';
-import { differsOnlyInRestarts } from '../core/restart-changes.js';
+import { differsOnlyInRestarts, isBetweenAttempts } from '../core/restart-changes.js';
 import { parseAssignmentsChange, type TableChange } from '../wire/messages.js';
 import { SecretCipher } from './secret-cipher.js';
 
 export const ASSIGNMENTS_NAME = 'assignments.json';
 
-/** The changes of one attempt of a crash loop arrive within this time, and share a write. */
-const RESTART_WRITE_DELAY_MS = 2_000;
+/** An attempt of a crash loop that ends within this time is not saved. */
+const ATTEMPT_MS_MAX = 30_000;
 
 export interface SavedAssignments {
   readonly tables: AssignmentTables;
@@ -61,6 +61,7 @@ export class AssignmentsFile {
   #writing: Promise<void> | undefined;
   #failed: SavedAssignments | undefined;
   #latest: SavedAssignments | undefined;
+  #isSavedBetweenAttempts = false;
   #timer: NodeJS.Timeout | undefined;
 
   /** @param seed The node's private key. */
@@ -105,13 +106,22 @@ export class AssignmentsFile {
       before.manager === saved.manager &&
       differsOnlyInRestarts(before.tables, saved.tables)
     )
-      this.#timer ??= setTimeout(() => this.#begin(), RESTART_WRITE_DELAY_MS);
+      this.#postpone(saved.tables);
     else this.#begin();
   }
 
-  #begin(): void {
+  #postpone(tables: AssignmentTables): void {
+    if (this.#isSavedBetweenAttempts && isBetweenAttempts(tables)) this.#stopTimer();
+    else this.#timer ??= setTimeout(() => this.#begin(), ATTEMPT_MS_MAX);
+  }
+
+  #stopTimer(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
+  }
+
+  #begin(): void {
+    this.#stopTimer();
     if (this.#next !== undefined) this.#writing ??= this.#run();
   }
 
@@ -160,12 +170,14 @@ export class AssignmentsFile {
         encryptedCertificates: this.#encryptCertificates(tables),
       });
       this.#next = undefined;
+      this.#isSavedBetweenAttempts = isBetweenAttempts(tables);
       try {
         await makePrivateFolder(this.#dataDir);
         await writeFileAtomic(this.#path, text);
         this.#failed = undefined;
       } catch (error) {
         this.#failed = { tables, manager };
+        this.#isSavedBetweenAttempts = false;
         this.#log.warn({ file: this.#path, err: error }, 'saving assignments failed');
       }
     }
