@@ -29,3 +29,19 @@ t.test('a node of release 0.5 gets digests that it can verify', async (t) => {
   t.equal(chooseFormat([current, node('b', { error: 'it is down' })]), 2);
   t.equal(chooseFormat([current, node('b')]), 1);
 });
+
+t.test(
+  "a move is refused for the replica's own lost volume, not for that of another pin",
+  async (t) => {
+    const claim = (name: string) => ({ name, runtime: 'host', generation: 0 });
+    const pins = [
+      { ...pin, claims: [claim('data')] },
+      { ...pin, service: 'old', data: ['data', 'logs'], claims: ['data', 'logs'].map(claim) },
+    ];
+    const volumes = [{ name: 'data', runtime: 'host', users: ['a user'] }];
+    const all = { nodes: [node('a', { volumes, digestFormat: 2 }), node('b')], pins } as never;
+    const move = (replica: string) => moveVolumes(undefined as never, all, [replica, 'b'], {});
+    await t.rejects(move('old.1'), /volume logs does not exist/);
+    await t.rejects(move('db.1'), /is in use/, 'the next check');
+  },
+);

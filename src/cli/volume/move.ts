@@ -7,6 +7,7 @@ import {
   type Choice,
   findAnswering,
   findGroup,
+  findPins,
   listPins,
   locate,
   nameReplica,
@@ -91,7 +92,11 @@ function findSource(all: SwarmVolumes, name: string, pins: readonly ReplicaPin[]
     throw refusal(
       `node ${from.hostname} has no volume of ${nameReplica(pin)}: to start it elsewhere, run ${byHand}`,
     );
-  const [fault] = pins.flatMap((one) => judgeNode(one, from) ?? []);
+  // A volume that only another replica of the group lacks, such as one of a removed service, stays missing on any node.
+  const [fault] = [
+    ...findPins(all, name).map((one) => judgeNode(one, from)),
+    ...pins.flatMap((one) => volumes.map((volume) => judgeNode(one, from, volume.name))),
+  ].filter((one) => one !== undefined);
   if (fault !== undefined)
     throw refusal(
       `on ${from.hostname} ${describeWait(fault)}: choose the replica's data first, with ${byHand}`,
