@@ -245,7 +245,8 @@ t.test('an update that drops the labels of policy gives a warning', async (t) =>
 t.test('a rule on the network host gives a warning', async (t) => {
   const warnings = (target: string) => {
     const task = { container: { image: 'nginx' }, networks: [{ target }] };
-    return serviceWarnings({ name: 'web', labels: { 'shoal.reach': 'none' }, task } as never, []);
+    const spec = { name: 'web', labels: { 'shoal.reach': 'none' }, mode: { kind: 'global' }, task };
+    return serviceWarnings(spec as never, []);
   };
   t.match(warnings('host'), [/shoal.reach has no effect on the network host/]);
   t.strictSame(warnings('mesh'), []);

@@ -12,6 +12,7 @@ import {
 import { PathCounters } from '../../src/dataplane/paths/core/counters.js';
 import type { PathInput } from '../../src/dataplane/paths/core/path-finder.js';
 import { RingCipher } from '../../src/dataplane/paths/io/cipher.js';
+import { COUNTER_OFFSET } from '../../src/dataplane/paths/wire/envelope.js';
 import type { Endpoint } from '../../src/dataplane/paths/wire/messages.js';
 
 export const PORT = 4789;
@@ -113,6 +114,8 @@ export class PathsWorld {
   readonly disks = new Map<string, bigint>();
   blocks: (from: string, to: string) => boolean = () => false;
   onDatagram: (envelope: Buffer, to: string) => void = () => {};
+  /** Gets the name of the key and the counter of each envelope. The id in its header is too short to name the key. */
+  onNonce: (nonce: string) => void = () => {};
   readonly #nodes = new Map<string, SimNode>();
   readonly #byOutside = new Map<string, SimNode>();
   /** Latest first. */
@@ -215,6 +218,13 @@ export class PathsWorld {
     const nonces = this.#reserveNonces(id);
     cipher.allowNonces(nonces.first, nonces.count);
     if (plan.isOld) Object.assign(cipher.sessions, { offerTo: () => undefined, accept: () => {} });
+    const encrypt = cipher.keys.encrypt.bind(cipher.keys);
+    cipher.keys.encrypt = (index, envelope) => {
+      if (!encrypt(index, envelope)) return false;
+      const key = `${id} to ${cipher.peerAt(index)}, ${index % 2 ? cipher.sessions.own : 'pair key'}`;
+      this.onNonce(`${key}, ${Buffer.from(envelope).readBigUInt64BE(COUNTER_OFFSET)}`);
+      return true;
+    };
     const carrier = new Carrier({
       self: id,
       local: localOf(location.address, plan),

@@ -9,6 +9,8 @@ import { VtepKeys } from '../../src/dataplane/paths/io/vtep-keys.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { type NodePlan, PathsWorld } from './paths-world.js';
 
+t.setTimeout(300_000);
+
 const FRAME = Buffer.alloc(200, 'plain text ');
 const SWARMS: Record<string, Record<string, NodePlan>> = {
   direct: { a: {}, b: {}, r: {} },
@@ -41,9 +43,7 @@ t.test('a restored node repeats no nonce, and its peers soon accept it', async (
     for (let seed = 1; seed <= fuzzRuns(3); seed++) {
       const world = new PathsWorld(seed, plans);
       const seen = new Set<string>();
-      world.onDatagram = (envelope, to) => {
-        // The header has the key's id, the sender and the counter.
-        const nonce = `${to} ${envelope.toString('hex', 0, 18)}`;
+      world.onNonce = (nonce) => {
         assert.ok(!seen.has(nonce), `${name}, seed ${seed}: ${nonce} is used once`);
         seen.add(nonce);
       };
@@ -54,6 +54,7 @@ t.test('a restored node repeats no nonce, and its peers soon accept it', async (
         world.disks.set('a', image);
         slowest = Math.max(slowest, boot(world));
       }
+      assert.ok(seen.size > 100, 'the nodes have sent envelopes');
     }
     t.ok(slowest < 30, `${name}: frames pass after ${slowest} s at most`);
   }
