@@ -2,7 +2,6 @@
 import { readdir, stat } from 'node:fs/promises';
 import {
   CLAIMS_MAX,
-  type DataUse,
   type DataWait,
   describeWait,
   findOtherWriter,
@@ -13,18 +12,8 @@ import {
 } from '../../base/data-identity.js';
 import { WAIT_CHARS_MAX } from '../../base/data-schemas.js';
 import { newId } from '../../base/io/ids.js';
-import { readLabel } from '../../base/labels.js';
-import {
-  chooseVolumeRuntime,
-  listData,
-  listDataMounts,
-  listIdentified,
-  type Mounting,
-  toMounting,
-  WAITS_FOR_DATA,
-} from '../../base/pins.js';
-import { NAMESPACE_LABEL, type TaskObject } from '../../base/service-model.js';
-import type { Labels, TaskId } from '../../base/swarm-model.js';
+import { WAITS_FOR_DATA } from '../../base/pins.js';
+import type { TaskId } from '../../base/swarm-model.js';
 import type { NodeFacts } from '../../base/templates.js';
 import type { DataCheck } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
@@ -34,44 +23,6 @@ import type { StoredVolume } from '../storage/stores.js';
 
 /** A mark learns this soon that its volume has got its first file, or has lost its last. */
 const WATCH_MS = 10_000;
-
-/** @param labels The service's present labels, so that a change of them needs no new task. */
-export function describeUse(task: TaskObject, labels: Labels): DataUse | undefined {
-  const { id: taskId, slot, claims } = task;
-  const isJob = task.jobIteration !== undefined;
-  return describeSpecUse(toMounting(task), { taskId, slot, isJob, claims }, labels);
-}
-
-type Replica = Pick<DataUse, 'taskId' | 'slot' | 'isJob'> & {
-  readonly claims: TaskObject['claims'];
-};
-
-export function describeSpecUse(
-  mounting: Mounting,
-  { taskId, slot, isJob, claims }: Replica,
-  labels = mounting.labels,
-): DataUse | undefined {
-  if (listData(mounting, slot).length === 0) return undefined;
-  const stack = labels[NAMESPACE_LABEL];
-  const named = readLabel('shoal.volumes.shared-with', labels) ?? [];
-  return {
-    taskId,
-    slot,
-    isJob,
-    service: mounting.name,
-    claims: claims?.volumes,
-    runtime: chooseVolumeRuntime(mounting),
-    isPinned: claims !== undefined || readLabel('shoal.volumes', labels) === 'pinned',
-    writes: listDataMounts(mounting, slot).flatMap(({ source, readOnly }) =>
-      readOnly ? [] : source,
-    ),
-    sharedWith: [
-      ...(claims?.sharedWith ?? []),
-      ...named.flatMap((name) => (stack === undefined ? name : [name, `${stack}_${name}`])),
-    ],
-    volumes: listIdentified(mounting, slot),
-  };
-}
 
 export interface DataGuardOptions {
   readonly volumes: Pick<LocalVolumes, 'listStored' | 'isImporting' | 'marks'>;

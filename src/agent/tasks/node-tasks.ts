@@ -16,7 +16,8 @@ import {
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
 import type { NodeProxies } from '../http/node-proxies.js';
-import { DataGuard, type DataGuardOptions, describeUse } from '../storage/data-guard.js';
+import { DataGuard, type DataGuardOptions } from '../storage/data-guard.js';
+import { describeUse } from '../storage/data-use.js';
 import { withHello } from './hello-task.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
 import { SocketMounts, type SocketPaths } from './socket-mounts.js';

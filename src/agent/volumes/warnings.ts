@@ -4,7 +4,7 @@ import { readLabel } from '../../base/labels.js';
 import { isPinned, listIdentified, listVolumesAtRisk } from '../../base/pins.js';
 import type { ServiceSpec } from '../../base/service-model.js';
 import type { Manager } from '../../control/index.js';
-import { describeSpecUse } from '../storage/data-guard.js';
+import { describeSpecUse } from '../storage/data-use.js';
 
 type Store = Pick<Manager, 'services' | 'pinsOf' | 'isAllowed'>;
 

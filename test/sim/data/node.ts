@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import { DataGuard, describeUse } from '../../../src/agent/storage/data-guard.js';
+import { DataGuard } from '../../../src/agent/storage/data-guard.js';
+import { describeUse } from '../../../src/agent/storage/data-use.js';
 import type { LocalVolumes } from '../../../src/agent/storage/local-volumes.js';
 import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/base/service-model.js';
 import type { TaskId } from '../../../src/base/swarm-model.js';
