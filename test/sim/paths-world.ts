@@ -219,10 +219,10 @@ export class PathsWorld {
     cipher.allowNonces(nonces.first, nonces.count);
     if (plan.isOld) Object.assign(cipher.sessions, { offerTo: () => undefined, accept: () => {} });
     const encrypt = cipher.keys.encrypt.bind(cipher.keys);
-    cipher.keys.encrypt = (index, envelope) => {
+    cipher.keys.encrypt = (index: number, envelope: Buffer) => {
       if (!encrypt(index, envelope)) return false;
       const key = `${id} to ${cipher.peerAt(index)}, ${index % 2 ? cipher.sessions.own : 'pair key'}`;
-      this.onNonce(`${key}, ${Buffer.from(envelope).readBigUInt64BE(COUNTER_OFFSET)}`);
+      this.onNonce(`${key}, ${envelope.readBigUInt64BE(COUNTER_OFFSET)}`);
       return true;
     };
     const carrier = new Carrier({
