@@ -82,7 +82,7 @@ INLINE void flow_key_swap(struct flow_key* key, struct reply* side) {
   *side = old;
 }
 
-/** As `find_by_reply`, but also finds the successor of a flow, which has another id than `front`. */
+/** Finds the flow of a backend's packet, or its successor, which has another id than `front`. */
 INLINE struct flow* find_latest_by_reply(struct flow_key* key, struct reply* front) {
   struct reply* reply = is_marked(key) ? FIND(replies, key) : 0;
   if (!reply) return 0;
