@@ -5,9 +5,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { statOf } from '../src/base/io/process-stat.js';
 import { quantileOf } from '../src/base/quantile.js';
 import { AgentClient } from '../src/cli/client/agent-client.js';
-import { addFaults, removeFaults } from '../src/cli/fault.js';
-import { Lab } from '../src/cli/lab/lab.js';
 import { formatTable } from '../src/cli/output.js';
+import { addFaults, removeFaults } from '../src/tools/faults/cli.js';
+import { Lab } from '../src/tools/lab/lab.js';
 import { attachNode, measureStream, type StreamEnd } from './faults/stream.js';
 import { interruption, progress, readOptions } from './support/command-line.js';
 

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../src/cli/client/agent-client.js';
-import { Lab } from '../src/cli/lab/lab.js';
-import type { LabNode } from '../src/cli/lab/state.js';
-import { runIp } from '../src/cli/lab/tools.js';
+import { Lab } from '../src/tools/lab/lab.js';
+import type { LabNode } from '../src/tools/lab/state.js';
+import { runIp } from '../src/tools/lab/tools.js';
 import { countOf, interruption, progress, readOptions } from './support/command-line.js';
 import {
   describe,

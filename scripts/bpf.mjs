@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const BPF_FOLDER = fileURLToPath(new URL('../src/dataplane/kernel/bpf', import.meta.url));
-const FAULT_FOLDER = fileURLToPath(new URL('../src/fault/bpf', import.meta.url));
+const FAULT_FOLDER = fileURLToPath(new URL('../src/tools/faults/bpf', import.meta.url));
 const PATHS_FOLDER = fileURLToPath(new URL('../src/dataplane/paths/bpf', import.meta.url));
 const MODULE = '../wire/bytecode.ts';
 export const BYTECODE_FILE = join(BPF_FOLDER, MODULE);

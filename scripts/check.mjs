@@ -6,7 +6,7 @@ setup({ native: false, typescript: false });
 for (const [tool, ...args] of [
   ['biome', 'check', '.'],
   ['tsc', '--noEmit'],
-  ['tsc', '-p', 'src/observe/browser'],
+  ['tsc', '-p', 'src/tools/page/browser'],
   ['knip'],
   ['node', 'scripts/c-style.mjs'],
 ]) {

@@ -127,11 +127,11 @@ function buildTypeScript() {
 /** Each is bundled alone, so that it loads only the modules that it uses (`sideEffects` in package.json). */
 const PROGRAMS = [
   'main.js',
-  'agent/data-process/dataplane-worker.js',
-  'agent/data-process/shoal-proxy.js',
+  'data-process/dataplane-worker.js',
+  'data-process/shoal-proxy.js',
   'agent/tasks/remount.js',
   'gossip/io/swim-worker.js',
-  'fault/io/fault-injector.js',
+  'tools/faults/io/fault-injector.js',
   'cli/hello/shoal-hello.js',
 ];
 
@@ -175,7 +175,7 @@ export function bundleInto(outdir) {
   // Reports and the status page embed these two files.
   const page = buildSync({
     absWorkingDir: join(root, 'dist'),
-    entryPoints: ['page.tsx', 'page.css'].map((name) => join(root, 'src/observe/browser', name)),
+    entryPoints: ['page.tsx', 'page.css'].map((name) => join(root, 'src/tools/page/browser', name)),
     outdir,
     metafile: true,
     bundle: true,
@@ -199,7 +199,7 @@ function bundle() {
     writeFileSync(join(root, 'dist/remount.js'), "import './src/agent/tasks/remount.js';\n");
     writeFileSync(
       join(root, 'dist/shoal-proxy.js'),
-      "import './src/agent/data-process/shoal-proxy.js';\n",
+      "import './src/data-process/shoal-proxy.js';\n",
     );
   }
   // A running agent may still load chunks of its own build: delete only those older than a day.
@@ -347,7 +347,7 @@ export const NATIVE = [
     fallback: 'the agent will use its portable supervisor (more memory per task)',
   },
   {
-    folder: 'src/agent/bench/native',
+    folder: 'src/tools/bench/native',
     output: 'shoal-load',
     what: 'the load generator',
     flags: ['-O2', '-pthread'],

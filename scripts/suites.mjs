@@ -30,10 +30,12 @@ export const ALLOWED_SKIPS = {
  * @param {string} file
  */
 export function kindOf(file) {
-  if (/(^|\/)test\/(e2e\/|hosts\/|engines\/|cli\/lab|compatibility\/(stored|surface))/.test(file))
+  if (
+    /(^|\/)test\/(e2e\/|hosts\/|engines\/|tools\/lab\/|compatibility\/(stored|surface))/.test(file)
+  )
     return 'lab';
   if (/\bsim\b|-model\./.test(file)) return 'simulation';
-  return /\/(core|wire|base|compose|store|orchestrate)\/|fuzz/.test(file) || !importsIo(file)
+  return /\/(core|wire|base|model|compose|store|orchestrate)\/|fuzz/.test(file) || !importsIo(file)
     ? 'pure'
     : 'io';
 }

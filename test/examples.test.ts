@@ -75,7 +75,7 @@ function fileTexts(): { source: string; text: string }[] {
     .flatMap((folder) => readdirSync(join(root, folder)).map((name) => join(root, folder, name)))
     .filter((path) => path.endsWith('.md') && !path.endsWith('CHANGELOG.md'));
   return [...pages, ...['docs', 'packaging', 'scripts/package'].flatMap(below)]
-    .concat(['src/cli', 'src/agent', 'src/diagnose'].flatMap(below))
+    .concat(['src/cli', 'src/agent', 'src/tools/health/diagnose'].flatMap(below))
     .map((source) => ({ source, text: readFileSync(source, 'utf8') }));
 }
 

@@ -8,9 +8,9 @@ import t from 'tap';
 /** Files that build a regular expression at run time, from constants. Users' patterns go to `base/pattern.ts`. */
 const BUILDERS = [
   'agent/host/locations.js',
-  'agent/data-process/processes.js',
-  'agent/page/disclosure.js',
-  'api/classic/io/route.js',
+  'data-process/processes.js',
+  'tools/page/node/disclosure.js',
+  'tools/classic/io/route.js',
   'api/wire/attach-requests.js',
   'base/pattern.js',
   'dataplane/io/egress-bridge.js',

@@ -8,6 +8,7 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 /** Nested subsystems share the code of their parent, such as packet formats in `dataplane`, but not each other's. */
 const SUBSYSTEMS = [
   'base',
+  'model',
   'dataplane/overlay',
   'dataplane/services/kernel',
   'dataplane/services/vtep',
@@ -17,13 +18,10 @@ const SUBSYSTEMS = [
   'dataplane/kernel',
   'dataplane/paths',
   'dataplane/host',
-  'dataplane/floating',
   'dataplane/inspect',
   'dataplane/io',
   'dataplane',
-  'fault',
   'gossip',
-  'control/acme',
   'control/raft',
   'control/store',
   'control/identity',
@@ -36,12 +34,7 @@ const SUBSYSTEMS = [
   'runtime/host',
   'runtime/engine',
   'runtime',
-  'api/classic',
   'api',
-  'observe',
-  'diagnose',
-  'problems',
-  'policy',
   'cli',
 ] as const;
 
@@ -59,8 +52,14 @@ const HOSTS: Partial<Record<string, string>> = {
   'dataplane/services/vtep': 'dataplane/overlay',
 };
 
+const isExtension = (path: string) => /^src\/(features|tools)\//.test(path);
+
 function locationOf(path: string): Location {
   const inside = path.replace(/^src\//, '');
+  if (isExtension(path)) {
+    const [, layer = 'root'] = /\/(wire|core)\//.exec(path) ?? [];
+    return { subsystem: '', layer: layer as Location['layer'] };
+  }
   const subsystem = SUBSYSTEMS.find((name) => inside.startsWith(`${name}/`));
   if (subsystem === undefined) return { subsystem: '', layer: 'root' };
   const rest = inside.slice(subsystem.length + 1);
@@ -68,17 +67,20 @@ function locationOf(path: string): Location {
   if (ONLY_IO.has(subsystem)) return { subsystem, layer: 'io' };
   const layer = LAYERS.find((name) => rest.startsWith(`${name}/`));
   if (layer !== undefined) return { subsystem, layer };
-  const isPure = subsystem === 'base' || subsystem === 'dataplane/services';
+  const isPure = ['base', 'model', 'dataplane/services'].includes(subsystem);
   return isPure ? { subsystem, layer: 'core' } : { subsystem: '', layer: 'root' };
 }
 
 const isParent = (parent: string, child: string) => child.startsWith(`${parent}/`);
 
+const isShared = ({ subsystem }: Location) => subsystem === 'base' || subsystem === 'model';
+
 function mayImport(from: Location, to: Location): boolean {
   if (from.layer === 'root') {
-    return to.layer === 'root' || to.layer === 'index' || to.subsystem === 'base';
+    return to.layer === 'root' || to.layer === 'index' || isShared(to);
   }
   if (to.layer === 'root') return false;
+  if (from.subsystem === 'base' && to.subsystem === 'model') return false;
   const host = HOSTS[from.subsystem];
   if (host !== undefined && mayImport({ ...from, subsystem: host }, to)) return true;
   // The overlay's tables carry the backends of VIPs.
@@ -92,16 +94,11 @@ function mayImport(from: Location, to: Location): boolean {
   // The owner of the host's state uses those system calls too, and the kernel path declares its items there.
   if (from.layer === 'io' && to.layer === 'index') {
     if (from.subsystem === 'dataplane/host') return to.subsystem === 'dataplane/io';
-    if (from.subsystem === 'dataplane/floating')
-      return to.subsystem === 'dataplane/io' || to.subsystem === 'dataplane/host';
     if (to.subsystem === 'dataplane/host') return from.subsystem === 'dataplane/kernel';
   }
   // The paths use the kernel path's eBPF loader.
   if (from.subsystem === 'dataplane/paths' && to.subsystem === 'dataplane/kernel')
     return from.layer === 'io' && to.layer === 'index';
-  // The fault injector uses the data plane's system calls and eBPF loader.
-  if (from.subsystem === 'fault' && from.layer === 'io' && to.layer === 'index')
-    return to.subsystem === 'dataplane/io' || to.subsystem === 'dataplane/kernel';
   // In `control`, the transport is below all subsystems and the manager is above them.
   const isInControl = isParent('control', from.subsystem);
   if (to.subsystem === 'control/transport' && isInControl)
@@ -116,7 +113,7 @@ function mayImport(from: Location, to: Location): boolean {
   if (isParent(from.subsystem, to.subsystem) && to.layer === 'index') {
     return from.layer === 'io' || from.layer === 'index';
   }
-  const shared = to.subsystem === 'base' || isParent(to.subsystem, from.subsystem);
+  const shared = isShared(to) || isParent(to.subsystem, from.subsystem);
   if (to.subsystem !== from.subsystem && !shared) return false;
   if (shared && to.layer === 'io') return from.layer === 'io' || from.layer === 'index';
   return LAYERS.indexOf(to.layer) <= LAYERS.indexOf(from.layer) || (shared && to.layer === 'core');
@@ -170,6 +167,7 @@ t.test('modules import only allowed layers', async (t) => {
         t.fail(`${path} imports ${specifier}, outside src`);
         continue;
       }
+      if (isExtension(path) || isExtension(target)) continue;
       if (!mayImport(location, locationOf(target))) t.fail(`${path} must not import ${target}`);
     }
   }
@@ -179,14 +177,10 @@ t.test('modules import only allowed layers', async (t) => {
 /** Folders of `src/agent`, lowest first. A module imports its own folder and lower levels. */
 const AGENT_LEVELS = [
   ['host'],
-  ['data-process'],
   ['network', 'peers'],
-  ['http', 'storage'],
   ['tasks'],
   ['swarm'],
-  ['flows'],
-  ['problems'],
-  ['api', 'bench', 'diagnose', 'faults', 'images', 'metrics', 'page', 'volumes'],
+  ['api', 'metrics'],
   [''],
 ] as const;
 

@@ -1,9 +1,9 @@
 import { createSocket } from 'node:dgram';
 import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import type { Lab } from '../../src/cli/lab/lab.js';
-import { netnsPath } from '../../src/cli/lab/tools.js';
 import { boundPort, calls, openUdpInNetns } from '../../src/dataplane/io/index.js';
+import type { Lab } from '../../src/tools/lab/lab.js';
+import { netnsPath } from '../../src/tools/lab/tools.js';
 
 const SOL_SOCKET = 1;
 const SO_RCVBUFFORCE = 33;

@@ -2,8 +2,8 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import type { LabDriver } from '../../src/cli/lab/agent.js';
-import { Lab } from '../../src/cli/lab/lab.js';
+import type { LabDriver } from '../../src/tools/lab/agent.js';
+import { Lab } from '../../src/tools/lab/lab.js';
 import { type Build, mainOf, OTHER } from '../support/other-build.js';
 import { ACCEPT_LABEL, CLIENT_NAME } from '../support/policy-rules.js';
 import {

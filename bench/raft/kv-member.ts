@@ -1,6 +1,5 @@
 import { join } from 'node:path';
 import type { TLSSocket } from 'node:tls';
-import type { NodeId } from '../../src/base/swarm-model.js';
 import { proposeOutcome } from '../../src/control/forward/io/local-calls.js';
 import { ForwardServer } from '../../src/control/forward/io/server.js';
 import { ALPN_FORWARD, type LeaderHint } from '../../src/control/forward/wire/messages.js';
@@ -17,6 +16,7 @@ import { connectTls } from '../../src/control/transport/connect.js';
 import { Listener } from '../../src/control/transport/listener.js';
 import { formatMemberContext, parseMemberContext } from '../../src/control/wire/member-context.js';
 import { ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../../src/control/wire/protocol.js';
+import type { NodeId } from '../../src/model/swarm-model.js';
 import { encodePuts, isPut, KvMachine, type Put } from './kv-machine.js';
 import { serve } from './processes.js';
 

@@ -3,7 +3,6 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { newId } from '../../src/base/io/ids.js';
-import type { ClusterId, NodeId } from '../../src/base/swarm-model.js';
 import {
   createAuthority,
   initialCaState,
@@ -11,6 +10,7 @@ import {
   makeIdentity,
   rawPublicKeyOf,
 } from '../../src/control/identity/index.js';
+import type { ClusterId, NodeId } from '../../src/model/swarm-model.js';
 import { cpuMsOf, rssBytesOf } from '../support/proc.js';
 import {
   type Cluster,

@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
 import { newId } from '../../src/base/io/ids.js';
-import type { NodeId } from '../../src/base/swarm-model.js';
 import {
   type ControlAddress,
   createManager,
@@ -9,6 +8,7 @@ import {
   type Manager,
   type NodeRegistration,
 } from '../../src/control/index.js';
+import type { NodeId } from '../../src/model/swarm-model.js';
 import { rateOf } from '../support/statistics.js';
 import { type Load, VALUE_BYTES } from './cluster.js';
 import { serve } from './processes.js';

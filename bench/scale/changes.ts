@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
-import type { RowChange } from '../../src/agent/data-process/rows.js';
 import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
 import { assert } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { Assignments } from '../../src/control/index.js';
+import type { RowChange } from '../../src/data-process/rows.js';
 import {
   DEFAULT_SEGMENT_LIMITS,
   type EndpointRecord,

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import type { Lab, LabNodeStatus } from '../../src/cli/lab/lab.js';
+import type { Lab, LabNodeStatus } from '../../src/tools/lab/lab.js';
 import { changeService, until } from '../services/swarm.js';
 import { progress } from '../support/command-line.js';
 import { run } from '../support/run.js';

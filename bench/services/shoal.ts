@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { Lab } from '../../src/cli/lab/lab.js';
+import { Lab } from '../../src/tools/lab/lab.js';
 import { rssBytesOf } from '../support/proc.js';
 import type { BenchSwarm } from './swarm.js';
 

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { PathStatus } from '../../src/base/path-status.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import type { Lab } from '../../src/cli/lab/lab.js';
+import type { PathStatus } from '../../src/model/path-status.js';
+import type { Lab } from '../../src/tools/lab/lab.js';
 import { outputOf } from './run.js';
 
 export type Transport = PathStatus['transport'];

@@ -2,12 +2,14 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { removeStaleSocket } from '../api/index.js';
-import { FAULT_SOCKET } from '../base/fault-names.js';
-import { isHostImage } from '../base/host-image.js';
 import { silentLogger } from '../base/logger.js';
-import type { TaskId } from '../base/swarm-model.js';
 import { savedTasks } from '../control/index.js';
+import { endProxies } from '../data-process/processes.js';
 import { HostState } from '../dataplane/host/index.js';
+import { ProxyFiles } from '../features/https/node/proxy-files.js';
+import { FAULT_SOCKET } from '../model/fault-names.js';
+import { isHostImage } from '../model/host-image.js';
+import type { TaskId } from '../model/swarm-model.js';
 import {
   gracePeriodMs,
   OWNER_LABEL,
@@ -15,7 +17,6 @@ import {
   stopForShutdown,
   UserContainers,
 } from '../runtime/index.js';
-import { endProxies } from './data-process/processes.js';
 import type { AgentConfig } from './host/config.js';
 import { lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
@@ -25,7 +26,6 @@ import { type Log, openLog } from './host/log.js';
 import { stopAgent } from './host/replace.js';
 import { removeDetachedGroup } from './host/service-cgroup.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
-import { ProxyFiles } from './http/proxy-files.js';
 import { removeNetworking, removeTasks, TASK_GRACE_MS_MAX } from './swarm/leftovers.js';
 import { taskJournalPath } from './tasks/node-tasks.js';
 import { ENGINE_FILES, Runtimes } from './tasks/runtimes.js';

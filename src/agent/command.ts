@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { FAULT_RESTART_VARIABLE } from '../base/fault-names.js';
+import { FAULT_RESTART_VARIABLE } from '../model/fault-names.js';
 import { CONFIG_FILE_DEFAULT, loadConfig } from './host/config.js';
 
 const repeated = (text: string, all: string[] = []) => [...all, text];

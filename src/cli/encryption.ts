@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { type EncryptionRequest, type EncryptionStatus, listNames } from '../base/encryption.js';
 import { printable } from '../base/printable.js';
+import { type EncryptionRequest, type EncryptionStatus, listNames } from '../model/encryption.js';
 import type { AgentClient } from './client/agent-client.js';
 import { CliError } from './error.js';
 

@@ -3,11 +3,11 @@ import type { FlowsAnswer, PortItem } from '../api/index.js';
 import { formatHostPort } from '../base/host-port.js';
 import { nearestWord } from '../base/nearest-word.js';
 import { printable } from '../base/printable.js';
+import { type SwarmFlowsFlags, showSwarmFlows } from '../features/policy/cli/flows.js';
 import type { AgentClient } from './client/agent-client.js';
 import { usage } from './error.js';
 import { checkLimit, clientOf, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';
-import { type SwarmFlowsFlags, showSwarmFlows } from './policy/flows.js';
 import { formatAge, formatBytes } from './terminal/units.js';
 
 interface FlowsFlags extends SwarmFlowsFlags {

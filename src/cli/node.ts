@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { compareNames } from '../base/compare-names.js';
+import { addSetupCommands } from '../tools/setup/command.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { NodeJson } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
@@ -18,7 +19,6 @@ import { addListFlags, type ListFlags, printList } from './format/list.js';
 import { prettyNode } from './format/pretty.js';
 import { addTaskListFlags, printTasks, taskFilters } from './format/swarm-lists.js';
 import { viewNodes } from './format/views.js';
-import { addSetupCommands } from './setup/command.js';
 
 interface NodeFlags {
   readonly socket?: string;

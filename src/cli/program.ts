@@ -1,9 +1,9 @@
 import { type Command, CommanderError } from 'commander';
 import { AssertionFailed } from '../base/assert.js';
 import { AgentError } from '../base/error.js';
-import { SUPPORTED_LEVEL } from '../base/feature-level.js';
 import { BUILD_INFO } from '../base/io/build-info.js';
 import { printable } from '../base/printable.js';
+import { SUPPORTED_LEVEL } from '../model/feature-level.js';
 import { addClientCommands } from './client-commands.js';
 import { ShoalCommand } from './command-tree.js';
 import {

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from './classic.js';
+import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from '../tools/classic/cli.js';
 import type { AgentClient } from './client/agent-client.js';
 import { updateEncryption } from './encryption.js';
 import { specError, usage } from './error.js';

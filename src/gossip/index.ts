@@ -2,7 +2,7 @@ import type { Duplex } from 'node:stream';
 import { assert } from '../base/assert.js';
 import { canonicalAddress } from '../base/ip-address.js';
 import type { Logger } from '../base/logger.js';
-import { SwarmError } from '../base/swarm-error.js';
+import { SwarmError } from '../model/swarm-error.js';
 import { PROFILES, type SwimProfile } from './core/config.js';
 import { type MeteredLinks, meteredMembers } from './core/metered.js';
 import type { ExpectedMember } from './core/restarts.js';

@@ -26,8 +26,8 @@ import type {
   ServiceSpec,
   TaskObject,
   VirtualIp,
-} from '../../src/base/service-model.js';
-import { SwarmError, type SwarmErrorDetail } from '../../src/base/swarm-error.js';
+} from '../../src/model/service-model.js';
+import { SwarmError, type SwarmErrorDetail } from '../../src/model/swarm-error.js';
 import type {
   AttachmentId,
   AttachmentObject,
@@ -48,14 +48,14 @@ import type {
   SecretObject,
   SecretSpec,
   ServiceId,
-} from '../../src/base/swarm-model.js';
+} from '../../src/model/swarm-model.js';
 import type {
   BlobUpdate,
   RegistryAuth,
   Rotation,
   ServiceAnswer,
   ServiceUpdate,
-} from '../../src/base/swarm-requests.js';
+} from '../../src/model/swarm-requests.js';
 
 const refuse = (detail: SwarmErrorDetail, message = `refused: ${detail.code}`): never => {
   throw new SwarmError(detail, message);

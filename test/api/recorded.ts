@@ -7,14 +7,14 @@ import type {
   TaskObject,
   TaskState,
   UpdateState,
-} from '../../src/base/service-model.js';
+} from '../../src/model/service-model.js';
 import type {
   NetworkId,
   NetworkObject,
   NodeId,
   ServiceId,
   TaskId,
-} from '../../src/base/swarm-model.js';
+} from '../../src/model/swarm-model.js';
 
 /**
  * Recorded requests about services and tasks, and the conversion from an engine's answers to the

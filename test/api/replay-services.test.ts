@@ -1,6 +1,6 @@
 import t from 'tap';
-import type { ServiceObject, ServiceSpec, TaskObject } from '../../src/base/service-model.js';
-import type { NetworkObject, NodeId, NodeView } from '../../src/base/swarm-model.js';
+import type { ServiceObject, ServiceSpec, TaskObject } from '../../src/model/service-model.js';
+import type { NetworkObject, NodeId, NodeView } from '../../src/model/swarm-model.js';
 import { FakeBackend, nodeObject } from './fake-backend.js';
 import { serve } from './harness.js';
 import {

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import type { SwarmErrorDetail } from '../../src/base/swarm-error.js';
-import type { NetworkSpec } from '../../src/base/swarm-model.js';
+import type { SwarmErrorDetail } from '../../src/model/swarm-error.js';
+import type { NetworkSpec } from '../../src/model/swarm-model.js';
 import { FakeBackend, networkObject, nodeObject } from './fake-backend.js';
 import { serve } from './harness.js';
 

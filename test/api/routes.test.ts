@@ -1,6 +1,6 @@
 import t from 'tap';
-import { managerStarting } from '../../src/base/swarm-error.js';
-import type { AttachmentId, AttachmentObject } from '../../src/base/swarm-model.js';
+import { managerStarting } from '../../src/model/swarm-error.js';
+import type { AttachmentId, AttachmentObject } from '../../src/model/swarm-model.js';
 import { AT_MS, FakeBackend, networkObject } from './fake-backend.js';
 import { serve } from './harness.js';
 

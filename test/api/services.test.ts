@@ -1,6 +1,6 @@
 import t from 'tap';
-import type { ServiceObject, TaskObject } from '../../src/base/service-model.js';
-import type { AttachmentId, NetworkId, NodeId, TaskId } from '../../src/base/swarm-model.js';
+import type { ServiceObject, TaskObject } from '../../src/model/service-model.js';
+import type { AttachmentId, NetworkId, NodeId, TaskId } from '../../src/model/swarm-model.js';
 import { networkObject, nodeObject } from './fake-backend.js';
 import { call as request, serve } from './harness.js';
 

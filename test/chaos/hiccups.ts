@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { countOf, progress, readOptions } from '../../bench/support/command-line.js';
 import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
-import { findProxies } from '../../src/agent/data-process/processes.js';
-import type { Lab } from '../../src/cli/lab/lab.js';
-import { runIp } from '../../src/cli/lab/tools.js';
+import { findProxies } from '../../src/data-process/processes.js';
+import type { Lab } from '../../src/tools/lab/lab.js';
+import { runIp } from '../../src/tools/lab/tools.js';
 import { bodyOf, call, closeConnections } from './api.js';
 import {
   type CaseResult,

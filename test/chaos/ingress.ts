@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { countOf, numberOf, readOptions } from '../../bench/support/command-line.js';
 import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
-import type { LabDriver } from '../../src/cli/lab/agent.js';
+import type { LabDriver } from '../../src/tools/lab/agent.js';
 import { bodyOf, call, closeConnections } from './api.js';
 import type { LoadOptions, LoadReport, RequestRecord } from './programs/http-load.js';
 import {

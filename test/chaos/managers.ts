@@ -3,7 +3,7 @@ import { numberOf, progress, readOptions, refuse } from '../../bench/support/com
 import { requireRoot, requireTools } from '../../bench/support/tools.js';
 import { Prng } from '../../src/base/prng.js';
 import { quantileOf } from '../../src/base/quantile.js';
-import type { Lab } from '../../src/cli/lab/lab.js';
+import type { Lab } from '../../src/tools/lab/lab.js';
 import { bodyOf, call, closeConnections } from './api.js';
 import { type ClientContext, Probe, runObjectClient, runRegisterClient } from './clients.js';
 import { type FaultEvent, Faults } from './faults.js';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { Prng } from '../../src/base/prng.js';
-import type { Lab } from '../../src/cli/lab/lab.js';
+import type { Lab } from '../../src/tools/lab/lab.js';
 import { call } from './api.js';
 import { raftOf } from './faults.js';
 import type { OpenResult } from './power-cut-check.js';

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { countOf, numberOf, progress, readOptions } from '../../bench/support/command-line.js';
 import { requireRoot, requireTools } from '../../bench/support/tools.js';
 import { untilTransport } from '../../bench/support/transports.js';
-import type { Lab } from '../../src/cli/lab/lab.js';
+import type { Lab } from '../../src/tools/lab/lab.js';
 import { closeConnections } from './api.js';
 import {
   BROADCASTS_PER_SECOND,

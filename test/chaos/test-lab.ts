@@ -9,9 +9,9 @@ import { namesOf, progress, type readOptions } from '../../bench/support/command
 import { outputOf } from '../../bench/support/run.js';
 import { compileLoad } from '../../bench/support/tools.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
-import { Lab, type LabUpOptions } from '../../src/cli/lab/lab.js';
-import { formSwarm } from '../../src/cli/lab/swarm.js';
-import { netnsPath } from '../../src/cli/lab/tools.js';
+import { Lab, type LabUpOptions } from '../../src/tools/lab/lab.js';
+import { formSwarm } from '../../src/tools/lab/swarm.js';
+import { netnsPath } from '../../src/tools/lab/tools.js';
 import { keepLabLogs } from '../support/logs.js';
 import type { LoadOptions, LoadReport } from './programs/http-load.js';
 

@@ -1,6 +1,6 @@
 import { countOf, progress, readOptions, refuse } from '../../bench/support/command-line.js';
 import { Prng } from '../../src/base/prng.js';
-import type { Lab } from '../../src/cli/lab/lab.js';
+import type { Lab } from '../../src/tools/lab/lab.js';
 import { Dockerd, whyNoDockerd } from '../support/dockerd.js';
 import { closeConnections } from './api.js';
 import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results, withLab } from './test-lab.js';

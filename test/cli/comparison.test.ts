@@ -1,8 +1,8 @@
 import t from 'tap';
-import { parseExpectations } from '../../src/cli/bench/expect.js';
-import { BENCHES } from '../../src/cli/bench/metrics.js';
 import { CliError } from '../../src/cli/error.js';
-import { parseAssertion } from '../../src/cli/gameday/assertions.js';
+import { parseExpectations } from '../../src/tools/bench/cli/expect.js';
+import { BENCHES } from '../../src/tools/bench/cli/metrics.js';
+import { parseAssertion } from '../../src/tools/faults/gameday/assertions.js';
 
 const PARSERS = {
   benchmark: (rest: string) => parseExpectations(`p99${rest}`, BENCHES.mesh)[0]!,

@@ -1,17 +1,17 @@
 import t from 'tap';
-import { mapBlock } from '../../src/agent/page/node-views.js';
-import { NodeSample } from '../../src/agent/problems/node-sample.js';
-import type { NodeId } from '../../src/base/swarm-model.js';
-import { meshFits } from '../../src/cli/bench/mesh.js';
-import { chooseNodes } from '../../src/cli/bench/nodes.js';
-import { readSettings } from '../../src/cli/bench/settings.js';
-import { formatReport } from '../../src/cli/diagnose/doctor.js';
-import { describeErrors } from '../../src/cli/diagnose/doctor-findings.js';
-import { sampleNodes } from '../../src/cli/diagnose/doctor-sample.js';
 import { CliError } from '../../src/cli/error.js';
-import { layOutStatus } from '../../src/cli/status/screen.js';
 import { paint } from '../../src/cli/terminal/lines.js';
-import { buildOverview, findProblems } from '../../src/problems/index.js';
+import type { NodeId } from '../../src/model/swarm-model.js';
+import { meshFits } from '../../src/tools/bench/cli/mesh.js';
+import { chooseNodes } from '../../src/tools/bench/cli/nodes.js';
+import { readSettings } from '../../src/tools/bench/cli/settings.js';
+import { formatReport } from '../../src/tools/health/diagnose/cli/doctor.js';
+import { describeErrors } from '../../src/tools/health/diagnose/cli/doctor-findings.js';
+import { sampleNodes } from '../../src/tools/health/diagnose/cli/doctor-sample.js';
+import { buildOverview, findProblems } from '../../src/tools/health/problems/index.js';
+import { NodeSample } from '../../src/tools/health/problems/node/node-sample.js';
+import { layOutStatus } from '../../src/tools/health/status/screen.js';
+import { mapBlock } from '../../src/tools/page/node/node-views.js';
 import {
   cut,
   down,
@@ -21,7 +21,7 @@ import {
   makeService,
   makeTask,
   reporting,
-} from '../problems/facts.js';
+} from '../tools/health/problems/facts.js';
 
 const NODES = Array.from({ length: 1000 }, (_, i) => ({
   ...{ id: `n${i + 1}` as NodeId, hostname: `node${i + 1}`, isSelf: i === 0 },

@@ -1,10 +1,10 @@
 import t from 'tap';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { CliError } from '../../src/cli/error.js';
-import { upOptionsOf } from '../../src/cli/lab/command.js';
 import { detachRequestOf, targetOf } from '../../src/cli/network.js';
 import { formatTable, formatValue } from '../../src/cli/output.js';
 import { parseEnv, runRequestOf } from '../../src/cli/run/command.js';
+import { upOptionsOf } from '../../src/tools/lab/command.js';
 import { fakeAgent, shoal } from './shoal.js';
 
 function isUsageError(work: () => unknown): boolean {

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { SUPPORTED_LEVEL } from '../../src/base/feature-level.js';
 import { levelRefusal } from '../../src/control/store/core/level.js';
 import { StoreMachine } from '../../src/control/store/core/machine.js';
 import { State } from '../../src/control/store/core/state.js';
+import { SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
 import { bodies } from '../control/store/core/commands.js';
 import { play, readLogs } from './golden-log.js';
 

@@ -5,10 +5,10 @@ import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import t from 'tap';
 import { loadConfig } from '../../src/agent/host/config.js';
-import { labelWarnings } from '../../src/base/label-problems.js';
-import type { LabelScope } from '../../src/base/labels.js';
 import { makeProgram } from '../../src/cli/program.js';
-import { PROBLEMS } from '../../src/problems/wire/codes.js';
+import { labelWarnings } from '../../src/model/label-problems.js';
+import type { LabelScope } from '../../src/model/labels.js';
+import { PROBLEMS } from '../../src/tools/health/problems/wire/codes.js';
 import { skipUnless, TestLab } from '../e2e/support/lab.js';
 
 /**
@@ -85,7 +85,7 @@ t.test('configuration keys and their values are accepted', async (t) => {
 });
 
 t.test('error codes and npm scripts exist', async (t) => {
-  const codes = readFileSync(join(root, 'src/base/swarm-error.ts'), 'utf8');
+  const codes = readFileSync(join(root, 'src/model/swarm-error.ts'), 'utf8');
   for (const code of ofAll(({ errorCodes }) => errorCodes)) t.ok(codes.includes(`'${code}'`), code);
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   for (const name of ofAll(({ npmScripts }) => npmScripts))

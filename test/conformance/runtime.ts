@@ -14,8 +14,8 @@ import type { Test } from 'tap';
 import { assert } from '../../src/base/assert.js';
 import type { DescriptorLimits } from '../../src/base/descriptor-limits.js';
 import { chooseTaskOomScore } from '../../src/base/io/oom-score.js';
-import type { ContainerSpec, Mount } from '../../src/base/service-model.js';
-import type { ConfigId, SecretId, TaskId } from '../../src/base/swarm-model.js';
+import type { ContainerSpec, Mount } from '../../src/model/service-model.js';
+import type { ConfigId, SecretId, TaskId } from '../../src/model/swarm-model.js';
 import type {
   ExecSpec,
   ExecStreams,

@@ -2,6 +2,10 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger } from '../../src/base/logger.js';
+import type { Command, CommandBody } from '../../src/control/store/core/command.js';
+import { decide } from '../../src/control/store/core/decide.js';
+import { State } from '../../src/control/store/core/state.js';
+import type { NodeRegistration } from '../../src/control/wire/model.js';
 import type {
   AttachmentId,
   ClusterId,
@@ -10,11 +14,7 @@ import type {
   NetworkSpec,
   NodeId,
   NodeObject,
-} from '../../src/base/swarm-model.js';
-import type { Command, CommandBody } from '../../src/control/store/core/command.js';
-import { decide } from '../../src/control/store/core/decide.js';
-import { State } from '../../src/control/store/core/state.js';
-import type { NodeRegistration } from '../../src/control/wire/model.js';
+} from '../../src/model/swarm-model.js';
 import { pluginsWith } from './orchestrate/objects.js';
 
 export { silentLogger as silent };

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { BENCHES, type BenchName } from '../../src/cli/bench/metrics.js';
-import { labelOf, readResult } from '../../src/cli/bench/result.js';
 import { EGRESS_BRIDGE } from '../../src/dataplane/host/index.js';
+import { BENCHES, type BenchName } from '../../src/tools/bench/cli/metrics.js';
+import { labelOf, readResult } from '../../src/tools/bench/cli/result.js';
 import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
 import { must, run, start, until } from './support/process.js';
 

@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { CertificateStatus } from '../../src/base/certificate-status.js';
-import type { ProblemList } from '../../src/problems/index.js';
+import type { CertificateStatus } from '../../src/features/https/core/certificate-status.js';
+import type { ProblemList } from '../../src/tools/health/problems/index.js';
 import { Pebble } from '../support/pebble.js';
 import { scratch, skipUnless, TestLab } from './support/lab.js';
 import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';

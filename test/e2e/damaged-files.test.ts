@@ -2,8 +2,8 @@ import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync } from 
 import { truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { endProxies } from '../../src/agent/data-process/processes.js';
-import { agentRuns } from '../../src/cli/lab/agent.js';
+import { endProxies } from '../../src/data-process/processes.js';
+import { agentRuns } from '../../src/tools/lab/agent.js';
 import { scratch, shared, skipUnless, TestLab } from './support/lab.js';
 import { until } from './support/process.js';
 

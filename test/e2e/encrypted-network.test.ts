@@ -1,6 +1,6 @@
 import t from 'tap';
 import { INGRESS_IFNAME } from '../../src/agent/host/interfaces.js';
-import type { EncryptionStatus } from '../../src/base/encryption.js';
+import type { EncryptionStatus } from '../../src/model/encryption.js';
 import { PacketSocket } from '../support/driver-lab.js';
 import { skipUnless, TestLab } from './support/lab.js';
 import { must, until } from './support/process.js';

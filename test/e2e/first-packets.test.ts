@@ -2,8 +2,8 @@
 
 import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { endProxies } from '../../src/agent/data-process/processes.js';
 import type { PortItem } from '../../src/api/index.js';
+import { endProxies } from '../../src/data-process/processes.js';
 import { inNetnsOrHere, lockNamespace, openPlainTap } from '../../src/dataplane/io/index.js';
 import { skipWithoutBpf } from '../support/bpf.js';
 import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from './support/flow-clients.js';

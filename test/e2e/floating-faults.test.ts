@@ -1,7 +1,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { ADDRESS_PREFIX_BITS } from '../../src/cli/lab/state.js';
+import { ADDRESS_PREFIX_BITS } from '../../src/tools/lab/state.js';
 import {
   echoService,
   findDataProcesses,

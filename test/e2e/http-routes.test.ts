@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { ProxyFiles } from '../../src/agent/http/proxy-files.js';
+import { ProxyFiles } from '../../src/features/https/node/proxy-files.js';
 import { issue } from '../support/certificates.js';
 import { appArgv, curl } from './support/https.js';
 import { skipUnless, TestLab } from './support/lab.js';

@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { ProblemList, RouteStatus } from '../../src/problems/index.js';
+import type { ProblemList, RouteStatus } from '../../src/tools/health/problems/index.js';
 import { CADDY_IMAGE, findCaddies, importCaddyImage, whyNoCaddy } from '../support/caddy.js';
 import { Dockerd, whyNoDockerd } from '../support/dockerd.js';
 import { Pebble, whyNoPebble } from '../support/pebble.js';

@@ -5,6 +5,8 @@ import { createReadStream, existsSync, mkdirSync, readFileSync, writeFileSync } 
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { openTcpListenerInNetns } from '../../src/dataplane/io/index.js';
+import { unpackSavedImage } from '../../src/features/images/io/saved-image.js';
 import {
   type CommittedImage,
   digestHex,
@@ -12,11 +14,9 @@ import {
   type MissingBlobs,
   type Outcome,
   UPLOAD_PATHS,
-} from '../../src/base/images.js';
-import { unpackSavedImage } from '../../src/base/io/saved-image.js';
-import { netnsPath } from '../../src/cli/lab/tools.js';
-import { openTcpListenerInNetns } from '../../src/dataplane/io/index.js';
-import { startRegistry } from '../agent/images/registries.js';
+} from '../../src/model/images.js';
+import { netnsPath } from '../../src/tools/lab/tools.js';
+import { startRegistry } from '../features/images/node/registries.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
 import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
 import { must, run, until } from './support/process.js';

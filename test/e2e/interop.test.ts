@@ -1,7 +1,7 @@
 import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { LabUpOptions } from '../../src/cli/lab/lab.js';
+import type { LabUpOptions } from '../../src/tools/lab/lab.js';
 import { type Endpoint, scratch, skipUnless, TestLab } from './support/lab.js';
 import type { Netns } from './support/netns.js';
 import { must, type Teardown, until } from './support/process.js';

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
-import { endProxies } from '../../src/agent/data-process/processes.js';
+import { endProxies } from '../../src/data-process/processes.js';
 import { clearDecapsulationFlags, fillEndpoints, skipWithoutBpf } from '../support/bpf.js';
 import {
   type Endpoint,

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import t from 'tap';
-import { netnsNames } from '../../src/cli/lab/tools.js';
+import { netnsNames } from '../../src/tools/lab/tools.js';
 import { labFolder, scratch, shoalArgv, skipUnless } from './support/lab.js';
 import {
   type Finished,

@@ -4,7 +4,7 @@ import { gunzipSync } from 'node:zlib';
 import t, { type Test } from 'tap';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.js';
-import { VIEW_PATH, VIEWS } from '../../src/observe/index.js';
+import { VIEW_PATH, VIEWS } from '../../src/tools/page/index.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
 import { skipUnless, TestLab } from './support/lab.js';
 import { must, until } from './support/process.js';

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { pageHtml, VIEW_PATH, VIEWS } from '../../src/observe/index.js';
+import { pageHtml, VIEW_PATH, VIEWS } from '../../src/tools/page/index.js';
 import { openBrowser, serveUi } from './support/browser.js';
 import { scratch, skipUnless, TestLab } from './support/lab.js';
 import { must, start, until } from './support/process.js';

@@ -3,7 +3,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { findProxies } from '../../src/agent/data-process/processes.js';
+import { findProxies } from '../../src/data-process/processes.js';
 import { type Endpoint, skipUnless, TestLab } from './support/lab.js';
 import { EVENT_TIMEOUT_MS, until } from './support/process.js';
 

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { endTasks } from '../../src/cli/lab/agent.js';
+import { endTasks } from '../../src/tools/lab/agent.js';
 import { skipUnless } from './support/lab.js';
 import {
   ALL_REACHABLE,

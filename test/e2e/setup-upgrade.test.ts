@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { readPackages } from '../../src/cli/setup/package.js';
+import { readPackages } from '../../src/tools/setup/package.js';
 import { buildReleased, hasReleasedSource } from '../chaos/released.js';
 import { scratch, skipUnless } from './support/lab.js';
 import { must, start, until } from './support/process.js';
@@ -17,7 +17,7 @@ const SELECT = 'export SHOAL_HOST=ssh://root@a';
 /** The release packs itself, as it does for its own `node add`. */
 async function packReleased(folder: string): Promise<string> {
   const path = join(folder, 'released.tar.gz');
-  const module = join(buildReleased('0.5'), 'dist/src/cli/setup/package.js');
+  const module = join(buildReleased('0.5'), 'dist/src/tools/setup/package.js');
   const script = `import(process.argv[1]).then(async ({ readPackages }) =>
     fs.writeFileSync(process.argv[2], (await readPackages()[0].pack()).bytes))`;
   await must([process.execPath, '-e', script, module, path], {

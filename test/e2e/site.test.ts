@@ -2,7 +2,7 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { TaskJson } from '../../src/cli/client/docker-json.js';
-import { endTasks } from '../../src/cli/lab/agent.js';
+import { endTasks } from '../../src/tools/lab/agent.js';
 import { scratch, shoalArgv, skipUnless } from './support/lab.js';
 import { run, until } from './support/process.js';
 import { Topology } from './support/topology.js';

@@ -5,7 +5,7 @@ import { mock } from 'node:test';
 import { runAgent } from '../../src/agent/agent.js';
 import { parseConfig } from '../../src/agent/host/config.js';
 import { ApiServer, type Route } from '../../src/api/index.js';
-import { type MetricSource, Metrics } from '../../src/observe/io/metrics.js';
+import { type MetricSource, Metrics } from '../../src/base/io/metrics.js';
 
 export interface AgentSurface {
   readonly metrics: readonly MetricSource[];

@@ -1,16 +1,16 @@
 /** Runs the leader's real issuance and the real store against a model issuer, on virtual time. */
 import { silentLogger } from '../../src/base/logger.js';
 import { Prng } from '../../src/base/prng.js';
-import type { Finding } from '../../src/control/acme/core/check.js';
-import type { View } from '../../src/control/acme/core/plan.js';
-import { readSettings } from '../../src/control/acme/core/settings.js';
-import { describeOrdered } from '../../src/control/acme/core/status.js';
-import { acmeError, type Issuer } from '../../src/control/acme/io/client.js';
-import { Issuance } from '../../src/control/acme/io/issuance.js';
-import type { Order } from '../../src/control/acme/wire/messages.js';
 import type { CommandBody } from '../../src/control/store/core/command.js';
 import { apply } from '../../src/control/store/core/decide.js';
 import { ONLY_ROW, State } from '../../src/control/store/core/state.js';
+import type { Finding } from '../../src/features/https/acme/core/check.js';
+import type { View } from '../../src/features/https/acme/core/plan.js';
+import { readSettings } from '../../src/features/https/acme/core/settings.js';
+import { describeOrdered } from '../../src/features/https/acme/core/status.js';
+import { acmeError, type Issuer } from '../../src/features/https/acme/io/client.js';
+import { Issuance } from '../../src/features/https/acme/io/issuance.js';
+import type { Order } from '../../src/features/https/acme/wire/messages.js';
 
 export const MINUTE = 60_000;
 export const HOUR = 60 * MINUTE;

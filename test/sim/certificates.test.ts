@@ -1,5 +1,5 @@
 import t from 'tap';
-import { acmeError } from '../../src/control/acme/io/client.js';
+import { acmeError } from '../../src/features/https/acme/io/client.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { CertificateWorld, DAY, HOUR, MINUTE, PRODUCTION, STAGING } from './certificates-world.js';
 

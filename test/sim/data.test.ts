@@ -1,5 +1,5 @@
 import t from 'tap';
-import { DataGuard } from '../../src/agent/storage/data-guard.js';
+import { DataGuard } from '../../src/features/volumes/storage/data-guard.js';
 import type { DataCheck } from '../../src/runtime/index.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { runDataSeed } from './data/run.js';

@@ -2,9 +2,7 @@
 // and accepts in each phase is taken from the packet core.
 import { ok } from 'node:assert';
 import t from 'tap';
-import type { EncryptionFields } from '../../src/base/encryption.js';
 import { Prng } from '../../src/base/prng.js';
-import type { NodeId } from '../../src/base/swarm-model.js';
 import type { CommandBody } from '../../src/control/store/core/command.js';
 import { apply } from '../../src/control/store/core/decide.js';
 import { describeEncryption } from '../../src/control/store/core/decide-encryption.js';
@@ -18,6 +16,8 @@ import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.js
 import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../src/dataplane/wire/address.js';
 import { KEYS_MAX } from '../../src/gossip/io/packet-cipher.js';
+import type { EncryptionFields } from '../../src/model/encryption.js';
+import type { NodeId } from '../../src/model/swarm-model.js';
 import { clusterCreate, networkId, networkSpec, node, nodeId } from '../control/support.js';
 import { diffTables } from '../support/diff-tables.js';
 import { bytes, ethernet, ipv4, udp } from '../support/frames.js';

@@ -1,10 +1,10 @@
 /** Runs the elections of several nodes on a simulated link, with a model of each host's kernel. */
 import { Prng } from '../../src/base/prng.js';
-import type { Place } from '../../src/dataplane/floating/core/candidate.js';
-import { Election, type ElectionInput } from '../../src/dataplane/floating/core/election.js';
-import { TaskProbes } from '../../src/dataplane/floating/core/task-probes.js';
-import { LIFETIME_MS } from '../../src/dataplane/floating/core/timers.js';
-import { decodeMessage, encodeMessage } from '../../src/dataplane/floating/wire/messages.js';
+import type { Place } from '../../src/features/floating/core/candidate.js';
+import { Election, type ElectionInput } from '../../src/features/floating/core/election.js';
+import { TaskProbes } from '../../src/features/floating/core/task-probes.js';
+import { LIFETIME_MS } from '../../src/features/floating/core/timers.js';
+import { decodeMessage, encodeMessage } from '../../src/features/floating/wire/messages.js';
 
 export const STEP_MS = 10;
 const RENEW_MS = 2000;

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { LIFETIME_MS } from '../../src/dataplane/floating/core/timers.js';
+import { LIFETIME_MS } from '../../src/features/floating/core/timers.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { FloatingWorld, type SimHost } from './floating-world.js';
 

@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { type RowChange, Rows } from '../../src/agent/data-process/rows.js';
-import { TableRowReader, TableRowWriter } from '../../src/agent/data-process/table-rows.js';
 import type { Attachment } from '../../src/agent/network/attachment.js';
 import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
 import { Prng } from '../../src/base/prng.js';
+import { type RowChange, Rows } from '../../src/data-process/rows.js';
+import { TableRowReader, TableRowWriter } from '../../src/data-process/table-rows.js';
 import {
   deriveIdentityMac,
   type EndpointRecord,

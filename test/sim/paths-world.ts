@@ -1,8 +1,9 @@
 /** Carriers with real encryption on a simulated underlay with NATs, firewalls, loss and small MTUs. */
-import { NonceCounter } from '../../src/agent/data-process/nonce-counter.js';
+
 import { entryOf } from '../../src/base/collections.js';
 import { rawPublicKeyOf } from '../../src/base/io/ed25519.js';
 import { Prng } from '../../src/base/prng.js';
+import { NonceCounter } from '../../src/data-process/nonce-counter.js';
 import { loadNative } from '../../src/dataplane/io/native-binding.js';
 import {
   Carrier,

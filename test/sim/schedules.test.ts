@@ -1,10 +1,10 @@
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { SUPPORTED_LEVEL } from '../../src/base/feature-level.js';
-import type { ServiceMode, ServiceSpec } from '../../src/base/service-model.js';
-import type { Labels, NodeId, ServiceId } from '../../src/base/swarm-model.js';
 import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
+import { SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
+import type { ServiceMode, ServiceSpec } from '../../src/model/service-model.js';
+import type { Labels, NodeId, ServiceId } from '../../src/model/swarm-model.js';
 import { nodeOf } from '../control/orchestrate/objects.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { loadMutant } from '../support/mutate.js';

@@ -2,8 +2,8 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { PROXY_FILES } from '../../src/agent/http/proxy-files.js';
 import { makeMemoryFolder } from '../../src/base/io/memory-folder.js';
+import { PROXY_FILES } from '../../src/features/https/node/proxy-files.js';
 
 /** An engine asks no registry for this name, because port 1 of its loopback is closed. */
 export const CADDY_IMAGE = 'localhost:1/shoal-test/caddy:2';

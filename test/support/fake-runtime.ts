@@ -1,5 +1,5 @@
-import type { Health } from '../../src/base/service-model.js';
-import type { TaskId } from '../../src/base/swarm-model.js';
+import type { Health } from '../../src/model/service-model.js';
+import type { TaskId } from '../../src/model/swarm-model.js';
 import type {
   KnownTask,
   LogQuery,

@@ -2,8 +2,8 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { on, once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import type { Test } from 'tap';
-import { decodePorts, encodePorts } from '../../src/agent/data-process/port-rows.js';
 import { silentLogger } from '../../src/base/logger.js';
+import { decodePorts, encodePorts } from '../../src/data-process/port-rows.js';
 import {
   derivePublishedPorts,
   type IngressEndpoint,

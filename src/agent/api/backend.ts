@@ -9,10 +9,10 @@ import type {
   TaskLogQuery,
   TaskLogRecord,
 } from '../../api/index.js';
-import { SwarmError } from '../../base/swarm-error.js';
-import type { AttachmentObject, NetworkObject } from '../../base/swarm-model.js';
 import { describeSnapshot, parseSnapshotFile, saveSnapshotFile } from '../../control/index.js';
-import { type DriverInfo, dataPathDriverName } from '../data-process/driver-info.js';
+import { type DriverInfo, dataPathDriverName } from '../../data-process/driver-info.js';
+import { SwarmError } from '../../model/swarm-error.js';
+import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
 import type { StaticFacts } from '../host/facts.js';
 import { portItems } from '../network/ingress.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';

@@ -3,14 +3,14 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { ApiError, attachRefusal, type Backend, type LocalAttachment } from '../../api/index.js';
 import { withoutPrefix } from '../../base/ip-address.js';
-import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../base/network-sysctls.js';
 import {
   NAME_SERVER_ADDRESS,
   overlayResolvConf,
   withSecondNameServer,
 } from '../../base/resolv-conf.js';
-import { SwarmError } from '../../base/swarm-error.js';
 import { parseUpstreams, usableUpstreams } from '../../dataplane/names/index.js';
+import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../model/network-sysctls.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import {
   SHORT_ID_CHARS,
   type UserContainer,

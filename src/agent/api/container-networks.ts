@@ -8,7 +8,7 @@ import {
   type EngineAnswer,
   type OverlayEndpoint,
 } from '../../api/index.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import {
   type EngineSocket,
   requestedOfSandbox,

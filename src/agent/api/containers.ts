@@ -7,9 +7,9 @@ import {
   type HostContainers,
   type Upstream,
 } from '../../api/index.js';
-import { isTerminal, type TaskObject, taskName } from '../../base/service-model.js';
-import { SwarmError } from '../../base/swarm-error.js';
-import type { TaskId } from '../../base/swarm-model.js';
+import { isTerminal, type TaskObject, taskName } from '../../model/service-model.js';
+import { SwarmError } from '../../model/swarm-error.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import { type KnownTask, type Runtime, RuntimeError } from '../../runtime/index.js';
 import type { Engine } from '../host/engine.js';
 import { DOCKER_PREFIX } from '../peers/peer-protocol.js';

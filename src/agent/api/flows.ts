@@ -1,7 +1,7 @@
 import type { FlowsAnswer, FlowsQuery } from '../../api/index.js';
-import { slotName } from '../../base/service-model.js';
-import type { NodeId } from '../../base/swarm-model.js';
 import { decodeEndpointRecord } from '../../dataplane/overlay/index.js';
+import { slotName } from '../../model/service-model.js';
+import type { NodeId } from '../../model/swarm-model.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 
 /** Lists the open flows of this node's published ports, with the names of their tasks. */

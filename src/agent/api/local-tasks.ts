@@ -1,5 +1,5 @@
 import type { HostContainer, LocalAttachment } from '../../api/index.js';
-import type { TaskObject } from '../../base/service-model.js';
+import type { TaskObject } from '../../model/service-model.js';
 import { viewOf } from '../network/attachment.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 

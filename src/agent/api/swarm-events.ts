@@ -1,7 +1,7 @@
 import type { SwarmEvent } from '../../api/index.js';
-import type { ServiceObject } from '../../base/service-model.js';
-import type { NodeObject } from '../../base/swarm-model.js';
 import type { StoreChange } from '../../control/index.js';
+import type { ServiceObject } from '../../model/service-model.js';
+import type { NodeObject } from '../../model/swarm-model.js';
 
 type Subject = Pick<SwarmEvent, 'kind' | 'id' | 'attributes'>;
 type Attributes = Record<string, string>;

@@ -1,5 +1,5 @@
 import type { SwarmNodes } from '../../api/index.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { nodeUpstream } from './containers.js';
 

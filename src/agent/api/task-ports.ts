@@ -1,14 +1,14 @@
 import { Socket } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { ApiError, json, type Route, resolveReference, type TaskPorts } from '../../api/index.js';
-import { compareTaskStates } from '../../base/service-model.js';
-import type { TaskId } from '../../base/swarm-model.js';
 import {
   inNetnsOrHere,
   listeningPorts,
   netnsPathOfPid,
   openTcpClientInNetns,
 } from '../../dataplane/io/index.js';
+import { compareTaskStates } from '../../model/service-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import { currentIdentityOf, identityOf } from '../host/namespaces.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { nodeUpstream } from './containers.js';

@@ -1,6 +1,6 @@
 import { type HostPort, splitHostPort } from '../../base/host-port.js';
 import { canonicalAddress, withoutZone } from '../../base/ip-address.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import type { SavedSwarm } from './state-file.js';
 
 /** An address of this host, as `os.networkInterfaces()` reports it. */

@@ -1,24 +1,24 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism, hostname } from 'node:os';
 import * as z from 'zod';
-import {
-  CLASSIC_STRATEGIES,
-  type ClassicStrategy,
-  parseDiscovery,
-} from '../../api/classic/index.js';
 import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.js';
-import { isEgressSubnet, SUBNET_WANTED } from '../../base/egress-subnet.js';
 import { AgentError } from '../../base/error.js';
 import { parseHostPort } from '../../base/host-port.js';
 import { groupIdOf } from '../../base/io/groups.js';
 import type { ListenAddress } from '../../base/ip-address.js';
-import { labelRefusal } from '../../base/label-problems.js';
-import { LINK_PROFILES } from '../../base/labels.js';
-import type { LinkProfile } from '../../base/link-profile.js';
 import { nearestWord } from '../../base/nearest-word.js';
-import type { GenericResource } from '../../base/swarm-model.js';
 import { decodeText } from '../../base/text-encoding.js';
 import { proxyThreads } from '../../dataplane/services/proxy/index.js';
+import { isEgressSubnet, SUBNET_WANTED } from '../../model/egress-subnet.js';
+import { labelRefusal } from '../../model/label-problems.js';
+import { LINK_PROFILES } from '../../model/labels.js';
+import type { LinkProfile } from '../../model/link-profile.js';
+import type { GenericResource } from '../../model/swarm-model.js';
+import {
+  CLASSIC_STRATEGIES,
+  type ClassicStrategy,
+  parseDiscovery,
+} from '../../tools/classic/index.js';
 import { parseGenericResources } from './generic-resources.js';
 
 export type ConfigErrorDetail =

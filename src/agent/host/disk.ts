@@ -4,7 +4,7 @@ import { open, rm, statfs } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { medianOf } from '../../base/quantile.js';
-import type { DiskFacts } from '../../diagnose/index.js';
+import type { DiskFacts } from '../../tools/health/diagnose/index.js';
 
 const FLUSHES = 5;
 const MEASURE_MS_MAX = 5000;

@@ -1,4 +1,4 @@
-import type { GenericResource } from '../../base/swarm-model.js';
+import type { GenericResource } from '../../model/swarm-model.js';
 
 /**
  * Parses generic resources as dockerd does: `gpu=UUID1` for each named unit, or `ssd=3` for a count.

@@ -1,8 +1,8 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
-import { findOverlap } from '../../base/egress-subnet.js';
 import { AgentError } from '../../base/error.js';
 import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
+import { findOverlap } from '../../model/egress-subnet.js';
 
 export type PreflightErrorDetail =
   | { readonly code: 'PREFLIGHT_NOT_ROOT' }

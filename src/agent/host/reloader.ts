@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ReloadResult } from '../../api/index.js';
 import { AgentError } from '../../base/error.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import type { AgentConfig } from './config.js';
 import type { Log } from './log.js';
 

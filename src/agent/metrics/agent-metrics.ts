@@ -1,11 +1,11 @@
+import { Metrics, type Sample } from '../../base/io/metrics.js';
 import { STATS_FIELDS } from '../../dataplane/io/index.js';
-import { Metrics, type Sample } from '../../observe/index.js';
-import type { ProblemList } from '../../problems/index.js';
-import type { Overviews } from '../problems/overviews.js';
+import { addAddressMetrics } from '../../features/floating/node/address-metrics.js';
+import { addFlowMetrics } from '../../features/policy/node/flow-metrics.js';
+import type { ProblemList } from '../../tools/health/problems/index.js';
+import type { Overviews } from '../../tools/health/problems/node/overviews.js';
 import { vipOutliers } from '../swarm/status.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
-import { addAddressMetrics } from './address-metrics.js';
-import { addFlowMetrics } from './flow-metrics.js';
 import { addIngressMetrics } from './ingress-metrics.js';
 import { addManagerMetrics } from './manager-metrics.js';
 import { addPathMetrics } from './path-metrics.js';

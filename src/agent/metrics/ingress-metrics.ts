@@ -1,4 +1,4 @@
-import type { Metrics, Sample } from '../../observe/index.js';
+import type { Metrics, Sample } from '../../base/io/metrics.js';
 import type { NodeIngress } from '../network/ingress.js';
 
 type Port = ReturnType<NodeIngress['stats']>['ports'][number];

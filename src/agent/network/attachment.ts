@@ -1,7 +1,7 @@
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../../api/index.js';
-import type { AttachmentId, NetworkId } from '../../base/swarm-model.js';
 import { netnsPathOf, netnsPathOfPid, type TargetPorts } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
+import type { AttachmentId, NetworkId } from '../../model/swarm-model.js';
 import type { SavedAttachment } from '../host/state-file.js';
 
 /** An interface of this node in an overlay network. Its id is also the id of its port in the tables. */

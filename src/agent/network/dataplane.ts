@@ -1,3 +1,5 @@
+import type { DataClient } from '../../data-process/client.js';
+import { TableRowWriter } from '../../data-process/table-rows.js';
 import type { RingKey } from '../../dataplane/io/index.js';
 import {
   NOTHING_PUBLISHED,
@@ -5,8 +7,6 @@ import {
   type TablesChange,
 } from '../../dataplane/overlay/index.js';
 import type { VipOutliers } from '../../dataplane/services/index.js';
-import type { DataClient } from '../data-process/client.js';
-import { TableRowWriter } from '../data-process/table-rows.js';
 
 /** The agent's view of the overlay in the data process. Changes take effect with `DataClient.flush`. */
 export class NodeDataplane {

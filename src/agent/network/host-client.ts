@@ -1,6 +1,6 @@
+import type { DataClient } from '../../data-process/client.js';
+import type { RowTypes } from '../../data-process/rows.js';
 import type { ItemStatus } from '../../dataplane/host/index.js';
-import type { DataClient } from '../data-process/client.js';
-import type { RowTypes } from '../data-process/rows.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { SavedAttachment } from '../host/state-file.js';
 

@@ -1,8 +1,10 @@
 import type { PortItem } from '../../api/index.js';
 import { addCounts, syncRows } from '../../base/collections.js';
 import { withoutPrefix } from '../../base/ip-address.js';
-import type { ServiceEntry } from '../../base/service-model.js';
 import type { Assignments } from '../../control/index.js';
+import type { DataClient } from '../../data-process/client.js';
+import { ingressDriverKind } from '../../data-process/ingress-driver.js';
+import { encodePorts } from '../../data-process/port-rows.js';
 import { ingressSubnets } from '../../dataplane/overlay/index.js';
 import {
   addPortStats,
@@ -11,10 +13,8 @@ import {
   type HostModePort,
   type PortProblem,
 } from '../../dataplane/services/index.js';
+import type { ServiceEntry } from '../../model/service-model.js';
 import type { PublishedTask } from '../../runtime/index.js';
-import type { DataClient } from '../data-process/client.js';
-import { ingressDriverKind } from '../data-process/ingress-driver.js';
-import { encodePorts } from '../data-process/port-rows.js';
 import type { AgentConfig } from '../host/config.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';

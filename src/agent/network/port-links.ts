@@ -1,6 +1,6 @@
+import type { DataClient } from '../../data-process/client.js';
+import type { LinkRow } from '../../data-process/rows.js';
 import { configureLink } from '../../dataplane/io/index.js';
-import type { DataClient } from '../data-process/client.js';
-import type { LinkRow } from '../data-process/rows.js';
 import type { Attachment } from './attachment.js';
 
 /** @param isIngress Whether its network is the ingress network. */

@@ -1,4 +1,3 @@
-import type { NetworkId } from '../../base/swarm-model.js';
 import {
   addClientRoutes,
   addDatagramRoutes,
@@ -7,6 +6,7 @@ import {
   filterIngressLink,
 } from '../../dataplane/io/index.js';
 import { ingressAddress6, VIP_MAC_TEXT } from '../../dataplane/overlay/index.js';
+import type { NetworkId } from '../../model/swarm-model.js';
 import type { Log } from '../host/log.js';
 import type { Attachment } from './attachment.js';
 import type { HostClient } from './host-client.js';

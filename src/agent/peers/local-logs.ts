@@ -1,6 +1,6 @@
 import { setMaxListeners } from 'node:events';
 import { abortWith } from '../../base/io/abort-with.js';
-import type { TaskId } from '../../base/swarm-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import type { LogQuery, Runtime } from '../../runtime/index.js';
 import { type LogBlock, LogMerge } from './log-merge.js';
 

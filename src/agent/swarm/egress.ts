@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
-import { findOverlap } from '../../base/egress-subnet.js';
 import type { Assignments } from '../../control/index.js';
 import { EGRESS_BRIDGE, type EgressBridge } from '../../dataplane/host/index.js';
+import { findOverlap } from '../../model/egress-subnet.js';
 
 /** The subnets and addresses that a new bridge must not cover. */
 export const avoidedByEgress = (assignments: Assignments) => [

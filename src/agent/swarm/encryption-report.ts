@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { ENCRYPTION_LEVEL } from '../../base/encryption.js';
-import { levelOf } from '../../base/feature-level.js';
-import type { NodeEncryption } from '../../base/swarm-model.js';
 import type { ClusterFacts, ManagerSession } from '../../control/index.js';
+import { ENCRYPTION_LEVEL } from '../../model/encryption.js';
+import { levelOf } from '../../model/feature-level.js';
+import type { NodeEncryption } from '../../model/swarm-model.js';
 import type { Log } from '../host/log.js';
 
 const RETRY_MS = 5000;

@@ -1,14 +1,14 @@
 import ipaddr from 'ipaddr.js';
+import { parseHostPort } from '../../base/host-port.js';
+import type { NodeEntry } from '../../control/index.js';
 import {
   type EncryptionStatus,
   isSwitching,
   listNames,
   sendsEncrypted,
-} from '../../base/encryption.js';
-import { parseHostPort } from '../../base/host-port.js';
-import type { PathStatus } from '../../base/path-status.js';
-import type { NetworkObject, NodeEncryption } from '../../base/swarm-model.js';
-import type { NodeEntry } from '../../control/index.js';
+} from '../../model/encryption.js';
+import type { PathStatus } from '../../model/path-status.js';
+import type { NetworkObject, NodeEncryption } from '../../model/swarm-model.js';
 
 /** The parts of an `ActiveSwarm` that the warnings are made from. */
 export interface EncryptionFacts {

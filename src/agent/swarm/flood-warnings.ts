@@ -1,10 +1,10 @@
+import { DEFAULT_SEGMENT_LIMITS, type FloodKind } from '../../dataplane/overlay/index.js';
 import {
   MULTICAST_MBIT_DEFAULT,
   MULTICAST_OPTION,
   parseMulticastMbit,
-} from '../../base/multicast-limit.js';
-import type { NetworkObject } from '../../base/swarm-model.js';
-import { DEFAULT_SEGMENT_LIMITS, type FloodKind } from '../../dataplane/overlay/index.js';
+} from '../../model/multicast-limit.js';
+import type { NetworkObject } from '../../model/swarm-model.js';
 import type { Log } from '../host/log.js';
 
 /** A warning stays this long after the last report. The packet thread reports once a minute while it drops. */

@@ -1,7 +1,7 @@
 import { compareText } from '../../base/collections.js';
-import { readLabel } from '../../base/labels.js';
 import type { Assignments, ManagerSession } from '../../control/index.js';
 import type { Gossip, MemberChange } from '../../gossip/index.js';
+import { readLabel } from '../../model/labels.js';
 import { onLinkTest } from '../host/interfaces.js';
 
 /** Managers that relay gossip. Each node keeps a connection to each of them. */

@@ -1,7 +1,7 @@
-import type { TaskId } from '../../base/swarm-model.js';
 import { type HostState, removeHostState } from '../../dataplane/host/index.js';
 import { deleteLink } from '../../dataplane/io/index.js';
 import { removeKernelPath } from '../../dataplane/kernel/index.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import type { Runtime } from '../../runtime/index.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import { identityOf } from '../host/namespaces.js';

@@ -1,6 +1,5 @@
 import { DamagedFileError } from '../../base/damaged-file.js';
 import { formatHostPort, type HostPort } from '../../base/host-port.js';
-import { SwarmError } from '../../base/swarm-error.js';
 import {
   type ControlAddress,
   createManager,
@@ -33,6 +32,7 @@ import {
   settleRecovered,
   storedEra,
 } from '../../control/index.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import type { Log } from '../host/log.js';
 import { STATE_FILE } from '../host/state-file.js';
 

@@ -1,7 +1,7 @@
 import { addHousekeeping } from '../../base/io/housekeeping.js';
-import type { NetworkObject } from '../../base/swarm-model.js';
 import { type Assignments, blocksOfNode, subnetConflict } from '../../control/index.js';
 import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
+import type { NetworkObject } from '../../model/swarm-model.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import { hostRoutes } from '../host/routes.js';

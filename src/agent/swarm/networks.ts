@@ -1,8 +1,8 @@
-import { sendsEncrypted } from '../../base/encryption.js';
-import { SwarmError } from '../../base/swarm-error.js';
-import type { NetworkObject } from '../../base/swarm-model.js';
 import type { Assignments } from '../../control/index.js';
 import { type AddressFamily, segmentMtuBytes } from '../../dataplane/overlay/index.js';
+import { sendsEncrypted } from '../../model/encryption.js';
+import { SwarmError } from '../../model/swarm-error.js';
+import type { NetworkObject } from '../../model/swarm-model.js';
 import type { AttachableNetwork } from '../network/attachments.js';
 
 /** The network that carries VXLAN datagrams. */

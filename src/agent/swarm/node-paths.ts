@@ -2,8 +2,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { entryOf, MultiMap } from '../../base/collections.js';
 import { canonicalAddress } from '../../base/ip-address.js';
-import type { PathStatus } from '../../base/path-status.js';
 import { type Assignments, publicKeyOfPeer } from '../../control/index.js';
+import type { DataClient } from '../../data-process/client.js';
 import type { EndpointRecord, OwnerState } from '../../dataplane/overlay/index.js';
 import {
   type Detour,
@@ -14,7 +14,7 @@ import {
   type PathReport,
 } from '../../dataplane/paths/index.js';
 import type { Gossip } from '../../gossip/index.js';
-import type { DataClient } from '../data-process/client.js';
+import type { PathStatus } from '../../model/path-status.js';
 import type { Log } from '../host/log.js';
 import { EnvelopeStreams } from '../peers/envelope-streams.js';
 import type { PeerClient } from '../peers/peer-client.js';

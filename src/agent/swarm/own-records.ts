@@ -12,7 +12,6 @@ import {
 import { join } from 'node:path';
 import * as z from 'zod';
 import type { Logger } from '../../base/logger.js';
-import { compareTaskStates } from '../../base/service-model.js';
 import type { Assignments } from '../../control/index.js';
 import {
   decodeEndpointRecord,
@@ -21,6 +20,7 @@ import {
   endpointStateOf,
 } from '../../dataplane/overlay/index.js';
 import type { Records } from '../../gossip/index.js';
+import { compareTaskStates } from '../../model/service-model.js';
 
 /** Interval of the checks whether inherited endpoints still exist. */
 const SWEEP_INTERVAL_MS = 2000;

@@ -1,8 +1,8 @@
 /** Puts the measurements of paths into words. */
 
 import { formatHostPort } from '../../base/host-port.js';
-import { PATH_LABELS, type PathStatus } from '../../base/path-status.js';
 import type { LocalNode, PathReport } from '../../dataplane/paths/index.js';
+import { PATH_LABELS, type PathStatus } from '../../model/path-status.js';
 
 /** One label names at most this many nodes. */
 const NAMES_MAX = 8;

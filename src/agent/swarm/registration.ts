@@ -1,9 +1,9 @@
-import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
-import { RUNTIME_PLUGIN } from '../../base/host-image.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
-import { LINK_PROFILE_LABEL } from '../../base/link-profile.js';
-import type { NodeAvailability, NodeDevices, NodeEncryption } from '../../base/swarm-model.js';
 import type { NodeRegistration } from '../../control/index.js';
+import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
+import { RUNTIME_PLUGIN } from '../../model/host-image.js';
+import { LINK_PROFILE_LABEL } from '../../model/link-profile.js';
+import type { NodeAvailability, NodeDevices, NodeEncryption } from '../../model/swarm-model.js';
 import type { Runtime, RuntimeDescription } from '../../runtime/index.js';
 import type { NodeAddresses } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';

@@ -1,12 +1,12 @@
 import type { HostAnswer, LocalSwarm } from '../../api/index.js';
-import { readEncryption } from '../../base/encryption.js';
-import { levelOf, SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import type { Manager } from '../../control/index.js';
 import { GUARD_OWNER } from '../../dataplane/host/index.js';
 import { tablesDigest } from '../../dataplane/overlay/index.js';
-import type { ProblemCode } from '../../problems/index.js';
+import { readEncryption } from '../../model/encryption.js';
+import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.js';
+import type { ProblemCode } from '../../tools/health/problems/index.js';
 import type { ActiveSwarm } from './active-swarm.js';
 import { egressConflict } from './egress.js';
 import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.js';

@@ -1,9 +1,9 @@
 import { performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
 import { entryOf } from '../../base/collections.js';
-import { compareTaskStates } from '../../base/service-model.js';
 import type { Assignments } from '../../control/index.js';
 import type { Records } from '../../gossip/index.js';
+import { compareTaskStates } from '../../model/service-model.js';
 import type { Attachments } from '../network/attachments.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
 

@@ -1,10 +1,7 @@
-import { discoveryLabel } from '../../api/classic/index.js';
 import type { InitRequest, JoinRequest, LocalSwarm } from '../../api/index.js';
 import { formatHostPort, type HostPort } from '../../base/host-port.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import type { Throttle } from '../../base/io/throttle.js';
-import { managerStarting, SwarmError } from '../../base/swarm-error.js';
-import type { NodeAvailability } from '../../base/swarm-model.js';
 import {
   foldersSetAside,
   hasStore,
@@ -15,8 +12,13 @@ import {
   type NodeRegistration,
   parseSnapshotFile,
 } from '../../control/index.js';
+import { endProxies } from '../../data-process/processes.js';
 import { HostState } from '../../dataplane/host/index.js';
-import { endProxies } from '../data-process/processes.js';
+import { ProxyFiles } from '../../features/https/node/proxy-files.js';
+import type { LocalVolumes } from '../../features/volumes/storage/local-volumes.js';
+import { managerStarting, SwarmError } from '../../model/swarm-error.js';
+import type { NodeAvailability } from '../../model/swarm-model.js';
+import { discoveryLabel } from '../../tools/classic/index.js';
 import { watchNodeAddresses } from '../host/address-watch.js';
 import {
   type AddressOptions,
@@ -33,9 +35,7 @@ import { hostAddresses } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import { inWorkingFamily } from '../host/working-family.js';
-import { ProxyFiles } from '../http/proxy-files.js';
 import type { NodeDocker } from '../peers/peer-server.js';
-import type { LocalVolumes } from '../storage/local-volumes.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { ActiveSwarm } from './active-swarm.js';
 import { CloneGuard } from './clone-guard.js';

@@ -1,6 +1,4 @@
 import { withoutPrefix } from '../../base/ip-address.js';
-/** Translates services, attachments and endpoint records into the inputs of tables, names and published ports. */
-import { NAMESPACE_LABEL, type ServiceEntry } from '../../base/service-model.js';
 import type { NamedEndpoint, NamedService } from '../../dataplane/names/index.js';
 import {
   deriveIdentityMac,
@@ -12,6 +10,8 @@ import {
   parseIdentity,
 } from '../../dataplane/overlay/index.js';
 import { balanceOfLabels } from '../../dataplane/services/index.js';
+/** Translates services, attachments and endpoint records into the inputs of tables, names and published ports. */
+import { NAMESPACE_LABEL, type ServiceEntry } from '../../model/service-model.js';
 import type { Attachment } from '../network/attachment.js';
 import type { BackendRow } from './ingress-backends.js';
 

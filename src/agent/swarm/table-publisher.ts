@@ -1,7 +1,7 @@
 import { entryOf, MultiMap, setOrDelete, syncRows } from '../../base/collections.js';
-import type { ServiceEntry } from '../../base/service-model.js';
-import type { NetworkObject } from '../../base/swarm-model.js';
 import type { Assignments } from '../../control/index.js';
+import type { DataClient } from '../../data-process/client.js';
+import type { RowTypes } from '../../data-process/rows.js';
 import type { NamedEndpoint } from '../../dataplane/names/index.js';
 import {
   type DeriveStats,
@@ -9,8 +9,9 @@ import {
   IncrementalTables,
   type OwnerState,
 } from '../../dataplane/overlay/index.js';
-import type { DataClient } from '../data-process/client.js';
-import type { RowTypes } from '../data-process/rows.js';
+import { PolicyRows } from '../../features/policy/node/policy-rows.js';
+import type { ServiceEntry } from '../../model/service-model.js';
+import type { NetworkObject } from '../../model/swarm-model.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Attachment } from '../network/attachment.js';
 import type { Attachments } from '../network/attachments.js';
@@ -23,7 +24,6 @@ import type { GossipView } from './inherited-view.js';
 import { areInternal, type Underlay } from './networks.js';
 import type { NodePaths } from './node-paths.js';
 import type { OwnEndpoint } from './own-records.js';
-import { PolicyRows } from './policy-rows.js';
 import {
   type Endpoint,
   ingressEndpointOf,

@@ -2,8 +2,8 @@ import {
   isInterfaceSysctl,
   type Sysctls,
   UNPRIVILEGED_SYSCTLS,
-} from '../../base/network-sysctls.js';
-import type { TaskId } from '../../base/swarm-model.js';
+} from '../../model/network-sysctls.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import {
   type PreparedTask,
   type Runtime,

@@ -1,7 +1,7 @@
 import ipaddr from 'ipaddr.js';
-import type { DataClient } from '../data-process/client.js';
+import type { DataClient } from '../../data-process/client.js';
+import type { TaskReach } from '../../features/policy/node/task-reach.js';
 import { currentIdentityOf } from '../host/namespaces.js';
-import type { TaskReach } from './task-reach.js';
 
 export interface EgressTasksDependencies {
   readonly data: Pick<DataClient, 'set' | 'inherited'>;

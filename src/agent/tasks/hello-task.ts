@@ -1,10 +1,10 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { isHostImage } from '../../base/host-image.js';
 import { builtProgram } from '../../base/io/package-root.js';
-import type { Mount } from '../../base/service-model.js';
-import type { ConfigId } from '../../base/swarm-model.js';
-import type { NodeFacts } from '../../base/templates.js';
+import { isHostImage } from '../../model/host-image.js';
+import type { Mount } from '../../model/service-model.js';
+import type { ConfigId } from '../../model/swarm-model.js';
+import type { NodeFacts } from '../../model/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
 import { SERVICE_FOLDER } from '../host/locations.js';
 

@@ -1,8 +1,12 @@
 import { join } from 'node:path';
-import { isTerminal, type TaskObject, taskName } from '../../base/service-model.js';
-import type { TaskId } from '../../base/swarm-model.js';
-import type { NodeFacts } from '../../base/templates.js';
 import type { Assignments, ManagerSession } from '../../control/index.js';
+import { type FoundDevices, withDevices } from '../../features/devices/node/task-devices.js';
+import type { NodeProxies } from '../../features/https/node/node-proxies.js';
+import { DataGuard, type DataGuardOptions } from '../../features/volumes/storage/data-guard.js';
+import { describeUse } from '../../features/volumes/storage/data-use.js';
+import { isTerminal, type TaskObject, taskName } from '../../model/service-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
+import type { NodeFacts } from '../../model/templates.js';
 import {
   chooseRuntime,
   type LogQuery,
@@ -15,13 +19,9 @@ import {
   WORKER_CONFIG,
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
-import type { NodeProxies } from '../http/node-proxies.js';
-import { DataGuard, type DataGuardOptions } from '../storage/data-guard.js';
-import { describeUse } from '../storage/data-use.js';
 import { withHello } from './hello-task.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
 import { SocketMounts, type SocketPaths } from './socket-mounts.js';
-import { type FoundDevices, withDevices } from './task-devices.js';
 import { type RunningTask, readCounters } from './usage-counters.js';
 import { UsageSampler } from './usage-sampler.js';
 

@@ -1,6 +1,6 @@
 import { withoutPrefix } from '../../base/ip-address.js';
-import { type ContainerSpec, type TaskObject, taskName } from '../../base/service-model.js';
-import { expandContainer, type NodeFacts } from '../../base/templates.js';
+import { type ContainerSpec, type TaskObject, taskName } from '../../model/service-model.js';
+import { expandContainer, type NodeFacts } from '../../model/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
 import { resourceVariables } from '../host/generic-resources.js';
 import { type Blobs, expandBlobs } from './task-templates.js';

@@ -3,11 +3,11 @@ import { execFile } from 'node:child_process';
 import { readlink, stat } from 'node:fs/promises';
 import { dirname, join, normalize, resolve } from 'node:path';
 import { builtProgram } from '../../base/io/package-root.js';
-import { readLabel } from '../../base/labels.js';
 import type { Logger } from '../../base/logger.js';
-import { type Mount, type TaskObject, taskName } from '../../base/service-model.js';
-import type { Labels, TaskId } from '../../base/swarm-model.js';
-import { expandContainer, type NodeFacts } from '../../base/templates.js';
+import { readLabel } from '../../model/labels.js';
+import { type Mount, type TaskObject, taskName } from '../../model/service-model.js';
+import type { Labels, TaskId } from '../../model/swarm-model.js';
+import { expandContainer, type NodeFacts } from '../../model/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
 
 const DOCKER_SOCKET = '/run/docker.sock';

@@ -1,8 +1,8 @@
 import { request } from 'node:http';
 import { Socket } from 'node:net';
-import type { CheckConfig } from '../../base/check-labels.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { CoreDriver } from '../../base/io/driver.js';
+import type { CheckConfig } from '../../model/check-labels.js';
 import { type ChecksReady, TaskChecks } from '../../runtime/index.js';
 
 export interface CheckTarget {

@@ -1,9 +1,9 @@
 import { performance } from 'node:perf_hooks';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import { withoutPrefix } from '../../base/ip-address.js';
-import { type TaskObject, taskName } from '../../base/service-model.js';
-import type { AttachmentId } from '../../base/swarm-model.js';
 import type { ClientCounts } from '../../dataplane/io/index.js';
+import { type TaskObject, taskName } from '../../model/service-model.js';
+import type { AttachmentId } from '../../model/swarm-model.js';
 import type { EndpointState, TaskNetworks } from '../../runtime/index.js';
 import { toTargetPorts } from '../network/attachment.js';
 import type { Attachments } from '../network/attachments.js';

@@ -7,7 +7,7 @@ import {
   isTerminal,
   type TaskObject,
   taskName,
-} from '../../base/service-model.js';
+} from '../../model/service-model.js';
 import type { LogQuery, LogRecord } from '../../runtime/index.js';
 import { taskWaitMs } from '../peers/local-logs.js';
 import { type LogBlock, LogMerge, type NodeLogItem } from '../peers/log-merge.js';

@@ -1,12 +1,12 @@
-import type { ContainerSpec, TaskObject } from '../../base/service-model.js';
-import type { ConfigId, SecretId } from '../../base/swarm-model.js';
+import type { ContainerSpec, TaskObject } from '../../model/service-model.js';
+import type { ConfigId, SecretId } from '../../model/swarm-model.js';
 import {
   expandTemplate,
   type NodeFacts,
   type TemplateFunctions,
   templateContext,
   withErrorContext,
-} from '../../base/templates.js';
+} from '../../model/templates.js';
 
 /** A secret or config. */
 interface Blob {

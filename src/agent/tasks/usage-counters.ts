@@ -1,7 +1,7 @@
 import { readFileSync, readlinkSync } from 'node:fs';
 import { freemem, networkInterfaces, totalmem } from 'node:os';
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
-import { slotName, type TaskObject } from '../../base/service-model.js';
+import { slotName, type TaskObject } from '../../model/service-model.js';
 import type { Runtime } from '../../runtime/index.js';
 import type { Counters, Reading } from './usage-sampler.js';
 

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { NodeUsage, TaskUsage, Usage } from '../../base/usage.js';
+import type { NodeUsage, TaskUsage, Usage } from '../../model/usage.js';
 
 /** Callers within this time share one sample, so that many viewers cost no more than one. */
 const SHARED_MS = 750;

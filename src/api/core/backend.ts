@@ -1,6 +1,6 @@
-import type { ServiceSpec } from '../../base/service-model.js';
-import { managerStarting, SwarmError } from '../../base/swarm-error.js';
-import type { AttachmentObject, NetworkObject } from '../../base/swarm-model.js';
+import type { ServiceSpec } from '../../model/service-model.js';
+import { managerStarting, SwarmError } from '../../model/swarm-error.js';
+import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
 import type {
   AttachRequest,
   ClientCertificate,

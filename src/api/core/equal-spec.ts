@@ -1,5 +1,5 @@
 import { familiarImageName } from '../../base/image-name.js';
-import { RESTART_DELAY_MS } from '../../base/restart-delay.js';
+import { RESTART_DELAY_MS } from '../../model/restart-delay.js';
 import type {
   ConfigReference,
   ContainerSpec,
@@ -9,7 +9,7 @@ import type {
   ServiceObject,
   ServiceSpec,
   TaskSpec,
-} from '../../base/service-model.js';
+} from '../../model/service-model.js';
 
 /**
  * Clients write equal specs differently: docker adds `:latest` and empty privileges, and sorts ports. The orchestrator

@@ -3,8 +3,8 @@ import {
   checkPatternSize,
   matchesAny as matchesConstraint,
   parseConstraint,
-} from '../../base/constraint.js';
-import type { Labels } from '../../base/swarm-model.js';
+} from '../../model/constraint.js';
+import type { Labels } from '../../model/swarm-model.js';
 import { badRequest } from '../wire/errors.js';
 
 /** Values by key. An object matches if each key matches one of its values. */

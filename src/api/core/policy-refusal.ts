@@ -1,8 +1,8 @@
-import { levelOf } from '../../base/feature-level.js';
-import { LABELS, readLabel } from '../../base/labels.js';
-import { isPolicyLabel } from '../../base/policy-rules.js';
-import { compareTaskStates, type TaskObject } from '../../base/service-model.js';
-import type { Labels, NodeObject } from '../../base/swarm-model.js';
+import { levelOf } from '../../model/feature-level.js';
+import { LABELS, readLabel } from '../../model/labels.js';
+import { isPolicyLabel } from '../../model/policy-rules.js';
+import { compareTaskStates, type TaskObject } from '../../model/service-model.js';
+import type { Labels, NodeObject } from '../../model/swarm-model.js';
 import { controlRefusal } from '../wire/errors.js';
 
 const NAMED_MAX = 5;

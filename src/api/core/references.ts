@@ -1,4 +1,4 @@
-import { type ObjectKind, SwarmError } from '../../base/swarm-error.js';
+import { type ObjectKind, SwarmError } from '../../model/swarm-error.js';
 
 /**
  * Finds an object as Docker does: by full id, else by exact name, else by a unique prefix of the id.

@@ -1,10 +1,10 @@
 /** These checks keep a job from running at other times than its author meant. */
-import { CRON_PATTERN, NEVER } from '../../base/cron.js';
-import { hasSchedule } from '../../base/job-schedule.js';
-import { findMeantLabel, quote } from '../../base/label-problems.js';
-import { isLabelName } from '../../base/labels.js';
-import { firstDelayMs } from '../../base/restart-delay.js';
-import type { ServiceSpec } from '../../base/service-model.js';
+import { CRON_PATTERN, NEVER } from '../../model/cron.js';
+import { hasSchedule } from '../../model/job-schedule.js';
+import { findMeantLabel, quote } from '../../model/label-problems.js';
+import { isLabelName } from '../../model/labels.js';
+import { firstDelayMs } from '../../model/restart-delay.js';
+import type { ServiceSpec } from '../../model/service-model.js';
 
 /** Comparing a key with all names and parsing a pattern are slow, so only this many labels are looked at. */
 const CANDIDATES_MAX = 32;

@@ -3,13 +3,13 @@ import {
   TASK_STATES,
   type TaskObject,
   taskName,
-} from '../../base/service-model.js';
+} from '../../model/service-model.js';
 import type {
   AttachmentObject,
   NetworkObject,
   NodeView,
   SecretSpec,
-} from '../../base/swarm-model.js';
+} from '../../model/swarm-model.js';
 import { badRequest } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
 import type { HistoryItem, HistoryQuery } from '../wire/records.js';

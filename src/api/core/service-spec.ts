@@ -1,10 +1,10 @@
-import { readCheck } from '../../base/check-labels.js';
-import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../base/constraint.js';
-import { isHostImage } from '../../base/host-image.js';
-import { bindWarnings, labelRefusal, labelWarnings } from '../../base/label-problems.js';
-import { readLabel } from '../../base/labels.js';
-import { isPolicyLabel } from '../../base/policy-rules.js';
-import { firstDelayMs } from '../../base/restart-delay.js';
+import { readCheck } from '../../model/check-labels.js';
+import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model/constraint.js';
+import { isHostImage } from '../../model/host-image.js';
+import { bindWarnings, labelRefusal, labelWarnings } from '../../model/label-problems.js';
+import { readLabel } from '../../model/labels.js';
+import { isPolicyLabel } from '../../model/policy-rules.js';
+import { firstDelayMs } from '../../model/restart-delay.js';
 import {
   type ContainerSpec,
   MONITOR_MS,
@@ -14,8 +14,8 @@ import {
   type TaskSpec,
   type UpdateConfig,
   usesHostNetwork,
-} from '../../base/service-model.js';
-import { checkTemplates } from '../../base/templates.js';
+} from '../../model/service-model.js';
+import { checkTemplates } from '../../model/templates.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
 import { scheduleRefusal, scheduleWarnings } from './schedule-spec.js';
 import { compareVersions } from './version.js';

@@ -1,5 +1,5 @@
-import type { EncryptionRequest, EncryptionStatus } from '../../base/encryption.js';
-import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';
+import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
+import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.js';
 import type {
   ClusterSpec,
   ConfigObject,
@@ -10,14 +10,14 @@ import type {
   NodeView,
   SecretObject,
   SecretSpec,
-} from '../../base/swarm-model.js';
+} from '../../model/swarm-model.js';
 import type {
   BlobUpdate,
   RegistryAuth,
   Rotation,
   ServiceAnswer,
   ServiceUpdate,
-} from '../../base/swarm-requests.js';
+} from '../../model/swarm-requests.js';
 import type { HistoryItem } from '../wire/records.js';
 
 /**

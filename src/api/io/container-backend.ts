@@ -1,4 +1,4 @@
-import type { TaskObject } from '../../base/service-model.js';
+import type { TaskObject } from '../../model/service-model.js';
 import type { StopRequest } from '../core/parameters.js';
 import type { HostContainer, HostStats, HostTop } from '../wire/host-container-json.js';
 import type { LogQuery, OverlayEndpoint, TaskLogRecord } from '../wire/records.js';

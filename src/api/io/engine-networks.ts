@@ -2,7 +2,7 @@
  * The networks of this host's engine. The engine may be a node of a Docker Swarm, as during an import. The networks of
  * that swarm look like this swarm's, and may have the same names: the agent neither shows nor removes them.
  */
-import { PREDEFINED_NETWORKS } from '../../base/service-model.js';
+import { PREDEFINED_NETWORKS } from '../../model/service-model.js';
 import { isSelectedForPrune } from '../core/selection.js';
 import { asList, asObject } from '../wire/json-values.js';
 import type { Call } from './call.js';

@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { type Duplex, Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import {
   ApiError,
   apiRefusal,

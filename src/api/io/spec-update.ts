@@ -1,4 +1,4 @@
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import type { Backend } from '../core/backend.js';
 import type { HistoryItem } from '../wire/records.js';
 

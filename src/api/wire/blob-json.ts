@@ -1,4 +1,9 @@
-import type { ConfigObject, ObjectMeta, SecretObject, SecretSpec } from '../../base/swarm-model.js';
+import type {
+  ConfigObject,
+  ObjectMeta,
+  SecretObject,
+  SecretSpec,
+} from '../../model/swarm-model.js';
 import { formatTimeMs } from './time.js';
 
 /** Omits the secret's contents. */

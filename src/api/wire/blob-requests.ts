@@ -1,7 +1,7 @@
 import * as z from 'zod';
-import { lowerKeywords } from '../../base/labels.js';
-import type { SecretSpec } from '../../base/swarm-model.js';
-import type { BlobUpdate } from '../../base/swarm-requests.js';
+import { lowerKeywords } from '../../model/labels.js';
+import type { SecretSpec } from '../../model/swarm-model.js';
+import type { BlobUpdate } from '../../model/swarm-requests.js';
 import { labels, optionalObject, read, refuseUnsupported, text } from './fields.js';
 
 const BASE64 = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/;

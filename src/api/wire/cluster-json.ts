@@ -1,5 +1,5 @@
-import type { ClusterObject, ClusterSpec } from '../../base/swarm-model.js';
-import { DEFAULT_CLUSTER_CA } from '../../base/swarm-model.js';
+import type { ClusterObject, ClusterSpec } from '../../model/swarm-model.js';
+import { DEFAULT_CLUSTER_CA } from '../../model/swarm-model.js';
 import type { LocalSwarm } from './records.js';
 import { formatTimeMs, nanosecondsOf } from './time.js';
 

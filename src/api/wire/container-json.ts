@@ -5,7 +5,7 @@ import type {
   HealthConfig,
   Mount,
   SecretReference,
-} from '../../base/service-model.js';
+} from '../../model/service-model.js';
 import { flag, list, map, nanoseconds, number, text } from './go-json.js';
 
 const mountJson = (mount: Mount) => ({

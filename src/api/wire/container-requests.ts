@@ -5,8 +5,8 @@ import type {
   FileTarget,
   Mount,
   SecretReference,
-} from '../../base/service-model.js';
-import type { ConfigId, SecretId } from '../../base/swarm-model.js';
+} from '../../model/service-model.js';
+import type { ConfigId, SecretId } from '../../model/swarm-model.js';
 import { badRequest } from './errors.js';
 import {
   count,

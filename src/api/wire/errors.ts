@@ -1,6 +1,6 @@
 import { unreachable } from '../../base/assert.js';
 import { AgentError } from '../../base/error.js';
-import { type ObjectKind, SwarmError, type SwarmErrorDetail } from '../../base/swarm-error.js';
+import { type ObjectKind, SwarmError, type SwarmErrorDetail } from '../../model/swarm-error.js';
 
 /** Errors of the API layer. */
 export type ApiErrorDetail =

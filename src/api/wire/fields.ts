@@ -1,6 +1,6 @@
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import { badRequest } from './errors.js';
 import { withMemberNames } from './member-names.js';
 

@@ -1,4 +1,4 @@
-import type { Health } from '../../base/service-model.js';
+import type { Health } from '../../model/service-model.js';
 import { formatTimeMs, TIME_ZERO } from './time.js';
 
 /** Ports in publish mode `host` are open on all addresses. */

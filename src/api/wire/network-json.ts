@@ -1,6 +1,6 @@
-import { ENCRYPTION_OPTION, readEncryption } from '../../base/encryption.js';
-import { type ServiceObject, type TaskObject, taskName } from '../../base/service-model.js';
-import type { AttachmentObject, NetworkObject, NodeView } from '../../base/swarm-model.js';
+import { ENCRYPTION_OPTION, readEncryption } from '../../model/encryption.js';
+import { type ServiceObject, type TaskObject, taskName } from '../../model/service-model.js';
+import type { AttachmentObject, NetworkObject, NodeView } from '../../model/swarm-model.js';
 import type { LocalAttachment } from './records.js';
 import { formatTimeMs, TIME_ZERO } from './time.js';
 

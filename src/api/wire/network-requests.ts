@@ -1,12 +1,12 @@
 import * as z from 'zod';
-import { ENCRYPTION_OPTION } from '../../base/encryption.js';
-import { lowerKeywords } from '../../base/labels.js';
+import { ENCRYPTION_OPTION } from '../../model/encryption.js';
+import { lowerKeywords } from '../../model/labels.js';
 import {
   MULTICAST_MBIT_MAX,
   MULTICAST_OPTION,
   parseMulticastMbit,
-} from '../../base/multicast-limit.js';
-import type { NetworkSpec, SubnetSpec } from '../../base/swarm-model.js';
+} from '../../model/multicast-limit.js';
+import type { NetworkSpec, SubnetSpec } from '../../model/swarm-model.js';
 import { badRequest } from './errors.js';
 import {
   flag,

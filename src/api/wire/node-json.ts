@@ -1,5 +1,5 @@
-import { RUNTIME_PLUGIN } from '../../base/host-image.js';
-import type { NodeView } from '../../base/swarm-model.js';
+import { RUNTIME_PLUGIN } from '../../model/host-image.js';
+import type { NodeView } from '../../model/swarm-model.js';
 import { list } from './go-json.js';
 import { genericResourceJson } from './service-json.js';
 import { formatTimeMs } from './time.js';

@@ -1,4 +1,4 @@
-import type { ObjectKind } from '../../base/swarm-error.js';
+import type { ObjectKind } from '../../model/swarm-error.js';
 import type {
   AttachmentId,
   ClusterObject,
@@ -7,7 +7,7 @@ import type {
   Labels,
   NetworkId,
   NodeAvailability,
-} from '../../base/swarm-model.js';
+} from '../../model/swarm-model.js';
 
 /** Facts about this host and agent, for `docker info` and `docker version`. */
 export interface HostFacts {

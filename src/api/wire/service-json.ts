@@ -1,4 +1,4 @@
-import { findNextRunMs } from '../../base/job-schedule.js';
+import { findNextRunMs } from '../../model/job-schedule.js';
 import type {
   EndpointSpec,
   JobSchedule,
@@ -14,8 +14,8 @@ import type {
   UpdateConfig,
   UpdateStatus,
   VirtualIp,
-} from '../../base/service-model.js';
-import type { GenericResource } from '../../base/swarm-model.js';
+} from '../../model/service-model.js';
+import type { GenericResource } from '../../model/swarm-model.js';
 import { containerSpecJson } from './container-json.js';
 import { list, map, nanoseconds, number, sorted, text } from './go-json.js';
 import { byFamily } from './network-json.js';

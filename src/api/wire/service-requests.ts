@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import { lowerKeywords } from '../../base/labels.js';
+import { lowerKeywords } from '../../model/labels.js';
 import type {
   EndpointSpec,
   NetworkTarget,
@@ -11,8 +11,8 @@ import type {
   ServiceSpec,
   TaskSpec,
   UpdateConfig,
-} from '../../base/service-model.js';
-import type { GenericResource, NetworkId } from '../../base/swarm-model.js';
+} from '../../model/service-model.js';
+import type { GenericResource, NetworkId } from '../../model/swarm-model.js';
 import { containerBody, containerSpecOf } from './container-requests.js';
 import { badRequest } from './errors.js';
 import {

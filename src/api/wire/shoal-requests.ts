@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import type { EncryptionRequest } from '../../base/encryption.js';
+import type { EncryptionRequest } from '../../model/encryption.js';
 import { badRequest } from './errors.js';
 import { flag, read } from './fields.js';
 import type {

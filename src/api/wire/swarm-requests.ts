@@ -1,8 +1,8 @@
 import * as z from 'zod';
-import { lowerKeywords } from '../../base/labels.js';
-import type { ClusterSpec, ExternalCa, NodeSpec } from '../../base/swarm-model.js';
-import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../base/swarm-model.js';
-import type { Rotation } from '../../base/swarm-requests.js';
+import { lowerKeywords } from '../../model/labels.js';
+import type { ClusterSpec, ExternalCa, NodeSpec } from '../../model/swarm-model.js';
+import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../model/swarm-model.js';
+import type { Rotation } from '../../model/swarm-requests.js';
 import { badRequest } from './errors.js';
 import {
   count,

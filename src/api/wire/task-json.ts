@@ -1,6 +1,6 @@
-import { nextAttemptAtMs } from '../../base/restart-delay.js';
-import type { TaskObject, TaskStatus } from '../../base/service-model.js';
-import type { NetworkObject } from '../../base/swarm-model.js';
+import { nextAttemptAtMs } from '../../model/restart-delay.js';
+import type { TaskObject, TaskStatus } from '../../model/service-model.js';
+import type { NetworkObject } from '../../model/swarm-model.js';
 import { flag, list, map, number, sorted, text } from './go-json.js';
 import { byFamily, VNI_OPTION } from './network-json.js';
 import { genericResourceJson, portJson, taskSpecJson } from './service-json.js';

@@ -1,6 +1,6 @@
 import { printable } from '../../base/printable.js';
-import { NAMESPACE_LABEL } from '../../base/service-model.js';
-import type { Overview, ProblemList, RouteStatus } from '../../problems/index.js';
+import { NAMESPACE_LABEL } from '../../model/service-model.js';
+import type { Overview, ProblemList, RouteStatus } from '../../tools/health/problems/index.js';
 import { CliError } from '../error.js';
 import { AgentClient, notFound } from './agent-client.js';
 import type {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { printable } from '../../base/printable.js';
-import { NAMESPACE_LABEL } from '../../base/service-model.js';
+import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import { chooseAddress } from '../client/address.js';
 import { AgentClient } from '../client/agent-client.js';
 import { dialerOf } from '../client/dialer.js';

@@ -1,4 +1,4 @@
-import { toComponent } from '../../base/images.js';
+import { toComponent } from '../../model/images.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import { type BlobSource, sourceOf } from './blob-source.js';

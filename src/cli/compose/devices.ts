@@ -1,5 +1,5 @@
-import { DEVICE_LIST, isCdiKind, isCdiName, UNIT_REQUEST } from '../../base/device-values.js';
-import type { Labels } from '../../base/swarm-model.js';
+import { DEVICE_LIST, isCdiKind, isCdiName, UNIT_REQUEST } from '../../model/device-values.js';
+import type { Labels } from '../../model/swarm-model.js';
 import { specError } from '../error.js';
 import type { ComposeDeviceRequest, ComposeService } from './model.js';
 

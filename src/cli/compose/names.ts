@@ -1,5 +1,5 @@
-import { lowerKeywords } from '../../base/labels.js';
-import { NAMESPACE_LABEL } from '../../base/service-model.js';
+import { lowerKeywords } from '../../model/labels.js';
+import { NAMESPACE_LABEL } from '../../model/service-model.js';
 
 /** Label with the image name from the compose file, before it is resolved to a digest. */
 export const IMAGE_LABEL = 'com.docker.stack.image';

@@ -1,5 +1,5 @@
 import { resolve } from 'node:path';
-import { PATH_CHARS_MAX } from '../../base/service-model.js';
+import { PATH_CHARS_MAX } from '../../model/service-model.js';
 import { specError } from '../error.js';
 
 /** Makes a path of a compose file absolute. @throws CliError CLI_SPEC if it is too long for Linux. */

@@ -1,5 +1,5 @@
-import { isHostImage } from '../../base/host-image.js';
-import { PREDEFINED_NETWORKS } from '../../base/service-model.js';
+import { isHostImage } from '../../model/host-image.js';
+import { PREDEFINED_NETWORKS } from '../../model/service-model.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';

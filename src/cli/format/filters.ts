@@ -1,5 +1,5 @@
 import { Option } from 'commander';
-import { TASK_STATES } from '../../base/service-model.js';
+import { TASK_STATES } from '../../model/service-model.js';
 import type { Filters } from '../client/swarm-api.js';
 import { usage } from '../error.js';
 import { collect } from '../flags.js';

@@ -1,8 +1,8 @@
 import { compareNames } from '../../base/compare-names.js';
-import { isBuiltImage } from '../../base/images.js';
-import { readLabel } from '../../base/labels.js';
-import { PATH_LABELS } from '../../base/path-status.js';
-import { formatSpan } from '../../problems/index.js';
+import { isBuiltImage } from '../../model/images.js';
+import { readLabel } from '../../model/labels.js';
+import { PATH_LABELS } from '../../model/path-status.js';
+import { formatSpan } from '../../tools/health/problems/index.js';
 import type {
   BlobJson,
   BlobKind,

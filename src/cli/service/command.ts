@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { addRunCommand } from '../../features/jobs/cli.js';
 import { containerOf, type Json } from '../client/docker-json.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import { splitWords } from '../compose/words.js';
@@ -23,7 +24,6 @@ import { type WaitOptions, waitConverged } from '../stack/wait.js';
 import { addExecCommand } from './exec.js';
 import { followLogs } from './logs.js';
 import { addRebalanceCommand } from './rebalance.js';
-import { addRunCommand } from './run.js';
 import { type ServiceFlags, serviceSpec } from './spec.js';
 import { isSame, removalWarnings, scaledMode, type UpdateFlags, updatedSpec } from './update.js';
 

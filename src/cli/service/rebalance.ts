@@ -6,8 +6,8 @@ import type {
   RebalancePlan,
   RebalanceRequest,
   SkipReason,
-} from '../../base/rebalance.js';
-import { isTerminal, type TaskState } from '../../base/service-model.js';
+} from '../../model/rebalance.js';
+import { isTerminal, type TaskState } from '../../model/service-model.js';
 import type { AgentClient } from '../client/agent-client.js';
 import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';

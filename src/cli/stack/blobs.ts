@@ -1,3 +1,4 @@
+import { listCertificateNames } from '../../features/https/cli/stack-routes.js';
 import {
   type BlobJson,
   type BlobKind,
@@ -10,7 +11,6 @@ import type { Stack, StackBlob } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
 import { readBytes } from '../compose/read-text.js';
 import { CliError, specError } from '../error.js';
-import { listCertificateNames } from './routes.js';
 
 /** Label of later versions of a secret or config; its value is the name in the compose file. */
 const VERSION_OF_LABEL = 'com.docker.shoal.version-of';

@@ -1,21 +1,21 @@
-import { canSharePort } from '../../base/floating-addresses.js';
-import { isMadeProxy } from '../../base/http-routes.js';
-import { IMPORT_PENDING_LABEL } from '../../base/import-pin.js';
-import { labelRefusal } from '../../base/label-problems.js';
-import { readLabel } from '../../base/labels.js';
+import { hasProxy, planRoutes } from '../../features/https/cli/stack-routes.js';
+import { isMadeProxy } from '../../features/https/model/http-routes.js';
+import { canSharePort } from '../../model/floating-addresses.js';
+import { IMPORT_PENDING_LABEL } from '../../model/import-pin.js';
+import { labelRefusal } from '../../model/label-problems.js';
+import { readLabel } from '../../model/labels.js';
 import {
   NAMESPACE_LABEL,
   PREDEFINED_NETWORKS,
   type ServiceSpec,
-} from '../../base/service-model.js';
-import type { Labels } from '../../base/swarm-model.js';
+} from '../../model/service-model.js';
+import type { Labels } from '../../model/swarm-model.js';
 import type { NetworkJson, ServiceJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
 import { about, specError } from '../error.js';
 import { withBlobIds } from './blobs.js';
 import { DeployOrder } from './order.js';
-import { hasProxy, planRoutes } from './routes.js';
 import { networkWarnings, volumeWarnings } from './unapplied.js';
 
 export interface PlannedService extends StackService {

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander';
 import { compareNames } from '../../base/compare-names.js';
 import { printable } from '../../base/printable.js';
-import { isTerminal, NAMESPACE_LABEL, type TaskState } from '../../base/service-model.js';
+import { isTerminal, NAMESPACE_LABEL, type TaskState } from '../../model/service-model.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import type { Stack } from '../compose/convert.js';
 import {
@@ -85,8 +85,8 @@ export function timeoutOf(text: string): number {
 async function withImages(stack: Stack, loaded: LoadedCompose, flags: StackFlags): Promise<Stack> {
   const pushesImages = flags.pushImages === true;
   if (!pushesImages && stack.services.every(({ build }) => build === undefined)) return stack;
-  const { withImageSession } = await import('../image/session.js');
-  const { supplyImages } = await import('./builds.js');
+  const { withImageSession } = await import('../../features/images/cli/session.js');
+  const { supplyImages } = await import('../../features/images/cli/stack-builds.js');
   const { variablesOf, locations } = loaded;
   const api = apiOf(flags);
   try {

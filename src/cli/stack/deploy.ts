@@ -1,3 +1,4 @@
+import { waitForRoutes, withCertificateVersions } from '../../features/https/cli/stack-routes.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
@@ -6,7 +7,6 @@ import { type BlobId, deployBlob, planBlobs, removeOldBlobs, withBlobIds } from 
 import { type PlannedService, planStack } from './check.js';
 import { type ImageOptions, ImageResolver } from './images.js';
 import { DeployOrder } from './order.js';
-import { waitForRoutes, withCertificateVersions } from './routes.js';
 import { deployService } from './update.js';
 import { poll, readDependency, type WaitOptions, waitConverged } from './wait.js';
 

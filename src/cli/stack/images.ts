@@ -1,8 +1,8 @@
-import { isHostImage } from '../../base/host-image.js';
 import { familiarImageName, splitRegistry } from '../../base/image-name.js';
-import { isBuiltImage, PIN_MS_MAX } from '../../base/images.js';
 import { timeoutSignal } from '../../base/io/timeout-signal.js';
 import { WorkSlots } from '../../base/io/work-slots.js';
+import { isHostImage } from '../../model/host-image.js';
+import { isBuiltImage, PIN_MS_MAX } from '../../model/images.js';
 import {
   containerOf,
   type DistributionJson,

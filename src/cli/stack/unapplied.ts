@@ -1,7 +1,7 @@
 // Changes of the file that a deployment cannot apply, because networks and volumes stay as they were created.
 import ipaddr from 'ipaddr.js';
-import { ENCRYPTION_OPTION } from '../../base/encryption.js';
-import { NAMESPACE_LABEL } from '../../base/service-model.js';
+import { ENCRYPTION_OPTION } from '../../model/encryption.js';
+import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import {
   containerOf,
   isEncryptedHere,

@@ -3,7 +3,7 @@ import {
   IMPORT_CONSTRAINT_LABEL,
   lostImportConstraint,
   type Placed,
-} from '../../base/import-pin.js';
+} from '../../model/import-pin.js';
 import { type Json, type ServiceJson, withContainer } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { PlannedService } from './check.js';

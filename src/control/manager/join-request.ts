@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Logger } from '../../base/logger.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import { ALPN_FORWARD, ForwardClient, PROPOSE_MS_MAX } from '../forward/index.js';
 import type { ControlAddress } from '../wire/model.js';
 import { errorOf } from '../wire/refusal.js';

@@ -1,9 +1,10 @@
 import { randomBytes } from 'node:crypto';
-import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
-import { compareTaskStates, isTerminal, type TaskObject } from '../../base/service-model.js';
-import type { NetworkId, NodeId } from '../../base/swarm-model.js';
+import { concernsProxy, ProxyKeeper } from '../../features/https/manager/proxy-keeper.js';
+import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
+import { compareTaskStates, isTerminal, type TaskObject } from '../../model/service-model.js';
+import type { NetworkId, NodeId } from '../../model/swarm-model.js';
 import { finishRotation, newJoinToken, publicTrust, rotationProgress } from '../identity/index.js';
 import { type Member, RaftError } from '../raft/index.js';
 import {
@@ -18,7 +19,6 @@ import {
 } from '../store/index.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
 import type { ManagerGroup } from './manager-group.js';
-import { concernsProxy, ProxyKeeper } from './proxy-keeper.js';
 
 const GOSSIP_KEY_BYTES = 32;
 const GOSSIP_KEY_LIFE_MS = 12 * 3_600_000;

@@ -1,5 +1,5 @@
 import { newId } from '../../base/io/ids.js';
-import type { NodeId, NodeObject } from '../../base/swarm-model.js';
+import type { NodeId, NodeObject } from '../../model/swarm-model.js';
 import type { CaServerBackend } from '../identity/index.js';
 import { type IssuedCertificate, issueCertificate, publicTrust } from '../identity/index.js';
 import type { NodeRegistration } from '../wire/model.js';

@@ -1,5 +1,5 @@
 import type { TLSSocket } from 'node:tls';
-import type { NodeId } from '../../base/swarm-model.js';
+import type { NodeId } from '../../model/swarm-model.js';
 import { readPeerCertificate } from '../identity/index.js';
 import { connectTls } from '../transport/connect.js';
 import type { ControlAddress } from '../wire/model.js';

@@ -1,15 +1,15 @@
 import { assert } from '../../base/assert.js';
-import { IDENTITY_LEVEL } from '../../base/data-identity.js';
-import { isProxyTask } from '../../base/http-routes.js';
 import { newId } from '../../base/io/ids.js';
-import type { AttachmentId, NodeId } from '../../base/swarm-model.js';
+import { listProxyCertificates } from '../../features/https/manager/own-certificates.js';
+import { isProxyTask } from '../../features/https/model/http-routes.js';
+import { IDENTITY_LEVEL } from '../../model/data-identity.js';
+import type { AttachmentId, NodeId } from '../../model/swarm-model.js';
 import type { DispatchBackend } from '../dispatch/index.js';
 import { trustBundle } from '../identity/index.js';
 import { clusterLevel, isNewStatus, ONLY_ROW } from '../store/index.js';
 import type { KeyedAttachment } from '../wire/model.js';
 import { addressesOf, trustOf } from './manager-ca.js';
 import type { ManagerGroup } from './manager-group.js';
-import { listProxyCertificates } from './own-certificates.js';
 import { StatusBatches } from './status-batches.js';
 
 /** Serves the dispatcher from the replicated state. */

@@ -2,11 +2,11 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
 import { assert } from '../../base/assert.js';
-import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { formatHostPort, parseHostPort } from '../../base/host-port.js';
 import type { Logger } from '../../base/logger.js';
-import { SwarmError } from '../../base/swarm-error.js';
-import type { ClusterId, ClusterObject, NodeId, NodeObject } from '../../base/swarm-model.js';
+import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
+import { SwarmError } from '../../model/swarm-error.js';
+import type { ClusterId, ClusterObject, NodeId, NodeObject } from '../../model/swarm-model.js';
 import {
   ALPN_FORWARD,
   ForwardClients,

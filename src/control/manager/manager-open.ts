@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto';
 import { assert } from '../../base/assert.js';
-import { levelOf } from '../../base/feature-level.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { newId } from '../../base/io/ids.js';
-import { SwarmError } from '../../base/swarm-error.js';
-import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../base/swarm-model.js';
-import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../base/swarm-model.js';
+import { levelOf } from '../../model/feature-level.js';
+import { SwarmError } from '../../model/swarm-error.js';
+import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../model/swarm-model.js';
+import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../model/swarm-model.js';
 import {
   createAuthority,
   initialCaState,

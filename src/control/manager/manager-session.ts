@@ -1,6 +1,6 @@
 import type { Logger } from '../../base/logger.js';
-import type { ServiceEntry } from '../../base/service-model.js';
-import type { ConfigId, NetworkObject, SecretId, Templating } from '../../base/swarm-model.js';
+import type { ServiceEntry } from '../../model/service-model.js';
+import type { ConfigId, NetworkObject, SecretId, Templating } from '../../model/swarm-model.js';
 import {
   type AssignmentTables,
   type ClusterFacts,

@@ -1,17 +1,25 @@
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
-import type { EncryptionRequest, EncryptionStatus } from '../../base/encryption.js';
-import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { formatHostPort } from '../../base/host-port.js';
-import { isProxy } from '../../base/http-routes.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
-import { labelRefusal } from '../../base/label-problems.js';
-import type { LabelScope } from '../../base/labels.js';
-import type { PinChange, ServicePins } from '../../base/pins.js';
-import type { RebalancePlan, RebalanceRequest } from '../../base/rebalance.js';
-import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { HostCertificates } from '../../features/https/manager/host-certificates.js';
+import { LeaderCertificates } from '../../features/https/manager/leader-certificates.js';
+import {
+  checkOwnCertificate,
+  listOwnSites,
+  listProxyCertificates,
+  type OwnSite,
+} from '../../features/https/manager/own-certificates.js';
+import { isProxy } from '../../features/https/model/http-routes.js';
+import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
+import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
+import { labelRefusal } from '../../model/label-problems.js';
+import type { LabelScope } from '../../model/labels.js';
+import type { PinChange, ServicePins } from '../../model/pins.js';
+import type { RebalancePlan, RebalanceRequest } from '../../model/rebalance.js';
+import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import type {
   AttachmentObject,
   ClusterObject,
@@ -34,14 +42,14 @@ import type {
   SecretSpec,
   ServiceId,
   TaskId,
-} from '../../base/swarm-model.js';
+} from '../../model/swarm-model.js';
 import type {
   BlobUpdate,
   RegistryAuth,
   Rotation,
   ServiceAnswer,
   ServiceUpdate,
-} from '../../base/swarm-requests.js';
+} from '../../model/swarm-requests.js';
 import {
   Dispatcher,
   type DispatcherStats,
@@ -86,8 +94,6 @@ import {
 } from '../store/index.js';
 import type { ListenerStats } from '../transport/listener.js';
 import { parseMemberContext } from '../wire/member-context.js';
-import { HostCertificates } from './host-certificates.js';
-import { LeaderCertificates } from './leader-certificates.js';
 import { LeaderTasks } from './leader-tasks.js';
 import { caBackend } from './manager-ca.js';
 import { dispatchBackend } from './manager-dispatch.js';
@@ -95,12 +101,6 @@ import type { ManagerGroup } from './manager-group.js';
 import { ManagerLock } from './manager-lock.js';
 import { StoreView } from './orchestrate-store.js';
 import { LeaderOrchestrator } from './orchestrator.js';
-import {
-  checkOwnCertificate,
-  listOwnSites,
-  listProxyCertificates,
-  type OwnSite,
-} from './own-certificates.js';
 import type { StateCheckResult } from './state-checks.js';
 
 /** Time to wait for a quorum before a read is served from the local state. */

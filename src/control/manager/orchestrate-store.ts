@@ -1,7 +1,7 @@
 import { unreachable } from '../../base/assert.js';
-import type { ServicePins } from '../../base/pins.js';
-import type { ServiceObject, TaskObject } from '../../base/service-model.js';
-import type { Labels, NodeId, NodeObject, ServiceId, TaskId } from '../../base/swarm-model.js';
+import type { ServicePins } from '../../model/pins.js';
+import type { ServiceObject, TaskObject } from '../../model/service-model.js';
+import type { Labels, NodeId, NodeObject, ServiceId, TaskId } from '../../model/swarm-model.js';
 import type { OrchestrateCommand, View, ViewChange } from '../orchestrate/index.js';
 import {
   type Change,

@@ -3,8 +3,8 @@ import { CoreDriver, nowMs } from '../../base/io/driver.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
 import { Prng } from '../../base/prng.js';
-import { SwarmError } from '../../base/swarm-error.js';
-import type { TaskId } from '../../base/swarm-model.js';
+import { SwarmError } from '../../model/swarm-error.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import {
   type CommandGroup,
   Orchestrator,

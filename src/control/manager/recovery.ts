@@ -4,8 +4,8 @@ import { assert } from '../../base/assert.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { newId } from '../../base/io/ids.js';
 import type { Logger } from '../../base/logger.js';
-import { SwarmError } from '../../base/swarm-error.js';
-import type { NodeId } from '../../base/swarm-model.js';
+import { SwarmError } from '../../model/swarm-error.js';
+import type { NodeId } from '../../model/swarm-model.js';
 import { savedEra } from '../dispatch/index.js';
 import {
   issueCertificate,

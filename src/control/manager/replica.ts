@@ -1,8 +1,8 @@
 import type { Duplex } from 'node:stream';
 import { assert } from '../../base/assert.js';
 import type { Logger } from '../../base/logger.js';
-import { SwarmError } from '../../base/swarm-error.js';
-import type { NodeId } from '../../base/swarm-model.js';
+import { SwarmError } from '../../model/swarm-error.js';
+import type { NodeId } from '../../model/swarm-model.js';
 import {
   type Member,
   RaftNode,

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import * as z from 'zod';
 import { compareText } from '../../base/collections.js';
 import type { Logger } from '../../base/logger.js';
-import type { NodeId } from '../../base/swarm-model.js';
+import type { NodeId } from '../../model/swarm-model.js';
 import type { StateSnapshot } from '../store/index.js';
 
 /** Time after which hashing yields to the event loop. */

@@ -1,5 +1,5 @@
 import { createHash, X509Certificate } from 'node:crypto';
-import type { ClusterId, NodeId, NodeRole } from '../../base/swarm-model.js';
+import type { ClusterId, NodeId, NodeRole } from '../../model/swarm-model.js';
 import { issuerNameOf } from '../wire/der.js';
 import { pemBlocks } from '../wire/pem.js';
 import { MANAGER_NAME, WORKER_NAME } from '../wire/protocol.js';

@@ -4,7 +4,7 @@ import { errnoOf } from '../../base/io/durable-files.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
 import type { Logger } from '../../base/logger.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import type { ControlAddress } from '../wire/model.js';
 import { keepAlive } from './connect.js';
 

@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import type { NodeId } from '../../base/swarm-model.js';
+import type { NodeId } from '../../model/swarm-model.js';
 import { nodeIdSchema } from './model.js';
 
 /** Content of a raft member's `context`. */

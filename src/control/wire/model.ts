@@ -1,7 +1,7 @@
 import * as z from 'zod';
-import { DEVICE_NAME_CHARS_MAX } from '../../base/device-values.js';
-import { NAMED_DEVICES_MAX } from '../../base/devices.js';
 import type { HostPort } from '../../base/host-port.js';
+import { DEVICE_NAME_CHARS_MAX } from '../../model/device-values.js';
+import { NAMED_DEVICES_MAX } from '../../model/devices.js';
 import type {
   AttachmentId,
   AttachmentObject,
@@ -14,8 +14,8 @@ import type {
   NodeId,
   NodeRole,
   NodeState,
-} from '../../base/swarm-model.js';
-import { ENCRYPTION_PHASES, ROUTES_MAX } from '../../base/swarm-model.js';
+} from '../../model/swarm-model.js';
+import { ENCRYPTION_PHASES, ROUTES_MAX } from '../../model/swarm-model.js';
 import { withFallback } from './newer.js';
 
 /** Largest text field accepted from a peer. */

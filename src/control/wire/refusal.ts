@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import { SwarmError, type SwarmErrorDetail } from '../../base/swarm-error.js';
+import { SwarmError, type SwarmErrorDetail } from '../../model/swarm-error.js';
 import { textSchema } from './model.js';
 
 /** A `SwarmError` as sent over the wire. */

@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import { taskClaimsSchema, taskDataSchema } from '../../base/data-schemas.js';
+import { taskClaimsSchema, taskDataSchema } from '../../model/data-schemas.js';
 import {
   type ConfigReference,
   type ContainerSpec,
@@ -15,8 +15,8 @@ import {
   type TaskSpec,
   type TaskState,
   type TaskStatus,
-} from '../../base/service-model.js';
-import type { ConfigId, SecretId, ServiceId, TaskId, Templating } from '../../base/swarm-model.js';
+} from '../../model/service-model.js';
+import type { ConfigId, SecretId, ServiceId, TaskId, Templating } from '../../model/swarm-model.js';
 import {
   genericResourceSchema,
   idSchema,

@@ -1,5 +1,5 @@
 import { unreachable } from '../../base/assert.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import type { PacketIo, PacketIoConfig, PacketIoKind } from '../core/packet-io.js';
 import { NativePacketIo } from './native.js';
 import { loadNative, nativeUnavailableReason } from './native-binding.js';

@@ -2,7 +2,7 @@ import { closeSync } from 'node:fs';
 import { constants } from 'node:os';
 import koffi from 'koffi';
 import { portHolder } from '../../base/io/port-holder.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import { calls, check, encodeSocketAddress, int32, isErrno } from './sys.js';
 
 const AF_INET = 2;

@@ -1,7 +1,8 @@
 /** The model of a service that all executors share: frontends, the policy of their flows, and backends. */
-import type { Access } from '../../base/access-labels.js';
+
 import type { BindTo } from '../../base/address-ranges.js';
-import type { AddressMode } from '../../base/floating-addresses.js';
+import type { Access } from '../../model/access-labels.js';
+import type { AddressMode } from '../../model/floating-addresses.js';
 import type { BackendEntry, Ticket } from './balance/backend-set.js';
 import type { BalanceConfig } from './balance/config.js';
 import type { ClientAddressWay } from './balance/labels.js';

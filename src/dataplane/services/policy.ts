@@ -2,7 +2,7 @@
  * The rules of flows to services. The executors `kernel`, `vtep` and `proxy` apply them and have none of their own.
  * Where they differ, the reason is here, and the difference is in the table of docs/services.md.
  */
-import type { Access } from '../../base/access-labels.js';
+import type { Access } from '../../model/access-labels.js';
 import type { Ticket } from './balance/backend-set.js';
 import type { Balancer } from './balance/balancer.js';
 import type { PublishedPort } from './model.js';

@@ -7,7 +7,7 @@ import type { Multiaddr } from '@multiformats/multiaddr';
 import { rawPublicKeyOf } from '../../base/io/ed25519.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import { connectGossipsub, IN_PLACE_OF_IDENTIFY } from './gossipsub-peers.js';
 import {
   disablePeerStore,

@@ -5,7 +5,7 @@ import { utf8Bytes } from '../../base/bytes.js';
 import { withTimeLimit } from '../../base/io/abort-with.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { Logger } from '../../base/logger.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import type { AcknowledgementRequest } from '../core/acknowledgements.js';
 import {
   RecordCore,

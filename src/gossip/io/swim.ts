@@ -1,7 +1,7 @@
 import { Worker } from 'node:worker_threads';
 import { portHolder } from '../../base/io/port-holder.js';
 import { SharedJson } from '../../base/io/shared-json.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import type { GossipKey } from './packet-cipher.js';
 import type { SwimCommand, SwimEvents, SwimNodeConfig, SwimNodeStats } from './swim-node.js';
 import type { FromSwimWorker, ToSwimWorker } from './swim-worker.js';

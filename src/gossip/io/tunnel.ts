@@ -1,7 +1,7 @@
 import { Duplex } from 'node:stream';
 import type { Connection, Stream } from '@libp2p/interface';
 import { withTimeLimit } from '../../base/io/abort-with.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { SwarmError } from '../../model/swarm-error.js';
 
 export interface TunnelKind {
   readonly protocol: string;

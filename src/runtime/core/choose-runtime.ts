@@ -1,4 +1,4 @@
-import { runtimeOfImage } from '../../base/host-image.js';
+import { runtimeOfImage } from '../../model/host-image.js';
 import type { RuntimeKind } from './runtime.js';
 
 /** The runtime for an image. With `refusal`, this node cannot run it. */

@@ -1,6 +1,6 @@
 import { unreachable } from '../../base/assert.js';
 import type { Core } from '../../base/core.js';
-import type { Health, HealthConfig } from '../../base/service-model.js';
+import type { Health, HealthConfig } from '../../model/service-model.js';
 
 /** Docker's defaults, used for absent and zero values. */
 export const HEALTH_DEFAULTS = {

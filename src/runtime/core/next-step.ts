@@ -1,4 +1,4 @@
-import { compareTaskStates, type TaskState } from '../../base/service-model.js';
+import { compareTaskStates, type TaskState } from '../../model/service-model.js';
 import {
   isBefore,
   isConnected,

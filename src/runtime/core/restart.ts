@@ -1,5 +1,5 @@
-import { firstDelayMs, plannedDelayMs } from '../../base/restart-delay.js';
-import type { TaskObject } from '../../base/service-model.js';
+import { firstDelayMs, plannedDelayMs } from '../../model/restart-delay.js';
+import type { TaskObject } from '../../model/service-model.js';
 import type { RuntimeTask } from './runtime.js';
 
 /** A task is stored at most this long after the leader has chosen its start time. */

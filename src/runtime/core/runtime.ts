@@ -1,6 +1,6 @@
-import type { DeviceMapping } from '../../base/device-values.js';
-import type { ContainerSpec, Health, Resources } from '../../base/service-model.js';
-import type { ConfigId, SecretId, TaskId } from '../../base/swarm-model.js';
+import type { DeviceMapping } from '../../model/device-values.js';
+import type { ContainerSpec, Health, Resources } from '../../model/service-model.js';
+import type { ConfigId, SecretId, TaskId } from '../../model/swarm-model.js';
 
 export type RuntimeKind = 'host' | 'engine';
 

@@ -7,8 +7,8 @@ import {
   NODE_TASKS_MAX,
   type TaskObject,
   type TaskState,
-} from '../../base/service-model.js';
-import type { TaskId } from '../../base/swarm-model.js';
+} from '../../model/service-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import { nextStep, type TaskStep, WIRE_MS_MAX } from './next-step.js';
 import { PrepareSlots } from './prepare-slots.js';
 import { RESTARTS_REMEMBERED_MAX } from './restart.js';

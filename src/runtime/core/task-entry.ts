@@ -1,5 +1,5 @@
-import type { DataUse, TaskData } from '../../base/data-identity.js';
-import { listData } from '../../base/pins.js';
+import type { DataUse, TaskData } from '../../model/data-identity.js';
+import { listData } from '../../model/pins.js';
 import {
   compareTaskStates,
   type Health,
@@ -7,8 +7,8 @@ import {
   type PortConfig,
   type TaskObject,
   type TaskState,
-} from '../../base/service-model.js';
-import type { TaskId } from '../../base/swarm-model.js';
+} from '../../model/service-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import type { RuntimeKind } from './runtime.js';
 import type { AssignedTask, StopOptions, TaskAction, TaskStatusDraft } from './task-input.js';
 

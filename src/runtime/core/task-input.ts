@@ -1,6 +1,6 @@
-import type { DataUse, TaskData } from '../../base/data-identity.js';
-import type { Health, PortConfig, TaskObject, TaskStatus } from '../../base/service-model.js';
-import type { TaskId } from '../../base/swarm-model.js';
+import type { DataUse, TaskData } from '../../model/data-identity.js';
+import type { Health, PortConfig, TaskObject, TaskStatus } from '../../model/service-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import type { KnownTask, RuntimeKind } from './runtime.js';
 
 /** Inputs and outputs of `TaskCore`. */

@@ -1,5 +1,5 @@
-import type { TaskState } from '../../base/service-model.js';
-import type { TaskId } from '../../base/swarm-model.js';
+import type { TaskState } from '../../model/service-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import type { ActionDraft } from './next-step.js';
 import {
   hasNetworks,

@@ -1,7 +1,7 @@
 import { unreachable } from '../../base/assert.js';
-import { nextDelayMs, plannedDelayMs } from '../../base/restart-delay.js';
-import { isTerminal, type TaskState } from '../../base/service-model.js';
-import type { TaskId } from '../../base/swarm-model.js';
+import { nextDelayMs, plannedDelayMs } from '../../model/restart-delay.js';
+import { isTerminal, type TaskState } from '../../model/service-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import { WIRE_MS_MAX } from './next-step.js';
 import { mayRestart } from './restart.js';
 import {

@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import type { PortConfig } from '../../base/service-model.js';
+import type { PortConfig } from '../../model/service-model.js';
 
 /** The kernel's default ephemeral range, from which Docker allocates too. */
 const PORT_FIRST = 32_768;

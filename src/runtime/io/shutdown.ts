@@ -1,8 +1,8 @@
 /** Stops the tasks of a host that shuts down. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Logger } from '../../base/logger.js';
-import { isTerminal, type TaskObject, type TaskStatus } from '../../base/service-model.js';
-import type { TaskId } from '../../base/swarm-model.js';
+import { isTerminal, type TaskObject, type TaskStatus } from '../../model/service-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import { GRACE_MS, STOP_EXTRA_MS_MAX } from '../core/next-step.js';
 import type { Runtime } from '../core/runtime.js';
 import { TaskJournal } from './task-journal.js';

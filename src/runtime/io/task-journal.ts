@@ -8,8 +8,8 @@ import {
   isTerminal,
   TASK_STATES,
   type TaskStatus,
-} from '../../base/service-model.js';
-import type { TaskId } from '../../base/swarm-model.js';
+} from '../../model/service-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
 
 /** Combines status changes in quick succession into one write. */
 const WRITE_DELAY_MS = 200;

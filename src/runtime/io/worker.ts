@@ -1,12 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { unreachable } from '../../base/assert.js';
-import type { TaskData } from '../../base/data-identity.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { Logger } from '../../base/logger.js';
-import { isBackingOff } from '../../base/restart-delay.js';
-import type { TaskObject, TaskState, TaskStatus } from '../../base/service-model.js';
-import type { TaskId } from '../../base/swarm-model.js';
+import type { TaskData } from '../../model/data-identity.js';
+import { isBackingOff } from '../../model/restart-delay.js';
+import type { TaskObject, TaskState, TaskStatus } from '../../model/service-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import { restartOf } from '../core/restart.js';
 import type {
   LogQuery,

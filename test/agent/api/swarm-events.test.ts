@@ -1,7 +1,7 @@
 import t from 'tap';
 import { eventOf } from '../../../src/agent/api/swarm-events.js';
-import type { ServiceId } from '../../../src/base/swarm-model.js';
 import type { StoreChange } from '../../../src/control/index.js';
+import type { ServiceId } from '../../../src/model/swarm-model.js';
 import { networkObject, nodeObject, serviceObject } from '../../api/fake-backend.js';
 import { type Json, recordedEvents } from '../../api/recorded.js';
 

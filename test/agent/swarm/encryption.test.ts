@@ -7,7 +7,7 @@ import {
   obstacleWarnings,
   plainPathWarnings,
 } from '../../../src/agent/swarm/encryption-warnings.js';
-import type { NetworkObject } from '../../../src/base/swarm-model.js';
+import type { NetworkObject } from '../../../src/model/swarm-model.js';
 import { networkSpec, silent } from '../../control/support.js';
 
 function factsOf(own: string, peer: string, more: Partial<EncryptionFacts> = {}): EncryptionFacts {

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { Rows } from '../../../src/agent/data-process/rows.js';
 import { InheritedView } from '../../../src/agent/swarm/inherited-view.js';
+import { Rows } from '../../../src/data-process/rows.js';
 import type { OwnerState } from '../../../src/dataplane/overlay/index.js';
 
 const OWNERS = ['heard', 'unsubscribed', 'removed', 'unreachable', 'restarting'];

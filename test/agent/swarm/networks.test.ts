@@ -1,6 +1,6 @@
 import t from 'tap';
 import { areInternal, attachableNetwork, findNetwork } from '../../../src/agent/swarm/networks.js';
-import type { NetworkObject } from '../../../src/base/swarm-model.js';
+import type { NetworkObject } from '../../../src/model/swarm-model.js';
 
 const network = (id: string, spec: Partial<NetworkObject['spec']> = {}, isSealed = false) =>
   ({

@@ -1,8 +1,8 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { type RowChange, Rows } from '../../../src/agent/data-process/rows.js';
 import { NodePaths } from '../../../src/agent/swarm/node-paths.js';
 import { labelsOfPaths } from '../../../src/agent/swarm/path-reasons.js';
+import { type RowChange, Rows } from '../../../src/data-process/rows.js';
 import type { PathReport } from '../../../src/dataplane/paths/index.js';
 import { endpointOf } from '../../support/overlay.js';
 

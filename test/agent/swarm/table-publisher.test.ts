@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { NameRows } from '../../../src/agent/data-process/name-rows.js';
-import type { NamespaceNames } from '../../../src/agent/data-process/name-servers.js';
-import { Rows } from '../../../src/agent/data-process/rows.js';
 import type { Attachment } from '../../../src/agent/network/attachment.js';
 import type { OwnEndpoint } from '../../../src/agent/swarm/own-records.js';
 import { TablePublisher } from '../../../src/agent/swarm/table-publisher.js';
 import { setOrDelete } from '../../../src/base/collections.js';
 import { Prng } from '../../../src/base/prng.js';
+import { NameRows } from '../../../src/data-process/name-rows.js';
+import type { NamespaceNames } from '../../../src/data-process/name-servers.js';
+import { Rows } from '../../../src/data-process/rows.js';
 import { encodeEndpointRecord, type TablesChange } from '../../../src/dataplane/overlay/index.js';
 import { IngressTasks } from '../../../src/dataplane/services/index.js';
 import { endpointOf, portOf } from '../../support/overlay.js';

@@ -3,8 +3,8 @@ import { createServer } from 'node:http';
 import { createServer as createTcpServer, type Server } from 'node:net';
 import t, { type Test } from 'tap';
 import { NodeChecks } from '../../../src/agent/tasks/task-checks.js';
-import { readCheck } from '../../../src/base/check-labels.js';
 import { openTcpClientInNetns } from '../../../src/dataplane/io/index.js';
+import { readCheck } from '../../../src/model/check-labels.js';
 
 async function listening(t: Test, server: Server, port = 0): Promise<number> {
   server.listen(port, '127.0.0.1');

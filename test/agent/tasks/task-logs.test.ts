@@ -5,7 +5,7 @@ import t from 'tap';
 import type { LogBlock, NodeLogItem } from '../../../src/agent/peers/log-merge.js';
 import { type TaskLogSources, taskLogs } from '../../../src/agent/tasks/task-logs.js';
 import type { TaskLogQuery, TaskLogRecord } from '../../../src/api/index.js';
-import type { TaskObject, TaskState } from '../../../src/base/service-model.js';
+import type { TaskObject, TaskState } from '../../../src/model/service-model.js';
 import type { LogQuery } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';
 

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { missingBlobOf, runtimeTaskOf } from '../../../src/agent/tasks/runtime-task.js';
-import type { ConfigId, SecretId } from '../../../src/base/swarm-model.js';
-import { expandContainer } from '../../../src/base/templates.js';
+import type { ConfigId, SecretId } from '../../../src/model/swarm-model.js';
+import { expandContainer } from '../../../src/model/templates.js';
 import { MESH, type TaskOverrides, taskId, taskObject } from '../../support/tasks.js';
 
 const NODE = { id: 'n1', hostname: 'alpha', os: 'linux', architecture: 'x86_64' };

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { resolve } from '../../../src/api/core/references.js';
-import type { SwarmError } from '../../../src/base/swarm-error.js';
+import type { SwarmError } from '../../../src/model/swarm-error.js';
 
 interface Thing {
   readonly id: string;

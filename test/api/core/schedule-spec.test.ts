@@ -1,7 +1,7 @@
 import t from 'tap';
 import { checkServiceSpec, serviceWarnings } from '../../../src/api/core/service-spec.js';
-import type { ServiceSpec, TaskSpec } from '../../../src/base/service-model.js';
-import type { Labels } from '../../../src/base/swarm-model.js';
+import type { ServiceSpec, TaskSpec } from '../../../src/model/service-model.js';
+import type { Labels } from '../../../src/model/swarm-model.js';
 
 const NIGHT = '0 3 * * *';
 const jobOf = (labels: Labels, ofContainer: Labels = {}, task = {}): ServiceSpec => ({

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { checkServiceSpec } from '../../../src/api/core/service-spec.js';
-import type { ContainerSpec, ServiceSpec } from '../../../src/base/service-model.js';
+import type { ContainerSpec, ServiceSpec } from '../../../src/model/service-model.js';
 
 const task = (over: object, container: object = {}): ServiceSpec => ({
   name: 'web',

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { checkServiceSpec } from '../../../src/api/core/service-spec.js';
-import type { TaskSpec } from '../../../src/base/service-model.js';
+import type { TaskSpec } from '../../../src/model/service-model.js';
 import { serviceSpec } from '../../control/store/core/commands.js';
 
 const container = (more: object) => ({ container: { image: 'host', ...more } });

@@ -1,11 +1,11 @@
 import t from 'tap';
 import type { Backend } from '../../../src/api/index.js';
 import { updateSpec } from '../../../src/api/io/spec-update.js';
-import { SwarmError } from '../../../src/base/swarm-error.js';
 import type { CommandBody, SingleCommand } from '../../../src/control/store/core/command.js';
 import { decide } from '../../../src/control/store/core/decide.js';
 import { History } from '../../../src/control/store/core/history.js';
 import { State } from '../../../src/control/store/core/state.js';
+import { SwarmError } from '../../../src/model/swarm-error.js';
 import { serviceId, serviceSpec } from '../../control/store/core/commands.js';
 import { clusterCreate } from '../../control/support.js';
 import { serve } from '../harness.js';

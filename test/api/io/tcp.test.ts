@@ -5,7 +5,6 @@ import { request as requestTls } from 'node:https';
 import { join } from 'node:path';
 import t from 'tap';
 import { privateKeyOf, rawPublicKeyOf } from '../../../src/base/io/ed25519.js';
-import type { ClusterId, NodeId } from '../../../src/base/swarm-model.js';
 import {
   createAuthority,
   initialCaState,
@@ -13,6 +12,7 @@ import {
   issueNodeCertificate,
 } from '../../../src/control/identity/index.js';
 import { CLIENT_NAME } from '../../../src/control/wire/protocol.js';
+import type { ClusterId, NodeId } from '../../../src/model/swarm-model.js';
 import { serve, temporaryFolder } from '../harness.js';
 
 const NOW_MS = Date.now();

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { apiRefusal, swarmRefusal } from '../../../src/api/wire/errors.js';
-import type { SwarmErrorDetail } from '../../../src/base/swarm-error.js';
+import type { SwarmErrorDetail } from '../../../src/model/swarm-error.js';
 
 t.test("maps each error to Docker's status and message", async (t) => {
   const rpc = (code: string, text: string) => `rpc error: code = ${code} desc = ${text}`;

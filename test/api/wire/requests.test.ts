@@ -7,8 +7,8 @@ import {
   readJoin,
   readNodeSpec,
 } from '../../../src/api/wire/swarm-requests.js';
-import type { NodeSpec } from '../../../src/base/swarm-model.js';
-import { DEFAULT_CLUSTER_SPEC } from '../../../src/base/swarm-model.js';
+import type { NodeSpec } from '../../../src/model/swarm-model.js';
+import { DEFAULT_CLUSTER_SPEC } from '../../../src/model/swarm-model.js';
 
 const refuses = (
   t: {

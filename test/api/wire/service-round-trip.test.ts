@@ -1,7 +1,7 @@
 import t from 'tap';
 import { serviceJson } from '../../../src/api/wire/service-json.js';
 import { readServiceSpec } from '../../../src/api/wire/service-requests.js';
-import type { ServiceId } from '../../../src/base/swarm-model.js';
+import type { ServiceId } from '../../../src/model/swarm-model.js';
 import { fc } from '../../support/properties.js';
 import { serviceObject } from '../fake-backend.js';
 import { runs } from '../runs.js';

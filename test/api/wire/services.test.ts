@@ -2,7 +2,7 @@ import t from 'tap';
 import { withDefaults } from '../../../src/api/core/service-spec.js';
 import { serviceJson } from '../../../src/api/wire/service-json.js';
 import { readServiceSpec } from '../../../src/api/wire/service-requests.js';
-import type { ServiceId } from '../../../src/base/swarm-model.js';
+import type { ServiceId } from '../../../src/model/swarm-model.js';
 import { serviceObject } from '../fake-backend.js';
 import { type Json, recordedSpecs, recordings } from '../recorded.js';
 

@@ -2,7 +2,7 @@
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
-import { netnsPath, runIp } from '../../../src/cli/lab/tools.js';
+import { netnsPath, runIp } from '../../../src/tools/lab/tools.js';
 import type { Answer, Request } from '../programs/name-client.js';
 import { programPath, type TestLab } from '../test-lab.js';
 import { NODES, type NodeName, type Service } from './plan.js';

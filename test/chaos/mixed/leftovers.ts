@@ -1,12 +1,12 @@
 /** Counts what services and networks put on the nodes, by asking the kernel rather than the agents. */
 import { closeSync, readdirSync } from 'node:fs';
-import { findProxies, findStandbys } from '../../../src/agent/data-process/processes.js';
-import { commandLineOf } from '../../../src/cli/lab/process.js';
-import { netnsPath, runTool } from '../../../src/cli/lab/tools.js';
-import { pidsIn } from '../../../src/cli/lab/wire.js';
+import { findProxies, findStandbys } from '../../../src/data-process/processes.js';
 import { filterProgramId, getLink, withNetlink } from '../../../src/dataplane/io/index.js';
 import { BpfMap, mapsOfProgram, openProgram } from '../../../src/dataplane/kernel/io/bpf.js';
 import { loadedMapName, MAPS } from '../../../src/dataplane/kernel/wire/layout.js';
+import { commandLineOf } from '../../../src/tools/lab/process.js';
+import { netnsPath, runTool } from '../../../src/tools/lab/tools.js';
+import { pidsIn } from '../../../src/tools/lab/wire.js';
 import type { TestLab } from '../test-lab.js';
 import { NODES, type NodeName } from './plan.js';
 import { clientNetns } from './swarm.js';

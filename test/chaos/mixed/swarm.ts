@@ -1,9 +1,9 @@
 /** Performs the steps of a plan on a lab. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { compileLoad } from '../../../bench/support/tools.js';
-import { findProxies, isRunning } from '../../../src/agent/data-process/processes.js';
-import type { LabDriver } from '../../../src/cli/lab/agent.js';
-import { netnsPath } from '../../../src/cli/lab/tools.js';
+import { findProxies, isRunning } from '../../../src/data-process/processes.js';
+import type { LabDriver } from '../../../src/tools/lab/agent.js';
+import { netnsPath } from '../../../src/tools/lab/tools.js';
 import { call, outcomeOf, type WriteOutcome } from '../api.js';
 import type { TestLab } from '../test-lab.js';
 import {

@@ -1,6 +1,6 @@
 import { outputOf } from '../../../bench/support/run.js';
 import { compileLoad } from '../../../bench/support/tools.js';
-import { netnsPath } from '../../../src/cli/lab/tools.js';
+import { netnsPath } from '../../../src/tools/lab/tools.js';
 import type { BroadcastOptions, StreamReport } from '../programs/broadcast-stream.js';
 import type { OpenFlowsOptions, OpenFlowsReport } from '../programs/open-flows.js';
 import { type CaseResult, startProgram, type TestLab } from '../test-lab.js';

@@ -1,7 +1,7 @@
 import { outputOf } from '../../../bench/support/run.js';
-import type { Lab } from '../../../src/cli/lab/lab.js';
-import { ADDRESS_PREFIX_BITS, readState, writeState } from '../../../src/cli/lab/state.js';
-import { runIp } from '../../../src/cli/lab/tools.js';
+import type { Lab } from '../../../src/tools/lab/lab.js';
+import { ADDRESS_PREFIX_BITS, readState, writeState } from '../../../src/tools/lab/state.js';
+import { runIp } from '../../../src/tools/lab/tools.js';
 
 /**
  * Puts each node but the first behind a router of its own, before the agents start. The router takes the node's link and

@@ -3,7 +3,7 @@ import { encryptIngress } from '../../../bench/support/ingress-network.js';
 import { outputOf } from '../../../bench/support/run.js';
 import { compileLoad } from '../../../bench/support/tools.js';
 import { AgentClient } from '../../../src/cli/client/agent-client.js';
-import { netnsPath } from '../../../src/cli/lab/tools.js';
+import { netnsPath } from '../../../src/tools/lab/tools.js';
 import { bodyOf, call } from '../api.js';
 import { programPath, type TestLab } from '../test-lab.js';
 

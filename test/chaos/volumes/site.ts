@@ -10,11 +10,11 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { progress } from '../../../bench/support/command-line.js';
-import { findProxies } from '../../../src/agent/data-process/processes.js';
 import { builtProgram } from '../../../src/base/io/package-root.js';
-import type { LabDriver } from '../../../src/cli/lab/agent.js';
-import type { Lab } from '../../../src/cli/lab/lab.js';
-import { formSwarm } from '../../../src/cli/lab/swarm.js';
+import { findProxies } from '../../../src/data-process/processes.js';
+import type { LabDriver } from '../../../src/tools/lab/agent.js';
+import type { Lab } from '../../../src/tools/lab/lab.js';
+import { formSwarm } from '../../../src/tools/lab/swarm.js';
 import { launch, run, until } from '../../e2e/support/process.js';
 import { type Dockerd, TEST_IMAGE } from '../../support/dockerd.js';
 import type { TestLab } from '../test-lab.js';

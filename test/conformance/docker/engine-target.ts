@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { DockerEngine, makeRootfs } from '../../../bench/support/docker-engine.js';
 import { execute, type Finished } from '../../../bench/support/run.js';
 import { packageRoot } from '../../../src/base/io/package-root.js';
-import { Lab } from '../../../src/cli/lab/lab.js';
+import { Lab } from '../../../src/tools/lab/lab.js';
 import { keepLabLogs } from '../../support/logs.js';
 import { mustSucceed } from './expect.js';
 

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { execute, type Finished } from '../../../bench/support/run.js';
-import { Lab } from '../../../src/cli/lab/lab.js';
+import { Lab } from '../../../src/tools/lab/lab.js';
 import { keepLabLogs } from '../../support/logs.js';
 
 interface TargetNode {

@@ -1,7 +1,5 @@
 import t from 'tap';
 import { formatHostPort, parseHostPort } from '../../../src/base/host-port.js';
-import type { TaskState, TaskStatus } from '../../../src/base/service-model.js';
-import type { NetworkObject, NodeId, NodeObject } from '../../../src/base/swarm-model.js';
 import {
   type AssignmentTables,
   applyChange,
@@ -28,6 +26,8 @@ import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { ONLY_ROW } from '../../../src/control/store/core/state.js';
 import { ASSIGNMENTS_BYTES_MAX, encodeFrame } from '../../../src/control/wire/frame.js';
 import type { AssignedTask } from '../../../src/control/wire/task-model.js';
+import type { TaskState, TaskStatus } from '../../../src/model/service-model.js';
+import type { NetworkObject, NodeId, NodeObject } from '../../../src/model/swarm-model.js';
 import { fc } from '../../support/properties.js';
 import { configId, secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.js';
 import {

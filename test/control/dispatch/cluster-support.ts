@@ -4,8 +4,6 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { newId } from '../../../src/base/io/ids.js';
-import { SwarmError } from '../../../src/base/swarm-error.js';
-import type { AttachmentId, NodeId } from '../../../src/base/swarm-model.js';
 import { Dispatcher, Session, type SessionConfig } from '../../../src/control/dispatch/index.js';
 import {
   type Authority,
@@ -18,6 +16,8 @@ import { decide } from '../../../src/control/store/core/decide.js';
 import { type Change, ONLY_ROW, State } from '../../../src/control/store/core/state.js';
 import type { ControlAddress } from '../../../src/control/wire/model.js';
 import type { TaskReport } from '../../../src/control/wire/task-model.js';
+import { SwarmError } from '../../../src/model/swarm-error.js';
+import type { AttachmentId, NodeId } from '../../../src/model/swarm-model.js';
 import { issueIdentity } from '../identity/world.js';
 import { CLUSTER_SPEC, clusterCreate, node, nodeId, REGISTRATION, silent } from '../support.js';
 

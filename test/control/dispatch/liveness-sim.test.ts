@@ -1,6 +1,5 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
-import type { NodeId } from '../../../src/base/swarm-model.js';
 import {
   Liveness,
   type LivenessInput,
@@ -17,6 +16,7 @@ import {
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { decide } from '../../../src/control/store/core/decide.js';
 import { State } from '../../../src/control/store/core/state.js';
+import type { NodeId } from '../../../src/model/swarm-model.js';
 import { clusterCreate, node, nodeId } from '../support.js';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);

@@ -1,11 +1,11 @@
 import t from 'tap';
-import type { NodeId, NodeState } from '../../../src/base/swarm-model.js';
 import {
   Liveness,
   type LivenessInput,
   type MembershipState,
   type NodeRow,
 } from '../../../src/control/dispatch/core/liveness.js';
+import type { NodeId, NodeState } from '../../../src/model/swarm-model.js';
 import { nodeId } from '../support.js';
 
 const ME = nodeId('me');

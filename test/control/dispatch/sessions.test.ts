@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { newId } from '../../../src/base/io/ids.js';
-import type { AttachmentId } from '../../../src/base/swarm-model.js';
-import { NODE_SHUT_DOWN_MESSAGE } from '../../../src/base/swarm-model.js';
+import type { AttachmentId } from '../../../src/model/swarm-model.js';
+import { NODE_SHUT_DOWN_MESSAGE } from '../../../src/model/swarm-model.js';
 import { attachmentId, networkId, networkSpec, nodeId } from '../support.js';
 import { Cluster, HOST, until } from './cluster-support.js';
 

@@ -1,10 +1,10 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import type { TaskState, TaskStatus } from '../../../src/base/service-model.js';
 import { ASSIGNMENTS_NAME } from '../../../src/control/dispatch/index.js';
 import { AssignmentsFile } from '../../../src/control/dispatch/io/assignments-file.js';
 import { ONLY_ROW } from '../../../src/control/store/index.js';
+import type { TaskState, TaskStatus } from '../../../src/model/service-model.js';
 import { secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.js';
 import { CLUSTER_SPEC, networkId, networkSpec, nodeId, silent } from '../support.js';
 import { Cluster, type Log, until } from './cluster-support.js';

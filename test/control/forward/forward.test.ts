@@ -1,6 +1,5 @@
 import { duplexPair } from 'node:stream';
 import t from 'tap';
-import { SwarmError } from '../../../src/base/swarm-error.js';
 import { NotLeader } from '../../../src/control/forward/io/local-calls.js';
 import { ForwardServer } from '../../../src/control/forward/io/server.js';
 import {
@@ -10,6 +9,7 @@ import {
   parseForwardResponse,
 } from '../../../src/control/forward/wire/messages.js';
 import { encodeFrame } from '../../../src/control/wire/frame.js';
+import { SwarmError } from '../../../src/model/swarm-error.js';
 import { fc } from '../../support/properties.js';
 import { silent } from '../support.js';
 import { echo, ME, OTHER, Pair, until } from './support.js';

@@ -1,8 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { AgentError } from '../../../src/base/error.js';
-import { SwarmError } from '../../../src/base/swarm-error.js';
-import type { NodeId } from '../../../src/base/swarm-model.js';
 import { ForwardClient } from '../../../src/control/forward/io/client.js';
 import {
   LeaderClient,
@@ -10,6 +8,8 @@ import {
 } from '../../../src/control/forward/io/leader-client.js';
 import { proposeOutcome } from '../../../src/control/forward/io/local-calls.js';
 import type { ProposeOutcome } from '../../../src/control/forward/wire/messages.js';
+import { SwarmError } from '../../../src/model/swarm-error.js';
+import type { NodeId } from '../../../src/model/swarm-model.js';
 import { nodeId, silent } from '../support.js';
 import { Pair, until } from './support.js';
 

@@ -3,7 +3,6 @@ import { connect as connectTcp } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createServer, type TLSSocket } from 'node:tls';
 import t from 'tap';
-import type { NodeId } from '../../../src/base/swarm-model.js';
 import {
   createAuthority,
   digestOf,
@@ -19,6 +18,7 @@ import { Channel } from '../../../src/control/transport/channel.js';
 import { ask, connectTls } from '../../../src/control/transport/connect.js';
 import { encodeFrame } from '../../../src/control/wire/frame.js';
 import { ALPN_CA } from '../../../src/control/wire/protocol.js';
+import type { NodeId } from '../../../src/model/swarm-model.js';
 import { REGISTRATION } from '../support.js';
 import { CaWorld, clusterId, codeOf, DAY_MS, HOST } from './world.js';
 

@@ -1,6 +1,5 @@
 import { createPrivateKey, generateKeyPairSync, KeyObject, webcrypto } from 'node:crypto';
 import t from 'tap';
-import type { GivenRoot } from '../../../src/base/swarm-requests.js';
 import {
   type CaState,
   createAuthority,
@@ -9,6 +8,7 @@ import {
   refuseExternalCas,
   startRotation,
 } from '../../../src/control/identity/index.js';
+import type { GivenRoot } from '../../../src/model/swarm-requests.js';
 import { CaWorld, codeOf, DAY_MS } from './world.js';
 
 const NOW_MS = Date.now();

@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { privateKeyFromRaw } from '@libp2p/crypto/keys';
 import { peerIdFromPrivateKey } from '@libp2p/peer-id';
 import t from 'tap';
-import type { ClusterId } from '../../../src/base/swarm-model.js';
 import {
   createAuthority,
   issueNodeCertificate,
@@ -29,6 +28,7 @@ import {
   parseJoinToken,
 } from '../../../src/control/identity/wire/token.js';
 import { digestOf } from '../../../src/control/transport/certificates.js';
+import type { ClusterId } from '../../../src/model/swarm-model.js';
 import { fc } from '../../support/properties.js';
 import { nodeId, withFolder } from '../support.js';
 

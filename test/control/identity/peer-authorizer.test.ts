@@ -1,6 +1,5 @@
 import { KeyObject, randomBytes, webcrypto, X509Certificate } from 'node:crypto';
 import t from 'tap';
-import type { ClusterId, NodeId, NodeRole } from '../../../src/base/swarm-model.js';
 import {
   authorizePeer,
   type CaState,
@@ -21,6 +20,7 @@ import { connectTls } from '../../../src/control/transport/connect.js';
 import { issuerNameOf } from '../../../src/control/wire/der.js';
 import { joinPem, pemBlocks } from '../../../src/control/wire/pem.js';
 import { ALPN_DISPATCH } from '../../../src/control/wire/protocol.js';
+import type { ClusterId, NodeId, NodeRole } from '../../../src/model/swarm-model.js';
 import { fc } from '../../support/properties.js';
 import { nodeId } from '../support.js';
 import { CaWorld, clusterId, DAY_MS } from './world.js';

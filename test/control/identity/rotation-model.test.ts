@@ -3,7 +3,6 @@ import { randomBytes, X509Certificate } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import type { NodeRole } from '../../../src/base/swarm-model.js';
 import {
   adoptTrust,
   type CaState,
@@ -22,6 +21,7 @@ import {
   trustBundle,
 } from '../../../src/control/identity/index.js';
 import { pemBlocks } from '../../../src/control/wire/pem.js';
+import type { NodeRole } from '../../../src/model/swarm-model.js';
 import { fc } from '../../support/properties.js';
 import { nodeId, withFolder } from '../support.js';
 import { clusterId, DAY_MS } from './world.js';

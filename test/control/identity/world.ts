@@ -5,8 +5,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Logger } from '../../../src/base/logger.js';
-import type { ClusterId, NodeId, NodeRole } from '../../../src/base/swarm-model.js';
-import type { GivenRoot } from '../../../src/base/swarm-requests.js';
 import {
   type Authority,
   CaServer,
@@ -30,6 +28,8 @@ import {
 } from '../../../src/control/identity/index.js';
 import { connectTls } from '../../../src/control/transport/connect.js';
 import { ALPN_CA, ALPN_DISPATCH } from '../../../src/control/wire/protocol.js';
+import type { ClusterId, NodeId, NodeRole } from '../../../src/model/swarm-model.js';
+import type { GivenRoot } from '../../../src/model/swarm-requests.js';
 import { nodeId, REGISTRATION } from '../support.js';
 
 export const DAY_MS = 86_400_000;

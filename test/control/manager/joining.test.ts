@@ -1,8 +1,8 @@
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { SwarmError } from '../../../src/base/swarm-error.js';
 import { createManager, forgetSwarm, loadIdentity } from '../../../src/control/index.js';
+import { SwarmError } from '../../../src/model/swarm-error.js';
 import { networkSpec, REGISTRATION, silent, withFolder } from '../support.js';
 import { attachRequest, filesBelow, HOST, refusalOf, until, World } from './managers.js';
 

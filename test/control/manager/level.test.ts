@@ -1,8 +1,8 @@
 import t from 'tap';
-import { levelOf, SUPPORTED_LEVEL } from '../../../src/base/feature-level.js';
-import type { NodeState } from '../../../src/base/swarm-model.js';
 import { StateChecks } from '../../../src/control/manager/state-checks.js';
 import { inspectSnapshot } from '../../../src/control/store/index.js';
+import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
+import type { NodeState } from '../../../src/model/swarm-model.js';
 import { networkSpec, nodeId, silent } from '../support.js';
 import { type ManagerHost, until, World } from './managers.js';
 

@@ -3,7 +3,6 @@ import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { ClusterSpec, NetworkObject, NodeId } from '../../../src/base/swarm-model.js';
 import {
   type ControlAddress,
   createManager,
@@ -21,6 +20,7 @@ import {
   savedBy,
 } from '../../../src/control/index.js';
 import type { AttachRequest } from '../../../src/control/wire/model.js';
+import type { ClusterSpec, NetworkObject, NodeId } from '../../../src/model/swarm-model.js';
 import { REGISTRATION } from '../support.js';
 
 export const HOST = '127.0.0.1';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { ServiceSpec } from '../../../src/base/service-model.js';
+import type { ServiceSpec } from '../../../src/model/service-model.js';
 import { until, World } from './managers.js';
 
 function serviceSpec(name: string, replicas: number, more: Partial<ServiceSpec> = {}): ServiceSpec {

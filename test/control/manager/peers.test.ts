@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto';
 import { connect } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import t from 'tap';
-import type { ClusterId } from '../../../src/base/swarm-model.js';
 import { ALPN_FORWARD } from '../../../src/control/forward/wire/messages.js';
 import {
   createAuthority,
@@ -20,6 +19,7 @@ import {
   ALPN_RAFT,
   ALPN_RAFT_SNAPSHOT,
 } from '../../../src/control/wire/protocol.js';
+import type { ClusterId } from '../../../src/model/swarm-model.js';
 import { networkSpec } from '../support.js';
 import { HOST, until, World } from './managers.js';
 

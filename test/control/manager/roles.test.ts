@@ -1,10 +1,10 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import t, { type Test } from 'tap';
-import { SUPPORTED_LEVEL } from '../../../src/base/feature-level.js';
 import { loadIdentity } from '../../../src/control/index.js';
 import { certifiedRoleOf } from '../../../src/control/manager/manager-group.js';
 import type { ControlAddress } from '../../../src/control/wire/model.js';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import { networkSpec } from '../support.js';
 import { HOST, type ManagerHost, overlaysOf, until, World } from './managers.js';
 

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { nextAttemptAtMs } from '../../../src/base/restart-delay.js';
-import type { RestartPolicy, TaskObject, TaskState } from '../../../src/base/service-model.js';
+import { nextAttemptAtMs } from '../../../src/model/restart-delay.js';
+import type { RestartPolicy, TaskObject, TaskState } from '../../../src/model/service-model.js';
 import { serviceId } from '../store/core/commands.js';
 import { VirtualSwarm } from './virtual-swarm.js';
 

@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { TaskSpec } from '../../../src/base/service-model.js';
-import type { NetworkId, TaskId } from '../../../src/base/swarm-model.js';
 import { TASKS_MAX } from '../../../src/control/store/core/limits.js';
+import type { TaskSpec } from '../../../src/model/service-model.js';
+import type { NetworkId, TaskId } from '../../../src/model/swarm-model.js';
 import { serviceId } from '../store/core/commands.js';
 import { networkId, networkSpec } from '../support.js';
 import { nodeOf } from './objects.js';

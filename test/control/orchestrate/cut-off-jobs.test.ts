@@ -1,8 +1,8 @@
 import t from 'tap';
-import { SUPPORTED_LEVEL } from '../../../src/base/feature-level.js';
-import type { RestartPolicy, ServiceMode } from '../../../src/base/service-model.js';
-import type { Labels, NodeId, ServiceId } from '../../../src/base/swarm-model.js';
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
+import type { RestartPolicy, ServiceMode } from '../../../src/model/service-model.js';
+import type { Labels, NodeId, ServiceId } from '../../../src/model/swarm-model.js';
 import { ClusterWorld } from '../../sim/cluster/world.js';
 import { nodeOf } from './objects.js';
 

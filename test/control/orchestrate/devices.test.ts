@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { ServiceMode } from '../../../src/base/service-model.js';
-import type { Labels, NodeDevices, NodeId, ServiceId } from '../../../src/base/swarm-model.js';
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
+import type { ServiceMode } from '../../../src/model/service-model.js';
+import type { Labels, NodeDevices, NodeId, ServiceId } from '../../../src/model/swarm-model.js';
 import { ClusterWorld } from '../../sim/cluster/world.js';
 import { nodeOf } from './objects.js';
 

@@ -1,5 +1,5 @@
-import type { TaskObject, TaskSpec } from '../../../src/base/service-model.js';
-import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/base/swarm-model.js';
+import type { TaskObject, TaskSpec } from '../../../src/model/service-model.js';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.js';
 
 const META = { version: 1, createdAtMs: 0, updatedAtMs: 0 };
 

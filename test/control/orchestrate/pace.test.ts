@@ -1,8 +1,8 @@
 // When many nodes change at once, the leader works through their services at a pace, and others do not wait for that.
 
 import t from 'tap';
-import type { TaskState } from '../../../src/base/service-model.js';
-import type { NodeId, NodeObject } from '../../../src/base/swarm-model.js';
+import type { TaskState } from '../../../src/model/service-model.js';
+import type { NodeId, NodeObject } from '../../../src/model/swarm-model.js';
 import { serviceId } from '../store/core/commands.js';
 import { nodeOf } from './objects.js';
 import { VirtualSwarm } from './virtual-swarm.js';

@@ -1,8 +1,8 @@
 import t from 'tap';
-import type { RebalancePlan, RebalanceRequest } from '../../../src/base/rebalance.js';
-import type { ServiceObject, TaskObject, TaskSpec } from '../../../src/base/service-model.js';
-import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/base/swarm-model.js';
 import { planRebalance, type View } from '../../../src/control/orchestrate/index.js';
+import type { RebalancePlan, RebalanceRequest } from '../../../src/model/rebalance.js';
+import type { ServiceObject, TaskObject, TaskSpec } from '../../../src/model/service-model.js';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.js';
 import { fc } from '../../support/properties.js';
 import { nodeOf, taskOf } from './objects.js';
 

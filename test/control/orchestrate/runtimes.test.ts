@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { publicReason } from '../../../src/agent/page/disclosure.js';
-import { SUPPORTED_LEVEL } from '../../../src/base/feature-level.js';
-import type { ServiceMode, TaskState } from '../../../src/base/service-model.js';
-import type { ServiceId } from '../../../src/base/swarm-model.js';
 import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
 import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.js';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
+import type { ServiceMode, TaskState } from '../../../src/model/service-model.js';
+import type { ServiceId } from '../../../src/model/swarm-model.js';
+import { publicReason } from '../../../src/tools/page/node/disclosure.js';
 import { nodeOf, pluginsWith } from './objects.js';
 import { VirtualSwarm } from './virtual-swarm.js';
 

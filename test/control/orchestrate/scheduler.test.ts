@@ -1,9 +1,9 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
-import type { Placement, ServiceObject, TaskObject } from '../../../src/base/service-model.js';
-import type { GenericResource, NetworkId, NodeObject } from '../../../src/base/swarm-model.js';
 import { FAILURES_TOLERATED, NodeLoads } from '../../../src/control/orchestrate/core/node-load.js';
 import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.js';
+import type { Placement, ServiceObject, TaskObject } from '../../../src/model/service-model.js';
+import type { GenericResource, NetworkId, NodeObject } from '../../../src/model/swarm-model.js';
 import { nodeOf, type TaskOptions, taskOf } from './objects.js';
 
 /** Uses a private field, as the store's view does. */

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { Prng } from '../../../src/base/prng.js';
-import type { ServiceSpec, TaskSpec } from '../../../src/base/service-model.js';
-import type { ServiceId, TaskId } from '../../../src/base/swarm-model.js';
 import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
+import type { ServiceSpec, TaskSpec } from '../../../src/model/service-model.js';
+import type { ServiceId, TaskId } from '../../../src/model/swarm-model.js';
 import { ClusterStore } from '../../sim/cluster/store.js';
 import { serviceSpec } from '../store/core/commands.js';
 import { nodeOf } from './objects.js';

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { isEgressSubnet, portCountOf } from '../../../src/base/egress-subnet.js';
 import { Prng } from '../../../src/base/prng.js';
 import { type HostItem, nameOf } from '../../../src/dataplane/host/core/items.js';
 import { portRules } from '../../../src/dataplane/host/core/masquerade.js';
 import { rulePriorities } from '../../../src/dataplane/host/core/rule-order.js';
 import { isContested, Wanted } from '../../../src/dataplane/host/core/wanted.js';
+import { isEgressSubnet, portCountOf } from '../../../src/model/egress-subnet.js';
 
 const GUARD: HostItem = { kind: 'rule', isV6: false, priority: 993, inputLink: 'eth0' };
 const SETTING: HostItem = {

@@ -1,6 +1,5 @@
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { REACH_RULES } from '../../../src/base/policy-rules.js';
 import {
   acceptReplies,
   EgressBridge,
@@ -11,6 +10,7 @@ import {
   removeHostState,
 } from '../../../src/dataplane/host/index.js';
 import { netnsIdentity } from '../../../src/dataplane/io/index.js';
+import { REACH_RULES } from '../../../src/model/policy-rules.js';
 
 /**
  * What an agent does to its host, run inside the host's namespace: `DATA-DIR start|stay [PID…]` or `DATA-DIR leave`.

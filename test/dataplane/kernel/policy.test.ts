@@ -15,7 +15,12 @@ import {
   SESSION_CHECK_MS,
   SESSION_IDLE_MS,
 } from '../../../src/dataplane/overlay/index.js';
-import { judge, parseIdentity, readPolicy, resolveSource } from '../../../src/policy/index.js';
+import {
+  judge,
+  parseIdentity,
+  readPolicy,
+  resolveSource,
+} from '../../../src/features/policy/index.js';
 import { skipWithoutBpf } from '../../support/bpf.js';
 import { arp, bytes, EXTENSION_HEADERS, ethernet, ipv4, ipv6 } from '../../support/frames.js';
 import { fuzzRuns } from '../../support/fuzz.js';

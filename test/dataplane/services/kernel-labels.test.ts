@@ -1,7 +1,7 @@
 import t from 'tap';
-import { LABEL_NAMES, LABELS, type Label } from '../../../src/base/labels.js';
 import { PortTable } from '../../../src/dataplane/services/ports/port-table.js';
 import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.js';
+import { LABEL_NAMES, LABELS, type Label } from '../../../src/model/labels.js';
 
 /** Each label without a list of words accepts at least one of these. */
 const SAMPLES = [

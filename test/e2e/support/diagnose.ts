@@ -1,4 +1,4 @@
-import type { DoctorReport } from '../../../src/cli/diagnose/doctor.js';
+import type { DoctorReport } from '../../../src/tools/health/diagnose/cli/doctor.js';
 import type { Finished } from './process.js';
 
 /** The findings of `shoal doctor --json`, one line each: `SEVERITY CAUSE NODE [<FROM|>TO]: TEXT => REMEDY`. */

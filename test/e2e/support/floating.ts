@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import type { AddressOverview, Overview } from '../../../src/problems/index.js';
+import type { AddressOverview, Overview } from '../../../src/tools/health/problems/index.js';
 import type { TestLab } from './lab.js';
 import type { Netns } from './netns.js';
 import { EVENT_TIMEOUT_MS, must, type Teardown, until } from './process.js';

@@ -1,6 +1,6 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { tcpSocketIn } from '../../../src/agent/data-process/ingress-driver.js';
+import { tcpSocketIn } from '../../../src/data-process/ingress-driver.js';
 import { openUdpInNetns } from '../../../src/dataplane/io/index.js';
 import type { Teardown } from './process.js';
 

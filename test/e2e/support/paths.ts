@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { PathStatus } from '../../../src/base/path-status.js';
-import type { LabUpOptions } from '../../../src/cli/lab/lab.js';
+import type { PathStatus } from '../../../src/model/path-status.js';
+import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
 import type { Endpoint } from './lab.js';
 import { EVENT_TIMEOUT_MS, run, type Teardown, until } from './process.js';
 import type { Topology } from './topology.js';

@@ -2,9 +2,14 @@
 import { existsSync, mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
-import { MULTICAST_OPTION } from '../../../src/base/multicast-limit.js';
-import type { LabUpOptions } from '../../../src/cli/lab/lab.js';
-import type { Overview, Problem, ProblemCode, Severity } from '../../../src/problems/index.js';
+import { MULTICAST_OPTION } from '../../../src/model/multicast-limit.js';
+import type {
+  Overview,
+  Problem,
+  ProblemCode,
+  Severity,
+} from '../../../src/tools/health/problems/index.js';
+import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
 import { Pebble } from '../../support/pebble.js';
 import { driver, scratch, shoalArgv, type TestLab } from './lab.js';
 import { EVENT_TIMEOUT_MS, must, run, start, type Teardown, until } from './process.js';

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
-import type { LabUpOptions } from '../../../src/cli/lab/lab.js';
-import { type LabNode, prefixOf, readState, writeState } from '../../../src/cli/lab/state.js';
-import { netnsPath, runIp } from '../../../src/cli/lab/tools.js';
+import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
+import { type LabNode, prefixOf, readState, writeState } from '../../../src/tools/lab/state.js';
+import { netnsPath, runIp } from '../../../src/tools/lab/tools.js';
 import { driver, hostOf, labFolder, TestLab } from './lab.js';
 import { EVENT_TIMEOUT_MS, must, type Teardown, until } from './process.js';
 

@@ -2,8 +2,8 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import t from 'tap';
-import { SwarmError } from '../../../src/base/swarm-error.js';
 import { Gossip, type GossipKey, type Member } from '../../../src/gossip/index.js';
+import { SwarmError } from '../../../src/model/swarm-error.js';
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
 const key = (id: number): GossipKey => ({ id, secret: new Uint8Array(32).fill(id) });

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import { quantileOf } from '../../../src/base/quantile.js';
-import { SwarmError } from '../../../src/base/swarm-error.js';
 import { peerIdOf } from '../../../src/gossip/io/record-plane.js';
+import { SwarmError } from '../../../src/model/swarm-error.js';
 import { until } from '../../support/until.js';
 import { openPlane, Planes, seedOf, valueAt } from './planes.js';
 

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { HealthConfig } from '../../../src/base/service-model.js';
+import type { HealthConfig } from '../../../src/model/service-model.js';
 import {
   HEALTH_DEFAULTS,
   HealthMonitor,

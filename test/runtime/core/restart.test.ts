@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { ServiceId } from '../../../src/base/swarm-model.js';
+import type { ServiceId } from '../../../src/model/swarm-model.js';
 import { restartOf } from '../../../src/runtime/core/restart.js';
 import { type TaskOverrides, taskObject } from '../../support/tasks.js';
 

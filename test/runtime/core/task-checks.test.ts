@@ -1,5 +1,5 @@
 import t from 'tap';
-import { readCheck } from '../../../src/base/check-labels.js';
+import { readCheck } from '../../../src/model/check-labels.js';
 import { CHECKS_AT_ONCE_MAX, TaskChecks } from '../../../src/runtime/core/task-checks.js';
 import { fc } from '../../support/properties.js';
 

@@ -5,8 +5,8 @@ import {
   isTerminal,
   type TaskObject,
   type TaskState,
-} from '../../../src/base/service-model.js';
-import type { TaskId } from '../../../src/base/swarm-model.js';
+} from '../../../src/model/service-model.js';
+import type { TaskId } from '../../../src/model/swarm-model.js';
 import type { KnownTask } from '../../../src/runtime/core/runtime.js';
 import { TaskCore } from '../../../src/runtime/core/task-core.js';
 import type {

@@ -1,6 +1,6 @@
 import t from 'tap';
-import type { TaskObject } from '../../../src/base/service-model.js';
-import type { TaskId } from '../../../src/base/swarm-model.js';
+import type { TaskObject } from '../../../src/model/service-model.js';
+import type { TaskId } from '../../../src/model/swarm-model.js';
 import type { KnownTask } from '../../../src/runtime/core/runtime.js';
 import { ENDED_KEPT_MAX, TASKS_MAX, TaskCore } from '../../../src/runtime/core/task-core.js';
 import type {

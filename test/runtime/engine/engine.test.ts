@@ -1,8 +1,8 @@
 import { existsSync, mkdtempSync, readlinkSync, rmSync } from 'node:fs';
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
-import type { ContainerSpec } from '../../../src/base/service-model.js';
-import type { TaskId } from '../../../src/base/swarm-model.js';
+import type { ContainerSpec } from '../../../src/model/service-model.js';
+import type { TaskId } from '../../../src/model/swarm-model.js';
 import { EngineRuntime } from '../../../src/runtime/engine/index.js';
 import type { RuntimeEvent, RuntimeTask } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
-import type { ContainerSpec, Mount } from '../../../src/base/service-model.js';
+import type { ContainerSpec, Mount } from '../../../src/model/service-model.js';
 import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
 import { handleMissingFields } from '../../../src/runtime/engine/io/old-engine.js';
 import type { RuntimeTask } from '../../../src/runtime/index.js';

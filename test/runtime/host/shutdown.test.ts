@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
-import type { TaskId } from '../../../src/base/swarm-model.js';
+import type { TaskId } from '../../../src/model/swarm-model.js';
 import { type Runtime, stopForShutdown } from '../../../src/runtime/index.js';
 import { newTaskId } from '../../conformance/runtime.js';
 import { scratch } from '../../e2e/support/lab.js';

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { mock } from 'node:test';
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
-import type { TaskStatus } from '../../../src/base/service-model.js';
-import type { TaskId } from '../../../src/base/swarm-model.js';
+import type { TaskStatus } from '../../../src/model/service-model.js';
+import type { TaskId } from '../../../src/model/swarm-model.js';
 import { TaskJournal } from '../../../src/runtime/io/task-journal.js';
 
 t.test('waits for the disk only while it has the only record of an end', async (t) => {

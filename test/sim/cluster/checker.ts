@@ -1,12 +1,12 @@
+import type { ViewChange } from '../../../src/control/orchestrate/core/view.js';
+import type { CommandBody } from '../../../src/control/store/core/command.js';
 import {
   compareTaskStates,
   isTerminal,
   type ServiceObject,
   type TaskObject,
-} from '../../../src/base/service-model.js';
-import type { NodeId, ServiceId, TaskId } from '../../../src/base/swarm-model.js';
-import type { ViewChange } from '../../../src/control/orchestrate/core/view.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
+} from '../../../src/model/service-model.js';
+import type { NodeId, ServiceId, TaskId } from '../../../src/model/swarm-model.js';
 import { Violation } from '../raft/violation.js';
 import type { SimNode } from './node.js';
 import { RunChecker } from './runs.js';

@@ -3,8 +3,8 @@ import type {
   ServiceObject,
   ServiceSpec,
   UpdateConfig,
-} from '../../../src/base/service-model.js';
-import type { NodeId, ServiceId } from '../../../src/base/swarm-model.js';
+} from '../../../src/model/service-model.js';
+import type { NodeId, ServiceId } from '../../../src/model/swarm-model.js';
 import { nodeOf } from '../../control/orchestrate/objects.js';
 import type { ClusterWorld } from './world.js';
 

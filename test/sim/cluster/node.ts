@@ -5,8 +5,8 @@ import {
   type TaskObject,
   type TaskState,
   type TaskStatus,
-} from '../../../src/base/service-model.js';
-import type { NodeId, TaskId } from '../../../src/base/swarm-model.js';
+} from '../../../src/model/service-model.js';
+import type { NodeId, TaskId } from '../../../src/model/swarm-model.js';
 import type { Scheduler } from '../raft/scheduler.js';
 
 /** Durations on a node. */

@@ -1,8 +1,8 @@
-import { findPin } from '../../../src/base/pins.js';
-import type { ServiceSpec, TaskObject } from '../../../src/base/service-model.js';
-import type { NodeId, ServiceId, TaskId } from '../../../src/base/swarm-model.js';
 import type { ViewChange } from '../../../src/control/orchestrate/core/view.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
+import { findPin } from '../../../src/model/pins.js';
+import type { ServiceSpec, TaskObject } from '../../../src/model/service-model.js';
+import type { NodeId, ServiceId, TaskId } from '../../../src/model/swarm-model.js';
 import { Violation } from '../raft/violation.js';
 import { Nemesis } from './nemesis.js';
 import type { SimNode } from './node.js';

@@ -3,7 +3,7 @@ import {
   isTerminal,
   type ServiceObject,
   type TaskObject,
-} from '../../../src/base/service-model.js';
+} from '../../../src/model/service-model.js';
 import { Violation } from '../raft/violation.js';
 import { Nemesis } from './nemesis.js';
 import { ClusterWorld, type Conditions, type OrchestratorClass } from './world.js';

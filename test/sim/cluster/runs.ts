@@ -1,4 +1,4 @@
-import type { ServiceObject, TaskObject } from '../../../src/base/service-model.js';
+import type { ServiceObject, TaskObject } from '../../../src/model/service-model.js';
 import { Violation } from '../raft/violation.js';
 
 /** Checks the invariants of scheduled jobs by the processes that nodes start. */

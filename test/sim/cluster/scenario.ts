@@ -1,10 +1,10 @@
-import type { ServiceSpec, TaskObject, UpdateConfig } from '../../../src/base/service-model.js';
+import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
+import type { ServiceSpec, TaskObject, UpdateConfig } from '../../../src/model/service-model.js';
 import {
   NODE_SHUT_DOWN_MESSAGE,
   type NodeId,
   type ServiceId,
-} from '../../../src/base/swarm-model.js';
-import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
+} from '../../../src/model/swarm-model.js';
 import { nodeOf } from '../../control/orchestrate/objects.js';
 import { ClusterWorld } from './world.js';
 

@@ -1,10 +1,10 @@
-import { SwarmError } from '../../../src/base/swarm-error.js';
 import { StoreView, viewChanges } from '../../../src/control/manager/orchestrate-store.js';
 import type { ViewChange } from '../../../src/control/orchestrate/core/view.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { apply } from '../../../src/control/store/core/decide.js';
 import { clusterOf } from '../../../src/control/store/core/decision.js';
 import { State } from '../../../src/control/store/core/state.js';
+import { SwarmError } from '../../../src/model/swarm-error.js';
 import { clusterCreate } from '../../control/support.js';
 
 /** One store that stands for the replicas of all managers. */

@@ -1,10 +1,10 @@
 import { Prng } from '../../../src/base/prng.js';
-import type { TaskObject } from '../../../src/base/service-model.js';
-import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/base/swarm-model.js';
 import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
 import type { Orchestrator, Refusal } from '../../../src/control/orchestrate/core/orchestrator.js';
 import type { CommandGroup, ViewChange } from '../../../src/control/orchestrate/core/view.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
+import type { TaskObject } from '../../../src/model/service-model.js';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.js';
 import { Scheduler } from '../raft/scheduler.js';
 import { Checker } from './checker.js';
 import { type NodeTiming, SimNode } from './node.js';

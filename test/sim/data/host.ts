@@ -1,9 +1,13 @@
-import { LocalVolumes } from '../../../src/agent/storage/local-volumes.js';
-import { Marks, type StoredCopy, type StoredMark } from '../../../src/agent/storage/marks.js';
-import type { StoredVolume } from '../../../src/agent/storage/stores.js';
-import { listData, toMounting } from '../../../src/base/pins.js';
-import type { TaskObject } from '../../../src/base/service-model.js';
-import type { TaskId } from '../../../src/base/swarm-model.js';
+import { LocalVolumes } from '../../../src/features/volumes/storage/local-volumes.js';
+import {
+  Marks,
+  type StoredCopy,
+  type StoredMark,
+} from '../../../src/features/volumes/storage/marks.js';
+import type { StoredVolume } from '../../../src/features/volumes/storage/stores.js';
+import { listData, toMounting } from '../../../src/model/pins.js';
+import type { TaskObject } from '../../../src/model/service-model.js';
+import type { TaskId } from '../../../src/model/swarm-model.js';
 
 /** One copy of a volume. Each write adds a row with a number of its own. */
 export interface Copy {

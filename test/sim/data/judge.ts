@@ -1,5 +1,5 @@
-import type { TaskObject } from '../../../src/base/service-model.js';
-import type { TaskId } from '../../../src/base/swarm-model.js';
+import type { TaskObject } from '../../../src/model/service-model.js';
+import type { TaskId } from '../../../src/model/swarm-model.js';
 import { type Container, type Copy, type Host, volumeOf } from './host.js';
 
 /** Knows the last write to each volume and of each replica from the processes that have run, without pins and marks. */

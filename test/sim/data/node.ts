@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
-import { DataGuard } from '../../../src/agent/storage/data-guard.js';
-import { describeUse } from '../../../src/agent/storage/data-use.js';
-import type { LocalVolumes } from '../../../src/agent/storage/local-volumes.js';
-import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/base/service-model.js';
-import type { TaskId } from '../../../src/base/swarm-model.js';
+import { DataGuard } from '../../../src/features/volumes/storage/data-guard.js';
+import { describeUse } from '../../../src/features/volumes/storage/data-use.js';
+import type { LocalVolumes } from '../../../src/features/volumes/storage/local-volumes.js';
+import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/model/service-model.js';
+import type { TaskId } from '../../../src/model/swarm-model.js';
 import { TaskCore } from '../../../src/runtime/core/task-core.js';
 import type { Outcome, TaskAction, TaskInput } from '../../../src/runtime/core/task-input.js';
 import { WORKER_CONFIG } from '../../../src/runtime/io/worker.js';

@@ -1,8 +1,8 @@
-import { SUPERSEDE_MS } from '../../../src/agent/volumes/handover.js';
-import { IDENTITY_LEVEL } from '../../../src/base/data-identity.js';
-import type { ServiceSpec, TaskObject } from '../../../src/base/service-model.js';
-import type { NodeId, ServiceId } from '../../../src/base/swarm-model.js';
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
+import { SUPERSEDE_MS } from '../../../src/features/volumes/node/handover.js';
+import { IDENTITY_LEVEL } from '../../../src/model/data-identity.js';
+import type { ServiceSpec, TaskObject } from '../../../src/model/service-model.js';
+import type { NodeId, ServiceId } from '../../../src/model/swarm-model.js';
 import { nodeOf } from '../../control/orchestrate/objects.js';
 import { conditionsOf } from '../cluster/run.js';
 import type { ClusterStore } from '../cluster/store.js';

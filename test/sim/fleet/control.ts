@@ -1,9 +1,9 @@
 import { Prng } from '../../../src/base/prng.js';
 import { quantileOf } from '../../../src/base/quantile.js';
-import type { ServiceSpec } from '../../../src/base/service-model.js';
-import type { NetworkId, ServiceId } from '../../../src/base/swarm-model.js';
 import type { MembershipState } from '../../../src/control/dispatch/index.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
+import type { ServiceSpec } from '../../../src/model/service-model.js';
+import type { NetworkId, ServiceId } from '../../../src/model/swarm-model.js';
 import { clusterCreate, networkSpec, node } from '../../control/support.js';
 import {
   type FleetSize,

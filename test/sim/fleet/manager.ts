@@ -1,4 +1,3 @@
-import type { NodeId } from '../../../src/base/swarm-model.js';
 import { Dispatcher } from '../../../src/control/dispatch/index.js';
 import { LeaderTasks } from '../../../src/control/manager/leader-tasks.js';
 import { dispatchBackend } from '../../../src/control/manager/manager-dispatch.js';
@@ -10,6 +9,7 @@ import type { CommandBody, Transaction } from '../../../src/control/store/core/c
 import { clusterOf, secretsOf } from '../../../src/control/store/core/decision.js';
 import type { TableName } from '../../../src/control/store/core/rows.js';
 import { formatMemberContext } from '../../../src/control/wire/member-context.js';
+import type { NodeId } from '../../../src/model/swarm-model.js';
 import { silent } from '../../control/support.js';
 import { MemoryDisk, MemoryStorage } from '../../support/memory-storage.js';
 import { addressOf, Counts, idOf } from './counts.js';

@@ -1,8 +1,6 @@
-import { SUPPORTED_LEVEL } from '../../../src/base/feature-level.js';
 import { FRAME_HEADER_BYTES } from '../../../src/base/frames.js';
 import { CoreDriver } from '../../../src/base/io/driver.js';
 import type { Prng } from '../../../src/base/prng.js';
-import type { NodeId } from '../../../src/base/swarm-model.js';
 import {
   type AssignmentTables,
   applyChange,
@@ -11,6 +9,8 @@ import { TaskReports } from '../../../src/control/dispatch/io/task-reports.js';
 import type { AgentMessage, ManagerMessage } from '../../../src/control/dispatch/wire/messages.js';
 import { decodeJson, encodeFrame } from '../../../src/control/wire/frame.js';
 import type { NodeRegistration } from '../../../src/control/wire/model.js';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
+import type { NodeId } from '../../../src/model/swarm-model.js';
 import { TaskCore } from '../../../src/runtime/core/task-core.js';
 import type {
   Outcome,

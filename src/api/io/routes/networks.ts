@@ -1,7 +1,7 @@
-import { labelWarnings } from '../../../base/label-problems.js';
-import { PREDEFINED_NETWORKS } from '../../../base/service-model.js';
-import { SwarmError } from '../../../base/swarm-error.js';
-import type { NetworkObject } from '../../../base/swarm-model.js';
+import { labelWarnings } from '../../../model/label-problems.js';
+import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { NetworkObject } from '../../../model/swarm-model.js';
 import { type Backend, requireManager } from '../../core/backend.js';
 import { parseFilters } from '../../core/filters.js';
 import { flagOf } from '../../core/parameters.js';

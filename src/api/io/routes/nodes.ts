@@ -1,5 +1,5 @@
-import { labelWarnings } from '../../../base/label-problems.js';
-import type { NodeView } from '../../../base/swarm-model.js';
+import { labelWarnings } from '../../../model/label-problems.js';
+import type { NodeView } from '../../../model/swarm-model.js';
 import { type Backend, requireManager } from '../../core/backend.js';
 import { parseFilters } from '../../core/filters.js';
 import { flagOf, versionOf } from '../../core/parameters.js';

@@ -5,14 +5,14 @@ import {
   IMPORT_PENDING_LABEL,
   lostImportConstraint,
   NO_NODE,
-} from '../../../base/import-pin.js';
+} from '../../../model/import-pin.js';
 import {
   PREDEFINED_NETWORKS,
   type ServiceObject,
   type ServiceSpec,
-} from '../../../base/service-model.js';
-import { SwarmError } from '../../../base/swarm-error.js';
-import type { ServiceUpdate } from '../../../base/swarm-requests.js';
+} from '../../../model/service-model.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { ServiceUpdate } from '../../../model/swarm-requests.js';
 import { type Backend, requireManager } from '../../core/backend.js';
 import { withStoredForm } from '../../core/equal-spec.js';
 import { parseFilters } from '../../core/filters.js';

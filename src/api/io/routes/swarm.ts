@@ -1,6 +1,6 @@
-import { labelWarnings } from '../../../base/label-problems.js';
-import { SwarmError } from '../../../base/swarm-error.js';
-import type { ClusterObject, NodeView } from '../../../base/swarm-model.js';
+import { labelWarnings } from '../../../model/label-problems.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
 import { type Backend, requireManager } from '../../core/backend.js';
 import { flagOf, versionOf } from '../../core/parameters.js';
 import { refuseUnenforceable } from '../../core/policy-refusal.js';

@@ -1,5 +1,5 @@
-import { type TaskObject, taskName } from '../../../base/service-model.js';
-import type { NetworkObject } from '../../../base/swarm-model.js';
+import { type TaskObject, taskName } from '../../../model/service-model.js';
+import type { NetworkObject } from '../../../model/swarm-model.js';
 import { type Backend, requireManager } from '../../core/backend.js';
 import { type Filters, parseFilters } from '../../core/filters.js';
 import { resolve } from '../../core/references.js';

@@ -1,4 +1,4 @@
-import { BUILT_HOST } from '../../../base/images.js';
+import { BUILT_HOST } from '../../../model/images.js';
 import { ApiError } from '../../wire/errors.js';
 import { type Call, json, type Method, type Reply, type Route } from '../call.js';
 

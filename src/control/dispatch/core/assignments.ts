@@ -1,15 +1,15 @@
 import { setOrDelete } from '../../../base/collections.js';
-import { listNamedDevices, readDevices } from '../../../base/devices.js';
-import { DATA_PROCESS_LEVEL, levelOf } from '../../../base/feature-level.js';
 import { parseHostPort } from '../../../base/host-port.js';
-import { readLabel } from '../../../base/labels.js';
-import { isMetered } from '../../../base/link-profile.js';
-import { isPolicyLabel } from '../../../base/policy-rules.js';
+import { listNamedDevices, readDevices } from '../../../model/devices.js';
+import { DATA_PROCESS_LEVEL, levelOf } from '../../../model/feature-level.js';
+import { readLabel } from '../../../model/labels.js';
+import { isMetered } from '../../../model/link-profile.js';
+import { isPolicyLabel } from '../../../model/policy-rules.js';
 import {
   listNetworks,
   type ServiceEntry,
   type ServiceObject,
-} from '../../../base/service-model.js';
+} from '../../../model/service-model.js';
 import type {
   AttachmentId,
   ClusterObject,
@@ -19,7 +19,7 @@ import type {
   NodeObject,
   ServiceId,
   TaskId,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 import type { GossipKeyText } from '../../wire/model.js';
 import type { AssignmentsChange, ClusterFacts, NodeEntry, TableChange } from '../wire/messages.js';
 import { restartGraceMsOf } from './liveness.js';

@@ -1,7 +1,7 @@
 import type { Core } from '../../../base/core.js';
-import { readLabel } from '../../../base/labels.js';
-import { heartbeatMsOf, isMetered } from '../../../base/link-profile.js';
-import type { NodeId, NodeObject } from '../../../base/swarm-model.js';
+import { readLabel } from '../../../model/labels.js';
+import { heartbeatMsOf, isMetered } from '../../../model/link-profile.js';
+import type { NodeId, NodeObject } from '../../../model/swarm-model.js';
 import {
   DEAD_PROBE_MS,
   ELECTION_MS,

@@ -1,9 +1,9 @@
-import { readLabel } from '../../../base/labels.js';
+import { readLabel } from '../../../model/labels.js';
 import {
   compareTaskStates,
   type ServiceObject,
   type TaskObject,
-} from '../../../base/service-model.js';
+} from '../../../model/service-model.js';
 import type {
   AttachmentId,
   ConfigId,
@@ -11,7 +11,7 @@ import type {
   SecretId,
   TaskId,
   Templating,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 import type { AssignedCertificate } from '../../wire/certificate-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import type {

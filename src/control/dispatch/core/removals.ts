@@ -5,7 +5,7 @@ import type {
   NodeId,
   ServiceId,
   TaskId,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 
 /** Remembered removals. An agent that missed more receives all assignments. */
 const REMOVALS_MAX = 16_384;

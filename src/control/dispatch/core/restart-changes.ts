@@ -1,5 +1,5 @@
-import { isBackingOff } from '../../../base/restart-delay.js';
-import { compareTaskStates } from '../../../base/service-model.js';
+import { isBackingOff } from '../../../model/restart-delay.js';
+import { compareTaskStates } from '../../../model/service-model.js';
 import type { AssignedTask } from '../../wire/task-model.js';
 import type { AssignmentTables } from './assignments.js';
 

@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { NodeId } from '../../../base/swarm-model.js';
+import type { NodeId } from '../../../model/swarm-model.js';
 import type { Channel } from '../../transport/channel.js';
 import { encodeFrame } from '../../wire/frame.js';
 import type { NodeRegistration } from '../../wire/model.js';

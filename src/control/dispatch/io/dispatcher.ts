@@ -1,9 +1,9 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { CoreDriver } from '../../../base/io/driver.js';
-import { heartbeatMsOf } from '../../../base/link-profile.js';
 import type { Logger } from '../../../base/logger.js';
-import type { ServiceObject, TaskObject } from '../../../base/service-model.js';
+import { heartbeatMsOf } from '../../../model/link-profile.js';
+import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
 import {
   type AttachmentId,
   NODE_SHUT_DOWN_MESSAGE,
@@ -11,7 +11,7 @@ import {
   type NodeObject,
   type NodeSession,
   type ServiceId,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 import { Channel } from '../../transport/channel.js';
 import type { CertificateRow } from '../../wire/certificate-model.js';
 import type { AttachRequest, KeyedAttachment, NodeRegistration } from '../../wire/model.js';

@@ -1,5 +1,5 @@
-import type { TaskStatus } from '../../../base/service-model.js';
-import type { TaskId } from '../../../base/swarm-model.js';
+import type { TaskStatus } from '../../../model/service-model.js';
+import type { TaskId } from '../../../model/swarm-model.js';
 import { REPORTS_MAX, type TaskReport } from '../../wire/task-model.js';
 
 /** Least time between two messages; reports in between are batched. */

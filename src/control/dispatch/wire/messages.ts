@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import type { ServiceEntry } from '../../../base/service-model.js';
+import type { ServiceEntry } from '../../../model/service-model.js';
 import type {
   AttachmentId,
   ClusterId,
@@ -13,7 +13,7 @@ import type {
   SecretId,
   ServiceId,
   TaskId,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 import {
   type AssignedCertificate,
   assignedCertificateSchema,

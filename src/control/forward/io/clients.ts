@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
 import type { Logger } from '../../../base/logger.js';
-import type { NodeId } from '../../../base/swarm-model.js';
+import type { NodeId } from '../../../model/swarm-model.js';
 import type { ControlAddress } from '../../wire/model.js';
 import type { LeaderHint } from '../wire/messages.js';
 import { ForwardClient } from './client.js';

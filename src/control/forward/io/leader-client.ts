@@ -1,7 +1,7 @@
 import { withTimeLimit } from '../../../base/io/abort-with.js';
 import { newId } from '../../../base/io/ids.js';
-import { SwarmError } from '../../../base/swarm-error.js';
-import type { NodeId } from '../../../base/swarm-model.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { NodeId } from '../../../model/swarm-model.js';
 import { errorOf } from '../../wire/refusal.js';
 import type { CallOutcome, LeaderHint, ProposeOutcome } from '../wire/messages.js';
 import type { ForwardClient, RequestOptions, Unanswered } from './client.js';

@@ -1,6 +1,6 @@
 import { AgentError } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
-import type { NodeId } from '../../../base/swarm-model.js';
+import type { NodeId } from '../../../model/swarm-model.js';
 import { refusalOf } from '../../wire/refusal.js';
 import {
   type CallOutcome,

@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream';
-import type { NodeId } from '../../../base/swarm-model.js';
+import type { NodeId } from '../../../model/swarm-model.js';
 import { Channel } from '../../transport/channel.js';
 import { corkForThisTurn } from '../../transport/cork.js';
 import { encodeFrame } from '../../wire/frame.js';

@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import type { NodeId } from '../../../base/swarm-model.js';
+import type { NodeId } from '../../../model/swarm-model.js';
 import { type ControlAddress, controlAddressSchema, nodeIdSchema } from '../../wire/model.js';
 import { parseTolerantly, type Unsupported } from '../../wire/newer.js';
 import { type Refusal, refusalSchema } from '../../wire/refusal.js';

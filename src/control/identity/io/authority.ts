@@ -2,7 +2,7 @@ import { KeyObject, randomBytes, webcrypto, X509Certificate } from 'node:crypto'
 import type { Name } from '@peculiar/x509';
 import { assert } from '../../../base/assert.js';
 import { spkiOf } from '../../../base/io/ed25519.js';
-import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
+import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
 import { BACKDATE_MS, digestOf, type IssuerFacts } from '../../transport/certificates.js';
 import { API_NAME, CLIENT_NAME, MANAGER_NAME, WORKER_NAME } from '../../wire/protocol.js';
 import { issuerChain, issuingRoot, trustBundle } from '../core/ca-state.js';

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
-import { SwarmError } from '../../../base/swarm-error.js';
+import { SwarmError } from '../../../model/swarm-error.js';
 import { Backoff } from '../../core/backoff.js';
 import { describeSkew } from '../../core/clock-skew.js';
 import { digestOf } from '../../transport/certificates.js';

@@ -1,8 +1,8 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from '../../../base/logger.js';
-import { SwarmError } from '../../../base/swarm-error.js';
-import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
 import { digestsOf } from '../../transport/certificates.js';
 import { Channel } from '../../transport/channel.js';
 import type { ControlAddress, NodeRegistration } from '../../wire/model.js';

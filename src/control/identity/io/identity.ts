@@ -7,7 +7,7 @@ import {
   writeFileAtomic,
 } from '../../../base/io/durable-files.js';
 import { privateKeyOf, rawPublicKeyOf } from '../../../base/io/ed25519.js';
-import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
+import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
 import {
   type CertifiedNode,
   certificatesOf,

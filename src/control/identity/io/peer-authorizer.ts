@@ -1,5 +1,5 @@
 import type { Logger } from '../../../base/logger.js';
-import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
+import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
 import {
   BACKDATE_MS,
   type CertifiedNode,

@@ -1,8 +1,8 @@
 import { createPrivateKey, type KeyObject, type X509Certificate } from 'node:crypto';
 import { assert } from '../../../base/assert.js';
-import { SwarmError } from '../../../base/swarm-error.js';
-import type { ExternalCa } from '../../../base/swarm-model.js';
-import type { GivenRoot } from '../../../base/swarm-requests.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { ExternalCa } from '../../../model/swarm-model.js';
+import type { GivenRoot } from '../../../model/swarm-requests.js';
 import { certificatesOf, publicKeyOf } from '../../transport/certificates.js';
 import { pemBlocks } from '../../wire/pem.js';
 import { cancelRotation, progressOf, type RotationProgress } from '../core/ca-state.js';

@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
+import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
 import {
   type ControlAddress,
   clusterIdSchema,

@@ -1,10 +1,10 @@
-import { readLabel } from '../../../base/labels.js';
-import { compareTaskStates, isTerminal, type TaskObject } from '../../../base/service-model.js';
+import { readLabel } from '../../../model/labels.js';
+import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
 import {
   NODE_LEFT_MESSAGE,
   NODE_SHUT_DOWN_MESSAGE,
   type NodeObject,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 import type { Draft } from './draft.js';
 import { isAllowed, Outdated } from './outdated.js';
 import { shouldRestart } from './restart.js';

@@ -5,11 +5,11 @@ import {
   isOfKind,
   lacksDevice,
   readDevices,
-} from '../../../base/devices.js';
-import { levelOf } from '../../../base/feature-level.js';
-import { nodeLevelNeed } from '../../../base/label-levels.js';
-import type { TaskSpec } from '../../../base/service-model.js';
-import type { GenericResource, NodeObject } from '../../../base/swarm-model.js';
+} from '../../../model/devices.js';
+import { levelOf } from '../../../model/feature-level.js';
+import { nodeLevelNeed } from '../../../model/label-levels.js';
+import type { TaskSpec } from '../../../model/service-model.js';
+import type { GenericResource, NodeObject } from '../../../model/swarm-model.js';
 import type { NodeLoad } from './node-load.js';
 
 /** Returns the units that a task would reserve on a node; `undefined` if too few are free. */

@@ -1,4 +1,4 @@
-import { isPinned, type ServicePins } from '../../../base/pins.js';
+import { isPinned, type ServicePins } from '../../../model/pins.js';
 import {
   compareTaskStates,
   type NewTask,
@@ -6,8 +6,8 @@ import {
   type TaskObject,
   type TaskState,
   type TaskStatus,
-} from '../../../base/service-model.js';
-import type { NodeId, NodeObject, TaskId } from '../../../base/swarm-model.js';
+} from '../../../model/service-model.js';
+import type { NodeId, NodeObject, TaskId } from '../../../model/swarm-model.js';
 import { isActive, type NodeLoads } from './node-load.js';
 import type { TaskAssignment } from './scheduler.js';
 import type { CommandGroup, OrchestrateCommand, View } from './view.js';

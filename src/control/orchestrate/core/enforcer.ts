@@ -1,6 +1,6 @@
-import { isUnplugged, listReservedUnits } from '../../../base/devices.js';
-import { compareTaskStates, isTerminal, type TaskObject } from '../../../base/service-model.js';
-import type { GenericResource, NodeObject, TaskId } from '../../../base/swarm-model.js';
+import { isUnplugged, listReservedUnits } from '../../../model/devices.js';
+import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
+import type { GenericResource, NodeObject, TaskId } from '../../../model/swarm-model.js';
 import { isActive } from './node-load.js';
 import { satisfiesAll } from './outdated.js';
 import type { View } from './view.js';

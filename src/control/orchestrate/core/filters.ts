@@ -1,17 +1,17 @@
-import { architectures, type Constraint, satisfies } from '../../../base/constraint.js';
-import { hasDevice, readDevices } from '../../../base/devices.js';
-import { levelOf } from '../../../base/feature-level.js';
-import { hasRuntime, runtimeOfImage } from '../../../base/host-image.js';
-import { IMAGES_LEVEL, isBuiltImage } from '../../../base/images.js';
-import type { LevelNeed } from '../../../base/label-levels.js';
+import { architectures, type Constraint, satisfies } from '../../../model/constraint.js';
+import { hasDevice, readDevices } from '../../../model/devices.js';
+import { levelOf } from '../../../model/feature-level.js';
+import { hasRuntime, runtimeOfImage } from '../../../model/host-image.js';
+import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.js';
+import type { LevelNeed } from '../../../model/label-levels.js';
 import {
   type Mount,
   NODE_TASKS_MAX,
   PUBLISHED_PORTS_MAX,
   type TaskObject,
   usesHostNetwork,
-} from '../../../base/service-model.js';
-import type { NetworkId, NodeObject } from '../../../base/swarm-model.js';
+} from '../../../model/service-model.js';
+import type { NetworkId, NodeObject } from '../../../model/swarm-model.js';
 import { chooseUnits } from './devices.js';
 import { hostPortsOf, type NodeLoad } from './node-load.js';
 

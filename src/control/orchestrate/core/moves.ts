@@ -1,4 +1,4 @@
-import { isTerminal, monitorMsOf, type TaskObject } from '../../../base/service-model.js';
+import { isTerminal, monitorMsOf, type TaskObject } from '../../../model/service-model.js';
 import type { Draft } from './draft.js';
 import { Outdated } from './outdated.js';
 import { isInvalid, isWanted } from './task-state.js';

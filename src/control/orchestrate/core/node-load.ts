@@ -1,6 +1,6 @@
 import { entryOf } from '../../../base/collections.js';
-import { compareTaskStates, isTerminal, type TaskObject } from '../../../base/service-model.js';
-import type { GenericResource, NodeId, NodeObject, ServiceId } from '../../../base/swarm-model.js';
+import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
+import type { GenericResource, NodeId, NodeObject, ServiceId } from '../../../model/swarm-model.js';
 
 /** Failures of a service on a node count for this time. */
 export const FAILURES_WINDOW_MS = 5 * 60_000;

@@ -1,14 +1,14 @@
 import { unreachable } from '../../../base/assert.js';
 import type { Core } from '../../../base/core.js';
-import { isUnplugged } from '../../../base/devices.js';
 import type { Prng } from '../../../base/prng.js';
+import { isUnplugged } from '../../../model/devices.js';
 import {
   compareTaskStates,
   isTerminal,
   type ServiceObject,
   type TaskObject,
-} from '../../../base/service-model.js';
-import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../base/swarm-model.js';
+} from '../../../model/service-model.js';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.js';
 import { awaitsSite, settleCutOff } from './cut-off.js';
 import { AssumedLoads, Draft, type DraftScope } from './draft.js';
 import { noncompliantTasks } from './enforcer.js';

@@ -1,7 +1,7 @@
-import { parseConstraints, satisfies } from '../../../base/constraint.js';
-import { isUnplugged } from '../../../base/devices.js';
-import type { TaskObject } from '../../../base/service-model.js';
-import type { NodeObject } from '../../../base/swarm-model.js';
+import { parseConstraints, satisfies } from '../../../model/constraint.js';
+import { isUnplugged } from '../../../model/devices.js';
+import type { TaskObject } from '../../../model/service-model.js';
+import type { NodeObject } from '../../../model/swarm-model.js';
 import type { Draft } from './draft.js';
 
 type Difference = 'none' | 'placement' | 'task';

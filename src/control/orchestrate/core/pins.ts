@@ -6,9 +6,9 @@ import {
   listHeldData,
   type Pin,
   WAITS_FOR_DATA,
-} from '../../../base/pins.js';
-import type { TaskObject } from '../../../base/service-model.js';
-import { NODE_LEFT_MESSAGE, type NodeId, type NodeObject } from '../../../base/swarm-model.js';
+} from '../../../model/pins.js';
+import type { TaskObject } from '../../../model/service-model.js';
+import { NODE_LEFT_MESSAGE, type NodeId, type NodeObject } from '../../../model/swarm-model.js';
 import type { Draft } from './draft.js';
 import { isAllowed } from './outdated.js';
 import { GroupScheduler, type SchedulerScope, type TaskAssignment } from './scheduler.js';

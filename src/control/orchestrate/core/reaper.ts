@@ -1,5 +1,5 @@
-import { compareTaskStates, isTerminal, type TaskObject } from '../../../base/service-model.js';
-import type { TaskId } from '../../../base/swarm-model.js';
+import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
+import type { TaskId } from '../../../model/swarm-model.js';
 import type { Draft } from './draft.js';
 import { isFinished, isWanted, slotRows } from './task-state.js';
 

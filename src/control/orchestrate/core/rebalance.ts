@@ -1,15 +1,15 @@
 import { groupBy } from '../../../base/collections.js';
-import { readLabel } from '../../../base/labels.js';
-import { isPinned } from '../../../base/pins.js';
 import { Prng } from '../../../base/prng.js';
+import { readLabel } from '../../../model/labels.js';
+import { isPinned } from '../../../model/pins.js';
 import type {
   PlannedMove,
   RebalancePlan,
   RebalanceRequest,
   SkipReason,
-} from '../../../base/rebalance.js';
-import { type ServiceObject, slotName, type TaskObject } from '../../../base/service-model.js';
-import type { NodeId, NodeObject } from '../../../base/swarm-model.js';
+} from '../../../model/rebalance.js';
+import { type ServiceObject, slotName, type TaskObject } from '../../../model/service-model.js';
+import type { NodeId, NodeObject } from '../../../model/swarm-model.js';
 import type { KnownNodeLoad } from './filters.js';
 import { NodeLoads } from './node-load.js';
 import { Outdated } from './outdated.js';

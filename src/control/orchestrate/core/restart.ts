@@ -1,6 +1,6 @@
-import { readDevices } from '../../../base/devices.js';
-import { firstDelayMs, nextDelayMs, plannedDelayMs } from '../../../base/restart-delay.js';
-import { isTerminal, type TaskObject } from '../../../base/service-model.js';
+import { readDevices } from '../../../model/devices.js';
+import { firstDelayMs, nextDelayMs, plannedDelayMs } from '../../../model/restart-delay.js';
+import { isTerminal, type TaskObject } from '../../../model/service-model.js';
 import { lacksDevices } from './devices.js';
 import type { Draft } from './draft.js';
 import { isDown, isFinished, isInvalid, isWanted, keyOf, slotRows } from './task-state.js';

@@ -1,8 +1,8 @@
 /** Starts and ends the runs of scheduled jobs. A run is one iteration of the job. */
-import { findLastDueMs, findNextDueMs } from '../../../base/cron.js';
-import { findUnrunMs, readCalendar } from '../../../base/job-schedule.js';
-import { readLabel } from '../../../base/labels.js';
-import { isTerminal, type JobSchedule, type TaskObject } from '../../../base/service-model.js';
+import { findLastDueMs, findNextDueMs } from '../../../model/cron.js';
+import { findUnrunMs, readCalendar } from '../../../model/job-schedule.js';
+import { readLabel } from '../../../model/labels.js';
+import { isTerminal, type JobSchedule, type TaskObject } from '../../../model/service-model.js';
 import { hasReturnedTask } from './cut-off.js';
 import { lacksDevices } from './devices.js';
 import type { Draft } from './draft.js';

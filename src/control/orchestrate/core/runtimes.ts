@@ -1,7 +1,7 @@
 /** Handles the tasks of nodes that lack their runtime. The scheduler's filters keep new tasks off such nodes. */
-import { hasRuntime, runtimeOfImage } from '../../../base/host-image.js';
-import { compareTaskStates, type TaskObject, type TaskSpec } from '../../../base/service-model.js';
-import type { NodeObject } from '../../../base/swarm-model.js';
+import { hasRuntime, runtimeOfImage } from '../../../model/host-image.js';
+import { compareTaskStates, type TaskObject, type TaskSpec } from '../../../model/service-model.js';
+import type { NodeObject } from '../../../model/swarm-model.js';
 import type { Draft } from './draft.js';
 import { isAllowed } from './outdated.js';
 import type { Slot } from './slots.js';

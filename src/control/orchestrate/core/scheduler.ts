@@ -1,9 +1,9 @@
-import { labelOf, PREFERENCES_MAX, parseConstraints } from '../../../base/constraint.js';
-import { type LevelNeed, nodeLevelNeed } from '../../../base/label-levels.js';
-import { type LabelValue, readLabel } from '../../../base/labels.js';
 import type { Prng } from '../../../base/prng.js';
-import type { TaskObject } from '../../../base/service-model.js';
-import type { GenericResource, NetworkId, NodeId } from '../../../base/swarm-model.js';
+import { labelOf, PREFERENCES_MAX, parseConstraints } from '../../../model/constraint.js';
+import { type LevelNeed, nodeLevelNeed } from '../../../model/label-levels.js';
+import { type LabelValue, readLabel } from '../../../model/labels.js';
+import type { TaskObject } from '../../../model/service-model.js';
+import type { GenericResource, NetworkId, NodeId } from '../../../model/swarm-model.js';
 import { chooseUnits } from './devices.js';
 import { type Filter, type Filters, filtersOf, type KnownNodeLoad } from './filters.js';
 import { FAILURES_TOLERATED, type NodeLoads } from './node-load.js';

@@ -1,5 +1,5 @@
-import { isTerminal, type TaskObject } from '../../../base/service-model.js';
-import type { NodeId, TaskId } from '../../../base/swarm-model.js';
+import { isTerminal, type TaskObject } from '../../../model/service-model.js';
+import type { NodeId, TaskId } from '../../../model/swarm-model.js';
 import { mayOutliveRun } from './cut-off.js';
 import { offersDevices } from './devices.js';
 import type { Draft } from './draft.js';

@@ -1,4 +1,4 @@
-import type { TaskObject } from '../../../base/service-model.js';
+import type { TaskObject } from '../../../model/service-model.js';
 import type { Draft } from './draft.js';
 import { shouldRestart } from './restart.js';
 import { isWanted, type SlotKey, slotRows } from './task-state.js';

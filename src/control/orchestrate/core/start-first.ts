@@ -1,4 +1,4 @@
-import type { TaskObject } from '../../../base/service-model.js';
+import type { TaskObject } from '../../../model/service-model.js';
 import type { Draft } from './draft.js';
 import type { GroupScheduler } from './scheduler.js';
 import { isFinished, isStopping, isWanted, keyOf, type SlotKey, slotRows } from './task-state.js';

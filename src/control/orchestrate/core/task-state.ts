@@ -3,8 +3,8 @@ import {
   isTerminal,
   type TaskObject,
   type UpdateStatus,
-} from '../../../base/service-model.js';
-import type { NodeId, NodeObject } from '../../../base/swarm-model.js';
+} from '../../../model/service-model.js';
+import type { NodeId, NodeObject } from '../../../model/swarm-model.js';
 import type { Draft } from './draft.js';
 import { isActive } from './node-load.js';
 

@@ -1,12 +1,12 @@
-import { readLabel } from '../../../base/labels.js';
+import { readLabel } from '../../../model/labels.js';
 import {
   isTerminal,
   MONITOR_MS,
   type TaskObject,
   type UpdateConfig,
   type UpdateStatus,
-} from '../../../base/service-model.js';
-import type { TaskId } from '../../../base/swarm-model.js';
+} from '../../../model/service-model.js';
+import type { TaskId } from '../../../model/swarm-model.js';
 import type { Draft } from './draft.js';
 import { Outdated } from './outdated.js';
 import type { Slot } from './slots.js';

@@ -1,4 +1,4 @@
-import type { ServicePins } from '../../../base/pins.js';
+import type { ServicePins } from '../../../model/pins.js';
 import type {
   NewTask,
   ServiceObject,
@@ -6,7 +6,7 @@ import type {
   TaskState,
   TaskStatus,
   UpdateStatus,
-} from '../../../base/service-model.js';
+} from '../../../model/service-model.js';
 import type {
   GenericResource,
   Labels,
@@ -15,7 +15,7 @@ import type {
   NodeObject,
   ServiceId,
   TaskId,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 
 /** The committed state, as read by the orchestrator. */
 export interface View {

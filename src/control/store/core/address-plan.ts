@@ -1,4 +1,4 @@
-import type { NetworkId, NetworkObject, Subnet } from '../../../base/swarm-model.js';
+import type { NetworkId, NetworkObject, Subnet } from '../../../model/swarm-model.js';
 import { macOf, nextFreeAddress, parsedSubnet, subnetOf } from './addresses.js';
 import { change } from './decision.js';
 import { formatAddress, parseAddress } from './ip.js';

@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.js';
-import type { Subnet } from '../../../base/swarm-model.js';
+import type { Subnet } from '../../../model/swarm-model.js';
 import {
   type Cidr,
   contains,

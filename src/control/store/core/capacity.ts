@@ -5,8 +5,8 @@ import {
   type ServiceObject,
   type ServiceSpec,
   usesHostNetwork,
-} from '../../../base/service-model.js';
-import type { NetworkObject, NodeId } from '../../../base/swarm-model.js';
+} from '../../../model/service-model.js';
+import type { NetworkObject, NodeId } from '../../../model/swarm-model.js';
 import { parsedSubnet } from './addresses.js';
 import { countReplicas } from './indexes.js';
 import { clusterLevel } from './level.js';

@@ -1,12 +1,12 @@
-import type { EncryptionRequest } from '../../../base/encryption.js';
-import type { PinChange } from '../../../base/pins.js';
+import type { EncryptionRequest } from '../../../model/encryption.js';
+import type { PinChange } from '../../../model/pins.js';
 import type {
   NewTask,
   ServiceSpec,
   TaskState,
   TaskStatus,
   UpdateStatus,
-} from '../../../base/service-model.js';
+} from '../../../model/service-model.js';
 import type {
   AttachmentId,
   ClusterObject,
@@ -27,7 +27,7 @@ import type {
   SecretSpec,
   ServiceId,
   TaskId,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 import type { AcmeAccount, CertificateState } from '../../wire/certificate-model.js';
 import type { AttachRequest } from '../../wire/model.js';
 import type { TaskReport } from '../../wire/task-model.js';

@@ -1,5 +1,5 @@
 /** Nodes confirm each change of keys or phases by reporting the swarm's `encryptionStep`. */
-import type { NodeObject } from '../../../base/swarm-model.js';
+import type { NodeObject } from '../../../model/swarm-model.js';
 import { change, secretsOf } from './decision.js';
 import type { ClusterSecrets } from './rows.js';
 import { type Change, ONLY_ROW, type ReadonlyState } from './state.js';

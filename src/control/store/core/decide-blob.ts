@@ -1,6 +1,6 @@
-import type { ServiceObject } from '../../../base/service-model.js';
-import type { SwarmError } from '../../../base/swarm-error.js';
-import type { SecretSpec } from '../../../base/swarm-model.js';
+import type { ServiceObject } from '../../../model/service-model.js';
+import type { SwarmError } from '../../../model/swarm-error.js';
+import type { SecretSpec } from '../../../model/swarm-model.js';
 import { usesAsCertificate } from './decide-http.js';
 import {
   type CommandOf,

@@ -1,4 +1,4 @@
-/** The leader decides what to order (`control/acme`). The store only keeps it from overwriting what it has not read. */
+/** The leader decides what to order (`features/https/acme`). The store only keeps it from overwriting what it has not read. */
 import { type CommandOf, change, checkVersion, type Decision } from './decision.js';
 import { checkSpecSize } from './limits.js';
 import { exhausted } from './refuse.js';

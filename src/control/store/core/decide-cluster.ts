@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.js';
-import type { ClusterObject, ClusterSpec } from '../../../base/swarm-model.js';
+import type { ClusterObject, ClusterSpec } from '../../../model/swarm-model.js';
 import {
   type CommandOf,
   change,

@@ -5,9 +5,9 @@ import {
   isSwitching,
   listNames,
   readEncryption,
-} from '../../../base/encryption.js';
-import { levelOf } from '../../../base/feature-level.js';
-import type { NetworkObject, NodeObject } from '../../../base/swarm-model.js';
+} from '../../../model/encryption.js';
+import { levelOf } from '../../../model/feature-level.js';
+import type { NetworkObject, NodeObject } from '../../../model/swarm-model.js';
 import { isUp, nextStep, unconfirmedNodes } from './confirmations.js';
 import { findNetwork } from './decide-network.js';
 import {

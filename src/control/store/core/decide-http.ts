@@ -10,8 +10,8 @@ import {
   routeKeyOf,
   taskIdOfRouteKey,
   toRoutedServices,
-} from '../../../base/http-routes.js';
-import { readLabel } from '../../../base/labels.js';
+} from '../../../features/https/model/http-routes.js';
+import { readLabel } from '../../../model/labels.js';
 import {
   isTerminal,
   NAMESPACE_LABEL,
@@ -19,9 +19,9 @@ import {
   type ServiceSpec,
   taskName,
   usesHostNetwork,
-} from '../../../base/service-model.js';
-import { SwarmError } from '../../../base/swarm-error.js';
-import type { Labels } from '../../../base/swarm-model.js';
+} from '../../../model/service-model.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { Labels } from '../../../model/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
 import { isAssigned } from './decide-task.js';
 import { type CommandOf, change, type Decision } from './decision.js';

@@ -1,4 +1,4 @@
-import type { NetworkSpec, NodeObject } from '../../../base/swarm-model.js';
+import type { NetworkSpec, NodeObject } from '../../../model/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
 import { createNetwork } from './decide-network.js';
 import { type CommandOf, change, type Decision, secretsOf } from './decision.js';

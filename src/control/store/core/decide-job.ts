@@ -1,13 +1,13 @@
 /** These rules keep the runs of scheduled jobs. They know no calendar: the leader names each due time. */
-import { hasSchedule, SCHEDULE_LEVEL } from '../../../base/job-schedule.js';
-import { addSpan, cutSpans, hasRun, SPANS_LEVEL } from '../../../base/run-spans.js';
+import { hasSchedule, SCHEDULE_LEVEL } from '../../../model/job-schedule.js';
+import { addSpan, cutSpans, hasRun, SPANS_LEVEL } from '../../../model/run-spans.js';
 import {
   isTerminal,
   type JobSchedule,
   type JobStatus,
   type ServiceObject,
   type ServiceSpec,
-} from '../../../base/service-model.js';
+} from '../../../model/service-model.js';
 import { type CommandOf, change, type Decision, touched } from './decision.js';
 import { clusterLevel } from './level.js';
 import { notFound, precondition } from './refuse.js';

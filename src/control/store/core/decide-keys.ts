@@ -1,6 +1,6 @@
 /** The ring of keys for gossip and encrypted networks. Its first key encrypts, all decrypt, and the last is the next. */
 import { assert } from '../../../base/assert.js';
-import { ENCRYPTION_LEVEL } from '../../../base/encryption.js';
+import { ENCRYPTION_LEVEL } from '../../../model/encryption.js';
 import type { GossipKeyText } from '../../wire/model.js';
 import { isUp, nextStep, unconfirmedNodes } from './confirmations.js';
 import { type CommandOf, change, type Decision, secretsOf } from './decision.js';

@@ -1,6 +1,6 @@
-import { taskIdOfRouteKey } from '../../../base/http-routes.js';
-import { compareTaskStates } from '../../../base/service-model.js';
-import type { NetworkObject } from '../../../base/swarm-model.js';
+import { taskIdOfRouteKey } from '../../../features/https/model/http-routes.js';
+import { compareTaskStates } from '../../../model/service-model.js';
+import type { NetworkObject } from '../../../model/swarm-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import { AddressPlan } from './address-plan.js';
 import { cidrOf } from './addresses.js';

@@ -1,11 +1,11 @@
-import { isTerminal } from '../../../base/service-model.js';
+import { isTerminal } from '../../../model/service-model.js';
 import {
   NODE_LEFT_MESSAGE,
   type NodeDescription,
   type NodeId,
   type NodeObject,
   type NodeSpec,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 import type { NodeObservation } from './command.js';
 import { startKeyReplacement } from './decide-keys.js';
 import {

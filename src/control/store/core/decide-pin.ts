@@ -1,7 +1,7 @@
 /** The store keeps the pins, so that a pin and the assignment that it records are one change. */
 import { compareText, groupBy } from '../../../base/collections.js';
-import { IDENTITY_LEVEL } from '../../../base/data-identity.js';
-import { readLabel } from '../../../base/labels.js';
+import { IDENTITY_LEVEL } from '../../../model/data-identity.js';
+import { readLabel } from '../../../model/labels.js';
 import {
   findPin,
   isPinned,
@@ -13,14 +13,14 @@ import {
   type PinChange,
   type ServicePins,
   toMounting,
-} from '../../../base/pins.js';
+} from '../../../model/pins.js';
 import {
   compareTaskStates,
   isTerminal,
   type ServiceObject,
   type TaskObject,
-} from '../../../base/service-model.js';
-import type { NodeId } from '../../../base/swarm-model.js';
+} from '../../../model/service-model.js';
+import type { NodeId } from '../../../model/swarm-model.js';
 import { type CommandOf, change, type Decision, touched } from './decision.js';
 import { clusterLevel } from './level.js';
 import {

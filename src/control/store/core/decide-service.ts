@@ -7,9 +7,9 @@ import {
   type ServiceSpec,
   type UpdateStatus,
   type VirtualIp,
-} from '../../../base/service-model.js';
-import { SwarmError } from '../../../base/swarm-error.js';
-import type { NetworkObject } from '../../../base/swarm-model.js';
+} from '../../../model/service-model.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { NetworkObject } from '../../../model/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
 import { checkCapacity, checkRoomForService } from './capacity.js';
 import { checkHttp } from './decide-http.js';

@@ -5,9 +5,9 @@ import {
   slotName,
   type TaskObject,
   type TaskStatus,
-} from '../../../base/service-model.js';
-import { SwarmError } from '../../../base/swarm-error.js';
-import type { TaskId } from '../../../base/swarm-model.js';
+} from '../../../model/service-model.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { TaskId } from '../../../model/swarm-model.js';
 import { checkRoomForTask } from './capacity.js';
 import { findPinOfTask, isServicePinned } from './decide-pin.js';
 import { type CommandOf, change, type Decision, newMeta, touched } from './decision.js';

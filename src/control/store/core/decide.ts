@@ -1,4 +1,4 @@
-import { SUPPORTED_LEVEL } from '../../../base/feature-level.js';
+import { SUPPORTED_LEVEL } from '../../../model/feature-level.js';
 import type { Command, CommandBody, SingleCommand } from './command.js';
 import { createBlob, removeBlob, updateBlob } from './decide-blob.js';
 import { putAccount, putCertificate, requestCertificate } from './decide-certificate.js';

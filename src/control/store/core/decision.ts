@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.js';
-import type { ObjectMeta } from '../../../base/swarm-model.js';
+import type { ObjectMeta } from '../../../model/swarm-model.js';
 import type { CommandBody } from './command.js';
 import { refuse } from './refuse.js';
 import type { Rows, TableName } from './rows.js';

@@ -1,7 +1,7 @@
-import { SWARM_ADDRESSES_MAX } from '../../../base/floating-addresses.js';
 import { canonicalAddress } from '../../../base/ip-address.js';
-import { LABELS, readLabel } from '../../../base/labels.js';
-import type { ServiceObject, ServiceSpec } from '../../../base/service-model.js';
+import { SWARM_ADDRESSES_MAX } from '../../../model/floating-addresses.js';
+import { LABELS, readLabel } from '../../../model/labels.js';
+import type { ServiceObject, ServiceSpec } from '../../../model/service-model.js';
 import { clusterLevel } from './level.js';
 import { exhausted, invalid } from './refuse.js';
 import type { ReadonlyState } from './state.js';

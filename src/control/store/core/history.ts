@@ -1,5 +1,5 @@
-import { type TaskObject, taskName } from '../../../base/service-model.js';
-import type { NodeObject } from '../../../base/swarm-model.js';
+import { type TaskObject, taskName } from '../../../model/service-model.js';
+import type { NodeObject } from '../../../model/swarm-model.js';
 import type { CommandBody, SingleCommand } from './command.js';
 import type { TableName } from './rows.js';
 import type { Change } from './state.js';

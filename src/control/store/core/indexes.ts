@@ -3,7 +3,7 @@ import type {
   ServiceObject,
   ServiceSpec,
   TaskObject,
-} from '../../../base/service-model.js';
+} from '../../../model/service-model.js';
 import type {
   AttachmentId,
   ConfigId,
@@ -13,7 +13,7 @@ import type {
   SecretId,
   ServiceId,
   TaskId,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import type { Rows, TableName } from './rows.js';
 

@@ -1,10 +1,10 @@
-import { IDENTITY_LEVEL } from '../../../base/data-identity.js';
-import { levelOf } from '../../../base/feature-level.js';
-import { type LevelNeed, swarmLevelNeed } from '../../../base/label-levels.js';
-import { SPANS_LEVEL } from '../../../base/run-spans.js';
-import type { ServiceSpec } from '../../../base/service-model.js';
-import type { SwarmError } from '../../../base/swarm-error.js';
-import type { NodeDescription, NodeObject } from '../../../base/swarm-model.js';
+import { IDENTITY_LEVEL } from '../../../model/data-identity.js';
+import { levelOf } from '../../../model/feature-level.js';
+import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
+import { SPANS_LEVEL } from '../../../model/run-spans.js';
+import type { ServiceSpec } from '../../../model/service-model.js';
+import type { SwarmError } from '../../../model/swarm-error.js';
+import type { NodeDescription, NodeObject } from '../../../model/swarm-model.js';
 import type { CommandBody, Transaction } from './command.js';
 import { type CommandOf, change, clusterOf, type Decision } from './decision.js';
 import { precondition, unsupported } from './refuse.js';

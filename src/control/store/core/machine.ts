@@ -1,4 +1,4 @@
-import type { SwarmError } from '../../../base/swarm-error.js';
+import type { SwarmError } from '../../../model/swarm-error.js';
 import { ControlError } from '../../core/control-error.js';
 import { errorOf, refusalOf } from '../../wire/refusal.js';
 import { type BatchItem, decodeItems, encodeItems } from '../wire/batch.js';

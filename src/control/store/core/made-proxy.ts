@@ -1,5 +1,5 @@
 /** This file decides when the leader creates, changes or removes the service `shoal-http` (ADR 58). */
-import { hasRuntime } from '../../../base/host-image.js';
+
 import {
   HTTP_LEVEL,
   isMadeProxy,
@@ -8,11 +8,12 @@ import {
   PROXY_PORTS,
   readRoutes,
   toRoutedServices,
-} from '../../../base/http-routes.js';
-import { readLabel } from '../../../base/labels.js';
-import type { ServiceObject, ServiceSpec } from '../../../base/service-model.js';
-import { SwarmError } from '../../../base/swarm-error.js';
-import type { ServiceId } from '../../../base/swarm-model.js';
+} from '../../../features/https/model/http-routes.js';
+import { hasRuntime } from '../../../model/host-image.js';
+import { readLabel } from '../../../model/labels.js';
+import type { ServiceObject, ServiceSpec } from '../../../model/service-model.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { ServiceId } from '../../../model/swarm-model.js';
 import type { CommandBody } from './command.js';
 import { decide } from './decide.js';
 import { clusterOf } from './decision.js';

@@ -1,5 +1,5 @@
-import { isTerminal, type ServiceObject } from '../../../base/service-model.js';
-import type { NetworkObject } from '../../../base/swarm-model.js';
+import { isTerminal, type ServiceObject } from '../../../model/service-model.js';
+import type { NetworkObject } from '../../../model/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
 import { cidrOf } from './addresses.js';
 import { deleteNetwork, poolsOf } from './decide-network.js';

@@ -1,4 +1,4 @@
-import type { NetworkSpec } from '../../../base/swarm-model.js';
+import type { NetworkSpec } from '../../../model/swarm-model.js';
 import { checkSpecSize } from './limits.js';
 import { invalid, unsupported } from './refuse.js';
 

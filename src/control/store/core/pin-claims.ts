@@ -6,7 +6,7 @@ import {
   type PinClaim,
   type TaskClaims,
   toVersion,
-} from '../../../base/data-identity.js';
+} from '../../../model/data-identity.js';
 import {
   type ChosenCopy,
   isClaimOf,
@@ -14,9 +14,9 @@ import {
   listIdentified,
   type Pin,
   toMounting,
-} from '../../../base/pins.js';
-import type { TaskObject } from '../../../base/service-model.js';
-import type { NodeId } from '../../../base/swarm-model.js';
+} from '../../../model/pins.js';
+import type { TaskObject } from '../../../model/service-model.js';
+import type { NodeId } from '../../../model/swarm-model.js';
 import type { ReadonlyState } from './state.js';
 
 const FORMER_COPIES_MAX = 8;

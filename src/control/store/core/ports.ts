@@ -1,5 +1,5 @@
-import { canSharePort } from '../../../base/floating-addresses.js';
-import type { PortConfig, ServiceObject, ServiceSpec } from '../../../base/service-model.js';
+import { canSharePort } from '../../../model/floating-addresses.js';
+import type { PortConfig, ServiceObject, ServiceSpec } from '../../../model/service-model.js';
 import { checkFloatingAddresses, floatingAddressesOf } from './floating.js';
 import { exhausted, invalid } from './refuse.js';
 import type { ReadonlyState } from './state.js';

@@ -1,12 +1,12 @@
-import { blockingConstraints } from '../../../base/constraint.js';
-import { WAITS_FOR_DATA } from '../../../base/pins.js';
+import { blockingConstraints } from '../../../model/constraint.js';
+import { WAITS_FOR_DATA } from '../../../model/pins.js';
 import {
   compareTaskStates,
   isTerminal,
   type ServiceObject,
   type TaskObject,
   type TaskSpec,
-} from '../../../base/service-model.js';
+} from '../../../model/service-model.js';
 import { findPinOfTask } from './decide-pin.js';
 import type { ReadonlyState } from './state.js';
 

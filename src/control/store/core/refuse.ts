@@ -1,4 +1,4 @@
-import { SwarmError, type SwarmErrorDetail } from '../../../base/swarm-error.js';
+import { SwarmError, type SwarmErrorDetail } from '../../../model/swarm-error.js';
 
 // Refusals are stored with the command's outcome and replayed by every manager: never reword them.
 

@@ -1,5 +1,5 @@
-import { readLabel } from '../../../base/labels.js';
-import type { NetworkObject } from '../../../base/swarm-model.js';
+import { readLabel } from '../../../model/labels.js';
+import type { NetworkObject } from '../../../model/swarm-model.js';
 import { clusterOf } from './decision.js';
 import { type Cidr, overlaps, parseCidr } from './ip.js';
 import type { ReadonlyState } from './state.js';

@@ -1,5 +1,5 @@
-import type { ServicePins } from '../../../base/pins.js';
-import type { ServiceObject, TaskObject } from '../../../base/service-model.js';
+import type { ServicePins } from '../../../model/pins.js';
+import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
 import type {
   ClusterObject,
   ConfigObject,
@@ -8,7 +8,7 @@ import type {
   NodeId,
   NodeObject,
   SecretObject,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 import type { AccountRow, CertificateRow } from '../../wire/certificate-model.js';
 import type { GossipKeyText, KeyedAttachment } from '../../wire/model.js';
 

@@ -11,7 +11,7 @@ import {
   type ServiceSpec,
   type TaskSpec,
   type UpdateConfig,
-} from '../../../base/service-model.js';
+} from '../../../model/service-model.js';
 import { isImageReference } from './image-reference.js';
 import { checkSpecSize, TASKS_MAX } from './limits.js';
 import { invalid } from './refuse.js';

@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.js';
-import type { PortConfig } from '../../../base/service-model.js';
+import type { PortConfig } from '../../../model/service-model.js';
 import type {
   AttachmentId,
   ConfigId,
@@ -8,7 +8,7 @@ import type {
   SecretId,
   ServiceId,
   TaskId,
-} from '../../../base/swarm-model.js';
+} from '../../../model/swarm-model.js';
 import { type AddressUser, Indexes, type Publishers } from './indexes.js';
 import { type Rows, TABLE_NAMES, type TableName } from './rows.js';
 

@@ -1,4 +1,4 @@
-import type { Subnet, SubnetSpec } from '../../../base/swarm-model.js';
+import type { Subnet, SubnetSpec } from '../../../model/swarm-model.js';
 import {
   type Cidr,
   contains,

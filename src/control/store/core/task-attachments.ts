@@ -3,8 +3,8 @@ import {
   type TaskNetwork,
   type TaskObject,
   taskName,
-} from '../../../base/service-model.js';
-import type { AttachmentId, NetworkObject, NodeId } from '../../../base/swarm-model.js';
+} from '../../../model/service-model.js';
+import type { AttachmentId, NetworkObject, NodeId } from '../../../model/swarm-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import { AddressPlan } from './address-plan.js';
 import { change, newMeta } from './decision.js';

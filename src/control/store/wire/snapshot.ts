@@ -1,4 +1,4 @@
-import { SUPPORTED_LEVEL } from '../../../base/feature-level.js';
+import { SUPPORTED_LEVEL } from '../../../model/feature-level.js';
 
 /**
  * A snapshot of the store: JSON lines, each ended by a line feed.

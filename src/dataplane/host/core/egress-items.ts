@@ -6,7 +6,7 @@
  * a routing rule and a firewall rule, and the sysctl `requires` them: it is applied after them, and taken back while
  * one is missing.
  */
-import { addressOf, BRIDGE_ADDRESS6, SUBNET6 } from '../../../base/egress-subnet.js';
+import { addressOf, BRIDGE_ADDRESS6, SUBNET6 } from '../../../model/egress-subnet.js';
 import {
   type ChainItem,
   type HostItem,

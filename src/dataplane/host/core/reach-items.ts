@@ -6,7 +6,7 @@
  * permission, and connections that the host opens towards a task are not affected.
  */
 import { groupBy } from '../../../base/collections.js';
-import { INTERNET6, NOT_INTERNET, type ReachRule } from '../../../base/policy-rules.js';
+import { INTERNET6, NOT_INTERNET, type ReachRule } from '../../../model/policy-rules.js';
 import { EGRESS_BRIDGE } from './egress-items.js';
 import type { TableItem } from './items.js';
 

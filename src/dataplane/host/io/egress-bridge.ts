@@ -1,4 +1,5 @@
 import { writeFileSync } from 'node:fs';
+import { withoutPrefix } from '../../../base/ip-address.js';
 import {
   address6Of,
   addressOf,
@@ -7,8 +8,7 @@ import {
   findOverlap,
   portCountOf,
   subnetOf,
-} from '../../../base/egress-subnet.js';
-import { withoutPrefix } from '../../../base/ip-address.js';
+} from '../../../model/egress-subnet.js';
 import {
   addVeth,
   configureEgressLink,

@@ -5,8 +5,8 @@ import {
   isSwitching,
   readEncryption,
   sendsEncrypted,
-} from '../../../base/encryption.js';
-import { MULTICAST_OPTION, parseMulticastMbit } from '../../../base/multicast-limit.js';
+} from '../../../model/encryption.js';
+import { MULTICAST_OPTION, parseMulticastMbit } from '../../../model/multicast-limit.js';
 import type { BackendState } from '../../services/balance/backend-set.js';
 import { BACKENDS_MAX } from '../../services/balance/backend-set.js';
 import type { BalanceConfig } from '../../services/balance/config.js';

@@ -1,4 +1,4 @@
-import { MULTICAST_MBIT_DEFAULT } from '../../../base/multicast-limit.js';
+import { MULTICAST_MBIT_DEFAULT } from '../../../model/multicast-limit.js';
 import { TokenBucket } from '../../core/token-bucket.js';
 import {
   ETHERNET_HEADER_BYTES,

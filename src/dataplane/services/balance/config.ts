@@ -1,6 +1,6 @@
-import { type LabelValue, readLabel } from '../../../base/labels.js';
+import { type LabelValue, readLabel } from '../../../model/labels.js';
 
-export { BALANCE_METHODS } from '../../../base/labels.js';
+export { BALANCE_METHODS } from '../../../model/labels.js';
 export type BalanceMethod = LabelValue<'shoal.balance'>;
 
 /** Outlier detection (passive health checks). */

@@ -1,5 +1,5 @@
-import { type LabelValue, readLabel } from '../../../base/labels.js';
-import type { Labels } from '../../../base/swarm-model.js';
+import { type LabelValue, readLabel } from '../../../model/labels.js';
+import type { Labels } from '../../../model/swarm-model.js';
 import { type BalanceConfig, DEFAULT_BALANCE } from './config.js';
 
 /** How tasks see the address of clients of published ports. */

@@ -1,6 +1,6 @@
 /** Adds up the counters that several processes have of the same published ports. */
 import { addCounts, MultiMap } from '../../../base/collections.js';
-import { PUBLISHED_PORTS_MAX } from '../../../base/service-model.js';
+import { PUBLISHED_PORTS_MAX } from '../../../model/service-model.js';
 import type { PortStats } from './port-table.js';
 
 const COUNTS = [

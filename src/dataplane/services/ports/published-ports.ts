@@ -1,10 +1,10 @@
-import { type Access, OPEN_ACCESS, readAccess } from '../../../base/access-labels.js';
 import type { BindTo } from '../../../base/address-ranges.js';
 import { compareText, entryOf, MultiMap } from '../../../base/collections.js';
-import { portKeyOf } from '../../../base/floating-addresses.js';
-import { invalidLabelWarnings } from '../../../base/label-problems.js';
-import { readLabel } from '../../../base/labels.js';
-import { PUBLISHED_PORTS_MAX } from '../../../base/service-model.js';
+import { type Access, OPEN_ACCESS, readAccess } from '../../../model/access-labels.js';
+import { portKeyOf } from '../../../model/floating-addresses.js';
+import { invalidLabelWarnings } from '../../../model/label-problems.js';
+import { readLabel } from '../../../model/labels.js';
+import { PUBLISHED_PORTS_MAX } from '../../../model/service-model.js';
 import { hashText } from '../../core/hash.js';
 import type { BackendState } from '../balance/backend-set.js';
 import { BACKENDS_MAX } from '../balance/backend-set.js';

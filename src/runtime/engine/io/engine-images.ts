@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { digestSchema, isLocalTag, localTagOf } from '../../../base/images.js';
 import { parseJson } from '../../../base/json.js';
+import { digestSchema, isLocalTag, localTagOf } from '../../../model/images.js';
 import { EngineClient, EngineError, type EngineSocket } from './engine-client.js';
 
 /** The classic store copies all layers before it answers a save, and unpacks them before it answers a load. */

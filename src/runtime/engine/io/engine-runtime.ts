@@ -2,8 +2,8 @@ import * as z from 'zod';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { WorkSlots } from '../../../base/io/work-slots.js';
 import type { Logger } from '../../../base/logger.js';
-import type { Health } from '../../../base/service-model.js';
-import type { TaskId } from '../../../base/swarm-model.js';
+import type { Health } from '../../../model/service-model.js';
+import type { TaskId } from '../../../model/swarm-model.js';
 import type {
   KnownTask,
   LogQuery,

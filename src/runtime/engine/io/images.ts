@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
-import { BUILT_HOST, localTagOf } from '../../../base/images.js';
 import { type Logger, silentLogger } from '../../../base/logger.js';
 import { encodeTar } from '../../../base/tar.js';
+import { BUILT_HOST, localTagOf } from '../../../model/images.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { type PauseArchitecture, pauseProgram } from '../wire/pause-image.js';
 import { type EngineClient, EngineError } from './engine-client.js';

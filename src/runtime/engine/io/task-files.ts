@@ -1,7 +1,7 @@
 import { chmod, chown, mkdir, rm, writeFile } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import { makeMemoryFolder } from '../../../base/io/memory-folder.js';
-import type { FileTarget } from '../../../base/service-model.js';
+import type { FileTarget } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { failed, type RuntimeError } from '../../core/runtime-error.js';
 import type { TaskFile } from '../wire/container-json.js';

@@ -1,4 +1,4 @@
-import type { ContainerSpec, Mount } from '../../../base/service-model.js';
+import type { ContainerSpec, Mount } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 
 /** A field of `POST /containers/create` that an older engine would ignore without an error. */

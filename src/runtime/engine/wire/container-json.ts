@@ -1,11 +1,16 @@
+import { NAME_SERVER_ADDRESS, resolverOptions } from '../../../base/resolv-conf.js';
 import {
   isInterfaceSysctl,
   isNetworkSysctl,
   type Sysctls,
   UNPRIVILEGED_SYSCTLS,
-} from '../../../base/network-sysctls.js';
-import { NAME_SERVER_ADDRESS, resolverOptions } from '../../../base/resolv-conf.js';
-import type { ContainerSpec, HealthConfig, Mount, Resources } from '../../../base/service-model.js';
+} from '../../../model/network-sysctls.js';
+import type {
+  ContainerSpec,
+  HealthConfig,
+  Mount,
+  Resources,
+} from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 
 /** Task of a container, and the agent that manages it: a host may run several agents. */

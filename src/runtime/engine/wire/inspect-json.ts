@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import type { Health } from '../../../base/service-model.js';
-import type { TaskId } from '../../../base/swarm-model.js';
+import type { Health } from '../../../model/service-model.js';
+import type { TaskId } from '../../../model/swarm-model.js';
 import type { KnownTask, TaskStats } from '../../core/runtime.js';
 import { parseNanos } from '../../wire/timestamp.js';
 import { SANDBOX_LABEL, TASK_LABEL } from './container-json.js';

@@ -1,4 +1,4 @@
-import type { Resources } from '../../../base/service-model.js';
+import type { Resources } from '../../../model/service-model.js';
 
 /** The host's control group hierarchies. */
 export interface CgroupLayout {

@@ -1,5 +1,5 @@
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
-import type { ContainerSpec } from '../../../base/service-model.js';
+import type { ContainerSpec } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { rejected } from '../../core/runtime-error.js';
 import { hasNul, type PlanRecord } from '../wire/plan.js';

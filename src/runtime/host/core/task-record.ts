@@ -1,5 +1,5 @@
-import type { HealthConfig } from '../../../base/service-model.js';
-import type { TaskId } from '../../../base/swarm-model.js';
+import type { HealthConfig } from '../../../model/service-model.js';
+import type { TaskId } from '../../../model/swarm-model.js';
 import type { LogOptions } from './log-options.js';
 
 /** The file `task.json`: what a later agent needs to manage the task and to run commands inside it. */

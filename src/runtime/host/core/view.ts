@@ -1,5 +1,5 @@
-import { sysctlPath, UNPRIVILEGED_SYSCTLS } from '../../../base/network-sysctls.js';
-import type { Mount } from '../../../base/service-model.js';
+import { sysctlPath, UNPRIVILEGED_SYSCTLS } from '../../../model/network-sysctls.js';
+import type { Mount } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { failed, rejected } from '../../core/runtime-error.js';
 import type { PlanRecord } from '../wire/plan.js';

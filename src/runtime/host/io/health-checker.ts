@@ -1,7 +1,7 @@
 import { abortWith } from '../../../base/io/abort-with.js';
 import { CoreDriver, nowMs } from '../../../base/io/driver.js';
 import { timeoutSignal } from '../../../base/io/timeout-signal.js';
-import type { HealthConfig } from '../../../base/service-model.js';
+import type { HealthConfig } from '../../../model/service-model.js';
 import {
   HEALTH_OUTPUT_BYTES_MAX,
   type HealthInput,

@@ -11,7 +11,7 @@ import {
 import { hostname } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
-import type { Mount } from '../../../base/service-model.js';
+import type { Mount } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { rejected } from '../../core/runtime-error.js';
 import { cleanPath, isBelow } from '../core/paths.js';

@@ -8,8 +8,8 @@ import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
 import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
 import { QueueLimits } from '../../../base/io/queue-limits.js';
 import type { Logger } from '../../../base/logger.js';
-import type { Health } from '../../../base/service-model.js';
-import type { TaskId } from '../../../base/swarm-model.js';
+import type { Health } from '../../../model/service-model.js';
+import type { TaskId } from '../../../model/swarm-model.js';
 import { hostsTextOf, resolvConfOf } from '../../core/name-files.js';
 import type {
   ExecProcess,

@@ -1,6 +1,6 @@
 import { timeoutSignal } from '../../../base/io/timeout-signal.js';
-import type { Health } from '../../../base/service-model.js';
-import type { TaskId } from '../../../base/swarm-model.js';
+import type { Health } from '../../../model/service-model.js';
+import type { TaskId } from '../../../model/swarm-model.js';
 import { type HealthState, hasHealthCheck } from '../../core/health.js';
 import type {
   ExecProcess,

@@ -1,5 +1,4 @@
 import t from 'tap';
-import type { NetworkSpec, SubnetSpec } from '../../../../src/base/swarm-model.js';
 import { macOf } from '../../../../src/control/store/core/addresses.js';
 import {
   type Cidr,
@@ -9,6 +8,7 @@ import {
   parseAddress,
   parseCidr,
 } from '../../../../src/control/store/core/ip.js';
+import type { NetworkSpec, SubnetSpec } from '../../../../src/model/swarm-model.js';
 import { fc } from '../../../support/properties.js';
 import { Bench, clusterCreate, networkId, networkSpec, node, nodeId } from '../../support.js';
 

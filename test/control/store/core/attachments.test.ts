@@ -1,19 +1,19 @@
 import t from 'tap';
-import type {
-  PortConfig,
-  ServiceSpec,
-  TaskObject,
-  TaskState,
-  TaskStatus,
-} from '../../../../src/base/service-model.js';
-import { compareTaskStates, isTerminal } from '../../../../src/base/service-model.js';
-import type { NetworkId } from '../../../../src/base/swarm-model.js';
 import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
 import { apply } from '../../../../src/control/store/core/decide.js';
 import { clusterOf } from '../../../../src/control/store/core/decision.js';
 import { derivedId } from '../../../../src/control/store/core/derived-id.js';
 import { serviceProblem } from '../../../../src/control/store/core/problems.js';
 import { ONLY_ROW, State } from '../../../../src/control/store/core/state.js';
+import type {
+  PortConfig,
+  ServiceSpec,
+  TaskObject,
+  TaskState,
+  TaskStatus,
+} from '../../../../src/model/service-model.js';
+import { compareTaskStates, isTerminal } from '../../../../src/model/service-model.js';
+import type { NetworkId } from '../../../../src/model/swarm-model.js';
 import { fc } from '../../../support/properties.js';
 import {
   attachmentId,

@@ -1,9 +1,9 @@
 import t from 'tap';
-import type { PortConfig, ServiceSpec } from '../../../../src/base/service-model.js';
-import type { NetworkId } from '../../../../src/base/swarm-model.js';
 import { addressShortage } from '../../../../src/control/store/core/capacity.js';
 import type { CommandBody } from '../../../../src/control/store/core/command.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.js';
+import type { NetworkId } from '../../../../src/model/swarm-model.js';
 import { Bench, networkId, node, nodeId } from '../../support.js';
 import { serviceId, serviceSpec, taskId } from './commands.js';
 

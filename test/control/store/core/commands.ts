@@ -1,11 +1,11 @@
+import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
 import {
   type PortConfig,
   type ServiceSpec,
   TASK_STATES,
   type TaskStatus,
-} from '../../../../src/base/service-model.js';
-import type { ConfigId, SecretId, ServiceId, TaskId } from '../../../../src/base/swarm-model.js';
-import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
+} from '../../../../src/model/service-model.js';
+import type { ConfigId, SecretId, ServiceId, TaskId } from '../../../../src/model/swarm-model.js';
 import { fc } from '../../../support/properties.js';
 import {
   attachmentId,

@@ -1,8 +1,8 @@
 import t from 'tap';
-import type { NodeDescription, NodeState } from '../../../../src/base/swarm-model.js';
 import { describeEncryption } from '../../../../src/control/store/core/decide-encryption.js';
 import { secretsOf } from '../../../../src/control/store/core/decision.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import type { NodeDescription, NodeState } from '../../../../src/model/swarm-model.js';
 import { Bench, networkId, networkSpec, node, nodeId } from '../../support.js';
 
 const REQUIRE = { kind: 'encryption_update', required: true, networks: [] } as const;

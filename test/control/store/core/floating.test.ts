@@ -1,9 +1,9 @@
 import t from 'tap';
-import type { PortConfig } from '../../../../src/base/service-model.js';
 import { projectShared } from '../../../../src/control/dispatch/core/assignments.js';
 import type { CommandBody } from '../../../../src/control/store/core/command.js';
 import { clusterOf } from '../../../../src/control/store/core/decision.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import type { PortConfig } from '../../../../src/model/service-model.js';
 import { Bench, networkId, node, nodeId } from '../../support.js';
 import { serviceId, serviceSpec } from './commands.js';
 

@@ -1,15 +1,15 @@
 import t from 'tap';
-import { taskIdOfRouteKey } from '../../../../src/base/http-routes.js';
 import { silentLogger } from '../../../../src/base/logger.js';
-import type { ServiceSpec, TaskState } from '../../../../src/base/service-model.js';
-import type { SecretId } from '../../../../src/base/swarm-model.js';
 import type { ManagerGroup } from '../../../../src/control/manager/manager-group.js';
-import { ProxyKeeper } from '../../../../src/control/manager/proxy-keeper.js';
 import type { CommandBody } from '../../../../src/control/store/core/command.js';
 import { attachProxies } from '../../../../src/control/store/core/decide-http.js';
 import { clusterOf } from '../../../../src/control/store/core/decision.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
 import { findMadeProxy, planProxy } from '../../../../src/control/store/core/made-proxy.js';
+import { ProxyKeeper } from '../../../../src/features/https/manager/proxy-keeper.js';
+import { taskIdOfRouteKey } from '../../../../src/features/https/model/http-routes.js';
+import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
+import type { SecretId } from '../../../../src/model/swarm-model.js';
 import { Bench, networkId, node, nodeId } from '../../support.js';
 import { serviceId, serviceSpec, taskId } from './commands.js';
 

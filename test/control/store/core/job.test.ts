@@ -1,10 +1,10 @@
 import t from 'tap';
-import type { ServiceSpec } from '../../../../src/base/service-model.js';
-import type { Labels, ServiceId } from '../../../../src/base/swarm-model.js';
 import type { CommandBody } from '../../../../src/control/store/core/command.js';
 import { apply } from '../../../../src/control/store/core/decide.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
 import { State } from '../../../../src/control/store/core/state.js';
+import type { ServiceSpec } from '../../../../src/model/service-model.js';
+import type { Labels, ServiceId } from '../../../../src/model/swarm-model.js';
 import { clusterCreate } from '../../support.js';
 import { serviceSpec } from './commands.js';
 

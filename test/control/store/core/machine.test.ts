@@ -1,5 +1,4 @@
 import t from 'tap';
-import { SwarmError } from '../../../../src/base/swarm-error.js';
 import type { ControlError } from '../../../../src/control/core/control-error.js';
 import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
 import {
@@ -8,6 +7,7 @@ import {
   StoreMachine,
 } from '../../../../src/control/store/core/machine.js';
 import { type Change, ONLY_ROW } from '../../../../src/control/store/core/state.js';
+import { SwarmError } from '../../../../src/model/swarm-error.js';
 import { fc } from '../../../support/properties.js';
 import { clusterCreate, networkId, networkSpec, node, nodeId } from '../../support.js';
 import { anyCommand, secretId } from './commands.js';

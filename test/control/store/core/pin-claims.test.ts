@@ -1,12 +1,12 @@
 import t from 'tap';
-import type { PinClaim } from '../../../../src/base/data-identity.js';
-import { listIdentified, type Pin, toMounting } from '../../../../src/base/pins.js';
-import type { TaskObject } from '../../../../src/base/service-model.js';
 import {
   chooseCopies,
   projectClaims,
   recordStart,
 } from '../../../../src/control/store/core/pin-claims.js';
+import type { PinClaim } from '../../../../src/model/data-identity.js';
+import { listIdentified, type Pin, toMounting } from '../../../../src/model/pins.js';
+import type { TaskObject } from '../../../../src/model/service-model.js';
 
 const version = { id: 'x', generation: 0, starts: 1 };
 /** Both helpers take mounts as `name:/target`. */

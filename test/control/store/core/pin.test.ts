@@ -1,8 +1,8 @@
 import t from 'tap';
-import { listData, listVolumesAtRisk } from '../../../../src/base/pins.js';
-import type { Mount, ServiceSpec, TaskState } from '../../../../src/base/service-model.js';
 import type { CommandBody } from '../../../../src/control/store/core/command.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import { listData, listVolumesAtRisk } from '../../../../src/model/pins.js';
+import type { Mount, ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
 import { Bench, node, nodeId } from '../../support.js';
 import { serviceId, serviceSpec, taskId } from './commands.js';
 

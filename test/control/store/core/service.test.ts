@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { PortConfig, ServiceSpec } from '../../../../src/base/service-model.js';
-import type { NetworkId } from '../../../../src/base/swarm-model.js';
 import type { CommandBody } from '../../../../src/control/store/core/command.js';
+import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.js';
+import type { NetworkId } from '../../../../src/model/swarm-model.js';
 import { Bench, networkId } from '../../support.js';
 import { serviceId, serviceSpec } from './commands.js';
 

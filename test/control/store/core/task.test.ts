@@ -1,13 +1,13 @@
 import t from 'tap';
+import type { CommandBody } from '../../../../src/control/store/core/command.js';
+import { levelRefusal } from '../../../../src/control/store/core/level.js';
 import type {
   NewTask,
   TaskObject,
   TaskState,
   TaskStatus,
-} from '../../../../src/base/service-model.js';
-import type { NodeId } from '../../../../src/base/swarm-model.js';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
+} from '../../../../src/model/service-model.js';
+import type { NodeId } from '../../../../src/model/swarm-model.js';
 import { Bench, node, nodeId } from '../../support.js';
 import { serviceId, serviceSpec, taskId } from './commands.js';
 

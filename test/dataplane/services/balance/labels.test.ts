@@ -1,7 +1,7 @@
 import t from 'tap';
-import { labelWarnings } from '../../../../src/base/label-problems.js';
 import { DEFAULT_BALANCE, sameBalance } from '../../../../src/dataplane/services/balance/config.js';
 import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.js';
+import { labelWarnings } from '../../../../src/model/label-problems.js';
 import { fc } from '../../../support/properties.js';
 
 t.test('reads every label', async (t) => {

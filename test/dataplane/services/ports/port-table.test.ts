@@ -1,8 +1,8 @@
 import t from 'tap';
-import { OPEN_ACCESS, readAccess } from '../../../../src/base/access-labels.js';
 import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
 import type { PublishedPort } from '../../../../src/dataplane/services/model.js';
 import { PortTable } from '../../../../src/dataplane/services/ports/port-table.js';
+import { OPEN_ACCESS, readAccess } from '../../../../src/model/access-labels.js';
 
 function port(extra: Partial<PublishedPort> = {}, tasks: readonly string[] = ['a', 'b']) {
   return {

@@ -1,0 +1,512 @@
+import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { connect } from 'node:net';
+import { resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { identityOf } from '../agent/host/namespaces.js';
+import { FULL_VERSION } from '../base/io/build-info.js';
+import { COMPILER_FLAGS, MEMORY_ENVIRONMENT } from '../base/io/memory-settings.js';
+import { builtProgram } from '../base/io/package-root.js';
+import type { Logger } from '../base/logger.js';
+import type { PathReport } from '../dataplane/paths/index.js';
+import { endedCounters } from '../dataplane/services/index.js';
+import { Channel } from './channel.js';
+import { isRefusal } from './errors.js';
+import {
+  type Command,
+  endProxies,
+  endProxy,
+  findProxies,
+  findStandbys,
+  isRunning,
+  type ProxyProcess,
+  proxyProcess,
+  socketStem,
+  spawnProxy,
+} from './processes.js';
+import type {
+  AgentCalls,
+  DataSettings,
+  Hello,
+  NetworkFacts,
+  NetworkStats,
+  OpenRequest,
+  ProcessCalls,
+  ProcessSettings,
+  ProcessStats,
+} from './protocol.js';
+import {
+  INHERITED_FORMATS,
+  ROWS_FORMAT,
+  type RowChange,
+  Rows,
+  type RowTypes,
+  type Table,
+} from './rows.js';
+
+const START_MS_MAX = 30_000;
+const START_POLL_MS = 10;
+/** Two starts are at least this far apart. */
+const RESTART_MS = 1000;
+/** Status and metrics use the previous counters after this time. */
+const REFRESH_MS_MAX = 3000;
+/** If more processes than this are retired, the oldest is ended. */
+const RETIRED_MAX = 8;
+/** A call is sent to this many processes, if they crash. */
+const ATTEMPTS_MAX = 3;
+/** A small young generation and few helper threads save memory. */
+const NODE_FLAGS = ['--max-semi-space-size=1', '--v8-pool-size=1', ...COMPILER_FLAGS];
+
+export interface DataClientOptions {
+  readonly settings: DataSettings;
+  readonly dataDir: string;
+  /** The node's private key. */
+  readonly seed: Uint8Array;
+  /** The node's advertised data path address, until a row has it. */
+  readonly address: string;
+  readonly log: Logger;
+}
+
+/** The calls of the data process that the agent's parts handle. */
+type Events = Omit<AgentCalls, 'log' | 'finished' | 'factsChanged'> & {
+  /** Another process has the rows now, and may lack the state that calls had set in the last one. */
+  restarted(): void;
+};
+
+interface Connection extends ProxyProcess {
+  readonly channel: Channel<ProcessCalls>;
+  version: string;
+  stats?: ProcessStats;
+}
+
+/**
+ * Connects the agent to the data process. It adopts that of the previous agent, replaces one of another version, and
+ * follows it through crashes.
+ *
+ *           found or spawned             first `flush`
+ *   starting ──────────────► open ──────────────────► in step
+ *      ▲                      │                          │
+ *      └──────────────────────┴──────────────────────────┘
+ *       the process exits, hangs, or fails to apply an update
+ *
+ * - *Starting*: there is no `#current`. Calls wait for `#serving`, and rows are only collected.
+ * - *Open*: the process serves the rows that it came with (`#held`). A starting agent stays here until its tables are
+ *   complete, so that packets never meet half of them. After a crash it flushes at once.
+ * - *In step*: the process has all `rows` except `#changes`, which the next `flush` sends.
+ *
+ * Retired processes stay in `#connections` until their connections end, because their flows still count.
+ */
+export class DataClient {
+  readonly rows = new Rows();
+  readonly events: Partial<Events> = {};
+  /** Holds the rows of the previous agent, and is empty after the first `flush`. */
+  inherited = new Rows();
+  /** `refresh` updates the facts and the counters. */
+  facts!: NetworkFacts;
+  counters!: NetworkStats;
+  /** The latest report of each path, until `events.path` is set. */
+  readonly firstPaths = new Map<string, PathReport>();
+  readonly #options: DataClientOptions;
+  readonly #owner: string;
+  /** The oldest comes first. All but `#current` are retired, or about to be. */
+  readonly #connections = new Set<Connection>();
+  #current: Connection | undefined;
+  /** Resolves to `#current`, or rejects if the latest start has failed. */
+  #serving!: Promise<Connection>;
+  /** Holds the rows that `#current` came with, until it has those of this agent. Then it lacks only `#changes`. */
+  #held: Rows | undefined;
+  /** The last change of each row. */
+  readonly #changes = new Map<string, RowChange>();
+  #applied: Promise<unknown> = Promise.resolve();
+  #startedMs = Number.NEGATIVE_INFINITY;
+  #hasFlushed = false;
+  #shouldResume = false;
+  #isClosed = false;
+
+  private constructor(options: DataClientOptions) {
+    this.#options = options;
+    this.#owner = `${options.settings.nodeId} ${identityOf(undefined)}`;
+  }
+
+  /**
+   * Resolves when a process of this version has the data path. It goes on with the previous agent's rows.
+   *
+   * @throws SwarmError SWARM_PORT_TAKEN; SWARM_UNSUPPORTED if a configured driver is not available.
+   */
+  static async open(options: DataClientOptions): Promise<DataClient> {
+    const client = await DataClient.#startFirst(options);
+    const { inherited, rows } = client;
+    const counters = [inherited, rows].flatMap((one) => [...one.of('counters').values()].flat());
+    client.set('counters', 'ended', endedCounters(counters));
+    const overlay = inherited.one('overlay');
+    client.set('overlay', '', overlay === 'agent' ? 'down' : overlay);
+    client.set('isComplete', '', inherited.one('isComplete'));
+    return client;
+  }
+
+  /** Begins anew if a process dies during its start or in the middle of an upgrade. */
+  static async #startFirst(options: DataClientOptions): Promise<DataClient> {
+    for (let attempt = 1; ; attempt++) {
+      const client = new DataClient(options);
+      try {
+        client.#serving = client.#start();
+        await client.#serving;
+        return client;
+      } catch (error) {
+        client.#disconnect();
+        if (isRefusal(error) || attempt === ATTEMPTS_MAX) throw error;
+        options.log.warn({ error: (error as Error).message }, 'starting the data process failed');
+        await delay(RESTART_MS);
+      }
+    }
+  }
+
+  /** Sets a row, or deletes it with `undefined`. The change takes effect with `flush`. */
+  set<T extends Table>(table: T, key: string, row: RowTypes[T] | undefined): void {
+    if (this.#isClosed || this.rows.of(table).get(key) === row) return;
+    const change = { table, key, row } as RowChange;
+    this.#shouldResume ||= endsPause(change, this.rows);
+    this.rows.apply(change);
+    this.#changes.set(`${table} ${key}`, change);
+  }
+
+  /** Sends the changes. The first call replaces all rows of the previous agent, so the rows must be complete by then. */
+  flush(): void {
+    this.#hasFlushed = true;
+    if (this.#isClosed || this.#current === undefined) return;
+    const { channel } = this.#current;
+    const changes = this.#held ? this.rows.changesFrom(this.#held) : [...this.#changes.values()];
+    if (this.#held !== undefined) this.inherited = new Rows();
+    this.#held = undefined;
+    this.#changes.clear();
+    // A process that fails to apply changes is replaced.
+    if (changes.length > 0)
+      this.#applied = channel.call('update', changes).catch(({ message }: Error) => {
+        if (!this.#isClosed)
+          this.#options.log.warn({ error: message }, 'updating the data process failed');
+        channel.close();
+        return channel.closed;
+      });
+    if (!this.#shouldResume || this.rows.one('overlay') === 'down') return;
+    this.#shouldResume = false;
+    void this.#applied.then(() => this.#askAll((each) => each.channel.call('resume')));
+  }
+
+  /** Calls `flush`, except before the first one, which needs complete tables. */
+  flushChanges(): void {
+    if (this.#hasFlushed) this.flush();
+  }
+
+  /** Resolves when the flushed rows are in effect, or when no process could be started. */
+  async applied(): Promise<void> {
+    for (let attempt = 0; attempt < ATTEMPTS_MAX && !this.#isClosed; attempt++) {
+      const connection = await this.#serving.catch(() => undefined);
+      await this.#applied;
+      if (connection?.channel.isClosed !== true) return;
+      await connection.channel.closed;
+    }
+  }
+
+  /** Calls the process that serves. After its crash the call goes to the next one. */
+  async call<Name extends keyof ProcessCalls>(
+    method: Name,
+    ...args: Parameters<ProcessCalls[Name]>
+  ): Promise<Awaited<ReturnType<ProcessCalls[Name]>>> {
+    for (let attempt = 1; ; attempt++) {
+      const { channel } = await this.#serving;
+      try {
+        return await channel.call(method, ...args);
+      } catch (error) {
+        if (!channel.isClosed || this.#isClosed || attempt === ATTEMPTS_MAX) throw error;
+        await channel.closed;
+      }
+    }
+  }
+
+  /** Makes a call without waiting for its answer. The call may be lost. */
+  notify<Name extends keyof ProcessCalls>(
+    method: Name,
+    ...args: Parameters<ProcessCalls[Name]>
+  ): void {
+    this.#current?.channel.notify(method, ...args);
+  }
+
+  /** Counts the open and connecting TCP flows to each of the tasks, once the flushed rows are in effect. */
+  async flowsTo(taskIds: readonly string[]): Promise<number[]> {
+    const ask = () => this.#askAll(({ channel }) => channel.call('flowsTo', taskIds));
+    // A process runs its calls in order, so this one need not wait for the update's answer, unless the process ends.
+    const asked = this.#current;
+    const [early] = await Promise.all([ask(), this.applied()]);
+    const answers = asked?.channel.isClosed === false ? early : await this.applied().then(ask);
+    return taskIds.map((_, i) => answers.reduce((sum, counts) => sum + (counts[i] ?? 0), 0));
+  }
+
+  flows(service: string | undefined, countMax: number) {
+    return this.#askAll(({ channel }) => channel.call('flows', { service, countMax }));
+  }
+
+  /** Returns each process's counters from the last `refresh`. */
+  stats(): ProcessStats[] {
+    return [...this.#connections].flatMap(({ stats }) => stats ?? []);
+  }
+
+  /** Updates `facts`. */
+  async refreshFacts(): Promise<void> {
+    const refreshed = this.#current?.channel.call('facts').then((facts) => {
+      this.facts = facts;
+    });
+    await soon(refreshed?.catch(() => {}));
+  }
+
+  /** Updates `facts`, `counters` and `stats`. */
+  async refresh(): Promise<void> {
+    await Promise.all([this.refreshFacts(), this.refreshCounters()]);
+  }
+
+  /** Updates `counters` and `stats`. */
+  async refreshCounters(): Promise<void> {
+    const counted = this.#askAll(async (connection) => {
+      connection.stats = await connection.channel.call('stats');
+      this.counters = connection.stats.network ?? this.counters;
+    });
+    await soon(counted);
+  }
+
+  /** Lists the data processes for `shoal status`. */
+  processes(): { pid: number; version: string; retired: boolean; flows: number }[] {
+    return Array.from(this.#connections, (connection) => ({
+      pid: connection.pid,
+      version: connection.version,
+      retired: connection !== this.#current,
+      flows: connection.stats?.ingress.flows ?? 0,
+    }));
+  }
+
+  /** Ignores further rows: a stopping agent empties its tables, and packets must flow on. */
+  freeze(): void {
+    this.flushChanges();
+    this.#isClosed = true;
+  }
+
+  /** @param forget Ends the processes, which otherwise go on if they have something to serve. */
+  async close(forget: boolean): Promise<void> {
+    this.freeze();
+    const current = await soon(this.#serving.catch(() => undefined));
+    const hasEnded = !forget && (await soon(current?.channel.call('release').catch(() => false)));
+    this.#disconnect();
+    if (forget) await endProxies(this.#options.dataDir);
+    else if (current && hasEnded) await endProxy(current);
+  }
+
+  #disconnect(): void {
+    this.#isClosed = true;
+    for (const { channel } of this.#connections) channel.close();
+  }
+
+  async #askAll<Answer>(ask: (connection: Connection) => Promise<Answer>): Promise<Answer[]> {
+    const results = await Promise.allSettled(Array.from(this.#connections, ask));
+    return results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
+  }
+
+  /** Finds or starts the process that serves, and gives it the rows. */
+  async #start(): Promise<Connection> {
+    const { log } = this.#options;
+    const found = await this.#find();
+    if (found !== undefined && !this.#hasFlushed)
+      this.inherited = new Rows(INHERITED_FORMATS.includes(found[1].format) ? found[1].rows : []);
+    const isCurrent = found !== undefined && this.#isCurrent(found[1]);
+    const connection = isCurrent ? found[0] : await this.#spawn(found?.[0]);
+    const predecessor = found && { socketPath: found[0].socketPath, format: found[1].format };
+    try {
+      await this.#open(connection, isCurrent ? undefined : predecessor);
+    } catch (error) {
+      connection.channel.close();
+      await endProxy(connection);
+      throw error;
+    }
+    const { pid, version } = connection;
+    log.info({ pid, version }, isCurrent ? 'data process adopted' : 'data process started');
+    for (const { pid, channel } of [...this.#connections].slice(0, -1 - RETIRED_MAX)) {
+      log.warn({ pid, max: RETIRED_MAX }, 'too many retired data processes');
+      channel.close();
+    }
+    if (connection.channel.isClosed) throw new Error('the data process exited');
+    this.#current = connection;
+    this.#held = new Rows(found?.[1].format === ROWS_FORMAT ? found[1].rows : []);
+    this.flushChanges();
+    return connection;
+  }
+
+  async #open(connection: Connection, predecessor: OpenRequest['predecessor']): Promise<void> {
+    const seed = Buffer.from(this.#options.seed).toString('base64');
+    const address = this.rows.one('address') ?? this.#options.address;
+    const { facts, paths } = await connection.channel.call('open', { seed, address, predecessor });
+    this.facts = facts;
+    for (const report of paths) this.#onPath(report);
+    connection.stats = await connection.channel.call('stats');
+    this.counters = connection.stats.network ?? this.counters;
+  }
+
+  /** Connects to all processes that it does not know. @returns The one that serves. */
+  async #find(): Promise<[Connection, Hello] | undefined> {
+    const { dataDir } = this.#options;
+    const known = new Set(Array.from(this.#connections, ({ pid }) => pid));
+    // They are listed first, because one loses its marker when it listens.
+    const standbys = findStandbys(dataDir);
+    let serving: [Connection, Hello] | undefined;
+    const adopt = async (found: ProxyProcess, connecting: Promise<[Connection, Hello]>) => {
+      known.add(found.pid);
+      const [connection, hello] = await connecting;
+      if (hello.settings.owner !== this.#owner) throw new Error('it belongs to another node');
+      if (hello.rows.length === 0) return void (await connection.channel.call('retire'));
+      // The previous agent ended in the middle of an upgrade.
+      await serving?.[0].channel.call('retire').catch(() => {});
+      serving = [connection, hello];
+    };
+    for (const found of findProxies(dataDir))
+      if (!known.has(found.pid))
+        await adopt(found, this.#connect(found)).catch(() => endProxy(found));
+    for (const found of standbys)
+      if (!known.has(found.pid) && (serving === undefined || !isRunning(found)))
+        await adopt(found, this.#connectStarted(found)).catch(() => endProxy(found));
+    return serving;
+  }
+
+  #isCurrent({ settings, version, format, hasFailed }: Hello): boolean {
+    const isSame = JSON.stringify(settings) === JSON.stringify(this.#settings(settings.socketStem));
+    const shouldRetry = hasFailed === true && !this.#hasFlushed;
+    return isSame && version === FULL_VERSION && format === ROWS_FORMAT && !shouldRetry;
+  }
+
+  async #spawn(predecessor: Connection | undefined): Promise<Connection> {
+    await delay(Math.max(0, this.#startedMs + RESTART_MS - performance.now()));
+    if (this.#isClosed) throw new Error('the agent is stopping');
+    this.#startedMs = performance.now();
+    const stem = socketStem(this.#options.dataDir);
+    const command = this.#command(stem);
+    const pid = await (predecessor?.channel.call('spawn', command) ?? spawnProxy(command));
+    const [connection, { format }] = await this.#connectStarted(proxyProcess(stem, pid));
+    if (format === ROWS_FORMAT) return connection;
+    connection.channel.close();
+    throw new Error('another version of Shoal was installed: restart the agent');
+  }
+
+  #settings(socketStem: string): ProcessSettings {
+    const { settings, dataDir } = this.#options;
+    return { ...settings, dataDir: resolve(dataDir), socketStem, owner: this.#owner };
+  }
+
+  #command(socketStem: string): Command {
+    const { LD_LIBRARY_PATH, PATH } = process.env;
+    const program = builtProgram('shoal-proxy.js');
+    return {
+      argv: [process.execPath, ...NODE_FLAGS, program, JSON.stringify(this.#settings(socketStem))],
+      env: {
+        ...(LD_LIBRARY_PATH && { LD_LIBRARY_PATH }),
+        ...(PATH && { PATH }),
+        ...MEMORY_ENVIRONMENT,
+      },
+    };
+  }
+
+  async #connectStarted(started: ProxyProcess): Promise<[Connection, Hello]> {
+    const endMs = performance.now() + START_MS_MAX;
+    while (isRunning(started) && performance.now() < endMs) {
+      const connected =
+        existsSync(started.socketPath) && (await this.#connect(started).catch(() => undefined));
+      if (connected) return connected;
+      await delay(START_POLL_MS);
+    }
+    const what = isRunning(started) ? 'did not answer' : 'exited';
+    await endProxy(started);
+    throw new Error(`${builtProgram('shoal-proxy.js')} ${what}`);
+  }
+
+  async #connect(found: ProxyProcess): Promise<[Connection, Hello]> {
+    const socket = connect(found.socketPath);
+    await once(socket, 'connect');
+    const { events } = this;
+    const channel = new Channel<ProcessCalls>(socket, {
+      log: (level, fields, message) => this.#options.log[level](fields, message),
+      // The process exits on the answer, so the rows must have its counters by then: this agent may be killed.
+      finished: async (stats) => {
+        if (this.#isClosed) throw new Error('the agent is stopping');
+        connection.stats = stats;
+        this.#keepCounters(connection);
+        this.flushChanges();
+        await this.#applied;
+      },
+      factsChanged: (facts) => {
+        this.facts = facts;
+      },
+      path: (report) => this.#onPath(report),
+      sendEnvelopes: (...call) => events.sendEnvelopes?.(...call),
+      flowFailed: (taskId) => events.flowFailed?.(taskId),
+      floodLimited: (...call) => events.floodLimited?.(...call),
+      linkRecreated: (id) => events.linkRecreated?.(id),
+    } satisfies AgentCalls);
+    const connection: Connection = { ...found, channel, version: '' };
+    const hello = await channel.call('hello').catch((error) => {
+      channel.close();
+      throw error;
+    });
+    connection.version = hello.version;
+    this.#connections.add(connection);
+    void channel.closed.then(() => this.#onClosed(connection));
+    return [connection, hello];
+  }
+
+  #onPath(report: PathReport): void {
+    if (this.events.path === undefined) this.firstPaths.set(report.peer.id, report);
+    else this.events.path(report);
+  }
+
+  /** Moves the counters of a process that ends into a row, once. */
+  #keepCounters(connection: Connection): void {
+    if (!this.#connections.delete(connection)) return;
+    const { ingress, network } = connection.stats ?? {};
+    const counters = [this.rows.of('counters').get('ended'), ingress?.ports, network?.ports];
+    this.set('counters', 'ended', endedCounters(counters.flatMap((ports) => ports ?? [])));
+  }
+
+  #onClosed(connection: Connection): void {
+    this.#keepCounters(connection);
+    if (this.#isClosed) return;
+    if (connection !== this.#current) {
+      this.flushChanges();
+      void endProxy(connection);
+      return;
+    }
+    this.#options.log.error({ pid: connection.pid }, 'data process lost');
+    this.#current = undefined;
+    // Kill it: a hung process would keep its listening sockets.
+    this.#restartAfter(endProxy(connection, ['SIGKILL']));
+  }
+
+  #restartAfter(pause: Promise<unknown>): void {
+    this.#serving = pause.then(() => this.#start());
+    this.#serving.then(
+      () => this.events.restarted?.(),
+      ({ message }: Error) => {
+        if (this.#isClosed) return;
+        this.#options.log.error({ error: message }, 'starting the data process failed');
+        setTimeout(() => this.#restartAfter(Promise.resolve()), RESTART_MS).unref();
+      },
+    );
+  }
+}
+
+/** Gives up on a process that does not answer. */
+function soon<Result>(answer: Promise<Result> | undefined): Promise<Result | undefined> {
+  return Promise.race([answer, delay(REFRESH_MS_MAX, undefined, { ref: false })]);
+}
+
+/** Returns whether the change shows that the overlay of this node or another is back after a restart of release 0.2. */
+function endsPause({ table, key, row }: RowChange, before: Rows): boolean {
+  if (table === 'overlay') return before.of(table).get(key) === 'down';
+  if (table !== 'backends' || row?.state !== 'ready') return false;
+  const state = before.of(table).get(key)?.state;
+  // An inherited task of this node is set again when it is attached.
+  const isAdopted = row.isLocal && state === 'ready' && before.one('overlay') === 'down';
+  return state === 'draining' || isAdopted;
+}

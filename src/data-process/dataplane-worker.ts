@@ -1,0 +1,313 @@
+import { randomInt } from 'node:crypto';
+import { performance } from 'node:perf_hooks';
+import {
+  type MessagePort,
+  parentPort,
+  receiveMessageOnPort,
+  workerData,
+} from 'node:worker_threads';
+import { assert } from '../base/assert.js';
+import { AgentError } from '../base/error.js';
+import {
+  DriverVteps,
+  openPacketIo,
+  type PacketIo,
+  type PacketIoConfig,
+  type PacketIoKind,
+  type ReplayMark,
+  STATS_FIELDS,
+  type VtepSource,
+} from '../dataplane/io/index.js';
+import {
+  type AcceptedConnection,
+  type CountedFlows,
+  DEFAULT_SEGMENT_LIMITS,
+  type FloodKind,
+  type PolicyUpdate,
+  type PortJudge,
+  programVteps,
+  type TablesUpdate,
+} from '../dataplane/overlay/index.js';
+import {
+  type PathCommand,
+  type PathEvent,
+  PathPlane,
+  type PathPlaneConfig,
+  type PathReport,
+  type PeerKeysUpdate,
+  type SavedPaths,
+} from '../dataplane/paths/index.js';
+import type { VipOutliers } from '../dataplane/services/index.js';
+import { type SavedFlows, ServiceVtep } from '../dataplane/services/vtep/index.js';
+
+/** The packet thread's `workerData`. */
+export interface DataplaneWorkerData {
+  readonly driver: PacketIoKind | 'auto';
+  readonly io: PacketIoConfig;
+  readonly paths: PathPlaneConfig;
+  /** Float64Array of `OVERLAY_COUNTERS_LENGTH`, read by the main thread at any time. */
+  readonly counters: SharedArrayBuffer;
+  /** Float64Array of `STATS_FIELDS.length`, read by the main thread at any time. */
+  readonly ioCounters: SharedArrayBuffer;
+}
+
+/** Holds what the packet thread has learned from packets. It is JSON, and names nothing by an index. */
+export interface PacketState {
+  readonly paths?: SavedPaths | undefined;
+  readonly replayMarks?: readonly ReplayMark[];
+  /** The `SavedFlows` that have changed since the last state. They are text, which the threads and processes on its way copy faster than objects. */
+  readonly flows?: string;
+  /** The last state has the flows that were counted and not taken. */
+  readonly counts?: CountedFlows;
+}
+
+/** Main thread to packet thread; applied between two batches of packets. */
+export type DataplaneCommand =
+  | {
+      readonly kind: 'tables';
+      readonly update: TablesUpdate;
+      readonly policy: PolicyUpdate | undefined;
+      readonly keys: readonly PeerKeysUpdate[];
+    }
+  | { readonly kind: 'keys'; readonly keys: readonly PeerKeysUpdate[] }
+  | { readonly kind: 'source'; readonly source: VtepSource }
+  /** Nonce counters that may be used for encryption. Precedes the first keys. */
+  | { readonly kind: 'nonces'; readonly first: bigint; readonly count: number }
+  /** Transfers ownership of the file descriptor. */
+  | {
+      readonly kind: 'add-port';
+      readonly index: number;
+      readonly fd: number;
+      readonly judge: PortJudge;
+    }
+  | { readonly kind: 'remove-port'; readonly index: number }
+  /** `PolicyStage.probe` describes this command. */
+  | {
+      readonly kind: 'probe';
+      readonly index: number;
+      readonly connections: readonly AcceptedConnection[];
+    }
+  /** This is valid only before `start`. A later state adds to the earlier ones. */
+  | { readonly kind: 'restore'; readonly state: PacketState }
+  /** The thread reads nothing and sends no probe before this command, because a predecessor may still do so. */
+  | { readonly kind: 'start' }
+  | { readonly kind: 'paths'; readonly command: PathCommand }
+  | { readonly kind: 'ask'; readonly question: keyof Answers; readonly peer: string };
+
+/** Maps each question to the type of its answer. Answers come in order, once all earlier commands are applied. */
+export interface Answers {
+  readonly barrier: undefined;
+  readonly state: PacketState;
+  readonly counts: CountedFlows;
+  readonly reports: readonly PathReport[];
+  readonly paths: SavedPaths;
+  /** The question's peer has sent no probe or answer for this long. */
+  readonly silenceMs: number;
+  readonly stop: PacketState;
+}
+
+/** Packet thread to main thread. */
+export type DataplaneReport =
+  | {
+      readonly kind: 'ready';
+      readonly driver: PacketIoKind;
+      readonly reason: string;
+      readonly wakeFd: number | undefined;
+      readonly receiverFds: PacketIo['receiverFds'];
+      readonly canEncrypt: boolean;
+    }
+  | { readonly kind: 'answer'; readonly answer: Answers[keyof Answers] }
+  /** The complete list, sent when it changes. */
+  | { readonly kind: 'outliers'; readonly outliers: readonly VipOutliers[] }
+  | { readonly kind: 'paths'; readonly event: PathEvent }
+  | { readonly kind: 'flood-limited'; readonly vni: number; readonly limit: FloodKind }
+  /** The thread sends this once, when `BUSY_DATAGRAMS` have arrived within a second. */
+  | { readonly kind: 'busy' }
+  | { readonly kind: 'port-taken'; readonly port: number }
+  | { readonly kind: 'failed'; readonly message: string };
+
+/** Interval of ticks and of copying counters, for drivers that run in the event loop. */
+const TICK_INTERVAL_MS = 100;
+/** Bounds the delay of reports about outliers. */
+const SLEEP_MS_MAX = 2000;
+const START_POLL_MS = 1;
+/** Probes and broadcasts stay below this rate, and a transfer of 25 Mbit/s reaches it. */
+const BUSY_DATAGRAMS = 2000;
+const RECEIVED = STATS_FIELDS.indexOf('datagramsReceived');
+
+/**
+ * The packet thread: one packet core and one packet driver.
+ *
+ * Commands are applied between two batches of packets. The native driver blocks the event loop and polls for
+ * them; with the portable driver they arrive as events.
+ */
+function run(port: MessagePort, data: DataplaneWorkerData): void {
+  const ioCounters = new Float64Array(data.ioCounters);
+  const report = (message: DataplaneReport) => port.postMessage(message);
+  const vtep = new ServiceVtep(
+    {
+      limits: {
+        ...DEFAULT_SEGMENT_LIMITS,
+        onFloodLimited: (vni, limit) => report({ kind: 'flood-limited', vni, limit }),
+      },
+      hashSeed: randomInt(2 ** 32),
+      counters: new Float64Array(data.counters),
+    },
+    { now: () => performance.now() },
+  );
+  let io: PacketIo;
+
+  let savedMs: number | undefined;
+  /** @returns False if the thread must stop. */
+  const apply = (command: DataplaneCommand): boolean => {
+    switch (command.kind) {
+      case 'tables':
+        programVteps(command.update, vteps);
+        paths.vtepKeys.apply(command.keys);
+        vtep.apply(command.update);
+        if (command.policy !== undefined) vtep.policy.apply(command.policy);
+        paths.handler.apply(command.update);
+        return true;
+      case 'paths':
+        paths.command(command.command);
+        return true;
+      case 'source':
+        vteps.setSource(command.source);
+        paths.setSource(command.source);
+        return true;
+      case 'keys':
+        paths.vtepKeys.apply(command.keys);
+        return true;
+      case 'nonces':
+        io.allowNonces(command.first, command.count);
+        paths.cipher.allowNonces(command.first, command.count);
+        return true;
+      case 'add-port':
+        vtep.policy.setJudge(command.index, command.judge);
+        io.addPort(command.index, command.fd);
+        return true;
+      case 'remove-port':
+        io.removePort(command.index);
+        return true;
+      case 'probe':
+        io.inject((batch) => {
+          vtep.policy.probe(batch, command.index, command.connections);
+          // The batch has no rows, so this only gives the probes their paths.
+          paths.handler.egress(batch);
+        });
+        return true;
+      case 'restore': {
+        const { replayMarks = [], paths: saved, flows, counts } = command.state;
+        if (counts !== undefined) vtep.policy.counts.addAll(counts);
+        // The paths bring the peers' sessions, to whose keys some of the marks belong.
+        if (saved !== undefined) paths.restore(saved);
+        io.setReplayMarks(replayMarks);
+        if (flows !== undefined) vtep.restoreFlows(JSON.parse(flows) as SavedFlows);
+        return true;
+      }
+      case 'start':
+        paths.start();
+        return true;
+      case 'ask':
+        report({ kind: 'answer', answer: answers[command.question](command.peer) });
+        if (command.question === 'stop') paths.close();
+        return command.question !== 'stop';
+    }
+  };
+  const answers: { [Question in keyof Answers]: (peer: string) => Answers[Question] } = {
+    barrier: () => undefined,
+    state: () => {
+      const flows = JSON.stringify(vtep.saveFlows(savedMs));
+      savedMs = performance.now();
+      return { paths: paths.saved(), replayMarks: io.replayMarks(), flows };
+    },
+    counts: () => vtep.policy.counts.take(),
+    reports: () => paths.reports(),
+    paths: () => paths.saved(),
+    silenceMs: (peer) => paths.silenceMs(peer),
+    stop: () => ({ ...answers.state(''), counts: answers.counts('') }),
+  };
+  /** Blocks the event loop, in which the portable driver would read. @returns False if the thread must stop. */
+  const awaitStart = (): boolean => {
+    const cell = new Int32Array(new SharedArrayBuffer(4));
+    for (;;) {
+      const command: DataplaneCommand | undefined = receiveMessageOnPort(port)?.message;
+      if (command === undefined) Atomics.wait(cell, 0, 0, START_POLL_MS);
+      else if (command.kind === 'start') return apply(command);
+      else if (!apply(command)) return false;
+    }
+  };
+  let second: { readonly endMs: number; readonly received: number } | undefined = {
+    endMs: 0,
+    received: 0,
+  };
+  const watchRate = () => {
+    if (second === undefined) return;
+    const [nowMs, received = 0] = [performance.now(), ioCounters[RECEIVED]];
+    if (nowMs > second.endMs) second = { endMs: nowMs + 1000, received };
+    else if (received - second.received >= BUSY_DATAGRAMS) {
+      second = undefined;
+      report({ kind: 'busy' });
+    }
+  };
+  const tick = () => {
+    watchRate();
+    vtep.vips.tick();
+    paths.tick();
+    const outliers = vtep.vips.changedOutliers();
+    if (outliers !== undefined) report({ kind: 'outliers', outliers });
+  };
+  const poll = (): boolean => {
+    for (let next = receiveMessageOnPort(port); next; next = receiveMessageOnPort(port))
+      if (!apply(next.message as DataplaneCommand)) return false;
+    tick();
+    return true;
+  };
+
+  const sleepMs = (): number =>
+    vtep.vips.awaitsResponse
+      ? 0
+      : Math.min(SLEEP_MS_MAX, (paths.nextDeadlineMs() ?? Infinity) - performance.now());
+
+  const opened = openPacketIo(data.driver, data.io, { poll, sleepMs, stats: ioCounters });
+  io = opened.io;
+  const vteps = new DriverVteps(io);
+  const paths = new PathPlane(data.paths, io, vtep, (event) => report({ kind: 'paths', event }));
+  const { reason, wakeFd } = opened;
+  const { receiverFds, canEncrypt } = io;
+  report({ kind: 'ready', driver: io.kind, reason, wakeFd, receiverFds, canEncrypt });
+  if (!awaitStart()) {
+    void io.stop().then(() => port.close());
+    return;
+  }
+  if (wakeFd !== undefined) {
+    // The native driver's loop: returns after `stop`.
+    io.start(paths.handler);
+    port.close();
+    return;
+  }
+
+  io.start(paths.handler);
+  const ticking = setInterval(() => {
+    tick();
+    const stats = io.stats();
+    for (const [i, name] of STATS_FIELDS.entries()) ioCounters[i] = stats[name];
+  }, TICK_INTERVAL_MS);
+  port.on('message', (command: DataplaneCommand) => {
+    if (apply(command)) return paths.tick();
+    clearInterval(ticking);
+    void io.stop().then(() => port.close());
+  });
+}
+
+assert(parentPort !== null, 'runs as a worker');
+try {
+  run(parentPort, workerData as DataplaneWorkerData);
+} catch (error) {
+  const isPortTaken = error instanceof AgentError && error.code === 'SWARM_PORT_TAKEN';
+  const { io } = workerData as DataplaneWorkerData;
+  const report: DataplaneReport = isPortTaken
+    ? { kind: 'port-taken', port: io.udpPort }
+    : { kind: 'failed', message: (error as Error).message };
+  parentPort.postMessage(report);
+}

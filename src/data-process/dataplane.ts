@@ -1,0 +1,417 @@
+import { Worker } from 'node:worker_threads';
+import { portHolder } from '../base/io/port-holder.js';
+import { canonicalAddress } from '../base/ip-address.js';
+import type { Logger } from '../base/logger.js';
+import type { HostState } from '../dataplane/host/index.js';
+import {
+  duplicate,
+  type PacketIoConfig,
+  type PacketIoKind,
+  type PacketIoStats,
+  type RingKey,
+  readStats,
+  STATS_FIELDS,
+  signalEventfd,
+} from '../dataplane/io/index.js';
+import { type KernelPath, withKernelIo, withKernelTotals } from '../dataplane/kernel/index.js';
+import {
+  type AcceptedConnection,
+  type CountedFlows,
+  type FloodKind,
+  FlowCounts,
+  newOverlayCounters,
+  type OverlayStats,
+  type PolicyUpdate,
+  readOverlayStats,
+  type TablesUpdate,
+  TOTAL_INDEX,
+} from '../dataplane/overlay/index.js';
+import {
+  type Detour,
+  type PathCommand,
+  PathCounters,
+  type PathEvent,
+  type PathPlaneConfig,
+} from '../dataplane/paths/index.js';
+import type { VipOutliers } from '../dataplane/services/index.js';
+import type { KernelFlows } from '../dataplane/services/kernel/index.js';
+import { SwarmError } from '../model/swarm-error.js';
+import type {
+  Answers,
+  DataplaneCommand,
+  DataplaneReport,
+  DataplaneWorkerData,
+  PacketState,
+} from './dataplane-worker.js';
+import { kernelOffReason } from './driver-info.js';
+import type { NonceCounter } from './nonce-counter.js';
+import { PeerKeys } from './peer-keys.js';
+import { SourceWatch } from './source-watch.js';
+
+const START_TIMEOUT_MS = 10_000;
+/** Interval of the checks for nearly exhausted nonces. */
+const NONCE_INTERVAL_MS = 60_000;
+
+export interface DataplaneEvents {
+  onPath(event: PathEvent): void;
+  onFloodLimited(vni: number, limit: FloodKind): void;
+  /** `driver` or `reason` has changed. */
+  onDriver(): void;
+}
+
+export interface DataplaneConfig {
+  readonly driver: PacketIoKind | 'auto';
+  readonly io: PacketIoConfig;
+  /** Id of this node. */
+  readonly self: string;
+  /** The node's advertised data path address. */
+  readonly address: string;
+  readonly staticVteps: readonly { readonly address: string }[];
+  readonly paths: Pick<PathPlaneConfig, 'seed' | 'dataPort' | 'relayBytesPerSecond'>;
+  readonly nonces: NonceCounter;
+  readonly log: Logger;
+  readonly host: HostState;
+  readonly events: DataplaneEvents;
+  /** The kernel path gets the same tables as the packet thread. */
+  readonly kernel?: KernelPath<KernelFlows>;
+  /** Turns the reason for the packet driver into that for the whole data path. */
+  readonly explain?: (reason: string) => string;
+}
+
+/**
+ * The main thread's handle to the packet thread and the kernel path: applies tables, transfers TAPs, reads counters.
+ * An error of the thread is an uncaught exception of the process.
+ */
+export class Dataplane {
+  readonly kernel: KernelPath<KernelFlows> | undefined;
+  readonly pathCounters: PathCounters;
+  /** Whether the driver supports encrypted networks. */
+  readonly canEncrypt: boolean;
+  /** Whether the packet thread takes super-frames. */
+  readonly hasOffloads: boolean;
+  /** The packet thread's sockets, IPv4 then IPv6. */
+  readonly receiverFds: readonly (number | undefined)[];
+  readonly #driver: PacketIoKind;
+  readonly #reason: string;
+  readonly #keys: PeerKeys;
+  readonly #nonces: NonceCounter;
+  readonly #nonceTimer: NodeJS.Timeout;
+  readonly #log: Logger;
+  readonly #source: SourceWatch;
+  readonly #worker: Worker;
+  readonly #exited: Promise<unknown>;
+  readonly #wakeFd: number | undefined;
+  readonly #counters: Float64Array;
+  readonly #ioCounters: Float64Array;
+  /** Each callback waits for an answer of the packet thread; the oldest comes first. */
+  readonly #questions: ((answer: never) => void)[] = [];
+  readonly #detachLookup: (() => void) | undefined;
+  #outliers: readonly VipOutliers[] = [];
+  #stopped: Promise<PacketState> | undefined;
+  #applied: Promise<unknown> | undefined;
+
+  private constructor(
+    worker: Worker,
+    config: DataplaneConfig,
+    ready: Extract<DataplaneReport, { kind: 'ready' }>,
+    counters: Float64Array,
+    ioCounters: Float64Array,
+    pathCounters: PathCounters,
+  ) {
+    const { events } = config;
+    this.#nonces = config.nonces;
+    this.#log = config.log;
+    this.#detachLookup = config.kernel?.connect(ready.receiverFds);
+    if (ready.driver !== 'native') config.kernel?.joinForPacketThread();
+    this.#worker = worker;
+    this.pathCounters = pathCounters;
+    this.#driver = ready.driver;
+    this.#reason = config.explain?.(ready.reason) ?? ready.reason;
+    this.kernel = config.kernel;
+    this.hasOffloads = ready.driver === 'native';
+    this.canEncrypt = ready.canEncrypt;
+    this.receiverFds = ready.receiverFds;
+    this.#wakeFd = ready.wakeFd;
+    this.#counters = counters;
+    this.#ioCounters = ioCounters;
+    worker.on('message', (report: DataplaneReport) => {
+      if (report.kind === 'answer') this.#questions.shift()?.(report.answer as never);
+      else if (report.kind === 'outliers') this.#outliers = report.outliers;
+      else if (report.kind === 'busy') this.kernel?.joinForPacketThread();
+      else if (report.kind === 'paths') events.onPath(report.event);
+      else if (report.kind === 'flood-limited') events.onFloodLimited(report.vni, report.limit);
+      else if (report.kind === 'failed') throw new Error(report.message);
+    });
+    this.#exited = new Promise((resolve) =>
+      worker.on('exit', (code) => {
+        if (this.#stopped === undefined) throw new Error('the packet thread exited');
+        resolve(code);
+      }),
+    );
+    const staticVteps = config.staticVteps.flatMap(
+      ({ address }) => canonicalAddress(address) ?? [],
+    );
+    this.#source = new SourceWatch(config.address, (address) => {
+      this.#command({ kind: 'source', source: { address, staticVteps } });
+      this.kernel?.setSource({ address, staticVteps });
+    });
+    this.#keys = new PeerKeys(config.self, []);
+    this.#sendNonces();
+    this.#nonceTimer = setInterval(() => {
+      // Envelopes have other keys, so both use the same range.
+      const used = Math.max(this.ioStats().datagramsSealed, pathCounters.read().envelopesEncrypted);
+      if (this.#nonces.extend(used)) this.#sendNonces();
+    }, NONCE_INTERVAL_MS).unref();
+  }
+
+  /**
+   * Binds the VXLAN port in a new packet thread, which waits for `start`.
+   *
+   * @throws SwarmError SWARM_PORT_TAKEN
+   */
+  static async open(config: DataplaneConfig): Promise<Dataplane> {
+    const counters = newOverlayCounters(true);
+    const ioCounters = new Float64Array(new SharedArrayBuffer(STATS_FIELDS.length * 8));
+    const pathCounters = new PathCounters();
+    const workerData: DataplaneWorkerData = {
+      driver: config.driver,
+      io: config.io,
+      paths: { ...config.paths, self: config.self, counters: pathCounters.memory },
+      counters: counters.buffer as SharedArrayBuffer,
+      ioCounters: ioCounters.buffer as SharedArrayBuffer,
+    };
+    const worker = new Worker(new URL('./dataplane-worker.js', import.meta.url), {
+      workerData,
+      name: 'shoal-packets',
+      // The thread closes TAPs that it did not open with fs.open(), about which Node would warn.
+      trackUnmanagedFds: false,
+      // The packet thread allocates almost nothing; a small heap keeps garbage collections short.
+      resourceLimits: { maxYoungGenerationSizeMb: 8, maxOldGenerationSizeMb: 128 },
+    });
+    try {
+      const ready = await firstReport(worker);
+      return new Dataplane(worker, config, ready, counters, ioCounters, pathCounters);
+    } catch (error) {
+      await worker.terminate();
+      throw error;
+    }
+  }
+
+  /** Returns the driver that carries traffic between known endpoints at present. */
+  get driver(): PacketIoKind | 'kernel' {
+    return this.kernel !== undefined && this.kernel.bypassReason === undefined
+      ? 'kernel'
+      : this.#driver;
+  }
+
+  /** Explains why that driver is used. */
+  get reason(): string {
+    const bypass = this.kernel?.bypassReason;
+    return bypass === undefined
+      ? [this.#reason, ...(this.kernel?.limits ?? [])].join('; ')
+      : kernelOffReason(bypass);
+  }
+
+  /** Returns what has changed since the last call. `stop` returns the rest. */
+  save(): Promise<PacketState> {
+    return this.#stopped ?? this.ask('state');
+  }
+
+  /** Loads a state of a predecessor. Call it when the thread has its tables, keys and peers. */
+  restore(state: PacketState | undefined): void {
+    if (state !== undefined) this.#command({ kind: 'restore', state });
+  }
+
+  /** Packets flow from now on. */
+  start(): void {
+    this.#command({ kind: 'start' });
+  }
+
+  /** Replaces the swarm's keys. Datagrams in flight can be decrypted while their key is in the ring. */
+  setRing(ring: readonly RingKey[]): void {
+    this.commandPaths({ kind: 'ring', ring });
+    const keys = this.#keys.setRing(ring);
+    if (keys.length > 0) this.#command({ kind: 'keys', keys });
+  }
+
+  /** Moves the packet thread to higher nonce counters. With a full disk it keeps its range. */
+  raiseCounters(): void {
+    try {
+      if (!this.#nonces.raise()) return;
+      this.#sendNonces();
+      this.#log.info(
+        { first: String(this.#nonces.first) },
+        'nonce counters raised for a silent peer',
+      );
+    } catch (error) {
+      this.#log.warn({ error: (error as Error).message }, 'raising the nonce counters failed');
+    }
+  }
+
+  /** Called when the node advertises another address. */
+  move(address: string): void {
+    this.#source.move(address);
+  }
+
+  commandPaths(command: PathCommand): void {
+    this.#command({ kind: 'paths', command });
+  }
+
+  /** Replaces all detours. The kernel path punts what cannot be sent as VXLAN. */
+  setDetours(detours: readonly Detour[]): void {
+    this.commandPaths({ kind: 'detours', detours });
+    this.kernel?.setPathLimits(
+      new Map(
+        detours.map(({ address, isVxlan, innerMtuBytes }) => [
+          address,
+          isVxlan ? innerMtuBytes : 0,
+        ]),
+      ),
+    );
+  }
+
+  /** @param encryptedPeers Node ids by the index of the VTEP. */
+  apply(
+    update: TablesUpdate,
+    encryptedPeers: ReadonlyMap<number, string>,
+    policy?: PolicyUpdate,
+  ): void {
+    const keys = this.#keys.setPeers(encryptedPeers);
+    const hasTables = [keys, ...Object.values(update)].some((list) => list?.length > 0);
+    if (!hasTables && policy === undefined) return;
+    // An endpoint is protected before it can be reached.
+    if (policy !== undefined) this.kernel?.applyPolicy(policy);
+    for (const index of update.portsRemoved) this.#command({ kind: 'remove-port', index });
+    this.#command({ kind: 'tables', update, policy, keys });
+    this.kernel?.apply(update);
+  }
+
+  /** The packet thread answers after it has applied all earlier commands. */
+  ask<Question extends keyof Answers>(question: Question, peer = ''): Promise<Answers[Question]> {
+    this.#command({ kind: 'ask', question, peer });
+    return new Promise((resolve) => this.#questions.push(resolve));
+  }
+
+  /** Resolves when the packet thread has applied all earlier commands, and wakes it only if there are any. */
+  applied(): Promise<unknown> {
+    this.#applied ??= this.ask('barrier');
+    return this.#applied;
+  }
+
+  /** Gives the packet thread a copy of a TAP's descriptor, until the port leaves the tables. */
+  addPort(id: string, index: number, fd: number, isEntry = false): void {
+    this.kernel?.addPort(id, index);
+    // The host's own attachment to the ingress network gets only answers.
+    const judge = this.kernel?.hasPort(id) ? 'kernel' : isEntry ? 'none' : 'thread';
+    this.#command({ kind: 'add-port', index, fd: duplicate(fd), judge });
+  }
+
+  /** Ends those of a port's connections that its policy denies. */
+  probe(index: number, connections: readonly AcceptedConnection[]): void {
+    this.#command({ kind: 'probe', index, connections });
+  }
+
+  /** Returns the flows that both paths have counted since the last call. */
+  async takeCountedFlows(): Promise<CountedFlows> {
+    const counts = new FlowCounts(Number.POSITIVE_INFINITY);
+    counts.addAll(await this.ask('counts'));
+    if (this.kernel !== undefined) counts.addAll(this.kernel.takeCountedFlows());
+    return counts.take();
+  }
+
+  overlayStats(): OverlayStats {
+    const stats = readOverlayStats(this.#counters);
+    this.kernel?.flows.deliverEvents();
+    return this.kernel
+      ? withKernelTotals(stats, this.kernel.counters(), this.kernel.drops(), {
+          ...this.kernel.flows.vips.totals,
+          tableRefusals: this.kernel.policyRefusals,
+        })
+      : stats;
+  }
+
+  /** Returns two of the totals of `overlayStats`, at a fraction of its cost. */
+  sentFrames(): { readonly txFrames: number; readonly floodFrames: number } {
+    const read = (name: keyof typeof TOTAL_INDEX) => this.#counters[TOTAL_INDEX[name]] ?? 0;
+    const txFrames = read('txFrames') + (this.kernel?.sentFrames() ?? 0);
+    return { txFrames, floodFrames: read('floodFrames') };
+  }
+
+  /** VIP services whose tasks this node has ever ejected as outliers. */
+  vipOutliers(): readonly VipOutliers[] {
+    return this.kernel?.flows.vips.addOutliers(this.#outliers) ?? this.#outliers;
+  }
+
+  ioStats(): PacketIoStats {
+    const stats = readStats(this.#ioCounters);
+    return this.kernel ? withKernelIo(stats, this.kernel.counters()) : stats;
+  }
+
+  /** Stops changing the host and the file of nonces. The packet thread goes on, and so do the programs. */
+  async yield(): Promise<void> {
+    clearInterval(this.#nonceTimer);
+    this.#source.close();
+    await this.kernel?.yield();
+  }
+
+  /** Call it after `yield`. Resolves when the packet thread has read its last packet. */
+  stop(): Promise<PacketState> {
+    this.#stopped ??= this.ask('stop');
+    return this.#stopped;
+  }
+
+  /** Resolves when the sockets are closed. */
+  async close(): Promise<void> {
+    await this.stop();
+    this.#detachLookup?.();
+    await this.#exited;
+  }
+
+  #sendNonces(): void {
+    const { first, count } = this.#nonces;
+    this.#command({ kind: 'nonces', first, count });
+  }
+
+  #command(command: DataplaneCommand): void {
+    if (this.#stopped !== undefined) return;
+    this.#applied = undefined;
+    this.#worker.postMessage(command);
+    // With the native driver the thread sleeps in epoll_wait(2), which messages do not interrupt.
+    if (this.#wakeFd !== undefined) signalEventfd(this.#wakeFd);
+  }
+}
+
+function firstReport(worker: Worker): Promise<Extract<DataplaneReport, { kind: 'ready' }>> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(
+      () => reject(new Error('the packet thread did not start in time')),
+      START_TIMEOUT_MS,
+    );
+    const fail = (error: Error) => {
+      clearTimeout(timer);
+      reject(error);
+    };
+    worker.once('error', fail);
+    worker.once('exit', (code) =>
+      fail(new Error(`the packet thread exited at startup (exit ${code})`)),
+    );
+    worker.once('message', (report: DataplaneReport) => {
+      // Without an event name this would also remove the worker's own listeners, which start and stop its port.
+      for (const event of ['error', 'exit', 'message']) worker.removeAllListeners(event);
+      if (report.kind === 'ready') {
+        clearTimeout(timer);
+        resolve(report);
+      } else if (report.kind === 'port-taken') {
+        const by = portHolder('udp', report.port);
+        fail(
+          new SwarmError(
+            { code: 'SWARM_PORT_TAKEN', port: report.port, protocol: 'udp', by },
+            `the data path port ${report.port}/udp is taken by ${by}: stop it, or choose another with --data-path-port`,
+          ),
+        );
+      } else {
+        fail(new Error(report.kind === 'failed' ? report.message : `unexpected ${report.kind}`));
+      }
+    });
+  });
+}

@@ -1,0 +1,85 @@
+import { createSocket, type Socket as UdpSocket } from 'node:dgram';
+import { once } from 'node:events';
+import { Socket } from 'node:net';
+import type { AgentConfig } from '../agent/host/config.js';
+import {
+  loadNative,
+  nativeUnavailableReason,
+  openFreeSocket,
+  openTcpClientInNetns,
+  openTcpSocketAs,
+  openUdpInNetns,
+  SysError,
+} from '../dataplane/io/index.js';
+import {
+  type IngressOptions,
+  type NamespaceSockets,
+  NativeProxyDriver,
+  PortableProxyDriver,
+  type ProxyDriver,
+  type TakeSocket,
+} from '../dataplane/services/proxy/index.js';
+import { SwarmError } from '../model/swarm-error.js';
+
+export type IngressDriverConfig = Pick<AgentConfig, 'ingressDriver' | 'ingressThreads'>;
+
+const sockets: NamespaceSockets = { tcp: tcpSocketIn, udp: udpSocketIn, as: tcpSocketAs };
+
+/**
+ * Selects the driver of published ports: native if available, unless configured otherwise.
+ *
+ * @throws SwarmError SWARM_UNSUPPORTED if `native` is configured but not available.
+ */
+export function ingressDriverKind({ ingressDriver }: IngressDriverConfig): ProxyDriver['kind'] {
+  if (ingressDriver !== 'portable' && loadNative() !== undefined) return 'native';
+  if (ingressDriver !== 'native') return 'portable';
+  throw new SwarmError({ code: 'SWARM_UNSUPPORTED' }, nativeUnavailableReason());
+}
+
+/** @throws The errors of `ingressDriverKind`. */
+export function openIngressDriver(
+  config: IngressDriverConfig,
+  takeSocket?: TakeSocket,
+): IngressOptions['driver'] {
+  const binding = ingressDriverKind(config) === 'native' ? loadNative() : undefined;
+  const threads = config.ingressThreads;
+  return (policy) =>
+    binding === undefined
+      ? new PortableProxyDriver(policy, { sockets, takeSocket: orAbsentAddress(takeSocket) })
+      : new NativeProxyDriver(policy, { binding, threads, takeSocket });
+}
+
+/** Node cannot bind a floating address that the host does not hold, so this supplies the socket for it. */
+function orAbsentAddress(takeSocket: TakeSocket | undefined): TakeSocket {
+  return (protocol, address, port) => {
+    const inherited = takeSocket?.(protocol, address, port);
+    if (inherited !== undefined || address === '::' || address.includes('%')) return inherited;
+    try {
+      return { fd: openFreeSocket(protocol, address, port), isIpv6: address.includes(':') };
+    } catch (error) {
+      const isKnown = error instanceof SysError && error.detail.code === 'SYS_CALL_FAILED';
+      // The driver reports the `code` of Node's own errors.
+      throw isKnown ? Object.assign(new Error(error.message), { code: error.detail.errno }) : error;
+    }
+  };
+}
+
+export function tcpSocketIn(netns: string, address: string): Socket {
+  const fd = openTcpClientInNetns(netns, address);
+  return new Socket({ fd, allowHalfOpen: true, readable: true, writable: true });
+}
+
+function tcpSocketAs(address: string, port: number): Socket {
+  const fd = openTcpSocketAs(address, port);
+  return new Socket({ fd, allowHalfOpen: true, readable: true, writable: true });
+}
+
+export async function udpSocketIn(netns: string, address: string): Promise<UdpSocket> {
+  const isV6 = address.includes(':');
+  const fd = openUdpInNetns(netns, isV6 ? '::' : '0.0.0.0', 0);
+  const socket = createSocket({ type: isV6 ? 'udp6' : 'udp4' });
+  const listening = once(socket, 'listening');
+  socket.bind({ fd });
+  await listening;
+  return socket;
+}

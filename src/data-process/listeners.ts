@@ -1,0 +1,221 @@
+import { randomInt } from 'node:crypto';
+import { setTimeout as delay } from 'node:timers/promises';
+import { currentIdentityOf, identityOf } from '../agent/host/namespaces.js';
+import { portHolder } from '../base/io/port-holder.js';
+import type { Logger } from '../base/logger.js';
+import {
+  type InheritedSockets,
+  probeTransparentSockets,
+  StaleDnat,
+} from '../dataplane/io/index.js';
+import {
+  addPortStats,
+  endedCounters,
+  type FlowItem,
+  IngressTasks,
+  NodePorts,
+  type PortStats,
+  withTasks,
+} from '../dataplane/services/index.js';
+import { findDetour, type KernelFlows } from '../dataplane/services/kernel/index.js';
+import { Ingress } from '../dataplane/services/proxy/index.js';
+import { type IngressDriverConfig, openIngressDriver } from './ingress-driver.js';
+import { NameRows } from './name-rows.js';
+import { NameServers } from './name-servers.js';
+import { decodePorts } from './port-rows.js';
+import type { NotifyAgent, ProcessStats } from './protocol.js';
+import type { AppliedChange, RowChange, Rows } from './rows.js';
+
+/** The host's resolvers are read again this long after a change. */
+const REFRESH_MS = 5000;
+/** New connections wait this long for the overlay. */
+const HOLD_MS_MAX = 30_000;
+const PROBE_DELAY_MS = 100;
+/** The agent hears of at most one failed flow in this time. */
+const FAILURE_INTERVAL_MS = 500;
+
+/** Runs in the data process, and serves the published ports and names that the rows describe. */
+export class Listeners {
+  readonly ingress: Ingress;
+  ports: NodePorts;
+  /** The kernel path, while it carries the flows of outside clients. */
+  offload: KernelFlows | undefined;
+  /** A flow failed to reach a task at this time, by `performance.now()`. */
+  failedMs = Number.NEGATIVE_INFINITY;
+  readonly #rows: Rows;
+  readonly #log: Logger;
+  readonly #notify: NotifyAgent | undefined;
+  readonly #tasks = new IngressTasks();
+  readonly #servers: NameServers;
+  readonly #names: NameRows;
+  readonly #inherited: InheritedSockets;
+  /** The kernel path's, after this process has left it to another. */
+  #endedCounters: readonly PortStats[] = [];
+  #report: NodeJS.Immediate | undefined;
+  #hold: NodeJS.Timeout | undefined;
+  #probed: Promise<void> = Promise.resolve();
+  #isProbeDue = false;
+  #hasPortsRow = false;
+  #nextFailureMs = 0;
+  #refresh: NodeJS.Timeout | undefined;
+
+  constructor(
+    config: IngressDriverConfig,
+    rows: Rows,
+    inherited: InheritedSockets,
+    log: Logger,
+    notify?: NotifyAgent,
+  ) {
+    const host = identityOf(undefined);
+    this.#rows = rows;
+    this.#log = log;
+    this.#notify = notify;
+    this.#inherited = inherited;
+    this.ports = this.#createPorts();
+    this.ingress = new Ingress({
+      findDetour,
+      onFlowFailed: (taskId) => this.#onFlowFailed(taskId),
+      seed: randomInt(2 ** 32),
+      driver: openIngressDriver(config, (...socket) => inherited.take(host, ...socket)),
+      onPortStates: () => {
+        this.#report ??= setImmediate(() => this.#reportPorts());
+      },
+    });
+    this.#servers = new NameServers(log, inherited);
+    this.#names = new NameRows(this.#servers, randomInt(2 ** 32));
+  }
+
+  /** Whether the kernel path has all ports of the rows. */
+  get isApplied(): boolean {
+    return this.#hasPortsRow && this.ports.isApplied;
+  }
+
+  /** Call it before the first ports, and with `undefined` before the kernel path closes. */
+  setOffload(offload: KernelFlows | undefined): void {
+    this.#endedCounters = endedCounters(this.ports.stats().ports);
+    this.offload = offload;
+    this.ports = this.#createPorts();
+  }
+
+  /**
+   * No new flow goes to a removed backend on return. Resolves when the sockets are open.
+   *
+   * @param flows The result of a predecessor's `retire`.
+   */
+  async apply(changes: readonly AppliedChange[], flows: readonly FlowItem[] = []): Promise<void> {
+    for (const change of changes) {
+      this.#names.apply(change);
+      if (change.table === 'backends') this.#tasks.set(change.key, change.row);
+    }
+    if (changes.some(({ table, row }) => table === 'overlay' && row === 'down'))
+      this.setOverlayDown(true);
+    const tasks = this.#tasks.takeChanges();
+    const row = changes.find((change) => change.table === 'ports')?.row;
+    if (row === undefined) {
+      this.ingress.changeTasks(tasks);
+      this.ports.changeTasks(tasks, performance.now());
+    } else {
+      const ports = withTasks(decodePorts(row.published ?? []), this.#tasks.all());
+      const { ingressSubnets } = row;
+      this.ingress.update(ports, { ingressSubnets, detours: this.offload?.detours });
+      this.ports.update(ports, ingressSubnets, performance.now());
+      this.#hasPortsRow = true;
+      this.ingress.resume(flows);
+      await this.ingress.opened();
+      this.#reportPorts();
+    }
+    if (changes.some(({ table }) => table === 'resolvers')) await this.#servers.opened();
+    this.#inherited.close();
+    this.#refresh ??= setTimeout(() => {
+      this.#refresh = undefined;
+      this.#servers.reloadUpstreams();
+      this.#names.prune(this.#rows);
+    }, REFRESH_MS);
+  }
+
+  setOverlayDown(isDown: boolean): void {
+    clearTimeout(this.#hold);
+    if (isDown) this.#hold = setTimeout(() => this.setOverlayDown(false), HOLD_MS_MAX);
+    this.ingress.setOverlayDown(isDown);
+  }
+
+  /**
+   * A new packet thread learns the return path of a connection from the next packet to the task. Without a probe, a
+   * download would wait for the next keep-alive.
+   */
+  probe(): void {
+    if (this.#isProbeDue) return;
+    this.#isProbeDue = true;
+    this.#probed = this.#probed.then(async () => {
+      await delay(PROBE_DELAY_MS);
+      this.#isProbeDue = false;
+      // Fails if no descriptor is left.
+      await probeTransparentSockets().catch(() => {});
+    });
+  }
+
+  /** Deletes the resolvers of deleted namespaces, which their sockets would keep alive. */
+  findGone(): RowChange[] {
+    return [...this.#rows.of('resolvers')]
+      .filter(([id, { netns }]) => currentIdentityOf(netns) !== id)
+      .map(([key]) => ({ table: 'resolvers', key }));
+  }
+
+  /** Open and connecting TCP flows to a task; at least 1 while those of an earlier process are unknown. */
+  flowsTo(taskId: string): number {
+    const count = this.ingress.flowsTo(taskId) + this.ports.flowsTo(taskId);
+    return this.offload?.isAdopting ? Math.max(count, 1) : count;
+  }
+
+  flows(service: string | undefined, countMax: number): { total: number; flows: FlowItem[] } {
+    const inKernel = this.ports.flows(service, countMax, performance.now());
+    const proxied = this.ingress.flows(service, countMax);
+    return {
+      total: inKernel.total + proxied.total,
+      flows: [...inKernel.flows, ...proxied.flows].slice(0, countMax),
+    };
+  }
+
+  stats(): ProcessStats {
+    const proxy = this.ingress.stats();
+    const ports = addPortStats(proxy.ports, this.#endedCounters);
+    return { ingress: { ...proxy, ports }, names: this.#servers.stats() };
+  }
+
+  /** `ProcessCalls.retire` describes this call. */
+  async retire(): Promise<readonly FlowItem[]> {
+    const flows = this.ingress.retire();
+    this.#inherited.close();
+    await this.#servers.close();
+    return flows;
+  }
+
+  #createPorts(): NodePorts {
+    const log = this.#log;
+    const staleDnat = new StaleDnat(({ message }) =>
+      log.warn({ error: message }, 'deleting stale conntrack entries failed'),
+    );
+    return new NodePorts({
+      seed: randomInt(2 ** 32),
+      log,
+      offload: this.offload,
+      portHolder,
+      onFlowFailed: (taskId) => this.#onFlowFailed(taskId),
+      onUdpOpened: (port, addresses) => void staleDnat.clear(port, addresses),
+    });
+  }
+
+  #onFlowFailed(taskId: string): void {
+    const nowMs = performance.now();
+    this.failedMs = nowMs;
+    if (nowMs < this.#nextFailureMs) return;
+    this.#nextFailureMs = nowMs + FAILURE_INTERVAL_MS;
+    this.#notify?.('flowFailed', taskId);
+  }
+
+  #reportPorts(): void {
+    clearImmediate(this.#report);
+    this.#report = undefined;
+    this.ports.setStates(this.ingress.portStates());
+  }
+}

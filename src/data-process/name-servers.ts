@@ -1,0 +1,236 @@
+import { randomInt } from 'node:crypto';
+import { closeSync, readFileSync } from 'node:fs';
+import { currentIdentityOf } from '../agent/host/namespaces.js';
+import { addCounts } from '../base/collections.js';
+import type { Logger } from '../base/logger.js';
+import { SECOND_NAME_SERVER_ADDRESS } from '../base/resolv-conf.js';
+import {
+  type InheritedSockets,
+  openTcpListenerInNetns,
+  openUdpInNetns,
+} from '../dataplane/io/index.js';
+import {
+  NAME_SERVER_ADDRESS,
+  NameServer,
+  type NameServerStats,
+  type Names,
+  parseUpstreams,
+  usableUpstreams,
+} from '../dataplane/names/index.js';
+import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
+
+const DNS_PORT = 53;
+
+const serverKey = (netnsId: string, address: string) => `${netnsId} ${address}`;
+
+/** Totals over all resolvers of this node since the proxy process started. */
+export interface NameTotals {
+  /** Gauge of open resolvers. */
+  readonly servers: number;
+  readonly queries: number;
+  readonly byTransport: Readonly<Record<'udp' | 'tcp', number>>;
+  readonly replies: Readonly<Record<'local' | 'forwarded', number>>;
+  /** Queries and TCP connections dropped, by reason. */
+  readonly refusals: Readonly<Record<string, number>>;
+}
+
+/** The cumulative counters of one resolver, without its gauges. */
+function countersOf(stats: NameServerStats): Readonly<Record<string, number>> {
+  const { drops, names: _names, connections: _now, forwardsWaiting: _waiting, ...rest } = stats;
+  return { ...rest, ...drops };
+}
+
+/** The host's own resolvers. */
+export function hostUpstreams(): readonly string[] {
+  try {
+    return parseUpstreams(readFileSync('/etc/resolv.conf', 'utf8'));
+  } catch {
+    return [];
+  }
+}
+
+export interface NamespaceNames {
+  /** The path of the network namespace, or `undefined` for the host's. */
+  readonly netns: string | undefined;
+  readonly names: Names;
+  /** This is false if all networks of the namespace are internal, because queries could carry data out. */
+  readonly hasUpstreams: boolean;
+  /** The `--dns` of the task or container; read when the resolver opens. */
+  readonly requested: readonly string[];
+  /** A resolver also listens at `SECOND_NAME_SERVER_ADDRESS`. */
+  readonly hasSecondAddress?: boolean;
+}
+
+/** Keeps one resolver at 127.0.0.11 in each attached namespace, from its first attachment to its last. */
+export class NameServers {
+  readonly #log: Logger;
+  readonly #inherited: InheritedSockets;
+  /** Maps a `serverKey` to its resolver. The promise resolves to `undefined` if opening failed. */
+  readonly #servers = new Map<string, Promise<NameServer | undefined>>();
+  readonly #open = new Map<string, NameServer>();
+  readonly #withUpstreams = new Set<string>();
+  #upstreams = hostUpstreams();
+  /** Counters of closed resolvers. */
+  #closedTotals: Record<string, number> = {};
+
+  constructor(log: Logger, inherited: InheritedSockets) {
+    this.#inherited = inherited;
+    this.#log = log;
+  }
+
+  /** Opens or updates the resolver of the namespace with this identity; `undefined` closes it. */
+  set(id: string, namespace: NamespaceNames | undefined): void {
+    const requested =
+      namespace?.requested.filter((one) => one !== SECOND_NAME_SERVER_ADDRESS) ?? [];
+    const first = namespace && { ...namespace, requested: usableUpstreams(requested) };
+    this.#setAt(id, NAME_SERVER_ADDRESS, first);
+    // The resolver at the first address, Docker's or ours, knows the further servers.
+    const second =
+      first && requested.includes(NAME_SERVER_ADDRESS)
+        ? { ...first, requested: [NAME_SERVER_ADDRESS] }
+        : first;
+    this.#setAt(id, SECOND_NAME_SERVER_ADDRESS, first?.hasSecondAddress ? second : undefined);
+  }
+
+  #setAt(id: string, address: string, namespace: NamespaceNames | undefined): void {
+    const key = serverKey(id, address);
+    const opening = this.#servers.get(key);
+    if (namespace?.hasUpstreams) this.#withUpstreams.add(key);
+    else this.#withUpstreams.delete(key);
+    if (namespace === undefined) {
+      const open = this.#open.get(key);
+      this.#servers.delete(key);
+      this.#open.delete(key);
+      // Close it at once if possible, because the next update may open it again.
+      if (open !== undefined) void this.#close(open);
+      else void opening?.then((server) => this.#close(server));
+    } else if (opening === undefined) {
+      this.reloadUpstreams();
+      this.#servers.set(key, this.#openServer(id, address, namespace));
+    } else {
+      void opening.then((server) => {
+        server?.setNames(namespace.names);
+        server?.setUpstreams(this.#upstreamsOf(key));
+      });
+    }
+  }
+
+  /** Applies changes of the host's resolvers. */
+  reloadUpstreams(): void {
+    const before = this.#upstreams;
+    this.#upstreams = hostUpstreams();
+    if (before.join() === this.#upstreams.join()) return;
+    for (const [key, opening] of this.#servers)
+      void opening.then((server) => server?.setUpstreams(this.#upstreamsOf(key)));
+  }
+
+  /** Resolves when each namespace passed to `set` has its resolver, or opening it has failed. */
+  async opened(): Promise<void> {
+    await Promise.all(this.#servers.values());
+  }
+
+  stats(): NameTotals {
+    let totals = this.#closedTotals;
+    for (const server of this.#open.values())
+      totals = addCounts(totals, countersOf(server.stats()));
+    const { queriesUdp = 0, queriesTcp = 0, ...rest } = totals;
+    const { repliesLocal = 0, repliesForwarded = 0, ...refusals } = rest;
+    return {
+      servers: this.#open.size,
+      queries: queriesUdp + queriesTcp,
+      byTransport: { udp: queriesUdp, tcp: queriesTcp },
+      replies: { local: repliesLocal, forwarded: repliesForwarded },
+      refusals,
+    };
+  }
+
+  async close(): Promise<void> {
+    const servers = [...this.#servers.values()];
+    this.#servers.clear();
+    this.#open.clear();
+    await Promise.all(servers.map(async (server) => this.#close(await server)));
+  }
+
+  #upstreamsOf(key: string): readonly string[] {
+    return this.#withUpstreams.has(key) ? this.#upstreams : [];
+  }
+
+  async #close(server: NameServer | undefined): Promise<void> {
+    if (server === undefined) return;
+    this.#closedTotals = addCounts(this.#closedTotals, countersOf(server.stats()));
+    await server.close();
+  }
+
+  #openSockets(
+    id: string,
+    address: string,
+    netns: string | undefined,
+  ): { udpFd: number; tcpFd: number } {
+    const at = [address, DNS_PORT] as const;
+    const udpFd = this.#inherited.take(id, 'udp', ...at)?.fd ?? openUdpInNetns(netns, ...at);
+    try {
+      const tcpFd =
+        this.#inherited.take(id, 'tcp', ...at)?.fd ?? openTcpListenerInNetns(netns, ...at);
+      return { udpFd, tcpFd };
+    } catch (error) {
+      closeSync(udpFd);
+      throw error;
+    }
+  }
+
+  async #openServer(
+    id: string,
+    address: string,
+    { netns, names, requested }: NamespaceNames,
+  ): Promise<NameServer | undefined> {
+    // The namespace may have been deleted since the agent saw it.
+    if (currentIdentityOf(netns) !== id) return undefined;
+    try {
+      const key = serverKey(id, address);
+      const seed = randomInt(2 ** 32);
+      const server = await NameServer.open({
+        ...this.#openSockets(id, address, netns),
+        names,
+        upstreams: this.#upstreamsOf(key),
+        requested: requestedIn(netns, requested),
+        seed,
+        log: this.#log,
+      });
+      if (this.#servers.has(key)) this.#open.set(key, server);
+      return server;
+    } catch (error) {
+      // The namespace's networks work without names.
+      const detail = { netns: netns ?? 'host', error: (error as Error).message };
+      this.#log.warn(detail, 'opening the resolver failed');
+      return undefined;
+    }
+  }
+}
+
+/** The servers of `--dns` may be on an overlay, so they are queried from the container's namespace, as in Docker. */
+function requestedIn(netns: string | undefined, servers: readonly string[]) {
+  if (netns === undefined || servers.length === 0) return undefined;
+  const udp = (address: string) => udpSocketIn(netns, address);
+  const tcp = (address: string) => tcpSocketIn(netns, address);
+  return { servers, sockets: { udp, tcp } };
+}
+
+/** The sum over several processes. */
+export function addNameTotals(all: readonly NameTotals[]): NameTotals {
+  return all.reduce(
+    (sum, more) => ({
+      servers: sum.servers + more.servers,
+      queries: sum.queries + more.queries,
+      byTransport: addCounts(sum.byTransport, more.byTransport),
+      replies: addCounts(sum.replies, more.replies),
+      refusals: addCounts(sum.refusals, more.refusals),
+    }),
+    {
+      servers: 0,
+      queries: 0,
+      byTransport: { udp: 0, tcp: 0 },
+      replies: { local: 0, forwarded: 0 },
+      refusals: {},
+    },
+  );
+}

@@ -1,0 +1,265 @@
+import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
+import type { Logger } from '../base/logger.js';
+import {
+  acceptOnlyReplies,
+  acceptReplies,
+  EgressBridge,
+  guardDataPort,
+  HostState,
+  ReachFilter,
+  stopAcceptingReplies,
+} from '../dataplane/host/index.js';
+import { removeUnusedKernelPath } from '../dataplane/kernel/index.js';
+import type { NodeObstacle } from '../dataplane/services/index.js';
+import { FloatingRows } from '../features/floating/io/floating-rows.js';
+import type { Dataplane } from './dataplane.js';
+import { Links } from './links.js';
+import type { Listeners } from './listeners.js';
+import type { NonceCounter } from './nonce-counter.js';
+import { openDataplane, packetFdsOf } from './open-dataplane.js';
+import { PathLink } from './path-link.js';
+import { readPolicyUpdate } from './policy-update.js';
+import type { PacketFds } from './processes.js';
+import type { NetworkFacts, NetworkStats, NotifyAgent, ProcessSettings } from './protocol.js';
+import { Revocations } from './revocations.js';
+import type { AppliedChange, Rows, SetRow } from './rows.js';
+import { TableRowReader } from './table-rows.js';
+
+export interface NodeNetworkOptions {
+  readonly settings: ProcessSettings;
+  readonly rows: Rows;
+  readonly nonces: NonceCounter;
+  /** Writes a row that needs no further effect. */
+  readonly save: SetRow;
+  readonly listeners: Listeners;
+  readonly log: Logger;
+  readonly notify: NotifyAgent;
+  hasAgent(): boolean;
+}
+
+/** Runs in the data process, and owns the overlay, the links of attachments and Shoal's state on the host. */
+export class NodeNetwork {
+  readonly host: HostState;
+  readonly dataplane: Dataplane;
+  readonly links: Links;
+  readonly paths: PathLink;
+  readonly egress: EgressBridge;
+  readonly reach: ReachFilter;
+  readonly floating: FloatingRows;
+  readonly revocations: Revocations;
+  readonly #options: NodeNetworkOptions;
+  readonly #tables = new TableRowReader();
+  #avoided: readonly string[] = [];
+  #guarded: Promise<unknown> = Promise.resolve();
+  #isStarted = false;
+  #yielded: Promise<void> | undefined;
+
+  private constructor(options: NodeNetworkOptions, host: HostState, dataplane: Dataplane) {
+    const { settings, rows, save, log, notify } = options;
+    this.#options = options;
+    this.host = host;
+    this.dataplane = dataplane;
+    this.paths = new PathLink({ dataplane, rows, save, notify });
+    this.links = new Links({
+      dataplane,
+      host,
+      log,
+      indexOf: (id) => this.#tables.portIndexes.get(id),
+      save: (id, link) => save('links', id, link),
+      onRecreated: (id) => notify('linkRecreated', id),
+    });
+    this.floating = new FloatingRows({
+      ...{ rows, host, log },
+      self: settings.nodeId,
+      listeners: options.listeners,
+      hasAgent: options.hasAgent,
+      findIngress: () => rows.of('links').get(this.links.findOnHost(INGRESS_IFNAME) ?? ''),
+    });
+    this.revocations = new Revocations(rows, (id, connections) => {
+      const index = this.#tables.portIndexes.get(id);
+      if (index !== undefined) dataplane.probe(index, connections);
+    });
+    this.egress = new EgressBridge(host, {
+      subnet: settings.outsideSubnet,
+      avoided: () => this.#avoided,
+      overlayLinks: [INGRESS_IFNAME],
+    });
+    this.reach = new ReachFilter(host, this.egress, () => [...rows.of('reach').values()]);
+  }
+
+  /**
+   * Opens the data path and the links that the rows name. No packet is read before `start`.
+   *
+   * @throws The errors of `openDataplane`.
+   */
+  static async open(options: NodeNetworkOptions, inherited: PacketFds): Promise<NodeNetwork> {
+    const { settings, rows, nonces, log, notify } = options;
+    const { io, dataDir, relayBytesPerSecond } = settings;
+    const host = new HostState(dataDir, log);
+    let network: NodeNetwork | undefined;
+    await host.watch();
+    const seed = Buffer.from(rows.one('seed') ?? '', 'base64');
+    const dataplane = await openDataplane({
+      ...{ io, nonces, log, host, inherited },
+      driver: settings.dataPathDriver,
+      self: settings.nodeId,
+      address: rows.one('address') ?? '',
+      staticVteps: settings.staticVteps,
+      paths: { seed, dataPort: io.udpPort, relayBytesPerSecond },
+      events: {
+        onPath: (event) => network?.paths.onEvent(event),
+        onFloodLimited: (...event) => notify('floodLimited', ...event),
+        onDriver: () => network && notify('factsChanged', network.facts()),
+      },
+    });
+    network = new NodeNetwork(options, host, dataplane);
+    await network.links.adopt(rows.of('links'), inherited);
+    return network;
+  }
+
+  get packetFds(): PacketFds {
+    return { ...packetFdsOf(this.dataplane), ...this.links.packetFds };
+  }
+
+  /** Lets packets flow, and looks after what an earlier process has put on the host. */
+  start(): void {
+    const { rows, listeners } = this.#options;
+    this.dataplane.start();
+    for (const id of this.links.ids) this.links.keep(id);
+    for (const cidr of rows.of('replies').values()) this.acceptReplies(cidr).catch(() => {});
+    this.dataplane.kernel?.settleWhen(() => rows.one('isComplete') === true && listeners.isApplied);
+    this.adoptEgress();
+    this.#isStarted = true;
+    if (rows.of('reach').size > 0) void this.reach.update();
+  }
+
+  /** The kernel path has the changes on return. */
+  apply(changes: readonly AppliedChange[]): void {
+    const { rows, settings } = this.#options;
+    for (const { table, row } of changes) {
+      if (row === undefined) continue;
+      if (table === 'address') this.dataplane.move(row);
+      else if (table === 'reservedPorts') this.egress.reservePorts(row);
+      else if (table === 'ring')
+        this.dataplane.setRing(row.map((key) => ({ secret: Buffer.from(key, 'base64') })));
+      else if (table === 'hostLinks')
+        this.#guarded = guardDataPort(this.host, settings.io.udpPort, [INGRESS_IFNAME, ...row]);
+    }
+    // Before the start the bridge has no ports. An earlier process's tables stay until the rows are complete.
+    if (this.#isStarted && changes.some(({ table }) => table === 'reach' || table === 'isComplete'))
+      void this.reach.update();
+    this.paths.apply(changes);
+    const update = this.#tables.read(changes, rows);
+    this.dataplane.apply(update, this.#tables.encryptedPeers, readPolicyUpdate(changes));
+    for (const { table, key, before } of changes)
+      if (table === 'overlayPorts' && before === undefined) this.links.connect(key);
+  }
+
+  /** `ProcessCalls.guarded` describes this call. */
+  async guarded(): Promise<void> {
+    await this.#guarded;
+  }
+
+  /** A bridge without tasks is removed, so that its subnet is chosen anew. */
+  adoptEgress(): void {
+    this.egress
+      .adopt()
+      .catch(({ message }: Error) =>
+        this.#options.log.warn({ error: message }, 'egress rules not updated'),
+      );
+  }
+
+  /** `ProcessCalls.joinEgress` describes this call. */
+  async joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void> {
+    this.#avoided = avoided;
+    await this.egress.join(netns, overlayCount);
+    // The port may have been that of a restricted task.
+    if (this.#options.rows.of('reach').size > 0) await this.reach.update();
+  }
+
+  /** `ProcessCalls.acceptReplies` describes this call. */
+  async acceptReplies(cidr: string): Promise<string | undefined> {
+    const error = await acceptOnlyReplies(this.host, INGRESS_IFNAME, cidr);
+    await acceptReplies(this.host, INGRESS_IFNAME, cidr);
+    this.#options.save('replies', cidr.includes(':') ? 'ipv6' : 'ipv4', cidr);
+    return error;
+  }
+
+  stopAcceptingReplies(): Promise<void> {
+    for (const family of ['ipv4', 'ipv6']) this.#options.save('replies', family, undefined);
+    return stopAcceptingReplies(this.host);
+  }
+
+  facts(): NetworkFacts {
+    const { driver, reason, canEncrypt } = this.dataplane;
+    const { subnet, notes, hiddenRoutes } = this.egress;
+    const { listeners } = this.#options;
+    return {
+      driver,
+      reason,
+      canEncrypt,
+      hostProblems: this.host.problems(),
+      egress: { subnet, notes, hiddenRoutes },
+      portProblems: listeners.ports.problems(),
+      addresses: this.floating.status(),
+      blockedTargets: listeners.offload?.blockedTargets() ?? [],
+    };
+  }
+
+  stats(): NetworkStats {
+    const { dataplane } = this;
+    const { listeners } = this.#options;
+    const { drops, replies, totals } = dataplane.overlayStats();
+    return {
+      counters: {
+        io: dataplane.ioStats(),
+        drops,
+        replies,
+        totals,
+        paths: dataplane.pathCounters.read(),
+        kernel: dataplane.kernel?.counters(),
+      },
+      outliers: dataplane.vipOutliers(),
+      repairs: Object.fromEntries(this.host.repairs),
+      ...listeners.ports.stats(this.#findObstacle()),
+      proxiedLinks: listeners.offload?.proxiedLinks ?? [],
+    };
+  }
+
+  /** Leaves the host and the kernel path to another process. The packet thread goes on. */
+  yield(): Promise<void> {
+    this.#yielded ??= (async () => {
+      await this.floating.close(true);
+      this.#options.listeners.setOffload(undefined);
+      this.paths.close();
+      this.host.stop();
+      await Promise.all([this.reach.idle(), this.egress.idle(), this.links.idle()]);
+      await this.host.close(false);
+      await this.dataplane.yield();
+    })();
+    return this.#yielded;
+  }
+
+  /** The interfaces stay, and the programs forward between them. */
+  async close(): Promise<void> {
+    await this.yield();
+    await this.dataplane.close();
+    this.links.close();
+  }
+
+  /** Closes, and removes the links and the kernel path. The bridge and the guard of the data port stay. */
+  async dissolve(): Promise<void> {
+    await Promise.all([this.links.deleteAll(), this.stopAcceptingReplies()]);
+    await this.close();
+    if (this.dataplane.kernel !== undefined) await removeUnusedKernelPath();
+  }
+
+  #findObstacle(): NodeObstacle | undefined {
+    const { settings, rows } = this.#options;
+    if (settings.ingressDriver !== 'auto') return 'ingress_driver';
+    if (this.dataplane.driver !== 'kernel') return 'kernel_path_off';
+    const own = this.links.findOnHost(INGRESS_IFNAME);
+    if (own === undefined || rows.one('ports')?.ingressSubnets === undefined) return 'not_attached';
+    return this.dataplane.kernel?.hasPort(own) ? undefined : 'userspace_link';
+  }
+}

@@ -1,0 +1,94 @@
+import type { AgentConfig } from '../agent/host/config.js';
+import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
+import { boundPort, duplicate } from '../dataplane/io/index.js';
+import { KernelPath, removeKernelPath, UPCALL_TAP } from '../dataplane/kernel/index.js';
+import { KernelFlows } from '../dataplane/services/kernel/index.js';
+import { SwarmError } from '../model/swarm-error.js';
+import { Dataplane, type DataplaneConfig } from './dataplane.js';
+import { kernelChosenReason, kernelOffReason } from './driver-info.js';
+import type { PacketFds } from './processes.js';
+
+type Config = Omit<DataplaneConfig, 'driver' | 'kernel' | 'explain'> & {
+  readonly driver: AgentConfig['dataPathDriver'];
+  /** A predecessor's `packetFdsOf`. They are copied. */
+  readonly inherited: PacketFds;
+};
+
+const RECEIVERS = ['IPv4 socket', 'IPv6 socket'];
+
+export function packetFdsOf({ receiverFds, kernel }: Dataplane): PacketFds {
+  const all = [
+    ...RECEIVERS.map((name, i) => [name, receiverFds[i]]),
+    [UPCALL_TAP, kernel?.flows.tapFd],
+  ];
+  return { ...Object.fromEntries(all.filter(([, fd]) => fd !== undefined)), ...kernel?.programFds };
+}
+
+/**
+ * Opens the configured data path. `auto` takes the kernel path if it starts, otherwise the userspace path.
+ *
+ * @throws SwarmError SWARM_PORT_TAKEN; SWARM_UNSUPPORTED if the configured driver is not available.
+ */
+export async function openDataplane(config: Config): Promise<Dataplane> {
+  const { driver } = config;
+  if (driver === 'native' || driver === 'portable') return openWithoutKernel({ ...config, driver });
+  try {
+    return await openWithKernel(config);
+  } catch (cause) {
+    const off = kernelOffReason((cause as Error).message);
+    if (driver === 'auto')
+      return openWithoutKernel({ ...config, driver, explain: (reason) => `${reason}; ${off}` });
+    await removeKernelPath();
+    if (cause instanceof SwarmError) throw cause;
+    throw new SwarmError({ code: 'SWARM_UNSUPPORTED' }, `${off}, or set --data-path-driver auto`, {
+      cause,
+    });
+  }
+}
+
+async function openWithoutKernel(config: DataplaneConfig & Config): Promise<Dataplane> {
+  const { io, inherited } = config;
+  // The vxlan device of an earlier kernel path would hold the UDP port.
+  await removeKernelPath();
+  const receiverFds = copyReceivers(inherited, (port) => port === io.udpPort);
+  return Dataplane.open({ ...config, io: { ...io, receiverFds } });
+}
+
+async function openWithKernel(config: Config): Promise<Dataplane> {
+  const { self, io, log, host, events, inherited } = config;
+  const kernel = await KernelPath.open(
+    {
+      nodeId: self,
+      udpPort: io.udpPort,
+      host,
+      inherited,
+      onBypass(reason) {
+        if (reason === undefined) log.info({}, 'kernel path resumed');
+        else log.warn({ reason }, 'kernel path bypassed');
+        events.onDriver();
+      },
+    },
+    (started, kernelHost) =>
+      new KernelFlows(started, kernelHost, {
+        ingressLink: INGRESS_IFNAME,
+        onNoNftables: () =>
+          log.warn({}, 'published ports use the proxy: the kernel path needs nftables'),
+      }),
+  );
+  // The vxlan device holds the port; the programs divert datagrams to the packet thread's own.
+  const own = { ...io, udpPort: 0, receiverFds: copyReceivers(inherited, () => true) };
+  const explain = () => kernelChosenReason(config.driver);
+  try {
+    return await Dataplane.open({ ...config, driver: 'auto', io: own, kernel, explain });
+  } catch (error) {
+    await kernel.yield();
+    throw error;
+  }
+}
+
+function copyReceivers(inherited: PacketFds, isUsable: (port: number) => boolean) {
+  return RECEIVERS.map((name) => {
+    const fd = inherited[name];
+    return fd !== undefined && isUsable(boundPort(fd)) ? duplicate(fd) : undefined;
+  });
+}

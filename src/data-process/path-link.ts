@@ -1,0 +1,141 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { addHousekeeping } from '../base/io/housekeeping.js';
+import { needsDetour, type PathEvent, type PathReport } from '../dataplane/paths/index.js';
+import type { Dataplane } from './dataplane.js';
+import type { NotifyAgent } from './protocol.js';
+import type { AppliedChange, Rows, SetRow } from './rows.js';
+
+const PINGS_MAX = 3;
+/** Routes often change together. */
+const SAVE_DELAY_MS = 200;
+/** A node probes one more VXLAN path at each check that finds frames sent. A metered node checks this rarely. */
+const METERED_CHECK_MS = 5000;
+
+export interface PathLinkOptions {
+  readonly dataplane: Dataplane;
+  readonly rows: Rows;
+  readonly save: SetRow;
+  readonly notify: NotifyAgent;
+}
+
+/** Joins the paths in the packet thread to the rows and to the agent. */
+export class PathLink {
+  readonly #options: PathLinkOptions;
+  /** Holds, for each peer, what the process that follows a crash must know about the path. */
+  readonly #saved = new Map<string, string>();
+  #saveTimer: NodeJS.Timeout | undefined;
+  #stopTrafficChecks: (() => void) | undefined;
+  #sent = { txFrames: 0, floodFrames: 0 };
+  #isClosed = false;
+
+  constructor(options: PathLinkOptions) {
+    this.#options = options;
+  }
+
+  apply(changes: readonly AppliedChange[]): void {
+    const { dataplane, rows } = this.#options;
+    const local = changes.find((change) => change.table === 'pathLocal')?.row;
+    if (local !== undefined) {
+      dataplane.commandPaths({ kind: 'local', local });
+      this.#stopTrafficChecks?.();
+      const check = () => this.#checkTraffic();
+      const timer = local.isMetered && setInterval(check, METERED_CHECK_MS);
+      this.#stopTrafficChecks = timer ? () => clearInterval(timer) : addHousekeeping(check);
+    }
+    const peers = changes.filter((change) => change.table === 'pathPeers');
+    const removed = peers.flatMap(({ key, row }) => (row === undefined ? key : []));
+    const set = peers.flatMap(({ row }) =>
+      row === undefined ? [] : { ...row, publicKey: Buffer.from(row.publicKey, 'base64') },
+    );
+    for (const id of removed) this.#saved.delete(id);
+    if (peers.length > 0) dataplane.commandPaths({ kind: 'peers', set, removed });
+    if (changes.some(({ table }) => table === 'detours'))
+      dataplane.setDetours([...rows.of('detours').values()]);
+  }
+
+  onEvent(event: PathEvent): void {
+    const { dataplane, notify } = this.#options;
+    if (event.kind === 'tcp-send') {
+      notify('sendEnvelopes', event.peer, Buffer.from(event.bytes).toString('base64'));
+      dataplane.commandPaths({ kind: 'tcp-taken', bytes: event.bytes.length });
+    } else if (this.#isClosed) return;
+    else if (event.kind === 'raise-counters') dataplane.raiseCounters();
+    else if (event.kind === 'session') this.#saveSoon();
+    else {
+      if (!notify('path', withoutKey(event.path))) this.#followAlone(event.path);
+      this.#saveIfChanged(event.path);
+    }
+  }
+
+  async reports(): Promise<PathReport[]> {
+    return (await this.#options.dataplane.ask('reports')).map(withoutKey);
+  }
+
+  /** `ProcessCalls.ping` describes this call. */
+  async ping(peer: string, timeoutMs: number): Promise<boolean> {
+    const { dataplane } = this.#options;
+    const startMs = performance.now();
+    for (let sent = 0; sent < PINGS_MAX && !this.#isClosed; sent++) {
+      dataplane.commandPaths({ kind: 'ping', peer });
+      await delay(timeoutMs / PINGS_MAX);
+      if (this.#isClosed) break;
+      if ((await dataplane.ask('silenceMs', peer)) < performance.now() - startMs) return true;
+    }
+    return false;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    clearTimeout(this.#saveTimer);
+    this.#stopTrafficChecks?.();
+  }
+
+  /** Changes a detour without the agent. Only that can give a VTEP another address in the tables. */
+  #followAlone(report: PathReport): void {
+    const { dataplane, rows, save } = this.#options;
+    const { id: peer, address } = report.peer;
+    const [local, before] = [rows.one('pathLocal'), rows.of('detours').get(peer)];
+    const isVxlan = report.route.kind === 'vxlan';
+    const isShared = [...rows.of('pathPeers').values()].some(
+      (other) => other.id !== peer && other.address === address,
+    );
+    if (local === undefined || isShared || (before && before.address !== address)) return;
+    const detour = needsDetour(report, local)
+      ? { peer, address, isVxlan, innerMtuBytes: report.innerMtuBytes ?? 0 }
+      : undefined;
+    if (JSON.stringify(detour) === JSON.stringify(before)) return;
+    save('detours', peer, detour);
+    dataplane.setDetours([...rows.of('detours').values()]);
+  }
+
+  #saveIfChanged({ peer, state, route, mtuBytes }: PathReport): void {
+    const facts = JSON.stringify([state, route, mtuBytes]);
+    if (this.#saved.get(peer.id) === facts) return;
+    this.#saved.set(peer.id, facts);
+    this.#saveSoon();
+  }
+
+  #saveSoon(): void {
+    const { dataplane, save } = this.#options;
+    this.#saveTimer ??= setTimeout(async () => {
+      this.#saveTimer = undefined;
+      save('savedPaths', '', await dataplane.ask('paths'));
+    }, SAVE_DELAY_MS);
+  }
+
+  /** Broadcasts do not count: idle interfaces send router solicitations. */
+  #checkTraffic(): void {
+    const { dataplane, rows } = this.#options;
+    const { txFrames, floodFrames } = dataplane.sentFrames();
+    const copiesMax = (floodFrames - this.#sent.floodFrames) * rows.of('pathPeers').size;
+    if (txFrames - this.#sent.txFrames > copiesMax)
+      dataplane.commandPaths({ kind: 'traffic', peer: undefined });
+    this.#sent = { txFrames, floodFrames };
+  }
+}
+
+/** The agent has the key, and JSON has no bytes. */
+const withoutKey = (report: PathReport): PathReport => ({
+  ...report,
+  peer: { ...report.peer, publicKey: new Uint8Array() },
+});

@@ -1,0 +1,51 @@
+/** Published ports as JSON, for the data process. The ports of a service share one copy of its policy. */
+import { entryOf } from '../base/collections.js';
+import type { PublishedPort, ServicePolicy } from '../dataplane/services/index.js';
+
+export type ServiceRow = ReturnType<typeof encodePolicy> & {
+  readonly ports: Omit<PublishedPort, keyof ServicePolicy>[];
+};
+
+/** The tasks of ports in ingress mode are left out: they are rows of their own. */
+export function encodePorts(ports: readonly PublishedPort[]): ServiceRow[] {
+  const rows = new Map<string, ServiceRow>();
+  for (const whole of ports) {
+    const { balance, clientAddress, access, bind, ...port } = whole;
+    const row = entryOf(rows, `${port.serviceId} ${port.mode}`, () => ({
+      ...encodePolicy(whole),
+      ports: [],
+    }));
+    row.ports.push(port.mode === 'host' ? port : { ...port, backends: [] });
+  }
+  return [...rows.values()];
+}
+
+export function decodePorts(rows: readonly ServiceRow[]): PublishedPort[] {
+  return rows.flatMap(({ ports, balance, bind, ...rest }) => {
+    const policy: ServicePolicy = {
+      ...rest,
+      balance: decodeBalance(balance),
+      bind: bind && { ...bind, interfaces: new Set(bind.interfaces) },
+    };
+    return ports.map((port) => ({ ...port, ...policy }));
+  });
+}
+
+function encodePolicy({ balance, clientAddress, access, bind }: ServicePolicy) {
+  return {
+    balance: encodeBalance(balance),
+    clientAddress,
+    access,
+    bind: bind && { ...bind, interfaces: [...bind.interfaces] },
+  };
+}
+
+type Balance = ServicePolicy['balance'];
+export type BalanceRow = ReturnType<typeof encodeBalance>;
+
+export const encodeBalance = (balance: Balance) => ({ ...balance, weights: [...balance.weights] });
+
+export const decodeBalance = (row: BalanceRow): Balance => ({
+  ...row,
+  weights: new Map(row.weights),
+});

@@ -1,0 +1,160 @@
+/** Starts, finds and ends the data processes of a data directory. */
+import { spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { once } from 'node:events';
+import {
+  accessSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { getPriority, setPriority } from 'node:os';
+import { join, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { bootId, startTimeOf } from '../base/io/process-stat.js';
+
+/** Preferred to the data directory, whose path may be too long for a socket, and whose disk may be full. */
+const SOCKET_FOLDER = '/run/shoal/proxy';
+const END_MS_MAX = 2000;
+/** This is above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
+const NICENESS = -10;
+/** Number of inherited sockets, which start at descriptor 3. */
+export const INHERITED_VARIABLE = 'SHOAL_LISTEN_FDS';
+/** The numbers of the descriptors that follow them, as the JSON of `PacketFds`. */
+export const PACKET_FDS_VARIABLE = 'SHOAL_PACKET_FDS';
+
+/** Descriptors by name: the eBPF programs, and those that packets arrive on. A successor that shares them misses no packet. */
+export type PacketFds = Readonly<Record<string, number>>;
+
+export interface Command {
+  readonly argv: readonly string[];
+  readonly env: Readonly<Record<string, string>>;
+}
+
+/** The name of its socket identifies a process, so that one that hangs can be ended too. */
+export interface ProxyProcess {
+  readonly pid: number;
+  readonly startTime: string;
+  readonly socketPath: string;
+}
+
+function prefixOf(dataDir: string): string {
+  const path = existsSync(dataDir) ? realpathSync(dataDir) : resolve(dataDir);
+  return createHash('sha256').update(`${bootId()} ${path}`).digest('hex').slice(0, 16);
+}
+
+/** Creates the folder of the sockets. @returns The start of their paths. */
+export function socketStem(dataDir: string): string {
+  try {
+    mkdirSync(SOCKET_FOLDER, { recursive: true, mode: 0o755 });
+    accessSync(SOCKET_FOLDER, constants.W_OK);
+    return join(SOCKET_FOLDER, prefixOf(dataDir));
+  } catch {
+    return resolve(dataDir, prefixOf(dataDir));
+  }
+}
+
+export function proxyProcess(stem: string, pid: number): ProxyProcess {
+  const startTime = startTimeOf(pid) ?? '';
+  return { pid, startTime, socketPath: `${stem}-${pid}-${startTime}.sock` };
+}
+
+export const isRunning = ({ pid, startTime }: ProxyProcess) => startTimeOf(pid) === startTime;
+
+/** The path of an empty file that names a standby. */
+export const standbyMarker = (stem: string, pid: number) => markerOf(proxyProcess(stem, pid));
+
+const markerOf = ({ socketPath }: ProxyProcess) => socketPath.replace(/sock$/, 'standby');
+
+/** Oldest first; includes those that were killed and left their socket. */
+export const findProxies = (dataDir: string) => find(dataDir, 'sock');
+
+/** The processes that wait for a crash, or start after one. Each will listen at its `socketPath`. */
+export const findStandbys = (dataDir: string) => find(dataDir, 'standby');
+
+function find(dataDir: string, suffix: string): ProxyProcess[] {
+  const pattern = new RegExp(`^(${prefixOf(dataDir)}-(\\d+)-(\\d+))\\.${suffix}$`);
+  return [SOCKET_FOLDER, dataDir]
+    .filter((folder) => existsSync(folder))
+    .flatMap((folder) =>
+      readdirSync(folder).flatMap((name) => {
+        const [, stem, pid, startTime] = pattern.exec(name) ?? [];
+        const socketPath = join(folder, `${stem}.sock`);
+        return startTime ? { pid: Number(pid), startTime, socketPath } : [];
+      }),
+    )
+    .sort((a, b) => Number(a.startTime) - Number(b.startTime));
+}
+
+/** Tells a child the numbers of these descriptors, which it gets in their order from `first` on. */
+export function packetFdsVariable(fds: PacketFds, first: number): Record<string, string> {
+  const numbers = Object.keys(fds).map((name, i) => [name, first + i]);
+  return { [PACKET_FDS_VARIABLE]: JSON.stringify(Object.fromEntries(numbers)) };
+}
+
+/**
+ * Puts a session leader ahead of applications. All its threads need that: beside a busy packet thread, a main thread of
+ * lower priority would not answer names or upcalls for many seconds. Between sessions the niceness counts only as that
+ * of their autogroups (sched(7)).
+ */
+export function raisePriority(pid: number): void {
+  try {
+    for (const thread of readdirSync(`/proc/${pid}/task`)) setPriority(Number(thread), NICENESS);
+    writeFileSync(`/proc/${pid}/autogroup`, String(NICENESS));
+  } catch {
+    // The process lacks CAP_SYS_NICE, or the kernel has no autogroups.
+  }
+}
+
+/** Starts a process that outlives this one. @returns Its pid. */
+export async function spawnProxy(
+  { argv: [program = '', ...args], env }: Command,
+  sockets: readonly number[] = [],
+  packetFds: PacketFds = {},
+): Promise<number> {
+  const child = spawn(program, args, {
+    cwd: '/',
+    detached: true,
+    env: {
+      ...env,
+      [INHERITED_VARIABLE]: String(sockets.length),
+      ...packetFdsVariable(packetFds, 3 + sockets.length),
+    },
+    stdio: ['ignore', 'ignore', 'ignore', ...sockets, ...Object.values(packetFds)],
+  });
+  child.unref();
+  await once(child, 'spawn');
+  // It has inherited a raised priority, but must not delay applications while it loads.
+  if (getPriority() === NICENESS) setPriority(child.pid as number, 0);
+  return child.pid as number;
+}
+
+/** Ends a process, which resets its connections. If it takes more than SIGTERM, its standby starts a successor. */
+export async function endProxy(
+  proxy: ProxyProcess,
+  signals: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGKILL'],
+): Promise<void> {
+  for (const signal of signals) {
+    try {
+      if (isRunning(proxy)) process.kill(proxy.pid, signal);
+    } catch {
+      // It has just exited.
+    }
+    const endMs = performance.now() + END_MS_MAX;
+    while (isRunning(proxy) && performance.now() < endMs) await delay(10);
+  }
+  for (const path of [proxy.socketPath, markerOf(proxy)]) rmSync(path, { force: true });
+}
+
+export async function endProxies(dataDir: string): Promise<void> {
+  for (;;) {
+    // Standbys come first, and a process replaces one that has ended.
+    const found = [...findStandbys(dataDir), ...findProxies(dataDir)];
+    if (found.length === 0) return;
+    await Promise.all(found.map((one) => endProxy(one)));
+  }
+}

@@ -1,0 +1,188 @@
+/** The calls between the agent, its data process, and that process's successor. See docs/adr/0044. */
+
+import type { AgentConfig } from '../agent/host/config.js';
+import type { EgressBridge, HostState, ItemStatus } from '../dataplane/host/index.js';
+import type { PacketIoConfig, PacketIoKind, PacketIoStats } from '../dataplane/io/index.js';
+import type { KernelPath } from '../dataplane/kernel/index.js';
+import type { CountedFlows, FloodKind, OverlayStats } from '../dataplane/overlay/index.js';
+import type { PathCounters, PathReport } from '../dataplane/paths/index.js';
+import type { FlowItem, NodePorts, PortProblem, VipOutliers } from '../dataplane/services/index.js';
+import type { IngressStats } from '../dataplane/services/proxy/index.js';
+import type { AddressStatus } from '../features/floating/index.js';
+import type { PacketState } from './dataplane-worker.js';
+import type { IngressDriverConfig } from './ingress-driver.js';
+import type { NameTotals } from './name-servers.js';
+import type { Command } from './processes.js';
+import type { LinkRow, RowChange } from './rows.js';
+
+/** The part of the agent's configuration that a data process has for its life. */
+export interface DataSettings
+  extends IngressDriverConfig,
+    Pick<AgentConfig, 'dataPathDriver' | 'relayBytesPerSecond' | 'outsideSubnet'> {
+  readonly nodeId: string;
+  readonly io: PacketIoConfig;
+  readonly staticVteps: readonly { readonly address: string }[];
+}
+
+/** The command line argument of a data process, as JSON. */
+export interface ProcessSettings extends DataSettings {
+  readonly socketStem: string;
+  readonly dataDir: string;
+  /** The node and its network namespace. */
+  readonly owner: string;
+}
+
+export interface Hello {
+  readonly settings: ProcessSettings;
+  readonly version: string;
+  readonly format: number;
+  /** These are the rows that agents have written, without the process's own. */
+  readonly rows: readonly RowChange[];
+  /** The kernel path has failed, and a new process would try it again. */
+  readonly hasFailed?: boolean;
+}
+
+export interface OpenRequest {
+  /** The node's private key in base64. */
+  readonly seed: string;
+  readonly address: string;
+  /** The process that this one replaces. */
+  readonly predecessor?: { readonly socketPath: string; readonly format: number } | undefined;
+}
+
+/** The agent shows these facts without asking for the counters. */
+export interface NetworkFacts {
+  /** This driver carries traffic between known endpoints at present. */
+  readonly driver: PacketIoKind | 'kernel';
+  readonly reason: string;
+  readonly canEncrypt: boolean;
+  readonly hostProblems: ReturnType<HostState['problems']>;
+  readonly egress: Pick<EgressBridge, 'subnet' | 'notes' | 'hiddenRoutes'>;
+  readonly portProblems: readonly PortProblem[];
+  readonly addresses: readonly AddressStatus[];
+  /** The host's firewall has lately dropped the proxy's connections to these TCP ports of tasks. */
+  readonly blockedTargets: readonly number[];
+}
+
+/** The counters of its ports are those of the kernel path. */
+export interface NetworkStats extends ReturnType<NodePorts['stats']> {
+  readonly counters: Pick<OverlayStats, 'drops' | 'replies' | 'totals'> & {
+    readonly io: PacketIoStats;
+    readonly paths: ReturnType<PathCounters['read']>;
+    readonly kernel: ReturnType<KernelPath['counters']> | undefined;
+  };
+  readonly outliers: readonly VipOutliers[];
+  /** Counts the repairs of the host's state, by kind of item. */
+  readonly repairs: Readonly<Record<string, number>>;
+  /** All clients on these links use the proxy, because the links are not Ethernet. */
+  readonly proxiedLinks: readonly string[];
+}
+
+export interface ProcessStats {
+  readonly ingress: IngressStats;
+  readonly names: NameTotals;
+  /** This is absent once the process is retired. */
+  readonly network?: NetworkStats | undefined;
+}
+
+/** These calls are also sent to processes of other versions, and may only be extended. */
+interface LastingCalls {
+  /** Makes the caller the process's agent. */
+  hello(): Hello | Promise<Hello>;
+  stats(): ProcessStats;
+  flows(query: { service: string | undefined; countMax: number }): {
+    total: number;
+    flows: FlowItem[];
+  };
+  flowsTo(taskIds: readonly string[]): number[];
+  /** The overlay reaches tasks again: waiting connections go on, and idle ones send a probe. */
+  resume(): void;
+  /** Starts a process that inherits the listening sockets, the data port and the TAPs. @returns Its pid. */
+  spawn(command: Command): Promise<number>;
+  /** The successor calls this (since format 3) to take over the host and the kernel path. Packets are still carried. */
+  yield(): Promise<{ settings: ProcessSettings; rows: readonly RowChange[] }>;
+  /** The successor calls this after `yield`. It returns what the packet thread has learned since the last call. */
+  savePackets(): Promise<PacketState | undefined>;
+  /** This returns the rest. Packets that arrive from now on wait in the shared descriptors. */
+  stopPackets(): Promise<PacketState | undefined>;
+  /** Closes everything but TCP connections; the process exits after the last one. @returns The UDP flows. */
+  retire(): Promise<readonly FlowItem[]>;
+}
+
+/** The agent repeats a call whose process has crashed, so all must be idempotent. */
+export interface ProcessCalls extends LastingCalls {
+  /** Opens the data path, unless it is open. */
+  open(request: OpenRequest): Promise<{ facts: NetworkFacts; paths: readonly PathReport[] }>;
+  /** Resolves when the changes are in effect. */
+  update(changes: readonly RowChange[]): Promise<void>;
+  facts(): NetworkFacts;
+  /** Returns the flows that have begun since the last call, also while no agent ran. */
+  takeCountedFlows(): Promise<CountedFlows>;
+  /** The agent stops. The process ends too, unless it has something to serve. @returns Whether it ends. */
+  release(): Promise<boolean>;
+  /** Hands the floating addresses to other nodes, and takes none until the next agent opens. */
+  leaveAddresses(): Promise<void>;
+
+  /** Creates or adopts the interface of an attachment. It carries frames while the tables have its port. */
+  openLink(id: string, link: LinkRow): Promise<void>;
+  /** The interface is configured: it is repaired from now on, and opened again after a crash. */
+  keepLink(id: string): void;
+  deleteLink(id: string, link: LinkRow, waits: boolean): Promise<void>;
+
+  /** Resolves when the guard of the data port covers the links of the rows, or has failed to. */
+  guarded(): Promise<void>;
+  hostItems(): Promise<ItemStatus[]>;
+  /** Calls `EgressBridge.join`. @param avoided The subnets and addresses that the swarm uses or reserves. */
+  joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void>;
+  /** Resolves when the rows `reach` are in force. @returns Why they are not, if they are not. */
+  restrictEgress(): Promise<string | undefined>;
+  /**
+   * Calls `acceptOnlyReplies` and then `acceptReplies` for the ingress link. @returns Why the first failed, if it did.
+   */
+  acceptReplies(cidr: string): Promise<string | undefined>;
+  stopAcceptingReplies(): Promise<void>;
+
+  /** @returns Whether the peer's data process has answered in time. */
+  ping(peer: string, timeoutMs: number): Promise<boolean>;
+  /** The peer's agent has no probes. */
+  markOlder(peer: string): void;
+  /** Makes the path search for a larger MTU at once. */
+  raiseMtu(peer: string): void;
+  /** Envelopes that came over TCP, in base64. */
+  receiveEnvelopes(envelopes: readonly string[]): void;
+}
+
+/** Later calls do not wait for the end of these. */
+export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
+  'openLink',
+  'deleteLink',
+  'guarded',
+  'hostItems',
+  'leaveAddresses',
+  'ping',
+  'joinEgress',
+  'restrictEgress',
+  'acceptReplies',
+  'stopAcceptingReplies',
+];
+
+export interface AgentCalls {
+  log(level: 'debug' | 'info' | 'warn' | 'error', fields: object, message: string): void;
+  /** The last counters of a retired process. */
+  finished(stats: ProcessStats): void;
+  factsChanged(facts: NetworkFacts): void;
+  path(report: PathReport): void;
+  /** Envelopes as frames of a stream, in base64. */
+  sendEnvelopes(peer: string, bytes: string): void;
+  /** A flow to a published port has failed at this task, whose host may be lost. */
+  flowFailed(taskId: string): void;
+  floodLimited(vni: number, limit: FloodKind): void;
+  /** The interface was deleted by another program. The new one has its addresses, but no routes. */
+  linkRecreated(id: string): void;
+}
+
+/** @returns False if no agent takes the call. */
+export type NotifyAgent = <Name extends keyof AgentCalls>(
+  method: Name,
+  ...args: Parameters<AgentCalls[Name]>
+) => boolean;

@@ -1,0 +1,190 @@
+/** The state of the data process: tables of rows, each of which is JSON. */
+import { entryOf, setOrDelete } from '../base/collections.js';
+import type { NamespaceReach } from '../dataplane/host/index.js';
+import type { NamedEndpoint, NamedService } from '../dataplane/names/index.js';
+import type {
+  EndpointIdentity,
+  EndpointPolicyIdentity,
+  IdentityPolicy,
+  OwnerState,
+} from '../dataplane/overlay/index.js';
+import type { Detour, LocalNode, PeerEntry, SavedPaths } from '../dataplane/paths/index.js';
+import type { HostModePort, IngressEndpoint, PortStats } from '../dataplane/services/index.js';
+import type { ServiceRow } from './port-rows.js';
+import type { TableRowTypes } from './table-row-types.js';
+
+/** Version of `RowTypes`. An agent replaces a process of another version. */
+export const ROWS_FORMAT = 3;
+/**
+ * An agent inherits the rows of these versions. Format 1 has services where 2 has `published`, which no agent reads
+ * back. Both are those of a process that had only the proxy and the resolvers.
+ */
+export const INHERITED_FORMATS: readonly number[] = [1, 2, 3];
+
+/** The id and the name of a network, separated by a space. */
+type NetworkLabel = string;
+
+/** The interface of an attachment. */
+export interface LinkRow {
+  /** Path of its namespace; absent: the host's. */
+  readonly netns: string | undefined;
+  readonly netnsId: string;
+  readonly name: string;
+  readonly mac: string;
+  readonly mtuBytes: number;
+  readonly addresses: readonly string[];
+  readonly omitsLinkLocal: boolean;
+}
+
+/** The rows that the agent writes. A table with one row has it under the empty key. */
+interface AgentRowTypes extends TableRowTypes {
+  ports: {
+    readonly published?: readonly ServiceRow[];
+    /** The proxy needs the ingress network's subnets to keep clients' addresses: see `PortTable.setIngressSubnets`. */
+    readonly ingressSubnets?: readonly string[] | undefined;
+    /** The data process only stores these for the next agent. */
+    readonly hostPorts: readonly HostModePort[];
+  };
+  /**
+   * Whether the ingress network carries packets. `agent` is written by releases up to 0.2, and means that it does not
+   * without the agent. Their successor writes `down` until it has attached the host again.
+   */
+  overlay: 'kernel' | 'agent' | 'down' | 'up';
+  backends: IngressEndpoint & { readonly identity?: EndpointIdentity };
+  services: { readonly network: NetworkLabel; readonly service: NamedService };
+  endpoints: { readonly network: NetworkLabel; readonly endpoint: NamedEndpoint };
+  /** The key is the identity of the namespace. */
+  resolvers: {
+    readonly netns: string | undefined;
+    readonly networks: readonly NetworkLabel[];
+    readonly serviceId: string | undefined;
+    readonly hasUpstreams: boolean;
+    /** The `--dns` of the task or container. */
+    readonly requested: readonly string[];
+    /** Set for a user's container, which may have the engine's resolver too. */
+    readonly hasSecondAddress?: boolean;
+    /** Set for a task without an overlay. Only stored for the next agent. */
+    readonly taskId?: string;
+  };
+  /** The tables have had all endpoints and services, so what else the kernel path has is left over. */
+  isComplete: true;
+  /** The node's advertised data path address. */
+  address: string;
+  /** The swarm's keys in base64. The first one encrypts. */
+  ring: readonly string[];
+  pathLocal: LocalNode;
+  /** The row's key is the node id. The public key is in base64. */
+  pathPeers: Omit<PeerEntry, 'publicKey'> & { readonly publicKey: string };
+  /** The key is the node id. */
+  detours: Detour;
+  /** The host's own links to overlays, as for `guardDataPort`. */
+  hostLinks: readonly string[];
+  /** Restricts what a task reaches through the egress bridge. The key is the task id. */
+  reach: NamespaceReach;
+  /** `ofNodes` has the floating addresses with which nodes have registered as their own. */
+  floating: { readonly isDrained: boolean; readonly ofNodes: readonly string[] };
+  /** Masquerading does not give these ports to tasks. */
+  reservedPorts: { readonly tcp: readonly number[]; readonly udp: readonly number[] };
+  /** The key is `VNI MAC`, as in `fdb`. */
+  identities: EndpointPolicyIdentity;
+  /** The key is `VNI IDENTITY`. */
+  policies: IdentityPolicy;
+
+  // The data process only stores these for the next agent.
+  members: OwnerState;
+  /** Endpoint records of other nodes, by `NETWORK OWNER KEY`. */
+  records: string;
+  /**
+   * Holds counters of published ports. The key `ended` has those of earlier processes, and `agent` those of the kernel
+   * path in formats 1 and 2.
+   */
+  counters: readonly PortStats[];
+}
+
+/** The data process keeps the results of calls and probes in these rows, for its successor. Agents do not see them. */
+interface OwnRowTypes {
+  /** The node's private key in base64. */
+  seed: string;
+  /** The key is the id of the attachment. */
+  links: LinkRow;
+  /** The host's addresses on the ingress network at which the proxy gets replies, by family. */
+  replies: string;
+  savedPaths: SavedPaths;
+}
+
+export const OWN_TABLES: readonly Table[] = ['seed', 'links', 'replies', 'savedPaths'];
+
+export interface RowTypes extends AgentRowTypes, OwnRowTypes {}
+
+export type Table = keyof RowTypes;
+
+/** `undefined` deletes the row. */
+export type SetRow = <T extends Table>(table: T, key: string, row: RowTypes[T] | undefined) => void;
+
+/** A change without `row` deletes the row. */
+export type RowChange = {
+  [T in Table]: { readonly table: T; readonly key: string; readonly row?: RowTypes[T] | undefined };
+}[Table];
+
+export type AppliedChange = {
+  [T in Table]: {
+    readonly table: T;
+    readonly key: string;
+    readonly row: RowTypes[T] | undefined;
+    readonly before: RowTypes[T] | undefined;
+  };
+}[Table];
+
+export class Rows {
+  readonly #tables = new Map<Table, Map<string, unknown>>();
+
+  constructor(changes: readonly RowChange[] = []) {
+    for (const change of changes) this.apply(change);
+  }
+
+  /** Whether they ask for any socket. */
+  get needSockets(): boolean {
+    return this.hasPorts || this.of('resolvers').size > 0;
+  }
+
+  get hasPorts(): boolean {
+    return (this.one('ports')?.published?.length ?? 0) > 0;
+  }
+
+  of<T extends Table>(table: T): ReadonlyMap<string, RowTypes[T]> {
+    return this.#table(table) as Map<string, RowTypes[T]>;
+  }
+
+  one<T extends Table>(table: T): RowTypes[T] | undefined {
+    return this.of(table).get('');
+  }
+
+  /** @returns `undefined` if it deletes a row that does not exist. */
+  apply({ table, key, row }: RowChange): AppliedChange | undefined {
+    const before = this.of(table).get(key);
+    setOrDelete(this.#table(table), key, row);
+    return row === undefined && before === undefined
+      ? undefined
+      : ({ table, key, row, before } as AppliedChange);
+  }
+
+  /** The changes that turn `before` into these rows. */
+  changesFrom(before = new Rows()): RowChange[] {
+    const deleted = before.#all().filter(({ table, key }) => !this.of(table).has(key));
+    const changed = this.#all().filter(({ table, key, row }) => {
+      const old = before.of(table).get(key);
+      return old === undefined || JSON.stringify(old) !== JSON.stringify(row);
+    });
+    return [...deleted.map(({ table, key }) => ({ table, key }) as RowChange), ...changed];
+  }
+
+  #all(): RowChange[] {
+    return [...this.#tables].flatMap(([table, rows]) =>
+      Array.from(rows, ([key, row]) => ({ table, key, row }) as RowChange),
+    );
+  }
+
+  #table(table: Table): Map<string, unknown> {
+    return entryOf(this.#tables, table, () => new Map());
+  }
+}

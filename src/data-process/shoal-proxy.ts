@@ -1,0 +1,224 @@
+/** The data process: carries the node's packets, published ports and names, and goes on without the agent. */
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer, type Socket } from 'node:net';
+import { FULL_VERSION } from '../base/io/build-info.js';
+import { protectFromOomKiller } from '../base/io/oom-score.js';
+import type { Logger } from '../base/logger.js';
+import { InheritedSockets, listeningSockets } from '../dataplane/io/index.js';
+import { Channel } from './channel.js';
+import {
+  INHERITED_VARIABLE,
+  PACKET_FDS_VARIABLE,
+  proxyProcess,
+  spawnProxy,
+  standbyMarker,
+} from './processes.js';
+import {
+  type AgentCalls,
+  type NotifyAgent,
+  OVERLAPPING_CALLS,
+  type ProcessCalls,
+  type ProcessSettings,
+} from './protocol.js';
+import { OWN_TABLES, ROWS_FORMAT } from './rows.js';
+import { DataProcess } from './server.js';
+import { RESTARTED_VARIABLE } from './standby.js';
+
+const CHECK_INTERVAL_MS = 1000;
+/** Time for the agent that started this process to connect. */
+const FIRST_AGENT_MS = 10_000;
+/** Log lines kept for the next agent. */
+const UNSENT_LINES_MAX = 32;
+/** Another node takes an address within a second. The rest of this time is for requests in progress. */
+const LEAVE_ADDRESSES_MS = 3000;
+const EXIT_BUG = 70;
+
+const settings: ProcessSettings = JSON.parse(process.argv[2] ?? '');
+const { socketPath } = proxyProcess(settings.socketStem, process.pid);
+const unsent: Parameters<AgentCalls['log']>[] = [];
+let agent: Channel<AgentCalls> | undefined;
+let timer: NodeJS.Timeout | undefined;
+let opened: Promise<unknown> = Promise.resolve();
+let closed: Promise<void> | undefined;
+
+const notify: NotifyAgent = (method, ...args) => agent?.notify(method, ...args) === true;
+
+function write(...line: Parameters<AgentCalls['log']>): void {
+  if (!notify('log', ...line) && line[0] !== 'debug' && unsent.length < UNSENT_LINES_MAX)
+    unsent.push(line);
+}
+
+const log: Logger = {
+  debug: (...line) => write('debug', ...line),
+  info: (...line) => write('info', ...line),
+  warn: (...line) => write('warn', ...line),
+  error: (...line) => write('error', ...line),
+};
+const data = new DataProcess({
+  settings,
+  log,
+  notify,
+  hasAgent: () => agent !== undefined,
+  sockets: new InheritedSockets(
+    Array.from({ length: Number(process.env[INHERITED_VARIABLE] ?? 0) }, (_, i) => 3 + i),
+  ),
+  packetFds: JSON.parse(process.env[PACKET_FDS_VARIABLE] ?? '{}'),
+});
+const { listeners, rows } = data;
+
+/** The calls that do not depend on who makes them. */
+const calls = {
+  open: async (request) => {
+    if (data.isOpen) {
+      data.network.adoptEgress();
+      data.network.floating.stay();
+    } else {
+      const opening = data.open(request);
+      opened = opening.catch(() => {});
+      await opening;
+    }
+    return { facts: data.network.facts(), paths: await data.network.paths.reports() };
+  },
+  update: (changes) => data.update(changes),
+  facts: () => data.network.facts(),
+  takeCountedFlows: () => data.network.dataplane.takeCountedFlows(),
+  stats: () => data.stats(),
+  flows: ({ service, countMax }) => listeners.flows(service, countMax),
+  flowsTo: (taskIds) => taskIds.map((id) => listeners.flowsTo(id)),
+  resume: () => {
+    listeners.setOverlayDown(false);
+    listeners.probe();
+  },
+  release: async () => {
+    if (!data.isNeeded) await close();
+    return closed !== undefined;
+  },
+  leaveAddresses: () => data.network.floating.leave(LEAVE_ADDRESSES_MS),
+  spawn: (command) => {
+    const packetFds = data.isOpen ? data.network.packetFds : {};
+    const others = listeningSockets().filter((fd) => !Object.values(packetFds).includes(fd));
+    return spawnProxy(command, others, packetFds);
+  },
+  retire: () => {
+    checkAfter(CHECK_INTERVAL_MS);
+    return data.retire();
+  },
+  openLink: (id, link) => data.network.links.open(id, link),
+  keepLink: (id) => data.network.links.keep(id),
+  deleteLink: (...link) => data.network.links.delete(...link),
+  guarded: () => data.network.guarded(),
+  hostItems: () => data.network.host.list(),
+  joinEgress: (...namespace) => data.network.joinEgress(...namespace),
+  restrictEgress: () => data.network.reach.update(),
+  acceptReplies: (cidr) => data.network.acceptReplies(cidr),
+  stopAcceptingReplies: () => data.network.stopAcceptingReplies(),
+  ping: (peer, timeoutMs) => data.network.paths.ping(peer, timeoutMs),
+  markOlder: (peer) => data.network.dataplane.commandPaths({ kind: 'older', peer }),
+  raiseMtu: (peer) => data.network.dataplane.commandPaths({ kind: 'raise-mtu', peer }),
+  receiveEnvelopes: (texts) => {
+    const envelopes = texts.map((text) => new Uint8Array(Buffer.from(text, 'base64')));
+    data.network.dataplane.commandPaths({ kind: 'tcp-received', envelopes });
+  },
+} satisfies Partial<ProcessCalls>;
+
+function serve(socket: Socket): void {
+  let isTakingOver = false;
+  const handlers: ProcessCalls = {
+    ...calls,
+    hello: async () => {
+      await opened;
+      if (closed !== undefined) throw new Error('the process ends');
+      agent = channel;
+      for (const line of unsent.splice(0)) write(...line);
+      return {
+        settings,
+        version: FULL_VERSION,
+        format: ROWS_FORMAT,
+        rows: data.hasAgentRows
+          ? rows.changesFrom().filter(({ table }) => !OWN_TABLES.includes(table))
+          : [],
+        hasFailed: data.isOpen && data.network.dataplane.kernel?.hasFailed === true,
+      };
+    },
+    yield: async () => {
+      isTakingOver = true;
+      await data.yield();
+      return { settings, rows: rows.changesFrom() };
+    },
+    savePackets: async () => data.savePackets(),
+    stopPackets: async () => {
+      isTakingOver = false;
+      return data.stopPackets();
+    },
+  };
+  const channel: Channel<AgentCalls> = new Channel(socket, handlers, OVERLAPPING_CALLS);
+  void channel.closed.then(() => {
+    // This process has given up the kernel path. Its standby starts with all of it again.
+    if (isTakingOver && closed === undefined) process.exit(EXIT_BUG);
+    if (agent !== channel) return;
+    agent = undefined;
+    if (data.isOpen) data.network.links.unclaim();
+    return check();
+  });
+}
+
+function checkAfter(delayMs: number): void {
+  clearTimeout(timer);
+  timer = setTimeout(check, delayMs);
+}
+
+/** Looks after what no agent does. Exits if nothing is left to serve, or if no agent can find this process any more. */
+async function check(): Promise<void> {
+  await opened;
+  if (agent !== undefined && !data.isRetired) {
+    if (data.isOpen && data.network.links.sweep()) checkAfter(CHECK_INTERVAL_MS);
+    return;
+  }
+  if (closed || !existsSync(settings.dataDir) || !existsSync(socketPath)) return exit();
+  await data.sweep();
+  // The next agent collects the counters of a retired process.
+  const hasAgent = agent !== undefined;
+  if (data.isNeeded || hasAgent !== data.isRetired) return checkAfter(CHECK_INTERVAL_MS);
+  try {
+    await agent?.call('finished', data.stats());
+  } catch {
+    return checkAfter(CHECK_INTERVAL_MS);
+  }
+  return exit();
+}
+
+function close(): Promise<void> {
+  closed ??= opened.then(() => data.close());
+  return closed;
+}
+
+async function exit(): Promise<void> {
+  await close();
+  process.exit(0);
+}
+
+process.on('exit', () => rmSync(socketPath, { force: true }));
+process.on('SIGTERM', exit);
+// A service manager may send the agent's reload signal to all processes of the service.
+process.on('SIGHUP', () => {});
+process.on('uncaughtExceptionMonitor', ({ message, stack }) =>
+  log.error({ error: message, stack }, 'uncaught exception'),
+);
+writeFileSync('/proc/self/comm', 'shoal-proxy');
+// The predecessor that has started this process may be of a release without the protection.
+protectFromOomKiller();
+// Only root may connect.
+process.umask(0o077);
+const isRestarted = process.env[RESTARTED_VARIABLE] !== undefined;
+if (isRestarted) {
+  const marker = standbyMarker(settings.socketStem, process.pid);
+  process.on('exit', () => rmSync(marker, { force: true }));
+  if (!existsSync(settings.dataDir)) process.exit(0);
+  opened = data.restore([3, 4], Number(process.env[RESTARTED_VARIABLE]));
+  await opened;
+  log.warn({ pid: process.pid }, 'data process restarted after a crash');
+}
+createServer(serve).listen(socketPath, () =>
+  rmSync(standbyMarker(settings.socketStem, process.pid), { force: true }),
+);
+checkAfter(isRestarted ? CHECK_INTERVAL_MS : FIRST_AGENT_MS);

@@ -1,0 +1,77 @@
+import type { Command } from 'commander';
+import { canonicalAddress } from '../../base/ip-address.js';
+import { printable } from '../../base/printable.js';
+import { usage } from '../../cli/error.js';
+import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
+import { formatTable, printJson } from '../../cli/output.js';
+import { type AddressOverview, listWords } from '../../tools/health/problems/index.js';
+import { readOverview } from '../../tools/health/status/read-overview.js';
+
+interface AddressFlags {
+  readonly quiet?: boolean;
+  readonly json?: boolean;
+  readonly socket?: string;
+}
+
+export function formatAddresses(addresses: readonly AddressOverview[]): string {
+  return formatTable(
+    ['ADDRESS', 'MODE', 'SERVICES', 'HOLDER', 'STANDBY', 'FINISHING'],
+    addresses.map(({ address, mode, services, holders, standbys, formerHolders }) => [
+      address,
+      mode,
+      listWords(services),
+      listWords(holders) || 'none',
+      listWords(standbys),
+      listWords(formerHolders),
+    ]),
+  );
+}
+
+/** @param wanted An address in any spelling, or the name of a service. @throws CliError CLI_USAGE */
+export function selectAddresses(all: readonly AddressOverview[], wanted: string | undefined) {
+  if (wanted === undefined) return all;
+  const found = all.filter(
+    ({ address, services }) => address === canonicalAddress(wanted) || services.includes(wanted),
+  );
+  if (found.length > 0) return found;
+  throw usage(
+    `'${printable(wanted)}' is neither a floating address nor a service with one: see 'shoal address ls'`,
+  );
+}
+
+const HELP = `
+The label shoal.address gives a service a floating address. A node under FINISHING has handed
+the address over, and still carries its open connections. A worker lists only itself as a standby.
+
+Examples:
+  shoal service update --label-add shoal.address=192.0.2.10 web
+  shoal address ls
+  shoal address ls --quiet 192.0.2.10`;
+
+/** Declares `shoal address ls`. */
+export function addAddressCommands(program: Command): void {
+  program
+    .command('address')
+    .description('Inspect the floating addresses of services')
+    .command('ls')
+    .alias('list')
+    .description('List the floating addresses and the nodes that hold them')
+    .argument('[address]', 'list only this address, or those of this service')
+    .option('-q, --quiet', 'print only the names of the holders')
+    .option('--json', 'print JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', HELP)
+    .action(async (wanted: string | undefined, flags: AddressFlags) => {
+      const { addresses: all = [], state, problems } = await readOverview(clientOf(flags));
+      if (state !== 'active')
+        throw usage(
+          `this node is not active in a swarm: ${problems[0]?.remedy ?? "see 'shoal status'"}`,
+        );
+      const addresses = selectAddresses(all, wanted);
+      if (flags.json) printJson(addresses);
+      else if (!flags.quiet) console.log(formatAddresses(addresses));
+      else
+        for (const name of new Set(addresses.flatMap(({ holders }) => holders)))
+          console.log(printable(name));
+    });
+}

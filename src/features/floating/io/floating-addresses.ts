@@ -1,0 +1,365 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { groupBy } from '../../../base/collections.js';
+import { CoreDriver, nowMs } from '../../../base/io/driver.js';
+import { addHousekeeping } from '../../../base/io/housekeeping.js';
+import type { Logger } from '../../../base/logger.js';
+import { type HostState, isShoalLink } from '../../../dataplane/host/index.js';
+import {
+  findLink,
+  ignoring,
+  listLinks,
+  Netlink,
+  queryAddresses,
+  removeAddress,
+  setFloatingAddress,
+  watchLinks,
+} from '../../../dataplane/io/index.js';
+import { formatMac, parseMac } from '../../../dataplane/wire/ethernet.js';
+import type { AddressMode } from '../../../model/floating-addresses.js';
+import type { Candidate, Outbox, Place, Situation } from '../core/candidate.js';
+import { Election, type ElectionInput } from '../core/election.js';
+import type { Connection } from '../core/move-tables.js';
+import {
+  findSite,
+  findSubnets,
+  type HostAddress,
+  type HostLink,
+  type Obstacle,
+  type Site,
+} from '../core/sites.js';
+import { LIFETIME_MS } from '../core/timers.js';
+import { LinkPort } from './link-port.js';
+import { Moves } from './moves.js';
+
+const LOOPBACK_INDEX = 1;
+/** Tasks add and remove links in bursts. */
+const LINKS_SETTLE_MS = 100;
+/** Housekeeping comes every two seconds, and each time renews the addresses. */
+const RENEW_MS = 1500;
+/** After an error the node leaves the address to others for this long. */
+const RETRY_MS = 10_000;
+const LEAVE_POLL_MS = 20;
+
+export interface WantedAddress
+  extends Pick<Situation, 'address' | 'mode' | 'servedCount' | 'isConfirmed'> {
+  /** A node of the swarm has registered with this address. */
+  readonly isOfNode: boolean;
+  isBusy(): boolean;
+  listConnections(): readonly Connection[];
+}
+
+export interface AddressStatus {
+  readonly address: string;
+  readonly mode: AddressMode;
+  /** A `former` holder still carries open connections. */
+  readonly state: 'holder' | 'former' | 'standby' | 'unable';
+  readonly link?: string | undefined;
+  readonly obstacle?: Obstacle | 'error' | undefined;
+  readonly error?: string | undefined;
+  /** This node hears the heartbeats of the node with this id. */
+  readonly holder?: string | undefined;
+  /** The holder, be it this node or that one, serves this many of the address's services. */
+  readonly servedCount?: number | undefined;
+  /** A host with this MAC answers for the address, and is not a node that holds it. */
+  readonly foreignMac?: string | undefined;
+}
+
+export interface FloatingOptions {
+  readonly self: string;
+  readonly host: HostState;
+  /** Addresses are parked on this link. */
+  readonly parkingLink: string;
+  readonly log: Logger;
+  keys(): readonly Uint8Array[];
+  wanted(): { readonly addresses: readonly WantedAddress[]; readonly isDrained: boolean };
+  /** The host has gained or lost an address. */
+  onChange(): void;
+}
+
+/**
+ * Runs the election on the host's links, and makes the kernel agree with it.
+ *
+ * The addresses are not items of `HostState`, whose items outlive the process. These must not: each has a lifetime that
+ * this class renews, and a mark by which the next process adopts it.
+ */
+export class FloatingAddresses {
+  readonly #options: FloatingOptions;
+  readonly #election: Election;
+  readonly #driver: CoreDriver<ElectionInput, Outbox>;
+  readonly #netlink = new Netlink();
+  readonly #stops: (() => void)[];
+  /** The key is the name of the link. */
+  readonly #ports = new Map<string, LinkPort>();
+  /** The key of these maps is the address. */
+  readonly #sites = new Map<string, Site>();
+  readonly #errors = new Map<string, { readonly message: string; readonly atMs: number }>();
+  readonly #renewedMs = new Map<string, number>();
+  readonly #moves: Moves;
+  #wanted: ReadonlyMap<string, WantedAddress> = new Map();
+  #present: readonly HostAddress[] = [];
+  #parkingIndex: number | undefined;
+  /** With two links on one segment, the host hears its own answers. */
+  #ownMacs: ReadonlySet<number | undefined> | undefined;
+  #decisions = '';
+  #running: Promise<void> | undefined;
+  #isStale = false;
+  #linksTimer: NodeJS.Timeout | undefined;
+  #isLeaving = false;
+  #isStopped = false;
+
+  constructor(options: FloatingOptions) {
+    this.#options = options;
+    this.#election = new Election(options.self);
+    this.#moves = new Moves(options.host);
+    this.#driver = new CoreDriver(this.#election, (ready) => this.#perform(ready));
+    this.#stops = [
+      addHousekeeping(() => this.refresh()),
+      watchLinks(() => {
+        this.#linksTimer ??= setTimeout(() => {
+          this.#linksTimer = this.#ownMacs = undefined;
+          this.refresh();
+        }, LINKS_SETTLE_MS);
+      }),
+    ];
+  }
+
+  /** Reads `wanted` and the host again. */
+  refresh(): void {
+    this.#isStale = true;
+    this.#running ??= this.#run();
+  }
+
+  /** Returns `Candidate.need` of each address. */
+  listNeeds(): ReadonlyMap<string, Candidate['need']> {
+    return new Map(Array.from(this.#election.candidates, ([address, { need }]) => [address, need]));
+  }
+
+  status(): AddressStatus[] {
+    return Array.from(this.#election.candidates, ([address, candidate]) => {
+      const { mode, link, place, servedCount } = candidate.situation;
+      const other = candidate.findOther(nowMs());
+      const error = this.#errors.get(address)?.message;
+      const state = ({ held: 'holder', parked: 'former', none: 'standby' } as const)[place];
+      return {
+        ...{ address, mode, link, error },
+        state: link === undefined ? 'unable' : state,
+        obstacle: error === undefined ? this.#sites.get(address)?.obstacle : 'error',
+        holder: other?.node,
+        servedCount: place === 'held' ? servedCount : other?.servedCount,
+        foreignMac: other && other.node === undefined ? formatMac(other.mac) : undefined,
+      };
+    });
+  }
+
+  /** Offers the addresses to other nodes, and takes none until `stay`. Resolves when they are gone, or after this time. */
+  async leave(timeoutMs: number): Promise<void> {
+    const endMs = this.#isLeaving ? 0 : nowMs() + timeoutMs;
+    this.#isLeaving = true;
+    this.refresh();
+    while (this.#present.length > 0 && nowMs() < endMs) await delay(LEAVE_POLL_MS);
+  }
+
+  stay(): void {
+    this.#isLeaving = false;
+    this.refresh();
+  }
+
+  /** @param keepsAddresses A successor adopts them before their lifetime ends. */
+  async close(keepsAddresses: boolean): Promise<void> {
+    if (this.#isStopped) return;
+    this.#isStopped = true;
+    this.#driver.stop();
+    clearTimeout(this.#linksTimer);
+    for (const stop of this.#stops) stop();
+    await this.#running;
+    for (const port of this.#ports.values()) port.close();
+    if (!keepsAddresses) {
+      this.#election.candidates.clear();
+      await this.#apply().catch(() => {});
+    }
+    this.#netlink.close();
+  }
+
+  #perform({ entries, announcements, probes, receipts }: Outbox): void {
+    const { candidates } = this.#election;
+    const portOf = (address: string) =>
+      this.#ports.get(candidates.get(address)?.situation.link ?? '');
+    for (const [port, own] of groupBy(entries, ({ address }) => portOf(address))) port?.send(own);
+    for (const address of announcements) portOf(address)?.announce(address);
+    for (const address of probes) portOf(address)?.probe(address);
+    for (const link of receipts) this.#ports.get(link)?.sendReceipt();
+    const decisions = Array.from(candidates.values(), (one) => [
+      one.wanted,
+      one.forwardTo,
+      one.need,
+    ]).join();
+    if (decisions === this.#decisions) return;
+    this.#decisions = decisions;
+    this.refresh();
+  }
+
+  async #run(): Promise<void> {
+    // The caller may be in the middle of an update.
+    await Promise.resolve();
+    while (this.#isStale && !this.#isStopped) {
+      this.#isStale = false;
+      try {
+        await this.#observe();
+        if (!this.#isStopped) await this.#apply();
+      } catch (error) {
+        this.#options.log.warn(
+          { error: (error as Error).message },
+          'floating addresses not updated',
+        );
+      }
+    }
+    this.#running = undefined;
+  }
+
+  /** Tells the election what the host and the node are like. */
+  async #observe(): Promise<void> {
+    const { addresses, isDrained } = this.#options.wanted();
+    this.#wanted = new Map(addresses.map((one) => [one.address, one]));
+    const all = queryAddresses(this.#netlink);
+    const indexes = addresses.flatMap(({ address }) =>
+      findSubnets(address, all).map((a) => a.index),
+    );
+    const found = await Promise.all(
+      [...new Set([LOOPBACK_INDEX, ...indexes])].map((index) => findLink(this.#netlink, index)),
+    );
+    const links = found.flatMap((link) => (link && !isShoalLink(link.name) ? link : []));
+    this.#present = all.filter(({ isFloating }) => isFloating);
+    this.#parkingIndex = this.#findIndex(this.#options.parkingLink);
+    if (this.#present.length > 0)
+      this.#ownMacs ??= new Set((await listLinks(this.#netlink)).map((l) => parseMac(l.mac ?? '')));
+    for (const [address, { atMs }] of this.#errors)
+      if (nowMs() - atMs > RETRY_MS) this.#errors.delete(address);
+    this.#sites.clear();
+    for (const { address, mode, isOfNode } of addresses)
+      this.#sites.set(
+        address,
+        isOfNode ? { obstacle: 'own_address' } : findSite(address, mode, all, links),
+      );
+    this.#openPorts(addresses);
+    const situations = addresses.map(
+      ({ address, mode, servedCount, isConfirmed, isBusy }): Situation => {
+        const site = this.#sites.get(address);
+        const link = this.#errors.has(address) ? undefined : site?.link;
+        const place = this.#placeOf(address, link);
+        const isLingering = this.#election.candidates.get(address)?.wanted === 'parked';
+        return {
+          ...{ address, mode, servedCount, isConfirmed, isDrained, place },
+          link: link?.name,
+          mac: link?.mac,
+          isUnplugged: site?.obstacle === 'no_carrier' || site?.obstacle === 'no_link',
+          isLeaving: this.#isLeaving,
+          isBusy: isLingering && isBusy(),
+        };
+      },
+    );
+    this.#driver.input({ kind: 'situations', situations });
+  }
+
+  #placeOf(address: string, link: HostLink | undefined): Place {
+    const isOn = (index: number | undefined) =>
+      this.#present.some((one) => one.address === address && one.index === index);
+    if (isOn(link?.index)) return 'held';
+    return isOn(this.#parkingIndex) ? 'parked' : 'none';
+  }
+
+  #findIndex(name: string): number | undefined {
+    try {
+      return this.#netlink.indexOf(name);
+    } catch {
+      return undefined;
+    }
+  }
+
+  #openPorts(addresses: readonly WantedAddress[]): void {
+    const { self, keys } = this.#options;
+    const onLinks = addresses.flatMap(({ address, mode }) => (mode === 'link' ? address : []));
+    const byLink = groupBy(onLinks, (address) => this.#sites.get(address)?.link);
+    for (const [name, port] of this.#ports) {
+      if ([...byLink.keys()].some((link) => link && port.isOn(link))) continue;
+      port.close();
+      this.#ports.delete(name);
+    }
+    const onInput = (input: Extract<ElectionInput, { mac: number }>) => {
+      if (!this.#ownMacs?.has(input.mac)) this.#driver.input(input);
+    };
+    for (const [link, own] of byLink) {
+      if (link === undefined) continue;
+      try {
+        const port = this.#ports.get(link.name) ?? new LinkPort(link, { self, keys, onInput });
+        this.#ports.set(link.name, port);
+        port.watch(own);
+      } catch (error) {
+        for (const address of own) this.#fail(address, error as Error);
+      }
+    }
+  }
+
+  /** An address is added in its new place before it leaves the old one, so the host accepts its packets throughout. */
+  async #apply(): Promise<void> {
+    const candidates = [...this.#election.candidates.values()];
+    const places = candidates.map(({ situation, wanted }) => ({ ...situation, wanted }));
+    const canPark = await this.#applyTables();
+    const kept = new Set<HostAddress | undefined>();
+    for (const { address, mode, wanted } of places) {
+      const isMuted = canPark || mode === 'routed' || address.includes(':');
+      const parking = wanted === 'parked' && isMuted ? this.#parkingIndex : undefined;
+      const index = wanted === 'held' ? this.#sites.get(address)?.link?.index : parking;
+      if (index === undefined) continue;
+      const present = this.#present.find((one) => one.address === address && one.index === index);
+      kept.add(present);
+      if (present && nowMs() - (this.#renewedMs.get(address) ?? -Infinity) < RENEW_MS) continue;
+      this.#renewedMs.set(address, nowMs());
+      try {
+        await setFloatingAddress(this.#netlink, index, address, LIFETIME_MS, present !== undefined);
+        if (present === undefined) this.#report(address, wanted);
+      } catch (error) {
+        if (wanted === 'held') this.#fail(address, error as Error);
+      }
+    }
+    for (const one of this.#present) {
+      if (kept.has(one)) continue;
+      await removeAddress(this.#netlink, one.index, one.address).catch(
+        ignoring('EADDRNOTAVAIL', 'ENODEV'),
+      );
+      const { wanted = 'none' } = this.#election.candidates.get(one.address) ?? {};
+      if (wanted === 'none') this.#renewedMs.delete(one.address);
+      this.#report(one.address, wanted === 'none' ? wanted : undefined);
+    }
+  }
+
+  /** @returns Whether the tables are in place. A move works without them, but ends open connections. */
+  #applyTables(): Promise<boolean> {
+    const moves = [...this.#election.candidates].flatMap(
+      ([address, { wanted, forwardTo, situation }]) => {
+        if (situation.mode === 'routed' || wanted === 'none') return [];
+        const listConnections = () => this.#wanted.get(address)?.listConnections() ?? [];
+        const site = this.#sites.get(address);
+        return { address, site, isParked: wanted === 'parked', forwardTo, listConnections };
+      },
+    );
+    return this.#moves.apply(moves);
+  }
+
+  /** The election must learn of each change, because it announces only an address that the kernel has. */
+  #report(address: string, place: Place | undefined): void {
+    const { log, onChange } = this.#options;
+    const { link } = this.#sites.get(address) ?? {};
+    if (place === 'held') log.info({ address, link: link?.name }, 'floating address taken');
+    if (place === 'parked') log.info({ address }, 'floating address handed over');
+    if (place === 'none') log.info({ address }, 'floating address removed');
+    this.#isStale = true;
+    onChange();
+  }
+
+  #fail(address: string, { message }: Error): void {
+    if (this.#errors.has(address)) return;
+    this.#errors.set(address, { message, atMs: nowMs() });
+    this.#options.log.warn({ address, error: message }, 'floating address not usable');
+    this.#isStale = true;
+  }
+}

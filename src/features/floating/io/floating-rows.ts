@@ -1,0 +1,206 @@
+import { INGRESS_IFNAME } from '../../../agent/host/interfaces.js';
+import { entryOf, groupBy, MultiMap } from '../../../base/collections.js';
+import { withoutPrefix } from '../../../base/ip-address.js';
+import type { Logger } from '../../../base/logger.js';
+import type { Listeners } from '../../../data-process/listeners.js';
+import type { ServiceRow } from '../../../data-process/port-rows.js';
+import type { AppliedChange, LinkRow, Rows } from '../../../data-process/rows.js';
+import type { HostState } from '../../../dataplane/host/index.js';
+import {
+  type AddressStatus,
+  FloatingAddresses,
+  type ProbedService,
+  type ProbeSource,
+  TaskProber,
+  type WantedAddress,
+} from '../index.js';
+
+/** After a flow has failed, the node probes its tasks for this long. */
+const DOUBT_MS = 10_000;
+/** A move keeps at most this many of the proxy's earlier connections to one service. */
+const CONNECTIONS_MAX = 16_384;
+
+export interface FloatingRowsOptions {
+  readonly self: string;
+  readonly rows: Rows;
+  readonly listeners: Listeners;
+  readonly host: HostState;
+  readonly log: Logger;
+  hasAgent(): boolean;
+  /** Returns the host's interface on the ingress network. */
+  findIngress(): LinkRow | undefined;
+}
+
+type Port = ServiceRow['ports'][number];
+
+/** Runs the floating addresses that the rows name. Without any, it has no socket and no timer. */
+export class FloatingRows {
+  readonly #options: FloatingRowsOptions;
+  #addresses: FloatingAddresses | undefined;
+  #prober: TaskProber | undefined;
+  #closed: Promise<void> | undefined;
+  #ports: readonly Port[] = [];
+  /** Maps the id of each service with floating addresses to the keys of its ready backends. */
+  #ready = new Map<string, Set<string>>();
+  #isClosed = false;
+
+  constructor(options: FloatingRowsOptions) {
+    this.#options = options;
+  }
+
+  /** Call it when the listeners have the changes. */
+  apply(changes: readonly AppliedChange[]): void {
+    if (this.#isClosed) return;
+    let isChanged = changes.some(({ table }) => table === 'ports');
+    if (isChanged) this.#readPorts();
+    if (this.#ports.length === 0) {
+      this.#stop(false);
+      return;
+    }
+    for (const { table, key, row, before } of changes) {
+      isChanged ||= table === 'floating' || table === 'overlay';
+      if (table !== 'backends') continue;
+      const ready = this.#ready.get((row ?? before)?.serviceId ?? '');
+      const hadNone = ready?.size === 0;
+      this.#ready.get(before?.serviceId ?? '')?.delete(key);
+      if (this.#options.rows.of('backends').get(key)?.state === 'ready') ready?.add(key);
+      isChanged ||= hadNone !== (ready?.size === 0);
+    }
+    if (isChanged) this.#start().refresh();
+  }
+
+  status(): AddressStatus[] {
+    return this.#addresses?.status() ?? [];
+  }
+
+  /** `FloatingAddresses.leave` describes this call. */
+  async leave(timeoutMs: number): Promise<void> {
+    await this.#addresses?.leave(timeoutMs);
+  }
+
+  stay(): void {
+    this.#addresses?.stay();
+  }
+
+  /** `FloatingAddresses.close` describes this call. */
+  async close(keepsAddresses: boolean): Promise<void> {
+    this.#isClosed = true;
+    this.#stop(keepsAddresses);
+    await this.#closed;
+  }
+
+  #readPorts(): void {
+    const { rows } = this.#options;
+    const published = rows.one('ports')?.published ?? [];
+    this.#ports = published.flatMap(({ ports }) => ports.filter(({ floating }) => floating));
+    this.#ready = new Map(this.#ports.map(({ serviceId }) => [serviceId, new Set()]));
+    for (const [key, { serviceId, state }] of this.#ports.length > 0 ? rows.of('backends') : [])
+      if (state === 'ready') this.#ready.get(serviceId)?.add(key);
+  }
+
+  #start(): FloatingAddresses {
+    const { self, host, log, rows, listeners } = this.#options;
+    this.#prober ??= new TaskProber(() => this.#addresses?.refresh());
+    this.#addresses ??= new FloatingAddresses({
+      ...{ self, host, log },
+      parkingLink: INGRESS_IFNAME,
+      keys: () => (rows.one('ring') ?? []).map((key) => Buffer.from(key, 'base64')),
+      wanted: () => ({
+        addresses: this.#listAddresses(),
+        isDrained: rows.one('floating')?.isDrained === true,
+      }),
+      onChange: () => listeners.offload?.refreshLinks(),
+    });
+    return this.#addresses;
+  }
+
+  #stop(keepsAddresses: boolean): void {
+    this.#closed = this.#addresses?.close(keepsAddresses) ?? this.#closed;
+    this.#prober?.close();
+    this.#addresses = this.#prober = undefined;
+  }
+
+  #listAddresses(): WantedAddress[] {
+    const { rows, listeners, findIngress } = this.#options;
+    const ingress = findIngress();
+    this.#prober?.set(ingress && findSource(ingress), this.#listProbed());
+    const reachOf = (id: string) => this.#prober?.reachOf(id);
+    const openAt = new Map(listeners.ingress.portStates().map((one) => [one.key, one.openAt]));
+    const byAddress = new Map<string, MultiMap<string, Port>>();
+    for (const port of this.#ports)
+      for (const address of port.floating?.addresses ?? [])
+        entryOf(byAddress, address, () => new MultiMap()).set(port.serviceId, port);
+    return Array.from(byAddress, ([address, services]): WantedAddress => {
+      const ids = [...services.keys()];
+      const [first] = services.get(ids[0] ?? '');
+      const isServed = (id: string) =>
+        this.#ready.get(id)?.size !== 0 &&
+        reachOf(id) !== 'silent' &&
+        [...services.get(id)].every(({ key }) => openAt.get(key)?.includes(address));
+      const served = ingress === undefined ? [] : ids.filter(isServed);
+      return {
+        address,
+        mode: first?.floating?.mode ?? 'link',
+        servedCount: served.length,
+        isConfirmed: served.every((id) => reachOf(id) !== 'unknown'),
+        isOfNode: rows.one('floating')?.ofNodes.includes(address) === true,
+        isBusy: () => ids.some((id) => listeners.flows(id, 0).total > 0),
+        listConnections: () => ids.flatMap((id) => this.#listConnections(id)),
+      };
+    });
+  }
+
+  #listConnections(serviceId: string) {
+    const { flows } = this.#options.listeners.ingress.flows(serviceId, CONNECTIONS_MAX);
+    return flows.flatMap(({ client, clientPort, port: key }) => {
+      const port = this.#ports.find((one) => one.key === key && one.protocol === 'tcp')?.port;
+      return port === undefined || client.includes('%') ? [] : { client, clientPort, port };
+    });
+  }
+
+  /**
+   * A node probes for an address that it holds or wants on a link. Others probe only while they have reason to doubt
+   * their rows: a routed address has many holders, and a metered link has a price.
+   */
+  #listProbed(): ProbedService[] {
+    const { rows, listeners, hasAgent } = this.#options;
+    const isInDoubt = !hasAgent() || performance.now() - listeners.failedMs < DOUBT_MS;
+    const isMetered = rows.one('pathLocal')?.isMetered === true;
+    const needs = this.#addresses?.listNeeds();
+    const isNeeded = (address: string) =>
+      needs?.get(address) === 'claim' || (needs?.get(address) === 'hold' && !isMetered);
+    return [...groupBy(this.#ports, ({ serviceId }) => serviceId)].flatMap(([id, ports]) => {
+      if (this.#ready.get(id)?.size === 0) return [];
+      const [{ floating }] = ports;
+      return {
+        id,
+        hasUdp: ports.some(({ protocol }) => protocol === 'udp'),
+        isWatched: isInDoubt || (floating?.mode === 'link' && floating.addresses.some(isNeeded)),
+        listTargets: () => this.#listTargets(id, ports),
+      };
+    });
+  }
+
+  #listTargets(serviceId: string, ports: readonly Port[]) {
+    const tcp = ports.filter(({ protocol }) => protocol === 'tcp');
+    const numbers = [
+      ...new Set((tcp.length > 0 ? tcp : ports).map(({ targetPort }) => targetPort)),
+    ];
+    const backends = this.#options.rows.of('backends');
+    return [...(this.#ready.get(serviceId) ?? [])]
+      .flatMap((key) => backends.get(key) ?? [])
+      .sort((a, b) => Number(b.isLocal) - Number(a.isLocal))
+      .flatMap(({ addresses, identity }) => {
+        const address = addresses.find(isIpv4);
+        if (address === undefined || identity === undefined) return [];
+        return numbers.map((port) => ({ address, mac: identity.mac, port }));
+      });
+  }
+}
+
+const isIpv4 = (address: string) => !address.includes(':');
+
+function findSource({ name, mac, addresses }: LinkRow): ProbeSource | undefined {
+  const cidr = addresses.find(isIpv4);
+  return cidr === undefined ? undefined : { link: name, mac, address: withoutPrefix(cidr) };
+}

@@ -1,0 +1,38 @@
+import type { NameCheck } from '../../../../control/wire/certificate-model.js';
+
+/** The answer of one address to a request for a challenge. `unroutable`: the leader has no route for its family. */
+export interface Probe {
+  readonly address: string;
+  readonly result: 'reached' | 'foreign' | 'silent' | 'unroutable';
+  readonly detail: string;
+}
+
+export type Finding = Pick<NameCheck, 'verdict' | 'detail'>;
+
+/** The issuer may choose any address, and prefers IPv6, so the worst answer decides. */
+export function judgeProbes(probes: readonly Probe[]): Finding {
+  if (probes.length === 0) return { verdict: 'unresolved', detail: 'it has no A or AAAA record' };
+  const find = (result: Probe['result']) => probes.find((probe) => probe.result === result);
+  const worst = find('foreign') ?? find('silent') ?? find('reached') ?? find('unroutable');
+  if (worst === undefined || worst.result === 'reached') return { verdict: 'reached', detail: '' };
+  const { address, result, detail } = worst;
+  return {
+    verdict: result === 'foreign' ? 'foreign' : 'silent',
+    detail: `its ${address.includes(':') ? 'AAAA' : 'A'} record ${address} ${detail}`,
+  };
+}
+
+/** Returns `before` if nothing has changed. One failure that follows another keeps its time, so that the patience ends. */
+export function recordCheck(
+  before: NameCheck | undefined,
+  found: Finding,
+  nowMs: number,
+): NameCheck {
+  if (before?.verdict === found.verdict && before.detail === found.detail) return before;
+  const isFailure = ({ verdict }: Finding) => verdict !== 'reached' && verdict !== 'no-proxy';
+  return {
+    ...found,
+    sinceMs: before !== undefined && isFailure(before) && isFailure(found) ? before.sinceMs : nowMs,
+    hasPassed: found.verdict === 'reached' || before?.hasPassed === true,
+  };
+}

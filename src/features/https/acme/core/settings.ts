@@ -1,0 +1,44 @@
+import { readLabel } from '../../../../model/labels.js';
+import type { Labels } from '../../../../model/swarm-model.js';
+
+export interface Settings {
+  readonly directory: string;
+  readonly rootPem: string | undefined;
+  readonly email: string | undefined;
+  /** This is the external account binding (RFC 8555 §7.3.4). Its key is in base64url. */
+  readonly binding: { readonly id: string; readonly key: string } | undefined;
+  readonly resolver: string | undefined;
+  /** The leader contacts no issuer while this says what is wrong with the settings. */
+  readonly fault: string | undefined;
+}
+
+/**
+ * @param labels These are the swarm's labels.
+ * @param defaultDirectory It applies without the label `shoal.acme.directory`.
+ */
+export function readSettings(
+  labels: Labels,
+  defaultDirectory: string,
+  readSecret: (name: string) => string | undefined,
+): Settings {
+  const directory =
+    readLabel('shoal.acme.directory', labels, { 'shoal.acme.directory': defaultDirectory }) ??
+    'none';
+  const secretName = readLabel('shoal.acme.eab', labels);
+  const secret = secretName === undefined ? undefined : readSecret(secretName);
+  const [, id, key] =
+    /^([\x21-\x7e]{1,256})[:\s]\s{0,8}([\w+/-]{16,1024})={0,2}$/.exec(secret?.trim() ?? '') ?? [];
+  const binding = id && key ? { id: id.replace(/:$/, ''), key } : undefined;
+  let fault: string | undefined;
+  if (directory === 'none') fault = 'the swarm has no issuer';
+  else if (secretName !== undefined && binding === undefined)
+    fault = `the secret that shoal.acme.eab names ${secret === undefined ? 'does not exist' : 'does not contain KEY_ID:HMAC_KEY'}`;
+  return {
+    directory,
+    rootPem: readLabel('shoal.acme.root', labels),
+    email: readLabel('shoal.acme.email', labels),
+    binding,
+    resolver: readLabel('shoal.acme.resolver', labels),
+    fault,
+  };
+}

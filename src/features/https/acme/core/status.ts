@@ -1,0 +1,41 @@
+import type { CertificateStatus } from '../../core/certificate-status.js';
+import { dueTimeMs, longest, renewalTimeMs, waitForAccount } from './limits.js';
+import { hasOpenOrder, rowOf, type View, waitForIssuer, waitForOrder } from './plan.js';
+
+/** Describes the names for which the leader orders certificates. Any manager can do that. */
+export function describeOrdered(view: View, nowMs: number): CertificateStatus[] {
+  const { directory, fault } = view.settings;
+  const ofAccount = waitForAccount(view.rows.values(), directory, nowMs);
+  const ofIssuer = waitForIssuer(view, nowMs);
+  const { failure: shared } = view.account ?? {};
+  const sharedReason = fault ?? (shared?.directory === directory ? shared.reason : undefined);
+  return view.names.map((name) => {
+    const row = rowOf(view, name);
+    const { issued, failure, check } = row;
+    const isDue = dueTimeMs(row, directory) <= nowMs;
+    const reason = sharedReason ?? (failure?.directory === directory ? failure.reason : undefined);
+    const { untilMs, limit } = longest(ofIssuer, waitForOrder(view, row, ofAccount, nowMs));
+    // The leader does not repeat the check while an order is open.
+    const isChecked = check !== undefined && !(isDue && hasOpenOrder(view, row) && !failure);
+    return {
+      name,
+      issuer: issued?.directory ?? directory,
+      ...(issued && {
+        notBeforeMs: issued.notBeforeMs,
+        notAfterMs: issued.notAfterMs,
+        renewAtMs: renewalTimeMs(issued),
+      }),
+      isDue,
+      ...(isDue &&
+        reason !== undefined && { failure: { reason, isOfIssuer: sharedReason !== undefined } }),
+      ...(isChecked &&
+        check.verdict !== 'reached' &&
+        (isDue || check.hasPassed) && {
+          unreached: { verdict: check.verdict, detail: check.detail, sinceMs: check.sinceMs },
+        }),
+      ...(isDue &&
+        untilMs > nowMs &&
+        untilMs < Infinity && { nextAttemptMs: untilMs, ...(limit && { limit }) }),
+    };
+  });
+}

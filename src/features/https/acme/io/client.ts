@@ -1,0 +1,189 @@
+/** The requests of RFC 8555. The client keeps only a nonce and the directory, and decides nothing about orders. */
+import type * as z from 'zod';
+import { AgentError } from '../../../../base/error.js';
+import { describeError, fetchText, type Reply } from '../../../../base/io/fetch-text.js';
+import { parseJson } from '../../../../base/json.js';
+import type { AcmeAccount } from '../../../../control/wire/certificate-model.js';
+import type { Settings } from '../core/settings.js';
+import {
+  type Authorization,
+  authorizationSchema,
+  type Directory,
+  directorySchema,
+  type Order,
+  orderSchema,
+  parseProblem,
+  toReason,
+  urlSchema,
+} from '../wire/messages.js';
+import { parseHttpDate, parseRetryAfter } from './http-time.js';
+import { jwkOf, signBinding, signRequest } from './keys.js';
+
+const LIMITS = { timeoutMs: 30_000, bytesMax: 262_144 };
+/** A server may reject any nonce (§6.5). */
+const NONCE_ATTEMPTS = 8;
+
+export interface AcmeErrorDetail {
+  readonly code: 'ACME_FAILED';
+  /** These are absent unless the issuer has answered with an error. */
+  readonly status?: number;
+  readonly type?: string | undefined;
+  readonly retryAfterMs?: number | undefined;
+}
+
+export class AcmeError extends AgentError<AcmeErrorDetail> {}
+
+export const acmeError = (reason: string, detail: Omit<AcmeErrorDetail, 'code'> = {}) =>
+  new AcmeError({ code: 'ACME_FAILED', ...detail }, toReason(reason));
+
+/** Each method rejects only with an `AcmeError`, or because the leadership has ended. The simulator has another implementation. */
+export interface Issuer {
+  /** Reads the directory, which the other methods need. `onTime` gets the issuer's time, also that of a refusal. */
+  connect(onTime: (nowMs: number) => void): Promise<void>;
+  /** Returns the account's URL. The issuer returns the existing account of a key that it knows. */
+  register(keyPem: string): Promise<string>;
+  updateContact(account: AcmeAccount): Promise<void>;
+  /** Returns the order's URL. */
+  placeOrder(account: AcmeAccount, name: string): Promise<string>;
+  readOrder(
+    account: AcmeAccount,
+    url: string,
+  ): Promise<Order & { retryAfterMs?: number | undefined }>;
+  readAuthorization(account: AcmeAccount, url: string): Promise<Authorization>;
+  acceptChallenge(account: AcmeAccount, url: string): Promise<void>;
+  finalize(account: AcmeAccount, url: string, request: Uint8Array): Promise<void>;
+  download(account: AcmeAccount, url: string): Promise<string>;
+}
+
+const retryAfterOf = ({ headers }: Reply) =>
+  parseRetryAfter(headers['retry-after'], parseHttpDate(headers.date) ?? Date.now());
+
+function refusalOf(reply: Reply): AcmeError {
+  const { status, text } = reply;
+  const { type, reason = `the issuer answers with status ${status}` } =
+    parseProblem(parseJson(text)) ?? {};
+  return acmeError(reason, { status, type, retryAfterMs: retryAfterOf(reply) });
+}
+
+function expect<Value>(schema: z.ZodType<Value>, value: unknown, what: string): Value {
+  const parsed = schema.safeParse(value);
+  if (!parsed.success) throw acmeError(`the issuer's answer is no ACME ${what}`);
+  return parsed.data;
+}
+
+export class AcmeClient implements Issuer {
+  readonly #settings: Settings;
+  readonly #signal: AbortSignal;
+  #directory: Directory = { newNonce: '', newAccount: '', newOrder: '' };
+  #nonce: string | undefined;
+
+  constructor(settings: Settings, signal: AbortSignal) {
+    this.#settings = settings;
+    this.#signal = signal;
+  }
+
+  async connect(onTime: (nowMs: number) => void): Promise<void> {
+    const reply = await this.#send('GET', this.#settings.directory);
+    const nowMs = parseHttpDate(reply.headers.date);
+    if (nowMs !== undefined) onTime(nowMs);
+    if (reply.status !== 200) throw refusalOf(reply);
+    this.#directory = expect(directorySchema, parseJson(reply.text), 'directory');
+  }
+
+  async register(keyPem: string): Promise<string> {
+    const { binding } = this.#settings;
+    const url = this.#directory.newAccount;
+    const reply = await this.#post({ keyPem }, url, {
+      termsOfServiceAgreed: true,
+      ...(this.#settings.email !== undefined && this.#contact()),
+      ...(binding && { externalAccountBinding: signBinding(binding, keyPem, url) }),
+    });
+    return expect(urlSchema, reply.headers.location, 'account');
+  }
+
+  async updateContact(account: AcmeAccount): Promise<void> {
+    await this.#post(account, account.registration?.url ?? '', this.#contact());
+  }
+
+  async placeOrder(account: AcmeAccount, name: string): Promise<string> {
+    const payload = { identifiers: [{ type: 'dns', value: name }] };
+    const reply = await this.#post(account, this.#directory.newOrder, payload);
+    return expect(urlSchema, reply.headers.location, 'order');
+  }
+
+  async readOrder(account: AcmeAccount, url: string) {
+    const reply = await this.#post(account, url);
+    return {
+      ...expect(orderSchema, parseJson(reply.text), 'order'),
+      retryAfterMs: retryAfterOf(reply),
+    };
+  }
+
+  async readAuthorization(account: AcmeAccount, url: string): Promise<Authorization> {
+    const { text } = await this.#post(account, url);
+    return expect(authorizationSchema, parseJson(text), 'authorization');
+  }
+
+  async acceptChallenge(account: AcmeAccount, url: string): Promise<void> {
+    await this.#post(account, url, {});
+  }
+
+  async finalize(account: AcmeAccount, url: string, request: Uint8Array): Promise<void> {
+    await this.#post(account, url, { csr: Buffer.from(request).toString('base64url') });
+  }
+
+  async download(account: AcmeAccount, url: string): Promise<string> {
+    return (await this.#post(account, url)).text;
+  }
+
+  #contact(): { contact: string[] } {
+    const { email } = this.#settings;
+    return { contact: email === undefined ? [] : [`mailto:${email}`] };
+  }
+
+  async #post(
+    { keyPem, registration }: Pick<AcmeAccount, 'keyPem' | 'registration'>,
+    url: string,
+    payload?: object,
+  ): Promise<Reply> {
+    const signer = registration ? { kid: registration.url } : { jwk: jwkOf(keyPem) };
+    for (let attempt = 1; ; attempt++) {
+      const header = { ...signer, nonce: await this.#takeNonce(), url };
+      const reply = await this.#send('POST', url, signRequest(keyPem, header, payload));
+      if (reply.status >= 200 && reply.status < 300) return reply;
+      const refusal = refusalOf(reply);
+      if (refusal.detail.type !== 'badNonce') throw refusal;
+      // This error has no status, because it says nothing against the request.
+      if (attempt === NONCE_ATTEMPTS) throw acmeError(refusal.message);
+    }
+  }
+
+  async #takeNonce(): Promise<string> {
+    const reply =
+      this.#nonce === undefined ? await this.#send('HEAD', this.#directory.newNonce) : undefined;
+    const nonce = this.#nonce;
+    this.#nonce = undefined;
+    const retryAfterMs = reply && reply.status >= 400 ? retryAfterOf(reply) : undefined;
+    if (nonce !== undefined && retryAfterMs === undefined) return nonce;
+    throw acmeError(`the issuer gives no nonce, but status ${reply?.status}`, {
+      status: 503,
+      retryAfterMs,
+    });
+  }
+
+  async #send(method: 'GET' | 'HEAD' | 'POST', url: string, body?: string): Promise<Reply> {
+    const headers = {
+      'User-Agent': 'shoal',
+      'Accept-Language': 'en',
+      ...(body !== undefined && { 'Content-Type': 'application/jose+json' }),
+    };
+    const options = { method, headers, ca: this.#settings.rootPem, signal: this.#signal };
+    const reply = await fetchText(url, options, LIMITS, body).catch((error: unknown) => {
+      this.#signal.throwIfAborted();
+      throw acmeError(`the request to the issuer failed: ${describeError(error)}`);
+    });
+    const nonce = reply.headers['replay-nonce'];
+    if (typeof nonce === 'string' && /^[\w-]{1,1024}$/.test(nonce)) this.#nonce = nonce;
+    return reply;
+  }
+}

@@ -1,0 +1,60 @@
+/** Does what the issuer will do, at no cost to a rate limit: resolves a name, and asks each address for a challenge. */
+import { randomBytes } from 'node:crypto';
+import { Resolver } from 'node:dns/promises';
+import ipaddr from 'ipaddr.js';
+import { formatHostPort } from '../../../../base/host-port.js';
+import { describeError, fetchText } from '../../../../base/io/fetch-text.js';
+import { type Finding, judgeProbes, type Probe } from '../core/check.js';
+
+export interface CheckOptions {
+  readonly thumbprint: string;
+  /** The default is the host's DNS server. */
+  readonly resolver: string | undefined;
+  readonly port: number;
+  readonly signal: AbortSignal;
+}
+
+const LIMITS = { timeoutMs: 3_000, bytesMax: 1_024 };
+const ADDRESSES_PER_FAMILY_MAX = 8;
+const NO_RECORD = new Set(['ENOTFOUND', 'ENODATA']);
+const NO_ROUTE = new Set(['ENETUNREACH', 'EADDRNOTAVAIL', 'EAFNOSUPPORT']);
+/** No issuer reaches these ranges, and clouds have their metadata service at a link-local address. */
+const NEVER_ASKED = new Set(['unspecified', 'linkLocal', 'multicast', 'broadcast']);
+
+/** Never rejects. It ignores `/etc/hosts`, because the issuer does not see that file. */
+export async function checkName(name: string, options: CheckOptions): Promise<Finding> {
+  const resolver = new Resolver({ timeout: 1_000, tries: 2 });
+  if (options.resolver !== undefined) resolver.setServers([options.resolver]);
+  const answers = await Promise.allSettled([resolver.resolve6(name), resolver.resolve4(name)]);
+  const addresses = answers.flatMap((answer) =>
+    answer.status === 'fulfilled' ? answer.value.sort().slice(0, ADDRESSES_PER_FAMILY_MAX) : [],
+  );
+  const [error] = answers.flatMap((answer) =>
+    answer.status === 'rejected' && !NO_RECORD.has(answer.reason.code) ? [answer.reason.code] : [],
+  );
+  if (addresses.length === 0 && error !== undefined)
+    return { verdict: 'silent', detail: `the leader's DNS server gives no answer (${error})` };
+  return judgeProbes(await Promise.all(addresses.map((one) => probe(name, one, options))));
+}
+
+async function probe(name: string, address: string, options: CheckOptions): Promise<Probe> {
+  if (NEVER_ASKED.has(ipaddr.process(address).range()))
+    return { address, result: 'foreign', detail: 'is no address that an issuer can reach' };
+  const { thumbprint, port, signal } = options;
+  const token = randomBytes(32).toString('base64url');
+  const url = `http://${formatHostPort({ address, port })}/.well-known/acme-challenge/${token}`;
+  try {
+    const { status, text } = await fetchText(url, { headers: { Host: name }, signal }, LIMITS);
+    return status === 200 && text.trimEnd() === `${token}.${thumbprint}`
+      ? { address, result: 'reached', detail: '' }
+      : {
+          address,
+          result: 'foreign',
+          detail: `leads to another server, which answers with status ${status}`,
+        };
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    const detail = `does not answer at port ${port} (${code ?? describeError(error)})`;
+    return { address, result: NO_ROUTE.has(code ?? '') ? 'unroutable' : 'silent', detail };
+  }
+}

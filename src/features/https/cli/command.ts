@@ -1,0 +1,137 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Command } from 'commander';
+import { nearestWord } from '../../../base/nearest-word.js';
+import { printable } from '../../../base/printable.js';
+import type { AgentClient } from '../../../cli/client/agent-client.js';
+import { CliError, usage } from '../../../cli/error.js';
+import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
+import { formatTable, printJson } from '../../../cli/output.js';
+import { formatUtc } from '../../../model/cron.js';
+import type { CertificateStatus } from '../core/certificate-status.js';
+import { canonicalHost } from '../model/http-values.js';
+import { addRoutesCommand } from './routes.js';
+
+interface HttpsFlags {
+  readonly json?: boolean;
+  readonly detach?: boolean;
+  readonly socket?: string;
+}
+
+const POLL_MS = 500;
+const SHORT_WAIT_MS = 10_000;
+const RENEWAL_MS_MAX = 120_000;
+
+const list = async (client: AgentClient) =>
+  (await client.call('GET', '/shoal/v1/certificates')) as CertificateStatus[];
+
+function describeState(status: CertificateStatus, nowMs: number): string {
+  const { isDue, notAfterMs, renewAtMs, failure, unreached, nextAttemptMs, limit } = status;
+  const valid = renewAtMs === undefined ? 'valid' : `valid, renewal at ${formatUtc(renewAtMs)}`;
+  const idle = (notAfterMs ?? 0) > nowMs ? valid : 'expired';
+  const waits = nextAttemptMs !== undefined || unreached !== undefined;
+  return [
+    failure ? `failed: ${failure.reason}` : !isDue ? idle : waits ? 'waiting' : 'ordering',
+    ...(unreached ? [unreached.detail] : []),
+    ...(nextAttemptMs
+      ? [`next attempt at ${formatUtc(nextAttemptMs)}${limit ? `, because ${limit}` : ''}`]
+      : []),
+  ].join('; ');
+}
+
+export function formatCertificates(all: readonly CertificateStatus[], nowMs: number): string {
+  return formatTable(
+    ['NAME', 'ISSUER', 'EXPIRES', 'STATE'],
+    all.map((one) => [
+      one.name,
+      URL.canParse(one.issuer) ? new URL(one.issuer).host : one.issuer,
+      one.notAfterMs === undefined ? '' : formatUtc(one.notAfterMs),
+      describeState(one, nowMs),
+    ]),
+  );
+}
+
+/** @throws CliError CLI_USAGE unless the leader orders the name's certificate. */
+export function selectOrdered(
+  all: readonly CertificateStatus[],
+  wanted: string,
+): CertificateStatus {
+  const name = canonicalHost(wanted.trim()) ?? wanted;
+  const found = all.find((one) => one.name === name);
+  if (found?.issuer === 'own')
+    throw usage(
+      `${name} has an own certificate: name new secrets in the label shoal.http.certificate`,
+    );
+  if (found !== undefined) return found;
+  const nearest = nearestWord(
+    name,
+    all.map((one) => one.name),
+  );
+  throw usage(
+    `the swarm orders no certificate for '${printable(wanted)}': ${nearest ? `did you mean ${nearest}?` : "see 'shoal https ls'"}`,
+  );
+}
+
+async function renew(wanted: string, flags: HttpsFlags): Promise<void> {
+  const client = clientOf(flags);
+  const { name } = selectOrdered(await list(client), wanted);
+  await client.call('POST', `/shoal/v1/certificates/${name}/renew`);
+  if (flags.detach) return console.log(name);
+  for (const endMs = performance.now() + RENEWAL_MS_MAX; ; await delay(POLL_MS)) {
+    const status = selectOrdered(await list(client), name);
+    if (!status.isDue) return console.log(formatCertificates([status], Date.now()));
+    // The request has ended every back-off, so a wait is a limit or follows a new failure.
+    const isStuck =
+      (status.nextAttemptMs ?? 0) > Date.now() + SHORT_WAIT_MS ||
+      status.unreached?.verdict === 'no-proxy';
+    if (isStuck || performance.now() > endMs)
+      throw new CliError(
+        { code: 'CLI_UNFINISHED' },
+        `${name} has no new certificate yet, and the leader goes on trying (${printable(describeState(status, Date.now()))}): see 'shoal status'`,
+      );
+  }
+}
+
+const RENEW_HELP = `
+The leader renews certificates by itself. This command ends its wait after a failure, and replaces
+a valid certificate and its key. Rate limits still apply.
+
+Examples:
+  shoal https renew shop.example.org`;
+
+/** Declares `shoal https`. */
+export function addHttpsCommands(program: Command): void {
+  const https = program.command('https').description('Manage host names and their certificates');
+  addRoutesCommand(https);
+  https
+    .command('ls')
+    .alias('list')
+    .description('List the certificates of host names')
+    .option('--json', 'print JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal https ls')
+    .action(async (flags: HttpsFlags) => {
+      const all = await list(clientOf(flags));
+      if (flags.json) printJson(all);
+      else console.log(formatCertificates(all, Date.now()));
+    });
+  https
+    .command('renew')
+    .argument('<name>')
+    .description('Order a new certificate for a host name now')
+    .option('-d, --detach', 'do not wait for the certificate')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', RENEW_HELP)
+    .action(renew);
+  https
+    .command('rotate')
+    .description(
+      "Replace the issuer's account and all ordered certificates, after a loss of their keys",
+    )
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal https rotate')
+    .action(async (flags: HttpsFlags) => {
+      const answer = await clientOf(flags).call('POST', '/shoal/v1/certificates/rotate');
+      const { names } = answer as { names: string[] };
+      console.log(`Certificates to replace: ${names.length}. 'shoal https ls' shows the progress.`);
+    });
+}

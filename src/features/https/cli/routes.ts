@@ -1,0 +1,61 @@
+import type { Command } from 'commander';
+import { SwarmApi } from '../../../cli/client/swarm-api.js';
+import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
+import { formatTable, printJson } from '../../../cli/output.js';
+import type { RouteStatus } from '../../../tools/health/problems/index.js';
+
+export const urlOf = ({ scheme, host, path }: RouteStatus) =>
+  `${scheme}://${host}${path === '/' ? '' : path}`;
+
+export function describeRoute({ state, reason }: RouteStatus): string {
+  const words = {
+    served: 'served',
+    changing: 'changing',
+    uncertified: 'served without a certificate so far',
+    unserved: 'not served',
+  };
+  return reason === undefined ? words[state] : `${words[state]}: ${reason}`;
+}
+
+/** Describes one route that is not served yet, if possible one with a fault, and counts the others. */
+export function describeOpenRoutes(routes: readonly RouteStatus[]): string | undefined {
+  const open = routes.filter(({ state }) => state !== 'served');
+  const shown = open.find(({ state, reason }) => state !== 'changing' && reason) ?? open[0];
+  if (shown === undefined) return undefined;
+  const count = routes.length > 1 ? ` (${routes.length - open.length}/${routes.length} ready)` : '';
+  return `${urlOf(shown)}: ${describeRoute(shown)}${count}`;
+}
+
+export function formatRoutes(routes: readonly RouteStatus[]): string {
+  return formatTable(
+    ['URL', 'SERVICE', 'CERTIFICATE', 'STATE'],
+    routes.map((one) => [
+      urlOf(one),
+      `${one.service}:${one.port}`,
+      one.certificate,
+      describeRoute(one),
+    ]),
+  );
+}
+
+const HELP = `
+The label shoal.http.host routes a name to a service.
+
+Examples:
+  shoal service update --label-add shoal.http.host=shop.example.org web
+  shoal https routes`;
+
+/** Declares `shoal https routes`. */
+export function addRoutesCommand(https: Command): void {
+  https
+    .command('routes')
+    .description('List the host names with their services, and whether they are served')
+    .option('--json', 'print JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', HELP)
+    .action(async (flags: { readonly json?: boolean; readonly socket?: string }) => {
+      const routes = await new SwarmApi(clientOf(flags)).routes();
+      if (flags.json) printJson(routes);
+      else console.log(formatRoutes(routes));
+    });
+}

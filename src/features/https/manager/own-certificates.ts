@@ -1,0 +1,121 @@
+/** This file finds the certificates that the label `shoal.http.certificate` names in secrets. */
+
+import type { ReadonlyState, SecretRow } from '../../../control/store/index.js';
+import type { AssignedCertificate } from '../../../control/wire/certificate-model.js';
+import { readLabel } from '../../../model/labels.js';
+import { NAMESPACE_LABEL } from '../../../model/service-model.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { Labels } from '../../../model/swarm-model.js';
+import {
+  deriveSites,
+  findInStack,
+  listCertificateSecrets,
+  toRoutedServices,
+} from '../model/http-routes.js';
+import { coversHost, type OwnCertificate, readOwnCertificate } from './own-certificate.js';
+
+const NAMED_MAX = 4;
+
+/** A host name has a certificate from secrets, or a fault that keeps it from being served. */
+export type OwnSite = { readonly host: string; readonly serviceName: string } & (
+  | { readonly certificate: OwnCertificate; readonly isMemoryOnly: boolean }
+  | { readonly certificate?: undefined; readonly fault: string }
+);
+
+/** The key is the first of the secrets. Their content never changes. */
+const parsed = new WeakMap<SecretRow, Map<string, OwnCertificate | string>>();
+
+/** All nodes share the list for one version of the store. */
+const assigned = new WeakMap<ReadonlyState, { version: number; all: AssignedCertificate[] }>();
+
+function read(secrets: readonly SecretRow[]): OwnCertificate | string {
+  const [first] = secrets;
+  const known = (first && parsed.get(first)) ?? new Map<string, OwnCertificate | string>();
+  const key = secrets.map(({ id }) => id).join();
+  const result =
+    known.get(key) ?? readOwnCertificate(secrets.map(({ data }) => Buffer.from(data, 'base64')));
+  if (first !== undefined) parsed.set(first, known.set(key, result));
+  return result;
+}
+
+function findSecrets(state: ReadonlyState, names: readonly string[], stack: string | undefined) {
+  return names.flatMap(
+    (name) =>
+      findInStack(name, stack, (one) => state.row('secret', state.secretByName(one) ?? '')) ?? [],
+  );
+}
+
+function readFor(host: string, secrets: readonly SecretRow[]): OwnCertificate | string {
+  const certificate = read(secrets);
+  if (typeof certificate === 'string' || coversHost(certificate, host)) return certificate;
+  const { names } = certificate;
+  const listed = names.slice(0, NAMED_MAX).join(', ') + (names.length > NAMED_MAX ? ', …' : '');
+  return `the certificate is for ${listed || 'no DNS name'}: get one with ${host} among its subject alternative names`;
+}
+
+/** Returns the host names whose certificate comes from secrets. */
+export function listOwnSites(state: ReadonlyState): OwnSite[] {
+  return deriveSites(toRoutedServices(state.rows('service'))).flatMap(({ host, owner }) => {
+    const { certificate: names, stack, serviceName } = owner;
+    if (typeof names === 'string') return [];
+    const secrets = findSecrets(state, names, stack);
+    const certificate =
+      secrets.length < names.length ? 'a secret is missing: create it' : readFor(host, secrets);
+    if (typeof certificate === 'string') return { host, serviceName, fault: certificate };
+    const isMemoryOnly = secrets.some(
+      ({ spec }) => readLabel('shoal.secret-storage', spec.labels) === 'memory',
+    );
+    return { host, serviceName, certificate, isMemoryOnly };
+  });
+}
+
+/** Returns what a node that runs the proxy gets. An own certificate takes the place of an ordered one. */
+export function listProxyCertificates(state: ReadonlyState): readonly AssignedCertificate[] {
+  const known = assigned.get(state);
+  if (known?.version === state.version) return known.all;
+  const byHost = new Map<string, AssignedCertificate>();
+  for (const { name: id, issued } of state.rows('certificate'))
+    if (issued) byHost.set(id, { id, chainPem: issued.chainPem, keyPem: issued.keyPem });
+  for (const site of listOwnSites(state)) {
+    if (site.certificate === undefined) continue;
+    const { host: id, certificate, isMemoryOnly } = site;
+    const { chainPem, keyPem } = certificate;
+    byHost.set(id, { id, chainPem, keyPem, ...(isMemoryOnly && { isMemoryOnly }) });
+  }
+  const all = [...byHost.values()];
+  assigned.set(state, { version: state.version, all });
+  return all;
+}
+
+/**
+ * The store does not judge the secrets' content, because the answer depends on each manager's version of OpenSSL.
+ *
+ * @param stored The service's labels so far. A certificate that has expired since does not block other changes.
+ * @throws SwarmError `SWARM_INVALID`.
+ */
+export function checkOwnCertificate(
+  state: ReadonlyState,
+  labels: Labels,
+  stored: Labels,
+  nowMs: number,
+): void {
+  const names = listCertificateSecrets(labels);
+  const secrets = findSecrets(state, names, labels[NAMESPACE_LABEL]);
+  const isKept = ['shoal.http.host', 'shoal.http.certificate'].every(
+    (name) => labels[name] === stored[name],
+  );
+  // The store refuses a secret that is missing.
+  if (isKept || names.length === 0 || secrets.length < names.length) return;
+  for (const host of readLabel('shoal.http.host', labels) ?? []) {
+    const result = readFor(host, secrets);
+    if (typeof result !== 'string' && result.notAfterMs > nowMs) continue;
+    const fault =
+      typeof result === 'string'
+        ? result
+        : `the certificate expired on ${new Date(result.notAfterMs).toISOString().slice(0, 10)}: get a new one`;
+    throw new SwarmError(
+      { code: 'SWARM_INVALID' },
+      `label shoal.http.certificate=${names.join()} is not valid: ${fault}`,
+    );
+  }
+}

@@ -1,0 +1,169 @@
+/** This file defines what the labels `shoal.http.*` mean. Managers and nodes derive the same routes from it. */
+import { compareText } from '../../../base/collections.js';
+import { LABELS, readLabel } from '../../../model/labels.js';
+import {
+  listNetworks,
+  NAMESPACE_LABEL,
+  type NetworkTarget,
+  PREDEFINED_NETWORKS,
+  type ServiceEntry,
+  type ServiceObject,
+  type TaskObject,
+} from '../../../model/service-model.js';
+import type { Labels, NetworkId, ServiceId } from '../../../model/swarm-model.js';
+import type { CertificateSource } from './http-values.js';
+
+export const HTTP_LEVEL = LABELS['shoal.http.host'].level;
+/** Caddy listens at these ports inside its task. */
+export const PROXY_PORTS = { http: 80, https: 443 } as const;
+
+export type RoutedService = Pick<
+  ServiceEntry,
+  'id' | 'name' | 'labels' | 'virtualIps' | 'networks'
+>;
+
+/** The requests for a host name and a path prefix go to a service's VIP. */
+export interface Route {
+  /** The name is canonical, and may begin with `*.`. */
+  readonly host: string;
+  readonly path: string;
+  readonly serviceId: ServiceId;
+  readonly serviceName: string;
+  /** Names of secrets are looked up in this stack first. */
+  readonly stack: string | undefined;
+  readonly networkId: NetworkId;
+  readonly address: string;
+  readonly port: number;
+  /** This is what the service asks for. `Site.owner` decides. */
+  readonly certificate: CertificateSource;
+}
+
+/** A host name with all its routes. */
+export interface Site {
+  readonly host: string;
+  /** The longest path comes first. */
+  readonly routes: readonly Route[];
+  /** This route's label decides about the name's certificate. */
+  readonly owner: Route;
+}
+
+/** Returns whether these are the labels of a service whose tasks are Caddy, and get routes and private keys. */
+export function isProxy(labels: Labels): boolean {
+  return labels['shoal.http.proxy'] !== undefined && readLabel('shoal.http.proxy', labels);
+}
+
+export function isProxyTask({ serviceLabels }: Pick<TaskObject, 'serviceLabels'>): boolean {
+  return isProxy(serviceLabels);
+}
+
+/** Returns the port of its tasks to which a service's names are routed, if it has any. */
+export function readRoutedPort(labels: Labels): number | undefined {
+  return labels['shoal.http.host'] === undefined ? undefined : readLabel('shoal.http.port', labels);
+}
+
+/** The proxy reaches a service on the first of its overlay networks. */
+export function findRouteNetwork(networks: readonly NetworkTarget[]): NetworkId | undefined {
+  return networks.find(({ target }) => !PREDEFINED_NETWORKS.has(target))?.target;
+}
+
+/** Returns the stored services that have host names. */
+export function toRoutedServices(rows: Iterable<ServiceObject>): RoutedService[] {
+  const services: RoutedService[] = [];
+  for (const { id, spec, endpoint, pendingDelete } of rows)
+    if (pendingDelete !== true && spec.labels['shoal.http.host'] !== undefined) {
+      const { name, labels } = spec;
+      const { virtualIps } = endpoint;
+      services.push({ id, name, labels, virtualIps, networks: listNetworks(spec) });
+    }
+  return services;
+}
+
+/** Returns no routes for a service without a VIP. An older release may have stored such a service. */
+export function readRoutes({ id, name, labels, virtualIps, networks }: RoutedService): Route[] {
+  const hosts = readLabel('shoal.http.host', labels);
+  if (hosts === undefined) return [];
+  const networkId = findRouteNetwork(networks);
+  // IPv4 comes first, and every program listens there.
+  const cidr = virtualIps.find((vip) => vip.networkId === networkId)?.address;
+  if (networkId === undefined || cidr === undefined) return [];
+  const common = {
+    path: readLabel('shoal.http.path', labels),
+    serviceId: id,
+    serviceName: name,
+    stack: labels[NAMESPACE_LABEL],
+    networkId,
+    address: cidr.slice(0, cidr.indexOf('/')),
+    port: readLabel('shoal.http.port', labels),
+    certificate: readLabel('shoal.http.certificate', labels),
+  };
+  return hosts.map((host) => ({ host, ...common }));
+}
+
+const isWildcard = (host: string) => host.startsWith('*.');
+/** One service without a certificate must not take that of the others away. */
+const rank = ({ certificate }: Route) =>
+  certificate === 'none' ? 0 : certificate === 'auto' ? 1 : 2;
+
+/** Returns the sites in the order in which requests are matched: by name, with wildcards last. */
+export function deriveSites(services: Iterable<RoutedService>): Site[] {
+  const routes = [...services]
+    .flatMap(readRoutes)
+    .sort(
+      (a, b) =>
+        Number(isWildcard(a.host)) - Number(isWildcard(b.host)) ||
+        compareText(a.host, b.host) ||
+        b.path.length - a.path.length ||
+        compareText(a.path, b.path) ||
+        compareText(a.serviceName, b.serviceName),
+    );
+  const sites: { host: string; routes: Route[]; owner: Route }[] = [];
+  for (const route of routes) {
+    const site = sites.at(-1);
+    if (site?.host !== route.host) sites.push({ host: route.host, routes: [route], owner: route });
+    // Only an older release can have stored a duplicate.
+    else if (site.routes.at(-1)?.path !== route.path) {
+      site.routes.push(route);
+      if (rank(route) >= rank(site.owner)) site.owner = route;
+    }
+  }
+  return sites;
+}
+
+/** Returns the names for which the leader orders certificates. HTTP-01 cannot prove a wildcard. */
+export function listNamesToCertify(sites: readonly Site[]): string[] {
+  return sites.flatMap(({ host, owner }) =>
+    owner.certificate === 'auto' && !isWildcard(host) ? host : [],
+  );
+}
+
+/** Shoal creates a proxy of this name if the swarm has routes and no proxy. */
+export const MADE_PROXY_NAME = 'shoal-http';
+
+/** Returns whether Shoal has created the service as the swarm's proxy. */
+export function isMadeProxy(labels: Labels): boolean {
+  return isProxy(labels) && labels['shoal.http.made-with'] !== undefined;
+}
+
+/** A proxy's task joins the network of each route through an attachment with this key. The task need not restart for it. */
+export const routeKeyOf = (taskId: string, networkId: string) =>
+  `task:${taskId}:${networkId}:route`;
+
+/** Returns the proxy's task if `key` is that of an attachment for routes. */
+export function taskIdOfRouteKey(key: string): string | undefined {
+  return key.startsWith('task:') && key.endsWith(':route') ? key.split(':')[1] : undefined;
+}
+
+/** Returns the names of the secrets that the label `shoal.http.certificate` lists. */
+export function listCertificateSecrets(labels: Labels): readonly string[] {
+  const source = readLabel('shoal.http.certificate', labels);
+  return typeof source === 'string' ? [] : source;
+}
+
+/** A name means the secret of the service's stack if there is one, as in a compose file. */
+export function findInStack<Found>(
+  name: string,
+  stack: string | undefined,
+  find: (name: string) => Found | undefined,
+): Found | undefined {
+  return (stack === undefined ? undefined : find(`${stack}_${name}`)) ?? find(name);
+}

@@ -1,0 +1,86 @@
+/** This file has the syntax of the labels `shoal.http.*`. Rules of the store read them, so it must not change. */
+import type { Syntax } from '../../../model/label-values.js';
+
+const SERVICE_HOSTS_MAX = 256;
+/** RFC 1035 §2.3.4 sets this limit. */
+const HOST_CHARS_MAX = 253;
+const DNS_LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
+const PATH_CHARS_MAX = 256;
+const CERTIFICATE_SECRETS_MAX = 4;
+
+const splitList = (text: string) => text.split(/[\s,]+/).filter((item) => item !== '');
+
+/** Returns the name as clients send it: in lower case, in ASCII (UTS #46) and without a trailing dot. */
+export function canonicalHost(text: string): string | undefined {
+  const wildcard = text.startsWith('*.') ? '*.' : '';
+  const name = toAscii(text.slice(wildcard.length))?.replace(/\.$/, '');
+  if (name === undefined || wildcard.length + name.length > HOST_CHARS_MAX) return undefined;
+  const labels = name.split('.');
+  const isAddress = /^\d+$/.test(labels.at(-1) ?? '');
+  return !isAddress && labels.every((label) => DNS_LABEL.test(label)) ? wildcard + name : undefined;
+}
+
+function toAscii(name: string): string | undefined {
+  if (name.length > 4 * HOST_CHARS_MAX || /[^\w.\u00a0-\uffff-]/.test(name)) return undefined;
+  if (/^[\w.-]*$/.test(name)) return name.toLowerCase();
+  try {
+    return new URL(`http://${name}`).hostname;
+  } catch {
+    return undefined;
+  }
+}
+
+function findHostFault(item: string): string | undefined {
+  if (canonicalHost(item) !== undefined) return undefined;
+  if (/^https?:/i.test(item)) return 'write the name without http:// or https://';
+  if (/^[\d.]+$|^\[?[\da-f]*:[\da-f]*:/i.test(item)) return 'write a name, not an IP address';
+  if (item.includes('/')) return 'the path belongs in the label shoal.http.path';
+  if (item.includes(':')) return "the task's port belongs in the label shoal.http.port";
+  return /^[\w.*-]{1,253}$/.test(item)
+    ? `'${item}' is no host name: write letters, digits and inner hyphens, at most 63 between two dots, as in shop.example.org`
+    : undefined;
+}
+
+/** The parsed names are canonical and distinct. */
+export const HOST_NAMES: Syntax<readonly string[]> = {
+  wanted: `1 to ${SERVICE_HOSTS_MAX} host names, such as shop.example.org,www.example.org`,
+  parse(text) {
+    const items = splitList(text);
+    if (items.length === 0 || items.length > SERVICE_HOSTS_MAX) return undefined;
+    const hosts = items.map(canonicalHost);
+    return hosts.every((host) => host !== undefined) ? [...new Set(hosts)] : undefined;
+  },
+  explain: (text) => splitList(text).slice(0, SERVICE_HOSTS_MAX).map(findHostFault).find(Boolean),
+};
+
+/** The parsed path is in lower case, because Caddy ignores case. Only `/` ends with a slash. */
+export const PATH_PREFIX: Syntax<string> = {
+  wanted: 'a path such as /api, with letters, digits and -._~@:+= between its slashes',
+  parse(text) {
+    if (text.length > PATH_CHARS_MAX || !text.startsWith('/')) return undefined;
+    const segments = text.split('/').filter((segment) => segment !== '');
+    const isValid = (segment: string) => /^[\w.~@:+=-]+$/.test(segment) && !/^\.\.?$/.test(segment);
+    return segments.every(isValid) ? `/${segments.join('/').toLowerCase()}` : undefined;
+  },
+};
+
+/** `auto`: the leader orders it. A list names the secrets that hold the user's own certificate and its key. */
+export type CertificateSource = 'auto' | 'none' | readonly string[];
+
+export const CERTIFICATE_SOURCE: Syntax<CertificateSource> = {
+  wanted: `auto, none, or the names of up to ${CERTIFICATE_SECRETS_MAX} secrets with a certificate and its key`,
+  parse(text) {
+    const word = text.toLowerCase();
+    if (word === 'auto' || word === 'none') return word;
+    const names = splitList(text);
+    const isValid = names.every((name) => /^[a-z\d][\w.-]{0,63}$/i.test(name));
+    return isValid && names.length > 0 && names.length <= CERTIFICATE_SECRETS_MAX
+      ? [...new Set(names)]
+      : undefined;
+  },
+};
+
+export const PROXY_IMAGE: Syntax<string> = {
+  wanted: 'an image with Caddy, such as caddy:2.11, or host, or none',
+  parse: (text) => (/^[a-z\d][\w.:/@-]{0,511}$/i.test(text) ? text : undefined),
+};

@@ -1,0 +1,64 @@
+import { closeSync, constants, lstatSync, openSync } from 'node:fs';
+import { request } from 'node:http';
+import { parseJson } from '../../../base/json.js';
+import { listeningPorts, preferNewerListener } from '../../../dataplane/io/index.js';
+import { PROXY_PORTS } from '../model/http-routes.js';
+
+/** asm-generic/fcntl.h has this value. */
+const O_PATH = 0o10000000;
+const LOAD_MS_MAX = 30_000;
+const ANSWER_CHARS_MAX = 65_536;
+const ERROR_CHARS_MAX = 300;
+
+export type LoadResult =
+  | { readonly kind: 'loaded' }
+  /** `refused`: Caddy keeps its last configuration. `silent`: it does not run, or does not answer. */
+  | { readonly kind: 'refused' | 'silent'; readonly error: string };
+
+/** Replaces Caddy's configuration. Caddy does nothing if it has the same one. Never rejects. */
+export async function loadConfig(socketPath: string, config: string): Promise<LoadResult> {
+  let fd: number | undefined;
+  try {
+    // The task may write to the socket's folder, and a link there could lead to any socket of the host.
+    fd = openSync(socketPath, O_PATH | constants.O_NOFOLLOW);
+    const { status, text } = await post(`/proc/self/fd/${fd}`, config);
+    if (status === 200) return { kind: 'loaded' };
+    const { error = text } = (parseJson(text) ?? {}) as { error?: unknown };
+    // The end of Caddy's chain of errors is the cause.
+    return { kind: 'refused', error: String(error).trim().slice(-ERROR_CHARS_MAX) };
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException;
+    return { kind: 'silent', error: code ?? message };
+  } finally {
+    if (fd !== undefined) closeSync(fd);
+  }
+}
+
+/** Makes the listeners of Caddy's next configuration take all new connections at once. It does nothing if no Caddy runs. */
+export function prepareReload(socketPath: string, netns: string): void {
+  const { uid } = lstatSync(socketPath, { throwIfNoEntry: false }) ?? {};
+  if (uid === undefined) return;
+  for (const port of listeningPorts(netns, 'tcp'))
+    if (port === PROXY_PORTS.http || port === PROXY_PORTS.https)
+      preferNewerListener(netns, port, uid);
+}
+
+function post(socketPath: string, body: string): Promise<{ status: number; text: string }> {
+  return new Promise((resolve, reject) => {
+    const headers = { host: 'localhost', 'content-type': 'application/json' };
+    const signal = AbortSignal.timeout(LOAD_MS_MAX);
+    request({ socketPath, method: 'POST', path: '/load', headers, agent: false, signal })
+      .on('error', reject)
+      .on('response', (response) => {
+        let text = '';
+        response
+          .setEncoding('utf8')
+          .on('data', (chunk: string) => {
+            text = (text + chunk).slice(0, ANSWER_CHARS_MAX);
+          })
+          .on('error', reject)
+          .on('end', () => resolve({ status: response.statusCode ?? 0, text }));
+      })
+      .end(body);
+  });
+}

@@ -1,0 +1,83 @@
+import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import {
+  type HttpFacts,
+  LISTED_MAX,
+  type NodeReport,
+  type RouteFacts,
+} from '../../../tools/health/problems/index.js';
+import { judge, readPolicy } from '../../policy/index.js';
+import { isProxy, type Route, readRoutes, toRoutedServices } from '../model/http-routes.js';
+import { digestPartOf, digestSites, listServedSites } from './served-sites.js';
+
+/** Reports the running tasks of the HTTP proxy on this node. */
+export function reportProxies(swarm: ActiveSwarm): Pick<NodeReport, 'httpProxies'> {
+  const { httpProxies, assignments, tasks } = swarm;
+  const nameOf = (id: string) => assignments.networks.find((one) => one.id === id)?.spec.name ?? id;
+  const all = httpProxies.statuses().flatMap(({ taskId, status, unsettledMs }) => {
+    const task = assignments.tasks.find(({ id }) => id === taskId);
+    const own = task && tasks?.status(task.id);
+    if (task?.desiredState !== 'running' || own?.state !== 'running') return [];
+    return {
+      service: task.serviceName,
+      digest: status.digest,
+      failure: status.failure,
+      missingNetworks: status.missingNetworkIds.slice(0, LISTED_MAX).map(nameOf),
+      since: { ageMs: Math.max(0, Math.min(unsettledMs, Date.now() - own.atMs)) },
+    };
+  });
+  return all.length === 0 ? {} : { httpProxies: all.slice(0, LISTED_MAX) };
+}
+
+/** Returns `undefined` on a worker, and in a swarm without routes. */
+export function gatherHttp({ manager, assignments }: ActiveSwarm): HttpFacts | undefined {
+  if (manager === undefined) return undefined;
+  const { services, cluster } = assignments;
+  // The assignments may be a moment behind the store.
+  const routed = toRoutedServices(manager.services());
+  if (routed.length === 0) return undefined;
+  const sites = listServedSites(routed, manager.proxyChains());
+  const faults = new Map(manager.ownSites().map((one) => [one.host, 'fault' in one && one.fault]));
+  const labelsOf = new Map([...services, ...routed].map(({ name, labels }) => [name, labels]));
+  const proxies = services.filter(({ labels }) => isProxy(labels)).map(({ name }) => name);
+  const findDenied = ({ serviceName, networkId, port }: Route) => {
+    const policy = readPolicy({
+      service: labelsOf.get(serviceName),
+      network: manager.network(networkId)?.spec.labels ?? {},
+      swarm: cluster.policyLabels ?? {},
+    });
+    return proxies.find((name) => {
+      const attempt = { source: { kind: 'service', name }, protocol: 'tcp', port } as const;
+      return judge(policy, attempt, (one) => labelsOf.get(one)).verdict === 'denied';
+    });
+  };
+  const byHost = new Map(sites.map((site) => [site.host, site]));
+  const routes = routed.flatMap(readRoutes).map((route): RouteFacts => {
+    const { host, path, serviceName: service, port } = route;
+    const site = byHost.get(host);
+    const source = site?.owner.certificate;
+    const holder = site?.routes.find((one) => one.path === path)?.serviceName;
+    const [denied, unusable] = [findDenied(route), faults.get(host)];
+    const fault = [
+      holder !== service && {
+        summary: `${host}${path} is routed to ${holder}`,
+        remedy: 'give one of the two services another name or path',
+      },
+      unusable && {
+        summary: `the certificate of ${host} is not usable (${unusable})`,
+        remedy: 'name other secrets in the label shoal.http.certificate',
+      },
+      denied !== undefined && {
+        summary: `its network policy denies ${denied}`,
+        remedy: `add service:${denied}:${port} to the label shoal.accept of ${service}`,
+      },
+    ].find((one) => typeof one === 'object');
+    return {
+      ...{ host, path, service, port, fault },
+      certificate: typeof source === 'string' ? source : 'own',
+      hasCertificate: site?.certificate !== undefined,
+      digestPart: digestPartOf(host),
+    };
+  });
+  routes.sort((a, b) => `${a.host}${a.path}`.localeCompare(`${b.host}${b.path}`, 'en'));
+  return { routes, digest: digestSites(sites), obstacle: manager.proxyObstacle() };
+}

@@ -1,0 +1,38 @@
+import { createHash } from 'node:crypto';
+import { deriveSites, type RoutedService, type Site } from '../model/http-routes.js';
+
+interface Chain {
+  readonly chainPem: string;
+}
+
+export interface ServedSite<Certificate = Chain & { readonly keyPem: string }> extends Site {
+  readonly certificate: Certificate | undefined;
+}
+
+/** @param certificates The key is the host name. A name keeps its certificate in the store after it stops using it. */
+export function listServedSites<Certificate>(
+  services: Iterable<RoutedService>,
+  certificates: ReadonlyMap<string, Certificate>,
+): ServedSite<Certificate>[] {
+  return deriveSites(services).map((site) => ({
+    ...site,
+    certificate: site.owner.certificate === 'none' ? undefined : certificates.get(site.host),
+  }));
+}
+
+const DIGEST_PARTS = 32;
+
+/** Returns the index of the part of a digest that covers the name. */
+export const digestPartOf = (host: string): number =>
+  createHash('sha256').update(host).digest().readUInt8(0) % DIGEST_PARTS;
+
+/**
+ * A manager compares this with what each node has loaded. It depends on no private key. It has parts, so that a series
+ * of new certificates does not keep all other names unconfirmed.
+ */
+export function digestSites(sites: readonly ServedSite<Chain>[]): string[] {
+  const parts = Array.from({ length: DIGEST_PARTS }, () => createHash('sha256'));
+  for (const { host, routes, certificate } of sites)
+    parts[digestPartOf(host)]?.update(JSON.stringify([routes, certificate?.chainPem]));
+  return parts.map((hash) => hash.digest('base64url').slice(0, 6));
+}

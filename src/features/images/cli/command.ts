@@ -1,0 +1,56 @@
+import type { Command } from 'commander';
+import { shortImageName } from '../../../base/image-name.js';
+import { readPlatform } from '../../../cli/compose/build.js';
+import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
+import { formatBuiltImage } from '../../../model/images.js';
+import { platformOf } from './local-engine.js';
+import { choosePlatform, countPlatforms } from './platform.js';
+import { withSavedImage } from './saved.js';
+import { withImageSession } from './session.js';
+
+interface PushFlags {
+  readonly socket?: string;
+  readonly platform?: string;
+  readonly quiet?: boolean;
+}
+
+function push(name: string, flags: PushFlags): Promise<void> {
+  return withImageSession(clientOf(flags), flags.quiet === true, async (session) => {
+    const { engine, sender, nodes, warn } = session;
+    const local = await engine.inspect(name);
+    if (local === undefined) throw engine.failure(`has no image ${name}: pull or build it first`);
+    const counts = countPlatforms(nodes);
+    const allowed = flags.platform === undefined ? [] : [readPlatform(flags.platform)];
+    const platform = choosePlatform(counts, allowed, platformOf(local));
+    await withSavedImage(engine, local, platform, async (saved) => {
+      const image = formatBuiltImage(shortImageName(name), saved.configDigest);
+      await sender.send(saved, image, name);
+      if (counts.size > 1)
+        warn(`the image is for ${saved.platform}: constrain its services by node.platform.arch`);
+      console.log(image);
+    });
+  });
+}
+
+/** Declares `shoal image …`. */
+export function addImageCommands(program: Command): void {
+  program
+    .command('image')
+    .description('Send images to the swarm without a registry')
+    .command('push')
+    .argument('<image>', 'image of the container engine on this machine')
+    .description('Send a local image to the swarm, and print the name by which services use it')
+    .option('--platform <os/arch>', 'platform to send, if the image has several')
+    .option('-q, --quiet', 'suppress progress output')
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      `
+Only layers that the manager lacks are sent. The printed name stands for exactly this content.
+
+Examples:
+  shoal service create --name web "$(shoal image push my-app:1)"
+  shoal service update --image "$(shoal image push my-app:2)" web`,
+    )
+    .action(push);
+}

@@ -1,0 +1,51 @@
+import { printable } from '../../../base/printable.js';
+import type { AgentClient } from '../../../cli/client/agent-client.js';
+import type { NodeJson } from '../../../cli/client/docker-json.js';
+import { CliError } from '../../../cli/error.js';
+import { exitCodeOfSignal } from '../../../cli/foreground.js';
+import { LocalEngine } from './local-engine.js';
+import { ImageSender } from './send.js';
+
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+
+/** A command that sends images has both ends, and the nodes whose platform the images must have. */
+export interface ImageSession {
+  readonly engine: LocalEngine;
+  readonly sender: ImageSender;
+  readonly nodes: readonly NodeJson[];
+  readonly isQuiet: boolean;
+  readonly print: (line: string) => void;
+  readonly warn: (message: string) => void;
+}
+
+/** A signal ends the builder and the upload, and lets `work` remove its temporary files. */
+export async function withImageSession<Result>(
+  client: AgentClient,
+  isQuiet: boolean,
+  work: (session: ImageSession) => Promise<Result>,
+): Promise<Result> {
+  const interrupted = new AbortController();
+  const { signal } = interrupted;
+  const onSignal = (name: NodeJS.Signals) => interrupted.abort(name);
+  const print = (line: string) => void (isQuiet || console.error(printable(line)));
+  const warn = (message: string) => console.error(`warning: ${printable(message)}`);
+  const terminal = process.stderr.isTTY && !isQuiet ? process.stderr : undefined;
+  const nodes = await client.get('/nodes');
+  const sender = new ImageSender(client, { signal, print, warn, terminal });
+  await sender.check();
+  for (const name of SIGNALS) process.once(name, onSignal);
+  try {
+    const engine = await LocalEngine.find(process.env, signal);
+    const result = await work({ engine, sender, nodes, isQuiet, print, warn });
+    signal.throwIfAborted();
+    return result;
+  } catch (error) {
+    if (!signal.aborted) throw error;
+    throw new CliError(
+      { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal.reason) },
+      'interrupted before any service was changed: run the command again to continue',
+    );
+  } finally {
+    for (const name of SIGNALS) process.off(name, onSignal);
+  }
+}

@@ -1,0 +1,89 @@
+import { randomInt } from 'node:crypto';
+import * as z from 'zod';
+import { ApiError } from '../../../api/index.js';
+import { findSources, isKeeper, listBuiltImages, mayHave, type SwarmState } from './directory.js';
+import { keptAnswer, NEAR_MAX, PEER_PATHS, type Sources, sourcesAnswer } from './protocol.js';
+import { askManager, type ImageSwarm, type ManagerState, PeerError } from './swarm.js';
+
+/** A transfer has a request for each layer, and a worker asks a manager about them once in this time. */
+const GRANT_MS = 60_000;
+const GRANTS_MAX = 1024;
+
+const forbidden = () =>
+  new ApiError({ code: 'API_FORBIDDEN' }, 'the node has no task with this image');
+
+export function answerGrant(state: SwarmState, nodeId: string, image: string): object {
+  if (!mayHave(state, nodeId, image)) throw forbidden();
+  return {};
+}
+
+export function answerSources(
+  state: SwarmState,
+  nodeId: string,
+  { image, near }: { readonly image: string; readonly near: readonly string[] },
+): Sources {
+  answerGrant(state, nodeId, image);
+  return findSources(state, { id: nodeId, near: new Set(near) }, image, randomInt(2 ** 30));
+}
+
+/** The node deletes the images that are not listed, so an old state must not answer. */
+export async function answerKept(state: ManagerState, nodeId: string) {
+  if ((await state.fresh()) !== undefined)
+    throw new ApiError({ code: 'API_UNAVAILABLE' }, 'the managers have no quorum');
+  return { images: isKeeper(state, nodeId) ? listBuiltImages(state) : [] };
+}
+
+/** Gets the answers that only managers have: from this node's own state, or else from one of them. */
+export class Authority {
+  readonly #swarm: ImageSwarm;
+  readonly #closing: AbortSignal;
+  readonly #grantedUntilMs = new Map<string, number>();
+
+  constructor(swarm: ImageSwarm, closing: AbortSignal) {
+    this.#swarm = swarm;
+    this.#closing = closing;
+  }
+
+  sources(image: string): Promise<Sources> {
+    const near = this.#swarm.peers().flatMap(({ id, isNear }) => (isNear ? id : []));
+    const json = { image, near: near.slice(0, NEAR_MAX) };
+    return this.#ask(PEER_PATHS.sources, json, sourcesAnswer, (state) =>
+      answerSources(state, this.#swarm.self(), json),
+    );
+  }
+
+  async kept(): Promise<readonly string[]> {
+    if (this.#swarm.hasLeft()) return [];
+    const local = (state: ManagerState) => answerKept(state, this.#swarm.self());
+    return (await this.#ask(PEER_PATHS.kept, {}, keptAnswer, local)).images;
+  }
+
+  /** @throws ApiError unless a manager says that the node may have the image. */
+  async requireGrant(nodeId: string, image: string): Promise<void> {
+    const key = `${nodeId} ${image}`;
+    if ((this.#grantedUntilMs.get(key) ?? 0) > performance.now()) return;
+    try {
+      await this.#ask<object>(PEER_PATHS.grant, { nodeId, image }, z.object({}), (state) =>
+        answerGrant(state, nodeId, image),
+      );
+    } catch (error) {
+      if (!(error instanceof PeerError)) throw error;
+      if (error.status === 403) throw forbidden();
+      throw new ApiError({ code: 'API_UNAVAILABLE' }, error.message);
+    }
+    if (this.#grantedUntilMs.size >= GRANTS_MAX) this.#grantedUntilMs.clear();
+    this.#grantedUntilMs.set(key, performance.now() + GRANT_MS);
+  }
+
+  async #ask<Answer>(
+    path: string,
+    json: object,
+    schema: z.ZodType<Answer>,
+    local: (state: ManagerState) => Answer | Promise<Answer>,
+  ): Promise<Answer> {
+    const state = this.#swarm.state();
+    if (state === undefined) return askManager(this.#swarm, { path, json }, schema, this.#closing);
+    await state.fresh();
+    return local(state);
+  }
+}

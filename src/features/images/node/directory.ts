@@ -1,0 +1,106 @@
+/** A manager decides with these pure functions who may have an image, who keeps it, and where it may be found. */
+import { compareText } from '../../../base/collections.js';
+import { levelOf } from '../../../model/feature-level.js';
+import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.js';
+import { isMetered } from '../../../model/link-profile.js';
+import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
+import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
+import type { Sources } from './protocol.js';
+
+/** These limits keep the cost of a search the same in a swarm of any size. */
+const NEAR_HOLDERS_MAX = 6;
+const FAR_HOLDERS_MAX = 6;
+const MANAGERS_MAX = 9;
+const RIVALS_MAX = 16;
+const OTHERS_MAX = 8;
+
+export interface SwarmState {
+  cluster(): ClusterObject;
+  nodes(): readonly NodeView[];
+  services(): readonly ServiceObject[];
+  tasks(): readonly TaskObject[];
+}
+
+const isManager = ({ spec }: NodeView) => spec.role === 'manager';
+const isUsable = ({ state, description }: NodeView) =>
+  state === 'ready' && levelOf(description) >= IMAGES_LEVEL;
+const isBehindMeter = ({ description }: NodeView) => isMetered(description.engineLabels);
+const byAge = (a: NodeView | TaskObject, b: NodeView | TaskObject) =>
+  a.createdAtMs - b.createdAtMs || compareText(a.id, b.id);
+
+/** All managers keep the built images. A single manager shares that job with its oldest active worker. */
+export function listKeepers(state: SwarmState): NodeView[] {
+  const managers = state.nodes().filter(isManager);
+  if (managers.length > 1) return managers;
+  const workers = state
+    .nodes()
+    .filter((node) => !isManager(node) && isUsable(node) && !isBehindMeter(node))
+    .filter(({ spec }) => spec.availability === 'active');
+  return [...managers, ...workers.sort(byAge).slice(0, 1)];
+}
+
+export const isKeeper = (state: SwarmState, nodeId: string): boolean =>
+  listKeepers(state).some(({ id }) => id === nodeId);
+
+/** Returns the built images that services, their rollbacks and their remaining tasks need. */
+export function listBuiltImages(state: SwarmState): string[] {
+  const specs = [
+    ...state.services().flatMap(({ spec, previousSpec = spec }) => [spec.task, previousSpec.task]),
+    ...state.tasks().flatMap(({ spec, status }) => (isTerminal(status.state) ? [] : spec)),
+  ];
+  return [...new Set(specs.map(({ container }) => container.image))].filter(isBuiltImage);
+}
+
+export function mayHave(state: SwarmState, nodeId: string, image: string): boolean {
+  if (isBuiltImage(image) && isKeeper(state, nodeId)) return true;
+  // A node restarts an ended task by itself while it is cut off, so the desired state counts too.
+  const isNeeded = ({ status, desiredState }: TaskObject) =>
+    !isTerminal(status.state) || !isTerminal(desiredState);
+  return state
+    .tasks()
+    .some(
+      (task) => task.nodeId === nodeId && task.spec.container.image === image && isNeeded(task),
+    );
+}
+
+/** @param turn Different numbers select different holders, which spreads the load. */
+export function findSources(
+  state: SwarmState,
+  asker: { readonly id: string; readonly near: ReadonlySet<string> },
+  image: string,
+  turn: number,
+): Sources {
+  const usable = state.nodes().filter((node) => node.id !== asker.id && isUsable(node));
+  const at = turn % Math.max(1, usable.length);
+  const rotated = [...usable.slice(at), ...usable.slice(0, at)];
+  const nodes = [
+    ...rotated.filter((node) => !isBehindMeter(node)),
+    ...rotated.filter(isBehindMeter),
+  ];
+  const tasks = state.tasks().filter(({ spec }) => spec.container.image === image);
+  const withContainer = new Set(
+    tasks.flatMap((task) => (task.status.container && task.nodeId) || []),
+  );
+  const isNear = ({ id }: NodeView) => asker.near.has(id);
+  const ran = nodes.filter((node) => withContainer.has(node.id) && !isManager(node));
+  const holders = [
+    ...nodes.filter(isManager).slice(0, MANAGERS_MAX),
+    ...ran.filter(isNear).slice(0, NEAR_HOLDERS_MAX),
+    ...ran.filter((node) => !isNear(node)).slice(0, FAR_HOLDERS_MAX),
+  ].map(({ id }): string => id);
+  const nearIds = new Set<string | undefined>(usable.filter(isNear).map(({ id }) => id));
+  // All nodes of a site must see the same rivals, so the oldest tasks decide.
+  const waiting = tasks
+    .filter(({ nodeId, status }) => nearIds.has(nodeId) && !status.container)
+    .filter(({ status }) => !isTerminal(status.state))
+    .sort(byAge);
+  const rivals = [...new Set(waiting.map(({ nodeId }) => String(nodeId)))]
+    .filter((id) => !holders.includes(id))
+    .slice(0, RIVALS_MAX);
+  const spare = isBuiltImage(image) ? listKeepers(state).filter((one) => usable.includes(one)) : [];
+  const rest = nodes.filter((node) => isNear(node) || !isBehindMeter(node));
+  const others = [...new Set([...spare, ...rest.filter(isNear), ...rest].map(({ id }) => id))]
+    .filter((id) => !holders.includes(id) && !rivals.includes(id))
+    .slice(0, OTHERS_MAX);
+  return { holders, rivals, others };
+}

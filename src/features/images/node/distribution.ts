@@ -1,0 +1,49 @@
+/** This file resolves a tag to its registry's digest, with any engine. */
+import { ApiError, json, type Route } from '../../../api/index.js';
+import { familiarImageName } from '../../../base/image-name.js';
+import { timeoutSignal } from '../../../base/io/timeout-signal.js';
+import { isHostImage } from '../../../model/host-image.js';
+import { isBuiltImage, PIN_MS_MAX } from '../../../model/images.js';
+import { type Distribution, EngineError, type EngineImages } from '../../../runtime/index.js';
+
+const LOOK_UP_MS_MAX = 50_000;
+
+async function lookUp(
+  engine: EngineImages,
+  image: string,
+  auth: string | undefined,
+  msMax: number,
+): Promise<Distribution> {
+  const signal = timeoutSignal(msMax);
+  const answer = await engine.distribution(image, auth, msMax);
+  if (answer !== undefined) return answer;
+  const { fetchDistribution } = await import('./registry.js');
+  return fetchDistribution({ image, auth, signal, config: await engine.registryConfig() });
+}
+
+/** Adds the digest to a tag that a registry may have. @throws Error if the registry does not tell it in time. */
+export async function pinImage(engine: EngineImages, image: string): Promise<string> {
+  if (isHostImage(image) || isBuiltImage(image) || image.includes('@')) return image;
+  const { Descriptor } = await lookUp(engine, image, undefined, PIN_MS_MAX);
+  return `${familiarImageName(image)}@${Descriptor.digest}`;
+}
+
+/** Docker's clients pin images by this route. Its pattern takes precedence over the wildcard that leads to the engine. */
+export const distributionRoute = (findEngine: () => EngineImages | undefined): Route => ({
+  method: 'GET',
+  path: '/distribution/:first/*',
+  async handle(call) {
+    const image = `${call.param('first')}/${call.param('*')}`.replace(/\/json$/, '');
+    const engine = findEngine();
+    if (engine === undefined)
+      throw new ApiError(
+        { code: 'API_UNSUPPORTED' },
+        `cannot look up ${image} in its registry: this node has no container engine`,
+      );
+    return lookUp(engine, image, call.header('x-registry-auth') || undefined, LOOK_UP_MS_MAX).then(
+      (answer) => json(answer),
+      (error: Error) =>
+        json({ message: error.message }, (error instanceof EngineError && error.status) || 503),
+    );
+  },
+});

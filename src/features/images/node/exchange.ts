@@ -1,0 +1,225 @@
+import * as z from 'zod';
+import {
+  ApiError,
+  type Call,
+  json,
+  longOperation,
+  PEER_HEADER,
+  PEER_ROLE_HEADER,
+  type Reply,
+  readBody,
+} from '../../../api/index.js';
+import { untilAborted } from '../../../base/io/until-aborted.js';
+import { WorkSlots } from '../../../base/io/work-slots.js';
+import { levelOf } from '../../../model/feature-level.js';
+import {
+  digestSchema,
+  IMAGES_LEVEL,
+  isBuiltImage,
+  LAYERS_MAX,
+  type MissingBlobs,
+  parseBuiltImage,
+} from '../../../model/images.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { EngineImages, ImageOrder } from '../../../runtime/index.js';
+import { Authority, answerGrant, answerKept, answerSources } from './authority.js';
+import { BlobStore, type BlobStoreOptions } from './blob-store.js';
+import { Fetch, type FetchOrder, type FetchParts } from './fetch.js';
+import { Keeper } from './keeper.js';
+import { LocalImages } from './local-images.js';
+import { Proofs } from './proofs.js';
+import * as wire from './protocol.js';
+import { ImageServer, LATER } from './server.js';
+import { decodeBlob, hold, type ImageSwarm, watchPauses } from './swarm.js';
+
+/** A node receives this many blobs from other nodes at a time. */
+const DOWNLOADS_MAX = 2;
+const DOWNLOAD_SLOT_MS = 3_600_000;
+
+const missingRequest = z.object({ digests: z.array(digestSchema).max(LAYERS_MAX + 1) });
+const builtRequest = z.object({
+  image: z.string().refine(isBuiltImage, 'it is not the name of a built image'),
+});
+
+interface Job {
+  readonly fetch: Fetch;
+  readonly done: Promise<void>;
+  readonly ending: AbortController;
+  users: number;
+}
+
+export interface ExchangeOptions extends Omit<BlobStoreOptions, 'keptConfigs'> {
+  readonly manifestsFolder: string;
+  readonly swarm: ImageSwarm;
+  /** Returns `undefined` while no engine answers. */
+  engine(): EngineImages | undefined;
+}
+
+/** Joins the parts that get, serve and keep images, and answers their routes. */
+export class ImageExchange {
+  readonly keeper: Keeper;
+  readonly #parts: FetchParts;
+  readonly #server: ImageServer;
+  readonly #closing = new AbortController();
+  /** All tasks that need an image share one job. The key is the target and the image. */
+  readonly #jobs = new Map<string, Job>();
+
+  constructor({ swarm, engine, manifestsFolder, ...disk }: ExchangeOptions) {
+    const { signal } = this.#closing;
+    const authority = new Authority(swarm, signal);
+    const keptConfigs = async () =>
+      (await authority.kept()).flatMap((image) => parseBuiltImage(image) ?? []);
+    const local = new LocalImages(new BlobStore({ ...disk, keptConfigs }), engine, signal);
+    const slots = new WorkSlots(DOWNLOADS_MAX, DOWNLOAD_SLOT_MS);
+    const proofs = new Proofs(manifestsFolder, swarm, signal);
+    this.#parts = { swarm, local, authority, proofs, slots };
+    this.keeper = new Keeper(this.#parts, (image) => this.#keep(image), signal);
+    this.#server = new ImageServer(
+      this.#parts,
+      (image, platform) => this.#jobs.get(`engine ${image}`)?.fetch.stateFor(platform) ?? 'none',
+    );
+  }
+
+  /** Resolves when the engine has the image. The job ends when its last task is cancelled. */
+  async obtain({ image, pull, signal, onProgress }: ImageOrder): Promise<void> {
+    const job = this.#join({ image, pull, target: 'engine' });
+    const timer = setInterval(
+      () => onProgress(job.fetch.progress),
+      this.#parts.swarm.times.progressMs,
+    );
+    job.users += 1;
+    try {
+      await untilAborted(job.done, signal);
+    } finally {
+      clearInterval(timer);
+      if (--job.users === 0) job.ending.abort();
+    }
+  }
+
+  /** Gets the manifests of a pinned image that the engine has just pulled. It never rejects. */
+  async afterPull(image: string, auth: string | undefined): Promise<void> {
+    const engine = this.#parts.local.engine();
+    if (engine !== undefined) await this.#parts.proofs.collect(image, auth, engine);
+  }
+
+  close(): void {
+    this.#closing.abort();
+    for (const { ending } of this.#jobs.values()) ending.abort();
+  }
+
+  async missing(call: Call): Promise<Reply> {
+    this.#requireUploads();
+    const { store } = this.#parts.local;
+    const digests = await store.findMissing(readBody(missingRequest, await call.body()).digests);
+    const missing = digests.map(async (digest) => ({
+      digest,
+      offset: await store.partialBytes(digest),
+    }));
+    return json({ missing: await Promise.all(missing) } satisfies MissingBlobs);
+  }
+
+  blob({ query }: Call): Reply {
+    this.#requireUploads();
+    const { swarm, local } = this.#parts;
+    const { digest, encoding, ...range } = readBody(wire.blobRequest, Object.fromEntries(query));
+    return longOperation(async (_, request) => {
+      const body = watchPauses(request, swarm.times.answerMs);
+      const chunks = decodeBlob(body, encoding, swarm.throttle);
+      await local.store.receive(digest, async () => ({ ...range, chunks }));
+      return {};
+    });
+  }
+
+  commit({ query }: Call): Reply {
+    const state = this.#requireUploads();
+    const { image } = readBody(builtRequest, Object.fromEntries(query));
+    return longOperation(() => this.keeper.commit(state, image));
+  }
+
+  async sources(call: Call): Promise<Reply> {
+    const request = readBody(wire.sourcesRequest, await call.body());
+    return json(answerSources(this.#requireState(), this.#askerOf(call).id, request));
+  }
+
+  async grant(call: Call): Promise<Reply> {
+    const { nodeId, image } = readBody(wire.grantRequest, await call.body());
+    return json(answerGrant(this.#requireState(), nodeId, image));
+  }
+
+  async kept(call: Call): Promise<Reply> {
+    return json(await answerKept(this.#requireState(), this.#askerOf(call).id));
+  }
+
+  async pulled(call: Call): Promise<Reply> {
+    const request = readBody(wire.pulledRequest, await call.body());
+    const { id } = this.#askerOf(call);
+    answerGrant(this.#requireState(), id, request.image);
+    const answer = await this.#parts.proofs.answer(id, request);
+    return answer === undefined ? LATER : json(answer);
+  }
+
+  async manifests(call: Call): Promise<Reply> {
+    const request = readBody(wire.manifestsRequest, await call.body());
+    return this.#server.manifests(this.#askerOf(call), request);
+  }
+
+  async offer(call: Call): Promise<Reply> {
+    return this.#server.offer(this.#askerOf(call), readBody(wire.offerRequest, await call.body()));
+  }
+
+  async content(call: Call): Promise<Reply> {
+    const request = readBody(wire.contentRequest, await call.body());
+    return this.#server.content(this.#askerOf(call), request);
+  }
+
+  async copy(call: Call): Promise<Reply> {
+    const { image } = readBody(builtRequest, await call.body());
+    const done = this.#keep(image).then(
+      () => json({}),
+      ({ message }: Error) => json({ message }, 503),
+    );
+    return (await hold(done, this.#parts.swarm.times)) ?? LATER;
+  }
+
+  #keep(image: string): Promise<void> {
+    return this.#join({ image, target: 'store' }).done;
+  }
+
+  #join(order: FetchOrder): Job {
+    this.#closing.signal.throwIfAborted();
+    const key = `${order.target} ${order.image}`;
+    const running = this.#jobs.get(key);
+    if (running?.ending.signal.aborted === false) return running;
+    const ending = new AbortController();
+    const fetch = new Fetch(this.#parts, order, ending.signal);
+    const job = { fetch, ending, users: 0, done: fetch.run() };
+    const forget = () => this.#jobs.get(key) === job && this.#jobs.delete(key);
+    job.done.then(forget, forget);
+    this.#jobs.set(key, job);
+    return job;
+  }
+
+  /** A request without these headers comes from a client of this node's own API, which may do everything here. */
+  #askerOf(call: Call) {
+    const id = call.header(PEER_HEADER);
+    if (id === '') return { id: this.#parts.swarm.self(), isManager: true };
+    return { id, isManager: call.header(PEER_ROLE_HEADER) === 'manager' };
+  }
+
+  #requireState() {
+    const { swarm } = this.#parts;
+    swarm.self();
+    const state = swarm.state();
+    if (state !== undefined) return state;
+    throw new SwarmError({ code: 'SWARM_NOT_MANAGER' }, 'this node is a worker: ask a manager');
+  }
+
+  #requireUploads() {
+    const state = this.#requireState();
+    if (levelOf(state.cluster()) >= IMAGES_LEVEL) return state;
+    throw new ApiError(
+      { code: 'API_UNSUPPORTED' },
+      `built images need feature level ${IMAGES_LEVEL}: upgrade all managers to release 0.5 or later`,
+    );
+  }
+}

@@ -1,0 +1,358 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { ApiError } from '../../../api/index.js';
+import type { WorkSlots } from '../../../base/io/work-slots.js';
+import { CONFIG_BYTES_MAX, parseBuiltImage } from '../../../model/images.js';
+import type { Authority } from './authority.js';
+import { DiskFull, WrongContent } from './blob-store.js';
+import { chooseConfig, chooseTurn, type Peer, type PeerOffer, rankSources } from './choices.js';
+import type { LocalImages, NeedBlob } from './local-images.js';
+import type { Proof } from './manifests.js';
+import type { Proofs } from './proofs.js';
+import {
+  BYTES_HEADER,
+  manifestsAnswer,
+  type Offer,
+  offerAnswer,
+  PEER_PATHS,
+  type Sources,
+  STATUS_LATER,
+} from './protocol.js';
+import { ask, decodeBlob, type ImageSwarm, PeerError, request } from './swarm.js';
+
+/** A node is no longer asked after this many failures without progress. */
+const FAILURES_MAX = 3;
+/** The search goes on for this many rounds without a source while a node that might be one does not answer. */
+const EMPTY_ROUNDS_MAX = 6;
+/** A node waits this long for its turn and for busy sources. */
+const WAIT_MS_MAX = 3_600_000;
+const PAUSE_FACTOR_MAX = 32;
+const REASONS_MAX = 3;
+
+export interface FetchParts {
+  readonly swarm: ImageSwarm;
+  readonly local: LocalImages;
+  readonly authority: Authority;
+  readonly proofs: Proofs;
+  readonly slots: WorkSlots;
+}
+
+export interface FetchOrder {
+  readonly image: string;
+  /** A keeper wants the image in its store, and needs no engine. */
+  readonly target: 'engine' | 'store';
+  /** Pulls from the registry. The node does that if its site lacks the image, before it asks nodes elsewhere. */
+  readonly pull?: ((signal: AbortSignal) => Promise<void>) | undefined;
+}
+
+/** Gets one image from other nodes. */
+export class Fetch {
+  progress = 'looking for the image on other nodes';
+  readonly #parts: FetchParts;
+  readonly #order: FetchOrder;
+  readonly #signal: AbortSignal;
+  readonly #failures = new Map<string, { readonly count: number; readonly reason: string }>();
+  #state: Offer['state'] = 'none';
+  #platform: string | undefined;
+  #pull: FetchOrder['pull'];
+  #diskError: Error | undefined;
+  #pullError: Error | undefined;
+  /** It says why the nodes that have the image are not believed. */
+  #doubt: string | undefined;
+  /** A node or a manager did not answer in this round. */
+  #isIncomplete = false;
+  #waitsUntilMs = performance.now() + WAIT_MS_MAX;
+  #receivedBytes = 0;
+
+  constructor(parts: FetchParts, order: FetchOrder, signal: AbortSignal) {
+    this.#parts = parts;
+    this.#order = order;
+    this.#signal = signal;
+    this.#pull = order.pull;
+  }
+
+  /** The other nodes of the site see this. A node of another platform needs another image. */
+  stateFor(platform: string | undefined): Offer['state'] {
+    return platform === this.#platform ? this.#state : 'none';
+  }
+
+  /** @throws Error if no node can supply the image, or this node's disk or engine fails. */
+  async run(): Promise<void> {
+    const { image, target } = this.#order;
+    const built = parseBuiltImage(image);
+    if (built !== undefined && (await this.#install(built, undefined))) return;
+    if (target === 'engine') this.#platform = await this.#parts.local.requireEngine().platform();
+    for (let round = 0, emptyRounds = 0; ; round++) {
+      this.#isIncomplete = false;
+      const found = await this.#search();
+      if (found === 'pulled') return;
+      for (const { peer } of found?.sources ?? [])
+        if (found && (await this.#install(found.config, peer))) return;
+      const mayGoOn =
+        found !== undefined || (this.#isIncomplete && ++emptyRounds < EMPTY_ROUNDS_MAX);
+      if (!mayGoOn || performance.now() > this.#waitsUntilMs)
+        throw this.#diskError ?? this.#notFound();
+      await this.#pause(2 ** round);
+    }
+  }
+
+  async #search(): Promise<{ config: string; sources: PeerOffer[] } | 'pulled' | undefined> {
+    // A node whose task is newer than this list knows of this node, and must see its claim.
+    if (this.#state === 'none') this.#state = 'claiming';
+    const list = await this.#list();
+    const peers = this.#parts.swarm.peers();
+    const among = (ids: readonly string[], isNear: boolean) =>
+      peers.filter((peer) => ids.includes(peer.id) && peer.isNear === isNear);
+    const all = [...list.holders, ...list.rivals, ...list.others];
+    const farManagers = among(list.holders, false).filter(({ isManager }) => isManager);
+    let ofManagers: Promise<PeerOffer[]> | undefined;
+    const askManagers = () => (ofManagers ??= this.#offers(farManagers));
+    let near = await this.#offers(among(list.holders, true));
+    let asked = among(all, true);
+    for (let round = 0, wasClaiming = false; ; round++) {
+      const found = await this.#choose(near, askManagers);
+      if (found?.sources[0]?.peer.isNear) {
+        this.#state = 'none';
+        return found;
+      }
+      const hasTurn = this.#state === 'fetching' || this.#order.target === 'store';
+      if ((hasTurn && round > 0) || performance.now() > this.#waitsUntilMs) break;
+      if (!hasTurn) this.#state = chooseTurn(this.#parts.swarm.self(), wasClaiming, near);
+      if (this.#state === 'fetching' && round > 0) break;
+      const first = near.find(({ state }) => state === 'fetching');
+      if (first) this.progress = `waiting for ${first.peer.hostname}, which fetches the image`;
+      if (round > 0) await this.#pause(Math.min(round, 4));
+      wasClaiming = this.#state === 'claiming';
+      near = await this.#offers(asked);
+      // A node that is gone would delay each round.
+      asked = near.map(({ peer }) => peer);
+    }
+    if (await this.#pullOnce()) return 'pulled';
+    const far = await this.#offers(among(all, false));
+    return this.#choose([...near, ...far], async () => []);
+  }
+
+  async #list(): Promise<Sources> {
+    try {
+      return await this.#parts.authority.sources(this.#order.image);
+    } catch (error) {
+      if (!(error instanceof PeerError || error instanceof ApiError)) throw error;
+      this.#doubt = error.message;
+      this.#isIncomplete = !(error instanceof PeerError && error.status === 404);
+      return { holders: [], rivals: [], others: [] };
+    }
+  }
+
+  async #pullOnce(): Promise<boolean> {
+    const pull = this.#pull;
+    if (pull === undefined) return false;
+    this.#pull = undefined;
+    this.progress = 'pulling the image for its site';
+    try {
+      await pull(this.#signal);
+      return true;
+    } catch (error) {
+      this.#signal.throwIfAborted();
+      this.#pullError = error as Error;
+      return false;
+    }
+  }
+
+  /** @param askManagers Asks those that are not among the offers. */
+  async #choose(offers: readonly PeerOffer[], askManagers: () => Promise<PeerOffer[]>) {
+    if (!offers.some(({ state }) => state === 'has')) return undefined;
+    const built = parseBuiltImage(this.#order.image);
+    for (const config of built ? [built] : await this.#findConfigs(offers, askManagers)) {
+      const sources = rankSources(offers, config);
+      if (sources.length > 0) return { config, sources };
+    }
+    return undefined;
+  }
+
+  /** Resolves a registry's digest from its manifests, or else from the records of the managers' engines. */
+  async #findConfigs(
+    offers: readonly PeerOffer[],
+    askManagers: () => Promise<PeerOffer[]>,
+  ): Promise<readonly string[]> {
+    const names = (some: readonly PeerOffer[]) =>
+      some.flatMap(({ state, peer }) => (state === 'has' ? peer.hostname : [])).join(', ');
+    const proof =
+      (await this.#parts.proofs.read(this.#order.image, this.#platform ?? '')) ??
+      (await this.#askForProof(offers)) ??
+      (await this.#askForProof(await askManagers()));
+    if (proof !== undefined) {
+      if (proof.configs.every((config) => rankSources(offers, config).length === 0))
+        this.#doubt = `the image on ${names(offers)} does not match its digest`;
+      else this.#doubt = undefined;
+      return proof.configs;
+    }
+    let managers = [...offers, ...(await askManagers())].filter(
+      ({ state, peer }) => state === 'has' && peer.isManager,
+    );
+    const [first] = managers;
+    if (first !== undefined && managers.every(({ config }) => config === undefined))
+      managers = await this.#offers([first.peer], true);
+    const config = chooseConfig(managers);
+    if (config === undefined && managers.length > 1)
+      this.#doubt = `${names(managers)} have different images under this digest`;
+    else if (first === undefined)
+      this.#doubt = `the image is on ${names(offers)}, but no node has its manifest and no manager has the image`;
+    return config === undefined ? [] : [config];
+  }
+
+  async #askForProof(offers: readonly PeerOffer[]): Promise<Proof | undefined> {
+    const { swarm, proofs } = this.#parts;
+    const json = { image: this.#order.image, platform: this.#platform ?? '' };
+    for (const { peer, hasManifests } of offers) {
+      if (!hasManifests || this.#hasFailed(peer)) continue;
+      try {
+        const call = { nodeId: peer.id, path: PEER_PATHS.manifests, json };
+        const { manifests } = await ask(swarm, call, manifestsAnswer, this.#signal);
+        const proof = await proofs.accept(json.image, json.platform, manifests);
+        if (proof !== undefined) return proof;
+        swarm.log.warn({ image: json.image, from: peer.hostname }, 'wrong image manifests refused');
+        this.#fail(peer, 'its manifests do not match the digest', FAILURES_MAX);
+      } catch (error) {
+        if (!(error instanceof PeerError)) throw error;
+        this.#isIncomplete = true;
+        this.#fail(peer, error.message, 1);
+      }
+    }
+    return undefined;
+  }
+
+  async #offers(peers: readonly Peer[], needsConfig = false): Promise<PeerOffer[]> {
+    const { swarm } = this.#parts;
+    const json = { image: this.#order.image, platform: this.#platform, needsConfig };
+    const offers = peers
+      .filter((peer) => !this.#hasFailed(peer))
+      .map(async (peer) => {
+        const startedMs = performance.now();
+        const call = { nodeId: peer.id, path: PEER_PATHS.offer, json };
+        try {
+          const offer = await ask(swarm, call, offerAnswer, this.#signal);
+          return [{ ...offer, peer, tookMs: performance.now() - startedMs }];
+        } catch (error) {
+          if (!(error instanceof PeerError)) throw error;
+          this.#isIncomplete = true;
+          // The node is asked again in the next round, because its agent may be restarting.
+          this.#fail(peer, error.message, 0);
+          return [];
+        }
+      });
+    return (await Promise.all(offers)).flat();
+  }
+
+  /** @returns Whether the node has the image now. Without a peer, it uses only what it has itself. */
+  async #install(config: string, peer: Peer | undefined): Promise<boolean> {
+    const { local, swarm } = this.#parts;
+    const { image, target } = this.#order;
+    const need: NeedBlob = async (digest, place) => {
+      if (peer === undefined) throw new PeerError(0, 'no source');
+      const download = () => this.#parts.slots.run(() => this.#download(peer, digest, place));
+      // If a resumed blob is wrong, only a transfer from its start shows who is at fault.
+      await download().catch((error) =>
+        error instanceof WrongContent && !error.isSendersFault ? download() : Promise.reject(error),
+      );
+      if (place && place.layer === place.layers) this.progress = 'loading the image';
+    };
+    const bytesBefore = this.#receivedBytes;
+    try {
+      if (target === 'store') await local.keep(image, config, need);
+      else await local.load(image, config, need, this.#signal);
+      if (peer)
+        swarm.log.info({ image, from: peer.hostname, bytes: this.#receivedBytes }, 'image fetched');
+      return true;
+    } catch (error) {
+      // The peer's size is not verified, so a full disk does not end the search.
+      if (error instanceof DiskFull) this.#diskError = error;
+      else if (!(error instanceof PeerError || error instanceof WrongContent)) throw error;
+      if (peer === undefined) return false;
+      const { hostname } = peer;
+      if (error instanceof PeerError && error.status === STATUS_LATER) {
+        this.progress = `waiting for ${hostname}, which is busy with images`;
+        return false;
+      }
+      swarm.log.warn({ image, from: hostname, error: error.message }, 'image transfer failed');
+      const weight = this.#receivedBytes > bytesBefore ? 0 : 1;
+      this.#fail(peer, error.message, error instanceof PeerError ? weight : FAILURES_MAX);
+      return false;
+    }
+  }
+
+  /** @throws PeerError, WrongContent, and the errors of the disk. */
+  async #download(peer: Peer, digest: string, place: Parameters<NeedBlob>[1]): Promise<void> {
+    const { swarm, local } = this.#parts;
+    // Within a site, compression would take longer than the transfer.
+    const encoding = peer.isNear ? undefined : 'gzip';
+    const done = new AbortController();
+    const signal = AbortSignal.any([this.#signal, done.signal]);
+    try {
+      await local.store.receive(digest, async (offset) => {
+        const json = { image: this.#order.image, digest, offset, encoding };
+        const call = { nodeId: peer.id, path: PEER_PATHS.content, json };
+        const { response, chunks } = await request(swarm, call, signal);
+        const bytes = Number(response.headers[BYTES_HEADER]);
+        if (!Number.isSafeInteger(bytes) || (place === undefined && bytes > CONFIG_BYTES_MAX))
+          throw new WrongContent(digest, true);
+        const show = (have: number) => {
+          const part = place && `: layer ${place.layer} of ${place.layers}`;
+          const amount = `${(have / 1e6).toFixed(1)} of ${(bytes / 1e6).toFixed(1)} MB`;
+          this.progress = `fetching the image from ${peer.hostname}${part ? `${part}, ${amount}` : ''}`;
+        };
+        const decoded = decodeBlob(chunks, encoding, swarm.throttle);
+        return { bytes, offset, chunks: this.#count(decoded, offset, bytes, show) };
+      });
+    } finally {
+      done.abort();
+    }
+  }
+
+  async *#count(
+    chunks: AsyncIterable<Buffer>,
+    offset: number,
+    bytes: number,
+    show: (have: number) => void,
+  ): AsyncGenerator<Buffer> {
+    let have = offset;
+    try {
+      for await (const chunk of chunks) {
+        have += chunk.length;
+        this.#receivedBytes += chunk.length;
+        this.#waitsUntilMs = performance.now() + WAIT_MS_MAX;
+        show(have);
+        yield chunk;
+      }
+    } catch (error) {
+      this.#signal.throwIfAborted();
+      throw new PeerError(0, `the transfer broke off: ${(error as Error).message}`);
+    }
+    if (have < bytes) throw new PeerError(0, 'the transfer ended early');
+  }
+
+  #hasFailed({ id }: Peer): boolean {
+    return (this.#failures.get(id)?.count ?? 0) >= FAILURES_MAX;
+  }
+
+  #fail({ id, hostname }: Peer, reason: string, weight: number): void {
+    const count = (this.#failures.get(id)?.count ?? 0) + weight;
+    this.#failures.set(id, { count, reason: `${hostname}: ${reason}` });
+  }
+
+  #pause(factor: number): Promise<void> {
+    const ms = this.#parts.swarm.times.pauseMs * Math.min(factor, PAUSE_FACTOR_MAX);
+    return delay(ms * (0.5 + Math.random() / 2), undefined, { signal: this.#signal });
+  }
+
+  #notFound(): Error {
+    const { image } = this.#order;
+    const failures = [...this.#failures.values()].map(({ reason }) => reason);
+    const reasons = [...(this.#doubt ? [this.#doubt] : []), ...failures].slice(0, REASONS_MAX);
+    const why = reasons.length === 0 ? '' : ` (${reasons.join('; ')})`;
+    if (parseBuiltImage(image) !== undefined)
+      return new Error(
+        `no node can supply the built image${why}: run 'shoal stack deploy' again where its source is`,
+      );
+    const text = `no other node can supply the image${why}: make its registry reachable, or correct the image`;
+    return new Error(this.#pullError ? `${this.#pullError.message}; ${text}` : text);
+  }
+}

@@ -1,0 +1,162 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import type { AgentConfig } from '../../../agent/host/config.js';
+import type { Engine } from '../../../agent/host/engine.js';
+import { onLinkTest } from '../../../agent/host/interfaces.js';
+import type { Log } from '../../../agent/host/log.js';
+import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { Route, SwarmNodes } from '../../../api/index.js';
+import type { Throttle } from '../../../base/io/throttle.js';
+import { isBuiltImage, UPLOAD_PATHS } from '../../../model/images.js';
+import { isTerminal } from '../../../model/service-model.js';
+import { EngineImages, type ImageOrder, type ImagePeers } from '../../../runtime/index.js';
+import type { Peer } from './choices.js';
+import { distributionRoute, pinImage } from './distribution.js';
+import type { ImageExchange } from './exchange.js';
+import { PEER_PATHS, TIMES } from './protocol.js';
+
+const TICK_MS = 60_000;
+
+interface Options {
+  readonly config: Pick<AgentConfig, 'dataDir' | 'linkProfile'>;
+  readonly node: () => SwarmNode;
+  readonly upstream: SwarmNodes['upstream'];
+  readonly engine: Engine | undefined;
+  readonly throttle: Throttle | undefined;
+  readonly log: Log;
+}
+
+export function imageRoutes(open: () => Promise<ImageExchange>): Route[] {
+  const paths = { ...UPLOAD_PATHS, ...PEER_PATHS };
+  const route = (name: keyof typeof paths, more: Partial<Route>): Route => ({
+    method: 'POST',
+    path: paths[name],
+    handle: async (call) => (await open())[name](call),
+    ...more,
+  });
+  return [
+    route('missing', { readsSwarm: true }),
+    route('blob', {}),
+    route('commit', { readsSwarm: true }),
+    route('sources', { peers: 'members', readsSwarm: true }),
+    route('grant', { peers: 'members', readsSwarm: true }),
+    route('kept', { peers: 'members' }),
+    route('pulled', { peers: 'members', readsSwarm: true }),
+    route('manifests', { peers: 'members' }),
+    route('offer', { peers: 'members' }),
+    route('content', { peers: 'members' }),
+    route('copy', { peers: 'managers' }),
+  ];
+}
+
+/** Connects the exchange of images to the agent. Nothing of it is loaded before the swarm uses it. */
+export class NodeImages implements ImagePeers {
+  readonly sharesPulls: boolean;
+  readonly routes = [...imageRoutes(() => this.#open()), distributionRoute(() => this.#engine())];
+  readonly #options: Options;
+  readonly #folder: string;
+  readonly #engineImages: EngineImages;
+  #exchange: Promise<ImageExchange> | undefined;
+  readonly #timer = setTimeout(() => void this.#tick(), TICK_MS).unref();
+  #isClosed = false;
+
+  constructor(options: Options) {
+    this.#options = options;
+    this.#folder = join(options.config.dataDir, 'images');
+    this.#engineImages = new EngineImages(() => options.engine?.socketPath);
+    this.sharesPulls = options.config.linkProfile === 'wan';
+  }
+
+  async obtain(order: ImageOrder): Promise<void> {
+    await (await this.#open()).obtain(order);
+  }
+
+  afterPull(image: string, auth: string | undefined): void {
+    if (!this.#isClosed)
+      void this.#open().then(
+        (exchange) => exchange.afterPull(image, auth),
+        () => {},
+      );
+  }
+
+  /** Adds its registry's digest to an image, if this node can learn it. Never rejects. */
+  async pin(image: string): Promise<string> {
+    const engine = this.#engine();
+    if (engine === undefined) return image;
+    return pinImage(engine, image).catch(({ message }: Error) => {
+      this.#options.log.info({ image, error: message }, 'image not pinned');
+      return image;
+    });
+  }
+
+  async problems(): Promise<readonly string[]> {
+    return (await this.#exchange)?.keeper.problems ?? [];
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    clearTimeout(this.#timer);
+    (await this.#exchange)?.close();
+    this.#engineImages.close();
+  }
+
+  #engine(): EngineImages | undefined {
+    return this.#options.engine?.isAway === false ? this.#engineImages : undefined;
+  }
+
+  async #tick(): Promise<void> {
+    try {
+      const services = this.#options.node().active?.manager?.services() ?? [];
+      const isUsed =
+        this.#exchange !== undefined ||
+        existsSync(this.#folder) ||
+        services.some(({ spec, previousSpec = spec }) =>
+          [spec, previousSpec].some(({ task }) => isBuiltImage(task.container.image)),
+        );
+      if (isUsed) await (await this.#open()).keeper.tick(Date.now());
+    } catch (error) {
+      this.#options.log.warn({ error: (error as Error).message }, 'upkeep of images failed');
+    }
+    if (!this.#isClosed) this.#timer.refresh();
+  }
+
+  #open(): Promise<ImageExchange> {
+    const { node, upstream, throttle, log } = this.#options;
+    const hasLeft = () => node().describe().state === 'inactive';
+    const ownImages = () =>
+      node()
+        .active?.assignments.tasks.filter(({ desiredState }) => !isTerminal(desiredState))
+        .map(({ spec }) => spec.container.image) ?? (hasLeft() ? [] : undefined);
+    this.#exchange ??= import('./exchange.js').then(
+      ({ ImageExchange }) =>
+        new ImageExchange({
+          folder: this.#folder,
+          manifestsFolder: join(this.#options.config.dataDir, 'manifests'),
+          engine: () => this.#engine(),
+          swarm: {
+            ...{ upstream, throttle, log, hasLeft, ownImages, times: TIMES },
+            self: () => node().requireActive().identity.nodeId,
+            state: () => node().active?.manager,
+            peers: () => this.#peers(),
+          },
+        }),
+    );
+    return this.#exchange;
+  }
+
+  /** Sites behind NAT often have the same subnet, but their nodes do not reach each other directly. */
+  #peers(): Peer[] {
+    const { active } = this.#options.node();
+    if (active === undefined) return [];
+    const isOnLink = onLinkTest();
+    const members = new Map(active.gossip.members().map((member) => [member.id, member]));
+    return active.assignments.nodes
+      .filter(({ id, state }) => id !== active.identity.nodeId && state !== 'down')
+      .filter(({ id }) => members.get(id)?.state !== 'dead')
+      .map(({ id, hostname, role, gossipAddress, isMetered = false }) => ({
+        ...{ id, hostname, isMetered, isManager: role === 'manager' },
+        isNear:
+          isMetered === this.sharesPulls && isOnLink(gossipAddress) && !members.get(id)?.isIndirect,
+      }));
+  }
+}

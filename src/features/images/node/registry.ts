@@ -1,0 +1,252 @@
+/** This file reads manifests from a registry (OCI Distribution Specification, and Docker's token authentication). */
+import { lookup } from 'node:dns/promises';
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { rootCertificates } from 'node:tls';
+import ipaddr from 'ipaddr.js';
+import * as z from 'zod';
+import { splitRegistry } from '../../../base/image-name.js';
+import { describeError, fetchText, type Reply } from '../../../base/io/fetch-text.js';
+import { parseJson } from '../../../base/json.js';
+import { type Distribution, imageParts, type RegistryConfig } from '../../../runtime/index.js';
+import {
+  CHAIN_BYTES_MAX,
+  digestOfText,
+  followChain,
+  type Proof,
+  parseManifest,
+  platformJson,
+} from './manifests.js';
+
+const HUB = 'docker.io';
+const HUB_API = 'registry-1.docker.io';
+const CERTS_FOLDERS = ['/etc/docker/certs.d', '/etc/containers/certs.d'];
+/** An engine trusts the system's roots, but Node.js only its own. */
+const SYSTEM_ROOTS = ['/etc/ssl/certs/ca-certificates.crt', '/etc/pki/tls/certs/ca-bundle.crt'];
+const LIMITS = { timeoutMs: 10_000, bytesMax: CHAIN_BYTES_MAX };
+const REDIRECTS_MAX = 4;
+const ACCEPT = [
+  'application/vnd.oci.image.index.v1+json',
+  'application/vnd.oci.image.manifest.v1+json',
+  'application/vnd.docker.distribution.manifest.list.v2+json',
+  'application/vnd.docker.distribution.manifest.v2+json',
+].join(', ');
+
+const field = z.string().optional();
+const loginJson = z.object({
+  username: field,
+  password: field,
+  identitytoken: field,
+  registrytoken: field,
+  serveraddress: field,
+});
+type Login = z.infer<typeof loginJson>;
+const tokenJson = z.object({ token: field, access_token: field });
+
+export interface RegistryOrder {
+  readonly image: string;
+  readonly platform: string;
+  /** This is the task's `X-Registry-Auth`. */
+  readonly auth: string | undefined;
+  readonly config: RegistryConfig;
+  readonly signal: AbortSignal;
+  readonly certsFolders?: readonly string[];
+}
+
+type Access = Omit<RegistryOrder, 'platform'>;
+
+interface Endpoint {
+  readonly host: string;
+  readonly repository: string;
+  readonly login: Login;
+}
+
+const unifyHub = (host: string) => ([`index.${HUB}`, HUB_API].includes(host) ? HUB : host);
+const hostOf = (address: string) => address.replace(/^https?:\/\/|\/.*/g, '');
+
+/** Lists where the engine looks for an image, in its order. Only the registry that the login names gets it. */
+export function listEndpoints({
+  image,
+  auth,
+  config,
+}: Pick<RegistryOrder, 'image' | 'auth' | 'config'>): Endpoint[] {
+  const [named, path] = splitRegistry(imageParts(image).name);
+  const host = unifyHub(named);
+  const given = loginJson.safeParse(parseJson(Buffer.from(auth ?? '', 'base64').toString())).data;
+  const login = given && unifyHub(hostOf(given.serveraddress || host)) === host ? given : {};
+  if (host !== HUB) return [{ host, repository: path, login }];
+  const repository = path.includes('/') ? path : `library/${path}`;
+  const mirrors = (config.Mirrors ?? []).map((url) => ({ host: hostOf(url), login: {} }));
+  return [...mirrors, { host: HUB_API, login }].map((one) => ({ ...one, repository }));
+}
+
+export const fetchProof = (order: RegistryOrder): Promise<Proof> =>
+  askEndpoints(order, async (registry) => {
+    for (const texts: string[] = []; ; ) {
+      const { proof, missing } = followChain(order.image, order.platform, texts);
+      if (proof !== undefined) return proof;
+      if (missing === undefined) throw new Error(`no usable manifest for ${order.platform}`);
+      texts.push((await registry.read('manifests', missing)).text);
+    }
+  });
+
+/** Describes an image as Docker's `GET /distribution/NAME/json` does. */
+export const fetchDistribution = (order: Access): Promise<Distribution> =>
+  askEndpoints(order, async (registry) => {
+    const { text, headers } = await registry.read('manifests', imageParts(order.image).tagOrDigest);
+    const document = parseManifest(text);
+    if (document === undefined) throw new Error('it sends no usable manifest');
+    const Platforms = document.manifests?.flatMap(({ platform }) => platform ?? []) ?? [];
+    if (document.config) {
+      const config = await registry.read('blobs', document.config.digest).catch(() => undefined);
+      const { data } = platformJson.safeParse(parseJson(config?.text ?? ''));
+      if (data !== undefined) Platforms.push(data);
+    }
+    const [mediaType, size] = [headers['content-type'], Buffer.byteLength(text)];
+    return { Descriptor: { mediaType, digest: digestOfText(text), size }, Platforms };
+  });
+
+/** @throws Error with the reason of the last endpoint. */
+async function askEndpoints<Result>(
+  order: Access,
+  ask: (registry: Registry) => Promise<Result>,
+): Promise<Result> {
+  let failure = '';
+  for (const endpoint of listEndpoints(order)) {
+    try {
+      return await ask(new Registry(endpoint, order));
+    } catch (error) {
+      failure = `${endpoint.host}: ${describeError(error)}`;
+    }
+  }
+  throw new Error(failure);
+}
+
+class Registry {
+  readonly #endpoint: Endpoint;
+  readonly #order: Access;
+  #scheme: 'https' | 'http' = 'https';
+  #authorization: string | undefined;
+  #tls: ReturnType<typeof readCertificates> | undefined;
+
+  constructor(endpoint: Endpoint, order: Access) {
+    this.#endpoint = endpoint;
+    this.#order = order;
+  }
+
+  /** @param reference A tag, or a digest, which the text must have. */
+  async read(kind: 'manifests' | 'blobs', reference: string): Promise<Reply> {
+    const { host, repository } = this.#endpoint;
+    const get = () =>
+      this.#send(
+        new URL(`${this.#scheme}://${host}/v2/${repository}/${kind}/${reference}`),
+        this.#authorization,
+      );
+    let reply = await get().catch(async (error) => {
+      // An engine also tries HTTPS first.
+      if (this.#scheme === 'http' || !(await isInsecure(host, this.#order.config))) throw error;
+      this.#scheme = 'http';
+      return get();
+    });
+    if (reply.status === 401 && !reply.hasLeftOrigin) {
+      this.#authorization = await this.#answer(reply.headers['www-authenticate'] ?? '');
+      reply = await get();
+    }
+    if (reply.status !== 200) throw new Error(`it answers with status ${reply.status}`);
+    if (!reference.includes(':') || digestOfText(reply.text) === reference) return reply;
+    throw new Error('the manifest is too large, or does not match its digest');
+  }
+
+  /** Returns the value of `Authorization` that a challenge asks for. */
+  async #answer(challenge: string): Promise<string | undefined> {
+    const { login, repository } = this.#endpoint;
+    const { username, password = '', identitytoken, registrytoken } = login;
+    const basic = username
+      ? `Basic ${Buffer.from(`${username}:${password}`).toString('base64')}`
+      : undefined;
+    const [, bearer] = /(?:^|,)\s*bearer\s(.*)/i.exec(challenge) ?? [];
+    if (bearer === undefined) return basic;
+    if (registrytoken) return `Bearer ${registrytoken}`;
+    const parameters = [...bearer.matchAll(/\b(realm|service)=(?:"([^"]*)"|([^\s,]*))/gi)];
+    const read = (name: 'realm' | 'service') => {
+      const match = parameters.find(([, key]) => key?.toLowerCase() === name);
+      return match?.[2] ?? match?.[3] ?? '';
+    };
+    const realm = new URL(read('realm'));
+    const query = { service: read('service'), scope: `repository:${repository}:pull` };
+    const form = identitytoken
+      ? { ...query, grant_type: 'refresh_token', refresh_token: identitytoken, client_id: 'shoal' }
+      : undefined;
+    if (form === undefined)
+      for (const [name, value] of Object.entries(query)) realm.searchParams.set(name, value);
+    const reply = await (form
+      ? this.#send(realm, undefined, String(new URLSearchParams(form)))
+      : this.#send(realm, basic));
+    const { data } = tokenJson.safeParse(parseJson(reply.text));
+    const token = data?.token || data?.access_token;
+    if (reply.status === 200 && token) return `Bearer ${token}`;
+    throw new Error(`its token service gives no token, with status ${reply.status}`);
+  }
+
+  /** Follows redirects. After one to another origin, it sends neither `authorization` nor `form`. */
+  async #send(
+    first: URL,
+    authorization: string | undefined,
+    form?: string,
+  ): Promise<Reply & { readonly hasLeftOrigin: boolean }> {
+    const { config, signal, certsFolders = CERTS_FOLDERS } = this.#order;
+    const { host } = this.#endpoint;
+    this.#tls ??= readCertificates(certsFolders.map((folder) => join(folder, host)));
+    const { ca, ...client } = await this.#tls;
+    let [url, hasLeftOrigin] = [first, false];
+    for (let redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
+      const isOwn = url.host === new URL(`${url.protocol}//${host}`).host;
+      const isSecure = !(await isInsecure(isOwn ? host : url.host, config));
+      if (url.protocol !== 'https:' && (isSecure || url.protocol !== 'http:'))
+        throw new Error(`${url.host} is no insecure registry of the engine, so it needs HTTPS`);
+      hasLeftOrigin ||= url.origin !== first.origin;
+      const body = hasLeftOrigin ? undefined : form;
+      const headers = {
+        accept: `${ACCEPT}, application/json`,
+        'user-agent': 'shoal',
+        ...(authorization && !hasLeftOrigin && { authorization }),
+        ...(body && { 'content-type': 'application/x-www-form-urlencoded' }),
+      };
+      const tls = { ca, rejectUnauthorized: isSecure, ...(isOwn && client) };
+      const options = { method: body ? 'POST' : 'GET', headers, signal, ...tls };
+      const reply = await fetchText(url.href, options, LIMITS, body);
+      const { location } = reply.headers;
+      if (Math.floor(reply.status / 100) !== 3 || !location) return { ...reply, hasLeftOrigin };
+      url = new URL(location, url);
+    }
+    throw new Error('it redirects too often');
+  }
+}
+
+/** An engine knows an insecure registry by its name, or by a subnet that has one of its addresses. */
+async function isInsecure(host: string, config: RegistryConfig): Promise<boolean> {
+  const named = config.IndexConfigs?.[unifyHub(host)];
+  if (named !== undefined) return !named.Secure;
+  const subnets = (config.InsecureRegistryCIDRs ?? []).filter((one) => ipaddr.isValidCIDR(one));
+  if (subnets.length === 0) return false;
+  const found = await lookup(host.replace(/:\d+$|[[\]]/g, ''), { all: true }).catch(() => []);
+  return found.some(({ address }) => {
+    const ip = ipaddr.parse(address);
+    return subnets
+      .map((one) => ipaddr.parseCIDR(one))
+      .some((subnet) => subnet[0].kind() === ip.kind() && ip.match(subnet));
+  });
+}
+
+/** In an engine's folder for a registry, `*.crt` are roots, and `NAME.cert` with `NAME.key` is the client's certificate. */
+async function readCertificates(folders: readonly string[]) {
+  const paths: string[] = [];
+  for (const folder of folders)
+    for (const name of await readdir(folder).catch(() => [])) paths.push(join(folder, name));
+  const read = (path: string) => readFile(path, 'utf8').catch(() => '');
+  const roots = [...SYSTEM_ROOTS, ...paths.filter((path) => path.endsWith('.crt'))];
+  const ca = [...rootCertificates, ...(await Promise.all(roots.map(read)))].filter(Boolean);
+  const cert = paths.find((path) => path.endsWith('.cert'));
+  if (cert === undefined) return { ca };
+  return { ca, cert: await read(cert), key: await read(cert.replace(/cert$/, 'key')) };
+}

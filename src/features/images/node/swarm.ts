@@ -1,0 +1,173 @@
+import { randomInt } from 'node:crypto';
+import type { IncomingMessage } from 'node:http';
+import { Readable } from 'node:stream';
+import { createGunzip } from 'node:zlib';
+import * as z from 'zod';
+import { readJson } from '../../../agent/peers/peer-protocol.js';
+import { requestStream, type Upstream } from '../../../api/index.js';
+import type { Throttle } from '../../../base/io/throttle.js';
+import type { Logger } from '../../../base/logger.js';
+import type { Peer } from './choices.js';
+import type { SwarmState } from './directory.js';
+import { STATUS_LATER, type Times } from './protocol.js';
+
+export interface ManagerState extends SwarmState {
+  /** Waits for the state to be current. Resolves to its age if no quorum confirms that. */
+  fresh(): Promise<number | undefined>;
+}
+
+/** The exchange of images needs this much of the node and its swarm. */
+export interface ImageSwarm {
+  /** @throws SwarmError outside a swarm. */
+  self(): string;
+  /** Lists the other nodes that are not down. */
+  peers(): readonly Peer[];
+  upstream(nodeId: string): Upstream;
+  /** A worker has no state. */
+  state(): ManagerState | undefined;
+  /** Lists the images of this node's tasks. Returns `undefined` while they are unknown. */
+  ownImages(): readonly string[] | undefined;
+  /** A node that has left its swarm keeps nothing. */
+  hasLeft(): boolean;
+  readonly throttle: Throttle | undefined;
+  readonly log: Logger;
+  readonly times: Times;
+}
+
+/** Another node has failed or refused. */
+export class PeerError extends Error {
+  /** This is 0 if the node did not answer. */
+  readonly status: number;
+
+  constructor(status: number, message: string) {
+    super(message);
+    this.status = status;
+  }
+}
+
+const refusal = z.object({ message: z.string() });
+const REFUSAL_CHARS_MAX = 200;
+
+/**
+ * Sends a request, which lasts until `signal` aborts. The body ends with an error when it pauses for too long.
+ *
+ * @throws PeerError unless the status is 200.
+ */
+export async function request(
+  swarm: ImageSwarm,
+  call: { readonly nodeId: string; readonly path: string; readonly json: object },
+  signal: AbortSignal,
+): Promise<{ readonly response: IncomingMessage; readonly chunks: AsyncIterable<Buffer> }> {
+  const { answerMs } = swarm.times;
+  const late = new AbortController();
+  const timer = setTimeout(() => late.abort(), answerMs);
+  try {
+    const ending = AbortSignal.any([signal, late.signal]);
+    const upstream = swarm.upstream(call.nodeId);
+    const response = await requestStream(upstream, { ...call, method: 'POST' }, ending);
+    response.on('error', () => {});
+    if (response.statusCode === 200) return { response, chunks: watchPauses(response, answerMs) };
+    const { message } = await readJson(response, refusal).catch(() => ({ message: 'it is busy' }));
+    throw new PeerError(response.statusCode ?? 0, message.slice(0, REFUSAL_CHARS_MAX));
+  } catch (error) {
+    signal.throwIfAborted();
+    if (error instanceof PeerError) throw error;
+    throw new PeerError(0, late.signal.aborted ? 'it does not answer' : (error as Error).message);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** Destroys a body whose sender pauses for too long. The time in which the reader is busy does not count. */
+export async function* watchPauses(body: Readable, msMax: number): AsyncGenerator<Buffer> {
+  const start = () => setTimeout(() => body.destroy(new Error('the sender has stalled')), msMax);
+  let timer = start();
+  try {
+    for await (const chunk of body.iterator({ destroyOnReturn: false })) {
+      clearTimeout(timer);
+      yield chunk;
+      timer = start();
+    }
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** Asks a node, and again for as long as it says that its work goes on. @throws PeerError */
+export async function ask<Answer>(
+  swarm: ImageSwarm,
+  call: Parameters<typeof request>[1],
+  schema: z.ZodType<Answer>,
+  signal: AbortSignal,
+): Promise<Answer> {
+  for (;;) {
+    const startedMs = performance.now();
+    const done = new AbortController();
+    const abort = () => done.abort();
+    signal.throwIfAborted();
+    signal.addEventListener('abort', abort);
+    try {
+      return await readJson((await request(swarm, call, done.signal)).chunks, schema);
+    } catch (error) {
+      signal.throwIfAborted();
+      if (!(error instanceof PeerError)) throw new PeerError(0, 'its answer is malformed');
+      const wasHeld = performance.now() - startedMs > swarm.times.holdMs / 2;
+      if (error.status !== STATUS_LATER || !wasHeld) throw error;
+    } finally {
+      signal.removeEventListener('abort', abort);
+      abort();
+    }
+  }
+}
+
+/** Asks the managers in turn, those of the site first. A refusal is final. @throws PeerError */
+export async function askManager<Answer>(
+  swarm: ImageSwarm,
+  call: { readonly path: string; readonly json: object },
+  schema: z.ZodType<Answer>,
+  signal: AbortSignal,
+): Promise<Answer> {
+  const managers = swarm
+    .peers()
+    .filter(({ isManager }) => isManager)
+    .map((peer) => ({ peer, order: randomInt(1024) - (peer.isNear ? 1024 : 0) }))
+    .sort((a, b) => a.order - b.order);
+  let failure = new PeerError(0, 'no manager is up');
+  for (const { peer } of managers) {
+    try {
+      return await ask(swarm, { ...call, nodeId: peer.id }, schema, signal);
+    } catch (error) {
+      if (!(error instanceof PeerError)) throw error;
+      if (error.status === 403) throw error;
+      const why = error.status === 404 ? 'its release is too old' : error.message;
+      failure = new PeerError(error.status, `manager ${peer.hostname} cannot help: ${why}`);
+    }
+  }
+  throw failure;
+}
+
+/** Reads the body of a blob within the node's limit, which counts the bytes on the wire. */
+export async function* decodeBlob(
+  body: AsyncIterable<Buffer>,
+  encoding: 'gzip' | undefined,
+  throttle: Throttle | undefined,
+): AsyncGenerator<Buffer> {
+  const limited = throttle?.limit(body) ?? body;
+  if (encoding === undefined) return yield* limited;
+  const gunzip = createGunzip({ chunkSize: 1 << 17 });
+  const source = Readable.from(limited, { objectMode: false });
+  try {
+    yield* source.on('error', (error) => gunzip.destroy(error)).pipe(gunzip);
+  } finally {
+    source.destroy();
+  }
+}
+
+/** Resolves to `undefined` if the work takes longer than a request may be held. The work goes on. */
+export async function hold<Result>(work: Promise<Result>, { holdMs }: Times) {
+  let timer: NodeJS.Timeout | undefined;
+  const late = new Promise<undefined>((resolve) => {
+    timer = setTimeout(() => resolve(undefined), holdMs);
+  });
+  return Promise.race([work, late]).finally(() => clearTimeout(timer));
+}

@@ -1,0 +1,53 @@
+import type { Command } from 'commander';
+import { printable } from '../../../base/printable.js';
+import { notFound } from '../../../cli/client/agent-client.js';
+import { CliError, EXIT_FAILURE, usage } from '../../../cli/error.js';
+import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
+import { printJson } from '../../../cli/output.js';
+import type { CheckAnswer } from '../index.js';
+
+interface CheckFlags {
+  readonly json?: boolean;
+  readonly socket?: string;
+}
+
+export function formatCheck({ source, destination, ports, rulings }: CheckAnswer): string {
+  const show = (key: string) => key.replace(/^service:/, '');
+  const lines = rulings.flatMap(({ verdict, network, reason, remedy }) => [
+    `${verdict}: ${show(source)} to ${show(destination)} ${ports}${network ? ` on network ${network}` : ''}`,
+    `  ${reason}`,
+    ...(remedy === undefined ? [] : [`  to allow it, ${remedy}`]),
+  ]);
+  return lines.map(printable).join('\n');
+}
+
+/** A script must be able to tell a mistyped name from a denial, so it exits with 2. */
+function asUsage(error: unknown): never {
+  if (notFound(error)) throw usage('this agent has no network policy: upgrade it');
+  const isInvalid =
+    error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.status === 400;
+  throw isInvalid ? usage(error.message) : error;
+}
+
+/** Declares `shoal policy check`. */
+export function addCheckCommand(policy: Command, setExitCode: (code: number) => void): void {
+  policy
+    .command('check')
+    .description('Say whether a flow is allowed, and which rule decides')
+    .argument('<source>', 'a service, or container:NAME')
+    .argument('<destination>', 'a service, container:NAME, an outside address or host, with :PORT')
+    .option('--json', 'print JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      '\nNo packet is sent. Exits with 1 if the flow passes on no network.\n\nExamples:\n  shoal policy check shop_web shop_db:5432\n  shoal policy check container:debug dns:53/udp\n  shoal policy check shop_api 192.0.2.7:443',
+    )
+    .action(async (from: string, to: string, flags: CheckFlags) => {
+      const path = `/shoal/v1/policy/check?${new URLSearchParams({ from, to })}`;
+      const answer = (await clientOf(flags).call('GET', path).catch(asUsage)) as CheckAnswer;
+      if (flags.json) printJson(answer);
+      else console.log(formatCheck(answer));
+      if (!answer.rulings.some(({ verdict }) => verdict === 'allowed' || verdict === 'audited'))
+        setExitCode(EXIT_FAILURE);
+    });
+}

@@ -1,0 +1,227 @@
+/** This is the form of `shoal flows` that shows who talks to whom in the whole swarm. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { nearestWord } from '../../../base/nearest-word.js';
+import { printable, printableJson } from '../../../base/printable.js';
+import type { AgentClient } from '../../../cli/client/agent-client.js';
+import { CliError, usage } from '../../../cli/error.js';
+import { parseDurationFlag } from '../../../cli/flags.js';
+import { formatTable, printJson } from '../../../cli/output.js';
+import { describeTerminal, paint, type Tone } from '../../../cli/terminal/lines.js';
+import { formatAge } from '../../../cli/terminal/units.js';
+import { NAMESPACE_LABEL } from '../../../model/service-model.js';
+import {
+  coveredFromMs,
+  describeGaps,
+  formatEdgePort,
+  formatEnd,
+  SWARM_FLOWS_PATH,
+  type SwarmEdge,
+  type SwarmFlows,
+  VERDICTS,
+} from '../index.js';
+
+export interface SwarmFlowsFlags {
+  readonly service?: string;
+  readonly stack?: string;
+  readonly network?: string;
+  readonly verdict?: string;
+  readonly since?: string;
+  readonly follow?: boolean;
+  readonly limit?: string;
+  readonly json?: boolean;
+}
+
+/** A manager asks at most 50 nodes a second for one follower. */
+const FOLLOW = { intervalMs: 1000, msPerNode: 20 };
+const TONES: Readonly<Record<SwarmEdge['verdict'], Tone | undefined>> = {
+  allowed: undefined,
+  audited: 'warning',
+  denied: 'bad',
+};
+
+const warn = (text: string) => console.error(printable(`warning: ${text}`));
+
+function createQuery({
+  service,
+  stack,
+  network,
+  verdict,
+  since,
+}: SwarmFlowsFlags): URLSearchParams {
+  const query = new URLSearchParams();
+  for (const [name, value] of Object.entries({ service, stack, network, verdict })) {
+    if (value?.trim() === '') throw usage(`--${name} needs a value`);
+    if (value !== undefined) query.set(name, value.trim());
+  }
+  const verdicts = verdict?.split(',').map((word) => {
+    const known = VERDICTS.find((one) => one === word.trim().toLowerCase());
+    if (known !== undefined) return known;
+    throw usage(`--verdict must be allowed, audited or denied, not '${printable(word)}'`);
+  });
+  if (verdicts !== undefined) query.set('verdict', verdicts.join());
+  if (since !== undefined)
+    query.set('sinceMs', String(parseDurationFlag('--since', since, '1s', '1h')));
+  return query;
+}
+
+async function request(
+  client: AgentClient,
+  query: URLSearchParams,
+  body?: unknown,
+): Promise<SwarmFlows> {
+  try {
+    return (await client.call(
+      body ? 'POST' : 'GET',
+      `${SWARM_FLOWS_PATH}?${query}`,
+      body,
+    )) as SwarmFlows;
+  } catch (error) {
+    if (
+      !(
+        error instanceof CliError &&
+        error.detail.code === 'CLI_REFUSED' &&
+        error.detail.status === 404
+      )
+    )
+      throw error;
+    throw new CliError(
+      error.detail,
+      "this agent is older than 0.5 and counts no flows: upgrade it, or see 'shoal flows --open'",
+    );
+  }
+}
+
+/** Returns the flows of the period, and the connections that are open now. */
+export function fetchFlows(client: AgentClient, flags: SwarmFlowsFlags): Promise<SwarmFlows> {
+  const query = createQuery(flags);
+  query.set('open', 'true');
+  if (flags.limit !== undefined) query.set('limit', flags.limit);
+  return request(client, query);
+}
+
+const cellsOf = (edge: SwarmEdge) => [
+  formatEnd(edge.source),
+  formatEnd(edge.destination),
+  formatEdgePort(edge),
+  edge.network || '-',
+  edge.verdict,
+  String(edge.count || '-'),
+];
+const HEADER = ['SOURCE', 'DESTINATION', 'PORT', 'NETWORK', 'VERDICT', 'FLOWS'];
+
+function colour(text: string, edge: SwarmEdge | undefined, hasColour: boolean): string {
+  return paint([{ text, tone: edge && TONES[edge.verdict] }], { columns: Infinity, hasColour });
+}
+
+export function formatSwarmFlows({ flows, total, toMs }: SwarmFlows, hasColour = false): string {
+  const rows = flows.map((edge) => [
+    ...cellsOf(edge),
+    String(edge.open || '-'),
+    edge.open > 0 ? 'now' : `${formatAge(toMs - edge.lastMs)} ago`,
+  ]);
+  const lines = formatTable([...HEADER, 'OPEN', 'LAST'], rows).split('\n');
+  return [
+    ...lines.map((line, i) => colour(line, flows[i - 1], hasColour)),
+    ...(total > flows.length
+      ? [`… and ${total - flows.length} more: use a filter or --limit`]
+      : []),
+  ].join('\n');
+}
+
+/** An empty table would not tell a mistyped name from one without flows. Only a manager lists the names. */
+async function checkNames(
+  client: AgentClient,
+  { service, stack, network }: SwarmFlowsFlags,
+): Promise<void> {
+  const [services, networks] = await Promise.all([
+    client.get('/services'),
+    client.get('/networks'),
+  ]);
+  const check = (kind: string, name: string | undefined, names: string[], ids: string[] = []) => {
+    if (name === undefined || names.includes(name) || ids.includes(name)) return;
+    const nearest = names.find((one) => one.endsWith(`_${name}`)) ?? nearestWord(name, names);
+    warn(
+      `there is no ${kind} ${name}: ${nearest ? `did you mean ${nearest}?` : `see 'docker ${kind} ls'`}`,
+    );
+  };
+  const name = service?.trim().replace(/^service:/, '');
+  if (!/:|^(ingress|unknown)$/.test(name ?? ''))
+    check(
+      'service',
+      name,
+      services.map(({ Spec }) => Spec.Name),
+      services.map(({ ID }) => ID),
+    );
+  check(
+    'stack',
+    stack?.trim(),
+    services.flatMap(({ Spec }) => Spec.Labels?.[NAMESPACE_LABEL] ?? []),
+  );
+  check(
+    'network',
+    network?.trim(),
+    networks.map(({ Name }) => Name),
+    networks.map(({ Id }) => Id),
+  );
+}
+
+/** Prints a line for each edge that has new flows, until the process is ended. It outlasts a restart of the agent. */
+async function follow(
+  client: AgentClient,
+  flags: SwarmFlowsFlags,
+  hasColour: boolean,
+): Promise<never> {
+  const query = createQuery(flags);
+  const showsPast = query.has('sinceMs');
+  if (!showsPast) query.set('sinceMs', '0');
+  const cursors: Record<string, number> = {};
+  const widths = [8, 20, 20, 9, 16, 7];
+  const formatLine = (cells: readonly string[]) =>
+    cells
+      .map((cell, i) => {
+        widths[i] = Math.max(widths[i] ?? 0, printable(cell).length);
+        return printable(cell).padEnd(widths[i]);
+      })
+      .join('   ')
+      .trimEnd();
+  let answer: SwarmFlows | string = await request(client, query, { cursors });
+  if (answer.scope === 'swarm') await checkNames(client, flags).catch(() => {});
+  if (!flags.json) console.log(formatLine(['TIME', ...HEADER]));
+  query.set('sinceMs', '0');
+  for (let warned: string[] = [], isFirst = true; ; isFirst = false) {
+    const gaps = typeof answer === 'string' ? [answer] : describeGaps(answer);
+    for (const gap of gaps) if (!warned.includes(gap)) warn(gap);
+    warned = gaps;
+    const { flows = [], nodes = [] } = typeof answer === 'string' ? {} : answer;
+    // The first answer only sets the cursors.
+    for (const edge of isFirst && !showsPast ? [] : flows.toSorted((a, b) => a.lastMs - b.lastMs)) {
+      const time = new Date(edge.lastMs).toTimeString().slice(0, 8);
+      const line = flags.json
+        ? printableJson(edge, 0)
+        : colour(formatLine([time, ...cellsOf(edge)]), edge, hasColour);
+      console.log(line);
+    }
+    for (const { id, cursor } of nodes) if (cursor !== undefined) cursors[id] = cursor;
+    await delay(Math.max(FOLLOW.intervalMs, FOLLOW.msPerNode * nodes.length));
+    answer = await request(client, query, { cursors }).catch((error) => {
+      if (error instanceof CliError) return 'the agent does not answer: trying again';
+      throw error;
+    });
+  }
+}
+
+export async function showSwarmFlows(client: AgentClient, flags: SwarmFlowsFlags): Promise<void> {
+  const { hasColour } = describeTerminal(process.stdout, process.env);
+  if (flags.follow) return follow(client, flags, hasColour);
+  const answer = await fetchFlows(client, flags);
+  if (flags.json) return printJson(answer);
+  console.log(formatSwarmFlows(answer, hasColour));
+  const { length } = answer.nodes.filter(({ error }) => error === undefined);
+  if (process.stdout.isTTY)
+    console.log(
+      `\nFlows of the last ${formatAge(answer.toMs - coveredFromMs(answer))} on ${length} node${length === 1 ? '' : 's'}. 'shoal flows --open' lists the clients of this node's published ports.`,
+    );
+  for (const gap of describeGaps(answer)) warn(gap);
+  if (answer.total === 0 && answer.scope === 'swarm')
+    await checkNames(client, flags).catch(() => {});
+}

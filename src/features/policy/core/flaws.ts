@@ -1,0 +1,99 @@
+/** This file finds labels of policy that are valid, but do not do what their author has meant. */
+
+import { nearestWord } from '../../../base/nearest-word.js';
+import { readLabel } from '../../../model/labels.js';
+import { formatAcceptRule, isPolicyLabel } from '../../../model/policy-rules.js';
+import { NAMESPACE_LABEL } from '../../../model/service-model.js';
+import type { Labels } from '../../../model/swarm-model.js';
+import { resolveSource } from './policy.js';
+
+const FLAWS_MAX = 64;
+
+export interface LabelledService {
+  readonly name: string;
+  readonly labels: Labels;
+  readonly containerLabels: Labels;
+  readonly networkIds: readonly string[];
+}
+
+export interface LabelledObject {
+  readonly scope: 'service' | 'network' | 'swarm';
+  readonly name: string;
+  readonly labels: Labels;
+}
+
+export interface PolicyFlaw extends Omit<LabelledObject, 'labels'> {
+  readonly text: string;
+  readonly remedy: string;
+  /** Otherwise the label may be meant for a service that is deployed later. */
+  readonly isMistake: boolean;
+}
+
+/** @param others These are the networks and the swarm. */
+export function findPolicyFlaws(
+  services: readonly LabelledService[],
+  others: readonly LabelledObject[],
+): PolicyFlaw[] {
+  const byName = new Map(services.map((service) => [service.name, service]));
+  const stacks = new Set(services.flatMap(({ labels }) => labels[NAMESPACE_LABEL] ?? []));
+  const flaws: PolicyFlaw[] = services.flatMap(({ name, containerLabels }) =>
+    Object.keys(containerLabels)
+      .filter(isPolicyLabel)
+      .map((label) => ({
+        ...({ scope: 'service', name, isMistake: true } as const),
+        text: `${label} is a label of its containers, where it protects nothing`,
+        remedy:
+          "make it a label of the service: '--label' in place of '--container-label', or 'deploy.labels' in a compose file",
+      })),
+  );
+  const objects = [...services.map((one) => ({ ...one, scope: 'service' as const })), ...others];
+  for (const { scope, name, labels } of objects)
+    for (const rule of readLabel('shoal.accept', labels) ?? []) {
+      if (flaws.length >= FLAWS_MAX) return flaws;
+      const stack = labels[NAMESPACE_LABEL];
+      const source = resolveSource({ ...rule, scope, stack }, (one) => byName.get(one)?.labels);
+      if (source.kind !== 'service' && source.kind !== 'stack') continue;
+      const about = (text: string) => ({
+        scope,
+        name,
+        text: `the rule '${formatAcceptRule(rule)}' ${text}`,
+      });
+      const known = source.kind === 'stack' ? stacks : byName;
+      const own = scope === 'service' ? byName.get(name) : undefined;
+      const sender = source.kind === 'service' ? byName.get(source.name) : undefined;
+      if (!known.has(source.name)) {
+        const meansAny = rule.source.kind === 'name' && source.name.toLowerCase() === 'all';
+        const nearest = meansAny
+          ? 'any'
+          : findNearest(
+              source.name,
+              [...known.keys()],
+              rule.source.kind === 'name' ? stack : undefined,
+            );
+        flaws.push({
+          ...about(`names no ${source.kind} that exists`),
+          remedy: nearest
+            ? `did you mean ${nearest}?`
+            : `deploy ${source.name}, or take the rule out of shoal.accept`,
+          isMistake: nearest !== undefined,
+        });
+      } else if (own && sender && !sender.networkIds.some((id) => own.networkIds.includes(id)))
+        flaws.push({
+          ...about(`has no effect, because ${sender.name} shares no network with it`),
+          remedy: 'put both services on one overlay network, or take the rule out of shoal.accept',
+          isMistake: false,
+        });
+    }
+  return flaws;
+}
+
+function findNearest(
+  name: string,
+  known: readonly string[],
+  stack: string | undefined,
+): string | undefined {
+  const inStack = known.flatMap((one) =>
+    stack && one.startsWith(`${stack}_`) ? one.slice(stack.length + 1) : [],
+  );
+  return nearestWord(name, [...inStack, ...known]) ?? known.find((one) => one.endsWith(`_${name}`));
+}

@@ -1,0 +1,128 @@
+/** This file defines what the labels of policy mean. All executors must agree with `judge`. */
+import { readLabel } from '../../../model/labels.js';
+import type { AcceptRule, Ports, RuleProtocol, RuleSource } from '../../../model/policy-rules.js';
+import { NAMESPACE_LABEL } from '../../../model/service-model.js';
+import type { Labels } from '../../../model/swarm-model.js';
+import type { Identity } from './identity.js';
+
+export type PolicyMode = 'audit' | 'enforce';
+/** An `audited` flow passes, but would be denied in the mode `enforce`. */
+export type Verdict = 'allowed' | 'audited' | 'denied';
+export type PolicyScope = 'service' | 'network' | 'swarm';
+
+/** The labels that bear on one destination on one network. */
+export interface PolicyLabels {
+  /** An attachment has none. */
+  readonly service?: Labels | undefined;
+  readonly network: Labels;
+  readonly swarm: Labels;
+}
+
+export interface ScopedRule extends AcceptRule {
+  readonly scope: PolicyScope;
+  /** This is the stack of the object that has the label. Names are looked up there first. */
+  readonly stack: string | undefined;
+}
+
+/** What a protected destination accepts on one network. */
+export interface Policy {
+  readonly mode: PolicyMode;
+  /** The labels of this object have set the mode. */
+  readonly scope: PolicyScope;
+  readonly rules: readonly ScopedRule[];
+  /** On the ingress network only the identity `ingress` is accepted, and there are no rules. */
+  readonly isIngressNetwork: boolean;
+}
+
+/** Returns the labels of the service with this full name, or `undefined` if there is none. */
+export type FindService = (name: string) => Labels | undefined;
+
+/** The first packet of a flow. The port of `icmp` and `other` is 0. */
+export interface Attempt {
+  readonly source: Identity;
+  readonly protocol: RuleProtocol | 'other';
+  readonly port: number;
+}
+
+export interface Decision {
+  readonly verdict: Verdict;
+  /** This is the first rule that allows the flow. */
+  readonly rule?: ScopedRule;
+}
+
+const SCOPES: readonly PolicyScope[] = ['service', 'network', 'swarm'];
+
+/** Returns whether an object's own labels say anything about incoming flows. */
+export function setsPolicy(labels: Labels | undefined): boolean {
+  return labels?.['shoal.policy'] !== undefined || labels?.['shoal.accept'] !== undefined;
+}
+
+/**
+ * Returns `undefined` for a destination that is open. The nearest object with a label of policy sets the mode, so a
+ * swarm in the mode `audit` never weakens a service that has rules. The rules of all three objects add up.
+ */
+export function readPolicy(labels: PolicyLabels): Policy | undefined {
+  const scope = SCOPES.find((each) => setsPolicy(labels[each]));
+  // The networks of `shoal bench` carry only its own traffic, which the swarm's default would stop.
+  if (scope === undefined || (scope === 'swarm' && 'shoal.bench' in labels.network))
+    return undefined;
+  const mode = readLabel('shoal.policy', labels[scope] ?? {}) ?? 'enforce';
+  if (mode === 'off') return undefined;
+  const rules = SCOPES.flatMap((each) => {
+    const own = labels[each] ?? {};
+    const stack = own[NAMESPACE_LABEL];
+    return (readLabel('shoal.accept', own) ?? []).map((rule) => ({ ...rule, scope: each, stack }));
+  });
+  return { mode, scope, rules, isIngressNetwork: false };
+}
+
+/**
+ * Returns a service's policy on the ingress network, which it shares with all services that publish a port. That is no
+ * way around its rules: it has the strictest mode that it has on any of its `networks`.
+ */
+export function readIngressPolicy(
+  labels: Omit<PolicyLabels, 'network'>,
+  networks: readonly Labels[],
+): Policy | undefined {
+  const policies = (networks.length === 0 ? [{}] : networks).flatMap(
+    (network) => readPolicy({ ...labels, network }) ?? [],
+  );
+  const strictest = policies.find(({ mode }) => mode === 'enforce') ?? policies[0];
+  return strictest && { ...strictest, rules: [], isIngressNetwork: true };
+}
+
+/** Replaces a name by the service that it means: that of the rule's stack if there is one. */
+export function resolveSource({ source, stack }: ScopedRule, find: FindService): RuleSource {
+  if (source.kind !== 'name') return source;
+  const inStack = `${stack}_${source.name}`;
+  const isInStack = stack !== undefined && find(inStack)?.[NAMESPACE_LABEL] === stack;
+  return { kind: 'service', name: isInStack ? inStack : source.name };
+}
+
+function namesSource(rule: ScopedRule, identity: Identity, find: FindService): boolean {
+  const source = resolveSource(rule, find);
+  if (source.kind === 'any') return true;
+  if (source.kind === 'stack')
+    return identity.kind === 'service' && find(identity.name)?.[NAMESPACE_LABEL] === source.name;
+  return identity.kind === source.kind && identity.name === source.name;
+}
+
+export function coversPort(
+  ports: Ports | undefined,
+  { protocol, port }: Omit<Attempt, 'source'>,
+): boolean {
+  return (
+    ports === undefined || (ports.protocol === protocol && ports.from <= port && port <= ports.to)
+  );
+}
+
+/** Decides a new flow. This is the reference for the data paths, `shoal policy check` and `shoal trace`. */
+export function judge(policy: Policy | undefined, attempt: Attempt, find: FindService): Decision {
+  if (policy === undefined) return { verdict: 'allowed' };
+  if (policy.isIngressNetwork && attempt.source.kind === 'ingress') return { verdict: 'allowed' };
+  const rule = policy.rules.find(
+    (each) => coversPort(each.ports, attempt) && namesSource(each, attempt.source, find),
+  );
+  if (rule !== undefined) return { verdict: 'allowed', rule };
+  return { verdict: policy.mode === 'audit' ? 'audited' : 'denied' };
+}

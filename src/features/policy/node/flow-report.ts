@@ -1,0 +1,115 @@
+import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import { groupBy } from '../../../base/collections.js';
+import { levelOf } from '../../../model/feature-level.js';
+import { LABELS } from '../../../model/labels.js';
+import {
+  type Facts,
+  LISTED_MAX,
+  type Notice,
+  type RefusedFlow,
+} from '../../../tools/health/problems/index.js';
+import { createNotice } from '../../../tools/health/problems/node/host-notices.js';
+import {
+  FLOW_WINDOW_MS,
+  findPolicyFlaws,
+  formatEdgePort,
+  formatEnd,
+  OUTSIDE,
+  type PolicyFlaw,
+  parseIdentity,
+  readPolicy,
+  readReach,
+} from '../index.js';
+import { createJudge } from './verdicts.js';
+
+/** A denial is the policy at work, and is listed only while it goes on. */
+const RECENT_MS = 600_000;
+/** The first packet of a new task can be faster than its record, and its sender is then unknown. */
+const UNKNOWN_FLOWS_MIN = 100;
+
+/** Lists the flows that the present labels still refuse, so that a new rule ends its problem at once. */
+export function reportRefusedFlows({ flows, assignments }: ActiveSwarm): RefusedFlow[] {
+  const { edges } = flows.read({ sinceMs: FLOW_WINDOW_MS }, ({ verdict }) => verdict !== 'allowed');
+  if (edges.length === 0) return [];
+  const judge = createJudge(assignments);
+  return edges
+    .filter(({ verdict, lastAgeMs }) => verdict === 'audited' || lastAgeMs < RECENT_MS)
+    .filter(({ source, count }) => source !== 'unknown' || count >= UNKNOWN_FLOWS_MIN)
+    .filter((edge) => judge(edge) === edge.verdict)
+    .sort((a, b) => b.count - a.count)
+    .slice(0, LISTED_MAX)
+    .map((edge) => {
+      const { source, destination, count, firstAgeMs, lastAgeMs } = edge;
+      const isOutside = destination.startsWith(OUTSIDE);
+      const owner = parseIdentity(isOutside ? source : destination);
+      return {
+        service: owner.kind === 'service' ? owner.name : undefined,
+        peer: formatEnd(isOutside ? destination : source),
+        text: `${formatEnd(source)} to ${formatEnd(destination)} at ${formatEdgePort(edge)}`,
+        verdict: edge.verdict === 'denied' ? 'denied' : 'audited',
+        ...{ isOutside, count, lastAgeMs },
+        since: { ageMs: firstAgeMs, isFirstSeen: true },
+      };
+    });
+}
+
+export function checkUncountedFlows({ flows }: ActiveSwarm): Notice[] {
+  if (flows.read({ sinceMs: FLOW_WINDOW_MS }, () => false).uncounted === 0) return [];
+  return [
+    createNotice(
+      'flows_uncounted',
+      "a table of counts was full within the last hour, so 'shoal flows' and 'shoal policy suggest' miss some flows",
+      "look for a port scan or for many short-lived attachments with 'shoal flows --swarm'; rules are enforced all the same",
+    ),
+  ];
+}
+
+export function checkPolicies({ manager, assignments }: ActiveSwarm): PolicyFlaw[] {
+  if (manager === undefined) return [];
+  const { services, networks, cluster } = assignments;
+  return findPolicyFlaws(
+    services.map(({ id, name, labels, networks }) => ({
+      ...{ name, labels, networkIds: networks.map(({ target }) => target) },
+      containerLabels: manager.service(id)?.spec.task.container.labels ?? {},
+    })),
+    [
+      ...networks.map(({ spec: { name, labels } }) => ({
+        scope: 'network' as const,
+        name,
+        labels,
+      })),
+      { scope: 'swarm', name: 'swarm', labels: cluster.policyLabels ?? {} },
+    ],
+  );
+}
+
+/** The API refuses to enforce rules on an old node, but a node can be downgraded, and a service rolled back. */
+export function findUnprotected({
+  manager,
+  assignments,
+}: ActiveSwarm): NonNullable<Facts['unprotected']> {
+  const old = new Set<string | undefined>(
+    manager
+      ?.nodes()
+      .flatMap(({ id, state, description }) =>
+        state !== 'down' && levelOf(description) < LABELS['shoal.policy'].level ? id : [],
+      ),
+  );
+  if (manager === undefined || old.size === 0) return [];
+  const swarm = assignments.cluster.policyLabels ?? {};
+  const running = manager
+    .tasks()
+    .filter(({ nodeId, status }) => old.has(nodeId) && status.state === 'running');
+  const byService = groupBy(running, ({ serviceId }) => serviceId);
+  return assignments.services.flatMap(({ id, name, labels, networks }) => {
+    const tasks = byService.get(id);
+    if (tasks === undefined) return [];
+    const policies = networks.map(({ target }) =>
+      readPolicy({ service: labels, network: manager.network(target)?.spec.labels ?? {}, swarm }),
+    );
+    const enforces = [...policies, readReach(labels, swarm)].some((one) => one?.mode === 'enforce');
+    return enforces
+      ? { service: name, nodeIds: [...new Set(tasks.flatMap(({ nodeId }) => nodeId ?? []))] }
+      : [];
+  });
+}

@@ -1,0 +1,255 @@
+import { type Endpoint, networkIdsOf, vipsOn } from '../../../agent/swarm/table-inputs.js';
+import { MultiMap, setOrDelete } from '../../../base/collections.js';
+import type { Assignments } from '../../../control/index.js';
+import type { DataClient } from '../../../data-process/client.js';
+import {
+  ANY_SOURCE,
+  type IdentityPolicy,
+  type Mac,
+  type PolicyRule,
+  parseMac,
+  type TablesChange,
+} from '../../../dataplane/overlay/index.js';
+import { NAMESPACE_LABEL, type ServiceEntry } from '../../../model/service-model.js';
+import type { Labels, NetworkObject } from '../../../model/swarm-model.js';
+import {
+  type FindService,
+  formatIdentity,
+  type Identity,
+  type IdentityKey,
+  identifyEndpoint,
+  type Policy,
+  parseIdentity,
+  readIngressPolicy,
+  readPolicy,
+  resolveSource,
+} from '../index.js';
+
+export interface PolicyRowsOptions {
+  readonly data: Pick<DataClient, 'set'>;
+  readonly assignments: () => Pick<Assignments, 'cluster' | 'tasks'>;
+  /** The networks that this node takes part in, by id. */
+  readonly networks: ReadonlyMap<string, NetworkObject>;
+}
+
+interface Place {
+  readonly vni: number;
+  readonly mac: number;
+}
+
+/** An endpoint claims a MAC. Two claim the same while the record of a lost node's task outlasts its address. */
+interface Claim extends Place {
+  readonly networkId: string;
+  readonly identityMac: number | undefined;
+  readonly identity: IdentityKey;
+  readonly isLocal: boolean;
+}
+
+/** This is what has been written for one identity, and what it depends on. */
+interface Written {
+  /** The key is that of the row. */
+  readonly rows: ReadonlyMap<string, { readonly networkId: string; readonly json: string }>;
+  /** The rules have looked these services up. */
+  readonly lookups: ReadonlySet<string>;
+}
+
+const serviceKey = (name: string) => formatIdentity({ kind: 'service', name });
+const macKey = ({ vni, mac }: Place) => `${vni} ${mac}`;
+
+/**
+ * Derives the rows `identities` and `policies` of the data process. A changed endpoint costs one row. A changed service
+ * costs its own policies, and those that name it if it appears, disappears or changes its stack.
+ */
+export class PolicyRows {
+  readonly #options: PolicyRowsOptions;
+  /** The key is the name. */
+  readonly #services = new Map<string, ServiceEntry>();
+  /** A removed service keeps its rules and its stack until its last task has ended. The key is its name. */
+  readonly #removed = new Map<string, Labels>();
+  readonly #claims = new Map<string, Claim>();
+  readonly #claimsByMac = new MultiMap<string, Claim>();
+  readonly #claimsByIdentity = new MultiMap<IdentityKey, Claim>();
+  readonly #localByIdentity = new MultiMap<IdentityKey, Claim>();
+  readonly #written = new Map<IdentityKey, Written>();
+  /** Lists the identities whose rules have looked up a service's name. */
+  readonly #readers = new MultiMap<string, IdentityKey>();
+  readonly #rowsByNetwork = new MultiMap<string, string>();
+  readonly #changedMacs = new Map<string, Place>();
+  readonly #changedIdentities = new Set<IdentityKey>();
+  #swarm: Labels = {};
+
+  constructor(options: PolicyRowsOptions) {
+    this.#options = options;
+  }
+
+  /** Returns whether something on the network is protected. */
+  hasPolicyOn(networkId: string): boolean {
+    return this.#rowsByNetwork.has(networkId);
+  }
+
+  /** `undefined` removes the endpoint. Its network must be among `networks` already. */
+  setEndpoint(id: string, endpoint: Endpoint | undefined, isLocal: boolean): void {
+    const before = this.#claims.get(id);
+    const after = endpoint && this.#claimOf(endpoint, isLocal);
+    if (JSON.stringify(before) === JSON.stringify(after)) return;
+    setOrDelete(this.#claims, id, after);
+    if (after !== undefined) this.#index(after, true);
+    if (before !== undefined) this.#index(before, false);
+  }
+
+  setService(before: ServiceEntry | undefined, after: ServiceEntry | undefined): void {
+    const { name = '', labels = {} } = after ?? before ?? {};
+    // A new service of the same name may have come first.
+    if (after === undefined && this.#services.get(name) !== before) return;
+    const known = this.#find(name);
+    setOrDelete(this.#services, name, after);
+    const lingers = after === undefined && this.#claimsByIdentity.has(serviceKey(name));
+    setOrDelete(this.#removed, name, lingers ? labels : undefined);
+    this.#changedIdentities.add(serviceKey(name));
+    if (known?.[NAMESPACE_LABEL] !== this.#find(name)?.[NAMESPACE_LABEL])
+      this.#onStackChanged(name);
+  }
+
+  /** A network was joined, left or changed. */
+  networksChanged(): void {
+    for (const name of this.#services.keys()) this.#changedIdentities.add(serviceKey(name));
+    for (const identity of this.#localByIdentity.keys()) this.#changedIdentities.add(identity);
+  }
+
+  /** Writes the rows that have changed. They must be flushed together with `change`. */
+  write({ update, published }: TablesChange): void {
+    const swarm = this.#options.assignments().cluster.policyLabels ?? {};
+    if (JSON.stringify(swarm) !== JSON.stringify(this.#swarm)) this.networksChanged();
+    this.#swarm = swarm;
+    for (const one of [...update.fdbRemoved, ...update.fdbSet])
+      this.#changedMacs.set(macKey(one), one);
+    for (const place of this.#changedMacs.values()) this.#writeIdentity(place, published.tables);
+    this.#changedMacs.clear();
+    for (const identity of this.#changedIdentities) this.#writePolicies(identity);
+    this.#changedIdentities.clear();
+  }
+
+  #claimOf(endpoint: Endpoint, isLocal: boolean): Claim | undefined {
+    const network = this.#options.networks.get(endpoint.networkId);
+    const mac = parseMac(endpoint.mac);
+    if (network === undefined || mac === undefined) return undefined;
+    const identity = formatIdentity(identifyEndpoint(endpoint, network.spec.ingress));
+    const identityMac = parseMac(endpoint.identityMac ?? '');
+    return { networkId: network.id, vni: network.vni, mac, identityMac, identity, isLocal };
+  }
+
+  #index(claim: Claim, isPresent: boolean): void {
+    const { identity } = claim;
+    this.#claimsByMac.set(macKey(claim), claim, isPresent);
+    this.#claimsByIdentity.set(identity, claim, isPresent);
+    this.#changedMacs.set(macKey(claim), claim);
+    if (claim.isLocal) {
+      this.#localByIdentity.set(identity, claim, isPresent);
+      this.#changedIdentities.add(identity);
+    }
+    if (this.#claimsByIdentity.has(identity)) return;
+    const ended = parseIdentity(identity);
+    if (ended.kind === 'service' && this.#removed.delete(ended.name))
+      this.#onStackChanged(ended.name);
+  }
+
+  #find(name: string): Labels | undefined {
+    return this.#services.get(name)?.labels ?? this.#removed.get(name);
+  }
+
+  #onStackChanged(name: string): void {
+    for (const reader of this.#readers.get(name)) this.#changedIdentities.add(reader);
+    for (const claim of this.#claimsByIdentity.get(serviceKey(name)))
+      this.#changedMacs.set(macKey(claim), claim);
+  }
+
+  /** The FDB has chosen among the claims. If old records leave its choice in doubt, the MAC has no identity. */
+  #writeIdentity({ vni, mac }: Place, tables: TablesChange['published']['tables']): void {
+    const key = macKey({ vni, mac });
+    const entry = tables.segments.get(vni)?.fdb.get(mac as Mac);
+    const holders = [...this.#claimsByMac.get(key)].filter(
+      ({ identityMac, isLocal }) =>
+        entry?.isStatic === false &&
+        entry.identityMac === identityMac &&
+        isLocal === (entry.port !== undefined),
+    );
+    const [identity, other] = new Set(holders.map((holder) => holder.identity));
+    const parsed = parseIdentity(identity ?? '');
+    const stack =
+      parsed.kind === 'service' ? this.#find(parsed.name)?.[NAMESPACE_LABEL] : undefined;
+    const group = stack === undefined ? undefined : `stack:${stack}`;
+    const isCertain = identity !== undefined && other === undefined;
+    this.#options.data.set(
+      'identities',
+      key,
+      isCertain ? { vni, mac, identity, group } : undefined,
+    );
+  }
+
+  #writePolicies(identity: IdentityKey): void {
+    const { data } = this.#options;
+    const before = this.#written.get(identity);
+    const lookups = new Set<string>();
+    const find: FindService = (name) => {
+      lookups.add(name);
+      return this.#find(name);
+    };
+    const rows = new Map<string, { networkId: string; json: string }>();
+    for (const [networkId, row] of this.#derive(identity, find)) {
+      const key = `${row.vni} ${identity}`;
+      const json = JSON.stringify(row);
+      rows.set(key, { networkId, json });
+      if (before?.rows.get(key)?.json !== json) data.set('policies', key, row);
+    }
+    for (const [key, { networkId }] of before?.rows ?? []) {
+      this.#rowsByNetwork.set(networkId, key, false);
+      if (!rows.has(key)) data.set('policies', key, undefined);
+    }
+    for (const [key, { networkId }] of rows) this.#rowsByNetwork.set(networkId, key);
+    for (const name of before?.lookups ?? []) this.#readers.set(name, identity, false);
+    for (const name of lookups) this.#readers.set(name, identity);
+    setOrDelete(this.#written, identity, rows.size === 0 ? undefined : { rows, lookups });
+  }
+
+  /** A service has a policy on each of its networks that this node takes part in, because its clients may run here. */
+  *#derive(key: IdentityKey, find: FindService): Generator<[networkId: string, IdentityPolicy]> {
+    const identity = parseIdentity(key);
+    if (identity.kind === 'ingress') return;
+    const service = identity.kind === 'service' ? this.#services.get(identity.name) : undefined;
+    const local = new Set(Array.from(this.#localByIdentity.get(key), (one) => one.networkId));
+    const networks = [...new Set([...networkIdsOf(service), ...local])].flatMap(
+      (id) => this.#options.networks.get(id) ?? [],
+    );
+    if (networks.length === 0) return;
+    const labels = { service: this.#labelsOf(identity), swarm: this.#swarm };
+    const overlays = networks.flatMap(({ spec }) => (spec.ingress ? [] : [spec.labels]));
+    for (const { id, vni, spec } of networks) {
+      if (spec.ingress && !local.has(id)) continue;
+      const policy = spec.ingress
+        ? readIngressPolicy(labels, overlays)
+        : readPolicy({ ...labels, network: spec.labels });
+      if (policy === undefined) continue;
+      const vips = service === undefined || spec.ingress ? [] : vipsOn(service, id);
+      yield [id, { vni, identity: key, mode: policy.mode, rules: rulesOf(policy, find), vips }];
+    }
+  }
+
+  /** A task has the labels from when it was made. They serve if this agent has never known its service. */
+  #labelsOf(identity: Identity): Labels | undefined {
+    if (identity.kind !== 'service') return undefined;
+    const { tasks } = this.#options.assignments();
+    return (
+      this.#find(identity.name) ??
+      tasks.findLast(({ serviceName }) => serviceName === identity.name)?.serviceLabels
+    );
+  }
+}
+
+function rulesOf({ rules, isIngressNetwork }: Policy, find: FindService): PolicyRule[] {
+  if (isIngressNetwork) return [{ source: formatIdentity({ kind: 'ingress' }) }];
+  return rules.map((rule) => {
+    const source = resolveSource(rule, find);
+    const key = source.kind === 'any' ? ANY_SOURCE : `${source.kind}:${source.name}`;
+    return { source: key, ports: rule.ports };
+  });
+}

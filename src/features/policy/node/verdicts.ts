@@ -1,0 +1,40 @@
+import type { Assignments } from '../../../control/index.js';
+import {
+  type Edge,
+  judge,
+  OUTSIDE,
+  parseIdentity,
+  reachesOutside,
+  readIngressPolicy,
+  readPolicy,
+  readReach,
+} from '../index.js';
+
+/** Returns a function that gives the verdict which a flow would get by the present labels. */
+export function createJudge({ services, networks, cluster }: Assignments) {
+  const byName = new Map(services.map((service) => [service.name, service]));
+  const find = (name: string) => byName.get(name)?.labels;
+  const swarm = cluster.policyLabels ?? {};
+  const serviceOf = (key: string) => {
+    const identity = parseIdentity(key);
+    return identity.kind === 'service' ? byName.get(identity.name) : undefined;
+  };
+  const policyOf = (edge: Omit<Edge, 'verdict'>) => {
+    const service = serviceOf(edge.destination);
+    const labels = { service: service?.labels, swarm };
+    const network = networks.find(({ spec }) => spec.name === edge.network)?.spec;
+    if (network?.ingress !== true) return readPolicy({ ...labels, network: network?.labels ?? {} });
+    const own = networks.filter(({ id }) => service?.networks.some(({ target }) => target === id));
+    return readIngressPolicy(
+      labels,
+      own.flatMap(({ spec }) => (spec.ingress ? [] : [spec.labels])),
+    );
+  };
+  return (edge: Omit<Edge, 'verdict'>): Edge['verdict'] => {
+    if (!edge.destination.startsWith(OUTSIDE))
+      return judge(policyOf(edge), { ...edge, source: parseIdentity(edge.source) }, find).verdict;
+    const reach = readReach(serviceOf(edge.source)?.labels ?? {}, swarm);
+    if (reach === undefined || reachesOutside(reach, edge)) return 'allowed';
+    return reach.mode === 'audit' ? 'audited' : 'denied';
+  };
+}

@@ -1,0 +1,145 @@
+import { type Command, Option } from 'commander';
+import { printable } from '../../../base/printable.js';
+import type { AgentClient } from '../../../cli/client/agent-client.js';
+import { notFound } from '../../../cli/client/agent-client.js';
+import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
+import { findNode } from '../../../cli/node-reference.js';
+import { formatTable, printJson } from '../../../cli/output.js';
+import { VOLUME_RUNTIMES } from '../../../model/data-identity.js';
+import type { SwarmVolumes } from '../../../model/volumes.js';
+import { exportVolume, importVolume } from './archive.js';
+import { type Choice, explainGap, listRows, refusal } from './inventory.js';
+import { moveVolumes } from './move.js';
+import { releasePins, removeVolumes, setPins } from './pins.js';
+
+type Action<Operands, Flags> = (
+  client: AgentClient,
+  all: SwarmVolumes,
+  operands: Operands,
+  flags: Flags,
+) => Promise<void>;
+
+const NODE_FLAG = [
+  '--node <node>',
+  'node of the volume, if several have one of this name',
+] as const;
+const REPLACE_FLAG = [
+  '--replace',
+  'replace data that the volume has there, and keep that under another name',
+] as const;
+const FORCE_FLAG = ['-f, --force', 'do not ask for confirmation'] as const;
+const createRuntimeOption = () =>
+  new Option('--runtime <runtime>', 'whether containers or host tasks use the volume').choices(
+    VOLUME_RUNTIMES,
+  );
+
+/** Declares `shoal volume`. */
+export function addVolumeCommands(program: Command): void {
+  const volume = program
+    .command('volume')
+    .description('List, copy and pin the volumes of all nodes');
+  const add = <Operands, Flags>(
+    syntax: string,
+    description: string,
+    action: Action<Operands, Flags>,
+    examples: readonly string[],
+  ) =>
+    volume
+      .command(syntax)
+      .description(description)
+      .option(...SOCKET_FLAG)
+      .addHelpText('after', `\nExamples:\n${examples.map((line) => `  ${line}`).join('\n')}`)
+      .action(async function (this: Command) {
+        const client = clientOf(this.opts());
+        await action(
+          client,
+          await survey(client),
+          this.processedArgs as Operands,
+          this.opts() as Flags,
+        );
+      });
+
+  add('ls', 'List the volumes of all nodes, and the pins', list, ['shoal volume ls'])
+    .alias('list')
+    .option('--node <node>', 'list only this node')
+    .option('-a, --all', 'also list anonymous volumes')
+    .option('--json', 'print JSON');
+  add('export', "Write a stopped replica's volume to a tar archive", exportVolume, [
+    'shoal volume export shop_db db.tar',
+    'shoal volume export shop_db - | gzip > db.tar.gz',
+  ])
+    .argument('<volume>', 'name of the volume, or a replica such as db.1 that has one')
+    .argument('<file>', 'archive to write; - is the standard output')
+    .option(...NODE_FLAG)
+    .addOption(createRuntimeOption())
+    .option('-f, --force', 'overwrite the file');
+  add('import', 'Fill a volume from an archive, and verify the files', importVolume, [
+    'shoal volume import --node node2 shop_db db.tar',
+  ])
+    .argument('<volume>', 'name of the volume, which need not exist')
+    .argument('<file>', 'tar archive, which may be compressed with gzip; - is the standard input')
+    .option('--node <node>', 'node of the volume (default: the one where it is pinned or exists)')
+    .addOption(createRuntimeOption())
+    .option(...REPLACE_FLAG)
+    .option('--unverified', 'accept a tar archive of another program, which has no digest');
+  add('move', "Copy a stopped replica's volumes to another node, and pin it there", moveVolumes, [
+    'shoal volume move shop_db.1 node3',
+  ])
+    .argument('<replica>', 'replica such as db.1, or a volume')
+    .argument('<node>', 'node that gets the copy')
+    .option(...NODE_FLAG)
+    .addOption(createRuntimeOption())
+    .option(...REPLACE_FLAG);
+  add('pin', 'Pin a replica to the node that has its data, without a copy', setPins, [
+    'shoal volume pin shop_db.1 node2',
+  ])
+    .argument('<replica>', 'replica such as db.1')
+    .argument('<node>', 'node that has the data')
+    .option(...FORCE_FLAG);
+  add('release', 'Let a replica start on another node, without its data', releasePins, [
+    'shoal volume release shop_db.1',
+  ])
+    .argument('<replica>', 'replica such as db.1, or a volume')
+    .option(...FORCE_FLAG);
+  add('rm', 'Delete volumes that no replica needs', removeVolumes, [
+    'shoal volume rm --node node2 shop_db',
+  ])
+    .alias('remove')
+    .argument('<volume...>', 'names of the volumes')
+    .option('-f, --force', "also delete the newest copy of a pinned replica's data")
+    .option(...NODE_FLAG)
+    .addOption(createRuntimeOption());
+}
+
+async function survey(client: AgentClient): Promise<SwarmVolumes> {
+  try {
+    return (await client.call('GET', '/shoal/v1/volumes')) as SwarmVolumes;
+  } catch (error) {
+    throw notFound(error) ? refusal('the agent is older than release 0.5: upgrade it') : error;
+  }
+}
+
+async function list(
+  _client: AgentClient,
+  all: SwarmVolumes,
+  _operands: unknown,
+  flags: Choice & { readonly all?: boolean; readonly json?: boolean },
+): Promise<void> {
+  const chosen = flags.node === undefined ? undefined : findNode(all.nodes, flags.node);
+  const rows = listRows(all, flags.all === true).filter(
+    ({ node }) => chosen === undefined || node === chosen.hostname,
+  );
+  for (const node of chosen ? [chosen] : all.nodes) {
+    const gap = explainGap(node);
+    if (gap !== undefined)
+      console.error(
+        printable(`warning: the volumes of ${node.hostname} are not all listed: ${gap}`),
+      );
+  }
+  if (flags.json) return printJson(rows);
+  const cells = rows.map(({ name, node, runtime = '-', state, pinnedBy }) => [
+    ...[name, node, runtime, state],
+    pinnedBy.join(', ') || '-',
+  ]);
+  console.log(formatTable(['NAME', 'NODE', 'RUNTIME', 'STATE', 'PINNED BY'], cells));
+}

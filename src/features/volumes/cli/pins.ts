@@ -1,0 +1,165 @@
+import type { AgentClient } from '../../../cli/client/agent-client.js';
+import { usage } from '../../../cli/error.js';
+import { ask } from '../../../cli/prompt.js';
+import { compareVersions, describeWait, readMark } from '../../../model/data-identity.js';
+import { isClaimOf, isVolumeName } from '../../../model/pins.js';
+import type { SwarmVolumes } from '../../../model/volumes.js';
+import { judgeNode } from '../core/data-copies.js';
+import {
+  type Choice,
+  findAnswering,
+  findGroup,
+  findPins,
+  type Located,
+  listPins,
+  locate,
+  nameReplica,
+  nameReplicas,
+  type ReplicaPin,
+  refusal,
+  type VolumeNode,
+} from './inventory.js';
+import { RemoteVolume } from './transfer.js';
+
+interface Forced extends Choice {
+  readonly force?: boolean;
+}
+
+async function confirm(consequence: string, { force }: Forced): Promise<void> {
+  if (force) return;
+  if (!process.stdin.isTTY) throw usage(`${consequence}: give --force to confirm that`);
+  if (!/^y(es)?$/i.test(await ask(`${consequence}. Continue? [y/N] `)))
+    throw refusal('nothing was changed');
+}
+
+export async function releasePins(
+  client: AgentClient,
+  all: SwarmVolumes,
+  [reference]: readonly [string],
+  options: Forced,
+): Promise<void> {
+  const pins = findGroup(all, reference);
+  const [first] = pins;
+  if (first === undefined) throw usage(`'${reference}' has no pin: see 'shoal volume ls'`);
+  const names = nameReplicas(pins);
+  await confirm(
+    `${names} may then start on another node, without the data on ${first.hostname}`,
+    options,
+  );
+  const changes = pins.map(({ service, slot }) => ({ service, slot }));
+  await client.call('POST', '/shoal/v1/pins', changes);
+  console.log(`Released ${names}. The data on ${first.hostname} stays there.`);
+}
+
+export async function setPins(
+  client: AgentClient,
+  all: SwarmVolumes,
+  [reference, target]: readonly [string, string],
+  options: Forced,
+): Promise<void> {
+  const node = findAnswering(all, target);
+  const group = findPins(all, reference).length > 0 ? findGroup(all, reference) : [];
+  const replicas = group.length > 0 ? group : [parseReplica(reference)];
+  const names = [...new Set(group.flatMap(({ data }) => data))].filter(isVolumeName);
+  if (group[0]?.nodeId !== node.id) {
+    const [other] = names
+      .flatMap((name) => listPins(all, node.id, name))
+      .filter((pin) =>
+        group.some((one) => one.service === pin.service && `${one.data}` === `${pin.data}`),
+      );
+    if (other !== undefined)
+      throw refusal(
+        `the volumes on ${node.hostname} belong to ${nameReplica(other)}: choose another node`,
+      );
+  }
+  const loss = describeLoss(group, node);
+  const doubt = loss ?? describeDoubt(all, group, node);
+  // Scripts that import a backup and pin the replica there need no flag.
+  if (doubt !== undefined && (loss || process.stdin.isTTY)) await confirm(doubt, options);
+  else if (doubt !== undefined) console.error(`warning: ${doubt}`);
+  const changes = replicas.map(({ service, slot }) => ({ service, slot, nodeId: node.id }));
+  await client.call('POST', '/shoal/v1/pins', changes);
+  console.log(`Pinned ${replicas.map(nameReplica).join(', ')} to ${node.hostname}.`);
+  const service = replicas[0]?.service;
+  if (group.length === 0 && (await client.find(`/services/${service}`)) === undefined)
+    console.error(`warning: no service is called ${service} yet; the pin applies when one is`);
+}
+
+/** Returns what the replicas would lack on the node. Data that a user has put there, as by an import, needs no confirmation. */
+function describeLoss(group: readonly ReplicaPin[], node: VolumeNode) {
+  const find = (name: string) => node.volumes.find((one) => one.name === name && !one.isEmpty);
+  const waits = group.flatMap((pin) => judgeNode(pin, node) ?? []);
+  const stale = waits.find(({ reason }) => reason === 'superseded' || reason === 'older');
+  if (stale !== undefined)
+    return `on ${node.hostname} ${describeWait(stale)}, so the later writes would be missing`;
+  const isHome = group[0]?.nodeId === node.id;
+  const isRunning = (name: string) =>
+    isHome && node.volumes.some((one) => one.name === name && one.users.length > 0);
+  const names = [...new Set(group.flatMap(({ data }) => data))].filter(isVolumeName);
+  const missing = names.filter((name) => find(name) === undefined && !isRunning(name));
+  return missing.length === 0
+    ? undefined
+    : `${missing.join(', ')} has no known data on ${node.hostname}, and this command copies none, unlike 'shoal volume move'`;
+}
+
+/** An import has no history that could be compared with that of the replica's own copy. */
+function describeDoubt({ nodes }: SwarmVolumes, [pin]: readonly ReplicaPin[], node: VolumeNode) {
+  const home = nodes.find(({ id }) => id === pin?.nodeId);
+  if (pin === undefined || home === undefined || home === node) return undefined;
+  const other = judgeNode(pin, node);
+  if (other?.reason !== 'foreign' || judgeNode(pin, home) !== undefined) return undefined;
+  return `${home.hostname} has the data on which ${nameReplica(pin)} last ran, and volume ${other.volume} on ${node.hostname} may lack the latest writes`;
+}
+
+function parseReplica(reference: string) {
+  const [, service, slot] = /^([a-zA-Z0-9][\w-]{0,62})\.([1-9]\d{0,5})$/.exec(reference) ?? [];
+  if (service !== undefined) return { service, slot: Number(slot) };
+  throw usage(`'${reference}' has no pin yet: name a replica as SERVICE.NUMBER, such as db.1`);
+}
+
+export async function removeVolumes(
+  client: AgentClient,
+  all: SwarmVolumes,
+  [names]: readonly [readonly string[]],
+  options: Forced,
+): Promise<void> {
+  if (client.staleMs !== undefined)
+    throw refusal('the managers have no quorum, so the pins may be out of date: repair that first');
+  const located = [...new Set(names)].map((name) => locate(all, name, options));
+  for (const one of options.force ? [] : located) {
+    const need = explainNeed(all, one);
+    if (need !== undefined) throw refusal(`${need}, or give --force to delete it anyway`);
+  }
+  for (const { node, volume } of located) {
+    await new RemoteVolume(client, node, volume).remove();
+    console.log(volume.name);
+  }
+}
+
+/** Returns why a replica may still need the volume: it is its newest copy, or the only sound one. */
+export function explainNeed(all: SwarmVolumes, { node, volume }: Located): string | undefined {
+  const { name } = volume;
+  const mark = readMark(volume);
+  for (const pin of all.pins) {
+    const replica = nameReplica(pin);
+    const claim = pin.claims?.find((one) => isClaimOf(one, volume));
+    if (pin.nodeId === node.id && (pin.data.includes(name) || claim?.target !== undefined))
+      return `volume ${name} on ${node.hostname} is the data of ${replica}: run 'shoal volume release ${replica}' first`;
+    if (pin.movedFrom === node.id && pin.data.includes(name))
+      return `no task has run on the copy of ${name} on ${pin.hostname} yet: start ${replica} first`;
+    if (claim === undefined || pin.nodeId === node.id) continue;
+    const home = all.nodes.find(({ id }) => id === pin.nodeId);
+    const current = home?.volumes.find((one) => isClaimOf(claim, one));
+    const currentMark = readMark(current);
+    const isSameData = mark !== undefined && [claim.version?.id, currentMark?.id].includes(mark.id);
+    if (!isSameData && !claim.former?.some(({ nodeId }) => nodeId === node.id)) continue;
+    const isNewer =
+      mark &&
+      mark.id === currentMark?.id &&
+      !mark.superseded &&
+      compareVersions(mark, currentMark) > 0;
+    if (!home || !current || isNewer || judgeNode(pin, home, name) !== undefined)
+      return `volume ${name} on ${node.hostname} may be the newest copy of the data of ${replica}, since ${pin.hostname} has no current one: see 'shoal status'`;
+  }
+  return undefined;
+}

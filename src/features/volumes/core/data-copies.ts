@@ -1,0 +1,47 @@
+/** These functions compare the claims of pins with the copies that the nodes have listed. */
+import { type DataWait, judgeCopy, readMark } from '../../../model/data-identity.js';
+import { isClaimOf, listPinnedVolumes, type Pin } from '../../../model/pins.js';
+import type { SwarmVolumes } from '../../../model/volumes.js';
+
+type VolumeNode = SwarmVolumes['nodes'][number];
+
+/** Returns why the replica would not start on what the node has of its volumes, or of the one named. */
+export function judgeNode(pin: Pin, node: VolumeNode, only?: string): DataWait | undefined {
+  for (const claim of listPinnedVolumes(pin)) {
+    const { name, runtime = 'engine' } = claim;
+    if (name !== (only ?? name)) continue;
+    const volume = node.volumes.find((one) => isClaimOf(claim, one));
+    const isUnknown = node.error !== undefined || (node.isEngineAway && runtime === 'engine');
+    if (volume === undefined && isUnknown)
+      return { reason: 'unknown', volume: name, other: node.error ?? 'its engine does not answer' };
+    // A node of release 0.5 knows no marks.
+    const copy =
+      volume && (node.digestFormat ? volume : { ...volume, mark: 'unreadable' as const });
+    const wait = judgeCopy({ ...claim, runtime }, copy);
+    if (wait !== undefined) return wait;
+  }
+  return undefined;
+}
+
+export interface CopyFacts {
+  readonly volume: string;
+  /** The host name. */
+  readonly node: string;
+  readonly state: 'empty' | 'superseded' | 'present' | 'unknown';
+  readonly usedAtMs?: number | undefined;
+}
+
+/** Lists the copies of these volumes, the one that was used last first. A node that does not answer may have one. */
+export function listCopies({ nodes }: SwarmVolumes, names: readonly string[]): CopyFacts[] {
+  const copies = nodes.flatMap(({ hostname: node, volumes, error, isEngineAway }) =>
+    names.flatMap((volume): CopyFacts[] => {
+      const found = volumes.find(({ name }) => name === volume);
+      if (found === undefined)
+        return error !== undefined || isEngineAway ? [{ volume, node, state: 'unknown' }] : [];
+      const { superseded, usedAtMs } = readMark(found) ?? {};
+      const state = found.isEmpty ? 'empty' : superseded ? 'superseded' : 'present';
+      return [{ volume, node, state, usedAtMs }];
+    }),
+  );
+  return copies.sort((a, b) => (b.usedAtMs ?? 0) - (a.usedAtMs ?? 0));
+}

@@ -1,0 +1,130 @@
+/** These rules judge whether replicas stay with their data. */
+
+import type { DataWait } from '../../../model/data-identity.js';
+import { isVolumeName, listData, toMounting, WAITS_FOR_DATA } from '../../../model/pins.js';
+import { isTerminal, slotName, type TaskObject } from '../../../model/service-model.js';
+import type { Rule, Scene, Symptom } from '../../../tools/health/problems/core/rule.js';
+import { formatSpan } from '../../../tools/health/problems/core/words.js';
+import { listCopies } from './data-copies.js';
+
+/** A node is not ready for a moment after each election. */
+const PATIENCE_MS = 5_000;
+
+export const waitsForData = ({ desiredState, status }: TaskObject) =>
+  (!isTerminal(desiredState) || desiredState === 'complete') &&
+  status.error?.startsWith(WAITS_FOR_DATA) === true;
+
+/** The problem stands beside that of the node, because it has a remedy of its own. */
+export const waitingReplicas: Rule = (scene) =>
+  scene.services.flatMap(({ id, name, tasks }): Symptom[] => {
+    const waiting = tasks.filter(waitsForData).sort((a, b) => a.slot - b.slot);
+    const [first] = waiting;
+    if (first === undefined) return [];
+    const describe = (task: TaskObject) =>
+      `${slotName(task)} ${scene.isPublic ? WAITS_FOR_DATA : task.status.error}`;
+    const serves = (task: TaskObject) => task.status.state === 'running' && !task.status.error;
+    // A task on a node that is down still has the time of its last report.
+    const node = scene.nodeById.get(first.nodeId ?? '');
+    const wait = node?.state === 'down' ? undefined : first.status.data?.wait;
+    const away = wait === undefined ? node : undefined;
+    const sinceMs = away === undefined ? first.status.atMs : away.awaySinceMs;
+    return [
+      {
+        object: { kind: 'service', name },
+        severity: tasks.some(serves) ? 'warning' : 'failure',
+        summary: describe(first),
+        evidence: [...describeCopies(scene, first, wait), ...waiting.slice(1).map(describe)],
+        remedy: wait
+          ? adviseOnData(
+              first,
+              scene.isPublic ? { reason: wait.reason, volume: 'VOLUME' } : wait,
+              node?.name ?? 'NODE',
+            )
+          : advise(slotName(first), first.status.error ?? ''),
+        since: sinceMs === undefined ? undefined : { sinceMs, isFirstSeen: false },
+        patienceMs: away === undefined ? PATIENCE_MS : 0,
+        explains: [`service ${id}`],
+      },
+    ];
+  });
+
+const COPIES_SHOWN_MAX = 8;
+
+function describeCopies({ volumes, isPublic, atMs }: Scene, task: TaskObject, wait?: DataWait) {
+  if (volumes === undefined || isPublic || wait?.reason === 'writer') return [];
+  const mounted = listData(toMounting(task), task.slot).filter(isVolumeName);
+  const replaced = wait?.reason === 'swapped' ? (wait.other ?? []) : [];
+  // A wait names only the first volume that is wrong, and `volume pin` chooses all of them.
+  const names = [...new Set([wait?.volume ?? [], mounted, replaced].flat())];
+  const copies = listCopies(volumes, names);
+  const lost = wait ? names.filter((name) => copies.every(({ volume }) => volume !== name)) : [];
+  const lines = copies.map(({ volume, node, state, usedAtMs }) => {
+    const what = {
+      empty: 'is empty',
+      superseded: 'is an old copy',
+      present: 'has data',
+      unknown: 'is unknown',
+    };
+    const age =
+      usedAtMs === undefined ? '' : `, last used ${formatSpan(Math.max(0, atMs - usedAtMs))} ago`;
+    return `${volume} on ${node} ${what[state]}${age}`;
+  });
+  const losses = lost.map((name) => `no node has a volume ${name}`);
+  return [...losses, ...lines].slice(0, COPIES_SHOWN_MAX);
+}
+
+function adviseOnData(task: TaskObject, { reason, volume, other, sharer }: DataWait, node: string) {
+  const pin = (to: string) => `'shoal volume pin ${slotName(task)} ${to}'`;
+  const accept = `${pin(node)} starts the replica on what ${node} has`;
+  switch (reason) {
+    case 'writer':
+      return `stop the other writer; if both may write, run 'shoal service update --label-add shoal.volumes.shared-with=${sharer ?? 'NAME'} ${task.serviceName}'`;
+    case 'unknown':
+      return `start the container engine of ${node}, or read its agent's log`;
+    case 'swapped':
+      return `mount volume ${other ?? 'NAME'} again; ${pin(node)} starts the replica on volume ${volume} instead`;
+    case 'superseded':
+      return `run ${pin(other ?? 'NODE')} to go on with the newer copy; ${accept}`;
+    default:
+      return `run ${pin('NODE')} if another node has the data, or 'shoal volume import --replace ${volume} FILE' for a backup; ${accept}`;
+  }
+}
+
+function advise(replica: string, error: string): string {
+  const move = `'shoal volume move ${replica} NODE' takes the data to another node`;
+  const release = `'shoal volume release ${replica}' starts the replica elsewhere without its data`;
+  const pin = `'shoal volume pin ${replica} NODE'`;
+  if (/is (?:drained|paused)$/.test(error))
+    return `run 'shoal node update --availability active NODE'; ${move}`;
+  if (error.includes('is not suitable')) return `correct the service or the node; ${move}`;
+  if (error.includes('is spread over'))
+    return `bring the volumes to one node with 'shoal volume move', or choose one with ${pin}`;
+  if (/(?:was removed|has left the swarm)$/.test(error))
+    return `if a node has the data, or gets it from 'shoal volume import', run ${pin}; ${release}`;
+  return `start or reconnect that node; if it is lost for good, 'shoal volume import' of a backup and ${pin} bring the data back, and ${release}`;
+}
+
+export const unpinnedVolumes: Rule = (scene) =>
+  scene.services.flatMap(({ name, tasks, volumesAtRisk = [] }): Symptom[] => {
+    const anonymous = tasks.find(({ status }) => status.state === 'running')?.status.data
+      ?.anonymous;
+    if (anonymous !== undefined)
+      return [
+        {
+          object: { kind: 'service', name },
+          severity: 'warning',
+          summary: `${name} is pinned, but loses what it writes to ${scene.isPublic ? 'an anonymous volume' : `the anonymous volume at ${anonymous.join(', ')}`} with each task`,
+          remedy:
+            "mount a named volume at that path, which the image's VOLUME names, or a tmpfs if the data may be lost",
+        },
+      ];
+    if (volumesAtRisk.length === 0) return [];
+    const volumes = scene.isPublic ? 'its volumes' : `volume ${volumesAtRisk.join(', ')}`;
+    return [
+      {
+        object: { kind: 'service', name },
+        summary: `on another node ${name} would start without the data of ${volumes}`,
+        remedy: `run 'shoal service update --label-add shoal.volumes=pinned ${name}', and add the label to the stack file; shoal.volumes=free says that the data may be lost`,
+      },
+    ];
+  });

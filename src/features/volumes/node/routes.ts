@@ -1,0 +1,225 @@
+import { machine } from 'node:os';
+import { join } from 'node:path';
+import * as z from 'zod';
+import type { AgentConfig } from '../../../agent/host/config.js';
+import type { Log } from '../../../agent/host/log.js';
+import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import {
+  ApiError,
+  json,
+  longOperation,
+  type Reply,
+  type Route,
+  readBody,
+  requestJson,
+  type SwarmNodes,
+  type Upstream,
+  watchClose,
+} from '../../../api/index.js';
+import { parseJson } from '../../../base/json.js';
+import { VOLUME_RUNTIMES } from '../../../model/data-identity.js';
+import { levelOf } from '../../../model/feature-level.js';
+import { isHostImage } from '../../../model/host-image.js';
+import { isVolumeName, PINS_LEVEL, type PinChange } from '../../../model/pins.js';
+import {
+  isTerminal,
+  type ServiceSpec,
+  type TaskStatus,
+  taskName,
+} from '../../../model/service-model.js';
+import { expandContainer } from '../../../model/templates.js';
+import { LocalVolumes, type VolumeId } from '../storage/local-volumes.js';
+import { markAnswer, markRequest } from '../storage/marks.js';
+import { openEngineStore, openHostStore } from '../storage/stores.js';
+import { prepareService } from './existing-data.js';
+import { Handover, SUPERSEDE_MS } from './handover.js';
+import { listPins, NODE_VOLUMES_PATH, surveyVolumes } from './survey.js';
+
+/** Writing a mark waits for a disk that may just have received a copy. */
+const MARK_MS_MAX = 20_000;
+const SHARERS_MAX = 4_096;
+
+const volumeId = z.object({
+  runtime: z.enum(VOLUME_RUNTIMES),
+  name: z.string().refine(isVolumeName, 'a volume name consists of letters, digits, _, . and -'),
+});
+const hash = z.string().regex(/^[0-9a-f]{64}$/);
+const digestFormat = z.object({
+  format: z.coerce
+    .number()
+    .pipe(z.literal([1, 2]))
+    .optional(),
+});
+const summary = digestFormat.extend({
+  digest: hash,
+  stamp: hash,
+  bytes: z.coerce.number().int().min(0),
+});
+const labels = z.record(z.string(), z.string());
+const pinChanges = z
+  .array(
+    z.object({
+      service: z.string().regex(/^[a-zA-Z0-9][\w-]{0,62}$/),
+      slot: z.int().min(1),
+      nodeId: z.string().max(64).optional(),
+      copiedVersion: z.int().optional(),
+      only: z.string().optional(),
+      sharedWith: z.array(z.string().max(255)).max(SHARERS_MAX).readonly().optional(),
+    }),
+  )
+  .min(1);
+
+interface Sources {
+  readonly config: Pick<AgentConfig, 'dataDir'>;
+  readonly node: SwarmNode;
+  readonly nodes: SwarmNodes;
+  readonly engine: Upstream | undefined;
+  readonly log: Log;
+}
+
+/** Returns the routes of `shoal volume`, and the check of a service's data that precedes its creation and its updates. */
+export function openVolumes({ config, node, nodes, engine, log }: Sources) {
+  const hostStore = openHostStore(join(config.dataDir, 'host'));
+  const engineStore = engine && openEngineStore(engine);
+  const local = new LocalVolumes({
+    stores: () => (engineStore && !engine.isAway ? [engineStore, hostStore] : [hostStore]),
+    findTasks: (volume) => findTasks(node, volume),
+  });
+  const list = async () => ({ isEngineAway: engine?.isAway, ...(await local.list()) });
+  const survey = () => surveyVolumes(node.manager, nodes, list);
+  const handover = new Handover(async (nodeId, volume, json) => {
+    if (nodeId === node.manager.identity.nodeId) return local.mark(volume, json);
+    const path = `${NODE_VOLUMES_PATH}/${volume.runtime}/${volume.name}/mark`;
+    const request = { method: 'POST', path, json, timeoutMs: MARK_MS_MAX };
+    const answer = await requestJson(nodes.upstream(nodeId), request).catch(() => undefined);
+    const parsed =
+      answer?.status === 404 ? { exists: true } : markAnswer.safeParse(answer?.json).data;
+    if (parsed !== undefined) return parsed;
+    const message = `volume ${volume.name} cannot be marked, because a node or its engine does not answer: repeat the command`;
+    throw new ApiError({ code: 'API_CONFLICT' }, message);
+  });
+  const supersede = async () => {
+    const manager = node.active?.manager;
+    if (manager !== undefined) await handover.supersede(manager).catch(() => {});
+    timer.refresh();
+  };
+  const timer = setTimeout(supersede, SUPERSEDE_MS).unref();
+  const ofVolume = (
+    method: Route['method'],
+    suffix: string,
+    handle: (id: VolumeId, query: URLSearchParams) => Reply,
+  ): Route => ({
+    method,
+    path: `${NODE_VOLUMES_PATH}/:runtime/:name${suffix}`,
+    peers: 'managers',
+    handle: ({ param, query }) =>
+      handle(readBody(volumeId, { runtime: param('runtime'), name: param('name') }), query),
+  });
+  const routes: Route[] = [
+    {
+      method: 'GET',
+      path: '/shoal/v1/volumes',
+      readsSwarm: true,
+      handle: async () => json(await survey()),
+    },
+    {
+      method: 'GET',
+      path: '/shoal/v1/pins',
+      readsSwarm: true,
+      handle: () =>
+        json({
+          isSupported: levelOf(node.manager.cluster()) >= PINS_LEVEL,
+          pins: listPins(node.manager),
+        }),
+    },
+    {
+      method: 'POST',
+      path: '/shoal/v1/pins',
+      readsSwarm: true,
+      async handle(call) {
+        const changes = readBody(pinChanges, await call.body()) as PinChange[];
+        await handover.changePins(node.manager, changes);
+        return json({});
+      },
+    },
+    {
+      method: 'GET',
+      path: NODE_VOLUMES_PATH,
+      peers: 'managers',
+      handle: async () => json(await list()),
+    },
+    {
+      method: 'POST',
+      path: `${NODE_VOLUMES_PATH}/:runtime/:name/mark`,
+      peers: 'managers',
+      async handle(call) {
+        const id = readBody(volumeId, { runtime: call.param('runtime'), name: call.param('name') });
+        return json(await local.mark(id, readBody(markRequest, await call.body())));
+      },
+    },
+    ofVolume('POST', '/summary', (id, query) => {
+      const { format } = readBody(digestFormat, Object.fromEntries(query));
+      return longOperation((signal) => local.summarize(id, signal, format));
+    }),
+    ofVolume('GET', '/archive', (id, query) => {
+      const expected = readBody(summary, Object.fromEntries(query));
+      return {
+        kind: 'raw',
+        async serve(_request, response) {
+          try {
+            response.setHeader('Content-Type', 'application/x-tar');
+            await local.export(id, expected, response, watchClose(response));
+            response.end();
+          } catch (error) {
+            // The message may name a user's file, and a bug report hides the field `output`.
+            log.warn({ ...id, output: (error as Error).message }, 'volume export failed');
+            if (!response.headersSent) throw error;
+            // Without its last chunk the client cannot take the archive for a whole one.
+            response.destroy();
+          }
+        },
+      };
+    }),
+    ofVolume('POST', '/archive', (id, query) => {
+      const options = {
+        labels: readBody(labels, parseJson(query.get('labels') ?? '{}')),
+        replace: query.get('replace') === 'true',
+        unverified: query.get('unverified') === 'true',
+      };
+      return longOperation(async (signal, request) => {
+        const result = await local.import(id, request, options, signal);
+        log.info({ ...id, ...result }, 'volume imported');
+        return result;
+      });
+    }),
+    ofVolume('POST', '/remove', (id) =>
+      longOperation(async () => {
+        await local.remove(id);
+        log.info(id, 'volume removed');
+        return {};
+      }),
+    ),
+  ];
+  return {
+    routes,
+    local,
+    survey,
+    prepareService: (spec: ServiceSpec) => prepareService(node.manager, spec, survey),
+  };
+}
+
+/** A task that waits for its data is checked again before it starts. */
+const mayMount = ({ state, data }: TaskStatus) => !isTerminal(state) && data?.wait === undefined;
+
+function findTasks({ active }: SwarmNode, { name, runtime }: VolumeId): string[] {
+  if (active === undefined) return [];
+  const { assignments, identity, tasks } = active;
+  const hostname = assignments.nodes.find(({ id }) => id === identity.nodeId)?.hostname ?? '';
+  const facts = { id: identity.nodeId, hostname, os: 'linux', architecture: machine() };
+  return assignments.tasks
+    .filter(({ spec }) => spec.container.mounts?.some(({ type }) => type === 'volume'))
+    .filter(({ spec }) => isHostImage(spec.container.image) === (runtime === 'host'))
+    .filter(({ id, status }) => mayMount(tasks?.status(id) ?? status))
+    .filter((task) => expandContainer(task, facts).mounts?.some(({ source }) => source === name))
+    .map(taskName);
+}

@@ -1,0 +1,211 @@
+/** Checks the data of a task before it starts, and records the start in its volumes' marks. No manager is needed. */
+import { readdir, stat } from 'node:fs/promises';
+import type { Log } from '../../../agent/host/log.js';
+import { newId } from '../../../base/io/ids.js';
+import {
+  CLAIMS_MAX,
+  type DataWait,
+  describeWait,
+  findOtherWriter,
+  judgeCopy,
+  stampVersion,
+  type TaskClaim,
+  type TaskData,
+} from '../../../model/data-identity.js';
+import { WAIT_CHARS_MAX } from '../../../model/data-schemas.js';
+import { WAITS_FOR_DATA } from '../../../model/pins.js';
+import type { TaskId } from '../../../model/swarm-model.js';
+import type { NodeFacts } from '../../../model/templates.js';
+import type { DataCheck } from '../../../runtime/index.js';
+import type { LocalVolumes } from './local-volumes.js';
+import { type Marks, readStoredMark, type StoredMark } from './marks.js';
+import type { StoredVolume } from './stores.js';
+
+/** A mark learns this soon that its volume has got its first file, or has lost its last. */
+const WATCH_MS = 10_000;
+
+export interface DataGuardOptions {
+  readonly volumes: Pick<LocalVolumes, 'listStored' | 'isImporting' | 'marks'>;
+  readonly node: Pick<NodeFacts, 'id' | 'hostname'>;
+  readonly log: Pick<Log, 'warn'>;
+}
+
+export class DataGuard {
+  readonly #options: DataGuardOptions;
+  readonly #marks: Marks;
+  /** The folders of the volumes on which each task has started. */
+  readonly #watched = new Map<string, Set<string>>();
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(options: DataGuardOptions) {
+    this.#options = options;
+    this.#marks = options.volumes.marks;
+  }
+
+  async check(check: DataCheck): Promise<{ readonly data: TaskData; readonly error?: string }> {
+    const { use, others, phase } = check;
+    const writer = phase === 'adopt' ? undefined : findOtherWriter(use, others);
+    const data = writer ? { wait: writer } : await this.#checkVolumes(check);
+    if (data.wait === undefined) return { data };
+    const cut = (text: string) => text.slice(0, WAIT_CHARS_MAX);
+    const { volume, other } = data.wait;
+    const wait = { ...data.wait, volume: cut(volume), ...(other && { other: cut(other) }) };
+    const { hostname } = this.#options.node;
+    return {
+      data: { wait },
+      error: `${WAITS_FOR_DATA} on node ${hostname}: ${describeWait(wait)}`,
+    };
+  }
+
+  /** Records the state in which a task has left its volumes. */
+  onEnded(id: TaskId): void {
+    for (const folder of this.#watched.get(id) ?? []) void this.#refresh(id, folder, Date.now());
+    this.#watched.delete(id);
+    if (this.#watched.size === 0) this.close();
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+    this.#timer = undefined;
+  }
+
+  async #checkVolumes(check: DataCheck): Promise<TaskData> {
+    const { use, phase } = check;
+    const { runtime } = use;
+    // Below level 9, as after the restore of an old snapshot, only the mark of a move is obeyed.
+    const claims =
+      use.claims ??
+      use.volumes.map(({ name }) => ({ name, runtime, generation: 0, isOpen: true }) as const);
+    const [first] = claims;
+    // A global service has no pins.
+    if (!use.isPinned || use.slot === 0 || first === undefined) return {};
+    const { volumes } = this.#options;
+    const versions = [];
+    let anonymous: string[];
+    try {
+      const stored = await volumes.listStored(runtime);
+      anonymous = stored
+        .flatMap(({ anonymousIn }) =>
+          anonymousIn?.taskId === use.taskId ? anonymousIn.target : [],
+        )
+        .map((target) => target.slice(0, WAIT_CHARS_MAX))
+        .sort()
+        .slice(0, CLAIMS_MAX);
+      for (const claim of claims) {
+        const volume = stored.find(({ name }) => name === claim.name);
+        const result = await this.#marks.lock(volume?.folder ?? '', () =>
+          this.#checkVolume(check, claim, volume),
+        );
+        if (result !== undefined && 'reason' in result) return { wait: result };
+        if (result !== undefined) versions.push({ ...result, name: claim.name });
+      }
+    } catch (error) {
+      const wait = {
+        reason: 'unknown',
+        volume: first.name,
+        other: (error as Error).message,
+      } as const;
+      return phase === 'adopt' ? {} : { wait };
+    }
+    return versions.length === 0 ? {} : { versions, ...(anonymous.length > 0 && { anonymous }) };
+  }
+
+  async #checkVolume(check: DataCheck, claim: TaskClaim, volume: StoredVolume | undefined) {
+    const { use, phase } = check;
+    const copy = volume && (await this.#marks.read(volume));
+    const old = copy && readStoredMark(copy);
+    if (phase !== 'adopt') {
+      const wait = judgeCopy(claim, copy) ?? (await this.#findWriter(check, claim, volume, old));
+      if (wait !== undefined) return wait;
+    }
+    if (phase === 'prepare' || use.claims === undefined) return undefined;
+    if (volume === undefined || copy === undefined || copy.mark === 'unreadable') return undefined;
+    const isCounted = phase === 'adopt' && old?.taskId === use.taskId;
+    const version = stampVersion(claim, old, newId(), isCounted);
+    const sharedWith =
+      old === undefined && phase === 'adopt'
+        ? listOutsiders(check, volume).map(({ name }) => name)
+        : old?.sharedWith;
+    const isSuperseded = (old?.superseded?.generation ?? 0) > version.generation;
+    try {
+      if (!isCounted || old?.generation !== version.generation)
+        await this.#marks.write(volume.folder, {
+          ...{ ...version, usedAtMs: Date.now(), hasFiles: !copy.isEmpty },
+          ...{ taskId: use.taskId, nodeId: this.#options.node.id, sharedWith },
+          superseded: isSuperseded ? old?.superseded : undefined,
+        });
+    } catch (error) {
+      // A full disk must not keep the task from starting: it may be the one that frees space.
+      this.#warn(error);
+      return undefined;
+    }
+    this.#watch(use.taskId, volume.folder);
+    return version;
+  }
+
+  async #findWriter(
+    check: DataCheck,
+    { name, runtime }: TaskClaim,
+    volume: StoredVolume | undefined,
+    mark: StoredMark | undefined,
+  ): Promise<DataWait | undefined> {
+    const { use, phase } = check;
+    const wait = { reason: 'writer', volume: name } as const;
+    if (this.#options.volumes.isImporting({ name, runtime }))
+      return { ...wait, other: 'an import' };
+    if (volume === undefined || use.claims === undefined || !use.writes.includes(name))
+      return undefined;
+    const allowed = [...use.sharedWith, ...(mark?.sharedWith ?? [])];
+    const outsider = listOutsiders(check, volume).find(
+      ({ name, service = name }) => !allowed.includes(name) && !allowed.includes(service),
+    );
+    if (outsider !== undefined)
+      return { ...wait, other: `container ${outsider.name}`, sharer: outsider.name };
+    // No runtime lists the host tasks of an agent whose data folder is gone.
+    const isInherited = mark?.nodeId !== undefined && mark.nodeId !== this.#options.node.id;
+    if (runtime !== 'host' || phase !== 'prepare' || !isInherited) return undefined;
+    const target = use.volumes.find((one) => one.name === name)?.target ?? '';
+    const pid = await findProcess(volume.folder, target);
+    return pid === undefined ? undefined : { ...wait, other: `process ${pid}` };
+  }
+
+  #watch(taskId: string, folder: string): void {
+    this.#watched.set(taskId, (this.#watched.get(taskId) ?? new Set()).add(folder));
+    this.#timer ??= setInterval(() => {
+      for (const [id, folders] of this.#watched)
+        for (const one of folders) void this.#refresh(id, one);
+    }, WATCH_MS).unref();
+  }
+
+  #refresh(taskId: string, folder: string, usedAtMs?: number): Promise<void> {
+    const refresh = async () => {
+      const copy = await this.#marks.read({ folder, isForeign: false });
+      const mark = readStoredMark(copy);
+      if (mark?.taskId !== taskId) return;
+      const hasFiles = !copy.isEmpty;
+      if (hasFiles !== mark.hasFiles || usedAtMs !== undefined)
+        await this.#marks.write(folder, { ...mark, hasFiles, usedAtMs: usedAtMs ?? mark.usedAtMs });
+    };
+    return this.#marks.lock(folder, refresh).catch((error) => this.#warn(error));
+  }
+
+  #warn(error: unknown): void {
+    this.#options.log.warn({ output: (error as Error).message }, 'mark of a volume not written');
+  }
+}
+
+/** Returns the containers that write to the volume and are not this node's tasks, which `findOtherWriter` has judged. */
+const listOutsiders = ({ use, others }: DataCheck, { containers }: StoredVolume) =>
+  containers.filter(
+    ({ isWriter, taskId }) => isWriter && ![use, ...others].some((one) => one.taskId === taskId),
+  );
+
+/** Returns a process that has the folder mounted at `target`. */
+async function findProcess(folder: string, target: string): Promise<string | undefined> {
+  const { dev, ino } = await stat(folder);
+  for (const pid of (await readdir('/proc')).filter((name) => /^\d+$/.test(name))) {
+    const seen = await stat(`/proc/${pid}/root${target}`).catch(() => undefined);
+    if (seen?.dev === dev && seen.ino === ino) return pid;
+  }
+  return undefined;
+}

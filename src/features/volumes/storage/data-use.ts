@@ -1,0 +1,51 @@
+/** Describes how a task, or a replica that a spec would have, uses the data of its node. */
+import type { DataUse } from '../../../model/data-identity.js';
+import { readLabel } from '../../../model/labels.js';
+import {
+  chooseVolumeRuntime,
+  listData,
+  listDataMounts,
+  listIdentified,
+  type Mounting,
+  toMounting,
+} from '../../../model/pins.js';
+import { NAMESPACE_LABEL, type TaskObject } from '../../../model/service-model.js';
+import type { Labels } from '../../../model/swarm-model.js';
+
+/** @param labels The service's present labels, so that a change of them needs no new task. */
+export function describeUse(task: TaskObject, labels: Labels): DataUse | undefined {
+  const { id: taskId, slot, claims } = task;
+  const isJob = task.jobIteration !== undefined;
+  return describeSpecUse(toMounting(task), { taskId, slot, isJob, claims }, labels);
+}
+
+type Replica = Pick<DataUse, 'taskId' | 'slot' | 'isJob'> & {
+  readonly claims: TaskObject['claims'];
+};
+
+export function describeSpecUse(
+  mounting: Mounting,
+  { taskId, slot, isJob, claims }: Replica,
+  labels = mounting.labels,
+): DataUse | undefined {
+  if (listData(mounting, slot).length === 0) return undefined;
+  const stack = labels[NAMESPACE_LABEL];
+  const named = readLabel('shoal.volumes.shared-with', labels) ?? [];
+  return {
+    taskId,
+    slot,
+    isJob,
+    service: mounting.name,
+    claims: claims?.volumes,
+    runtime: chooseVolumeRuntime(mounting),
+    isPinned: claims !== undefined || readLabel('shoal.volumes', labels) === 'pinned',
+    writes: listDataMounts(mounting, slot).flatMap(({ source, readOnly }) =>
+      readOnly ? [] : source,
+    ),
+    sharedWith: [
+      ...(claims?.sharedWith ?? []),
+      ...named.flatMap((name) => (stack === undefined ? name : [name, `${stack}_${name}`])),
+    ],
+    volumes: listIdentified(mounting, slot),
+  };
+}

@@ -1,0 +1,293 @@
+import { mkdir, rename, statfs } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import type { Readable, Writable } from 'node:stream';
+import { ApiError } from '../../../api/index.js';
+import { errnoOf, syncFolder } from '../../../base/io/durable-files.js';
+import { newId } from '../../../base/io/ids.js';
+import { peek } from '../../../base/io/peek.js';
+import { untilAborted } from '../../../base/io/until-aborted.js';
+import type { VolumeRuntime } from '../../../model/data-identity.js';
+import type { Labels } from '../../../model/swarm-model.js';
+import {
+  ARCHIVE_HEAD_BYTES,
+  type DigestFormat,
+  formatArchiveHead,
+  type ImportResult,
+  INCOMING_PREFIX,
+  type NodeVolume,
+  type NodeVolumes,
+  parseArchiveHead,
+  type TreeSummary,
+} from '../../../model/volumes.js';
+import { PathShortener } from './long-paths.js';
+import { type MarkAnswer, type MarkRequest, Marks, readStoredMark } from './marks.js';
+import { isEmptyFolder, type StoredVolume, type VolumeStore } from './stores.js';
+import { loadSys } from './sys.js';
+import { pack, unpack } from './tar.js';
+import { stampTree, summarizeTree, syncTree } from './tree.js';
+
+export type VolumeId = Pick<NodeVolume, 'name' | 'runtime'>;
+
+export interface LocalVolumesOptions {
+  /** Returns the stores that answer now. */
+  stores(): readonly VolumeStore[];
+  /** Returns the names of this node's tasks that mount the volume and have not ended. */
+  findTasks(volume: VolumeId): readonly string[];
+}
+
+export interface ImportOptions {
+  readonly labels: Labels;
+  /** Existing data goes into another volume, and is not deleted. */
+  readonly replace: boolean;
+  /** An archive without a digest is accepted. */
+  readonly unverified: boolean;
+}
+
+/** A name of a file has at most 255 bytes, and the names of the incoming and the kept volume are longer than this one. */
+const NAME_CHARS_MAX = 224;
+
+const conflict = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
+
+/** Lists, reads and writes this node's volumes. Only `remove` deletes data of a user. */
+export class LocalVolumes {
+  readonly marks: Marks;
+  readonly #options: LocalVolumesOptions;
+  readonly #imports = new Map<string, { readonly stop: AbortController; done: Promise<unknown> }>();
+
+  constructor(options: LocalVolumesOptions, marks = new Marks()) {
+    this.marks = marks;
+    this.#options = options;
+  }
+
+  async list(): Promise<NodeVolumes> {
+    const stores = this.#options.stores();
+    const volumes: NodeVolume[] = [];
+    let error: string | undefined;
+    for (const store of stores)
+      try {
+        for (const volume of await store.list()) {
+          const { name, labels, isForeign } = volume;
+          const users = this.#findUsers(store, volume);
+          const copy = await this.marks.read(volume);
+          volumes.push({ name, runtime: store.runtime, labels, isForeign, users, ...copy });
+        }
+      } catch (cause) {
+        error = (cause as Error).message;
+      }
+    return {
+      volumes,
+      runtimes: stores.map(({ runtime }) => runtime),
+      digestFormat: 2,
+      error,
+    };
+  }
+
+  listStored(runtime: VolumeRuntime): Promise<StoredVolume[]> {
+    return this.#storeOf({ runtime }).list();
+  }
+
+  isImporting({ runtime, name }: VolumeId): boolean {
+    return this.#imports.has(`${runtime} ${name}`);
+  }
+
+  /** An empty request gives the volume an identity unless it has one, and accepts its present files. */
+  async mark(id: VolumeId, { copyOf, supersede }: MarkRequest): Promise<MarkAnswer> {
+    const volume = (await this.listStored(id.runtime)).find(({ name }) => name === id.name);
+    if (volume === undefined) return { exists: false };
+    return this.marks.lock(volume.folder, async () => {
+      const copy = await this.marks.read(volume);
+      if (copy.mark === 'unreadable') return { exists: true };
+      const old = readStoredMark(copy);
+      if (supersede !== undefined) {
+        const { id, ...superseded } = supersede;
+        const newest = Math.max(old?.generation ?? 0, old?.superseded?.generation ?? 0);
+        if (old?.id === id && newest < superseded.generation)
+          await this.marks.write(volume.folder, { ...old, superseded });
+        return { exists: true };
+      }
+      if (copyOf?.hasFiles && copy.isEmpty) return { exists: false };
+      const known = copyOf ? { ...copyOf, superseded: undefined } : old;
+      const mark = { id: newId(), generation: 0, starts: 0, ...known, hasFiles: !copy.isEmpty };
+      await this.marks.write(volume.folder, mark);
+      return { exists: true, mark };
+    });
+  }
+
+  async summarize(id: VolumeId, signal: AbortSignal, format?: DigestFormat): Promise<TreeSummary> {
+    const { folder } = await this.#requireIdle(id);
+    return summarizeTree(folder, signal, format).catch(async (error) => {
+      throw await explainRemoval(this.#storeOf(id), id.name, error, `volume ${id.name}`);
+    });
+  }
+
+  /** Rejects if the files have changed since the summary, also after it has written the whole archive. */
+  async export(
+    id: VolumeId,
+    { stamp, ...head }: Omit<TreeSummary, 'files'>,
+    sink: Writable,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { folder } = await this.#requireIdle(id);
+    await pack(folder, formatArchiveHead({ ...head, runtime: id.runtime }), sink, signal);
+    if ((await stampTree(folder, signal)) !== stamp)
+      throw conflict(`volume ${id.name} was changed while it was read`);
+  }
+
+  /** A later import of the volume ends an earlier one, whose client may be gone without a trace. */
+  import(
+    id: VolumeId,
+    source: Readable,
+    options: ImportOptions,
+    signal: AbortSignal,
+  ): Promise<ImportResult> {
+    const key = `${id.runtime} ${id.name}`;
+    const earlier = this.#imports.get(key);
+    earlier?.stop.abort(conflict(`another import of volume ${id.name} has begun`));
+    const stop = new AbortController();
+    const result = Promise.resolve(earlier?.done).then(() =>
+      this.#import(id, source, options, AbortSignal.any([signal, stop.signal])),
+    );
+    const forget = () => this.#imports.get(key)?.stop === stop && this.#imports.delete(key);
+    this.#imports.set(key, { stop, done: result.then(forget, forget) });
+    return result;
+  }
+
+  async remove(id: VolumeId): Promise<void> {
+    const target = id.name.startsWith(INCOMING_PREFIX) && id.name.slice(INCOMING_PREFIX.length);
+    if (this.#imports.has(`${id.runtime} ${target}`))
+      throw conflict(`volume ${target} is being imported: interrupt that command first`);
+    await this.#requireIdle(id);
+    await this.#storeOf(id).remove(id.name);
+  }
+
+  async #import(id: VolumeId, source: Readable, options: ImportOptions, signal: AbortSignal) {
+    if (id.name.length > NAME_CHARS_MAX || id.name.startsWith(INCOMING_PREFIX))
+      throw conflict(
+        `give a name of at most ${NAME_CHARS_MAX} characters that does not begin with ${INCOMING_PREFIX}`,
+      );
+    const store = this.#storeOf(id);
+    await this.#checkTarget(id, options);
+    const { start, whole } = await untilAborted(peek(source, ARCHIVE_HEAD_BYTES), signal);
+    const head = parseArchiveHead(start);
+    if (start.length === 0) throw conflict('the archive is empty');
+    if (head === undefined && !options.unverified)
+      throw conflict(
+        "the archive has no digest, so it is damaged or not from 'shoal volume export': give --unverified for a tar archive of another program",
+      );
+    const incoming = INCOMING_PREFIX + id.name;
+    const discard = async () => {
+      if ((await store.list()).some(({ name }) => name === incoming)) await store.remove(incoming);
+    };
+    await discard();
+    const folder = await store.create(incoming, {});
+    try {
+      await checkSpace(folder, head?.bytes ?? 0);
+      const shortener = new PathShortener(folder);
+      await unpack(folder, head === undefined ? whole : shortener.filter(whole), signal);
+      await shortener.removeLinks();
+      const { digest, files, bytes } = await summarizeTree(
+        folder,
+        signal,
+        head?.format ?? (head ? 1 : 2),
+      );
+      if (head !== undefined && head.digest !== digest)
+        throw conflict(
+          "the unpacked files do not match the archive's digest: the archive is damaged, or this file system lacks a feature that they need",
+        );
+      await syncTree(folder, files, signal);
+      signal.throwIfAborted();
+      const kept = await this.#install(id, folder, options);
+      return { digest, files, bytes, isVerified: head !== undefined, ...(kept && { kept }) };
+    } catch (error) {
+      throw await explainRemoval(store, incoming, error, `the copy of volume ${id.name}`);
+    } finally {
+      // The next import removes what is left.
+      await discard().catch(() => {});
+    }
+  }
+
+  /** Gives the verified folder the volume's name in one step, so that a crash leaves either the old or the new data there. */
+  async #install(id: VolumeId, folder: string, options: ImportOptions) {
+    const store = this.#storeOf(id);
+    const hasData = await this.#checkTarget(id, options);
+    const target = await store.create(id.name, options.labels);
+    const time = new Date().toISOString().replace(/[-:]|\.\d+Z$/g, '');
+    const kept = hasData ? `${id.name}-replaced-${time}` : undefined;
+    // The old data never has the incoming volume's name, whose contents may be discarded.
+    const destination = kept === undefined ? target : await store.create(kept, {});
+    // The imported files are not the data that the mark describes.
+    await this.marks.lock(target, () => this.marks.remove(target));
+    // The call fails unless the destination is empty.
+    await rename(folder, destination);
+    await mkdir(folder);
+    if (kept !== undefined) (await loadSys()).exchange(destination, target);
+    for (const path of new Set([destination, target])) await syncFolder(dirname(path));
+    // The volumes may be new.
+    await syncFolder(dirname(dirname(target)));
+    return kept;
+  }
+
+  /** Returns whether the volume has data, which may then be replaced. */
+  async #checkTarget(id: VolumeId, { replace }: ImportOptions): Promise<boolean> {
+    const volume = await this.#findIdle(id);
+    const hasData = volume !== undefined && !(await isEmptyFolder(volume.folder));
+    if (hasData && !replace)
+      throw conflict(
+        `volume ${id.name} has data: give --replace, which keeps that data under another name`,
+      );
+    return hasData;
+  }
+
+  async #requireIdle(id: VolumeId): Promise<StoredVolume> {
+    const volume = await this.#findIdle(id);
+    if (volume !== undefined) return volume;
+    throw new ApiError({ code: 'API_NOT_FOUND' }, `there is no volume ${id.name}`);
+  }
+
+  async #findIdle(id: VolumeId): Promise<StoredVolume | undefined> {
+    const store = this.#storeOf(id);
+    const volume = (await store.list()).find(({ name }) => name === id.name);
+    if (volume?.isForeign)
+      throw conflict(
+        `volume ${id.name} has a driver or mount options: use the tools of the storage behind it`,
+      );
+    const users = this.#findUsers(store, volume ?? { name: id.name, containers: [] });
+    if (users.length === 0) return volume;
+    throw conflict(
+      `volume ${id.name} is in use by ${users.join(', ')}: stop that first, with 'shoal service scale SERVICE=0' or by draining the node`,
+    );
+  }
+
+  #findUsers({ runtime }: VolumeStore, volume: Pick<StoredVolume, 'name' | 'containers'>) {
+    const tasks = this.#options.findTasks({ name: volume.name, runtime });
+    return [...new Set([...tasks, ...volume.containers.map(({ name }) => name)])];
+  }
+
+  #storeOf({ runtime }: { readonly runtime: VolumeRuntime }): VolumeStore {
+    const store = this.#options.stores().find((one) => one.runtime === runtime);
+    if (store !== undefined) return store;
+    throw conflict(
+      runtime === 'engine'
+        ? 'no container engine answers: start it, or give --runtime host for a volume of host tasks'
+        : "the node runs no host tasks: read the agent's log",
+    );
+  }
+}
+
+/** An engine prunes a volume that no container has, also while the agent works on its files. */
+async function explainRemoval(store: VolumeStore, name: string, error: unknown, subject: string) {
+  const volumes = await store.list().catch(() => undefined);
+  const isGone = volumes?.every((one) => one.name !== name) || errnoOf(error) === 'ENOENT';
+  return isGone
+    ? conflict(`files of ${subject} were removed meanwhile, as by a prune: repeat the command`)
+    : error;
+}
+
+async function checkSpace(folder: string, bytes: number): Promise<void> {
+  const { bavail, bsize } = await statfs(folder);
+  const megabytes = (count: number) => `${Math.ceil(count / 1e6)} MB`;
+  if (bytes > bavail * bsize)
+    throw conflict(
+      `the data needs ${megabytes(bytes)}, and the disk has ${megabytes(bavail * bsize)} free: free some space`,
+    );
+}

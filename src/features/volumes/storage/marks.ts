@@ -1,0 +1,93 @@
+/** A volume's mark is a file beside its folder `_data`, so it shares the volume's fate and is not among the user's files. */
+import { access, mkdir, opendir, readdir, rm } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import * as z from 'zod';
+import { readFileIfAny, syncFolder, writeFileAtomic } from '../../../base/io/durable-files.js';
+import { parseJson } from '../../../base/json.js';
+import type { DataCopy, DataMark } from '../../../model/data-identity.js';
+import { markSchema } from '../../../model/data-schemas.js';
+import type { StoredVolume } from './stores.js';
+
+const storedMark = markSchema.extend({
+  schema: z.literal(1),
+  /** The task that started last, and its node. */
+  taskId: z.string().optional(),
+  nodeId: z.string().optional(),
+  /** These containers ran beside the replica when it got its identity, and may go on doing so. */
+  sharedWith: z.array(z.string()).optional(),
+});
+
+export type StoredMark = Omit<z.infer<typeof storedMark>, 'schema'>;
+
+export interface StoredCopy extends DataCopy {
+  readonly mark?: StoredMark | Exclude<DataCopy['mark'], DataMark>;
+}
+
+export const markRequest = z.object({
+  /** The volume is a verified copy of the one with this mark. */
+  copyOf: markSchema.optional(),
+  supersede: markSchema
+    .pick({ id: true, generation: true })
+    .extend({ hostname: z.string() })
+    .optional(),
+});
+export type MarkRequest = z.infer<typeof markRequest>;
+
+/** Without `mark` the volume can have none. */
+export const markAnswer = z.object({ exists: z.boolean(), mark: markSchema.optional() });
+export type MarkAnswer = z.infer<typeof markAnswer>;
+
+type Place = Pick<StoredVolume, 'folder' | 'isForeign'>;
+
+const locateMark = (folder: string) => join(dirname(folder), 'shoal-data.json');
+
+/** A new ext4 file system has the folder `lost+found`. */
+async function hasNoData(folder: string): Promise<boolean> {
+  for await (const { name } of await opendir(folder)) if (name !== 'lost+found') return false;
+  return true;
+}
+
+export const readStoredMark = ({ mark }: StoredCopy) =>
+  typeof mark === 'object' ? mark : undefined;
+
+/** The marks of one node. The simulator replaces the three methods that touch the disk. */
+export class Marks {
+  readonly #last = new Map<string, Promise<unknown>>();
+
+  /** Runs one change of each volume's mark at a time. */
+  lock<Result>(folder: string, work: () => Promise<Result>): Promise<Result> {
+    const result = Promise.resolve(this.#last.get(folder)).then(work);
+    const forget = () => this.#last.get(folder) === done && this.#last.delete(folder);
+    const done: Promise<unknown> = result.then(forget, forget);
+    this.#last.set(folder, done);
+    return result;
+  }
+
+  async read({ folder, isForeign }: Place): Promise<StoredCopy> {
+    const isVisible = await access(dirname(folder)).then(
+      () => true,
+      () => false,
+    );
+    // A folder that cannot be read may have data.
+    if (isForeign || !isVisible || basename(folder) !== '_data')
+      return { mark: 'unreadable', isEmpty: false };
+    const isEmpty = await hasNoData(folder).catch(async () => {
+      const names = await readdir(dirname(folder));
+      return !names.includes('_data');
+    });
+    const bytes = await readFileIfAny(locateMark(folder)).catch(() => Buffer.alloc(0));
+    if (bytes === undefined) return { isEmpty };
+    return { mark: storedMark.safeParse(parseJson(bytes.toString())).data ?? 'damaged', isEmpty };
+  }
+
+  async write(folder: string, mark: StoredMark): Promise<void> {
+    // An engine starts no container on a volume whose folder was deleted.
+    await mkdir(folder, { recursive: true });
+    await writeFileAtomic(locateMark(folder), `${JSON.stringify({ ...mark, schema: 1 })}\n`);
+  }
+
+  async remove(folder: string): Promise<void> {
+    await rm(locateMark(folder), { force: true });
+    await syncFolder(dirname(folder));
+  }
+}

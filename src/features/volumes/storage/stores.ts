@@ -1,0 +1,172 @@
+/** Each runtime keeps its volumes in folders of its own. */
+
+import { execFile } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { mkdir, opendir, readdir, rename, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import * as z from 'zod';
+import { ApiError, requestJson, type Upstream } from '../../../api/index.js';
+import { errnoOf } from '../../../base/io/durable-files.js';
+import type { VolumeRuntime } from '../../../model/data-identity.js';
+import { isVolumeName } from '../../../model/pins.js';
+import type { Labels } from '../../../model/swarm-model.js';
+import { isAnonymous } from '../../../model/volumes.js';
+import { OWNER_LABEL } from '../../../runtime/index.js';
+
+export interface StoredVolume {
+  readonly name: string;
+  readonly folder: string;
+  readonly labels: Labels;
+  readonly isForeign: boolean;
+  /** The task for whose container the engine has made this volume without a name. */
+  readonly anonymousIn?: { readonly taskId: string; readonly target: string } | undefined;
+  /** These running containers have it mounted. */
+  readonly containers: readonly {
+    readonly name: string;
+    readonly isWriter: boolean;
+    readonly taskId: string | undefined;
+    /** The service of a task: of this swarm, of an earlier installation, or of Docker's swarm. */
+    readonly service?: string | undefined;
+  }[];
+}
+
+export interface VolumeStore {
+  readonly runtime: VolumeRuntime;
+  list(): Promise<StoredVolume[]>;
+  /** Creates the volume unless it exists, and returns its folder. */
+  create(name: string, labels: Labels): Promise<string>;
+  remove(name: string): Promise<void>;
+}
+
+/** No volume has a name with a leading dot. */
+const REMOVED_PREFIX = '.removed-';
+
+/** @param dataDir This is the folder of the host runtime. Its `volumes` may be a file system of its own. */
+export function openHostStore(dataDir: string): VolumeStore {
+  const root = join(dataDir, 'volumes');
+  const folderOf = (name: string) => join(root, name, '_data');
+  return {
+    runtime: 'host',
+    list: async () =>
+      (await readdir(root)).filter(isVolumeName).map((name) => ({
+        ...{ name, folder: folderOf(name) },
+        ...{ labels: {}, isForeign: false, containers: [] },
+      })),
+    async create(name) {
+      await mkdir(folderOf(name), { recursive: true });
+      return folderOf(name);
+    },
+    async remove(name) {
+      // An interrupted removal must not leave a part of the data under its name.
+      await rename(join(root, name), join(root, REMOVED_PREFIX + randomUUID()));
+      // The files of interrupted removals go too.
+      for (const removed of await readdir(root))
+        if (removed.startsWith(REMOVED_PREFIX)) await removeTree(join(root, removed));
+    },
+  };
+}
+
+async function removeTree(path: string): Promise<void> {
+  await rm(path, { recursive: true, force: true, maxRetries: 3 }).catch((error) => {
+    if (errnoOf(error) !== 'ENAMETOOLONG') throw error;
+    // Unlike Node, rm(1) descends by descriptors, and so to any depth.
+    return promisify(execFile)('rm', ['-rf', '--', path]);
+  });
+}
+
+/** An engine deletes the files before it answers. */
+const REMOVE_MS_MAX = 3_600_000;
+const texts = z.record(z.string(), z.string()).nullish();
+const volumeJson = z.object({
+  Name: z.string(),
+  Driver: z.string(),
+  Mountpoint: z.string(),
+  Labels: texts,
+  Options: texts,
+});
+const volumesJson = z.object({ Volumes: z.array(volumeJson).nullish() });
+const containersJson = z.array(
+  z.object({
+    Id: z.string(),
+    Names: z.array(z.string()).nullish(),
+    State: z.string(),
+    Labels: texts,
+    Mounts: z
+      .array(
+        z.object({
+          Name: z.string().optional(),
+          Destination: z.string().optional(),
+          RW: z.boolean().optional(),
+        }),
+      )
+      .nullish(),
+  }),
+);
+const STOPPED_STATES = ['created', 'configured', 'exited', 'stopped', 'dead'];
+const TASK_LABEL = 'com.docker.swarm.task.id';
+
+function findMount([container]: z.infer<typeof containersJson>, volume: string) {
+  const taskId = container?.Labels?.[TASK_LABEL];
+  const target = container?.Mounts?.find(({ Name }) => Name === volume)?.Destination;
+  return taskId && target ? { taskId, target } : undefined;
+}
+
+export function openEngineStore(engine: Upstream): VolumeStore {
+  const call = async (request: Parameters<typeof requestJson>[1]) => {
+    const { status, json } = await requestJson(engine, request);
+    if (status < 400) return json;
+    const { message = `status ${status}` } = (json ?? {}) as { readonly message?: string };
+    throw new ApiError({ code: 'API_CONFLICT' }, `the container engine refuses: ${message}`);
+  };
+  const readContainers = async () => {
+    const all = containersJson.parse(await call({ path: '/containers/json?all=1' }));
+    return (volume: string) => all.filter(({ Mounts }) => Mounts?.some((m) => m.Name === volume));
+  };
+  return {
+    runtime: 'engine',
+    async list() {
+      const { Volumes } = volumesJson.parse(await call({ path: '/volumes' }));
+      const usersOf = await readContainers();
+      return (Volumes ?? []).map(({ Name, Driver, Mountpoint, Labels, Options }) => ({
+        name: Name,
+        folder: Mountpoint,
+        labels: Labels ?? {},
+        isForeign: Driver !== 'local' || Object.keys(Options ?? {}).length > 0,
+        anonymousIn: isAnonymous(Name) ? findMount(usersOf(Name), Name) : undefined,
+        containers: usersOf(Name)
+          .filter(({ State }) => !STOPPED_STATES.includes(State))
+          .map(({ Id, Names, Mounts, Labels }) => ({
+            name: Names?.[0]?.replace(/^\//, '') ?? Id,
+            isWriter: Mounts?.some((mount) => mount.Name === Name && mount.RW !== false) === true,
+            taskId: Labels?.[TASK_LABEL],
+            service: Labels?.['com.docker.swarm.service.name'],
+          })),
+      }));
+    },
+    async create(Name, Labels) {
+      const request = { method: 'POST', path: '/volumes/create', json: { Name, Labels } };
+      return volumeJson.parse(await call(request)).Mountpoint;
+    },
+    async remove(name) {
+      // The containers of ended tasks remain for their logs, and the engine keeps their volumes.
+      for (const { Id, State, Labels } of (await readContainers())(name))
+        if (State === 'exited' && Labels?.[OWNER_LABEL] !== undefined)
+          await call({ method: 'DELETE', path: `/containers/${Id}` });
+      await call({ method: 'DELETE', path: `/volumes/${name}`, timeoutMs: REMOVE_MS_MAX });
+    },
+  };
+}
+
+export async function isEmptyFolder(path: string): Promise<boolean> {
+  const folder = await opendir(path).catch((error) => {
+    if (errnoOf(error) !== 'ENOENT') throw error;
+    const message = `the agent cannot see the folder ${path}: run it on the engine's host`;
+    throw new ApiError({ code: 'API_CONFLICT' }, message);
+  });
+  try {
+    return (await folder.read()) === null;
+  } finally {
+    await folder.close();
+  }
+}

@@ -1,0 +1,212 @@
+import ipaddr from 'ipaddr.js';
+import { compilePattern, type Pattern } from '../base/pattern.js';
+import type { NodeObject } from './swarm-model.js';
+
+/** Longest value of one constraint, in characters. */
+const CONSTRAINT_CHARS_MAX = 1_024;
+/** Placement preferences of a service; each is a level of the scheduler's recursion. */
+export const PREFERENCES_MAX = 64;
+/** All constraints of a service that have a glob or a regular expression. */
+const PATTERN_CHARS_MAX = 8_192;
+/** Length to which labels and names are truncated before matching. */
+const SUBJECT_CHARS_MAX = 128;
+
+const KEY = /^[a-z_][a-z0-9\-_.]+$/i;
+const VALUE = /^[a-z0-9:\-_\s.*/()?+[\]\\^$|]+$/i;
+const OPERATORS = ['==', '!='] as const;
+const NODE_LABEL = 'node.labels.';
+const ENGINE_LABEL = 'engine.labels.';
+
+/** A placement constraint: a requirement, or a preference if it is soft. */
+export interface Constraint {
+  readonly key: string;
+  readonly isEqual: boolean;
+  /** Ignored if no node satisfies it: `==~` and `!=~` of the classic Swarm. */
+  readonly isSoft: boolean;
+  readonly value: string;
+  /** Present if the value is a glob (`ssd*`) or a regular expression (`/^ssd[12]$/`). */
+  readonly pattern?: Pattern;
+}
+
+/**
+ * Parses a constraint of Docker, such as `node.labels.zone==a`, or of the classic Swarm: `*` matches any characters,
+ * `/…/` is a regular expression, `==~` and `!=~` are soft.
+ *
+ * @returns An error message if the constraint is invalid, the same as Docker's where one exists.
+ */
+export function parseConstraint(text: string): Constraint | string {
+  const operator = OPERATORS.find((each) => text.includes(each));
+  if (operator === undefined)
+    return `constraint expected one operator from ${OPERATORS.join(', ')}`;
+  const at = text.indexOf(operator);
+  const key = text.slice(0, at).trim();
+  const rest = text.slice(at + operator.length).trim();
+  const isSoft = rest.startsWith('~');
+  const value = isSoft ? rest.slice(1).trim() : rest;
+  if (!KEY.test(key)) return `key '${key}' is invalid`;
+  if (!VALUE.test(value) || value.length > CONSTRAINT_CHARS_MAX)
+    return `value '${value}' is invalid`;
+  const pattern = compileValue(value);
+  if (typeof pattern === 'string') return pattern;
+  return { key, isEqual: operator === '==', isSoft, value, ...(pattern && { pattern }) };
+}
+
+/** Caches the result for each list of a spec, because compiling a pattern costs far more than matching it. */
+const parsedLists = new WeakMap<readonly string[], readonly Constraint[] | string>();
+
+/** @returns The message of the first error, if any. */
+export function parseConstraints(texts: readonly string[]): readonly Constraint[] | string {
+  const parsed = parsedLists.get(texts) ?? parseEach(texts);
+  if (texts.length > 0) parsedLists.set(texts, parsed);
+  return parsed;
+}
+
+function parseEach(texts: readonly string[]): readonly Constraint[] | string {
+  const parsed: Constraint[] = [];
+  for (const text of texts) {
+    const constraint = parseConstraint(text);
+    if (typeof constraint === 'string') return constraint;
+    parsed.push(constraint);
+  }
+  return parsed;
+}
+
+/** Constraints read only these fields of a node. */
+interface ConstrainedNode extends Pick<NodeObject, 'observedRole' | 'address'> {
+  readonly id: string;
+  readonly spec: { readonly role: string; readonly labels: NodeObject['spec']['labels'] };
+  readonly description: Pick<
+    NodeObject['description'],
+    'hostname' | 'os' | 'architecture' | 'engineLabels'
+  >;
+}
+
+/** Keys are case-insensitive, label names are not. */
+export function satisfies(node: ConstrainedNode, constraint: Constraint): boolean {
+  const { key } = constraint;
+  const name = key.toLowerCase();
+  if (name === 'node.ip') return satisfiesAddress(node.address, constraint);
+  const subjects = subjectsOf(node, name, key);
+  if (subjects === undefined) return false;
+  return matchesAny(constraint, subjects);
+}
+
+/** Values of the node for this key; `undefined` if the key is unknown. */
+function subjectsOf(
+  node: ConstrainedNode,
+  name: string,
+  key: string,
+): readonly string[] | undefined {
+  const { description, spec } = node;
+  switch (name) {
+    case 'node.id':
+      return [node.id];
+    case 'node.hostname':
+      return [description.hostname];
+    case 'node':
+      return [node.id, description.hostname];
+    case 'node.role':
+      return [node.observedRole ?? spec.role];
+    case 'node.platform.os':
+      return [description.os];
+    case 'node.platform.arch':
+      return architectures(description.architecture);
+    default: {
+      const label = labelOf(node, key);
+      return label && [label.value];
+    }
+  }
+}
+
+/** Value of `node.labels.…` or `engine.labels.…`, empty if the node has no such label; `undefined` for other keys. */
+export function labelOf(
+  node: ConstrainedNode,
+  key: string,
+): { readonly value: string } | undefined {
+  for (const [prefix, labels] of [
+    [NODE_LABEL, node.spec.labels],
+    [ENGINE_LABEL, node.description.engineLabels],
+  ] as const) {
+    if (key.length <= prefix.length || !key.toLowerCase().startsWith(prefix)) continue;
+    const label = key.slice(prefix.length);
+    return { value: Object.hasOwn(labels, label) ? (labels[label] ?? '') : '' };
+  }
+  return undefined;
+}
+
+const ARCHITECTURE_NAMES: readonly (readonly string[])[] = [
+  ['x86_64', 'amd64'],
+  ['aarch64', 'arm64'],
+];
+
+/** All names of an architecture. */
+export function architectures(name: string): readonly string[] {
+  return ARCHITECTURE_NAMES.find((names) => names.includes(name)) ?? [name];
+}
+
+/** With `==` one of the values must match, with `!=` none. */
+export function matchesAny(constraint: Constraint, subjects: readonly string[]): boolean {
+  return subjects.some((subject) => isMatch(constraint, subject)) === constraint.isEqual;
+}
+
+function isMatch({ value, pattern }: Constraint, subject: string): boolean {
+  if (pattern === undefined) return subject.toLowerCase() === value.toLowerCase();
+  return pattern.test(subject.slice(0, SUBJECT_CHARS_MAX));
+}
+
+function satisfiesAddress(address: string, constraint: Constraint): boolean {
+  const { value, isEqual, pattern } = constraint;
+  if (ipaddr.isValidCIDR(value)) {
+    if (!ipaddr.isValid(address)) return !isEqual;
+    const [network, bits] = ipaddr.parseCIDR(value);
+    const ip = ipaddr.process(address);
+    const isWithin = ip.kind() === network.kind() && ip.match(network, bits);
+    return isWithin === isEqual;
+  }
+  if (ipaddr.isValid(value)) {
+    const isSame =
+      ipaddr.isValid(address) &&
+      ipaddr.process(address).toString() === ipaddr.process(value).toString();
+    return isSame === isEqual;
+  }
+  return pattern !== undefined && isMatch(constraint, address) === isEqual;
+}
+
+const isRegex = (value: string) => value.length > 2 && value.startsWith('/') && value.endsWith('/');
+
+function compileValue(value: string): Pattern | undefined | string {
+  if (!isRegex(value) && !value.includes('*')) return undefined;
+  const body = isRegex(value) ? value.slice(1, -1) : `^${globOf(value)}$`;
+  const source = body.replace(/^\(\?i\)/, '');
+  // Globs and plain values are case-insensitive; regular expressions only with `(?i)`.
+  const ignoreCase = !isRegex(value) || source !== body;
+  return compilePattern(source, ignoreCase) ?? `value '${value}' is invalid`;
+}
+
+function globOf(value: string): string {
+  const parts = value.split(/\*+/);
+  return parts.map((part) => part.replace(/[\\^$.*+?()[\]{}|/]/g, '\\$&')).join('.*');
+}
+
+/** @returns An error message if the patterns of a new spec are so long that compiling them would hold up the leader. */
+export function checkPatternSize(texts: readonly string[]): string | undefined {
+  const patterns = texts.filter((text) => text.includes('*') || text.trimEnd().endsWith('/'));
+  const chars = patterns.reduce((sum, text) => sum + text.length, 0);
+  return chars > PATTERN_CHARS_MAX
+    ? `constraints with patterns have ${chars} characters, and the limit is ${PATTERN_CHARS_MAX}: label the nodes instead`
+    : undefined;
+}
+
+/** The constraints that none of the nodes satisfies. If only their combination fails, returns those that exclude a node. */
+export function blockingConstraints(
+  texts: readonly string[],
+  nodes: readonly NodeObject[],
+): string[] {
+  const constraints = parseConstraints(texts);
+  if (typeof constraints === 'string') return [];
+  const excluded = constraints.map((one) =>
+    one.isSoft ? 0 : nodes.filter((node) => !satisfies(node, one)).length,
+  );
+  const least = excluded.includes(nodes.length) ? Math.max(1, nodes.length) : 1;
+  return texts.filter((_, at) => (excluded[at] ?? 0) >= least);
+}

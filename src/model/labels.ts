@@ -1,0 +1,619 @@
+import {
+  ACME_DIRECTORY,
+  BINDING_SECRET,
+  DNS_SERVER,
+  EMAIL_ADDRESS,
+  ROOT_CERTIFICATES,
+} from '../features/https/model/acme-values.js';
+import {
+  CERTIFICATE_SOURCE,
+  HOST_NAMES,
+  PATH_PREFIX,
+  PROXY_IMAGE,
+} from '../features/https/model/http-values.js';
+import { CRON_PATTERN, TIME_ZONE } from './cron.js';
+import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.js';
+import { ADDRESS_MODES, FLOATING_ADDRESSES } from './floating-addresses.js';
+
+import {
+  ADDRESS_RANGES,
+  anyCase,
+  BOOLEAN,
+  BYTE_SIZE,
+  count,
+  duration,
+  FLOW_COUNT,
+  FLOW_RATE,
+  HTTP_PATH,
+  HTTP_STATUSES,
+  IPV4_SUBNETS,
+  LISTEN_ADDRESSES,
+  NAMES,
+  oneOf,
+  orWord,
+  PERCENTAGE,
+  positive,
+  type Syntax,
+  TEXT,
+  WEIGHTS,
+} from './label-values.js';
+import { ACCEPT_RULES, REACH_RULES } from './policy-rules.js';
+import type { Labels } from './swarm-model.js';
+
+/** What can have labels. Those of an `agent` are its node's engine labels; a `container` is a service's template. */
+export type LabelScope =
+  | 'service'
+  | 'container'
+  | 'node'
+  | 'agent'
+  | 'swarm'
+  | 'network'
+  | 'secret'
+  | 'config';
+
+export interface Label<Value = unknown> {
+  /** Where it has an effect. */
+  readonly scopes: readonly LabelScope[];
+  /** Where an invalid value is refused. Elsewhere it gives a warning. Only a label with a `level` may be added to these. */
+  readonly refusedOn: readonly LabelScope[];
+  /** Below this feature level the swarm refuses to set or change the label. */
+  readonly level?: number;
+  /** The task's node applies the label, so the scheduler keeps the task off nodes below `level`. */
+  readonly isAppliedByNode?: true;
+  /** False if any value but the default takes published ports off the kernel path. */
+  readonly isKernelCapable: boolean;
+  /** Shoal writes it, and users need not. */
+  readonly isInternal?: true;
+  readonly syntax: Syntax<Value>;
+  /** The default value, written as a user would write it. */
+  readonly default?: string;
+  /** The safe value, in the place of an invalid one. Without it an invalid label counts as absent. */
+  readonly ifInvalid?: Value;
+  /** The manual gives this as the label's meaning. */
+  readonly help: string;
+}
+
+/** Scheduling methods; the first four are named as in IPVS, ipvsadm(8). */
+export const BALANCE_METHODS = ['rr', 'wrr', 'lc', 'sh', 'maglev', 'p2c', 'latency'] as const;
+export const LINK_PROFILES = ['lan', 'wan'] as const;
+
+const HOUR_MS = 3_600_000;
+
+const BALANCING = { scopes: ['service'], refusedOn: [], isKernelCapable: true } as const;
+const CHECK = { scopes: ['service'], refusedOn: ['service'], isKernelCapable: true } as const;
+/** The eBPF programs enforce no limits. */
+const ACCESS = { scopes: ['service'], refusedOn: ['service'], isKernelCapable: false } as const;
+/** About nodes that are cut off. */
+const SITE = { refusedOn: ['service', 'swarm', 'secret'], isKernelCapable: true } as const;
+const POLICY = {
+  scopes: ['service', 'network', 'swarm'],
+  refusedOn: ['service', 'network', 'swarm'],
+  isKernelCapable: true,
+  level: 7,
+  isAppliedByNode: true,
+} as const;
+const SCHEDULE = { ...CHECK, level: 7 } as const;
+/** These are labels of the container, because a change must replace the tasks. */
+const DEVICE = {
+  ...({ scopes: ['container'], refusedOn: ['container'], isKernelCapable: true } as const),
+  ...({ level: 7, isAppliedByNode: true } as const),
+};
+const FLOATING = { ...CHECK, level: 7 } as const;
+const HTTP = { ...CHECK, level: 8 } as const;
+const ACME = { scopes: ['swarm'], refusedOn: ['swarm'], isKernelCapable: true, level: 8 } as const;
+const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, syntax: TEXT } as const;
+
+/** Every `shoal.*` label. A test compares the manual's tables with it. */
+export const LABELS = {
+  'shoal.balance': {
+    ...BALANCING,
+    syntax: oneOf(...BALANCE_METHODS),
+    default: 'rr',
+    help: 'balancing algorithm',
+  },
+  'shoal.balance.weights': {
+    ...BALANCING,
+    syntax: WEIGHTS,
+    help: 'weight of each replica, 1 to 1,000; not for rr',
+  },
+  'shoal.affinity': {
+    ...BALANCING,
+    syntax: oneOf('client-ip', 'none'),
+    default: 'none',
+    help: 'a client keeps its task while the task is ready',
+  },
+  'shoal.affinity.lifetime': {
+    ...BALANCING,
+    syntax: duration(),
+    default: '3h',
+    help: "time since the client's last new flow",
+  },
+  'shoal.locality': {
+    ...BALANCING,
+    syntax: oneOf('prefer-local', 'any'),
+    default: 'any',
+    help: 'prefer tasks on the node that accepted the flow',
+  },
+  'shoal.locality.overflow': {
+    ...BALANCING,
+    syntax: count('a number of flows'),
+    default: '0',
+    help: "open flows of a local task above which other nodes' tasks are used too",
+  },
+  'shoal.slow-start': {
+    ...BALANCING,
+    syntax: duration(),
+    default: '0',
+    help: "time in which a new task's share rises from 10 % to 100 %; not for sh, maglev or affinity",
+  },
+  'shoal.drain': {
+    ...BALANCING,
+    syntax: duration('a duration up to 1m', 0, 60_000),
+    // This is enough for requests in progress; an update does not wait for long-lived connections.
+    default: '5s',
+    help: 'time that open connections of a stopping task get before its stop signal',
+  },
+  // `preserve`: as the source address if possible, otherwise as with `snat`, where the source is the accepting node.
+  'shoal.client-address': {
+    ...BALANCING,
+    isKernelCapable: false,
+    syntax: oneOf('preserve', 'snat', 'proxy-v1', 'proxy-v2'),
+    default: 'preserve',
+    help: 'how tasks see clients of ports in ingress mode',
+  },
+
+  'shoal.outlier': {
+    ...BALANCING,
+    syntax: oneOf('on', 'off'),
+    default: 'on',
+    help: 'outlier detection',
+  },
+  'shoal.outlier.failures': {
+    ...BALANCING,
+    syntax: count('a number of failures'),
+    default: '5',
+    help: 'consecutive failures that eject a task',
+  },
+  'shoal.outlier.slow': {
+    ...BALANCING,
+    // Lower factors would eject tasks for normal variation.
+    syntax: orWord('off', 0, count('a factor from 2 to 1000', 2, 1000)),
+    help: "eject a task (TCP) whose answers take this many times as long as the others'",
+  },
+  'shoal.outlier.ejection': {
+    ...BALANCING,
+    syntax: duration(),
+    default: '10s',
+    help: 'length of an ejection; doubles each time, up to 5 minutes',
+  },
+  'shoal.outlier.ceiling': {
+    ...BALANCING,
+    syntax: PERCENTAGE,
+    default: '50%',
+    help: 'share of ready tasks that may be ejected or excluded at once',
+  },
+
+  'shoal.check': {
+    ...CHECK,
+    syntax: oneOf('tcp', 'http'),
+    help: "active check by the task's node",
+  },
+  'shoal.check.port': {
+    ...CHECK,
+    syntax: positive(65_535, 'a port number'),
+    help: 'port of the task that is checked',
+  },
+  'shoal.check.path': {
+    ...CHECK,
+    syntax: HTTP_PATH,
+    default: '/',
+    help: 'path of the HTTP request',
+  },
+  'shoal.check.status': {
+    ...CHECK,
+    syntax: HTTP_STATUSES,
+    default: '200-399',
+    help: 'HTTP status codes that count as a success',
+  },
+  'shoal.check.interval': {
+    ...CHECK,
+    syntax: duration('a duration from 100ms to 1h', 100, HOUR_MS),
+    default: '5s',
+    help: 'time between two checks, ±10 %',
+  },
+  'shoal.check.timeout': {
+    ...CHECK,
+    syntax: duration('a duration from 10ms to 1m', 10, 60_000),
+    default: '2s',
+    help: 'time after which a check fails',
+  },
+  'shoal.check.fall': {
+    ...CHECK,
+    syntax: positive(100),
+    default: '3',
+    help: 'consecutive failures that exclude a task',
+  },
+  'shoal.check.rise': {
+    ...CHECK,
+    syntax: positive(100),
+    default: '2',
+    help: 'consecutive successes that re-admit a task',
+  },
+
+  'shoal.allow-from': {
+    ...ACCESS,
+    syntax: ADDRESS_RANGES,
+    ifInvalid: [],
+    help: 'clients that may connect',
+  },
+  'shoal.bind': {
+    ...ACCESS,
+    isKernelCapable: true,
+    syntax: LISTEN_ADDRESSES,
+    ifInvalid: { ranges: [], interfaces: new Set<string>() },
+    help: 'node addresses to listen on',
+  },
+  'shoal.address': {
+    ...FLOATING,
+    syntax: FLOATING_ADDRESSES,
+    help: 'floating addresses at which the published ports listen',
+  },
+  'shoal.address.mode': {
+    ...FLOATING,
+    syntax: oneOf(...ADDRESS_MODES),
+    default: 'link',
+    help: 'whether one node holds an address on its link, or all hold it for a routing daemon',
+  },
+  'shoal.connections-max': {
+    ...ACCESS,
+    syntax: FLOW_COUNT,
+    help: 'open flows for each port and node',
+  },
+  'shoal.rate': {
+    ...ACCESS,
+    syntax: FLOW_RATE,
+    help: 'new flows a second for each client, port and node, with a burst of N',
+  },
+
+  'shoal.http.host': {
+    ...HTTP,
+    syntax: HOST_NAMES,
+    help: 'host names whose requests go to the service',
+  },
+  'shoal.http.port': {
+    ...HTTP,
+    syntax: positive(65_535, 'a port number'),
+    default: '80',
+    help: 'port at which the tasks serve plain HTTP',
+  },
+  'shoal.http.path': {
+    ...HTTP,
+    syntax: PATH_PREFIX,
+    default: '/',
+    help: 'only requests for this path and those below it go to the service',
+  },
+  'shoal.http.certificate': {
+    ...HTTP,
+    syntax: CERTIFICATE_SOURCE,
+    default: 'auto',
+    help: 'where the certificate of the names comes from',
+  },
+  'shoal.http.proxy': {
+    ...HTTP,
+    isAppliedByNode: true,
+    syntax: BOOLEAN,
+    default: 'false',
+    help: 'the tasks are Caddy, and get all routes and certificates',
+  },
+  'shoal.http.image': {
+    ...HTTP,
+    scopes: ['swarm'],
+    refusedOn: ['swarm'],
+    syntax: PROXY_IMAGE,
+    help: 'image of the proxy that Shoal creates',
+  },
+
+  'shoal.acme.directory': {
+    ...ACME,
+    syntax: ACME_DIRECTORY,
+    ifInvalid: 'none',
+    help: 'the issuer of certificates',
+  },
+  'shoal.acme.root': {
+    ...ACME,
+    syntax: ROOT_CERTIFICATES,
+    help: "roots that verify the issuer's own HTTPS server",
+  },
+  'shoal.acme.email': {
+    ...ACME,
+    syntax: EMAIL_ADDRESS,
+    help: 'contact address of the account',
+  },
+  'shoal.acme.eab': {
+    ...ACME,
+    syntax: BINDING_SECRET,
+    help: 'secret with KEY_ID:HMAC_KEY, if the issuer requires an external account binding',
+  },
+  'shoal.acme.resolver': {
+    ...ACME,
+    syntax: DNS_SERVER,
+    help: "DNS server for the leader's check of names",
+  },
+
+  'shoal.accept': {
+    ...POLICY,
+    syntax: ACCEPT_RULES,
+    ifInvalid: [],
+    help: 'who may open flows to the tasks',
+  },
+  'shoal.reach': {
+    ...POLICY,
+    scopes: ['service', 'swarm'],
+    refusedOn: ['service', 'swarm'],
+    syntax: REACH_RULES,
+    ifInvalid: [],
+    help: 'what the tasks may reach outside the overlay networks',
+  },
+  'shoal.policy': {
+    ...POLICY,
+    syntax: oneOf('enforce', 'audit', 'off'),
+    ifInvalid: 'enforce',
+    help: 'whether flows that no rule allows are denied or only reported',
+  },
+
+  'shoal.devices': {
+    ...DEVICE,
+    syntax: DEVICE_LIST,
+    help: 'devices that each task gets, and shares with other tasks',
+  },
+  'shoal.gpus': {
+    ...DEVICE,
+    syntax: UNIT_REQUEST,
+    default: '0',
+    help: 'GPUs that each task reserves for itself',
+  },
+  'shoal.gpus.kind': {
+    ...DEVICE,
+    syntax: CDI_KIND,
+    default: '*/gpu',
+    help: 'CDI kind of the reserved devices',
+  },
+  'shoal.privileged': {
+    ...DEVICE,
+    syntax: BOOLEAN,
+    default: 'false',
+    help: 'tasks get all capabilities and all devices',
+  },
+  'shoal.shm-size': {
+    ...DEVICE,
+    syntax: BYTE_SIZE,
+    help: 'size of /dev/shm',
+  },
+
+  'shoal.schedule': {
+    ...SCHEDULE,
+    syntax: CRON_PATTERN,
+    help: 'times at which a job runs',
+  },
+  'shoal.schedule.timezone': {
+    ...SCHEDULE,
+    syntax: TIME_ZONE,
+    default: 'UTC',
+    help: 'time zone of the schedule',
+  },
+  'shoal.schedule.overlap': {
+    ...SCHEDULE,
+    syntax: oneOf('wait', 'skip', 'replace'),
+    default: 'wait',
+    help: 'what a run does that is due while the last one goes on',
+  },
+  'shoal.schedule.deadline': {
+    ...SCHEDULE,
+    // A shorter deadline would skip runs that the leader handles in time.
+    syntax: orWord('none', Infinity, duration('a duration from 1s, such as 30m', 1_000)),
+    default: 'none',
+    help: 'delay after which a run that has not begun is skipped',
+  },
+
+  'shoal.strategy': {
+    scopes: ['service', 'swarm'],
+    refusedOn: [],
+    isKernelCapable: true,
+    syntax: oneOf('spread', 'binpack', 'random'),
+    default: 'spread',
+    ifInvalid: 'spread',
+    help: 'how nodes are chosen for new tasks',
+  },
+  'shoal.volumes': {
+    scopes: ['service'],
+    refusedOn: ['service'],
+    isKernelCapable: true,
+    level: 7,
+    syntax: anyCase(oneOf('pinned', 'free')),
+    help: 'whether each replica stays on the node that has its data',
+  },
+  'shoal.volumes.shared-with': {
+    scopes: ['service'],
+    refusedOn: ['service'],
+    level: 9,
+    isKernelCapable: true,
+    syntax: NAMES,
+    help: 'services and containers that may write to its volumes while it runs',
+  },
+  'shoal.docker-socket': {
+    scopes: ['service'],
+    refusedOn: ['service'],
+    isKernelCapable: true,
+    syntax: oneOf('agent', 'engine'),
+    default: 'agent',
+    help: 'the API that new tasks get if they mount /var/run/docker.sock',
+  },
+  'shoal.ssh': {
+    scopes: ['node'],
+    refusedOn: [],
+    isKernelCapable: true,
+    syntax: TEXT,
+    help: 'the ssh destination at which shoal node upgrade finds the node',
+  },
+  'shoal.restart-grace': {
+    scopes: ['node', 'agent'],
+    refusedOn: ['node', 'agent'],
+    isKernelCapable: true,
+    // Gossip forgets a member after a day.
+    syntax: duration('a duration from 0 to 24h, such as 90s or 10m', 0, 24 * HOUR_MS),
+    default: '60s',
+    help: 'time that a node keeps its tasks while its host is up and its agent is away or does not respond',
+  },
+
+  'shoal.replace-after': {
+    ...SITE,
+    scopes: ['service', 'swarm'],
+    // Timers cannot be longer than 24 days.
+    syntax: orWord(
+      'never',
+      Infinity,
+      duration('a duration from 0 to 480h, such as 90s or 10m', 0, 480 * HOUR_MS),
+    ),
+    default: '20s',
+    help: 'time that a node is away before its tasks are replaced',
+  },
+  'shoal.on-return': {
+    ...SITE,
+    scopes: ['service', 'swarm'],
+    syntax: oneOf('keep-replacement', 'keep-original'),
+    default: 'keep-replacement',
+    ifInvalid: 'keep-replacement',
+    help: 'which task of a replica remains if both run when the node returns',
+  },
+  'shoal.secret-storage': {
+    ...SITE,
+    scopes: ['secret', 'swarm'],
+    syntax: oneOf('memory', 'disk'),
+    ifInvalid: 'memory',
+    help: 'where nodes keep a secret',
+  },
+  'shoal.reserved-subnets': {
+    ...SITE,
+    scopes: ['swarm'],
+    syntax: IPV4_SUBNETS,
+    help: 'subnets that new networks and the egress bridge avoid',
+  },
+
+  'shoal.link-profile': {
+    ...INTERNAL,
+    scopes: ['agent'],
+    syntax: oneOf(...LINK_PROFILES),
+    default: 'lan',
+    help: "the agent's --link-profile",
+  },
+  'shoal.paths.unreachable': {
+    ...INTERNAL,
+    scopes: ['agent'],
+    help: 'nodes that this node cannot reach',
+  },
+  'shoal.paths.relayed': {
+    ...INTERNAL,
+    scopes: ['agent'],
+    help: 'nodes that this node reaches through a relay or over TCP',
+  },
+  'shoal.paths.punched': {
+    ...INTERNAL,
+    scopes: ['agent'],
+    help: 'nodes that this node reaches through a hole in a NAT or firewall',
+  },
+  'shoal.paths.mtu': {
+    ...INTERNAL,
+    scopes: ['agent'],
+    help: 'nodes to which the path has a small MTU',
+  },
+  'shoal.import.constraint': {
+    ...INTERNAL,
+    scopes: ['service'],
+    help: 'the constraint by which shoal import keeps a service on the node with its data',
+  },
+  'shoal.stack.spec-hash': {
+    ...INTERNAL,
+    scopes: ['service'],
+    help: 'hash by which shoal stack deploy recognizes an unchanged service',
+  },
+  'shoal.stack.image-hash': {
+    ...INTERNAL,
+    scopes: ['service'],
+    help: 'hashes by which shoal stack deploy recognizes an unchanged image',
+  },
+  'shoal.http.made-with': {
+    ...INTERNAL,
+    scopes: ['service'],
+    help: 'the setting from which Shoal last took the image of the proxy that it created',
+  },
+  'shoal.bench': {
+    ...INTERNAL,
+    scopes: ['service', 'network', 'config'],
+    help: 'the run of shoal bench that made the object',
+  },
+  'shoal.gameday.lease': {
+    ...INTERNAL,
+    scopes: ['service'],
+    syntax: duration(),
+    help: 'time without an update after which managers remove the service of shoal gameday',
+  },
+  'shoal.gameday.writes': {
+    ...INTERNAL,
+    scopes: ['service'],
+    help: 'counter by which shoal gameday tests writes',
+  },
+} as const satisfies Readonly<Record<`shoal.${string}`, Label>>;
+
+export type LabelName = keyof typeof LABELS;
+export const LABEL_NAMES = Object.keys(LABELS) as readonly LabelName[];
+
+/** Includes `undefined` for a label without a default. */
+export type LabelValue<Name extends LabelName> =
+  | NonNullable<ReturnType<(typeof LABELS)[Name]['syntax']['parse']>>
+  | ((typeof LABELS)[Name] extends { readonly default: string } ? never : undefined);
+
+export const isLabelName = (name: string): name is LabelName => Object.hasOwn(LABELS, name);
+
+/** Returns the value in the first of `sources` that has the label, or else its default. Never throws. */
+export function readLabel<Name extends LabelName>(
+  name: Name,
+  ...sources: readonly Labels[]
+): LabelValue<Name> {
+  const label: Label = LABELS[name];
+  for (const labels of sources) {
+    const text = labels[name];
+    if (text === undefined) continue;
+    const value = label.syntax.parse(text.trim()) ?? label.ifInvalid;
+    if (value !== undefined) return value as LabelValue<Name>;
+  }
+  return (
+    label.default === undefined ? undefined : label.syntax.parse(label.default)
+  ) as LabelValue<Name>;
+}
+
+/** Returns the known labels that have an invalid or ambiguous value, in the order of the table. */
+export function invalidLabels(labels: Labels): LabelName[] {
+  return LABEL_NAMES.filter((name) => {
+    const text = labels[name]?.trim();
+    if (text === undefined) return false;
+    const { syntax }: Label = LABELS[name];
+    return syntax.parse(text) === undefined || syntax.findAmbiguity?.(text) !== undefined;
+  });
+}
+
+/**
+ * Returns a user's labels with keywords such as `Audit` in lower case. The syntaxes cannot ignore case themselves, because
+ * rules of the store and nodes of 0.5 read what is stored.
+ */
+export function lowerKeywords(labels: Labels): Labels {
+  const lowered = LABEL_NAMES.flatMap((name) => {
+    const text = labels[name]?.trim() ?? '';
+    const word = text.toLowerCase();
+    if (word === text || !/^[a-z][a-z\d-]*$/.test(word)) return [];
+    const { parse }: Syntax<unknown> = LABELS[name].syntax;
+    // `None` and `Host` would pass as images, whose names have no capitals.
+    const needsIt = parse(text) === undefined || name === 'shoal.http.image';
+    return needsIt && parse(word) !== undefined ? [[name, word]] : [];
+  });
+  return { ...labels, ...Object.fromEntries(lowered) };
+}

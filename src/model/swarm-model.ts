@@ -1,0 +1,316 @@
+import type { Brand } from '../base/brand.js';
+
+/**
+ * Objects of the control plane and the API, as in Docker.
+ *
+ * `spec` is the desired state, stored as the user set it; all other fields are set by the swarm. Times are Unix times in
+ * milliseconds. IP addresses are canonical text.
+ */
+
+/** Ids are 25 characters of `[0-9a-z]`. */
+export type NodeId = Brand<string, 'NodeId'>;
+export type NetworkId = Brand<string, 'NetworkId'>;
+export type ClusterId = Brand<string, 'ClusterId'>;
+export type AttachmentId = Brand<string, 'AttachmentId'>;
+export type SecretId = Brand<string, 'SecretId'>;
+export type ConfigId = Brand<string, 'ConfigId'>;
+export type ServiceId = Brand<string, 'ServiceId'>;
+export type TaskId = Brand<string, 'TaskId'>;
+
+export type Labels = Readonly<Record<string, string>>;
+
+export interface ObjectMeta {
+  /** Version of the store at the last change; updates must name it (optimistic concurrency control). */
+  readonly version: number;
+  readonly createdAtMs: number;
+  readonly updatedAtMs: number;
+}
+
+export type NodeRole = 'worker' | 'manager';
+export type NodeAvailability = 'active' | 'pause' | 'drain';
+export type NodeState = 'unknown' | 'down' | 'ready' | 'disconnected';
+
+/** `stateMessage` of a node that is down and will not return. */
+export const NODE_LEFT_MESSAGE = 'the node left the swarm';
+/** `stateMessage` of a node that is down and has stopped its tasks. */
+export const NODE_SHUT_DOWN_MESSAGE = 'the host was shut down';
+/** Routes that a node reports. */
+export const ROUTES_MAX = 64;
+
+/** Desired state of a node, set by the operator. */
+export interface NodeSpec {
+  readonly name: string;
+  readonly labels: Labels;
+  readonly role: NodeRole;
+  readonly availability: NodeAvailability;
+}
+
+/** A resource of a node that tasks reserve: a named unit, or a number of equal units. */
+export type GenericResource =
+  | { readonly kind: 'named'; readonly name: string; readonly value: string }
+  | { readonly kind: 'discrete'; readonly name: string; readonly value: number };
+
+/** A node reports only the devices that services name: paths, CDI names and CDI kinds. */
+export interface NodeDevices {
+  readonly present: readonly string[];
+  readonly missing: readonly string[];
+  /** Tasks can reserve these units of the named kinds. Each is the list of its CDI names. */
+  readonly units: readonly (readonly string[])[];
+}
+
+/** Properties that a node reports when it joins and when they change. */
+export interface NodeDescription {
+  readonly hostname: string;
+  readonly os: string;
+  readonly architecture: string;
+  readonly nanoCpus: number;
+  readonly memoryBytes: number;
+  /** Such as `gpu`. */
+  readonly genericResources?: readonly GenericResource[];
+  readonly devices?: NodeDevices;
+  readonly engineVersion: string;
+  /** Highest supported feature level; read it with `levelOf`. */
+  readonly featureLevel?: number;
+  /** IPv4 destinations of the host's routes, in CIDR notation; absent from older nodes. */
+  readonly routes?: readonly string[];
+  /** Sent from feature level 5 on, and only if it is not empty. */
+  readonly encryption?: NodeEncryption;
+  readonly engineLabels: Labels;
+  /** Network drivers and other plugins, shown by `docker node inspect`. */
+  readonly plugins: readonly { readonly type: string; readonly name: string }[];
+  /** CA certificates that the node trusts. */
+  readonly trustRootPem: string;
+  /** DER of the issuer's subject and public key, base64. */
+  readonly certIssuerSubject: string;
+  readonly certIssuerPublicKey: string;
+}
+
+/** What a node reports about changes of encryption. */
+export interface NodeEncryption {
+  /** The swarm's `encryptionStep` that the node has applied and saved. */
+  readonly step?: number;
+  /** Its packet driver has no cipher. */
+  readonly isUnsupported?: true;
+  /** The VNIs in which it has static VTEPs. */
+  readonly staticVnis?: readonly number[];
+}
+
+export interface NodeObject extends ObjectMeta {
+  readonly id: NodeId;
+  readonly spec: NodeSpec;
+  readonly description: NodeDescription;
+  readonly state: NodeState;
+  readonly stateMessage: string;
+  /** Address seen by the managers, shown by `docker node inspect`. */
+  readonly address: string;
+  /** Underlay address and UDP port of the node's VTEP. */
+  readonly dataPathAddress: string;
+  readonly gossipAddress: string;
+  readonly gossipPort: number;
+  /** libp2p peer id, derived from the key in the node's certificate. */
+  readonly peerId: string;
+  /** Role in the node's certificate, if it differs from `spec.role`. */
+  readonly observedRole?: NodeRole;
+  /** Present if the node is a member of the raft group. */
+  readonly manager?: ManagerInfo;
+  /** Absent if the node has no session. */
+  readonly session?: NodeSession;
+}
+
+/** A node's session with a manager. */
+export interface NodeSession {
+  readonly manager: NodeId;
+  /** Incremented by the node at each connection attempt; the largest is the latest. */
+  readonly number: number;
+}
+
+/** Stored data of a manager; leadership and reachability are not stored. */
+export interface ManagerInfo {
+  /** Member id in the raft group. */
+  readonly raftId: number;
+  /** `host:port` of the control port. */
+  readonly address: string;
+}
+
+export type Reachability = 'unknown' | 'unreachable' | 'reachable';
+
+/** Status of a manager, as seen by the manager that answers the request. */
+export interface ManagerStatus {
+  readonly leader: boolean;
+  readonly reachability: Reachability;
+  /** `host:port` of the control port. */
+  readonly address: string;
+}
+
+/** A stored node, with the current status if it is a manager. */
+export type NodeView = Omit<NodeObject, 'manager'> & { readonly manager?: ManagerStatus };
+
+export interface SubnetSpec {
+  readonly subnet: string;
+  readonly gateway?: string;
+  readonly ipRange?: string;
+  readonly auxAddresses?: Readonly<Record<string, string>>;
+}
+
+/** Desired state of a network, set by the user. An empty `ipam` allocates subnets from the default pool. */
+export interface NetworkSpec {
+  readonly name: string;
+  readonly labels: Labels;
+  readonly driver: string;
+  readonly driverOptions: Labels;
+  readonly attachable: boolean;
+  readonly internal: boolean;
+  readonly ingress: boolean;
+  readonly ipv6: boolean;
+  readonly ipamDriver: string;
+  readonly ipamOptions: Labels;
+  readonly ipam: readonly SubnetSpec[];
+}
+
+/** An allocated subnet. */
+export interface Subnet {
+  /** CIDR, for example `10.0.1.0/24`. */
+  readonly subnet: string;
+  readonly gateway: string;
+  readonly ipRange?: string;
+  readonly auxAddresses?: Readonly<Record<string, string>>;
+}
+
+/**
+ * The phases of a running network's switch to encryption. Nodes accept plain and encrypted datagrams in the first two, and
+ * send encrypted ones from the second on.
+ */
+export const ENCRYPTION_PHASES = ['accepting', 'sending', 'switched'] as const;
+
+export interface NetworkObject extends ObjectMeta {
+  readonly id: NetworkId;
+  readonly spec: NetworkSpec;
+  /** VXLAN network identifier, from 4096 (ingress) and 4097 (others). */
+  readonly vni: number;
+  readonly subnets: readonly Subnet[];
+  /** MTU set by the user; absent: derived from the underlay. */
+  readonly mtuBytes?: number;
+  /** Encrypted on the underlay. */
+  readonly isSealed?: true;
+  /** Only a network that began without encryption has this. The last phase comes with `isSealed`. */
+  readonly encryptionPhase?: (typeof ENCRYPTION_PHASES)[number];
+}
+
+/** Addresses of an attached container or process; an attachment task in Docker. */
+export interface AttachmentObject extends ObjectMeta {
+  readonly id: AttachmentId;
+  readonly networkId: NetworkId;
+  readonly nodeId: NodeId;
+  /** DNS name on the network. */
+  readonly name: string;
+  readonly aliases: readonly string[];
+  /** `10.0.1.5/24` and, with IPv6, `fd00::5/64`. */
+  readonly addresses: readonly string[];
+  /** `02:42:0a:00:01:05`. */
+  readonly mac: string;
+}
+
+/** Settings of the whole swarm; durations in milliseconds. */
+export interface ClusterSpec {
+  readonly name: string;
+  readonly labels: Labels;
+  readonly taskHistoryRetentionLimit: number;
+  readonly raft: {
+    readonly snapshotInterval: number;
+    readonly keepOldSnapshots: number;
+    readonly logEntriesForSlowFollowers: number;
+    readonly electionTick: number;
+    readonly heartbeatTick: number;
+  };
+  readonly dispatcherHeartbeatMs: number;
+  readonly nodeCertExpiryMs: number;
+  /** Default: `DEFAULT_CLUSTER_CA`. Does not contain the certificate and key of a custom root CA. */
+  readonly ca?: ClusterCaSpec;
+  readonly autolock: boolean;
+}
+
+export interface ClusterCaSpec {
+  /** Incremented by the user to rotate the root CA. */
+  readonly forceRotate: number;
+  readonly externalCas: readonly ExternalCa[];
+}
+
+/** An external CA that signs node certificates. */
+export interface ExternalCa {
+  readonly protocol: string;
+  readonly url: string;
+  readonly options: Labels;
+  readonly caCertPem: string;
+}
+
+export interface ClusterObject extends ObjectMeta {
+  readonly id: ClusterId;
+  readonly spec: ClusterSpec;
+  readonly defaultAddressPool: readonly string[];
+  readonly subnetSize: number;
+  readonly dataPathPort: number;
+  readonly joinTokens: { readonly worker: string; readonly manager: string };
+  readonly rootCaPem: string;
+  readonly certIssuerSubject: string;
+  readonly certIssuerPublicKey: string;
+  readonly rootRotationInProgress: boolean;
+  /** Read it with `levelOf`. */
+  readonly featureLevel?: number;
+  /** All networks are encrypted or being switched, and new ones are encrypted. */
+  readonly requiresEncryption?: true;
+}
+
+/** Template driver that expands the content on the node, such as `golang`. */
+export interface Templating {
+  readonly name: string;
+  readonly options: Labels;
+}
+
+export interface SecretSpec {
+  readonly name: string;
+  readonly labels: Labels;
+  readonly templating?: Templating;
+}
+
+/** A secret without its content, which the API never returns. */
+export interface SecretObject extends ObjectMeta {
+  readonly id: SecretId;
+  readonly spec: SecretSpec;
+}
+
+export interface ConfigSpec {
+  readonly name: string;
+  readonly labels: Labels;
+  readonly templating?: Templating;
+}
+
+export interface ConfigObject extends ObjectMeta {
+  readonly id: ConfigId;
+  readonly spec: ConfigSpec;
+  /** Base64. */
+  readonly data: string;
+}
+
+/** An internal CA that was never rotated. */
+export const DEFAULT_CLUSTER_CA: ClusterCaSpec = { forceRotate: 0, externalCas: [] };
+
+/** Default settings of a new swarm, the same as Docker's. */
+export const DEFAULT_CLUSTER_SPEC: ClusterSpec = {
+  name: 'default',
+  labels: {},
+  taskHistoryRetentionLimit: 5,
+  raft: {
+    snapshotInterval: 10_000,
+    keepOldSnapshots: 0,
+    logEntriesForSlowFollowers: 500,
+    electionTick: 10,
+    heartbeatTick: 1,
+  },
+  dispatcherHeartbeatMs: 5_000,
+  nodeCertExpiryMs: 90 * 86_400_000,
+  ca: DEFAULT_CLUSTER_CA,
+  autolock: false,
+};
+
+/** Prefix length of subnets from the default address pool. */
+export const DEFAULT_SUBNET_SIZE = 24;

@@ -1,0 +1,73 @@
+import { parseComparison } from '../../../cli/comparison.js';
+import { usage } from '../../../cli/error.js';
+import type { Bench, Metric, Unit } from './metrics.js';
+import { formatQuantity, parseQuantity } from './quantities.js';
+import { labelOf, percentOf, type Row } from './result.js';
+
+const EXAMPLES: Readonly<Record<Unit, string>> = {
+  'bit/s': '5Gbit',
+  '/s': '20k',
+  bytes: '1450',
+  ms: '2ms',
+  '%': '0.1%',
+};
+
+export interface Expectation {
+  readonly text: string;
+  readonly metric: Metric;
+  /** The value is a percentage of the baseline. */
+  readonly isRelative: boolean;
+  holds(value: number): boolean;
+}
+
+export interface Verdict {
+  readonly condition: string;
+  /** Rows that do not meet it, with their values. */
+  readonly failures: readonly string[];
+}
+
+/** Parses `tcp1>=5Gbit,p99<=2ms,tcp4>=90%`. @throws CliError CLI_USAGE */
+export function parseExpectations(list: string, bench: Bench): Expectation[] {
+  return list
+    .trimEnd()
+    .replace(/,$/, '')
+    .split(',')
+    .map((part) => {
+      const text = part.trim();
+      const comparison = parseComparison(text);
+      if (comparison === undefined)
+        throw usage(
+          `--expect takes conditions in quotes, such as "${bench.expect}", not '${text}'`,
+        );
+      const { name, compare, quantity } = comparison;
+      const metric = bench.metrics.find((one) => one.name === name.toLowerCase());
+      if (metric === undefined)
+        throw usage(
+          `--expect: unknown metric '${name}': use ${bench.metrics.map((one) => one.name).join(', ')}`,
+        );
+      const isRelative = bench.paths !== undefined && metric.unit !== '%' && quantity.endsWith('%');
+      const limit = parseQuantity(quantity, isRelative ? '%' : metric.unit);
+      if (limit === undefined)
+        throw usage(
+          `--expect: ${name} takes a value such as ${EXAMPLES[metric.unit]}, not '${quantity}'`,
+        );
+      return { text, metric, isRelative, holds: (value) => compare(value, limit) };
+    });
+}
+
+/** A value that was not measured fails. */
+export function judge(
+  { text, metric, isRelative, holds }: Expectation,
+  rows: readonly Row[],
+): Verdict {
+  const measured = rows.filter(({ values }) => values[metric.name] !== undefined);
+  const failures = (metric.isSparse && measured.length > 0 ? measured : rows).flatMap((row) => {
+    const own = row.values[metric.name];
+    const value = isRelative ? percentOf(own, row.baseline?.values[metric.name]) : own;
+    if (value === undefined) return `${labelOf(row)} not measured`;
+    return holds(value)
+      ? []
+      : `${labelOf(row)} ${formatQuantity(value, isRelative ? '%' : metric.unit)}`;
+  });
+  return { condition: text, failures };
+}

@@ -1,0 +1,157 @@
+import { SwarmApi } from '../../../cli/client/swarm-api.js';
+import { usage } from '../../../cli/error.js';
+import type { BenchNode } from './nodes.js';
+import { type Figures, failedPercent, setLatency } from './result.js';
+import { type Endpoint, phasesOf, type Session } from './session.js';
+
+/** A flood has no congestion control and needs no slow start, so it is kept short. */
+const FLOOD_SHARE = 0.25;
+
+/** The overlay or the underlay from one node to another. */
+interface Path {
+  readonly from: Endpoint;
+  readonly to: Endpoint;
+  readonly figures: Figures;
+}
+
+/** Groups pairs into rounds of at most `size`, in which no node occurs twice. */
+export function roundsOf<Pair extends { readonly from: unknown; readonly to: unknown }>(
+  pairs: readonly Pair[],
+  size: number,
+): Pair[][] {
+  const rounds: { pairs: Pair[]; busy: Set<unknown> }[] = [];
+  for (const pair of pairs) {
+    const round = rounds.find(
+      ({ pairs, busy }) => pairs.length < size && !busy.has(pair.from) && !busy.has(pair.to),
+    ) ?? { pairs: [] as Pair[], busy: new Set() };
+    if (round.pairs.push(pair) === 1) rounds.push(round);
+    round.busy.add(pair.from).add(pair.to);
+  }
+  return rounds.map((round) => round.pairs);
+}
+
+/** Says whether all pairs of so many nodes can be measured in time, if the round trips are short. */
+export function meshFits(
+  count: number,
+  { durationMs, parallel, lifeMs }: Session['settings'],
+): boolean {
+  const pairMs = 4 * phasesOf(durationMs).totalMs + 2 * FLOOD_SHARE * durationMs;
+  const rounds = (count * (count - 1)) / Math.min(parallel, count >> 1);
+  return count * durationMs + rounds * pairMs < lifeMs;
+}
+
+export async function benchMesh(session: Session, nodes: readonly BenchNode[]): Promise<void> {
+  const { durationMs, parallel } = session.settings;
+  const network = await networkOf(session);
+  const [overlay, underlay] = await Promise.all([
+    session.openEndpoints(nodes, network),
+    session.openEndpoints(nodes),
+  ]);
+  const pairs = nodes.flatMap((from, i) =>
+    nodes.flatMap((to, j) => {
+      if (i === j) return [];
+      const row = session.addRow(from, to);
+      const paths: Path[] = [
+        { from: overlay[i]!, to: overlay[j]!, figures: row },
+        { from: underlay[i]!, to: underlay[j]!, figures: row.baseline! },
+      ];
+      return { from, to, paths, distance: (j - i + nodes.length) % nodes.length };
+    }),
+  );
+  // In each round, every node sends to one other node.
+  const idleRounds = nodes
+    .slice(1)
+    .map((_, i) => pairs.filter(({ distance }) => distance === i + 1));
+  const rounds = roundsOf(pairs, parallel);
+  const pathsOf = (some: typeof pairs) =>
+    some.flatMap(({ paths }) => paths).filter(({ figures }) => figures.problem === undefined);
+  const streamsMs = (paths: readonly Path[]) =>
+    paths.reduce(
+      (sum, path) => sum + 2 * phasesOf(durationMs, path.figures.values['p50']).totalMs,
+      0,
+    );
+  const loadedMs = (from: number) =>
+    rounds
+      .slice(from)
+      .reduce(
+        (sum, round) =>
+          sum + streamsMs(pathsOf(round)) / round.length + 2 * FLOOD_SHARE * durationMs,
+        0,
+      );
+  session.needsTime(
+    idleRounds.length * durationMs + loadedMs(0),
+    'use --parallel, fewer --nodes or --seconds',
+  );
+
+  for (const [i, round] of idleRounds.entries()) {
+    session.progress(`latency, loss and MTU, ${i + 1} of ${idleRounds.length}`);
+    for (const measure of [measureIdle, measureMtu])
+      await Promise.all(
+        pathsOf(round).map((path) => session.attempt(path.figures, () => measure(session, path))),
+      );
+  }
+  const working = pathsOf(pairs);
+  // The nearest pair is likely the fastest.
+  const [nearest] = working.toSorted(
+    (a, b) => (a.figures.values['p50'] ?? 0) - (b.figures.values['p50'] ?? 0),
+  );
+  if (nearest === undefined) return;
+  await session.planVolume(streamsMs(working), nearest.from, nearest.to);
+  for (const [i, round] of rounds.entries()) {
+    const names = round.map(({ from, to }) => `${from.name} → ${to.name}`).join(', ');
+    session.progress(
+      `throughput, ${i + 1} of ${rounds.length}, about ${Math.ceil(loadedMs(i) / 1000)} s left: ${names}`,
+    );
+    await Promise.all(
+      round.map(async ({ paths }) => {
+        for (const path of paths)
+          await session.attempt(path.figures, () => measureLoaded(session, path));
+      }),
+    );
+  }
+}
+
+async function networkOf(session: Session): Promise<string> {
+  const { network: name } = session.settings;
+  if (name === undefined) return session.createNetwork();
+  const network = await new SwarmApi(session.client).network(name);
+  if (network?.Scope !== 'swarm')
+    throw usage(`--network: no overlay network '${name}': see 'shoal network ls'`);
+  if (!network.Attachable)
+    throw usage(
+      `--network: ${name} is not attachable: create one with the same options and --attachable`,
+    );
+  return network.Id;
+}
+
+async function measureIdle(session: Session, { from, to, figures }: Path): Promise<void> {
+  const pings = await session.trial('ping', from, to);
+  setLatency(figures, 'idle', pings);
+  figures.values['loss'] = failedPercent(pings);
+}
+
+async function measureMtu(session: Session, { from, to, figures }: Path): Promise<void> {
+  figures.values['mtu'] = (await session.trial('mtu', from, to)).value;
+}
+
+async function measureLoaded(session: Session, { from, to, figures }: Path): Promise<void> {
+  const { durationMs } = session.settings;
+  const { totalMs, ...phases } = phasesOf(durationMs, figures.values['p50']);
+  const stream = (streams: number) => session.trial('stream', from, to, { ...phases, streams });
+  const { value } = await session.volume.send(totalMs, () => stream(1));
+  figures.values['tcp1'] = value;
+  await session.volume.send(totalMs, async () => {
+    // Pings use a twentieth of their limit, and so take 1 % from the streams.
+    const [streams, pings] = await Promise.all([
+      stream(4),
+      session.trial('ping', from, to, { ...phases, bitsPerSecond: value / 5 }),
+    ]);
+    figures.values['tcp4'] = streams.value;
+    setLatency(figures, 'loaded', pings);
+    return streams;
+  });
+  const flood = await session.trial('flood', from, to, {
+    durationMs: Math.ceil(FLOOD_SHARE * durationMs),
+  });
+  figures.values['pps'] = flood.value;
+}

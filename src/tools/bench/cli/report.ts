@@ -1,0 +1,316 @@
+import { entryOf } from '../../../base/collections.js';
+import { printable } from '../../../base/printable.js';
+import { medianOf } from '../../../base/quantile.js';
+import { formatTable } from '../../../cli/output.js';
+import {
+  type Block,
+  type Cell,
+  formatNumber,
+  type Page,
+  type Table,
+  type Tone,
+  textOf,
+} from '../../page/index.js';
+import { type Distribution, QUANTILES } from '../node/protocol.js';
+import type { Verdict } from './expect.js';
+import { BENCHES, betterOf, type Metric } from './metrics.js';
+import { formatQuantity, scaleOf } from './quantities.js';
+import { ratioCell } from './ratio.js';
+import { type Figures, labelOf, percentOf, type Result, type Row } from './result.js';
+
+const LISTED_MAX = 6;
+
+const listOf = (items: readonly string[]) =>
+  items.slice(0, LISTED_MAX).join(', ') +
+  (items.length > LISTED_MAX ? ` and ${items.length - LISTED_MAX} more` : '');
+
+/** A path of all rows: the measured one, its baseline, or that of the earlier run. */
+interface Path {
+  readonly name: string;
+  of(row: Row): Figures | undefined;
+}
+
+/** A result as text and as a page. */
+export class Report {
+  readonly #result: Result;
+  readonly #earlier: Result | undefined;
+  readonly #verdicts: readonly Verdict[];
+  readonly #metrics: readonly (Metric & ReturnType<typeof scaleOf>)[];
+  /** The measured path, then the baseline if there is one. */
+  readonly #paths: readonly Path[];
+  /** This is empty without an earlier run. */
+  readonly #earlierPaths: readonly Path[];
+
+  constructor(result: Result, verdicts: readonly Verdict[], earlier?: Result) {
+    const { metrics, paths = ['now'] } = BENCHES[result.bench];
+    this.#result = result;
+    this.#earlier = earlier;
+    this.#verdicts = verdicts;
+    this.#metrics = metrics.flatMap((metric) => {
+      const typical = medianOf(
+        result.rows.map(
+          ({ values, baseline }) => values[metric.name] ?? baseline?.values[metric.name],
+        ),
+      );
+      return typical === undefined ? [] : { ...metric, ...scaleOf(metric.unit, typical) };
+    });
+    this.#paths = paths.map((name, i) => ({ name, of: (row) => (i === 0 ? row : row.baseline) }));
+    const earlierRows = new Map(earlier?.rows.map((row) => [labelOf(row), row]));
+    this.#earlierPaths = earlier
+      ? [{ name: 'earlier', of: (row) => earlierRows.get(labelOf(row)) }]
+      : [];
+  }
+
+  text(): string {
+    const format = ({ header, rows }: Table) =>
+      formatTable(
+        header.map((name) => name.toUpperCase()),
+        rows.map((row) => row.map(textOf)),
+      );
+    const details = this.#details(false);
+    const units = details.header.map(
+      (name) => this.#metrics.find((metric) => metric.name === name)?.label ?? '',
+    );
+    return [
+      printable(this.#conditions()),
+      format({ ...details, rows: [units, ...details.rows] }),
+      format(this.#summary()),
+      this.notices()
+        .map(({ text }) => printable(text))
+        .join('\n'),
+    ]
+      .join('\n\n')
+      .trimEnd();
+  }
+
+  page(): Page {
+    const { bench, startedAt, version } = this.#result;
+    const section = (text: string, ...blocks: Block[]): Block[] => [
+      { kind: 'heading', text },
+      ...blocks,
+    ];
+    return {
+      title: `shoal bench ${bench}`,
+      subtitle: `${startedAt}, version ${version}. ${this.#conditions()}`,
+      blocks: [
+        ...this.notices().map((notice): Block => ({ kind: 'text', ...notice })),
+        this.#summary(),
+        ...(bench === 'mesh'
+          ? section('Overlay between each pair', ...this.#heatMaps())
+          : section('Each node', ...this.#bars())),
+        ...section('Distributions', ...this.#distributions()),
+        ...section('All figures', this.#details(true)),
+      ],
+    };
+  }
+
+  /** Verdicts, problems and notes. */
+  notices(): { text: string; tone: Tone }[] {
+    const { rows, notes, stoppedBy, settings } = this.#result;
+    const notices: { text: string; tone: Tone }[] = [];
+    const add = (tone: Tone, text: string) => notices.push({ tone, text });
+    if (stoppedBy !== undefined) add('bad', `Incomplete: ${stoppedBy}`);
+    for (const [i, path] of this.#paths.entries()) {
+      const byProblem = new Map<string, string[]>();
+      for (const row of rows) {
+        const problem = path.of(row)?.problem;
+        if (problem !== undefined) entryOf(byProblem, problem, () => []).push(labelOf(row));
+      }
+      for (const [problem, labels] of byProblem)
+        if (i === 0) add('bad', `Not measured: ${listOf(labels)}: ${problem}`);
+        else
+          add(
+            'warning',
+            `No ${path.name} figures for ${listOf(labels)}: ${problem}. They need TCP and UDP port ${settings['port']} (--port) open between the nodes.`,
+          );
+    }
+    for (const note of notes) add('warning', note);
+    const before = this.#earlier?.settings ?? settings;
+    if (
+      (['durationMs', 'bitsPerSecond', 'parallel', 'network'] as const).some(
+        (key) => before[key] !== settings[key],
+      )
+    )
+      add('warning', `The earlier run had other settings: ${describeSettings(before)}.`);
+    for (const { condition, failures } of this.#verdicts)
+      if (failures.length === 0) add('good', `Passed: ${condition}`);
+      else add('bad', `Failed: ${condition}: ${listOf(failures)}`);
+    return notices;
+  }
+
+  #conditions(): string {
+    const { settings, drivers, tookMs } = this.#result;
+    const names = [...new Set(Object.values(drivers))].join(' and ');
+    const earlier = this.#earlier ? ` Compared with ${this.#earlier.startedAt}.` : '';
+    return `Took ${Math.round(tookMs / 1000)} s: ${describeSettings(settings)}${names && `, ${names} driver`}.${earlier}`;
+  }
+
+  #summary(): Table {
+    const others = [...this.#paths.slice(1), ...this.#earlierPaths];
+    return {
+      kind: 'table',
+      header: [
+        'metric',
+        'worst',
+        'median',
+        'best',
+        ...others.flatMap(({ name }) => [name, `against ${name}`]),
+      ],
+      rows: this.#metrics.map((metric) => {
+        const own = this.#result.rows.flatMap(({ values }) => values[metric.name] ?? []);
+        own.sort((a, b) => (betterOf(metric) === 'higher' ? a - b : b - a));
+        return [
+          metric.title,
+          ...[own[0], medianOf(own), own.at(-1)].map((value) => formatQuantity(value, metric.unit)),
+          ...others.flatMap((path) => this.#comparison(metric, path)),
+        ];
+      }),
+    };
+  }
+
+  /**
+   * Returns the median of another path, and its ratio to the measured one. Both count only rows that have both figures, so
+   * that unlike nodes are never compared.
+   */
+  #comparison(metric: Metric, path: Path): Cell[] {
+    const { name, unit } = metric;
+    const measured = this.#result.rows.filter(({ values }) => values[name] !== undefined);
+    const pairs = measured.filter((row) => path.of(row)?.values[name] !== undefined);
+    const medianOn = (rows: readonly Row[]) =>
+      medianOf(rows.map((row) => path.of(row)?.values[name]));
+    const own = medianOf(pairs.map(({ values }) => values[name]));
+    const other = medianOn(pairs);
+    if (own === undefined || other === undefined)
+      return [formatQuantity(medianOn(this.#result.rows), unit), '–'];
+    const ratio = ratioCell(own, other, betterOf(metric));
+    const part =
+      pairs.length < measured.length ? ` in ${pairs.length} of ${measured.length} rows` : '';
+    return [formatQuantity(other, unit), { ...ratio, text: ratio.text + part }];
+  }
+
+  #details(hasUnits: boolean): Table {
+    const paths = [...this.#paths, ...this.#earlierPaths];
+    const ifSeveral = (text: string) => (paths.length > 1 ? [text] : []);
+    const isPairs = this.#paths.length > 1;
+    return {
+      kind: 'table',
+      header: [
+        isPairs ? 'from → to' : 'node',
+        ...ifSeveral(isPairs ? 'path' : 'run'),
+        ...this.#metrics.map(({ name, label }) => (hasUnits ? `${name} [${label}]` : name)),
+      ],
+      rows: this.#result.rows.flatMap((row) =>
+        paths.map((path, i) => {
+          const values = this.#metrics.map(({ name, factor }) => {
+            const value = path.of(row)?.values[name];
+            return value === undefined ? '–' : formatNumber(value / factor);
+          });
+          const cells = [...ifSeveral(path.name), ...values];
+          return i === 0
+            ? [labelOf(row), ...cells]
+            : ['', ...cells.map((text): Cell => ({ text, tone: 'muted' }))];
+        }),
+      ),
+    };
+  }
+
+  #heatMaps(): Block[] {
+    const { rows } = this.#result;
+    const names = [...new Set(rows.map(({ from }) => from))];
+    const grid = names.map((from) => {
+      const own = rows.filter((row) => row.from === from);
+      return names.map((to) => own.find((row) => row.to === to));
+    });
+    return this.#metrics.flatMap((metric) => {
+      const { name, title, label, factor } = metric;
+      const map = (unit: string, pick: (value: number, row: Row) => number | undefined): Block => {
+        const cell = (row: Row | undefined) =>
+          row?.values[name] === undefined ? null : (pick(row.values[name], row) ?? null);
+        return {
+          kind: 'heat-map',
+          title,
+          unit,
+          names,
+          better: betterOf(metric),
+          values: grid.map((line) => line.map(cell)),
+        };
+      };
+      const others = name === 'tcp1' ? [...this.#paths.slice(1), ...this.#earlierPaths] : [];
+      return [
+        map(label, (value) => value / factor),
+        ...others.map((path) =>
+          map(`% of ${path.name}`, (value, row) => percentOf(value, path.of(row)?.values[name])),
+        ),
+      ];
+    });
+  }
+
+  #bars(): Block[] {
+    const paths = [...this.#paths, ...this.#earlierPaths];
+    return this.#metrics.map(({ name, title, label, factor }) => ({
+      kind: 'bars',
+      title,
+      unit: label,
+      bars: this.#result.rows.flatMap((row) =>
+        paths.flatMap((path, i) => {
+          const value = path.of(row)?.values[name];
+          return value === undefined
+            ? []
+            : {
+                name: i === 0 ? (row.to ?? row.from) : path.name,
+                value: value / factor,
+                isReference: i > 0,
+              };
+        }),
+      ),
+    }));
+  }
+
+  /** Plots, for each load, the median of the rows at each quantile, and the row with the highest p99. */
+  #distributions(): Block[] {
+    const { rows } = this.#result;
+    const x = Object.keys(QUANTILES) as (keyof Distribution)[];
+    return [...new Set(rows.flatMap(({ latencies }) => Object.keys(latencies)))].map((load) => {
+      const line = (name: string, all: readonly (Figures | undefined)[]) => ({
+        name,
+        values: x.map(
+          (key) => medianOf(all.map((figures) => figures?.latencies[load]?.[key])) ?? null,
+        ),
+      });
+      const p99Of = ({ latencies }: Row) => latencies[load]?.p99 ?? 0;
+      const worst = rows.reduce((a, b) => (p99Of(b) > p99Of(a) ? b : a));
+      const series = [
+        ...[...this.#paths, ...this.#earlierPaths].map(({ name, of }) =>
+          line(`${name}, median`, rows.map(of)),
+        ),
+        // The line of a single row would hide its own median.
+        ...(rows.length > 1 ? [line(`worst: ${labelOf(worst)}`, [worst])] : []),
+      ];
+      return {
+        kind: 'plot',
+        title: `Latency, ${load}`,
+        unit: 'ms',
+        xLabel: 'percentile',
+        x,
+        series,
+        isLogarithmic: true,
+      };
+    });
+  }
+}
+
+function describeSettings({
+  durationMs,
+  bitsPerSecond,
+  parallel,
+  network,
+}: Result['settings']): string {
+  return [
+    `trials of ${durationMs / 1000} s`,
+    bitsPerSecond > 0 && `limited to ${formatQuantity(bitsPerSecond, 'bit/s')}`,
+    parallel > 1 && `${parallel} pairs at once`,
+    network && `network ${network}`,
+  ]
+    .filter(Boolean)
+    .join(', ');
+}

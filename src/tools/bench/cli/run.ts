@@ -1,0 +1,124 @@
+import { writeFileSync } from 'node:fs';
+import { createInterface } from 'node:readline/promises';
+import { FULL_VERSION } from '../../../base/io/build-info.js';
+import { printable, printableJson } from '../../../base/printable.js';
+import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
+import { checkWritable, clientOf } from '../../../cli/flags.js';
+import { exitCodeOfSignal } from '../../../cli/foreground.js';
+import { formatNumber, pageHtml } from '../../page/index.js';
+import { benchControl } from './control.js';
+import { judge, parseExpectations } from './expect.js';
+import { benchMesh, meshFits } from './mesh.js';
+import { BENCHES, type BenchName } from './metrics.js';
+import { benchNames } from './names.js';
+import { chooseNodes, type ListedNode } from './nodes.js';
+import { benchPorts } from './ports.js';
+import { Report } from './report.js';
+import { RESULT_FORMAT, type Result, readResult } from './result.js';
+import { benchFailure, Session } from './session.js';
+import { type BenchFlags, readSettings } from './settings.js';
+import { Volume } from './volume.js';
+
+const MEASURE = { mesh: benchMesh, ports: benchPorts, control: benchControl, names: benchNames };
+
+/** Checks all arguments, measures, and reports; also what was measured before an interruption. @returns The exit code. */
+export async function runSwarmBench(bench: BenchName, flags: BenchFlags): Promise<number> {
+  const expectations = (flags.expect ?? []).flatMap((list) =>
+    parseExpectations(list, BENCHES[bench]),
+  );
+  if (!flags.failover && expectations.some(({ metric }) => metric.name === 'failover'))
+    throw usage('--expect: failover is measured only with --failover');
+  const earlier = flags.compare === undefined ? undefined : readResult(flags.compare, bench);
+  for (const path of [flags.json, flags.html]) if (typeof path === 'string') checkWritable(path);
+
+  const { result, failure } = await measure(bench, flags);
+  const verdicts = expectations.map((expectation) => judge(expectation, result.rows));
+  const report = new Report(result, verdicts, earlier);
+  const units = Object.fromEntries(BENCHES[bench].metrics.map(({ name, unit }) => [name, unit]));
+  const json = printableJson({ ...result, units, verdicts });
+  console.log(flags.json === true ? json : report.text());
+  if (flags.json === true) for (const { text } of report.notices()) console.error(printable(text));
+  if (typeof flags.json === 'string') writeFileSync(flags.json, `${json}\n`);
+  if (flags.html !== undefined) writeFileSync(flags.html, pageHtml(report.page()));
+  if (failure !== undefined) return exitCodeOf(failure);
+  return report.notices().some(({ tone }) => tone === 'bad') ? EXIT_FAILURE : EXIT_OK;
+}
+
+async function measure(bench: BenchName, flags: BenchFlags) {
+  const settings = readSettings(flags);
+  const client = clientOf(flags);
+  const listed = (await client.call('GET', '/shoal/v1/nodes')) as ListedNode[];
+  const { nodes, notes } = chooseNodes(
+    bench,
+    listed,
+    settings.nodes,
+    (count) => bench !== 'mesh' || meshFits(count, settings),
+  );
+  // A run takes minutes, and its user may want other nodes.
+  for (const note of notes) console.error(printable(note));
+  const stop = new AbortController();
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
+    const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) } as const;
+    process.once(signal, () => stop.abort(new CliError(detail, `interrupted by ${signal}`)));
+  }
+  const volume = new Volume((bytes) => warnOfVolume(bytes, flags, stop));
+  const session = new Session({ socketPath: client.socketPath, settings, volume, stop, progress });
+  const started = new Date();
+  let failure: CliError | undefined;
+  try {
+    await session.open();
+    await MEASURE[bench](session, nodes);
+  } catch (error) {
+    const cause: unknown = stop.signal.reason ?? error;
+    const hasFigures = session.rows.some(({ values }) => Object.keys(values).length > 0);
+    if (!hasFigures || !(cause instanceof CliError)) throw cause;
+    failure = cause;
+  } finally {
+    progress('');
+    if (!(await session.close()))
+      notes.push(`${session.annotations.Name} will be removed when all its nodes are back.`);
+  }
+  const result: Result = {
+    format: RESULT_FORMAT,
+    bench,
+    version: FULL_VERSION,
+    startedAt: started.toISOString().replace(/\.\d+/, ''),
+    tookMs: Date.now() - started.getTime(),
+    settings,
+    drivers: Object.fromEntries(session.drivers),
+    rows: session.rows,
+    notes,
+    stoppedBy: failure?.message,
+  };
+  return { result, failure };
+}
+
+/** On a terminal each text replaces the previous one. */
+function progress(text: string): void {
+  const { stderr } = process;
+  if (stderr.isTTY) stderr.write(`\r\x1b[K${printable(text).slice(0, (stderr.columns || 80) - 1)}`);
+  else if (text !== '') console.error(printable(text));
+}
+
+async function warnOfVolume(
+  bytes: number,
+  { yes }: BenchFlags,
+  stop: AbortController,
+): Promise<void> {
+  progress('');
+  console.error(
+    `warning: this run will send about ${formatNumber(Math.round(bytes / 1e9))} GB; --bandwidth limits it`,
+  );
+  if (yes || !process.stdin.isTTY || !process.stderr.isTTY) return;
+  const terminal = createInterface({
+    input: process.stdin,
+    output: process.stderr,
+    terminal: false,
+  });
+  const answer = await new Promise<string>((resolve, reject) => {
+    terminal.once('close', () => resolve(''));
+    terminal.question('Continue? [y/N] ', { signal: stop.signal }).then(resolve, reject);
+  }).finally(() => terminal.close());
+  if (!/^y(es)?$/i.test(answer.trim())) stop.abort(benchFailure('the volume was not confirmed'));
+  stop.signal.throwIfAborted();
+}

@@ -1,0 +1,234 @@
+import { randomBytes } from 'node:crypto';
+import { setMaxListeners } from 'node:events';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { z } from 'zod';
+import { AgentClient } from '../../../cli/client/agent-client.js';
+import { SwarmApi } from '../../../cli/client/swarm-api.js';
+import { CliError, usage } from '../../../cli/error.js';
+import { BENCH_LABEL, BENCH_NAME } from '../node/objects.js';
+import {
+  type controlRequest,
+  endpointAnswer,
+  type RunAnswer,
+  TRIAL_MS_MAX,
+  type TrialResult,
+  type trialRequest,
+  trialResult,
+} from '../node/protocol.js';
+import type { BenchNode } from './nodes.js';
+import { type Figures, noFigures, type Row } from './result.js';
+import type { Settings } from './settings.js';
+import type { Volume } from './volume.js';
+
+const REQUEST_TIMEOUT_MS = TRIAL_MS_MAX + 60_000;
+const REMOVAL_MS_MAX = 15_000;
+/** The stream from which the volume is first predicted. */
+const SAMPLE_MS = 100;
+
+export interface Target {
+  readonly address: string;
+  readonly port: number;
+}
+
+export interface Endpoint extends Target {
+  readonly node: BenchNode;
+  readonly name: string;
+  readonly program: string;
+}
+
+type Trial = z.input<typeof trialRequest>;
+type TrialOptions = Partial<
+  Pick<Trial, 'durationMs' | 'warmUpMs' | 'streams' | 'bitsPerSecond' | 'name'>
+>;
+
+export interface SessionOptions {
+  readonly socketPath: string;
+  readonly settings: Settings;
+  readonly volume: Volume;
+  /** Aborted with the error that ends the run. */
+  readonly stop: AbortController;
+  progress(text: string): void;
+}
+
+export const benchFailure = (message: string) =>
+  new CliError({ code: 'CLI_BENCH_FAILED' }, message);
+
+/**
+ * Divides the time of a stream into TCP's slow start, where 12 round trips open a window of 40 MB, and the measurement.
+ * On a long path both take longer than `ms` together.
+ */
+export function phasesOf(ms: number, roundTripMs = 0) {
+  const warmUpMs = Math.round(Math.min(Math.max(ms / 5, 12 * roundTripMs), 10_000));
+  const durationMs = Math.round(Math.max(ms - warmUpMs, 0.75 * warmUpMs));
+  return { warmUpMs, durationMs, totalMs: warmUpMs + durationMs };
+}
+
+/** A run on the swarm. All that it creates depends on open connections, so the agents remove it when this process ends. */
+export class Session {
+  readonly settings: Settings;
+  readonly volume: Volume;
+  readonly client: AgentClient;
+  readonly progress: (text: string) => void;
+  readonly key = randomBytes(8).toString('hex');
+  readonly rows: Row[] = [];
+  readonly drivers = new Map<string, string>();
+  readonly #stop: AbortController;
+  readonly #endMs: number;
+  #run: RunAnswer | undefined;
+  #endpoints = 0;
+
+  constructor({ socketPath, settings, volume, stop, progress }: SessionOptions) {
+    this.settings = settings;
+    this.volume = volume;
+    this.progress = progress;
+    this.#stop = stop;
+    this.#endMs = performance.now() + settings.lifeMs;
+    setMaxListeners(0, stop.signal);
+    this.client = new AgentClient(socketPath, REQUEST_TIMEOUT_MS, stop.signal);
+  }
+
+  /** Name and labels of an object that is removed with the run. */
+  get annotations() {
+    return { Name: `${BENCH_NAME}-${this.#run?.id}`, Labels: this.#run?.labels };
+  }
+
+  /** Excludes other runs. */
+  async open(): Promise<void> {
+    const { lifeMs } = this.settings;
+    const expired = benchFailure('the time limit was reached: raise --time-limit');
+    setTimeout(() => this.#stop.abort(expired), this.#endMs - performance.now()).unref();
+    const onClose = () => this.#stop.abort(benchFailure('the connection to the agent was lost'));
+    this.#run = (await this.client.hold('/shoal/v1/bench/run', { lifeMs }, onClose)) as RunAnswer;
+  }
+
+  /** @returns Whether the agents have removed the run's objects; otherwise they do so later. */
+  async close(): Promise<boolean> {
+    this.#stop.abort(benchFailure('the run has ended'));
+    if (this.#run === undefined) return true;
+    const client = new AgentClient(
+      this.client.socketPath,
+      REMOVAL_MS_MAX,
+      AbortSignal.timeout(REMOVAL_MS_MAX),
+    );
+    const filters = JSON.stringify({ label: [`${BENCH_LABEL}=${this.#run.labels[BENCH_LABEL]}`] });
+    try {
+      for (const kind of ['configs', 'services', 'networks']) {
+        const path = `/${kind}?${new URLSearchParams({ filters })}`;
+        while (((await client.call('GET', path)) as unknown[]).length > 0) await delay(100);
+      }
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  /** @throws CliError CLI_USAGE if trials of this duration exceed the time limit. */
+  needsTime(ms: number, remedy = 'choose fewer --nodes or --seconds'): void {
+    if (performance.now() + ms > this.#endMs)
+      throw usage(
+        `the trials need at least ${Math.ceil(ms / 1000)} s: raise --time-limit, or ${remedy}`,
+      );
+  }
+
+  addRow(from: BenchNode, to?: BenchNode): Row {
+    const row = { from: from.name, to: to?.name, ...noFigures(), baseline: to && noFigures() };
+    this.rows.push(row);
+    return row;
+  }
+
+  /** Internal, so that queries for unknown names are not forwarded. @returns Its id. */
+  createNetwork(): Promise<string> {
+    return new SwarmApi(this.client).createNetwork({
+      ...this.annotations,
+      Driver: 'overlay',
+      Attachable: true,
+      Internal: true,
+    });
+  }
+
+  newEndpointName(): string {
+    return `${this.annotations.Name}-${this.#endpoints++}`;
+  }
+
+  /** @param network Id; absent: on the underlay. */
+  async openEndpoint(
+    node: BenchNode,
+    network?: string,
+    name = this.newEndpointName(),
+  ): Promise<Endpoint> {
+    const { lifeMs, port } = this.settings;
+    const onClose = () => this.#stop.abort(benchFailure(`the connection to ${node.name} was lost`));
+    const request = { lifeMs, name, key: this.key, port, network };
+    const answer = await this.client
+      .hold(pathOf(node, 'endpoint'), request, onClose)
+      .catch(({ message }: Error) => {
+        throw benchFailure(
+          message.startsWith('bind: Address')
+            ? `port ${port} is in use on ${node.name}: choose another with --port`
+            : `cannot measure ${node.name} (--nodes can leave it out): ${message}`,
+        );
+      });
+    const { address, program, driver } = read(endpointAnswer, answer, node);
+    this.drivers.set(node.name, driver);
+    return { node, name, address, port, program };
+  }
+
+  openEndpoints(nodes: readonly BenchNode[], network?: string): Promise<Endpoint[]> {
+    return Promise.all(nodes.map((node) => this.openEndpoint(node, network)));
+  }
+
+  async trial(
+    kind: Trial['kind'],
+    from: Endpoint,
+    { address, port }: Target,
+    options: TrialOptions = {},
+  ): Promise<TrialResult> {
+    const { durationMs, bitsPerSecond } = this.settings;
+    const trial: Trial = {
+      kind,
+      from: from.name,
+      address,
+      port,
+      durationMs,
+      bitsPerSecond,
+      ...options,
+    };
+    return read(
+      trialResult,
+      await this.client.call('POST', pathOf(from.node, 'trial'), trial),
+      from.node,
+    );
+  }
+
+  async controlTrial(node: BenchNode, trial: z.input<typeof controlRequest>): Promise<TrialResult> {
+    return read(trialResult, await this.client.call('POST', pathOf(node, 'control'), trial), node);
+  }
+
+  /** Predicts the volume of streams of `totalMs` from a short one, whose failure the later trials report. */
+  async planVolume(totalMs: number, from: Endpoint, to: Target): Promise<void> {
+    await this.attempt(noFigures(), async () => {
+      await this.volume.send(SAMPLE_MS, () =>
+        this.trial('stream', from, to, { durationMs: SAMPLE_MS }),
+      );
+    });
+    this.volume.plan(totalMs);
+  }
+
+  /** Records a failure as the problem of `figures`, whose further trials are skipped; the run goes on. */
+  async attempt(figures: Figures, measure: () => Promise<void>): Promise<void> {
+    try {
+      if (figures.problem === undefined) await measure();
+    } catch (error) {
+      if (this.#stop.signal.aborted || !(error instanceof CliError)) throw error;
+      figures.problem = error.message;
+    }
+  }
+}
+
+const pathOf = ({ id }: BenchNode, route: string) => `/shoal/v1/nodes/${id}/bench/${route}`;
+
+function read<Value>(schema: z.ZodType<Value>, answer: unknown, node: BenchNode): Value {
+  const { data } = schema.safeParse(answer);
+  if (data === undefined) throw benchFailure(`${node.name} sent a malformed answer`);
+  return data;
+}

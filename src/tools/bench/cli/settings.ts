@@ -1,0 +1,62 @@
+import { parseDurationMs } from '../../../base/duration.js';
+import { usage } from '../../../cli/error.js';
+import { LIFE_MS_MAX, PORT_MIN, TRIAL_MS_MAX } from '../node/protocol.js';
+import { PORT_DEFAULT } from './metrics.js';
+import { parseQuantity } from './quantities.js';
+
+const BITS_PER_SECOND_MIN = 100_000;
+
+export interface BenchFlags {
+  readonly nodes?: string;
+  readonly network?: string;
+  readonly seconds: string;
+  readonly timeLimit: string;
+  readonly bandwidth?: string;
+  readonly parallel?: string;
+  readonly port?: string;
+  readonly publish?: string;
+  readonly failover?: boolean;
+  readonly yes?: boolean;
+  readonly json?: string | true;
+  readonly html?: string;
+  readonly compare?: string;
+  readonly expect?: readonly string[];
+  readonly socket?: string;
+}
+
+export type Settings = ReturnType<typeof readSettings>;
+
+/** @throws CliError CLI_USAGE */
+export function readSettings(flags: BenchFlags) {
+  const { bandwidth, timeLimit, seconds, publish } = flags;
+  const bitsPerSecond = bandwidth === undefined ? 0 : (parseQuantity(bandwidth, 'bit/s') ?? 0);
+  if (bandwidth !== undefined && bitsPerSecond < BITS_PER_SECOND_MIN)
+    throw usage(
+      `--bandwidth must be a rate of at least 100kbit, such as 1Gbit, not '${bandwidth}'`,
+    );
+  const lifeMs = Math.round(parseDurationMs(timeLimit) ?? 0);
+  if (lifeMs < 1000 || lifeMs > LIFE_MS_MAX)
+    throw usage(`--time-limit must be a duration from 1s to 3h, not '${timeLimit}'`);
+  const durationMs = Math.round(parseDurationMs(seconds) ?? 1000 * Number(seconds));
+  if (!(durationMs >= 50 && durationMs <= TRIAL_MS_MAX))
+    throw usage(`--seconds must be a number from 0.05 to 60, not '${seconds}'`);
+  return {
+    durationMs,
+    lifeMs,
+    bitsPerSecond,
+    parallel: wholeNumber('--parallel', flags.parallel ?? '1', 1, 50),
+    port: wholeNumber('--port', flags.port ?? PORT_DEFAULT, PORT_MIN, 65_535),
+    publish: publish === undefined ? 0 : wholeNumber('--publish', publish, 1, 65_535),
+    nodes: flags.nodes
+      ?.split(',')
+      .map((name) => name.trim())
+      .filter(Boolean),
+    network: flags.network,
+    failover: flags.failover === true,
+  };
+}
+
+function wholeNumber(flag: string, text: string, min: number, max: number): number {
+  if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
+  throw usage(`${flag} must be a whole number from ${min} to ${max}, not '${text}'`);
+}

@@ -1,0 +1,111 @@
+import { spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { createInterface } from 'node:readline';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { z } from 'zod';
+import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import { ApiError } from '../../../api/index.js';
+import { nativePart } from '../../../base/io/package-root.js';
+import { netnsPathOfPid } from '../../../dataplane/io/index.js';
+import {
+  distributionOf,
+  type endpointAnswer,
+  type endpointRequest,
+  type TrialResult,
+  type trialRequest,
+} from './protocol.js';
+
+/** Endpoints and trials at once. */
+const PROCESSES_MAX = 16;
+/** Time for a new network to arrive in the assignments. */
+const NETWORK_WAIT_MS = 15_000;
+
+const refusal = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
+
+/**
+ * This node's endpoints of `shoal bench`, and the trials from them: processes of the load generator in `native`. The
+ * kernel kills them when the agent dies, which also deletes their namespaces.
+ */
+export class BenchEndpoints {
+  readonly #program = nativePart('shoal-load');
+  readonly #endpoints = new Map<string, { readonly key: string; readonly netns: string }>();
+  #processes = 0;
+
+  /** @param ended Removes the endpoint. */
+  async open(
+    swarm: ActiveSwarm,
+    { name, key, port, network }: z.infer<typeof endpointRequest>,
+    ended: AbortSignal,
+  ): Promise<z.infer<typeof endpointAnswer>> {
+    const place =
+      network === undefined ? ['same', key, swarm.underlay.address] : ['new', key, '0.0.0.0'];
+    const { pid } = await this.#start(['serve', ...place, port], ended);
+    const onEnd = (remove: () => void) =>
+      ended.aborted ? remove() : ended.addEventListener('abort', remove);
+    this.#endpoints.set(name, { key, netns: network === undefined ? 'same' : netnsPathOfPid(pid) });
+    onEnd(() => this.#endpoints.delete(name));
+    const facts = { program: this.#program, driver: swarm.dataplane.driver };
+    if (network === undefined) return { ...facts, address: swarm.underlay.address };
+
+    const endMs = performance.now() + NETWORK_WAIT_MS;
+    while (
+      !swarm.assignments.networks.some(({ id }) => id === network) &&
+      performance.now() < endMs
+    )
+      await delay(20, undefined, { signal: ended });
+    const { id, addresses } = await swarm.attach({
+      network,
+      target: { kind: 'pid', pid },
+      name,
+      aliases: [],
+    });
+    // Fails if the agent has noticed the end of the namespace first.
+    onEnd(() => void swarm.detach({ id }).catch(() => {}));
+    const address = addresses.find((cidr) => !cidr.includes(':'))?.split('/')[0];
+    if (address === undefined) throw refusal('the network has no IPv4 subnet: choose another');
+    return { ...facts, address };
+  }
+
+  async trial(trial: z.infer<typeof trialRequest>, ended: AbortSignal): Promise<TrialResult> {
+    const from = this.#endpoints.get(trial.from);
+    if (from === undefined)
+      throw refusal('the endpoint is gone: its agent restarted, or lost its connection');
+    const { kind, address, port, warmUpMs, durationMs, streams, bitsPerSecond, name = '' } = trial;
+    const load = [warmUpMs, durationMs, streams, bitsPerSecond, name];
+    const { line } = await this.#start([kind, from.netns, from.key, address, port, ...load], ended);
+    const { latenciesMs, ...counts } = JSON.parse(line);
+    return { ...counts, latency: distributionOf(latenciesMs) };
+  }
+
+  /** Resolves with the first line of output. */
+  #start(
+    args: readonly (string | number)[],
+    signal: AbortSignal,
+  ): Promise<{ pid: number; line: string }> {
+    if (!existsSync(this.#program))
+      throw refusal(
+        "the load generator is not built: install a package of shoal, or g++ and run 'npm run build'",
+      );
+    if (this.#processes >= PROCESSES_MAX)
+      throw refusal(`${PROCESSES_MAX} load generators are running: wait until they end`);
+    const child = spawn(this.#program, args.map(String), {
+      stdio: ['ignore', 'pipe', 'pipe'],
+      env: {},
+      signal,
+      killSignal: 'SIGKILL',
+    });
+    this.#processes += 1;
+    return new Promise((resolve, reject) => {
+      let reason = '';
+      child.on('error', ({ message }) => reject(refusal(message)));
+      child.on('close', (_, killedBy) => {
+        this.#processes -= 1;
+        reject(refusal(reason.trim() || `the load generator was ended by ${killedBy}`));
+      });
+      child.stderr.on('data', (text) => {
+        reason += text;
+      });
+      createInterface(child.stdout).once('line', (line) => resolve({ pid: child.pid!, line }));
+    });
+  }
+}

@@ -1,0 +1,154 @@
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { request } from 'node:http';
+import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import { parseHostPort } from '../../base/host-port.js';
+import type { ListenAddress } from '../../base/ip-address.js';
+import { dialerOf } from '../../cli/client/dialer.js';
+import { CliError, usage } from '../../cli/error.js';
+import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
+
+const TOKEN_BYTES = 16;
+const MANAGE_PORT = 3376;
+
+interface ClassicFlags {
+  readonly socket?: string;
+  readonly host: string;
+  readonly strategy: string;
+  readonly tls?: boolean;
+  readonly tlscacert?: string;
+  readonly tlscert?: string;
+  readonly tlskey?: string;
+}
+
+export const isDiscovery = (text: string): boolean => text.includes('://');
+
+/** Prints only the token to standard output, for scripts. */
+function create(): void {
+  console.log(randomBytes(TOKEN_BYTES).toString('hex'));
+  console.error(
+    "To add a node of this swarm to the group, run 'shoal swarm join --addr ADDRESS:PORT token://TOKEN' on it.",
+  );
+}
+
+/** `shoal swarm join … token://TOKEN`. */
+export async function joinGroup(
+  discovery: string,
+  flags: { readonly socket?: string; readonly addr?: string },
+): Promise<void> {
+  const body = { discovery, address: flags.addr ?? '' };
+  const answer = await clientOf(flags).call('POST', '/shoal/v1/discovery/join', body);
+  const { address } = answer as { readonly address: string };
+  console.log(`This node joined ${discovery} as ${address}.`);
+}
+
+export async function leaveGroup(
+  discovery: string,
+  flags: { readonly socket?: string },
+): Promise<void> {
+  await clientOf(flags).call('POST', '/shoal/v1/discovery/leave', { discovery });
+  console.log(`This node left ${discovery}.`);
+}
+
+async function list(discovery: string, flags: { readonly socket?: string }): Promise<void> {
+  const client = clientOf(flags);
+  const addresses = await client.call('POST', '/shoal/v1/discovery/list', { discovery });
+  for (const address of addresses as readonly string[]) console.log(address);
+}
+
+/** Serves the classic endpoint for as long as this command runs: the agent closes it with the connection. */
+async function manage(discovery: string, flags: ClassicFlags): Promise<void> {
+  const { host, port } = parseHost(flags.host);
+  const files = { ca: flags.tlscacert, cert: flags.tlscert, key: flags.tlskey };
+  const given = Object.values(files).filter((file) => file !== undefined);
+  if (given.length !== 0 && given.length !== 3)
+    throw usage('give --tlscacert, --tlscert and --tlskey together, or none of them');
+  const body = JSON.stringify({
+    ...{ host, port, discovery, strategy: flags.strategy },
+    plain: flags.tls === false,
+    ...(given.length === 0
+      ? {}
+      : {
+          files: Object.fromEntries(Object.entries(files).map(([k, v]) => [k, resolve(v ?? '')])),
+        }),
+  });
+  const socketPath = clientOf(flags).socketPath;
+  const pending = request({
+    ...{ method: 'POST', path: '/shoal/v1/manage' },
+    createConnection: () => dialerOf(socketPath).connect(),
+    headers: { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) },
+  });
+  pending.end(body);
+  const [answer] = await once(pending, 'response').catch((error: Error) => {
+    const message = `cannot reach the agent on ${socketPath}: ${error.message}`;
+    throw new CliError({ code: 'CLI_UNREACHABLE', socket: socketPath }, message);
+  });
+  answer.setEncoding('utf8');
+  let text = '';
+  let isPrinted = false;
+  for await (const chunk of answer) {
+    if (isPrinted) continue;
+    text += chunk;
+    if (answer.statusCode === 200 && text.includes('\n')) {
+      isPrinted = true;
+      const { port: open } = JSON.parse(text) as { readonly port: number };
+      console.log(`Listening for HTTP addr=${host}:${open} proto=tcp`);
+    }
+  }
+  if (answer.statusCode !== 200) {
+    const { message } = JSON.parse(text) as { readonly message: string };
+    const detail = { code: 'CLI_REFUSED', status: answer.statusCode, refusal: undefined } as const;
+    throw new CliError(detail, message);
+  }
+  throw new CliError(
+    { code: 'CLI_UNREACHABLE', socket: socketPath },
+    'the agent closed the connection',
+  );
+}
+
+/** `tcp://0.0.0.0:3376`, `:3376`. */
+function parseHost(text: string): ListenAddress {
+  const parsed = parseHostPort(text.replace(/^tcp:\/\//, ''), '0.0.0.0');
+  if (parsed === undefined) throw usage(`--host must be tcp://ADDRESS:PORT, not '${text}'`);
+  return { host: parsed.address, port: parsed.port };
+}
+
+/** Declares the commands of the classic (standalone) Swarm. */
+export function addClassicCommands(swarm: Command): void {
+  swarm
+    .command('create')
+    .description('Create a node group and print its token (classic Swarm)')
+    .action(create);
+  swarm
+    .command('list')
+    .argument('<discovery>', 'token://TOKEN')
+    .description('List the nodes of a node group (classic Swarm)')
+    .option(...SOCKET_FLAG)
+    .action(list);
+  swarm
+    .command('manage')
+    .argument('[discovery]', 'token://TOKEN to include only the nodes of this group', '')
+    .description(
+      'Serve all engines of the swarm as one Docker endpoint until interrupted (classic Swarm)',
+    )
+    .option('-H, --host <address>', 'listen address', `tcp://0.0.0.0:${MANAGE_PORT}`)
+    .option('--strategy <strategy>', 'placement strategy: spread, binpack or random', 'spread')
+    .option('--no-tls', 'serve without TLS, only on a loopback address')
+    .option('--tlsverify', 'ignored: client certificates are always required with TLS')
+    .option('--tlscacert <file>', "CA that issues client certificates (default: the swarm's CA)")
+    .option('--tlscert <file>', "server certificate (default: issued by the swarm's CA)")
+    .option('--tlskey <file>', 'private key of --tlscert')
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      `
+To serve the endpoint permanently, start the agent with --classic-address.
+
+Examples:
+  shoal swarm manage                                 # then: docker -H tcp://MANAGER:3376 --tlsverify info
+  shoal swarm manage --strategy binpack token://TOKEN
+  shoal swarm manage --no-tls -H tcp://127.0.0.1:3376`,
+    )
+    .action(manage);
+}

@@ -1,0 +1,187 @@
+import { asObject, asText, asTextMap, asTexts, type Json } from '../../../api/wire/json-values.js';
+import { parseJson } from '../../../base/json.js';
+import { type Constraint, parseConstraint } from '../../../model/constraint.js';
+import { claimsOf, isOnHostNetwork } from '../wire/claims.js';
+import { parseExpression, type Requirements } from './filters.js';
+import { POLICY_LABEL } from './reschedule.js';
+
+/** Container labels that record the requested scheduling, as in the classic Swarm. */
+const LABELS = {
+  affinity: 'com.docker.swarm.affinities',
+  constraint: 'com.docker.swarm.constraints',
+  reschedule: POLICY_LABEL,
+} as const;
+type Kind = keyof typeof LABELS;
+
+/** Expressions of each kind in one request. */
+export const EXPRESSIONS_MAX = 64;
+
+export interface CreateRequest {
+  /** The body for the engine. Scheduling expressions are moved from the environment to labels. */
+  readonly body: Json;
+  readonly requirements: Requirements;
+  /** The user-defined network; empty if there is none. */
+  readonly network: string;
+}
+
+/** Reads `POST /containers/create`. @returns An error message if it is invalid. */
+export function parseCreate(body: unknown): CreateRequest | string {
+  const whole = asObject(body);
+  const hostConfig = asObject(whole['HostConfig']);
+  const { env, expressions } = split(asTexts(whole['Env']));
+  const labels: Record<string, string> = { ...asTextMap(whole['Labels']) };
+  const texts = {} as Record<Kind, readonly string[]>;
+  for (const kind of Object.keys(LABELS) as Kind[]) {
+    const all = [...asTexts(parseJson(labels[LABELS[kind]] ?? '')), ...expressions[kind]];
+    if (all.length > EXPRESSIONS_MAX) return `more than ${EXPRESSIONS_MAX} expressions`;
+    texts[kind] = all;
+    if (all.length > 0) labels[LABELS[kind]] = JSON.stringify(all);
+  }
+  const error = reschedulePolicyError(texts.reschedule);
+  if (error !== undefined) return error;
+  const constraints = parseAll(texts.constraint);
+  if (typeof constraints === 'string') return constraints;
+  const affinities = parseAll(texts.affinity);
+  if (typeof affinities === 'string') return affinities;
+  const mode = asText(hostConfig['NetworkMode']);
+  return {
+    body: { ...whole, Env: env, Labels: labels },
+    network: /^(?:|default|bridge|host|none|nat|container:.*)$/.test(mode) ? '' : mode,
+    requirements: {
+      image: asText(whole['Image']),
+      constraints,
+      affinities,
+      isOnHostNetwork: isOnHostNetwork(hostConfig),
+      dependencies: dependenciesOf(hostConfig),
+      ...claimsOf(whole, hostConfig),
+    },
+  };
+}
+
+/** Adds a preference for a node. It is not recorded in the container's labels. */
+export function preferringNode(request: CreateRequest, node: string): CreateRequest {
+  return withExpression(request, 'constraints', `node==~${node}`);
+}
+
+/** Restricts the request to nodes that have the image. */
+export function onlyWithImage(request: CreateRequest): CreateRequest {
+  return withExpression(request, 'affinities', `image==${request.requirements.image}`);
+}
+
+function withExpression(
+  request: CreateRequest,
+  kind: 'affinities' | 'constraints',
+  text: string,
+): CreateRequest {
+  const parsed = parseConstraint(text);
+  if (typeof parsed === 'string') return request;
+  return {
+    ...request,
+    requirements: { ...request.requirements, [kind]: [...request.requirements[kind], parsed] },
+  };
+}
+
+/** Removes node names from references to containers and networks: the engine knows only its own. */
+export function localBody(body: Json, localName: (ref: string) => string): Json {
+  const hostConfig = asObject(body['HostConfig']);
+  const mode = asText(hostConfig['NetworkMode']);
+  const local = (value: unknown) => asTexts(value).map((ref) => withLocalName(ref, localName));
+  const networking = asObject(body['NetworkingConfig']);
+  const endpoints = Object.entries(asObject(networking['EndpointsConfig']));
+  return {
+    ...body,
+    HostConfig: {
+      ...hostConfig,
+      ...(hostConfig['VolumesFrom'] ? { VolumesFrom: local(hostConfig['VolumesFrom']) } : {}),
+      ...(hostConfig['Links'] ? { Links: local(hostConfig['Links']) } : {}),
+      ...(mode === '' ? {} : { NetworkMode: localMode(mode, localName) }),
+    },
+    ...(endpoints.length === 0
+      ? {}
+      : {
+          NetworkingConfig: {
+            ...networking,
+            EndpointsConfig: Object.fromEntries(
+              endpoints.map(([name, endpoint]) => [localName(name), endpoint]),
+            ),
+          },
+        }),
+  };
+}
+
+const CONTAINER_MODE = 'container:';
+
+function localMode(mode: string, localName: (ref: string) => string): string {
+  return mode.startsWith(CONTAINER_MODE)
+    ? `${CONTAINER_MODE}${localName(mode.slice(CONTAINER_MODE.length))}`
+    : localName(mode);
+}
+
+/** Replaces the name in `db:alias` or `db:ro`. */
+function withLocalName(text: string, localName: (ref: string) => string): string {
+  const [ref = '', ...rest] = text.split(':');
+  return [localName(ref), ...rest].join(':');
+}
+
+function dependenciesOf(hostConfig: Json): Requirements['dependencies'] {
+  const refOf = (text: string) => text.split(':', 1)[0] ?? '';
+  const mode = asText(hostConfig['NetworkMode']);
+  return [
+    ...asTexts(hostConfig['VolumesFrom']).map((text) => ({
+      ref: refOf(text),
+      text: `--volumes-from=${text}`,
+    })),
+    ...asTexts(hostConfig['Links']).map((text) => ({ ref: refOf(text), text: `--link=${text}` })),
+    ...(mode.startsWith(CONTAINER_MODE)
+      ? [{ ref: mode.slice(CONTAINER_MODE.length), text: `--net=${mode}` }]
+      : []),
+  ];
+}
+
+/** Separates scheduling expressions, such as `constraint:node==node1`, from the environment. */
+function split(env: readonly string[]): {
+  readonly env: readonly string[];
+  readonly expressions: Readonly<Record<Kind, readonly string[]>>;
+} {
+  const expressions: Record<Kind, string[]> = { affinity: [], constraint: [], reschedule: [] };
+  const rest: string[] = [];
+  for (const one of env) {
+    const at = one.indexOf(':');
+    const kind = one.slice(0, at);
+    if (at > 0 && Object.hasOwn(expressions, kind))
+      expressions[kind as Kind].push(one.slice(at + 1));
+    else rest.push(one);
+  }
+  return { env: rest, expressions };
+}
+
+function parseAll(texts: readonly string[]): readonly Constraint[] | string {
+  const parsed: Constraint[] = [];
+  for (const text of texts) {
+    const one = parseExpression(text);
+    if (typeof one === 'string') return one;
+    parsed.push(one);
+  }
+  return parsed;
+}
+
+function reschedulePolicyError(policies: readonly string[]): string | undefined {
+  const [policy] = policies;
+  if (policies.length > 1) return 'too many reschedule policies';
+  if (policy === undefined || policy === 'off') return undefined;
+  return policy === 'on-node-failure' ? undefined : `invalid reschedule policy: ${policy}`;
+}
+
+/** Length of the default hostname, a prefix of the container's id. */
+const HOSTNAME_CHARS = 12;
+
+/** Builds a create request that reproduces an inspected container. */
+export function bodyOf(inspected: Json): Json {
+  const { Hostname, MacAddress: _, ...config } = asObject(inspected['Config']);
+  const isOwnHostname = Hostname !== asText(inspected['Id']).slice(0, HOSTNAME_CHARS);
+  return {
+    ...config,
+    ...(isOwnHostname ? { Hostname } : {}),
+    HostConfig: asObject(inspected['HostConfig']),
+  };
+}

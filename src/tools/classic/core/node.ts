@@ -1,0 +1,49 @@
+import type { Labels } from '../../../model/swarm-model.js';
+import type { Claims } from '../wire/claims.js';
+
+export interface ClassicContainer extends Claims {
+  readonly id: string;
+  /** Names have no leading slash. A link adds `other/alias`. */
+  readonly names: readonly string[];
+  readonly labels: Labels;
+  /** `running`, `exited`, … */
+  readonly state: string;
+}
+
+export interface ClassicImage {
+  readonly id: string;
+  /** `busybox:latest` */
+  readonly tags: readonly string[];
+}
+
+/** An engine of the cluster, with its containers and images. */
+export interface ClassicNode {
+  readonly id: string;
+  readonly name: string;
+  readonly address: string;
+  readonly labels: Labels;
+  readonly cpus: number;
+  readonly memoryBytes: number;
+  /** Why the node is unhealthy; absent if it is healthy. */
+  readonly problem?: string;
+  /** The node is neither drained nor paused. */
+  readonly isActive: boolean;
+  readonly hasEngine: boolean;
+  /** The last known ones if the node is unreachable. */
+  readonly containers: readonly ClassicContainer[];
+  readonly images: readonly ClassicImage[];
+}
+
+/** CPUs and memory that the node's containers reserve. */
+export function reservedOf({ containers }: Pick<ClassicNode, 'containers'>): {
+  readonly cpus: number;
+  readonly memoryBytes: number;
+} {
+  let cpus = 0;
+  let memoryBytes = 0;
+  for (const container of containers) {
+    cpus += container.cpus;
+    memoryBytes += container.memoryBytes;
+  }
+  return { cpus, memoryBytes };
+}

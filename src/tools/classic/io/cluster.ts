@@ -1,0 +1,287 @@
+import { requestJson, type Upstream, type UpstreamRequest } from '../../../api/io/upstream.js';
+import {
+  asList,
+  asNumber,
+  asObject,
+  asText,
+  asTextMap,
+  asTexts,
+  type Json,
+} from '../../../api/wire/json-values.js';
+import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { bodyOf } from '../core/create-request.js';
+import type { ClassicContainer, ClassicImage, ClassicNode } from '../core/node.js';
+import { hasPolicy } from '../core/reschedule.js';
+import { type Claims, claimsOf } from '../wire/claims.js';
+import type { Origin } from '../wire/lists.js';
+import type { ClassicBackend, ClassicMember } from './backend.js';
+
+/** Response timeout, after which a node counts as unhealthy. */
+const ANSWER_MS_MAX = 5_000;
+/** Nodes queried concurrently. */
+const NODES_AT_ONCE = 32;
+/** Containers of one node inspected concurrently. */
+const INSPECTS_AT_ONCE = 8;
+/** Age at which an engine's info is queried again, as in the classic Swarm. */
+const REFRESH_MS = 30_000;
+
+/** A node with the answers of its engine. */
+export interface NodeState extends ClassicNode {
+  readonly origin: Origin;
+  /** Entries of the engine's container list, stopped containers included. */
+  readonly list: readonly Json[];
+  /** The managers consider the node failed. A timed-out request is not enough. */
+  readonly hasFailed: boolean;
+  /** Create requests of containers with a rescheduling policy, by container id. */
+  readonly bodies: ReadonlyMap<string, Json>;
+}
+
+interface Engine {
+  readonly hasEngine: boolean;
+  readonly labels: Readonly<Record<string, string>>;
+}
+
+interface CachedNode {
+  engine: Engine;
+  engineAtMs: number;
+  list: readonly Json[];
+  containers: readonly ClassicContainer[];
+  images: readonly ClassicImage[];
+  /** The key is the container id. Only `update` changes an existing container. */
+  inspected: Map<string, Inspected>;
+}
+
+interface Inspected {
+  readonly claims: Claims;
+  readonly body?: Json;
+}
+
+const EMPTY: CachedNode = {
+  engine: { hasEngine: false, labels: {} },
+  engineAtMs: Number.NEGATIVE_INFINITY,
+  list: [],
+  containers: [],
+  images: [],
+  inspected: new Map(),
+};
+
+export interface NodeAnswer {
+  readonly origin: Origin;
+  readonly status: number;
+  readonly json: unknown;
+}
+
+/** The engines of all nodes. Caches each node's last state, which is shown while it is unreachable. */
+export class ClassicCluster {
+  readonly #backend: ClassicBackend;
+  readonly #cache = new Map<string, CachedNode>();
+
+  constructor(backend: ClassicBackend) {
+    this.#backend = backend;
+  }
+
+  get self(): string {
+    return this.#backend.self;
+  }
+
+  upstream(id: string): Upstream {
+    return this.#backend.upstream(id);
+  }
+
+  members(): readonly ClassicMember[] {
+    const members = this.#backend.members();
+    const ids = new Set(members.map(({ id }) => id));
+    for (const id of this.#cache.keys()) if (!ids.has(id)) this.#cache.delete(id);
+    return members;
+  }
+
+  /** Queries all nodes. Unreachable ones are returned in their last known state. */
+  async refresh(): Promise<NodeState[]> {
+    return mapConcurrently(this.members(), NODES_AT_ONCE, (member) => this.#refreshNode(member));
+  }
+
+  /** `undefined` if the node has left the swarm. */
+  origin(id: string): Origin | undefined {
+    const member = this.members().find((one) => one.id === id);
+    return member && originOf(member, (this.#cache.get(id) ?? EMPTY).engine);
+  }
+
+  /** Last known containers of the nodes that are not in `answered`. */
+  lost(answered: ReadonlySet<string>): { readonly origin: Origin; readonly one: Json }[] {
+    return this.members().flatMap((member) => {
+      const cached = this.#cache.get(member.id);
+      if (answered.has(member.id) || cached === undefined) return [];
+      const origin = originOf(member, cached.engine);
+      return cached.list.map((one) => ({ origin, one }));
+    });
+  }
+
+  /** Whether the container is rescheduled when its node fails. */
+  hasPolicy(id: string): boolean {
+    for (const { inspected } of this.#cache.values())
+      if (inspected.get(id)?.body !== undefined) return true;
+    return false;
+  }
+
+  /** Invalidates the cached configuration of a container after an update. */
+  forgetClaims(nodeId: string, containerId: string): void {
+    this.#cache.get(nodeId)?.inspected.delete(containerId);
+  }
+
+  /**
+   * Sends a request to all reachable nodes. Nodes that fail to respond are omitted.
+   *
+   * @param only Name of a node, to send the request to this one alone.
+   */
+  async requestAll(
+    request: UpstreamRequest,
+    timeoutMs = ANSWER_MS_MAX,
+    only?: string,
+  ): Promise<NodeAnswer[]> {
+    const reachable = this.members().filter(
+      ({ problem, name }) => problem === undefined && (only === undefined || only === name),
+    );
+    const answers = await mapConcurrently(reachable, NODES_AT_ONCE, async (member) => {
+      try {
+        const answer = await requestJson(this.upstream(member.id), { ...request, timeoutMs });
+        return [{ origin: originOf(member, EMPTY.engine), ...answer }];
+      } catch {
+        return [];
+      }
+    });
+    return answers.flat();
+  }
+
+  async #refreshNode(member: ClassicMember): Promise<NodeState> {
+    const cached = this.#cache.get(member.id) ?? EMPTY;
+    if (member.problem !== undefined) return stateOf(member, cached, member.problem);
+    try {
+      const now = await this.#query(member, cached);
+      this.#cache.set(member.id, now);
+      return stateOf(member, now, undefined);
+    } catch (error) {
+      return stateOf(member, cached, (error as Error).message);
+    }
+  }
+
+  async #query(member: ClassicMember, cached: CachedNode): Promise<CachedNode> {
+    const upstream = this.upstream(member.id);
+    const isExpired = performance.now() - cached.engineAtMs > REFRESH_MS;
+    const [containers, images, info] = await Promise.all([
+      get(upstream, '/containers/json?all=1'),
+      get(upstream, '/images/json'),
+      isExpired ? get(upstream, '/info') : undefined,
+    ]);
+    const list = asList(containers).map(asObject);
+    const inspected = await this.#inspect(upstream, list, cached.inspected);
+    return {
+      engine: info === undefined ? cached.engine : engineOf(asObject(info)),
+      engineAtMs: info === undefined ? cached.engineAtMs : performance.now(),
+      list,
+      containers: list.map((one) => containerOf(one, inspected)),
+      images: asList(images).map(imageOf),
+      inspected,
+    };
+  }
+
+  async #inspect(
+    upstream: Upstream,
+    list: readonly Json[],
+    cached: ReadonlyMap<string, Inspected>,
+  ): Promise<Map<string, Inspected>> {
+    const found = await mapConcurrently(list, INSPECTS_AT_ONCE, async (one) => {
+      const id = asText(one['Id']);
+      const entry = cached.get(id);
+      if (entry !== undefined) return [[id, entry] as const];
+      const { status, json } = await requestJson(upstream, {
+        path: `/containers/${id}/json`,
+        timeoutMs: ANSWER_MS_MAX,
+      });
+      // The container was removed after it was listed.
+      if (status !== 200) return [];
+      const whole = asObject(json);
+      const claims = claimsOf(asObject(whole['Config']), asObject(whole['HostConfig']));
+      const isKept = hasPolicy({ labels: asTextMap(one['Labels']) });
+      return [[id, { claims, ...(isKept ? { body: bodyOf(whole) } : {}) }] as const];
+    });
+    return new Map(found.flat());
+  }
+}
+
+async function get(upstream: Upstream, path: string): Promise<unknown> {
+  const { status, json } = await requestJson(upstream, { path, timeoutMs: ANSWER_MS_MAX });
+  if (status === 200) return json;
+  throw new Error(asText(asObject(json)['message']) || `${path} returned status ${status}`);
+}
+
+/** Derives the classic Swarm's labels from an engine's info. */
+function engineOf(info: Json): Engine {
+  const driver = asText(info['Driver']);
+  const engineLabels = asTexts(info['Labels']).map((text) => {
+    const at = text.indexOf('=');
+    return at < 0 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)];
+  });
+  const facts = {
+    storagedriver: driver,
+    executiondriver: asText(info['DefaultRuntime']),
+    kernelversion: asText(info['KernelVersion']),
+    operatingsystem: asText(info['OperatingSystem']),
+    ostype: asText(info['OSType']),
+  };
+  const derived = Object.entries(facts).filter(([, value]) => value !== '');
+  return {
+    hasEngine: driver !== '',
+    labels: { ...Object.fromEntries(derived), ...Object.fromEntries(engineLabels) },
+  };
+}
+
+function containerOf(one: Json, inspected: ReadonlyMap<string, Inspected>): ClassicContainer {
+  const id = asText(one['Id']);
+  const { ports = [], cpus = 0, memoryBytes = 0 } = inspected.get(id)?.claims ?? {};
+  const open = asList(one['Ports']).flatMap((port) => {
+    const { PublicPort, Type, IP } = asObject(port);
+    const number = asNumber(PublicPort);
+    return number === 0 ? [] : [{ port: String(number), protocol: asText(Type), ip: asText(IP) }];
+  });
+  return {
+    id,
+    names: asTexts(one['Names']).map((name) => name.replace(/^\//, '')),
+    labels: asTextMap(one['Labels']),
+    state: asText(one['State']),
+    ports: [...ports, ...open],
+    cpus,
+    memoryBytes,
+  };
+}
+
+function imageOf(one: unknown): ClassicImage {
+  const image = asObject(one);
+  return { id: asText(image['Id']), tags: asTexts(image['RepoTags']) };
+}
+
+function stateOf(
+  member: ClassicMember,
+  cached: CachedNode,
+  problem: string | undefined,
+): NodeState {
+  const { id, name, address, cpus, memoryBytes, isActive } = member;
+  return {
+    ...{ id, name, address, cpus, memoryBytes, isActive },
+    labels: { ...member.labels, ...cached.engine.labels },
+    ...(problem === undefined ? {} : { problem }),
+    hasEngine: cached.engine.hasEngine,
+    containers: cached.containers,
+    images: cached.images,
+    list: cached.list,
+    hasFailed: member.problem !== undefined,
+    bodies: new Map(
+      [...cached.inspected].flatMap(([id, { body }]) => (body === undefined ? [] : [[id, body]])),
+    ),
+    origin: originOf(member, cached.engine),
+  };
+}
+
+function originOf(member: ClassicMember, { labels }: Engine): Origin {
+  const { id, name, ip, address, cpus, memoryBytes } = member;
+  return { id, name, ip, address, cpus, memoryBytes, labels: { ...member.labels, ...labels } };
+}

@@ -1,0 +1,228 @@
+import { type Filters, parseFilters } from '../../../api/core/filters.js';
+import { flagOf } from '../../../api/core/parameters.js';
+import { json, type Reply } from '../../../api/io/call.js';
+import { requestJson } from '../../../api/io/upstream.js';
+import { asNumber, asObject, asText, type Json } from '../../../api/wire/json-values.js';
+import { splitNodeName } from '../core/references.js';
+import { byCreation, clusterContainer, clusterInspect, lostContainer } from '../wire/lists.js';
+import type { ClassicCluster } from './cluster.js';
+import { type ContainerLocations, requireContainer } from './container-locations.js';
+import type { ClassicPlacer } from './placer.js';
+import { pullHeadersOf } from './pull.js';
+import type { Rescheduler } from './rescheduler.js';
+import {
+  type ClassicCall,
+  type ClassicRoute,
+  forwardTo,
+  pruneRoute,
+  requireSuccess,
+  withQuery,
+} from './route.js';
+
+/** Filters applied here; the engines apply the others. */
+const CLUSTER_FILTERS = ['node', 'before', 'since', 'name'] as const;
+const ENGINE_FILTERS = [
+  ...['ancestor', 'exited', 'expose', 'health', 'id', 'isolation', 'is-task', 'label'],
+  ...['network', 'publish', 'status', 'volume'],
+];
+
+/** Requests that may change a container's state or name. */
+const CHANGES = new Set(['start', 'stop', 'restart', 'kill', 'pause', 'unpause', 'rename']);
+
+export interface ContainerParts {
+  readonly cluster: ClassicCluster;
+  readonly placer: ClassicPlacer;
+  readonly locations: ContainerLocations;
+  readonly rescheduler: Rescheduler;
+}
+
+/** `/containers`, `/exec` and `/commit` of the cluster. */
+export function containerRoutes({
+  cluster,
+  placer,
+  locations,
+  rescheduler,
+}: ContainerParts): ClassicRoute[] {
+  /** Forwards the request to the container's node. */
+  const forwardToNode = async (call: ClassicCall): Promise<Reply> => {
+    const { nodeId, id } = await locations.ofContainer(call.ref);
+    const tail = call.verb === '' ? '' : `/${call.verb}`;
+    const passed = forwardTo(cluster.upstream(nodeId), call, `/containers/${id}${tail}`);
+    if (!CHANGES.has(call.verb)) return passed;
+    return {
+      kind: 'raw',
+      serve: async (request, response) => {
+        await passed.serve(request, response);
+        rescheduler.onContainerChange(id);
+      },
+    };
+  };
+  return [
+    {
+      methods: ['GET'],
+      path: /^\/containers\/(?:json|ps)$/,
+      handle: async ({ query }) => json(await listContainers(cluster, query)),
+    },
+    {
+      methods: ['POST'],
+      path: /^\/containers\/create$/,
+      handle: async ({ body, query, request, disconnected }) => {
+        const headers = pullHeadersOf(request);
+        const made = await placer.create(await body(), query, headers, disconnected);
+        const id = asText(asObject(made.json)['Id']);
+        if (id !== '') locations.remember(id, made.nodeId);
+        if (made.hasPolicy) rescheduler.refreshSoon();
+        return json(made.json, made.status);
+      },
+    },
+    pruneRoute(cluster, 'containers', 'ContainersDeleted'),
+    {
+      methods: ['GET'],
+      path: /^\/containers\/(?<ref>.+)\/json$/,
+      handle: async ({ ref, query }) => {
+        const { nodeId, id } = await locations.ofContainer(ref);
+        const path = withQuery(`/containers/${id}/json`, query);
+        const answer = await requestJson(cluster.upstream(nodeId), { path });
+        const origin = cluster.origin(nodeId);
+        if (answer.status !== 200 || origin === undefined) return json(answer.json, answer.status);
+        return json(clusterInspect(answer.json, origin));
+      },
+    },
+    {
+      methods: ['POST'],
+      path: /^\/containers\/(?<ref>.+)\/exec$/,
+      handle: async ({ ref, body }) => {
+        const { nodeId, id } = await locations.ofContainer(ref);
+        const answer = await requestJson(cluster.upstream(nodeId), {
+          method: 'POST',
+          path: `/containers/${id}/exec`,
+          json: await body(),
+        });
+        const exec = asText(asObject(answer.json)['Id']);
+        if (exec !== '') locations.remember(exec, nodeId);
+        return json(answer.json, answer.status);
+      },
+    },
+    {
+      methods: ['POST'],
+      path: /^\/containers\/(?<ref>.+)\/(?<verb>rename)$/,
+      handle: async (call) => {
+        const name = splitNodeName(call.query.get('name') ?? '', cluster.members()).name;
+        placer.requireFreeName(name, await cluster.refresh());
+        return forwardToNode(call);
+      },
+    },
+    {
+      methods: ['POST'],
+      path: /^\/containers\/(?<ref>.+)\/(?<verb>update)$/,
+      handle: async (call) => {
+        const { nodeId, id } = await locations.ofContainer(call.ref);
+        cluster.forgetClaims(nodeId, id);
+        return forwardTo(cluster.upstream(nodeId), call, `/containers/${id}/update`);
+      },
+    },
+    { methods: ['DELETE'], path: /^\/containers\/(?<ref>.+)$/, handle: forwardToNode },
+    {
+      methods: ['GET', 'HEAD', 'POST', 'PUT'],
+      path: /^\/containers\/(?<ref>.+)\/(?<verb>[a-z]+(?:\/ws)?)$/,
+      handle: forwardToNode,
+    },
+    {
+      methods: ['GET', 'POST'],
+      path: /^\/exec\/(?<ref>[^/]+)\/(?<verb>[a-z]+)$/,
+      handle: async (call) => {
+        const nodeId = locations.ofExec(call.ref);
+        if (nodeId === undefined) return undefined;
+        return forwardTo(cluster.upstream(nodeId), call, `/exec/${call.ref}/${call.verb}`);
+      },
+    },
+    {
+      methods: ['POST'],
+      path: /^\/commit$/,
+      handle: async (call) => {
+        const { nodeId, id } = await locations.ofContainer(call.query.get('container') ?? '');
+        call.query.set('container', id);
+        return forwardTo(cluster.upstream(nodeId), call, '/commit');
+      },
+    },
+  ];
+}
+
+async function listContainers(cluster: ClassicCluster, query: URLSearchParams): Promise<Json[]> {
+  const known = [...CLUSTER_FILTERS, ...ENGINE_FILTERS];
+  const filters = parseFilters(query.get('filters'), known);
+  const limit = Number(query.get('limit') ?? 0);
+  const all = flagOf(query, 'all') || limit > 0;
+  const engineQuery = new URLSearchParams(all ? { all: '1' } : {});
+  if (flagOf(query, 'size')) engineQuery.set('size', '1');
+  const engineFilters = [...filters].filter(([key]) => ENGINE_FILTERS.includes(key));
+  if (engineFilters.length > 0) engineQuery.set('filters', filtersText(engineFilters));
+  const answers = await cluster.requestAll({ path: withQuery('/containers/json', engineQuery) });
+  requireSuccess(answers);
+  const current = answers.flatMap(({ origin, status, json: list }) =>
+    status === 200 && Array.isArray(list)
+      ? list.map((one) => ({ node: origin.name, one: clusterContainer(one, origin) }))
+      : [],
+  );
+  const answered = new Set(answers.map(({ origin }) => origin.id));
+  const unreachable = all && engineFilters.length === 0 ? cluster.lost(answered) : [];
+  const lost = unreachable.map(({ origin, one }) => ({
+    node: origin.name,
+    one: lostContainer(clusterContainer(one, origin)),
+  }));
+  const list = await applyClusterFilters(cluster, filters, [...current, ...lost]);
+  list.sort(byCreation);
+  return limit > 0 ? list.slice(0, limit) : list;
+}
+
+async function applyClusterFilters(
+  cluster: ClassicCluster,
+  filters: Filters,
+  all: readonly { readonly node: string; readonly one: Json }[],
+): Promise<Json[]> {
+  const nodes = filters.get('node');
+  const names = filters.get('name')?.map((text) => text.replace(/^\//, ''));
+  let list = all
+    .filter(({ node }) => nodes?.includes(node) ?? true)
+    .filter(({ one }) => names?.some((text) => namesOf(one).some(nameMatcher(text))) ?? true)
+    .map(({ one }) => one);
+  for (const key of ['before', 'since'] as const) {
+    const [ref] = filters.get(key) ?? [];
+    if (ref === undefined) continue;
+    const { container, node } = requireContainer(await cluster.refresh(), ref);
+    const at = asNumber(node.list.find((one) => one['Id'] === container.id)?.['Created']);
+    list = list.filter((one) => {
+      if (one['Id'] === container.id) return false;
+      const created = asNumber(one['Created']);
+      return key === 'before' ? created <= at : created >= at;
+    });
+  }
+  return list;
+}
+
+const namesOf = (one: Json) => (one['Names'] as readonly string[]).map((name) => name.slice(1));
+
+/** Matches names by substring, with the anchors `^` and `$`. Docker accepts any regular expression. */
+function nameMatcher(text: string): (name: string) => boolean {
+  const anchored = /^\^?([\w./-]*)(\$?)$/.exec(text);
+  if (anchored === null) return (name) => name.includes(text);
+  const [, part = '', end] = anchored;
+  const isStart = text.startsWith('^');
+  return (name) => {
+    // `^web$` matches the name without its node.
+    const own = part.includes('/') ? name : name.slice(name.indexOf('/') + 1);
+    if (isStart && end === '$') return own === part;
+    if (isStart) return own.startsWith(part);
+    return end === '$' ? own.endsWith(part) : name.includes(part);
+  };
+}
+
+const filtersText = (filters: readonly (readonly [string, readonly string[]])[]) =>
+  JSON.stringify(
+    Object.fromEntries(
+      filters.map(([key, values]) => [
+        key,
+        Object.fromEntries(values.map((value) => [value, true])),
+      ]),
+    ),
+  );

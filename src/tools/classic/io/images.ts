@@ -1,0 +1,167 @@
+import type { ServerResponse } from 'node:http';
+import { parseFilters } from '../../../api/core/filters.js';
+import { json, type Reply } from '../../../api/io/call.js';
+import { ApiError } from '../../../api/wire/errors.js';
+import { asList } from '../../../api/wire/json-values.js';
+import { isImage } from '../wire/image-name.js';
+import { mergeImages } from '../wire/lists.js';
+import type { ClassicCluster, NodeState } from './cluster.js';
+import { type PullHeaders, pull, pullHeadersOf } from './pull.js';
+import {
+  type ClassicRoute,
+  forwardTo,
+  PRUNE_MS_MAX,
+  pruneRoute,
+  requireSuccess,
+  withQuery,
+} from './route.js';
+
+const LIST_FILTERS = ['before', 'dangling', 'label', 'reference', 'since', 'until'];
+
+/** `/images` of the cluster. Each engine has its own images. */
+export function imageRoutes(cluster: ClassicCluster): ClassicRoute[] {
+  return [
+    {
+      methods: ['GET'],
+      path: /^\/images\/json$/,
+      handle: async ({ query }) => json(await listImages(cluster, query)),
+    },
+    {
+      methods: ['POST'],
+      path: /^\/images\/create$/,
+      handle: async ({ query, request }) => {
+        const image = imageOf(query);
+        if (image === '') throw oneEngineOnly('import');
+        return pullEverywhere(cluster, image, pullHeadersOf(request));
+      },
+    },
+    {
+      methods: ['POST'],
+      path: /^\/images\/load$/,
+      handle: async () => {
+        throw oneEngineOnly('load');
+      },
+    },
+    pruneRoute(cluster, 'images', 'ImagesDeleted'),
+    {
+      methods: ['GET'],
+      path: /^\/images\/get$/,
+      handle: async (call) => {
+        const names = call.query.getAll('names');
+        const nodes = (await cluster.refresh()).filter(
+          (node) => node.problem === undefined && names.every((name) => hasImage(node, name)),
+        );
+        const [node] = nodes;
+        if (node === undefined)
+          throw new ApiError(
+            { code: 'API_NOT_FOUND' },
+            `Unable to find a healthy engine containing all images: ${names.join(', ')}`,
+          );
+        return forwardTo(cluster.upstream(node.id), call, '/images/get');
+      },
+    },
+    {
+      methods: ['POST'],
+      path: /^\/images\/(?<ref>.+)\/(?<verb>tag)$/,
+      handle: async ({ ref, query }) => {
+        const outgoing = { method: 'POST', path: withQuery(`/images/${ref}/tag`, query) };
+        const answers = await cluster.requestAll(outgoing);
+        requireSuccess(answers);
+        return json(null, 201);
+      },
+    },
+    {
+      methods: ['GET', 'POST'],
+      path: /^\/images\/(?<ref>.+)\/(?<verb>json|history|get|push)$/,
+      handle: async (call) => {
+        const nodes = await cluster.refresh();
+        const node = nodes.find((one) => one.problem === undefined && hasImage(one, call.ref));
+        if (node === undefined)
+          throw new ApiError({ code: 'API_NOT_FOUND' }, `No such image: ${call.ref}`);
+        return forwardTo(cluster.upstream(node.id), call, `/images/${call.ref}/${call.verb}`);
+      },
+    },
+    {
+      methods: ['DELETE'],
+      path: /^\/images\/(?<ref>.+)$/,
+      handle: async ({ ref, query }) => {
+        const outgoing = { method: 'DELETE', path: withQuery(`/images/${ref}`, query) };
+        const answers = await cluster.requestAll(outgoing, PRUNE_MS_MAX);
+        // Nodes without the image do not count as failures, unless all lack it.
+        const failed = answers.filter(({ status }) => status >= 400 && status !== 404);
+        if (failed.length > 0) requireSuccess(failed);
+        requireSuccess(answers);
+        const removed = answers.flatMap(({ status, json: list }) =>
+          status === 200 ? asList(list) : [],
+        );
+        return json([...new Map(removed.map((one) => [JSON.stringify(one), one])).values()]);
+      },
+    },
+  ];
+}
+
+async function listImages(cluster: ClassicCluster, query: URLSearchParams) {
+  const filters = parseFilters(query.get('filters'), ['node', ...LIST_FILTERS]);
+  const nodes = filters.get('node');
+  const engineQuery = new URLSearchParams(query);
+  if (nodes !== undefined) {
+    const rest = [...filters].filter(([key]) => key !== 'node');
+    engineQuery.set('filters', JSON.stringify(Object.fromEntries(rest)));
+  }
+  const answers = await cluster.requestAll({ path: withQuery('/images/json', engineQuery) });
+  requireSuccess(answers);
+  const wanted = answers.filter(
+    ({ status, origin }) => status === 200 && (nodes?.includes(origin.name) ?? true),
+  );
+  return mergeImages(wanted.map(({ json: list }) => list));
+}
+
+const hasImage = ({ images }: NodeState, ref: string) => images.some((one) => isImage(ref, one));
+
+function imageOf(query: URLSearchParams): string {
+  const image = query.get('fromImage') ?? '';
+  const tag = query.get('tag') ?? '';
+  if (image === '' || tag === '') return image;
+  return tag.includes(':') ? `${image}@${tag}` : `${image}:${tag}`;
+}
+
+const oneEngineOnly = (verb: string) =>
+  new ApiError(
+    { code: 'API_UNSUPPORTED' },
+    `docker ${verb} works on a single engine: use the socket of a node`,
+  );
+
+/** Pulls an image on all nodes. Reports each node's progress in the classic Swarm's format. */
+function pullEverywhere(cluster: ClassicCluster, image: string, headers: PullHeaders): Reply {
+  const nodes = cluster.members().filter(({ problem }) => problem === undefined);
+  return {
+    kind: 'stream',
+    open: (response, closing) => {
+      const disconnected = new AbortController();
+      const signal = AbortSignal.any([disconnected.signal, closing]);
+      response.once('close', () => disconnected.abort());
+      response.writeHead(200, { 'Content-Type': 'application/json' });
+      const one = async ({ id, name }: (typeof nodes)[number]) => {
+        report(response, name, `Pulling ${image}...`);
+        let failure: string | undefined;
+        try {
+          failure = await pull(cluster.upstream(id), image, headers, signal);
+        } catch (error) {
+          failure = (error as Error).message;
+        }
+        report(response, name, `Pulling ${image}... : ${failure ?? 'downloaded'}`);
+        return failure;
+      };
+      void Promise.all(nodes.map(one)).then((failures) => {
+        const [error] = failures.filter((failure) => failure !== undefined);
+        if (error !== undefined && response.writable)
+          response.write(`${JSON.stringify({ error, errorDetail: { message: error } })}\n`);
+        response.end();
+      });
+    },
+  };
+}
+
+function report(response: ServerResponse, id: string, status: string): void {
+  if (response.writable) response.write(`${JSON.stringify({ status, id })}\n`);
+}

@@ -1,0 +1,127 @@
+import { json, type Reply } from '../../../api/io/call.js';
+import { requestJson } from '../../../api/io/upstream.js';
+import { isOverlayRequest } from '../../../api/wire/engine-json.js';
+import { asList, asObject, asText, type Json } from '../../../api/wire/json-values.js';
+import { splitNodeName } from '../core/references.js';
+import { localNetworks } from '../wire/lists.js';
+import type { ClassicCluster } from './cluster.js';
+import type { ContainerLocations } from './container-locations.js';
+import type { ClassicPlacer } from './placer.js';
+import {
+  type ClassicCall,
+  type ClassicRoute,
+  forwardTo,
+  PRUNE_MS_MAX,
+  requireSuccess,
+  withQuery,
+} from './route.js';
+
+export interface NetworkParts {
+  readonly cluster: ClassicCluster;
+  readonly placer: ClassicPlacer;
+  readonly locations: ContainerLocations;
+}
+
+/** `/networks` of the cluster. Engines' own networks are named `node/name`. */
+export function networkRoutes({ cluster, placer, locations }: NetworkParts): ClassicRoute[] {
+  const all = async (query: URLSearchParams) => {
+    const answers = await cluster.requestAll({ path: withQuery('/networks', query) });
+    requireSuccess(answers);
+    const ofSwarm = answers
+      .filter(({ origin }) => origin.id === cluster.self)
+      .flatMap(({ json: list }) => asList(list).map(asObject))
+      .filter(({ Scope }) => Scope !== 'local');
+    const local = answers.flatMap(({ origin, json: list }) =>
+      localNetworks(list, origin).map((network) => ({ nodeId: origin.id, network })),
+    );
+    return { ofSwarm, local };
+  };
+  /** Finds an engine's own network and its node; `undefined` for networks of the swarm. */
+  const findLocal = async (ref: string) => {
+    const { ofSwarm, local } = await all(new URLSearchParams());
+    if (ofSwarm.some((network) => isNetwork(network, ref))) return undefined;
+    return (
+      local.find(({ network }) => isNetwork(network, ref)) ??
+      local.find(({ network }) => nameOnNode(network) === ref)
+    );
+  };
+  const forwardToOwner = async (call: ClassicCall): Promise<Reply | undefined> => {
+    const found = await findLocal(call.ref);
+    if (found === undefined) return undefined;
+    return forwardTo(cluster.upstream(found.nodeId), call, `/networks/${found.network['Id']}`);
+  };
+  return [
+    {
+      methods: ['GET'],
+      path: /^\/networks$/,
+      handle: async ({ query }) => {
+        const { ofSwarm, local } = await all(query);
+        return json([...ofSwarm, ...local.map(({ network }) => network)]);
+      },
+    },
+    {
+      methods: ['POST'],
+      path: /^\/networks\/create$/,
+      handle: async ({ body }) => {
+        const wanted = asObject(await body());
+        if (isOverlayRequest(wanted) || asText(wanted['Driver']) === '') {
+          // The classic Swarm had no `--attachable`: containers could join all networks.
+          const overlay = { ...wanted, Driver: 'overlay', Attachable: true };
+          return createOn(cluster, cluster.self, overlay);
+        }
+        const { node, name } = splitNodeName(asText(wanted['Name']), cluster.members());
+        const member = cluster.members().find((one) => one.name === node);
+        const { id } = member ?? (await placer.anyNode());
+        return createOn(cluster, id, { ...wanted, Name: name });
+      },
+    },
+    {
+      methods: ['POST'],
+      path: /^\/networks\/prune$/,
+      handle: async ({ query }) => {
+        const path = withQuery('/networks/prune', query);
+        const answers = await cluster.requestAll({ method: 'POST', path }, PRUNE_MS_MAX);
+        requireSuccess(answers);
+        const deleted = answers.flatMap(({ json: one }) =>
+          asList(asObject(one)['NetworksDeleted']).map(String),
+        );
+        return json({ NetworksDeleted: deleted.length === 0 ? null : [...new Set(deleted)] });
+      },
+    },
+    {
+      methods: ['POST'],
+      path: /^\/networks\/(?<ref>.+)\/(?<verb>connect|disconnect)$/,
+      handle: async ({ ref, verb, body }) => {
+        const wanted = asObject(await body());
+        const { nodeId, id } = await locations.ofContainer(asText(wanted['Container']));
+        const { name } = splitNodeName(ref, cluster.members());
+        const answer = await requestJson(cluster.upstream(nodeId), {
+          method: 'POST',
+          path: `/networks/${name}/${verb}`,
+          json: { ...wanted, Container: id },
+        });
+        return json(answer.json ?? null, answer.status);
+      },
+    },
+    { methods: ['GET', 'DELETE'], path: /^\/networks\/(?<ref>.+)$/, handle: forwardToOwner },
+  ];
+}
+
+async function createOn(cluster: ClassicCluster, id: string, body: Json): Promise<Reply> {
+  const outgoing = { method: 'POST', path: '/networks/create', json: body };
+  const answer = await requestJson(cluster.upstream(id), outgoing);
+  return json(answer.json, answer.status);
+}
+
+const ID_PREFIX_CHARS_MIN = 4;
+
+function isNetwork(network: Json, ref: string): boolean {
+  const id = asText(network['Id']);
+  return (
+    network['Name'] === ref ||
+    id === ref ||
+    (ref.length >= ID_PREFIX_CHARS_MIN && id.startsWith(ref))
+  );
+}
+
+const nameOnNode = (network: Json) => asText(network['Name']).replace(/^[^/]*\//, '');

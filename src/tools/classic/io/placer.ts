@@ -1,0 +1,215 @@
+import { requestJson } from '../../../api/io/upstream.js';
+import { ApiError } from '../../../api/wire/errors.js';
+import { asList, asObject, asText, asTextMap } from '../../../api/wire/json-values.js';
+import type { Prng } from '../../../base/prng.js';
+import {
+  type CreateRequest,
+  localBody,
+  onlyWithImage,
+  parseCreate,
+  preferringNode,
+} from '../core/create-request.js';
+import type { Requirements } from '../core/filters.js';
+import type { ClassicContainer } from '../core/node.js';
+import { splitNodeName } from '../core/references.js';
+import { hasPolicy } from '../core/reschedule.js';
+import { type ClassicStrategy, chooseNode } from '../core/scheduler.js';
+import { isImage } from '../wire/image-name.js';
+import type { ClassicCluster, NodeState } from './cluster.js';
+import { type PullHeaders, pull } from './pull.js';
+import { withQuery } from './route.js';
+
+/** Timeout of an engine's response to a create request. */
+const CREATE_MS_MAX = 120_000;
+
+export interface Created {
+  readonly status: number;
+  readonly json: unknown;
+  readonly nodeId: string;
+  /** The container is rescheduled when its node fails. */
+  readonly hasPolicy: boolean;
+}
+
+interface Pending {
+  readonly nodeId: string;
+  readonly container: ClassicContainer;
+}
+
+/** Creates containers in the cluster. Nodes are chosen one request at a time; creation is concurrent. */
+export class ClassicPlacer {
+  readonly #cluster: ClassicCluster;
+  readonly #strategy: ClassicStrategy;
+  readonly #prng: Prng;
+  /** Containers that have a node but are not created yet. They count when the next node is chosen. */
+  readonly #pending = new Set<Pending>();
+  #lastPlacement: Promise<unknown> = Promise.resolve();
+
+  constructor(cluster: ClassicCluster, strategy: ClassicStrategy, prng: Prng) {
+    this.#cluster = cluster;
+    this.#strategy = strategy;
+    this.#prng = prng;
+  }
+
+  /**
+   * @param replaced Id of the rescheduled container, whose name and resources become free.
+   * @throws ApiError with the classic Swarm's message.
+   */
+  async create(
+    body: unknown,
+    query: URLSearchParams,
+    headers: PullHeaders,
+    signal: AbortSignal,
+    replaced?: string,
+  ): Promise<Created> {
+    const parsed = parseCreate(body);
+    if (typeof parsed === 'string') throw refused(parsed);
+    if (/^host(?::|$)/.test(parsed.requirements.image)) throw refused(HOST_IMAGE_TEXT);
+    const request = await this.#preferNetworkOwner(parsed);
+    const first = await this.#createOnce(request, query, replaced);
+    if (!lacksImage(first)) return first;
+    const { image } = request.requirements;
+    const failure = await pull(this.#cluster.upstream(first.nodeId), image, headers, signal);
+    if (failure === undefined)
+      return this.#createOnce(onlyOnNode(request, first.nodeId), query, replaced);
+    // No registry has the image, but another node may.
+    const nodes = await this.#cluster.refresh();
+    if (!nodes.some(({ images }) => images.some((one) => isImage(image, one)))) {
+      throw refused(failure);
+    }
+    return this.#createOnce(onlyWithImage(request), query, replaced);
+  }
+
+  /** Chooses a node for a network. @throws ApiError if none is healthy. */
+  async anyNode(): Promise<NodeState> {
+    return this.#choose(await this.#cluster.refresh(), NO_REQUIREMENTS);
+  }
+
+  /** @throws ApiError API_CONFLICT if a container of the cluster has this name. */
+  requireFreeName(name: string, nodes: readonly NodeState[]): void {
+    const isTaken =
+      nodes.some(({ containers }) => containers.some(({ names }) => names.includes(name))) ||
+      [...this.#pending].some(({ container }) => container.names.includes(name));
+    if (isTaken)
+      throw new ApiError(
+        { code: 'API_CONFLICT' },
+        `Conflict: The name ${name} is already assigned. You have to delete (or rename) that container to be able to assign ${name} to a container again.`,
+      );
+  }
+
+  async #createOnce(
+    request: CreateRequest,
+    query: URLSearchParams,
+    replaced: string | undefined,
+  ): Promise<Created> {
+    const { node, nodes, pending } = await this.#inOrder(() =>
+      this.#place(request, query, replaced),
+    );
+    try {
+      const localName = (ref: string) => splitNodeName(ref, nodes).name;
+      const answer = await requestJson(this.#cluster.upstream(node.id), {
+        method: 'POST',
+        path: withQuery('/containers/create', query),
+        json: localBody(request.body, localName),
+        timeoutMs: CREATE_MS_MAX,
+      });
+      const labels = asTextMap(request.body['Labels']);
+      return { ...answer, nodeId: node.id, hasPolicy: hasPolicy({ labels }) };
+    } finally {
+      this.#pending.delete(pending);
+    }
+  }
+
+  async #place(request: CreateRequest, query: URLSearchParams, replaced: string | undefined) {
+    const nodes = (await this.#cluster.refresh()).map((node) => ({
+      ...node,
+      containers: [
+        ...node.containers.filter(({ id }) => id !== replaced),
+        ...this.#pendingOn(node.id),
+      ],
+    }));
+    const name = query.get('name') ?? '';
+    if (name !== '') this.requireFreeName(name, nodes);
+    const node = this.#choose(nodes, request.requirements);
+    const { ports, cpus, memoryBytes } = request.requirements;
+    const names = name === '' ? [] : [name];
+    const container = { id: '', names, labels: {}, state: 'created', ports, cpus, memoryBytes };
+    const pending = { nodeId: node.id, container };
+    this.#pending.add(pending);
+    return { node, nodes, pending };
+  }
+
+  #choose(nodes: readonly NodeState[], requirements: Requirements): NodeState {
+    const chosen = chooseNode(nodes, requirements, this.#strategy, this.#prng);
+    if (typeof chosen === 'string') throw refused(chosen);
+    return chosen;
+  }
+
+  *#pendingOn(nodeId: string): Iterable<ClassicContainer> {
+    for (const one of this.#pending) if (one.nodeId === nodeId) yield one.container;
+  }
+
+  /** Prefers the node of the container's network, if only one engine has it. */
+  async #preferNetworkOwner(request: CreateRequest): Promise<CreateRequest> {
+    if (request.network === '') return request;
+    const answers = await this.#cluster.requestAll({ path: '/networks' });
+    // Overlays are available on every node.
+    if (answers.some(({ json }) => isOverlay(json, request.network))) return request;
+    const { node, name } = splitNodeName(
+      request.network,
+      answers.map(({ origin }) => origin),
+    );
+    const owner = answers.find(
+      ({ origin, json }) =>
+        (node === undefined || origin.name === node) &&
+        asList(json).some((one) => {
+          const { Name, Id, Scope } = asObject(one);
+          return Scope === 'local' && (Name === name || asText(Id) === name);
+        }),
+    );
+    return owner === undefined ? request : preferringNode(request, owner.origin.name);
+  }
+
+  #inOrder<Result>(place: () => Promise<Result>): Promise<Result> {
+    const placement = this.#lastPlacement.then(place);
+    this.#lastPlacement = placement.catch(() => undefined);
+    return placement;
+  }
+}
+
+const HOST_IMAGE_TEXT =
+  'the image host runs commands on the hosts, as services only: docker service create … host COMMAND, with --constraint node.hostname==NODE for one node';
+
+const NO_REQUIREMENTS: Requirements = {
+  image: '',
+  constraints: [],
+  affinities: [],
+  isOnHostNetwork: false,
+  dependencies: [],
+  ports: [],
+  cpus: 0,
+  memoryBytes: 0,
+};
+
+const refused = (message: string) => new ApiError({ code: 'API_REFUSED' }, message);
+
+function onlyOnNode(request: CreateRequest, nodeId: string): CreateRequest {
+  const here = { key: 'node', isEqual: true, isSoft: false, value: nodeId };
+  return {
+    ...request,
+    requirements: {
+      ...request.requirements,
+      constraints: [...request.requirements.constraints, here],
+    },
+  };
+}
+
+function isOverlay(networks: unknown, ref: string): boolean {
+  return asList(networks).some((one) => {
+    const { Name, Id, Scope } = asObject(one);
+    return Scope === 'swarm' && (Name === ref || Id === ref);
+  });
+}
+
+function lacksImage({ status, json }: Created): boolean {
+  return status === 404 && /no such image/i.test(asText(asObject(json)['message']));
+}

@@ -1,0 +1,151 @@
+import { requestJson } from '../../../api/io/upstream.js';
+import { asObject, asText, asTextMap, type Json } from '../../../api/wire/json-values.js';
+import type { Logger } from '../../../base/logger.js';
+import type { LocatedContainer } from '../core/references.js';
+import { FORMER_LABEL, replacementLabel, rescheduleOf } from '../core/reschedule.js';
+import type { ClassicCluster, NodeState } from './cluster.js';
+import type { ClassicPlacer } from './placer.js';
+
+/**
+ * Interval at which the nodes' containers are read, as in the classic Swarm. The last state read before a
+ * failure is what is rescheduled.
+ */
+const REFRESH_INTERVAL_MS = 30_000;
+/** Interval at which the managers' view of the nodes is checked. */
+const CHECK_INTERVAL_MS = 1_000;
+/** Delay of all endpoints but the first, so that only one reschedules. */
+const SECONDARY_DELAY_MS = 15_000;
+/** After a node fails or recovers, containers are read at each check until this long after the delay. */
+const ALERT_AFTER_MS = 5_000;
+
+/** Applies `reschedule:on-node-failure` while this node's endpoint is open. */
+export class Rescheduler {
+  readonly #cluster: ClassicCluster;
+  readonly #placer: ClassicPlacer;
+  readonly #isFirst: () => boolean;
+  readonly #log: Logger;
+  readonly #closing: AbortSignal;
+  readonly #timer: NodeJS.Timeout;
+  #lastRefreshMs = Number.NEGATIVE_INFINITY;
+  /** Time of failure, by node id. */
+  readonly #failedSinceMs = new Map<string, number>();
+  #alertUntilMs = Number.NEGATIVE_INFINITY;
+  #isBusy = false;
+  /** Ids of containers whose failure to move was logged. */
+  readonly #logged = new Set<string>();
+
+  constructor(
+    cluster: ClassicCluster,
+    placer: ClassicPlacer,
+    isFirst: () => boolean,
+    log: Logger,
+    closing: AbortSignal,
+  ) {
+    this.#cluster = cluster;
+    this.#placer = placer;
+    this.#isFirst = isFirst;
+    this.#log = log;
+    this.#closing = closing;
+    this.#timer = setInterval(() => void this.#tick(), CHECK_INTERVAL_MS);
+    this.#timer.unref();
+    closing.addEventListener('abort', () => clearInterval(this.#timer), { once: true });
+  }
+
+  /** Called after a container with a policy was created or changed: reads it before its node may fail. */
+  refreshSoon(): void {
+    this.#lastRefreshMs = Number.NEGATIVE_INFINITY;
+  }
+
+  onContainerChange(id: string): void {
+    if (this.#cluster.hasPolicy(id)) this.refreshSoon();
+  }
+
+  async #tick(): Promise<void> {
+    if (this.#isBusy) return;
+    this.#isBusy = true;
+    try {
+      const nowMs = performance.now();
+      const isAlert = this.#trackFailures(nowMs);
+      if (!isAlert && nowMs - this.#lastRefreshMs < REFRESH_INTERVAL_MS) return;
+      this.#lastRefreshMs = nowMs;
+      await this.#act(await this.#cluster.refresh(), nowMs);
+    } catch (error) {
+      // This node is not a manager, or there is no quorum. The next tick retries.
+      this.#log.debug({ error: (error as Error).message }, 'rescheduling skipped');
+    } finally {
+      this.#isBusy = false;
+    }
+  }
+
+  /** @returns Whether a node has failed or recovered recently. */
+  #trackFailures(nowMs: number): boolean {
+    const failed = new Set(
+      this.#cluster
+        .members()
+        .flatMap(({ id, problem, isRestarting }) =>
+          problem === undefined || isRestarting === true ? [] : [id],
+        ),
+    );
+    const isNew = [...failed].some((id) => !this.#failedSinceMs.has(id));
+    const isRecovered = [...this.#failedSinceMs.keys()].some((id) => !failed.has(id));
+    if (isNew || isRecovered) this.#alertUntilMs = nowMs + SECONDARY_DELAY_MS + ALERT_AFTER_MS;
+    for (const id of failed) this.#failedSinceMs.set(id, this.#failedSinceMs.get(id) ?? nowMs);
+    for (const id of this.#failedSinceMs.keys())
+      if (!failed.has(id)) this.#failedSinceMs.delete(id);
+    return nowMs < this.#alertUntilMs;
+  }
+
+  async #act(nodes: readonly NodeState[], nowMs: number): Promise<void> {
+    const delayMs = this.#isFirst() ? 0 : SECONDARY_DELAY_MS;
+    const { move, remove } = rescheduleOf(
+      nodes,
+      ({ id, hasFailed }) => hasFailed && nowMs - (this.#failedSinceMs.get(id) ?? nowMs) >= delayMs,
+    );
+    for (const one of move) await this.#move(one);
+    for (const { node, container } of remove) {
+      await requestJson(this.#cluster.upstream(node.id), {
+        method: 'DELETE',
+        path: `/containers/${container.id}?force=1`,
+      });
+      this.#log.info({ node: node.name, container: container.id }, 'Removed rescheduled container');
+    }
+  }
+
+  async #move({ node, container }: LocatedContainer<NodeState>): Promise<void> {
+    const { id } = container;
+    const body = node.bodies.get(id);
+    if (body === undefined) return;
+    try {
+      const made = await this.#placer.create(
+        withLabel(body, FORMER_LABEL, replacementLabel(container)),
+        new URLSearchParams(container.names[0] === undefined ? {} : { name: container.names[0] }),
+        {},
+        this.#closing,
+        id,
+      );
+      const answer = asObject(made.json);
+      const replacement = asText(answer['Id']);
+      if (replacement === '') throw new Error(asText(answer['message']));
+      const to = this.#cluster.members().find((member) => member.id === made.nodeId)?.name;
+      this.#log.info(
+        {},
+        `Rescheduled container ${id} from ${node.name} to ${to} as ${replacement}`,
+      );
+      if (container.state !== 'running') return;
+      const path = `/containers/${replacement}/start`;
+      const started = await requestJson(this.#cluster.upstream(made.nodeId), {
+        method: 'POST',
+        path,
+      });
+      if (started.status >= 400) throw new Error(asText(asObject(started.json)['message']));
+    } catch (error) {
+      if (this.#logged.has(id)) return;
+      this.#logged.add(id);
+      this.#log.error({ error: (error as Error).message }, `Failed to reschedule container ${id}`);
+    }
+  }
+}
+
+function withLabel(body: Json, name: string, value: string): Json {
+  return { ...body, Labels: { ...asTextMap(body['Labels']), [name]: value } };
+}

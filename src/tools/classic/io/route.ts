@@ -1,0 +1,91 @@
+import type { IncomingMessage } from 'node:http';
+import { json, type Reply } from '../../../api/io/call.js';
+import { forward, type Upstream } from '../../../api/io/upstream.js';
+import { ApiError, badRequest } from '../../../api/wire/errors.js';
+import { asNumber, asObject, asText, type Json } from '../../../api/wire/json-values.js';
+import type { ClassicCluster, NodeAnswer } from './cluster.js';
+
+/** A request to the cluster, as passed to a route. */
+export interface ClassicCall {
+  readonly request: IncomingMessage;
+  /** The pattern's group `ref`, percent-decoded. */
+  readonly ref: string;
+  /** The pattern's group `verb`. */
+  readonly verb: string;
+  /** `/v1.45` or empty. */
+  readonly version: string;
+  readonly query: URLSearchParams;
+  /** The JSON body. */
+  body(): Promise<unknown>;
+  /** Aborts when the client disconnects. */
+  readonly disconnected: AbortSignal;
+}
+
+export interface ClassicRoute {
+  readonly methods: readonly string[];
+  /** Matches the path without the version. Groups: `ref`, `verb`. */
+  readonly path: RegExp;
+  /** `undefined` if this node's own API should serve the request. */
+  handle(call: ClassicCall): Promise<Reply | undefined>;
+}
+
+export function withQuery(path: string, query: URLSearchParams): string {
+  const text = query.toString();
+  return text === '' ? path : `${path}?${text}`;
+}
+
+/** Timeout of an engine's prune. */
+export const PRUNE_MS_MAX = 120_000;
+
+/** Forwards the client's request to a node, with another path. */
+export function forwardTo(
+  upstream: Upstream,
+  call: ClassicCall,
+  path: string,
+): Extract<Reply, { readonly kind: 'raw' }> {
+  return {
+    kind: 'raw',
+    serve: async (request, response) => {
+      request.url = call.version + withQuery(path, call.query);
+      await forward(upstream, request, response);
+    },
+  };
+}
+
+/** Combines the nodes' answers to a prune. @throws ApiError if all nodes refuse. */
+function summed(answers: readonly NodeAnswer[], key: string): Json {
+  requireSuccess(answers);
+  const good = answers.filter(({ status }) => status < 400).map(({ json: one }) => asObject(one));
+  const deleted = good.flatMap((one) => (Array.isArray(one[key]) ? (one[key] as unknown[]) : []));
+  const space = good.reduce((sum, one) => sum + asNumber(one['SpaceReclaimed']), 0);
+  return { [key]: deleted.length === 0 ? null : deleted, SpaceReclaimed: space };
+}
+
+/** @throws ApiError with the first node's message, if no node succeeded. */
+export function requireSuccess(answers: readonly NodeAnswer[]): void {
+  const [first] = answers;
+  if (first === undefined || answers.some(({ status }) => status < 400)) return;
+  const message = asText(asObject(first.json)['message']) || `status ${first.status}`;
+  if (first.status === 404) throw new ApiError({ code: 'API_NOT_FOUND' }, message);
+  if (first.status === 409) throw new ApiError({ code: 'API_CONFLICT' }, message);
+  if (first.status < 500) throw badRequest(message);
+  throw new ApiError({ code: 'API_REFUSED' }, message);
+}
+
+/**
+ * `POST /{objects}/prune` on all nodes.
+ *
+ * @param key Field of the answer with the deleted objects.
+ */
+export const pruneRoute = (
+  cluster: ClassicCluster,
+  objects: string,
+  key: string,
+): ClassicRoute => ({
+  methods: ['POST'],
+  path: new RegExp(`^/${objects}/prune$`),
+  handle: async ({ query }) => {
+    const path = withQuery(`/${objects}/prune`, query);
+    return json(summed(await cluster.requestAll({ method: 'POST', path }, PRUNE_MS_MAX), key));
+  },
+});

@@ -1,0 +1,219 @@
+import {
+  createServer,
+  type IncomingMessage,
+  type Server,
+  type ServerResponse,
+  STATUS_CODES,
+} from 'node:http';
+import type { Duplex } from 'node:stream';
+import { json } from '../../../api/io/call.js';
+import {
+  answerRaw,
+  HEAD_BYTES_MAX,
+  internalError,
+  readJson,
+  refusalOf,
+  send,
+} from '../../../api/io/http.js';
+import { openTcp, type TcpListener } from '../../../api/io/tcp.js';
+import { splice } from '../../../api/io/upstream.js';
+import { badRequest } from '../../../api/wire/errors.js';
+import { engineRequest } from '../../../api/wire/member-names.js';
+import { API_VERSION } from '../../../api/wire/system-json.js';
+import type { ListenAddress } from '../../../base/ip-address.js';
+import type { Logger } from '../../../base/logger.js';
+import type { Prng } from '../../../base/prng.js';
+import type { ClassicStrategy } from '../core/scheduler.js';
+import type { ClassicBackend } from './backend.js';
+import { ClassicCluster } from './cluster.js';
+import { ContainerLocations } from './container-locations.js';
+import { containerRoutes } from './containers.js';
+import { imageRoutes } from './images.js';
+import { networkRoutes } from './networks.js';
+import { ClassicPlacer } from './placer.js';
+import { Rescheduler } from './rescheduler.js';
+import type { ClassicRoute } from './route.js';
+import { systemRoutes } from './system.js';
+import { volumeRoutes } from './volumes.js';
+
+/** The node's own socket has the same timeout. */
+const HEADERS_TIMEOUT_MS = 30_000;
+const KEEP_ALIVE_TIMEOUT_MS = 600_000;
+
+const VERSION = /^\/v\d+\.\d+(?=\/)/;
+const ATTACH = /^\/containers\/(?<ref>.+)\/(?<verb>attach(?:\/ws)?)$/;
+const EXEC_START = /^\/exec\/(?<ref>[^/]+)\/start$/;
+
+/** This node's own API. */
+export interface ClassicFallback {
+  onRequest(request: IncomingMessage, response: ServerResponse): void;
+  onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void;
+}
+
+export interface ClassicOptions {
+  readonly backend: ClassicBackend;
+  readonly fallback: ClassicFallback;
+  readonly strategy: ClassicStrategy;
+  readonly prng: Prng;
+  readonly log: Logger;
+}
+
+/**
+ * The classic Swarm API: Docker's API, with the engines of all nodes as one. This node's own API serves all
+ * other requests, such as those about services.
+ */
+export class ClassicServer {
+  readonly #server: Server;
+  readonly #fallback: ClassicFallback;
+  readonly #log: Logger;
+  readonly #cluster: ClassicCluster;
+  readonly #locations: ContainerLocations;
+  readonly #routes: readonly ClassicRoute[];
+  readonly #closing = new AbortController();
+  #listener: TcpListener | undefined;
+
+  private constructor({ backend, fallback, strategy, prng, log }: ClassicOptions) {
+    this.#fallback = fallback;
+    this.#log = log;
+    const cluster = new ClassicCluster(backend);
+    const locations = new ContainerLocations(cluster);
+    const placer = new ClassicPlacer(cluster, strategy, prng);
+    this.#cluster = cluster;
+    this.#locations = locations;
+    const isFirst = () => backend.isFirst();
+    const closing = this.#closing.signal;
+    const rescheduler = new Rescheduler(cluster, placer, isFirst, log, closing);
+    this.#routes = [
+      ...systemRoutes(cluster, backend, strategy),
+      ...containerRoutes({ cluster, placer, locations, rescheduler }),
+      ...imageRoutes(cluster),
+      ...volumeRoutes(cluster),
+      ...networkRoutes({ cluster, placer, locations }),
+    ];
+    this.#server = createServer({
+      maxHeaderSize: HEAD_BYTES_MAX,
+      headersTimeout: HEADERS_TIMEOUT_MS,
+      keepAliveTimeout: KEEP_ALIVE_TIMEOUT_MS,
+      // `docker cp` may send its body for hours.
+      requestTimeout: 0,
+    });
+    this.#server.on('request', (request, response) => void this.#serve(request, response));
+    this.#server.on(
+      'upgrade',
+      (request, socket, head) => void this.#upgrade(request, socket, head),
+    );
+    this.#server.on('clientError', (_error, socket) =>
+      answerRaw(socket, {}, '400 Bad Request', 'the request is not HTTP'),
+    );
+  }
+
+  /** @throws ApiError API_SOCKET_TAKEN, API_SOCKET_REFUSED */
+  static async open(
+    address: ListenAddress,
+    security: 'tls' | 'none',
+    options: ClassicOptions,
+  ): Promise<ClassicServer> {
+    const classic = new ClassicServer(options);
+    await classic.#listen(address, security);
+    return classic;
+  }
+
+  async #listen(address: ListenAddress, security: 'tls' | 'none'): Promise<void> {
+    this.#listener = await openTcp(this.#server, address, security, this.#log);
+  }
+
+  get port(): number {
+    return this.#listener?.port ?? 0;
+  }
+
+  /** Replaces the certificate and the CAs: see `TcpListener.useTls`. */
+  useTls(...material: Parameters<TcpListener['useTls']>): void {
+    this.#listener?.useTls(...material);
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort();
+    await this.#listener?.close();
+    this.#server.closeAllConnections();
+  }
+
+  async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    response.on('error', () => response.destroy());
+    const disconnected = new AbortController();
+    response.once('close', () => disconnected.abort());
+    try {
+      const { version, path, query } = partsOf(request.url ?? '/');
+      for (const route of this.#routes) {
+        if (!route.methods.includes(request.method ?? '')) continue;
+        const match = route.path.exec(path);
+        if (match === null) continue;
+        const reply = await route.handle({
+          ref: decoded(match.groups?.['ref'] ?? ''),
+          verb: match.groups?.['verb'] ?? '',
+          version,
+          query,
+          body: async () => engineRequest(await readJson(request)),
+          request,
+          disconnected: disconnected.signal,
+        });
+        if (reply === undefined) break;
+        response.setHeader('Api-Version', API_VERSION);
+        if (reply.kind === 'raw') await reply.serve(request, response);
+        else send(response, request.method === 'HEAD', reply, this.#closing.signal);
+        return;
+      }
+      this.#fallback.onRequest(request, response);
+    } catch (error) {
+      this.#refuse(error, request, response);
+    }
+  }
+
+  #refuse(error: unknown, request: IncomingMessage, response: ServerResponse): void {
+    const refusal = refusalOf(error, undefined);
+    if (refusal === undefined)
+      this.#log.error({ err: error, url: request.url }, 'cluster API request failed');
+    const { status, message } = refusal ?? internalError(error);
+    if (response.headersSent) response.destroy();
+    else send(response, request.method === 'HEAD', json({ message }, status), this.#closing.signal);
+  }
+
+  /** Routes attach and exec to the container's node, all other upgrades to this node's API. */
+  async #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
+    socket.on('error', () => socket.destroy());
+    try {
+      const { version, path } = partsOf(request.url ?? '/');
+      const search = /\?.*/s.exec(request.url ?? '')?.[0] ?? '';
+      const attach = ATTACH.exec(path)?.groups;
+      const exec = EXEC_START.exec(path)?.groups?.['ref'];
+      const execNode = exec === undefined ? undefined : this.#locations.ofExec(exec);
+      if (attach !== undefined) {
+        const { nodeId, id } = await this.#locations.ofContainer(decoded(attach['ref'] ?? ''));
+        request.url = `${version}/containers/${id}/${attach['verb']}${search}`;
+        await splice(this.#cluster.upstream(nodeId), request, socket, head);
+      } else if (execNode !== undefined) {
+        await splice(this.#cluster.upstream(execNode), request, socket, head);
+      } else {
+        this.#fallback.onUpgrade(request, socket, head);
+      }
+    } catch (error) {
+      const { status, message } = refusalOf(error, undefined) ?? internalError(error);
+      answerRaw(socket, {}, `${status} ${STATUS_CODES[status] ?? ''}`, message);
+    }
+  }
+}
+
+function partsOf(url: string) {
+  const split = url.indexOf('?');
+  const whole = split < 0 ? url : url.slice(0, split);
+  const version = VERSION.exec(whole)?.[0] ?? '';
+  const query = new URLSearchParams(split < 0 ? '' : url.slice(split + 1));
+  return { version, path: whole.slice(version.length), query };
+}
+
+function decoded(ref: string): string {
+  try {
+    return decodeURIComponent(ref);
+  } catch {
+    throw badRequest('the path is not percent-encoded UTF-8');
+  }
+}

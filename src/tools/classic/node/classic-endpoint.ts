@@ -1,0 +1,200 @@
+import { nodeUpstream } from '../../../agent/api/containers.js';
+import { configureTls } from '../../../agent/api/tcp-listeners.js';
+import type { AgentConfig, ClassicConfig } from '../../../agent/host/config.js';
+import { connectUnix } from '../../../agent/host/engine.js';
+import type { StaticFacts } from '../../../agent/host/facts.js';
+import type { Log } from '../../../agent/host/log.js';
+import type { Reloader } from '../../../agent/host/reloader.js';
+import type { StateFile } from '../../../agent/host/state-file.js';
+import { ENGINE_PREFIX } from '../../../agent/peers/peer-protocol.js';
+import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import { HOP_HEADER, type Upstream } from '../../../api/index.js';
+import { formatHostPort } from '../../../base/host-port.js';
+import { Prng } from '../../../base/prng.js';
+import type { NodeView } from '../../../model/swarm-model.js';
+import {
+  type ClassicBackend,
+  type ClassicFallback,
+  type ClassicMember,
+  ClassicServer,
+  discoveryLabel,
+  isDiscoveryLabel,
+} from '../index.js';
+
+const NANO = 1e9;
+/** Port of the engine addresses shown to clients. Nodes are actually reached through tunnels. */
+export const ENGINE_PORT = 2376;
+
+export interface ClassicOptions {
+  readonly config: AgentConfig;
+  readonly facts: StaticFacts;
+  readonly node: SwarmNode;
+  readonly state: StateFile;
+  readonly docker: ClassicFallback;
+  readonly log: Log;
+  readonly reloader: Reloader;
+  /** Open endpoints of this node, oldest first. The first one reschedules containers of failed nodes. */
+  readonly endpoints: Set<symbol>;
+}
+
+export interface OpenClassic {
+  readonly port: number;
+  close(): Promise<void>;
+}
+
+/**
+ * Opens an endpoint that presents the engines of all nodes as one, as the classic Swarm did. It answers while
+ * this node is a manager.
+ *
+ * @throws ApiError API_SOCKET_TAKEN, API_SOCKET_REFUSED; ConfigError
+ */
+export async function openClassic(
+  options: ClassicOptions,
+  { address, tls, strategy, discovery }: ClassicConfig,
+): Promise<OpenClassic> {
+  const { node, docker, endpoints } = options;
+  const log = options.log.child({ part: 'classic' });
+  const self = Symbol('endpoint');
+  const server = await ClassicServer.open(address, tls === undefined ? 'none' : 'tls', {
+    backend: classicBackend(options, discovery, () => [...endpoints][0] === self),
+    fallback: docker,
+    strategy,
+    prng: new Prng(Date.now()),
+    log,
+  });
+  endpoints.add(self);
+  let stopRenewal = () => {};
+  try {
+    if (tls !== undefined) stopRenewal = configureTls({ ...options, log }, tls.files, server);
+  } catch (error) {
+    endpoints.delete(self);
+    await server.close();
+    throw error;
+  }
+  const memberLog = new MemberLog(log);
+  const updateMembers = () => memberLog.update(membersOf(node, discovery));
+  let isClosed = false;
+  node.onManager((manager) =>
+    manager.onChange((changes) => {
+      if (!isClosed && changes.some(({ table }) => table === 'node')) updateMembers();
+    }),
+  );
+  updateMembers();
+  log.info(
+    { addr: `${address.host}:${server.port}`, proto: 'tcp', strategy },
+    'Listening for HTTP: all engines of the cluster as one',
+  );
+  if (tls === undefined)
+    log.warn(address, 'endpoint listens without TLS: any client gets root access to all nodes');
+  return {
+    port: server.port,
+    async close() {
+      isClosed = true;
+      endpoints.delete(self);
+      stopRenewal();
+      await server.close();
+    },
+  };
+}
+
+function classicBackend(
+  { config, facts, node }: ClassicOptions,
+  discovery: string | undefined,
+  isFirst: () => boolean,
+): ClassicBackend {
+  return {
+    get self() {
+      return node.manager.identity.nodeId;
+    },
+    members: () => node.manager.nodes().flatMap((one) => memberOf(one, discovery)),
+    upstream: (id) =>
+      id === node.active?.identity.nodeId
+        ? localUpstream(config)
+        : nodeUpstream(node, id, ENGINE_PREFIX),
+    isFirst: () => {
+      const { nodeId } = node.manager.identity;
+      return (
+        isFirst() &&
+        node.manager.nodes().some(({ id, manager }) => id === nodeId && manager?.leader === true)
+      );
+    },
+    facts: () => ({
+      id: facts.id,
+      name: config.hostname,
+      version: `swarm/${facts.agentVersion}`,
+      kernelVersion: facts.kernelVersion,
+      operatingSystem: 'linux',
+      architecture: facts.architecture,
+      swarm: { LocalNodeState: 'inactive' },
+      role: 'primary',
+    }),
+  };
+}
+
+/** This node's own Docker API. */
+function localUpstream({ socket }: AgentConfig): Upstream {
+  return {
+    name: 'this node',
+    prefix: '',
+    apiVersion: '1.45',
+    headers: { [HOP_HEADER]: '1' },
+    connect: (signal) => connectUnix(socket, signal),
+  };
+}
+
+function membersOf(node: SwarmNode, discovery: string | undefined): readonly ClassicMember[] {
+  const nodes = node.active?.manager?.nodes() ?? [];
+  return nodes.flatMap((one) => memberOf(one, discovery));
+}
+
+/** @returns An empty list if the node is not in the discovery group. */
+function memberOf(node: NodeView, discovery: string | undefined): ClassicMember[] {
+  const { id, description, spec, state, stateMessage, address: ip } = node;
+  const labels = description.engineLabels;
+  const registered = discovery === undefined ? undefined : labels[discoveryLabel(discovery)];
+  if (discovery !== undefined && registered === undefined) return [];
+  const visibleLabels = Object.entries({ ...labels, ...spec.labels }).filter(
+    ([label]) => !isDiscoveryLabel(label),
+  );
+  return [
+    {
+      id,
+      name: description.hostname,
+      ip,
+      address: registered ?? formatHostPort({ address: ip, port: ENGINE_PORT }),
+      cpus: description.nanoCpus / NANO,
+      memoryBytes: description.memoryBytes,
+      labels: Object.fromEntries(visibleLabels),
+      ...(state === 'ready' ? {} : { problem: stateMessage || `the node is ${state}` }),
+      isRestarting: state === 'disconnected',
+      isActive: spec.availability === 'active',
+    },
+  ];
+}
+
+/** Logs membership changes with the messages of the classic Swarm. */
+class MemberLog {
+  readonly #log: Log;
+  #members = new Map<string, ClassicMember>();
+
+  constructor(log: Log) {
+    this.#log = log;
+  }
+
+  update(list: readonly ClassicMember[]): void {
+    const members = new Map(list.map((member) => [member.id, member]));
+    for (const [id, { name, address, problem }] of members) {
+      const before = this.#members.get(id);
+      const wasHealthy = before !== undefined && before.problem === undefined;
+      if (before === undefined)
+        this.#log.info({ id, name }, `Registered Engine ${name} at ${address}`);
+      if (problem !== undefined && wasHealthy)
+        this.#log.error({ id, name }, `Flagging engine as dead. ${problem}`);
+      if (problem === undefined && before?.problem !== undefined)
+        this.#log.info({ id, name }, `Engine ${name} came back to life`);
+    }
+    for (const [id, { name }] of this.#members)
+      if (!members.has(id)) this.#log.info({ id, name }, `Removed Engine ${name}`);
+    this.#members = members;
+  }
+}

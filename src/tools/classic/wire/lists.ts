@@ -1,0 +1,152 @@
+import {
+  asList,
+  asNumber,
+  asObject,
+  asText,
+  asTexts,
+  type Json,
+} from '../../../api/wire/json-values.js';
+import { parseJson } from '../../../base/json.js';
+
+/** A node, as shown in answers about its containers. */
+export interface Origin {
+  readonly id: string;
+  readonly name: string;
+  /** The address has no port. */
+  readonly ip: string;
+  /** `ip:port` */
+  readonly address: string;
+  readonly cpus: number;
+  readonly memoryBytes: number;
+  /** Labels of the node and its engine. */
+  readonly labels: Readonly<Record<string, string>>;
+}
+
+/** An entry of an engine's container list, with names as `node/name` and the node's address in ports. */
+export function clusterContainer(one: unknown, { name, ip }: Origin): Json {
+  const container = asObject(one);
+  return {
+    ...container,
+    Names: asTexts(container['Names']).map((own) => `/${name}${own}`),
+    Ports: asList(container['Ports']).map((port) => {
+      const { IP, ...rest } = asObject(port);
+      return IP === undefined ? rest : { ...rest, IP: isUnspecified(IP) ? ip : IP };
+    }),
+  };
+}
+
+/** The last known entry of a container on an unreachable node. */
+export function lostContainer(container: Json): Json {
+  return { ...container, Status: 'Host Down' };
+}
+
+const isUnspecified = (ip: unknown) => ip === '' || ip === '0.0.0.0' || ip === '::';
+
+/** `GET /containers/{id}/json` with the classic Swarm's `Node` section. */
+export function clusterInspect(inspected: unknown, origin: Origin): Json {
+  const { id, name, ip, address, cpus, memoryBytes, labels } = origin;
+  const container = asObject(inspected);
+  const settings = asObject(container['NetworkSettings']);
+  const ports = Object.entries(asObject(settings['Ports'])).map(([port, bindings]) => [
+    port,
+    Array.isArray(bindings)
+      ? bindings.map((one) => {
+          const binding = asObject(one);
+          return isUnspecified(binding['HostIp']) ? { ...binding, HostIp: ip } : binding;
+        })
+      : bindings,
+  ]);
+  return {
+    ...container,
+    Node: {
+      ID: id,
+      IP: ip,
+      Addr: address,
+      Name: name,
+      Cpus: cpus,
+      Memory: memoryBytes,
+      Labels: labels,
+    },
+    ...(settings['Ports'] === undefined
+      ? {}
+      : { NetworkSettings: { ...settings, Ports: Object.fromEntries(ports) } }),
+  };
+}
+
+/** Sorts newest first. */
+export function byCreation(a: Json, b: Json): number {
+  return asNumber(b['Created']) - asNumber(a['Created']);
+}
+
+/** Lists each image once, with its tags on all nodes. */
+export function mergeImages(lists: readonly unknown[]): Json[] {
+  const merged = new Map<string, Json>();
+  for (const one of lists.flatMap(asList)) {
+    const image = asObject(one);
+    const id = asText(image['Id']);
+    const other = merged.get(id);
+    merged.set(
+      id,
+      other === undefined
+        ? image
+        : {
+            ...other,
+            RepoTags: unique(other['RepoTags'], image['RepoTags']),
+            RepoDigests: unique(other['RepoDigests'], image['RepoDigests']),
+          },
+    );
+  }
+  return [...merged.values()].sort(byCreation);
+}
+
+const unique = (a: unknown, b: unknown) => [...new Set([...asTexts(a), ...asTexts(b)])];
+
+/** Local volumes are listed per node, as `node/name`; those of other drivers once, by name. */
+export function clusterVolumes(answers: readonly { origin: Origin; value: unknown }[]): Json[] {
+  const volumes = answers.flatMap(({ origin, value }) =>
+    asList(asObject(value)['Volumes']).map((one) => {
+      const volume = asObject(one);
+      return isLocalVolume(volume)
+        ? { ...volume, Name: `${origin.name}/${asText(volume['Name'])}` }
+        : volume;
+    }),
+  );
+  return [...new Map(volumes.map((one) => [asText(asObject(one)['Name']), one])).values()];
+}
+
+const isLocalVolume = (volume: Json) => volume['Driver'] === 'local';
+
+/** An engine's own networks, without the swarm's. */
+export function localNetworks(value: unknown, { name }: Origin): Json[] {
+  return asList(value).flatMap((one) => {
+    const network = asObject(one);
+    if (network['Scope'] !== 'local') return [];
+    return [{ ...network, Name: `${name}/${asText(network['Name'])}` }];
+  });
+}
+
+/** A line of a node's `GET /events`, with the node added; `undefined` for events of the swarm. */
+export function clusterEvent(line: string, { id, name, ip, address }: Origin): string | undefined {
+  const parsed = parseJson(line);
+  if (parsed === undefined) return undefined;
+  const event = asObject(parsed);
+  // Every node reports these; the manager that serves the request passes them on.
+  if (event['scope'] === 'swarm') return undefined;
+  const actor = asObject(event['Actor']);
+  const from = asText(event['from']);
+  return JSON.stringify({
+    ...event,
+    ...(from === '' ? {} : { from: `${from} node:${name}` }),
+    Actor: {
+      ...actor,
+      Attributes: {
+        ...asObject(actor['Attributes']),
+        'node.name': name,
+        'node.id': id,
+        'node.addr': address,
+        'node.ip': ip,
+      },
+    },
+    node: { Name: name, Id: id, Addr: address, Ip: ip },
+  });
+}

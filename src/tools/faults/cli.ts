@@ -1,0 +1,162 @@
+import type { Command } from 'commander';
+import { printable } from '../../base/printable.js';
+import type { AgentClient } from '../../cli/client/agent-client.js';
+import { CliError, usage } from '../../cli/error.js';
+import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
+import { formatTable, printJson } from '../../cli/output.js';
+import type { FaultList, FaultRequest, ListedFault } from './index.js';
+
+const PATH = '/shoal/v1/faults';
+
+interface Flags {
+  readonly json?: boolean;
+  readonly socket?: string;
+}
+
+type AddFlags = Flags &
+  Pick<FaultRequest, 'for' | 'after' | 'flap' | 'plane'> & { readonly oneWay?: boolean };
+
+/** The events of a fault name this user. The agent adds the node. */
+function userName(): string {
+  const uid = process.getuid?.();
+  return process.env['SUDO_USER'] || process.env['USER'] || (uid === 0 ? 'root' : `uid ${uid}`);
+}
+
+export async function addFaults(
+  client: AgentClient,
+  faults: readonly FaultRequest[],
+): Promise<readonly ListedFault[]> {
+  const added = (await client.call('POST', PATH, { faults, user: userName() })) as ListedFault[];
+  for (const text of new Set(added.flatMap(({ warnings = [] }) => warnings)))
+    console.error(`warning: ${printable(text)}`);
+  return added;
+}
+
+/** @param ids An empty list removes all faults. */
+export async function removeFaults(
+  client: AgentClient,
+  ids: readonly string[],
+): Promise<FaultList> {
+  const query = new URLSearchParams({ user: userName() });
+  for (const id of ids) query.append('id', id);
+  return (await client.call('DELETE', `${PATH}?${query}`)) as FaultList;
+}
+
+async function add(
+  words: readonly string[],
+  { json, socket, oneWay, ...rest }: AddFlags,
+): Promise<void> {
+  // commander passes unknown flags through, so that `clock -1h` works.
+  const unknown = words.find((word) => /^-\D/.test(word));
+  if (unknown !== undefined)
+    throw usage(`unknown option '${printable(unknown)}': see 'shoal fault add --help'`);
+  const faults = await addFaults(clientOf({ socket }), [
+    { ...rest, fault: words.join(' '), 'one-way': oneWay },
+  ]);
+  if (json) return printJson(faults[0]);
+  for (const { id, text, leftMs } of faults) {
+    console.error(`${printable(text)}: ends in ${leftMs / 1000}s, or with 'shoal fault rm ${id}'`);
+    console.log(id);
+  }
+}
+
+const noAnswerFrom = ({ unreachable }: FaultList) =>
+  `no answer from ${printable(unreachable.join(', '))}`;
+
+async function list(flags: Flags): Promise<void> {
+  const listed = (await clientOf(flags).call('GET', PATH)) as FaultList;
+  if (flags.json) return printJson(listed);
+  const rows = listed.faults.map(({ id, text, planes, state, leftMs, by }) => [
+    id,
+    text,
+    planes.join() || '-',
+    state,
+    `${Math.ceil(leftMs / 1000)}s`,
+    by,
+  ]);
+  console.log(formatTable(['ID', 'FAULT', 'PLANES', 'STATE', 'ENDS IN', 'BY'], rows));
+  if (listed.unreachable.length > 0) console.error(`shoal: ${noAnswerFrom(listed)}`);
+}
+
+async function remove(
+  ids: readonly string[],
+  flags: Flags & { readonly all?: boolean },
+): Promise<void> {
+  if (ids.length > 0 === (flags.all ?? false)) throw usage('give either ids of faults or --all');
+  const ended = await removeFaults(clientOf(flags), ids);
+  for (const { id } of ended.faults) console.log(printable(id));
+  const missing = ids.filter((id) => !ended.faults.some((fault) => fault.id === id));
+  const refused = (status: number, message: string) =>
+    new CliError({ code: 'CLI_REFUSED', status, refusal: undefined }, message);
+  if (ended.unreachable.length > 0)
+    throw refused(503, `${noAnswerFrom(ended)}: any faults there end when their time is over`);
+  if (missing.length > 0)
+    throw refused(
+      404,
+      `no fault ${printable(missing.join(', '))}: it may have ended, see 'shoal fault ls'`,
+    );
+}
+
+const ADD_HELP = `
+Faults of links:
+  partition LINKS            drop all packets
+  loss 20% LINKS             also: duplicate, reorder
+  delay 80ms±20ms LINKS      in each direction; the jitter is optional, and +- works too
+  rate 10Mbit LINKS          for each pair and direction
+Faults of nodes:
+  pause NODES                freeze the agent
+  stop NODES, kill NODES     stop or crash the agent, and start it at the end
+  reboot NODES               also kill the tasks and remove their networks; the host keeps running
+  disk-slow 200ms NODES      delay each flush of the agent
+  clock -1h NODES            step the agent's clock; the host's clock is unchanged
+
+NODES is a list such as a,b of names, @all, @leader, @managers, @workers or @LABEL=VALUE.
+LINKS is a-b, "a,b|c", or NODES for their links to all other nodes.
+Between services, LINKS is service:web-service:db, or one side for its traffic with all others.
+A side is a list of service:NAME, stack:NAME, attachment:NAME and container:NAME.
+
+Examples:
+  shoal fault add partition "node1,node2|node3" --for 2m
+  shoal fault add loss 20% node1-node2 --one-way --plane data
+  shoal fault add delay 10ms @all --plane all --for 10m
+  shoal fault add delay 200ms service:web-service:db
+  shoal fault add pause @leader --for 10s`;
+
+/** Declares `shoal fault …`. */
+export function addFaultCommands(program: Command): void {
+  const fault = program
+    .command('fault')
+    .description('Inject faults into the swarm for a limited time');
+  fault
+    .command('add')
+    .description('Start a fault; run it on a manager, with allow-faults set on the nodes')
+    .argument('<fault...>', 'kind, amount, and links, services or nodes')
+    .allowUnknownOption()
+    .option('--for <duration>', 'time until the fault ends, up to 1h (default: 1m)')
+    .option('--after <duration>', 'time until it starts')
+    .option('--flap <duration>', 'switch it on and off at this interval')
+    .option(
+      '--plane <planes>',
+      'data, gossip, control, or all for every IP packet (default: data,gossip,control)',
+    )
+    .option('--one-way', 'affect only packets from the first side to the second')
+    .option('--json', 'print JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', ADD_HELP)
+    .action(add);
+  fault
+    .command('ls')
+    .description('List the faults of all nodes')
+    .option('--json', 'print JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal fault ls')
+    .action(list);
+  fault
+    .command('rm')
+    .description('End faults early; works on any node, also through a partition')
+    .argument('[id...]')
+    .option('--all', 'end all faults')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal fault rm 5c1e09ab\n  shoal fault rm --all')
+    .action(remove);
+}

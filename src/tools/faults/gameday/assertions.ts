@@ -1,0 +1,161 @@
+import { parseDurationMs } from '../../../base/duration.js';
+import { parseComparison } from '../../../cli/comparison.js';
+import { usage } from '../../../cli/error.js';
+import {
+  type Change,
+  countedRequests,
+  failures,
+  latencyMs,
+  outageMs,
+  type Recording,
+  type Sample,
+  type StepRecord,
+  successPercent,
+  type Window,
+} from './recording.js';
+
+const REASONS_MAX = 3;
+
+export const formatMs = (ms: number) =>
+  ms < 1000 ? `${Number(ms.toPrecision(3))}ms` : `${Number((ms / 1000).toFixed(2))}s`;
+/** Rounded down, so that one failure never shows as 100%. */
+export const formatPercent = (value: number) => `${Math.floor(value * 100 + 1e-6) / 100}%`;
+
+const UNITS = {
+  percent: {
+    example: '99.9%',
+    format: formatPercent,
+    parse: (text: string) =>
+      /^(100|\d?\d(\.\d+)?)%$/.test(text) ? Number.parseFloat(text) : undefined,
+  },
+  time: { example: '3s', format: formatMs, parse: parseDurationMs },
+  count: {
+    example: '0',
+    format: String,
+    parse: (text: string) => (/^\d+$/.test(text) ? Number(text) : undefined),
+  },
+};
+
+type Metric = readonly [
+  name: string,
+  unit: keyof typeof UNITS,
+  measure: (recording: Recording) => number | undefined,
+];
+
+const ofSamples = (name: 'requests' | 'writes'): Metric[] => {
+  const of =
+    (measure: (samples: readonly Sample[]) => number | undefined) => (recording: Recording) =>
+      recording[name].length === 0 ? undefined : measure(recording[name]);
+  return [
+    [`${name}.total`, 'count', (recording) => recording[name].length],
+    [`${name}.failed`, 'count', of((samples) => failures(samples).length)],
+    [`${name}.success`, 'percent', of(successPercent)],
+    [`${name}.outage`, 'time', of(outageMs)],
+    [`${name}.p50`, 'time', of((samples) => latencyMs(samples, 0.5))],
+    [`${name}.p99`, 'time', of((samples) => latencyMs(samples, 0.99))],
+  ];
+};
+
+const ofChanges = (name: Change['kind']): Metric => [
+  name,
+  'count',
+  ({ changes }) => changes.filter(({ kind }) => kind === name).length,
+];
+
+const slowestToHeal = (steps: readonly StepRecord[]) =>
+  steps
+    .filter(({ healedMs }) => healedMs !== undefined)
+    .sort((a, b) => Number(b.healedMs) - Number(a.healedMs))[0];
+
+const METRICS: readonly Metric[] = [
+  ['healed', 'time', ({ steps }) => slowestToHeal(steps)?.healedMs],
+  ...ofSamples('requests'),
+  ...ofSamples('writes'),
+  ...(['writes.lost', 'tasks.replaced', 'nodes.down', 'leader.changes'] as const).map(ofChanges),
+];
+
+export interface Assertion {
+  readonly text: string;
+  readonly metric: string;
+  holds(value: number): boolean;
+}
+
+/** Maps a name to a percentage, milliseconds or a count. A value is absent if there was nothing to measure. */
+export type Measurements = Readonly<Record<string, number | undefined>>;
+
+export interface Verdict {
+  readonly assertion: string;
+  readonly measured: string;
+  readonly passed: boolean;
+  /** A failed assertion about `healed` says here what the slowest step waited for. */
+  readonly reason?: string;
+}
+
+const unitOf = (metric: string) => METRICS.find(([name]) => name === metric)?.[1];
+
+/** @throws CliError */
+export function parseAssertion(text: string): Assertion {
+  const comparison = parseComparison(text);
+  if (comparison === undefined)
+    throw usage(
+      `'${text}' is not an assertion: write for example 'requests.success >= 99.9%' or 'healed within 3s'`,
+    );
+  const { name: metric, compare, quantity } = comparison;
+  const unit = unitOf(metric);
+  if (unit === undefined)
+    throw usage(`unknown metric '${metric}': use ${METRICS.map(([name]) => name).join(', ')}`);
+  const limit = UNITS[unit].parse(quantity.replace(/ (?=\D)/, ''));
+  if (limit === undefined)
+    throw usage(`${metric} needs a value such as ${UNITS[unit].example}, not '${quantity}'`);
+  return { text, metric, holds: (value) => compare(value, limit) };
+}
+
+export function measure(
+  recording: Recording,
+  { fromMs, toMs }: Window = { fromMs: 0, toMs: Infinity },
+): Measurements {
+  const isInside = ({ atMs }: { atMs: number }) => atMs >= fromMs && atMs < toMs;
+  const inside = {
+    requests: countedRequests(recording).filter(isInside),
+    writes: recording.writes.filter(isInside),
+    changes: recording.changes.filter(isInside),
+    steps: recording.steps.filter((step) => isInside({ atMs: step.fromMs })),
+  };
+  return Object.fromEntries(METRICS.map(([name, , of]) => [name, of(inside)]));
+}
+
+export function formatMeasurement(metric: string, value: number | undefined): string {
+  if (value === undefined) return 'not measured';
+  return value === Infinity ? 'never' : UNITS[unitOf(metric) ?? 'count'].format(value);
+}
+
+/** Names the reasons for which a step waited longest. */
+function describeWaits({ text, waits }: StepRecord): string {
+  const totals = new Map<string, number>();
+  for (const wait of waits)
+    totals.set(wait.text, (totals.get(wait.text) ?? 0) + wait.toMs - wait.fromMs);
+  const longest = [...totals].sort(([, a], [, b]) => b - a).slice(0, REASONS_MAX);
+  const reasons = longest.map(([reason, ms]) => `${formatMs(ms)}: ${reason}`);
+  return `after '${text}' it waited ${reasons.join('; and ')}`;
+}
+
+/**
+ * An assertion about something that was not measured fails.
+ *
+ * @param steps The measurements were taken during these steps.
+ */
+export function judge(
+  { text, metric, holds }: Assertion,
+  measurements: Measurements,
+  steps: readonly StepRecord[],
+): Verdict {
+  const value = measurements[metric];
+  const passed = value !== undefined && holds(value);
+  const slowest = metric === 'healed' && !passed ? slowestToHeal(steps) : undefined;
+  return {
+    assertion: text,
+    measured: formatMeasurement(metric, value),
+    passed,
+    ...(slowest !== undefined && slowest.waits.length > 0 && { reason: describeWaits(slowest) }),
+  };
+}

@@ -1,0 +1,50 @@
+import type { Command } from 'commander';
+import { collect, SOCKET_FLAG } from '../../../cli/flags.js';
+import type { GamedayFlags } from './gameday.js';
+
+const HELP = `
+Run it on a manager, with allow-faults set on the nodes. The exit code is 1 if an assertion fails.
+
+A scenario is a YAML file with the keys name, description, variables, load, steps and expect:
+  load: { url: "http://{node}:8080/", service: web, via: "@all", rate: 50, timeout: 2s }
+  steps:
+    - wait: 3s
+    - fault: loss 20% @worker      # as for 'shoal fault add'; faults: a list of several
+      for: 30s                     # also after, flap, plane, one-way
+      run: docker service update --force web
+      expect: [healed within 3s]
+    - { each: "@managers", fault: "stop {node}", for: 1s }
+  expect: [requests.success >= 99.9%]
+
+Examples:
+  shoal gameday --list
+  shoal gameday leader-lost flapping-link --html report.html
+  shoal gameday site-cut-off --set site=@zone=berlin --url "http://{node}:8080/" --service web
+  shoal gameday --print slow-disk > mine.yaml`;
+
+/** Declares `shoal gameday`. */
+export function addGamedayCommand(program: Command, setExitCode: (code: number) => void): void {
+  program
+    .command('gameday')
+    .description('Run scenarios of faults under load, and check assertions')
+    .argument('[scenario...]', 'files, or names of shipped scenarios')
+    .option('--list', 'list the shipped scenarios')
+    .option('--print', 'print the scenario and exit')
+    .option('--check', 'check the scenario against the swarm and exit')
+    .option('--set <name=value>', 'set a variable of the scenario (repeatable)', collect)
+    .option(
+      '--url <url>',
+      'request this URL instead of a service made for the run; {node} is the address of each node',
+    )
+    .option('--service <name>', 'watch the tasks of this service')
+    .option('--short', 'shorten each fault to 2s')
+    .option('--html <file>', 'write a report with plots')
+    .option('--markdown <file>', 'write a report in Markdown')
+    .option('--json', 'print JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', HELP)
+    .action(async (references: readonly string[], flags: GamedayFlags) => {
+      const { runGameday } = await import('./gameday.js');
+      setExitCode(await runGameday(references, flags));
+    });
+}

@@ -1,0 +1,198 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import { FULL_VERSION } from '../../../base/io/build-info.js';
+import { printable } from '../../../base/printable.js';
+import { AgentClient, notFound } from '../../../cli/client/agent-client.js';
+import { SwarmApi } from '../../../cli/client/swarm-api.js';
+import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
+import { checkWritable, clientOf } from '../../../cli/flags.js';
+import { exitCodeOfSignal } from '../../../cli/foreground.js';
+import { formatTable, printJson } from '../../../cli/output.js';
+import { GAMEDAY_SERVICE } from '../../../model/fault-names.js';
+import { pageHtml } from '../../page/index.js';
+import { removeFaults } from '../cli.js';
+import type { FaultNode } from '../index.js';
+import { pageMarkdown } from './markdown.js';
+import { failureReasons, hasPassed, reportJson, reportPage } from './report.js';
+import {
+  faultsLengthMs,
+  type Overrides,
+  readScenario,
+  type Scenario,
+  scenarioPath,
+  shippedScenarios,
+} from './scenario.js';
+import { expandSteps, type Outcome, ScenarioRun } from './scenario-run.js';
+import { GamedayService } from './service.js';
+import { faultNodes } from './watch.js';
+
+/** The lease lasts this much longer than the longest fault, during which writes may fail. */
+const LEASE_MARGIN_MS = 60_000;
+const CLEANUP_MS_MAX = 15_000;
+
+export interface GamedayFlags extends Omit<Overrides, 'variables'> {
+  readonly list?: boolean;
+  readonly print?: boolean;
+  readonly check?: boolean;
+  readonly set?: readonly string[];
+  readonly html?: string;
+  readonly markdown?: string;
+  readonly json?: boolean;
+  readonly socket?: string;
+}
+
+/** @returns The exit code. */
+export async function runGameday(
+  references: readonly string[],
+  flags: GamedayFlags,
+): Promise<number> {
+  if (flags.list) {
+    const rows = shippedScenarios().map((name) => [
+      name,
+      readScenario(scenarioPath(name)).description,
+    ]);
+    return print(formatTable(['SCENARIO', 'DESCRIPTION'], rows));
+  }
+  if (references.length === 0) throw usage("name a file or a scenario: see 'shoal gameday --list'");
+  const paths = references.map(scenarioPath);
+  if (flags.print)
+    return print(
+      paths
+        .map((path) => readFileSync(path, 'utf8'))
+        .join('---\n')
+        .trimEnd(),
+    );
+  const scenarios = readScenarios(paths, flags);
+  for (const path of [flags.html, flags.markdown]) if (path !== undefined) checkWritable(path);
+  const client = clientOf(flags);
+  const nodes = await faultNodes(client);
+  const watched = new Map<Scenario, string>();
+  for (const scenario of scenarios) {
+    expandSteps(scenario, nodes);
+    const { service } = scenario.load;
+    if (service !== undefined)
+      watched.set(scenario, (await new SwarmApi(client).service(service)).ID);
+  }
+  if (flags.check) return print('scenario OK');
+
+  const stop = new AbortController();
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
+    const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) } as const;
+    process.once(signal, () => stop.abort(new CliError(detail, `interrupted by ${signal}`)));
+  }
+  const startedAt = new Date().toISOString().replace(/\.\d+/, '');
+  const longestMs = Math.max(
+    ...scenarios.flatMap(({ steps }) => steps.map(({ faults }) => faultsLengthMs(faults))),
+  );
+  const service = await GamedayService.create(
+    client,
+    scenarios.some(({ load }) => load.url === undefined),
+    longestMs + LEASE_MARGIN_MS,
+  );
+  const faultIds = new Set<string>();
+  const outcomes: Outcome[] = [];
+  try {
+    for (const scenario of scenarios) {
+      const progress = (text: string) => console.error(printable(`${scenario.name}: ${text}`));
+      const serviceId =
+        watched.get(scenario) ?? (scenario.load.url === undefined ? service.id : undefined);
+      const outcome = await new ScenarioRun(scenario, serviceId, {
+        client,
+        service,
+        nodes,
+        stop,
+        faultIds,
+        progress,
+      }).run();
+      outcomes.push(outcome);
+      if (outcome.stoppedBy !== undefined) break;
+    }
+  } finally {
+    await cleanUp(client.socketPath, [...faultIds], service);
+  }
+  await report(outcomes, nodes, startedAt, flags);
+  if (stop.signal.aborted) return exitCodeOf(stop.signal.reason);
+  return outcomes.every(hasPassed) ? EXIT_OK : EXIT_FAILURE;
+}
+
+function readScenarios(paths: readonly string[], flags: GamedayFlags): Scenario[] {
+  const variables = new Map(
+    flags.set?.map((pair) => {
+      const [, name, value = ''] = /^(\w+)=(.*)$/s.exec(pair) ?? [];
+      if (name === undefined) throw usage(`--set needs NAME=VALUE, not '${printable(pair)}'`);
+      return [name, value];
+    }),
+  );
+  const scenarios = paths.map((path) => readScenario(path, { ...flags, variables }));
+  for (const name of variables.keys())
+    if (!scenarios.some((scenario) => scenario.variables.includes(name)))
+      throw usage(`--set: no scenario has a variable '${name}': see --print`);
+  for (const { name, unset } of scenarios)
+    if (unset.length > 0)
+      throw usage(
+        `${printable(name)} has no default for '${unset[0]}': add --set ${unset[0]}=VALUE`,
+      );
+  return scenarios;
+}
+
+async function cleanUp(
+  socketPath: string,
+  faultIds: readonly string[],
+  service: GamedayService,
+): Promise<void> {
+  if (faultIds.length > 0) {
+    const ended = await removeFaults(new AgentClient(socketPath, CLEANUP_MS_MAX), faultIds).catch(
+      () => undefined,
+    );
+    if (ended?.unreachable.length !== 0)
+      console.error(
+        "warning: faults may last until their time is over: run 'shoal fault rm --all' on another node",
+      );
+  }
+  // The managers may need a moment after the faults.
+  for (
+    const deadlineMs = performance.now() + CLEANUP_MS_MAX;
+    performance.now() < deadlineMs;
+    await delay(500)
+  )
+    if (await service.remove().then(() => true, notFound)) return;
+  console.error(`warning: the service ${GAMEDAY_SERVICE} remains until the managers remove it`);
+}
+
+async function report(
+  outcomes: readonly Outcome[],
+  nodes: readonly FaultNode[],
+  startedAt: string,
+  flags: GamedayFlags,
+): Promise<void> {
+  const rows = outcomes.flatMap(({ scenario, verdicts }) =>
+    verdicts.map(({ assertion, measured, passed }) => [
+      scenario.name,
+      assertion,
+      measured,
+      passed ? 'passed' : 'FAILED',
+    ]),
+  );
+  if (flags.json)
+    printJson({ startedAt, version: FULL_VERSION, scenarios: outcomes.map(reportJson) });
+  else if (rows.length > 0)
+    console.log(formatTable(['SCENARIO', 'ASSERTION', 'MEASURED', 'RESULT'], rows));
+  for (const { scenario, verdicts, stoppedBy } of outcomes)
+    for (const text of [
+      ...failureReasons(verdicts),
+      ...(stoppedBy === undefined ? [] : [stoppedBy]),
+    ])
+      console.error(printable(`shoal: ${scenario.name}: ${text}`));
+  const page = reportPage(
+    outcomes,
+    nodes,
+    `${startedAt}, ${nodes.length} nodes, shoal ${FULL_VERSION}${flags.short ? ', short form' : ''}`,
+  );
+  if (flags.markdown !== undefined) writeFileSync(flags.markdown, pageMarkdown(page));
+  if (flags.html !== undefined) writeFileSync(flags.html, pageHtml(page));
+}
+
+function print(text: string): number {
+  console.log(text);
+  return EXIT_OK;
+}

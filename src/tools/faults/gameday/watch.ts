@@ -1,0 +1,143 @@
+import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { AgentClient } from '../../../cli/client/agent-client.js';
+import { SwarmApi } from '../../../cli/client/swarm-api.js';
+import { CliError } from '../../../cli/error.js';
+import type { PathStatus } from '../../../model/path-status.js';
+import type { FaultNode, PartState } from '../index.js';
+import type { Change } from './recording.js';
+
+const TIMEOUT_MS = 5_000;
+const CONCURRENT_NODES = 16;
+
+interface NodeStatus {
+  readonly managerReachable?: boolean;
+  readonly members?: readonly { readonly id: string; readonly state: string }[];
+  readonly paths?: readonly PathStatus[];
+}
+
+/** Status 503 is expected of a node that a fault has stopped, so its advice to check the node is left out. */
+function describeSilence(error: Error): string {
+  const isUnavailable =
+    error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.status === 503;
+  return isUnavailable ? 'does not answer' : `does not answer (${error.message})`;
+}
+
+export async function faultNodes(client: AgentClient): Promise<readonly FaultNode[]> {
+  return (await client.call('GET', '/shoal/v1/faults/nodes')) as FaultNode[];
+}
+
+/** Compares the swarm, as the connected manager sees it, with its state before the faults. */
+export class SwarmWatch {
+  readonly #client: AgentClient;
+  readonly #serviceId: string | undefined;
+  readonly #onChange: (kind: Change['kind'], text: string) => void;
+  /** Names of the nodes that were ready, by id. */
+  readonly #names: ReadonlyMap<string, string>;
+  readonly #down = new Set<string>();
+  /** Node ids of running tasks, by task id. */
+  #tasks = new Map<string, string>();
+  #leader: string | undefined;
+
+  constructor(
+    socketPath: string,
+    nodes: readonly FaultNode[],
+    serviceId: string | undefined,
+    onChange: (kind: Change['kind'], text: string) => void,
+  ) {
+    this.#client = new AgentClient(socketPath, TIMEOUT_MS);
+    this.#names = new Map(nodes.filter(({ isReady }) => isReady).map(({ id, name }) => [id, name]));
+    this.#serviceId = serviceId;
+    this.#onChange = onChange;
+  }
+
+  /** Reports changes of nodes and tasks. @returns What is amiss with them, if anything. @throws CliError */
+  async observe(): Promise<string | undefined> {
+    const ofNodes = this.#observeNodes(await faultNodes(this.#client));
+    const ofTasks = await this.#observeTasks();
+    return ofNodes ?? ofTasks;
+  }
+
+  /** Asks each node. @returns What is amiss, if anything. */
+  async askNodes(faultIds: readonly string[]): Promise<string | undefined> {
+    if (!(await faultNodes(this.#client).catch(() => false)))
+      return 'the manager on this node is not running';
+    const problems = await mapConcurrently(
+      [...this.#names],
+      CONCURRENT_NODES,
+      async ([id, name]) => {
+        const problem = await this.#askNode(id, faultIds).catch(describeSilence);
+        return problem && `${name} ${problem}`;
+      },
+    );
+    return problems.find(Boolean);
+  }
+
+  async #askNode(id: string, faultIds: readonly string[]): Promise<string | undefined> {
+    const path = `/shoal/v1/nodes/${id}`;
+    const parts = (await this.#client.call('POST', `${path}/faults/control`, {
+      op: 'list',
+    })) as PartState[];
+    if (parts.some(({ fault }) => faultIds.includes(fault.id))) return 'still has the fault';
+    const {
+      managerReachable,
+      members = [],
+      paths = [],
+    } = (await this.#client.call('GET', `${path}/status`)) as NodeStatus;
+    if (!managerReachable) return 'has no session with a manager';
+    const alive = new Set(
+      members.filter(({ state }) => state === 'alive').map((member) => member.id),
+    );
+    for (const [other, name] of this.#names)
+      if (!alive.has(other)) return `does not see ${name} alive`;
+    const cut = paths.find(({ node, state }) => state === 'unreachable' && this.#names.has(node));
+    return cut && `has no data path to ${cut.hostname}`;
+  }
+
+  #observeNodes(nodes: readonly FaultNode[]): string | undefined {
+    const leader = nodes.find(({ role }) => role === 'leader');
+    // Without a leader, this manager's view is outdated.
+    if (leader === undefined) return 'the managers have no leader';
+    if (leader.id !== (this.#leader ?? leader.id))
+      this.#onChange('leader.changes', `${leader.name} is the leader`);
+    this.#leader = leader.id;
+    for (const { id, name, isReady } of nodes) {
+      if (!this.#names.has(id) || isReady !== this.#down.has(id)) continue;
+      if (!this.#down.delete(id)) this.#down.add(id);
+      this.#onChange(
+        isReady ? 'nodes.up' : 'nodes.down',
+        `${name} is ${isReady ? 'ready' : 'down or unreachable'}`,
+      );
+    }
+    const [down] = this.#down;
+    return down && `${this.#names.get(down)} is not ready`;
+  }
+
+  async #observeTasks(): Promise<string | undefined> {
+    if (this.#serviceId === undefined) return undefined;
+    const api = new SwarmApi(this.#client);
+    const tasks = await api.tasks({ service: [this.#serviceId] });
+    const running = new Map(
+      tasks
+        .filter(({ Status }) => Status.State === 'running')
+        .map(({ ID, NodeID = '' }) => [ID, NodeID]),
+    );
+    for (const [id, nodeId] of this.#tasks)
+      if (!running.has(id))
+        this.#onChange(
+          'tasks.replaced',
+          `task ${id.slice(0, 12)} on ${this.#names.get(nodeId) ?? nodeId} has ended`,
+        );
+    this.#tasks = running;
+    const { RunningTasks = 0, DesiredTasks = 0 } =
+      (await api.allServices()).find(({ ID }) => ID === this.#serviceId)?.ServiceStatus ?? {};
+    const isSettled = tasks.every(
+      ({ ID, DesiredState, NodeID }) =>
+        (NodeID && !this.#names.has(NodeID)) ||
+        running.has(ID) === (DesiredState === 'running' || DesiredState === 'ready'),
+    );
+    if (isSettled && RunningTasks >= Math.max(DesiredTasks, 1)) return undefined;
+    const error =
+      RunningTasks < DesiredTasks && tasks.findLast(({ Status }) => Status.Err)?.Status.Err;
+    return `tasks are starting or stopping, ${RunningTasks} of ${DesiredTasks} run${error ? ` (${error})` : ''}`;
+  }
+}

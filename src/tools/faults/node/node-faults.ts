@@ -1,0 +1,155 @@
+import { parseRemote } from '../../../agent/host/addresses.js';
+import type { Log } from '../../../agent/host/log.js';
+import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { SwarmEvent } from '../../../api/index.js';
+import { slowDownDisk } from '../../../base/io/slow-disk.js';
+import { canonicalAddress, withoutZone } from '../../../base/ip-address.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import {
+  type Control,
+  type Fault,
+  InjectorClient,
+  type Part,
+  type PartState,
+  type Target,
+} from '../index.js';
+import { stepClock } from './clock.js';
+import { restartingPart, restartProgram } from './restart.js';
+import { ServiceFaults } from './service-faults.js';
+
+export interface NodeFaultsOptions {
+  readonly dataDir: string;
+  readonly log: Log;
+  readonly node: SwarmNode;
+  emit(event: Omit<SwarmEvent, 'atMs'>): void;
+  onParts(parts: readonly PartState[]): void;
+  /** Stops the agent as SIGTERM does, and then calls `restart`. */
+  stop(restart: () => Promise<never>): void;
+}
+
+const LOG_MESSAGES = { start: 'fault started', end: 'fault ended', remove: 'fault removed' };
+
+/** This node's parts of faults: passes them to the injector, and applies those that act inside the agent. */
+export class NodeFaults {
+  readonly #options: NodeFaultsOptions;
+  readonly #injector: InjectorClient;
+  readonly #services: ServiceFaults;
+  /** Faults whose start was reported, by id. */
+  readonly #started = new Map<string, Fault>();
+  #isRestarting = false;
+
+  constructor(options: NodeFaultsOptions) {
+    this.#options = options;
+    this.#injector = new InjectorClient(options.dataDir, options.log, (parts) =>
+      this.#apply(parts),
+    );
+    this.#services = new ServiceFaults(options.node, options.log, (targets) =>
+      this.#injector.request({ op: 'follow', ...targets }),
+    );
+  }
+
+  async prepare(swarm: ActiveSwarm, parts: readonly Part[]): Promise<readonly PartState[]> {
+    const states = await this.#injector.request({
+      op: 'prepare',
+      parts: parts.map(({ peers, ...part }) => ({
+        ...part,
+        targets: targetsOf(swarm, part.fault, new Set(peers)),
+      })),
+      nodeId: swarm.identity.nodeId,
+      secrets: swarm.assignments.gossipKeys.map(({ secret }) =>
+        Buffer.from(secret).toString('base64'),
+      ),
+    });
+    if (parts.some(({ fault }) => fault.between))
+      await this.#services.update().catch(async (error) => {
+        await this.control({ op: 'end', ids: parts.map(({ fault }) => fault.id) });
+        throw error;
+      });
+    return states;
+  }
+
+  async control(control: Control): Promise<readonly PartState[]> {
+    if (this.#isRestarting)
+      throw new SwarmError({ code: 'SWARM_STARTING' }, 'the agent is restarting: try again');
+    return this.#injector.request(control);
+  }
+
+  /** Adds an event and a log line. */
+  report(action: keyof typeof LOG_MESSAGES, { id, text, by, forMs, planes }: Fault): void {
+    const attributes = {
+      by,
+      for: `${forMs / 1000}s`,
+      ...(planes.length > 0 && { planes: planes.join() }),
+    };
+    this.#options.log.warn({ id, fault: text, ...attributes }, LOG_MESSAGES[action]);
+    this.#options.emit({ kind: 'fault', action, id, attributes: { name: text, ...attributes } });
+  }
+
+  #apply(parts: readonly PartState[]): void {
+    this.#options.onParts(parts);
+    this.#services.setFaults(parts.map(({ fault }) => fault));
+    const active = parts.filter(({ state }) => state === 'active');
+    // Starts are reported before the clock is stepped, ends after.
+    for (const { fault } of active) {
+      if (!this.#started.has(fault.id)) this.report('start', fault);
+      this.#started.set(fault.id, fault);
+    }
+    const own = active.filter(({ isSubject }) => isSubject);
+    const totalMs = (kind: 'clock' | 'disk-slow') =>
+      own.reduce((sum, { fault: { effect } }) => sum + (effect.kind === kind ? effect.ms : 0), 0);
+    stepClock(totalMs('clock'));
+    slowDownDisk(totalMs('disk-slow'), Math.min(...own.map(({ leftMs }) => leftMs)));
+    for (const [id, fault] of this.#started) {
+      if (parts.some((part) => part.fault.id === id)) continue;
+      this.#started.delete(id);
+      this.report('end', fault);
+    }
+    const kind = restartingPart(parts)?.fault.effect.kind;
+    if (kind === undefined || this.#isRestarting) return;
+    this.#isRestarting = true;
+    if (kind === 'stop') this.#options.stop(() => restartProgram(kind));
+    else void restartProgram(kind);
+  }
+}
+
+/** The addresses and ports that this node uses with the peers on the fault's planes. */
+function targetsOf(swarm: ActiveSwarm, { planes }: Fault, peers: ReadonlySet<string>): Target[] {
+  const { nodes, cluster } = swarm.assignments;
+  const members = new Map(swarm.gossip.members().map((member) => [member.id, member]));
+  const endpoints = new Map(
+    swarm.paths
+      .list()
+      .map(({ node, endpoint }) => [node, endpoint ? parseRemote(endpoint) : undefined]),
+  );
+  const ownGossipPort = members.get(swarm.identity.nodeId)?.port;
+  return nodes
+    .filter(({ id }) => peers.has(id))
+    .flatMap((node) => {
+      const member = members.get(node.id);
+      const endpoint = endpoints.get(node.id);
+      const portsOf = {
+        data: [cluster.dataPathPort, endpoint?.port],
+        gossip: [ownGossipPort, node.gossipPort, member?.port],
+        control: cluster.managers.map(({ port }) => port),
+      };
+      const ports = new Set(
+        planes.flatMap((plane) =>
+          plane === 'all' ? 0 : portsOf[plane].flatMap((port) => port || []),
+        ),
+      );
+      const known = [
+        node.address,
+        node.dataPathAddress,
+        node.gossipAddress,
+        member?.address,
+        endpoint?.address,
+      ];
+      const addresses = new Set(
+        known.flatMap((text = '') => canonicalAddress(withoutZone(text)) ?? []),
+      );
+      return [...addresses].flatMap((address) =>
+        [...ports].map((port) => ({ peer: node.id, address, port })),
+      );
+    });
+}

@@ -1,0 +1,60 @@
+/**
+ * The faults `stop`, `kill` and `reboot`. The agent replaces its own program by execve(2), and the new one waits for the
+ * end of the fault. So its return depends on no other process, with or without a service manager.
+ */
+import { readdirSync, readFileSync } from 'node:fs';
+import { replaceProcess } from '../../../base/io/memory-settings.js';
+import { silentLogger } from '../../../base/logger.js';
+import { FAULT_RESTART_VARIABLE } from '../../../model/fault-names.js';
+import {
+  type FaultKind,
+  InjectorClient,
+  type PartState,
+  reapChild,
+  restartsAgent,
+} from '../index.js';
+
+/** The part that keeps this agent down, if any. */
+export const restartingPart = (parts: readonly PartState[]) =>
+  parts.find(
+    ({ fault, state, isSubject }) =>
+      isSubject && state === 'active' && restartsAgent(fault.effect.kind),
+  );
+
+/** Ends all threads and closes all descriptors at once, as SIGKILL does. */
+export async function restartProgram(kind: FaultKind): Promise<never> {
+  // The environment at the start, which still has the variables of systemd.
+  const environment = readFileSync('/proc/self/environ', 'utf8')
+    .split('\0')
+    .filter((pair) => pair !== '' && !pair.startsWith(`${FAULT_RESTART_VARIABLE}=`));
+  await replaceProcess(process.execArgv, [...environment, `${FAULT_RESTART_VARIABLE}=${kind}`]);
+  throw new Error(`${process.execPath} cannot be executed`);
+}
+
+/** Children of the former program, such as supervisors of tasks, would stay as zombies. */
+export function reapInheritedChildren(): void {
+  let pids = readdirSync('/proc')
+    .map(Number)
+    .filter((pid) => pid > 0);
+  const reap = () => {
+    pids = pids.filter(reapChild);
+  };
+  process.on('SIGCHLD', reap);
+  reap();
+}
+
+export async function untilRestartIsDue(dataDir: string): Promise<void> {
+  let timer: NodeJS.Timeout | undefined;
+  let injector: InjectorClient | undefined;
+  await new Promise((resolve) => {
+    const onParts = (parts: readonly PartState[]) => {
+      clearTimeout(timer);
+      const part = restartingPart(parts);
+      // The injector reports the end; the timer is for one that hangs.
+      timer = setTimeout(resolve, part === undefined ? 0 : part.leftMs + 1000);
+    };
+    injector = new InjectorClient(dataDir, silentLogger, onParts);
+    injector.request({ op: 'list' }).then(onParts, resolve);
+  });
+  injector?.close();
+}

@@ -1,0 +1,251 @@
+import { randomBytes } from 'node:crypto';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import { requestJson, type SwarmNodes } from '../../../api/index.js';
+import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { printable } from '../../../base/printable.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import {
+  askBySideChannel,
+  type Control,
+  type FaultList,
+  type FaultNode,
+  type FaultRequest,
+  interruptsAgent,
+  invalidFault,
+  type ListedFault,
+  type Part,
+  type PartState,
+  type Party,
+  parseFault,
+  partStatesSchema,
+  planFault,
+  planServiceFault,
+  sideChannelKeys,
+} from '../index.js';
+import type { NodeFaults } from './node-faults.js';
+
+/** Shorter than the time for which nodes keep a prepared part. */
+const PREPARE_MS_MAX = 20_000;
+const RETRY_MS = 250;
+const CONTROL_MS_MAX = 5_000;
+const CONCURRENT_NODES = 64;
+
+/** Adds, lists and ends faults on all nodes that they involve. Keeps no state, and needs no quorum. */
+export class SwarmFaults {
+  readonly #swarm: ActiveSwarm;
+  readonly #local: NodeFaults;
+  readonly #nodes: SwarmNodes;
+  readonly #self: string;
+
+  constructor(swarm: ActiveSwarm, local: NodeFaults, nodes: SwarmNodes) {
+    this.#swarm = swarm;
+    this.#local = local;
+    this.#nodes = nodes;
+    this.#self = swarm.identity.nodeId;
+  }
+
+  /**
+   * Prepares the faults on all nodes, then starts them. If one node fails, ends them on all. A node that only waits
+   * for tasks of a fault between services may fail, and gives a warning.
+   *
+   * @param answer Called with the faults before one of them interrupts this agent.
+   */
+  async add(
+    requests: readonly FaultRequest[],
+    user: string,
+    known: { readonly nodes: readonly FaultNode[]; parties(): readonly Party[] },
+    answer: (faults: readonly ListedFault[]) => Promise<void>,
+  ): Promise<void> {
+    const by = this.#author(user);
+    const plans = requests.map(parseFault).map((parsed) => {
+      const origin = { id: randomBytes(4).toString('hex'), by };
+      if (parsed.between) return planServiceFault(parsed, known.nodes, known.parties(), origin);
+      const parts = planFault(parsed, known.nodes, origin);
+      return { parts, required: [...parts.keys()] };
+    });
+    const partsOf = (nodeId: string) => plans.flatMap(({ parts }) => parts.get(nodeId) ?? []);
+    const involved = [...new Set(plans.flatMap(({ parts }) => [...parts.keys()]))];
+    const required = new Set(plans.flatMap((plan) => plan.required));
+    const warnings: string[] = [];
+    const onEach = (nodeIds: readonly string[], work: (nodeId: string) => Promise<unknown>) =>
+      onAll(nodeIds, (id) =>
+        work(id).catch((error: Error) => {
+          if (required.has(id)) throw error;
+          warnings.push(
+            `tasks that start on ${this.#nameOf(id)} will not be affected (${error.message})`,
+          );
+        }),
+      );
+    const own = partsOf(this.#self);
+    const ids = own.map(({ fault }) => fault.id);
+    const isInterrupted = own.some(
+      ({ fault, isSubject }) => isSubject && interruptsAgent(fault.effect.kind),
+    );
+    const deadline = AbortSignal.timeout(PREPARE_MS_MAX);
+    const prepared: string[] = [];
+    try {
+      await onEach(involved, async (id) => {
+        await this.#prepare(id, partsOf(id), deadline);
+        prepared.push(id);
+      });
+      await onEach(
+        prepared.filter((id) => id !== this.#self || !isInterrupted),
+        (id) => this.#control(id, { op: 'start', ids }),
+      );
+    } catch (error) {
+      await onAll(prepared, (id) => this.#control(id, { op: 'end', ids })).catch(() => {});
+      throw error;
+    }
+    const started = (part: Part): PartState => ({
+      ...part,
+      state: part.fault.afterMs > 0 ? 'waiting' : 'active',
+      leftMs: part.fault.afterMs + part.fault.forMs,
+    });
+    const added = merge(
+      [...new Set([this.#self, ...involved])].map((id) => [id, partsOf(id).map(started)]),
+    );
+    await answer(
+      added.map((fault) => (fault.between && warnings.length > 0 ? { ...fault, warnings } : fault)),
+    );
+    if (isInterrupted) await this.#local.control({ op: 'start', ids });
+  }
+
+  list(): Promise<FaultList> {
+    return this.#collect((id) => this.#control(id, { op: 'list' }));
+  }
+
+  /** @param wanted Ids; `undefined`: all. @returns The faults that were ended. */
+  async remove(wanted: readonly string[] | undefined, user: string): Promise<FaultList> {
+    const ended = await this.#collect(async (id) => {
+      const parts = (await this.#control(id, { op: 'list' })).filter(
+        ({ fault }) => wanted?.includes(fault.id) ?? true,
+      );
+      if (parts.length > 0)
+        await this.#control(id, { op: 'end', ids: parts.map(({ fault }) => fault.id) });
+      return parts;
+    });
+    for (const fault of ended.faults)
+      this.#local.report('remove', { ...fault, by: this.#author(user) });
+    return ended;
+  }
+
+  async #collect(ask: (nodeId: string) => Promise<readonly PartState[]>): Promise<FaultList> {
+    const { nodes } = this.#swarm.assignments;
+    const answers = await mapConcurrently(nodes, CONCURRENT_NODES, ({ id }) =>
+      ask(id).catch(() => undefined),
+    );
+    return {
+      faults: merge(nodes.map(({ id }, i) => [id, answers[i] ?? []])),
+      unreachable: nodes.filter((_, i) => answers[i] === undefined).map(({ hostname }) => hostname),
+    };
+  }
+
+  async #prepare(nodeId: string, parts: readonly Part[], deadline: AbortSignal): Promise<unknown> {
+    if (nodeId === this.#self) return this.#local.prepare(this.#swarm, parts);
+    const { status, json } = await this.#post(nodeId, 'prepare', parts, deadline);
+    if (status === 200) {
+      const kept = partStatesSchema.safeParse(json).data ?? [];
+      const isKept = (id: string) => kept.some(({ fault }) => fault.id === id && fault.between);
+      if (parts.every(({ fault }) => !fault.between || isKept(fault.id))) return;
+      await this.#control(nodeId, { op: 'end', ids: parts.map(({ fault }) => fault.id) });
+      throw invalidFault(
+        `node ${this.#nameOf(nodeId)}: its version of shoal has no faults between services: upgrade it`,
+      );
+    }
+    const reason =
+      status === 404
+        ? 'its version of shoal has no faults: upgrade it'
+        : (json as { message?: string } | null)?.message;
+    throw invalidFault(`node ${this.#nameOf(nodeId)}: ${reason}`);
+  }
+
+  /** Sends a control message through the tunnel and the side channel, and takes the first answer. */
+  async #control(nodeId: string, control: Control): Promise<readonly PartState[]> {
+    if (nodeId === this.#self) return this.#local.control(control);
+    const { gossip, assignments } = this.#swarm;
+    const entry = assignments.nodes.find(({ id }) => id === nodeId);
+    const to = gossip.members().find(({ id }) => id === nodeId) ?? {
+      address: entry?.gossipAddress ?? '',
+      port: entry?.gossipPort ?? 0,
+    };
+    const keys = sideChannelKeys(
+      assignments.gossipKeys.map(({ secret }) => secret),
+      nodeId,
+    );
+    const done = new AbortController();
+    const timer = setTimeout(() => done.abort(), CONTROL_MS_MAX);
+    try {
+      return await Promise.any([
+        this.#post(nodeId, 'control', control, done.signal).then(({ status, json }) =>
+          status === 404 ? [] : partStatesSchema.parse(json),
+        ),
+        ...(to.address && to.port ? [askBySideChannel(to, keys, control, done.signal)] : []),
+      ]);
+    } catch {
+      throw this.#unreachable(nodeId);
+    } finally {
+      clearTimeout(timer);
+      done.abort();
+    }
+  }
+
+  /** Retries, because tunnels need a moment after an earlier fault. */
+  async #post(nodeId: string, route: string, json: unknown, deadline: AbortSignal) {
+    const request = {
+      method: 'POST',
+      path: `/shoal/v1/faults/${route}`,
+      json,
+      timeoutMs: CONTROL_MS_MAX,
+    };
+    for (; !deadline.aborted; await delay(RETRY_MS)) {
+      const answer = await requestJson(this.#nodes.upstream(nodeId), request).catch(
+        () => undefined,
+      );
+      if (answer !== undefined && answer.status !== 503) return answer;
+    }
+    throw this.#unreachable(nodeId);
+  }
+
+  #author(user: string): string {
+    return `${printable(user).slice(0, 64)}@${this.#nameOf(this.#self)}`.slice(0, 512);
+  }
+
+  #nameOf(nodeId: string): string {
+    return printable(
+      this.#swarm.assignments.nodes.find(({ id }) => id === nodeId)?.hostname ?? nodeId,
+    );
+  }
+
+  #unreachable(node: string): SwarmError {
+    return new SwarmError(
+      { code: 'SWARM_UNREACHABLE', node },
+      `node ${this.#nameOf(node)} does not answer: check that it is up, and that no fault cuts it off ('shoal fault ls')`,
+    );
+  }
+}
+
+/** Waits for all nodes before it throws the first error. */
+async function onAll(
+  nodeIds: readonly string[],
+  work: (nodeId: string) => Promise<unknown>,
+): Promise<void> {
+  const errors: unknown[] = [];
+  await mapConcurrently(nodeIds, CONCURRENT_NODES, (id) =>
+    work(id).catch((error) => errors.push(error)),
+  );
+  if (errors.length > 0) throw errors[0];
+}
+
+function merge(
+  byNode: readonly (readonly [nodeId: string, parts: readonly PartState[]])[],
+): ListedFault[] {
+  const faults = new Map<string, ListedFault>();
+  for (const [nodeId, parts] of byNode) {
+    for (const { fault, state, leftMs, isSubject } of parts) {
+      const subjects = [...(faults.get(fault.id)?.subjects ?? []), ...(isSubject ? [nodeId] : [])];
+      faults.set(fault.id, { ...fault, state, leftMs: Math.round(leftMs), subjects });
+    }
+  }
+  return [...faults.values()];
+}

@@ -1,0 +1,134 @@
+import { setMaxListeners } from 'node:events';
+import { createWriteStream } from 'node:fs';
+import { Writable } from 'node:stream';
+import { parseJson } from '../../../../base/json.js';
+import { printable } from '../../../../base/printable.js';
+import { AgentClient } from '../../../../cli/client/agent-client.js';
+import { CliError, EXIT_FAILURE, EXIT_OK } from '../../../../cli/error.js';
+import { clientOf } from '../../../../cli/flags.js';
+import { isReaderGone } from '../../../../cli/standard-streams.js';
+import { BATCH_BYTES_MAX, type CaptureBatch, captureBatch } from '../index.js';
+import { CaptureFile } from './capture-file.js';
+import { type CaptureFlags, readCaptureFlags } from './capture-flags.js';
+import {
+  isManager,
+  listNodes,
+  onEach,
+  STEP_MS_MAX,
+  type SwarmMember,
+  selectNodes,
+} from './nodes.js';
+
+const tell = (text: string) => console.error(printable(text));
+
+/** Opened by the first write, so that a refused capture keeps an existing file. */
+class Output {
+  /** The first failure. */
+  error: Error | undefined;
+  readonly #path: string;
+  #stream: Writable | undefined;
+
+  constructor(path: string) {
+    this.#path = path;
+  }
+
+  write(bytes: Buffer): Promise<void> {
+    return new Promise((resolve) => {
+      this.#stream ??=
+        this.#path === '-'
+          ? process.stdout
+          : createWriteStream(this.#path, { mode: 0o600 }).on('error', () => {});
+      this.#stream.write(bytes, (error) => {
+        this.error ??= error ?? undefined;
+        resolve();
+      });
+    });
+  }
+}
+
+/** Splits a node's stream into batches, and reads on when `receive` has finished. */
+function batchReader(receive: (batch: CaptureBatch) => Promise<void>): Writable {
+  let rest = Buffer.alloc(0);
+  const read = async (chunk: Buffer) => {
+    rest = Buffer.concat([rest, chunk]);
+    for (let end = rest.indexOf('\n'); end >= 0; end = rest.indexOf('\n')) {
+      const { data } = captureBatch.safeParse(parseJson(rest.toString('utf8', 0, end)));
+      if (data === undefined) throw new Error('malformed batch of packets');
+      rest = rest.subarray(end + 1);
+      await receive(data);
+    }
+    if (rest.length > BATCH_BYTES_MAX) throw new Error('batch of packets too large');
+  };
+  return new Writable({ write: (chunk, _, done) => void read(chunk).then(() => done(), done) });
+}
+
+function nodesOf(all: SwarmMember[], list: string | undefined): SwarmMember[] {
+  if (list !== undefined) return selectNodes(all, list);
+  const mayAsk = isManager(all);
+  const nodes = all.filter(
+    ({ isSelf, state, isMetered }) => isSelf || (mayAsk && state !== 'down' && !isMetered),
+  );
+  const others = all.filter((node) => !nodes.includes(node)).map(({ hostname }) => hostname);
+  if (!mayAsk) tell('A worker captures only its own endpoints; a manager captures on all nodes.');
+  else if (others.length > 0) tell(`Left out, as down or metered: ${others.join(', ')}.`);
+  return nodes;
+}
+
+export async function capture(flags: CaptureFlags): Promise<number> {
+  const { request, limits, path } = readCaptureFlags(flags);
+  const local = clientOf(flags);
+  const nodes = nodesOf(await listNodes(local), flags.nodes);
+  const stop = new AbortController();
+  setMaxListeners(0, stop.signal);
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => stop.abort());
+  const client = new AgentClient(local.socketPath, STEP_MS_MAX, stop.signal);
+  const query = new URLSearchParams({ request: JSON.stringify(request) });
+  const file = new CaptureFile(limits);
+  const output = new Output(path);
+  const started = new Set<SwarmMember>();
+  const pending = new Set(nodes);
+  const answered = (node: SwarmMember) => {
+    if (pending.delete(node) && pending.size === 0 && started.size > 0)
+      tell(
+        `Capturing for ${flags.for} (nodes: ${started.size}, endpoints: ${file.links}). Ctrl-C stops.`,
+      );
+  };
+
+  const errors = await onEach(nodes, async (node) => {
+    const add = file.addNode(node.hostname);
+    const reader = batchReader(async (batch) => {
+      if (stop.signal.aborted) return;
+      add(batch, performance.now());
+      for (const warning of batch.warnings) tell(`${node.hostname}: ${warning}`);
+      started.add(node);
+      await output.write(file.take(performance.now()));
+      if (output.error === undefined) answered(node);
+      if (file.isFull || output.error !== undefined) stop.abort();
+    });
+    await client
+      .download(`/shoal/v1/nodes/${node.id}/capture?${query}`, reader, () => {})
+      .catch((error) => {
+        if (stop.signal.aborted) return;
+        answered(node);
+        throw error;
+      });
+  });
+  if (started.size === 0) {
+    for (const error of errors.values()) throw error;
+    return EXIT_FAILURE;
+  }
+  await output.write(file.finish());
+  if (isReaderGone(output.error)) return EXIT_OK;
+  if (output.error !== undefined)
+    throw new CliError(
+      { code: 'CLI_SPEC', where: '--out' },
+      `cannot write the capture (${output.error.message}): choose another --out`,
+    );
+  for (const [{ hostname }, { message }] of errors)
+    tell(`Packets of ${hostname} are missing: ${message}`);
+  if (file.links === 0) tell('No endpoint was captured: check --network, --nodes and --endpoint.');
+  if (file.drops > 0)
+    tell(`${file.drops} packets came too fast to be captured: use --filter or --snap-length.`);
+  tell(`Wrote ${file.packets} packets to ${path === '-' ? 'standard output' : path}.`);
+  return errors.size > 0 || file.links === 0 ? EXIT_FAILURE : EXIT_OK;
+}

@@ -1,0 +1,206 @@
+/** Joins the list of problems and the results of probes, so that one cause is one finding. */
+
+import { notFound } from '../../../../cli/client/agent-client.js';
+import type { CliError } from '../../../../cli/error.js';
+import {
+  listWords,
+  type Overview,
+  type Problem,
+  type ProblemCode,
+  SEVERITIES,
+} from '../../problems/index.js';
+import { failure, type PairFinding, warning } from '../index.js';
+import type { SwarmMember } from './nodes.js';
+
+export interface DoctorFinding extends PairFinding {
+  /** The text names its object itself, so `node` is only one of its nodes, or the one that answered. */
+  readonly namesObject?: true;
+  readonly evidence?: readonly string[];
+  /** Problems of these codes have the same cause, and are listed only as evidence. */
+  readonly effects?: readonly string[];
+}
+
+/** A finding of a probe names the firewall, the direction or the card, where these problems say only that something is wrong. */
+const REFINES: Readonly<Record<string, readonly ProblemCode[]>> = {
+  port_blocked: ['path_cut', 'path_relayed', 'no_manager', 'node_silent'],
+  vmware_nsx: ['path_cut', 'path_relayed'],
+  path_mtu: ['path_mtu'],
+  nat: ['path_relayed'],
+  published_port_unserved: ['port_failing', 'published_port_unserved'],
+  disk_full: ['disk_full'],
+  disk_slow: ['disk_slow'],
+};
+
+const LOST_PROBES = ['overlay_broken', 'packet_loss', 'published_port_unserved'];
+const ALL_PROBES = [
+  ...LOST_PROBES,
+  ...['port_blocked', 'published_port_blocked', 'node_unreachable', 'no_egress', 'path_mtu'],
+  ...['checksum_offload', 'segmentation_offload', 'vmware_nsx'],
+];
+
+/** These problems make probes fail on their nodes. */
+const EXPLAINS: Partial<Record<ProblemCode, readonly string[]>> = {
+  link_down: ALL_PROBES,
+  link_mtu: ['path_mtu'],
+  fault_active: ALL_PROBES,
+  data_process_down: ALL_PROBES,
+  host_state: ['no_egress'],
+  path_cut: LOST_PROBES,
+  packet_loss: LOST_PROBES,
+};
+
+const endsOf = ({ node, from = [], to = [] }: PairFinding) => [node, ...from, ...to];
+const describe = ({ node, text }: PairFinding) => `${node}: ${text}`;
+
+/** All requests pass this node's agent. If it leaves more than this many unanswered, it is the likely cause. */
+const UNANSWERED_MAX = 3;
+
+/** Returns the findings for the nodes at which a step has failed. */
+export function describeErrors(
+  errors: ReadonlyMap<SwarmMember, CliError>,
+  nodes: readonly SwarmMember[],
+): PairFinding[] {
+  const unanswered = [...errors].filter(([, { code }]) => code === 'CLI_UNREACHABLE');
+  const joined = new Map(unanswered.length > UNANSWERED_MAX ? unanswered : []);
+  const findings = [...errors]
+    .filter(([node]) => !joined.has(node))
+    .map(([{ hostname: node }, error]) => ({
+      node,
+      ...(notFound(error)
+        ? warning('not_checked', 'runs an older version of shoal', 'upgrade it')
+        : failure(
+            'node_unreachable',
+            `does not answer (${error.message})`,
+            "run 'shoal doctor' on that host",
+          )),
+    }));
+  const [first] = joined.values();
+  if (first === undefined) return findings;
+  const names = listWords(Array.from(joined.keys(), ({ hostname }) => hostname));
+  const text = `has not returned the results of ${names} (${first.message})`;
+  const node = nodes.find(({ isSelf }) => isSelf)?.hostname ?? 'this node';
+  return [
+    ...findings,
+    { node, ...failure('not_checked', text, 'examine fewer nodes at once, with --nodes') },
+  ];
+}
+
+export function joinFindings(
+  { problems, nodes, node: self }: Pick<Overview, 'problems' | 'nodes' | 'node'>,
+  probed: readonly PairFinding[],
+): DoctorFinding[] {
+  // A node that is cut off from the quorum needs some time to call all others dead.
+  const isCutOff = problems.some(({ code }) => code === 'no_leader');
+  const isGone = (node: (typeof nodes)[number]) =>
+    isAway(node) || (isCutOff && node.answer === 'none');
+  const away = new Set(nodes.filter(isGone).map(({ name }) => name));
+  const added = new Map(problems.map((problem) => [problem, [] as PairFinding[]]));
+  const own: PairFinding[] = [];
+  for (const finding of probed) {
+    const cause = problems.find(
+      (problem) => explains(problem, finding, away) || isOfPort(problem, finding, probed),
+    );
+    if (cause !== undefined) added.get(cause)?.push(finding);
+    else if (!problems.some((problem) => repeats(finding, problem))) own.push(finding);
+  }
+  const refined = new Set<Problem>();
+  const findings = own.map((finding): DoctorFinding => {
+    const effects = problems.filter((problem) => refines(finding, problem));
+    for (const problem of effects) refined.add(problem);
+    if (effects.length === 0) return finding;
+    const isFailure = effects.some(({ severity }) => severity === 'failure');
+    return {
+      ...finding,
+      severity: isFailure ? 'failure' : finding.severity,
+      evidence: effects.flatMap(({ code, summary }) => (code === finding.cause ? [] : summary)),
+      effects: [...new Set(effects.flatMap(({ code, effects }) => [code, ...effects]))],
+    };
+  });
+  // The probes of an older agent have brought its warnings with their own causes.
+  const isRepeated = ({ code, summary }: Problem) =>
+    code === 'node_warning' && own.some(({ text }) => summary.includes(text));
+  const listed = problems.filter((problem) => !refined.has(problem) && !isRepeated(problem));
+  return [...listed.map((one) => toFinding(one, self, added.get(one) ?? [])), ...findings];
+}
+
+/** The node is down or without its agent, so it cannot be examined. */
+export const isAway = ({ state, answer }: Overview['nodes'][number]) =>
+  (state === 'down' || state === 'disconnected') && answer !== 'full' && answer !== 'older';
+
+function explains(problem: Problem, finding: PairFinding, away: ReadonlySet<string>): boolean {
+  const { code, nodes } = problem;
+  const ends = endsOf(finding);
+  const others = ends.slice(1);
+  const isOfAway = (name: string) => away.has(name) && nodes.includes(name);
+  // The sender's own firewall or routes may be why the other node is lost.
+  const isSendersFault = finding.cause === 'port_blocked' && finding.to !== undefined;
+  if (isOfAway(finding.node) || (!isSendersFault && others.length > 0 && others.every(isOfAway)))
+    return true;
+  if (code === 'node_silent' && finding.cause === 'node_unreachable')
+    return nodes.includes(finding.node);
+  return (
+    (EXPLAINS[code]?.includes(finding.cause) ?? false) && ends.some((name) => nodes.includes(name))
+  );
+}
+
+/** Returns the published ports that a finding names, in the form `tcp/80`. */
+const portsIn = ({ published = [] }: PairFinding) => published.map(({ port }) => `tcp/${port}`);
+
+function isOfPort({ code, object }: Problem, finding: PairFinding, all: readonly PairFinding[]) {
+  if (object.kind !== 'port' || finding.published?.length !== 1) return false;
+  const ofPort = all.filter((one) => portsIn(one).join() === object.name);
+  const serviceOf = ({ published }: PairFinding) => published?.[0]?.service;
+  // The problem names one port, but the tasks listen on no target port of their service.
+  if (code === 'wrong_target_port')
+    return ofPort.some((one) => serviceOf(one) === serviceOf(finding));
+  // A port that fails on only one node has its cause there, and the probe knows more about that than the list.
+  const isEverywhere = ofPort.some(({ node }) => node !== finding.node);
+  return code === 'port_failing' && ofPort.includes(finding) && isEverywhere;
+}
+
+/** An agent also returns its own notices, and one of release 0.2 the loss of its managers. */
+function repeats(finding: PairFinding, { code, effects, nodes, summary, evidence }: Problem) {
+  const codes: readonly string[] = [code, ...effects];
+  if (finding.cause === 'no_leader' || finding.cause === 'no_manager')
+    return (
+      codes.includes('no_leader') || (codes.includes('no_manager') && nodes.includes(finding.node))
+    );
+  if (!codes.includes(finding.cause) || !nodes.includes(finding.node)) return false;
+  // Two findings of one cause differ in more than their numbers.
+  const words = (text: string) => text.replace(/\d+/g, '');
+  return [summary, ...evidence].some((text) => words(text).includes(words(finding.text)));
+}
+
+function refines(finding: PairFinding, { code, object, nodes, severity }: Problem): boolean {
+  if (!REFINES[finding.cause]?.includes(code)) return false;
+  if (object.kind === 'port' && !portsIn(finding).includes(object.name)) return false;
+  if (finding.cause === 'nat' && severity !== 'note') return false;
+  const [node = '', ...others] = endsOf(finding);
+  if (object.kind === 'path')
+    return nodes.includes(node) && others.some((name) => nodes.includes(name));
+  return [node, ...others].some((name) => nodes.includes(name));
+}
+
+function toFinding(problem: Problem, self: string, probed: readonly PairFinding[]): DoctorFinding {
+  const { code, summary, remedy, effects, object, nodes } = problem;
+  // The swarm works, so `status` stays healthy; but `doctor` is asked for risks too.
+  const severity = code === 'volume_unpinned' ? 'warning' : problem.severity;
+  const only = nodes.length === 1 ? nodes[0] : undefined;
+  const name = object.kind === 'node' ? object.name : (only ?? self);
+  // Probes of a node that is known to be away add nothing to its severity.
+  const counting = code === 'agent_down' || code === 'node_unreachable' ? [] : probed;
+  const worst = SEVERITIES.find((rank) =>
+    [{ severity }, ...counting].some((one) => one.severity === rank),
+  );
+  const isPrefixed = summary.startsWith(`${name}: `);
+  return {
+    node: name,
+    cause: code,
+    severity: worst ?? severity,
+    text: isPrefixed ? summary.slice(name.length + 2) : summary,
+    remedy,
+    ...(!isPrefixed && { namesObject: true }),
+    evidence: [...problem.evidence, ...new Set(probed.map(describe))],
+    effects,
+  };
+}

@@ -1,0 +1,233 @@
+import { hostname } from 'node:os';
+import { compareNames } from '../../../../base/compare-names.js';
+import { printable } from '../../../../base/printable.js';
+import { isOnThisHost } from '../../../../cli/client/address.js';
+import { type AgentClient, notFound } from '../../../../cli/client/agent-client.js';
+import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js';
+import { clientOf } from '../../../../cli/flags.js';
+import { printJson } from '../../../../cli/output.js';
+import { counted, type Overview, type Problem, SEVERITIES } from '../../problems/index.js';
+import {
+  arrivals,
+  DOCTOR_NODES_MAX,
+  type Examined,
+  examination,
+  type Finding,
+  failure,
+  note,
+  type PairFinding,
+  pairFindings,
+  probes,
+  textAndRemedy,
+  warning,
+} from '../index.js';
+import { type DoctorFinding, describeErrors, isAway, joinFindings } from './doctor-findings.js';
+import { sampleNodes } from './doctor-sample.js';
+import {
+  isManager,
+  listNodes,
+  newRun,
+  onEach,
+  perform,
+  STEP_MS_MAX,
+  type SwarmMember,
+  selectNodes,
+} from './nodes.js';
+
+interface DoctorFlags {
+  readonly nodes?: string;
+  readonly local?: boolean;
+  readonly strict?: boolean;
+  readonly config?: string;
+  readonly dataDir?: string;
+  readonly json?: boolean;
+  readonly socket?: string;
+}
+
+export interface DoctorReport {
+  /** This is the list that `shoal status` shows. Each entry is also among the findings, or among their effects. */
+  readonly problems?: readonly Problem[];
+  /** Nodes that were examined. */
+  readonly nodes: number;
+  /** The swarm has this many nodes, of which only a sample was probed. */
+  readonly sampledFrom?: number;
+  /** Ordered pairs that were probed. */
+  readonly paths: number;
+  readonly findings: DoctorFinding[];
+}
+
+type Patient = SwarmMember & Examined;
+
+const EVIDENCE_LINES_MAX = 6;
+/** Nodes that probe the published ports of another. Each probe is a connection to a task. */
+const PUBLISHED_PROBERS = 2;
+
+export async function doctor(flags: DoctorFlags): Promise<number> {
+  const report = await examine(clientOf(flags, STEP_MS_MAX), flags);
+  const rank = ({ severity }: PairFinding) => SEVERITIES.indexOf(severity);
+  report.findings.sort((a, b) => rank(a) - rank(b));
+  if (flags.json) printJson(report);
+  else console.log(formatReport(report));
+  const isBad = ({ severity }: PairFinding) =>
+    severity === 'failure' || (severity === 'warning' && flags.strict);
+  return report.findings.some(isBad) ? EXIT_FAILURE : EXIT_OK;
+}
+
+async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorReport> {
+  let all: SwarmMember[];
+  try {
+    all = await listNodes(client);
+  } catch (error) {
+    if (!(error instanceof CliError) || flags.nodes !== undefined) throw error;
+    return examineAlone(client, flags, error);
+  }
+  const chosen = new Set(flags.local ? [] : selectNodes(all, flags.nodes));
+  const mayAsk = isManager(all) && !flags.local;
+  const wanted = all.filter((node) => chosen.has(node) || (node.isSelf && !mayAsk));
+  const isNamed = flags.local === true || flags.nodes !== undefined;
+  if (isNamed && wanted.length > DOCTOR_NODES_MAX)
+    throw usage(`at most ${DOCTOR_NODES_MAX} nodes are examined at once: name fewer with --nodes`);
+  const read = () => readOverview(client, isNamed ? wanted : undefined);
+  const overview = await read();
+  const nodes = isNamed ? wanted : sampleNodes(wanted, overview?.problems ?? []);
+  const asked = nodes.filter(({ isSelf }) => isSelf || mayAsk);
+  const away = new Set(overview?.nodes.flatMap((node) => (isAway(node) ? node.id : [])));
+  const probed = await examineSwarm(
+    client,
+    nodes,
+    asked.filter(({ id }) => !away.has(id)),
+  );
+  // These problems last until a connection or a large packet passes, which one of the probes may just have done.
+  const mayBeOver = overview?.problems.some(({ code }) =>
+    ['published_port_unserved', 'port_failing', 'path_mtu'].includes(code),
+  );
+  const report = withProblems(probed, mayBeOver ? await read() : overview);
+  if (asked.length < nodes.length)
+    report.findings.push({
+      node: asked[0]?.hostname ?? '',
+      ...note(
+        'not_checked',
+        'is a worker, and sees only its own side of the paths',
+        "run 'shoal doctor' on a manager",
+      ),
+    });
+  return nodes.length < wanted.length ? { ...report, sampledFrom: wanted.length } : report;
+}
+
+/** @returns `undefined` from an agent of an older release. */
+async function readOverview(client: AgentClient, chosen?: readonly SwarmMember[]) {
+  const only = chosen === undefined ? '' : `&nodes=${chosen.map(({ id }) => id).join()}`;
+  return (await client
+    .call('GET', `/shoal/v1/overview?thorough=true${only}`)
+    .catch((error) => (notFound(error) ? undefined : Promise.reject(error)))) as
+    | Overview
+    | undefined;
+}
+
+function withProblems(report: DoctorReport, overview: Overview | undefined): DoctorReport {
+  const probed = report.findings.toSorted((a, b) => compareNames(a.node, b.node));
+  if (overview === undefined) return { ...report, findings: probed };
+  return { problems: overview.problems, ...report, findings: joinFindings(overview, probed) };
+}
+
+/** @param why This is the reason that no nodes are known. */
+async function examineAlone(client: AgentClient, flags: DoctorFlags, why: CliError) {
+  const report = (node: string, findings: readonly Finding[]): DoctorReport => ({
+    nodes: 1,
+    paths: 0,
+    findings: findings.map((finding) => ({ node, ...finding })),
+  });
+  // Without an answer, only this machine could be examined.
+  const mayBeNode = process.platform === 'linux' && isOnThisHost(client.socketPath);
+  if (!mayBeNode && why.code !== 'CLI_REFUSED') throw why;
+  if (why.code !== 'CLI_UNREACHABLE') {
+    const overview = await readOverview(client);
+    const { findings } = await perform(
+      client,
+      undefined,
+      'examine',
+      { run: newRun() },
+      examination,
+    );
+    return withProblems(report(overview?.node ?? hostname(), findings), overview);
+  }
+  // The agent may be healthy, and the error says how to reach it.
+  if ((why.cause as NodeJS.ErrnoException | undefined)?.code === 'EACCES') throw why;
+  const down = warning('agent_down', ...textAndRemedy(why.message));
+  if (process.getuid?.() !== 0) {
+    const text = 'only root can examine a host whose agent does not answer';
+    return report(hostname(), [failure('not_checked', text, "run 'sudo shoal doctor'"), down]);
+  }
+  const { examineWithoutAgent } = await import('../node/host-checks.js');
+  const findings = await examineWithoutAgent({ config: flags.config, 'data-dir': flags.dataDir });
+  return report(hostname(), [down, ...findings]);
+}
+
+async function examineSwarm(
+  client: AgentClient,
+  nodes: readonly Patient[],
+  asked: readonly Patient[],
+): Promise<DoctorReport> {
+  const run = newRun();
+  const findings: PairFinding[] = [];
+  const unexamined = await onEach(asked, async (node) => {
+    const answer = await perform(client, node, 'examine', { run }, examination);
+    node.network = answer.network;
+    for (const finding of answer.findings) findings.push({ node: node.hostname, ...finding });
+  });
+  const watching = asked.filter(({ network }) => network !== undefined);
+  const unsent = await onEach(watching, async (node) => {
+    const request = { run, sender: nodes.indexOf(node), targets: targetsOf(node, nodes, watching) };
+    node.probes = await perform(client, node, 'probe', request, probes);
+  });
+  const unread = await onEach(watching, async (node) => {
+    node.arrivals = await perform(client, node, 'arrivals', { run }, arrivals);
+  });
+  findings.push(...describeErrors(new Map([...unread, ...unsent, ...unexamined]), nodes));
+  return {
+    nodes: asked.length - unexamined.size,
+    paths: (watching.length - unsent.size) * (nodes.length - 1),
+    findings: [...findings, ...pairFindings(nodes)],
+  };
+}
+
+/** Each node begins with its successors, and probes the published ports of the first few; its own if it is alone. */
+function targetsOf(from: Patient, nodes: readonly Patient[], watching: readonly Patient[]) {
+  const at = nodes.indexOf(from);
+  const targets = [...nodes.slice(at + 1), ...nodes.slice(0, watching.length > 1 ? at : at + 1)];
+  const near = targets.filter(({ network }) => network !== undefined).slice(0, PUBLISHED_PROBERS);
+  return targets.map((to) => ({
+    node: to.id,
+    published: near.includes(to) ? to.network?.published.map(({ port }) => port) : [],
+  }));
+}
+
+export function formatReport({ nodes, sampledFrom, paths, findings }: DoctorReport): string {
+  const lines = findings.flatMap((finding) => {
+    const { severity, node, namesObject, text, cause, from, to, evidence = [], remedy } = finding;
+    const more = evidence.length - EVIDENCE_LINES_MAX;
+    const details = [
+      from?.length ? `from: ${from.join(', ')}` : [],
+      to?.length ? `to: ${to.join(', ')}` : [],
+      evidence.slice(0, EVIDENCE_LINES_MAX).map((line) => `- ${line}`),
+      more > 0 ? `- --json has ${more} more` : [],
+      remedy ? `remedy: ${remedy}` : [],
+    ];
+    return [
+      `${severity.toUpperCase().padEnd(8)} ${namesObject ? '' : `${node}: `}${text} [${cause}]`,
+      ...details.flat().map((line) => `         ${line}`),
+      '',
+    ];
+  });
+  const totals = ['failure', 'warning'].map((kind) =>
+    counted(findings.filter(({ severity }) => severity === kind).length, kind),
+  );
+  lines.push(
+    `Examined ${counted(nodes, 'node')} and ${counted(paths, 'path')}: ${totals.join(', ')}.`,
+  );
+  if (sampledFrom !== undefined)
+    lines.push(
+      `This is a sample of the ${sampledFrom} nodes: run it again for others, or name some with --nodes.`,
+    );
+  return lines.map(printable).join('\n');
+}

@@ -1,0 +1,70 @@
+import { randomInt } from 'node:crypto';
+import type * as z from 'zod';
+import { compareNames } from '../../../../base/compare-names.js';
+import type { AgentClient } from '../../../../cli/client/agent-client.js';
+import { CliError } from '../../../../cli/error.js';
+import { findNode } from '../../../../cli/node-reference.js';
+
+export const STEP_MS_MAX = 30_000;
+
+export interface SwarmMember {
+  readonly id: string;
+  readonly hostname: string;
+  readonly role: string;
+  readonly state: string;
+  readonly isMetered?: boolean;
+  readonly isSelf: boolean;
+}
+
+export const newRun = () => randomInt(1, 2 ** 32);
+
+export async function listNodes(client: AgentClient): Promise<SwarmMember[]> {
+  const nodes = (await client.call('GET', '/shoal/v1/nodes')) as SwarmMember[];
+  return nodes.sort((a, b) => compareNames(a.hostname, b.hostname));
+}
+
+/** Only managers may call other nodes. */
+export const isManager = (nodes: readonly SwarmMember[]) =>
+  nodes.some(({ isSelf, role }) => isSelf && role === 'manager');
+
+/** @param list The value of `--nodes`. */
+export function selectNodes(nodes: SwarmMember[], list: string | undefined): SwarmMember[] {
+  return list === undefined
+    ? nodes
+    : [...new Set(list.split(',').map((name) => findNode(nodes, name.trim())))];
+}
+
+/** Performs a step on a node, by default on this one. @throws CliError */
+export async function perform<Answer>(
+  client: AgentClient,
+  node: SwarmMember | undefined,
+  step: string,
+  body: object,
+  schema: z.ZodType<Answer>,
+): Promise<Answer> {
+  const at = node === undefined ? '' : `nodes/${node.id}/`;
+  const { data, error } = schema.safeParse(
+    await client.call('POST', `/shoal/v1/${at}diagnose/${step}`, body),
+  );
+  if (error === undefined) return data;
+  throw new CliError(
+    { code: 'CLI_REFUSED', status: 502, refusal: undefined },
+    'the answer of the agent is malformed: use the same version of shoal on all nodes',
+  );
+}
+
+/** Runs `work` for all nodes at once. @returns The errors of those that failed. */
+export async function onEach<Node>(
+  nodes: readonly Node[],
+  work: (node: Node) => Promise<unknown>,
+): Promise<Map<Node, CliError>> {
+  const errors = new Map<Node, CliError>();
+  const attempts = nodes.map((node) =>
+    work(node).catch((error) => {
+      if (!(error instanceof CliError)) throw error;
+      errors.set(node, error);
+    }),
+  );
+  await Promise.all(attempts);
+  return errors;
+}

@@ -1,0 +1,57 @@
+import type { Attachment } from '../../../../agent/network/attachment.js';
+import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import { findNetwork } from '../../../../agent/swarm/networks.js';
+import { withoutPrefix } from '../../../../base/ip-address.js';
+import { decodeEndpointRecord, type EndpointRecord } from '../../../../dataplane/overlay/index.js';
+import { findByShortName } from '../../../../features/policy/index.js';
+import type { ServiceEntry } from '../../../../model/service-model.js';
+import { SwarmError } from '../../../../model/swarm-error.js';
+import type { NetworkObject } from '../../../../model/swarm-model.js';
+
+export const invalid = (message: string) => new SwarmError({ code: 'SWARM_INVALID' }, message);
+
+export function requireNetwork({ assignments }: ActiveSwarm, reference: string): NetworkObject {
+  const network = findNetwork(assignments.networks, reference);
+  if (network !== undefined) return network;
+  throw invalid(`network ${reference} not found: see 'shoal network ls'`);
+}
+
+/** A service of a stack may go by its short name, as in `shoal policy check`. */
+export function requireService({ assignments }: ActiveSwarm, reference: string): ServiceEntry {
+  const service = assignments.services.find(
+    ({ id, name }) => id === reference || name === reference,
+  );
+  if (service !== undefined) return service;
+  const short = findByShortName(assignments.services, reference);
+  if (typeof short === 'string') throw invalid(short);
+  if (short !== undefined) return short;
+  throw invalid(`service ${reference} not found: see 'shoal service ls'`);
+}
+
+/** `web.2` for a replica, as in DNS. */
+function shortName(name: string, service: EndpointRecord['service']): string {
+  if (service === undefined) return name;
+  return `${service.name}.${service.slot || service.taskId.slice(0, 12)}`;
+}
+
+export const nameOf = ({ saved, assigned }: Attachment) => shortName(saved.name, assigned?.service);
+
+export const localEndpoints = (swarm: ActiveSwarm) =>
+  swarm.attachments.list().filter(({ state }) => state === 'up');
+
+/** The endpoints of all nodes, if this one is on the network. */
+export function endpointsOn(swarm: ActiveSwarm, networkId: string) {
+  return swarm.gossip.records.entries(networkId).flatMap(({ owner, value, suspended }) => {
+    const record = decodeEndpointRecord(value);
+    if (record === undefined) return [];
+    const { name, service, mac, addresses, state = 'ready', isFailing } = record;
+    return {
+      node: owner,
+      name: shortName(name, service),
+      service,
+      mac,
+      addresses: addresses.map(withoutPrefix),
+      isReady: state === 'ready' && !isFailing && !suspended,
+    };
+  });
+}

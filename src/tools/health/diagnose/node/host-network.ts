@@ -1,0 +1,172 @@
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
+import { createServer, isIP, isIPv4 } from 'node:net';
+import { networkInterfaces } from 'node:os';
+import { setTimeout as delay } from 'node:timers/promises';
+import { portHolder } from '../../../../base/io/port-holder.js';
+import { parseJson } from '../../../../base/json.js';
+import {
+  ARP_FILTER,
+  decodeAddressOwner,
+  encodeAddressProbe,
+} from '../../../../dataplane/inspect/index.js';
+import {
+  findRoute,
+  listLinks,
+  RawSocket,
+  runCommand,
+  withNetlink,
+} from '../../../../dataplane/io/index.js';
+import { DEVICE_NAME } from '../../../../dataplane/kernel/index.js';
+import { type Finding, failure } from '../index.js';
+
+const ARP_PROBES = 3;
+const ARP_INTERVAL_MS = 100;
+const NO_MAC = '00:00:00:00:00:00';
+const LISTED_MAX = 8;
+
+interface IpLink {
+  readonly ifname?: string;
+  readonly address?: string;
+  readonly linkinfo?: { readonly info_data?: { readonly port?: number } };
+  readonly addr_info?: readonly { readonly local?: string }[];
+}
+
+interface IpRoute {
+  readonly dev?: string;
+  readonly gateway?: string;
+  readonly nexthops?: readonly IpRoute[];
+}
+
+async function ip<Row = IpLink>(words: string): Promise<readonly Row[]> {
+  const { stdout } = await runCommand('ip', ['-json', ...words.split(' ')]);
+  return (parseJson(stdout) as Row[] | undefined) ?? [];
+}
+
+/** The first next hop of the preferred IPv4 default route. */
+export async function defaultRoute(): Promise<IpRoute | undefined> {
+  const [route] = await ip<IpRoute>('-4 route show default');
+  return route?.nexthops?.[0] ?? route;
+}
+
+/** The interface that has the address. */
+export function linkOf(address: string): { name: string; mac: string } | undefined {
+  for (const [label, entries] of Object.entries(networkInterfaces())) {
+    const mac = entries?.find((entry) => entry.address === address)?.mac;
+    if (mac !== undefined) return { name: label.replace(/:.*/, ''), mac };
+  }
+  return undefined;
+}
+
+/** The interface through which other nodes are reached. The node's address may be on another, such as `lo`. */
+export function underlayLink(address: string, peers: readonly string[]) {
+  return withNetlink(undefined, async (netlink) => {
+    const routes = peers.filter(isIP).map((peer) => findRoute(netlink, peer));
+    const used = new Set(routes.flatMap((route) => route?.links ?? []));
+    const links = (await listLinks(netlink)).filter(({ index }) => used.has(index));
+    const own = linkOf(address);
+    return (
+      links.find(({ name }) => name === own?.name) ??
+      links[0] ??
+      (own?.name === 'lo' ? undefined : own)
+    );
+  });
+}
+
+/** Asks the LAN for each IPv4 address. For IPv6 the kernel has done that. */
+export async function duplicateAddresses(addresses: readonly string[]): Promise<Finding[]> {
+  const duplicate = (text: string) =>
+    failure(
+      'duplicate_address',
+      text,
+      'give one of the hosts another address, and keep static addresses out of DHCP ranges',
+    );
+  const probed = addresses.filter(isIPv4).map(async (address) => {
+    const macs = await otherOwners(address);
+    return macs.map((mac) => duplicate(`${address} is also used by the host with MAC ${mac}`));
+  });
+  const [links, ...found] = await Promise.all([ip('-6 address show dadfailed'), ...probed]);
+  const failed = links.flatMap(({ addr_info = [] }) =>
+    addr_info.flatMap(({ local }) => local ?? []),
+  );
+  return [
+    ...found.flat(),
+    ...failed.map((address) => duplicate(`${address} is also used by another host`)),
+  ];
+}
+
+async function otherOwners(address: string): Promise<string[]> {
+  const link = linkOf(address);
+  if (link === undefined || link.mac === NO_MAC) return [];
+  const socket = RawSocket.onLink({ link: link.name, header: 'ethernet', filter: ARP_FILTER });
+  try {
+    for (let probe = 0; probe < ARP_PROBES; probe++) {
+      socket.send(encodeAddressProbe(link.mac, address));
+      await delay(ARP_INTERVAL_MS);
+    }
+    const owners = new Set(
+      socket.drain().flatMap(({ bytes }) => decodeAddressOwner(bytes, address) ?? []),
+    );
+    owners.delete(link.mac);
+    // Linux answers for all its addresses on all its links.
+    if (owners.size > 0)
+      for (const own of await ip('-brief link')) owners.delete(own.address ?? '');
+    return [...owners].slice(0, LISTED_MAX);
+  } finally {
+    socket.close();
+  }
+}
+
+async function isTaken(protocol: 'tcp' | 'udp', port: number): Promise<boolean> {
+  const socket = protocol === 'tcp' ? createServer().listen(port) : createSocket('udp4').bind(port);
+  try {
+    await once(socket, 'listening');
+    return false;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'EADDRINUSE';
+  } finally {
+    socket.close();
+  }
+}
+
+export interface AgentPorts {
+  readonly data: number;
+  readonly gossip: number;
+  /** A worker has no control port. */
+  readonly control: number | undefined;
+}
+
+/** Finds other users of the agent's ports, on a host whose agent has not opened them. */
+export async function takenPorts({ data, gossip, control }: AgentPorts): Promise<Finding[]> {
+  const otherPort = "choose another port with 'docker swarm init --data-path-port'";
+  const devices = (await ip('-details link show up type vxlan')).filter(
+    ({ linkinfo }) => linkinfo?.info_data?.port === data,
+  );
+  const findings = devices
+    // The kernel path keeps its device while the agent is away.
+    .filter(({ ifname }) => ifname !== DEVICE_NAME)
+    .slice(0, LISTED_MAX)
+    .map(({ ifname }) =>
+      failure(
+        'port_taken',
+        `${data}/udp is taken by the vxlan device ${ifname}`,
+        `delete the device, or ${otherPort}`,
+      ),
+    );
+  const ports = [
+    ['udp', devices.length === 0 ? data : undefined, otherPort],
+    ['udp', gossip, 'set --gossip-port'],
+    ['tcp', gossip, 'set --gossip-port'],
+    ['tcp', control, 'give another port in --listen-addr'],
+  ] as const;
+  for (const [protocol, port, instead] of ports)
+    if (port !== undefined && (await isTaken(protocol, port)))
+      findings.push(
+        failure(
+          'port_taken',
+          `${port}/${protocol} is taken by ${portHolder(protocol, port)}`,
+          `stop it (an engine in swarm mode: 'docker swarm leave'), or ${instead}`,
+        ),
+      );
+  return findings;
+}

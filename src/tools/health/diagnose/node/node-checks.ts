@@ -1,0 +1,108 @@
+import { readFile } from 'node:fs/promises';
+import type { AgentConfig } from '../../../../agent/host/config.js';
+import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import type { SwarmNode } from '../../../../agent/swarm/swarm-node.js';
+import type { Runtimes } from '../../../../agent/tasks/runtimes.js';
+import { isProblemCode, type Notice, PROBLEMS } from '../../problems/index.js';
+import {
+  type Examination,
+  type ExposedPort,
+  engineVersionFindings,
+  type Finding,
+  isVmware,
+  note,
+  PUBLISHED_PORTS_MAX,
+} from '../index.js';
+import { examineEgress } from './egress.js';
+import { examineDockerUser } from './firewall.js';
+import { checkDisk, idleChecks, runChecks } from './host-checks.js';
+import { duplicateAddresses, underlayLink } from './host-network.js';
+
+export interface ExaminedParts {
+  readonly config: AgentConfig;
+  readonly node: SwarmNode;
+  readonly runtimes: Pick<Runtimes, 'descriptions'>;
+}
+
+/** The probes of the same run know better than these notices. */
+const PROBED = ['disk_full', 'disk_slow', 'published_port_unserved'];
+
+/**
+ * Runs the checks that are too costly for the list of problems.
+ *
+ * @param notices They are repeated as findings for the `doctor` of release 0.2, which does not read that list.
+ */
+export async function examineNode(
+  { config, node, runtimes }: ExaminedParts,
+  notices: readonly Notice[],
+): Promise<Examination> {
+  const { active: swarm } = node;
+  const { state, nodeAddress } = node.describe();
+  const common = {
+    notices: () => notices.filter(({ code }) => !PROBED.includes(code)).map(toFinding),
+    engine: () => runtimes.descriptions.flatMap(engineVersionFindings),
+    disk: () => checkDisk(config),
+  };
+  if (swarm === undefined) {
+    const findings = await runChecks({ ...common, ...idleChecks(config, state === 'pending') });
+    // The state's finding names a damaged file too, and with its remedy.
+    return {
+      findings: findings.filter(({ cause }) => state !== 'error' || cause !== 'damaged_file'),
+    };
+  }
+  const findings = await runChecks({
+    ...common,
+    addresses: () => duplicateAddresses([...new Set([nodeAddress, swarm.underlay.address])]),
+    egress: () => examineEgress(swarm),
+    'DOCKER-USER': () => examineDockerUser(nodeAddress, exposedPorts(swarm)),
+  });
+  const published = publishedAt(swarm, nodeAddress);
+  if (published.length > PUBLISHED_PORTS_MAX)
+    findings.push(
+      note(
+        'not_checked',
+        `only ${PUBLISHED_PORTS_MAX} of its ${published.length} published ports are probed`,
+        "try others with 'shoal trace --published'",
+      ),
+    );
+  const peers = swarm.assignments.nodes.map(({ dataPathAddress }) => dataPathAddress);
+  const link = await underlayLink(swarm.underlay.address, peers);
+  const vendor = await readFile('/sys/class/dmi/id/sys_vendor', 'utf8').catch(() => '');
+  const network = {
+    link: link?.name ?? 'INTERFACE',
+    isVmware: isVmware(vendor, link?.mac ?? ''),
+    published: published.slice(0, PUBLISHED_PORTS_MAX),
+    paths: [...swarm.paths.list()],
+  };
+  return { findings, network };
+}
+
+function toFinding({ code, severity, text, remedy }: Notice): Finding {
+  const usual = isProblemCode(code) ? PROBLEMS[code].severity : 'warning';
+  return { cause: code, severity: severity ?? usual, text, remedy };
+}
+
+function publishedAt({ ingress }: ActiveSwarm, address: string) {
+  return ingress.stats().ports.flatMap(({ key, serviceName, open, openAt, backends }) => {
+    const port = /^tcp\/(\d+)/.exec(key)?.[1];
+    const isOpen =
+      open && backends.ready > 0 && openAt.some((one) => ['::', '0.0.0.0', address].includes(one));
+    return port !== undefined && isOpen ? { port: Number(port), service: serviceName } : [];
+  });
+}
+
+/** The published ports that other hosts can reach. */
+function exposedPorts({ ingress, assignments }: ActiveSwarm): ExposedPort[] {
+  const targets = new Map<string, number>();
+  for (const { protocol, publishedPort, targetPort } of assignments.tasks.flatMap(
+    ({ ports }) => ports ?? [],
+  ))
+    targets.set(`${protocol}/${publishedPort}`, targetPort);
+  return ingress.stats().ports.flatMap(({ key, mode, serviceName, open, openAt }) => {
+    const [name = '', protocol, port] = /^(tcp|udp)\/(\d+)/.exec(key) ?? [];
+    const isExposed = open && openAt.some((one) => one !== '::1' && !one.startsWith('127.'));
+    if (!isExposed || (protocol !== 'tcp' && protocol !== 'udp')) return [];
+    const containerPort = mode === 'host' ? targets.get(name) : undefined;
+    return { protocol, port: Number(port), containerPort, service: serviceName };
+  });
+}

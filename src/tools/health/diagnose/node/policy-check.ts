@@ -1,0 +1,35 @@
+import { json, type Reply } from '../../../../api/index.js';
+import { withoutPrefix } from '../../../../base/ip-address.js';
+import type { Assignments } from '../../../../control/index.js';
+import { type CheckedSwarm, checkFlow } from '../../../../features/policy/index.js';
+import { invalid } from './endpoints.js';
+
+/** Returns the labels and networks as this node knows them. */
+export function checkedSwarmOf({ cluster, networks, nodes, services }: Assignments): CheckedSwarm {
+  const overlays = new Map(networks.flatMap(({ id, spec }) => (spec.ingress ? [] : [[id, spec]])));
+  const checked = services.map(({ name, labels, networks: targets, virtualIps }) => ({
+    name,
+    labels,
+    networks: targets.flatMap(({ target }) => overlays.get(target) ?? []),
+    addresses: virtualIps.flatMap(({ address }) => (address ? withoutPrefix(address) : [])),
+  }));
+  return {
+    labels: cluster.policyLabels ?? {},
+    services: new Map(checked.map((one) => [one.name, one])),
+    subnets: new Map(networks.map(({ spec, subnets }) => [spec, subnets.map((one) => one.subnet)])),
+    nodes: new Map(
+      nodes.flatMap(({ hostname, address, dataPathAddress }) => [
+        [address, hostname],
+        [dataPathAddress, hostname],
+      ]),
+    ),
+  };
+}
+
+/** Any node answers, from its assignments. */
+export function answerCheck(assignments: Assignments, query: URLSearchParams): Reply {
+  const swarm = checkedSwarmOf(assignments);
+  const answer = checkFlow(swarm, query.get('from') ?? '', query.get('to') ?? '');
+  if (typeof answer === 'string') throw invalid(answer);
+  return json(answer);
+}

@@ -1,0 +1,138 @@
+import type * as z from 'zod';
+import type { Log } from '../../../../agent/host/log.js';
+import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import { json, type Reply } from '../../../../api/index.js';
+import { AgentError } from '../../../../base/error.js';
+import { parseJson } from '../../../../base/json.js';
+import { SwarmError } from '../../../../model/swarm-error.js';
+import type { Overviews } from '../../problems/node/overviews.js';
+import {
+  captureRequest,
+  dockerUserRequest,
+  type Examination,
+  probeRequest,
+  runRequest,
+  traceRequest,
+  warning,
+  watchRequest,
+} from '../index.js';
+import { Capture } from './capture.js';
+import { invalid } from './endpoints.js';
+import { examineDockerUser } from './firewall.js';
+import { runChecks } from './host-checks.js';
+import { type ExaminedParts, examineNode } from './node-checks.js';
+import { answerCheck } from './policy-check.js';
+import { watchPorts } from './port-watch.js';
+import { sendProbes, watchProbes } from './probes.js';
+import { sendRequest } from './trace-request.js';
+import { listenersOf, watchRequestOf } from './trace-watch.js';
+import { Watches } from './watches.js';
+
+export interface DiagnoseContext extends ExaminedParts {
+  readonly overviews: Pick<Overviews, 'reportNode'>;
+  readonly log: Log;
+}
+
+const CAPTURES_MAX = 4;
+
+function parse<Value>(schema: z.ZodType<Value>, value: unknown): Value {
+  const { data, error } = schema.safeParse(value);
+  if (error === undefined) return data;
+  throw invalid(`invalid request: ${error.issues[0]?.path.join('.')}: ${error.issues[0]?.message}`);
+}
+
+/** This node's part of the commands. `diagnose/wire` has the order of the steps. */
+export class Steps {
+  readonly #context: DiagnoseContext;
+  readonly #watches = new Watches();
+  #captures = 0;
+
+  constructor(context: DiagnoseContext) {
+    this.#context = context;
+  }
+
+  async perform(step: string, body: unknown): Promise<Reply> {
+    switch (step) {
+      case 'examine':
+        return json(await this.#examine(parse(runRequest, body).run));
+      case 'probe':
+        return json(await sendProbes(this.#swarm, parse(probeRequest, body)));
+      case 'docker-user': {
+        const { ports } = parse(dockerUserRequest, body);
+        const { nodeAddress } = this.#context.node.describe();
+        return json(
+          await runChecks({ 'DOCKER-USER': () => examineDockerUser(nodeAddress, ports) }),
+        );
+      }
+      case 'watch': {
+        const request = parse(watchRequest, body);
+        await this.#watches.start(request.run, (keep) =>
+          watchRequestOf(this.#swarm, request, keep),
+        );
+        return json(listenersOf(this.#swarm, request.service));
+      }
+      case 'request':
+        return json(await sendRequest(this.#swarm, parse(traceRequest, body)));
+      case 'arrivals':
+      case 'sightings':
+        return json(await this.#watches.finish(parse(runRequest, body).run));
+      default:
+        throw invalid(`unknown step '${step}': upgrade this node`);
+    }
+  }
+
+  checkPolicy(query: URLSearchParams): Reply {
+    return answerCheck(this.#swarm.assignments, query);
+  }
+
+  capture(text: string): Reply {
+    const request = parse(captureRequest, parseJson(text));
+    const { log } = this.#context;
+    const capture = new Capture(this.#swarm, request);
+    if (this.#captures >= CAPTURES_MAX)
+      throw invalid(`${CAPTURES_MAX} captures are running: end one first`);
+    this.#captures++;
+    log.info(
+      { network: request.network, durationMs: request.durationMs },
+      'packet capture started',
+    );
+    return {
+      kind: 'stream',
+      open: (response, closing) =>
+        void capture.serve(response, closing).finally(() => this.#captures--),
+    };
+  }
+
+  async #examine(run: number): Promise<Examination> {
+    const { node, overviews } = this.#context;
+    const [{ notices }] = await Promise.all([
+      overviews.reportNode(true),
+      node.active?.paths.raiseMtus(),
+    ]);
+    const examination = await examineNode(this.#context, notices);
+    try {
+      const published = examination.network?.published.map(({ port }) => port);
+      if (published === undefined) return examination;
+      await this.#watches.start(run, async (keep) => {
+        const readProbes = watchProbes(this.#swarm, run, keep);
+        const ports = keep(await watchPorts(this.#swarm, node.describe().nodeAddress, published));
+        return async () => ({ ...readProbes(), ...(await ports.read()) });
+      });
+      return examination;
+    } catch (error) {
+      if (!(error instanceof AgentError)) throw error;
+      const skipped = warning(
+        'not_checked',
+        `cannot watch for probes (${error.message})`,
+        'try again in a minute; the agent needs CAP_NET_RAW',
+      );
+      return { findings: [...examination.findings, skipped] };
+    }
+  }
+
+  get #swarm(): ActiveSwarm {
+    const { active } = this.#context.node;
+    if (active !== undefined) return active;
+    throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
+  }
+}

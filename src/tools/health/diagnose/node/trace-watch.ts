@@ -1,0 +1,68 @@
+import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import { AgentError } from '../../../../base/error.js';
+import { decodeSegment, flowFilter } from '../../../../dataplane/inspect/index.js';
+import { inNetnsOrHere, listeningPorts, RawSocket } from '../../../../dataplane/io/index.js';
+import type { Sightings, Watched, WatchRequest } from '../index.js';
+import { localEndpoints, requireService } from './endpoints.js';
+import type { Keep } from './watches.js';
+
+const HEADERS_BYTES = 256;
+const SIGHTINGS_MAX = 256;
+const BUFFER_BYTES = 1 << 20;
+
+/** Calls `work` with the namespace of each local task of the service, skipping those that have just ended. */
+function forTasks<Result>(
+  swarm: ActiveSwarm,
+  service: string,
+  work: (netns: string, taskId: string) => Result,
+): Result[] {
+  const { id } = requireService(swarm, service);
+  const tasks = new Map<string, string>();
+  for (const { assigned, netns } of localEndpoints(swarm))
+    if (assigned?.service?.id === id && netns !== undefined)
+      tasks.set(assigned.service.taskId, netns);
+  return [...tasks].flatMap(([taskId, netns]) => {
+    try {
+      return [work(netns, taskId)];
+    } catch (error) {
+      if (error instanceof AgentError && error.code === 'NETNS_NOT_FOUND') return [];
+      throw error;
+    }
+  });
+}
+
+export function listenersOf(swarm: ActiveSwarm, service: string): Watched {
+  return forTasks(swarm, service, (netns, taskId) => ({
+    taskId,
+    listening: [...listeningPorts(netns, 'tcp')].sort((a, b) => a - b),
+  }));
+}
+
+/** Watches for the handshake of one connection, in the tasks and as VXLAN on the host's links. */
+export function watchRequestOf(
+  swarm: ActiveSwarm,
+  { service, sequence }: WatchRequest,
+  keep: Keep,
+): () => Sightings {
+  const open = () =>
+    keep(
+      RawSocket.onLink({ header: 'ip', filter: flowFilter(sequence), bufferBytes: BUFFER_BYTES }),
+    );
+  const tasks = forTasks(swarm, service, (netns) => inNetnsOrHere(netns, open));
+  const underlay = open();
+  const read = (socket: RawSocket, at: Sightings[number]['at'], vxlanPort?: number) =>
+    socket.drain(HEADERS_BYTES).flatMap(({ bytes, isOutgoing, atUs }) => {
+      const segment = decodeSegment(bytes, sequence, vxlanPort);
+      // A task may also be the client.
+      if (segment === undefined || (at === 'task' && isOutgoing === (segment.kind === 'request')))
+        return [];
+      return { at, atUs, ...segment };
+    });
+  return () =>
+    [
+      ...read(underlay, 'underlay', swarm.assignments.cluster.dataPathPort),
+      ...tasks.flatMap((socket) => read(socket, 'task')),
+    ]
+      .sort((a, b) => a.atUs - b.atUs)
+      .slice(0, SIGHTINGS_MAX);
+}

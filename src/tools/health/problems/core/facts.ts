@@ -1,0 +1,105 @@
+import type { CertificateStatus } from '../../../../features/https/core/certificate-status.js';
+import type { LabelScope } from '../../../../model/labels.js';
+import type { ServiceObject, TaskObject } from '../../../../model/service-model.js';
+import type { Labels } from '../../../../model/swarm-model.js';
+import type { SwarmVolumes } from '../../../../model/volumes.js';
+import type { NodeReport } from '../wire/node-report.js';
+import type { NodeOverview, Overview, ServiceOverview } from '../wire/overview.js';
+import type { RouteStatus } from '../wire/routes.js';
+
+/** This is all that the answering node knows at one moment. Times are Unix times by its clock. */
+export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'staleMs' | 'sampled'> {
+  /** The volumes of all nodes. A manager asks for them while a replica waits for its data. */
+  readonly volumes?: SwarmVolumes | undefined;
+  /** Outside a swarm the list has only the answering node. */
+  readonly nodes: readonly NodeFacts[];
+  readonly self: NodeFacts;
+  readonly services: readonly ServiceFacts[];
+  /** The labels of services are not among these. */
+  readonly labelled: readonly Labelled[];
+  /** Only a manager has these facts, and only in a swarm with routes. */
+  readonly http?: HttpFacts | undefined;
+  /** These services enforce rules, and have running tasks on these nodes, which are too old for that. */
+  readonly unprotected?: readonly {
+    readonly service: string;
+    readonly nodeIds: readonly string[];
+  }[];
+  /** Only a manager looks for labels of policy that have no effect. */
+  readonly policyFlaws?: readonly {
+    readonly scope: 'service' | 'network' | 'swarm';
+    readonly name: string;
+    readonly text: string;
+    readonly remedy: string;
+    readonly isMistake: boolean;
+  }[];
+  /** Only a manager counts the IPv4 addresses of the networks. */
+  readonly addressUse?:
+    | readonly {
+        readonly name: string;
+        readonly isIngress: boolean;
+        readonly used: number;
+        readonly total: number;
+      }[]
+    | undefined;
+  /** Only a manager knows the certificates of host names. */
+  readonly certificates?: readonly CertificateStatus[] | undefined;
+  /** A network is encrypted, or is being switched to that. */
+  readonly hasEncryption?: boolean;
+  /** The managers have recorded these failures of tasks, oldest first, by the name of their service. */
+  readonly taskFailures: ReadonlyMap<string, readonly number[]>;
+  /** The record of failures has nothing before this time. */
+  readonly recordedFromMs: number;
+}
+
+export interface NodeFacts extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks' | 'version'> {
+  readonly report?: NodeReport | undefined;
+  /** The ages in the report count from this time, and without it from `Facts.atMs`. */
+  readonly reportAtMs?: number | undefined;
+  /** The node stopped being ready at this time. */
+  readonly awaySinceMs?: number | undefined;
+  /** Its data process answers, although the node is not ready. */
+  readonly isForwarding?: boolean | undefined;
+  /** It has left the swarm for good. */
+  readonly hasLeft?: boolean | undefined;
+  /** The node is away, and another node has its host name and its address. */
+  readonly isSuperseded?: boolean | undefined;
+  /** It is a manager to which the answering manager has no connection. */
+  readonly isUnreachableManager?: boolean | undefined;
+}
+
+export interface ServiceFacts
+  extends Pick<ServiceOverview, 'id' | 'name' | 'desired' | 'completed'> {
+  readonly labels: Labels;
+  readonly ports: ServiceObject['endpoint']['ports'];
+  /** Only managers have it. */
+  readonly stored?: ServiceObject | undefined;
+  readonly tasks: readonly TaskObject[];
+  /** Says whether the task has the service's present spec, so that its failure says something about the next one. */
+  isCurrent(task: TaskObject): boolean;
+  /** Nothing keeps its replicas with these volumes. Only managers know them. */
+  readonly volumesAtRisk?: readonly string[];
+  /** Returns the constraints that keep its tasks off the available nodes. Only managers know them. */
+  readonly blockingConstraints?: () => readonly string[];
+}
+
+export interface HttpFacts {
+  readonly routes: readonly RouteFacts[];
+  /** A proxy with the present routes and certificates reports this digest. */
+  readonly digest: readonly string[];
+  /** This keeps the leader from creating the proxy. */
+  readonly obstacle: string | undefined;
+}
+
+export interface RouteFacts extends Omit<RouteStatus, 'scheme' | 'state' | 'reason'> {
+  readonly hasCertificate: boolean;
+  /** The part of a digest with this index covers the name. */
+  readonly digestPart: number;
+  /** The labels alone show that the route cannot work. */
+  readonly fault?: { readonly summary: string; readonly remedy: string } | undefined;
+}
+
+export interface Labelled {
+  readonly scope: Extract<LabelScope, 'node' | 'swarm' | 'network'>;
+  readonly name: string;
+  readonly labels: Labels;
+}

@@ -1,0 +1,137 @@
+import { addCounts } from '../../../../base/collections.js';
+import { compareNames } from '../../../../base/compare-names.js';
+import { describeAddresses } from '../../../../features/floating/core/address-rules.js';
+import type { PortCounters, ReportedPath } from '../wire/node-report.js';
+import type {
+  NodeOverview,
+  Overview,
+  PathOverview,
+  PortOverview,
+  Problem,
+  ServiceOverview,
+} from '../wire/overview.js';
+import type { Facts, NodeFacts } from './facts.js';
+import { isCut, isGivenUp } from './path-rules.js';
+import { deafTasksByService, keyOfPort, tcpPortsOf } from './port-rules.js';
+import { describeProgress } from './service-rules.js';
+import { byName } from './words.js';
+
+type Judged = Pick<Overview, 'problems' | 'nodes' | 'scope' | 'node'>;
+
+export const describeNodeState = ({ state, answer }: NodeOverview) =>
+  state === 'ready' && answer === 'none' ? 'silent' : state;
+
+/** Returns the nodes that are silent or not ready, but have no problem yet because the rules wait for what may pass. */
+export function findUnreadyNodes({ problems, nodes, scope, node }: Judged): NodeOverview[] {
+  const named = new Set(problems.flatMap((one) => (one.severity === 'note' ? [] : one.nodes)));
+  return nodes
+    .filter(({ name }) => (scope === 'swarm' || name === node) && !named.has(name))
+    .filter((one) => describeNodeState(one) !== 'ready');
+}
+
+/** The swarm is `healthy` if it has no warning or failure, and all nodes are ready and have answered. */
+export function judgeHealth(overview: Judged): 'healthy' | 'not ready' | 'degraded' | 'failing' {
+  const has = (wanted: Problem['severity']) =>
+    overview.problems.some(({ severity }) => severity === wanted);
+  if (has('failure')) return 'failing';
+  if (has('warning')) return 'degraded';
+  return findUnreadyNodes(overview).length > 0 ? 'not ready' : 'healthy';
+}
+
+/** Returns the sentence with which a large swarm's overview says that it has only a sample. */
+export function describeSample({ sampled, nodes }: Overview): string | undefined {
+  if (sampled === undefined) return undefined;
+  return `Paths, ports and local problems are from a sample: ${sampled} of ${nodes.length} nodes.`;
+}
+
+export function buildOverview(facts: Facts, problems: readonly Problem[]): Overview {
+  const { scope, state, atMs, staleMs, sampled, self } = facts;
+  const down = new Set(facts.nodes.flatMap((node) => (node.state === 'down' ? node.id : [])));
+  const byId = new Map(facts.nodes.map((node) => [node.id, node]));
+  const taskCounts = new Map<string, number>();
+  const deaf = deafTasksByService(facts);
+  const addresses = describeAddresses(facts);
+  const services = facts.services.map((service): ServiceOverview => {
+    const { id, name, desired, stored, tasks } = service;
+    const running = tasks.filter(
+      ({ status, nodeId = '' }) => status.state === 'running' && !down.has(nodeId),
+    );
+    for (const { nodeId = '' } of running)
+      taskCounts.set(nodeId, (taskCounts.get(nodeId) ?? 0) + 1);
+    return {
+      id,
+      name,
+      ...(stored && { mode: stored.spec.mode.kind }),
+      running: running.length,
+      desired,
+      ...describeProgress(service, atMs),
+      ...(deaf.has(name) && tcpPortsOf(service).length > 0 && { isDeaf: true }),
+      ...(stored?.updateStatus && { update: stored.updateStatus.state }),
+    };
+  });
+  const nodes = (state === 'active' ? facts.nodes : [])
+    .map(({ id, name, role, state, availability, address, answer, report, reportAtMs }) => ({
+      ...{ id, name, role, state, availability, address, answer },
+      ...(report && { version: report.version }),
+      ...((scope === 'swarm' || id === self.id) && { tasks: taskCounts.get(id) ?? 0 }),
+      paths: report?.paths.map((path) => describePath(path, byId.get(path.node))) ?? [],
+      ports: report?.ports ?? [],
+      ...(report && reportAtMs !== undefined && { countedAtMs: Math.round(reportAtMs) }),
+    }))
+    .sort(byName);
+  return {
+    problems,
+    scope,
+    node: self.name,
+    atMs,
+    ...(staleMs !== undefined && { staleMs }),
+    ...(sampled !== undefined && { sampled }),
+    unanswered: nodes.flatMap(({ name, answer }) => (answer === 'none' ? name : [])),
+    state,
+    nodes,
+    services: services.sort(byName),
+    ports: sumPorts(facts),
+    ...(addresses.length > 0 && { addresses }),
+  };
+}
+
+function describePath(path: ReportedPath, end: NodeFacts | undefined): PathOverview {
+  const { node: to, transport, rttMs, loss } = path;
+  const via = transport === 'tcp' ? 'tcp' : path.via;
+  if (isCut(path) && !isGivenUp(path, end)) return { to, state: 'cut' };
+  if (path.state !== 'direct' && path.state !== 'relayed') return { to, state: 'unknown' };
+  return {
+    to,
+    state: path.lossy ? 'lossy' : path.state,
+    ...(via !== undefined && { via }),
+    ...(rttMs !== undefined && { rttMs }),
+    ...(loss !== undefined && { loss }),
+  };
+}
+
+function sumPorts({ nodes, services }: Facts): PortOverview[] {
+  const targets = new Map<string, number>(
+    services.flatMap((service) =>
+      service.ports.map(
+        (one) => [`${keyOfPort(service, one)} ${service.name}`, one.targetPort] as const,
+      ),
+    ),
+  );
+  const sums = new Map<string, PortCounters>();
+  for (const counters of nodes.flatMap(({ report }) => report?.ports ?? [])) {
+    const { port, service, readyTasks, ...counts } = counters;
+    const key = `${port} ${service}`;
+    const { port: _, service: __, readyTasks: ready = 0, ...before } = sums.get(key) ?? {};
+    sums.set(key, {
+      port,
+      service,
+      ...addCounts(counts, before),
+      readyTasks: Math.max(ready, readyTasks),
+    });
+  }
+  const numberOf = ({ port }: PortCounters) => Number.parseInt(port.slice(4), 10);
+  return Array.from(sums, ([key, sum]) => {
+    const targetPort = targets.get(key);
+    return { ...sum, ...(targetPort !== undefined && { targetPort }) };
+  }).sort((a, b) => numberOf(a) - numberOf(b) || compareNames(a.port, b.port));
+}

@@ -1,0 +1,215 @@
+import { compareNames } from '../../../../base/compare-names.js';
+import {
+  conflictingAddresses,
+  loneHolders,
+  splitAddresses,
+  unheldAddresses,
+  unservedAddresses,
+} from '../../../../features/floating/core/address-rules.js';
+import {
+  expiringCertificates,
+  refusedOrders,
+  unreachedNames,
+} from '../../../../features/https/core/certificate-rules.js';
+import {
+  missingProxy,
+  unconfiguredProxies,
+  unservedRoutes,
+} from '../../../../features/https/core/http-rules.js';
+import { failedRuns, lateRuns } from '../../../../features/jobs/core/run-rules.js';
+import {
+  auditedFlows,
+  deniedFlows,
+  ineffectivePolicies,
+  unenforcedPolicies,
+} from '../../../../features/policy/core/problem-rules.js';
+import {
+  unpinnedVolumes,
+  waitingReplicas,
+} from '../../../../features/volumes/core/volume-rules.js';
+import { PROBLEM_CODES, PROBLEMS, type ProblemCode, SEVERITIES } from '../wire/codes.js';
+import type { Problem } from '../wire/overview.js';
+import type { Facts } from './facts.js';
+import { fillingNetworks } from './network-rules.js';
+import {
+  activeFaults,
+  lostAgents,
+  noLeader,
+  noManager,
+  partitions,
+  silentNodes,
+  staleAnswer,
+  unreachableNodes,
+} from './node-rules.js';
+import { findNotices, ignoredLabels } from './notice-rules.js';
+import {
+  cutPaths,
+  lossyPaths,
+  narrowLinks,
+  narrowPaths,
+  relayedPaths,
+  slowPaths,
+} from './path-rules.js';
+import { failingPorts, wrongTargetPorts } from './port-rules.js';
+import type { Condition, Rule, Scene, Since, Symptom } from './rule.js';
+import {
+  crashingTasks,
+  missingTasks,
+  noActiveNode,
+  pausedUpdates,
+  rolledBackUpdates,
+  unhealthyTasks,
+} from './service-rules.js';
+
+/** A code without a rule here comes only from the notices of nodes. */
+const RULES: Partial<Record<ProblemCode, Rule>> = {
+  fault_active: activeFaults,
+  no_leader: noLeader,
+  no_manager: noManager,
+  partition: partitions,
+  node_unreachable: unreachableNodes,
+  agent_down: lostAgents,
+  path_cut: cutPaths,
+  path_relayed: relayedPaths,
+  packet_loss: lossyPaths,
+  path_slow: slowPaths,
+  link_mtu: narrowLinks,
+  path_mtu: narrowPaths,
+  node_silent: silentNodes,
+  stale_answer: staleAnswer,
+  no_active_node: noActiveNode,
+  run_failed: failedRuns,
+  volume_waiting: waitingReplicas,
+  network_filling: fillingNetworks,
+  volume_unpinned: unpinnedVolumes,
+  http_proxy_missing: missingProxy,
+  http_proxy_unconfigured: unconfiguredProxies,
+  route_unserved: unservedRoutes,
+  tasks_crashing: crashingTasks,
+  tasks_missing: missingTasks,
+  run_late: lateRuns,
+  update_paused: pausedUpdates,
+  update_rolled_back: rolledBackUpdates,
+  tasks_unhealthy: unhealthyTasks,
+  address_conflict: conflictingAddresses,
+  address_unheld: unheldAddresses,
+  address_unserved: unservedAddresses,
+  address_split: splitAddresses,
+  address_no_standby: loneHolders,
+  wrong_target_port: wrongTargetPorts,
+  port_failing: failingPorts,
+  host_unreached: unreachedNames,
+  order_failed: refusedOrders,
+  host_certificate_expiry: expiringCertificates,
+  policy_unenforced: unenforcedPolicies,
+  policy_ineffective: ineffectivePolicies,
+  policy_audit: auditedFlows,
+  policy_denied: deniedFlows,
+  label_ignored: ignoredLabels,
+};
+
+const PROBLEMS_MAX = 500;
+const EVIDENCE_MAX = 12;
+/** An effect may be noticed this long before its cause. One that is older has another cause. */
+const NOTICE_LAG_MS = 60_000;
+
+/** It holds when each symptom was first seen. */
+export type Sightings = ReadonlyMap<string, number>;
+
+interface Draft extends Since {
+  readonly code: ProblemCode;
+  readonly symptom: Symptom;
+  rank: number;
+  readonly effects: { readonly code: ProblemCode; readonly symptom: Symptom }[];
+}
+
+/**
+ * Applies the rules in the order of the table, and folds each effect into its cause.
+ *
+ * @param before The sightings that the previous call returned.
+ * @param disclose `Overviews.get` describes it.
+ */
+export function findProblems(
+  facts: Facts,
+  before: Sightings = new Map(),
+  disclose?: (error: string) => string,
+): { readonly problems: Problem[]; readonly sightings: Sightings } {
+  const sightings = new Map<string, number>();
+  const drafts: Draft[] = [];
+  const explained = new Map<Condition, Draft>();
+  const findCause = (conditions: readonly Condition[], since?: Since) =>
+    conditions
+      .map((condition) => explained.get(condition))
+      .find((cause) => cause !== undefined && !precedes(since, cause));
+  const scene: Scene = {
+    ...facts,
+    nodeById: new Map(facts.nodes.map((node) => [node.id, node])),
+    isPublic: disclose !== undefined,
+    quote: disclose ?? ((error) => error),
+    findCause,
+  };
+  for (const code of PROBLEM_CODES)
+    for (const symptom of [...(RULES[code]?.(scene) ?? []), ...findNotices(scene, code)]) {
+      const key = `${code} ${symptom.object.kind} ${symptom.object.name}`;
+      const since = date(symptom, before.get(key) ?? facts.atMs, facts.atMs);
+      sightings.set(key, Math.min(since.sinceMs, sightings.get(key) ?? facts.atMs));
+      const rank = SEVERITIES.indexOf(symptom.severity ?? PROBLEMS[code].severity);
+      const isDue = facts.atMs - since.sinceMs >= (symptom.patienceMs ?? 0);
+      let draft = findCause(symptom.causes ?? [], since);
+      if (draft !== undefined) {
+        draft.effects.push({ code, symptom });
+        if (isDue) draft.rank = Math.min(draft.rank, rank);
+      } else if (isDue) {
+        draft = { code, symptom, rank, ...since, effects: [] };
+        drafts.push(draft);
+      } else continue;
+      for (const condition of symptom.explains ?? [])
+        if (!explained.has(condition)) explained.set(condition, draft);
+    }
+  const order = (a: Draft, b: Draft) =>
+    a.rank - b.rank ||
+    PROBLEM_CODES.indexOf(a.code) - PROBLEM_CODES.indexOf(b.code) ||
+    compareNames(a.symptom.object.name, b.symptom.object.name);
+  return { problems: drafts.sort(order).slice(0, PROBLEMS_MAX).map(finish), sightings };
+}
+
+/** A time from another clock may lie in the future. */
+function date({ since }: Symptom, seenMs: number, atMs: number): Since {
+  if (since?.isFirstSeen === false) return { ...since, sinceMs: Math.min(since.sinceMs, atMs) };
+  return { sinceMs: Math.min(since?.sinceMs ?? atMs, seenMs, atMs), isFirstSeen: true };
+}
+
+/** A cause that was only first seen may be older than any effect. */
+const precedes = (effect: Since | undefined, cause: Since) =>
+  effect !== undefined && !cause.isFirstSeen && effect.sinceMs < cause.sinceMs - NOTICE_LAG_MS;
+
+function finish({ code, symptom, rank, sinceMs, isFirstSeen, effects }: Draft): Problem {
+  const { object, summary, remedy } = symptom;
+  const all = [
+    ...new Set([...effects.map((one) => one.symptom.summary), ...(symptom.evidence ?? [])]),
+  ];
+  // The symptom's own evidence is last, and stays when a long list of effects is cut.
+  const own = Math.min(symptom.evidence?.length ?? 0, EVIDENCE_MAX / 2);
+  const evidence =
+    all.length <= EVIDENCE_MAX
+      ? all
+      : all.toSpliced(
+          EVIDENCE_MAX - own - 1,
+          all.length - EVIDENCE_MAX + 1,
+          `${all.length - EVIDENCE_MAX + 1} more are left out`,
+        );
+  const nodes = [symptom, ...effects.map((one) => one.symptom)].flatMap(({ nodes = [] }) => nodes);
+  return {
+    code,
+    severity: SEVERITIES[rank] ?? 'failure',
+    object,
+    summary,
+    sinceMs: Math.round(sinceMs),
+    isFirstSeen,
+    evidence,
+    remedy,
+    nodes: [...new Set(nodes.map(({ name }) => name))].sort(compareNames),
+    effects: [...new Set(effects.map((one) => one.code))],
+    ...(effects.length > 0 && { affected: effects.map((one) => one.symptom.object) }),
+  };
+}

@@ -1,0 +1,499 @@
+/** These rules judge the tasks of services. A start, a rolling update and a single restart are normal. */
+import { groupBy } from '../../../../base/collections.js';
+import { readDevices } from '../../../../model/devices.js';
+import {
+  firstDelayMs,
+  nextAttemptAtMs,
+  RESTART_DELAY_MS,
+} from '../../../../model/restart-delay.js';
+import { isTerminal, monitorMsOf, type TaskObject } from '../../../../model/service-model.js';
+import type { ServiceOverview } from '../wire/overview.js';
+import type { ServiceFacts } from './facts.js';
+import {
+  type Condition,
+  exactly,
+  isAway,
+  type Rule,
+  type Scene,
+  type Since,
+  SWARM,
+  type Symptom,
+} from './rule.js';
+import { adviseOnTask } from './task-advice.js';
+import { byName, counted, formatSpan, listNodes, listWords, shellName } from './words.js';
+
+/** A task may wait this long for a node, for the pull and the first health check, and after one failure. */
+const PATIENCE_MS = { placement: 5000, start: 300_000, restart: 30_000 };
+/** Failures that are further apart than this and the restart delay are not one series. */
+const SERIES_GAP_MS = 600_000;
+/** A task ends a series of failures when it has run twice as long as its predecessors, and at least this long. */
+const PROVEN_MS_MIN = 10_000;
+const SKEW_MS_MAX = 60_000;
+const ROLLBACK_SHOWN_MS = 3_600_000;
+const NO_NODE = 'no suitable node';
+const ERROR_CHARS_MAX = 400;
+
+/** A slot has the tasks of one replica, or those of a global service on one node, newest first. */
+type Slot = readonly [TaskObject, ...TaskObject[]];
+
+const endOf = ({ endedAtMs, status }: TaskObject) => endedAtMs ?? status.atMs;
+const lifeOf = (task: TaskObject) => endOf(task) - (task.runningAtMs ?? endOf(task));
+const isJobTask = ({ jobIteration }: TaskObject) => jobIteration !== undefined;
+
+/** The tasks of a job are meant to become `complete`. */
+const isWanted = ({ desiredState, status }: TaskObject) =>
+  !isTerminal(status.state) && (!isTerminal(desiredState) || desiredState === 'complete');
+
+/** A task that exits with 0 has failed too if it is meant to run for ever. */
+function hasFailed(task: TaskObject): boolean {
+  const { state } = task.status;
+  if (state !== 'complete') return state === 'failed' || state === 'rejected';
+  return !isJobTask(task) && (task.spec.restart?.condition ?? 'any') === 'any';
+}
+
+function slotsOf({ tasks, stored }: ServiceFacts): Slot[] {
+  const iteration = stored?.job?.iteration;
+  const current = tasks
+    .filter(({ desiredState }) => desiredState !== 'remove')
+    .filter(({ jobIteration }) => iteration === undefined || jobIteration === iteration)
+    .sort((a, b) => b.createdAtMs - a.createdAtMs);
+  return [...groupBy(current, ({ slot, nodeId }) => slot || nodeId).values()];
+}
+
+function isOnLostNode({ nodeById }: Scene, { nodeId }: TaskObject): boolean {
+  return nodeById.get(nodeId ?? '')?.state === 'down';
+}
+
+const isServing = (scene: Scene, task: TaskObject) =>
+  task.status.state === 'running' && !isOnLostNode(scene, task);
+
+function describeEnd(scene: Scene, { status }: TaskObject): string {
+  if (status.state === 'complete') return 'it exited with 0';
+  return quote(scene, status.error ?? status.message);
+}
+
+const quote = (scene: Scene, error: string) => scene.quote(error).slice(0, ERROR_CHARS_MAX);
+
+/** Returns the unbroken series of failures at the end of a slot's history, newest first. */
+function failuresOf(service: ServiceFacts, slot: Slot): TaskObject[] {
+  const ended = slot.filter(({ status }) => isTerminal(status.state));
+  const end = ended.findIndex((task) => !hasFailed(task) || !service.isCurrent(task));
+  return end < 0 ? ended : ended.slice(0, end);
+}
+
+const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + firstDelayMs(spec.restart);
+
+function isCrashing({ atMs }: Scene, service: ServiceFacts, slot: Slot): boolean {
+  const [last, before] = failuresOf(service, slot);
+  if (last === undefined || before === undefined || endOf(last) - endOf(before) > gapOf(last))
+    return false;
+  const next = slot.find(isWanted);
+  // The leader needs a moment to replace a task. If it does not, the service is short of tasks.
+  if (next === undefined) return atMs - endOf(last) < PATIENCE_MS.placement;
+  if (!service.isCurrent(next)) return false;
+  const provenMs = Math.max(PROVEN_MS_MIN, 2 * Math.max(lifeOf(last), lifeOf(before)));
+  return next.status.state !== 'running' || atMs - (next.runningAtMs ?? atMs) < provenMs;
+}
+
+/** The store keeps only the last few tasks of a slot, so the start of a long series is in the record of failures. */
+function findSeriesStart(scene: Scene, { name }: ServiceFacts, failures: TaskObject[]): Since {
+  const ends = failures.map(endOf).sort((a, b) => a - b);
+  const steps = ends.slice(1).map((endMs, i) => endMs - (ends[i] as number));
+  const gapMs = steps.reduce((a, b) => Math.max(a, 3 * b), 6 * RESTART_DELAY_MS);
+  const recorded = scene.taskFailures.get(name) ?? [];
+  let sinceMs = ends[0] ?? scene.atMs;
+  for (const atMs of recorded.toReversed())
+    if (atMs < sinceMs && sinceMs - atMs <= gapMs) sinceMs = atMs;
+  const isRecorded = recorded.length > 0 && sinceMs - scene.recordedFromMs > gapMs;
+  return { sinceMs, isFirstSeen: !isRecorded };
+}
+
+const about = ({ id, name }: ServiceFacts) =>
+  ({ object: { kind: 'service', name }, explains: [`service ${id}`] }) satisfies Partial<Symptom>;
+
+/** A worker knows only its own tasks, so it cannot tell an outage. */
+const judgeLoss = ({ stored }: ServiceFacts, working: number) =>
+  working === 0 && stored !== undefined && stored.job === undefined ? 'failure' : 'warning';
+
+const nodesOf = ({ nodeById }: Scene, tasks: readonly TaskObject[]) => [
+  ...new Set(tasks.flatMap(({ nodeId = '' }) => nodeById.get(nodeId) ?? [])),
+];
+
+function adviseOnFailure({ name, stored }: ServiceFacts, task: TaskObject): string {
+  const look = adviseOnTask(name, task);
+  const isUpdating = ['updating', 'paused'].includes(stored?.updateStatus?.state ?? '');
+  const advice = isUpdating ? `${look}; 'shoal service rollback ${name}' undoes the update` : look;
+  return stored === undefined ? `on a manager, ${advice}` : advice;
+}
+
+/** It is a note until a service needs a node, and then takes the severity of that effect. */
+export const noActiveNode: Rule = ({ scope, nodes }) => {
+  if (scope !== 'swarm' || nodes.some(({ availability }) => availability === 'active')) return [];
+  const sorted = nodes.toSorted(byName);
+  const node = sorted.find(({ state }) => state === 'ready') ?? sorted[0];
+  if (node === undefined) return [];
+  return [
+    {
+      object: SWARM,
+      severity: 'note',
+      summary: 'no node is active: all are drained or paused, and take no new tasks',
+      remedy: `run 'shoal node update --availability active ${shellName(node)}', and the same for each node that is to run tasks`,
+      explains: ['placement'],
+    },
+  ];
+};
+
+export const crashingTasks: Rule = (scene) =>
+  scene.services.flatMap((service): Symptom[] => {
+    const slots = slotsOf(service);
+    const crashing = new Set(slots.filter((slot) => isCrashing(scene, service, slot)));
+    const failures = [...crashing].flatMap((slot) => failuresOf(service, slot));
+    if (failures.length === 0) return [];
+    const last = failures.reduce((a, b) => (endOf(b) > endOf(a) ? b : a));
+    // During a start-first update the old task serves while its successors fail.
+    const working = slots.filter((slot) =>
+      slot.some(
+        (task) => isServing(scene, task) && !(crashing.has(slot) && service.isCurrent(task)),
+      ),
+    ).length;
+    const nodes = nodesOf(scene, failures);
+    const attemptsMs = [...crashing].flatMap(([newest]) => nextAttemptAtMs(newest) ?? []);
+    const waitMs = attemptsMs.reduce((a, b) => Math.min(a, b), Infinity) - scene.atMs;
+    const next = waitMs > 0 && waitMs < Infinity ? `; next attempt in ${formatSpan(waitMs)}` : '';
+    return [
+      {
+        ...about(service),
+        severity: judgeLoss(service, working),
+        summary:
+          last.status.state === 'complete'
+            ? `the tasks of ${service.name} keep exiting with 0, and are restarted`
+            : `the tasks of ${service.name} keep failing: ${describeEnd(scene, last)}`,
+        evidence: [
+          `${working} of ${counted(Math.max(service.desired, slots.length), 'task')} work; the last one ended ${formatSpan(scene.atMs - endOf(last))} ago on ${listNodes(nodesOf(scene, [last]))}${next}`,
+        ],
+        remedy: adviseOnFailure(service, last),
+        nodes,
+        since: findSeriesStart(scene, service, failures),
+        causes: /container engine/.test(last.status.error ?? '') ? ['engine'] : [],
+      },
+    ];
+  });
+
+interface Gap {
+  readonly reason: string;
+  readonly remedy: string;
+  readonly sinceMs: number;
+  readonly causes: readonly Condition[];
+}
+
+/** A global service has no task on a drained node, and a job's run has its own rules. */
+function isStoppedForGood({ stored }: ServiceFacts, { status, spec }: TaskObject): boolean {
+  const { condition, maxAttempts = 0 } = spec.restart ?? {};
+  const isLimited = condition === 'none' || maxAttempts > 0;
+  return stored?.spec.mode.kind === 'replicated' && status.state === 'shutdown' && isLimited;
+}
+
+/** Explains why a slot has no running task, unless that is normal. */
+function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefined {
+  const { name } = service;
+  const next = slot.find(isWanted);
+  const [failed] = failuresOf(service, slot);
+  const lost = nodesOf(
+    scene,
+    slot.filter(({ status }) => !isTerminal(status.state)),
+  ).filter((node) => node.state === 'down' || isAway(node));
+  const causes = lost.map(({ id }): Condition => `node ${id}`);
+  const ran = slot.find((task) => task.runningAtMs !== undefined && isTerminal(task.status.state));
+  const isGivenUp = next === undefined && isStoppedForGood(service, slot[0]);
+  const previous = isGivenUp ? slot[0] : slot[1] === ran ? ran : undefined;
+  // An update may fill a slot long after its last task was stopped.
+  const emptyMs = failed
+    ? endOf(failed)
+    : Math.max(slot[0].createdAtMs, previous ? endOf(previous) : 0);
+  const sinceMs = lost[0]?.awaySinceMs ?? emptyMs;
+  const after = (patienceMs: number, reason: string, remedy: string, more: Condition[] = []) =>
+    scene.atMs - sinceMs < patienceMs
+      ? undefined
+      : { reason, remedy, sinceMs, causes: [...causes, ...more] };
+  const look = `run 'shoal service ps --no-trunc ${name}'`;
+
+  if (next === undefined) {
+    const retry = `'shoal service update --force ${name}' tries again`;
+    const giveUp = (end: string, advice: string) =>
+      after(
+        PATIENCE_MS.placement,
+        `the last one ${end}, and the restart policy starts no other`,
+        `${advice}; ${retry}`,
+        ['quorum'],
+      );
+    if (failed !== undefined)
+      return giveUp(`failed (${describeEnd(scene, failed)})`, adviseOnFailure(service, failed));
+    if (!isGivenUp) return undefined;
+    return readDevices(slot[0].spec).names.length > 0
+      ? giveUp('was stopped, as for the loss of a device', 'check that its device is plugged in')
+      : giveUp('was stopped', look);
+  }
+  const { state, error, health } = next.status;
+  if (error?.startsWith(NO_NODE))
+    return after(
+      PATIENCE_MS.placement,
+      quote(scene, error),
+      adviseOnPlacement(scene, service, error),
+      error.includes('no container engine') ? ['placement', 'engine'] : ['placement'],
+    );
+  if (lost.length > 0 && next.nodeId === lost[0]?.id)
+    return after(0, `${listNodes(lost)} is away`, `start or reconnect ${listNodes(lost)}`);
+  if (error !== undefined) return after(PATIENCE_MS.restart, quote(scene, error), look, ['quorum']);
+  if (failed !== undefined)
+    return after(
+      PATIENCE_MS.restart,
+      `the last one failed (${describeEnd(scene, failed)})`,
+      adviseOnFailure(service, failed),
+      ['quorum'],
+    );
+  const waits = health === 'starting' ? 'waits for its first health check' : `is still ${state}`;
+  return after(PATIENCE_MS.start, `a task ${waits}`, look, ['quorum']);
+}
+
+function adviseOnPlacement({ isPublic }: Scene, service: ServiceFacts, error: string) {
+  const { name, stored, blockingConstraints } = service;
+  const update = 'shoal service update';
+  if (error.includes('too few free units'))
+    return "run fewer tasks with GPUs, or let them share one: name it in the container label shoal.devices, or under 'devices' in a compose file, in the place of the reservation";
+  if (error.includes('missing device'))
+    return `plug the device in, or install its CDI file, and the task starts by itself; 'shoal service inspect ${name}' has its name in the labels of the container`;
+  if (error.includes('needs a newer Shoal')) return 'upgrade Shoal on the nodes';
+  if (error.includes('constraints not satisfied')) {
+    const first = blockingConstraints?.()[0] ?? stored?.spec.task.placement?.constraints?.[0] ?? '';
+    // Inside double quotes an interactive shell expands each `!` that no `=` follows.
+    const isShown = !isPublic && /^\w(?:[\w.= -]|!=){0,200}$/.test(first);
+    return `give a node what the constraints ask for, or run '${update} --constraint-rm ${isShown ? `"${first}"` : 'CONSTRAINT'} ${name}'`;
+  }
+  if (error.includes('insufficient resources'))
+    return `add a node, or reserve less with '${update} --reserve-cpu 0 --reserve-memory 0 ${name}'`;
+  if (error.includes('no container engine')) return 'install Docker or podman on a node';
+  if (/max replicas|host-mode port/.test(error))
+    return `add a node, or run fewer tasks with 'shoal service scale ${name}=N'`;
+  return "add a node, or make one available: 'shoal node ls' shows those that are down or drained";
+}
+
+export const missingTasks: Rule = (scene) =>
+  scene.services.flatMap((service): Symptom[] => {
+    const { id, name, stored, desired } = service;
+    if (stored === undefined || stored.job?.schedule?.isRunning === false) return [];
+    const slots = slotsOf(service);
+    if (stored.spec.mode.kind === 'global' && !slots.some(isMeantToRun))
+      return scene.atMs - stored.updatedAtMs < PATIENCE_MS.placement
+        ? []
+        : [noNode(scene, service)];
+    const empty = slots.filter((slot) => !slot.some((task) => isServing(scene, task)));
+    const running = slots.length - empty.length;
+    if (stored.spec.mode.kind === 'replicated' && running >= desired) return [];
+    const gaps = empty
+      .filter((slot) => !isCrashing(scene, service, slot))
+      .flatMap((slot) => findGap(scene, service, slot) ?? [])
+      .sort((a, b) => a.sinceMs - b.sinceMs);
+    const [first] = gaps;
+    if (first === undefined) return findShortage(scene, service, slots);
+    const wanted = Math.max(desired, running + gaps.length);
+    return [
+      {
+        ...about(service),
+        severity: judgeLoss(service, running),
+        summary: `${name} runs ${running} of ${counted(wanted, 'task')}: ${first.reason}`,
+        evidence: [...new Set(gaps.map(({ reason }) => reason))].slice(1),
+        remedy: first.remedy,
+        since: exactly(first.sinceMs),
+        causes: [`service ${id}`, ...first.causes],
+      },
+    ];
+  });
+
+/** Names a replicated service that stays below its replicas for a reason that no other rule knows. */
+function findShortage(scene: Scene, service: ServiceFacts, slots: readonly Slot[]): Symptom[] {
+  const { id, name, stored, desired } = service;
+  if (stored?.spec.mode.kind !== 'replicated' || scene.findCause([`service ${id}`])) return [];
+  const empty = slots.filter((slot) => !slot.some((task) => isServing(scene, task)));
+  const short = empty.filter(([last]) => last.status.state !== 'complete' || hasFailed(last));
+  const starts = short.map((slot) => {
+    const ran = slot.find((task) => task.runningAtMs !== undefined);
+    // The report of a task on a lost node says nothing about when it stopped serving.
+    if (ran && !isTerminal(ran.status.state)) return slot[0].createdAtMs;
+    return ran ? endOf(ran) : (slot.at(-1) ?? slot[0]).createdAtMs;
+  });
+  if (slots.length < desired) starts.push(stored.updatedAtMs);
+  if (starts.length === 0) return [];
+  const sinceMs = Math.max(
+    stored.updatedAtMs,
+    starts.reduce((a, b) => Math.min(a, b)),
+  );
+  // Times from a clock that was ahead say nothing, so the first sighting counts.
+  const isDated = sinceMs - scene.atMs < SKEW_MS_MAX;
+  if (isDated && scene.atMs - sinceMs < PATIENCE_MS.start) return [];
+  const running = slots.length - empty.length;
+  const error = short[0]?.[0].status.error;
+  return [
+    {
+      ...about(service),
+      severity: judgeLoss(service, running),
+      summary: `${name} runs ${running} of ${counted(desired, 'task')}${error ? `: ${quote(scene, error)}` : ''}`,
+      remedy: `run 'shoal service ps --no-trunc ${name}', and read the leader's log; 'shoal service update --force ${name}' starts new tasks`,
+      since: isDated ? exactly(sinceMs) : undefined,
+      patienceMs: PATIENCE_MS.start,
+      causes: ['quorum'],
+    },
+  ];
+}
+
+/** Earlier failures in a slot do not count: its last task may have been stopped since, with its node or its device. */
+const isMeantToRun = (slot: Slot) =>
+  slot.some(isWanted) || hasFailed(slot[0]) || slot[0].status.state === 'complete';
+
+function noNode(scene: Scene, service: ServiceFacts): Symptom {
+  const isConstrained =
+    scene.nodes.some(({ state, availability }) => state === 'ready' && availability === 'active') &&
+    (service.stored?.spec.task.placement?.constraints?.length ?? 0) > 0;
+  const away = nodesOf(scene, service.tasks).filter(isAway);
+  const devices = service.stored ? readDevices(service.stored.spec.task).names : [];
+  if (devices.length > 0)
+    return {
+      ...about(service),
+      summary: `${service.name} runs no task: no suitable node has ${scene.isPublic ? 'its devices' : listWords(devices)}`,
+      remedy: adviseOnPlacement(scene, service, 'missing device'),
+      causes: ['placement', ...away.map(({ id }) => `node ${id}` as const)],
+    };
+  return {
+    ...about(service),
+    summary: `${service.name} runs no task: ${isConstrained ? 'no active node satisfies its constraints' : 'no node is available'}`,
+    remedy: adviseOnPlacement(scene, service, isConstrained ? 'constraints not satisfied' : ''),
+    causes: ['placement', ...away.map(({ id }) => `node ${id}` as const)],
+  };
+}
+
+export const pausedUpdates: Rule = (scene) =>
+  scene.services.flatMap((service): Symptom[] => {
+    const { id, name, stored } = service;
+    const { state, message = '' } = stored?.updateStatus ?? {};
+    if (state === 'updating') return findStuckUpdate(scene, service);
+    if (stored === undefined || (state !== 'paused' && state !== 'rollback_paused')) return [];
+    const undo = state === 'paused' ? `run 'shoal service rollback ${name}', or ` : '';
+    return [
+      {
+        object: { kind: 'service', name },
+        summary: `the ${state === 'paused' ? 'update' : 'rollback'} of ${name} is paused`,
+        evidence: [quote(scene, message)],
+        remedy: `${undo}correct the service and update it again; 'shoal service ps --no-trunc ${name}' shows the failed task`,
+        // The pause was the last change of the service, because any update resumes.
+        since: exactly(stored.updatedAtMs),
+        causes: [`service ${id}`],
+      },
+    ];
+  });
+
+/** A start-first update whose new task finds no node waits for ever, while the old tasks serve. */
+function findStuckUpdate(scene: Scene, service: ServiceFacts): Symptom[] {
+  const { id, name, tasks } = service;
+  const task = tasks.find((one) => isWanted(one) && one.status.error?.startsWith(NO_NODE));
+  if (task === undefined) return [];
+  const { error = '' } = task.status;
+  return [
+    {
+      object: { kind: 'service', name },
+      summary: `the update of ${name} waits: ${quote(scene, error)}`,
+      remedy: `run 'shoal service rollback ${name}', or ${adviseOnPlacement(scene, service, error)}`,
+      since: exactly(task.createdAtMs),
+      patienceMs: PATIENCE_MS.start,
+      causes: [`service ${id}`, 'placement'],
+    },
+  ];
+}
+
+/** A rollback that a user has asked for keeps the other spec, and an automatic one does not. */
+const isRolledBack = ({ stored }: ServiceFacts) =>
+  stored?.updateStatus?.state === 'rollback_completed' && stored.previousSpec === undefined;
+
+export const rolledBackUpdates: Rule = (scene) =>
+  scene.services.filter(isRolledBack).flatMap((service): Symptom[] => {
+    const { name, stored, tasks } = service;
+    const { startedAtMs = 0, completedAtMs = 0 } = stored?.updateStatus ?? {};
+    if (scene.atMs - completedAtMs > ROLLBACK_SHOWN_MS) return [];
+    const failed = tasks.find(
+      (task) => hasFailed(task) && !service.isCurrent(task) && endOf(task) >= startedAtMs,
+    );
+    return [
+      {
+        object: { kind: 'service', name },
+        summary: `the update of ${name} failed, and was rolled back`,
+        evidence: failed ? [`a new task failed: ${describeEnd(scene, failed)}`] : [],
+        remedy: `correct the update and repeat it; 'shoal service ps --no-trunc ${name}' shows the failed task`,
+        since: exactly(completedAtMs),
+      },
+    ];
+  });
+
+/** Says how far a service has come, where the count of its running tasks does not. */
+export function describeProgress(
+  service: ServiceFacts,
+  atMs: number,
+): Pick<ServiceOverview, 'completed' | 'job' | 'isRolledBack' | 'isMonitored'> {
+  const { stored, tasks, completed = 0 } = service;
+  const slots = slotsOf(service);
+  const mode = stored?.spec.mode;
+  const ended = slots.filter((slot) => !slot.some(isWanted)).map(([last]) => last);
+  if (mode?.kind === 'replicated-job' || mode?.kind === 'global-job') {
+    const total = mode.kind === 'global-job' ? slots.length : mode.totalCompletions;
+    const { isRunning, failedRuns = 0 } = stored?.job?.schedule ?? {};
+    if (isRunning === false)
+      return { completed, job: { state: failedRuns > 0 ? 'failed' : 'scheduled', total } };
+    const isGivenUp =
+      ended.length === slots.length &&
+      ended.some(hasFailed) &&
+      ended.every((task) => atMs - endOf(task) >= PATIENCE_MS.placement);
+    const state = completed >= total ? 'complete' : isGivenUp ? 'failed' : 'running';
+    return { completed, job: { state, total } };
+  }
+  const running = tasks.filter((task) => task.status.state === 'running' && !isJobTask(task));
+  const monitorMs = monitorMsOf(stored?.spec.update);
+  const isNew = ({ runningAtMs, status }: TaskObject) =>
+    atMs - (runningAtMs ?? status.atMs) < monitorMs;
+  // The leader needs a moment to begin an update, and to create the tasks of a global service.
+  const isChanging =
+    stored !== undefined &&
+    atMs - stored.updatedAtMs < PATIENCE_MS.placement &&
+    (running.some((task) => !service.isCurrent(task)) ||
+      (mode?.kind === 'global' && running.length === 0));
+  const done = ended.filter(
+    (task) => task.status.state === 'complete' && !hasFailed(task) && !isJobTask(task),
+  );
+  return {
+    ...(done.length > 0 && { completed: done.length }),
+    ...(isRolledBack(service) && { isRolledBack: true }),
+    ...((isChanging || running.some(isNew)) && { isMonitored: true }),
+  };
+}
+
+export const unhealthyTasks: Rule = (scene) => {
+  const failing = new Set(scene.nodes.flatMap(({ report }) => report?.failingTasks ?? []));
+  return scene.services.flatMap((service): Symptom[] => {
+    const { id, name, tasks } = service;
+    const running = tasks.filter((task) => isWanted(task) && isServing(scene, task));
+    const sick = running.filter(
+      (task) => failing.has(task.id) || task.status.health === 'unhealthy',
+    );
+    if (sick.length === 0) return [];
+    const nodes = nodesOf(scene, sick);
+    const setting = sick.some((task) => failing.has(task.id))
+      ? `the labels shoal.check in 'shoal service inspect ${name}' with what the program serves, and correct them with --label-add`
+      : `the health check in 'shoal service inspect ${name}' with what the program does, and correct it with --health-cmd`;
+    return [
+      {
+        ...about(service),
+        severity: judgeLoss(service, running.length - sick.length),
+        summary: `the check of ${name} fails for ${sick.length} of ${counted(running.length, 'task')}, on ${listNodes(nodes)}`,
+        remedy: `compare ${setting}; 'shoal service update --force ${name}' replaces the tasks`,
+        nodes,
+        causes: [`service ${id}`],
+      },
+    ];
+  });
+};

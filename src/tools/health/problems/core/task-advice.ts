@@ -1,0 +1,84 @@
+/** Chooses the remedy for a task that has failed. The logs are empty if its program never ran or was killed. */
+import type { TaskObject } from '../../../../model/service-model.js';
+
+const MIB = 2 ** 20;
+
+/** `update` returns the quoted command that gives the service these flags. */
+type Advice = (update: (flags: string) => string, task: TaskObject) => string;
+
+const adviseOnMemory: Advice = (update, { spec }) => {
+  const limit = spec.resources?.limits?.memoryBytes;
+  return limit
+    ? `raise the memory limit, for example with ${update(`--limit-memory ${Math.ceil((2 * limit) / MIB)}M`)}`
+    : `free memory on the node, or state what a task needs with ${update('--reserve-memory SIZE --limit-memory SIZE')}`;
+};
+
+/** The first match applies. The phrases are those of the host runtime and of Docker's engine. */
+const ADVICE: readonly (readonly [RegExp, Advice])[] = [
+  [
+    /supply the built image/,
+    () => "run 'shoal stack deploy' again where the image's source is, which sends it to the swarm",
+  ],
+  [
+    /the image is for \w+\//,
+    (update) =>
+      `set build.platforms to that of the nodes, or run ${update('--constraint-add node.platform.arch==ARCH')}`,
+  ],
+  [
+    /unhealthy container/,
+    (update) =>
+      `correct the health check with ${update('--health-cmd COMMAND')}, or allow for a slow start with --health-start-period`,
+  ],
+  [
+    /could not select device driver|unresolvable CDI/,
+    () =>
+      "the device's CDI file has hooks, so the engine must read it too: use Docker 28.2 or later, or enable the feature cdi in Docker 25 or later",
+  ],
+  [/out of memory/, adviseOnMemory],
+  [
+    /executable file not found|exec: "|no command specified/,
+    (update, { spec }) =>
+      `install the program, or correct the command with ${update(`${spec.container.command?.length ? '--entrypoint' : '--args'} COMMAND`)}`,
+  ],
+  [/unable to find user/, (update) => `name a user that exists with ${update('--user USER')}`],
+  [
+    /unable to find group/,
+    (update) => `name a group that exists with ${update('--user USER:GROUP')}, or use --group-rm`,
+  ],
+  [
+    /working directory|chdir to cwd/,
+    (update) => `name a folder that exists with ${update('--workdir PATH')}`,
+  ],
+  [
+    /bind source path does not exist/,
+    (update) =>
+      `create the path on the nodes, or run ${update('--mount-rm TARGET')}; --mount-add gives another mount`,
+  ],
+  [
+    /no such image|pull access denied|manifest (?:unknown|for)|unauthorized|resolve reference/i,
+    (update) =>
+      `correct the image with ${update('--image IMAGE')}; a private one needs --with-registry-auth`,
+  ],
+  [
+    /supply the image/,
+    (update) =>
+      `make the registry reachable, or name another image with ${update('--image IMAGE')}`,
+  ],
+  [
+    /\b(?:mount(?:s|ing)?|volumes?|tmpfs)\b/,
+    (update) =>
+      `replace the mount with ${update('--mount-add MOUNT')}, or remove it with --mount-rm`,
+  ],
+];
+
+export function adviseOnTask(service: string, task: TaskObject): string {
+  const update = (flags: string) => `'shoal service update ${flags} ${service}'`;
+  const { state, error = '' } = task.status;
+  if (state === 'complete')
+    return `if the program is meant to end, run ${update('--restart-condition on-failure')}, or create a job with --mode replicated-job; otherwise keep it in the foreground`;
+  const advice = ADVICE.find(([pattern]) => pattern.test(error))?.[1];
+  if (advice !== undefined) return advice(update, task);
+  return state === 'rejected'
+    ? `correct the setting that the error names; 'shoal service update --help' lists the flags`
+    : `read 'shoal service logs --tail 20 ${service}', and correct the service`;
+}

@@ -1,0 +1,44 @@
+import { compareNames } from '../../../../base/compare-names.js';
+import { SEVERITIES, type Severity } from '../wire/codes.js';
+
+const NAMED_MAX = 4;
+
+export const byName = (a: { name: string }, b: { name: string }) => compareNames(a.name, b.name);
+
+/** Returns `a, b and c`, and counts the rest of a long list. */
+export function listWords(words: readonly (string | number)[]): string {
+  const sorted = [...new Set(words.map(String))].sort(compareNames);
+  const parts =
+    sorted.length > NAMED_MAX
+      ? [...sorted.slice(0, NAMED_MAX - 1), `${sorted.length - NAMED_MAX + 1} more`]
+      : sorted;
+  return parts.length < 2 ? parts.join('') : `${parts.slice(0, -1).join(', ')} and ${parts.at(-1)}`;
+}
+
+export const listNodes = (nodes: readonly { readonly name: string }[]) =>
+  listWords(nodes.map(({ name }) => name));
+
+/** Says whether a shell takes the text as one word, and a command not as a flag. */
+export const isPlainWord = (text: string) => /^\w[\w.-]{0,127}$/.test(text);
+
+/** Returns the word for an object in a command that users paste. A host chooses its own name, which may be anything. */
+export const shellName = ({ id, name }: { readonly id: string; readonly name: string }) =>
+  isPlainWord(name) ? name : id;
+
+export const counted = (count: number, noun: string) => `${count} ${noun}${count === 1 ? '' : 's'}`;
+
+export function formatSpan(ms: number): string {
+  const seconds = Math.max(Math.round(ms / 1000), 0);
+  if (seconds < 120) return `${seconds} s`;
+  if (seconds < 7200) return `${Math.floor(seconds / 60)} min`;
+  return seconds < 172_800
+    ? `${Math.floor(seconds / 3600)} h`
+    : `${Math.floor(seconds / 86_400)} days`;
+}
+
+/** Returns words such as `2 failures` for each severity that occurs, the worst first. */
+export const countProblems = (problems: readonly { readonly severity: Severity }[]): string[] =>
+  SEVERITIES.flatMap((severity) => {
+    const { length } = problems.filter((one) => one.severity === severity);
+    return length === 0 ? [] : counted(length, severity);
+  });

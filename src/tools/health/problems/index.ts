@@ -1,0 +1,35 @@
+/** The one list of problems, and the overview of a swarm (ADR 47). `tools/health/problems/node` gathers the facts. */
+
+export { listRoutes } from '../../../features/https/core/http-rules.js';
+export { waitsForData } from '../../../features/volumes/core/volume-rules.js';
+export { GrowthWatch, PortWatch } from './core/counter-watch.js';
+export type {
+  Facts,
+  HttpFacts,
+  Labelled,
+  NodeFacts,
+  RouteFacts,
+  ServiceFacts,
+} from './core/facts.js';
+export {
+  buildOverview,
+  describeNodeState,
+  describeSample,
+  findUnreadyNodes,
+  judgeHealth,
+} from './core/overview.js';
+export { findProblems, type Sightings } from './core/problems.js';
+export { distinguishTwins } from './core/twins.js';
+export {
+  counted,
+  countProblems,
+  formatSpan,
+  isPlainWord,
+  listWords,
+  shellName,
+} from './core/words.js';
+export * from './wire/codes.js';
+export * from './wire/node-report.js';
+export { readOlderStatus } from './wire/older-status.js';
+export type * from './wire/overview.js';
+export * from './wire/routes.js';

@@ -1,0 +1,80 @@
+import type { Assigned } from '../../../../agent/network/attachment.js';
+import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import { listeningPorts } from '../../../../dataplane/io/index.js';
+import { type DeafTask, LISTED_MAX } from '../index.js';
+
+/** The kernel walks all sockets of the host for each look, so a report takes only a few. */
+const LOOKS_MAX = 8;
+const MEMORY_MS = { listening: 600_000, deaf: 3000 };
+
+type OtherPorts = Pick<DeafTask, 'listensOn' | 'onLoopback'>;
+
+interface Look {
+  readonly atMs: number;
+  /** It is absent if the task listens on a target port. */
+  readonly others: OtherPorts | undefined;
+}
+
+/** Finds the services whose oldest task on this node listens on none of their TCP target ports. */
+export class DeafTasks {
+  /** The key is the task with its target ports. */
+  #looks = new Map<string, Look>();
+  readonly #targetsOf: (assigned: Assigned) => readonly number[];
+
+  /** The default targets are those of the published ports. */
+  constructor(targetsOf = ({ ports }: Assigned): readonly number[] => ports?.tcp ?? []) {
+    this.#targetsOf = targetsOf;
+  }
+
+  /** @param failing The ports of these services fail, so an old look at their tasks is worth nothing. */
+  find({ attachments, assignments, tasks }: ActiveSwarm, failing: ReadonlySet<string>): DeafTask[] {
+    const nowMs = performance.now();
+    const byId = new Map(assignments.tasks.map((task) => [task.id as string, task]));
+    const candidates = attachments
+      .list()
+      .flatMap(({ assigned, netns }) => {
+        const task = byId.get(assigned?.service?.taskId ?? '');
+        const status = task && tasks?.status(task.id);
+        const targets = task && assigned ? this.#targetsOf(assigned) : [];
+        const isReady = status?.state === 'running' && assigned?.endpointState !== 'draining';
+        if (!task || !isReady || netns === undefined || targets.length === 0) return [];
+        const { id: taskId, serviceName: service } = task;
+        return { key: `${taskId} ${targets}`, service, netns, targets, startedMs: status.atMs };
+      })
+      .sort((a, b) => b.startedMs - a.startedMs);
+    const oldest = [...new Map(candidates.map((one) => [one.service, one])).values()];
+    const before = this.#looks;
+    const lookedMs = (key: string) => before.get(key)?.atMs ?? -1;
+    this.#looks = new Map();
+    let looks = 0;
+    return oldest
+      .sort((a, b) => lookedMs(a.key) - lookedMs(b.key))
+      .flatMap(({ key, service, netns, targets, startedMs }) => {
+        let look = before.get(key);
+        const isSuspect = look?.others !== undefined || failing.has(service);
+        const isDue = !look || nowMs - look.atMs > MEMORY_MS[isSuspect ? 'deaf' : 'listening'];
+        if (isDue && looks++ < LOOKS_MAX)
+          look = { atMs: nowMs, others: findOtherPorts(netns, targets) };
+        if (look !== undefined) this.#looks.set(key, look);
+        if (look?.others === undefined) return [];
+        const since = { ageMs: Math.max(0, Date.now() - startedMs), isFirstSeen: true };
+        return { service, ...look.others, since };
+      })
+      .slice(0, LISTED_MAX);
+  }
+}
+
+function findOtherPorts(netns: string, targets: readonly number[]): OtherPorts | undefined {
+  try {
+    const open = listeningPorts(netns, 'tcp');
+    if (targets.some((port) => open.has(port))) return undefined;
+    const local = [...listeningPorts(netns, 'tcp', true)].filter((port) => !open.has(port));
+    // A port that was opened between the two looks is not on loopback.
+    const again = local.length > 0 ? listeningPorts(netns, 'tcp') : open;
+    const onLoopback = local.filter((port) => !again.has(port)).slice(0, LISTED_MAX);
+    return { listensOn: [...open].slice(0, LISTED_MAX), onLoopback };
+  } catch {
+    // The task has ended.
+    return undefined;
+  }
+}

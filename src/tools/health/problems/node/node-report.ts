@@ -1,0 +1,170 @@
+import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import { FULL_VERSION } from '../../../../base/io/build-info.js';
+import { readRoutedPort } from '../../../../features/https/model/http-routes.js';
+import { reportProxies } from '../../../../features/https/node/http-facts.js';
+import {
+  checkUncountedFlows,
+  reportRefusedFlows,
+} from '../../../../features/policy/node/flow-report.js';
+import { SWARM_ADDRESSES_MAX } from '../../../../model/floating-addresses.js';
+import {
+  type Age,
+  LISTED_MAX,
+  NOTICE_CHARS_MAX,
+  type NodeReport,
+  type Notice,
+  PortWatch,
+  REPORTED_NOTICES_MAX,
+  REPORTED_PATHS_MAX,
+  REPORTED_PORTS_MAX,
+  type ReportedFault,
+  type ReportedPath,
+  reportPort,
+} from '../index.js';
+import { DeafTasks } from './deaf-tasks.js';
+import { findHostNotices } from './host-notices.js';
+import { checkLink } from './link-notices.js';
+import type { ReportSources } from './sources.js';
+import { SwarmNotices } from './swarm-notices.js';
+
+/** What a node notices this soon after its start may be older than the node's memory. */
+const STARTING_MS = 15_000;
+
+interface Watches {
+  readonly notices: SwarmNotices;
+  readonly ports: PortWatch;
+  readonly tasks: DeafTasks;
+  readonly routedTasks: DeafTasks;
+}
+
+/** Reports what only this node knows. */
+export class NodeReporter {
+  readonly #sources: ReportSources;
+  readonly #watches = new WeakMap<ActiveSwarm, Watches>();
+
+  constructor(sources: ReportSources) {
+    this.#sources = sources;
+  }
+
+  /** @param isBrief The report leaves out the ordinary paths and the counters, so that its size does not grow with the swarm. */
+  async report(isBrief: boolean): Promise<NodeReport> {
+    const sources = this.#sources;
+    const swarm = sources.node.active;
+    const watches = swarm && this.#watch(swarm);
+    const [ofHost, links = []] = await Promise.all([
+      findHostNotices(sources, watches?.notices.measureFlushMs(sources.config.dataDir)),
+      swarm?.ownLinks.list().catch(() => undefined),
+      watches?.notices.refresh(),
+      swarm?.flows.refresh(),
+    ]);
+    const common = { version: FULL_VERSION, faults: reportFaults(sources) };
+    if (swarm === undefined || watches === undefined) {
+      const none = { paths: [], ports: [], failingPorts: [], deafTasks: [], failingTasks: [] };
+      return { ...common, ...none, notices: limitNotices(ofHost) };
+    }
+    const { ports } = swarm.ingress.stats();
+    const { addresses } = swarm.data.facts;
+    const failingPorts = watches.ports.update(ports, performance.now()).slice(0, LISTED_MAX);
+    const ofSwarm = watches.notices.find(ports);
+    const isPaused = ofSwarm.some(({ code }) => code === 'disk_full');
+    const { link } = links.find(({ address }) => address === swarm.underlay.address) ?? {};
+    const failingTasks = swarm.attachments
+      .list()
+      .flatMap(({ assigned }) => (assigned?.isFailing && assigned.service?.taskId) || []);
+    const deafRoutes = watches.routedTasks.find(swarm, new Set());
+    return {
+      ...common,
+      notices: limitNotices([
+        ...links.flatMap(checkLink),
+        ...ofHost.filter(({ code }) => !isPaused || code !== 'disk_full'),
+        ...ofSwarm,
+        ...checkUncountedFlows(swarm),
+      ]),
+      cutOff: reportCutOff(swarm),
+      link: link && {
+        name: link.name,
+        mtuBytes: link.mtuBytes,
+        startMtuBytes: swarm.underlay.mtuBytes,
+      },
+      failingPorts,
+      refusedFlows: reportRefusedFlows(swarm),
+      deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
+      ...(deafRoutes.length > 0 && { deafRoutes }),
+      ...reportProxies(swarm),
+      failingTasks: [...new Set(failingTasks)].slice(0, LISTED_MAX),
+      paths: reportPaths(swarm, isBrief),
+      ...(addresses.length > 0 && { addresses: addresses.slice(0, SWARM_ADDRESSES_MAX) }),
+      ports: (isBrief ? [] : ports)
+        .toSorted((a, b) => b.accepted - a.accepted)
+        .slice(0, REPORTED_PORTS_MAX)
+        .map(reportPort),
+    };
+  }
+
+  #watch(swarm: ActiveSwarm): Watches {
+    const watches = this.#watches.get(swarm) ?? {
+      notices: new SwarmNotices(swarm),
+      ports: new PortWatch(),
+      tasks: new DeafTasks(),
+      routedTasks: new DeafTasks(({ service }) => {
+        const { labels = {} } =
+          swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
+        const port = readRoutedPort(labels);
+        return port === undefined ? [] : [port];
+      }),
+    };
+    this.#watches.set(swarm, watches);
+    return watches;
+  }
+}
+
+const limitNotices = (notices: readonly Notice[]): Notice[] =>
+  notices.slice(0, REPORTED_NOTICES_MAX).map((notice) => ({
+    ...notice,
+    text: notice.text.slice(0, NOTICE_CHARS_MAX),
+    remedy: notice.remedy.slice(0, NOTICE_CHARS_MAX),
+  }));
+
+function reportCutOff({ manager, session, timeline }: ActiveSwarm): NodeReport['cutOff'] {
+  if (manager ? !manager.isCutOff && session.connected : session.hasQuorum) return undefined;
+  const { quorumLostMs, startMs } = timeline;
+  const ageMs = performance.now() - (quorumLostMs ?? startMs);
+  return {
+    // A manager that is cut off may still have a session with another one.
+    since: session.hasQuorum ? undefined : { ageMs, isFirstSeen: quorumLostMs === undefined },
+    error: manager?.isCutOff ? undefined : session.problem?.slice(0, NOTICE_CHARS_MAX),
+  };
+}
+
+/** A fault that flaps counts as active between its first and its last moment. */
+function reportFaults({ faults }: ReportSources): ReportedFault[] {
+  const passedMs = performance.now() - (faults?.atMs ?? 0);
+  return (faults?.parts ?? []).flatMap(({ fault, state, leftMs: reportedMs }) => {
+    const { id, text, by, effect, planes, forMs } = fault;
+    const leftMs = reportedMs - passedMs;
+    if (state === 'prepared' || leftMs <= 0 || leftMs > forMs) return [];
+    const amount = 'share' in effect ? effect.share : 'ms' in effect ? effect.ms : undefined;
+    return { id, text, by, kind: effect.kind, amount, planes, ageMs: forMs - leftMs, leftMs };
+  });
+}
+
+function reportPaths({ paths, timeline }: ActiveSwarm, isBrief: boolean): ReportedPath[] {
+  const nowMs = performance.now();
+  const toAge = (ageMs: number): Age => ({
+    ageMs: Math.max(0, Math.round(ageMs)),
+    ...(nowMs - ageMs - timeline.startMs < STARTING_MS && { isFirstSeen: true }),
+  });
+  const all = paths.list().map((path): ReportedPath => {
+    const { node, state, transport, cause, via, rttMs, loss, mtuBytes, changedAt } = path;
+    const { lossySinceMs, slowSinceMs, usualRttMs = 0 } = paths.trendOf(node) ?? {};
+    return {
+      ...{ node, state, transport, cause, via, rttMs, loss, mtuBytes },
+      since: toAge(Date.now() - Date.parse(changedAt)),
+      lossy: lossySinceMs === undefined ? undefined : toAge(nowMs - lossySinceMs),
+      slow: slowSinceMs === undefined ? undefined : { ...toAge(nowMs - slowSinceMs), usualRttMs },
+    };
+  });
+  const isOrdinary = ({ cause, lossy, slow }: ReportedPath) => cause === 'none' && !lossy && !slow;
+  const notable = all.filter((path) => !isOrdinary(path));
+  return [...notable, ...(isBrief ? [] : all.filter(isOrdinary))].slice(0, REPORTED_PATHS_MAX);
+}

@@ -1,0 +1,24 @@
+import type { AgentConfig } from '../../../../agent/host/config.js';
+import type { Engine } from '../../../../agent/host/engine.js';
+import type { SwarmNode } from '../../../../agent/swarm/swarm-node.js';
+import type { SwarmNodes } from '../../../../api/index.js';
+import type { SwarmVolumes } from '../../../../model/volumes.js';
+import type { PartState } from '../../../faults/index.js';
+
+/** A node's report and the swarm's facts are read from these parts of the agent. */
+export interface ReportSources {
+  readonly config: AgentConfig;
+  readonly node: SwarmNode;
+  readonly nodes: SwarmNodes;
+  readonly engine: Engine | undefined;
+  readonly hostRuntimeError: string | undefined;
+  /** They say that the limit of open files is low. */
+  readonly limitProblems: readonly string[];
+  /** They say which copies of built images are missing. */
+  surveyVolumes(): Promise<SwarmVolumes>;
+  imageProblems?(): Promise<readonly string[]>;
+  /** The labels of the agent change with a reload. */
+  labels(): Readonly<Record<string, string>>;
+  /** The injector last reported these parts of faults, at this monotonic time. */
+  faults?: { readonly parts: readonly PartState[]; readonly atMs: number };
+}

@@ -1,0 +1,232 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import { countTasks } from '../../../../api/index.js';
+import { entryOf } from '../../../../base/collections.js';
+import type { NodeEntry } from '../../../../control/index.js';
+import { gatherHttp } from '../../../../features/https/node/http-facts.js';
+import { checkPolicies, findUnprotected } from '../../../../features/policy/node/flow-report.js';
+import type { Member } from '../../../../gossip/index.js';
+import { listVolumesAtRisk } from '../../../../model/pins.js';
+import type { TaskObject } from '../../../../model/service-model.js';
+import { NODE_LEFT_MESSAGE, type NodeState } from '../../../../model/swarm-model.js';
+import type { Facts, Labelled, NodeFacts, NodeReport, ServiceFacts } from '../index.js';
+import { distinguishTwins } from '../index.js';
+import type { NodeSample } from './node-sample.js';
+import type { ReportSources } from './sources.js';
+import type { Answer, Survey } from './survey.js';
+
+const PINGED_MAX = 32;
+const PING_MS = 400;
+/** Gossip has found all members that are up after this time. */
+const DISCOVERY_MS = 10_000;
+/** A history of this length may have lost older entries. */
+const LONG_HISTORY = 10_000;
+
+const STATES: Readonly<Record<Member['state'], NodeState | undefined>> = {
+  alive: 'ready',
+  suspect: undefined,
+  restarting: 'disconnected',
+  dead: 'down',
+  left: 'down',
+};
+
+export interface Gathering {
+  readonly sources: ReportSources;
+  readonly own: Promise<NodeReport>;
+  readonly survey: Survey;
+  /** Nodes outside it are judged by their state and by the paths to them. */
+  readonly sample: NodeSample;
+  /** `doctor` asks for this: no answer is reused, and nodes on metered links are asked too. */
+  readonly isThorough: boolean;
+  /** Only the nodes with these ids are asked. */
+  readonly chosen?: ReadonlySet<string> | undefined;
+}
+
+export async function gatherFacts(gathering: Gathering): Promise<Facts> {
+  const { node, config } = gathering.sources;
+  const swarm = node.active;
+  if (swarm !== undefined) return gatherSwarm(swarm, gathering);
+  const { state } = node.describe();
+  const self: NodeFacts = {
+    ...{ id: '', name: config.hostname, address: '', role: 'worker', state: 'unknown' },
+    ...{ availability: 'active', answer: 'full', report: await gathering.own },
+  };
+  const none = { services: [], labelled: [], taskFailures: new Map(), recordedFromMs: 0 };
+  return { scope: 'node', state, atMs: Date.now(), self, nodes: [self], ...none };
+}
+
+async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Facts> {
+  const { manager, identity, gossip } = swarm;
+  const { survey, sample, isThorough, chosen } = gathering;
+  const members = new Map(gossip.members().map(({ id, state }) => [id, state]));
+  const others = swarm.assignments.nodes.filter(({ id }) => id !== identity.nodeId);
+  const isAbsent = ({ id, state }: NodeEntry) =>
+    members.get(id) !== 'alive' &&
+    (state !== 'ready' || (!hasQuorum(swarm) && members.get(id) !== 'suspect'));
+  const askable = others
+    .filter((node) => manager !== undefined && !isAbsent(node) && (isThorough || !node.isMetered))
+    .filter(({ id }) => chosen?.has(id) ?? true);
+  const asked = sample.choose(askable, Date.now());
+  const pinged = others
+    .filter(({ id, hasDataProcess }) => hasDataProcess && members.get(id) !== 'alive')
+    .filter(({ id, isMetered }) => members.get(id) !== 'left' && (isThorough || !isMetered))
+    .slice(0, PINGED_MAX);
+  const [own, staleMs, answers, forwarding] = await Promise.all([
+    gathering.own,
+    manager?.fresh(),
+    survey.ask(
+      asked.map(({ id }) => id),
+      isThorough,
+    ),
+    findForwarding(swarm, pinged),
+  ]);
+  sample.note(answers);
+  answers.set(identity.nodeId, { answer: 'full', report: own, ageMs: 0 });
+  const atMs = Date.now();
+  const history = readHistory(swarm);
+  const described = swarm.assignments.nodes.map((entry) => ({
+    ...describeNode(swarm, entry, members.get(entry.id), answers.get(entry.id), atMs),
+    awaySinceMs: toUnixMs(swarm.timeline.awaySinceMs(entry.id)) ?? history.awayAtMs.get(entry.id),
+    isForwarding: forwarding.has(entry.id),
+  }));
+  const nodes = distinguishTwins(described, identity.nodeId);
+  const self = nodes.find(({ id }) => id === identity.nodeId) ?? {
+    // The managers have removed this node.
+    ...{ id: identity.nodeId, name: gathering.sources.config.hostname, address: '' },
+    ...({ role: 'worker', state: 'down', availability: 'active', answer: 'full' } as const),
+    report: own,
+  };
+  return {
+    scope: manager ? 'swarm' : 'node',
+    state: 'active',
+    atMs,
+    ...(staleMs !== undefined && { staleMs }),
+    ...(asked.length < askable.length && { sampled: answers.size }),
+    self,
+    nodes,
+    services: manager ? storedServices(manager) : localServices(swarm),
+    labelled: listLabelled(swarm),
+    http: gatherHttp(swarm),
+    unprotected: findUnprotected(swarm),
+    policyFlaws: checkPolicies(swarm),
+    addressUse: manager && listAddressUse(manager),
+    certificates: manager?.certificates.list(),
+    hasEncryption: swarm.assignments.networks.some((one) => one.isSealed || one.encryptionPhase),
+    taskFailures: history.taskFailures,
+    recordedFromMs: history.recordedFromMs,
+  };
+}
+
+/** Returns the ids of the nodes whose data process answers. It does not wait long for this node's own. */
+async function findForwarding({ data }: ActiveSwarm, nodes: readonly NodeEntry[]) {
+  const ids = new Set<string>();
+  const pings = nodes.map(async ({ id }) => {
+    if (await data.call('ping', id, PING_MS).catch(() => false)) ids.add(id);
+  });
+  await Promise.race([Promise.all(pings), delay(2 * PING_MS, undefined, { ref: false })]);
+  return ids;
+}
+
+const hasQuorum = ({ manager, session }: ActiveSwarm) =>
+  manager ? !manager.isCutOff : session.hasQuorum;
+
+const toUnixMs = (monotonicMs: number | undefined) =>
+  monotonicMs === undefined ? undefined : Date.now() - (performance.now() - monotonicMs);
+
+function describeNode(
+  swarm: ActiveSwarm,
+  { id, hostname: name, role, state, availability, address }: NodeEntry,
+  member: Member['state'] | undefined,
+  { answer, report, ageMs }: Answer = { answer: 'not_asked', ageMs: 0 },
+  atMs: number,
+): NodeFacts {
+  const stored = swarm.manager?.node(id);
+  const isCurrent = hasQuorum(swarm);
+  const isStarting = performance.now() - swarm.timeline.startMs < DISCOVERY_MS;
+  return {
+    ...{ id, name, availability, address, answer, report, reportAtMs: atMs - ageMs },
+    role: stored?.manager?.leader && isCurrent ? 'leader' : role,
+    state: isCurrent
+      ? (stored?.state ?? state)
+      : (STATES[member ?? (isStarting ? 'suspect' : 'dead')] ?? state),
+    hasLeft: stored ? stored.stateMessage === NODE_LEFT_MESSAGE : member === 'left',
+    isUnreachableManager: stored?.manager?.reachability === 'unreachable',
+  };
+}
+
+function readHistory({ manager }: ActiveSwarm) {
+  const awayAtMs = new Map<string, number>();
+  const taskFailures = new Map<string, number[]>();
+  const entries = manager?.history() ?? [];
+  for (const { objectKind, id, name, note, atMs } of entries) {
+    if (objectKind === 'node' && note?.startsWith('ready →')) awayAtMs.set(id, atMs);
+    // A task's name is that of its service, its slot and its id.
+    if (objectKind === 'task')
+      entryOf(taskFailures, name.split('.').slice(0, -2).join('.'), () => []).push(atMs);
+  }
+  const recordedFromMs = entries.length < LONG_HISTORY ? 0 : (entries[0]?.atMs ?? 0);
+  return { awayAtMs, taskFailures, recordedFromMs };
+}
+
+function storedServices(manager: NonNullable<ActiveSwarm['manager']>): ServiceFacts[] {
+  return manager.services().map((stored) => {
+    const { id, spec, endpoint, job } = stored;
+    const tasks = manager.tasksOfService(id);
+    const { desired, completed } = countTasks(stored, tasks);
+    return {
+      ...{
+        id,
+        name: spec.name,
+        labels: spec.labels,
+        ports: endpoint.ports,
+        stored,
+        tasks,
+        desired,
+      },
+      ...(job && { completed }),
+      isCurrent: (task) => manager.isUpToDate(stored, task),
+      volumesAtRisk: listVolumesAtRisk(spec, manager.pinsOf(spec.name)),
+      blockingConstraints: () => manager.blockingConstraints(stored),
+    };
+  });
+}
+
+function listAddressUse(manager: NonNullable<ActiveSwarm['manager']>): Facts['addressUse'] {
+  return manager.networks().flatMap((network) => {
+    const counts = manager.countAddresses(network);
+    return counts ? { name: network.spec.name, isIngress: network.spec.ingress, ...counts } : [];
+  });
+}
+
+function localServices({ assignments, tasks: runtime }: ActiveSwarm): ServiceFacts[] {
+  const byService = new Map<string, TaskObject[]>();
+  for (const task of assignments.tasks) {
+    const status = runtime?.status(task.id) ?? task.status;
+    entryOf(byService, task.serviceId, () => []).push({ ...task, status });
+  }
+  return assignments.services.map(({ id, name, labels, ports }) => {
+    const tasks = byService.get(id) ?? [];
+    const newest = tasks.reduce((max, { specVersion }) => Math.max(max, specVersion), 0);
+    const desired = tasks.filter(({ desiredState }) =>
+      ['ready', 'running'].includes(desiredState),
+    ).length;
+    const isCurrent = ({ specVersion }: TaskObject) => specVersion === newest;
+    return { id, name, labels, ports, tasks, desired, isCurrent };
+  });
+}
+
+function listLabelled({ manager, assignments }: ActiveSwarm): Labelled[] {
+  const networks = assignments.networks.map(
+    ({ spec: { name, labels } }): Labelled => ({ scope: 'network', name, labels }),
+  );
+  if (manager === undefined) return networks;
+  const nodes = manager.nodes().map(
+    ({ description, spec }): Labelled => ({
+      scope: 'node',
+      name: description.hostname,
+      labels: spec.labels,
+    }),
+  );
+  const { labels } = manager.cluster().spec;
+  return [{ scope: 'swarm', name: 'swarm', labels }, ...nodes, ...networks];
+}

@@ -1,0 +1,194 @@
+/** A node answers `GET /shoal/v1/node-report` with what only it knows. Later versions may add optional fields and codes. */
+import * as z from 'zod';
+import { SWARM_ADDRESSES_MAX } from '../../../../model/floating-addresses.js';
+import { SEVERITIES } from './codes.js';
+
+export const REPORTED_NOTICES_MAX = 64;
+export const REPORTED_PATHS_MAX = 256;
+export const REPORTED_PORTS_MAX = 512;
+/** The other lists of a report have this limit. */
+export const LISTED_MAX = 64;
+export const NOTICE_CHARS_MAX = 2048;
+
+const name = z.string().max(1024);
+const amount = z.number().min(0);
+
+const text = z.string().max(NOTICE_CHARS_MAX);
+const portNumbers = z.array(z.int().min(0).max(65_535)).max(LISTED_MAX);
+
+/** Something began this long ago. Ages stand for times, because the clocks of nodes may differ. */
+const age = z.object({
+  ageMs: amount,
+  /** The node has no record of the start, which may have been earlier. */
+  isFirstSeen: z.boolean().optional(),
+});
+export type Age = z.infer<typeof age>;
+
+/** A notice is a problem that a node finds alone. */
+const notice = z.object({
+  code: name,
+  severity: z.enum(SEVERITIES).optional(),
+  text,
+  remedy: text,
+  /** Without it the notice is about the node. */
+  object: z.object({ kind: z.enum(['network', 'port']), name }).optional(),
+  since: age.optional(),
+});
+export type Notice = z.infer<typeof notice>;
+
+/** The fields are those of `PathStatus`. */
+const path = z.object({
+  node: name,
+  state: name,
+  transport: name,
+  cause: name,
+  via: name.optional(),
+  rttMs: amount.optional(),
+  loss: amount.max(1).optional(),
+  mtuBytes: amount.optional(),
+  since: age,
+  lossy: age.optional(),
+  slow: age.extend({ usualRttMs: amount }).optional(),
+});
+export type ReportedPath = z.infer<typeof path>;
+
+/** The counters begin when the port opens. A flow is a TCP connection or a UDP client. */
+const portCounters = z.object({
+  /** The form is `tcp/80`. */
+  port: name,
+  service: name,
+  flows: amount,
+  openFlows: amount,
+  bytesUp: amount,
+  bytesDown: amount,
+  /** These flows reached no task. */
+  failures: amount,
+  /** The service's labels denied these flows. */
+  refused: amount,
+  readyTasks: amount,
+});
+export type PortCounters = z.infer<typeof portCounters>;
+
+/** Most of the recent attempts to connect to the tasks of this port have failed. */
+const failingPort = z.object({
+  port: name,
+  service: name,
+  failures: amount,
+  attempts: amount,
+  since: age,
+});
+export type FailingPort = z.infer<typeof failingPort>;
+
+/** A task on this node listens on none of its service's TCP target ports. */
+const deafTask = z.object({
+  service: name,
+  listensOn: portNumbers,
+  /** It listens on these ports only at 127.0.0.1 or ::1. */
+  onLoopback: portNumbers.optional(),
+  since: age,
+});
+export type DeafTask = z.infer<typeof deafTask>;
+
+/** The fields are those of `AddressStatus`. */
+const floatingAddress = z.object({
+  address: name,
+  state: name,
+  link: name.optional(),
+  obstacle: name.optional(),
+  error: text.optional(),
+  holder: name.optional(),
+  servedCount: z.number().optional(),
+  foreignMac: name.optional(),
+});
+export type ReportedAddress = z.infer<typeof floatingAddress>;
+
+const fault = z.object({
+  id: name,
+  /** The text ends with the names of the nodes. */
+  text: name,
+  by: name,
+  kind: name,
+  /** A loss drops this share, and a delay takes this many milliseconds. */
+  amount: z.number().optional(),
+  planes: z.array(name).max(LISTED_MAX),
+  ageMs: amount,
+  leftMs: amount,
+});
+export type ReportedFault = z.infer<typeof fault>;
+
+/** Network policy has denied these flows, or would deny them in the mode `enforce`. */
+const refusedFlow = z.object({
+  /** The rules of this service have decided. An attachment has only those of its network and the swarm. */
+  service: name.optional(),
+  /** This is the other end. */
+  peer: name,
+  isOutside: z.boolean(),
+  /** The text names both ends and the port. */
+  text,
+  verdict: z.enum(['audited', 'denied']),
+  count: amount,
+  since: age,
+  lastAgeMs: amount,
+});
+export type RefusedFlow = z.infer<typeof refusedFlow>;
+
+/** A task of the HTTP proxy runs on this node. */
+const DIGEST_PARTS_MAX = 64;
+const httpProxy = z.object({
+  service: name,
+  /** This identifies the routes and certificates that Caddy has loaded. */
+  digest: z.array(name).max(DIGEST_PARTS_MAX).optional(),
+  /** The kind is `refused` or `silent`. */
+  failure: z.object({ kind: name, error: text }).optional(),
+  missingNetworks: z.array(name).max(LISTED_MAX),
+  since: age,
+});
+
+export const nodeReport = z.object({
+  version: name,
+  notices: z.array(notice).max(REPORTED_NOTICES_MAX),
+  /** It is present while the node reaches no manager with a quorum. `error` says why it has no session at all. */
+  cutOff: z.object({ since: age.optional(), error: text.optional() }).optional(),
+  /** This link has the data path address. The overlays were sized for `startMtuBytes`. */
+  link: z.object({ name, mtuBytes: amount, startMtuBytes: amount }).optional(),
+  faults: z.array(fault).max(LISTED_MAX),
+  failingPorts: z.array(failingPort).max(LISTED_MAX),
+  deafTasks: z.array(deafTask).max(LISTED_MAX),
+  /** These tasks do not listen on the port of the label `shoal.http.port`. */
+  deafRoutes: z.array(deafTask).max(LISTED_MAX).optional(),
+  httpProxies: z.array(httpProxy).max(LISTED_MAX).optional(),
+  refusedFlows: z.array(refusedFlow).max(LISTED_MAX).optional(),
+  /** These are the ids of the node's tasks that fail the check of the label `shoal.check`. */
+  failingTasks: z.array(name).max(LISTED_MAX),
+  /** A brief report has only the paths that are not ordinary, and no ports. */
+  paths: z.array(path).max(REPORTED_PATHS_MAX),
+  ports: z.array(portCounters).max(REPORTED_PORTS_MAX),
+  addresses: z.array(floatingAddress).max(SWARM_ADDRESSES_MAX).optional(),
+});
+export type NodeReport = z.infer<typeof nodeReport>;
+
+/** Selects the counters of an entry of `ingress.ports` in a node's status. */
+export function reportPort(port: {
+  readonly key: string;
+  readonly serviceName: string;
+  readonly accepted: number;
+  readonly active: number;
+  readonly bytesUp: number;
+  readonly bytesDown: number;
+  readonly ends: Readonly<Record<string, number>>;
+  readonly refusals: Readonly<Record<string, number>>;
+  readonly backends: { readonly ready: number };
+}): PortCounters {
+  const { no_backend = 0, unreachable = 0, limit = 0 } = port.ends;
+  return {
+    port: port.key,
+    service: port.serviceName,
+    flows: port.accepted,
+    openFlows: port.active,
+    bytesUp: port.bytesUp,
+    bytesDown: port.bytesDown,
+    failures: no_backend + unreachable + limit,
+    refused: Object.values(port.refusals).reduce((a, b) => a + b, 0),
+    readyTasks: port.backends.ready,
+  };
+}

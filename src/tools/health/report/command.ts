@@ -1,0 +1,132 @@
+import { lstatSync } from 'node:fs';
+import { open, rm } from 'node:fs/promises';
+import { hostname } from 'node:os';
+import { gzipSync } from 'node:zlib';
+import type { Command } from 'commander';
+import { locateAgent } from '../../../agent/host/locations.js';
+import { readJournalTail } from '../../../agent/host/log-tail.js';
+import { FULL_VERSION } from '../../../base/io/build-info.js';
+import { printable } from '../../../base/printable.js';
+import { encodeTar } from '../../../base/tar.js';
+import { chooseAddress } from '../../../cli/client/address.js';
+import { CliError, usage } from '../../../cli/error.js';
+import { checkWritable, parseDurationFlag, SOCKET_FLAG } from '../../../cli/flags.js';
+import { write } from '../../../cli/standard-streams.js';
+import { formatBytes } from '../../../cli/terminal/units.js';
+import { counted, listWords } from '../problems/index.js';
+import { type Gathered, gatherReport } from './gather.js';
+import { redactLog } from './redact.js';
+
+interface ReportFlags {
+  readonly out?: string;
+  readonly timeout: string;
+  readonly socket?: string;
+}
+
+const REPORT_BYTES_MAX = 128 << 20;
+const CONTENTS = `It contains names, images, addresses and the keys of labels. It contains no
+secrets, contents of configs, environments, commands, tokens, keys or output of
+tasks. Errors of tasks are reduced to their kind.`;
+
+function writeIndex({ answered, unanswered, missing, isWholeSwarm }: Gathered, now: Date): string {
+  const section = (title: string, entries: ReadonlyMap<string, string>) =>
+    entries.size === 0
+      ? []
+      : ['', title, ...Array.from(entries, ([name, why]) => printable(`  ${name}: ${why}`)).sort()];
+  const scope = isWholeSwarm ? 'the swarm' : 'one node';
+  return [
+    `This is a report on ${scope}, written by shoal ${FULL_VERSION} at ${now.toISOString()}.`,
+    CONTENTS,
+    '',
+    `Nodes that answered: ${printable(answered.toSorted().join(', ')) || 'none'}`,
+    ...section('Nodes that did not answer:', unanswered),
+    ...section('Files that are missing:', missing),
+    '',
+  ].join('\n');
+}
+
+/** An agent that does not start is worth a report too, and the service's log says why. */
+async function gatherWithoutAgent(socket: string, error: unknown): Promise<Gathered> {
+  const isAway = error instanceof CliError && error.detail.code === 'CLI_UNREACHABLE';
+  const log = isAway && locateAgent({}).socket === socket ? await readJournalTail() : undefined;
+  if (log === undefined) throw error;
+  return {
+    files: new Map([['log.jsonl', Buffer.from(redactLog(log))]]),
+    unanswered: new Map([[hostname(), (error as CliError).message]]),
+    ...{ missing: new Map(), answered: [], isWholeSwarm: false },
+  };
+}
+
+async function writeNewFile(path: string, bytes: Uint8Array): Promise<void> {
+  const file = await open(path, 'wx', 0o600);
+  try {
+    await file.writeFile(bytes);
+  } catch (error) {
+    await rm(path, { force: true });
+    throw error;
+  } finally {
+    await file.close();
+  }
+}
+
+function checkOutput(path: string): void {
+  if (path === '-') {
+    if (process.stdout.isTTY)
+      throw usage('the archive is binary: redirect the output, or give --out FILE');
+    return;
+  }
+  checkWritable(path);
+  if (lstatSync(path, { throwIfNoEntry: false }) !== undefined)
+    throw usage(`${path} exists: remove it, or give another --out`);
+}
+
+async function report(flags: ReportFlags): Promise<void> {
+  const timeoutMs = parseDurationFlag('--timeout', flags.timeout, '1s', '1h');
+  const now = new Date();
+  const folder = `shoal-report-${now.toISOString().slice(0, 19).replaceAll(/[-:]/g, '')}Z`;
+  const { out = `${folder}.tar.gz` } = flags;
+  checkOutput(out);
+  const socket = chooseAddress(flags.socket, process.env);
+  const gathered = await gatherReport(socket, { timeoutMs, bytesMax: REPORT_BYTES_MAX }).catch(
+    (error) => gatherWithoutAgent(socket, error),
+  );
+  const { files, answered, unanswered, missing, isWholeSwarm } = gathered;
+  if (files.size === 0)
+    throw new CliError({ code: 'CLI_UNREACHABLE', socket }, [...unanswered.values()].join('; '));
+  const entries = [
+    ['README.txt', Buffer.from(writeIndex(gathered, now))] as const,
+    ...[...files].sort(([a], [b]) => (a < b ? -1 : 1)),
+  ];
+  const tarFiles = entries.map(([name, content]) => ({
+    name: `${folder}/${name}`,
+    mode: 0o600,
+    content,
+  }));
+  const archive = gzipSync(encodeTar(tarFiles, now.getTime()));
+  if (out === '-') await write(process.stdout, archive);
+  else await writeNewFile(out, archive);
+  const asked = counted(answered.length + unanswered.size, 'node');
+  const lines = [
+    `Wrote ${out === '-' ? 'the report' : out} (${formatBytes(archive.length)}), from ${answered.length} of ${asked}.`,
+    unanswered.size > 0 && `No answer came from ${listWords([...unanswered.keys()])}.`,
+    missing.size > 0 && `Its README.txt says why it lacks ${counted(missing.size, 'file')}.`,
+    !isWholeSwarm && 'A report on the whole swarm needs a manager.',
+    'It has no secrets, but names and addresses: read it before you publish it.',
+  ].flatMap((line) => (line === false ? [] : printable(line)));
+  (out === '-' ? console.error : console.log)(lines.join('\n'));
+}
+
+/** Declares `shoal report`. */
+export function addReportCommand(program: Command): void {
+  program
+    .command('report')
+    .description('Write an archive for a bug report, from all nodes and without secrets')
+    .option('--out <file>', "file to create, or '-' (default: shoal-report-TIME.tar.gz)")
+    .option('--timeout <duration>', 'time after which the report is written as it is', '1m')
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      `\n${CONTENTS}\n\nExamples:\n  shoal report\n  shoal report --out outage.tar.gz --timeout 5m`,
+    )
+    .action(report);
+}

@@ -1,0 +1,169 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { type Command, Option } from 'commander';
+import type { AgentClient } from '../../../cli/client/agent-client.js';
+import { SwarmApi } from '../../../cli/client/swarm-api.js';
+import { CliError, EXIT_FAILURE, usage } from '../../../cli/error.js';
+import { clientOf, parseDurationFlag, SOCKET_FLAG } from '../../../cli/flags.js';
+import { formatValue, printJson } from '../../../cli/output.js';
+import { describeTerminal, paint } from '../../../cli/terminal/lines.js';
+import {
+  describeNodeState,
+  findUnreadyNodes,
+  judgeHealth,
+  type Overview,
+} from '../problems/index.js';
+import { readOverview } from './read-overview.js';
+import { layOutStatus } from './screen.js';
+import { describeService, isSettled } from './tables.js';
+import { annotateStatus } from './tree.js';
+
+interface StatusFlags {
+  readonly all?: boolean;
+  readonly brief?: boolean;
+  readonly json?: boolean;
+  readonly check?: boolean;
+  readonly wait?: boolean;
+  readonly timeout?: string;
+  readonly ignoreWarnings?: boolean;
+  readonly socket?: string;
+}
+
+/** An agent answers within a few seconds even without a quorum, so one that takes longer is frozen. */
+const ANSWER_MS_MAX = 15_000;
+const POLL_MS = 1000;
+const TIMEOUT_DEFAULT = '5m';
+
+function describeUnready(overview: Overview): string | undefined {
+  const [node] = findUnreadyNodes(overview);
+  if (node === undefined) return undefined;
+  const state = describeNodeState(node);
+  return `${node.name} ${state === 'silent' ? 'does not answer' : `is not ready (${state})`}`;
+}
+
+function findProblem(overview: Overview, ignoresWarnings: boolean): string | undefined {
+  const { problems, state } = overview;
+  const health = judgeHealth(overview);
+  if (health === 'failing' || (health === 'degraded' && !ignoresWarnings))
+    return problems[0]?.summary;
+  if (health === 'not ready' && !ignoresWarnings) return describeUnready(overview);
+  return state === 'active'
+    ? undefined
+    : `this node is ${state === 'inactive' ? 'in no swarm' : state}`;
+}
+
+/** Says what `--wait` still waits for. Tasks that are starting are no problem yet, but a script must not go on. */
+export function findObstacle(overview: Overview, ignoresWarnings: boolean): string | undefined {
+  const problem = findProblem(overview, ignoresWarnings) ?? describeUnready(overview);
+  if (problem !== undefined) return problem;
+  const busy = overview.services.find((service) => !isSettled(service));
+  if (busy !== undefined)
+    return `service ${busy.name}: ${describeService(busy)} (${busy.running}/${busy.desired})`;
+  const fresh = overview.services.find(({ isMonitored }) => isMonitored);
+  return (
+    fresh && `service ${fresh.name}: its tasks have not yet run for the time of --update-monitor`
+  );
+}
+
+/** @returns The last overview, if the agent gave one, and what was still wrong at the time limit. */
+async function waitForHealth(
+  flags: StatusFlags,
+  timeoutMs: number,
+): Promise<{ overview?: Overview; obstacle?: string | undefined }> {
+  const deadlineMs = performance.now() + timeoutMs;
+  const leftMs = () => deadlineMs - performance.now();
+  for (let reported: string | undefined; ; await delay(Math.min(POLL_MS, leftMs()))) {
+    const answerMs = Math.round(Math.min(ANSWER_MS_MAX, Math.max(leftMs(), 3 * POLL_MS)));
+    const result = await readOverview(clientOf(flags, answerMs)).then(
+      (overview) => ({ overview, obstacle: findObstacle(overview, flags.ignoreWarnings === true) }),
+      (error) => (isPassing(error) ? { obstacle: error.message } : Promise.reject(error)),
+    );
+    if (result.obstacle === undefined || leftMs() <= 0) return result;
+    if (result.obstacle !== reported && process.stderr.isTTY) {
+      const terminal = describeTerminal(process.stderr, process.env);
+      console.error(paint([`waiting: ${result.obstacle}`], terminal));
+    }
+    reported = result.obstacle;
+  }
+}
+
+/** An agent that is away or starting may answer later. Missing rights and a wrong socket do not mend. */
+function isPassing(error: unknown): error is CliError {
+  if (!(error instanceof CliError)) return false;
+  if (error.detail.code === 'CLI_REFUSED') return error.detail.status >= 500;
+  const { code } = (error.cause ?? {}) as NodeJS.ErrnoException;
+  return error.detail.code === 'CLI_UNREACHABLE' && code !== 'EACCES';
+}
+
+async function printStatus(
+  client: AgentClient,
+  flags: StatusFlags,
+  getOverview: () => Promise<Overview>,
+): Promise<void> {
+  if (flags.brief || (process.stdout.isTTY && !flags.json && !flags.all)) {
+    const terminal = describeTerminal(process.stdout, process.env);
+    const lines = layOutStatus(await getOverview(), terminal);
+    console.log(lines.map((line) => paint(line, terminal)).join('\n'));
+    return;
+  }
+  const status = await new SwarmApi(client).status();
+  if (flags.json) return printJson(status);
+  if (!flags.all) return console.log(formatValue(status));
+  const names = new Map((await getOverview()).nodes.map(({ id, name }) => [id, name]));
+  console.log(formatValue(annotateStatus(status, names)));
+}
+
+async function showStatus(flags: StatusFlags): Promise<boolean> {
+  const { check, wait, ignoreWarnings = false, timeout = TIMEOUT_DEFAULT } = flags;
+  if (flags.timeout !== undefined && !wait) throw usage('--timeout needs --wait');
+  if (ignoreWarnings && !check && !wait) throw usage('--ignore-warnings needs --check or --wait');
+  const timeoutMs = parseDurationFlag('--timeout', timeout, '1s', '24h');
+  const client = clientOf(flags, ANSWER_MS_MAX);
+  const waited = wait ? await waitForHealth(flags, timeoutMs) : {};
+  let { overview } = waited;
+  const getOverview = async () => {
+    overview ??= await readOverview(client);
+    return overview;
+  };
+  if (!wait || overview !== undefined) await printStatus(client, flags, getOverview);
+  if (waited.obstacle !== undefined)
+    throw new CliError(
+      { code: 'CLI_UNFINISHED' },
+      `not healthy after ${timeout}: ${waited.obstacle}`,
+    );
+  return !check || findProblem(await getOverview(), ignoreWarnings) === undefined;
+}
+
+/** Declares `shoal status`. */
+export function addStatusCommand(program: Command, setExitCode: (code: number) => void): void {
+  program
+    .command('status')
+    .description('Say on one screen whether the swarm is well')
+    .option('--all', "print all that this host's agent knows, as a tree")
+    .addOption(
+      new Option('--brief', 'print the one screen also without a terminal').conflicts([
+        'all',
+        'json',
+      ]),
+    )
+    .option('--json', 'print the tree as JSON')
+    .option('--check', 'exit with 1 unless the verdict is healthy')
+    .option('--wait', 'wait until it is, and all services have converged')
+    .option('--timeout <duration>', `time limit of --wait (default: ${TIMEOUT_DEFAULT})`)
+    .option('--ignore-warnings', 'let only failures count for --check and --wait')
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      `
+A manager answers for the whole swarm, any other node for itself.
+Without a terminal the output is the tree, with exact numbers and ids.
+
+Examples:
+  shoal status
+  shoal status --all
+  shoal status --check --brief
+  shoal status --wait --timeout 2m`,
+    )
+    .action(async (flags: StatusFlags) => {
+      if (!(await showStatus(flags))) setExitCode(EXIT_FAILURE);
+    });
+}

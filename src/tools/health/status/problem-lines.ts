@@ -1,0 +1,81 @@
+import { type Line, type Tone, toned, wrap } from '../../../cli/terminal/lines.js';
+import { countProblems, formatSpan, type Problem, type Severity } from '../problems/index.js';
+
+export const SEVERITY_TONES: Readonly<Record<Severity, Tone>> = {
+  failure: 'bad',
+  warning: 'warning',
+  note: 'muted',
+};
+const LABEL_COLUMNS = 9;
+/** With the verdict above it, the first problem's cause and remedy are within the first ten lines. */
+const PROBLEM_LINES_MAX = 9;
+const SUMMARY_LINES_MAX = 3;
+const REMEDY_LINES_MAX = 4;
+
+/** Shows as many problems as fit, each with its remedy, and counts the others. The first is always shown. */
+export function layOutProblems(
+  problems: readonly Problem[],
+  nowMs: number,
+  columns: number,
+  linesMax: number,
+): Line[] {
+  const layOut = (problem: Problem, evidenceMax: number) =>
+    layOutProblem(problem, nowMs, columns, evidenceMax);
+  const blocks: Line[][] = [];
+  let left = linesMax;
+  for (const [at, problem] of problems.entries()) {
+    const block = layOut(problem, 1);
+    const reserved = at < problems.length - 1 ? 1 : 0;
+    if (at > 0 && block.length + reserved > left) break;
+    blocks.push(block);
+    left -= block.length;
+  }
+  const omitted = problems.slice(blocks.length);
+  if (omitted.length > 0) {
+    const text = `… not shown: ${countProblems(omitted).join(', ')}; 'shoal doctor' lists all problems`;
+    return [...blocks.flat(), [toned(text, 'muted')]];
+  }
+  return blocks.flatMap((block, at) => {
+    const full = layOut(problems[at] as Problem, PROBLEM_LINES_MAX);
+    if (full.length - block.length > left) return block;
+    left -= full.length - block.length;
+    return full;
+  });
+}
+
+function layOutProblem(
+  { severity, summary, evidence, remedy, sinceMs, isFirstSeen }: Problem,
+  nowMs: number,
+  columns: number,
+  evidenceMax: number,
+): Line[] {
+  const paragraph = (label: string, tone: Tone, text: string, linesMax: number, body?: Tone) =>
+    wrap(text, columns - LABEL_COLUMNS, linesMax).map(
+      (line, at): Line => [
+        toned((at === 0 ? label : '').padEnd(LABEL_COLUMNS), tone),
+        toned(line, body),
+      ],
+    );
+  const ageMs = nowMs - sinceMs;
+  // The age of a problem that this very request has found says nothing.
+  const age =
+    isFirstSeen && ageMs < 1000
+      ? ''
+      : ` (for ${isFirstSeen ? 'at least ' : ''}${formatSpan(ageMs)})`;
+  const label = severity.toUpperCase();
+  const head = paragraph(
+    label,
+    SEVERITY_TONES[severity],
+    summary + age,
+    SUMMARY_LINES_MAX,
+    'strong',
+  );
+  const tail = remedy === '' ? [] : paragraph('  remedy', 'muted', remedy, REMEDY_LINES_MAX);
+  const room = PROBLEM_LINES_MAX - head.length - tail.length;
+  const middle: Line[] = [];
+  for (const [at, text] of evidence.slice(0, evidenceMax).entries()) {
+    const linesMax = Math.min(room - middle.length, 3);
+    if (linesMax > 0) middle.push(...paragraph(at === 0 ? '  seen' : '', 'muted', text, linesMax));
+  }
+  return [...head, ...middle, ...tail];
+}

@@ -1,0 +1,192 @@
+import { compareNames } from '../../../base/compare-names.js';
+import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { AgentClient, notFound } from '../../../cli/client/agent-client.js';
+import type { ServiceJson } from '../../../cli/client/docker-json.js';
+import { SwarmApi } from '../../../cli/client/swarm-api.js';
+import { CliError } from '../../../cli/error.js';
+import {
+  buildOverview,
+  findProblems,
+  type NodeFacts,
+  type NodeReport,
+  type Overview,
+  type Problem,
+  readOlderStatus,
+  SEVERITIES,
+  type ServiceOverview,
+} from '../problems/index.js';
+
+/** These fields of `GET /shoal/v1/status` are the same in releases 0.1 and 0.2. */
+interface OlderStatus {
+  readonly state: Overview['state'];
+  readonly error?: string;
+  readonly node?: string;
+  readonly role?: 'manager' | 'worker';
+  readonly raft?: { readonly leader: string };
+  readonly members?: readonly { readonly id: string; readonly state: string }[];
+  readonly serviceProblems?: Readonly<Record<string, string>>;
+}
+
+type Member = Pick<NodeFacts, 'id' | 'role' | 'state' | 'availability' | 'address'> & {
+  readonly hostname: string;
+  readonly isMetered?: boolean;
+};
+
+const NODE_MS_MAX = 2000;
+const NODES_AT_ONCE = 64;
+/** The rules wait before they report what may pass. A command that looks once cannot, so it dates all to this time ago. */
+const ASSUMED_AGE_MS = 60_000;
+const OUTSIDE_REMEDIES: Readonly<Record<string, string>> = {
+  inactive: "run 'shoal swarm init' or 'shoal swarm join'",
+  locked: "run 'shoal swarm unlock'",
+};
+
+/** Asks the agent for its overview. For an agent before 0.5 it builds one from the routes that such an agent has. */
+export async function readOverview(client: AgentClient): Promise<Overview> {
+  try {
+    return await new SwarmApi(client).overview();
+  } catch (error) {
+    if (!notFound(error)) throw error;
+  }
+  const status = (await client.call('GET', '/shoal/v1/status')) as OlderStatus;
+  const { Name: name = '' } = (await client.call('GET', '/info')) as { Name?: string };
+  return status.state === 'active'
+    ? readOlderSwarm(client, status, name)
+    : describeOutside(status, name);
+}
+
+function describeOutside({ state, error }: OlderStatus, name: string): Overview {
+  const problem = createProblem({
+    code: 'swarm_state',
+    severity: state === 'inactive' ? 'note' : 'failure',
+    object: { kind: 'node', name },
+    summary: `${name} is ${state}${error ? `: ${error}` : ''}`,
+    remedy: OUTSIDE_REMEDIES[state] ?? "read the agent's log",
+  });
+  const none = { unanswered: [], nodes: [], services: [], ports: [] };
+  return { problems: [problem], scope: 'node', node: name, atMs: Date.now(), state, ...none };
+}
+
+async function readOlderSwarm(
+  client: AgentClient,
+  status: OlderStatus,
+  name: string,
+): Promise<Overview> {
+  const isManager = status.raft !== undefined;
+  const [nodes, stored] = await Promise.all([
+    readOlderNodes(client, status),
+    isManager ? new SwarmApi(client).allServices() : [],
+  ]);
+  const self = nodes.find(({ id }) => id === status.node) ?? {
+    ...{ id: status.node ?? '', name, address: '', role: status.role ?? 'worker' },
+    ...({ state: 'ready', availability: 'active', answer: 'older' } as const),
+  };
+  const facts = {
+    ...({ scope: isManager ? 'swarm' : 'node', state: 'active', atMs: Date.now(), self } as const),
+    nodes: nodes.includes(self) ? nodes : [self],
+    ...{ services: [], labelled: [], taskFailures: new Map(), recordedFromMs: 0 },
+  };
+  const { sightings } = findProblems(facts);
+  const earlier = new Map([...sightings].map(([key, atMs]) => [key, atMs - ASSUMED_AGE_MS]));
+  const services = stored.map(describeOlderService).sort((a, b) => compareNames(a.name, b.name));
+  const problems = [
+    ...findProblems(facts, earlier).problems.map((one) => ({ ...one, sinceMs: facts.atMs })),
+    ...services.flatMap((service) => findOlderProblem(service, status)),
+  ].sort((a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity));
+  const overview = buildOverview(facts, problems);
+  return { ...overview, services, nodes: overview.nodes.map(({ tasks: _, ...node }) => node) };
+}
+
+/** Release 0.1 has no list of nodes for this. */
+async function readOlderNodes(client: AgentClient, status: OlderStatus): Promise<NodeFacts[]> {
+  const members = (await client
+    .call('GET', '/shoal/v1/nodes')
+    .catch((error) => (notFound(error) ? [] : Promise.reject(error)))) as readonly Member[];
+  const { raft } = status;
+  const lost = new Set(status.members?.flatMap(({ id, state }) => (state === 'dead' ? id : [])));
+  const nodeClient = new AgentClient(client.socketPath, NODE_MS_MAX);
+  const ask = (id: string): Promise<NodeReport | undefined> =>
+    nodeClient.call('GET', `/shoal/v1/nodes/${id}/status`).then(readOlderStatus, (error) => {
+      if (error instanceof CliError) return undefined;
+      throw error;
+    });
+  return mapConcurrently(members, NODES_AT_ONCE, async (member): Promise<NodeFacts> => {
+    const { id, hostname: name, availability, address } = member;
+    // Without a quorum the managers' states of the nodes no longer change.
+    const state = lost.has(id) ? 'down' : member.state;
+    const known = {
+      id,
+      name,
+      availability,
+      address,
+      state,
+      role: id === raft?.leader ? 'leader' : member.role,
+    } as const;
+    if (id === status.node) {
+      const report = readOlderStatus(status);
+      return {
+        ...known,
+        answer: 'older',
+        report: report && raft?.leader === '' ? { ...report, cutOff: {} } : report,
+      };
+    }
+    if (raft === undefined || state !== 'ready' || member.isMetered)
+      return { ...known, answer: 'not_asked' };
+    const report = await ask(id);
+    return { ...known, answer: report ? 'older' : 'none', report };
+  });
+}
+
+function describeOlderService({
+  ID,
+  Spec,
+  ServiceStatus,
+  UpdateStatus,
+  JobStatus,
+}: ServiceJson): ServiceOverview {
+  const update = UpdateStatus?.State as ServiceOverview['update'];
+  const completed = ServiceStatus?.CompletedTasks ?? 0;
+  const total =
+    Spec.Mode?.ReplicatedJob?.TotalCompletions ?? completed + (ServiceStatus?.DesiredTasks ?? 0);
+  return {
+    id: ID,
+    name: Spec.Name,
+    running: ServiceStatus?.RunningTasks ?? 0,
+    desired: ServiceStatus?.DesiredTasks ?? 0,
+    ...(JobStatus && {
+      mode: Spec.Mode.ReplicatedJob ? 'replicated-job' : 'global-job',
+      completed,
+      job: { state: completed >= total ? 'complete' : 'running', total },
+    }),
+    ...(update && { update }),
+  };
+}
+
+function findOlderProblem(
+  { name, running, desired }: ServiceOverview,
+  status: OlderStatus,
+): Problem[] {
+  const reason = new Map(Object.entries(status.serviceProblems ?? {})).get(name);
+  // A reason such as `a task is starting` passes by itself.
+  if (reason === undefined || reason.startsWith('a task ')) return [];
+  return [
+    createProblem({
+      code: 'tasks_missing',
+      severity: running === 0 ? 'failure' : 'warning',
+      object: { kind: 'service', name },
+      summary: `${name} runs ${running} of ${desired} tasks: ${reason}`,
+      remedy: `run 'shoal service ps --no-trunc ${name}'`,
+    }),
+  ];
+}
+
+const createProblem = (
+  fields: Pick<Problem, 'code' | 'severity' | 'object' | 'summary' | 'remedy'>,
+): Problem => ({
+  ...fields,
+  sinceMs: Date.now(),
+  isFirstSeen: true,
+  evidence: [],
+  nodes: [],
+  effects: [],
+});

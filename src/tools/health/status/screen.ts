@@ -1,0 +1,100 @@
+import { type Line, type Size, type Span, toned } from '../../../cli/terminal/lines.js';
+import {
+  counted,
+  countProblems,
+  describeNodeState,
+  describeSample,
+  formatSpan,
+  judgeHealth,
+  listWords,
+  type Overview,
+} from '../problems/index.js';
+import { layOutProblems } from './problem-lines.js';
+import { buildTables, layOutTable } from './tables.js';
+
+const HEALTH_TONES = {
+  healthy: 'good',
+  'not ready': 'warning',
+  degraded: 'warning',
+  failing: 'bad',
+} as const;
+
+/** Lays out `shoal status`, and leaves one row of the terminal for the prompt. */
+export function layOutStatus(overview: Overview, { columns, rows }: Size): Line[] {
+  const tables = buildTables(overview);
+  const notes = describeLimits(overview).map((text): Line => [toned(text, 'muted')]);
+  const height = rows - 1;
+  // Problems may take all but one line for each table, and the empty line above them.
+  const room = height - 1 - notes.length - (tables.length > 0 ? tables.length + 1 : 0);
+  const top = [
+    layOutVerdict(overview),
+    ...layOutProblems(overview.problems, overview.atMs, columns, room),
+    ...notes,
+  ];
+  const left = height - top.length;
+  const needs = tables.map((table) => table.rows.length + 1);
+  const isSpaced = left >= needs.reduce((sum, need) => sum + 1 + Math.min(need, 3), 0);
+  const shares = share(left - (isSpaced ? tables.length : 1), needs);
+  const bottom = tables.flatMap((table, at) => [
+    ...(isSpaced || at === 0 ? [[]] : []),
+    ...layOutTable(table, columns, shares[at] ?? 1),
+  ]);
+  return [...top, ...bottom];
+}
+
+/** Says in one line how the swarm is, and which node says so. */
+export function layOutVerdict(overview: Overview): Span[] {
+  const { problems, scope, node, state, nodes } = overview;
+  const health = judgeHealth(overview);
+  if (state === 'inactive' && health === 'healthy')
+    return [toned('Node is in no swarm', 'warning'), toned(` (${node})`, 'muted')];
+  const self = nodes.find(({ name }) => name === node);
+  const count = (wanted: string) => nodes.filter((one) => describeNodeState(one) === wanted).length;
+  const silent = count('silent') > 0 ? `, ${count('silent')} more silent` : '';
+  const ofNodes =
+    scope === 'swarm'
+      ? `; ${count('ready')} of ${counted(nodes.length, 'node')} ready${silent}`
+      : '';
+  return [
+    toned(`${scope === 'swarm' ? 'Swarm' : 'Node'} is ${health}`, HEALTH_TONES[health]),
+    `: ${countProblems(problems).join(', ') || (health === 'healthy' ? 'no problems' : 'no problems yet')}${ofNodes}`,
+    toned(` (${node}, ${self?.role ?? state})`, 'muted'),
+  ];
+}
+
+/** Says what the answer does not cover. */
+function describeLimits(overview: Overview): string[] {
+  const { state, scope, staleMs, unanswered, nodes, node } = overview;
+  const older = nodes.filter(({ answer }) => answer === 'older').map(({ name }) => name);
+  const ofOlder = older.includes(node)
+    ? 'This agent is older than the command and finds fewer problems: upgrade it.'
+    : `Older agents report fewer problems: ${listWords(older)}.`;
+  return [
+    state === 'active' &&
+      scope === 'node' &&
+      'This is what one node knows: a manager shows the whole swarm.',
+    staleMs !== undefined &&
+      `No quorum confirms the services and tasks, which are ${formatSpan(staleMs)} old.`,
+    describeSample(overview),
+    unanswered.length > 0 && `No answer came from ${listWords(unanswered)}.`,
+    older.length > 0 && ofOlder,
+  ].filter((text) => typeof text === 'string');
+}
+
+/** Divides lines evenly. What a table does not need goes to the others, and each gets at least one. */
+function share(lines: number, needs: readonly number[]): number[] {
+  const shares = needs.map(() => 1);
+  let left = lines - shares.length;
+  for (let before = -1; left !== before; ) {
+    before = left;
+    for (const [at, need] of needs.entries()) {
+      const has = shares[at] ?? 1;
+      // A table needs three lines to show its header, a row and the count of the rest.
+      const step = has === 1 ? Math.min(need, 3) - 1 : 1;
+      if (has >= need || step > left) continue;
+      shares[at] = has + step;
+      left -= step;
+    }
+  }
+  return shares;
+}

@@ -1,0 +1,250 @@
+/** The tables of `shoal status`. Each lists its worst rows first, and can stand as one line. */
+
+import {
+  alignColumns,
+  type Line,
+  type Span,
+  type Tone,
+  toned,
+} from '../../../cli/terminal/lines.js';
+import { formatBytes, formatCount, formatPercent } from '../../../cli/terminal/units.js';
+import {
+  counted,
+  describeNodeState,
+  type NodeOverview,
+  type Overview,
+  type PathOverview,
+  type PortOverview,
+  type ServiceOverview,
+} from '../problems/index.js';
+
+interface Row {
+  readonly cells: Line;
+  /** Rows are counted by this word where they are left out. */
+  readonly condition: string;
+  readonly tone: Tone | undefined;
+}
+
+export interface Table {
+  readonly noun: string;
+  readonly header: readonly string[];
+  readonly numbers: readonly string[];
+  readonly rows: readonly Row[];
+}
+
+const PATH_TONES: Readonly<Record<PathOverview['state'], Tone | undefined>> = {
+  cut: 'bad',
+  lossy: 'warning',
+  relayed: 'warning',
+  direct: undefined,
+  unknown: undefined,
+};
+
+const rank = (tone: Tone | undefined) => (tone === 'bad' ? 2 : tone === 'warning' ? 1 : 0);
+const worse = (a: Tone | undefined, b: Tone | undefined) => (rank(b) > rank(a) ? b : a);
+const worstFirst = (rows: readonly Row[]) => rows.toSorted((a, b) => rank(b.tone) - rank(a.tone));
+
+export function buildTables(overview: Overview): Table[] {
+  const tones = new Map<string, Tone>();
+  for (const { object, severity, nodes } of overview.problems.toReversed()) {
+    if (severity === 'note') continue;
+    const isOfNodes = object.kind === 'swarm' || object.kind === 'fault';
+    const keys = isOfNodes
+      ? nodes.map((name) => `node ${name}`)
+      : [`${object.kind} ${object.name}`];
+    for (const key of keys) tones.set(key, severity === 'failure' ? 'bad' : 'warning');
+  }
+  const names = new Map(overview.nodes.map(({ id, name }) => [id, name]));
+  // The paths to these nodes are cut as a matter of course, and would mark every other row.
+  const down = new Set(overview.nodes.flatMap(({ id, state }) => (state === 'down' ? id : [])));
+  const nodes = overview.nodes.map((node) =>
+    nodeRow(node, overview, names, down, tones.get(`node ${node.name}`)),
+  );
+  const isLocal = overview.scope === 'node';
+  const services = overview.services
+    .filter(({ running, desired }) => !isLocal || running + desired > 0)
+    .map((one) => serviceRow(one, tones.get(`service ${one.name}`)));
+  const ports = overview.ports
+    .toSorted((a, b) => b.openFlows - a.openFlows)
+    .map((port) => portRow(port, tones.get(`port ${port.port}`)));
+  const tables: Table[] = [
+    {
+      noun: 'node',
+      header: ['NODE', 'ROLE', 'STATE', 'TASKS', 'PATHS'],
+      numbers: ['TASKS'],
+      rows: worstFirst(nodes),
+    },
+    {
+      noun: 'service',
+      header: ['SERVICE', isLocal ? 'TASKS HERE' : 'TASKS', 'STATE'],
+      numbers: ['TASKS', 'TASKS HERE'],
+      rows: worstFirst(services),
+    },
+    {
+      noun: 'port',
+      header: ['PORT', 'SERVICE', 'READY', 'OPEN', 'FLOWS', 'FAILED', 'BYTES'],
+      numbers: ['READY', 'OPEN', 'FLOWS', 'FAILED', 'BYTES'],
+      rows: worstFirst(ports),
+    },
+  ];
+  return tables.filter(({ rows }) => rows.length > 0);
+}
+
+/** Shows a table in at most `linesMax` lines, the last of which counts the rows that are left out. */
+export function layOutTable(table: Table, columns: number, linesMax: number): Line[] {
+  const { noun, header, numbers, rows } = table;
+  const shownCount = rows.length < linesMax ? rows.length : linesMax - 2;
+  if (shownCount < 1)
+    return [[toned(`${counted(rows.length, noun)}: `, 'strong'), ...countConditions(rows)]];
+  const lines = alignColumns(
+    [
+      header.map((text) => toned(text, 'muted')),
+      ...rows.slice(0, shownCount).map((row) => row.cells),
+    ],
+    columns,
+    (column) => numbers.includes(header[column] ?? ''),
+  );
+  const omitted = rows.slice(shownCount);
+  if (omitted.length === 0) return lines;
+  const more = toned(`… and ${counted(omitted.length, `more ${noun}`)}: `, 'muted');
+  return [...lines, [more, ...countConditions(omitted)]];
+}
+
+function countConditions(rows: readonly Row[]): Span[] {
+  const counts = new Map<string, { count: number; tone: Tone | undefined }>();
+  for (const { condition, tone } of rows) {
+    const { count = 0, tone: before } = counts.get(condition) ?? {};
+    counts.set(condition, { count: count + 1, tone: worse(before, tone) });
+  }
+  return [...counts].flatMap(([condition, { count, tone }], at) => [
+    at === 0 ? '' : ', ',
+    toned(`${count} ${condition}`, tone),
+  ]);
+}
+
+function nodeRow(
+  node: NodeOverview,
+  overview: Overview,
+  names: ReadonlyMap<string, string>,
+  down: ReadonlySet<string>,
+  problemTone: Tone | undefined,
+): Row {
+  const isSelf = node.name === overview.node;
+  const state = describeNodeState(node);
+  const stateTone = node.state === 'down' ? 'bad' : state === 'ready' ? undefined : 'warning';
+  // A node that has not answered is shown with the answering node's path to it.
+  const isRemote = !isSelf && node.paths.length === 0;
+  const paths = isRemote
+    ? overview.nodes
+        .find(({ name }) => name === overview.node)
+        ?.paths.filter(({ to }) => to === node.id)
+    : node.paths.filter(({ to }) => !down.has(to));
+  const described = describePaths(paths ?? [], names, isRemote);
+  const tone = worse(stateTone, problemTone);
+  const isQuiet = tone === undefined && described.tone === undefined;
+  const trouble = tone === undefined ? 'with bad paths' : 'with problems';
+  const availability = node.availability === 'active' ? '' : `, ${node.availability}`;
+  return {
+    cells: [
+      toned(isSelf ? `${node.name} *` : node.name, tone),
+      node.role,
+      toned(state + availability, stateTone ?? 'good'),
+      formatCount(node.tasks),
+      toned(described.text, described.tone),
+    ],
+    condition: isQuiet || stateTone !== undefined ? state : trouble,
+    // A node's own trouble comes before that of its paths.
+    tone: tone ?? (described.tone && 'warning'),
+  };
+}
+
+function describePaths(
+  paths: readonly PathOverview[],
+  names: ReadonlyMap<string, string>,
+  isRemote: boolean,
+): { text: string; tone: Tone | undefined } {
+  const nameOf = (id: string) => names.get(id) ?? id;
+  const groups = (Object.keys(PATH_TONES) as PathOverview['state'][])
+    .map((state) => paths.filter((path) => path.state === state))
+    .filter((group) => group.length > 0);
+  const parts = groups.map((group) => {
+    const { state, to, via, loss } = group[0] as PathOverview;
+    const count = isRemote ? '' : `${group.length} `;
+    if (state === 'direct') return `${count}direct${describeLatency(group)}`;
+    if (group.length > 1 || state === 'unknown') return `${count}${state}`;
+    const target = isRemote ? '' : ` to ${nameOf(to)}`;
+    if (state === 'lossy') return `${formatPercent(loss)} loss${target}`;
+    return `${state}${target}${via === undefined ? '' : ` via ${nameOf(via)}`}`;
+  });
+  const worst = groups[0]?.[0]?.state;
+  return { text: parts.join(', ') || '-', tone: worst && PATH_TONES[worst] };
+}
+
+function describeLatency(paths: readonly PathOverview[]): string {
+  const times = paths.flatMap(({ rttMs }) => rttMs ?? []);
+  if (times.length === 0) return '';
+  const [least, most] = [Math.min(...times), Math.max(...times)].map((ms) =>
+    ms.toFixed(ms < 9.95 ? 1 : 0),
+  );
+  return ` (${least === most ? most : `${least}-${most}`} ms)`;
+}
+
+/** Says what a service is doing. */
+export function describeService(service: ServiceOverview): string {
+  const { running, desired, completed = 0, update, job, isDeaf } = service;
+  if (update === 'updating') return 'updating';
+  if (update === 'rollback_started') return 'rolling back';
+  if (update === 'paused' || update === 'rollback_paused') return 'update paused';
+  if (job !== undefined) return job.state;
+  if (running + completed < desired) return 'short of tasks';
+  if (running > desired && service.mode !== undefined) return 'stopping tasks';
+  if (isDeaf) return 'not listening';
+  if (running > 0) return 'running';
+  return completed > 0 ? 'complete' : 'stopped';
+}
+
+/** The service has nothing more to do. A job may take any time. */
+export const isSettled = (service: ServiceOverview) =>
+  ['running', 'complete', 'failed', 'scheduled', 'stopped'].includes(describeService(service));
+
+function serviceRow(service: ServiceOverview, problemTone: Tone | undefined): Row {
+  const { name, running, desired, completed, job, isRolledBack } = service;
+  const state = describeService(service);
+  const isWell = isSettled(service) && state !== 'failed';
+  const tone = problemTone ?? (isWell && !isRolledBack ? undefined : 'warning');
+  const hasProblems = isWell && problemTone !== undefined;
+  const remarks = [isRolledBack && 'update rolled back', hasProblems && 'with problems'].filter(
+    (remark) => remark !== false && remark !== undefined,
+  );
+  const count =
+    completed === undefined || state === 'scheduled'
+      ? ''
+      : ` (${completed}${job ? ` of ${job.total}` : ''} completed)`;
+  return {
+    cells: [
+      toned(name, tone),
+      ['complete', 'failed', 'scheduled'].includes(state) ? '-' : `${running}/${desired}`,
+      toned([state, ...remarks].join(', ') + count, tone ?? 'good'),
+    ],
+    condition: remarks.at(-1) ?? state,
+    tone,
+  };
+}
+
+function portRow(port: PortOverview, problemTone: Tone | undefined): Row {
+  const isUnserved = port.readyTasks === 0;
+  const tone = problemTone ?? (isUnserved ? 'warning' : undefined);
+  return {
+    cells: [
+      toned(port.targetPort === undefined ? port.port : `${port.port}->${port.targetPort}`, tone),
+      port.service,
+      toned(String(port.readyTasks), isUnserved ? tone : undefined),
+      formatCount(port.openFlows),
+      formatCount(port.flows),
+      toned(formatCount(port.failures), port.failures > 0 ? problemTone : undefined),
+      formatBytes(port.bytesUp + port.bytesDown),
+    ],
+    condition: problemTone ? 'with problems' : isUnserved ? 'without tasks' : 'served',
+    tone,
+  };
+}

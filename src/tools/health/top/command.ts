@@ -1,0 +1,179 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { Argument, type Command, Option } from 'commander';
+import type { PortItem } from '../../../api/index.js';
+import { CliError, EXIT_OK } from '../../../cli/error.js';
+import { clientOf, parseDurationFlag, SOCKET_FLAG } from '../../../cli/flags.js';
+import { formatTable, printJson } from '../../../cli/output.js';
+import { FullScreen } from '../../../cli/terminal/full-screen.js';
+import { describeTerminal, paint } from '../../../cli/terminal/lines.js';
+import { computeLoad } from './load.js';
+import { type Sample, takeSample } from './sample.js';
+import {
+  layOutLoad,
+  layOutSummary,
+  SORT_NAMES,
+  type Sort,
+  TABLES,
+  type TableName,
+  TopView,
+} from './view.js';
+
+interface TopFlags {
+  readonly interval: string;
+  readonly sort: Sort;
+  readonly once?: boolean;
+  readonly json?: boolean;
+  readonly socket?: string;
+}
+
+const OVERVIEW_MS_MAX = 15_000;
+/** A slow node delays the whole view by this time at most. */
+const NODE_MS_MAX = 3000;
+/** Output to a pipe has no width, and keeps names whole. */
+const PIPE_COLUMNS = 1000;
+
+/** A rate needs two samples, so this takes one interval. */
+async function printOnce(
+  next: () => Promise<Sample>,
+  first: Sample,
+  table: TableName | undefined,
+  flags: TopFlags,
+): Promise<void> {
+  const sample = await next();
+  const load = computeLoad(sample, first.overview);
+  if (flags.json) return printJson(table === undefined ? load : load[table]);
+  const terminal = describeTerminal(process.stdout, process.env);
+  const columns = process.stdout.isTTY ? terminal.columns : PIPE_COLUMNS;
+  const layOut = (name: TableName) =>
+    layOutLoad(load, name, { sort: flags.sort, isReversed: false }, columns);
+  const lines =
+    table === undefined
+      ? [
+          ...layOutSummary(sample.overview, load),
+          ...TABLES.flatMap((name) => [[], ...layOut(name)]),
+        ]
+      : layOut(table);
+  console.log(lines.map((line) => paint(line, { ...terminal, columns })).join('\n'));
+}
+
+async function showLive(
+  next: () => Promise<Sample>,
+  first: Sample,
+  table: TableName,
+  sort: Sort,
+): Promise<number> {
+  const view = new TopView(table, sort, first.overview, computeLoad(first, undefined));
+  const screen = new FullScreen(view);
+  let isOpen = true;
+  const follow = async () => {
+    for (let before = first; isOpen; screen.draw()) {
+      try {
+        const sample = await next();
+        view.show(sample.overview, computeLoad(sample, before.overview));
+        before = sample;
+      } catch (error) {
+        if (!(error instanceof CliError)) throw error;
+        view.showError(error.message);
+      }
+    }
+    return EXIT_OK;
+  };
+  try {
+    return await Promise.race([screen.ended, follow()]);
+  } finally {
+    isOpen = false;
+    screen.close();
+  }
+}
+
+async function top(table: TableName | undefined, flags: TopFlags): Promise<number> {
+  const intervalMs = parseDurationFlag('--interval', flags.interval, '1s', '1h');
+  const take = () => takeSample(clientOf(flags, OVERVIEW_MS_MAX), clientOf(flags, NODE_MS_MAX));
+  const next = () => delay(intervalMs).then(take);
+  const first = await take();
+  const { state, problems } = first.overview;
+  if (state !== 'active') {
+    const { summary = `this node is ${state}`, remedy = "see 'shoal status'" } = problems[0] ?? {};
+    throw new CliError(
+      { code: 'CLI_REFUSED', status: 503, refusal: undefined },
+      `${summary}: ${remedy}`,
+    );
+  }
+  const isTerminal = process.stdin.isTTY && process.stdout.isTTY && process.env['TERM'] !== 'dumb';
+  if (isTerminal && !flags.once && !flags.json)
+    return showLive(next, first, table ?? 'services', flags.sort);
+  await printOnce(next, first, table, flags);
+  return EXIT_OK;
+}
+
+function formatPorts(ports: readonly PortItem[]): string {
+  // Programs that read a pipe know the columns of 0.2.
+  const { isTTY } = process.stdout;
+  const total = isTTY ? 'TOTAL' : 'NEW';
+  return formatTable(
+    [
+      ...['SERVICE', 'PORT', total, 'OPEN', 'REFUSED', 'CONNECTS', 'FAILED'],
+      ...['READY TASKS', 'OPEN AT', ...(isTTY ? ['PATH'] : [])],
+    ],
+    ports.map((port) => [
+      port.serviceName,
+      port.port,
+      String(port.newFlows),
+      String(port.openFlows),
+      String(Object.values(port.refused).reduce((sum, count) => sum + count, 0)),
+      String(port.connects),
+      String(port.failedConnects),
+      String(port.readyTasks),
+      port.openAt.map((address) => (address === '::' ? '*' : address)).join(',') || '-',
+      ...(isTTY ? [[port.path ?? '-', port.pathReason].filter(Boolean).join(': ')] : []),
+    ]),
+  );
+}
+
+async function topServices(_: unknown, command: Command): Promise<void> {
+  const flags = command.optsWithGlobals<TopFlags>();
+  const ports = (await clientOf(flags).call('GET', '/shoal/v1/ports')) as readonly PortItem[];
+  if (flags.json) printJson(ports);
+  else console.log(formatPorts(ports));
+}
+
+/** Declares `shoal top` and `shoal top services`. */
+export function addTopCommand(program: Command, setExitCode: (code: number) => void): void {
+  program
+    .command('top')
+    .description('Watch the load of services, tasks and nodes')
+    .addArgument(
+      new Argument('[table]', "begin with this table; 'services' is the command below").choices(
+        TABLES,
+      ),
+    )
+    .option('--interval <duration>', 'time between samples', '2s')
+    .addOption(
+      new Option('--sort <column>', 'order of the rows').choices(SORT_NAMES).default('cpu'),
+    )
+    .option('--once', 'print one sample, as without a terminal')
+    .option('--json', 'print one sample as JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      `
+Keys: 1, 2, 3 or Tab switch the table; c, m, f, e, b and n sort it, r reverses it; q quits.
+Flows are those of published ports, not those to VIPs.
+The CPU of a task is in % of a core, that of a node in % of all.
+
+Examples:
+  shoal top
+  shoal top tasks --sort memory
+  shoal top nodes --once
+  shoal top services`,
+    )
+    .action(async (table: TableName | undefined, flags: TopFlags) => {
+      setExitCode(await top(table, flags));
+    })
+    .command('services')
+    .description("List this node's published ports with their totals and addresses")
+    .option('--json', 'print JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal top services\n  shoal top services --json')
+    .action(topServices);
+}

@@ -1,0 +1,116 @@
+/** Turns two samples into the rows of `shoal top`. A figure that no node gave is absent, and not zero. */
+import type { Usage } from '../../../model/usage.js';
+import type { Overview } from '../problems/index.js';
+import type { Sample } from './sample.js';
+
+/** The flows are those of published ports. */
+export interface Figures extends Usage {
+  readonly flowsPerSecond?: number;
+  readonly failuresPerSecond?: number;
+  readonly openFlows?: number;
+}
+
+export interface LoadRow extends Figures {
+  readonly name: string;
+}
+
+export interface Load {
+  readonly services: readonly (LoadRow & { readonly running: number; readonly desired: number })[];
+  readonly tasks: readonly (LoadRow & {
+    readonly id: string;
+    readonly node: string;
+    readonly memoryLimitBytes?: number;
+  })[];
+  readonly nodes: readonly (LoadRow & {
+    readonly state: string;
+    readonly tasks?: number;
+    readonly cpuCount?: number;
+    readonly memoryTotalBytes?: number;
+  })[];
+  /** These nodes are up, but their processor, memory and traffic are missing. */
+  readonly unmeasured: readonly string[];
+}
+
+const FIGURES = [
+  ...['cpuCores', 'memoryBytes', 'rxBytesPerSecond', 'txBytesPerSecond'],
+  ...['flowsPerSecond', 'failuresPerSecond', 'openFlows'],
+] as readonly (keyof Figures)[];
+
+export function addFigures(parts: readonly Figures[]): Figures {
+  const sums: Partial<Record<keyof Figures, number>> = {};
+  for (const part of parts)
+    for (const key of FIGURES) {
+      const value = part[key];
+      if (typeof value === 'number') sums[key] = (sums[key] ?? 0) + value;
+    }
+  return sums;
+}
+
+/** @param before Without it the rows have no rates of flows. */
+export function computeLoad({ overview, usages }: Sample, before: Overview | undefined): Load {
+  const ports = ratePorts(overview, before);
+  const hostnames = new Map(overview.nodes.map(({ id, name }) => [id, name]));
+  const ofService = new Map<string, Figures[]>(overview.services.map(({ name }) => [name, []]));
+  const ofNode = new Map<string, Figures[]>(overview.nodes.map(({ id }) => [id, []]));
+  for (const port of ports) {
+    ofService.get(port.service)?.push(port);
+    ofNode.get(port.nodeId)?.push(port);
+  }
+  const tasks = [...usages].flatMap(([nodeId, usage]) =>
+    usage.tasks.map(({ serviceId: _, serviceName, ...task }) => {
+      const node = hostnames.get(nodeId) ?? nodeId;
+      ofService.get(serviceName)?.push(task);
+      // The task of a global service is named after its node's id.
+      return { ...task, name: task.name.replace(nodeId, () => node), node };
+    }),
+  );
+  // A worker knows all nodes and services by name, but only its own tasks and ports.
+  const services = overview.services.filter(
+    ({ name, desired }) => overview.scope === 'swarm' || desired > 0 || ofService.get(name)?.length,
+  );
+  const nodes = overview.nodes.filter(
+    ({ name }) => overview.scope === 'swarm' || name === overview.node,
+  );
+  return {
+    services: services.map(({ name, running, desired }) => ({
+      ...{ name, running, desired },
+      ...addFigures(ofService.get(name) ?? []),
+    })),
+    tasks,
+    nodes: nodes.map(({ id, name, state, tasks }) => {
+      const usage = usages.get(id);
+      return {
+        ...{ name, state, ...(tasks !== undefined && { tasks }) },
+        ...(usage && { cpuCount: usage.cpuCount, memoryTotalBytes: usage.memoryTotalBytes }),
+        ...addFigures([usage ?? {}, ...(ofNode.get(id) ?? [])]),
+      };
+    }),
+    unmeasured: nodes.flatMap(({ id, name, state }) =>
+      state === 'down' || usages.has(id) ? [] : name,
+    ),
+  };
+}
+
+/** Compares each node's own counters, so that a node that is missing from one sample causes no jump. */
+function ratePorts(overview: Overview, before: Overview | undefined) {
+  const earlier = new Map(
+    before?.nodes.flatMap(({ id, ports, countedAtMs: atMs = before.atMs }) =>
+      ports.map((port) => [`${id} ${port.port} ${port.service}`, { ...port, atMs }] as const),
+    ),
+  );
+  return overview.nodes.flatMap(({ id, ports, countedAtMs = overview.atMs }) =>
+    ports.map(({ port, service, flows, failures, openFlows }) => {
+      const old = earlier.get(`${id} ${port} ${service}`);
+      const seconds = (countedAtMs - (old?.atMs ?? countedAtMs)) / 1000;
+      // The counters begin again when a port is opened again.
+      const hasRates = old && seconds > 0 && flows >= old.flows && failures >= old.failures;
+      return {
+        ...{ nodeId: id, service, openFlows },
+        ...(hasRates && {
+          flowsPerSecond: (flows - old.flows) / seconds,
+          failuresPerSecond: (failures - old.failures) / seconds,
+        }),
+      };
+    }),
+  );
+}

@@ -1,0 +1,40 @@
+import type { Command } from 'commander';
+import { collect, SOCKET_FLAG } from '../../cli/flags.js';
+import { REGISTRY_AUTH_FLAG } from '../../cli/registry-auth.js';
+
+/** Declares `shoal import`. */
+export function addImportCommand(program: Command): void {
+  program
+    .command('import')
+    .description(
+      'Copy networks, services, configs, secrets and node labels from a running Docker Swarm',
+    )
+    .option(
+      '--from <path>',
+      "socket of a Docker Swarm manager on the agent's host, or its URL",
+      '/var/run/docker.sock',
+    )
+    .option('--secrets <dir>', 'folder with the value of each secret in a file of its name')
+    .option(
+      '--exclusive <service>',
+      'never run this service in both swarms at once, repeatable',
+      collect,
+    )
+    .option('--dry-run', 'only print the plan')
+    .option(
+      '--cutover [services...]',
+      'then move published ports and exclusive services here, one service at a time (default: all)',
+    )
+    .option('--wait-timeout <seconds>', 'timeout for each step of a cutover', '300')
+    .option(...REGISTRY_AUTH_FLAG)
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      `
+Examples:
+  shoal import --dry-run
+  shoal import --secrets ./secrets     # changes nothing in Docker
+  shoal import --cutover db web`,
+    )
+    .action(async (flags) => (await import('./import.js')).runImport(flags));
+}

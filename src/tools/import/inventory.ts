@@ -1,0 +1,88 @@
+import { type AgentClient, notFound } from '../../cli/client/agent-client.js';
+import type {
+  BlobJson,
+  NetworkJson,
+  NodeJson,
+  ServiceJson,
+  ServiceSpecJson,
+  TaskJson,
+} from '../../cli/client/docker-json.js';
+import type { SwarmVolumes } from '../../model/volumes.js';
+
+/** The objects of a swarm, Docker's or Shoal's. */
+export interface Inventory {
+  readonly id: string;
+  readonly nodes: readonly NodeJson[];
+  readonly networks: readonly NetworkJson[];
+  readonly configs: readonly BlobJson[];
+  readonly secrets: readonly BlobJson[];
+  readonly services: readonly ServiceJson[];
+  readonly tasks: readonly TaskJson[];
+  /** Only a swarm that supports pins has the list. */
+  readonly pins?: SwarmVolumes['pins'] | undefined;
+}
+
+export interface Swarms {
+  /** This is the inventory of Docker's swarm. */
+  readonly source: Inventory;
+  readonly target: Inventory;
+}
+
+/** A task in one of these states has a process, or may get one at any moment. */
+const ACTIVE_STATES = ['assigned', 'accepted', 'preparing', 'ready', 'starting', 'running'];
+
+export const isActive = ({ Status }: TaskJson) => ACTIVE_STATES.includes(Status.State);
+
+export const hasFailed = ({ Status }: TaskJson) => ['failed', 'rejected'].includes(Status.State);
+
+export const isUpdating = ({ UpdateStatus }: ServiceJson) =>
+  ['updating', 'rollback_started'].includes(UpdateStatus?.State ?? '');
+
+/** The only node with this host name. A host that joined again has left an entry that is down. */
+function nodeNamed({ nodes }: Inventory, hostname: string | undefined): NodeJson | undefined {
+  const named = nodes.filter(({ Description }) => Description.Hostname === hostname);
+  const candidates =
+    named.length > 1 ? named.filter(({ Status }) => Status.State === 'ready') : named;
+  return candidates.length === 1 ? candidates[0] : undefined;
+}
+
+/** The node here that corresponds to one of Docker's. */
+export function counterpart(
+  id: string | undefined,
+  { source, target }: Swarms,
+): NodeJson | undefined {
+  const hostname = source.nodes.find(({ ID }) => ID === id)?.Description.Hostname;
+  return nodeNamed(source, hostname)?.ID === id ? nodeNamed(target, hostname) : undefined;
+}
+
+export function networksOf({ TaskTemplate, Networks }: ServiceSpecJson) {
+  return TaskTemplate.Networks ?? Networks ?? [];
+}
+
+/** @throws CliError CLI_UNREACHABLE, CLI_REFUSED */
+export async function readInventory(client: AgentClient): Promise<Inventory> {
+  const { ID: id } = await client.get('/swarm');
+  const services = await client.get('/services');
+  const networks = (await client.get('/networks')).filter(({ Scope }) => Scope === 'swarm');
+  // The list omits the swarm's entries for `host` and `bridge`.
+  for (const { Target } of services.flatMap(({ Spec }) => networksOf(Spec)))
+    if (!networks.some(({ Id }) => Id === Target))
+      networks.push(await client.get(`/networks/${encodeURIComponent(Target)}?scope=swarm`));
+  return {
+    id,
+    services,
+    networks,
+    nodes: await client.get('/nodes'),
+    configs: await client.get('/configs'),
+    secrets: await client.get('/secrets'),
+    tasks: await client.get('/tasks'),
+  };
+}
+
+/** Resolves to `undefined` while a manager is too old for pins. */
+export async function readPins(client: AgentClient): Promise<Inventory['pins']> {
+  const answer = (await client.call('GET', '/shoal/v1/pins').catch((error) => {
+    if (!notFound(error)) throw error;
+  })) as { readonly isSupported: boolean; readonly pins: Inventory['pins'] } | undefined;
+  return answer?.isSupported ? answer.pins : undefined;
+}

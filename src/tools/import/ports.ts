@@ -1,0 +1,71 @@
+import { type AgentClient, notFound } from '../../cli/client/agent-client.js';
+import type { NodeJson, PortsJson } from '../../cli/client/docker-json.js';
+import { specError } from '../../cli/error.js';
+import { poll, type WaitOptions } from '../../cli/stack/wait.js';
+
+interface ServicePort {
+  /** `tcp/80`. */
+  readonly key: string;
+  readonly serviceName: string;
+}
+
+/** `shoal status` reports the published ports in this form. */
+interface IngressStatus {
+  readonly ports: readonly ServicePort[];
+  readonly problems: readonly (ServicePort & { readonly message: string })[];
+}
+
+/** `wait`: the problem may pass. */
+type Judge = (problem: string, hostname: string) => 'accept' | 'wait' | 'refuse';
+
+export const ingressPorts = (ports: PortsJson) =>
+  ports.filter(({ PublishMode }) => PublishMode !== 'host');
+
+/** Waits until each node that is ready has opened the ports of a service. @throws CliError */
+export async function waitPorts(
+  here: AgentClient,
+  name: string,
+  ports: PortsJson,
+  wait: WaitOptions,
+  judge: Judge,
+): Promise<void> {
+  const keys = ingressPorts(ports).map((one) => `${one.Protocol}/${one.PublishedPort}`);
+  const isOwn = ({ serviceName }: ServicePort) => serviceName === name;
+  const lacking = async ({ ID, Description: { Hostname = ID } }: NodeJson) => {
+    const status = await readIngress(here, ID);
+    if (status === undefined) return undefined;
+    if (typeof status === 'string') return `${Hostname}: ${status}`;
+    for (const { message } of status.problems.filter(isOwn)) {
+      const verdict = judge(message, Hostname);
+      if (verdict === 'refuse') throw specError(Hostname, message);
+      if (verdict === 'wait') return `${Hostname}: ${message}`;
+    }
+    const known = new Set(status.ports.filter(isOwn).map(({ key }) => key));
+    const missing = keys.find((key) => !known.has(key));
+    return missing && `${Hostname}: port ${missing} is not open yet`;
+  };
+  const done = new Set<string>();
+  // Print nothing: on a shared host it is normal that dockerd holds a port for a moment.
+  await poll({ ...wait, print: () => {} }, async () => {
+    for (const node of await here.get('/nodes')) {
+      if (node.Status.State !== 'ready' || done.has(node.ID)) continue;
+      const text = await lacking(node);
+      if (text !== undefined) return { text };
+      done.add(node.ID);
+    }
+    return { text: '', result: true };
+  });
+}
+
+/** A text if the node cannot be asked now; `undefined` if its agent is too old for the question. */
+async function readIngress(
+  here: AgentClient,
+  nodeId: string,
+): Promise<IngressStatus | string | undefined> {
+  try {
+    const status = await here.call('GET', `/shoal/v1/nodes/${nodeId}/status`);
+    return (status as { ingress?: IngressStatus }).ingress ?? 'its agent is starting';
+  } catch (error) {
+    return notFound(error) ? undefined : (error as Error).message;
+  }
+}

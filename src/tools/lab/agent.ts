@@ -1,0 +1,142 @@
+import { spawn } from 'node:child_process';
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../../base/io/memory-settings.js';
+import { builtProgram } from '../../base/io/package-root.js';
+import { silentLogger } from '../../base/logger.js';
+import { AgentClient } from '../../cli/client/agent-client.js';
+import { CliError } from '../../cli/error.js';
+import { endProxies } from '../../data-process/processes.js';
+import { isRunning, type ProcessRecord, recordProcess } from './process.js';
+import type { LabNode } from './state.js';
+import { netnsPath } from './tools.js';
+
+export type LabDriver = 'auto' | 'kernel' | 'native' | 'portable';
+
+export interface LabAgentOptions {
+  readonly driver: LabDriver;
+  readonly logLevel: string;
+  /** Command that runs `shoal`; default: node with the built program. */
+  readonly command?: readonly string[] | undefined;
+  readonly extraFlags?: readonly string[] | undefined;
+}
+
+const POLL_INTERVAL_MS = 50;
+/** Time until the agent answers on its socket. */
+const START_TIMEOUT_MS = 30_000;
+
+/** Arguments that identify the agent of a node by its command line. */
+export function identifyingArguments(node: Pick<LabNode, 'dataDir'>): readonly string[] {
+  return ['--data-dir', node.dataDir];
+}
+
+export function agentRuns(node: LabNode): boolean {
+  return node.agent !== undefined && isRunning(node.agent, identifyingArguments(node));
+}
+
+function outputFileOf(node: LabNode): string {
+  return join(node.dataDir, 'agent.out');
+}
+
+/**
+ * Starts the agent of a node in its namespace, in its own session: it outlives this process.
+ *
+ * @throws CliError LAB_AGENT_FAILED, CLI_TOOL_FAILED.
+ */
+export function startAgent(node: LabNode, options: LabAgentOptions): ProcessRecord {
+  mkdirSync(node.dataDir, { recursive: true });
+  mkdirSync(dirname(node.socket), { recursive: true });
+  const command = options.command ?? [process.execPath, ...MEMORY_FLAGS, builtMain()];
+  const [program, ...args] = [
+    'nsenter',
+    `--net=${netnsPath(node.netns)}`,
+    '--',
+    ...command,
+    'agent',
+    ...identifyingArguments(node),
+    ...['--socket', node.socket, '--hostname', node.name, '--log-file', node.logFile],
+    ...['--log-level', options.logLevel, '--data-path-driver', options.driver],
+    // Lab nodes do not share the host's container engine.
+    ...['--engine-socket', 'none'],
+    // Faults are allowed, unless a config file decides that or the program may be an older version.
+    ...(options.command || options.extraFlags?.includes('--config') ? [] : ['--allow-faults']),
+    ...(options.extraFlags ?? []),
+  ] as const;
+  const output = openSync(outputFileOf(node), 'a');
+  try {
+    const { SHOAL_SOCKET: _socket, SHOAL_HOST: _agent, DOCKER_HOST: _host, ...env } = process.env;
+    const child = spawn(program, args, {
+      detached: true,
+      stdio: ['ignore', output, output],
+      // A lab has no default issuer, so it orders nothing from Let's Encrypt even if it gets a route.
+      env: { ...env, ...MEMORY_ENVIRONMENT, SHOAL_ACME_DIRECTORY: 'none' },
+    });
+    child.on('error', () => {});
+    child.unref();
+    const record = child.pid === undefined ? undefined : recordProcess(child.pid);
+    if (record === undefined) throw agentError(node, 'the agent did not start');
+    return record;
+  } finally {
+    closeSync(output);
+  }
+}
+
+function builtMain(): string {
+  const path = builtProgram('main.js');
+  if (existsSync(path)) return path;
+  const message = `${path} is missing: run 'npm run build'`;
+  throw new CliError({ code: 'CLI_TOOL_FAILED', tool: 'shoal' }, message);
+}
+
+function agentError(node: LabNode, what: string): CliError {
+  const line = lastLine(outputFileOf(node)) ?? lastLine(node.logFile);
+  const reason = line === undefined ? '' : `: ${line}`;
+  const message = `${node.name}: ${what}${reason} (see ${node.logFile} and ${outputFileOf(node)})`;
+  return new CliError({ code: 'LAB_AGENT_FAILED', node: node.name }, message);
+}
+
+/** The last meaningful line of a file: skips indented lines and brackets of stacks and objects. */
+function lastLine(path: string): string | undefined {
+  if (!existsSync(path)) return undefined;
+  const lines = readFileSync(path, 'utf8').split('\n');
+  return lines.findLast((line) => /^[^\s{}].*\w/.test(line))?.slice(0, 400);
+}
+
+/**
+ * Waits until the agent answers on its socket.
+ *
+ * @throws CliError LAB_AGENT_FAILED if the agent exits, or after the timeout.
+ */
+export async function untilAgentAnswers(node: LabNode, signal?: AbortSignal): Promise<void> {
+  const client = new AgentClient(node.socket, 2_000);
+  const deadlineMs = performance.now() + START_TIMEOUT_MS;
+  while (performance.now() < deadlineMs) {
+    signal?.throwIfAborted();
+    try {
+      // A failed request costs far more than this check, and the agents share the processor with it.
+      if (existsSync(node.socket)) return void (await client.call('GET', '/_ping'));
+    } catch (error) {
+      if (!(error instanceof CliError)) throw error;
+    }
+    if (!agentRuns(node)) throw agentError(node, 'the agent exited');
+    await delay(POLL_INTERVAL_MS);
+  }
+  throw agentError(node, `the agent did not respond within ${START_TIMEOUT_MS / 1000} s`);
+}
+
+/** Removes the proxy and the host tasks of a node after its agent has exited: they outlive the agent. */
+export async function endTasks(dataDir: string): Promise<void> {
+  await endProxies(dataDir);
+  const folder = join(dataDir, 'host');
+  if (!existsSync(folder)) return;
+  // Loaded on demand, so that other commands start faster.
+  const { openHostRuntime } = await import('../../runtime/index.js');
+  const runtime = await openHostRuntime({ dataDir: folder, log: silentLogger });
+  try {
+    const tasks = await runtime.list();
+    await Promise.all(tasks.map(({ id }) => runtime.remove(id)));
+  } finally {
+    await runtime.close();
+  }
+}

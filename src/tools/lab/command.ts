@@ -1,0 +1,294 @@
+import { join } from 'node:path';
+import type { Command } from 'commander';
+import { packageRoot } from '../../base/io/package-root.js';
+import { quoteWord } from '../../base/shell-words.js';
+import { CliError, usage } from '../../cli/error.js';
+import { exitCodeOfSignal, runForeground } from '../../cli/foreground.js';
+import { formatTable, printJson } from '../../cli/output.js';
+import type { LabDriver } from './agent.js';
+import { recordedCommand } from './exec.js';
+import { LAB_SIGNALS, Lab, type LabSignal, type LabStatus, type LabUpOptions } from './lab.js';
+
+/** Relative to the working directory. */
+const LAB_DIR_DEFAULT = '.shoal/lab';
+
+interface LabFlags {
+  readonly dir: string;
+  readonly json?: boolean;
+}
+
+export interface UpFlags extends LabFlags {
+  readonly nodes?: string;
+  readonly managers?: string;
+  readonly swarm: boolean;
+  readonly mtu: string;
+  readonly ipv6?: boolean;
+  readonly driver: string;
+  readonly logLevel: string;
+}
+
+function numberOf(flag: string, text: string): number {
+  if (/^\d{1,6}$/.test(text)) return Number(text);
+  throw usage(`${flag} must be a number, not '${text}'`);
+}
+
+function driverOf(text: string): LabDriver {
+  if (text === 'auto' || text === 'kernel' || text === 'native' || text === 'portable') return text;
+  throw usage(`--driver must be auto, kernel, native or portable, not '${text}'`);
+}
+
+/** Validates the flags of `lab up`. */
+export function upOptionsOf(flags: UpFlags): LabUpOptions {
+  return {
+    nodes: flags.nodes === undefined ? undefined : numberOf('--nodes', flags.nodes),
+    managers: flags.managers === undefined ? undefined : numberOf('--managers', flags.managers),
+    swarm: flags.swarm,
+    mtuBytes: numberOf('--mtu', flags.mtu),
+    ipv6: flags.ipv6 ?? false,
+    driver: driverOf(flags.driver),
+    logLevel: flags.logLevel,
+  };
+}
+
+function labOf(flags: LabFlags): Lab {
+  return new Lab({ dir: flags.dir, onProgress: (line) => console.error(`lab: ${line}`) });
+}
+
+/** Starts the lab; a signal during the start removes it again. */
+async function up(flags: UpFlags): Promise<void> {
+  const options = upOptionsOf(flags);
+  const lab = labOf(flags);
+  const interrupted = new AbortController();
+  let receivedSignal: NodeJS.Signals | undefined;
+  const onSignal = (signal: NodeJS.Signals) => {
+    receivedSignal ??= signal;
+    interrupted.abort();
+  };
+  const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+  for (const signal of signals) process.on(signal, onSignal);
+  try {
+    const status = await lab.up({ ...options, signal: interrupted.signal });
+    printStatus(status, flags);
+  } catch (error) {
+    if (receivedSignal === undefined) throw error;
+    console.error(`lab: ${receivedSignal} received: removing the lab`);
+    await lab.down();
+    const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(receivedSignal) } as const;
+    throw new CliError(detail, 'interrupted: the lab was removed', { cause: error });
+  } finally {
+    for (const signal of signals) process.off(signal, onSignal);
+  }
+}
+
+function printStatus(status: LabStatus, flags: LabFlags): void {
+  if (flags.json) {
+    printJson(status);
+    return;
+  }
+  console.log(
+    formatTable(
+      ['NODE', 'STATE', 'MANAGER', 'PID', 'ADDRESS', 'NAMESPACE', 'SOCKET'],
+      status.nodes.map((node) => [
+        node.name,
+        node.state,
+        node.manager ?? '-',
+        node.pid === undefined ? '-' : String(node.pid),
+        [node.address, node.address6].filter(Boolean).join(','),
+        node.namespace,
+        node.socket,
+      ]),
+    ),
+  );
+  if (status.partition.length > 0) console.log(`partitioned: ${formatGroups(status.partition)}`);
+}
+
+function formatGroups(groups: readonly (readonly string[])[]): string {
+  return groups.map((group) => group.join(',')).join(' | ');
+}
+
+async function exec(name: string, command: readonly string[], flags: LabFlags): Promise<number> {
+  const lab = labOf(flags);
+  const [program = '', ...args] = recordedCommand(lab.dir, lab.commandIn(name, command));
+  // The command `shoal` of a checkout is not installed.
+  const PATH = `${process.env['PATH'] ?? '/usr/bin:/bin'}:${join(packageRoot(), 'bin')}`;
+  return runForeground(program, args, { env: { ...process.env, PATH, ...lab.envOf(name) } });
+}
+
+const DIR_FLAG = ['--dir <dir>', 'directory of the lab', LAB_DIR_DEFAULT] as const;
+
+/** Declares `shoal lab …`. */
+export function addLabCommands(program: Command, setExitCode: (code: number) => void): void {
+  const lab = program
+    .command('lab')
+    .description('Run a test cluster in network namespaces of this machine')
+    .addHelpText(
+      'after',
+      `
+Examples:
+  shoal lab up --nodes 3
+  shoal lab exec node1 -- docker network create -d overlay --attachable mesh
+  shoal lab exec node2 -- shoal run --network mesh --name web -- shoal hello 80
+  shoal lab partition node1,node2 node3 && shoal lab heal
+  shoal lab kill node1 && shoal lab start node1
+  shoal lab down`,
+    );
+  addUpCommand(lab);
+  addAgentCommands(lab);
+  addUseCommands(lab, setExitCode);
+  addWireCommands(lab);
+}
+
+function addUpCommand(lab: Command): void {
+  lab
+    .command('up')
+    .description('Start a lab, or add missing nodes and agents')
+    .option('--nodes <n>', 'number of nodes (default: 3)')
+    .option('--managers <n>', 'number of managers, 1 to 7 (default: 1)')
+    .option('--no-swarm', 'start the agents without a swarm')
+    .option('--mtu <bytes>', 'MTU of the network between the nodes', '1500')
+    .option('--ipv6', 'assign IPv6 addresses to the nodes')
+    .option('--driver <driver>', 'packet driver: auto, kernel, native or portable', 'auto')
+    .option('--log-level <level>', 'log level of the agents', 'info')
+    .option('--json', 'print JSON')
+    .option(...DIR_FLAG)
+    .addHelpText(
+      'after',
+      `
+Run it again to add nodes, restart stopped agents or promote workers to managers; running nodes are
+not changed. Each lab needs its own directory (--dir).
+
+Examples:
+  shoal lab up
+  shoal lab up --nodes 3 --managers 3
+  shoal lab up --nodes 5 --mtu 9000 --dir /tmp/lab5
+  shoal lab up --nodes 2 --no-swarm --driver portable`,
+    )
+    .action(up);
+  lab
+    .command('down')
+    .description("Stop a lab and what 'lab exec' started; delete its namespaces and data")
+    .option(...DIR_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal lab down\n  shoal lab down --dir /tmp/lab5')
+    .action((flags: LabFlags) => labOf(flags).down());
+}
+
+function signalOf(text: string): LabSignal {
+  const name = text.toUpperCase().replace(/^(SIG)?/, 'SIG');
+  const found = LAB_SIGNALS.find((signal) => signal === name);
+  if (found !== undefined) return found;
+  throw usage(`--signal must be one of ${LAB_SIGNALS.join(', ')}, not '${text}'`);
+}
+
+function addAgentCommands(lab: Command): void {
+  lab
+    .command('kill')
+    .description('Send a signal to the agent of a node (default: KILL)')
+    .argument('<node>')
+    .option('--signal <name>', 'signal: KILL, TERM, INT, QUIT, ABRT, STOP or CONT', 'KILL')
+    .option(...DIR_FLAG)
+    .addHelpText(
+      'after',
+      `
+The network and data of the node are kept: restart the agent with 'shoal lab start'.
+
+Examples:
+  shoal lab kill node1
+  shoal lab kill node1 --signal TERM
+  shoal lab kill node2 --signal STOP && sleep 5 && shoal lab kill node2 --signal CONT`,
+    )
+    .action(async (node: string, flags: LabFlags & { readonly signal: string }) => {
+      const signal = signalOf(flags.signal);
+      const runs = await labOf(flags).signalAgent(node, signal);
+      console.log(`${node}: ${signal} sent${runs ? '' : ', agent exited'}`);
+    });
+  lab
+    .command('start')
+    .description('Start the agent of a node')
+    .argument('<node>')
+    .option('--driver <driver>', 'packet driver: auto, kernel, native or portable', 'auto')
+    .option('--log-level <level>', 'log level of the agent', 'info')
+    .option(...DIR_FLAG)
+    .addHelpText(
+      'after',
+      `
+
+Examples:
+  shoal lab start node1
+  shoal lab start node1 --log-level debug`,
+    )
+    .action(
+      async (
+        node: string,
+        flags: LabFlags & { readonly driver: string; readonly logLevel: string },
+      ) => {
+        const options = { driver: driverOf(flags.driver), logLevel: flags.logLevel };
+        await labOf(flags).startAgent(node, options);
+      },
+    );
+}
+
+function addUseCommands(lab: Command, setExitCode: (code: number) => void): void {
+  lab
+    .command('status')
+    .description('List the nodes of a lab')
+    .option('--json', 'print JSON')
+    .option(...DIR_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal lab status\n  shoal lab status --json')
+    .action(async (flags: LabFlags) => printStatus(await labOf(flags).status(), flags));
+  lab
+    .command('exec')
+    .description(
+      'Run a command in the network namespace of a node, with docker and shoal connected to its agent',
+    )
+    .argument('<node>')
+    .argument('<command...>', "command and arguments, after '--'")
+    .option(...DIR_FLAG)
+    .addHelpText(
+      'after',
+      `
+Examples:
+  shoal lab exec node1 -- docker node ls
+  shoal lab exec node2 -- ip -br addr
+  shoal lab exec node3 -- bash`,
+    )
+    .action(async (node: string, command: readonly string[], flags: LabFlags) => {
+      setExitCode(await exec(node, command, flags));
+    });
+  lab
+    .command('env')
+    .description('Print shell commands that connect docker and shoal to the agent of a node')
+    .argument('<node>')
+    .option(...DIR_FLAG)
+    .addHelpText('after', '\nExamples:\n  eval "$(shoal lab env node1)" && docker node ls')
+    .action((node: string, flags: LabFlags) => {
+      for (const [key, value] of Object.entries(labOf(flags).envOf(node))) {
+        console.log(`export ${key}=${quoteWord(value)}`);
+      }
+    });
+}
+
+function addWireCommands(lab: Command): void {
+  lab
+    .command('partition')
+    .description('Partition the network between groups of nodes')
+    .argument('<group...>', 'comma-separated node names; the remaining nodes form another group')
+    .option(...DIR_FLAG)
+    .addHelpText(
+      'after',
+      `
+Nodes reach only nodes of their own group, until 'shoal lab heal' or the next partition.
+
+Examples:
+  shoal lab partition node3                  # isolate node3
+  shoal lab partition node1,node2 node3      # with five nodes, node4 and node5 form a third group`,
+    )
+    .action(async (groups: readonly string[], flags: LabFlags) => {
+      console.log(`partitioned: ${formatGroups(await labOf(flags).partition(groups))}`);
+    });
+  lab
+    .command('heal')
+    .description('Remove all partitions')
+    .option(...DIR_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal lab heal')
+    .action((flags: LabFlags) => labOf(flags).heal());
+}

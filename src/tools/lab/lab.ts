@@ -1,0 +1,415 @@
+import { rmdirSync, rmSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { CliError, usage } from '../../cli/error.js';
+import { ProxyFiles } from '../../features/https/node/proxy-files.js';
+import {
+  agentRuns,
+  endTasks,
+  identifyingArguments,
+  type LabAgentOptions,
+  startAgent,
+  untilAgentAnswers,
+} from './agent.js';
+import { endCommands } from './exec.js';
+import {
+  commandLineOf,
+  endProcess,
+  hasArguments,
+  type ProcessRecord,
+  recordProcess,
+  untilEnded,
+} from './process.js';
+import {
+  batchesOf,
+  type LabNode,
+  type LabShape,
+  type LabState,
+  parseGroups,
+  planLab,
+  prefixOf,
+  readState,
+  removeState,
+  writeState,
+} from './state.js';
+import { formSwarm, localState, type NodeAtManager, nodesAtManagers } from './swarm.js';
+import { netnsExists, netnsNames, netnsPath } from './tools.js';
+import { createWire, healWire, partitionWire, pidsIn, removeWire } from './wire.js';
+
+export interface LabConfig {
+  /** Directory for state, data and logs; identifies the lab. */
+  readonly dir: string;
+  /** Prefix of its namespaces; default: derived from `dir`. */
+  readonly prefix?: string | undefined;
+  readonly onProgress?: ((line: string) => void) | undefined;
+}
+
+export interface LabUpOptions extends Partial<LabShape>, Partial<LabAgentOptions> {
+  /** Number of nodes; default: 3 (2 on a direct wire). Existing nodes are never removed. */
+  readonly nodes?: number | undefined;
+  /** Whether to form a swarm; default: true. */
+  readonly swarm?: boolean | undefined;
+  /** The first nodes become managers; default: 1 in a new swarm. Existing managers are never demoted. */
+  readonly managers?: number | undefined;
+  /** Aborts between two steps. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface LabNodeStatus {
+  readonly name: string;
+  readonly pid: number | undefined;
+  readonly address: string;
+  readonly address6: string | undefined;
+  readonly socket: string;
+  readonly namespace: string;
+  readonly logFile: string;
+  /** `gone`: no namespace; `stopped`: no agent; `starting`: the agent does not respond; otherwise the swarm's state. */
+  readonly state: string;
+  /** `manager` or `worker`, as reported by the managers. */
+  readonly role: string | undefined;
+  /** `leader`, `reachable` or `unreachable`; `undefined` for workers. */
+  readonly manager: string | undefined;
+}
+
+export interface LabStatus {
+  readonly dir: string;
+  readonly prefix: string;
+  readonly partition: readonly (readonly string[])[];
+  readonly nodes: readonly LabNodeStatus[];
+}
+
+const SHAPE_DEFAULT: LabShape = {
+  wire: 'bridge',
+  wireOffloads: 'on',
+  mtuBytes: 1500,
+  ipv6: false,
+};
+
+/** Docker's recommended maximum. */
+const LAB_MANAGERS_MAX = 7;
+
+export const LAB_SIGNALS = [
+  'SIGKILL',
+  'SIGTERM',
+  'SIGINT',
+  'SIGQUIT',
+  'SIGABRT',
+  'SIGSTOP',
+  'SIGCONT',
+] as const;
+export type LabSignal = (typeof LAB_SIGNALS)[number];
+
+/** Minimum: IPv6 (1280 bytes, RFC 8200 §5) inside a tunnel. Maximum: an Ethernet link. */
+const MTU_BYTES_MIN = 1400;
+const MTU_BYTES_MAX = 65_521;
+
+/**
+ * A cluster of agents on this machine, each in its own network namespace.
+ *
+ * Everything is recorded before it is created and named with the prefix of the lab, so that `down` can remove it even
+ * after a crash.
+ */
+export class Lab {
+  readonly #dir: string;
+  readonly #prefix: string;
+  readonly #progress: (line: string) => void;
+
+  constructor(config: LabConfig) {
+    this.#dir = resolve(config.dir);
+    this.#prefix = config.prefix ?? readState(this.#dir)?.prefix ?? prefixOf(this.#dir);
+    this.#progress = config.onProgress ?? (() => {});
+  }
+
+  get dir(): string {
+    return this.#dir;
+  }
+
+  /**
+   * Starts the lab, or completes a running one.
+   *
+   * @throws CliError CLI_USAGE, LAB_STATE, LAB_AGENT_FAILED, CLI_TOOL_FAILED, CLI_REFUSED. Completed steps are kept for
+   *   inspection; `down` removes them.
+   */
+  async up(options: LabUpOptions = {}): Promise<LabStatus> {
+    await this.raise(options);
+    await this.startAgents(options);
+    if (options.swarm ?? true) {
+      this.#progress('forming the swarm');
+      await formSwarm(this.#state().nodes, options.managers, options.signal);
+    }
+    this.#progress(`${this.#state().nodes.length} nodes are up`);
+    return this.status();
+  }
+
+  /** First part of `up`: creates namespaces and the network between them. */
+  async raise(options: LabUpOptions = {}): Promise<void> {
+    if (process.getuid?.() !== 0) {
+      throw new CliError({ code: 'LAB_STATE' }, 'a lab requires network namespaces: run as root');
+    }
+    const shape = shapeOf(options);
+    const existing = readState(this.#dir);
+    const count = options.nodes ?? existing?.nodes.length ?? (shape.wire === 'direct' ? 2 : 3);
+    checkManagers(options.managers, Math.max(count, existing?.nodes.length ?? 0));
+    const state = planLab(this.#dir, this.#prefix, existing, count, shape);
+    writeState(this.#dir, state);
+    this.#progress(`creating ${state.nodes.length} namespaces ${this.#prefix}-…`);
+    options.signal?.throwIfAborted();
+    await createWire(state);
+    // Recreated namespaces are connected to the first bridge.
+    if (state.partition.length > 0) await partitionWire(state, state.partition);
+  }
+
+  /** Second part of `up`: starts missing agents and waits until all respond. */
+  async startAgents(options: LabUpOptions = {}): Promise<void> {
+    for (const batch of batchesOf(this.#state().nodes)) await this.#startBatch(batch, options);
+  }
+
+  async #startBatch(nodes: readonly LabNode[], options: LabUpOptions): Promise<void> {
+    const { signal } = options;
+    for (const node of nodes) {
+      signal?.throwIfAborted();
+      if (agentRuns(node)) continue;
+      const [unrecorded] = await this.#unrecordedAgents(node);
+      if (unrecorded === undefined) this.#start(node, options);
+      else this.#replaceNode({ ...node, agent: unrecorded });
+    }
+    this.#progress('waiting for the agents to respond');
+    await Promise.all(nodes.map(({ name }) => untilAgentAnswers(this.node(name), signal)));
+  }
+
+  #start(node: LabNode, options: LabUpOptions): void {
+    this.#progress(`starting the agent of ${node.name}`);
+    const agent = startAgent(node, {
+      driver: options.driver ?? 'auto',
+      logLevel: options.logLevel ?? 'info',
+      command: options.command,
+      extraFlags: options.extraFlags,
+    });
+    this.#replaceNode({ ...node, agent });
+  }
+
+  /**
+   * Starts the agent of a node unless it runs, and waits until it responds.
+   *
+   * @throws CliError CLI_USAGE, LAB_STATE, LAB_AGENT_FAILED, CLI_TOOL_FAILED.
+   */
+  async startAgent(name: string, options: LabUpOptions = {}): Promise<void> {
+    const node = this.node(name);
+    this.commandIn(name, []);
+    if (!agentRuns(node)) this.#start(node, options);
+    await untilAgentAnswers(this.node(name), options.signal);
+  }
+
+  /** Starts an agent with `--replace`, so that it takes over from a running one. */
+  async replaceAgent(name: string, options: LabUpOptions = {}): Promise<void> {
+    const node = this.node(name);
+    this.#start(node, { ...options, extraFlags: [...(options.extraFlags ?? []), '--replace'] });
+    while (agentRuns(node) && agentRuns(this.node(name))) await delay(25);
+    if (agentRuns(node)) {
+      this.#replaceNode(node);
+      throw new CliError({ code: 'LAB_AGENT_FAILED', node: name }, `${name}: the new agent exited`);
+    }
+    await untilAgentAnswers(this.node(name), options.signal);
+  }
+
+  /**
+   * Sends a signal to the agent of a node; waits until it exits, except after SIGSTOP and SIGCONT.
+   *
+   * @returns Whether the agent still exists.
+   * @throws CliError LAB_STATE if the agent does not run.
+   */
+  async signalAgent(name: string, signal: LabSignal): Promise<boolean> {
+    const node = this.node(name);
+    if (node.agent === undefined || !agentRuns(node)) {
+      throw new CliError(
+        { code: 'LAB_STATE' },
+        `the agent of ${name} is not running: use 'shoal lab start ${name}'`,
+      );
+    }
+    process.kill(node.agent.pid, signal);
+    if (signal === 'SIGSTOP' || signal === 'SIGCONT') return true;
+    await untilEnded(node.agent, identifyingArguments(node));
+    this.#replaceNode({ ...this.node(name), agent: undefined });
+    return false;
+  }
+
+  /** Stops the agent of a node. */
+  async stopAgent(name: string, signal: 'SIGTERM' | 'SIGKILL' = 'SIGTERM'): Promise<void> {
+    const node = this.node(name);
+    if (node.agent === undefined || !agentRuns(node)) return;
+    if (signal === 'SIGKILL') process.kill(node.agent.pid, signal);
+    await endProcess(node.agent, identifyingArguments(node));
+    this.#replaceNode({ ...node, agent: undefined });
+  }
+
+  #replaceNode(node: LabNode): void {
+    const state = this.#state();
+    const nodes = state.nodes.map((existing) => (existing.name === node.name ? node : existing));
+    writeState(this.#dir, { ...state, nodes });
+  }
+
+  /** @throws CliError CLI_USAGE, LAB_STATE. */
+  node(name: string): LabNode {
+    const { nodes } = this.#state();
+    const node = nodes.find((candidate) => candidate.name === name);
+    if (node !== undefined) return node;
+    throw usage(`unknown node ${name}: the lab has ${nodes.map((n) => n.name).join(', ')}`);
+  }
+
+  get nodes(): readonly LabNode[] {
+    return this.#state().nodes;
+  }
+
+  /** Environment variables that connect docker and shoal to a node's agent. */
+  envOf(name: string): Readonly<Record<string, string>> {
+    const { socket } = this.node(name);
+    return { DOCKER_HOST: `unix://${socket}`, SHOAL_SOCKET: socket, SHOAL_LAB_NODE: name };
+  }
+
+  /** Command line that runs `command` in a node's namespace; use it with `envOf`. */
+  commandIn(name: string, command: readonly string[]): readonly string[] {
+    const node = this.node(name);
+    if (!netnsExists(node.netns)) {
+      const message = `the network namespace of ${name} does not exist: use 'shoal lab up' to recreate it`;
+      throw new CliError({ code: 'LAB_STATE' }, message);
+    }
+    return ['nsenter', `--net=${netnsPath(node.netns)}`, '--', ...command];
+  }
+
+  /** Partitions the network between groups of nodes, such as `['node1,node2', 'node3']`; the rest form another group. */
+  async partition(texts: readonly string[]): Promise<readonly (readonly string[])[]> {
+    const state = this.#state();
+    if (state.shape.wire === 'direct') {
+      const message = 'a direct wire cannot be partitioned: create the lab with a bridge';
+      throw new CliError({ code: 'LAB_STATE' }, message);
+    }
+    const groups = parseGroups(
+      texts,
+      state.nodes.map((node) => node.name),
+    );
+    writeState(this.#dir, { ...state, partition: groups });
+    await partitionWire(state, groups);
+    return groups;
+  }
+
+  /** Removes all partitions. */
+  async heal(): Promise<void> {
+    const state = this.#state();
+    if (state.shape.wire === 'bridge') await healWire(state);
+    writeState(this.#dir, { ...state, partition: [] });
+  }
+
+  async status(): Promise<LabStatus> {
+    const state = this.#state();
+    const running = state.nodes.filter(agentRuns);
+    const known = await nodesAtManagers(running);
+    const nodes = await Promise.all(
+      state.nodes.map(async (node) => ({
+        name: node.name,
+        pid: agentRuns(node) ? node.agent?.pid : undefined,
+        address: node.address,
+        address6: node.address6,
+        socket: node.socket,
+        namespace: node.netns,
+        logFile: node.logFile,
+        state: await stateOf(node, known),
+        role: known.get(node.name)?.role,
+        manager: known.get(node.name)?.manager,
+      })),
+    );
+    return { dir: this.#dir, prefix: state.prefix, partition: state.partition, nodes };
+  }
+
+  /**
+   * Stops commands of `lab exec` and all agents, and deletes the namespaces and data. Works after a crash, and if nothing exists.
+   */
+  async down(): Promise<void> {
+    const state = readState(this.#dir);
+    const recorded = state?.nodes ?? [];
+    await endCommands(this.#dir, netnsNames(`${this.#prefix}-`));
+    await Promise.all(
+      recorded.map((node) => node.agent && endProcess(node.agent, identifyingArguments(node))),
+    );
+    await this.#stopUnrecordedAgents();
+    await Promise.all(recorded.map(({ dataDir }) => endTasks(dataDir)));
+    await removeWire(this.#prefix);
+    for (const node of recorded) {
+      rmSync(node.dataDir, { recursive: true, force: true });
+      rmSync(node.socket, { force: true });
+      new ProxyFiles(node.dataDir).keep(new Set());
+    }
+    removeState(this.#dir);
+    try {
+      rmdirSync(this.#dir);
+    } catch {
+      // The directory has other files or does not exist.
+    }
+  }
+
+  /**
+   * Stops the agents that the state lacks, also on nodes that it lacks. Other processes in the namespaces belong to the
+   * user.
+   */
+  async #stopUnrecordedAgents(): Promise<void> {
+    for (const netns of netnsNames(`${this.#prefix}-`)) {
+      const node = { netns, dataDir: join(this.#dir, netns.slice(this.#prefix.length + 1)) };
+      for (const record of await this.#unrecordedAgents(node))
+        await endProcess(record, identifyingArguments(node));
+    }
+  }
+
+  /** Agents that were started but not recorded because of a crash: found by namespace and data directory. */
+  async #unrecordedAgents(
+    node: Pick<LabNode, 'netns' | 'dataDir'>,
+  ): Promise<readonly ProcessRecord[]> {
+    const args = identifyingArguments(node);
+    return (await pidsIn(node.netns))
+      .filter((pid) => hasArguments(commandLineOf(pid), args))
+      .flatMap((pid) => recordProcess(pid) ?? []);
+  }
+
+  #state(): LabState {
+    const state = readState(this.#dir);
+    if (state !== undefined) return state;
+    throw new CliError(
+      { code: 'LAB_STATE' },
+      `no lab in ${this.#dir}: use 'shoal lab up' to start one`,
+    );
+  }
+}
+
+function shapeOf(options: LabUpOptions): LabShape {
+  const shape: LabShape = {
+    wire: options.wire ?? SHAPE_DEFAULT.wire,
+    wireOffloads: options.wireOffloads ?? SHAPE_DEFAULT.wireOffloads,
+    mtuBytes: options.mtuBytes ?? SHAPE_DEFAULT.mtuBytes,
+    ipv6: options.ipv6 ?? SHAPE_DEFAULT.ipv6,
+  };
+  const { mtuBytes } = shape;
+  if (!Number.isInteger(mtuBytes) || mtuBytes < MTU_BYTES_MIN || mtuBytes > MTU_BYTES_MAX) {
+    throw usage(`--mtu must be ${MTU_BYTES_MIN} to ${MTU_BYTES_MAX} bytes, not ${mtuBytes}`);
+  }
+  return shape;
+}
+
+/** @throws CliError CLI_USAGE. */
+function checkManagers(managers: number | undefined, nodes: number): void {
+  if (managers === undefined) return;
+  if (!Number.isInteger(managers) || managers < 1 || managers > LAB_MANAGERS_MAX)
+    throw usage(`a lab has 1 to ${LAB_MANAGERS_MAX} managers, not ${managers}`);
+  if (managers > nodes)
+    throw usage(`--managers ${managers} exceeds the number of nodes (${nodes})`);
+}
+
+async function stateOf(node: LabNode, known: ReadonlyMap<string, NodeAtManager>): Promise<string> {
+  if (!netnsExists(node.netns)) return 'gone';
+  if (!agentRuns(node)) return 'stopped';
+  const reported = known.get(node.name);
+  if (reported !== undefined) return reported.state;
+  try {
+    return await localState(node, 2_000);
+  } catch (error) {
+    if (error instanceof CliError) return 'starting';
+    throw error;
+  }
+}

@@ -1,0 +1,167 @@
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { CliError, usage } from '../../cli/error.js';
+import type { ProcessRecord } from './process.js';
+
+/** Limited by the machine; there are addresses for more. */
+export const LAB_NODES_MAX = 100;
+/** The path must fit the 108 bytes of `sun_path`: see unix(7). */
+const SOCKET_PATH_BYTES_MAX = 100;
+
+export type WireKind = 'bridge' | 'direct';
+
+/** Fixed for the lifetime of the lab. */
+export interface LabShape {
+  /** `direct` connects two nodes by a veth pair without a bridge, for benchmarks. */
+  readonly wire: WireKind;
+  /** `off` disables segmentation offloads: frames have the size that they have on a physical link. */
+  readonly wireOffloads: 'on' | 'off';
+  readonly mtuBytes: number;
+  readonly ipv6: boolean;
+}
+
+export interface LabNode {
+  readonly name: string;
+  /** Name of its network namespace. */
+  readonly netns: string;
+  readonly address: string;
+  readonly address6: string | undefined;
+  readonly dataDir: string;
+  readonly socket: string;
+  readonly logFile: string;
+  /** This is absent if the agent was not started. */
+  readonly agent: ProcessRecord | undefined;
+}
+
+/** State file of a lab, written before anything is created, so that `down` finds everything after a crash. */
+export interface LabState {
+  readonly version: 1;
+  /** Prefix of the namespaces. */
+  readonly prefix: string;
+  readonly shape: LabShape;
+  readonly nodes: readonly LabNode[];
+  /** Groups of node names that cannot reach each other; empty without a partition. */
+  readonly partition: readonly (readonly string[])[];
+}
+
+/** Prefix derived from the directory. */
+export function prefixOf(dir: string): string {
+  return `shoal-${createHash('sha256').update(dir).digest('hex').slice(0, 6)}`;
+}
+
+export function stateFileOf(dir: string): string {
+  return join(dir, 'lab.json');
+}
+
+/** @returns `undefined` if no lab exists. */
+export function readState(dir: string): LabState | undefined {
+  const path = stateFileOf(dir);
+  if (!existsSync(path)) return undefined;
+  try {
+    const state = JSON.parse(readFileSync(path, 'utf8')) as LabState;
+    if (state.version === 1) return state;
+  } catch {
+    // The error below covers this case.
+  }
+  const message = `${path} is corrupt or from another version: delete it, then run 'shoal lab down'`;
+  throw new CliError({ code: 'LAB_STATE' }, message);
+}
+
+/** Replaces the file atomically. */
+export function writeState(dir: string, state: LabState): void {
+  mkdirSync(dir, { recursive: true });
+  const path = stateFileOf(dir);
+  writeFileSync(`${path}.new`, `${JSON.stringify(state, null, 2)}\n`);
+  renameSync(`${path}.new`, path);
+}
+
+export function removeState(dir: string): void {
+  rmSync(stateFileOf(dir), { force: true });
+}
+
+/** @param index The first node has index 0. */
+export function planNode(dir: string, prefix: string, index: number, ipv6: boolean): LabNode {
+  const name = `node${index + 1}`;
+  const dataDir = join(dir, name);
+  const local = join(dataDir, 'docker.sock');
+  const socket =
+    Buffer.byteLength(local) <= SOCKET_PATH_BYTES_MAX
+      ? local
+      : `/run/shoal-lab/${prefix}/${name}.sock`;
+  return {
+    name,
+    netns: `${prefix}-${name}`,
+    // Used only inside the lab's namespaces, so that all labs can use the same addresses.
+    address: `10.213.0.${11 + index}`,
+    address6: ipv6 ? `fd00:213::${11 + index}` : undefined,
+    dataDir,
+    socket,
+    logFile: join(dataDir, 'agent.log'),
+    agent: undefined,
+  };
+}
+
+export const ADDRESS_PREFIX_BITS = 16;
+export const ADDRESS6_PREFIX_BITS = 64;
+
+/**
+ * The existing lab, with nodes added up to `nodeCount`.
+ *
+ * @throws CliError CLI_USAGE, LAB_STATE if the existing lab has another shape.
+ */
+export function planLab(
+  dir: string,
+  prefix: string,
+  existing: LabState | undefined,
+  nodeCount: number,
+  shape: LabShape,
+): LabState {
+  if (!Number.isInteger(nodeCount) || nodeCount < 1 || nodeCount > LAB_NODES_MAX) {
+    throw usage(`a lab has 1 to ${LAB_NODES_MAX} nodes, not ${nodeCount}`);
+  }
+  if (shape.wire === 'direct' && nodeCount !== 2) {
+    throw usage(`a direct wire connects exactly 2 nodes, not ${nodeCount}`);
+  }
+  if (existing !== undefined && JSON.stringify(existing.shape) !== JSON.stringify(shape)) {
+    const message = `the lab in ${dir} has other settings: run 'shoal lab down' first`;
+    throw new CliError({ code: 'LAB_STATE' }, message);
+  }
+  const nodes = Array.from(
+    { length: Math.max(nodeCount, existing?.nodes.length ?? 0) },
+    (_, index) => existing?.nodes[index] ?? planNode(dir, prefix, index, shape.ipv6),
+  );
+  return { version: 1, prefix, shape, nodes, partition: existing?.partition ?? [] };
+}
+
+/**
+ * Parses the groups of a partition, such as `['node1,node2', 'node3']`. Unnamed nodes form another group.
+ *
+ * @throws CliError CLI_USAGE.
+ */
+export function parseGroups(
+  texts: readonly string[],
+  names: readonly string[],
+): readonly (readonly string[])[] {
+  const groups = texts.map((text) => text.split(',').filter((name) => name !== ''));
+  const seen = new Set<string>();
+  for (const name of groups.flat()) {
+    if (!names.includes(name)) {
+      throw usage(`unknown node ${name}: the lab has ${names.join(', ')}`);
+    }
+    if (seen.has(name)) throw usage(`${name} is named twice`);
+    seen.add(name);
+  }
+  const rest = names.filter((name) => !seen.has(name));
+  const all = [...groups, rest].filter((group) => group.length > 0);
+  if (all.length < 2)
+    throw usage('a partition needs at least two groups: name only some of the nodes');
+  return all;
+}
+
+/** Nodes that start or join at the same time: all share one machine, and each step has a timeout. */
+const BATCH_NODES = 8;
+
+export function* batchesOf(nodes: readonly LabNode[]): Iterable<readonly LabNode[]> {
+  for (let at = 0; at < nodes.length; at += BATCH_NODES) yield nodes.slice(at, at + BATCH_NODES);
+}

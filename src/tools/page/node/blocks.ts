@@ -1,0 +1,133 @@
+import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import type { SwarmEvent } from '../../../api/index.js';
+import { compareNames } from '../../../base/compare-names.js';
+import type { SwarmFlows } from '../../../features/policy/index.js';
+import type { TaskObject } from '../../../model/service-model.js';
+import type { NodeOverview, Overview } from '../../health/problems/index.js';
+import {
+  type Block,
+  type Cell,
+  type Fact,
+  formatNumber,
+  type Table,
+  type Tone,
+  textOf,
+} from '../index.js';
+import { HIDDEN_VALUE, publicReason } from './disclosure.js';
+import type { DatedTimeline } from './history.js';
+import type { NodeLoad } from './remote.js';
+
+/** The views are made from these sources. */
+export interface Sources {
+  readonly swarm: ActiveSwarm;
+  /** Its texts are those that this client may see. */
+  readonly overview: Overview;
+  /** This is the history of the answering node. */
+  readonly timeline: DatedTimeline;
+  readonly events: readonly SwarmEvent[];
+  /** From `excludedTasks`. */
+  readonly excluded: ReadonlyMap<string, string>;
+  /** The client has the whole API. Others get names, states and numbers, and of other text only `reasonFor` and `valueFor`. */
+  readonly isAdministrator: boolean;
+  readonly nowMs: number;
+  /** The host name of a node. */
+  nameOf(id: string | undefined): string;
+  /** Resolves to `undefined` if the node may not be asked, or does not answer. */
+  loadOf(node: NodeOverview): Promise<NodeLoad | undefined>;
+  flows(): Promise<SwarmFlows>;
+  /** Only an administrator has it, because a log may hold anything. */
+  readonly logOf?: (task: TaskObject) => Promise<readonly string[] | Error>;
+}
+
+export const ROWS_MAX = 200;
+const BYTE_UNITS = { step: 1024, names: ['B', 'KiB', 'MiB', 'GiB', 'TiB'] };
+
+/** An error or message, as this client may see it. */
+export const reasonFor = ({ isAdministrator }: Sources, text: string): string =>
+  isAdministrator ? text : publicReason(text);
+
+/** The value of a label, or text that contains one, as this client may see it. */
+export const valueFor = ({ isAdministrator }: Sources, text: string): Cell =>
+  isAdministrator || text === '' ? text : HIDDEN_VALUE;
+
+const STATES: readonly (readonly [Tone, readonly string[]])[] = [
+  ['good', ['ready', 'alive', 'direct', 'reachable', 'running', 'healthy', 'connected']],
+  ['bad', ['down', 'dead', 'cut', 'unreachable', 'failed', 'rejected', 'orphaned', 'unhealthy']],
+  ['muted', ['active', 'unknown', 'left', 'complete', 'completed', 'shutdown', 'remove']],
+];
+
+/** States that are not listed are transitional, or need a look. */
+export function stateCell(text = ''): Cell {
+  return { text, tone: STATES.find(([, states]) => states.includes(text))?.[0] ?? 'warning' };
+}
+
+export function shareCell(count: number, total: number): Cell {
+  return {
+    text: `${count} of ${total}`,
+    tone: count >= total ? 'good' : count === 0 ? 'bad' : 'warning',
+  };
+}
+
+export const numberCell = (value: number | null | undefined, unit = ''): string =>
+  value == null ? '' : `${formatNumber(value)} ${unit}`.trimEnd();
+
+export const serviceLink = (id: string, text: string): Cell => ({ text, view: `services/${id}` });
+export const nodeLink = (id: string, text: string): Cell => ({ text, view: `nodes/${id}` });
+export const facts = (all: readonly Fact[]): Block => ({
+  kind: 'facts',
+  facts: all.filter(([, value]) => textOf(value) !== ''),
+});
+export const heading = (text: string): Block => ({ kind: 'heading', text });
+export const note = (text: string): Block => ({ kind: 'text', text, tone: 'muted' });
+
+/** Leaves out columns without content, such as those that a worker cannot fill. */
+export function table(header: readonly string[], rows: Table['rows'], empty = 'None.'): Table {
+  const isUsed = header.map((_, i) => rows.some((row) => textOf(row[i] ?? '') !== ''));
+  const used = <Item>(items: readonly Item[]) => items.filter((_, i) => isUsed[i]);
+  return { kind: 'table', header: used(header), rows: rows.map(used), empty };
+}
+
+/** Sorts rows by their first cell: `web2` before `web10`. */
+export const byName = (rows: Table['rows']): Table['rows'] =>
+  rows.toSorted(([a = ''], [b = '']) => compareNames(textOf(a), textOf(b)));
+
+/** Chooses the largest unit in which `value` is at least 1. */
+export function scaleFor(value: number, units: { step: number; names: readonly string[] }) {
+  const power = Math.max(
+    0,
+    units.names.findLastIndex((_, i) => value >= units.step ** i),
+  );
+  return { divisor: units.step ** power, unit: units.names[power]! };
+}
+
+/** Writes an amount, or its share of a limit in the limit's unit: "0.5 of 2 GiB". */
+export function formatBytes(bytes: number, limit?: number): string {
+  const { divisor, unit } = scaleFor(limit ?? bytes, BYTE_UNITS);
+  const amounts = limit === undefined ? [bytes] : [bytes, limit];
+  return `${amounts.map((amount) => formatNumber(amount / divisor)).join(' of ')} ${unit}`;
+}
+
+/** Returns a test whether a cell contains the text of the page's filter. */
+export function matching(filter: string): (cell: Cell) => boolean {
+  const wanted = filter.trim().toLowerCase();
+  return (cell) => textOf(cell).toLowerCase().includes(wanted);
+}
+
+/** Keeps the first `ROWS_MAX` rows of each table that contain `filter`, and the problems that do. */
+export function limitRows(blocks: readonly Block[], filter: string): Block[] {
+  const isWanted = matching(filter);
+  return blocks.flatMap((block): Block | Block[] => {
+    if (block.kind === 'text' && block.details !== undefined)
+      return [block.text, ...block.details.map(([, cell]) => cell)].some(isWanted) ? block : [];
+    if (block.kind !== 'table' || block.rows.length === 0) return block;
+    const rows = block.rows.filter((row) => row.some(isWanted));
+    const limited = {
+      ...block,
+      rows: rows.slice(0, ROWS_MAX),
+      empty: 'No row matches the filter.',
+    };
+    return rows.length <= ROWS_MAX
+      ? limited
+      : [limited, note(`${rows.length - ROWS_MAX} more rows: use the filter to find them.`)];
+  });
+}

@@ -1,0 +1,98 @@
+import type { PortCounters } from '../../health/problems/index.js';
+import type { Block, Cell } from '../index.js';
+import {
+  byName,
+  formatBytes,
+  heading,
+  note,
+  numberCell,
+  type Sources,
+  serviceLink,
+  table,
+} from './blocks.js';
+import { DROP_REASONS, ORDINARY_DROPS } from './drop-reasons.js';
+import { portPlots } from './plots.js';
+import { namesIn, problemBlocks } from './problem-blocks.js';
+
+export function networksView({ swarm }: Sources): Block[] {
+  const { assignments, dataplane, attachments } = swarm;
+  const networks = assignments.networks.map(({ spec, subnets, vni, isSealed }) => {
+    const { ingress, attachable, internal } = spec;
+    const options = Object.entries({ ingress, attachable, internal, encrypted: isSealed });
+    return [
+      spec.name,
+      subnets.map(({ subnet }) => subnet).join(', '),
+      String(vni),
+      options.flatMap(([name, isSet]) => (isSet ? name : [])).join(', '),
+      numberCell(dataplane.tables.segments.get(vni)?.fdb.size) || 'not used on this node',
+    ];
+  });
+  const endpoints = attachments
+    .list()
+    .map(({ saved, mtuBytes }) => [
+      saved.name,
+      saved.networkName,
+      saved.addresses.join(', '),
+      saved.ifname,
+      String(mtuBytes),
+    ]);
+  const drops = Object.entries(DROP_REASONS).flatMap(([name, reason]) => {
+    const count = dataplane.counters.drops[name as keyof typeof DROP_REASONS];
+    return count > 0 ? { name, cells: [reason, numberCell(count), name] } : [];
+  });
+  const dropTable = (isOrdinary: boolean) =>
+    table(
+      ['Reason', 'Packets', 'Counter'],
+      drops.filter(({ name }) => ORDINARY_DROPS.has(name) === isOrdinary).map(({ cells }) => cells),
+    );
+  return [
+    table(['Network', 'Subnets', 'VNI', 'Options', 'Endpoints'], byName(networks)),
+    heading('Endpoints on this node'),
+    table(['Name', 'Network', 'Addresses', 'Interface', 'MTU'], byName(endpoints)),
+    heading('Unexpected drops on this node'),
+    dropTable(false),
+    heading('Drops that are normal in small numbers'),
+    dropTable(true),
+  ];
+}
+
+export function portsView(sources: Sources): Block[] {
+  const { problems, scope } = sources.overview;
+  const nodes = scope === 'swarm' ? 'all nodes that answer' : 'this node';
+  return [
+    ...problemBlocks(
+      sources,
+      problems.filter((problem) => namesIn(problem, 'port').length > 0),
+    ),
+    ...portBlocks(sources),
+    note(
+      `The table counts the flows that clients have opened on ${nodes}. A flow is a TCP connection or a UDP client: requests that share a connection count once.`,
+    ),
+  ];
+}
+
+/** @param service If absent, the ports of all services are shown. */
+export function portBlocks(sources: Sources, service?: string): Block[] {
+  const { overview, timeline } = sources;
+  const ports = overview.ports.filter((port) => (service ?? port.service) === port.service);
+  return [portTable(sources, ports), ...portPlots(timeline, overview.node, service)];
+}
+
+export function portTable({ overview }: Sources, ports: readonly PortCounters[]): Block {
+  const failing = new Set(overview.problems.flatMap((problem) => namesIn(problem, 'port')));
+  const rows = ports.map((port): Cell[] => [
+    port.port,
+    serviceLink(port.service, port.service),
+    numberCell(port.openFlows),
+    numberCell(port.flows),
+    { text: numberCell(port.failures), tone: failing.has(port.port) ? 'bad' : undefined },
+    numberCell(port.refused),
+    formatBytes(port.bytesUp + port.bytesDown),
+    { text: numberCell(port.readyTasks), tone: port.readyTasks === 0 ? 'bad' : undefined },
+  ]);
+  return table(
+    ['Port', 'Service', 'Open flows', 'All flows', 'Failed', 'Refused', 'Traffic', 'Ready tasks'],
+    byName(rows),
+    'No port is published.',
+  );
+}

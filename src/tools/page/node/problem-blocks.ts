@@ -1,0 +1,93 @@
+/** Shows the swarm's list of problems. The page has no rules of its own for them. */
+
+import { entryOf } from '../../../base/collections.js';
+import {
+  countProblems,
+  formatSpan,
+  judgeHealth,
+  type ObjectKind,
+  type Overview,
+  type Problem,
+  type Severity,
+} from '../../health/problems/index.js';
+import type { Block, Cell, Fact, Tone } from '../index.js';
+import { nodeLink, note, type Sources, serviceLink } from './blocks.js';
+
+const TONES: Readonly<Record<Severity, Tone>> = {
+  failure: 'bad',
+  warning: 'warning',
+  note: 'muted',
+};
+const TITLES: Readonly<Record<Severity, string>> = {
+  failure: 'Failure',
+  warning: 'Warning',
+  note: 'Note',
+};
+const PROBLEMS_MAX = 50;
+
+/** Returns the names of the objects of one kind that have the problem, or one of its effects. */
+export function namesIn({ object, affected = [] }: Problem, kind: ObjectKind): string[] {
+  return [object, ...affected].flatMap((one) => (one.kind === kind ? one.name : []));
+}
+
+/** Returns the problems of each service and its ports, by the service's name. */
+export function problemsByService({ problems, ports }: Overview): Map<string, Problem[]> {
+  const owners = new Map(ports.map(({ port, service }) => [port, service]));
+  const found = new Map<string, Problem[]>();
+  for (const problem of problems) {
+    const ofPorts = namesIn(problem, 'port').flatMap((port) => owners.get(port) ?? []);
+    for (const name of new Set([...namesIn(problem, 'service'), ...ofPorts]))
+      entryOf(found, name, () => []).push(problem);
+  }
+  return found;
+}
+
+export const problemCell = ([worst]: readonly Problem[] = []): Cell =>
+  worst === undefined ? '' : { text: worst.summary, tone: TONES[worst.severity] };
+
+export function verdict(overview: Overview): Block {
+  const { problems, scope, node } = overview;
+  const health = judgeHealth(overview);
+  const tone = health === 'healthy' ? 'good' : health === 'failing' ? 'bad' : 'warning';
+  const subject = scope === 'swarm' ? 'The swarm' : node;
+  const counts =
+    health === 'healthy' || health === 'not ready'
+      ? ''
+      : `: ${countProblems(problems.filter(({ severity }) => severity !== 'note')).join(' and ')}`;
+  const limit = scope === 'swarm' ? '' : " A manager's page has the problems of the whole swarm.";
+  return { kind: 'text', tone, text: `${subject} is ${health}${counts}.${limit}` };
+}
+
+function linkTo({ object: { kind, name } }: Problem, { nodes, services }: Overview): Fact[] {
+  const node = kind === 'node' && nodes.find((one) => one.name === name);
+  const service = kind === 'service' && services.find((one) => one.name === name);
+  if (node) return [['Node', nodeLink(node.id, name)]];
+  if (service) return [['Service', serviceLink(service.id, name)]];
+  if (kind === 'port') return [['Port', { text: name, view: 'ports' }]];
+  return kind === 'path' ? [['Path', { text: name, view: 'nodes' }]] : [];
+}
+
+export function problemBlocks(
+  { overview }: Pick<Sources, 'overview'>,
+  problems: readonly Problem[],
+): Block[] {
+  const blocks = problems.slice(0, PROBLEMS_MAX).map((problem): Block => {
+    const { severity, summary, evidence, remedy, code, sinceMs, isFirstSeen } = problem;
+    const age = `${isFirstSeen ? 'at least ' : ''}${formatSpan(overview.atMs - sinceMs)}`;
+    return {
+      kind: 'text',
+      tone: TONES[severity],
+      text: `${TITLES[severity]}: ${summary}`,
+      details: [
+        ...linkTo(problem, overview),
+        ...evidence.map((text, i): Fact => [i === 0 ? 'Evidence' : '', text]),
+        ['Remedy', remedy],
+        ['Since', { text: `${age} ago (${code})`, tone: 'muted' }],
+      ],
+    };
+  });
+  const more = problems.length - blocks.length;
+  return more > 0
+    ? [...blocks, note(`'shoal status --json' lists ${more} more problems.`)]
+    : blocks;
+}

@@ -1,0 +1,240 @@
+import { decodeEndpointRecord } from '../../../dataplane/overlay/index.js';
+import { isTerminal, type ServiceEntry, type TaskObject } from '../../../model/service-model.js';
+import { formatSpan, type ServiceOverview } from '../../health/problems/index.js';
+import type { Block, Cell } from '../index.js';
+import {
+  byName,
+  facts,
+  heading,
+  nodeLink,
+  note,
+  reasonFor,
+  type Sources,
+  serviceLink,
+  shareCell,
+  stateCell,
+  table,
+  valueFor,
+} from './blocks.js';
+import { portBlocks } from './network-views.js';
+import { problemBlocks, problemCell, problemsByService } from './problem-blocks.js';
+
+const WORKER_NOTE = note(
+  "A worker knows only its own tasks. A manager's page shows all, also those that wait for a node.",
+);
+
+type Task = Pick<TaskObject, 'id' | 'slot' | 'nodeId' | 'desiredState' | 'status' | 'startsAtMs'>;
+
+/** Why a task that should run does not yet; empty for other tasks. @param siblings Tasks of its service. */
+export function waitReason(task: Task, siblings: readonly Task[], nowMs: number): string {
+  const { state, error, message, health } = task.status;
+  if (state === 'running' || isTerminal(state) || isRetired(task)) return '';
+  if (error) return error;
+  if (task.desiredState === 'ready') {
+    const [previous] = siblings
+      .filter(
+        ({ id, slot, nodeId }) =>
+          id !== task.id && slot === task.slot && (slot > 0 || nodeId === task.nodeId),
+      )
+      .sort(
+        (a, b) =>
+          Number(isTerminal(a.status.state)) - Number(isTerminal(b.status.state)) ||
+          b.status.atMs - a.status.atMs,
+      );
+    if (previous && !isTerminal(previous.status.state))
+      return 'waits for the previous task to stop';
+    const cause = previous?.status.error
+      ? `; the previous task failed: ${previous.status.error}`
+      : '';
+    return `restarts in ${formatSpan((task.startsAtMs ?? nowMs) - nowMs)}${cause}`;
+  }
+  if (state === 'assigned') return 'its node has not accepted it yet';
+  if (state === 'preparing') return 'its node prepares the image, files and networks';
+  return health === 'starting' ? 'waits for its first successful health check' : message;
+}
+
+/** Tasks of jobs are meant to be `complete`. */
+const isRetired = ({ desiredState }: Task) =>
+  isTerminal(desiredState) && desiredState !== 'complete';
+
+/** Returns a service's tasks, with errors and messages as the client may see them. */
+export function tasksOf(
+  sources: Sources,
+  id: string,
+  isWanted = (_: TaskObject) => true,
+): readonly TaskObject[] {
+  return knownTasks(sources, id)
+    .filter(isWanted)
+    .map((task) => {
+      const { message, error } = task.status;
+      const texts = {
+        message: reasonFor(sources, message),
+        ...(error !== undefined && { error: reasonFor(sources, error) }),
+      };
+      return { ...task, status: { ...task.status, ...texts } };
+    });
+}
+
+function knownTasks({ swarm }: Sources, id: string): readonly TaskObject[] {
+  if (swarm.manager !== undefined) return swarm.manager.tasksOfService(id);
+  const own = swarm.assignments.tasks.filter(({ serviceId }) => serviceId === id);
+  return own.map((task) => ({ ...task, status: swarm.tasks?.status(task.id) ?? task.status }));
+}
+
+function countCell({ running, desired, completed }: ServiceOverview): Cell {
+  return completed === undefined
+    ? shareCell(running, desired)
+    : `${running} running, ${completed} complete`;
+}
+
+function imageOf(sources: Sources, id: string): string {
+  const spec =
+    sources.swarm.manager?.service(id)?.spec.task ?? knownTasks(sources, id).at(-1)?.spec;
+  return spec?.container.image.replace(/@.*/, '') ?? '';
+}
+
+/** @param siblings These tasks of its service are searched for its predecessor. */
+export function taskCells(
+  { nameOf, nowMs, excluded }: Sources,
+  service: string,
+  task: TaskObject,
+  siblings: readonly TaskObject[],
+) {
+  const { state, health = 'none', atMs, error = '' } = task.status;
+  const shownHealth = excluded.get(task.id) ?? (health === 'none' ? '' : health);
+  return {
+    label: `${service}.${task.slot || nameOf(task.nodeId)}`,
+    // Docker's `ready` means prepared but not started. Nodes and ports use the word for what works.
+    state: stateCell(state === 'ready' ? 'waiting' : state),
+    health: state === 'running' ? stateCell(shownHealth) : '',
+    age: formatSpan(nowMs - atMs),
+    reason: waitReason(task, siblings, nowMs) || error,
+  };
+}
+
+const formatPorts = (ports: ServiceEntry['ports']) =>
+  ports
+    .map(
+      ({ publishedPort, targetPort, protocol }) =>
+        `${publishedPort || '*'}:${targetPort}/${protocol}`,
+    )
+    .join(', ');
+
+export function servicesView(sources: Sources): Block[] {
+  const {
+    swarm: { assignments, manager },
+    overview,
+  } = sources;
+  const entries = new Map<string, ServiceEntry>(assignments.services.map((one) => [one.id, one]));
+  const problems = problemsByService(overview);
+  const rows = overview.services.map((service): Cell[] => [
+    serviceLink(service.id, service.name),
+    countCell(service),
+    service.mode ?? '',
+    imageOf(sources, service.id),
+    formatPorts(entries.get(service.id)?.ports ?? []),
+    stateCell(service.update),
+    problemCell(problems.get(service.name)),
+  ]);
+  const header = [
+    'Service',
+    manager ? 'Tasks' : 'Tasks here',
+    'Mode',
+    'Image',
+    'Ports',
+    'Update',
+    'Problem',
+  ];
+  return [table(header, byName(rows), 'No services.'), ...(manager ? [] : [WORKER_NOTE])];
+}
+
+/** Shows the end of the log of the task that failed last, to a client that may read logs. */
+export async function logBlocks(sources: Sources, { id, name }: ServiceOverview): Promise<Block[]> {
+  const { logOf, nameOf, nowMs } = sources;
+  const [task] = knownTasks(sources, id)
+    .filter(({ status }) => status.state === 'failed')
+    .sort((a, b) => b.status.atMs - a.status.atMs);
+  if (task === undefined) return [];
+  const { label } = taskCells(sources, name, task, []);
+  if (logOf === undefined) return [note(`'shoal ui' shows the last log lines of ${label}.`)];
+  const lines = await logOf(task);
+  if (lines instanceof Error) return [note(`The log of ${label} cannot be read: ${lines.message}`)];
+  if (lines.length === 0) return [note(`${label} wrote nothing before it failed.`)];
+  const unit = `failed on ${nameOf(task.nodeId)} ${formatSpan(nowMs - task.status.atMs)} ago`;
+  return [{ kind: 'log', title: `Last log lines of ${label}`, unit, lines }];
+}
+
+/** Commands, environment and mounts are not listed: they often contain passwords. */
+export async function serviceView(sources: Sources, service: ServiceOverview): Promise<Block[]> {
+  const { swarm, nameOf, overview } = sources;
+  const stored = swarm.manager?.service(service.id);
+  const {
+    virtualIps = [],
+    ports = [],
+    labels = {},
+  } = swarm.assignments.services.find(({ id }) => id === service.id) ?? {};
+  const tasks = tasksOf(sources, service.id);
+  const rowOf = (task: TaskObject): Cell[] => {
+    const { label, state, health, age, reason } = taskCells(sources, service.name, task, tasks);
+    const networks = task.status.state === 'running' ? task.networks : [];
+    return [
+      label,
+      task.id.slice(0, 12),
+      task.nodeId === undefined ? '' : nodeLink(task.nodeId, nameOf(task.nodeId)),
+      state,
+      health,
+      isTerminal(task.status.state) ? `${age} ago` : age,
+      networks.flatMap(({ addresses }) => addresses).join(', '),
+      reason,
+    ];
+  };
+  const header = ['Task', 'Id', 'Node', 'State', 'Health', 'For', 'Addresses', 'Reason'];
+  const ended = tasks
+    .filter(({ status }) => isTerminal(status.state))
+    .sort((a, b) => b.status.atMs - a.status.atMs);
+  const labelRows = Object.entries(labels).map(([key, value]) => [key, valueFor(sources, value)]);
+  return [
+    facts([
+      ['Tasks', countCell(service)],
+      ['Mode', service.mode ?? ''],
+      ['Image', imageOf(sources, service.id)],
+      ['Virtual IPs', virtualIps.flatMap(({ address }) => address ?? []).join(', ')],
+      [
+        'Constraints',
+        valueFor(sources, stored?.spec.task.placement?.constraints?.join(', ') ?? ''),
+      ],
+      ['Update', reasonFor(sources, stored?.updateStatus?.message ?? '')],
+    ]),
+    ...problemBlocks(sources, problemsByService(overview).get(service.name) ?? []),
+    ...(await logBlocks(sources, service)),
+    heading('Tasks'),
+    table(header, byName(tasks.filter(({ status }) => !isTerminal(status.state)).map(rowOf))),
+    ...(swarm.manager ? [] : [WORKER_NOTE]),
+    ...(ports.length === 0 ? [] : [heading('Ports'), ...portBlocks(sources, service.name)]),
+    heading('Ended tasks'),
+    table(header.with(header.indexOf('For'), 'Ended'), ended.map(rowOf)),
+    heading('Labels'),
+    table(['Label', 'Value'], byName(labelRows)),
+  ];
+}
+
+/** Ids of tasks that fail their active check, by endpoint record; empty for other records. */
+const failingTasks = new WeakMap<Uint8Array, string>();
+
+/** Why running tasks get no flows from this node, by their ids. It knows only the networks that it has endpoints on. */
+export function excludedTasks({
+  dataplane,
+  gossip: { records },
+}: Sources['swarm']): Map<string, string> {
+  const ejected = dataplane.vipOutliers().flatMap(({ passedOver }) => passedOver);
+  const reasons = new Map(ejected.map((id) => [id, 'ejected']));
+  for (const { value } of records.topics().flatMap((topic) => records.entries(topic))) {
+    if (!failingTasks.has(value)) {
+      const { isFailing, service } = decodeEndpointRecord(value) ?? {};
+      failingTasks.set(value, (isFailing && service?.taskId) || '');
+    }
+    const id = failingTasks.get(value);
+    if (id) reasons.set(id, 'unhealthy');
+  }
+  return reasons;
+}

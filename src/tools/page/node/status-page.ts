@@ -1,0 +1,171 @@
+import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import {
+  type Backend,
+  json,
+  type Route,
+  type SwarmEvent,
+  type SwarmNodes,
+} from '../../../api/index.js';
+import { addHousekeeping } from '../../../base/io/housekeeping.js';
+import type { SwarmFlows } from '../../../features/policy/index.js';
+import type { TaskObject } from '../../../model/service-model.js';
+import type { NodeOverview, Overview } from '../../health/problems/index.js';
+import type { Overviews } from '../../health/problems/node/overviews.js';
+import { LOAD_PATH, PAGE_PATH, type Page, pageHtml, VIEW_PATH } from '../index.js';
+import { Answers } from './answers.js';
+import { publicNodeError, publicReason } from './disclosure.js';
+import { History, RESTING_INTERVAL_MS } from './history.js';
+import type { NodeLoad } from './remote.js';
+import { mayHaveTraffic, takeSample } from './samples.js';
+
+const EVENTS_MAX = 200;
+const LOAD_FRESH_MS = 1000;
+const FLOWS_FRESH_MS = 3000;
+const LOG_FRESH_MS = 10_000;
+/** An open page makes a manager ask at most 20 nodes a second for their reports. */
+const OVERVIEW_FRESH_MS_PER_NODE = 50;
+
+/** Serves this node's status page. Without a browser it only takes one sample a minute for the plots. */
+export class StatusPage {
+  readonly #node: SwarmNode;
+  readonly #nodes: SwarmNodes;
+  readonly #overviews: Overviews;
+  readonly #history = new History();
+  readonly #recentOverviews = new Answers<Overview>();
+  readonly #loads = new Answers<NodeLoad | undefined>();
+  readonly #flows = new Answers<SwarmFlows>();
+  readonly #logs = new Answers<readonly string[] | Error>();
+  /** Events of this node that are not in the managers' history. */
+  readonly #events: SwarmEvent[] = [];
+
+  constructor(
+    node: SwarmNode,
+    nodes: SwarmNodes,
+    overviews: Overviews,
+    backend: Pick<Backend, 'onEvent'>,
+  ) {
+    this.#node = node;
+    this.#nodes = nodes;
+    this.#overviews = overviews;
+    backend.onEvent?.((event) => {
+      if (event.kind !== 'fault' && !['connect', 'disconnect'].includes(event.action)) return;
+      if (this.#events.push(event) > EVENTS_MAX) this.#events.shift();
+    });
+  }
+
+  /** Records the history until the node's session ends. It uses a timer that runs anyway. */
+  record(swarm: ActiveSwarm): void {
+    const sample = async () => {
+      // The data process is not woken for counters that cannot have changed.
+      if (mayHaveTraffic(swarm)) await swarm.data.refreshCounters();
+      this.#history.add(takeSample(swarm));
+    };
+    let dueMs = 0;
+    const stop = addHousekeeping(() => {
+      if (performance.now() < dueMs) return;
+      dueMs = performance.now() + RESTING_INTERVAL_MS;
+      // A sample fails while the agent is out of descriptors, which must not end the agent.
+      sample().catch(() => {});
+    });
+    swarm.session.onEnd(stop);
+  }
+
+  routes(): Route[] {
+    return [
+      {
+        method: 'GET',
+        path: PAGE_PATH,
+        handle: () => ({ kind: 'text', type: 'text/html; charset=utf-8', text: pageHtml('live') }),
+      },
+      {
+        method: 'GET',
+        path: VIEW_PATH,
+        peers: 'managers',
+        handle: async ({ query }) => json(await this.view(query, true)),
+      },
+      {
+        method: 'GET',
+        path: LOAD_PATH,
+        peers: 'managers',
+        handle: async () => {
+          const swarm = this.#node.requireActive();
+          await this.#sample(swarm);
+          return json(await this.#ownLoad(swarm));
+        },
+      },
+    ];
+  }
+
+  /** The answer of `/healthz`, which needs no login. */
+  health(): { readonly ok: boolean; readonly detail: object } {
+    const { state, error } = this.#node.describe();
+    const detail = { state, ...(error !== '' && { error: publicNodeError(error) }) };
+    return { ok: this.#node.health().ok, detail };
+  }
+
+  /** @param isAdministrator The client has access to the whole API. */
+  async view(query: URLSearchParams, isAdministrator: boolean): Promise<Page> {
+    const { inactivePage, viewPage } = await import('./views.js');
+    const known = this.#node.active;
+    const [overview] = await Promise.all([
+      // The key keeps whole errors from clients without a login, and the answers of one swarm from the next.
+      this.#recentOverviews.get(
+        `${isAdministrator} ${known?.identity.nodeId}`,
+        OVERVIEW_FRESH_MS_PER_NODE * (known?.assignments.nodes.length ?? 0),
+        () => this.#overviews.get(isAdministrator ? undefined : publicReason),
+      ),
+      known && this.#sample(known),
+    ]);
+    const swarm = this.#node.active;
+    if (swarm === undefined || overview.state !== 'active') return inactivePage(overview);
+    const names = new Map(overview.nodes.map(({ id, name }) => [id, name]));
+    return viewPage(query.get('view') ?? 'overview', query.get('filter') ?? '', {
+      swarm,
+      overview,
+      timeline: this.#timeline(),
+      events: this.#events,
+      isAdministrator,
+      nowMs: Date.now(),
+      nameOf: (id = '') => names.get(id) ?? id,
+      loadOf: (node) => this.#loadOf(swarm, node),
+      flows: () => this.#flowsOf(swarm),
+      ...(isAdministrator && { logOf: (task) => this.#logOf(swarm, task) }),
+    });
+  }
+
+  async #sample(swarm: ActiveSwarm): Promise<void> {
+    await swarm.data.refreshCounters();
+    this.#history.add(takeSample(swarm));
+  }
+
+  #timeline() {
+    return { ...this.#history.read(performance.now()), atMs: Date.now() };
+  }
+
+  async #ownLoad({ tasks }: ActiveSwarm): Promise<NodeLoad> {
+    return { usage: await tasks?.usage.sample(), timeline: this.#timeline() };
+  }
+
+  async #loadOf(swarm: ActiveSwarm, { id, answer }: NodeOverview): Promise<NodeLoad | undefined> {
+    if (id === swarm.identity.nodeId) return this.#ownLoad(swarm);
+    if (answer !== 'full') return undefined;
+    const { askLoad } = await import('./remote.js');
+    return this.#loads.get(id, LOAD_FRESH_MS, () => askLoad(this.#nodes.upstream(id)));
+  }
+
+  async #flowsOf(swarm: ActiveSwarm): Promise<SwarmFlows> {
+    const { gatherFlows } = await import('../../../features/policy/node/swarm-flows.js');
+    const freshMs = FLOWS_FRESH_MS + OVERVIEW_FRESH_MS_PER_NODE * swarm.assignments.nodes.length;
+    return this.#flows.get(swarm.identity.nodeId, freshMs, () =>
+      gatherFlows(swarm, this.#nodes, new URLSearchParams({ open: 'true' }), {
+        sparesMetered: true,
+      }),
+    );
+  }
+
+  async #logOf({ peers }: ActiveSwarm, task: TaskObject): Promise<readonly string[] | Error> {
+    const { readLogEnd } = await import('./remote.js');
+    return this.#logs.get(task.id, LOG_FRESH_MS, () => readLogEnd(peers, task));
+  }
+}

@@ -1,0 +1,253 @@
+import { FULL_VERSION } from '../../../base/io/build-info.js';
+import { levelOf } from '../../../model/feature-level.js';
+import {
+  describeSample,
+  formatSpan,
+  type Overview,
+  type ProblemCode,
+} from '../../health/problems/index.js';
+import { type Block, type Cell, type Page, VIEWS } from '../index.js';
+import {
+  byName,
+  facts,
+  heading,
+  limitRows,
+  nodeLink,
+  note,
+  numberCell,
+  reasonFor,
+  type Sources,
+  shareCell,
+  stateCell,
+  table,
+} from './blocks.js';
+import { flowsView } from './flow-views.js';
+import { networksView, portBlocks, portsView } from './network-views.js';
+import { mapBlock, nodesView, nodeView } from './node-views.js';
+import { problemBlocks, verdict } from './problem-blocks.js';
+import { excludedTasks, logBlocks, servicesView, serviceView } from './service-views.js';
+
+/** The overview has the logs of this many crashing services. */
+const OVERVIEW_LOGS_MAX = 3;
+const OUTDATING: readonly ProblemCode[] = ['no_leader', 'no_manager', 'stale_answer'];
+const OVERVIEW_EVENTS = 8;
+const SEARCHED_REPEATS_MAX = 200;
+const TASK_ID = /\.[0-9a-z]{25}$/;
+/** Events that the filter searches; `shoal history` has more. */
+const EVENTS_MAX = 2000;
+
+/** Attributes of events that hold only names, ids and numbers. */
+const PUBLIC_ATTRIBUTES = ['container', 'type', 'by', 'for', 'planes'];
+
+const BLOCKS: Readonly<
+  Record<keyof typeof VIEWS, (sources: Sources, filter: string) => Block[] | Promise<Block[]>>
+> = {
+  overview: overviewView,
+  nodes: nodesView,
+  networks: networksView,
+  services: servicesView,
+  flows: flowsView,
+  ports: portsView,
+  events: (sources) => eventBlocks(sources, EVENTS_MAX),
+  control: controlView,
+};
+
+export function inactivePage(overview: Overview): Page {
+  const blocks = problemBlocks({ overview }, overview.problems);
+  return {
+    title: overview.node,
+    subtitle: `version ${FULL_VERSION}`,
+    blocks: blocks.length > 0 ? blocks : [note('This node is connecting to its swarm.')],
+  };
+}
+
+export async function viewPage(
+  view: string,
+  filter: string,
+  given: Omit<Sources, 'excluded'>,
+): Promise<Page> {
+  const sources = { ...given, excluded: excludedTasks(given.swarm) };
+  const { overview, swarm } = sources;
+  const sample = describeSample(overview);
+  const page = (title: string, blocks: Block[]): Page => ({
+    title,
+    subtitle: `As seen by ${overview.node}: ${swarm.identity.role}, version ${FULL_VERSION}`,
+    blocks: [
+      ...(view === 'overview' ? [verdict(overview)] : alerts(overview)),
+      ...(sample === undefined ? [] : [note(sample)]),
+      ...limitRows(blocks, filter),
+    ],
+  });
+  if (Object.hasOwn(VIEWS, view)) {
+    const name = view as keyof typeof VIEWS;
+    return page(VIEWS[name], await BLOCKS[name](sources, filter));
+  }
+  const find = <Item extends { id: string; name: string }>(folder: string, all: readonly Item[]) =>
+    all.find(({ id }) => view === `${folder}/${id}`) ??
+    all.find(({ name }) => view === `${folder}/${name}`);
+  const service = find('services', overview.services);
+  if (service !== undefined) return page(service.name, await serviceView(sources, service));
+  const node = find('nodes', overview.nodes);
+  if (node !== undefined) return page(node.name, await nodeView(sources, node));
+  return page('Not found', [
+    note('There is no such view, service or node. It may have been removed.'),
+  ]);
+}
+
+/** Every view names the problems that make its content out of date. */
+function alerts({ problems, node }: Overview): Block[] {
+  const cause = problems.find(
+    ({ code, effects, nodes }) =>
+      nodes.includes(node) && [code, ...effects].some((one) => OUTDATING.includes(one)),
+  );
+  if (cause === undefined) return [];
+  const text = `Nodes, services and tasks are shown as last known: ${cause.summary}`;
+  return [{ kind: 'text', text, tone: 'bad' }];
+}
+
+/** Puts the log of a crashing service below its problem. */
+async function problemsWithLogs(sources: Sources): Promise<Block[]> {
+  const { problems, services } = sources.overview;
+  const crashing = problems
+    .filter(({ code }) => code === 'tasks_crashing')
+    .slice(0, OVERVIEW_LOGS_MAX);
+  const logs = await Promise.all(
+    crashing.map(({ object }) => {
+      const service = services.find(({ name }) => name === object.name);
+      return service && sources.logOf ? logBlocks(sources, service) : [];
+    }),
+  );
+  return problemBlocks(sources, problems).flatMap((block, i) => [
+    block,
+    ...(logs[crashing.indexOf(problems[i]!)] ?? []),
+  ]);
+}
+
+async function overviewView(sources: Sources): Promise<Block[]> {
+  const { nodes, services, scope } = sources.overview;
+  const { assignments, dataplane } = sources.swarm;
+  const lasting = services.filter(({ completed }) => completed === undefined);
+  const sum = (key: 'running' | 'desired') => lasting.reduce((all, one) => all + one[key], 0);
+  return [
+    ...(await problemsWithLogs(sources)),
+    facts([
+      [
+        'Nodes ready',
+        shareCell(nodes.filter(({ state }) => state === 'ready').length, nodes.length),
+      ],
+      ['Services', numberCell(services.length)],
+      [
+        scope === 'swarm' ? 'Tasks running' : 'Tasks running here',
+        shareCell(sum('running'), sum('desired')),
+      ],
+      ['Networks', numberCell(assignments.networks.length)],
+      ['Packet driver', dataplane.driver],
+    ]),
+    mapBlock(sources),
+    heading('Ports'),
+    ...portBlocks(sources),
+    heading('Latest events'),
+    ...eventBlocks(sources, OVERVIEW_EVENTS, true),
+  ];
+}
+
+/** The note of a task in the history is `STATE (ERROR)`; that of a node has only the managers' own words. */
+function historyNote(sources: Sources, objectKind: string, note: string): string {
+  if (objectKind === 'node') return note;
+  const [start, state] = /^(failed|rejected|orphaned) \(/.exec(note) ?? [];
+  if (start === undefined) return reasonFor(sources, note);
+  return `${state} (${reasonFor(sources, note.slice(start.length, -1))})`;
+}
+
+/** @param skipsRepeats Only the latest of equal events is shown, so that a crashing task does not fill a short list. */
+function eventBlocks(sources: Sources, limit: number, skipsRepeats = false): Block[] {
+  const { swarm, events, nowMs, isAdministrator } = sources;
+  // Each task has attachments, which would crowd out the rest.
+  const history =
+    swarm.manager
+      ?.history()
+      .filter(({ objectKind }) => objectKind !== 'attachment')
+      .slice(skipsRepeats ? -SEARCHED_REPEATS_MAX : -limit) ?? [];
+  const all = [
+    ...history.map(({ atMs, objectKind, name, action, note = '' }) => ({
+      atMs,
+      cells: [
+        `${objectKind} ${objectKind === 'task' ? name.replace(TASK_ID, '') : name}`,
+        action,
+        historyNote(sources, objectKind, note),
+      ],
+    })),
+    ...events.map(({ atMs, kind, action, attributes: { name = '', ...more } }) => ({
+      atMs,
+      cells: [
+        `${kind} ${name}`,
+        action,
+        Object.entries(more)
+          .filter(([key]) => isAdministrator || PUBLIC_ATTRIBUTES.includes(key))
+          .map((pair) => pair.join('='))
+          .join(', '),
+      ],
+    })),
+    ...swarm.paths.list().map(({ changedAt, hostname, state, cause, reason }) => ({
+      atMs: Date.parse(changedAt),
+      cells: [`path to ${hostname}`, state, cause === 'none' ? '' : reason],
+    })),
+  ];
+  all.sort((a, b) => a.atMs - b.atMs).reverse();
+  const seen = new Set<string>();
+  const isFirst = (key: string) => !seen.has(key) && seen.add(key);
+  const latest = all.filter(({ cells }) => !skipsRepeats || isFirst(cells.join())).slice(0, limit);
+  const rows = latest.map(({ atMs, cells }) =>
+    cells.toSpliced(2, 0, `${formatSpan(nowMs - atMs)} ago`),
+  );
+  return [
+    table(['Object', 'Event', 'When', 'Details'], rows),
+    ...(swarm.manager
+      ? []
+      : [note("Changes of nodes, services and networks are on a manager's page.")]),
+  ];
+}
+
+function controlView({ swarm: { manager, session, assignments }, nameOf }: Sources): Block[] {
+  const raft = manager?.stats().raft;
+  const members = manager?.group.raftReport().members ?? [];
+  const tiles: [string, Cell][] = [
+    ['Session with a manager', stateCell(session.connected ? 'connected' : 'down')],
+    ['Feature level', String(levelOf(assignments.cluster))],
+  ];
+  if (raft !== undefined)
+    tiles.push(
+      [
+        'Leader',
+        nameOf(members.find(({ raftId }) => raftId === raft.leader)?.nodeId) || {
+          text: 'none',
+          tone: 'bad',
+        },
+      ],
+      ['Term', numberCell(raft.term)],
+      ['Committed entries', numberCell(raft.commitIndex)],
+      ['Applied entries', numberCell(raft.appliedIndex)],
+    );
+  const rows = assignments.nodes
+    .filter(({ role }) => role === 'manager')
+    .map(({ id, hostname, state, address }) => {
+      const status = manager?.node(id)?.manager;
+      const raftId = members.find(({ nodeId }) => nodeId === id)?.raftId;
+      const follower = raft?.followers.find((one) => one.id === raftId);
+      return [
+        nodeLink(id, hostname),
+        status ? (status.leader ? 'leader' : 'follower') : '',
+        stateCell(status?.reachability ?? state),
+        status?.address ?? address,
+        numberCell(raft && follower && raft.lastIndex - follower.matchIndex),
+      ];
+    });
+  return [
+    facts(tiles),
+    ...(manager?.levelObstacles() ?? []).map((obstacle) =>
+      note(`The feature level is held back: ${obstacle}`),
+    ),
+    heading('Managers'),
+    table(['Manager', 'Role', 'State', 'Address', 'Entries behind'], byName(rows)),
+  ];
+}

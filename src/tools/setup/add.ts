@@ -1,0 +1,300 @@
+import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.js';
+import { formatHostPort } from '../../base/host-port.js';
+import { quoteWord } from '../../base/shell-words.js';
+import type { NodeJson } from '../../cli/client/docker-json.js';
+import { parseDestination } from '../../cli/client/ssh-words.js';
+import { usage } from '../../cli/error.js';
+import { formatTable } from '../../cli/output.js';
+import { counted } from '../health/problems/index.js';
+import { chooseByRoute, chooseFirstAddress, selectAddresses } from './addresses.js';
+import {
+  checkDuplicates,
+  checkMembership,
+  compareVersions,
+  hostnameOf,
+  warnOfEngines,
+} from './checks.js';
+import type { Host } from './host.js';
+import { countPromotions, findUnready, isManager, nameOf, versionOf } from './plan.js';
+import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
+import { CONTROL_PORT } from './scripts.js';
+import { findSwarm, Swarm } from './swarm.js';
+
+interface AddFlags extends RolloutFlags {
+  readonly managers?: string;
+  readonly advertiseAddr?: string;
+}
+
+const REPEAT = 'correct that, and repeat the command';
+
+const isMember = (host: Host) => host.agent?.state === 'active';
+
+/** Implements `shoal node add`. Each step is derived from what the hosts and the swarm have now, so it can be repeated. */
+export async function addNodes(texts: readonly string[], flags: AddFlags): Promise<void> {
+  const destinations = texts.map(parseDestination);
+  const { wantedManagers, wantedAddresses } = parseFlags(flags);
+  const rollout = new Rollout(flags);
+  rollout.progress.event(`Checking ${counted(destinations.length, 'host')}`);
+  const hosts = await rollout.each(destinations, (one) => rollout.connect(one));
+  const existing = await findSwarm(rollout, flags, destinations, hosts);
+  const nodes = (await existing?.nodes()) ?? [];
+  checkHosts(rollout, hosts, nodes);
+  const packages = rollout.assignPackages(hosts.filter(({ agent }) => agent === undefined));
+  const newer = nodes.find((one) => compareVersions(versionOf(one), rollout.release) > 0);
+  if (newer !== undefined && packages.size > 0)
+    rollout.object(nameOf(newer), [
+      `runs ${versionOf(newer)}, which is newer than ${rollout.release}: use a newer shoal, or give a newer --package`,
+    ]);
+  rollout.stopAtObstacles();
+
+  const first = existing === undefined ? hosts[0] : undefined;
+  const promoted = chooseManagers(hosts, first, nodes, wantedManagers);
+  const addresses = await chooseAddresses(rollout, hosts, first, nodes, wantedAddresses);
+  const probers = [...new Set([...hosts, ...(existing?.host ? [existing.host] : [])])];
+  await checkControlPorts(rollout, probers, promoted, addresses);
+  rollout.progress.event(existing ? `The swarm is that of ${existing.name}:` : 'The swarm is new:');
+  const isOrBecomesManager = (host: Host) =>
+    host === first || promoted.includes(host) || host.agent?.isManager === true;
+  printPlan(rollout, hosts, addresses, isOrBecomesManager);
+  rollout.warnOfPackages(packages);
+  if (flags.dryRun) return rollout.progress.event(DRY_RUN_END);
+
+  await rollout.stage(packages);
+  await rollout.each([...packages], async ([host, one]) => {
+    await host.install(one);
+    rollout.progress.event(`${host.name}: installed ${one.version}`);
+  });
+  rollout.stopAtObstacles(REPEAT);
+  const swarm = existing ?? (await createSwarm(rollout, first as Host, addresses));
+  await joinSwarm(rollout, swarm, hosts, addresses);
+  await promote(rollout, swarm, promoted, probers);
+  await conclude(rollout, swarm, hosts);
+}
+
+function parseFlags({ managers, advertiseAddr }: AddFlags) {
+  if (managers !== undefined && !/^[1357]$/.test(managers.trim()))
+    throw usage(`--managers must be 1, 3, 5 or 7, not '${managers}'`);
+  const wantedAddresses = advertiseAddr === undefined ? undefined : parseBindTo(advertiseAddr);
+  if (advertiseAddr !== undefined && wantedAddresses === undefined)
+    throw usage(`--advertise-addr must be ${BIND_WANTED}, not '${advertiseAddr}'`);
+  return { wantedManagers: managers === undefined ? undefined : Number(managers), wantedAddresses };
+}
+
+function checkHosts(rollout: Rollout, hosts: readonly Host[], nodes: readonly NodeJson[]): void {
+  const members = nodes.map((node) => ({ id: node.ID, hostname: nameOf(node) }));
+  for (const host of hosts)
+    rollout.object(host.name, [
+      ...checkDuplicates(host, hosts, members),
+      ...checkMembership(host, members),
+    ]);
+}
+
+/** Returns the hosts to promote. @param first This host creates the swarm. */
+function chooseManagers(
+  hosts: readonly Host[],
+  first: Host | undefined,
+  nodes: readonly NodeJson[],
+  wanted: number | undefined,
+): Host[] {
+  const managers = nodes.filter(isManager).map(({ ID }) => ID);
+  const candidates = hosts.filter((one) => one !== first && !managers.includes(one.nodeId));
+  const present = Math.max(managers.length, 1);
+  const count = countPromotions(present, candidates.length, wanted);
+  if (count !== undefined) return candidates.slice(0, count);
+  throw usage(
+    `--managers ${wanted} needs more hosts: these allow at most ${present + candidates.length}`,
+  );
+}
+
+const listManagerAddresses = (nodes: readonly NodeJson[]) =>
+  nodes.flatMap(({ ManagerStatus }) => ManagerStatus?.Addr ?? []);
+
+/** Returns the address that each host advertises or will advertise. A host that reaches no manager is an obstacle. */
+async function chooseAddresses(
+  rollout: Rollout,
+  hosts: readonly Host[],
+  first: Host | undefined,
+  nodes: readonly NodeJson[],
+  wanted: BindTo | undefined,
+): Promise<Map<Host, string>> {
+  const candidatesOf = (host: Host) => selectAddresses(host.facts.addresses, wanted);
+  for (const host of hosts.filter((one) => !isMember(one) && candidatesOf(one).length === 0)) {
+    const has = host.facts.addresses.map((one) => `${one.address} on ${one.interfaceName}`);
+    rollout.object(host.name, [
+      has.length > 0
+        ? `has no address in --advertise-addr: choose among ${has.join(', ')}`
+        : 'has no address that other hosts can reach: give it one',
+    ]);
+  }
+  rollout.stopAtObstacles();
+
+  const targets = first
+    ? candidatesOf(first).map(({ address }) => formatHostPort({ address, port: CONTROL_PORT }))
+    : listManagerAddresses(nodes);
+  const joining = hosts.filter((host) => host !== first && !isMember(host));
+  const probed = await rollout.each(joining, async (host) => ({
+    host,
+    probes: await host.probe(targets),
+  }));
+  const addresses = new Map<Host, string>();
+  for (const host of hosts) {
+    const node = nodes.find(({ ID }) => ID === host.nodeId);
+    if (node !== undefined) addresses.set(host, node.Status.Addr ?? '');
+  }
+  if (first !== undefined) {
+    const facts = { ...first.facts, addresses: candidatesOf(first) };
+    const others = probed.map(({ probes }) => probes);
+    addresses.set(first, chooseFirstAddress(facts, others) ?? '');
+  }
+  for (const { host, probes } of probed) {
+    const tried = probes.filter(({ to }) => first === undefined || to === addresses.get(first));
+    // A manager that is yet to be installed refuses the connection.
+    const failed = first === undefined ? ['lost', 'closed'] : ['lost'];
+    const route = tried.find(({ result }) => !failed.includes(result));
+    const address = route && chooseByRoute(candidatesOf(host), route);
+    if (address !== undefined) addresses.set(host, address);
+    else
+      rollout.object(host.name, [
+        route
+          ? `has no address of the same family as the manager's ${route.to}: choose others with --advertise-addr`
+          : describeBlocked(tried.map(({ to }) => to)),
+      ]);
+  }
+  rollout.stopAtObstacles();
+  return addresses;
+}
+
+const describeBlocked = (addresses: readonly string[]) =>
+  `cannot reach the control port of ${addresses.join(' or ')}: open ${CONTROL_PORT}/tcp, 7946/tcp, 7946/udp and 4789/udp between the hosts, or choose another network with --advertise-addr`;
+
+/** Every node must reach every manager, or a later change of the leader would cut it off. */
+async function checkControlPorts(
+  rollout: Rollout,
+  hosts: readonly Host[],
+  managers: readonly Host[],
+  addresses: ReadonlyMap<Host, string>,
+): Promise<void> {
+  await rollout.each(hosts, async (host) => {
+    const targets = managers
+      .filter((other) => other !== host)
+      .map((other) => formatHostPort({ address: addresses.get(other) ?? '', port: CONTROL_PORT }));
+    const lost = (await host.probe(targets)).filter(({ result }) => result === 'lost');
+    if (lost.length > 0) rollout.object(host.name, [describeBlocked(lost.map(({ to }) => to))]);
+  });
+  rollout.stopAtObstacles();
+}
+
+function printPlan(
+  { progress }: Rollout,
+  hosts: readonly Host[],
+  addresses: ReadonlyMap<Host, string>,
+  isManagerThen: (host: Host) => boolean,
+): void {
+  const rows = hosts.map((host) => [
+    host.name,
+    hostnameOf(host),
+    addresses.get(host) ?? '',
+    isManagerThen(host) ? 'manager' : 'worker',
+    isMember(host) ? 'member' : host.agent ? 'installed' : 'empty',
+  ]);
+  for (const line of formatTable(['HOST', 'NAME', 'ADDRESS', 'ROLE', 'NOW'], rows).split('\n'))
+    progress.event(`  ${line}`);
+  for (const text of warnOfEngines(hosts)) progress.event(`warning: ${text}`);
+}
+
+async function createSwarm(
+  rollout: Rollout,
+  host: Host,
+  addresses: ReadonlyMap<Host, string>,
+): Promise<Swarm> {
+  await host.enterSwarm('init', { AdvertiseAddr: addresses.get(host) }, rollout);
+  rollout.progress.event(`${host.name}: created the swarm`);
+  return new Swarm(host);
+}
+
+/** All join as workers, so the managers' token is never sent, and a host that fails cannot cost the quorum. */
+async function joinSwarm(
+  rollout: Rollout,
+  swarm: Swarm,
+  hosts: readonly Host[],
+  addresses: ReadonlyMap<Host, string>,
+): Promise<void> {
+  const JoinToken = (await swarm.client.get('/swarm')).JoinTokens.Worker;
+  const RemoteAddrs = listManagerAddresses(await swarm.nodes());
+  await rollout.each(
+    hosts.filter((host) => !isMember(host)),
+    async (host) => {
+      const AdvertiseAddr = addresses.get(host);
+      await host.enterSwarm('join', { AdvertiseAddr, RemoteAddrs, JoinToken }, rollout);
+      rollout.progress.event(`${host.name}: joined`);
+    },
+  );
+  rollout.stopAtObstacles(REPEAT);
+  const ids = hosts.map(({ nodeId }) => nodeId);
+  const obstacle = await rollout.waitFor(async () => {
+    const named = (await swarm.nodes()).filter(({ ID }) => ids.includes(ID));
+    return findUnready(named, ids);
+  });
+  if (obstacle !== undefined) throw unfinished(`${obstacle}: see 'shoal doctor' on a manager`);
+}
+
+/** Promotes one host at a time. After a failure it takes back as many promotions as an odd number of managers needs. */
+async function promote(
+  rollout: Rollout,
+  swarm: Swarm,
+  hosts: readonly Host[],
+  probers: readonly Host[],
+): Promise<void> {
+  const setRole = (host: Host, Role: string) =>
+    swarm.updateNode(host.nodeId, (spec) => ({ ...spec, Role }));
+  for (const [at, host] of hosts.entries()) {
+    const before = await rollout.waitFor(async () =>
+      findUnready(await swarm.nodes(), [host.nodeId]),
+    );
+    if (before !== undefined) throw unfinished(`${host.name} stays a worker, because ${before}`);
+    await setRole(host, 'manager');
+    const prober = probers.find((other) => other !== host);
+    const after = await rollout.waitFor(() => findUnreachable(swarm, host, prober));
+    if (after === undefined) {
+      rollout.progress.event(`${host.name}: is a manager`);
+      continue;
+    }
+    await setRole(host, 'worker');
+    const previous = hosts[at - 1];
+    if (previous !== undefined && (await swarm.nodes()).filter(isManager).length % 2 === 0) {
+      await setRole(previous, 'worker');
+      rollout.progress.event(`${previous.name}: is a worker again`);
+    }
+    throw unfinished(
+      `${host.name} stays a worker, because ${after}: open its port ${CONTROL_PORT}/tcp to all nodes, and repeat the command`,
+    );
+  }
+}
+
+/** Raft also works over the connections that a manager opens itself, so being reachable there does not show an open port. */
+async function findUnreachable(swarm: Swarm, manager: Host, prober: Host | undefined) {
+  const nodes = await swarm.nodes();
+  const unready = findUnready(nodes, [manager.nodeId]);
+  if (unready !== undefined || prober === undefined) return unready;
+  const own = listManagerAddresses(nodes.filter(({ ID }) => ID === manager.nodeId));
+  const probes = await prober.probe(own);
+  if (probes.every(({ result }) => result === 'open' || result === 'unknown')) return undefined;
+  return `the manager ${hostnameOf(manager)} is not reachable from ${hostnameOf(prober)}`;
+}
+
+async function conclude(rollout: Rollout, swarm: Swarm, hosts: readonly Host[]): Promise<void> {
+  await swarm.rememberDestinations(hosts);
+  const nodes = await swarm.nodes();
+  const managers = nodes.filter(isManager).length;
+  if (nodes.length >= 3 && managers < 3)
+    rollout.progress.event(
+      `note: the swarm has ${counted(managers, 'manager')}, and needs three to outlast the loss of one: see 'shoal node promote'`,
+    );
+  rollout.progress.event('Running shoal doctor');
+  const isWell = await swarm.doctor();
+  console.log(
+    `The swarm has ${counted(nodes.length, 'node')} and ${counted(managers, 'manager')}.`,
+  );
+  if (swarm.host) console.log(`export SHOAL_HOST=${quoteWord(swarm.host.url)}`);
+  if (!isWell) throw unfinished('the hosts are in the swarm, but doctor has found a failure');
+}

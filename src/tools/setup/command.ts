@@ -1,0 +1,52 @@
+import type { Command } from 'commander';
+import { collect, SOCKET_FLAG } from '../../cli/flags.js';
+
+function withCommonFlags(command: Command): Command {
+  return command
+    .option(
+      '--package <file>',
+      'tarball with Node, or .deb; repeatable (default: this program and its Node)',
+      collect,
+    )
+    .option('--accept-new-host-keys', 'trust hosts that ssh does not know yet, without asking')
+    .option('--timeout <duration>', 'time in which each node must become ready', '2m')
+    .option('--dry-run', 'check the hosts and print the plan, but change nothing')
+    .option(...SOCKET_FLAG);
+}
+
+/** Declares `shoal node add` and `shoal node upgrade`. */
+export function addSetupCommands(node: Command): void {
+  withCommonFlags(node.command('add'))
+    .argument('<host...>', 'ssh destinations: HOST, USER@HOST or ssh://USER@HOST:PORT')
+    .description('Install Shoal on hosts by ssh, and create a swarm of them or add them to one')
+    .option('--managers <n>', 'managers that the swarm should have: 1, 3, 5 or 7 (default: 3)')
+    .option(
+      '--advertise-addr <list>',
+      "interfaces, subnets or addresses among which each host's address is chosen",
+    )
+    .addHelpText(
+      'after',
+      `
+The hosts join the swarm of $SHOAL_HOST, or that of a member among them.
+
+Examples:
+  shoal node add root@a root@b root@c
+  shoal node add --advertise-addr 10.0.0.0/16 admin@d ssh://admin@e:2222`,
+    )
+    .action(async (hosts, flags) => (await import('./add.js')).addNodes(hosts, flags));
+  withCommonFlags(node.command('upgrade'))
+    .argument('[host...]', 'ssh destinations of the nodes to upgrade (default: all nodes)')
+    .description('Upgrade the nodes by ssh, one at a time, and stop at the first problem')
+    .option('--ignore-problems', 'wait only for the upgraded node and the managers')
+    .addHelpText(
+      'after',
+      `
+Without arguments, a node's destination is its label shoal.ssh, which 'shoal node add' sets,
+else its address with the user and the port of $SHOAL_HOST.
+
+Examples:
+  shoal node upgrade
+  shoal node upgrade --package shoal_0.6.0_amd64.deb root@a root@b root@c`,
+    )
+    .action(async (hosts, flags) => (await import('./upgrade.js')).upgradeNodes(hosts, flags));
+}

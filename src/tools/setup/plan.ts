@@ -1,0 +1,71 @@
+// Decides which nodes become managers, and in which order nodes are upgraded.
+import { compareNames } from '../../base/compare-names.js';
+import type { NodeJson } from '../../cli/client/docker-json.js';
+import { compareVersions, releaseOf } from './checks.js';
+
+export const nameOf = (node: NodeJson) => node.Description.Hostname ?? node.ID;
+export const versionOf = (node: NodeJson) => node.Description.Engine?.EngineVersion ?? '';
+export const isManager = (node: NodeJson) => node.Spec.Role === 'manager';
+
+/**
+ * Returns how many of the named hosts become managers. By default the swarm gets three, or the next odd number if it has more.
+ *
+ * @param managers The swarm has this many, or will have after its creation.
+ * @param candidates This many named hosts are no managers.
+ * @returns `undefined` if they are too few for `wanted`.
+ */
+export function countPromotions(
+  managers: number,
+  candidates: number,
+  wanted: number | undefined,
+): number | undefined {
+  const lacking = Math.max(0, (wanted ?? Math.max(3, managers | 1)) - managers);
+  if (lacking <= candidates) return lacking;
+  return wanted === undefined ? 0 : undefined;
+}
+
+/** A package whose commit is not known counts as any commit of its release. */
+export const runsVersion = (node: NodeJson, version: string) =>
+  version === versionOf(node) || version === releaseOf(versionOf(node));
+
+const rankOf = (node: NodeJson) => (node.ManagerStatus?.Leader ? 1 : isManager(node) ? 0 : 2);
+
+/** The managers come first, with the leader last among them. */
+export const sortForUpgrade = (nodes: readonly NodeJson[]) =>
+  nodes.toSorted((a, b) => rankOf(a) - rankOf(b) || compareNames(nameOf(a), nameOf(b)));
+
+/** Returns why `node` cannot get `version` now. @param skipped These nodes will not be upgraded. */
+export function checkUpgrade(
+  node: NodeJson,
+  version: string,
+  skipped: readonly NodeJson[],
+): string[] {
+  if (compareVersions(versionOf(node), version) > 0)
+    return [
+      `runs ${versionOf(node)}, and ${version} would be a downgrade: use a newer shoal, or give a newer --package`,
+    ];
+  // Release 0.2 has this version too, but adds its commit.
+  if (isManager(node) && versionOf(node) === '0.1.0')
+    return [
+      'is a manager of release 0.1, under which a restart replaces tasks: upgrade it by hand',
+    ];
+  const before = skipped.filter(
+    (other) => rankOf(other) < rankOf(node) && compareVersions(versionOf(other), version) < 0,
+  );
+  if (before.length === 0) return [];
+  return [`must be upgraded after ${before.map(nameOf).join(', ')}: name those hosts too`];
+}
+
+/** Says which of these nodes, or which manager, is not yet in working order. */
+export function findUnready(
+  nodes: readonly NodeJson[],
+  ids: readonly string[],
+): string | undefined {
+  if (ids.some((id) => !nodes.some(({ ID }) => ID === id))) return 'a node is not in the swarm';
+  const unready = nodes.find(({ ID, Status }) => ids.includes(ID) && Status.State !== 'ready');
+  if (unready !== undefined) return `${nameOf(unready)} is ${unready.Status.State}`;
+  const away = nodes.find(
+    (one) => isManager(one) && one.ManagerStatus?.Reachability !== 'reachable',
+  );
+  return away && `the manager ${nameOf(away)} is not reachable`;
+}

@@ -1,0 +1,145 @@
+// The steps that `shoal node add` and `shoal node upgrade` share.
+import { setTimeout as delay } from 'node:timers/promises';
+import { BUILD_INFO } from '../../base/io/build-info.js';
+import { mapConcurrently } from '../../base/io/map-concurrently.js';
+import type { SshDestination } from '../../cli/client/ssh-words.js';
+import { CliError, usage } from '../../cli/error.js';
+import { parseDurationFlag } from '../../cli/flags.js';
+import { exitCodeOfSignal } from '../../cli/foreground.js';
+import { formatBytes } from '../../cli/terminal/units.js';
+import { counted } from '../health/problems/index.js';
+import { choosePackage, releaseOf, warnOfPackage } from './checks.js';
+import { Host } from './host.js';
+import { type Package, readPackages } from './package.js';
+import { Progress } from './progress.js';
+
+export interface RolloutFlags {
+  readonly package?: readonly string[];
+  readonly acceptNewHostKeys?: boolean;
+  readonly timeout: string;
+  readonly dryRun?: boolean;
+  readonly socket?: string;
+}
+
+export const DRY_RUN_END = 'All checks have passed, and nothing was changed.';
+const HOSTS_AT_ONCE = 8;
+const POLL_MS = 500;
+
+export const unfinished = (message: string) => new CliError({ code: 'CLI_UNFINISHED' }, message);
+
+/** One run of a command over many hosts. It collects the obstacles of all of them, so that one run names them all. */
+export class Rollout {
+  readonly progress = new Progress();
+  readonly packages: readonly Package[];
+  /** This is the version of the packages, without a commit. */
+  readonly release: string;
+  readonly #flags: RolloutFlags;
+  readonly #timeoutMs: number;
+  readonly #obstacles: string[] = [];
+
+  constructor(flags: RolloutFlags) {
+    this.#flags = flags;
+    this.#timeoutMs = parseDurationFlag('--timeout', flags.timeout, '1s', '24h');
+    this.packages = readPackages(flags.package);
+    const [release = BUILD_INFO.version, other] = new Set(
+      this.packages.map(({ version }) => releaseOf(version)),
+    );
+    if (other !== undefined)
+      throw usage(`the packages have the versions ${release} and ${other}: give those of one`);
+    this.release = release;
+    // Each connection logs out in a listener of `exit`, which a deadly signal would not call.
+    process.setMaxListeners(0);
+    for (const signal of ['SIGINT', 'SIGTERM'] as const)
+      process.once(signal, () => {
+        this.progress.event('shoal: interrupted: repeat the command to go on');
+        process.exit(exitCodeOfSignal(signal));
+      });
+  }
+
+  /** Notes obstacles, whose sentences lack the subject `name`. */
+  object(name: string, obstacles: readonly string[]): void {
+    this.#obstacles.push(...obstacles.map((text) => `${name} ${text}`));
+  }
+
+  /** Prints the obstacles, and throws if there are any. @param outcome This ends the error's sentence. */
+  stopAtObstacles(outcome = 'no host was changed'): void {
+    if (this.#obstacles.length === 0) return;
+    for (const text of this.#obstacles) this.progress.event(`error: ${text}`);
+    throw unfinished(`${counted(this.#obstacles.length, 'problem')}: ${outcome}`);
+  }
+
+  /** Works on several hosts at once. A failure becomes an obstacle, and the results are those of the others. */
+  async each<Item, Result>(
+    items: readonly Item[],
+    work: (item: Item) => Promise<Result>,
+  ): Promise<Result[]> {
+    const results = await mapConcurrently(items, HOSTS_AT_ONCE, (item) =>
+      work(item).then(
+        (result) => [result],
+        (error) => {
+          if (!(error instanceof CliError)) throw error;
+          this.#obstacles.push(error.message);
+          return [];
+        },
+      ),
+    );
+    this.progress.clear();
+    return results.flat() as Result[];
+  }
+
+  connect(destination: SshDestination): Promise<Host> {
+    const acceptsNew = ['-o', 'StrictHostKeyChecking=accept-new'];
+    return Host.survey(destination, { options: this.#flags.acceptNewHostKeys ? acceptsNew : [] });
+  }
+
+  /** Returns the hosts that have a package. The others become obstacles. */
+  assignPackages(hosts: readonly Host[]): Map<Host, Package> {
+    const assigned = new Map<Host, Package>();
+    for (const host of hosts) {
+      const chosen = choosePackage(host.facts, this.packages, this.release);
+      if (Array.isArray(chosen)) this.object(host.name, chosen);
+      else assigned.set(host, chosen);
+    }
+    return assigned;
+  }
+
+  warnOfPackages(assigned: ReadonlyMap<Host, Package>): void {
+    const isOwn = !this.#flags.package?.length;
+    const texts = [...assigned.values()].flatMap((one) => warnOfPackage(one, isOwn, Date.now()));
+    for (const text of new Set(texts)) this.progress.event(`warning: ${text}`);
+  }
+
+  /** Uploads and verifies the packages, which changes nothing that runs. */
+  async stage(assigned: ReadonlyMap<Host, Package>): Promise<void> {
+    if (assigned.size === 0) return;
+    this.progress.event(`Uploading to ${counted(assigned.size, 'host')}`);
+    let [sentBytes, totalBytes] = [0, 0];
+    for (const one of assigned.values()) totalBytes += (await one.pack()).bytes.length;
+    await this.each([...assigned], async ([host, one]) => {
+      await host.stage(one, (bytes) => {
+        sentBytes += bytes;
+        this.progress.status(`uploaded ${formatBytes(sentBytes)} of ${formatBytes(totalBytes)}`);
+      });
+      this.progress.event(`${host.name}: has the package, with the right checksum`);
+    });
+    this.stopAtObstacles('nothing was installed, and the command can be repeated');
+  }
+
+  /**
+   * Waits until `look` names nothing. An agent that does not answer may be restarting, so its errors count as such a name.
+   *
+   * @returns What was still named at the time limit.
+   */
+  async waitFor(look: () => Promise<string | undefined>): Promise<string | undefined> {
+    for (const endMs = performance.now() + this.#timeoutMs; ; await delay(POLL_MS)) {
+      const obstacle = await look().catch((error) =>
+        error instanceof CliError ? error.message : Promise.reject(error),
+      );
+      if (obstacle === undefined || performance.now() >= endMs) {
+        this.progress.clear();
+        return obstacle;
+      }
+      this.progress.status(`waiting: ${obstacle}`);
+    }
+  }
+}

@@ -1,0 +1,125 @@
+// The scripts that run on a host. They need only a POSIX shell and what a distribution with systemd has.
+import type { HostPort } from '../../base/host-port.js';
+import { quoteWord } from '../../base/shell-words.js';
+import { SOCKET_DEFAULT } from '../../cli/client/address.js';
+import { LIBRARIES, type PackageFacts } from './checks.js';
+
+/** Each release has a folder of its own here, so a running agent never sees the files of another one. */
+const RELEASES = '/opt/shoal-releases';
+export const CONTROL_PORT = 2377;
+/** The output before this line is that of the user's login shell. */
+export const BEGIN = 'shoal: output begins\n';
+
+const PROGRAMS = ['ip', 'nsenter', 'tar', 'gzip', 'sha256sum'];
+const PROBE_S = 4;
+
+/** Makes a script run as root, and end at its first error. sudo fails at once if it wants a password. */
+export function asRoot(script: string): string {
+  const path = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
+  const whole = `echo ${BEGIN}export PATH=${path}:$PATH LC_ALL=C; umask 022; cd /\n${script}`;
+  return `sudo=; [ "$(id -u)" = 0 ] || sudo='sudo -n'
+    LC_ALL=C exec $sudo sh -ec ${quoteWord(whole)} sh "$SSH_CONNECTION"`;
+}
+
+/** Sets `socket`, and the `pid` of the agent that listens on it. */
+const FIND_AGENT = `socket=$(sed -n 's/.*"socket":"\\([^"]*\\)".*/\\1/p' /run/shoal/service.json 2>/dev/null) || true
+socket=\${socket:-${SOCKET_DEFAULT}}
+pid=$(ss -Hlxp src "$socket" | sed -n 's/.*pid=\\([0-9]*\\).*/\\1/p')`;
+
+/** Joins its input and output to the agent's socket. The agent's own Node does that, wherever it is installed. */
+export const RELAY = `${FIND_AGENT}
+exec /proc/$pid/exe -e 'process.stdin.pipe(net.connect(process.argv[1]).on("close", () => process.stdin.destroy())).pipe(process.stdout)' "$socket"`;
+
+export const DOCTOR = `${FIND_AGENT}
+shoal doctor --socket "$socket"`;
+
+/** Prints the lines `KEY=VALUE` that `parseFacts` reads. It changes nothing. */
+export const SURVEY = `set +e
+say() { printf '%s=%s\\n' "$1" "$(printf %s "$2" | tr '\\n' ' ')"; }
+free() { { df -Pk "$1" || df -Pk /; } | awk 'END { print $4 }'; }
+exec 2>/dev/null
+say system "$(uname -s)"
+say machine "$(uname -m)"
+say hostname "$(uname -n)"
+say glibc "$(getconf GNU_LIBC_VERSION)"
+say identity "$(cat /proc/sys/kernel/random/boot_id; readlink /proc/self/ns/net)"
+say connection "$1"
+say missing "$(for name in ${PROGRAMS.join(' ')}; do command -v $name >/dev/null || echo $name; done)"
+cached=$(ldconfig -p | grep -E 'x86-64|AArch64')
+say missing-libraries "$(for name in ${[...LIBRARIES.keys()].join(' ')}; do case $cached in '' | *"$name ("*) ;; *) echo $name; esac; done)"
+say systemd "$(ls -d /run/systemd/system)"
+say tun "$(ls /dev/net/tun)"
+say apt "$(command -v apt-get)"
+say engine "$(ls /run/docker.sock /run/podman/podman.sock)"
+say dockerd "$(command -v dockerd)"
+say podman "$(command -v podman)"
+say read-only "$(for folder in /opt /usr/local/bin; do [ ! -e $folder ] || [ -w $folder ] || echo $folder; done)"
+say free-opt "$(free /opt)"
+say free-data "$(free /var/lib)"
+say listening "$(ss -Hlntu '( sport = :${CONTROL_PORT} or sport = :7946 or sport = :4789 )' | awk '{ sub(/.*:/, "", $5); print $5 }')"
+say deb "$(dpkg-query -W -f '\${db:Status-Status}' shoal)"
+say unit "$(head -n1 /etc/systemd/system/shoal.service)"
+${FIND_AGENT}
+say pid "$pid"
+say socket "$socket"
+say service "$(systemctl show -p MainPID --value shoal)"
+say staged "$(ls -d ${RELEASES}/*)"
+say state "$(ls /var/lib/shoal/identity/identity.json)"
+say addresses "$(ip -j address show scope global)"
+say default "$(ip -o route show default; ip -6 -o route show default)"`;
+
+/** Prints a line for each target with the result of a TCP connection, and the route to it. */
+export function probeScript(targets: readonly HostPort[]): string {
+  return `set +e
+probe() {
+  said=$(timeout ${PROBE_S} bash -c ': <"/dev/tcp/$0/$1"' "$1" "$2" 2>&1); code=$?
+  case $said in *refused*) code=refused; esac
+  echo "$1" $code $(ip -o route get "$1" 2>/dev/null)
+}
+${targets.map(({ address, port }) => `probe ${quoteWord(address)} ${port} &`).join('\n')}
+wait`;
+}
+
+/** Returns the path that a package has on a host when it is ready to be installed. */
+export const stagedPath = ({ format, version }: PackageFacts, sha256: string) =>
+  `${RELEASES}/${version}-${sha256.slice(0, 12)}${format === 'deb' ? '.deb' : ''}`;
+
+const APT = `DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get install -qq --no-install-recommends \
+-o DPkg::Lock::Timeout=120 -o Dpkg::Options::=--force-confold`;
+
+/** Reads a package from its input, and gives it its final path only after it has passed all checks. */
+export function stageScript(facts: PackageFacts, sha256: string): string {
+  const path = stagedPath(facts, sha256);
+  const check =
+    facts.format === 'deb'
+      ? `mv package shoal.deb; ${APT} --simulate ./shoal.deb >&2; ready=shoal.deb`
+      : `tar -xzf package --no-same-owner --no-same-permissions
+        shoal/bin/node -e 'for (const path of process.argv.slice(1)) process.dlopen({ exports: {} }, path)' \
+          $(find "$work/shoal" -name '*.node')
+        shoal/bin/shoal agent --validate >&2; ready=shoal`;
+  return `mkdir -p ${RELEASES}; rm -rf ${RELEASES}/.upload-*
+work=$(mktemp -d ${RELEASES}/.upload-XXXXXX); trap 'rm -rf "$work"' EXIT; cd "$work"
+cat >package
+[ "$(sha256sum <package)" = '${sha256}  -' ] || { echo 'the checksum of the upload is wrong' >&2; exit 1; }
+${check}
+sync -f .; mv -T $ready ${path}`;
+}
+
+/**
+ * Starts the staged release as the service, and deletes all others but the previous one.
+ *
+ * It writes nothing before its end, so a lost connection does not interrupt it.
+ */
+export function installScript(facts: PackageFacts, sha256: string): string {
+  const path = stagedPath(facts, sha256);
+  const steps =
+    facts.format === 'deb'
+      ? `${APT} ${path}; rm ${path}; rmdir --ignore-fail-on-non-empty ${RELEASES}`
+      : `previous=$(readlink /usr/local/bin/shoal || true)
+        mkdir -p /usr/local/bin; ln -sfn ${path}/bin/shoal /usr/local/bin/shoal
+        ${path}/bin/shoal install
+        [ "$previous" = ${path}/bin/shoal ] || for old in ${RELEASES}/*; do
+          case $old/bin/shoal in ${path}/bin/shoal | "$previous") ;; *) rm -rf "$old"; esac
+        done`;
+  return `said=$(sh -ec ${quoteWord(steps)} 2>&1 </dev/null) || { printf '%s\\n' "$said" >&2; exit 1; }`;
+}

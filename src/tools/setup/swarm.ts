@@ -1,0 +1,168 @@
+import { existsSync } from 'node:fs';
+import { splitHostPort } from '../../base/host-port.js';
+import { printable } from '../../base/printable.js';
+import { chooseAddress, parseAddress, SOCKET_DEFAULT } from '../../cli/client/address.js';
+import { AgentClient } from '../../cli/client/agent-client.js';
+import type { NodeJson } from '../../cli/client/docker-json.js';
+import {
+  formatDestination,
+  parseDestination,
+  type SshDestination,
+} from '../../cli/client/ssh-words.js';
+import { CliError, EXIT_OK } from '../../cli/error.js';
+import { readLabel } from '../../model/labels.js';
+import { doctor } from '../health/diagnose/cli/doctor.js';
+import { compareVersions } from './checks.js';
+import type { Host } from './host.js';
+import { isManager, versionOf } from './plan.js';
+import { type Rollout, type RolloutFlags, unfinished } from './rollout.js';
+
+const SSH_LABEL = 'shoal.ssh';
+/** Earlier managers warn that the label is unknown. */
+const SSH_LABEL_SINCE = '0.5.0';
+const UPDATE_ATTEMPTS_MAX = 3;
+
+/** A swarm, as one of its managers shows it. */
+export class Swarm {
+  readonly client: AgentClient;
+  /** This is the manager's host, if ssh leads to it. */
+  readonly host: Host | undefined;
+
+  constructor(manager: Host | AgentClient) {
+    this.host = manager instanceof AgentClient ? undefined : manager;
+    this.client = manager instanceof AgentClient ? manager : manager.client;
+  }
+
+  get name(): string {
+    return this.host?.name ?? this.client.socketPath;
+  }
+
+  nodes(): Promise<readonly NodeJson[]> {
+    return this.client.get('/nodes');
+  }
+
+  /** A node that has just joined changes its own record, so the version may be out of date. */
+  async updateNode(id: string, change: (spec: NodeJson['Spec']) => NodeJson['Spec']) {
+    for (let attempt = 1; ; attempt++) {
+      const { Version, Spec } = await this.client.get(`/nodes/${id}`);
+      const path = `/nodes/${id}/update?version=${Version.Index}`;
+      try {
+        return void (await this.client.call('POST', path, change(Spec)));
+      } catch (error) {
+        if (attempt === UPDATE_ATTEMPTS_MAX) throw error;
+      }
+    }
+  }
+
+  async rememberDestinations(hosts: readonly Host[]): Promise<void> {
+    const nodes = await this.nodes();
+    if (nodes.some((one) => isManager(one) && compareVersions(versionOf(one), SSH_LABEL_SINCE) < 0))
+      return;
+    for (const { ID, Spec } of nodes) {
+      const name = hosts.find(({ nodeId }) => nodeId === ID)?.name;
+      if (name === undefined || name === Spec.Labels?.[SSH_LABEL]) continue;
+      await this.updateNode(ID, (spec) => ({
+        ...spec,
+        Labels: { ...spec.Labels, [SSH_LABEL]: name },
+      }));
+    }
+  }
+
+  /** Returns where ssh should find a node that the user has not named. */
+  destinationOf({ ID, Spec, Status }: NodeJson): SshDestination {
+    if (ID === this.host?.nodeId) return this.host.destination;
+    const label = readLabel(SSH_LABEL, Spec.Labels ?? {});
+    if (label) return parseDestination(label);
+    const { user, port } = this.host?.destination ?? {};
+    return { user, port, host: parseDestination(Status.Addr ?? '').host };
+  }
+
+  /** Prints the report. Returns whether it is free of failures. */
+  async doctor(): Promise<boolean> {
+    if (this.host === undefined) return (await doctor({ socket: this.name })) === EXIT_OK;
+    const { text, isWell } = await this.host.doctor();
+    console.log(text.trim().split('\n').map(printable).join('\n'));
+    return isWell;
+  }
+}
+
+/**
+ * Returns the swarm that other commands would use, else that of a member among the hosts.
+ *
+ * @param destinations The user has named these, and `hosts` has those that could be reached.
+ */
+export async function findSwarm(
+  rollout: Rollout,
+  flags: RolloutFlags,
+  destinations: readonly SshDestination[],
+  hosts: readonly Host[],
+): Promise<Swarm | undefined> {
+  const selected = await findSelected(rollout, flags, destinations, hosts);
+  if (selected instanceof AgentClient) return new Swarm(selected);
+  const member =
+    selected ??
+    hosts.find(({ agent }) => agent?.isManager) ??
+    hosts.find(({ agent }) => agent?.state === 'active');
+  if (member === undefined) return undefined;
+  return new Swarm(member.agent?.isManager ? member : await findManager(rollout, member, hosts));
+}
+
+/** Docker's settings and the default socket may well lead to no swarm. Shoal's own must lead to one, or to a named host. */
+async function findSelected(
+  rollout: Rollout,
+  flags: RolloutFlags,
+  destinations: readonly SshDestination[],
+  hosts: readonly Host[],
+): Promise<Host | AgentClient | undefined> {
+  const { env } = process;
+  const address = chooseAddress(flags.socket, env);
+  const endpoint = parseAddress(address, env);
+  const isOwn = Boolean(flags.socket || env['SHOAL_SOCKET'] || env['SHOAL_HOST']?.trim());
+  const fail = (cause: string) =>
+    unfinished(`${cause}; for a new swarm, set SHOAL_HOST to its first host`);
+  const explain = (error: unknown) =>
+    Promise.reject(error instanceof CliError ? fail(error.message) : error);
+
+  if (endpoint.kind === 'ssh') {
+    const name = formatDestination(endpoint.destination);
+    const isNamed = destinations.map(formatDestination).includes(name);
+    const host = isNamed
+      ? hosts.find((one) => one.name === name)
+      : await rollout.connect(endpoint.destination).catch(explain);
+    if (host?.agent?.state === 'active') return host;
+    if (isNamed || (!isOwn && host?.agent === undefined)) return undefined;
+    throw fail(`${name} is no active node of a swarm: see 'shoal status' there`);
+  }
+  const client = new AgentClient(address);
+  try {
+    const { role } = (await client.call('GET', '/shoal/v1/status')) as { role?: string };
+    if (role === 'manager') return client;
+  } catch (error) {
+    const isAway = error instanceof CliError && error.code === 'CLI_UNREACHABLE';
+    const mayBeSwarm =
+      endpoint.kind === 'tcp' || (address === SOCKET_DEFAULT && existsSync(address));
+    if (isOwn || !(error instanceof CliError) || (isAway && mayBeSwarm)) return explain(error);
+  }
+  if (isOwn) throw fail(`the agent at ${address} is no manager of a swarm`);
+  return undefined;
+}
+
+/** A worker knows the addresses of its managers, on which the same user may be able to log in. */
+async function findManager(rollout: Rollout, worker: Host, hosts: readonly Host[]): Promise<Host> {
+  const addresses = (worker.agent?.managerAddresses ?? []).flatMap(
+    (text) => splitHostPort(text)?.address ?? [],
+  );
+  const isOneOfThem = (host: Host | undefined) =>
+    host?.agent?.isManager && host.facts.addresses.some((one) => addresses.includes(one.address));
+  const named = hosts.find(isOneOfThem);
+  if (named !== undefined) return named;
+  for (const host of addresses) {
+    const manager = await rollout
+      .connect({ ...worker.destination, host })
+      .catch((error) => (error instanceof CliError ? undefined : Promise.reject(error)));
+    if (manager?.agent?.isManager) return manager;
+  }
+  throw unfinished(
+    `${worker.name} is a worker, and ssh reaches none of its managers (${addresses.join(', ')}): name one, or set SHOAL_HOST to one`,
+  );
+}

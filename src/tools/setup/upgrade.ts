@@ -1,0 +1,163 @@
+import type { NodeJson } from '../../cli/client/docker-json.js';
+import { parseDestination } from '../../cli/client/ssh-words.js';
+import { CliError } from '../../cli/error.js';
+import { counted } from '../health/problems/index.js';
+import { findObstacle } from '../health/status/command.js';
+import { readOverview } from '../health/status/read-overview.js';
+import { checkDuplicates, checkMembership, isSetUp } from './checks.js';
+import type { Host } from './host.js';
+import type { Package } from './package.js';
+import {
+  checkUpgrade,
+  findUnready,
+  nameOf,
+  runsVersion,
+  sortForUpgrade,
+  versionOf,
+} from './plan.js';
+import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
+import { findSwarm, type Swarm } from './swarm.js';
+
+interface UpgradeFlags extends RolloutFlags {
+  readonly ignoreProblems?: boolean;
+}
+
+/** Implements `shoal node upgrade`. Nodes that have the version are skipped, so it can be repeated. */
+export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags): Promise<void> {
+  const destinations = texts.map(parseDestination);
+  const rollout = new Rollout(flags);
+  const { progress } = rollout;
+  progress.event('Checking the swarm and its hosts');
+  const named = await rollout.each(destinations, (one) => rollout.connect(one));
+  rollout.stopAtObstacles();
+  const swarm = await findSwarm(rollout, flags, destinations, named);
+  if (swarm === undefined)
+    throw unfinished(
+      "no manager was found: name the swarm's hosts, or run 'export SHOAL_HOST=ssh://USER@MANAGER'",
+    );
+  const nodes = await swarm.nodes();
+  const packages = await prepare(rollout, swarm, nodes, named);
+  const listLeft = (all: readonly NodeJson[], done: readonly Host[] = []) =>
+    sortForUpgrade(all).flatMap((node) =>
+      [...packages].flatMap(([host, one]) =>
+        host.nodeId === node.ID && !done.includes(host) ? [{ node, host, one }] : [],
+      ),
+    );
+  for (const { node, host, one } of listLeft(nodes))
+    progress.event(`  ${nameOf(node)} (${host.name}): ${versionOf(node)} to ${one.version}`);
+  rollout.warnOfPackages(packages);
+
+  const look = (ids: readonly string[]) => findSwarmObstacle(swarm, ids, flags);
+  const before = await rollout.waitFor(() => look([...packages.keys()].map((one) => one.nodeId)));
+  if (before !== undefined)
+    throw unfinished(
+      `nothing was changed, because ${before}: see 'shoal status', and correct that or add --ignore-problems`,
+    );
+  if (packages.size === 0 && flags.dryRun) progress.event('No node needs an upgrade.');
+  if (flags.dryRun) return progress.event(DRY_RUN_END);
+  await rollout.stage(packages);
+
+  // The leader may change meanwhile, so the order is decided again for each node.
+  for (const done: Host[] = []; ; ) {
+    const [next, ...left] = listLeft(await swarm.nodes(), done);
+    if (next === undefined) break;
+    progress.event(`${nameOf(next.node)}: upgrading`);
+    const obstacle = await upgradeNode(rollout, swarm, next, look);
+    if (obstacle !== undefined)
+      throw unfinished(
+        `stopped at ${nameOf(next.node)}, with ${counted(left.length, 'more node')} to upgrade: ${obstacle}: correct that, and repeat the command`,
+      );
+    progress.event(`${nameOf(next.node)}: runs ${next.one.version}, and is ready`);
+    done.push(next.host);
+  }
+  await swarm.rememberDestinations([...named, ...packages.keys()]);
+  const others = (await swarm.nodes()).filter((node) => !isCurrent(rollout, node)).length;
+  console.log(
+    `Upgraded ${counted(packages.size, 'node')}. ${others === 0 ? `All nodes run ${rollout.release}` : `Another version remains on ${counted(others, 'node')}`}.`,
+  );
+}
+
+const isCurrent = ({ packages }: Rollout, node: NodeJson) =>
+  packages.some(({ version }) => runsVersion(node, version));
+
+/** Checks all nodes that need the upgrade, and returns their hosts with the package of each. */
+async function prepare(
+  rollout: Rollout,
+  swarm: Swarm,
+  nodes: readonly NodeJson[],
+  named: readonly Host[],
+): Promise<Map<Host, Package>> {
+  const members = nodes.map((node) => ({ id: node.ID, hostname: nameOf(node) }));
+  for (const host of named)
+    rollout.object(
+      host.name,
+      host.agent?.state === 'active'
+        ? [...checkDuplicates(host, named, members), ...checkMembership(host, members)]
+        : [`is no active node: see 'shoal status' there, or use 'shoal node add'`],
+    );
+  const hostOf = (node: NodeJson) => named.find(({ nodeId }) => nodeId === node.ID);
+  const skipped = nodes.filter((node) => named.length > 0 && hostOf(node) === undefined);
+  const wanted = nodes.filter((node) => !skipped.includes(node) && !isCurrent(rollout, node));
+  for (const node of wanted)
+    rollout.object(nameOf(node), checkUpgrade(node, rollout.release, skipped));
+  rollout.stopAtObstacles();
+
+  const hosts = await rollout.each(
+    wanted,
+    async (node) => hostOf(node) ?? find(rollout, swarm, node),
+  );
+  const packages = rollout.assignPackages(hosts);
+  rollout.stopAtObstacles();
+  return packages;
+}
+
+/** Logs in where the node should be, and makes sure by its id that it is there. */
+async function find(rollout: Rollout, swarm: Swarm, node: NodeJson): Promise<Host> {
+  const name = nameOf(node);
+  const fail = (cause: string) =>
+    unfinished(
+      `${name}: ${cause}; to use another destination, run 'shoal node update --label-add shoal.ssh=USER@HOST ${name}'`,
+    );
+  let host: Host;
+  try {
+    host = await rollout.connect(swarm.destinationOf(node));
+  } catch (error) {
+    throw error instanceof CliError ? fail(error.message) : error;
+  }
+  if (host.nodeId === node.ID) return host;
+  const [away] = host.agent === undefined && isSetUp(host.facts) ? checkMembership(host, []) : [];
+  if (away !== undefined) throw unfinished(`${name}: ${host.name} ${away}`);
+  throw fail(`no service of Shoal runs this node on ${host.name}`);
+}
+
+/** The swarm is healthy as `shoal status --wait --ignore-warnings` means it. */
+async function findSwarmObstacle(swarm: Swarm, ids: readonly string[], flags: UpgradeFlags) {
+  const unready = findUnready(await swarm.nodes(), ids);
+  if (unready !== undefined || flags.ignoreProblems) return unready;
+  return findObstacle(await readOverview(swarm.client), true);
+}
+
+/** Returns what went wrong, or what was still wrong at the time limit. */
+async function upgradeNode(
+  rollout: Rollout,
+  swarm: Swarm,
+  { node, host, one }: { node: NodeJson; host: Host; one: Package },
+  look: (ids: readonly string[]) => Promise<string | undefined>,
+): Promise<string | undefined> {
+  // With autolock a manager starts locked, and the key cannot be asked for without a quorum.
+  const { UnlockKey } = node.ManagerStatus
+    ? await swarm.client.get('/swarm/unlockkey')
+    : { UnlockKey: '' };
+  try {
+    await host.install(one);
+  } catch (error) {
+    if (error instanceof CliError) return error.message;
+    throw error;
+  }
+  return rollout.waitFor(async () => {
+    if (UnlockKey !== '' && (await host.client.get('/info')).Swarm.LocalNodeState === 'locked')
+      await host.client.call('POST', '/swarm/unlock', { UnlockKey });
+    const now = await swarm.client.get(`/nodes/${node.ID}`);
+    return runsVersion(now, one.version) ? look([node.ID]) : `${nameOf(node)} is not back yet`;
+  });
+}

@@ -1,0 +1,246 @@
+/** Real managers order from a real pebble. An HTTP server of the test answers the challenges as the proxy does. */
+import { createPrivateKey, randomBytes, randomInt, X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { SUPPORTED_LEVEL } from '../../../../src/model/feature-level.js';
+import type { Labels } from '../../../../src/model/swarm-model.js';
+import { until as poll, World } from '../../../control/manager/managers.js';
+import { serviceSpec } from '../../../control/store/core/commands.js';
+import { networkSpec } from '../../../control/support.js';
+import { Pebble, type PebbleOptions, whyNoPebble } from '../../../support/pebble.js';
+
+const skip = whyNoPebble() ?? false;
+const until = (what: string, holds: () => boolean) => poll(what, holds, 40_000);
+const newLoopback = () => `127.${randomInt(1, 255)}.${randomInt(256)}.${randomInt(1, 255)}`;
+
+class Bed {
+  readonly address = newLoopback();
+  world!: World;
+  proxy!: Awaited<ReturnType<World['worker']>>;
+  port = 0;
+  /** While this is a list, it collects the issuer's requests instead of answering them. */
+  held: (() => void)[] | undefined;
+  #networkId = '';
+
+  async listen(t: Test): Promise<void> {
+    const answer = (url: string, response: ServerResponse) =>
+      response.end(
+        `${url.split('/').at(-1)}.${this.proxy.session.assignments()?.cluster.acmeThumbprint}`,
+      );
+    const server = createServer(({ url = '', headers }, response) => {
+      if (this.held && /pebble/i.test(headers['user-agent'] ?? ''))
+        this.held.push(() => answer(url, response));
+      else answer(url, response);
+    });
+    await once(server.listen(0, this.address), 'listening');
+    t.teardown(() => void server.close().closeAllConnections());
+    this.port = (server.address() as AddressInfo).port;
+  }
+
+  startPebble(t: Test, options: Partial<PebbleOptions> = {}): Promise<Pebble> {
+    return Pebble.start(t, { address: newLoopback(), httpPort: this.port, ...options });
+  }
+
+  run(managers: number, labels: Labels, work: (world: World) => Promise<void>): Promise<void> {
+    const spec = { labels: { 'shoal.http.image': 'none', ...labels } };
+    return World.run(
+      { managers, spec, httpPort: this.port, featureLevel: SUPPORTED_LEVEL },
+      async (world) => {
+        this.world = world;
+        this.proxy = await world.worker();
+        const { session, identity } = this.proxy;
+        this.#networkId = (await world.manager.createNetwork(networkSpec('net'))).id;
+        const task = {
+          container: { image: 'host' },
+          networks: [{ target: this.#networkId as never }],
+          placement: { constraints: [`node.id==${identity.nodeId}`] },
+        };
+        await world.manager.createService(
+          serviceSpec('proxy', { labels: { 'shoal.http.proxy': 'true' }, task }),
+          {},
+        );
+        await until('the task is assigned', () => session.assignments()?.tasks.length === 1);
+        const status = { state: 'running', atMs: Date.now(), message: '' } as const;
+        session.reportTasks(
+          session.assignments()?.tasks.map(({ id }) => ({ taskId: id, status })) ?? [],
+        );
+        await work(world);
+      },
+    );
+  }
+
+  get manager() {
+    return this.world.leader.manager;
+  }
+
+  async deploy(hosts: string): Promise<string> {
+    const task = { container: { image: 'host' }, networks: [{ target: this.#networkId as never }] };
+    const mode = { kind: 'replicated', replicas: 0 } as const;
+    const spec = serviceSpec('web', { labels: { 'shoal.http.host': hosts }, task, mode });
+    return (await this.manager.createService(spec, {})).id;
+  }
+
+  async setLabels(labels: Labels): Promise<void> {
+    const { version, spec } = this.manager.cluster();
+    await this.manager.updateCluster(version, { ...spec, labels: { ...spec.labels, ...labels } });
+  }
+
+  status(name: string) {
+    return this.manager.certificates.list().find((one) => one.name === name);
+  }
+
+  assigned(name: string) {
+    return this.proxy.session.assignments()?.certificates.get(name);
+  }
+
+  async untilNew(name: string, before = this.assigned(name)) {
+    await until(
+      `${name} has a new certificate`,
+      () => (this.assigned(name) ?? before)?.chainPem !== before?.chainPem,
+    );
+    return this.assigned(name) ?? { id: name, chainPem: '', keyPem: '' };
+  }
+}
+
+function isSignedBy(chainPem: string, pebble: Pebble): boolean {
+  const chain = [...chainPem.split(/(?=-----BEGIN)/), readFileSync(pebble.rootFile)].map(
+    (pem) => new X509Certificate(pem),
+  );
+  return chain.every((one, index) => one.verify((chain[index + 1] ?? one).publicKey));
+}
+
+t.test(
+  'a new leader resumes the order, and only the node of the proxy gets the key',
+  { skip },
+  async (t) => {
+    const bed = new Bed();
+    await bed.listen(t);
+    const pebble = await bed.startPebble(t);
+    const name = `${'long'.repeat(15)}.shop.test`;
+    await pebble.setAddresses(name, [bed.address]);
+    await bed.run(3, { ...pebble.labels, 'shoal.acme.email': 'ops@shop.test' }, async (world) => {
+      const other = await world.worker();
+      bed.held = [];
+      const id = await bed.deploy(name);
+      await until('pebble validates', () => bed.held?.length !== 0);
+      await world.leader.closeManager();
+      for (const answer of bed.held.splice(0)) answer();
+      bed.held = undefined;
+      const { chainPem, keyPem } = await bed.untilNew(name);
+      const leaf = new X509Certificate(chainPem);
+      t.ok(
+        leaf.checkHost(name) &&
+          leaf.checkPrivateKey(createPrivateKey(keyPem)) &&
+          isSignedBy(chainPem, pebble),
+      );
+      t.equal(other.session.assignments()?.certificates.size, 0);
+
+      await bed.manager.removeService(id);
+      await until('the service is gone', () => bed.status(name) === undefined);
+      await bed.deploy(name);
+      t.equal(bed.status(name)?.isDue, false);
+      t.match(pebble.count(), { accounts: 1, orders: 1, certificates: 1 });
+
+      const { session, identity, dataDir } = bed.proxy;
+      await session.close();
+      const secret = keyPem.split('\n')[1] ?? '';
+      const { manager } = bed;
+      const visible = [
+        world.lines,
+        manager.certificates.list(),
+        manager.history(),
+        manager.secrets(),
+      ];
+      t.notMatch(JSON.stringify(visible) + readFileSync(join(dataDir, 'assignments.json')), secret);
+      const snapshot = Buffer.concat([...manager.capture()]).toString();
+      t.ok(snapshot.includes(secret), 'a backup has the key');
+
+      await manager.removeService(
+        manager.services().find(({ spec }) => spec.name === 'proxy')?.id ?? '',
+      );
+      const restarted = await world.session(identity, dataDir);
+      t.equal(
+        restarted.assignments()?.certificates.get(name)?.keyPem,
+        keyPem,
+        'the node has saved it',
+      );
+      await until(
+        'the node has dropped the key',
+        () => restarted.assignments()?.certificates.size === 0,
+      );
+    });
+  },
+);
+
+t.test(
+  'settings, refusals, a renewal on request and in time, and another issuer',
+  { skip },
+  async (t) => {
+    const bed = new Bed();
+    await bed.listen(t);
+    const key = randomBytes(32).toString('base64url');
+    const [staging, production] = await Promise.all([
+      bed.startPebble(t, { bindings: { 'kid-1': key }, blockedNames: ['blocked.test'] }),
+      bed.startPebble(t, { lifetimeSeconds: 8 }),
+    ]);
+    await Promise.all([
+      ...[staging, production].map((pebble) => pebble.setAddresses('shop.test', [bed.address])),
+      staging.setAddresses('blocked.test', [bed.address]),
+    ]);
+    await bed.run(1, {}, async () => {
+      const fails = async (name: string, reason: RegExp) => {
+        await until(`${name} fails with ${reason}`, () =>
+          reason.test(bed.status(name)?.failure?.reason ?? ''),
+        );
+        t.pass(bed.status(name)?.failure?.reason ?? '');
+      };
+      await bed.deploy('shop.test,blocked.test,missing.test');
+      await fails('shop.test', /no issuer/);
+      await t.rejects(bed.manager.certificates.request('shop.test'), /no issuer/);
+      await bed.setLabels({ 'shoal.acme.directory': staging.directory });
+      await fails('shop.test', /self.signed certificate/);
+      await bed.setLabels(staging.labels);
+      await fails('shop.test', /^externalAccountRequired/);
+      await bed.setLabels({ 'shoal.acme.eab': 'eab' });
+      await fails('shop.test', /does not exist/);
+      await bed.manager.createSecret({ name: 'eab', labels: {} }, btoa(`kid-1:${key}\r\n`));
+      const first = await bed.untilNew('shop.test');
+      await fails('blocked.test', /^rejectedIdentifier/);
+      t.equal(bed.status('missing.test')?.unreached?.verdict, 'unresolved');
+      t.equal(staging.count().orders, 1);
+      await bed.manager.certificates.request('missing.test');
+      await fails('missing.test', /^(dns|connection).*missing\.test/);
+
+      await bed.setLabels({ 'shoal.acme.email': 'ops@shop.test' });
+      await bed.manager.certificates.request('shop.test');
+      const renewed = await bed.untilNew('shop.test', first);
+      t.not(renewed.keyPem, first.keyPem);
+      t.match(staging.count(), { accounts: 1, certificates: 2 });
+      const thumbprint = () => bed.proxy.session.assignments()?.cluster.acmeThumbprint;
+      const before = thumbprint();
+      await bed.manager.certificates.rotate();
+      const second = await bed.untilNew('shop.test', renewed);
+      t.not(thumbprint(), before);
+      t.match(staging.count(), { accounts: 2, certificates: 3 });
+
+      const { version, spec } = bed.manager.cluster();
+      await bed.manager.updateCluster(version, {
+        ...spec,
+        labels: { 'shoal.http.image': 'none', ...production.labels },
+      });
+      const third = await bed.untilNew('shop.test', second);
+      t.ok(isSignedBy(third.chainPem, production));
+      const fourth = await bed.untilNew('shop.test', third);
+      const startOf = ({ chainPem }: typeof third) =>
+        Date.parse(new X509Certificate(chainPem).validFrom);
+      t.ok(
+        startOf(fourth) - startOf(third) >= 5_000,
+        'the renewal waits for two thirds of the lifetime',
+      );
+    });
+  },
+);

@@ -1,0 +1,130 @@
+import t from 'tap';
+import {
+  type Facts,
+  findProblems,
+  type HttpFacts,
+  listRoutes,
+  type NodeReport,
+  type RouteFacts,
+} from '../../../src/tools/health/problems/index.js';
+import {
+  ago,
+  makeFacts,
+  makeService,
+  makeTask,
+  NOW_MS,
+  reporting,
+} from '../../tools/health/problems/facts.js';
+
+const ROUTE: RouteFacts = {
+  ...{ host: 'shop.example', path: '/', service: 'web', port: 80 },
+  ...{ certificate: 'auto', hasCertificate: true, digestPart: 0 },
+};
+const web = makeService([makeTask('running', 100)]);
+const proxyWith = (...tasks: ReturnType<typeof makeTask>[]) => ({
+  ...makeService(tasks, 1, { createdAtMs: ago(100) }, 'shoal-http'),
+  labels: { 'shoal.http.proxy': 'true' },
+});
+type Proxy = NonNullable<NodeReport['httpProxies']>[number];
+const caddy = (more: Partial<Proxy> = {}): Partial<NodeReport> => ({
+  httpProxies: [
+    {
+      service: 'shoal-http',
+      digest: ['new', 'new'],
+      missingNetworks: [],
+      since: { ageMs: 20_000 },
+      ...more,
+    },
+  ],
+});
+
+/** The proxy and the service run on node4. */
+function factsOf(report = caddy(), http: Partial<HttpFacts> = {}, more: Partial<Facts> = {}) {
+  return makeFacts(
+    { 4: reporting(report) },
+    {
+      services: [web, proxyWith(makeTask('running', 100))],
+      http: { routes: [ROUTE], digest: ['new', 'new'], obstacle: undefined, ...http },
+      ...more,
+    },
+  );
+}
+
+const problemsOf = (facts: Facts) => findProblems(facts).problems;
+const stateOf = (facts: Facts) => {
+  const { scheme, state, reason = '' } = listRoutes(facts)[0] ?? {};
+  return `${scheme} ${state} ${reason}`.trim();
+};
+
+t.test('a name is served once each proxy has the present routes', async (t) => {
+  t.equal(stateOf(factsOf()), 'https served');
+  t.strictSame(problemsOf(factsOf()), []);
+  for (const report of [caddy({ digest: ['old', 'new'] }), {}]) {
+    t.equal(stateOf(factsOf(report)), 'https changing waiting for the proxy on node4');
+    t.strictSame(problemsOf(factsOf(report)), []);
+  }
+  t.equal(stateOf(factsOf(caddy({ digest: ['new', 'old'] }))), 'https served', 'others change');
+  const services = [makeService([], 0), proxyWith(makeTask('running', 100))];
+  t.equal(stateOf(factsOf(caddy(), {}, { services })), 'https unserved no task of web runs');
+  const taken = { code: 'port_taken', text: 'nginx has it', remedy: '' };
+  const notices = [{ ...taken, object: { kind: 'port', name: 'tcp/8080' } as const }];
+  t.equal(stateOf(factsOf({ ...caddy(), notices })), 'https unserved node4: nginx has it');
+});
+
+t.test('a name without a certificate says why', async (t) => {
+  const routes = [{ ...ROUTE, hasCertificate: false }];
+  const withStatus = (status: object, http: Partial<HttpFacts> = { routes }) =>
+    stateOf(
+      factsOf(caddy(), http, {
+        certificates: [{ name: ROUTE.host, issuer: 'x', isDue: true, ...status }],
+      }),
+    );
+  t.equal(withStatus({}), 'http uncertified');
+  t.equal(withStatus({ failure: { reason: 'caa' } }), 'http uncertified caa');
+  const foreign = (ageMs: number) => ({
+    unreached: { verdict: 'foreign', detail: '404', sinceMs: NOW_MS - ageMs },
+  });
+  t.equal(withStatus(foreign(1_000)), 'http uncertified', 'the proxy may have lacked the name');
+  t.equal(withStatus(foreign(30_000)), 'http uncertified 404');
+  t.match(withStatus({ issuer: 'none' }), 'http served the swarm has no issuer');
+  t.match(withStatus({ notAfterMs: NOW_MS - 1 }, {}), 'https unserved its certificate has expired');
+});
+
+t.test('a missing proxy is one problem, with its cause', async (t) => {
+  const obstacle = "port '80' is already in use by service 'nginx'";
+  t.match(problemsOf(factsOf({}, { obstacle }, { services: [web] })), [
+    { code: 'http_proxy_missing', summary: obstacle, remedy: 'shoal.http.proxy=true' },
+  ]);
+  t.strictSame(problemsOf(factsOf({}, {}, { services: [web] })), [], 'the leader gets a moment');
+  const error = 'No such image: caddy:2.11';
+  const failing = proxyWith(makeTask('rejected', 9, { error }), makeTask('rejected', 4, { error }));
+  const facts = factsOf({}, {}, { services: [web, failing] });
+  t.match(problemsOf(facts), { length: 1, 0: { effects: ['http_proxy_missing'], summary: error } });
+  t.match(stateOf(facts), error);
+});
+
+t.test('a proxy without its routes is a problem after a while', async (t) => {
+  const failure = { kind: 'refused', error: 'unknown field "protocols"' };
+  for (const [more, summary] of [
+    [{ failure }, 'on node4 refuses its configuration: unknown field'],
+    [{ failure: { kind: 'silent', error: 'ENOENT' } }, 'does not answer'],
+    [{ missingNetworks: ['shop_default'] }, 'not attached to network shop_default'],
+  ] satisfies [Partial<Proxy>, string][]) {
+    t.match(problemsOf(factsOf(caddy(more))), [{ code: 'http_proxy_unconfigured', summary }]);
+    t.match(stateOf(factsOf(caddy(more))), summary);
+    t.strictSame(problemsOf(factsOf(caddy({ ...more, since: { ageMs: 2000 } }))), []);
+  }
+  const { problems } = findProblems(factsOf(caddy({ failure })), new Map(), () => 'hidden');
+  t.notMatch(JSON.stringify(problems), 'protocols', "the public gets no text of Caddy's");
+});
+
+t.test('a wrong port is a problem with the right one as its remedy', async (t) => {
+  const deaf = (more: object) => ({
+    ...caddy(),
+    deafRoutes: [{ service: 'web', listensOn: [], since: { ageMs: 40_000 }, ...more }],
+  });
+  t.match(problemsOf(factsOf(deaf({ listensOn: [3000] }))), [
+    { code: 'route_unserved', summary: 'listen on 3000', remedy: 'shoal.http.port=3000 web' },
+  ]);
+  t.match(problemsOf(factsOf(deaf({ onLoopback: [80] }))), [{ remedy: '0.0.0.0:80' }]);
+});

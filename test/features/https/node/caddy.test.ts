@@ -1,0 +1,186 @@
+import { existsSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import type { RoutedService } from '../../../../src/features/https/model/http-routes.js';
+import { loadConfig, prepareReload } from '../../../../src/features/https/node/caddy-admin.js';
+import {
+  ADMIN_SOCKET,
+  buildCaddyConfig,
+} from '../../../../src/features/https/node/caddy-config.js';
+import { listServedSites } from '../../../../src/features/https/node/served-sites.js';
+import type { NetworkId, ServiceId } from '../../../../src/model/swarm-model.js';
+import { appArgv, curl } from '../../../e2e/support/https.js';
+import { scratch, skipUnless } from '../../../e2e/support/lab.js';
+import { Netns } from '../../../e2e/support/netns.js';
+import { until } from '../../../e2e/support/process.js';
+import { findCaddies } from '../../../support/caddy.js';
+import { issue } from '../../../support/certificates.js';
+
+const skip = skipUnless('caddy', 'curl', 'openssl', 'ss');
+
+function service(host: string, port: number, more = {}, network = 'net'): RoutedService {
+  const http = Object.entries({ host, port, ...more });
+  return {
+    ...{ id: `${host}${port}` as ServiceId, name: `${host}${port}` },
+    labels: Object.fromEntries(http.map(([key, value]) => [`shoal.http.${key}`, String(value)])),
+    networks: [{ target: network as NetworkId }],
+    virtualIps: [{ networkId: network as NetworkId, address: '127.0.0.1/8' }],
+  };
+}
+
+/** Each client waits between its connection and its request, as over a long distance. It prints `+` for an answer. */
+const SLOW_CLIENTS = `setInterval(() => {
+  const socket = require('node:net').connect(80, '127.0.0.1').on('error', () => {}).resume();
+  setTimeout(() => socket.write('GET / HTTP/1.0\\r\\n\\r\\n'), 200);
+  socket.on('close', () => process.stdout.write(socket.bytesRead > 0 ? '+' : '-'));
+}, 20); setTimeout(process.exit, 60000)`;
+
+const SERVICES = [
+  service('shop.test,bücher.test', 8001),
+  service('shop.test', 8002, { path: '/api' }),
+  service('new.test', 8001),
+  service('plain.test', 8002, { certificate: 'none' }),
+  service('*.apps.test', 8001, { certificate: 'wild' }),
+  service('only.apps.test', 8002, { certificate: 'wild', path: '/api' }),
+  service('lost.test', 8001, { certificate: 'lost' }),
+  service('far.test', 8001, { certificate: 'none' }, 'other'),
+];
+
+for (const caddy of skip ? [] : findCaddies())
+  t.test(`Caddy ${caddy.version} serves the routes`, async (t) => {
+    const folder = scratch(t);
+    const netns = await Netns.make(t);
+    await netns.must(['ip', 'link', 'set', 'lo', 'up']);
+    const root = issue(folder, 'root');
+    const names = ['shop.test', 'xn--bcher-kva.test', 'plain.test', '*.apps.test'];
+    const { certificate: chainPem, key: keyPem } = issue(folder, 'leaf', { by: root, names });
+    const certificates = new Map(
+      [...names, 'only.apps.test'].map((name) => [name, { chainPem, keyPem }]),
+    );
+    const input = {
+      sites: listServedSites(SERVICES, certificates),
+      ...{
+        networkIds: new Set(['net']),
+        acmeThumbprint: 'th-umb_1',
+        httpsPort: 443,
+        runFolder: folder,
+      },
+    };
+    const configOf = (delays: boolean, more = {}) =>
+      JSON.stringify(buildCaddyConfig({ ...input, ...more }, delays ? ['stream_close_delay'] : []));
+    const file = join(folder, 'caddy.json');
+    const socket = join(folder, ADMIN_SOCKET);
+    writeFileSync(file, configOf(false));
+    await netns.run(['sysctl', '-q', 'net.ipv4.tcp_migrate_req=1']);
+    const home = scratch(t);
+    const env = { HOME: home, XDG_CONFIG_HOME: home, XDG_DATA_HOME: home };
+    const start = () => netns.start(t, [caddy.path, 'run', '--config', file], { env });
+    const apps = [appArgv('web', 8001), appArgv('api', 8002)].map((argv) => netns.start(t, argv));
+    const first = start();
+    const get = (url: string, ...flags: string[]) =>
+      curl(netns, '127.0.0.1', url, '--cacert', `${root.path}.crt`, ...flags);
+    const untilServes = () =>
+      until('Caddy serves', 30_000, async () => (await get('https://shop.test')).status === 200);
+    await until('the apps listen', 30_000, () => apps.every((app) => app.output() !== ''));
+    await untilServes();
+
+    for (const [url, expected] of Object.entries({
+      'https://shop.test/apis': 'web',
+      'https://shop.test/api': 'api',
+      'https://SHOP.test./API/x?y': 'api',
+      'https://xn--bcher-kva.test/api': 'web',
+      'https://a.apps.test/': 'web',
+      'https://only.apps.test/': 404,
+      'http://new.test/': 'web',
+      'http://plain.test/.well-known/acme-challenge/abc': 'api',
+      'https://plain.test/': 404,
+      'http://lost.test/': 503,
+      'http://far.test/': 503,
+      'http://unknown.test/': 404,
+      'https://unknown.test/': 0,
+    })) {
+      const { app, status } = await get(url);
+      t.equal(app?.name ?? status, expected, url);
+    }
+    t.has(await get('http://shop.test/a?b={env.HOME}'), {
+      status: 308,
+      location: 'https://shop.test/a?b={env.HOME}',
+    });
+    const cookie = `Cookie: a=${'b'.repeat(50_000)}`;
+    t.equal((await get('http://shop.test', '-H', cookie)).status, 308, 'large headers are read');
+    const challenge = 'http://shop.test/.well-known/acme-challenge';
+    t.equal((await get(`${challenge}/a-B_9`)).body, 'a-B_9.th-umb_1');
+    for (const token of ['%3Cb%3E', '{env.HOME}', 'a/b', 'a%0A'])
+      t.equal((await get(`${challenge}/${token}`)).status, 308, token);
+
+    const forged = [
+      'X-Forwarded-For',
+      'X_Forwarded_For',
+      'X-Real-IP',
+      'Forwarded',
+      'X-Forwarded-Proto',
+      'X-Forwarded-Host',
+    ];
+    const { app } = await get(
+      'https://shop.test',
+      ...forged.flatMap((name) => ['-H', `${name}: 192.0.2.66`]),
+    );
+    t.notMatch(JSON.stringify(app), '192.0.2.66');
+    t.has(app?.headers, {
+      ...{ host: 'shop.test', connection: 'close', 'x-forwarded-proto': 'https' },
+      ...{ 'x-forwarded-for': '127.0.0.1', 'x-real-ip': '127.0.0.1' },
+    });
+    const ports = (await netns.must(['ss', '-Hltun'])).match(/:\d+ /g) ?? [];
+    t.strictSame(ports.sort(), [':443 ', ':80 ', ':8001 ', ':8002 '], 'no admin port is open');
+
+    const delayed = await loadConfig(socket, configOf(true));
+    if (caddy.keepsWebSockets) t.equal(delayed.kind, 'loaded');
+    else t.match(delayed, { kind: 'refused', error: '"stream_close_delay"' });
+    const clients = netns.start(t, [process.execPath, '-e', SLOW_CLIENTS]);
+    await until('the clients have begun', 30_000, () => clients.output().includes('+'));
+    prepareReload(socket, netns.path);
+    t.equal(
+      (await loadConfig(socket, configOf(caddy.keepsWebSockets, { httpsPort: 8443 }))).kind,
+      'loaded',
+    );
+    const { length } = clients.output();
+    await until('the clients go on', 30_000, () => clients.output().length > length + 30);
+    t.match(
+      (await clients.stop()).stdout,
+      /^\++$/,
+      'a reload drops no connection before its request',
+    );
+    const broken = listServedSites(
+      SERVICES,
+      new Map([['shop.test', { chainPem, keyPem: root.key }]]),
+    );
+    t.match(await loadConfig(socket, configOf(false, { sites: broken })), {
+      kind: 'refused',
+      error: 'private key does not match',
+    });
+    t.equal(
+      (await get('http://shop.test')).location,
+      'https://shop.test:8443/',
+      'the last one stays',
+    );
+    symlinkSync(socket, join(folder, 'link'));
+    t.equal(
+      (await loadConfig(join(folder, 'link'), configOf(false))).kind,
+      'silent',
+      'no link is followed',
+    );
+
+    await first.stop('SIGKILL');
+    t.ok(existsSync(socket));
+    t.equal((await loadConfig(socket, configOf(false))).kind, 'silent');
+    start();
+    await untilServes();
+    t.equal(
+      (await loadConfig(socket, configOf(false))).kind,
+      'loaded',
+      'it replaces the stale socket',
+    );
+    t.notMatch(readdirSync(home, { recursive: true }).join(), 'autosave', 'no key is saved');
+  });
+
+if (skip) t.test('Caddy serves the routes', { skip }, async () => {});

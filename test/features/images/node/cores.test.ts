@@ -1,0 +1,106 @@
+import t from 'tap';
+import { Prng } from '../../../../src/base/prng.js';
+import {
+  chooseTurn,
+  type PeerOffer,
+  rankSources,
+} from '../../../../src/features/images/node/choices.js';
+import {
+  findSources,
+  listKeepers,
+  mayHave,
+} from '../../../../src/features/images/node/directory.js';
+import { sourcesAnswer } from '../../../../src/features/images/node/protocol.js';
+import { formatBuiltImage } from '../../../../src/model/images.js';
+import { fuzzRuns } from '../../../support/fuzz.js';
+import { type NodeOptions, nodeView, State } from './bed.js';
+import { digestOf } from './fake-engine.js';
+
+const BUILT = formatBuiltImage('web', digestOf('config'));
+
+function stateOf(nodes: Readonly<Record<string, NodeOptions>>): State {
+  const state = new State();
+  state.all.nodes = Object.entries(nodes).map(([id, options]) => nodeView(id, options));
+  return state;
+}
+
+t.test(
+  'one node at a time fetches from afar, in any order of questions and failures',
+  async (t) => {
+    type Turn = ReturnType<typeof chooseTurn> | 'gone';
+    for (let seed = 1; seed <= fuzzRuns(300); seed++) {
+      const prng = new Prng(seed);
+      const nodes = ['a', 'b', 'c', 'd', 'e', 'f'].map((id) => ({
+        id,
+        state: 'none' as Turn,
+        seen: [] as Parameters<typeof chooseTurn>[2][number][],
+      }));
+      let [steps, fetches] = [0, 0];
+      for (; nodes.some(({ state }) => state !== 'gone') && steps < 100_000; steps++) {
+        const node = nodes[prng.nextBelow(nodes.length)] as (typeof nodes)[number];
+        const other = nodes.filter((one) => one !== node)[node.seen.length];
+        if (node.state === 'gone') continue;
+        if (node.state === 'fetching') {
+          if (prng.chance(0.05)) node.state = 'gone';
+        } else if (other !== undefined) {
+          node.seen.push({ peer: other, state: other.state === 'gone' ? 'none' : other.state });
+        } else {
+          node.state = chooseTurn(node.id, node.state === 'claiming', node.seen.splice(0));
+          if (node.state === 'fetching') fetches += 1;
+        }
+        if (nodes.filter(({ state }) => state === 'fetching').length > 1)
+          return void t.fail(`two nodes fetch with seed ${seed}`);
+      }
+      if (fetches !== nodes.length)
+        return void t.fail(`a node never has its turn with seed ${seed}`);
+    }
+    t.pass('all seeds');
+  },
+);
+
+t.test('sources are ranked by site, meter, store and time', async (t) => {
+  const offer = (id: string, tookMs: number, peer = {}, more = {}) =>
+    ({ state: 'has', tookMs, peer: { id, isMetered: false, ...peer }, ...more }) as PeerOffer;
+  const far = [
+    offer('metered', 1, { isMetered: true }, { isStored: true }),
+    offer('slow', 9),
+    offer('other image', 1, {}, { config: 'x' }),
+    offer('fast', 2),
+    offer('stored', 20, {}, { isStored: true }),
+    offer('empty', 1, { isNear: true }, { state: 'none' }),
+  ];
+  const rank = (offers: PeerOffer[]) => rankSources(offers, 'c').map(({ peer }) => peer.id);
+  t.strictSame(rank(far), ['stored', 'fast', 'slow', 'metered']);
+  t.strictSame(rank([...far, offer('near', 99, { isNear: true, isMetered: true })]), ['near']);
+});
+
+t.test('a worker keeps built images only beside a single manager', async (t) => {
+  const workers = { w1: { level: 7 }, w2: { isMetered: true }, w3: {}, w4: {} };
+  const keepers = (state: State) => listKeepers(state).map(({ id }) => id);
+  const single = stateOf({ m1: {}, ...workers });
+  t.strictSame(keepers(single), ['m1', 'w3']);
+  t.strictSame(keepers(stateOf({ m1: {}, m2: {}, ...workers })), ['m1', 'm2']);
+  t.ok(mayHave(single, 'w3', BUILT));
+  t.notOk(mayHave(single, 'w3', `app@${digestOf('manifest')}`));
+  t.notOk(mayHave(single, 'w4', BUILT));
+});
+
+t.test('the list of sources does not grow with the swarm, and has no older node', async (t) => {
+  const ids = Array.from({ length: 1000 }, (_, at) => `w${at}`);
+  const state = stateOf({
+    m1: {},
+    old: { level: 7 },
+    ...Object.fromEntries(ids.map((id) => [id, {}])),
+  });
+  state.assign('old', BUILT, 'running');
+  for (const [at, id] of ids.entries()) state.assign(id, BUILT, at % 2 ? 'running' : 'assigned');
+  const near = new Set(['old', ...ids.slice(0, 200)]);
+  const lists = [0, 1, 50].map((turn) => findSources(state, { id: 'w0', near }, BUILT, turn));
+  for (const list of lists) {
+    t.ok(sourcesAnswer.safeParse(list).success);
+    t.strictSame([list.holders.length, list.rivals.length, list.others.length], [13, 16, 8]);
+    t.notMatch(JSON.stringify(list), /"old"|"w0"/);
+    t.strictSame(list.rivals, lists[0]?.rivals);
+  }
+  t.notSame(lists[0]?.holders, lists[2]?.holders);
+});

@@ -1,0 +1,54 @@
+import t from 'tap';
+import { listWarnings } from '../../../../src/features/volumes/node/warnings.js';
+import type { ServiceSpec } from '../../../../src/model/service-model.js';
+import { serviceSpec } from '../../../control/store/core/commands.js';
+
+const PINNED = { 'shoal.volumes': 'pinned' };
+const DATA = { type: 'volume', source: 'data', target: '/d' } as const;
+const createSpec = (name: string, labels: object, mount: object | null = {}, more = {}) =>
+  serviceSpec(name, {
+    labels: labels as never,
+    task: { container: { image: 'host', mounts: mount ? [{ ...DATA, ...mount }] : [] } },
+    ...more,
+  });
+
+/** The swarm has the service db, which has run on its volume. */
+function warn(spec: ServiceSpec, pin = {}, isAllowed = true): string {
+  const claims = [{ name: 'data', generation: 0, target: '/d' }];
+  const pins = [{ slot: 1, nodeId: 'a', data: ['data'], claims, ...pin }];
+  const store = {
+    services: () => [{ spec: createSpec('db', PINNED) }],
+    pinsOf: (name: string) => (name === 'db' ? { pins } : undefined),
+    isAllowed: () => isAllowed,
+  };
+  return listWarnings(spec, store as never).join('\n');
+}
+
+t.test('a change of the mount that has the data', async (t) => {
+  t.equal(warn(createSpec('db', PINNED)), '');
+  t.match(
+    warn(createSpec('db', PINNED, { target: '/e' })),
+    /data had its data at \/d, and is now at \/e/,
+  );
+  for (const labels of [PINNED, {}])
+    t.match(warn(createSpec('db', labels, null)), /no longer mounted/);
+  t.equal(warn(createSpec('db', { 'shoal.volumes': 'free' }, null)), '');
+});
+
+t.test('a service that would wait for a pinned replica', async (t) => {
+  const renamed = createSpec('pg', PINNED);
+  t.match(warn(renamed), /^service pg: service db writes to data too.*shared-with=db /);
+  t.match(warn(createSpec('pg', {})), /service db writes to data too/);
+  const job = { mode: { kind: 'replicated-job', totalCompletions: 1, maxConcurrent: 1 } };
+  for (const [what, text] of Object.entries({
+    'another volume': warn(createSpec('pg', PINNED, { source: 'other' })),
+    'a reader': warn(createSpec('pg', PINNED, { readOnly: true })),
+    'the label': warn(createSpec('pg', { ...PINNED, 'shoal.volumes.shared-with': 'db' })),
+    'a pinned job': warn(createSpec('pg', PINNED, {}, job)),
+    'no replica': warn(createSpec('pg', PINNED, {}, { mode: { kind: 'replicated', replicas: 0 } })),
+    'sharing from before level 9': warn(renamed, { sharedWith: ['pg'] }),
+    'a swarm below level 9': warn(renamed, { claims: undefined }),
+    'a constraint that excludes the node': warn(renamed, {}, false),
+  }))
+    t.equal(text, '', what);
+});

@@ -1,0 +1,239 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { packageRoot } from '../../src/base/io/package-root.js';
+import { ENCRYPTION_OPTION } from '../../src/model/encryption.js';
+import { labelRefusal, labelWarnings } from '../../src/model/label-problems.js';
+import {
+  isLabelName,
+  LABEL_NAMES,
+  LABELS,
+  type Label,
+  type LabelScope,
+  lowerKeywords,
+  readLabel,
+} from '../../src/model/labels.js';
+import { MULTICAST_OPTION } from '../../src/model/multicast-limit.js';
+
+const SCOPES: readonly LabelScope[] = [
+  'service',
+  'container',
+  'node',
+  'agent',
+  'swarm',
+  'network',
+  'secret',
+  'config',
+];
+const TABLE = LABEL_NAMES.map((name) => ({ name, ...(LABELS[name] as Label) }));
+
+function readFiles(folder: string, ending: string): string[] {
+  const path = join(packageRoot(), folder);
+  return readdirSync(path, { encoding: 'utf8', recursive: true })
+    .filter((name) => name.endsWith(ending))
+    .map((name) => readFileSync(join(path, name), 'utf8'));
+}
+
+const findCode = (cell: string) => [...cell.matchAll(/`([^`]+)`/g)].map(([, code = '']) => code);
+const manual = readFiles('docs', '.md').join('\n');
+
+t.test('the manual has one row for each label, which agrees with the table', async (t) => {
+  const rows = [...manual.matchAll(/^\| `(shoal\.[^`]+)` \| (.*) \|$/gm)].map(
+    ([, name, rest = '']) => ({ name, cells: rest.split(' | ') }),
+  );
+  t.strictSame(rows.map(({ name }) => name).sort(), [...LABEL_NAMES].sort());
+  for (const { name, syntax, help, scopes, default: fallback } of TABLE) {
+    const [values = '', ofDefault = '', meaning = '', places] =
+      rows.find((row) => row.name === name)?.cells ?? [];
+    t.equal(meaning.replace(/\]\([^)]*\)|[[`]/g, ''), help, `${name}: meaning`);
+    t.strictSame(
+      findCode(values).filter((text) => syntax.parse(text) === undefined),
+      [],
+      `${name}: examples`,
+    );
+    if (syntax.words) t.strictSame(findCode(values).sort(), [...syntax.words].sort(), name);
+    if (fallback !== undefined) {
+      t.strictSame(findCode(ofDefault), [fallback], `${name}: default`);
+      t.not(readLabel(name), undefined, `${name}: the default is valid`);
+    }
+    if (places !== undefined) t.equal(places, scopes.join(', '), `${name}: scopes`);
+  }
+});
+
+t.test('every label that the source or the manual names is in the table', async (t) => {
+  const source = readFiles('src', '.ts').join('\n');
+  const names = [
+    ...source.matchAll(/'(shoal\.[a-z.-]*[a-z])'/g),
+    ...manual.matchAll(/[` ](shoal\.[a-z.-]*[a-z])[`=]/g),
+  ];
+  const others = new Set(names.map(([, name = '']) => name).filter((name) => !isLabelName(name)));
+  for (const known of [
+    'shoal.service',
+    'shoal.sock',
+    'shoal.invalid',
+    'shoal.alow-from',
+    MULTICAST_OPTION,
+    ENCRYPTION_OPTION,
+  ])
+    others.delete(known);
+  t.strictSame([...others], []);
+  t.ok(names.length > 2 * LABEL_NAMES.length);
+});
+
+t.test('refuses the invalid values that 0.2 refuses, and no others', async (t) => {
+  const site = 'replace-after on-return secret-storage reserved-subnets';
+  const checks =
+    'check check.port check.path check.status check.interval check.timeout check.fall check.rise';
+  const refused: Partial<Record<LabelScope, string>> = {
+    service: `${checks} allow-from bind connections-max rate docker-socket ${site}`,
+    swarm: site,
+    secret: site,
+    node: 'restart-grace',
+    agent: 'restart-grace',
+  };
+  for (const scope of SCOPES) {
+    // A label with a level is younger, and an invalid value that is stored already stays accepted.
+    const names = LABEL_NAMES.filter(
+      (name) => labelRefusal(scope, { [name]: '?' }, { [name]: '?' }) !== undefined,
+    );
+    t.equal(names.join(' ').replaceAll('shoal.', ''), refused[scope] ?? '', scope);
+    t.equal(labelRefusal(scope, { 'shoal.alow-from': '?' }), undefined);
+  }
+});
+
+t.test(
+  'warns of each label in each wrong place, of its invalid values and of its misspellings',
+  async (t) => {
+    for (const { name, scopes, syntax, default: valid } of TABLE) {
+      for (const scope of SCOPES.filter((one) => !scopes.includes(one)))
+        t.match(labelWarnings(scope, { [name]: '?' }), [`label ${name} has no effect on`]);
+      for (const scope of scopes) {
+        if (valid !== undefined) t.strictSame(labelWarnings(scope, { [name]: ` ${valid} ` }), []);
+        if (syntax.parse('?') === undefined)
+          t.match(labelWarnings(scope, { [name]: '?' }), [
+            syntax.explain?.('?') ?? `it must be ${syntax.wanted}`,
+          ]);
+        for (const typo of [name.slice(0, -1), name.toUpperCase(), `${name.replaceAll('-', '_')}_`])
+          t.match(labelWarnings(scope, { [typo]: '' }), [`did you mean ${name} (`], typo);
+      }
+    }
+  },
+);
+
+t.test('every keyword is taken in any case, and other values stay as they are', async (t) => {
+  for (const { name, syntax } of TABLE) {
+    const words = syntax.words ?? syntax.wanted.match(/\b(off|none|never|true|false|all|auto)\b/g);
+    for (const word of words ?? [])
+      t.strictSame(
+        readLabel(name, lowerKeywords({ [name]: ` ${word.toUpperCase()}` })),
+        syntax.parse(word),
+        `${name}=${word}`,
+      );
+  }
+  const kept = {
+    ...{ 'shoal.accept': 'Web', 'shoal.http.certificate': 'Shop', 'shoal.volumes': 'Pinned' },
+    ...{ 'shoal.drain': '1M', 'shoal.policy': 'Mine', 'shoal.http.image': 'caddy:RC', a: 'Off' },
+  };
+  t.strictSame(lowerKeywords(kept), kept);
+  const stored = { 'shoal.address.mode': 'Routed' };
+  t.equal(readLabel('shoal.address.mode', stored), 'link', 'the store decides as that of 0.5');
+});
+
+t.test('each warning names its remedy', async (t) => {
+  for (const [scope, key, value, warning] of [
+    [
+      'service',
+      'shoal.outlier',
+      'false',
+      'label shoal.outlier=false is ignored: it must be on or off',
+    ],
+    [
+      'swarm',
+      'shoal.strategy',
+      'pack',
+      'label shoal.strategy=pack is not valid: it must be spread, binpack or random',
+    ],
+    [
+      'service',
+      'shoal.restart-grace',
+      '1m',
+      'label shoal.restart-grace has no effect on a service: set it on a node or an agent',
+    ],
+    [
+      'node',
+      'shoal.rates',
+      '1/s',
+      'label shoal.rates is unknown and has no effect: did you mean shoal.rate (new flows a second for each client, port and node, with a burst of N)? If so, set it on a service',
+    ],
+    [
+      'service',
+      'shoal.constructor',
+      '',
+      'label shoal.constructor is unknown and has no effect: remove it, or give it another prefix than shoal.',
+    ],
+    [
+      'network',
+      MULTICAST_OPTION,
+      '500',
+      "label shoal.multicast-mbit has no effect: it is an option of a network, so set it with '--opt' or under 'driver_opts' in a compose file",
+    ],
+  ] as const)
+    t.strictSame(labelWarnings(scope, { [key]: value }), [warning]);
+  t.strictSame(
+    labelWarnings('service', { 'com.docker.shoal.task': '', shoal: '', 'shoals.x': '' }),
+    [],
+  );
+});
+
+t.test('a misspelt prefix gives a warning, and that of another program does not', async (t) => {
+  for (const name of LABEL_NAMES)
+    for (const prefix of ['shaol.', 'shol.', 'shoall.', 'Shoel.', 'shoal-', 'shoal_', 'SHOAL/']) {
+      const typo = name.replace('shoal.', prefix);
+      t.match(labelWarnings('service', { [typo]: '' }), [`did you mean ${name} (`], typo);
+    }
+  const foreign = ['shop.rate', 'local.bind', 'goal.check', 'shaol.team', 'bind', '.bind'];
+  t.strictSame(labelWarnings('service', Object.fromEntries(foreign.map((key) => [key, '']))), []);
+});
+
+t.test('warnings are few, short and printable', async (t) => {
+  const keys = Array.from({ length: 5000 }, (_, i) => `shoal.\x1b\ud800${i}${'%'.repeat(200)}`);
+  const warnings = labelWarnings('node', Object.fromEntries(keys.map((key) => [key, ''])));
+  t.equal(warnings.length, 11);
+  t.equal(warnings.at(-1), 'further shoal.* labels without effect: 4990');
+  t.match(warnings[0], 'label shoal.??0%');
+  t.ok(encodeURI(warnings.join('')).length < 8192);
+});
+
+t.test(
+  'the first object that has a label decides, and an invalid value gives the safe one',
+  async (t) => {
+    const name = 'shoal.replace-after';
+    t.equal(readLabel(name, {}, {}), 20_000);
+    t.equal(readLabel(name, {}, { [name]: 'never' }), Infinity);
+    t.equal(readLabel(name, { [name]: '0' }, { [name]: 'never' }), 0);
+    t.equal(readLabel(name, { [name]: 'soon' }, { [name]: '1m' }), 60_000);
+    t.equal(readLabel('shoal.secret-storage', { 'shoal.secret-storage': 'no' }), 'memory');
+  },
+);
+
+t.test('refuses values beside the valid ones', async (t) => {
+  for (const [name, values] of Object.entries({
+    'replace-after': ['', '5', '-1s', '481h', 'nevermore'],
+    'on-return': ['', 'keep'],
+    'secret-storage': ['false'],
+    'reserved-subnets': [
+      '10.0.0.0',
+      '10.0.0/24',
+      '10.0.0.0./24',
+      '10.0.0.256/24',
+      '10.0.0.0/33',
+      '10.0.0.0/8,',
+      'fd00::/8',
+    ],
+  }))
+    for (const value of values)
+      t.match(
+        labelRefusal('swarm', { [`shoal.${name}`]: value }),
+        `shoal.${name}=${value} is not valid`,
+      );
+});

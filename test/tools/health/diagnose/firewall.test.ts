@@ -1,0 +1,102 @@
+import t from 'tap';
+import { allowRemedy } from '../../../../src/tools/health/diagnose/core/firewall-rules.js';
+import {
+  type Arrivals,
+  type Blocker,
+  type EgressProbe,
+  egressFindings,
+  pairFindings,
+  type Traffic,
+} from '../../../../src/tools/health/diagnose/index.js';
+import { commandsOf } from '../../../e2e/support/diagnose.js';
+
+const NFT: Blocker = { family: 'inet', table: 'filter', chain: 'forward', isPolicy: true };
+const IPTABLES: Blocker = { ...NFT, family: 'ip', chain: 'INPUT', program: 'iptables' };
+const PORT: Traffic = { kind: 'in', protocol: 'tcp', port: 80 };
+
+t.test('a rule is worded for the program that manages the chain', async (t) => {
+  const ufw: Blocker = { ...IPTABLES, manager: 'ufw' };
+  const firewalld: Blocker = { ...NFT, manager: 'firewalld', chain: 'filter_IN_home' };
+  const cases: readonly (readonly [Blocker, Traffic, string])[] = [
+    [NFT, PORT, 'nft add rule inet filter forward tcp dport 80 accept'],
+    [
+      { ...NFT, isPolicy: false, chain: 'a;b' },
+      { kind: 'to_tasks' },
+      'nft insert rule inet filter NAME oifname shoal-ingress accept',
+    ],
+    [IPTABLES, PORT, 'iptables -A INPUT -p tcp --dport 80 -j ACCEPT'],
+    [
+      { ...IPTABLES, table: 'raw', chain: 'PREROUTING', isPolicy: false, program: 'ip6tables' },
+      PORT,
+      'ip6tables -t raw -I PREROUTING -p tcp --dport 80 -j ACCEPT',
+    ],
+    [
+      { ...IPTABLES, chain: 'FORWARD' },
+      { kind: 'egress' },
+      'iptables -A FORWARD -i shoal-out -j ACCEPT && iptables -A FORWARD -o shoal-out -j ACCEPT',
+    ],
+    [ufw, PORT, 'ufw allow 80/tcp'],
+    [ufw, { ...PORT, kind: 'out' }, 'ufw allow out 80/tcp'],
+    [ufw, { kind: 'to_tasks' }, 'ufw allow out on shoal-ingress'],
+    [
+      { ...ufw, chain: 'ufw-user-forward' },
+      { kind: 'egress' },
+      'ufw route prepend allow in on shoal-out',
+    ],
+    [
+      firewalld,
+      PORT,
+      'firewall-cmd --permanent --zone=home --add-port=80/tcp && firewall-cmd --reload',
+    ],
+  ];
+  for (const [blocker, traffic, command] of cases)
+    t.equal(commandsOf(allowRemedy(blocker, traffic)), command);
+  t.match(
+    allowRemedy({ ...firewalld, chain: 'filter_IN_home_deny' }, PORT),
+    /^allow the traffic in the zone or policy .* filter_IN_home_deny$/,
+    'an open port would not override a rich rule',
+  );
+});
+
+t.test('tasks have egress if one target can be reached', async (t) => {
+  const judge = (...stages: EgressProbe['stage'][]) =>
+    egressFindings(stages.map((stage, i) => ({ address: `t${i}`, stage, blocker: undefined })))
+      .map(({ text }) => text.replace(/.* to (?=t\d)/, ''))
+      .join();
+  t.equal(judge(), '');
+  t.equal(judge('left'), '', 'a silent gateway');
+  t.equal(judge('received', 'left'), '');
+  t.equal(judge('answered', 'complete'), '');
+  t.equal(judge('left', 'answered'), 't1 get answers that the host does not pass on');
+  t.equal(judge('received', 'received'), 't0 do not leave the host');
+  t.equal(judge('unmasqueraded'), 't0 leave the host without masquerading');
+  t.equal(judge('sent'), "t0 do not reach the host's bridge");
+});
+
+t.test('a proxy that reaches no task blames the firewall only with a reason', async (t) => {
+  const published = [80, 81].map((port) => ({ port, service: 'web' }));
+  const judge = (more: Partial<Arrivals>) =>
+    pairFindings([
+      {
+        id: 'a',
+        hostname: 'a',
+        network: { link: 'eth0', isVmware: false, published, paths: [] },
+        arrivals: { beforeFirewall: [], behindFirewall: [], ...more },
+      },
+    ]).map(({ remedy }) => commandsOf(remedy));
+  const untraced = { ...IPTABLES, isPolicy: false, isGuess: true };
+  t.strictSame(judge({}), [], 'an older agent');
+  t.strictSame(judge({ unserved: [], untraced }), []);
+  t.strictSame(judge({ unserved: [81], untraced }), ['shoal trace web:81 --published']);
+  t.strictSame(judge({ unserved: [80, 81] }), [
+    'shoal trace web:80 --published',
+    'shoal trace web:81 --published',
+  ]);
+  t.strictSame(judge({ unserved: [80, 81], untraced }), [
+    'iptables -I OUTPUT -o shoal-ingress -j ACCEPT',
+  ]);
+  t.strictSame(
+    judge({ unserved: [80], drops: [{ traffic: { kind: 'from_tasks' }, blocker: IPTABLES }] }),
+    ['iptables -A INPUT -i shoal-ingress -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT'],
+  );
+});
