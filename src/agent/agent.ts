@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path';
 import { ApiServer } from '../api/index.js';
 import { AssertionFailed } from '../base/assert.js';
 import { descriptorProblems } from '../base/descriptor-limits.js';
+import { toError } from '../base/error.js';
 import { raiseDescriptorLimits } from '../base/io/descriptor-limits.js';
 import { protectFromOomKiller } from '../base/io/oom-score.js';
 import { Throttle } from '../base/io/throttle.js';
@@ -329,7 +330,7 @@ function handleProcessEvents(log: Log, exitCode: ExitCode): void {
     });
   }
   process.on('unhandledRejection', (reason) => {
-    const error = reason instanceof Error ? reason : new Error(String(reason));
+    const error = toError(reason);
     log.error({ error: error.message, stack: error.stack }, 'unhandled rejection');
     if (error instanceof AssertionFailed) exitCode.request(EXIT_SOFTWARE);
   });

@@ -17,3 +17,19 @@ export abstract class AgentError<Detail extends { readonly code: string }> exten
     return this.detail.code;
   }
 }
+
+/** Returns the message of a caught value. */
+export function errorMessage(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** Returns the code of a caught value, such as `ENOENT`; empty if it has none. */
+export function errorCode(error: unknown): string {
+  const code = (error as { code?: unknown } | null | undefined)?.code;
+  return typeof code === 'string' ? code : '';
+}
+
+/** Returns a caught value as an `Error`. */
+export function toError(error: unknown): Error {
+  return error instanceof Error ? error : new Error(String(error));
+}

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
+import { errorMessage } from '../base/error.js';
 import { packageRoot } from '../base/io/package-root.js';
 import { installCompletion, uninstallCompletion } from './completion/scripts.js';
 import { CliError } from './error.js';
@@ -115,7 +116,7 @@ function withWarning(changeCompletion: () => void): void {
   try {
     changeCompletion();
   } catch (error) {
-    const cause = (error as Error).message;
+    const cause = errorMessage(error);
     console.error(
       `warning: the shells' completion is unchanged: ${cause}: see 'shoal completion --help'`,
     );

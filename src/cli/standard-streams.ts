@@ -1,3 +1,4 @@
+import { errorCode } from '../base/error.js';
 import { EXIT_FAILURE, EXIT_OK } from './error.js';
 
 /** The first failed write of standard output, unless its reader has exited. */
@@ -5,7 +6,7 @@ let failure: Error | undefined;
 
 /** Whether a write failed because the reader has exited, as in `shoal … | head`. */
 export function isReaderGone(error: unknown): boolean {
-  return (error as NodeJS.ErrnoException | undefined)?.code === 'EPIPE';
+  return errorCode(error) === 'EPIPE';
 }
 
 /**

@@ -1,4 +1,5 @@
 import type { Duplex } from 'node:stream';
+import { errorMessage } from '../base/error.js';
 import { encodeFrame, FrameDecoder } from '../base/frames.js';
 import { decodeError, type ErrorFields, encodeError } from './errors.js';
 
@@ -127,8 +128,7 @@ export class Channel<Remote extends Calls<Remote>> {
       const result = await handler(...args);
       if (id !== 0) this.#send({ id, result });
     } catch (error) {
-      if (id !== 0)
-        this.#send({ id, error: (error as Error).message, errorFields: encodeError(error) });
+      if (id !== 0) this.#send({ id, error: errorMessage(error), errorFields: encodeError(error) });
     }
   }
 

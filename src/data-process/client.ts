@@ -4,6 +4,7 @@ import { connect } from 'node:net';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { identityOf } from '../agent/host/namespaces.js';
+import { errorMessage } from '../base/error.js';
 import { FULL_VERSION } from '../base/io/build-info.js';
 import { COMPILER_FLAGS, MEMORY_ENVIRONMENT } from '../base/io/memory-settings.js';
 import { builtProgram } from '../base/io/package-root.js';
@@ -155,7 +156,7 @@ export class DataClient {
       } catch (error) {
         client.#disconnect();
         if (isRefusal(error) || attempt === ATTEMPTS_MAX) throw error;
-        options.log.warn({ error: (error as Error).message }, 'starting the data process failed');
+        options.log.warn({ error: errorMessage(error) }, 'starting the data process failed');
         await delay(RESTART_MS);
       }
     }

@@ -7,7 +7,7 @@ import {
   workerData,
 } from 'node:worker_threads';
 import { assert } from '../base/assert.js';
-import { AgentError } from '../base/error.js';
+import { AgentError, errorMessage } from '../base/error.js';
 import {
   DriverVteps,
   openPacketIo,
@@ -308,6 +308,6 @@ try {
   const { io } = workerData as DataplaneWorkerData;
   const report: DataplaneReport = isPortTaken
     ? { kind: 'port-taken', port: io.udpPort }
-    : { kind: 'failed', message: (error as Error).message };
+    : { kind: 'failed', message: errorMessage(error) };
   parentPort.postMessage(report);
 }

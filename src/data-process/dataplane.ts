@@ -1,4 +1,5 @@
 import { Worker } from 'node:worker_threads';
+import { errorMessage } from '../base/error.js';
 import { portHolder } from '../base/io/port-holder.js';
 import { canonicalAddress } from '../base/ip-address.js';
 import type { Logger } from '../base/logger.js';
@@ -244,7 +245,7 @@ export class Dataplane {
         'nonce counters raised for a silent peer',
       );
     } catch (error) {
-      this.#log.warn({ error: (error as Error).message }, 'raising the nonce counters failed');
+      this.#log.warn({ error: errorMessage(error) }, 'raising the nonce counters failed');
     }
   }
 

@@ -2,6 +2,7 @@ import { closeSync } from 'node:fs';
 import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
 import { currentIdentityOf } from '../agent/host/namespaces.js';
 import { OperationQueue } from '../agent/host/operation-queue.js';
+import { errorMessage } from '../base/error.js';
 import type { Logger } from '../base/logger.js';
 import type { HostItem, HostState } from '../dataplane/host/index.js';
 import { deleteLink, duplicate, linkNames, openTap } from '../dataplane/io/index.js';
@@ -82,7 +83,7 @@ export class Links {
           await this.#create(id, link, false, inherited[ownerOf(id)]);
       } catch (error) {
         this.#options.log.warn(
-          { attachment: id, error: messageOf(error) },
+          { attachment: id, error: errorMessage(error) },
           'interface not adopted',
         );
       }
@@ -170,7 +171,7 @@ export class Links {
       (inherited === undefined ? openTap({ ...request, persist: true }) : duplicate(inherited));
     if (failure !== undefined)
       log.warn(
-        { attachment: id, error: messageOf(failure) },
+        { attachment: id, error: errorMessage(failure) },
         'veth not created, using the userspace path',
       );
     this.#open.set(id, { link, fd, isClaimed });
@@ -205,7 +206,7 @@ export class Links {
     host.release(ownerOf(id));
     if (open !== undefined) closeSync(open.fd);
     const report = (error: unknown) =>
-      log.debug({ attachment: id, error: messageOf(error) }, 'interface not deleted');
+      log.debug({ attachment: id, error: errorMessage(error) }, 'interface not deleted');
     if (dataplane.kernel?.hasPort(id)) {
       const removed = dataplane.kernel.removePort(id).catch(report);
       if (waits) await removed;
@@ -217,5 +218,3 @@ export class Links {
     return { netns, name, mac, offloads: this.#options.dataplane.hasOffloads };
   }
 }
-
-const messageOf = (error: unknown) => (error as Error).message;

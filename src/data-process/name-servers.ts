@@ -2,6 +2,7 @@ import { randomInt } from 'node:crypto';
 import { closeSync, readFileSync } from 'node:fs';
 import { currentIdentityOf } from '../agent/host/namespaces.js';
 import { addCounts } from '../base/collections.js';
+import { errorMessage } from '../base/error.js';
 import type { Logger } from '../base/logger.js';
 import { SECOND_NAME_SERVER_ADDRESS } from '../base/resolv-conf.js';
 import {
@@ -200,7 +201,7 @@ export class NameServers {
       return server;
     } catch (error) {
       // The namespace's networks work without names.
-      const detail = { netns: netns ?? 'host', error: (error as Error).message };
+      const detail = { netns: netns ?? 'host', error: errorMessage(error) };
       this.#log.warn(detail, 'opening the resolver failed');
       return undefined;
     }

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PreflightError } from '../agent/host/preflight.js';
+import { errorCode } from '../base/error.js';
 import { writeFileAtomically } from '../base/io/atomic-file.js';
 import { withFileLock } from '../dataplane/io/index.js';
 
@@ -122,7 +123,7 @@ function readReservedEnd(path: string): bigint {
   try {
     text = readFileSync(path, 'utf8');
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 0n;
+    if (errorCode(error) === 'ENOENT') return 0n;
     throw error;
   }
   // A truncated number has lost its line feed, and is too small.

@@ -1,5 +1,6 @@
 import type { AgentConfig } from '../agent/host/config.js';
 import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
+import { errorMessage } from '../base/error.js';
 import { boundPort, duplicate } from '../dataplane/io/index.js';
 import { KernelPath, removeKernelPath, UPCALL_TAP } from '../dataplane/kernel/index.js';
 import { KernelFlows } from '../dataplane/services/kernel/index.js';
@@ -35,7 +36,7 @@ export async function openDataplane(config: Config): Promise<Dataplane> {
   try {
     return await openWithKernel(config);
   } catch (cause) {
-    const off = kernelOffReason((cause as Error).message);
+    const off = kernelOffReason(errorMessage(cause));
     if (driver === 'auto')
       return openWithoutKernel({ ...config, driver, explain: (reason) => `${reason}; ${off}` });
     await removeKernelPath();

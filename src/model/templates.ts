@@ -1,3 +1,4 @@
+import { errorMessage } from '../base/error.js';
 import {
   type ContainerSpec,
   type Mount,
@@ -142,7 +143,7 @@ export function withErrorContext<Result>(what: string, work: () => Result): Resu
   try {
     return work();
   } catch (error) {
-    throw new Error(`${what}: ${(error as Error).message}`, { cause: error });
+    throw new Error(`${what}: ${errorMessage(error)}`, { cause: error });
   }
 }
 

@@ -9,6 +9,7 @@ import type {
   TaskLogQuery,
   TaskLogRecord,
 } from '../../api/index.js';
+import { errorMessage } from '../../base/error.js';
 import { describeSnapshot, parseSnapshotFile, saveSnapshotFile } from '../../control/index.js';
 import { type DriverInfo, dataPathDriverName } from '../../data-process/driver-info.js';
 import { SwarmError } from '../../model/swarm-error.js';
@@ -204,7 +205,7 @@ async function readSnapshotFile(path: string): Promise<Uint8Array> {
   } catch (error) {
     throw new SwarmError(
       { code: 'SWARM_INVALID' },
-      `${path} cannot be read: ${(error as Error).message}`,
+      `${path} cannot be read: ${errorMessage(error)}`,
     );
   }
   throw new SwarmError({ code: 'SWARM_INVALID' }, `${path} is too large for a snapshot`);

@@ -2,6 +2,7 @@ import { createSocket } from 'node:dgram';
 import { readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { ApiError, attachRefusal, type Backend, type LocalAttachment } from '../../api/index.js';
+import { errorMessage } from '../../base/error.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import {
   NAME_SERVER_ADDRESS,
@@ -181,7 +182,7 @@ export class ContainerInterfaces {
     try {
       await active.host.joinEgress(netns);
     } catch (error) {
-      const detail = { container: id, error: (error as Error).message };
+      const detail = { container: id, error: errorMessage(error) };
       this.#options.log.warn(detail, 'no external connectivity for container');
     }
   }
@@ -198,7 +199,7 @@ export class ContainerInterfaces {
       // Written in place: the file is bind-mounted into the container.
       await writeFile(path, withSecondNameServer(before));
     } catch (error) {
-      const detail = { container: id, error: (error as Error).message };
+      const detail = { container: id, error: errorMessage(error) };
       log.warn(detail, 'setting the resolver of a container failed');
     }
   }

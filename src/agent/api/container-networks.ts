@@ -8,6 +8,7 @@ import {
   type EngineAnswer,
   type OverlayEndpoint,
 } from '../../api/index.js';
+import { errorMessage } from '../../base/error.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import {
   type EngineSocket,
@@ -372,7 +373,7 @@ export class EngineNetworks implements ContainerNetworks {
       for (const name of sandboxes.keys())
         if (!known.has(name)) await this.#engine.removeSandbox(name);
     } catch (error) {
-      const detail = { error: (error as Error).message };
+      const detail = { error: errorMessage(error) };
       this.#options.log.warn(detail, 'removing unused sandboxes failed');
     }
   }

@@ -1,5 +1,6 @@
 import { readFileSync, renameSync } from 'node:fs';
 import * as z from 'zod';
+import { errorCode } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
 
@@ -66,8 +67,7 @@ export class ContainerRecords {
     try {
       text = readFileSync(path, 'utf8');
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT')
-        return new ContainerRecords(path, new Map());
+      if (errorCode(error) === 'ENOENT') return new ContainerRecords(path, new Map());
     }
     const parsed = schema.safeParse(parseJson(text));
     if (!parsed.success) {

@@ -2,6 +2,7 @@ import type { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import type { ApiServer, TcpListener, TlsMaterial } from '../../api/index.js';
+import { errorMessage } from '../../base/error.js';
 import { CLIENT_NAME, type Manager } from '../../control/index.js';
 import { type AgentConfig, type ApiTls, ConfigError } from '../host/config.js';
 import type { Log } from '../host/log.js';
@@ -76,7 +77,7 @@ function useFiles(
   } catch (error) {
     throw new ConfigError(
       { code: 'CONFIG_INVALID', key: 'tls-cert' },
-      `invalid certificate files of the API: ${(error as Error).message}`,
+      `invalid certificate files of the API: ${errorMessage(error)}`,
     );
   }
 }
@@ -96,8 +97,7 @@ function useSwarmCa(
     if (manager === undefined || isStopped) return;
     issueMaterial(manager, config, (certificate) => isClient(certificate, node)).then(
       use,
-      (error) =>
-        log.error({ error: (error as Error).message }, 'issuing the API certificate failed'),
+      (error) => log.error({ error: errorMessage(error) }, 'issuing the API certificate failed'),
     );
   };
   node.onManager((manager) => {

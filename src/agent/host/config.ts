@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism, hostname } from 'node:os';
 import * as z from 'zod';
 import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.js';
-import { AgentError } from '../../base/error.js';
+import { AgentError, errorMessage } from '../../base/error.js';
 import { parseHostPort } from '../../base/host-port.js';
 import { groupIdOf } from '../../base/io/groups.js';
 import type { ListenAddress } from '../../base/ip-address.js';
@@ -221,7 +221,7 @@ function readConfigText(path: string): string {
   try {
     bytes = readFileSync(path);
   } catch (error) {
-    throw invalid('config', `config file ${path} cannot be read: ${(error as Error).message}`);
+    throw invalid('config', `config file ${path} cannot be read: ${errorMessage(error)}`);
   }
   const decoded = decodeText(bytes);
   if ('text' in decoded) return decoded.text;

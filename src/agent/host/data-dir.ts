@@ -1,5 +1,6 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import { errorCode } from '../../base/error.js';
 import { startTimeOf } from '../../base/io/process-stat.js';
 import { PreflightError } from './preflight.js';
 
@@ -11,7 +12,7 @@ export function lockHolder(dataDir: string): number | undefined {
     const [pid, startTime = ''] = readFileSync(join(dataDir, LOCK_FILE), 'utf8').split(' ');
     return startTimeOf(Number(pid)) === startTime ? Number(pid) : undefined;
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
+    if (errorCode(error) === 'ENOENT') return undefined;
     throw error;
   }
 }
@@ -47,7 +48,7 @@ export function lockDataDir(dataDir: string): () => void {
       writeFileSync(path, own, { flag: 'wx', mode: 0o600 });
       return () => rmSync(path, { force: true });
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
+      if (errorCode(error) !== 'EEXIST') throw error;
     }
     const pid = lockHolder(dataDir);
     if (pid !== undefined) {

@@ -1,6 +1,8 @@
 /** Finds an agent's data folder and sockets for the commands that clean up after it, whatever its configuration holds. */
+
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { errorMessage } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
@@ -21,10 +23,7 @@ export function recordLocations({ dataDir, socket, engineSocket }: AgentConfig, 
   try {
     writeFileAtomically(RECORD, JSON.stringify(locations));
   } catch (error) {
-    log.warn(
-      { path: RECORD, error: (error as Error).message },
-      'locations of the service not saved',
-    );
+    log.warn({ path: RECORD, error: errorMessage(error) }, 'locations of the service not saved');
   }
 }
 

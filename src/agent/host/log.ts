@@ -1,6 +1,7 @@
 import { closeSync, fstatSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { type DestinationStream, destination, type Logger, pino } from 'pino';
+import { errorMessage } from '../../base/error.js';
 import { type AgentConfig, ConfigError } from './config.js';
 import { readFileTail, readJournalTail, takeLastLines } from './log-tail.js';
 
@@ -69,7 +70,7 @@ function openLogFile(path: string): number {
   } catch (error) {
     throw new ConfigError(
       { code: 'CONFIG_INVALID', key: 'log-file' },
-      `cannot open the log file (${(error as Error).message}): choose another --log-file`,
+      `cannot open the log file (${errorMessage(error)}): choose another --log-file`,
     );
   }
 }

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { type Duplex, pipeline } from 'node:stream';
+import { errorCode } from '../../base/error.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import { ConfigError } from './config.js';
@@ -32,7 +33,7 @@ export async function openPullProxy(port: number, throttle: Throttle): Promise<(
   try {
     await once(server.listen(port, '127.0.0.1'), 'listening');
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error;
+    if (errorCode(error) !== 'EADDRINUSE') throw error;
     throw new ConfigError(
       { code: 'CONFIG_INVALID', key: 'pull-proxy-port' },
       `pull-proxy-port ${port} is in use by ${portHolder('tcp', port)}: choose another`,

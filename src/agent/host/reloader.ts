@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ReloadResult } from '../../api/index.js';
-import { AgentError } from '../../base/error.js';
+import { AgentError, errorMessage } from '../../base/error.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { AgentConfig } from './config.js';
 import type { Log } from './log.js';
@@ -78,7 +78,7 @@ export class Reloader {
         await handler.apply(config, changed.length > 0);
         applied.push(...changed);
       } catch (error) {
-        errors.push((error as Error).message);
+        errors.push(errorMessage(error));
       }
     }
     for (const key of applied) this.#current[key] = config.keys[key];

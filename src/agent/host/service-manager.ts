@@ -1,4 +1,5 @@
 import { spawnSync } from 'node:child_process';
+import { errorMessage } from '../../base/error.js';
 import { sendUnixDatagram } from '../../dataplane/io/index.js';
 import type { Log } from './log.js';
 
@@ -59,7 +60,7 @@ export class ServiceManager {
     try {
       sendUnixDatagram(this.#socket.replace(/^@/, '\0'), Buffer.from(message));
     } catch (error) {
-      this.#log.warn({ error: (error as Error).message }, 'notifying systemd failed');
+      this.#log.warn({ error: errorMessage(error) }, 'notifying systemd failed');
     }
   }
 }

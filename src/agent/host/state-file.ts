@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import * as z from 'zod';
+import { errorCode } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
 import { PreflightError } from './preflight.js';
@@ -76,7 +77,7 @@ export class StateFile {
     try {
       text = readFileSync(path, 'utf8');
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return new StateFile(path, EMPTY);
+      if (errorCode(error) === 'ENOENT') return new StateFile(path, EMPTY);
       throw error;
     }
     const parsed = schema.safeParse(parseJson(text));

@@ -8,7 +8,7 @@ import type {
   DetachRequest,
   LocalAttachment,
 } from '../../api/index.js';
-import { AgentError } from '../../base/error.js';
+import { AgentError, errorMessage } from '../../base/error.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { QueueLimits } from '../../base/io/queue-limits.js';
 import { untilAborted } from '../../base/io/until-aborted.js';
@@ -361,7 +361,7 @@ export class Attachments {
         throw invalid('its namespace no longer exists');
       await this.#open(saved, network);
     } catch (error) {
-      const detail = { attachment: saved.id, error: (error as Error).message };
+      const detail = { attachment: saved.id, error: errorMessage(error) };
       this.#deps.log.warn(detail, 'attachment not restored');
       // The attachment's interface may have outlived the agent.
       await this.#deps.links.delete({

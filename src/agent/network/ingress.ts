@@ -1,5 +1,6 @@
 import type { PortItem } from '../../api/index.js';
 import { addCounts, syncRows } from '../../base/collections.js';
+import { errorMessage } from '../../base/error.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { Assignments } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
@@ -209,10 +210,7 @@ export class NodeIngress {
     } catch (error) {
       this.#isReconciling = false;
       if (this.#isClosed) return;
-      this.#log.warn(
-        { error: (error as Error).message },
-        'attaching to the ingress network failed',
-      );
+      this.#log.warn({ error: errorMessage(error) }, 'attaching to the ingress network failed');
       this.#retryTimer = setTimeout(() => void this.#reconcile(), ATTACH_RETRY_MS).unref();
     }
   }

@@ -1,3 +1,4 @@
+import { errorMessage } from '../../base/error.js';
 import {
   addClientRoutes,
   addDatagramRoutes,
@@ -102,7 +103,7 @@ async function enableFamily(
     await addDatagramRoutes(netns, routes);
     return 'datagrams';
   } catch (error) {
-    const detail = { attachment: saved.id, error: (error as Error).message };
+    const detail = { attachment: saved.id, error: errorMessage(error) };
     // Expected on hosts with IPv6 disabled.
     if (cidr.includes(':')) log.debug(detail, 'IPv6 client addresses not preserved');
     else log.warn(detail, 'client addresses not preserved');

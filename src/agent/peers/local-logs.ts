@@ -1,4 +1,5 @@
 import { setMaxListeners } from 'node:events';
+import { errorMessage } from '../../base/error.js';
 import { abortWith } from '../../base/io/abort-with.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import type { LogQuery, Runtime } from '../../runtime/index.js';
@@ -27,7 +28,7 @@ export async function* readLocalLogs(
       for await (const records of readLog(taskId as TaskId, query, stopped))
         yield records.map((record) => ({ taskId, record }));
     } catch (error) {
-      yield [{ taskId, failed: (error as Error).message }];
+      yield [{ taskId, failed: errorMessage(error) }];
     }
   }
   const reading = Promise.all(tasks.map((id) => merge.add(readOne(id))));

@@ -8,6 +8,7 @@ import {
   PEER_ROLE_HEADER,
   SHOAL_PREFIX,
 } from '../../api/index.js';
+import { errorMessage } from '../../base/error.js';
 import type { HostPort } from '../../base/host-port.js';
 import { abortWith } from '../../base/io/abort-with.js';
 import type { Throttle } from '../../base/io/throttle.js';
@@ -125,9 +126,9 @@ export class PeerServer {
         refuse(response, 404, 'no such route');
       }
     } catch (error) {
-      this.#options.log.debug({ error: (error as Error).message }, 'request of a peer failed');
+      this.#options.log.debug({ error: errorMessage(error) }, 'request of a peer failed');
       if (response.headersSent) response.destroy();
-      else refuse(response, 400, (error as Error).message);
+      else refuse(response, 400, errorMessage(error));
     }
   }
 

@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
+import { errorMessage } from '../../base/error.js';
 import type { ClusterFacts, ManagerSession } from '../../control/index.js';
 import { ENCRYPTION_LEVEL } from '../../model/encryption.js';
 import { levelOf } from '../../model/feature-level.js';
@@ -78,7 +79,7 @@ export class EncryptionReport {
       if (!(await session.saved())) throw new Error('the assignments are not saved');
     } catch (error) {
       if (this.#state !== 'busy') return;
-      log.warn({ error: (error as Error).message }, 'change of encryption not confirmed: retrying');
+      log.warn({ error: errorMessage(error) }, 'change of encryption not confirmed: retrying');
       return delay(RETRY_MS, undefined, { ref: false });
     }
     // A stopping agent no longer applies its tables.

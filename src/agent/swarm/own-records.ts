@@ -11,6 +11,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod';
+import { errorMessage } from '../../base/error.js';
 import type { Logger } from '../../base/logger.js';
 import type { Assignments } from '../../control/index.js';
 import {
@@ -193,7 +194,7 @@ export class OwnRecords {
       mkdirSync(this.#folder, { recursive: true, mode: 0o700 });
       return operation();
     } catch (error) {
-      this.#options.log.warn({ error: (error as Error).message }, 'endpoint records not saved');
+      this.#options.log.warn({ error: errorMessage(error) }, 'endpoint records not saved');
       return undefined;
     }
   }

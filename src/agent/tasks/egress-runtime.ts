@@ -1,3 +1,4 @@
+import { errorMessage } from '../../base/error.js';
 import {
   isInterfaceSysctl,
   type Sysctls,
@@ -76,7 +77,7 @@ export class EgressRuntime implements Runtime {
     } catch (error) {
       // The task's overlay networks work without it.
       this.#log.warn(
-        { task: task.id, error: (error as Error).message },
+        { task: task.id, error: errorMessage(error) },
         'no external connectivity for task',
       );
     }

@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import type { DescriptorLimits } from '../../base/descriptor-limits.js';
+import { errorMessage } from '../../base/error.js';
 import {
   EngineRuntime,
   type ImagePeers,
@@ -73,7 +74,7 @@ export class Runtimes {
       const hidden = () => privatePaths(config);
       all.push(await openHostRuntime({ dataDir, descriptors, hidden, log: part }));
     } catch (error) {
-      hostError = (error as Error).message;
+      hostError = errorMessage(error);
       log.error({ error: hostError }, 'opening the host runtime failed');
     }
     if (engine !== undefined) {
@@ -114,7 +115,7 @@ export class Runtimes {
         this.#descriptions.set(runtime, await runtime.describe());
       } catch (error) {
         if (this.#isClosed) return;
-        const detail = { runtime: runtime.kind, error: (error as Error).message };
+        const detail = { runtime: runtime.kind, error: errorMessage(error) };
         this.#log.warn(detail, 'describing a runtime failed');
         clearTimeout(this.#retry);
         this.#retry = setTimeout(() => void this.#describe(), DESCRIBE_RETRY_MS).unref();

@@ -1,7 +1,9 @@
 /** Gives the agent's API to tasks that mount Docker's socket, and keeps these mounts working (ADR 39). */
+
 import { execFile } from 'node:child_process';
 import { readlink, stat } from 'node:fs/promises';
 import { dirname, join, normalize, resolve } from 'node:path';
+import { errorMessage } from '../../base/error.js';
 import { builtProgram } from '../../base/io/package-root.js';
 import type { Logger } from '../../base/logger.js';
 import { readLabel } from '../../model/labels.js';
@@ -101,7 +103,7 @@ export class SocketMounts {
     } catch (error) {
       const hasExited = (await stat(`/proc/${pid}/root`).catch(() => undefined)) === undefined;
       if (hasExited || this.#problems.has(task.id)) return;
-      const { message } = error as Error;
+      const message = errorMessage(error);
       this.#log.warn({ task: task.id, error: message }, 'mounting the API socket failed');
       this.#problems.set(
         task.id,

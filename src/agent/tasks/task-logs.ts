@@ -1,6 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { TaskLogQuery, TaskLogRecord } from '../../api/index.js';
+import { errorMessage } from '../../base/error.js';
 import { abortWith } from '../../base/io/abort-with.js';
 import {
   compareTaskStates,
@@ -170,7 +171,7 @@ class LogRun {
       for await (const block of this.#sources.logs(nodeId, [...byTask.keys()], query, this.#signal))
         yield block.filter((item) => accept(byTask, item));
     } catch (error) {
-      const failed = (error as Error).message;
+      const failed = errorMessage(error);
       yield [...byTask.values()].filter(warnOnce).map(({ task }) => ({ taskId: task.id, failed }));
       mustRetry = this.#query.follow;
     }

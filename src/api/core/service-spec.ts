@@ -1,3 +1,4 @@
+import { errorMessage } from '../../base/error.js';
 import { readCheck } from '../../model/check-labels.js';
 import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model/constraint.js';
 import { isHostImage } from '../../model/host-image.js';
@@ -88,7 +89,7 @@ export function checkServiceSpec(spec: ServiceSpec, stored?: ServiceSpec): void 
   try {
     checkTemplates(spec);
   } catch (error) {
-    throw controlRefusal('InvalidArgument', (error as Error).message);
+    throw controlRefusal('InvalidArgument', errorMessage(error));
   }
 }
 

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
+import { errorCode } from '../../base/error.js';
 import { compareVersions } from '../core/version.js';
 import {
   infoWithContainerCounts,
@@ -118,7 +119,7 @@ async function swarmNetworkFirst(
   try {
     return await route.handle(call);
   } catch (error) {
-    const isUnknown = error instanceof Error && 'code' in error && error.code === 'SWARM_NOT_FOUND';
+    const isUnknown = errorCode(error) === 'SWARM_NOT_FOUND';
     if (isUnknown && !(await isDockerSwarmNetwork(engine, call.param('id')))) return forward();
     throw error;
   }

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import * as z from 'zod';
+import { errorMessage } from '../../base/error.js';
 import { ApiError, badRequest } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
 import { encodeOutput } from '../wire/log-frames.js';
@@ -136,7 +137,7 @@ export class HostExecs {
     try {
       await this.#run(exec, { ...stdin, output }, closed.signal);
     } catch (error) {
-      await output('stderr', Buffer.from(`${(error as Error).message}\n`));
+      await output('stderr', Buffer.from(`${errorMessage(error)}\n`));
       exec.exitCode = CANNOT_EXECUTE;
     }
     socket.end();

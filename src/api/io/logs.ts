@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
+import { errorMessage } from '../../base/error.js';
 import type { Backend } from '../core/backend.js';
 import { flagOf } from '../core/parameters.js';
 import { compareVersions } from '../core/version.js';
@@ -69,7 +70,7 @@ export class LogStreams {
       }
     } catch (error) {
       if (!stop.signal.aborted) {
-        const message = `Error grabbing logs: ${(error as Error).message}\n`;
+        const message = `Error grabbing logs: ${errorMessage(error)}\n`;
         response.write(encodeOutput('failure', Buffer.from(message), format.framed));
       }
     } finally {

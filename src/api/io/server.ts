@@ -9,7 +9,7 @@ import {
 import type { Duplex } from 'node:stream';
 import Router from 'find-my-way';
 import { AssertionFailed } from '../../base/assert.js';
-import { AgentError } from '../../base/error.js';
+import { AgentError, errorCode } from '../../base/error.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
 import type { Backend } from '../core/backend.js';
@@ -325,7 +325,7 @@ export class ApiServer {
     context: (() => RefusalContext) | undefined,
   ): void {
     // The client disconnected while its body was read.
-    const isReset = error instanceof Error && 'code' in error && error.code === 'ECONNRESET';
+    const isReset = errorCode(error) === 'ECONNRESET';
     if ((request.destroyed && !request.complete) || isReset) {
       response.destroy();
       return;

@@ -3,6 +3,7 @@ import type { Server } from 'node:http';
 import { connect } from 'node:net';
 import { dirname } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
+import { errorCode, errorMessage } from '../../base/error.js';
 import { groupIdOf } from '../../base/io/groups.js';
 import type { Logger } from '../../base/logger.js';
 import { ApiError } from '../wire/errors.js';
@@ -16,8 +17,6 @@ const PROBE_TIMEOUT_MS = 1000;
 const CLAIM_ATTEMPTS_MAX = 3;
 
 type Listener = 'missing' | 'dead' | 'alive';
-
-const codeOf = (error: unknown) => (error as NodeJS.ErrnoException).code ?? '';
 
 const refused = (path: string, why: string) =>
   new ApiError({ code: 'API_SOCKET_REFUSED', path }, `cannot listen on ${path}: ${why}`);
@@ -39,7 +38,7 @@ function probe(path: string): Promise<Listener> {
     socket.setTimeout(PROBE_TIMEOUT_MS, () => settle('alive'));
     socket.once('connect', () => settle('alive'));
     socket.once('error', (error) => {
-      const code = codeOf(error);
+      const code = errorCode(error);
       if (code === 'ENOENT') settle('missing');
       else settle(code === 'ECONNREFUSED' ? 'dead' : 'alive');
     });
@@ -49,7 +48,7 @@ function probe(path: string): Promise<Listener> {
 /** Removes a stale socket. Throws if `path` is in use or not a socket. */
 export async function removeStaleSocket(path: string): Promise<void> {
   const found = await lstat(path).catch((error) => {
-    if (codeOf(error) === 'ENOENT') return undefined;
+    if (errorCode(error) === 'ENOENT') return undefined;
     throw refused(path, String(error.message));
   });
   if (found === undefined) return;
@@ -58,7 +57,7 @@ export async function removeStaleSocket(path: string): Promise<void> {
   if (listener === 'alive') throw taken(path);
   if (listener === 'dead') {
     await unlink(path).catch((error) => {
-      if (codeOf(error) !== 'ENOENT') throw refused(path, String(error.message));
+      if (errorCode(error) !== 'ENOENT') throw refused(path, String(error.message));
     });
   }
 }
@@ -100,7 +99,7 @@ export async function listenOnSocket(
   try {
     await mkdir(dirname(path), { recursive: true });
   } catch (error) {
-    throw refused(path, (error as Error).message);
+    throw refused(path, errorMessage(error));
   }
   for (let attempt = 1; ; attempt++) {
     await removeStaleSocket(path);
@@ -108,7 +107,7 @@ export async function listenOnSocket(
       await bind(server, path);
       break;
     } catch (error) {
-      if (codeOf(error) !== 'EADDRINUSE') throw refused(path, (error as Error).message);
+      if (errorCode(error) !== 'EADDRINUSE') throw refused(path, errorMessage(error));
       if (attempt >= CLAIM_ATTEMPTS_MAX) throw taken(path);
     }
   }

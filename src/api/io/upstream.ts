@@ -6,6 +6,7 @@ import {
   type ServerResponse,
 } from 'node:http';
 import type { Duplex } from 'node:stream';
+import { errorMessage } from '../../base/error.js';
 import { parseJson } from '../../base/json.js';
 import { compareVersions } from '../core/version.js';
 import { ApiError } from '../wire/errors.js';
@@ -50,7 +51,7 @@ function pathFor({ prefix, apiVersion }: Upstream, url: string): string {
 function unreachableUpstream({ name }: Upstream, error: unknown): ApiError {
   return new ApiError(
     { code: 'API_UNAVAILABLE' },
-    `${name} cannot be reached: ${(error as Error).message}`,
+    `${name} cannot be reached: ${errorMessage(error)}`,
     { cause: error },
   );
 }

@@ -1,5 +1,5 @@
 import { unreachable } from '../../base/assert.js';
-import { AgentError } from '../../base/error.js';
+import { AgentError, errorMessage } from '../../base/error.js';
 import { type ObjectKind, SwarmError, type SwarmErrorDetail } from '../../model/swarm-error.js';
 
 /** Errors of the API layer. */
@@ -255,7 +255,7 @@ export function swarmRefusal(
 /** Docker's error for a container that cannot start because it cannot join a network. */
 export function attachRefusal(network: string, error: unknown): ApiError {
   const detail = error instanceof AgentError ? error.detail : undefined;
-  const { message } = error instanceof Error ? error : { message: String(error) };
+  const message = errorMessage(error);
   const why =
     detail?.code === 'SWARM_NOT_FOUND'
       ? `rpc error: code = NotFound desc = network ${network} not found`

@@ -1,4 +1,5 @@
 import { closeSync, openSync, readSync } from 'node:fs';
+import { errorCode } from '../../base/error.js';
 import { decodeText } from '../../base/text-encoding.js';
 import { specError } from '../error.js';
 
@@ -56,7 +57,7 @@ function readSome(fd: number, target: Buffer): number {
     try {
       return readSync(fd, target);
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error;
+      if (errorCode(error) !== 'EAGAIN') throw error;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, PIPE_RETRY_MS);
     }
   }

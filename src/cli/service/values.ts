@@ -1,3 +1,4 @@
+import { errorMessage } from '../../base/error.js';
 import type { Json } from '../client/docker-json.js';
 import { readRawEnvFile } from '../compose/env-file.js';
 import { convertPort, type PortJson } from '../compose/ports.js';
@@ -129,7 +130,7 @@ export function environmentOf(
       const variables = readRawEnvFile({ path, required: true }, (name) => process.env[name]);
       return [...variables].map(([name, value]) => `${name}=${value}`);
     } catch (error) {
-      throw specError('--env-file', (error as Error).message);
+      throw specError('--env-file', errorMessage(error));
     }
   });
   return [...fromFiles, ...values].flatMap((one) => {

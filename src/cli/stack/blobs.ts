@@ -1,3 +1,4 @@
+import { errorMessage } from '../../base/error.js';
 import { listCertificateNames } from '../../features/https/cli/stack-routes.js';
 import {
   type BlobJson,
@@ -138,7 +139,7 @@ function contentOf({ content, where }: StackBlob, variables: Variables): Buffer 
       try {
         return readBytes(content.path, FILE_BYTES_MAX, false);
       } catch (error) {
-        throw specError(`${where}.file`, `cannot read ${(error as Error).message}`);
+        throw specError(`${where}.file`, `cannot read ${errorMessage(error)}`);
       }
     case 'environment': {
       const value = variables(content.name);

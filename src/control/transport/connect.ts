@@ -1,6 +1,6 @@
 import { connect, type TLSSocket } from 'node:tls';
+import { errorCode, errorMessage } from '../../base/error.js';
 import { formatHostPort } from '../../base/host-port.js';
-import { errnoOf } from '../../base/io/durable-files.js';
 import type { ControlAddress } from '../wire/model.js';
 import { ALPN_DISPATCH, MANAGER_NAME } from '../wire/protocol.js';
 import { Channel } from './channel.js';
@@ -26,7 +26,7 @@ const CAUSES: Readonly<Record<string, string>> = {
 
 /** Returns why a manager cannot be used, for operators. */
 export function describeFailure(remote: ControlAddress, error: unknown): string {
-  const cause = CAUSES[errnoOf(error) ?? ''] ?? (error instanceof Error ? error.message : error);
+  const cause = CAUSES[errorCode(error)] ?? errorMessage(error);
   return `manager ${formatHostPort(remote)}: ${cause}`;
 }
 

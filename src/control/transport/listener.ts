@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import { errnoOf } from '../../base/io/durable-files.js';
+import { errorCode } from '../../base/error.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
 import type { Logger } from '../../base/logger.js';
@@ -182,7 +182,7 @@ export function plainAddress(address: string | undefined): string {
 }
 
 function listenError(error: unknown, port: number): unknown {
-  const code = errnoOf(error);
+  const code = errorCode(error);
   if (code === 'EADDRINUSE') {
     const by = portHolder('tcp', port);
     return new SwarmError(

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { errorMessage } from '../../base/error.js';
 import { nativePart } from '../../base/io/package-root.js';
 import type { PacketBatch } from '../core/batch.js';
 import type { ProxyBinding } from '../core/proxy-binding.js';
@@ -107,7 +108,7 @@ export function loadNative(): NativeBinding | undefined {
   try {
     loaded = createRequire(import.meta.url)(path) as NativeBinding;
   } catch (error) {
-    reason = `the native packet driver cannot be loaded: ${error instanceof Error ? error.message : String(error)}`;
+    reason = `the native packet driver cannot be loaded: ${errorMessage(error)}`;
   }
   return loaded;
 }

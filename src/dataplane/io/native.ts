@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.js';
+import { errorCode } from '../../base/error.js';
 import { PacketBatch } from '../core/batch.js';
 import type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
 import type {
@@ -121,7 +122,7 @@ export class NativePacketIo implements PacketIo {
         stats: this.#stats,
       });
     } catch (error) {
-      if (!(error instanceof Error && 'code' in error && error.code === 'EADDRINUSE')) throw error;
+      if (errorCode(error) !== 'EADDRINUSE') throw error;
       throw portTaken(config.udpPort, error);
     }
   }

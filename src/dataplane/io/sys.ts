@@ -4,7 +4,7 @@ import { constants } from 'node:os';
 import ipaddr from 'ipaddr.js';
 import koffi from 'koffi';
 import { assert } from '../../base/assert.js';
-import { AgentError } from '../../base/error.js';
+import { AgentError, errorCode } from '../../base/error.js';
 
 export type SysErrorDetail =
   /** `errno` is the name (`EBUSY`), or the number if it has none. */
@@ -283,6 +283,6 @@ export function signalEventfd(fd: number): void {
   try {
     writeSync(fd, new Uint8Array(BigUint64Array.of(1n).buffer));
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error;
+    if (errorCode(error) !== 'EAGAIN') throw error;
   }
 }

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { errorCode } from '../../base/error.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 import { inNetnsOrHere } from './netns.js';
 
@@ -21,7 +22,7 @@ export function listTcpConnections(netns: string | undefined): TcpConnections[] 
       return readFileSync(`/proc/thread-self/net/${name}`, 'latin1');
     } catch (error) {
       // A kernel without IPv6 lacks the second file.
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return '';
+      if (errorCode(error) === 'ENOENT') return '';
       throw error;
     }
   };

@@ -1,4 +1,5 @@
 import type { Stream } from '@libp2p/interface';
+import { toError } from '../../base/error.js';
 import { encodeFrame, FrameDecoder } from '../../base/frames.js';
 import {
   decodeExchange,
@@ -58,7 +59,7 @@ export class ExchangeStream {
       this.#stream.send(encodeFrame(encodeExchange(message)));
     } catch (error) {
       // The stream was closed in the meantime. The core starts another exchange.
-      this.#stream.abort(error instanceof Error ? error : new Error(String(error)));
+      this.#stream.abort(toError(error));
       this.#listener.onClosed();
     }
   }

@@ -1,5 +1,6 @@
 // Workarounds for libp2p. Import this module statically and libp2p dynamically, so that the polyfill is
 // installed first.
+
 import type { Server, Socket } from 'node:net';
 import type {
   ComponentLogger,
@@ -9,6 +10,7 @@ import type {
   StreamMuxerFactory,
   Transport,
 } from '@libp2p/interface';
+import { toError } from '../../base/error.js';
 
 interface Resolvers<T> {
   readonly promise: Promise<T>;
@@ -113,7 +115,7 @@ function guardMuxer(muxer: GuardedMuxer): void {
       try {
         sendWindowUpdate();
       } catch (error) {
-        stream.abort(error instanceof Error ? error : new Error(String(error)));
+        stream.abort(toError(error));
       }
     };
     return stream;

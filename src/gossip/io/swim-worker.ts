@@ -1,5 +1,6 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../../base/assert.js';
+import { errorMessage } from '../../base/error.js';
 import { nowMs } from '../../base/io/driver.js';
 import { SharedJson } from '../../base/io/shared-json.js';
 import type { Change } from '../core/membership.js';
@@ -100,5 +101,5 @@ async function run(): Promise<void> {
 
 run().catch((error: unknown) => {
   const code = error instanceof Error && 'code' in error ? error.code : undefined;
-  post({ kind: 'failed', code, text: error instanceof Error ? error.message : String(error) });
+  post({ kind: 'failed', code, text: errorMessage(error) });
 });

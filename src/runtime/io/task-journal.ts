@@ -1,5 +1,6 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import * as z from 'zod';
+import { errorCode, errorMessage } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
@@ -66,7 +67,7 @@ export class TaskJournal {
     try {
       text = readFileSync(this.#path, 'utf8');
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return new Map();
+      if (errorCode(error) === 'ENOENT') return new Map();
     }
     const parsed = schema.safeParse(parseJson(text));
     if (parsed.success) return new Map(Object.entries(parsed.data.tasks) as [TaskId, TaskStatus][]);
@@ -123,7 +124,7 @@ export class TaskJournal {
         renameSync(`${this.#path}.partial`, this.#path);
       }
     } catch (error) {
-      this.#log.warn({ error: (error as Error).message }, 'task statuses not saved');
+      this.#log.warn({ error: errorMessage(error) }, 'task statuses not saved');
     }
   }
 

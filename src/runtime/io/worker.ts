@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { unreachable } from '../../base/assert.js';
+import { errorMessage } from '../../base/error.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { Logger } from '../../base/logger.js';
 import type { TaskData } from '../../model/data-identity.js';
@@ -274,7 +275,7 @@ export class TaskWorker {
       }
       return false;
     } catch (error) {
-      const { message } = error as Error;
+      const message = errorMessage(error);
       if (isUnavailable(error))
         this.#driver.input({ kind: 'unavailable', runtime: kind, error: message });
       else this.#deps.log.warn({ runtime: kind, error: message }, 'task listing failed');
@@ -377,7 +378,7 @@ export class TaskWorker {
       outcome = failure(error);
       if (kind === 'stop' || kind === 'start') this.#endRestart(id, error);
       if (isUnavailable(error)) this.#listSoon(runtime);
-      const detail = { task: id, action: kind, error: (error as Error).message };
+      const detail = { task: id, action: kind, error: errorMessage(error) };
       const isCancelled = this.#preparing.get(action.action)?.signal.aborted === true;
       if (!this.#closing.signal.aborted && !isCancelled && !isUnavailable(error))
         this.#deps.log.warn(detail, 'task action failed');
@@ -457,7 +458,7 @@ function withOomError<Ended extends { readonly error?: string; readonly oomKille
 }
 
 function failure(error: unknown): Outcome {
-  const { message } = error as Error;
+  const message = errorMessage(error);
   if (!(error instanceof RuntimeError)) return { kind: 'failed', error: message };
   const { detail } = error;
   const exitCode = detail.code === 'RUNTIME_FAILED' ? detail.exitCode : undefined;

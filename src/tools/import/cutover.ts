@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { errorMessage } from '../../base/error.js';
 import type { AgentClient } from '../../cli/client/agent-client.js';
 import type { TaskJson } from '../../cli/client/docker-json.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
@@ -160,7 +161,7 @@ export class Cutover {
     const detail = error instanceof CliError ? error.detail : undefined;
     return detail?.code === 'CLI_UNREACHABLE' && detail.socket === socketPath
       ? `Docker does not answer on ${socketPath}`
-      : (error as Error).message;
+      : errorMessage(error);
   }
 
   async #inDocker() {

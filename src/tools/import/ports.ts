@@ -1,3 +1,4 @@
+import { errorMessage } from '../../base/error.js';
 import { type AgentClient, notFound } from '../../cli/client/agent-client.js';
 import type { NodeJson, PortsJson } from '../../cli/client/docker-json.js';
 import { specError } from '../../cli/error.js';
@@ -66,6 +67,6 @@ async function readIngress(
     const status = await here.call('GET', `/shoal/v1/nodes/${nodeId}/status`);
     return (status as { ingress?: IngressStatus }).ingress ?? 'its agent is starting';
   } catch (error) {
-    return notFound(error) ? undefined : (error as Error).message;
+    return notFound(error) ? undefined : errorMessage(error);
   }
 }

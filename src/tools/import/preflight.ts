@@ -1,5 +1,7 @@
 // Before a cutover stops anything, this swarm's own store, scheduler and nodes try what they will have to do.
+
 import { randomUUID } from 'node:crypto';
+import { errorMessage } from '../../base/error.js';
 import { type AgentClient, notFound } from '../../cli/client/agent-client.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { specError } from '../../cli/error.js';
@@ -45,7 +47,7 @@ export class Preflight {
         else await this.#waitTasks(name, !moves.some((other) => areTied(move, other)));
       } catch (error) {
         if (this.#wait.signal.aborted) throw specError('nothing was moved', 'interrupted');
-        throw specError(`nothing was moved: ${name} cannot run here`, (error as Error).message);
+        throw specError(`nothing was moved: ${name} cannot run here`, errorMessage(error));
       }
     }
   }

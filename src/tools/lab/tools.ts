@@ -1,5 +1,6 @@
 import { execFile } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
+import { errorCode } from '../../base/error.js';
 import { CliError } from '../../cli/error.js';
 
 const OUTPUT_BYTES_MAX = 16 << 20;
@@ -37,7 +38,7 @@ export function runTool(
       { encoding: 'utf8', maxBuffer: OUTPUT_BYTES_MAX },
       (error, stdout, stderr) => {
         if (error === null) return resolve(stdout);
-        const missing = (error as NodeJS.ErrnoException).code === 'ENOENT';
+        const missing = errorCode(error) === 'ENOENT';
         const why = missing ? 'not installed' : stderr.trim() || error.message;
         const message = `${tool} ${args.join(' ')}: ${why}`;
         reject(new CliError({ code: 'CLI_TOOL_FAILED', tool }, message));

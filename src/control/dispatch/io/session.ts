@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
+import { errorMessage } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
 import { SwarmError } from '../../../model/swarm-error.js';
@@ -407,7 +408,7 @@ export class Session {
 
   /** Logs a cause only when it differs from the previous one. */
   #logFailure(remote: ControlAddress | undefined, error: unknown): void {
-    const cause = error instanceof Error ? error.message : String(error);
+    const cause = errorMessage(error);
     this.#problem = remote === undefined ? cause : describeFailure(remote, error);
     if (cause === this.#loggedCause) return;
     this.#loggedCause = cause;

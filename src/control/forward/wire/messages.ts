@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { errorMessage } from '../../../base/error.js';
 import type { NodeId } from '../../../model/swarm-model.js';
 import { type ControlAddress, controlAddressSchema, nodeIdSchema } from '../../wire/model.js';
 import { parseTolerantly, type Unsupported } from '../../wire/newer.js';
@@ -123,6 +124,6 @@ export function parseForwardResponse(value: unknown): ForwardResponse | undefine
 
 /** The error's message, cut to the length allowed in a response. */
 export function reasonOf(error: unknown): string {
-  const text = error instanceof Error ? error.message : String(error);
+  const text = errorMessage(error);
   return text.slice(0, REASON_CHARS_MAX);
 }

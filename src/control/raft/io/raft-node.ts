@@ -1,5 +1,6 @@
 import { randomInt } from 'node:crypto';
 import type { Duplex } from 'node:stream';
+import { toError } from '../../../base/error.js';
 import { nowMs } from '../../../base/io/driver.js';
 import { Prng } from '../../../base/prng.js';
 import { raftConfig } from '../core/config.js';
@@ -507,7 +508,7 @@ export class RaftNode {
     this.#halt(false);
     void this.#snapshotter.stop();
     this.#config.log.error({ err: error }, 'raft stopped after an unrecoverable error');
-    this.#config.onFatal(error instanceof Error ? error : new Error(String(error)));
+    this.#config.onFatal(toError(error));
   }
 }
 

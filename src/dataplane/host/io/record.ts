@@ -1,6 +1,7 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod';
+import { errorCode, errorMessage } from '../../../base/error.js';
 import { bootId } from '../../../base/io/process-stat.js';
 import type { Logger } from '../../../base/logger.js';
 import { netnsIdentity } from '../../io/index.js';
@@ -36,7 +37,7 @@ export class HostRecord {
       for (const [owner, items] of Object.entries(owners as unknown as Record<string, HostItem[]>))
         this.items.set(owner, boot === this.#boot ? items : items.filter(isInRuleset));
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT')
+      if (errorCode(error) !== 'ENOENT')
         log.warn({ path: this.#path }, 'record of host state is damaged');
     }
   }
@@ -52,7 +53,7 @@ export class HostRecord {
       renameSync(`${this.#path}.partial`, this.#path);
       if (this.items.size === 0) rmSync(this.#path);
     } catch (error) {
-      this.#log.warn({ error: (error as Error).message }, 'record of host state not saved');
+      this.#log.warn({ error: errorMessage(error) }, 'record of host state not saved');
     }
   }
 }

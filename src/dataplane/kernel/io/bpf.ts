@@ -1,7 +1,9 @@
 /** Wraps bpf(2). The attributes of each command are listed in the order of `union bpf_attr` in linux/bpf.h. */
+
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import koffi from 'koffi';
+import { errorMessage } from '../../../base/error.js';
 import { calls, check, isErrno } from '../../io/index.js';
 import type { ByteMap } from '../core/mirror.js';
 import type { MapShape } from '../wire/layout.js';
@@ -190,8 +192,7 @@ export function loadProgram(name: string, type: keyof typeof PROGRAM_TYPES, code
     return bpf('PROG_LOAD', ...program, 1, log.length, log, ...rest);
   } catch (cause) {
     const lines = log.toString('latin1', 0, log.indexOf(0)).trim().split('\n');
-    const reason =
-      lines.findLast((line) => !line.startsWith('processed ')) || (cause as Error).message;
+    const reason = lines.findLast((line) => !line.startsWith('processed ')) || errorMessage(cause);
     throw new Error(
       `the kernel rejects the eBPF program ${name} (${reason}): use Linux 5.17 or newer`,
       { cause },

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { closeSync, openSync } from 'node:fs';
+import { errorMessage } from '../../../base/error.js';
 import type { HostItem, HostState } from '../../host/index.js';
 import {
   boundPort,
@@ -467,7 +468,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
       change();
       if (wasAhead && !this.#tables.isAhead) this.#writeSettings();
     } catch (error) {
-      this.fail((error as Error).message);
+      this.fail(errorMessage(error));
     }
   }
 

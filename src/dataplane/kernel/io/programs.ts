@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { closeSync } from 'node:fs';
 import { availableParallelism, totalmem } from 'node:os';
+import { errorMessage } from '../../../base/error.js';
 import type { HostItem } from '../../host/index.js';
 import { duplicate, isErrno } from '../../io/index.js';
 import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV4 } from '../../wire/ethernet.js';
@@ -194,6 +195,6 @@ export function kernelUnavailableReason(): string | undefined {
     new Programs().close();
     return undefined;
   } catch (error) {
-    return (error as Error).message;
+    return errorMessage(error);
   }
 }

@@ -2,6 +2,7 @@ import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Log } from '../../../agent/host/log.js';
+import { errorMessage } from '../../../base/error.js';
 import { decodeText } from '../../../base/text-encoding.js';
 import { isOfKind, NAMED_DEVICES_MAX } from '../../../model/devices.js';
 import type { NodeDevices } from '../../../model/swarm-model.js';
@@ -180,6 +181,6 @@ async function readCdiFile(path: string, sizeBytes: number): Promise<CdiFile['co
       : (await import('yaml')).default.parse;
     return readCdiDevices(parse(decoded.text));
   } catch (error) {
-    return (error as Error).message.split(/:?\n/, 1).join('');
+    return errorMessage(error).split(/:?\n/, 1).join('');
   }
 }

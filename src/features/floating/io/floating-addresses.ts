@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { groupBy } from '../../../base/collections.js';
+import { errorMessage } from '../../../base/error.js';
 import { CoreDriver, nowMs } from '../../../base/io/driver.js';
 import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import type { Logger } from '../../../base/logger.js';
@@ -207,10 +208,7 @@ export class FloatingAddresses {
         await this.#observe();
         if (!this.#isStopped) await this.#apply();
       } catch (error) {
-        this.#options.log.warn(
-          { error: (error as Error).message },
-          'floating addresses not updated',
-        );
+        this.#options.log.warn({ error: errorMessage(error) }, 'floating addresses not updated');
       }
     }
     this.#running = undefined;

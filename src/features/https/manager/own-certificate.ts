@@ -1,6 +1,8 @@
 /** This file reads a user's certificate and key from the files that issuers and tools hand out. */
+
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
+import { errorMessage } from '../../../base/error.js';
 
 const BLOCKS_MAX = 32;
 const DER_SEQUENCE = 0x30;
@@ -87,7 +89,7 @@ function encode(
   try {
     createSecureContext({ cert: chainPem, key: keyPem });
   } catch (error) {
-    return `TLS cannot use the certificate (${(error as Error).message}): get a new one`;
+    return `TLS cannot use the certificate (${errorMessage(error)}): get a new one`;
   }
   return {
     chainPem,

@@ -1,5 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import type { Attachments } from '../../../agent/network/attachments.js';
+import { errorMessage } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Assignments } from '../../../control/index.js';
 import { inNetnsOrHere } from '../../../dataplane/io/index.js';
@@ -138,7 +139,7 @@ export class CaddyTask {
       this.#attached.set(object.id, object.networkId);
       if (this.#state === 'detached') this.#detachOthers(new Set());
     } catch (error) {
-      const detail = { task: taskId, network: object.networkId, error: (error as Error).message };
+      const detail = { task: taskId, network: object.networkId, error: errorMessage(error) };
       if (!this.#status.missingNetworkIds.includes(object.networkId))
         log.warn(detail, 'HTTP proxy not attached');
     }
@@ -190,7 +191,7 @@ export class CaddyTask {
     try {
       prepareReload(files.socketOf(id), this.#netns);
     } catch (error) {
-      log.debug({ task: id, error: (error as Error).message }, 'HTTP proxy listeners not steered');
+      log.debug({ task: id, error: errorMessage(error) }, 'HTTP proxy listeners not steered');
     }
     const result = await loadConfig(files.socketOf(id), config);
     if (this.#isClosed) return result;

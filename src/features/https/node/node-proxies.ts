@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { errorMessage } from '../../../base/error.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import type { RuntimeTask, TaskNetworks } from '../../../runtime/index.js';
@@ -105,7 +106,7 @@ export class NodeProxies {
     try {
       this.#deps.files.keep(taskIds);
     } catch (error) {
-      this.#deps.log.warn({ error: (error as Error).message }, 'files of HTTP proxy not deleted');
+      this.#deps.log.warn({ error: errorMessage(error) }, 'files of HTTP proxy not deleted');
     }
   }
 

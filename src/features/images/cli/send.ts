@@ -3,6 +3,7 @@ import { open } from 'node:fs/promises';
 import { pipeline } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createGzip, gzipSync } from 'node:zlib';
+import { errorMessage } from '../../../base/error.js';
 import { AgentClient, notFound } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
@@ -85,7 +86,7 @@ export class ImageSender {
         if (pauseMs === undefined)
           throw new CliError(
             { code: 'CLI_UNFINISHED' },
-            `the upload of ${name} broke off, and resumes when you repeat the command: ${(error as Error).message}`,
+            `the upload of ${name} broke off, and resumes when you repeat the command: ${errorMessage(error)}`,
           );
         if (attempt === 0) print(`${name}: the connection was lost; trying again`);
         await delay(pauseMs, undefined, { signal });

@@ -1,3 +1,4 @@
+import { errorMessage } from '../../../base/error.js';
 import { shortImageName } from '../../../base/image-name.js';
 import { containerOf, type Json, withContainer } from '../../../cli/client/docker-json.js';
 import type { SwarmApi } from '../../../cli/client/swarm-api.js';
@@ -93,7 +94,7 @@ function platformFor(
     const kept = preferred ?? (before && `${before.OS}/${before.Architecture}`);
     return choosePlatform(counts, allowed, kept);
   } catch (error) {
-    throw specError(where, (error as Error).message);
+    throw specError(where, errorMessage(error));
   }
 }
 

@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { ApiError } from '../../../api/index.js';
+import { errorMessage } from '../../../base/error.js';
 import type { WorkSlots } from '../../../base/io/work-slots.js';
 import { CONFIG_BYTES_MAX, parseBuiltImage } from '../../../model/images.js';
 import type { Authority } from './authority.js';
@@ -324,7 +325,7 @@ export class Fetch {
       }
     } catch (error) {
       this.#signal.throwIfAborted();
-      throw new PeerError(0, `the transfer broke off: ${(error as Error).message}`);
+      throw new PeerError(0, `the transfer broke off: ${errorMessage(error)}`);
     }
     if (have < bytes) throw new PeerError(0, 'the transfer ended early');
   }

@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { errorMessage } from '../../../base/error.js';
 import { type CommittedImage, localTagOf, parseBuiltImage } from '../../../model/images.js';
 import type { NodeView } from '../../../model/swarm-model.js';
 import { UNUSED_MS } from './blob-store.js';
@@ -95,7 +96,7 @@ export class Keeper {
       await ask(this.#parts.swarm, call, z.object({}), this.#closing);
       return hostnameOf(node);
     } catch (error) {
-      throw new Error(`${hostnameOf(node)} failed: ${(error as Error).message}`);
+      throw new Error(`${hostnameOf(node)} failed: ${errorMessage(error)}`);
     }
   }
 

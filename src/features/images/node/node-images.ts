@@ -6,6 +6,7 @@ import { onLinkTest } from '../../../agent/host/interfaces.js';
 import type { Log } from '../../../agent/host/log.js';
 import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
 import type { Route, SwarmNodes } from '../../../api/index.js';
+import { errorMessage } from '../../../base/error.js';
 import type { Throttle } from '../../../base/io/throttle.js';
 import { isBuiltImage, UPLOAD_PATHS } from '../../../model/images.js';
 import { isTerminal } from '../../../model/service-model.js';
@@ -115,7 +116,7 @@ export class NodeImages implements ImagePeers {
         );
       if (isUsed) await (await this.#open()).keeper.tick(Date.now());
     } catch (error) {
-      this.#options.log.warn({ error: (error as Error).message }, 'upkeep of images failed');
+      this.#options.log.warn({ error: errorMessage(error) }, 'upkeep of images failed');
     }
     if (!this.#isClosed) this.#timer.refresh();
   }

@@ -3,6 +3,7 @@ import { pipeline } from 'node:stream/promises';
 import { constants, createGzip } from 'node:zlib';
 import type * as z from 'zod';
 import { ApiError, json, type Reply } from '../../../api/index.js';
+import { errorMessage } from '../../../base/error.js';
 import { isBuiltImage } from '../../../model/images.js';
 import type { FetchParts } from './fetch.js';
 import {
@@ -141,7 +142,7 @@ export class ImageServer {
         ? pipeline(source, gzip(), pace, response)
         : pipeline(source, pace, response));
     } catch (error) {
-      swarm.log.info({ to: asker.id, error: (error as Error).message }, 'image not sent');
+      swarm.log.info({ to: asker.id, error: errorMessage(error) }, 'image not sent');
     } finally {
       clearTimeout(stall);
     }

@@ -5,6 +5,7 @@ import { createGunzip } from 'node:zlib';
 import * as z from 'zod';
 import { readJson } from '../../../agent/peers/peer-protocol.js';
 import { requestStream, type Upstream } from '../../../api/index.js';
+import { errorMessage } from '../../../base/error.js';
 import type { Throttle } from '../../../base/io/throttle.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Peer } from './choices.js';
@@ -72,7 +73,7 @@ export async function request(
   } catch (error) {
     signal.throwIfAborted();
     if (error instanceof PeerError) throw error;
-    throw new PeerError(0, late.signal.aborted ? 'it does not answer' : (error as Error).message);
+    throw new PeerError(0, late.signal.aborted ? 'it does not answer' : errorMessage(error));
   } finally {
     clearTimeout(timer);
   }

@@ -1,5 +1,6 @@
 import { appendFileSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { errorCode, errorMessage } from '../../../base/error.js';
 import { parseJson } from '../../../base/json.js';
 import type { Logger } from '../../../base/logger.js';
 import { type FlowLine, flowLineSchema } from '../index.js';
@@ -28,7 +29,7 @@ export class FlowFile {
       // A killed agent may have left a last line without its end.
       texts = readFileSync(this.#path, 'utf8').split('\n').slice(0, -1);
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return [];
+      if (errorCode(error) === 'ENOENT') return [];
       texts = [];
     }
     const lines = texts.flatMap((text) => flowLineSchema.safeParse(parseJson(text)).data ?? []);
@@ -47,7 +48,7 @@ export class FlowFile {
       else this.#replace(`${JSON.stringify(whole())}\n`);
       this.#hasFailed = false;
     } catch (error) {
-      if (!this.#hasFailed) this.#log.warn({ error: (error as Error).message }, 'flows not saved');
+      if (!this.#hasFailed) this.#log.warn({ error: errorMessage(error) }, 'flows not saved');
       this.#hasFailed = true;
       this.#roomBytes = 0;
     }

@@ -16,6 +16,7 @@ import {
   type Upstream,
   watchClose,
 } from '../../../api/index.js';
+import { errorMessage } from '../../../base/error.js';
 import { parseJson } from '../../../base/json.js';
 import { VOLUME_RUNTIMES } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
@@ -172,7 +173,7 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
             response.end();
           } catch (error) {
             // The message may name a user's file, and a bug report hides the field `output`.
-            log.warn({ ...id, output: (error as Error).message }, 'volume export failed');
+            log.warn({ ...id, output: errorMessage(error) }, 'volume export failed');
             if (!response.headersSent) throw error;
             // Without its last chunk the client cannot take the archive for a whole one.
             response.destroy();

@@ -1,6 +1,8 @@
 /** Checks the data of a task before it starts, and records the start in its volumes' marks. No manager is needed. */
+
 import { readdir, stat } from 'node:fs/promises';
 import type { Log } from '../../../agent/host/log.js';
+import { errorMessage } from '../../../base/error.js';
 import { newId } from '../../../base/io/ids.js';
 import {
   CLAIMS_MAX,
@@ -103,7 +105,7 @@ export class DataGuard {
       const wait = {
         reason: 'unknown',
         volume: first.name,
-        other: (error as Error).message,
+        other: errorMessage(error),
       } as const;
       return phase === 'adopt' ? {} : { wait };
     }
@@ -190,7 +192,7 @@ export class DataGuard {
   }
 
   #warn(error: unknown): void {
-    this.#options.log.warn({ output: (error as Error).message }, 'mark of a volume not written');
+    this.#options.log.warn({ output: errorMessage(error) }, 'mark of a volume not written');
   }
 }
 

@@ -2,7 +2,8 @@ import { mkdir, rename, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { ApiError } from '../../../api/index.js';
-import { errnoOf, syncFolder } from '../../../base/io/durable-files.js';
+import { errorCode, errorMessage } from '../../../base/error.js';
+import { syncFolder } from '../../../base/io/durable-files.js';
 import { newId } from '../../../base/io/ids.js';
 import { peek } from '../../../base/io/peek.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
@@ -72,7 +73,7 @@ export class LocalVolumes {
           volumes.push({ name, runtime: store.runtime, labels, isForeign, users, ...copy });
         }
       } catch (cause) {
-        error = (cause as Error).message;
+        error = errorMessage(cause);
       }
     return {
       volumes,
@@ -277,7 +278,7 @@ export class LocalVolumes {
 /** An engine prunes a volume that no container has, also while the agent works on its files. */
 async function explainRemoval(store: VolumeStore, name: string, error: unknown, subject: string) {
   const volumes = await store.list().catch(() => undefined);
-  const isGone = volumes?.every((one) => one.name !== name) || errnoOf(error) === 'ENOENT';
+  const isGone = volumes?.every((one) => one.name !== name) || errorCode(error) === 'ENOENT';
   return isGone
     ? conflict(`files of ${subject} were removed meanwhile, as by a prune: repeat the command`)
     : error;

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import * as z from 'zod';
 import { ApiError, requestJson, type Upstream } from '../../../api/index.js';
-import { errnoOf } from '../../../base/io/durable-files.js';
+import { errorCode } from '../../../base/error.js';
 import type { VolumeRuntime } from '../../../model/data-identity.js';
 import { isVolumeName } from '../../../model/pins.js';
 import type { Labels } from '../../../model/swarm-model.js';
@@ -69,7 +69,7 @@ export function openHostStore(dataDir: string): VolumeStore {
 
 async function removeTree(path: string): Promise<void> {
   await rm(path, { recursive: true, force: true, maxRetries: 3 }).catch((error) => {
-    if (errnoOf(error) !== 'ENAMETOOLONG') throw error;
+    if (errorCode(error) !== 'ENAMETOOLONG') throw error;
     // Unlike Node, rm(1) descends by descriptors, and so to any depth.
     return promisify(execFile)('rm', ['-rf', '--', path]);
   });
@@ -160,7 +160,7 @@ export function openEngineStore(engine: Upstream): VolumeStore {
 
 export async function isEmptyFolder(path: string): Promise<boolean> {
   const folder = await opendir(path).catch((error) => {
-    if (errnoOf(error) !== 'ENOENT') throw error;
+    if (errorCode(error) !== 'ENOENT') throw error;
     const message = `the agent cannot see the folder ${path}: run it on the engine's host`;
     throw new ApiError({ code: 'API_CONFLICT' }, message);
   });

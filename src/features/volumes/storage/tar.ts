@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { errnoOf } from '../../../base/io/durable-files.js';
+import { errorCode } from '../../../base/error.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
 import { HOST_ATTRIBUTE } from './tree.js';
 
@@ -33,7 +33,7 @@ function startTar(flags: readonly string[]) {
       if (/Unexpected EOF/.test(line)) return 'the archive is cut short: copy or export it again';
       return /unrecognized option/.test(line) ? NEEDS_TAR : line || `tar ended with ${code}`;
     },
-    (error: Error) => (errnoOf(error) === 'ENOENT' ? NEEDS_TAR : error.message),
+    (error: Error) => (errorCode(error) === 'ENOENT' ? NEEDS_TAR : error.message),
   );
   /** Resolves only when tar has ended, so that it no longer writes to a folder that is removed next. */
   const finish = async (transfer: Promise<void>) => {

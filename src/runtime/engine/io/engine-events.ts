@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { errorMessage } from '../../../base/error.js';
 import { parseJson } from '../../../base/json.js';
 import { eventJson } from '../wire/inspect-json.js';
 import { LineReader } from '../wire/raw-stream.js';
@@ -60,7 +61,7 @@ export class EngineEvents {
       } catch (error) {
         if (signal.aborted) return;
         this.#client.renegotiateVersion();
-        if (!isLost) this.#listener.onLost((error as Error).message);
+        if (!isLost) this.#listener.onLost(errorMessage(error));
         isLost = true;
       }
       await delay(waitMs, undefined, { signal, ref: false }).catch(() => undefined);

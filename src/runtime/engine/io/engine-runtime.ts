@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { WorkSlots } from '../../../base/io/work-slots.js';
 import type { Logger } from '../../../base/logger.js';
@@ -265,7 +266,7 @@ export class EngineRuntime implements Runtime {
     } catch (error) {
       if (signal.aborted) return;
       if (error instanceof EngineError) throw toRuntimeError(error);
-      throw failed(`reading the task's log failed: ${(error as Error).message}`);
+      throw failed(`reading the task's log failed: ${errorMessage(error)}`);
     }
   }
 

@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
+import { errorMessage } from '../../../base/error.js';
 import { type Logger, silentLogger } from '../../../base/logger.js';
 import { encodeTar } from '../../../base/tar.js';
 import { BUILT_HOST, localTagOf } from '../../../model/images.js';
@@ -129,8 +130,7 @@ export class Images {
     } catch (error) {
       signal.throwIfAborted();
       // If the engine is away, this throws the error that makes the task wait for it.
-      if (!(await this.#has(tag, signal)))
-        throw new EngineError(0, failure + (error as Error).message);
+      if (!(await this.#has(tag, signal))) throw new EngineError(0, failure + errorMessage(error));
     }
     return (await this.#has(image, signal)) ? image : tag;
   }
@@ -147,7 +147,7 @@ export class Images {
     } catch (error) {
       signal.throwIfAborted();
       if (!isPresent) throw error;
-      const detail = { task: task.id, image, reason: (error as Error).message };
+      const detail = { task: task.id, image, reason: errorMessage(error) };
       this.#log.info(detail, 'using the local image');
     } finally {
       waited.abort();

@@ -5,6 +5,7 @@ import { rm } from 'node:fs/promises';
 import { release } from 'node:os';
 import { join } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
+import { errorCode } from '../../../base/error.js';
 import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
 import { QueueLimits } from '../../../base/io/queue-limits.js';
 import type { Logger } from '../../../base/logger.js';
@@ -256,7 +257,7 @@ class HostRuntime implements Runtime {
     try {
       renameSync(folder.path, trash);
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+      if (errorCode(error) !== 'ENOENT') throw error;
     }
     await rm(trash, { recursive: true, force: true });
   }

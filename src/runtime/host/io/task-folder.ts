@@ -13,6 +13,7 @@ import {
 } from 'node:fs';
 import { Socket } from 'node:net';
 import { join } from 'node:path';
+import { errorCode } from '../../../base/error.js';
 import type { TaskRecord } from '../core/task-record.js';
 import type { ProcessId } from './process.js';
 
@@ -173,7 +174,7 @@ export class TaskFolder {
       closeSync(fd);
       return undefined;
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'EAGAIN') return fd;
+      if (errorCode(error) === 'EAGAIN') return fd;
       if (fd !== undefined) closeSync(fd);
       return undefined;
     }

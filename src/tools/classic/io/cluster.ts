@@ -8,6 +8,7 @@ import {
   asTexts,
   type Json,
 } from '../../../api/wire/json-values.js';
+import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { bodyOf } from '../core/create-request.js';
 import type { ClassicContainer, ClassicImage, ClassicNode } from '../core/node.js';
@@ -160,7 +161,7 @@ export class ClassicCluster {
       this.#cache.set(member.id, now);
       return stateOf(member, now, undefined);
     } catch (error) {
-      return stateOf(member, cached, (error as Error).message);
+      return stateOf(member, cached, errorMessage(error));
     }
   }
 

@@ -3,6 +3,7 @@ import { parseFilters } from '../../../api/core/filters.js';
 import { json, type Reply } from '../../../api/io/call.js';
 import { ApiError } from '../../../api/wire/errors.js';
 import { asList } from '../../../api/wire/json-values.js';
+import { errorMessage } from '../../../base/error.js';
 import { isImage } from '../wire/image-name.js';
 import { mergeImages } from '../wire/lists.js';
 import type { ClassicCluster, NodeState } from './cluster.js';
@@ -147,7 +148,7 @@ function pullEverywhere(cluster: ClassicCluster, image: string, headers: PullHea
         try {
           failure = await pull(cluster.upstream(id), image, headers, signal);
         } catch (error) {
-          failure = (error as Error).message;
+          failure = errorMessage(error);
         }
         report(response, name, `Pulling ${image}... : ${failure ?? 'downloaded'}`);
         return failure;

@@ -1,5 +1,6 @@
 import { requestJson } from '../../../api/io/upstream.js';
 import { asObject, asText, asTextMap, type Json } from '../../../api/wire/json-values.js';
+import { errorMessage } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
 import type { LocatedContainer } from '../core/references.js';
 import { FORMER_LABEL, replacementLabel, rescheduleOf } from '../core/reschedule.js';
@@ -71,7 +72,7 @@ export class Rescheduler {
       await this.#act(await this.#cluster.refresh(), nowMs);
     } catch (error) {
       // This node is not a manager, or there is no quorum. The next tick retries.
-      this.#log.debug({ error: (error as Error).message }, 'rescheduling skipped');
+      this.#log.debug({ error: errorMessage(error) }, 'rescheduling skipped');
     } finally {
       this.#isBusy = false;
     }
@@ -141,7 +142,7 @@ export class Rescheduler {
     } catch (error) {
       if (this.#logged.has(id)) return;
       this.#logged.add(id);
-      this.#log.error({ error: (error as Error).message }, `Failed to reschedule container ${id}`);
+      this.#log.error({ error: errorMessage(error) }, `Failed to reschedule container ${id}`);
     }
   }
 }

@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { errorMessage } from '../../../base/error.js';
 import { VIEW_PATH } from '../core/views.js';
 import { pageHtml } from './html.js';
 
@@ -30,7 +31,7 @@ export async function servePage(
         JSON.stringify(await view(new URLSearchParams(url.slice(path.length)))),
       );
   } catch (error) {
-    send(500, 'text/plain', `${(error as Error).message}\n`);
+    send(500, 'text/plain', `${errorMessage(error)}\n`);
   }
 }
 

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { errnoOf } from '../../../../base/io/durable-files.js';
+import { errorCode } from '../../../../base/error.js';
 import type { Logger } from '../../../../base/logger.js';
 import { corrupt, diskFull } from '../../core/errors.js';
 import type { LogIndex, RaftRestart, SnapshotMeta } from '../../core/types.js';
@@ -217,7 +217,7 @@ class WalStorage implements DiskStorage {
       try {
         for (const { path } of removed) await this.#files.remove(path);
       } catch (error) {
-        this.#log.warn({ errno: errnoOf(error) }, 'old log segment not removed');
+        this.#log.warn({ errno: errorCode(error) }, 'old log segment not removed');
       }
     });
   }

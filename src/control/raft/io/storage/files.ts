@@ -1,8 +1,8 @@
 import { constants, write as writeCallback } from 'node:fs';
 import { open, readdir, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { errorCode } from '../../../../base/error.js';
 import {
-  errnoOf,
   makePrivateFolder,
   PRIVATE_FILE_MODE,
   syncFolder,
@@ -111,5 +111,5 @@ function writeAll(fd: number, bytes: Uint8Array, offsetBytes: number): Promise<v
 
 /** Disk or quota full. */
 export function isSpaceError(error: unknown): boolean {
-  return ['ENOSPC', 'EDQUOT'].includes(errnoOf(error));
+  return ['ENOSPC', 'EDQUOT'].includes(errorCode(error));
 }

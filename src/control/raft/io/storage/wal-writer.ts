@@ -1,4 +1,5 @@
 import { assert } from '../../../../base/assert.js';
+import { toError } from '../../../../base/error.js';
 import { quantileOf } from '../../../../base/quantile.js';
 import type { LogState } from '../../core/wal-recovery.js';
 import { entriesBytes } from '../../wire/entry.js';
@@ -204,7 +205,7 @@ export class WalWriter {
         this.#setFull(true);
         return { kind: 'full' };
       }
-      this.#failure = error instanceof Error ? error : new Error(String(error));
+      this.#failure = toError(error);
       return this.#failed();
     }
     this.#state = state;

@@ -1,5 +1,6 @@
 import { hostname } from 'node:os';
 import { compareNames } from '../../../../base/compare-names.js';
+import { errorCode } from '../../../../base/error.js';
 import { printable } from '../../../../base/printable.js';
 import { isOnThisHost } from '../../../../cli/client/address.js';
 import { type AgentClient, notFound } from '../../../../cli/client/agent-client.js';
@@ -152,7 +153,7 @@ async function examineAlone(client: AgentClient, flags: DoctorFlags, why: CliErr
     return withProblems(report(overview?.node ?? hostname(), findings), overview);
   }
   // The agent may be healthy, and the error says how to reach it.
-  if ((why.cause as NodeJS.ErrnoException | undefined)?.code === 'EACCES') throw why;
+  if (errorCode(why.cause) === 'EACCES') throw why;
   const down = warning('agent_down', ...textAndRemedy(why.message));
   if (process.getuid?.() !== 0) {
     const text = 'only root can examine a host whose agent does not answer';

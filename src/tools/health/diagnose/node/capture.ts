@@ -3,6 +3,7 @@ import { pipeline } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Attachment } from '../../../../agent/network/attachment.js';
 import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import { errorMessage } from '../../../../base/error.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
 import { inNetnsOrHere, RawSocket } from '../../../../dataplane/io/index.js';
 import type { NetworkObject } from '../../../../model/swarm-model.js';
@@ -122,7 +123,7 @@ export class Capture {
         });
       } catch (error) {
         this.#skipped.add(id);
-        warnings.push(`${name} is not captured: ${(error as Error).message}`);
+        warnings.push(`${name} is not captured: ${errorMessage(error)}`);
       }
     }
   }

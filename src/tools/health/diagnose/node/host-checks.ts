@@ -1,4 +1,5 @@
 /** The checks of `shoal doctor` that need no running agent. */
+
 import { join } from 'node:path';
 import { type AgentConfig, ConfigError, loadConfig } from '../../../../agent/host/config.js';
 import { lockHolder } from '../../../../agent/host/data-dir.js';
@@ -8,6 +9,7 @@ import { ownAddresses } from '../../../../agent/host/interfaces.js';
 import { PreflightError, preflight } from '../../../../agent/host/preflight.js';
 import { STATE_FILE, StateFile } from '../../../../agent/host/state-file.js';
 import { DamagedFileError } from '../../../../base/damaged-file.js';
+import { errorMessage } from '../../../../base/error.js';
 import { silentLogger } from '../../../../base/logger.js';
 import { loadIdentity, savedDataPathPort } from '../../../../control/index.js';
 import { checkApiCertificate, checkIdentity } from '../../problems/node/certificates.js';
@@ -33,7 +35,7 @@ export async function runChecks(checks: Checks): Promise<Finding[]> {
     try {
       return await check();
     } catch (error) {
-      const { message } = error as Error;
+      const message = errorMessage(error);
       if (error instanceof PreflightError) return failure('requirement', ...textAndRemedy(message));
       if (error instanceof DamagedFileError)
         return failure(

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createServer, isIP, isIPv4 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
+import { errorCode } from '../../../../base/error.js';
 import { portHolder } from '../../../../base/io/port-holder.js';
 import { parseJson } from '../../../../base/json.js';
 import {
@@ -123,7 +124,7 @@ async function isTaken(protocol: 'tcp' | 'udp', port: number): Promise<boolean> 
     await once(socket, 'listening');
     return false;
   } catch (error) {
-    return (error as NodeJS.ErrnoException).code === 'EADDRINUSE';
+    return errorCode(error) === 'EADDRINUSE';
   } finally {
     socket.close();
   }
