@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage } from '../../../base/error.js';
+import { AgentError } from '../../../base/error.js';
 import { environmentFor } from '../../../cli/client/address.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
@@ -105,7 +105,7 @@ export class ScenarioRun {
   readonly #sharedWrite = joined(() => this.#writeOnce());
   /** Each second of a write that hangs counts as one. */
   readonly #write = () => this.#sample(this.#recording.writes, '', this.#sharedWrite);
-  readonly #observe = joined(() => this.#watch.observe().catch(errorMessage));
+  readonly #observe = joined(() => this.#watch.observe().catch(messageOf));
   #startMs = 0;
 
   /** @param serviceId The service whose tasks are watched. */
@@ -143,7 +143,7 @@ export class ScenarioRun {
       stopLoad = this.#startLoad();
       for (const step of steps) await this.#runStep(await this.#withHolder(step));
     } catch (error) {
-      stoppedBy = errorMessage(this.#signal.reason ?? error);
+      stoppedBy = messageOf(this.#signal.reason ?? error);
     } finally {
       await stopLoad();
     }
@@ -277,7 +277,7 @@ export class ScenarioRun {
     return this.#context.service.write().then((lost) => {
       for (let i = 0; i < lost; i++) this.#note('writes.lost', 'an acknowledged write is missing');
       return undefined;
-    }, errorMessage);
+    }, messageOf);
   }
 
   async #sample(
@@ -298,6 +298,12 @@ export class ScenarioRun {
   #now(): number {
     return performance.now() - this.#startMs;
   }
+}
+
+/** Rethrows a bug. */
+function messageOf(error: unknown): string {
+  if (error instanceof AgentError) return error.message;
+  throw error;
 }
 
 /** A call during another one shares its result. */
