@@ -13,7 +13,7 @@ import type { TaskId } from '../../model/swarm-model.js';
 import { type KnownTask, type Runtime, RuntimeError } from '../../runtime/index.js';
 import type { Engine } from '../host/engine.js';
 import { DOCKER_PREFIX } from '../peers/peer-protocol.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
+import type { OwnNode } from '../swarm/swarm-view.js';
 import { hostPortsOf, localTask } from './local-tasks.js';
 
 /** Shorter references are not matched against prefixes of ids. */
@@ -21,7 +21,7 @@ const PREFIX_CHARS_MIN = 6;
 
 /** Locates containers for the Docker API: in the engine, the host runtime, or on another node. */
 export function createContainerBackend(
-  node: SwarmNode,
+  node: OwnNode,
   engine: Engine | undefined,
   hostRuntime: Runtime | undefined,
   networks: ContainerNetworks | undefined,
@@ -59,7 +59,7 @@ export function createContainerBackend(
 }
 
 /** The Docker API of another node, through a tunnel. */
-export function nodeUpstream(node: SwarmNode, nodeId: string, prefix: string): Upstream {
+export function nodeUpstream(node: OwnNode, nodeId: string, prefix: string): Upstream {
   return {
     name: `node ${nodeId}`,
     nodeId,

@@ -2,11 +2,11 @@ import type { FlowsAnswer, FlowsQuery } from '../../api/index.js';
 import { decodeEndpointRecord } from '../../dataplane/overlay/index.js';
 import { slotName } from '../../model/service-model.js';
 import type { NodeId } from '../../model/swarm-model.js';
-import type { ActiveSwarm } from '../swarm/active-swarm.js';
+import type { SwarmView } from '../swarm/swarm-view.js';
 
 /** Lists the open flows of this node's published ports, with the names of their tasks. */
 export async function listFlows(
-  swarm: ActiveSwarm,
+  swarm: SwarmView<'gossip' | 'ingress'>,
   { service, limit }: FlowsQuery,
 ): Promise<FlowsAnswer> {
   const { total, flows } = await swarm.ingress.flows(service, limit);
@@ -21,7 +21,7 @@ export async function listFlows(
 }
 
 /** A worker knows the tasks of other nodes only by their endpoint records. */
-function nameTasks({ assignments, gossip }: ActiveSwarm): Map<string, string> {
+function nameTasks({ assignments, gossip }: SwarmView<'gossip'>): Map<string, string> {
   const hostnames = new Map<string, string>(
     assignments.nodes.map((node) => [node.id, node.hostname]),
   );

@@ -1,9 +1,9 @@
 import type { HostContainer, LocalAttachment } from '../../api/index.js';
 import type { TaskObject } from '../../model/service-model.js';
 import { viewOf } from '../network/attachment.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
+import type { OwnNode } from '../swarm/swarm-view.js';
 
-type Node = Pick<SwarmNode, 'active'>;
+type Node = Pick<OwnNode, 'active'>;
 
 /** A task of this node: from the store on managers, else as it was assigned. */
 export function localTask({ active }: Node, id: string): TaskObject | undefined {

@@ -1,6 +1,6 @@
 import * as z from 'zod';
 import { json, type Route, readBody } from '../../api/index.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
+import type { OwnNode } from '../swarm/swarm-view.js';
 
 const id = z.string().max(64);
 const planRequest = z.object({
@@ -10,7 +10,7 @@ const planRequest = z.object({
 const moveRequest = z.object({ nodeId: id });
 
 /** The routes of `shoal service rebalance`. The client asks for a plan, and then for each of its moves. */
-export function rebalanceRoutes(node: SwarmNode): Route[] {
+export function rebalanceRoutes(node: OwnNode): Route[] {
   return [
     {
       method: 'POST',

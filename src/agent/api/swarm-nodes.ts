@@ -1,10 +1,10 @@
 import type { SwarmNodes } from '../../api/index.js';
 import { SwarmError } from '../../model/swarm-error.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
+import type { OwnNode } from '../swarm/swarm-view.js';
 import { nodeUpstream } from './containers.js';
 
 /** The nodes of the swarm and their Shoal routes. */
-export function swarmNodes(node: SwarmNode): SwarmNodes {
+export function swarmNodes(node: OwnNode): SwarmNodes {
   return {
     list() {
       const { active } = node;

@@ -10,7 +10,7 @@ import {
 import { compareTaskStates } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import { currentIdentityOf, identityOf } from '../host/namespaces.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
+import type { OwnNode } from '../swarm/swarm-view.js';
 import { nodeUpstream } from './containers.js';
 import { localTask } from './local-tasks.js';
 
@@ -20,7 +20,7 @@ const CONNECT_MS_MAX = 5_000;
 const conflict = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
 
 /** Connects to ports from inside the tasks' network namespaces, so neither policies nor published ports matter. */
-export function taskPorts(node: SwarmNode): TaskPorts {
+export function taskPorts(node: OwnNode): TaskPorts {
   return {
     async connect(taskId, port) {
       let failure = 'ECONNREFUSED';
@@ -46,7 +46,7 @@ export function taskPorts(node: SwarmNode): TaskPorts {
 }
 
 /** The client asks here first: an agent that cannot forward ports lacks this route, and a task that cannot be reached is refused. */
-export function taskPortRoutes(node: SwarmNode): Route[] {
+export function taskPortRoutes(node: OwnNode): Route[] {
   return [
     {
       method: 'GET',
@@ -60,7 +60,7 @@ export function taskPortRoutes(node: SwarmNode): Route[] {
   ];
 }
 
-function netnsOf(node: SwarmNode, taskId: string): string {
+function netnsOf(node: OwnNode, taskId: string): string {
   const status = node.requireActive().tasks?.status(taskId as TaskId);
   const pid = status?.state === 'running' ? status.container?.pid : undefined;
   const netns = pid ? netnsPathOfPid(pid) : undefined;

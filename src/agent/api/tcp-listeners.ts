@@ -7,7 +7,7 @@ import { CLIENT_NAME, type Manager } from '../../control/index.js';
 import { type AgentConfig, type ApiTls, ConfigError } from '../host/config.js';
 import type { Log } from '../host/log.js';
 import type { Reloader } from '../host/reloader.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
+import type { OwnNode } from '../swarm/swarm-view.js';
 
 const DAY_MS = 86_400_000;
 const CERTIFICATE_LIFE_MS = 90 * DAY_MS;
@@ -15,7 +15,7 @@ const CERTIFICATE_LIFE_MS = 90 * DAY_MS;
 export interface TcpListenerOptions {
   readonly api: ApiServer;
   readonly config: AgentConfig;
-  readonly node: SwarmNode;
+  readonly node: OwnNode;
   readonly log: Log;
   readonly reloader: Reloader;
 }
@@ -133,7 +133,7 @@ async function issueMaterial(
 }
 
 /** Whether this swarm issued the certificate to an API client. Nodes have certificates of the same CA. */
-function isClient(certificate: X509Certificate, node: SwarmNode): boolean {
+function isClient(certificate: X509Certificate, node: OwnNode): boolean {
   const manager = node.active?.manager;
   const lines = certificate.subject.split('\n');
   return (

@@ -67,6 +67,7 @@ import { areInternal, attachableNetwork, findNetwork, type Underlay } from './ne
 import { NodePaths } from './node-paths.js';
 import { OwnRecords } from './own-records.js';
 import { Subscriptions } from './subscriptions.js';
+import type { SwarmParts } from './swarm-view.js';
 import { type RecordStats, TablePublisher } from './table-publisher.js';
 import { Timeline } from './timeline.js';
 
@@ -106,14 +107,13 @@ const readMtuBytes = (address: string, { nodes }: Assignments) =>
   );
 
 /** The subsystems of a node that is in a swarm: gossip, the data process, attachments, names, ingress and tasks. */
-export class ActiveSwarm {
+export class ActiveSwarm implements SwarmParts {
   readonly session: ManagerSession;
   readonly gossip: Gossip;
   readonly data: DataClient;
   readonly dataplane: NodeDataplane;
   underlay: Underlay;
   readonly attachments: Attachments;
-  /** Requests to other nodes. */
   readonly peers: PeerClient;
   readonly ingress: NodeIngress;
   readonly host: HostClient;
@@ -403,7 +403,6 @@ export class ActiveSwarm {
     return swarm;
   }
 
-  /** `undefined` until attachments are restored. */
   get tasks(): NodeTasks | undefined {
     return this.#tasks;
   }
@@ -412,17 +411,14 @@ export class ActiveSwarm {
     return this.#assignments;
   }
 
-  /** Returns the identity with the newest certificate. */
   get identity(): NodeIdentity {
     return this.session.identity;
   }
 
-  /** The manager on this node, if any. */
   get manager(): Manager | undefined {
     return this.#options.manager();
   }
 
-  /** Resolves when names resolve in the namespace and peers can reach it. */
   async attach(request: AttachRequest): Promise<LocalAttachment> {
     const attachment = await this.attachments.attach(request);
     if (request.egress === true) await this.#addEgress(attachment);

@@ -10,7 +10,7 @@ import {
 import type { PathStatus } from '../../model/path-status.js';
 import type { NetworkObject, NodeEncryption } from '../../model/swarm-model.js';
 
-/** The parts of an `ActiveSwarm` that the warnings are made from. */
+/** The parts of a node that the warnings are made from. */
 export interface EncryptionFacts {
   readonly assignments: {
     readonly networks: readonly NetworkObject[];

@@ -1,10 +1,10 @@
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { type ControlAddress, ManagerSearch } from '../../control/index.js';
 import type { Log } from '../host/log.js';
-import type { ActiveSwarm } from './active-swarm.js';
+import type { SwarmParts, SwarmView } from './swarm-view.js';
 
 /** The address of a member that gossip knows to be alive, which may be newer than that in the assignments. */
-export function gossipAddress({ gossip }: ActiveSwarm, nodeId: string): string | undefined {
+export function gossipAddress({ gossip }: SwarmView<'gossip'>, nodeId: string): string | undefined {
   const member = gossip.members().find(({ id }) => id === nodeId);
   return member?.state === 'alive' ? member.address : undefined;
 }
@@ -15,7 +15,7 @@ export function gossipAddress({ gossip }: ActiveSwarm, nodeId: string): string |
  * @returns A function that lists those that were found, and the listed ones at their addresses in gossip.
  */
 export function watchManagers(
-  swarm: ActiveSwarm,
+  swarm: SwarmParts,
   isMetered: boolean,
   log: Log,
 ): () => readonly ControlAddress[] {
@@ -30,7 +30,7 @@ export function watchManagers(
   return () => [...gossipedManagers(swarm), ...search.found];
 }
 
-function gossipedManagers(swarm: ActiveSwarm): readonly ControlAddress[] {
+function gossipedManagers(swarm: SwarmView<'gossip'>): readonly ControlAddress[] {
   const { cluster, nodes } = swarm.assignments;
   const ports = new Set(cluster.managers.map(({ port }) => port));
   return nodes
@@ -42,7 +42,7 @@ function gossipedManagers(swarm: ActiveSwarm): readonly ControlAddress[] {
 }
 
 /** Gossip adds the members that have joined or moved. It knows none after its keys were rotated in this node's absence. */
-function otherMembers({ assignments, gossip, identity }: ActiveSwarm) {
+function otherMembers({ assignments, gossip, identity }: SwarmView<'gossip' | 'identity'>) {
   const members = new Map(
     assignments.nodes.map(({ id, gossipAddress: address, isMetered = false }) => [
       id as string,

@@ -2,12 +2,14 @@ import { addHousekeeping } from '../../base/io/housekeeping.js';
 import type { Manager } from '../../control/index.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
-import type { ActiveSwarm } from './active-swarm.js';
 import type { LocalManager } from './local-manager.js';
+import type { SwarmParts } from './swarm-view.js';
 
 /** Timeout of one attempt to join the raft group. */
 const PROMOTE_MS_MAX = 60_000;
 const PROMOTE_RETRY_MS = 2_000;
+
+type Swarm = Pick<SwarmParts, 'identity' | 'session'>;
 
 export interface ManagerRoleOptions {
   readonly log: Log;
@@ -15,7 +17,7 @@ export interface ManagerRoleOptions {
   readonly local: LocalManager;
   /** Runs changes of the node's membership one at a time. */
   readonly queue: (work: () => Promise<void>) => Promise<void>;
-  readonly isActive: (swarm: ActiveSwarm) => boolean;
+  readonly isActive: (swarm: Swarm) => boolean;
 }
 
 /** Starts and stops the manager on this node when its role changes. */
@@ -33,7 +35,7 @@ export class ManagerRole {
   }
 
   /** Applies role changes until the node leaves this swarm. */
-  follow(swarm: ActiveSwarm, saved: SavedSwarm): void {
+  follow(swarm: Swarm, saved: SavedSwarm): void {
     const { local, isActive } = this.#options;
     swarm.session.onIdentity((identity) => {
       local.manager?.useIdentity(identity);
@@ -55,7 +57,7 @@ export class ManagerRole {
    * Detects from the assignments what a manager may have missed while it was unreachable: its demotion, or the
    * recovery of the swarm from another manager (`era`).
    */
-  #check(swarm: ActiveSwarm, saved: SavedSwarm): void {
+  #check(swarm: Swarm, saved: SavedSwarm): void {
     const { local, queue } = this.#options;
     const { manager } = local;
     if (manager === undefined) {
@@ -68,13 +70,13 @@ export class ManagerRole {
       void queue(() => this.#demote(swarm, saved, manager));
   }
 
-  #followManager(swarm: ActiveSwarm, saved: SavedSwarm): void {
+  #followManager(swarm: Swarm, saved: SavedSwarm): void {
     const { local, queue } = this.#options;
     const { manager } = local;
     manager?.onEnd(() => void queue(() => this.#demote(swarm, saved, manager)));
   }
 
-  #promoteSoon(swarm: ActiveSwarm, saved: SavedSwarm): void {
+  #promoteSoon(swarm: Swarm, saved: SavedSwarm): void {
     if (swarm.identity.role !== 'manager' || this.#options.local.manager !== undefined) return;
     if (this.#promoting) return;
     this.#promoting = true;
@@ -85,7 +87,7 @@ export class ManagerRole {
       });
   }
 
-  async #promote(swarm: ActiveSwarm, saved: SavedSwarm): Promise<void> {
+  async #promote(swarm: Swarm, saved: SavedSwarm): Promise<void> {
     const { log, state, local, isActive } = this.#options;
     if (!isActive(swarm) || local.manager !== undefined) return;
     if (swarm.identity.role !== 'manager') return;
@@ -113,12 +115,12 @@ export class ManagerRole {
     this.#followManager(swarm, saved);
   }
 
-  #promoteLater(swarm: ActiveSwarm, saved: SavedSwarm): void {
+  #promoteLater(swarm: Swarm, saved: SavedSwarm): void {
     setTimeout(() => this.#promoteSoon(swarm, saved), PROMOTE_RETRY_MS).unref();
   }
 
   /** @param manager Ignored if it was replaced in the meantime. */
-  async #demote(swarm: ActiveSwarm, saved: SavedSwarm, manager: Manager): Promise<void> {
+  async #demote(swarm: Swarm, saved: SavedSwarm, manager: Manager): Promise<void> {
     const { log, state, local, isActive } = this.#options;
     if (!isActive(swarm) || local.manager !== manager) return;
     log.info('demoted to worker');
@@ -134,12 +136,12 @@ export class ManagerRole {
 }
 
 /** Whether the swarm was recovered from other state than this manager's. */
-function isObsolete(swarm: ActiveSwarm, manager: Manager): boolean {
+function isObsolete(swarm: Swarm, manager: Manager): boolean {
   return (swarm.session.assignments()?.era ?? 0) > manager.group.member.era;
 }
 
 /** The node's role according to the latest assignments. */
-function roleOf(swarm: ActiveSwarm): 'manager' | 'worker' | undefined {
+function roleOf(swarm: Swarm): 'manager' | 'worker' | undefined {
   const { session, identity } = swarm;
   return session.assignments()?.nodes.find(({ id }) => id === identity.nodeId)?.role;
 }

@@ -10,6 +10,7 @@ import type { ProblemCode } from '../../tools/health/problems/index.js';
 import type { ActiveSwarm } from './active-swarm.js';
 import { egressConflict } from './egress.js';
 import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.js';
+import type { SwarmParts, SwarmView } from './swarm-view.js';
 
 /** The part of `docker info` about the swarm, on a node that is in none. */
 export const NO_SWARM = {
@@ -21,7 +22,7 @@ export const NO_SWARM = {
 } as const;
 
 /** The part of `docker info` about the swarm. */
-export function describeSwarm(swarm: ActiveSwarm, nodeAddress: string): LocalSwarm {
+export function describeSwarm(swarm: SwarmView<'identity'>, nodeAddress: string): LocalSwarm {
   const { identity, manager, assignments } = swarm;
   const ids = assignments.nodes.filter((node) => node.role === 'manager').map((node) => node.id);
   const addresses = assignments.cluster.managers;
@@ -52,7 +53,7 @@ export function describeSwarm(swarm: ActiveSwarm, nodeAddress: string): LocalSwa
  *
  * @param conflicts These networks overlap routes.
  */
-export function findWarnings(swarm: ActiveSwarm, conflicts = swarm.routes.conflicts()) {
+export function findWarnings(swarm: SwarmParts, conflicts = swarm.routes.conflicts()) {
   const { session, routes, tasks, assignments, floods, ingress } = swarm;
   const { facts } = swarm.data;
   const as = (code: ProblemCode, texts: string | readonly string[] = []) =>
@@ -74,12 +75,15 @@ export function findWarnings(swarm: ActiveSwarm, conflicts = swarm.routes.confli
 }
 
 /** Returns the key `warnings` of the status, which `docker info` prints too. A manager knows the routes of all nodes. */
-export function warningsOf(swarm: ActiveSwarm): string[] {
+export function warningsOf(swarm: SwarmParts): string[] {
   return findWarnings(swarm, swarm.manager?.subnetConflicts()).map(({ text }) => text);
 }
 
 /** Returns the answer to `shoal host show`. */
-export async function describeHost({ host, data }: ActiveSwarm): Promise<HostAnswer> {
+export async function describeHost({
+  host,
+  data,
+}: SwarmView<'host' | 'data'>): Promise<HostAnswer> {
   const items = await host.list();
   await data.refreshFacts();
   return { items, notes: data.facts.egress.notes };
@@ -146,7 +150,7 @@ export function describeDataPath(
 }
 
 /** Ejected tasks of VIPs, with the names of service and network instead of their numbers. */
-export function vipOutliers({ dataplane, assignments }: ActiveSwarm) {
+export function vipOutliers({ dataplane, assignments }: SwarmView<'dataplane'>) {
   const { services, networks } = assignments;
   return dataplane.vipOutliers().map(({ vni, serviceId, ...outliers }) => ({
     service: services.find(({ id }) => id === serviceId)?.name ?? serviceId,

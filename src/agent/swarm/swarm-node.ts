@@ -47,6 +47,7 @@ import { gossipAddress, watchManagers } from './manager-hints.js';
 import { ManagerRole } from './manager-role.js';
 import { registrationOf } from './registration.js';
 import { describeDataPath, describeSwarm, NO_SWARM, warningsOf } from './status.js';
+import type { OwnNode, SwarmParts } from './swarm-view.js';
 
 /** Timeout for the first assignments, without which the data path cannot start. */
 const FIRST_ASSIGNMENTS_MS = 15_000;
@@ -85,9 +86,8 @@ type Phase =
   | { readonly kind: 'error'; readonly message: string };
 
 /** This node's membership in a swarm: init, join, leave, and restore after a restart, one at a time. */
-export class SwarmNode {
-  /** The node calls it each time that it has become active in a swarm. */
-  readonly onActive = new Set<(swarm: ActiveSwarm) => void>();
+export class SwarmNode implements OwnNode {
+  readonly onActive = new Set<(swarm: SwarmParts) => void>();
   readonly #options: SwarmNodeOptions;
   readonly #local: LocalManager;
   readonly #clones: CloneGuard;
@@ -125,7 +125,6 @@ export class SwarmNode {
       saved === undefined ? { kind: 'inactive' } : { kind: 'returning', remotes: saved.managers };
   }
 
-  /** Calls `listener` with the current manager, if any, and with each later one. */
   onManager(listener: (manager: Manager) => void): void {
     this.#local.onManager(listener);
   }
@@ -134,7 +133,6 @@ export class SwarmNode {
     return this.#phase.kind === 'active' ? this.#phase.swarm : undefined;
   }
 
-  /** @throws SwarmError SWARM_INACTIVE, SWARM_STARTING, SWARM_LOCKED */
   requireActive(): ActiveSwarm {
     const phase = this.#phase;
     if (phase.kind === 'active') return phase.swarm;
@@ -152,7 +150,6 @@ export class SwarmNode {
     );
   }
 
-  /** @throws SwarmError as `requireActive`, and SWARM_NOT_MANAGER */
   get manager(): Manager {
     if (this.#isManagerStarting) throw managerStarting();
     const active = this.requireActive();
@@ -388,7 +385,6 @@ export class SwarmNode {
     });
   }
 
-  /** The part of `docker info` about the swarm. */
   describe(): LocalSwarm {
     return { ...this.#describePhase(), isManagerStarting: this.#isManagerStarting };
   }
@@ -422,7 +418,6 @@ export class SwarmNode {
     return [...(active === undefined ? [] : warningsOf(active)), ...this.unusedState()];
   }
 
-  /** Returns one sentence for each manager's state in the data folder that is not in use. */
   unusedState(): string[] {
     const { dataDir } = this.#options.config;
     const isUnused = this.#phase.kind === 'inactive' && hasStore(dataDir);

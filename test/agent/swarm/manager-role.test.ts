@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
 import type { SavedSwarm } from '../../../src/agent/host/state-file.js';
-import type { ActiveSwarm } from '../../../src/agent/swarm/active-swarm.js';
 import { ManagerRole, type ManagerRoleOptions } from '../../../src/agent/swarm/manager-role.js';
+import type { SwarmParts } from '../../../src/agent/swarm/swarm-view.js';
 import { silentLogger } from '../../../src/base/logger.js';
 
 t.test('a demotion ends a promotion in progress; a renewed certificate does not', async (t) => {
@@ -26,7 +26,7 @@ t.test('a demotion ends a promotion in progress; a renewed certificate does not'
   const queue = (work: () => Promise<void>) => work();
   const options = { log: silentLogger, state: {}, local, queue, isActive: () => true };
   const follower = new ManagerRole(options as unknown as ManagerRoleOptions);
-  follower.follow(swarm as unknown as ActiveSwarm, {} as SavedSwarm);
+  follower.follow(swarm as unknown as Pick<SwarmParts, 'identity' | 'session'>, {} as SavedSwarm);
   for (const role of ['manager', 'worker', 'manager', 'worker']) {
     swarm.identity = { role };
     for (const listener of listeners) listener(swarm.identity);

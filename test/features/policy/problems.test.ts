@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { ActiveSwarm } from '../../../src/agent/swarm/active-swarm.js';
+import type { SwarmView } from '../../../src/agent/swarm/swarm-view.js';
 import { findUnprotected } from '../../../src/features/policy/node/flow-report.js';
 import { findProblems, type RefusedFlow } from '../../../src/tools/health/problems/index.js';
 import { makeFacts, makeTask, reporting } from '../../tools/health/problems/facts.js';
@@ -69,7 +69,7 @@ t.test('a task that enforces rules on an old node is a failure', async (t) => {
         ),
       network: () => undefined,
     },
-  } as unknown as ActiveSwarm);
+  } as unknown as SwarmView);
   t.match(findProblems(makeFacts({}, { unprotected })).problems, {
     length: 1,
     0: {

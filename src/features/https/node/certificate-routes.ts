@@ -1,8 +1,8 @@
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { json, type Route } from '../../../api/index.js';
 
 /** These are the routes of `shoal https`. */
-export function certificateRoutes(node: SwarmNode): Route[] {
+export function certificateRoutes(node: OwnNode): Route[] {
   return [
     {
       method: 'GET',

@@ -1,4 +1,4 @@
-import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import {
   type HttpFacts,
   LISTED_MAX,
@@ -10,7 +10,9 @@ import { isProxy, type Route, readRoutes, toRoutedServices } from '../model/http
 import { digestPartOf, digestSites, listServedSites } from './served-sites.js';
 
 /** Reports the running tasks of the HTTP proxy on this node. */
-export function reportProxies(swarm: ActiveSwarm): Pick<NodeReport, 'httpProxies'> {
+export function reportProxies(
+  swarm: SwarmView<'httpProxies' | 'tasks'>,
+): Pick<NodeReport, 'httpProxies'> {
   const { httpProxies, assignments, tasks } = swarm;
   const nameOf = (id: string) => assignments.networks.find((one) => one.id === id)?.spec.name ?? id;
   const all = httpProxies.statuses().flatMap(({ taskId, status, unsettledMs }) => {
@@ -29,7 +31,7 @@ export function reportProxies(swarm: ActiveSwarm): Pick<NodeReport, 'httpProxies
 }
 
 /** Returns `undefined` on a worker, and in a swarm without routes. */
-export function gatherHttp({ manager, assignments }: ActiveSwarm): HttpFacts | undefined {
+export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | undefined {
   if (manager === undefined) return undefined;
   const { services, cluster } = assignments;
   // The assignments may be a moment behind the store.

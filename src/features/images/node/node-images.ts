@@ -4,7 +4,7 @@ import type { AgentConfig } from '../../../agent/host/config.js';
 import type { Engine } from '../../../agent/host/engine.js';
 import { onLinkTest } from '../../../agent/host/interfaces.js';
 import type { Log } from '../../../agent/host/log.js';
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import type { Route, SwarmNodes } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Throttle } from '../../../base/io/throttle.js';
@@ -20,7 +20,7 @@ const TICK_MS = 60_000;
 
 interface Options {
   readonly config: Pick<AgentConfig, 'dataDir' | 'linkProfile'>;
-  readonly node: () => SwarmNode;
+  readonly node: () => OwnNode;
   readonly upstream: SwarmNodes['upstream'];
   readonly engine: Engine | undefined;
   readonly throttle: Throttle | undefined;

@@ -1,8 +1,8 @@
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { json, type Route } from '../../../api/index.js';
 
 /** The route of `shoal service run`. */
-export function jobRoutes(node: SwarmNode): Route[] {
+export function jobRoutes(node: OwnNode): Route[] {
   return [
     {
       method: 'POST',

@@ -1,7 +1,7 @@
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import type { Metrics } from '../../../base/io/metrics.js';
 
-export function addFlowMetrics(metrics: Metrics, node: SwarmNode): void {
+export function addFlowMetrics(metrics: Metrics, node: OwnNode): void {
   metrics.add({
     name: 'shoal_policy_flows_total',
     help: 'New flows that this node has judged, by their ends and verdict. Beyond 512 series both ends are "(other)".',

@@ -1,4 +1,4 @@
-import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { groupBy } from '../../../base/collections.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { LABELS } from '../../../model/labels.js';
@@ -28,7 +28,7 @@ const RECENT_MS = 600_000;
 const UNKNOWN_FLOWS_MIN = 100;
 
 /** Lists the flows that the present labels still refuse, so that a new rule ends its problem at once. */
-export function reportRefusedFlows({ flows, assignments }: ActiveSwarm): RefusedFlow[] {
+export function reportRefusedFlows({ flows, assignments }: SwarmView<'flows'>): RefusedFlow[] {
   const { edges } = flows.read({ sinceMs: FLOW_WINDOW_MS }, ({ verdict }) => verdict !== 'allowed');
   if (edges.length === 0) return [];
   const judge = createJudge(assignments);
@@ -53,7 +53,7 @@ export function reportRefusedFlows({ flows, assignments }: ActiveSwarm): Refused
     });
 }
 
-export function checkUncountedFlows({ flows }: ActiveSwarm): Notice[] {
+export function checkUncountedFlows({ flows }: SwarmView<'flows'>): Notice[] {
   if (flows.read({ sinceMs: FLOW_WINDOW_MS }, () => false).uncounted === 0) return [];
   return [
     createNotice(
@@ -64,7 +64,7 @@ export function checkUncountedFlows({ flows }: ActiveSwarm): Notice[] {
   ];
 }
 
-export function checkPolicies({ manager, assignments }: ActiveSwarm): PolicyFlaw[] {
+export function checkPolicies({ manager, assignments }: SwarmView): PolicyFlaw[] {
   if (manager === undefined) return [];
   const { services, networks, cluster } = assignments;
   return findPolicyFlaws(
@@ -87,7 +87,7 @@ export function checkPolicies({ manager, assignments }: ActiveSwarm): PolicyFlaw
 export function findUnprotected({
   manager,
   assignments,
-}: ActiveSwarm): NonNullable<Facts['unprotected']> {
+}: SwarmView): NonNullable<Facts['unprotected']> {
   const old = new Set<string | undefined>(
     manager
       ?.nodes()

@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { currentIdentityOf } from '../../../agent/host/namespaces.js';
-import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { entryOf, groupBy } from '../../../base/collections.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
 import { listTcpConnections, type TcpConnections } from '../../../dataplane/io/index.js';
@@ -18,7 +18,10 @@ import { createJudge } from './verdicts.js';
  * Lists the TCP connections that this node's endpoints have accepted from their overlay networks. A pool of connections
  * to a database may be older than any count, and a rule that is missing for it would end it.
  */
-export async function listOpenEdges({ assignments, endpoints }: ActiveSwarm): Promise<AgedEdge[]> {
+export async function listOpenEdges({
+  assignments,
+  endpoints,
+}: SwarmView<'endpoints'>): Promise<AgedEdge[]> {
   const networks = new Map<string, string>(
     assignments.networks.flatMap(({ id, spec }) => (spec.ingress ? [] : [[id, spec.name]])),
   );

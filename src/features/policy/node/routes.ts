@@ -1,11 +1,11 @@
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { json, type Route, type SwarmNodes } from '../../../api/index.js';
 import { NODE_FLOWS_PATH, SWARM_FLOWS_PATH } from '../index.js';
 
 const load = () => import('./swarm-flows.js');
 
 /** The POST changes nothing: its body holds a cursor for each node, which a URL could not. */
-export function flowRoutes(node: SwarmNode, nodes: SwarmNodes): Route[] {
+export function flowRoutes(node: OwnNode, nodes: SwarmNodes): Route[] {
   const ofSwarm = (method: 'GET' | 'POST'): Route => ({
     method,
     path: SWARM_FLOWS_PATH,

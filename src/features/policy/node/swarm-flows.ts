@@ -1,6 +1,6 @@
 /** This module answers questions about flows. The nodes are asked on demand, so nothing enters raft or gossip. */
 import * as z from 'zod';
-import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import type { SwarmParts } from '../../../agent/swarm/swarm-view.js';
 import { ApiError, requestJson, type SwarmNodes } from '../../../api/index.js';
 import { compareNames } from '../../../base/compare-names.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
@@ -68,11 +68,11 @@ export const readCursors = (body: unknown) =>
   );
 
 const openEdges = new WeakMap<
-  ActiveSwarm,
+  SwarmParts,
   { untilMs: number; readonly edges: Promise<AgedEdge[]> }
 >();
 
-function shareOpenEdges(swarm: ActiveSwarm): Promise<AgedEdge[]> {
+function shareOpenEdges(swarm: SwarmParts): Promise<AgedEdge[]> {
   const startMs = performance.now();
   const known = openEdges.get(swarm);
   if (known !== undefined && startMs < known.untilMs) return known.edges;
@@ -87,10 +87,7 @@ function shareOpenEdges(swarm: ActiveSwarm): Promise<AgedEdge[]> {
 }
 
 /** Returns this node's flows. */
-export async function readOwnFlows(
-  swarm: ActiveSwarm,
-  params: URLSearchParams,
-): Promise<NodeFlows> {
+export async function readOwnFlows(swarm: SwarmParts, params: URLSearchParams): Promise<NodeFlows> {
   const query = read(querySchema, Object.fromEntries(params));
   const { services, networks } = swarm.assignments;
   const filter = {
@@ -123,7 +120,7 @@ export interface GatherOptions {
 
 /** Returns the flows of all nodes on a manager, and a worker's own. */
 export async function gatherFlows(
-  swarm: ActiveSwarm,
+  swarm: SwarmParts,
   nodes: SwarmNodes,
   params: URLSearchParams,
   { cursors, sparesMetered = cursors !== undefined }: GatherOptions,

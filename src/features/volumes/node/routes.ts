@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import * as z from 'zod';
 import type { AgentConfig } from '../../../agent/host/config.js';
 import type { Log } from '../../../agent/host/log.js';
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import {
   ApiError,
   json,
@@ -72,7 +72,7 @@ const pinChanges = z
 
 interface Sources {
   readonly config: Pick<AgentConfig, 'dataDir'>;
-  readonly node: SwarmNode;
+  readonly node: OwnNode;
   readonly nodes: SwarmNodes;
   readonly engine: Upstream | undefined;
   readonly log: Log;
@@ -212,7 +212,7 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
 /** A task that waits for its data is checked again before it starts. */
 const mayMount = ({ state, data }: TaskStatus) => !isTerminal(state) && data?.wait === undefined;
 
-function findTasks({ active }: SwarmNode, { name, runtime }: VolumeId): string[] {
+function findTasks({ active }: OwnNode, { name, runtime }: VolumeId): string[] {
   if (active === undefined) return [];
   const { assignments, identity, tasks } = active;
   const hostname = assignments.nodes.find(({ id }) => id === identity.nodeId)?.hostname ?? '';

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { z } from 'zod';
-import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import type { SwarmParts } from '../../../agent/swarm/swarm-view.js';
 import { ApiError } from '../../../api/index.js';
 import { nativePart } from '../../../base/io/package-root.js';
 import { netnsPathOfPid } from '../../../dataplane/io/index.js';
@@ -33,7 +33,7 @@ export class BenchEndpoints {
 
   /** @param ended Removes the endpoint. */
   async open(
-    swarm: ActiveSwarm,
+    swarm: SwarmParts,
     { name, key, port, network }: z.infer<typeof endpointRequest>,
     ended: AbortSignal,
   ): Promise<z.infer<typeof endpointAnswer>> {

@@ -1,10 +1,10 @@
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import type { Route } from '../../../api/index.js';
 import { BenchRuns } from './runs.js';
 import type { BenchServer } from './server.js';
 
 /** The routes of `shoal bench`; their code is loaded at the first request. */
-export function benchRoutes(node: SwarmNode): Route[] {
+export function benchRoutes(node: OwnNode): Route[] {
   const runs = new BenchRuns();
   node.onManager((manager) => runs.watch(manager));
   let server: Promise<BenchServer> | undefined;

@@ -1,5 +1,5 @@
 import type { ServerResponse } from 'node:http';
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { readBody } from '../../../api/index.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import { controlTrial } from './control.js';
@@ -12,11 +12,11 @@ const OVERTIME_MS = 30_000;
 
 /** Serves the requests of `protocol.ts`. */
 export class BenchServer {
-  readonly #node: SwarmNode;
+  readonly #node: OwnNode;
   readonly #runs: BenchRuns;
   readonly #endpoints = new BenchEndpoints();
 
-  constructor(node: SwarmNode, runs: BenchRuns) {
+  constructor(node: OwnNode, runs: BenchRuns) {
     this.#node = node;
     this.#runs = runs;
   }

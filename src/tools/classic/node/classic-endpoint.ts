@@ -7,7 +7,7 @@ import type { Log } from '../../../agent/host/log.js';
 import type { Reloader } from '../../../agent/host/reloader.js';
 import type { StateFile } from '../../../agent/host/state-file.js';
 import { ENGINE_PREFIX } from '../../../agent/peers/peer-protocol.js';
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { HOP_HEADER, type Upstream } from '../../../api/index.js';
 import { formatHostPort } from '../../../base/host-port.js';
 import { Prng } from '../../../base/prng.js';
@@ -28,7 +28,7 @@ export const ENGINE_PORT = 2376;
 export interface ClassicOptions {
   readonly config: AgentConfig;
   readonly facts: StaticFacts;
-  readonly node: SwarmNode;
+  readonly node: OwnNode;
   readonly state: StateFile;
   readonly docker: ClassicFallback;
   readonly log: Log;
@@ -142,7 +142,7 @@ function localUpstream({ socket }: AgentConfig): Upstream {
   };
 }
 
-function membersOf(node: SwarmNode, discovery: string | undefined): readonly ClassicMember[] {
+function membersOf(node: OwnNode, discovery: string | undefined): readonly ClassicMember[] {
   const nodes = node.active?.manager?.nodes() ?? [];
   return nodes.flatMap((one) => memberOf(one, discovery));
 }

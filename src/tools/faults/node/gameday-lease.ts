@@ -1,12 +1,12 @@
 import type { Log } from '../../../agent/host/log.js';
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../../../model/fault-names.js';
 import { readLabel } from '../../../model/labels.js';
 
 const LEASE_MS = { min: 1_000, max: 86_400_000 };
 
 /** Removes the service of a `shoal gameday` that was killed: a running one updates it every second. */
-export function watchGamedayLease(node: SwarmNode, log: Log): void {
+export function watchGamedayLease(node: OwnNode, log: Log): void {
   let timer: NodeJS.Timeout | undefined;
   node.onManager((manager) => {
     const find = () => manager.services().find(({ spec }) => spec.name === GAMEDAY_SERVICE);

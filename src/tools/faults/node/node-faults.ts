@@ -1,7 +1,6 @@
 import { parseRemote } from '../../../agent/host/addresses.js';
 import type { Log } from '../../../agent/host/log.js';
-import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode, SwarmParts, SwarmView } from '../../../agent/swarm/swarm-view.js';
 import type { SwarmEvent } from '../../../api/index.js';
 import { slowDownDisk } from '../../../base/io/slow-disk.js';
 import { canonicalAddress, withoutZone } from '../../../base/ip-address.js';
@@ -21,7 +20,7 @@ import { ServiceFaults } from './service-faults.js';
 export interface NodeFaultsOptions {
   readonly dataDir: string;
   readonly log: Log;
-  readonly node: SwarmNode;
+  readonly node: OwnNode;
   emit(event: Omit<SwarmEvent, 'atMs'>): void;
   onParts(parts: readonly PartState[]): void;
   /** Stops the agent as SIGTERM does, and then calls `restart`. */
@@ -49,7 +48,7 @@ export class NodeFaults {
     );
   }
 
-  async prepare(swarm: ActiveSwarm, parts: readonly Part[]): Promise<readonly PartState[]> {
+  async prepare(swarm: SwarmParts, parts: readonly Part[]): Promise<readonly PartState[]> {
     const states = await this.#injector.request({
       op: 'prepare',
       parts: parts.map(({ peers, ...part }) => ({
@@ -114,7 +113,11 @@ export class NodeFaults {
 }
 
 /** The addresses and ports that this node uses with the peers on the fault's planes. */
-function targetsOf(swarm: ActiveSwarm, { planes }: Fault, peers: ReadonlySet<string>): Target[] {
+function targetsOf(
+  swarm: SwarmView<'gossip' | 'identity' | 'paths'>,
+  { planes }: Fault,
+  peers: ReadonlySet<string>,
+): Target[] {
   const { nodes, cluster } = swarm.assignments;
   const members = new Map(swarm.gossip.members().map((member) => [member.id, member]));
   const endpoints = new Map(

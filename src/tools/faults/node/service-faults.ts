@@ -1,6 +1,5 @@
 import type { Log } from '../../../agent/host/log.js';
-import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode, SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { entryOf } from '../../../base/collections.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
 import type { EndpointRecord } from '../../../dataplane/overlay/index.js';
@@ -13,7 +12,7 @@ const NOTHING: ServiceTargets = { links: [], targets: {} };
 
 /** Keeps the injector's targets up to date while tasks start and stop during a fault between services. */
 export class ServiceFaults {
-  readonly #node: SwarmNode;
+  readonly #node: OwnNode;
   readonly #log: Log;
   readonly #send: (targets: ServiceTargets) => Promise<unknown>;
   #faults: readonly Fault[] = [];
@@ -22,7 +21,7 @@ export class ServiceFaults {
   #running: Promise<unknown> = Promise.resolve();
   #next: Promise<void> | undefined;
 
-  constructor(node: SwarmNode, log: Log, send: (targets: ServiceTargets) => Promise<unknown>) {
+  constructor(node: OwnNode, log: Log, send: (targets: ServiceTargets) => Promise<unknown>) {
     this.#node = node;
     this.#log = log;
     this.#send = send;
@@ -72,7 +71,7 @@ function listNames(identity: Identity, serviceLabels?: Labels): string[] {
 
 /** The ingress network is left out: it carries the clients of published ports, and no name resolves to it. */
 function findTargets(
-  { assignments, endpoints }: ActiveSwarm,
+  { assignments, endpoints }: SwarmView<'endpoints'>,
   faults: readonly Fault[],
 ): ServiceTargets {
   const labels = new Map(assignments.services.map((service) => [service.name, service.labels]));
@@ -101,7 +100,7 @@ function findTargets(
 }
 
 /** Returns all that a fault between services can name. */
-export function listParties({ manager, assignments }: ActiveSwarm): Party[] {
+export function listParties({ manager, assignments }: SwarmView): Party[] {
   const ingress = assignments.networks.find(({ spec }) => spec.ingress)?.id;
   const ofTasks = new Set<string>();
   const hosts = new Map<string, string[]>();

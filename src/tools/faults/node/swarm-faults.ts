@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import type { SwarmParts } from '../../../agent/swarm/swarm-view.js';
 import { requestJson, type SwarmNodes } from '../../../api/index.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { printable } from '../../../base/printable.js';
@@ -33,12 +33,12 @@ const CONCURRENT_NODES = 64;
 
 /** Adds, lists and ends faults on all nodes that they involve. Keeps no state, and needs no quorum. */
 export class SwarmFaults {
-  readonly #swarm: ActiveSwarm;
+  readonly #swarm: SwarmParts;
   readonly #local: NodeFaults;
   readonly #nodes: SwarmNodes;
   readonly #self: string;
 
-  constructor(swarm: ActiveSwarm, local: NodeFaults, nodes: SwarmNodes) {
+  constructor(swarm: SwarmParts, local: NodeFaults, nodes: SwarmNodes) {
     this.#swarm = swarm;
     this.#local = local;
     this.#nodes = nodes;

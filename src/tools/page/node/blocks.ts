@@ -1,4 +1,4 @@
-import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import type { SwarmParts } from '../../../agent/swarm/swarm-view.js';
 import type { SwarmEvent } from '../../../api/index.js';
 import { compareNames } from '../../../base/compare-names.js';
 import type { SwarmFlows } from '../../../features/policy/index.js';
@@ -19,7 +19,7 @@ import type { NodeLoad } from './remote.js';
 
 /** The views are made from these sources. */
 export interface Sources {
-  readonly swarm: ActiveSwarm;
+  readonly swarm: SwarmParts;
   /** Its texts are those that this client may see. */
   readonly overview: Overview;
   /** This is the history of the answering node. */

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { freemem, totalmem } from 'node:os';
-import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { parseProcessorTime } from '../../../agent/tasks/usage-counters.js';
 import { reportPort } from '../../health/problems/index.js';
 import type { Sample } from './history.js';
@@ -13,7 +13,7 @@ const portSeries = (kind: 'flows' | 'failures', port: string, service: string) =
   `${kind} ${port} ${service}`;
 
 /** Reads what the page plots. The counters of packets and ports are those of the last `DataClient.refresh`. */
-export function takeSample(swarm: ActiveSwarm): Sample {
+export function takeSample(swarm: SwarmView<'dataplane' | 'ingress' | 'paths'>): Sample {
   const { cpuCount, cpuMs } = parseProcessorTime(readFileSync('/proc/stat', 'utf8'));
   const { rxBytes, txBytes } = swarm.dataplane.counters.totals;
   // The rate of `processor` is a percentage of all cores.
@@ -31,7 +31,7 @@ export function takeSample(swarm: ActiveSwarm): Sample {
 }
 
 /** A node carries overlay traffic only for published ports and for its own endpoints. */
-export function mayHaveTraffic({ assignments, attachments }: ActiveSwarm): boolean {
+export function mayHaveTraffic({ assignments, attachments }: SwarmView<'attachments'>): boolean {
   return (
     assignments.services.some(({ ports }) => ports.length > 0) ||
     attachments.list().some(({ assigned }) => assigned?.purpose !== 'ingress')

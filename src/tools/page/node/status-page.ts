@@ -1,5 +1,4 @@
-import type { ActiveSwarm } from '../../../agent/swarm/active-swarm.js';
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode, SwarmParts } from '../../../agent/swarm/swarm-view.js';
 import {
   type Backend,
   json,
@@ -28,7 +27,7 @@ const OVERVIEW_FRESH_MS_PER_NODE = 50;
 
 /** Serves this node's status page. Without a browser it only takes one sample a minute for the plots. */
 export class StatusPage {
-  readonly #node: SwarmNode;
+  readonly #node: OwnNode;
   readonly #nodes: SwarmNodes;
   readonly #overviews: Overviews;
   readonly #history = new History();
@@ -40,7 +39,7 @@ export class StatusPage {
   readonly #events: SwarmEvent[] = [];
 
   constructor(
-    node: SwarmNode,
+    node: OwnNode,
     nodes: SwarmNodes,
     overviews: Overviews,
     backend: Pick<Backend, 'onEvent'>,
@@ -55,7 +54,7 @@ export class StatusPage {
   }
 
   /** Records the history until the node's session ends. It uses a timer that runs anyway. */
-  record(swarm: ActiveSwarm): void {
+  record(swarm: SwarmParts): void {
     const sample = async () => {
       // The data process is not woken for counters that cannot have changed.
       if (mayHaveTraffic(swarm)) await swarm.data.refreshCounters();
@@ -134,7 +133,7 @@ export class StatusPage {
     });
   }
 
-  async #sample(swarm: ActiveSwarm): Promise<void> {
+  async #sample(swarm: SwarmParts): Promise<void> {
     await swarm.data.refreshCounters();
     this.#history.add(takeSample(swarm));
   }
@@ -143,18 +142,18 @@ export class StatusPage {
     return { ...this.#history.read(performance.now()), atMs: Date.now() };
   }
 
-  async #ownLoad({ tasks }: ActiveSwarm): Promise<NodeLoad> {
+  async #ownLoad({ tasks }: SwarmParts): Promise<NodeLoad> {
     return { usage: await tasks?.usage.sample(), timeline: this.#timeline() };
   }
 
-  async #loadOf(swarm: ActiveSwarm, { id, answer }: NodeOverview): Promise<NodeLoad | undefined> {
+  async #loadOf(swarm: SwarmParts, { id, answer }: NodeOverview): Promise<NodeLoad | undefined> {
     if (id === swarm.identity.nodeId) return this.#ownLoad(swarm);
     if (answer !== 'full') return undefined;
     const { askLoad } = await import('./remote.js');
     return this.#loads.get(id, LOAD_FRESH_MS, () => askLoad(this.#nodes.upstream(id)));
   }
 
-  async #flowsOf(swarm: ActiveSwarm): Promise<SwarmFlows> {
+  async #flowsOf(swarm: SwarmParts): Promise<SwarmFlows> {
     const { gatherFlows } = await import('../../../features/policy/node/swarm-flows.js');
     const freshMs = FLOWS_FRESH_MS + OVERVIEW_FRESH_MS_PER_NODE * swarm.assignments.nodes.length;
     return this.#flows.get(swarm.identity.nodeId, freshMs, () =>
@@ -164,7 +163,7 @@ export class StatusPage {
     );
   }
 
-  async #logOf({ peers }: ActiveSwarm, task: TaskObject): Promise<readonly string[] | Error> {
+  async #logOf({ peers }: SwarmParts, task: TaskObject): Promise<readonly string[] | Error> {
     const { readLogEnd } = await import('./remote.js');
     return this.#logs.get(task.id, LOG_FRESH_MS, () => readLogEnd(peers, task));
   }

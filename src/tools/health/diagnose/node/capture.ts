@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Attachment } from '../../../../agent/network/attachment.js';
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import type { SwarmParts } from '../../../../agent/swarm/swarm-view.js';
 import { errorMessage } from '../../../../base/error.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
 import { inNetnsOrHere, RawSocket } from '../../../../dataplane/io/index.js';
@@ -31,7 +31,7 @@ interface Link {
  * there, and encrypted networks are in clear. The host's end of a veth would miss what eBPF redirects to its peer.
  */
 export class Capture {
-  readonly #swarm: ActiveSwarm;
+  readonly #swarm: SwarmParts;
   readonly #request: CaptureRequest;
   readonly #network: NetworkObject;
   /** Maps the id of an attachment to its link. */
@@ -41,7 +41,7 @@ export class Capture {
   #opened = 0;
 
   /** @throws SwarmError if the network does not exist. */
-  constructor(swarm: ActiveSwarm, request: CaptureRequest) {
+  constructor(swarm: SwarmParts, request: CaptureRequest) {
     this.#swarm = swarm;
     this.#request = request;
     this.#network = requireNetwork(swarm, request.network);

@@ -6,7 +6,7 @@ import { randomInt } from 'node:crypto';
 import { isIPv4 } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { currentIdentityOf } from '../../../../agent/host/namespaces.js';
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
 import { decodeIp, decodeSegment, flowFilter } from '../../../../dataplane/inspect/index.js';
 import {
@@ -51,7 +51,9 @@ interface Client {
   readonly address: string;
 }
 
-export async function examineEgress(swarm: ActiveSwarm): Promise<Finding[]> {
+export async function examineEgress(
+  swarm: SwarmView<'egressTasks' | 'gossip' | 'identity'>,
+): Promise<Finding[]> {
   const namespaces = swarm.egressTasks.namespaces().slice(0, TASKS_TRIED_MAX);
   if (namespaces.length === 0) return [];
   const targets = await findTargets(swarm);
@@ -69,7 +71,11 @@ export async function examineEgress(swarm: ActiveSwarm): Promise<Finding[]> {
   return unlinked === namespaces.length ? [NO_EGRESS_LINK] : [];
 }
 
-async function findTargets({ assignments, identity, gossip }: ActiveSwarm): Promise<Target[]> {
+async function findTargets({
+  assignments,
+  identity,
+  gossip,
+}: SwarmView<'gossip' | 'identity'>): Promise<Target[]> {
   // Without a quorum the assignments call a node ready that is cut off.
   const alive = new Set(gossip.members().flatMap(({ id, state }) => (state === 'alive' ? id : [])));
   const gateway = (await defaultRoute())?.gateway;

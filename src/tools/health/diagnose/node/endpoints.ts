@@ -1,6 +1,6 @@
 import type { Attachment } from '../../../../agent/network/attachment.js';
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
 import { findNetwork } from '../../../../agent/swarm/networks.js';
+import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
 import { decodeEndpointRecord, type EndpointRecord } from '../../../../dataplane/overlay/index.js';
 import { findByShortName } from '../../../../features/policy/index.js';
@@ -10,14 +10,14 @@ import type { NetworkObject } from '../../../../model/swarm-model.js';
 
 export const invalid = (message: string) => new SwarmError({ code: 'SWARM_INVALID' }, message);
 
-export function requireNetwork({ assignments }: ActiveSwarm, reference: string): NetworkObject {
+export function requireNetwork({ assignments }: SwarmView, reference: string): NetworkObject {
   const network = findNetwork(assignments.networks, reference);
   if (network !== undefined) return network;
   throw invalid(`network ${reference} not found: see 'shoal network ls'`);
 }
 
 /** A service of a stack may go by its short name, as in `shoal policy check`. */
-export function requireService({ assignments }: ActiveSwarm, reference: string): ServiceEntry {
+export function requireService({ assignments }: SwarmView, reference: string): ServiceEntry {
   const service = assignments.services.find(
     ({ id, name }) => id === reference || name === reference,
   );
@@ -36,11 +36,11 @@ function shortName(name: string, service: EndpointRecord['service']): string {
 
 export const nameOf = ({ saved, assigned }: Attachment) => shortName(saved.name, assigned?.service);
 
-export const localEndpoints = (swarm: ActiveSwarm) =>
+export const localEndpoints = (swarm: SwarmView<'attachments'>) =>
   swarm.attachments.list().filter(({ state }) => state === 'up');
 
 /** The endpoints of all nodes, if this one is on the network. */
-export function endpointsOn(swarm: ActiveSwarm, networkId: string) {
+export function endpointsOn(swarm: SwarmView<'gossip'>, networkId: string) {
   return swarm.gossip.records.entries(networkId).flatMap(({ owner, value, suspended }) => {
     const record = decodeEndpointRecord(value);
     if (record === undefined) return [];

@@ -1,7 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import type { AgentConfig } from '../../../../agent/host/config.js';
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
-import type { SwarmNode } from '../../../../agent/swarm/swarm-node.js';
+import type { OwnNode, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import type { Runtimes } from '../../../../agent/tasks/runtimes.js';
 import { isProblemCode, type Notice, PROBLEMS } from '../../problems/index.js';
 import {
@@ -20,7 +19,7 @@ import { duplicateAddresses, underlayLink } from './host-network.js';
 
 export interface ExaminedParts {
   readonly config: AgentConfig;
-  readonly node: SwarmNode;
+  readonly node: OwnNode;
   readonly runtimes: Pick<Runtimes, 'descriptions'>;
 }
 
@@ -82,7 +81,7 @@ function toFinding({ code, severity, text, remedy }: Notice): Finding {
   return { cause: code, severity: severity ?? usual, text, remedy };
 }
 
-function publishedAt({ ingress }: ActiveSwarm, address: string) {
+function publishedAt({ ingress }: SwarmView<'ingress'>, address: string) {
   return ingress.stats().ports.flatMap(({ key, serviceName, open, openAt, backends }) => {
     const port = /^tcp\/(\d+)/.exec(key)?.[1];
     const isOpen =
@@ -92,7 +91,7 @@ function publishedAt({ ingress }: ActiveSwarm, address: string) {
 }
 
 /** The published ports that other hosts can reach. */
-function exposedPorts({ ingress, assignments }: ActiveSwarm): ExposedPort[] {
+function exposedPorts({ ingress, assignments }: SwarmView<'ingress'>): ExposedPort[] {
   const targets = new Map<string, number>();
   for (const { protocol, publishedPort, targetPort } of assignments.tasks.flatMap(
     ({ ports }) => ports ?? [],

@@ -1,7 +1,7 @@
 /** Watches what becomes of the probes of `shoal doctor` inside this node: in its firewall, and behind its proxy. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { INGRESS_IFNAME } from '../../../../agent/host/interfaces.js';
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { entryOf } from '../../../../base/collections.js';
 import { decodeIp, PORT_PROBE_MATCH, PROTOCOL_TCP } from '../../../../dataplane/inspect/index.js';
 import {
@@ -26,7 +26,7 @@ export interface PortWatch {
 
 /** @param address The node's own. @param published The TCP ports that are open there. */
 export async function watchPorts(
-  swarm: ActiveSwarm,
+  swarm: SwarmView<'data'>,
   address: string,
   published: readonly number[],
 ): Promise<PortWatch> {
@@ -75,7 +75,7 @@ function trafficOf(drop: TracedDrop, ingressLink: number): Traffic | undefined {
 type FlowCounts = ReadonlyMap<number, { accepted: number; settled: number }>;
 
 /** Counts by TCP port the connections that the proxy has accepted, and those that a task has accepted or a label refused. */
-async function countFlows({ data }: ActiveSwarm): Promise<FlowCounts> {
+async function countFlows({ data }: SwarmView<'data'>): Promise<FlowCounts> {
   await data.refresh();
   const counts = new Map<number, { accepted: number; settled: number }>();
   for (const port of data.stats().flatMap(({ ingress }) => ingress.ports)) {
@@ -92,7 +92,7 @@ async function countFlows({ data }: ActiveSwarm): Promise<FlowCounts> {
  * kernel path shakes hands with the task itself. The node connects to such ports too, because some clients need the proxy.
  */
 async function findUnserved(
-  swarm: ActiveSwarm,
+  swarm: SwarmView<'data'>,
   host: string,
   ports: readonly number[],
   before: FlowCounts,

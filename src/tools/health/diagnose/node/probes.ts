@@ -3,7 +3,7 @@ import { createSocket } from 'node:dgram';
 import { isIPv4, isIPv6 } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { ownAddresses } from '../../../../agent/host/interfaces.js';
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import type { NodeEntry } from '../../../../control/index.js';
 import {
   decodeIp,
@@ -37,7 +37,7 @@ const TARGET_INTERVAL_MS = 10;
 const TRANSIT_MS = 500;
 const HEADERS_BYTES = 128;
 
-const ingressOf = (swarm: ActiveSwarm) =>
+const ingressOf = (swarm: SwarmView<'attachments'>) =>
   localEndpoints(swarm).find(({ assigned }) => assigned?.purpose === 'ingress');
 const openOverlay = (link: string) =>
   RawSocket.onLink({ link, header: 'virtio', filter: OVERLAY_PROBE_FILTER });
@@ -46,7 +46,11 @@ const distinct = <Item>(items: (Item | undefined)[]) =>
     (item) => item !== undefined,
   );
 
-export function watchProbes(swarm: ActiveSwarm, run: number, keep: Keep): () => Arrivals {
+export function watchProbes(
+  swarm: SwarmView<'attachments'>,
+  run: number,
+  keep: Keep,
+): () => Arrivals {
   const own = ownAddresses();
   const wire = keep(RawSocket.onLink({ header: 'ip', filter: PORT_PROBE_FILTER }));
   const admitted = [...new Set(own.map((address) => isIPv6(address)))].flatMap((isIpv6) =>
@@ -84,7 +88,7 @@ export function watchProbes(swarm: ActiveSwarm, run: number, keep: Keep): () => 
   };
 }
 
-export async function sendProbes(swarm: ActiveSwarm, request: ProbeRequest): Promise<Probes> {
+export async function sendProbes(swarm: SwarmParts, request: ProbeRequest): Promise<Probes> {
   const overlay = overlayProber(swarm, request);
   try {
     const sent = request.targets.map(async ({ node: id, published }, index) => {
@@ -107,7 +111,7 @@ export async function sendProbes(swarm: ActiveSwarm, request: ProbeRequest): Pro
 type Port = Omit<Attempt, 'result'> & { readonly address: string };
 
 function portsOf(
-  { assignments, identity }: ActiveSwarm,
+  { assignments, identity }: SwarmView<'identity'>,
   node: NodeEntry,
   published: readonly number[],
 ): Port[] {
@@ -162,7 +166,7 @@ async function repeat(send: () => void): Promise<void> {
 }
 
 /** Uses the ingress network, on which every host has an interface. */
-function overlayProber(swarm: ActiveSwarm, { run, sender }: ProbeRequest) {
+function overlayProber(swarm: SwarmParts, { run, sender }: ProbeRequest) {
   const ingress = ingressOf(swarm);
   if (ingress === undefined) return undefined;
   const hosts = new Map<string, { mac: string; address: string }>();

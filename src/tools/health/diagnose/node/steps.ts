@@ -1,6 +1,6 @@
 import type * as z from 'zod';
 import type { Log } from '../../../../agent/host/log.js';
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import type { SwarmParts } from '../../../../agent/swarm/swarm-view.js';
 import { json, type Reply } from '../../../../api/index.js';
 import { AgentError } from '../../../../base/error.js';
 import { parseJson } from '../../../../base/json.js';
@@ -130,7 +130,7 @@ export class Steps {
     }
   }
 
-  get #swarm(): ActiveSwarm {
+  get #swarm(): SwarmParts {
     const { active } = this.#context.node;
     if (active !== undefined) return active;
     throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');

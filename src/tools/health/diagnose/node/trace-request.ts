@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import dns from 'dns-packet';
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import {
   inNetnsOrHere,
   netnsPathOfPid,
@@ -53,7 +53,7 @@ interface Client {
   close?(): Promise<unknown>;
 }
 
-export async function sendRequest(swarm: ActiveSwarm, request: TraceRequest): Promise<Traced> {
+export async function sendRequest(swarm: SwarmParts, request: TraceRequest): Promise<Traced> {
   const service = requireService(swarm, request.service);
   const wanted = request.network === undefined ? undefined : requireNetwork(swarm, request.network);
   const networks = swarm.assignments.networks.filter(({ id }) =>
@@ -70,7 +70,7 @@ export async function sendRequest(swarm: ActiveSwarm, request: TraceRequest): Pr
   }
 }
 
-function viewOf(swarm: ActiveSwarm, { id, name }: ServiceEntry, networkId = '') {
+function viewOf(swarm: SwarmView<'gossip' | 'paths'>, { id, name }: ServiceEntry, networkId = '') {
   const tasks = endpointsOn(swarm, networkId).flatMap(({ service, ...endpoint }) =>
     service?.id === id ? { ...endpoint, taskId: service.taskId } : [],
   );
@@ -98,7 +98,7 @@ function findRuling(
 }
 
 async function throughName(
-  swarm: ActiveSwarm,
+  swarm: SwarmView<'gossip' | 'paths'>,
   service: ServiceEntry,
   request: TraceRequest,
   client: Client,
@@ -123,7 +123,7 @@ async function throughName(
 }
 
 async function throughPort(
-  swarm: ActiveSwarm,
+  swarm: SwarmParts,
   service: ServiceEntry,
   request: TraceRequest,
 ): Promise<Traced> {
@@ -168,13 +168,13 @@ async function throughPort(
   };
 }
 
-async function statsOf({ data, ingress }: ActiveSwarm, key: string) {
+async function statsOf({ data, ingress }: SwarmView<'data' | 'ingress'>, key: string) {
   await data.refresh();
   return ingress.stats().ports.find((port) => port.key === key);
 }
 
 /** A connection to an address that another node holds would enter there. */
-function findHeld({ data }: ActiveSwarm, addresses: readonly string[]): string {
+function findHeld({ data }: SwarmView<'data'>, addresses: readonly string[]): string {
   const held = data.facts.addresses.find(
     ({ address, state }) => state === 'holder' && addresses.includes(address),
   );
@@ -186,7 +186,7 @@ function findHeld({ data }: ActiveSwarm, addresses: readonly string[]): string {
 
 /** Prefers an endpoint that the policy allows, and then one that is no task of the service. Without any it makes one. */
 async function openClient(
-  swarm: ActiveSwarm,
+  swarm: SwarmView<'attach' | 'attachments' | 'detach'>,
   service: ServiceEntry,
   request: TraceRequest,
   networks: readonly NetworkObject[],
@@ -218,7 +218,10 @@ async function openClient(
   );
 }
 
-async function temporaryClient(swarm: ActiveSwarm, network: NetworkObject): Promise<Client> {
+async function temporaryClient(
+  swarm: SwarmView<'attach' | 'detach'>,
+  network: NetworkObject,
+): Promise<Client> {
   // It ends with its standard input, so also when the agent is killed.
   const holder = spawn('unshare', ['--net', 'sh', '-c', 'echo; read line'], {
     stdio: ['pipe', 'pipe', 'ignore'],

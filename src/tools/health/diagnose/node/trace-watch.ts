@@ -1,4 +1,4 @@
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { AgentError } from '../../../../base/error.js';
 import { decodeSegment, flowFilter } from '../../../../dataplane/inspect/index.js';
 import { inNetnsOrHere, listeningPorts, RawSocket } from '../../../../dataplane/io/index.js';
@@ -12,7 +12,7 @@ const BUFFER_BYTES = 1 << 20;
 
 /** Calls `work` with the namespace of each local task of the service, skipping those that have just ended. */
 function forTasks<Result>(
-  swarm: ActiveSwarm,
+  swarm: SwarmView<'attachments'>,
   service: string,
   work: (netns: string, taskId: string) => Result,
 ): Result[] {
@@ -31,7 +31,7 @@ function forTasks<Result>(
   });
 }
 
-export function listenersOf(swarm: ActiveSwarm, service: string): Watched {
+export function listenersOf(swarm: SwarmView<'attachments'>, service: string): Watched {
   return forTasks(swarm, service, (netns, taskId) => ({
     taskId,
     listening: [...listeningPorts(netns, 'tcp')].sort((a, b) => a - b),
@@ -40,7 +40,7 @@ export function listenersOf(swarm: ActiveSwarm, service: string): Watched {
 
 /** Watches for the handshake of one connection, in the tasks and as VXLAN on the host's links. */
 export function watchRequestOf(
-  swarm: ActiveSwarm,
+  swarm: SwarmView<'attachments'>,
   { service, sequence }: WatchRequest,
   keep: Keep,
 ): () => Sightings {

@@ -1,5 +1,5 @@
 import type { Assigned } from '../../../../agent/network/attachment.js';
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { listeningPorts } from '../../../../dataplane/io/index.js';
 import { type DeafTask, LISTED_MAX } from '../index.js';
 
@@ -27,7 +27,10 @@ export class DeafTasks {
   }
 
   /** @param failing The ports of these services fail, so an old look at their tasks is worth nothing. */
-  find({ attachments, assignments, tasks }: ActiveSwarm, failing: ReadonlySet<string>): DeafTask[] {
+  find(
+    { attachments, assignments, tasks }: SwarmView<'attachments' | 'tasks'>,
+    failing: ReadonlySet<string>,
+  ): DeafTask[] {
     const nowMs = performance.now();
     const byId = new Map(assignments.tasks.map((task) => [task.id as string, task]));
     const candidates = attachments

@@ -1,4 +1,4 @@
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { FULL_VERSION } from '../../../../base/io/build-info.js';
 import { readRoutedPort } from '../../../../features/https/model/http-routes.js';
 import { reportProxies } from '../../../../features/https/node/http-facts.js';
@@ -40,7 +40,7 @@ interface Watches {
 /** Reports what only this node knows. */
 export class NodeReporter {
   readonly #sources: ReportSources;
-  readonly #watches = new WeakMap<ActiveSwarm, Watches>();
+  readonly #watches = new WeakMap<SwarmParts, Watches>();
 
   constructor(sources: ReportSources) {
     this.#sources = sources;
@@ -101,7 +101,7 @@ export class NodeReporter {
     };
   }
 
-  #watch(swarm: ActiveSwarm): Watches {
+  #watch(swarm: SwarmParts): Watches {
     const watches = this.#watches.get(swarm) ?? {
       notices: new SwarmNotices(swarm),
       ports: new PortWatch(),
@@ -125,7 +125,11 @@ const limitNotices = (notices: readonly Notice[]): Notice[] =>
     remedy: notice.remedy.slice(0, NOTICE_CHARS_MAX),
   }));
 
-function reportCutOff({ manager, session, timeline }: ActiveSwarm): NodeReport['cutOff'] {
+function reportCutOff({
+  manager,
+  session,
+  timeline,
+}: SwarmView<'session' | 'timeline'>): NodeReport['cutOff'] {
   if (manager ? !manager.isCutOff && session.connected : session.hasQuorum) return undefined;
   const { quorumLostMs, startMs } = timeline;
   const ageMs = performance.now() - (quorumLostMs ?? startMs);
@@ -148,7 +152,10 @@ function reportFaults({ faults }: ReportSources): ReportedFault[] {
   });
 }
 
-function reportPaths({ paths, timeline }: ActiveSwarm, isBrief: boolean): ReportedPath[] {
+function reportPaths(
+  { paths, timeline }: SwarmView<'paths' | 'timeline'>,
+  isBrief: boolean,
+): ReportedPath[] {
   const nowMs = performance.now();
   const toAge = (ageMs: number): Age => ({
     ageMs: Math.max(0, Math.round(ageMs)),

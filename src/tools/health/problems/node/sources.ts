@@ -1,6 +1,6 @@
 import type { AgentConfig } from '../../../../agent/host/config.js';
 import type { Engine } from '../../../../agent/host/engine.js';
-import type { SwarmNode } from '../../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../../agent/swarm/swarm-view.js';
 import type { SwarmNodes } from '../../../../api/index.js';
 import type { SwarmVolumes } from '../../../../model/volumes.js';
 import type { PartState } from '../../../faults/index.js';
@@ -8,7 +8,7 @@ import type { PartState } from '../../../faults/index.js';
 /** A node's report and the swarm's facts are read from these parts of the agent. */
 export interface ReportSources {
   readonly config: AgentConfig;
-  readonly node: SwarmNode;
+  readonly node: OwnNode;
   readonly nodes: SwarmNodes;
   readonly engine: Engine | undefined;
   readonly hostRuntimeError: string | undefined;

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
+import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { countTasks } from '../../../../api/index.js';
 import { entryOf } from '../../../../base/collections.js';
 import type { NodeEntry } from '../../../../control/index.js';
@@ -55,7 +55,7 @@ export async function gatherFacts(gathering: Gathering): Promise<Facts> {
   return { scope: 'node', state, atMs: Date.now(), self, nodes: [self], ...none };
 }
 
-async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Facts> {
+async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Facts> {
   const { manager, identity, gossip } = swarm;
   const { survey, sample, isThorough, chosen } = gathering;
   const members = new Map(gossip.members().map(({ id, state }) => [id, state]));
@@ -118,7 +118,7 @@ async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Fa
 }
 
 /** Returns the ids of the nodes whose data process answers. It does not wait long for this node's own. */
-async function findForwarding({ data }: ActiveSwarm, nodes: readonly NodeEntry[]) {
+async function findForwarding({ data }: SwarmView<'data'>, nodes: readonly NodeEntry[]) {
   const ids = new Set<string>();
   const pings = nodes.map(async ({ id }) => {
     if (await data.call('ping', id, PING_MS).catch(() => false)) ids.add(id);
@@ -127,14 +127,14 @@ async function findForwarding({ data }: ActiveSwarm, nodes: readonly NodeEntry[]
   return ids;
 }
 
-const hasQuorum = ({ manager, session }: ActiveSwarm) =>
+const hasQuorum = ({ manager, session }: SwarmView<'session'>) =>
   manager ? !manager.isCutOff : session.hasQuorum;
 
 const toUnixMs = (monotonicMs: number | undefined) =>
   monotonicMs === undefined ? undefined : Date.now() - (performance.now() - monotonicMs);
 
 function describeNode(
-  swarm: ActiveSwarm,
+  swarm: SwarmView<'session' | 'timeline'>,
   { id, hostname: name, role, state, availability, address }: NodeEntry,
   member: Member['state'] | undefined,
   { answer, report, ageMs }: Answer = { answer: 'not_asked', ageMs: 0 },
@@ -154,7 +154,7 @@ function describeNode(
   };
 }
 
-function readHistory({ manager }: ActiveSwarm) {
+function readHistory({ manager }: SwarmView) {
   const awayAtMs = new Map<string, number>();
   const taskFailures = new Map<string, number[]>();
   const entries = manager?.history() ?? [];
@@ -168,7 +168,7 @@ function readHistory({ manager }: ActiveSwarm) {
   return { awayAtMs, taskFailures, recordedFromMs };
 }
 
-function storedServices(manager: NonNullable<ActiveSwarm['manager']>): ServiceFacts[] {
+function storedServices(manager: NonNullable<SwarmView['manager']>): ServiceFacts[] {
   return manager.services().map((stored) => {
     const { id, spec, endpoint, job } = stored;
     const tasks = manager.tasksOfService(id);
@@ -191,14 +191,14 @@ function storedServices(manager: NonNullable<ActiveSwarm['manager']>): ServiceFa
   });
 }
 
-function listAddressUse(manager: NonNullable<ActiveSwarm['manager']>): Facts['addressUse'] {
+function listAddressUse(manager: NonNullable<SwarmView['manager']>): Facts['addressUse'] {
   return manager.networks().flatMap((network) => {
     const counts = manager.countAddresses(network);
     return counts ? { name: network.spec.name, isIngress: network.spec.ingress, ...counts } : [];
   });
 }
 
-function localServices({ assignments, tasks: runtime }: ActiveSwarm): ServiceFacts[] {
+function localServices({ assignments, tasks: runtime }: SwarmView<'tasks'>): ServiceFacts[] {
   const byService = new Map<string, TaskObject[]>();
   for (const task of assignments.tasks) {
     const status = runtime?.status(task.id) ?? task.status;
@@ -215,7 +215,7 @@ function localServices({ assignments, tasks: runtime }: ActiveSwarm): ServiceFac
   });
 }
 
-function listLabelled({ manager, assignments }: ActiveSwarm): Labelled[] {
+function listLabelled({ manager, assignments }: SwarmView): Labelled[] {
   const networks = assignments.networks.map(
     ({ spec: { name, labels } }): Labelled => ({ scope: 'network', name, labels }),
   );

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { measureDisk } from '../../../../agent/host/disk.js';
-import type { ActiveSwarm } from '../../../../agent/swarm/active-swarm.js';
 import { findWarnings } from '../../../../agent/swarm/status.js';
+import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { statOf } from '../../../../base/io/process-stat.js';
 import type { PortStats } from '../../../../dataplane/services/index.js';
 import { SLOW_FLUSH_MS } from '../../diagnose/index.js';
@@ -25,13 +25,13 @@ const ageOf = (sinceMs: number, isFirstSeen = false) => ({
 
 /** Finds what is wrong with this node's part of its swarm. */
 export class SwarmNotices {
-  readonly #swarm: ActiveSwarm;
+  readonly #swarm: SwarmParts;
   readonly #growth: Record<'flows' | 'entries' | 'clients', GrowthWatch>;
   /** The data process has not answered a call that was sent at this time. */
   #askedMs: number | undefined;
   #flush: { readonly atMs: number; tookMs: number } | undefined;
 
-  constructor(swarm: ActiveSwarm) {
+  constructor(swarm: SwarmParts) {
     const watch = () => new GrowthWatch(swarm.timeline.startMs);
     this.#swarm = swarm;
     this.#growth = { flows: watch(), entries: watch(), clients: watch() };
@@ -177,7 +177,7 @@ export class SwarmNotices {
   }
 }
 
-function checkManager({ manager, assignments }: ActiveSwarm): Notice[] {
+function checkManager({ manager, assignments }: SwarmView): Notice[] {
   if (manager === undefined) return [];
   const { raft, stateCheck } = manager.stats();
   const different = (stateCheck?.different ?? []).flatMap(
@@ -204,7 +204,10 @@ function checkManager({ manager, assignments }: ActiveSwarm): Notice[] {
   ].flat();
 }
 
-function checkKernelPath({ timeline, dataplane: { driver, reason } }: ActiveSwarm): Notice[] {
+function checkKernelPath({
+  timeline,
+  dataplane: { driver, reason },
+}: SwarmView<'dataplane' | 'timeline'>): Notice[] {
   if (!timeline.hadKernelPath || driver === 'kernel') return [];
   const isIpsec = reason.includes('IPsec');
   return [

@@ -1,0 +1,84 @@
+/** What features and tools see of the node that they run on. */
+import type { AttachRequest, DetachRequest, LocalAttachment, LocalSwarm } from '../../api/index.js';
+import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
+import type { DataClient } from '../../data-process/client.js';
+import type { DeviceWatch } from '../../features/devices/node/node-devices.js';
+import type { NodeProxies } from '../../features/https/node/node-proxies.js';
+import type { FlowRecorder } from '../../features/policy/node/flow-recorder.js';
+import type { Gossip } from '../../gossip/index.js';
+import type { OwnLinks } from '../host/own-links.js';
+import type { Attachments } from '../network/attachments.js';
+import type { NodeDataplane } from '../network/dataplane.js';
+import type { HostClient } from '../network/host-client.js';
+import type { NodeIngress } from '../network/ingress.js';
+import type { PeerClient } from '../peers/peer-client.js';
+import type { EgressTasks } from '../tasks/egress-tasks.js';
+import type { NodeTasks } from '../tasks/node-tasks.js';
+import type { EncryptionReport } from './encryption-report.js';
+import type { Endpoints } from './endpoints.js';
+import type { FloodWarnings } from './flood-warnings.js';
+import type { LocalRoutes } from './local-routes.js';
+import type { Underlay } from './networks.js';
+import type { NodePaths } from './node-paths.js';
+import type { RecordStats } from './table-publisher.js';
+import type { Timeline } from './timeline.js';
+
+/** The parts of a node that is in a swarm. A function that needs only a few of them takes a `SwarmView`. */
+export interface SwarmParts {
+  readonly assignments: Assignments;
+  /** The identity with the newest certificate. */
+  readonly identity: NodeIdentity;
+  /** The manager on this node, if any. */
+  readonly manager: Manager | undefined;
+  readonly session: ManagerSession;
+  readonly gossip: Gossip;
+  /** Requests to other nodes. */
+  readonly peers: PeerClient;
+  readonly data: DataClient;
+  readonly dataplane: NodeDataplane;
+  readonly underlay: Underlay;
+  readonly paths: NodePaths;
+  readonly attachments: Pick<Attachments, 'list'>;
+  readonly endpoints: Endpoints;
+  readonly ingress: NodeIngress;
+  readonly host: HostClient;
+  /** `undefined` until attachments are restored. */
+  readonly tasks: NodeTasks | undefined;
+  readonly egressTasks: Pick<EgressTasks, 'namespaces'>;
+  readonly floods: Pick<FloodWarnings, 'problems'>;
+  readonly encryption: Pick<EncryptionReport, 'obstacles'>;
+  readonly routes: LocalRoutes;
+  readonly ownLinks: Pick<OwnLinks, 'list'>;
+  readonly timeline: Timeline;
+  readonly devices: DeviceWatch;
+  readonly flows: FlowRecorder;
+  readonly httpProxies: NodeProxies;
+  /** Resolves when names resolve in the namespace and peers can reach it. */
+  attach(request: AttachRequest): Promise<LocalAttachment>;
+  detach(request: DetachRequest): Promise<readonly LocalAttachment[]>;
+  recordStats(): RecordStats;
+}
+
+/** The assignments, the node's manager, and the named parts. */
+export type SwarmView<Part extends keyof SwarmParts = never> = Pick<
+  SwarmParts,
+  'assignments' | 'manager' | Part
+>;
+
+/** This node, in a swarm or not. */
+export interface OwnNode {
+  readonly active: SwarmParts | undefined;
+  /** The node calls these listeners each time that it has become active in a swarm. */
+  readonly onActive: Set<(swarm: SwarmParts) => void>;
+  /** @throws SwarmError SWARM_INACTIVE, SWARM_STARTING, SWARM_LOCKED */
+  requireActive(): SwarmParts;
+  /** @throws SwarmError as `requireActive`, and SWARM_NOT_MANAGER */
+  readonly manager: Manager;
+  /** Calls `listener` with the current manager, if any, and with each later one. */
+  onManager(listener: (manager: Manager) => void): void;
+  /** The part of `docker info` about the swarm. */
+  describe(): LocalSwarm;
+  health(): { readonly ok: boolean; readonly detail: object };
+  /** Returns one sentence for each manager's state in the data folder that is not in use. */
+  unusedState(): string[];
+}
