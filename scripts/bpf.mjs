@@ -5,12 +5,14 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { machine } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { generateLayouts } from './bpf-layouts.mjs';
 
 export const BPF_FOLDER = fileURLToPath(new URL('../src/dataplane/kernel/bpf', import.meta.url));
 const FAULT_FOLDER = fileURLToPath(new URL('../src/tools/faults/bpf', import.meta.url));
 const PATHS_FOLDER = fileURLToPath(new URL('../src/dataplane/paths/bpf', import.meta.url));
 const MODULE = '../wire/bytecode.ts';
 export const BYTECODE_FILE = join(BPF_FOLDER, MODULE);
+export const STRUCTS_FILE = join(BPF_FOLDER, '../wire/structs.ts');
 const FLAGS =
   '-target bpfel -mcpu=v3 -O2 -ffreestanding -fno-strict-aliasing -Wall -Wextra -Werror';
 
@@ -130,4 +132,8 @@ export function buildBytecode(report) {
     report('building the eBPF programs');
     writeFileSync(file, compileBytecode(folder));
   }
+  // Only now: committed programs need the committed layouts.
+  const layouts = generateLayouts(BPF_FOLDER);
+  if (!existsSync(STRUCTS_FILE) || readFileSync(STRUCTS_FILE, 'utf8') !== layouts)
+    writeFileSync(STRUCTS_FILE, layouts);
 }

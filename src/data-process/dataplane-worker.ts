@@ -23,8 +23,8 @@ import {
   type CountedFlows,
   DEFAULT_SEGMENT_LIMITS,
   type FloodKind,
+  type PolicyEvaluator,
   type PolicyUpdate,
-  type PortJudge,
   programVteps,
   type TablesUpdate,
 } from '../dataplane/overlay/index.js';
@@ -78,7 +78,7 @@ export type DataplaneCommand =
       readonly kind: 'add-port';
       readonly index: number;
       readonly fd: number;
-      readonly judge: PortJudge;
+      readonly evaluator: PolicyEvaluator;
     }
   | { readonly kind: 'remove-port'; readonly index: number }
   /** `PolicyStage.probe` describes this command. */
@@ -183,7 +183,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         paths.cipher.allowNonces(command.first, command.count);
         return true;
       case 'add-port':
-        vtep.policy.setJudge(command.index, command.judge);
+        vtep.policy.setEvaluator(command.index, command.evaluator);
         io.addPort(command.index, command.fd);
         return true;
       case 'remove-port':

@@ -303,8 +303,8 @@ export class Dataplane {
   addPort(id: string, index: number, fd: number, isEntry = false): void {
     this.kernel?.addPort(id, index);
     // The host's own attachment to the ingress network gets only answers.
-    const judge = this.kernel?.hasPort(id) ? 'kernel' : isEntry ? 'none' : 'thread';
-    this.#command({ kind: 'add-port', index, fd: duplicate(fd), judge });
+    const evaluator = this.kernel?.hasPort(id) ? 'kernel' : isEntry ? 'none' : 'thread';
+    this.#command({ kind: 'add-port', index, fd: duplicate(fd), evaluator });
   }
 
   /** Ends those of a port's connections that its policy denies. */

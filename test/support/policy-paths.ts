@@ -94,7 +94,7 @@ export class ProgramPath implements PolicyPath {
     // Test runs arrive on loopback.
     const port = { vni: VNI, veth: 1, tap: 2, mtu: 1450, mac: macNumber(1) };
     this.programs.maps.ports.set(indexKey(1), encode('port', port));
-    for (let index = 0; index < 3; index++) this.#thread.vtep.policy.setJudge(index, 'kernel');
+    for (let index = 0; index < 3; index++) this.#thread.vtep.policy.setEvaluator(index, 'kernel');
   }
 
   /** Empties the maps, which is much faster than loading the programs again. */

@@ -95,7 +95,7 @@ export interface AcceptedConnection {
 export const FLOW_COUNTS_MAX = 8192;
 /** Each path keeps this many sessions of TCP, and as many of other protocols. It is a power of 2. */
 export const SESSIONS_MAX = 16_384;
-/** A session in use is judged and noted in the counts again after this time. */
+/** A session in use is evaluated and noted in the counts again after this time. */
 export const SESSION_CHECK_MS = 10_000;
 /** A session of datagrams ends after this time without a verdict. */
 export const SESSION_IDLE_MS = 180_000;

@@ -29,7 +29,7 @@ export { IncrementalTables } from './core/incremental-tables.js';
 export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';
 export { packetBytes } from './core/inner.js';
 export { type AddressFamily, overlayMtuBytes, UNDERLAY_MTU_AMPLE_BYTES } from './core/mtu.js';
-export type { PortJudge } from './core/policy-stage.js';
+export type { PolicyEvaluator } from './core/policy-stage.js';
 export {
   emitTooBig,
   errorBytes4,

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { closeSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import * as policy from '../../../src/dataplane/core/policy.js';
 import { BpfMap, bindMap, createMap } from '../../../src/dataplane/kernel/io/bpf.js';
 import { Programs } from '../../../src/dataplane/kernel/io/programs.js';
 import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
@@ -9,13 +10,12 @@ import {
   CONSTANTS,
   encode,
   FIELD_BYTES,
-  KERNEL_DROPS,
   loadedMapName,
   MAPS,
   type MapName,
   OLD_ENDPOINTS,
-  STRUCTS,
 } from '../../../src/dataplane/kernel/wire/layout.js';
+import { KERNEL_DROPS, STRUCTS } from '../../../src/dataplane/kernel/wire/structs.js';
 import { OVERLAY_DROPS } from '../../../src/dataplane/overlay/core/counters.js';
 import {
   FDB_ENTRIES_MAX,
@@ -24,8 +24,10 @@ import {
 } from '../../../src/dataplane/overlay/core/tables.js';
 import { skipWithoutBpf } from '../../support/bpf.js';
 
-const { BPF_FOLDER, BYTECODE_FILE, clangVersion, compileBytecode, sourceHash } = await import(
-  new URL('../../../scripts/bpf.mjs', import.meta.url).href
+const { BPF_FOLDER, BYTECODE_FILE, STRUCTS_FILE, clangVersion, compileBytecode, sourceHash } =
+  await import(new URL('../../../scripts/bpf.mjs', import.meta.url).href);
+const { generateLayouts, translateLayouts } = await import(
+  new URL('../../../scripts/bpf-layouts.mjs', import.meta.url).href
 );
 const committed = readFileSync(BYTECODE_FILE, 'utf8');
 const isSameClang = committed.includes(`with clang ${clangVersion()}.`);
@@ -42,8 +44,29 @@ t.test(
   },
 );
 
+t.test('the headers translate to the committed layouts', async (t) => {
+  t.equal(generateLayouts(BPF_FOLDER), readFileSync(STRUCTS_FILE, 'utf8'));
+});
+
+t.test('C that the translation does not understand is refused', async (t) => {
+  for (const [source, message] of [
+    ['#define FLAG (1 << 3)', /FLAG must be a plain number/],
+    ['#define MASK 0xffffffffffffffffull', /MASK must be a plain number/],
+    ['struct a {\n  __u8 b;\n};', /struct a: unsupported field: __u8 b/],
+    ['struct a {\n  __u32 b[2];\n};', /struct a: unsupported field/],
+    ['enum drop_reason {\n  DROP_A = 2,\n};', /numbered by their position/],
+  ] as const)
+    t.throws(() => translateLayouts(source), message);
+});
+
+t.test('the programs and the packet thread have the same constants of policy', async (t) => {
+  const shared = Object.entries(CONSTANTS).filter(([name]) => /^(SESSION|REFUSAL)/.test(name));
+  t.equal(shared.length, 7);
+  t.has({ ...policy }, Object.fromEntries(shared));
+});
+
 t.test(
-  'layout.ts agrees with layout.h',
+  'clang agrees with the generated layouts, which have no padding',
   { skip: clangVersion() === undefined && 'needs clang' },
   async (t) => {
     const claims = Object.entries(CONSTANTS).map(([name, value]) => `${name} == ${value}`);

@@ -124,8 +124,8 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   }
   // The packet thread refuses and counts it.
   if (service && !flow.ingress_ifindex && is_denied_at_vip(port, key)) service = 0;
-  if (service && action == DO_BALANCE && !flow.backend && (service->asks_agent || flow.attempts) &&
-      has_data_process())
+  if (service && action == DO_BALANCE && !flow.backend &&
+      (service->needs_upcall || flow.attempts) && has_data_process())
     return to_balancer(skb, port->veth, ASK_BACKEND);
   if (old) flow_retire(key, old);
   // Without a data process, only the proxy can try further backends and ports at once.

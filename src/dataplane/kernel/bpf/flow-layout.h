@@ -1,4 +1,4 @@
-// Keys and values of the maps for flows to services. The twin of ../wire/flow-layout.ts.
+// Keys and values of the maps for flows to services.
 #pragma once
 
 #include "layout.h"
@@ -33,7 +33,7 @@ struct service {
   /** 0: the frontend's. */
   __be16 target_port;
   /** While a data process runs, it chooses each backend itself. */
-  __u16 asks_agent;
+  __u16 needs_upcall;
 };
 
 /** In `backend_slots` the item is a slot; in `backends`, and as the value of `backend_slots`, the number of a backend. */

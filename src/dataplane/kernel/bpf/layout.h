@@ -1,5 +1,5 @@
-// Keys and values of the maps. The twin of ../wire/layout.ts, which has the map sizes and the layout version; a test
-// compares the two.
+// Keys and values of the maps. ../wire/structs.ts is generated from the three layout headers, and ../wire/layout.ts has
+// the map sizes and the layout version.
 #pragma once
 
 #include <linux/types.h>

@@ -1,11 +1,11 @@
-// Keys and values of the maps for network policy. The twin of ../wire/policy-layout.ts.
+// Keys and values of the maps for network policy.
 #pragma once
 
 #include "layout.h"
 
 /** Written by the data process alone. */
 struct policy_setup {
-  /** It rises after each change of identities, policies or rules, so that open flows are judged again. */
+  /** It rises after each change of identities, policies or rules, so that open flows are evaluated again. */
   __u32 generation;
   /** An identity or a policy could not be written, so nothing can be allowed. */
   __u32 is_incomplete;
@@ -89,7 +89,7 @@ struct session {
   __u32 is_outgoing;
 };
 
-// overlay/core/policy-stage.ts and refusals.ts explain these.
+// The packet thread has the same values in core/policy.ts, which explains them.
 #define SESSION_CHECK_MS 10000
 #define SESSION_IDLE_MS 180000
 #define REFUSALS_PER_SECOND 4096

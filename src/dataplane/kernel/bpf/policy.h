@@ -1,8 +1,8 @@
-// Judges and counts the flows to endpoints of this node. The twin of overlay/core/policy-stage.ts, which explains the
+// Evaluates and counts the flows to endpoints of this node. The twin of overlay/core/policy-stage.ts, which explains the
 // sessions.
 #pragma once
 
-#include "contact.h"
+#include "policy-flow-key.h"
 #include "flows.h"
 
 extern char policy, denials, identities, policies, rules, vip_owners, tcp_peers, udp_peers,
@@ -22,16 +22,16 @@ INLINE __u64 number_of(const struct port* port) {
 /** Sets the verdict of a flow whose other fields are set. @param group That of its source. */
 INLINE void decide(struct count_key* flow, __u64 group) {
   struct policy_key key = {flow->destination, flow->vni, 0};
-  __u32* otherwise = bpf_map_lookup_elem(&policies, &key);
+  __u32* default_verdict = bpf_map_lookup_elem(&policies, &key);
   flow->verdict = VERDICT_ALLOWED;
-  if (!otherwise) return;
+  if (!default_verdict) return;
   struct rule rule = {RULE_BITS,  flow->vni, flow->destination, flow->source, be16(flow->protocol),
                       flow->port, 0};
   if (bpf_map_lookup_elem(&rules, &rule)) return;
   rule.source = group;
   if (group && bpf_map_lookup_elem(&rules, &rule)) return;
   rule.source = 0;
-  if (!bpf_map_lookup_elem(&rules, &rule)) flow->verdict = *otherwise;
+  if (!bpf_map_lookup_elem(&rules, &rule)) flow->verdict = *default_verdict;
 }
 
 /** @param flows 0 only notes that an earlier flow is still in use. */
@@ -77,28 +77,28 @@ INLINE int refuse(Skb skb, const struct port* port) {
   return bpf_redirect(port->tap, 0);
 }
 
-INLINE struct session* find_session(const struct contact* contact) {
-  return contact->kind == CONTACT_DATAGRAM ? bpf_map_lookup_elem(&udp_peers, &contact->key)
-                                           : bpf_map_lookup_elem(&tcp_peers, &contact->key);
+INLINE struct session* find_session(const struct policy_flow_key* flow_key) {
+  return flow_key->kind == FRAME_DATAGRAM ? bpf_map_lookup_elem(&udp_peers, &flow_key->session)
+                                          : bpf_map_lookup_elem(&tcp_peers, &flow_key->session);
 }
 
 /** Writes in place if it can: an update of an LRU map takes locks. */
-INLINE void store_session(const struct contact* contact, const struct session* next) {
-  struct session* session = find_session(contact);
+INLINE void store_session(const struct policy_flow_key* flow_key, const struct session* next) {
+  struct session* session = find_session(flow_key);
   if (session) *session = *next;
-  else if (contact->kind == CONTACT_DATAGRAM)
-    bpf_map_update_elem(&udp_peers, &contact->key, next, BPF_ANY);
-  else bpf_map_update_elem(&tcp_peers, &contact->key, next, BPF_ANY);
+  else if (flow_key->kind == FRAME_DATAGRAM)
+    bpf_map_update_elem(&udp_peers, &flow_key->session, next, BPF_ANY);
+  else bpf_map_update_elem(&tcp_peers, &flow_key->session, next, BPF_ANY);
 }
 
 /**
- * Judges a frame that has no current session. The calls of `forget` let the verifier follow each step once.
+ * Evaluates a frame that has no current session. The calls of `forget` let the verifier follow each step once.
  *
  * @param session A copy of the session that the frame continues, or zeros.
  */
-INLINE int judge(Skb skb, struct contact* contact, struct session* session) {
-  const struct session_key* key = &contact->key;
-  // Such frames come from this node's own balancer, which has judged their flow.
+INLINE int evaluate(Skb skb, struct policy_flow_key* flow_key, struct session* session) {
+  const struct session_key* key = &flow_key->session;
+  // Such frames come from this node's own balancer, which has evaluated their flow.
   if (is_vip_mac(&key->peer)) return CONTINUE;
   struct policy_setup* setup = lookup(&policy, 0);
   struct port* port = lookup(&ports, key->veth);
@@ -124,7 +124,7 @@ INLINE int judge(Skb skb, struct contact* contact, struct session* session) {
       return flow.source ? refuse(skb, port) : drop(DROP_POLICY_DENIED);
   }
   session->checked = now();
-  store_session(contact, session);
+  store_session(flow_key, session);
   return CONTINUE;
 }
 
@@ -132,12 +132,12 @@ INLINE int judge(Skb skb, struct contact* contact, struct session* session) {
 INLINE int check_received(Skb skb, __u32 veth, __u16 flags) {
   // The host's own attachment to the ingress network gets only answers.
   if ((flags & (IS_INGRESS | IS_ON_HOST)) == (IS_INGRESS | IS_ON_HOST)) return CONTINUE;
-  struct contact contact;
-  read_contact(skb, veth, false, &contact);
-  if (contact.kind == CONTACT_EXEMPT) return CONTINUE;
-  if (flags & IS_INGRESS) contact.key.peer_port = 0;
-  struct session* found = contact.kind == CONTACT_SYN ? 0 : find_session(&contact);
-  if (!found && contact.kind == CONTACT_SEGMENT) return CONTINUE;
+  struct policy_flow_key flow_key;
+  read_flow_key(skb, veth, false, &flow_key);
+  if (flow_key.kind == FRAME_EXEMPT) return CONTINUE;
+  if (flags & IS_INGRESS) flow_key.session.peer_port = 0;
+  struct session* found = flow_key.kind == FRAME_SYN ? 0 : find_session(&flow_key);
+  if (!found && flow_key.kind == FRAME_SEGMENT) return CONTINUE;
   struct session session = {};
   if (found) {
     struct policy_setup* setup = lookup(&policy, 0);
@@ -145,47 +145,47 @@ INLINE int check_received(Skb skb, __u32 veth, __u16 flags) {
     if (setup && found->generation == setup->generation &&
         elapsed <= SESSION_CHECK_MS * MILLISECOND)
       return CONTINUE;
-    if (contact.kind == CONTACT_SEGMENT || elapsed <= SESSION_IDLE_MS * MILLISECOND)
+    if (flow_key.kind == FRAME_SEGMENT || elapsed <= SESSION_IDLE_MS * MILLISECOND)
       session = *found;
   }
   forget(skb, &session, sizeof session);
-  forget(skb, &contact, sizeof contact);
-  return judge(skb, &contact, &session);
+  forget(skb, &flow_key, sizeof flow_key);
+  return evaluate(skb, &flow_key, &session);
 }
 
 /** For each frame from a local endpoint, with the destination that it has on the wire. */
 INLINE void note_sent(Skb skb, const struct port* port) {
   if (port->flags & IS_INGRESS) return;
-  struct contact contact;
-  read_contact(skb, port->veth, true, &contact);
+  struct policy_flow_key flow_key;
+  read_flow_key(skb, port->veth, true, &flow_key);
   // The look-up is cheaper than a deletion that finds nothing.
-  if (contact.kind == CONTACT_SYN && bpf_map_lookup_elem(&tcp_peers, &contact.key))
-    bpf_map_delete_elem(&tcp_peers, &contact.key);
-  if (contact.kind != CONTACT_DATAGRAM || is_group(&contact.key.peer)) return;
-  struct session* session = bpf_map_lookup_elem(&udp_peers, &contact.key);
+  if (flow_key.kind == FRAME_SYN && bpf_map_lookup_elem(&tcp_peers, &flow_key.session))
+    bpf_map_delete_elem(&tcp_peers, &flow_key.session);
+  if (flow_key.kind != FRAME_DATAGRAM || is_group(&flow_key.session.peer)) return;
+  struct session* session = bpf_map_lookup_elem(&udp_peers, &flow_key.session);
   if (session && age(session->checked) <=
                      (session->is_outgoing ? SESSION_CHECK_MS : SESSION_IDLE_MS) * MILLISECOND)
     return;
   struct policy_setup* setup = lookup(&policy, 0);
   if (!setup) return;
   struct session next = {.checked = now(), .generation = setup->generation, .is_outgoing = true};
-  struct identity* to = find_identity(port->vni, &contact.key.peer);
+  struct identity* to = find_identity(port->vni, &flow_key.session.peer);
   if (to) {
     next.peer_number = to->number;
     next.peer_group = to->group;
   }
-  bpf_map_update_elem(&udp_peers, &contact.key, &next, BPF_ANY);
+  bpf_map_update_elem(&udp_peers, &flow_key.session, &next, BPF_ANY);
 }
 
 /** Whether the endpoint drops what no rule allows. */
 INLINE bool is_enforcing(const struct port* port) {
   struct policy_setup* setup = lookup(&policy, 0);
   struct policy_key key = {number_of(port), port->vni, 0};
-  __u32* otherwise = bpf_map_lookup_elem(&policies, &key);
-  return !setup || setup->is_incomplete || (otherwise && *otherwise == VERDICT_DENIED);
+  __u32* default_verdict = bpf_map_lookup_elem(&policies, &key);
+  return !setup || setup->is_incomplete || (default_verdict && *default_verdict == VERDICT_DENIED);
 }
 
-/** Judges a local client's new flow to a VIP. The destination stays 0 if the service has no policy. */
+/** Evaluates a local client's new flow to a VIP. The destination stays 0 if the service has no policy. */
 INLINE void decide_at_vip(const struct port* port, const struct flow_key* key,
                           struct count_key* flow) {
   *flow = (struct count_key){.vni = port->vni, .protocol = key->protocol, .port = key->server_port};
@@ -204,7 +204,7 @@ INLINE bool is_denied_at_vip(const struct port* port, const struct flow_key* key
   return flow.verdict == VERDICT_DENIED;
 }
 
-/** Counts the flow of a task that is its own backend, whose frames are not judged on arrival. */
+/** Counts the flow of a task that is its own backend, whose frames are not evaluated on arrival. */
 INLINE void count_hairpin(const struct port* port, const struct flow_key* key) {
   struct count_key flow;
   decide_at_vip(port, key, &flow);

@@ -258,7 +258,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#guard(() => this.flows.apply(update));
   }
 
-  /** The programs judge the frames to veths even in bypass, so these maps are updated after a failure too. */
+  /** The programs evaluate the frames to veths even in bypass, so these maps are updated after a failure too. */
   applyPolicy(update: PolicyUpdate): void {
     if (!this.#isFrozen) this.#policy.apply(update);
   }

@@ -1,52 +1,11 @@
-/** Keys and values of the maps: the twin of ../bpf/layout.h, which describes the fields. */
+/** The maps, and the encoding of their keys and values. */
 import { FLOW_COUNTS_MAX, SESSIONS_MAX } from '../../core/policy.js';
-import { FLOW_CONSTANTS, FLOW_STRUCTS } from './flow-layout.js';
-import { POLICY_CONSTANTS, POLICY_STRUCTS } from './policy-layout.js';
+import { CONSTANTS, KERNEL_DROPS, STRUCTS } from './structs.js';
+
+export { CONSTANTS };
 
 /** Part of each map's name. Increase it when a layout or a meaning changes: other versions are not adopted. */
 const LAYOUT_VERSION = 1;
-
-export const CONSTANTS = {
-  SETTING_BYPASS: 1,
-  SETTING_DECAP_IPV6: 2,
-  SETTING_DECAP_GSO: 4,
-  SETTING_HANDOVER: 8,
-  SETTING_PORTABLE_PROXY: 16,
-  IS_LOCAL: 1,
-  IS_ON_HOST: 2,
-  IS_TRUSTED: 4,
-  IS_INGRESS: 8,
-  SEND_DIRECT: 16,
-  SEND_BY_DEVICE: 32,
-  SEND_FROM_SOURCE: 64,
-  IS_ENCRYPTED: 128,
-  SOURCE_PORT_MIN: 0xf000,
-  DROP_REASONS_MAX: 64,
-  AGGREGATE_SLOTS: 256,
-  ...FLOW_CONSTANTS,
-  ...POLICY_CONSTANTS,
-} as const;
-
-/** The order is that of `enum drop_reason`. Each is also one of `OVERLAY_DROPS`. */
-export const KERNEL_DROPS = [
-  'port_unknown',
-  'frame_truncated',
-  'vlan_tagged',
-  'inner_truncated',
-  'vtep_unknown',
-  'looped',
-  'mac_spoofed',
-  'mac_unknown',
-  'mac_remote',
-  'vip_malformed',
-  'vip_no_flow',
-  'kernel_bypassed',
-  'rewrite_failed',
-  'flow_table_full',
-  'backend_refused',
-  'unsealed',
-  'policy_denied',
-] as const;
 
 export const FIELD_BYTES = {
   u16: 2,
@@ -58,52 +17,6 @@ export const FIELD_BYTES = {
   address: 16,
 } as const;
 type FieldType = keyof typeof FIELD_BYTES;
-
-/** No struct has padding. */
-export const STRUCTS = {
-  address: { words: 'address' },
-  mac: { words: 'mac' },
-  settings: {
-    owner: 'u32',
-    device: 'u32',
-    checked: 'u64',
-    udp_port: 'be16',
-    agent_port4: 'u16',
-    agent_port6: 'u16',
-    flags: 'u16',
-  },
-  port: { vni: 'u32', veth: 'u32', tap: 'u32', mtu: 'u32', mac: 'mac', flags: 'u16' },
-  endpoint_key: { vni: 'u32', mac: 'mac', zero: 'u16' },
-  endpoint: {
-    ifindex: 'u32',
-    mtu: 'u32',
-    vtep: 'address',
-    source: 'be32',
-    next_hop: 'be32',
-    udp_port: 'be16',
-    flags: 'u16',
-    mac: 'mac',
-    zero: 'u16',
-  },
-  neighbor_key: { vni: 'u32', address: 'address' },
-  counters: {
-    tx_frames: 'u64',
-    tx_bytes: 'u64',
-    tx_datagrams: 'u64',
-    rx_frames: 'u64',
-    rx_bytes: 'u64',
-    rx_datagrams: 'u64',
-    local_frames: 'u64',
-    local_bytes: 'u64',
-    arp_replies: 'u64',
-    advertisements: 'u64',
-    punts: 'u64',
-    drops: 'u64',
-  },
-  fragment: { packet: 'u32', hash: 'u32' },
-  ...FLOW_STRUCTS,
-  ...POLICY_STRUCTS,
-} as const satisfies Record<string, Record<string, FieldType>>;
 
 type Structs = typeof STRUCTS;
 
@@ -120,6 +33,7 @@ interface Placed {
   readonly at: number;
 }
 
+/** No struct has padding. */
 const LAYOUTS = Object.fromEntries(
   Object.entries(STRUCTS).map(([name, types]) => {
     let size = 0;

@@ -13,14 +13,14 @@ import {
 } from '../../core/policy.js';
 import { MAC_GROUP_BIT_HIGH, macHigh, macLow, macOf } from '../../wire/ethernet.js';
 import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
-import {
-  CONTACT_DATAGRAM,
-  CONTACT_EXEMPT,
-  CONTACT_SEGMENT,
-  CONTACT_SYN,
-  Contact,
-} from './contact.js';
 import { PORT_INDEXES_MAX } from './diff.js';
+import {
+  FRAME_DATAGRAM,
+  FRAME_EXEMPT,
+  FRAME_SEGMENT,
+  FRAME_SYN,
+  PolicyFlowKey,
+} from './policy-flow-key.js';
 import { PolicyTable } from './policy-table.js';
 import { Refusals } from './refusals.js';
 import type { SegmentState } from './segments.js';
@@ -37,18 +37,18 @@ export type SavedSession = SessionKey & {
   readonly peer: Peer | undefined;
 };
 
-/** Says who judges the frames to a port. */
-export type PortJudge = 'thread' | 'kernel' | 'none';
+/** Says who evaluates the frames to a port. */
+export type PolicyEvaluator = 'thread' | 'kernel' | 'none';
 
 /**
- * Judges and counts the flows to local ports, by the identity of the source MAC. Its twin is kernel/bpf/policy.h, which
- * judges all frames to a veth.
+ * Evaluates and counts the flows to local ports, by the identity of the source MAC. Its twin is kernel/bpf/policy.h, which
+ * evaluates all frames to a veth.
  *
- * A flow that has passed leaves a *session*, by which its further frames pass with one look-up. The session is judged
+ * A flow that has passed leaves a *session*, by which its further frames pass with one look-up. The session is evaluated
  * again after each change of the tables, which ends flows that have lost their permission, and after `SESSION_CHECK_MS`,
  * which shows long flows in the counts.
  *
- * - TCP: every SYN is judged. All connections of a peer to one port share a session. Segments without a session belong
+ * - TCP: every SYN is evaluated. All connections of a peer to one port share a session. Segments without a session belong
  *   to the endpoint's own connections and pass, so no connection depends on this state.
  * - Other protocols: the side that sends first owns the session. The answers in an outgoing session pass.
  */
@@ -58,8 +58,8 @@ export class PolicyStage {
   readonly #table = new PolicyTable();
   readonly #parts: VtepParts;
   readonly #seed: number;
-  readonly #contact = new Contact();
-  readonly #judges = new Array<PortJudge>(PORT_INDEXES_MAX).fill('thread');
+  readonly #flowKey = new PolicyFlowKey();
+  readonly #evaluators = new Array<PolicyEvaluator>(PORT_INDEXES_MAX).fill('thread');
   /** The tables are separate so that a flood of datagrams evicts no connection. A node with only veths needs neither. */
   #tcp: Sessions | undefined;
   #others: Sessions | undefined;
@@ -76,20 +76,20 @@ export class PolicyStage {
     this.#generation = (this.#generation + 1) | 0;
   }
 
-  setJudge(port: number, judge: PortJudge): void {
-    this.#judges[port] = judge;
+  setEvaluator(port: number, evaluator: PolicyEvaluator): void {
+    this.#evaluators[port] = evaluator;
   }
 
   /** Marks the answer of a backend that this thread has chosen, because the programs do not know that backend. */
   markAnswer(view: DataView, port: number, offset: number): void {
-    if (this.#judges[port] === 'kernel') writeVipSource(view, offset);
+    if (this.#evaluators[port] === 'kernel') writeVipSource(view, offset);
   }
 
   /** The indexes may be given to other endpoints. */
   removePorts(ports: readonly number[]): void {
     if (ports.length === 0) return;
     const removed = new Set(ports);
-    for (const port of ports) this.#judges[port] = 'thread';
+    for (const port of ports) this.#evaluators[port] = 'thread';
     for (const sessions of [this.#tcp, this.#others])
       for (let session = 0; sessions !== undefined && session < SESSIONS_MAX; session++)
         if (removed.has(sessions.portOf(session))) sessions.delete(session);
@@ -97,28 +97,28 @@ export class PolicyStage {
 
   /** Returns whether a frame may be delivered to a port. Otherwise it has been counted, and perhaps answered. */
   admit(batch: PacketBatch, segment: SegmentState, port: number, offset: number, end: number) {
-    if (this.#judges[port] !== 'thread') return true;
-    const contact = this.#contact;
-    const kind = contact.read(batch.view, offset, end, false);
-    if (kind === CONTACT_EXEMPT) return true;
+    if (this.#evaluators[port] !== 'thread') return true;
+    const flowKey = this.#flowKey;
+    const kind = flowKey.read(batch.view, offset, end, false);
+    if (kind === FRAME_EXEMPT) return true;
     // Outside clients must not be able to fill the table.
-    if (segment.isIngress) contact.peerPort = 0;
-    const sessions = this.#sessionsOf(contact.protocol);
-    const session = sessions.find(port, contact);
-    if (session === -1 && kind === CONTACT_SEGMENT) return true;
+    if (segment.isIngress) flowKey.peerPort = 0;
+    const sessions = this.#sessionsOf(flowKey.protocol);
+    const session = sessions.find(port, flowKey);
+    if (session === -1 && kind === FRAME_SEGMENT) return true;
     const isCurrent =
       session !== -1 &&
-      kind !== CONTACT_SYN &&
+      kind !== FRAME_SYN &&
       sessions.generation[session] === this.#generation &&
       !this.#isOlder(sessions, session, SESSION_CHECK_MS);
     if (isCurrent) return true;
     const isOpen =
       session !== -1 &&
-      kind !== CONTACT_SYN &&
-      (kind === CONTACT_SEGMENT || !this.#isOlder(sessions, session, SESSION_IDLE_MS));
+      kind !== FRAME_SYN &&
+      (kind === FRAME_SEGMENT || !this.#isOlder(sessions, session, SESSION_IDLE_MS));
     // The last frames of a flow may arrive after its sender has left the tables.
     const peer = this.#identifyPeer(segment) ?? (isOpen ? sessions.peer[session] : undefined);
-    if (this.#judge(segment, port, peer, session, isOpen)) return true;
+    if (this.#evaluate(segment, port, peer, session, isOpen)) return true;
     // The record of an unknown sender may be on its way, so its retransmission gets a chance.
     if (peer !== undefined) this.refusals.answer(batch, segment, offset, end);
     this.#parts.counters.drop('policy_denied');
@@ -127,7 +127,7 @@ export class PolicyStage {
 
   /** Like `admit`, for a copy of a flooded frame. One for another endpoint's MAC is no flow to this port. */
   admitCopy(batch: PacketBatch, segment: SegmentState, port: number, offset: number, end: number) {
-    if (this.#judges[port] !== 'thread') return true;
+    if (this.#evaluators[port] !== 'thread') return true;
     if ((batch.view.getUint16(offset) & MAC_GROUP_BIT_HIGH) !== 0)
       return this.admit(batch, segment, port, offset, end);
     if (!this.#table.isEnforcing(segment.vni, this.#identifyPort(segment, port))) return true;
@@ -137,32 +137,32 @@ export class PolicyStage {
 
   /** Takes each frame from a port, with the destination that it has on the wire. */
   noteSent(view: DataView, segment: SegmentState, port: number, offset: number, end: number): void {
-    if (this.#judges[port] !== 'thread' || segment.isIngress) return;
-    const contact = this.#contact;
-    const kind = contact.read(view, offset, end, true);
-    if (kind !== CONTACT_SYN && kind !== CONTACT_DATAGRAM) return;
-    const sessions = this.#sessionsOf(contact.protocol);
-    const session = sessions.find(port, contact);
-    if (kind === CONTACT_SYN) {
+    if (this.#evaluators[port] !== 'thread' || segment.isIngress) return;
+    const flowKey = this.#flowKey;
+    const kind = flowKey.read(view, offset, end, true);
+    if (kind !== FRAME_SYN && kind !== FRAME_DATAGRAM) return;
+    const sessions = this.#sessionsOf(flowKey.protocol);
+    const session = sessions.find(port, flowKey);
+    if (kind === FRAME_SYN) {
       // The port that the peer once connected to is now that of a client.
       if (session !== -1) sessions.delete(session);
       return;
     }
-    if ((contact.peerHigh & MAC_GROUP_BIT_HIGH) !== 0) return;
+    if ((flowKey.peerHigh & MAC_GROUP_BIT_HIGH) !== 0) return;
     if (session !== -1) {
       const keptMs = sessions.isOutgoing[session] === 1 ? SESSION_CHECK_MS : SESSION_IDLE_MS;
       if (!this.#isOlder(sessions, session, keptMs)) return;
     }
-    this.#store(port, contact, session, this.#identifyPeer(segment), true);
+    this.#store(port, flowKey, session, this.#identifyPeer(segment), true);
   }
 
   /**
-   * Judges a local client's new flow before it gets a backend, which a refusal would otherwise count against. A denied
+   * Evaluates a local client's new flow before it gets a backend, which a refusal would otherwise count against. A denied
    * flow is counted and answered.
    *
    * @param vip The frame's destination, as four words.
    */
-  judgeAtVip(
+  evaluateAtVip(
     batch: PacketBatch,
     segment: SegmentState,
     vip: Int32Array,
@@ -172,11 +172,11 @@ export class PolicyStage {
     const { vni } = segment;
     const owner = this.#table.findVipOwner(vni, vip);
     if (owner === undefined) return 'allowed';
-    const contact = this.#contact;
-    contact.read(batch.view, offset, end, false);
+    const flowKey = this.#flowKey;
+    flowKey.read(batch.view, offset, end, false);
     const client = this.#identifyPeer(segment);
-    const protocol = nameProtocol(contact.protocol);
-    const verdict = this.#table.decide(vni, client, owner, protocol, contact.port);
+    const protocol = nameProtocol(flowKey.protocol);
+    const verdict = this.#table.decide(vni, client, owner, protocol, flowKey.port);
     if (verdict !== 'denied') return verdict;
     this.#count(vni, client, owner, verdict, 1);
     this.#parts.counters.drop('policy_denied');
@@ -184,7 +184,7 @@ export class PolicyStage {
     return verdict;
   }
 
-  /** Counts the first frame of a task that is its own backend. Such frames are not judged on arrival. */
+  /** Counts the first frame of a task that is its own backend. Such frames are not evaluated on arrival. */
   countHairpin(
     view: DataView,
     segment: SegmentState,
@@ -192,7 +192,7 @@ export class PolicyStage {
     end: number,
     verdict: FlowVerdict,
   ) {
-    this.#contact.read(view, offset, end, false);
+    this.#flowKey.read(view, offset, end, false);
     const task = this.#identifyPeer(segment);
     this.#count(segment.vni, task, task?.identity ?? UNKNOWN_IDENTITY, verdict, 1);
   }
@@ -232,7 +232,7 @@ export class PolicyStage {
     );
   }
 
-  /** @param sinceMs The time of an earlier call. Only sessions that were judged since then are saved. */
+  /** @param sinceMs The time of an earlier call. Only sessions that were evaluated since then are saved. */
   save(sinceMs = Number.NEGATIVE_INFINITY): SavedSession[] {
     const { tables, clock } = this.#parts;
     const saved: SavedSession[] = [];
@@ -255,7 +255,7 @@ export class PolicyStage {
     return saved;
   }
 
-  /** The sessions are judged again at their next frame. */
+  /** The sessions are evaluated again at their next frame. */
   restore(saved: readonly SavedSession[]): void {
     const { tables, clock } = this.#parts;
     clock.reset();
@@ -272,29 +272,29 @@ export class PolicyStage {
   }
 
   /** Returns whether the current frame passes. @param isOpen It continues the flow of `session`. */
-  #judge(
+  #evaluate(
     segment: SegmentState,
     port: number,
     peer: Peer | undefined,
     session: number,
     isOpen: boolean,
   ): boolean {
-    const contact = this.#contact;
-    const sessions = this.#sessionsOf(contact.protocol);
+    const flowKey = this.#flowKey;
+    const sessions = this.#sessionsOf(flowKey.protocol);
     if (isOpen && sessions.isOutgoing[session] === 1) {
       // The MAC may have passed to another identity.
       const asked = sessions.peer[session];
       if (asked === undefined || asked.identity === peer?.identity) {
-        this.#store(port, contact, session, peer, true);
+        this.#store(port, flowKey, session, peer, true);
         return true;
       }
     }
     const destination = this.#identifyPort(segment, port);
-    const protocol = nameProtocol(contact.protocol);
-    const verdict = this.#table.decide(segment.vni, peer, destination, protocol, contact.port);
+    const protocol = nameProtocol(flowKey.protocol);
+    const verdict = this.#table.decide(segment.vni, peer, destination, protocol, flowKey.port);
     this.#count(segment.vni, peer, destination, verdict, isOpen && verdict !== 'denied' ? 0 : 1);
     if (verdict === 'denied') return false;
-    this.#store(port, contact, session, peer, false);
+    this.#store(port, flowKey, session, peer, false);
     return true;
   }
 
@@ -305,7 +305,7 @@ export class PolicyStage {
     verdict: FlowVerdict,
     count: number,
   ) {
-    const { protocol: number, port } = this.#contact;
+    const { protocol: number, port } = this.#flowKey;
     const [source, protocol] = [peer?.identity ?? UNKNOWN_IDENTITY, nameProtocol(number)];
     this.counts.add({ vni, source, destination, protocol, port, verdict, count });
   }
@@ -328,7 +328,7 @@ export class PolicyStage {
   }
 
   #identifyPeer({ vni }: SegmentState): Peer | undefined {
-    return this.#table.identify(vni, macOf(this.#contact.peerHigh, this.#contact.peerLow >>> 0));
+    return this.#table.identify(vni, macOf(this.#flowKey.peerHigh, this.#flowKey.peerLow >>> 0));
   }
 
   #isOlder(sessions: Sessions, session: number, ms: number): boolean {

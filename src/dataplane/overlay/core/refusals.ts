@@ -12,9 +12,9 @@ import { IPV4_SOURCE_OFFSET, PROTOCOL_TCP } from '../../wire/ipv4.js';
 import { IPV6_SOURCE_OFFSET } from '../../wire/ipv6.js';
 import { decodeTcpHeader, TCP_ACK, TCP_FIN, TCP_FLAGS_OFFSET, TCP_SYN } from '../../wire/tcp.js';
 import { swapPorts } from '../../wire/udp.js';
-import { CONTACT_EXEMPT, Contact } from './contact.js';
 import { REPLY_INDEX } from './counters.js';
 import { GeneratedFrames } from './generated-frames.js';
+import { FRAME_EXEMPT, PolicyFlowKey } from './policy-flow-key.js';
 import {
   errorBytes4,
   errorBytes6,
@@ -33,7 +33,7 @@ export class Refusals {
   vips: Pick<VipStage, 'restore'> | undefined;
   readonly #parts: VtepParts;
   readonly #frames: GeneratedFrames;
-  readonly #contact = new Contact();
+  readonly #flowKey = new PolicyFlowKey();
   readonly #bucket = new TokenBucket(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND, 0);
 
   constructor(parts: VtepParts) {
@@ -44,12 +44,12 @@ export class Refusals {
   /** Sends a reset or an ICMP error, within the rate. An open connection is reset at both ends. */
   answer(batch: PacketBatch, segment: SegmentState, offset: number, end: number): void {
     const { view } = batch;
-    const contact = this.#contact;
-    if (contact.read(view, offset, end, false) === CONTACT_EXEMPT) return;
-    if (contact.protocol === SESSION_UNREADABLE || !maySendError(view, offset, end)) return;
+    const flowKey = this.#flowKey;
+    if (flowKey.read(view, offset, end, false) === FRAME_EXEMPT) return;
+    if (flowKey.protocol === SESSION_UNREADABLE || !maySendError(view, offset, end)) return;
     if (!this.#bucket.take(this.#parts.clock.nowMs)) return;
     const is4 = view.getUint16(offset + ETHERNET_TYPE_OFFSET) === ETHERTYPE_IPV4;
-    const isTcp = contact.protocol === PROTOCOL_TCP;
+    const isTcp = flowKey.protocol === PROTOCOL_TCP;
     this.#parts.counters.add(isTcp ? REPLY_INDEX.policy_reset : REPLY_INDEX.policy_prohibited, 1);
     if (isTcp) this.#reset(batch, segment, offset, is4);
     else {
@@ -65,7 +65,7 @@ export class Refusals {
   /** RFC 9293 §3.10.7.1 gives the numbers. */
   #reset(batch: PacketBatch, segment: SegmentState, offset: number, is4: boolean): void {
     const { view } = batch;
-    const { transport, end } = this.#contact;
+    const { transport, end } = this.#flowKey;
     const header = decodeTcpHeader(view, transport, end);
     if (typeof header !== 'number') return;
     const words = readAddresses(view, offset + ETHERNET_HEADER_BYTES, is4);

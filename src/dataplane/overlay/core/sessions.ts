@@ -1,12 +1,15 @@
 import { finishHash, mixHash } from '../../core/hash.js';
 import { type EndpointPolicyIdentity, SESSIONS_MAX } from '../../core/policy.js';
-import type { Contact } from './contact.js';
+import type { PolicyFlowKey } from './policy-flow-key.js';
 
 /** A key can be in this many slots. A new one replaces the oldest of them. */
 const WAYS = 8;
 const KEY_WORDS = 4;
 
-export type SessionKey = Pick<Contact, 'peerHigh' | 'peerLow' | 'protocol' | 'port' | 'peerPort'>;
+export type SessionKey = Pick<
+  PolicyFlowKey,
+  'peerHigh' | 'peerLow' | 'protocol' | 'port' | 'peerPort'
+>;
 export type Peer = Pick<EndpointPolicyIdentity, 'identity' | 'group'>;
 
 /** A set-associative table of what local ports exchange with their peers. A session is the index of its slot. */

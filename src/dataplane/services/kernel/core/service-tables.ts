@@ -20,7 +20,7 @@ export interface ServiceRow {
   frontends: Buffer[];
   slots: number[];
   /** These four fields record the balancer's state when `slots` was written, so that `refresh` can detect a change. */
-  asksAgent: boolean;
+  needsUpcall: boolean;
   hasAllReady: boolean;
   ejected: number;
   ejections: number;
@@ -146,7 +146,7 @@ export class ServiceTables {
     if (row === undefined) return;
     const { balancer } = row.service;
     if (
-      row.asksAgent === balancer.isRoundRobin(nowMs) ||
+      row.needsUpcall === balancer.isRoundRobin(nowMs) ||
       row.ejected !== balancer.counts.ejected ||
       row.ejections !== balancer.ejectionsTotal
     )
@@ -211,7 +211,7 @@ export class ServiceTables {
       parked: new Set(),
       frontends: [],
       slots: [],
-      asksAgent: false,
+      needsUpcall: false,
       hasAllReady: false,
       ejected: 0,
       ejections: 0,
@@ -297,7 +297,7 @@ export class ServiceTables {
       changed && row.hasAllReady && balancer.usesAllReady ? adjusted(row, changed) : arranged(row);
     row.hasAllReady = balancer.usesAllReady;
     row.slots = slots;
-    row.asksAgent = !balancer.isRoundRobin(nowMs);
+    row.needsUpcall = !balancer.isRoundRobin(nowMs);
     row.ejected = balancer.counts.ejected;
     for (; row.ejections < balancer.ejectionsTotal; row.ejections++) service.counters.ejected?.();
     row.ejections = balancer.ejectionsTotal;
@@ -312,11 +312,11 @@ export class ServiceTables {
   }
 
   /** Keeps the cursor, so that the next flow continues at the same position. */
-  #writeService({ service, slots, asksAgent }: ServiceRow, key: Buffer, isNew: boolean): void {
+  #writeService({ service, slots, needsUpcall }: ServiceRow, key: Buffer, isNew: boolean): void {
     const fields = {
       slot_count: slots.length,
       target_port: service.published?.targetPort ?? 0,
-      asks_agent: Number(asksAgent),
+      needs_upcall: Number(needsUpcall),
     };
     const bytes = this.#live.get(key);
     const { rr_cursor = 0, slot_count = 1 } = bytes ? decode('service', bytes) : {};

@@ -135,7 +135,7 @@ export class VipFlows {
   /** Returns -1 if the packet was answered or dropped. */
   #openIfAllowed(batch: PacketBatch, segment: SegmentState, index: number, offset: number): number {
     const { destination, protocol, end } = this.#packet;
-    const verdict = this.#policy.judgeAtVip(batch, segment, destination, offset, end);
+    const verdict = this.#policy.evaluateAtVip(batch, segment, destination, offset, end);
     if (verdict === 'denied') return -1;
     const flow = this.#open(batch, index);
     if (flow !== -1) {

@@ -33,12 +33,12 @@ import { UDP_HEADER_BYTES } from '../../wire/udp.js';
 
 // The kinds of frames.
 /** Policy does not apply: ARP, neighbour discovery, group membership, ICMP errors, TCP resets and later fragments. */
-export const CONTACT_EXEMPT = 0;
-export const CONTACT_SYN = 1;
+export const FRAME_EXEMPT = 0;
+export const FRAME_SYN = 1;
 /** This is any other TCP segment. */
-export const CONTACT_SEGMENT = 2;
+export const FRAME_SEGMENT = 2;
 /** This is everything else, including frames that cannot be read. */
-export const CONTACT_DATAGRAM = 3;
+export const FRAME_DATAGRAM = 3;
 
 const NO_TRANSPORT = -1;
 const PROTOCOL_HOP_BY_HOP = 0;
@@ -50,8 +50,8 @@ const ICMP_EXEMPT = [3, 11, 12];
 /** These are errors, multicast listener discovery, router solicitations and neighbour discovery. */
 const ICMPV6_EXEMPT = [1, 2, 3, 4, 130, 131, 132, 133, 135, 136, 143];
 
-/** Holds what network policy needs to know of a frame. One instance serves all frames. Its twin is kernel/bpf/contact.h. */
-export class Contact {
+/** Holds what network policy needs to know of a frame. One instance serves all frames. Its twin is kernel/bpf/policy-flow-key.h. */
+export class PolicyFlowKey {
   peerHigh = 0;
   peerLow = 0;
   /** This is an IP protocol, with ICMPv6 as ICMP, or one of `SESSION_…`. */
@@ -73,30 +73,30 @@ export class Contact {
     this.peerPort = 0;
     this.end = end;
     const protocol = this.#findTransport(view, offset, end);
-    if (protocol === NO_TRANSPORT) return CONTACT_EXEMPT;
+    if (protocol === NO_TRANSPORT) return FRAME_EXEMPT;
     this.protocol = protocol;
     const { transport } = this;
     if (protocol === PROTOCOL_TCP) {
       if (transport + TCP_HEADER_BYTES > this.end) return this.#giveUp(isSent);
       this.port = view.getUint16(isSent ? transport : transport + 2);
       const flags = view.getUint8(transport + TCP_FLAGS_OFFSET);
-      if ((flags & TCP_RST) !== 0) return CONTACT_EXEMPT;
-      return (flags & (TCP_SYN | TCP_ACK)) === TCP_SYN ? CONTACT_SYN : CONTACT_SEGMENT;
+      if ((flags & TCP_RST) !== 0) return FRAME_EXEMPT;
+      return (flags & (TCP_SYN | TCP_ACK)) === TCP_SYN ? FRAME_SYN : FRAME_SEGMENT;
     }
     if (protocol === PROTOCOL_UDP || protocol === PROTOCOL_ICMP || protocol === PROTOCOL_ICMPV6) {
       if (transport + UDP_HEADER_BYTES > this.end) return this.#giveUp(isSent);
       if (protocol !== PROTOCOL_UDP) return this.#readIcmp(view, isSent);
       this.port = view.getUint16(isSent ? transport : transport + 2);
       this.peerPort = view.getUint16(isSent ? transport + 2 : transport);
-      return CONTACT_DATAGRAM;
+      return FRAME_DATAGRAM;
     }
     const isUnreadable = protocol === SESSION_UNREADABLE || EXTENSIONS.includes(protocol);
-    return isUnreadable ? this.#giveUp(isSent) : CONTACT_DATAGRAM;
+    return isUnreadable ? this.#giveUp(isSent) : FRAME_DATAGRAM;
   }
 
   #giveUp(isSent: boolean): number {
     this.protocol = SESSION_UNREADABLE;
-    return isSent ? CONTACT_EXEMPT : CONTACT_DATAGRAM;
+    return isSent ? FRAME_EXEMPT : FRAME_DATAGRAM;
   }
 
   #findTransport(view: DataView, offset: number, end: number): number {
@@ -148,6 +148,6 @@ export class Contact {
     if (isRequest || isReply) this.peerPort = view.getUint16(this.transport + 4);
     this.protocol = (isSent ? isRequest : isReply) ? SESSION_ECHO_REPLY : PROTOCOL_ICMP;
     const isExempt = isSent ? !isRequest : (is6 ? ICMPV6_EXEMPT : ICMP_EXEMPT).includes(type);
-    return isExempt ? CONTACT_EXEMPT : CONTACT_DATAGRAM;
+    return isExempt ? FRAME_EXEMPT : FRAME_DATAGRAM;
   }
 }

@@ -1,19 +1,19 @@
-// Reads what network policy needs to know of a frame. The twin of overlay/core/contact.ts.
+// Reads what network policy needs to know of a frame. The twin of overlay/core/policy-flow-key.ts.
 #pragma once
 
 #include "segment.h"
 
-enum contact_kind {
+enum frame_kind {
   /** Policy does not apply. */
-  CONTACT_EXEMPT,
-  CONTACT_SYN,
+  FRAME_EXEMPT,
+  FRAME_SYN,
   /** Any other TCP segment but a reset. */
-  CONTACT_SEGMENT,
-  CONTACT_DATAGRAM,
+  FRAME_SEGMENT,
+  FRAME_DATAGRAM,
 };
 
-struct contact {
-  struct session_key key;
+struct policy_flow_key {
+  struct session_key session;
   __u32 kind;
 };
 
@@ -68,8 +68,8 @@ INLINE bool is_extension(__u32 protocol) {
 }
 
 INLINE __u32 classify_tcp(__u32 flags) {
-  if (flags & TCP_RST) return CONTACT_EXEMPT;
-  return (flags & (TCP_SYN | TCP_ACK)) == TCP_SYN ? CONTACT_SYN : CONTACT_SEGMENT;
+  if (flags & TCP_RST) return FRAME_EXEMPT;
+  return (flags & (TCP_SYN | TCP_ACK)) == TCP_SYN ? FRAME_SYN : FRAME_SEGMENT;
 }
 
 INLINE __u32 classify_icmp(struct session_key* key, const __be16* header, bool is_sent) {
@@ -80,11 +80,11 @@ INLINE __u32 classify_icmp(struct session_key* key, const __be16* header, bool i
   bool is_reply = type == (is_ipv6 ? ICMPV6_ECHO_REPLY : ICMP_ECHO_REPLY);
   if (is_request || is_reply) key->peer_port = header[2];
   if (is_sent ? is_request : is_reply) key->protocol = SESSION_ECHO_REPLY;
-  if (is_sent) return is_request ? CONTACT_DATAGRAM : CONTACT_EXEMPT;
-  if (is_ipv6 && type - 1 < ICMPV6_ERROR_LAST) return CONTACT_EXEMPT;
+  if (is_sent) return is_request ? FRAME_DATAGRAM : FRAME_EXEMPT;
+  if (is_ipv6 && type - 1 < ICMPV6_ERROR_LAST) return FRAME_EXEMPT;
   __u32 bit = is_ipv6 ? type - ICMPV6_ECHO_REQUEST : type;
-  return bit < 16 && ((is_ipv6 ? ICMPV6_EXEMPT : ICMP_EXEMPT) >> bit & 1) ? CONTACT_EXEMPT
-                                                                          : CONTACT_DATAGRAM;
+  return bit < 16 && ((is_ipv6 ? ICMPV6_EXEMPT : ICMP_EXEMPT) >> bit & 1) ? FRAME_EXEMPT
+                                                                          : FRAME_DATAGRAM;
 }
 
 INLINE __u32 classify(Skb skb, struct session_key* key, __be16 type, bool is_sent) {
@@ -94,7 +94,7 @@ INLINE __u32 classify(Skb skb, struct session_key* key, __be16 type, bool is_sen
   found.protocol = find_transport(skb, type, &found.offset, &found.end);
   forget(skb, &found, sizeof found);
   __u32 protocol = found.protocol, offset = found.offset, end = found.end;
-  if (protocol == NO_TRANSPORT) return CONTACT_EXEMPT;
+  if (protocol == NO_TRANSPORT) return FRAME_EXEMPT;
   key->protocol = protocol;
   if (protocol == IPPROTO_TCP) {
     __be16 header[TCP_BYTES / 2];
@@ -108,16 +108,16 @@ INLINE __u32 classify(Skb skb, struct session_key* key, __be16 type, bool is_sen
     if (protocol != IPPROTO_UDP) return classify_icmp(key, header, is_sent);
     key->port = header[!is_sent];
     key->peer_port = header[is_sent];
-    return CONTACT_DATAGRAM;
+    return FRAME_DATAGRAM;
   }
-  if (protocol != SESSION_UNREADABLE && !is_extension(protocol)) return CONTACT_DATAGRAM;
+  if (protocol != SESSION_UNREADABLE && !is_extension(protocol)) return FRAME_DATAGRAM;
 unreadable:
   key->protocol = SESSION_UNREADABLE;
-  return is_sent ? CONTACT_EXEMPT : CONTACT_DATAGRAM;
+  return is_sent ? FRAME_EXEMPT : FRAME_DATAGRAM;
 }
 
 /** Reads TCP and UDP in a plain IPv4 packet without any helper, which is several times faster. */
-INLINE bool read_common(Skb skb, bool is_sent, struct contact* contact) {
+INLINE bool read_common(Skb skb, bool is_sent, struct policy_flow_key* flow_key) {
   struct {
     struct ipv4 ip;
     struct transport header;
@@ -132,17 +132,17 @@ INLINE bool read_common(Skb skb, bool is_sent, struct contact* contact) {
   __u32 numbers = *(__u32*)&head->header;
   if (!is_sent) numbers = numbers >> 16 | numbers << 16;
   if (protocol == IPPROTO_UDP && length >= sizeof head->ip + UDP_BYTES) {
-    contact->kind = CONTACT_DATAGRAM;
+    flow_key->kind = FRAME_DATAGRAM;
   } else if (protocol == IPPROTO_TCP && length >= sizeof head->ip + TCP_BYTES &&
              skb->len >= ETH_HLEN + sizeof head->ip + TCP_BYTES) {
-    contact->kind = classify_tcp(head->header.flags);
+    flow_key->kind = classify_tcp(head->header.flags);
     numbers &= 0xffff;
   } else {
     return false;
   }
   // The hash function reads words, and would stall on narrower writes.
   const struct mac* peer = is_sent ? &ethernet->destination : &ethernet->source;
-  __u32* words = (__u32*)&contact->key;
+  __u32* words = (__u32*)&flow_key->session;
   words[1] = *(__u32*)peer;
   words[2] = peer->words[2] | protocol << 16;
   words[3] = numbers;
@@ -150,14 +150,14 @@ INLINE bool read_common(Skb skb, bool is_sent, struct contact* contact) {
 }
 
 /** @param is_sent The frame comes from the endpoint behind `veth`. The key is then that of the answers. */
-INLINE void read_contact(Skb skb, __u32 veth, bool is_sent, struct contact* contact) {
+INLINE void read_flow_key(Skb skb, __u32 veth, bool is_sent, struct policy_flow_key* flow_key) {
   struct ethernet ethernet;
-  contact->key.veth = veth;
-  if (read_common(skb, is_sent, contact)) return;
-  *contact = (struct contact){.key.veth = veth};
+  flow_key->session.veth = veth;
+  if (read_common(skb, is_sent, flow_key)) return;
+  *flow_key = (struct policy_flow_key){.session.veth = veth};
   if (LOAD(skb, 0, &ethernet)) {
-    contact->key.peer = is_sent ? ethernet.destination : ethernet.source;
-    contact->kind = classify(skb, &contact->key, ethernet.type, is_sent);
+    flow_key->session.peer = is_sent ? ethernet.destination : ethernet.source;
+    flow_key->kind = classify(skb, &flow_key->session, ethernet.type, is_sent);
   }
-  FORGET_FROM(skb, contact, key.peer);
+  FORGET_FROM(skb, flow_key, session.peer);
 }
