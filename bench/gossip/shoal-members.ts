@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import { silentLogger } from '../../src/base/logger.js';
 import { Gossip } from '../../src/gossip/index.js';
-import { peerIdOf } from '../../src/gossip/io/record-plane.js';
+import { libp2pPeerId } from '../../src/gossip/io/record-plane.js';
 import { addressOf } from './cluster.js';
 
 const PORT = 7946;
@@ -16,7 +16,7 @@ const [first = 0, count = 0, total = 0] = process.argv.slice(2).map(Number);
 const seedOf = (index: number) => createHash('sha256').update(String(index)).digest();
 const admitted = new Map<string, string>();
 for (let index = 0; index < total; index++)
-  admitted.set(String(index), await peerIdOf(seedOf(index)));
+  admitted.set(String(index), await libp2pPeerId(seedOf(index)));
 
 async function open(index: number): Promise<Gossip> {
   const gossip = await Gossip.open({

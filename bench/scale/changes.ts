@@ -4,7 +4,7 @@ import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
 import { assert } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { Assignments } from '../../src/control/index.js';
-import type { RowChange } from '../../src/data-process/rows.js';
+import type { DataRowChange } from '../../src/data-process/rows.js';
 import {
   DEFAULT_SEGMENT_LIMITS,
   type EndpointRecord,
@@ -181,7 +181,7 @@ export class SimulatedNode {
       nameServersOf: () => ({ requested: [] }),
       data: {
         set: (table, key, row) => {
-          const change = { table, key, row } as RowChange;
+          const change = { table, key, row } as DataRowChange;
           JSON.stringify(change);
           if (change.table === 'backends') tasks.set(key, change.row);
         },

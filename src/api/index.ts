@@ -1,5 +1,5 @@
 export type { Logger } from '../base/logger.js';
-export { type Backend, type ClassicCommands, requireManager } from './core/backend.js';
+export { type ApiBackend, type ClassicCommands, requireManager } from './core/backend.js';
 export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';
 export { checkServiceSpec } from './core/service-spec.js';

@@ -1,13 +1,13 @@
 import type { Command } from 'commander';
 import { compareNames } from '../base/compare-names.js';
 import { printable } from '../base/printable.js';
-import type { BlobKind } from './client/docker-json.js';
+import type { BlobCollection } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
 import { readBytes } from './compose/read-text.js';
 import { forEachArgument } from './each.js';
 import { CliError, specError, usage } from './error.js';
 import { clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
-import { parseFilters } from './format/filters.js';
+import { parseFilterFlags } from './format/filters.js';
 import { blobType } from './format/go-types.js';
 import {
   addInspectFlags,
@@ -47,7 +47,12 @@ function collectLabel(label: string, all: readonly string[] | undefined): readon
   );
 }
 
-async function create(kind: BlobKind, name: string, file: string | undefined, flags: CreateFlags) {
+async function create(
+  kind: BlobCollection,
+  name: string,
+  file: string | undefined,
+  flags: CreateFlags,
+) {
   const spec = {
     Name: name,
     Labels: mappingOf(flags.label),
@@ -66,14 +71,18 @@ async function create(kind: BlobKind, name: string, file: string | undefined, fl
   console.log(id);
 }
 
-async function list(kind: BlobKind, flags: ListFlags): Promise<void> {
+async function list(kind: BlobCollection, flags: ListFlags): Promise<void> {
   const client = clientOf(flags);
-  const all = await client.get(`/${kind}?${query(parseFilters(flags))}`);
+  const all = await client.get(`/${kind}?${query(parseFilterFlags(flags))}`);
   const sorted = all.toSorted((a, b) => compareNames(a.Spec.Name, b.Spec.Name));
   printList(client, viewBlobs(kind, Date.now()), sorted, flags);
 }
 
-function inspect(kind: BlobKind, refs: readonly string[], flags: InspectFlags): Promise<void> {
+function inspect(
+  kind: BlobCollection,
+  refs: readonly string[],
+  flags: InspectFlags,
+): Promise<void> {
   const client = clientOf(flags);
   const isTerminal = process.stdout.isTTY === true;
   return printInspected(client, refs, flags, {
@@ -83,7 +92,7 @@ function inspect(kind: BlobKind, refs: readonly string[], flags: InspectFlags): 
   });
 }
 
-function remove(kind: BlobKind, refs: readonly string[], flags: ListFlags): Promise<void> {
+function remove(kind: BlobCollection, refs: readonly string[], flags: ListFlags): Promise<void> {
   const api = new SwarmApi(clientOf(flags));
   return forEachArgument(refs, async (ref) => {
     await api.remove(kind, ref);

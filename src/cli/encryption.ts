@@ -10,7 +10,7 @@ const WAIT_MS_MAX = 90_000;
 const POLL_MS = 100;
 
 /** Starts the switch, and waits until all nodes that are up refuse plain datagrams. */
-export async function updateEncryption(
+export async function changeEncryption(
   client: AgentClient,
   request: EncryptionRequest,
 ): Promise<void> {

@@ -10,7 +10,7 @@ interface HostFlags {
 }
 
 /** @param showsAll Also lists the items of single tasks that are in place. */
-export function formatHost({ items, notes }: HostAnswer, showsAll: boolean): string {
+export function formatHostFacts({ items, notes }: HostAnswer, showsAll: boolean): string {
   const shown = items.filter(
     (item) => showsAll || !item.isOfTask || item.state !== 'present' || item.repairs > 0,
   );
@@ -48,7 +48,7 @@ export function addHostCommands(program: Command, setExitCode: (code: number) =>
     .action(async (flags: HostFlags) => {
       const answer = (await clientOf(flags).call('GET', '/shoal/v1/host')) as HostAnswer;
       if (flags.json) printJson(answer);
-      else console.log(formatHost(answer, flags.all === true));
+      else console.log(formatHostFacts(answer, flags.all === true));
       if (answer.items.some(({ state }) => state !== 'present')) setExitCode(1);
     });
 }

@@ -2,17 +2,17 @@ import type { Command } from 'commander';
 import ipaddr from 'ipaddr.js';
 import { compareNames } from '../base/compare-names.js';
 import { printable } from '../base/printable.js';
-import { notFound } from './client/agent-client.js';
+import { isNotFound } from './client/agent-client.js';
 import { query, SwarmApi } from './client/swarm-api.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
 import { clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
-import { FilterOption, parseFilters } from './format/filters.js';
+import { FilterOption, parseFilterFlags } from './format/filters.js';
 import { networkType } from './format/go-types.js';
 import { addInspectFlags, type InspectFlags, printInspected } from './format/inspect.js';
 import { addListFlags, type ListFlags, printList } from './format/list.js';
 import { viewNetworks } from './format/views.js';
-import { ask } from './prompt.js';
+import { askUser } from './prompt.js';
 
 interface CreateFlags {
   readonly socket?: string;
@@ -101,7 +101,7 @@ async function moveIngress(flags: ListFlags): Promise<void> {
 
 async function list(flags: ListFlags): Promise<void> {
   const client = clientOf(flags);
-  const all = await client.get(`/networks?${query(parseFilters(flags))}`);
+  const all = await client.get(`/networks?${query(parseFilterFlags(flags))}`);
   const sorted = all.toSorted((a, b) => compareNames(a.Name, b.Name));
   printList(client, viewNetworks(flags.trunc !== false), sorted, flags);
 }
@@ -119,15 +119,15 @@ function remove(refs: readonly string[], flags: ForceFlags): Promise<void> {
       await client.call('DELETE', pathOf(ref));
       console.log(ref);
     } catch (error) {
-      if (!flags.force || !notFound(error)) throw error;
+      if (!flags.force || !isNotFound(error)) throw error;
     }
   });
 }
 
 async function prune(flags: ForceFlags): Promise<void> {
-  const path = `/networks/prune?${query(parseFilters(flags))}`;
+  const path = `/networks/prune?${query(parseFilterFlags(flags))}`;
   const question = 'Remove the networks that no service, container or attachment uses? [y/N] ';
-  if (!flags.force && !/^y(es)?$/i.test(await ask(question)))
+  if (!flags.force && !/^y(es)?$/i.test(await askUser(question)))
     throw usage('no network was removed: answer y, or give --force');
   const answer = await clientOf(flags).call('POST', path);
   const names = (answer as { NetworksDeleted: readonly string[] | null }).NetworksDeleted ?? [];

@@ -7,7 +7,7 @@ import { query, SwarmApi } from './client/swarm-api.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
 import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, mappingOf, SOCKET_FLAG } from './flags.js';
-import { parseFilters } from './format/filters.js';
+import { parseFilterFlags } from './format/filters.js';
 import { nodeType } from './format/go-types.js';
 import {
   addInspectFlags,
@@ -43,7 +43,7 @@ async function selfId(client: AgentClient): Promise<string> {
 async function list(flags: ListFlags): Promise<void> {
   const client = clientOf(flags);
   const [nodes, info] = await Promise.all([
-    client.get(`/nodes?${query(parseFilters(flags))}`),
+    client.get(`/nodes?${query(parseFilterFlags(flags))}`),
     client.get('/info'),
   ]);
   const sorted = nodes.toSorted((a, b) =>

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 
 /** Reads one line of standard input, which is empty at the end of the input. @param isSecret Hides what the user types. */
-export async function ask(question: string, isSecret = false): Promise<string> {
+export async function askUser(question: string, isSecret = false): Promise<string> {
   const hides = isSecret && process.stdin.isTTY === true;
   // Without an output, readline switches the terminal's echo off and has none of its own.
   const lines = createInterface({ input: process.stdin, terminal: hides });

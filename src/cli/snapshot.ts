@@ -28,7 +28,7 @@ interface SnapshotFlags {
 }
 
 /** Contents of a snapshot file, as reported by the agent. */
-export interface SnapshotDescription {
+export interface SnapshotInfo {
   readonly clusterId: string;
   readonly cluster?: string;
   readonly version: number;
@@ -104,10 +104,10 @@ async function send(client: AgentClient, verb: 'inspect' | 'restore', file: stri
 }
 
 const inspectAt = (client: AgentClient, file: string) =>
-  send(client, 'inspect', file) as Promise<SnapshotDescription>;
+  send(client, 'inspect', file) as Promise<SnapshotInfo>;
 
 /** The contents of a snapshot as text. */
-export function describeSnapshot(snapshot: SnapshotDescription): string {
+export function formatSnapshot(snapshot: SnapshotInfo): string {
   const { clusterId, cluster, version, index, term, createdAt, sizeBytes } = snapshot;
   const counts = Object.entries(snapshot.objects).filter(([, count]) => count > 0);
   const lines = [
@@ -134,14 +134,14 @@ function listOf(names: readonly string[]): string {
 async function inspect(file: string, flags: SnapshotFlags): Promise<void> {
   const described = await inspectAt(clientOf(flags, TIMEOUT_MS), file);
   if (flags.json) printJson(described);
-  else console.log(describeSnapshot(described));
+  else console.log(formatSnapshot(described));
 }
 
 /** The effects of a restore, printed before it starts. */
-export function explainRestore(snapshot: SnapshotDescription): string {
+export function explainRestore(snapshot: SnapshotInfo): string {
   const managers = snapshot.nodes.filter(({ role }) => role === 'manager').length;
   return [
-    describeSnapshot(snapshot),
+    formatSnapshot(snapshot),
     '',
     'Restoring this snapshot makes this node the only manager of that swarm:',
     '  - changes made after the snapshot are lost, and the swarm state of this node is replaced;',

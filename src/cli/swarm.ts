@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from '../tools/classic/cli.js';
 import type { AgentClient } from './client/agent-client.js';
-import { updateEncryption } from './encryption.js';
+import { changeEncryption } from './encryption.js';
 import { specError, usage } from './error.js';
 import {
   clientOf,
@@ -11,7 +11,7 @@ import {
   mappingOf,
   SOCKET_FLAG,
 } from './flags.js';
-import { ask } from './prompt.js';
+import { askUser } from './prompt.js';
 import {
   addCaCommand,
   addSettingFlags,
@@ -141,7 +141,7 @@ async function update(flags: SwarmFlags): Promise<void> {
     );
   if (locks) await printUnlockKey(client);
   if (!hasEncryption) return;
-  await updateEncryption(client, { ...(required !== undefined && { required }), networks });
+  await changeEncryption(client, { ...(required !== undefined && { required }), networks });
   console.log('Swarm updated.');
 }
 
@@ -178,7 +178,7 @@ async function printUnlockKey(client: AgentClient): Promise<void> {
 }
 
 async function unlock(given: string | undefined, flags: SwarmFlags): Promise<void> {
-  const key = given ?? (await ask('Unlock key: ', true));
+  const key = given ?? (await askUser('Unlock key: ', true));
   if (key === '') throw usage('the unlock key is missing: type it, or pass it on standard input');
   await clientOf(flags).call('POST', '/swarm/unlock', { UnlockKey: key });
 }

@@ -46,8 +46,8 @@ export {
 export {
   describeSnapshot,
   forceNewGroup,
-  identityOf,
   parseSnapshotFile,
+  recoverIdentity,
   restoreGroup,
   salvageSnapshotFile,
   saveSnapshotFile,
@@ -55,7 +55,7 @@ export {
   storedEra,
 } from './manager/recovery.js';
 export { KeyStore, RaftStorageError } from './raft/index.js';
-export type { Change as StoreChange } from './store/index.js';
+export type { StoreChange } from './store/index.js';
 export { blocksOfNode, subnetConflict } from './store/index.js';
 export type { AssignedCertificate } from './wire/certificate-model.js';
 export type {

@@ -22,7 +22,7 @@ interface Message {
 type Calls<Self> = { [Name in keyof Self]: (...args: never[]) => unknown };
 
 /** Calls between two processes, as JSON in frames. Each side starts them in order, and each after the end of the last. */
-export class Channel<Remote extends Calls<Remote>> {
+export class ProcessChannel<Remote extends Calls<Remote>> {
   /** Resolves when the channel closes, which invalid input and a peer that stops answering also cause. */
   readonly closed: Promise<void>;
   readonly #stream: Duplex;

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { connect } from 'node:net';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { identityOf } from '../agent/host/namespaces.js';
+import { identifyNamespace } from '../agent/host/namespaces.js';
 import { errorMessage } from '../base/error.js';
 import { FULL_VERSION } from '../base/io/build-info.js';
 import { COMPILER_FLAGS, MEMORY_ENVIRONMENT } from '../base/io/memory-settings.js';
@@ -11,15 +11,15 @@ import { builtProgram } from '../base/io/package-root.js';
 import type { Logger } from '../base/logger.js';
 import type { PathReport } from '../dataplane/paths/index.js';
 import { endedCounters } from '../dataplane/services/index.js';
-import { Channel } from './channel.js';
+import { ProcessChannel } from './channel.js';
 import { isRefusal } from './errors.js';
 import {
-  type Command,
   endProxies,
   endProxy,
   findProxies,
   findStandbys,
   isRunning,
+  type ProcessCommand,
   type ProxyProcess,
   proxyProcess,
   socketStem,
@@ -37,12 +37,12 @@ import type {
   ProcessStats,
 } from './protocol.js';
 import {
+  type DataRowChange,
   INHERITED_FORMATS,
   ROWS_FORMAT,
-  type RowChange,
   Rows,
+  type RowTable,
   type RowTypes,
-  type Table,
 } from './rows.js';
 
 const START_MS_MAX = 30_000;
@@ -75,7 +75,7 @@ type Events = Omit<AgentCalls, 'log' | 'finished' | 'factsChanged'> & {
 };
 
 interface Connection extends ProxyProcess {
-  readonly channel: Channel<ProcessCalls>;
+  readonly channel: ProcessChannel<ProcessCalls>;
   version: string;
   stats?: ProcessStats;
 }
@@ -117,7 +117,7 @@ export class DataClient {
   /** Holds the rows that `#current` came with, until it has those of this agent. Then it lacks only `#changes`. */
   #held: Rows | undefined;
   /** The last change of each row. */
-  readonly #changes = new Map<string, RowChange>();
+  readonly #changes = new Map<string, DataRowChange>();
   #applied: Promise<unknown> = Promise.resolve();
   #startedMs = Number.NEGATIVE_INFINITY;
   #hasFlushed = false;
@@ -126,7 +126,7 @@ export class DataClient {
 
   private constructor(options: DataClientOptions) {
     this.#options = options;
-    this.#owner = `${options.settings.nodeId} ${identityOf(undefined)}`;
+    this.#owner = `${options.settings.nodeId} ${identifyNamespace(undefined)}`;
   }
 
   /**
@@ -163,9 +163,9 @@ export class DataClient {
   }
 
   /** Sets a row, or deletes it with `undefined`. The change takes effect with `flush`. */
-  set<T extends Table>(table: T, key: string, row: RowTypes[T] | undefined): void {
+  set<T extends RowTable>(table: T, key: string, row: RowTypes[T] | undefined): void {
     if (this.#isClosed || this.rows.of(table).get(key) === row) return;
-    const change = { table, key, row } as RowChange;
+    const change = { table, key, row } as DataRowChange;
     this.#shouldResume ||= endsPause(change, this.rows);
     this.rows.apply(change);
     this.#changes.set(`${table} ${key}`, change);
@@ -397,7 +397,7 @@ export class DataClient {
     return { ...settings, dataDir: resolve(dataDir), socketStem, owner: this.#owner };
   }
 
-  #command(socketStem: string): Command {
+  #command(socketStem: string): ProcessCommand {
     const { LD_LIBRARY_PATH, PATH } = process.env;
     const program = builtProgram('shoal-proxy.js');
     return {
@@ -427,7 +427,7 @@ export class DataClient {
     const socket = connect(found.socketPath);
     await once(socket, 'connect');
     const { events } = this;
-    const channel = new Channel<ProcessCalls>(socket, {
+    const channel = new ProcessChannel<ProcessCalls>(socket, {
       log: (level, fields, message) => this.#options.log[level](fields, message),
       // The process exits on the answer, so the rows must have its counters by then: this agent may be killed.
       finished: async (stats) => {
@@ -503,7 +503,7 @@ function soon<Result>(answer: Promise<Result> | undefined): Promise<Result | und
 }
 
 /** Returns whether the change shows that the overlay of this node or another is back after a restart of release 0.2. */
-function endsPause({ table, key, row }: RowChange, before: Rows): boolean {
+function endsPause({ table, key, row }: DataRowChange, before: Rows): boolean {
   if (table === 'overlay') return before.of(table).get(key) === 'down';
   if (table !== 'backends' || row?.state !== 'ready') return false;
   const state = before.of(table).get(key)?.state;

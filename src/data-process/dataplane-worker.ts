@@ -92,10 +92,10 @@ export type DataplaneCommand =
   /** The thread reads nothing and sends no probe before this command, because a predecessor may still do so. */
   | { readonly kind: 'start' }
   | { readonly kind: 'paths'; readonly command: PathCommand }
-  | { readonly kind: 'ask'; readonly question: keyof Answers; readonly peer: string };
+  | { readonly kind: 'ask'; readonly question: keyof WorkerAnswers; readonly peer: string };
 
 /** Maps each question to the type of its answer. Answers come in order, once all earlier commands are applied. */
-export interface Answers {
+export interface WorkerAnswers {
   readonly barrier: undefined;
   readonly state: PacketState;
   readonly counts: CountedFlows;
@@ -116,7 +116,7 @@ export type DataplaneReport =
       readonly receiverFds: PacketIo['receiverFds'];
       readonly canEncrypt: boolean;
     }
-  | { readonly kind: 'answer'; readonly answer: Answers[keyof Answers] }
+  | { readonly kind: 'answer'; readonly answer: WorkerAnswers[keyof WorkerAnswers] }
   /** The complete list, sent when it changes. */
   | { readonly kind: 'outliers'; readonly outliers: readonly VipOutliers[] }
   | { readonly kind: 'paths'; readonly event: PathEvent }
@@ -214,19 +214,20 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         return command.question !== 'stop';
     }
   };
-  const answers: { [Question in keyof Answers]: (peer: string) => Answers[Question] } = {
-    barrier: () => undefined,
-    state: () => {
-      const flows = JSON.stringify(vtep.saveFlows(savedMs));
-      savedMs = performance.now();
-      return { paths: paths.saved(), replayMarks: io.replayMarks(), flows };
-    },
-    counts: () => vtep.policy.counts.take(),
-    reports: () => paths.reports(),
-    paths: () => paths.saved(),
-    silenceMs: (peer) => paths.silenceMs(peer),
-    stop: () => ({ ...answers.state(''), counts: answers.counts('') }),
-  };
+  const answers: { [Question in keyof WorkerAnswers]: (peer: string) => WorkerAnswers[Question] } =
+    {
+      barrier: () => undefined,
+      state: () => {
+        const flows = JSON.stringify(vtep.saveFlows(savedMs));
+        savedMs = performance.now();
+        return { paths: paths.saved(), replayMarks: io.replayMarks(), flows };
+      },
+      counts: () => vtep.policy.counts.take(),
+      reports: () => paths.reports(),
+      paths: () => paths.saved(),
+      silenceMs: (peer) => paths.silenceMs(peer),
+      stop: () => ({ ...answers.state(''), counts: answers.counts('') }),
+    };
   /** Blocks the event loop, in which the portable driver would read. @returns False if the thread must stop. */
   const awaitStart = (): boolean => {
     const cell = new Int32Array(new SharedArrayBuffer(4));

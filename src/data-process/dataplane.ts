@@ -38,11 +38,11 @@ import type { VipOutliers } from '../dataplane/services/index.js';
 import type { KernelFlows } from '../dataplane/services/kernel/index.js';
 import { SwarmError } from '../model/swarm-error.js';
 import type {
-  Answers,
   DataplaneCommand,
   DataplaneReport,
   DataplaneWorkerData,
   PacketState,
+  WorkerAnswers,
 } from './dataplane-worker.js';
 import { kernelOffReason } from './driver-info.js';
 import type { NonceCounter } from './nonce-counter.js';
@@ -288,7 +288,10 @@ export class Dataplane {
   }
 
   /** The packet thread answers after it has applied all earlier commands. */
-  ask<Question extends keyof Answers>(question: Question, peer = ''): Promise<Answers[Question]> {
+  ask<Question extends keyof WorkerAnswers>(
+    question: Question,
+    peer = '',
+  ): Promise<WorkerAnswers[Question]> {
     this.#command({ kind: 'ask', question, peer });
     return new Promise((resolve) => this.#questions.push(resolve));
   }

@@ -1,5 +1,5 @@
 import { fstatSync, ftruncateSync, readSync, writeSync } from 'node:fs';
-import { ROWS_FORMAT, type RowChange, Rows } from './rows.js';
+import { type DataRowChange, ROWS_FORMAT, Rows } from './rows.js';
 
 /** The changes may outgrow the snapshot by this much. */
 const SLACK_BYTES = 64 << 10;
@@ -8,7 +8,7 @@ interface Snapshot {
   readonly format: number;
   /** The file with the higher one is the current. */
   readonly generation: number;
-  readonly rows: readonly RowChange[];
+  readonly rows: readonly DataRowChange[];
 }
 
 /**
@@ -37,7 +37,7 @@ export class Journal {
   }
 
   /** @param rows With the changes applied. */
-  write(changes: readonly RowChange[], rows: Rows): void {
+  write(changes: readonly DataRowChange[], rows: Rows): void {
     if (this.#bytes < this.#bytesMax) {
       this.#append(changes);
       return;

@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { currentIdentityOf, identityOf } from '../agent/host/namespaces.js';
+import { currentIdentityOf, identifyNamespace } from '../agent/host/namespaces.js';
 import { portHolder } from '../base/io/port-holder.js';
 import type { Logger } from '../base/logger.js';
 import {
@@ -24,7 +24,7 @@ import { NameRows } from './name-rows.js';
 import { NameServers } from './name-servers.js';
 import { decodePorts } from './port-rows.js';
 import type { NotifyAgent, ProcessStats } from './protocol.js';
-import type { AppliedChange, RowChange, Rows } from './rows.js';
+import type { AppliedChange, DataRowChange, Rows } from './rows.js';
 
 /** The host's resolvers are read again this long after a change. */
 const REFRESH_MS = 5000;
@@ -66,7 +66,7 @@ export class Listeners {
     log: Logger,
     notify?: NotifyAgent,
   ) {
-    const host = identityOf(undefined);
+    const host = identifyNamespace(undefined);
     this.#rows = rows;
     this.#log = log;
     this.#notify = notify;
@@ -155,7 +155,7 @@ export class Listeners {
   }
 
   /** Deletes the resolvers of deleted namespaces, which their sockets would keep alive. */
-  findGone(): RowChange[] {
+  findGone(): DataRowChange[] {
     return [...this.#rows.of('resolvers')]
       .filter(([id, { netns }]) => currentIdentityOf(netns) !== id)
       .map(([key]) => ({ table: 'resolvers', key }));

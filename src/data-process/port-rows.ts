@@ -2,13 +2,13 @@
 import { entryOf } from '../base/collections.js';
 import type { PublishedPort, ServicePolicy } from '../dataplane/services/index.js';
 
-export type ServiceRow = ReturnType<typeof encodePolicy> & {
+export type PortServiceRow = ReturnType<typeof encodePolicy> & {
   readonly ports: Omit<PublishedPort, keyof ServicePolicy>[];
 };
 
 /** The tasks of ports in ingress mode are left out: they are rows of their own. */
-export function encodePorts(ports: readonly PublishedPort[]): ServiceRow[] {
-  const rows = new Map<string, ServiceRow>();
+export function encodePorts(ports: readonly PublishedPort[]): PortServiceRow[] {
+  const rows = new Map<string, PortServiceRow>();
   for (const whole of ports) {
     const { balance, clientAddress, access, bind, ...port } = whole;
     const row = entryOf(rows, `${port.serviceId} ${port.mode}`, () => ({
@@ -20,7 +20,7 @@ export function encodePorts(ports: readonly PublishedPort[]): ServiceRow[] {
   return [...rows.values()];
 }
 
-export function decodePorts(rows: readonly ServiceRow[]): PublishedPort[] {
+export function decodePorts(rows: readonly PortServiceRow[]): PublishedPort[] {
   return rows.flatMap(({ ports, balance, bind, ...rest }) => {
     const policy: ServicePolicy = {
       ...rest,

@@ -30,7 +30,7 @@ export const PACKET_FDS_VARIABLE = 'SHOAL_PACKET_FDS';
 /** Descriptors by name: the eBPF programs, and those that packets arrive on. A successor that shares them misses no packet. */
 export type PacketFds = Readonly<Record<string, number>>;
 
-export interface Command {
+export interface ProcessCommand {
   readonly argv: readonly string[];
   readonly env: Readonly<Record<string, string>>;
 }
@@ -112,7 +112,7 @@ export function raisePriority(pid: number): void {
 
 /** Starts a process that outlives this one. @returns Its pid. */
 export async function spawnProxy(
-  { argv: [program = '', ...args], env }: Command,
+  { argv: [program = '', ...args], env }: ProcessCommand,
   sockets: readonly number[] = [],
   packetFds: PacketFds = {},
 ): Promise<number> {

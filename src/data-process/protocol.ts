@@ -12,8 +12,8 @@ import type { AddressStatus } from '../features/floating/index.js';
 import type { PacketState } from './dataplane-worker.js';
 import type { IngressDriverConfig } from './ingress-driver.js';
 import type { NameTotals } from './name-servers.js';
-import type { Command } from './processes.js';
-import type { LinkRow, RowChange } from './rows.js';
+import type { ProcessCommand } from './processes.js';
+import type { DataRowChange, LinkRow } from './rows.js';
 
 /** The part of the agent's configuration that a data process has for its life. */
 export interface DataSettings
@@ -37,7 +37,7 @@ export interface Hello {
   readonly version: string;
   readonly format: number;
   /** These are the rows that agents have written, without the process's own. */
-  readonly rows: readonly RowChange[];
+  readonly rows: readonly DataRowChange[];
   /** The kernel path has failed, and a new process would try it again. */
   readonly hasFailed?: boolean;
 }
@@ -98,9 +98,9 @@ interface LastingCalls {
   /** The overlay reaches tasks again: waiting connections go on, and idle ones send a probe. */
   resume(): void;
   /** Starts a process that inherits the listening sockets, the data port and the TAPs. @returns Its pid. */
-  spawn(command: Command): Promise<number>;
+  spawn(command: ProcessCommand): Promise<number>;
   /** The successor calls this (since format 3) to take over the host and the kernel path. Packets are still carried. */
-  yield(): Promise<{ settings: ProcessSettings; rows: readonly RowChange[] }>;
+  yield(): Promise<{ settings: ProcessSettings; rows: readonly DataRowChange[] }>;
   /** The successor calls this after `yield`. It returns what the packet thread has learned since the last call. */
   savePackets(): Promise<PacketState | undefined>;
   /** This returns the rest. Packets that arrive from now on wait in the shared descriptors. */
@@ -114,7 +114,7 @@ export interface ProcessCalls extends LastingCalls {
   /** Opens the data path, unless it is open. */
   open(request: OpenRequest): Promise<{ facts: NetworkFacts; paths: readonly PathReport[] }>;
   /** Resolves when the changes are in effect. */
-  update(changes: readonly RowChange[]): Promise<void>;
+  update(changes: readonly DataRowChange[]): Promise<void>;
   facts(): NetworkFacts;
   /** Returns the flows that have begun since the last call, also while no agent ran. */
   takeCountedFlows(): Promise<CountedFlows>;

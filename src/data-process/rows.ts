@@ -10,7 +10,7 @@ import type {
 } from '../dataplane/overlay/index.js';
 import type { Detour, LocalNode, PeerEntry, SavedPaths } from '../dataplane/paths/index.js';
 import type { HostModePort, IngressEndpoint, PortStats } from '../dataplane/services/index.js';
-import type { ServiceRow } from './port-rows.js';
+import type { PortServiceRow } from './port-rows.js';
 import type { TableRowTypes } from './table-row-types.js';
 
 /** Version of `RowTypes`. An agent replaces a process of another version. */
@@ -39,7 +39,7 @@ export interface LinkRow {
 /** The rows that the agent writes. A table with one row has it under the empty key. */
 interface AgentRowTypes extends TableRowTypes {
   ports: {
-    readonly published?: readonly ServiceRow[];
+    readonly published?: readonly PortServiceRow[];
     /** The proxy needs the ingress network's subnets to keep clients' addresses: see `PortTable.setIngressSubnets`. */
     readonly ingressSubnets?: readonly string[] | undefined;
     /** The data process only stores these for the next agent. */
@@ -112,33 +112,41 @@ interface OwnRowTypes {
   savedPaths: SavedPaths;
 }
 
-export const OWN_TABLES: readonly Table[] = ['seed', 'links', 'replies', 'savedPaths'];
+export const OWN_TABLES: readonly RowTable[] = ['seed', 'links', 'replies', 'savedPaths'];
 
 export interface RowTypes extends AgentRowTypes, OwnRowTypes {}
 
-export type Table = keyof RowTypes;
+export type RowTable = keyof RowTypes;
 
 /** `undefined` deletes the row. */
-export type SetRow = <T extends Table>(table: T, key: string, row: RowTypes[T] | undefined) => void;
+export type SetRow = <T extends RowTable>(
+  table: T,
+  key: string,
+  row: RowTypes[T] | undefined,
+) => void;
 
 /** A change without `row` deletes the row. */
-export type RowChange = {
-  [T in Table]: { readonly table: T; readonly key: string; readonly row?: RowTypes[T] | undefined };
-}[Table];
+export type DataRowChange = {
+  [T in RowTable]: {
+    readonly table: T;
+    readonly key: string;
+    readonly row?: RowTypes[T] | undefined;
+  };
+}[RowTable];
 
 export type AppliedChange = {
-  [T in Table]: {
+  [T in RowTable]: {
     readonly table: T;
     readonly key: string;
     readonly row: RowTypes[T] | undefined;
     readonly before: RowTypes[T] | undefined;
   };
-}[Table];
+}[RowTable];
 
 export class Rows {
-  readonly #tables = new Map<Table, Map<string, unknown>>();
+  readonly #tables = new Map<RowTable, Map<string, unknown>>();
 
-  constructor(changes: readonly RowChange[] = []) {
+  constructor(changes: readonly DataRowChange[] = []) {
     for (const change of changes) this.apply(change);
   }
 
@@ -151,16 +159,16 @@ export class Rows {
     return (this.one('ports')?.published?.length ?? 0) > 0;
   }
 
-  of<T extends Table>(table: T): ReadonlyMap<string, RowTypes[T]> {
+  of<T extends RowTable>(table: T): ReadonlyMap<string, RowTypes[T]> {
     return this.#table(table) as Map<string, RowTypes[T]>;
   }
 
-  one<T extends Table>(table: T): RowTypes[T] | undefined {
+  one<T extends RowTable>(table: T): RowTypes[T] | undefined {
     return this.of(table).get('');
   }
 
   /** @returns `undefined` if it deletes a row that does not exist. */
-  apply({ table, key, row }: RowChange): AppliedChange | undefined {
+  apply({ table, key, row }: DataRowChange): AppliedChange | undefined {
     const before = this.of(table).get(key);
     setOrDelete(this.#table(table), key, row);
     return row === undefined && before === undefined
@@ -169,22 +177,22 @@ export class Rows {
   }
 
   /** The changes that turn `before` into these rows. */
-  changesFrom(before = new Rows()): RowChange[] {
+  changesFrom(before = new Rows()): DataRowChange[] {
     const deleted = before.#all().filter(({ table, key }) => !this.of(table).has(key));
     const changed = this.#all().filter(({ table, key, row }) => {
       const old = before.of(table).get(key);
       return old === undefined || JSON.stringify(old) !== JSON.stringify(row);
     });
-    return [...deleted.map(({ table, key }) => ({ table, key }) as RowChange), ...changed];
+    return [...deleted.map(({ table, key }) => ({ table, key }) as DataRowChange), ...changed];
   }
 
-  #all(): RowChange[] {
+  #all(): DataRowChange[] {
     return [...this.#tables].flatMap(([table, rows]) =>
-      Array.from(rows, ([key, row]) => ({ table, key, row }) as RowChange),
+      Array.from(rows, ([key, row]) => ({ table, key, row }) as DataRowChange),
     );
   }
 
-  #table(table: Table): Map<string, unknown> {
+  #table(table: RowTable): Map<string, unknown> {
     return entryOf(this.#tables, table, () => new Map());
   }
 }

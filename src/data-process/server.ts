@@ -5,7 +5,7 @@ import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
 import type { Logger } from '../base/logger.js';
 import { createMemoryFile, type InheritedSockets } from '../dataplane/io/index.js';
 import type { FlowItem } from '../dataplane/services/index.js';
-import { Channel } from './channel.js';
+import { ProcessChannel } from './channel.js';
 import type { PacketState } from './dataplane-worker.js';
 import { Journal } from './journal.js';
 import { Listeners } from './listeners.js';
@@ -19,7 +19,7 @@ import type {
   ProcessSettings,
   ProcessStats,
 } from './protocol.js';
-import { type AppliedChange, ROWS_FORMAT, type RowChange, Rows, type SetRow } from './rows.js';
+import { type AppliedChange, type DataRowChange, ROWS_FORMAT, Rows, type SetRow } from './rows.js';
 import { STARTS_MAX, Standby } from './standby.js';
 
 /** A node that has relayed for others stays for this long without an agent. */
@@ -50,7 +50,7 @@ export class DataProcess {
   #journal: Journal | undefined;
   #standby: Standby | undefined;
   /** It serves ports and names until this process has rows for them. */
-  #predecessor: Channel<ProcessCalls> | undefined;
+  #predecessor: ProcessChannel<ProcessCalls> | undefined;
   #relayed = { bytes: 0, untilMs: 0 };
   #hasYielded = false;
   #isRetired = false;
@@ -101,7 +101,7 @@ export class DataProcess {
   }
 
   async open({ seed, address, predecessor }: OpenRequest): Promise<void> {
-    const given: RowChange[] = [
+    const given: DataRowChange[] = [
       { table: 'seed', key: '', row: seed },
       { table: 'address', key: '', row: address },
     ];
@@ -110,7 +110,7 @@ export class DataProcess {
     this.#reserveNonces();
     const socket = connect(predecessor.socketPath);
     await once(socket, 'connect');
-    const channel = new Channel<ProcessCalls>(socket, {});
+    const channel = new ProcessChannel<ProcessCalls>(socket, {});
     if (predecessor.format === ROWS_FORMAT) return this.#takeOver(channel, given);
     this.#predecessor = channel;
     return this.#start(given);
@@ -125,7 +125,7 @@ export class DataProcess {
     for (const fd of files) closeSync(fd);
   }
 
-  async update(changes: readonly RowChange[]): Promise<void> {
+  async update(changes: readonly DataRowChange[]): Promise<void> {
     const { network } = this;
     // Until this process has the ports, connections and datagrams wait in the sockets.
     const flows = this.#predecessor && (await this.#retirePredecessor());
@@ -190,7 +190,10 @@ export class DataProcess {
     await (isUnused ? network?.dissolve() : network?.close());
   }
 
-  async #takeOver(predecessor: Channel<ProcessCalls>, given: RowChange[]): Promise<void> {
+  async #takeOver(
+    predecessor: ProcessChannel<ProcessCalls>,
+    given: DataRowChange[],
+  ): Promise<void> {
     const { settings, rows } = await predecessor.call('yield');
     const own = this.#options.settings;
     this.#predecessor = predecessor;
@@ -213,13 +216,13 @@ export class DataProcess {
 
   /** @param stopPredecessor Called when all is ready for the first packet. */
   async #start(
-    rows: readonly RowChange[],
+    rows: readonly DataRowChange[],
     stopPredecessor?: (network: NodeNetwork) => Promise<PacketState | undefined>,
     flows?: readonly FlowItem[],
   ): Promise<void> {
     const { settings, log, notify, hasAgent } = this.#options;
     const applied = this.#write(new Rows(rows).changesFrom());
-    const save: SetRow = (table, key, row) => this.#write([{ table, key, row } as RowChange]);
+    const save: SetRow = (table, key, row) => this.#write([{ table, key, row } as DataRowChange]);
     const { listeners } = this;
     const options = {
       settings,
@@ -283,7 +286,7 @@ export class DataProcess {
     return flows ?? [];
   }
 
-  #write(changes: readonly RowChange[]): AppliedChange[] {
+  #write(changes: readonly DataRowChange[]): AppliedChange[] {
     const applied = changes.flatMap((change) => this.rows.apply(change) ?? []);
     if (applied.length > 0) this.#journal?.write(changes, this.rows);
     return applied;

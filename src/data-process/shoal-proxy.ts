@@ -5,7 +5,7 @@ import { FULL_VERSION } from '../base/io/build-info.js';
 import { protectFromOomKiller } from '../base/io/oom-score.js';
 import type { Logger } from '../base/logger.js';
 import { InheritedSockets, listeningSockets } from '../dataplane/io/index.js';
-import { Channel } from './channel.js';
+import { ProcessChannel } from './channel.js';
 import {
   INHERITED_VARIABLE,
   PACKET_FDS_VARIABLE,
@@ -36,7 +36,7 @@ const EXIT_BUG = 70;
 const settings: ProcessSettings = JSON.parse(process.argv[2] ?? '');
 const { socketPath } = proxyProcess(settings.socketStem, process.pid);
 const unsent: Parameters<AgentCalls['log']>[] = [];
-let agent: Channel<AgentCalls> | undefined;
+let agent: ProcessChannel<AgentCalls> | undefined;
 let timer: NodeJS.Timeout | undefined;
 let opened: Promise<unknown> = Promise.resolve();
 let closed: Promise<void> | undefined;
@@ -151,7 +151,11 @@ function serve(socket: Socket): void {
       return data.stopPackets();
     },
   };
-  const channel: Channel<AgentCalls> = new Channel(socket, handlers, OVERLAPPING_CALLS);
+  const channel: ProcessChannel<AgentCalls> = new ProcessChannel(
+    socket,
+    handlers,
+    OVERLAPPING_CALLS,
+  );
   void channel.closed.then(() => {
     // This process has given up the kernel path. Its standby starts with all of it again.
     if (isTakingOver && closed === undefined) process.exit(EXIT_BUG);

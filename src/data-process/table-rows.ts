@@ -5,17 +5,17 @@
 import { entryOf, MultiMap } from '../base/collections.js';
 import {
   emptyUpdate,
-  Indexes,
+  TableIndexes,
   type TablesChange,
   type TablesUpdate,
   vtepKey,
 } from '../dataplane/overlay/index.js';
 import { decodeBalance, encodeBalance } from './port-rows.js';
 import type { AppliedChange, Rows, SetRow } from './rows.js';
-import type { Entry, TableRowTypes, VipId } from './table-row-types.js';
+import type { RowEntry, TableRowTypes, VipId } from './table-row-types.js';
 
-const macKey = ({ vni, mac }: Pick<Entry<'fdbSet'>, 'vni' | 'mac'>) => `${vni} ${mac}`;
-const addressKey = ({ vni, address }: Entry<'sendersSet'>) => `${vni} ${address}`;
+const macKey = ({ vni, mac }: Pick<RowEntry<'fdbSet'>, 'vni' | 'mac'>) => `${vni} ${mac}`;
+const addressKey = ({ vni, address }: RowEntry<'sendersSet'>) => `${vni} ${address}`;
 const vipKey = ({ vni, serviceId }: VipId) => `${vni} ${serviceId}`;
 
 /** Runs in the agent, and turns the updates of its tables into rows. */
@@ -108,8 +108,8 @@ export class TableRowWriter {
 
 /** Runs in the data process, and turns changes of rows into updates for the packet thread and the kernel path. */
 export class TableRowReader {
-  readonly #vteps = new Indexes(new Map());
-  readonly #ports = new Indexes(new Map());
+  readonly #vteps = new TableIndexes(new Map());
+  readonly #ports = new TableIndexes(new Map());
   /** The keys of the rows of each VIP's backends. */
   readonly #backends = new MultiMap<string, string>();
   /** Node ids by the index of the VTEP. The same object until it changes. */

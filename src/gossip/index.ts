@@ -7,7 +7,7 @@ import { PROFILES, type SwimProfile } from './core/config.js';
 import { type MeteredLinks, meteredMembers } from './core/metered.js';
 import type { ExpectedMember } from './core/restarts.js';
 import type { Hub } from './io/connections.js';
-import { type Member, type MemberChange, MemberList } from './io/member-list.js';
+import { type GossipMember, type GossipMemberChange, MemberList } from './io/member-list.js';
 import type { GossipKey } from './io/packet-cipher.js';
 import {
   RecordPlane,
@@ -30,7 +30,7 @@ export {
   type Settled,
 } from './core/acknowledgements.js';
 export type { RoundResult } from './core/rounds.js';
-export type { Member, MemberChange } from './io/member-list.js';
+export type { GossipMember, GossipMemberChange } from './io/member-list.js';
 export type { GossipKey } from './io/packet-cipher.js';
 export type {
   GossipRecord,
@@ -225,12 +225,12 @@ export class Gossip {
   }
 
   /** All members, including this one. Dead and left members are listed for a day. */
-  members(): readonly Member[] {
+  members(): readonly GossipMember[] {
     return this.#members.all();
   }
 
   /** @returns Unsubscribes. */
-  onMembers(listener: (change: MemberChange) => void): () => void {
+  onMembers(listener: (change: GossipMemberChange) => void): () => void {
     return this.#members.onChange(listener);
   }
 
@@ -313,7 +313,11 @@ function advertisedAddress({ advertiseAddress }: GossipConfig): string {
   );
 }
 
-function logChange(log: Logger, self: string, { member, from, forgotten }: MemberChange): void {
+function logChange(
+  log: Logger,
+  self: string,
+  { member, from, forgotten }: GossipMemberChange,
+): void {
   if (member.id === self) return;
   const { id, address, port, state, incarnation } = member;
   const detail = { member: id, address, port, from, state, incarnation };

@@ -88,7 +88,7 @@ export function satisfies(node: ConstrainedNode, constraint: Constraint): boolea
   if (name === 'node.ip') return satisfiesAddress(node.address, constraint);
   const subjects = subjectsOf(node, name, key);
   if (subjects === undefined) return false;
-  return matchesAny(constraint, subjects);
+  return matchesAnyValue(constraint, subjects);
 }
 
 /** Values of the node for this key; `undefined` if the key is unknown. */
@@ -145,7 +145,7 @@ export function architectures(name: string): readonly string[] {
 }
 
 /** With `==` one of the values must match, with `!=` none. */
-export function matchesAny(constraint: Constraint, subjects: readonly string[]): boolean {
+export function matchesAnyValue(constraint: Constraint, subjects: readonly string[]): boolean {
   return subjects.some((subject) => isMatch(constraint, subject)) === constraint.isEqual;
 }
 

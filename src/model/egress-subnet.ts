@@ -25,7 +25,7 @@ function parse(cidr: string) {
   return { value, first: value - (value % size), size, prefixBits: Number(prefix) };
 }
 
-export function subnetOf(cidr: string): string {
+export function egressSubnet(cidr: string): string {
   const { first, prefixBits } = parse(cidr);
   return `${toText(first)}/${prefixBits}`;
 }
@@ -33,7 +33,7 @@ export function subnetOf(cidr: string): string {
 export const SUBNET_WANTED = 'an IPv4 subnet from /16 to /28, such as 172.31.0.0/21';
 
 export function isEgressSubnet(text: string): boolean {
-  if (!ipaddr.IPv4.isValidCIDRFourPartDecimal(text) || subnetOf(text) !== text) return false;
+  if (!ipaddr.IPv4.isValidCIDRFourPartDecimal(text) || egressSubnet(text) !== text) return false;
   const [address, prefixBits] = ipaddr.IPv4.parseCIDR(text);
   const isUnusable = ['unspecified', 'loopback', 'multicast'].includes(address.range());
   return prefixBits >= 16 && prefixBits <= 28 && !isUnusable;

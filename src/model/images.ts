@@ -81,7 +81,7 @@ export function parseImageConfig(text: string): ImageConfig | undefined {
 
 /**
  * A client sends an image to a manager in three steps, each a POST. A blob is a configuration or an uncompressed layer.
- * The responses of `blob` and `commit` have empty lines while the work goes on, and then one line of JSON: an `Outcome`.
+ * The responses of `blob` and `commit` have empty lines while the work goes on, and then one line of JSON: an `ImageOutcome`.
  */
 export const UPLOAD_PATHS = {
   /** The body is `{ digests }`, with the configuration and all layers. The answer is a `MissingBlobs`. */
@@ -95,7 +95,7 @@ export const UPLOAD_PATHS = {
   commit: '/shoal/v1/images/commit',
 } as const;
 
-export type Outcome<Result> = { readonly result: Result } | { readonly error: string };
+export type ImageOutcome<Result> = { readonly result: Result } | { readonly error: string };
 
 export interface MissingBlobs {
   /** The manager has the first `offset` bytes from an upload that was interrupted. */

@@ -16,7 +16,7 @@ export interface Syntax<Value> {
   findAmbiguity?(text: string): string | undefined;
 }
 
-export function oneOf<Word extends string>(...words: readonly Word[]): Syntax<Word> {
+export function oneOfSyntax<Word extends string>(...words: readonly Word[]): Syntax<Word> {
   return {
     wanted: `${words.slice(0, -1).join(', ')} or ${words.at(-1)}`,
     words,
@@ -34,7 +34,7 @@ export function duration(wanted = 'a duration', min = 0, max = Infinity): Syntax
 }
 
 /** Up to six digits. */
-export function count(wanted: string, min = 0, max = 999_999): Syntax<number> {
+export function countSyntax(wanted: string, min = 0, max = 999_999): Syntax<number> {
   return {
     wanted,
     parse: (text) => (/^\d{1,6}$/.test(text) ? within(Number(text), min, max) : undefined),
@@ -43,7 +43,7 @@ export function count(wanted: string, min = 0, max = 999_999): Syntax<number> {
 
 /** Accepts numbers from 1, without leading zeros. */
 export function positive(max: number, wanted = `a number from 1 to ${max}`): Syntax<number> {
-  const { parse } = count(wanted, 1, max);
+  const { parse } = countSyntax(wanted, 1, max);
   return { wanted, parse: (text) => (text.startsWith('0') ? undefined : parse(text)) };
 }
 
@@ -71,7 +71,7 @@ export const BYTE_SIZE: Syntax<number> = {
 };
 export const ADDRESS_RANGES = { wanted: RANGES_WANTED, parse: parseRanges };
 export const LISTEN_ADDRESSES = { wanted: BIND_WANTED, parse: parseBindTo };
-export const FLOW_COUNT = count('a number of flows from 1 to 999999', 1);
+export const FLOW_COUNT = countSyntax('a number of flows from 1 to 999999', 1);
 
 export const FLOW_RATE: Syntax<number> = {
   wanted: 'new flows per second as N/s, with N from 1 to 999999',

@@ -20,7 +20,7 @@ import {
   anyCase,
   BOOLEAN,
   BYTE_SIZE,
-  count,
+  countSyntax,
   duration,
   FLOW_COUNT,
   FLOW_RATE,
@@ -29,7 +29,7 @@ import {
   IPV4_SUBNETS,
   LISTEN_ADDRESSES,
   NAMES,
-  oneOf,
+  oneOfSyntax,
   orWord,
   PERCENTAGE,
   positive,
@@ -107,7 +107,7 @@ const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, synta
 export const LABELS = {
   'shoal.balance': {
     ...BALANCING,
-    syntax: oneOf(...BALANCE_METHODS),
+    syntax: oneOfSyntax(...BALANCE_METHODS),
     default: 'rr',
     help: 'balancing algorithm',
   },
@@ -118,7 +118,7 @@ export const LABELS = {
   },
   'shoal.affinity': {
     ...BALANCING,
-    syntax: oneOf('client-ip', 'none'),
+    syntax: oneOfSyntax('client-ip', 'none'),
     default: 'none',
     help: 'a client keeps its task while the task is ready',
   },
@@ -130,13 +130,13 @@ export const LABELS = {
   },
   'shoal.locality': {
     ...BALANCING,
-    syntax: oneOf('prefer-local', 'any'),
+    syntax: oneOfSyntax('prefer-local', 'any'),
     default: 'any',
     help: 'prefer tasks on the node that accepted the flow',
   },
   'shoal.locality.overflow': {
     ...BALANCING,
-    syntax: count('a number of flows'),
+    syntax: countSyntax('a number of flows'),
     default: '0',
     help: "open flows of a local task above which other nodes' tasks are used too",
   },
@@ -157,27 +157,27 @@ export const LABELS = {
   'shoal.client-address': {
     ...BALANCING,
     isKernelCapable: false,
-    syntax: oneOf('preserve', 'snat', 'proxy-v1', 'proxy-v2'),
+    syntax: oneOfSyntax('preserve', 'snat', 'proxy-v1', 'proxy-v2'),
     default: 'preserve',
     help: 'how tasks see clients of ports in ingress mode',
   },
 
   'shoal.outlier': {
     ...BALANCING,
-    syntax: oneOf('on', 'off'),
+    syntax: oneOfSyntax('on', 'off'),
     default: 'on',
     help: 'outlier detection',
   },
   'shoal.outlier.failures': {
     ...BALANCING,
-    syntax: count('a number of failures'),
+    syntax: countSyntax('a number of failures'),
     default: '5',
     help: 'consecutive failures that eject a task',
   },
   'shoal.outlier.slow': {
     ...BALANCING,
     // Lower factors would eject tasks for normal variation.
-    syntax: orWord('off', 0, count('a factor from 2 to 1000', 2, 1000)),
+    syntax: orWord('off', 0, countSyntax('a factor from 2 to 1000', 2, 1000)),
     help: "eject a task (TCP) whose answers take this many times as long as the others'",
   },
   'shoal.outlier.ejection': {
@@ -195,7 +195,7 @@ export const LABELS = {
 
   'shoal.check': {
     ...CHECK,
-    syntax: oneOf('tcp', 'http'),
+    syntax: oneOfSyntax('tcp', 'http'),
     help: "active check by the task's node",
   },
   'shoal.check.port': {
@@ -260,7 +260,7 @@ export const LABELS = {
   },
   'shoal.address.mode': {
     ...FLOATING,
-    syntax: oneOf(...ADDRESS_MODES),
+    syntax: oneOfSyntax(...ADDRESS_MODES),
     default: 'link',
     help: 'whether one node holds an address on its link, or all hold it for a routing daemon',
   },
@@ -356,7 +356,7 @@ export const LABELS = {
   },
   'shoal.policy': {
     ...POLICY,
-    syntax: oneOf('enforce', 'audit', 'off'),
+    syntax: oneOfSyntax('enforce', 'audit', 'off'),
     ifInvalid: 'enforce',
     help: 'whether flows that no rule allows are denied or only reported',
   },
@@ -403,7 +403,7 @@ export const LABELS = {
   },
   'shoal.schedule.overlap': {
     ...SCHEDULE,
-    syntax: oneOf('wait', 'skip', 'replace'),
+    syntax: oneOfSyntax('wait', 'skip', 'replace'),
     default: 'wait',
     help: 'what a run does that is due while the last one goes on',
   },
@@ -419,7 +419,7 @@ export const LABELS = {
     scopes: ['service', 'swarm'],
     refusedOn: [],
     isKernelCapable: true,
-    syntax: oneOf('spread', 'binpack', 'random'),
+    syntax: oneOfSyntax('spread', 'binpack', 'random'),
     default: 'spread',
     ifInvalid: 'spread',
     help: 'how nodes are chosen for new tasks',
@@ -429,7 +429,7 @@ export const LABELS = {
     refusedOn: ['service'],
     isKernelCapable: true,
     level: 7,
-    syntax: anyCase(oneOf('pinned', 'free')),
+    syntax: anyCase(oneOfSyntax('pinned', 'free')),
     help: 'whether each replica stays on the node that has its data',
   },
   'shoal.volumes.shared-with': {
@@ -444,7 +444,7 @@ export const LABELS = {
     scopes: ['service'],
     refusedOn: ['service'],
     isKernelCapable: true,
-    syntax: oneOf('agent', 'engine'),
+    syntax: oneOfSyntax('agent', 'engine'),
     default: 'agent',
     help: 'the API that new tasks get if they mount /var/run/docker.sock',
   },
@@ -480,7 +480,7 @@ export const LABELS = {
   'shoal.on-return': {
     ...SITE,
     scopes: ['service', 'swarm'],
-    syntax: oneOf('keep-replacement', 'keep-original'),
+    syntax: oneOfSyntax('keep-replacement', 'keep-original'),
     default: 'keep-replacement',
     ifInvalid: 'keep-replacement',
     help: 'which task of a replica remains if both run when the node returns',
@@ -488,7 +488,7 @@ export const LABELS = {
   'shoal.secret-storage': {
     ...SITE,
     scopes: ['secret', 'swarm'],
-    syntax: oneOf('memory', 'disk'),
+    syntax: oneOfSyntax('memory', 'disk'),
     ifInvalid: 'memory',
     help: 'where nodes keep a secret',
   },
@@ -502,7 +502,7 @@ export const LABELS = {
   'shoal.link-profile': {
     ...INTERNAL,
     scopes: ['agent'],
-    syntax: oneOf(...LINK_PROFILES),
+    syntax: oneOfSyntax(...LINK_PROFILES),
     default: 'lan',
     help: "the agent's --link-profile",
   },

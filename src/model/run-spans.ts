@@ -1,20 +1,20 @@
 /** The due times that a job has run are kept as spans, so that a clock can go back without repeating one. */
 
 /** Both ends belong to the span. A list of spans is sorted, and no two of them touch. */
-export type Span = readonly [fromMs: number, toMs: number];
+export type RunSpan = readonly [fromMs: number, toMs: number];
 
 /** From this feature level on the store keeps the spans, and counts replaced runs. */
 export const SPANS_LEVEL = 9;
 
 const SPANS_MAX = 16;
 
-export const hasRun = (spans: readonly Span[] = [], dueMs: number) =>
+export const hasRun = (spans: readonly RunSpan[] = [], dueMs: number) =>
   spans.some(([fromMs, toMs]) => fromMs <= dueMs && dueMs <= toMs);
 
 /** Beyond the limit a gap is closed. That can cost a run after a step of the clock, but never repeats one. */
-export function addSpan(spans: readonly Span[], [fromMs, toMs]: Span): Span[] {
+export function addSpan(spans: readonly RunSpan[], [fromMs, toMs]: RunSpan): RunSpan[] {
   const touched = spans.filter(([from, to]) => from <= toMs && to >= fromMs).flat();
-  const all: Span[] = [
+  const all: RunSpan[] = [
     ...spans.filter(([, to]) => to < fromMs),
     [Math.min(fromMs, ...touched), Math.max(toMs, ...touched)],
     ...spans.filter(([from]) => from > toMs),
@@ -23,15 +23,15 @@ export function addSpan(spans: readonly Span[], [fromMs, toMs]: Span): Span[] {
 }
 
 /** Returns the gap that is shortest for its distance from `atMs`. The gap of a clock's step reaches almost to `atMs`, and stays. */
-function findLeastGap(spans: readonly Span[], atMs: number): Span {
-  const weigh = ([fromMs, toMs]: Span) => (toMs - fromMs) / Math.max(atMs - fromMs, toMs - atMs);
+function findLeastGap(spans: readonly RunSpan[], atMs: number): RunSpan {
+  const weigh = ([fromMs, toMs]: RunSpan) => (toMs - fromMs) / Math.max(atMs - fromMs, toMs - atMs);
   return spans
     .slice(1)
-    .map(([toMs], i): Span => [(spans[i] as Span)[1], toMs])
+    .map(([toMs], i): RunSpan => [(spans[i] as RunSpan)[1], toMs])
     .reduce((a, b) => (weigh(b) < weigh(a) ? b : a));
 }
 
-export const cutSpans = (spans: readonly Span[], endMs: number): Span[] =>
+export const cutSpans = (spans: readonly RunSpan[], endMs: number): RunSpan[] =>
   spans
     .filter(([fromMs]) => fromMs <= endMs)
     .map(([fromMs, toMs]) => [fromMs, Math.min(toMs, endMs)]);

@@ -1,5 +1,5 @@
 import type { TaskClaims, TaskData } from './data-identity.js';
-import type { Span } from './run-spans.js';
+import type { RunSpan } from './run-spans.js';
 import type {
   ConfigId,
   GenericResource,
@@ -287,7 +287,7 @@ export interface JobSchedule {
   /** The next run is that of a later due time. The leader sets this back if it is ahead of the clock. */
   readonly handledMs: number;
   /** No due time in these spans runs again. Below their feature level, `handledMs` never goes back instead. */
-  readonly ranSpans?: readonly Span[];
+  readonly ranSpans?: readonly RunSpan[];
   /** The job gets tasks only while this is true. */
   readonly isRunning: boolean;
   /** The present or last run was due, or was asked for, at this time. */

@@ -9,7 +9,7 @@ import {
 import type { NodeId, ServiceId, TaskId } from './swarm-model.js';
 
 /** Node properties available in templates. */
-export interface NodeFacts {
+export interface TemplateNode {
   readonly id: string;
   readonly hostname: string;
   readonly os: string;
@@ -39,7 +39,7 @@ const CALL = /^(?<name>[a-z]+)\s+(?<argument>"(?:[^"\\]|\\.)*"|`[^`]*`)$/;
 const LITERAL = /^(?:"(?:[^"\\]|\\.)*"|`[^`]*`)$/;
 
 /** Values of `.Service`, `.Node` and `.Task`, with Docker's field names. */
-export function templateContext(task: TemplatedTask, node: NodeFacts): TemplateValue {
+export function templateContext(task: TemplatedTask, node: TemplateNode): TemplateValue {
   return {
     Service: { ID: task.serviceId, Name: task.serviceName, Labels: task.serviceLabels },
     Node: {
@@ -148,7 +148,7 @@ export function withErrorContext<Result>(what: string, work: () => Result): Resu
 }
 
 /** @throws Error with Docker's message and the reason. */
-export function expandContainer(task: TemplatedTask, node: NodeFacts): ContainerSpec {
+export function expandContainer(task: TemplatedTask, node: TemplateNode): ContainerSpec {
   const { container } = task.spec;
   const context = templateContext(task, node);
   const budget = { chars: INSERTED_CHARS_MAX };

@@ -2,7 +2,7 @@
 export { chooseRuntime } from './core/choose-runtime.js';
 export type {
   KnownTask,
-  LogQuery,
+  LogRange,
   LogRecord,
   PreparedTask,
   RunningTask,
@@ -15,8 +15,8 @@ export { RuntimeError, type RuntimeErrorDetail, rejected } from './core/runtime-
 export { type ChecksReady, TaskChecks } from './core/task-checks.js';
 export type { DataCheck, EndpointState, PublishedTask } from './core/task-input.js';
 export type {
-  Distribution,
   EngineSocket,
+  ImageDistribution,
   ImageOrder,
   ImagePeers,
   RegistryConfig,

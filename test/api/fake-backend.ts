@@ -1,6 +1,6 @@
 import type {
+  ApiBackend,
   AttachRequest,
-  Backend,
   ClientCertificate,
   ClientCertificateRequest,
   DetachRequest,
@@ -77,7 +77,7 @@ const INACTIVE: LocalSwarm = {
 };
 
 /** An in-memory swarm with just enough behaviour for all routes. */
-export class FakeBackend implements Backend, SwarmManager {
+export class FakeBackend implements ApiBackend, SwarmManager {
   /** Arguments of each write, in order. */
   readonly asked: unknown[][] = [];
   /** Error of the next write. */

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { formatHost } from '../../src/cli/host.js';
+import { formatHostFacts } from '../../src/cli/host.js';
 
 const item = {
   kind: 'link',
@@ -23,7 +23,7 @@ t.test('host show hides only the items of tasks that were never touched', async 
     },
   ] as const;
   const lines = (showsAll: boolean) =>
-    formatHost({ items, notes: ['A note.'] }, showsAll)
+    formatHostFacts({ items, notes: ['A note.'] }, showsAll)
       .replaceAll(/ {2,}/g, '|')
       .split('\n');
   t.strictSame(lines(false), [

@@ -6,7 +6,7 @@ import type { RecoveryReport } from '../../src/agent/swarm/recovery-report.js';
 import { formatFlows } from '../../src/cli/flows.js';
 import { formatHistory, historyPathOf, summarizeHistory } from '../../src/cli/history.js';
 import { formatRecovery } from '../../src/cli/recover.js';
-import { describeSnapshot, explainRestore } from '../../src/cli/snapshot.js';
+import { explainRestore, formatSnapshot } from '../../src/cli/snapshot.js';
 import { startOnTerminal } from './pty.js';
 import { fakeAgent, scratch, shoal } from './shoal.js';
 
@@ -115,7 +115,7 @@ t.test('inspects a snapshot and restores it only with --force', async (t) => {
   const file = join(scratch(t), 'a.snapshot');
   writeFileSync(file, '');
   const shown = await shoal(['snapshot', 'inspect', file], env);
-  t.match(shown, { code: 0, stdout: `${describeSnapshot(described)}\n` });
+  t.match(shown, { code: 0, stdout: `${formatSnapshot(described)}\n` });
   t.match(shown.stdout, /^Objects: {2}cluster 1, node 2, secret 1$/m);
   t.match(shown.stdout, /^n1 +alpha +manager +10\.0\.0\.1:2377$/m);
   t.strictSame(

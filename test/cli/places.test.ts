@@ -5,14 +5,14 @@ import type { Command } from 'commander';
 import t from 'tap';
 import { pathOf } from '../../src/cli/command-tree.js';
 import { makeProgram } from '../../src/cli/program.js';
-import { checkPlace, type Place, placeOf } from '../../src/cli/remote/places.js';
+import { type CommandPlace, checkPlace, placeOf } from '../../src/cli/remote/places.js';
 import { root, scratch, shoal } from './shoal.js';
 
 /**
  * A new command needs an entry here. Before you enter it under `any`, check that it sends the agent no path or process id of
  * this machine, and reads nothing of this machine in place of the node's. Otherwise give it a place in `places.ts`.
  */
-const EXPECTED: Readonly<Record<Place, string>> = {
+const EXPECTED: Readonly<Record<CommandPlace, string>> = {
   any: `status; top; top services; ui; flows; address ls; history; port-forward; certificate; recover; import; reload;
     service create update scale rollback ls ps inspect rm logs exec rebalance run; stack deploy ls services ps rm;
     secret create ls inspect rm; config create ls inspect rm; volume ls export import move pin release rm;

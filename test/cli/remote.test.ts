@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { type Duplex, PassThrough, Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import t from 'tap';
-import { chooseAddress, environmentFor, parseAddress } from '../../src/cli/client/address.js';
+import { chooseAddress, environmentFor, parseAgentAddress } from '../../src/cli/client/address.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { startOnTerminal } from './pty.js';
 import { scratch, shoal, startShoal, type Teardown, until } from './shoal.js';
@@ -38,8 +38,8 @@ t.test('the address comes from the first setting that is there', async (t) => {
   t.equal(choose({ DOCKER_CONTEXT: 'default' }), '/run/shoal/docker.sock');
   t.equal(choose({}), '/run/shoal/docker.sock');
   t.throws(() => choose({ SHOAL_HOST: 'a' }), /SHOAL_HOST must be ssh:\/\/USER@HOST, /);
-  t.throws(() => parseAddress('http://a', {}), /is not the path of a socket, ssh:/);
-  t.match(parseAddress('tcp://[::1]', { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: '/c' }), {
+  t.throws(() => parseAgentAddress('http://a', {}), /is not the path of a socket, ssh:/);
+  t.match(parseAgentAddress('tcp://[::1]', { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: '/c' }), {
     ...{ host: '::1', port: 2376 },
     tls: { folder: '/c', verifies: true },
   });
@@ -65,11 +65,14 @@ t.test("docker's contexts", { skip: !hasDocker && 'needs docker' }, async (t) =>
   t.equal(choose({}), 'context://prod');
   t.equal(choose({ DOCKER_CONTEXT: 'desktop' }), 'context://desktop');
   t.equal(choose({}, true), '/run/shoal/docker.sock', 'a node keeps to its own agent');
-  t.match(parseAddress('context://prod', { DOCKER_CONFIG }), {
+  t.match(parseAgentAddress('context://prod', { DOCKER_CONFIG }), {
     destination: { user: 'u', host: 'a', port: 2 },
     path: '/s',
   });
-  t.throws(() => parseAddress('context://desktp', { DOCKER_CONFIG }), /did you mean desktop\?/);
+  t.throws(
+    () => parseAgentAddress('context://desktp', { DOCKER_CONFIG }),
+    /did you mean desktop\?/,
+  );
   t.match(await shoal(['--context', 'desktop', 'stack', 'rm', 'x'], { DOCKER_CONFIG }), {
     code: 2,
     stderr: /^shoal: docker's context desktop leads to a container engine and not to Shoal: /,

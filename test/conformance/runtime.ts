@@ -19,7 +19,7 @@ import type { ConfigId, SecretId, TaskId } from '../../src/model/swarm-model.js'
 import type {
   ExecSpec,
   ExecStreams,
-  LogQuery,
+  LogRange,
   LogRecord,
   Runtime,
   RuntimeEvent,
@@ -64,7 +64,7 @@ export interface TaskOptions {
 }
 
 const SECOND_MS = 1000;
-const EVERYTHING: LogQuery = { stdout: true, stderr: true, follow: true };
+const EVERYTHING: LogRange = { stdout: true, stderr: true, follow: true };
 
 export const newTaskId = () => `t${randomBytes(12).toString('hex')}` as TaskId;
 const text = (data: Uint8Array) => Buffer.from(data).toString();
@@ -116,7 +116,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     return { events, exitOf };
   };
 
-  const logsOf = async (runtime: Runtime, id: TaskId, query: LogQuery = EVERYTHING) => {
+  const logsOf = async (runtime: Runtime, id: TaskId, query: LogRange = EVERYTHING) => {
     const records: LogRecord[] = [];
     for await (const record of itemsOf(runtime.logs(id, query, never))) records.push(record);
     return records;

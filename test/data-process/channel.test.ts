@@ -3,7 +3,7 @@ import { PassThrough } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { encodeFrame } from '../../src/base/frames.js';
-import { Channel } from '../../src/data-process/channel.js';
+import { ProcessChannel } from '../../src/data-process/channel.js';
 import { SwarmError } from '../../src/model/swarm-error.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { fc } from '../support/properties.js';
@@ -13,7 +13,7 @@ type Calls = Record<string, (...args: number[]) => unknown>;
 t.test('executes calls in order, and rejects failed, unknown and interrupted ones', async (t) => {
   let last = 0;
   // Connected to itself.
-  const channel = new Channel<Calls>(new PassThrough(), {
+  const channel = new ProcessChannel<Calls>(new PassThrough(), {
     set: async (value: number) => {
       last = await setImmediate(value);
     },
@@ -35,7 +35,7 @@ t.test(
   'notifications are dropped, not queued without end, while the other side does not read',
   async (t) => {
     const stream = new PassThrough();
-    const channel = new Channel<Record<string, (text: string) => void>>(stream, {});
+    const channel = new ProcessChannel<Record<string, (text: string) => void>>(stream, {});
     stream.pause();
     const sent = Array.from({ length: 100 }, () => channel.notify('log', 'x'.repeat(100_000)));
     t.strictSame([sent[0], sent.at(-1)], [true, false]);
@@ -51,7 +51,7 @@ t.test('later calls pass an overlapping one, and errors keep their class', async
     refuse: () => Promise.reject(new SwarmError(detail, 'no')),
     read: () => readFileSync('/missing'),
   };
-  const channel = new Channel<Calls>(new PassThrough(), handlers, ['hang']);
+  const channel = new ProcessChannel<Calls>(new PassThrough(), handlers, ['hang']);
   channel.notify('hang');
   const error = await channel.call('refuse').catch((thrown) => thrown);
   t.ok(error instanceof SwarmError);
@@ -73,7 +73,7 @@ t.test('after any frame the channel works or is closed', async (t) => {
   );
   const property = fc.asyncProperty(text, async (body) => {
     const stream = new PassThrough();
-    const channel = new Channel<Calls>(stream, { get: () => 1 });
+    const channel = new ProcessChannel<Calls>(stream, { get: () => 1 });
     stream.write(encodeFrame(Buffer.from(body)));
     await setImmediate();
     return stream.destroyed || (await channel.call('get')) === 1;

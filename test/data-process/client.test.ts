@@ -6,7 +6,7 @@ import { getPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
-import { Channel } from '../../src/data-process/channel.js';
+import { ProcessChannel } from '../../src/data-process/channel.js';
 import { DataClient } from '../../src/data-process/client.js';
 import { encodePorts } from '../../src/data-process/port-rows.js';
 import {
@@ -205,17 +205,17 @@ for (const step of ['hello', 'open'])
     async (t) => {
       const { port, open, publish, running } = await makeHost(t);
       await (await publish(await open())).close(false);
-      const { call } = Channel.prototype;
+      const { call } = ProcessChannel.prototype;
       const channels = new Set<{ close(): void }>();
-      Channel.prototype.call = function (
-        this: typeof Channel.prototype,
+      ProcessChannel.prototype.call = function (
+        this: typeof ProcessChannel.prototype,
         method: string,
         ...args: unknown[]
       ) {
         channels.add(this);
         const answer = Reflect.apply(call, this, [method, ...args]);
         if (method !== step || channels.size < 2) return answer;
-        Channel.prototype.call = call;
+        ProcessChannel.prototype.call = call;
         answer.catch(() => {});
         setImmediate(() => {
           for (const channel of channels) channel.close();
@@ -227,7 +227,7 @@ for (const step of ['hello', 'open'])
       t.teardown(() => Object.assign(process, { kill }));
       Object.assign(process, { kill: () => true });
       void open({ ingressThreads: 2 });
-      await until(() => Channel.prototype.call === call);
+      await until(() => ProcessChannel.prototype.call === call);
       const socket = connect(port, '127.0.0.1');
       t.equal(await echo(socket), 'x');
       socket.end();

@@ -3,7 +3,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
 import { Journal } from '../../src/data-process/journal.js';
-import { type RowChange, Rows } from '../../src/data-process/rows.js';
+import { type DataRowChange, Rows } from '../../src/data-process/rows.js';
 import { createMemoryFile } from '../../src/dataplane/io/index.js';
 import { fuzzRuns } from '../support/fuzz.js';
 
@@ -28,7 +28,7 @@ t.test('a writer that is killed within any write leaves the rows before or after
     for (let isAlive = true; isAlive; ) {
       const before = textOf(rows);
       const row = prng.chance(0.3) ? undefined : '\né'.repeat(prng.nextBelow(8000));
-      const change: RowChange = { table: 'records', key: String(prng.nextBelow(4)), row };
+      const change: DataRowChange = { table: 'records', key: String(prng.nextBelow(4)), row };
       rows.apply(change);
       try {
         journal.write([change], rows);

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { EGRESS_BRIDGE } from '../../src/dataplane/host/index.js';
 import { BENCHES, type BenchName } from '../../src/tools/bench/cli/metrics.js';
-import { labelOf, readResult } from '../../src/tools/bench/cli/result.js';
+import { readResult, resultLabel } from '../../src/tools/bench/cli/result.js';
 import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
 import { must, run, start, until } from './support/process.js';
 
@@ -96,7 +96,7 @@ t.test('shoal bench on a swarm', { skip }, async (t) => {
     t.equal(code, 1);
     t.match(stdout, /Passed: tcp1>0bit\nFailed: tcp4>=5Gbit: node1 → node2 [\d.]+ Mbit\/s/);
     t.match(stdout, /No underlay figures for node3 → node2: connect: Connection refused.*7947/);
-    t.equal(new Set(rows.map(labelOf)).size, 6);
+    t.equal(new Set(rows.map(resultLabel)).size, 6);
     for (const { values } of rows)
       t.strictSame(Object.keys(values).sort(), BENCHES.mesh.metrics.map(({ name }) => name).sort());
     t.strictSame(
@@ -124,7 +124,7 @@ t.test('shoal bench on a swarm', { skip }, async (t) => {
       'connections>0%,requests>0%,tcp1>0%,p99>0ms,errors=0',
     );
     t.equal(ports.code, 0, ports.stdout);
-    t.strictSame(ports.rows.map(labelOf), ['node3 → node1', 'node1 → node3']);
+    t.strictSame(ports.rows.map(resultLabel), ['node3 → node1', 'node1 → node3']);
     const names = await bench(
       t,
       'names',

@@ -10,7 +10,7 @@ import { addFaults, removeFaults } from '../../src/tools/faults/cli.js';
 import type { reportJson } from '../../src/tools/faults/gameday/report.js';
 import { shippedScenarios } from '../../src/tools/faults/gameday/scenario.js';
 import type { FaultList, FaultRequest } from '../../src/tools/faults/index.js';
-import { commandLineOf, parentOf } from '../../src/tools/lab/process.js';
+import { commandLineOf, parentPid } from '../../src/tools/lab/process.js';
 import { pidsIn } from '../../src/tools/lab/wire.js';
 import { skipWithoutBpf } from '../support/bpf.js';
 import { scratch, shared, shoalArgv, skipUnless, TestLab } from './support/lab.js';
@@ -262,7 +262,7 @@ t.test('the swarm heals after each shipped scenario', { skip }, async (t) => {
     }[];
     return one?.Status.ContainerStatus?.PID || undefined;
   });
-  const supervisor = parentOf(task);
+  const supervisor = parentPid(task);
   const [html, markdown] = [join(folder, 'report.html'), join(folder, 'report.md')];
   const args = [
     // These need an application, which service-faults.test.ts and floating-faults.test.ts have.

@@ -13,7 +13,7 @@ import { silentLogger } from '../../src/base/logger.js';
 import { encodeTar } from '../../src/base/tar.js';
 import { openTcpListenerInNetns } from '../../src/dataplane/io/index.js';
 import { buildImage } from '../../src/features/images/cli/build.js';
-import { LocalEngine, type LocalImage } from '../../src/features/images/cli/local-engine.js';
+import { type BuiltImage, LocalEngine } from '../../src/features/images/cli/local-engine.js';
 import { withSavedImage } from '../../src/features/images/cli/saved.js';
 import { BlobStore, UNUSED_MS } from '../../src/features/images/node/blob-store.js';
 import { distributionRoute, pinImage } from '../../src/features/images/node/distribution.js';
@@ -66,7 +66,7 @@ function publish(image: TestImage, packing: 'gzip' | 'zstd' = 'gzip') {
 const saveLayers = async (engine: LocalEngine, name: string) =>
   withSavedImage(
     engine,
-    (await engine.inspect(name)) as LocalImage,
+    (await engine.inspect(name)) as BuiltImage,
     PLATFORM,
     async (saved) => saved.layers,
   );

@@ -11,8 +11,8 @@ import {
   type CommittedImage,
   digestHex,
   formatBuiltImage,
+  type ImageOutcome,
   type MissingBlobs,
-  type Outcome,
   UPLOAD_PATHS,
 } from '../../src/model/images.js';
 import { netnsPath } from '../../src/tools/lab/tools.js';
@@ -115,7 +115,7 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
     const { configDigest, blobs } = await unpackSavedImage(archive, join(folder, 'blobs'));
     const digests = [...blobs.keys()];
     const answer = await lab.call('node1', 'POST', UPLOAD_PATHS.missing, { digests });
-    const post = (path: string, input: Buffer): Outcome<CommittedImage> => {
+    const post = (path: string, input: Buffer): ImageOutcome<CommittedImage> => {
       const argv = ['-s', '--unix-socket', lab.lab.node('node1').socket, '--data-binary', '@-'];
       return JSON.parse(
         execFileSync('curl', [...argv, `http://shoal${path}`], { input }).toString(),

@@ -4,9 +4,9 @@ import { Prng } from '../../src/base/prng.js';
 import type { CommandBody } from '../../src/control/store/core/command.js';
 import { apply } from '../../src/control/store/core/decide.js';
 import { ONLY_ROW, State } from '../../src/control/store/core/state.js';
-import type { Finding } from '../../src/features/https/acme/core/check.js';
-import type { View } from '../../src/features/https/acme/core/plan.js';
-import { readSettings } from '../../src/features/https/acme/core/settings.js';
+import type { NameCheckResult } from '../../src/features/https/acme/core/check.js';
+import type { AcmeView } from '../../src/features/https/acme/core/plan.js';
+import { readAcmeSettings } from '../../src/features/https/acme/core/settings.js';
 import { describeOrdered } from '../../src/features/https/acme/core/status.js';
 import { acmeError, type Issuer } from '../../src/features/https/acme/io/client.js';
 import { Issuance } from '../../src/features/https/acme/io/issuance.js';
@@ -63,7 +63,7 @@ export class CertificateWorld {
   /** The issuer cannot validate these names. */
   readonly broken = new Set<string>();
   /** The leader's check finds this for all names. By default it sees what the issuer sees. */
-  verdict: Finding['verdict'] | undefined;
+  verdict: NameCheckResult['verdict'] | undefined;
   /** The issuer answers a new order with this error. */
   refusal: Error | undefined;
   isStalled = false;
@@ -92,7 +92,7 @@ export class CertificateWorld {
     ).length;
   }
 
-  view(): View {
+  view(): AcmeView {
     return {
       settings: { ...SETTINGS, directory: this.directory },
       settingsId: this.directory,
@@ -296,4 +296,4 @@ export class CertificateWorld {
   }
 }
 
-const SETTINGS = readSettings({}, PRODUCTION, () => undefined);
+const SETTINGS = readAcmeSettings({}, PRODUCTION, () => undefined);

@@ -15,7 +15,7 @@ import { NOTHING_PUBLISHED } from '../../src/dataplane/overlay/core/diff.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.js';
 import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../src/dataplane/wire/address.js';
-import { KEYS_MAX } from '../../src/gossip/io/packet-cipher.js';
+import { GOSSIP_KEYS_MAX } from '../../src/gossip/io/packet-cipher.js';
 import type { EncryptionFields } from '../../src/model/encryption.js';
 import type { NodeId } from '../../src/model/swarm-model.js';
 import { clusterCreate, networkId, networkSpec, node, nodeId } from '../control/support.js';
@@ -155,7 +155,7 @@ class World {
     const { ring, phases } = this.view();
     const { pending, rotatingKeys } = describeEncryption(this.state);
     const isSafe = (keys: typeof ring) => !keys.some(({ secret }) => this.leaked.has(secret));
-    ok(ring.length <= KEYS_MAX && new Set(ring.map(({ id }) => id)).size === ring.length);
+    ok(ring.length <= GOSSIP_KEYS_MAX && new Set(ring.map(({ id }) => id)).size === ring.length);
     ok(rotatingKeys || isSafe(ring), 'the ring has a key of a removed node');
     const current = [...this.nodes.values()].filter(({ isCurrent }) => isCurrent);
     for (const from of current) {

@@ -1,10 +1,13 @@
 /** Runs the elections of several nodes on a simulated link, with a model of each host's kernel. */
 import { Prng } from '../../src/base/prng.js';
 import type { Place } from '../../src/features/floating/core/candidate.js';
-import { Election, type ElectionInput } from '../../src/features/floating/core/election.js';
+import { AddressElection, type ElectionInput } from '../../src/features/floating/core/election.js';
 import { TaskProbes } from '../../src/features/floating/core/task-probes.js';
 import { LIFETIME_MS } from '../../src/features/floating/core/timers.js';
-import { decodeMessage, encodeMessage } from '../../src/features/floating/wire/messages.js';
+import {
+  decodeFloatingMessage,
+  encodeFloatingMessage,
+} from '../../src/features/floating/wire/messages.js';
 
 export const STEP_MS = 10;
 const RENEW_MS = 2000;
@@ -16,7 +19,7 @@ export class SimHost {
   readonly id: string;
   mac: number;
   /** This is absent while the data process is dead. */
-  election: Election | undefined;
+  election: AddressElection | undefined;
   /** The process is stopped, and its frames wait in its sockets. */
   isFrozen = false;
   isPowered = true;
@@ -42,7 +45,7 @@ export class SimHost {
   constructor(index: number) {
     this.id = `node${index}`;
     this.mac = index;
-    this.election = new Election(this.id);
+    this.election = new AddressElection(this.id);
   }
 
   get isOnLink(): boolean {
@@ -65,7 +68,7 @@ export class SimHost {
   start(): void {
     this.isPowered = true;
     this.isFrozen = false;
-    this.election ??= new Election(this.id);
+    this.election ??= new AddressElection(this.id);
     this.reconcileMs = 0;
   }
 }
@@ -162,7 +165,7 @@ export class FloatingWorld {
     if (probes.reachOf('') !== before) host.reconcileMs = 0;
   }
 
-  #reconcile(host: SimHost, election: Election): void {
+  #reconcile(host: SimHost, election: AddressElection): void {
     const { isDrained, isLeaving, isBusy } = host;
     const reach = host.probes.reachOf('');
     const servedCount = reach === 'silent' ? 0 : host.servedCount;
@@ -182,7 +185,7 @@ export class FloatingWorld {
       else host.kernel.set(address, { place: wanted, endMs: this.nowMs + LIFETIME_MS });
   }
 
-  #step(host: SimHost, election: Election, input: ElectionInput): void {
+  #step(host: SimHost, election: AddressElection, input: ElectionInput): void {
     election.step(input, this.nowMs);
     const { entries, announcements, probes, receipts } = election.takeReady();
     const hasMessage = entries.length > 0 || (receipts.length > 0 && !host.isOld);
@@ -191,7 +194,7 @@ export class FloatingWorld {
         host.reconcileMs = Math.min(host.reconcileMs, this.nowMs + this.prng.nextBelow(40));
     if (!host.isOnLink) return;
     const { mac, segment } = host;
-    const message = decodeMessage(encodeMessage({ node: host.id, entries }));
+    const message = decodeFloatingMessage(encodeFloatingMessage({ node: host.id, entries }));
     if (message !== undefined && hasMessage && !this.dropsMessages)
       this.#broadcast(host, (to) =>
         this.#receive(to, { kind: 'message', link: LINK, mac, message }),

@@ -6,7 +6,7 @@ import t from 'tap';
 import type { Attachment } from '../../src/agent/network/attachment.js';
 import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
 import { Prng } from '../../src/base/prng.js';
-import { type RowChange, Rows } from '../../src/data-process/rows.js';
+import { type DataRowChange, Rows } from '../../src/data-process/rows.js';
 import { TableRowReader, TableRowWriter } from '../../src/data-process/table-rows.js';
 import {
   deriveIdentityMac,
@@ -42,7 +42,7 @@ class LaggingProcess {
   #queue: Rows[] = [];
 
   set = (table: string, key: string, row: unknown): void => {
-    this.#rows.apply(JSON.parse(JSON.stringify({ table, key, row })) as RowChange);
+    this.#rows.apply(JSON.parse(JSON.stringify({ table, key, row })) as DataRowChange);
   };
 
   flush(): void {

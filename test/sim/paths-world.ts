@@ -14,7 +14,7 @@ import { PathCounters } from '../../src/dataplane/paths/core/counters.js';
 import type { PathInput } from '../../src/dataplane/paths/core/path-finder.js';
 import { RingCipher } from '../../src/dataplane/paths/io/cipher.js';
 import { COUNTER_OFFSET } from '../../src/dataplane/paths/wire/envelope.js';
-import type { Endpoint } from '../../src/dataplane/paths/wire/messages.js';
+import type { UdpEndpoint } from '../../src/dataplane/paths/wire/messages.js';
 
 export const PORT = 4789;
 /** RFC 3489 §5. */
@@ -45,7 +45,7 @@ class Nat {
   }
 
   /** @returns The outside port. */
-  outbound(insidePort: number, to: Endpoint, nowMs: number): number {
+  outbound(insidePort: number, to: UdpEndpoint, nowMs: number): number {
     const key = this.#kind === 'symmetric' ? `${insidePort} ${this.#filter(to)}` : `${insidePort}`;
     if (nowMs - (this.#mappings.get(key)?.usedMs ?? nowMs) > NAT_TIMEOUT_MS)
       this.#mappings.delete(key);
@@ -61,7 +61,7 @@ class Nat {
   }
 
   /** @returns The inside port. */
-  inbound(port: number, from: Endpoint, nowMs: number): number | undefined {
+  inbound(port: number, from: UdpEndpoint, nowMs: number): number | undefined {
     const mapping = [...this.#mappings.values()].find((one) => one.port === port);
     const sinceMs = mapping?.permitted.get(this.#filter(from));
     return sinceMs !== undefined && nowMs - sinceMs <= NAT_TIMEOUT_MS
@@ -69,7 +69,7 @@ class Nat {
       : undefined;
   }
 
-  #filter({ address, port }: Endpoint): string {
+  #filter({ address, port }: UdpEndpoint): string {
     if (this.#kind === 'full-cone') return '';
     return this.#kind === 'restricted' ? address : `${address} ${port}`;
   }
@@ -270,7 +270,7 @@ export class PathsWorld {
     );
   }
 
-  #sendUdp(from: SimNode, envelope: Buffer, to: Endpoint, port: number): boolean {
+  #sendUdp(from: SimNode, envelope: Buffer, to: UdpEndpoint, port: number): boolean {
     const bytes = IP_UDP_BYTES + envelope.length;
     const target = this.#byOutside.get(to.address);
     const source = {
@@ -295,7 +295,7 @@ export class PathsWorld {
     this.#at(this.nowMs + 2 * this.delayMs, () => this.#receive(target, envelope, undefined));
   }
 
-  #receive(node: SimNode, envelope: Buffer, source: (() => Endpoint) | undefined): void {
+  #receive(node: SimNode, envelope: Buffer, source: (() => UdpEndpoint) | undefined): void {
     const frame = node.carrier.receive(envelope, source, this.nowMs);
     if (frame !== undefined) node.frames.push(frame);
     this.#arm(node);

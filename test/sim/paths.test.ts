@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
 import type { PathReport } from '../../src/dataplane/paths/index.js';
-import { encodeMessage } from '../../src/dataplane/paths/wire/messages.js';
+import { encodePathMessage } from '../../src/dataplane/paths/wire/messages.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { NAT_KINDS, type NatKind, type NodePlan, PathsWorld } from './paths-world.js';
 
@@ -236,7 +236,7 @@ t.test('no datagram passes two relays', async (t) => {
   const forward = (relay: string, to: string, body: Buffer) =>
     cipher.encrypt(
       relay,
-      encodeMessage({ kind: 'forward', isProbe: false, target: cipher.tagOf(to), body }),
+      encodePathMessage({ kind: 'forward', isProbe: false, target: cipher.tagOf(to), body }),
     )!;
   world
     .node('r')

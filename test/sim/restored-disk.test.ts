@@ -4,7 +4,7 @@ import t from 'tap';
 import { DatagramCipher } from '../../src/dataplane/io/datagram-cipher.js';
 import { deriveEncryptionKeys } from '../../src/dataplane/io/derive-keys.js';
 import { StatsCounter } from '../../src/dataplane/io/stats.js';
-import { Sessions } from '../../src/dataplane/paths/core/sessions.js';
+import { PathSessions } from '../../src/dataplane/paths/core/sessions.js';
 import { VtepKeys } from '../../src/dataplane/paths/io/vtep-keys.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { type NodePlan, PathsWorld } from './paths-world.js';
@@ -116,7 +116,7 @@ t.test('a peer that goes back to 0.5 gets frames that it can read', async (t) =>
 
 /** One start of a node's encrypted networks, always with the same counters. */
 function start(self: string, peer: string, session: string) {
-  const sessions = new Sessions(session.repeat(32));
+  const sessions = new PathSessions(session.repeat(32));
   const cipher = new DatagramCipher();
   const stats = new StatsCounter();
   cipher.allow(5n, 100);

@@ -4,7 +4,7 @@ import {
   type Settled,
 } from '../../src/gossip/core/acknowledgements.js';
 import type { RecordInput, RecordReady } from '../../src/gossip/core/record-core.js';
-import type { Question } from '../../src/gossip/core/rounds.js';
+import type { RoundQuestion } from '../../src/gossip/core/rounds.js';
 import { RecordsWorld, type SimNode } from './records-world.js';
 
 export const TOPIC = 'net';
@@ -88,7 +88,7 @@ export class RoundsWorld extends RecordsWorld {
     for (const result of ready.results) this.#later(node, 0, () => this.#step(node, result));
   }
 
-  #answer(node: SimNode, asked: Question, untilMs: number): void {
+  #answer(node: SimNode, asked: RoundQuestion, untilMs: number): void {
     this.#later(node, this.prng.nextBelow(5), () => {
       const { question, origin } = asked;
       const facts = asked.facts.filter((fact) => this.liars.has(node) || has(node, origin, fact));

@@ -1,15 +1,19 @@
 import { entryOf } from '../../src/base/collections.js';
 import { Prng } from '../../src/base/prng.js';
 import { lanConfig, type SwimConfig } from '../../src/gossip/core/config.js';
-import { type Change, Membership, type SwimInput } from '../../src/gossip/core/membership.js';
+import {
+  type MembershipChange,
+  type SwimInput,
+  SwimMembership,
+} from '../../src/gossip/core/membership.js';
 import type { ConnectResult } from '../../src/gossip/core/probe.js';
-import { type Route, streamRoute } from '../../src/gossip/core/reachability.js';
-import type { Endpoint } from '../../src/gossip/wire/endpoint.js';
+import { type GossipRoute, streamRoute } from '../../src/gossip/core/reachability.js';
+import type { MemberEndpoint } from '../../src/gossip/wire/endpoint.js';
 import {
   decodePacket,
   encodePacket,
   type Packet,
-  packetBytes,
+  swimPacketBytes,
 } from '../../src/gossip/wire/packet.js';
 import type { MemberId, MemberState } from '../../src/gossip/wire/update.js';
 
@@ -55,8 +59,8 @@ export interface Link {
 
 interface Node {
   readonly id: MemberId;
-  endpoint: Endpoint;
-  core: Membership;
+  endpoint: MemberEndpoint;
+  core: SwimMembership;
   /** `exited`: the host refuses connections. `off`: the host does not reply. */
   state: 'up' | 'exited' | 'off';
   /** Incremented at each start, to ignore events of an earlier process. */
@@ -229,7 +233,7 @@ export class SwimWorld {
   isConverged(): boolean {
     const up = this.up;
     return up.every((node) => {
-      const alive = new Map<string, Endpoint>();
+      const alive = new Map<string, MemberEndpoint>();
       for (const { member, state, endpoint } of node.core.updates()) {
         if (state === 'alive') alive.set(member, endpoint);
       }
@@ -237,11 +241,11 @@ export class SwimWorld {
     });
   }
 
-  #newCore(id: string, endpoint: Endpoint): Membership {
+  #newCore(id: string, endpoint: MemberEndpoint): SwimMembership {
     const { swim } = this.#config;
     const prng = new Prng(this.prng.nextUint32());
     const identity = { id: id as MemberId, endpoint };
-    return new Membership(swim, identity, swim.packetBytesMax - ENCRYPTION_BYTES, prng);
+    return new SwimMembership(swim, identity, swim.packetBytesMax - ENCRYPTION_BYTES, prng);
   }
 
   #step(node: Node, input: SwimInput): void {
@@ -262,7 +266,7 @@ export class SwimWorld {
     this.#schedule(node);
   }
 
-  #onChange(node: Node, { update, forgotten }: Change): void {
+  #onChange(node: Node, { update, forgotten }: MembershipChange): void {
     if (forgotten) return;
     const seen = { atMs: this.nowMs, by: node.id, member: update.member, to: update.state };
     if (this.#config.observer === undefined) this.seen.push(seen);
@@ -295,9 +299,9 @@ export class SwimWorld {
     for (const input of backlog) this.#step(node, input);
   }
 
-  #transmit(from: Node, to: Route, packet: Packet): void {
+  #transmit(from: Node, to: GossipRoute, packet: Packet): void {
     if (to.stream !== undefined && this.nodes.get(this.hub ?? '')?.state !== 'up') return;
-    const bytes = packetBytes(packet) + ENCRYPTION_BYTES;
+    const bytes = swimPacketBytes(packet) + ENCRYPTION_BYTES;
     this.packets += 1;
     this.bytes += bytes;
     if (bytes > this.#config.swim.packetBytesMax) {
@@ -327,12 +331,12 @@ export class SwimWorld {
     this.packetsOf.set(id, (this.packetsOf.get(id) ?? 0) + 1);
   }
 
-  #nodeAt(from: Node, to: Endpoint): Node | undefined {
+  #nodeAt(from: Node, to: MemberEndpoint): Node | undefined {
     return keyOf(to) === keyOf(from.endpoint) ? from : this.#byEndpoint.get(keyOf(to));
   }
 
   /** @returns The source that the receiver sees. */
-  #translate(node: Node, to: Endpoint): Endpoint {
+  #translate(node: Node, to: MemberEndpoint): MemberEndpoint {
     const nat = this.links.get(node.id)?.nat;
     if (nat === undefined) return node.endpoint;
     const key = `${node.id} ${nat === 'symmetric' ? keyOf(to) : ''}`;
@@ -342,12 +346,12 @@ export class SwimWorld {
     return outer;
   }
 
-  #behind(outer: Endpoint, source: Endpoint): Node | undefined {
+  #behind(outer: MemberEndpoint, source: MemberEndpoint): Node | undefined {
     const mapping = this.#mappings.get(`${keyOf(outer)} ${keyOf(source)}`);
     return mapping && this.nowMs - mapping.usedMs < MAPPING_MS ? mapping.node : undefined;
   }
 
-  #drops({ id }: Node, { stream }: Route): boolean {
+  #drops({ id }: Node, { stream }: GossipRoute): boolean {
     const { dropsUdp = false, loss = 0 } = this.links.get(id) ?? {};
     const isCut = stream === undefined ? dropsUdp : this.#withoutStreams.has(id);
     return isCut || (loss > 0 && this.prng.chance(loss));
@@ -357,7 +361,7 @@ export class SwimWorld {
     return ends.reduce((sum, end) => sum + (this.links.get(end?.id ?? '')?.delayMs ?? 0), 0);
   }
 
-  #connect(from: Node, id: number, to: Endpoint, timeoutMs: number): void {
+  #connect(from: Node, id: number, to: MemberEndpoint, timeoutMs: number): void {
     const target = this.#nodeAt(from, to);
     const isLost = this.loss > 0 && (this.prng.chance(this.loss) || this.prng.chance(this.loss));
     const isReached =
@@ -421,7 +425,7 @@ function isBefore(a: Event, b: Event): boolean {
   return a.atMs === b.atMs ? a.order < b.order : a.atMs < b.atMs;
 }
 
-function keyOf(endpoint: Endpoint | undefined): string {
+function keyOf(endpoint: MemberEndpoint | undefined): string {
   return endpoint === undefined ? '' : `${endpoint.address} ${endpoint.port}`;
 }
 

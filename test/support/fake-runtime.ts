@@ -2,7 +2,7 @@ import type { Health } from '../../src/model/service-model.js';
 import type { TaskId } from '../../src/model/swarm-model.js';
 import type {
   KnownTask,
-  LogQuery,
+  LogRange,
   LogRecord,
   PreparedTask,
   RunningTask,
@@ -149,7 +149,7 @@ export class FakeRuntime implements Runtime {
 
   async *logs(
     id: TaskId,
-    _query: LogQuery,
+    _query: LogRange,
     _signal: AbortSignal,
   ): AsyncGenerator<readonly LogRecord[]> {
     const { task } = this.#find(id);

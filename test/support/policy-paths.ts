@@ -1,6 +1,6 @@
 import type { Test } from 'tap';
 import { runProgram } from '../../src/dataplane/kernel/io/bpf.js';
-import { PolicyMaps } from '../../src/dataplane/kernel/io/policy-maps.js';
+import { BpfPolicyMaps } from '../../src/dataplane/kernel/io/policy-maps.js';
 import { Programs } from '../../src/dataplane/kernel/io/programs.js';
 import { encode, indexKey } from '../../src/dataplane/kernel/wire/layout.js';
 import {
@@ -86,7 +86,7 @@ export class ThreadPath implements PolicyPath {
 /** Runs the programs by BPF_PROG_TEST_RUN, with a packet core that answers what they refuse. */
 export class ProgramPath implements PolicyPath {
   readonly programs = new Programs();
-  maps = new PolicyMaps(this.programs);
+  maps = new BpfPolicyMaps(this.programs);
   readonly #thread = new VipBench();
 
   constructor(t: Test) {
@@ -140,7 +140,7 @@ export class ProgramPath implements PolicyPath {
   }
 
   succeed(rows: Partial<PolicyUpdate>): void {
-    this.maps = new PolicyMaps(this.programs);
+    this.maps = new BpfPolicyMaps(this.programs);
     this.apply(rows);
   }
 }

@@ -1,6 +1,6 @@
 import { readFile, stat } from 'node:fs/promises';
 import type {
-  Backend,
+  ApiBackend,
   ClassicCommands,
   HostFacts,
   LocalAttachment,
@@ -34,8 +34,8 @@ export interface BackendOptions {
   readonly warnings: readonly string[];
   readonly node: SwarmNode;
   readonly classic: ClassicCommands;
-  readonly reload: Backend['reload'];
-  readonly prepareService: NonNullable<Backend['prepareService']>;
+  readonly reload: ApiBackend['reload'];
+  readonly prepareService: NonNullable<ApiBackend['prepareService']>;
   status(): unknown;
   metrics(): Promise<string>;
 }
@@ -43,7 +43,7 @@ export interface BackendOptions {
 /** Connects the API to this node. */
 export function createBackend(
   options: BackendOptions,
-): Backend & { emit(event: Omit<SwarmEvent, 'atMs'>): void } {
+): ApiBackend & { emit(event: Omit<SwarmEvent, 'atMs'>): void } {
   const { node } = options;
   const listeners = new Set<(event: SwarmEvent) => void>();
   const emit = (event: Omit<SwarmEvent, 'atMs'>) => {

@@ -1,7 +1,7 @@
 import { createSocket } from 'node:dgram';
 import { readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
-import { ApiError, attachRefusal, type Backend, type LocalAttachment } from '../../api/index.js';
+import { type ApiBackend, ApiError, attachRefusal, type LocalAttachment } from '../../api/index.js';
 import { errorMessage } from '../../base/error.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import {
@@ -27,7 +27,7 @@ import type { ContainerRecord, ContainerRecords, RequestedNetwork } from './cont
 
 export interface ContainerInterfacesOptions {
   readonly node: SwarmNode;
-  readonly backend: Pick<Backend, 'attach' | 'detach'>;
+  readonly backend: Pick<ApiBackend, 'attach' | 'detach'>;
   readonly engine: UserContainers;
   readonly records: ContainerRecords;
   readonly log: Log;

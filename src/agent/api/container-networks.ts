@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import {
+  type ApiBackend,
   ApiError,
-  type Backend,
   type ContainerNetworks,
   type ContainerPlan,
   type EngineAnswer,
@@ -33,7 +33,7 @@ import {
   ContainerRecords,
   type RequestedNetwork,
 } from './container-records.js';
-import { hostPortsOf, localTask } from './local-tasks.js';
+import { listHostPorts, localTask } from './local-tasks.js';
 
 /** Id of the task to which a container or sandbox of the engine runtime belongs. */
 const TASK_LABEL = 'com.docker.shoal.task';
@@ -48,7 +48,7 @@ export interface EngineNetworksOptions {
   readonly owner: string;
   readonly dataDir: string;
   readonly node: SwarmNode;
-  readonly backend: Pick<Backend, 'attach' | 'detach'>;
+  readonly backend: Pick<ApiBackend, 'attach' | 'detach'>;
   readonly log: Log;
 }
 
@@ -289,7 +289,7 @@ export class EngineNetworks implements ContainerNetworks {
     if (record === undefined) {
       const attachments = this.#attachmentsOfTask(task ?? '');
       const object = localTask(this.#options.node, task ?? '');
-      const ports = hostPortsOf(object);
+      const ports = listHostPorts(object);
       const { NetworkMode: mode = '' } = (json as HostConfigPart).HostConfig ?? {};
       if (!mode.startsWith('container:')) return { attachments, ports: [] };
       // The sandbox is hidden: clients such as Traefik would look for it. Docker shows the first network.

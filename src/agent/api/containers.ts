@@ -14,7 +14,7 @@ import { type KnownTask, type Runtime, RuntimeError } from '../../runtime/index.
 import type { Engine } from '../host/engine.js';
 import { DOCKER_PREFIX } from '../peers/peer-protocol.js';
 import type { OwnNode } from '../swarm/swarm-view.js';
-import { hostPortsOf, localTask } from './local-tasks.js';
+import { listHostPorts, localTask } from './local-tasks.js';
 
 /** Shorter references are not matched against prefixes of ids. */
 const PREFIX_CHARS_MIN = 6;
@@ -141,7 +141,7 @@ function hostContainer(known: KnownTask, task: TaskObject | undefined) {
     command: [...(container?.command ?? []), ...(container?.args ?? [])],
     env: container?.env ?? [],
     tty: container?.tty ?? false,
-    ports: known.state === 'running' ? hostPortsOf(task) : [],
+    ports: known.state === 'running' ? listHostPorts(task) : [],
     createdAtMs: task?.createdAtMs ?? startedAtMs ?? 0,
     ...(startedAtMs === undefined ? {} : { startedAtMs }),
     ...(known.state === 'exited' && task?.endedAtMs !== undefined

@@ -1,6 +1,6 @@
 import type { HostContainer, LocalAttachment } from '../../api/index.js';
 import type { TaskObject } from '../../model/service-model.js';
-import { viewOf } from '../network/attachment.js';
+import { viewAttachment } from '../network/attachment.js';
 import type { OwnNode } from '../swarm/swarm-view.js';
 
 type Node = Pick<OwnNode, 'active'>;
@@ -11,7 +11,7 @@ export function localTask({ active }: Node, id: string): TaskObject | undefined 
 }
 
 /** Ports that a task publishes on its node (publish mode `host`). Workers only know those with a requested number. */
-export function hostPortsOf(task: TaskObject | undefined): NonNullable<HostContainer['ports']> {
+export function listHostPorts(task: TaskObject | undefined): NonNullable<HostContainer['ports']> {
   if (task === undefined) return [];
   const { ports = task.ports } = task.status;
   return ports.flatMap(({ publishMode, protocol, targetPort, publishedPort = 0 }) =>
@@ -27,7 +27,7 @@ export function assignedAttachments(node: Node): readonly LocalAttachment[] {
   return attachments.flatMap((attachment) => {
     const { assigned } = attachment;
     if (assigned === undefined) return [];
-    const view = viewOf(attachment);
+    const view = viewAttachment(attachment);
     // Docker gives these names to the ingress endpoint.
     if (assigned.purpose === 'ingress')
       return [{ ...view, container: 'ingress-sbox', name: 'ingress-endpoint' }];

@@ -9,7 +9,7 @@ import {
 } from '../../dataplane/io/index.js';
 import { compareTaskStates } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
-import { currentIdentityOf, identityOf } from '../host/namespaces.js';
+import { currentIdentityOf, identifyNamespace } from '../host/namespaces.js';
 import type { OwnNode } from '../swarm/swarm-view.js';
 import { nodeUpstream } from './containers.js';
 import { localTask } from './local-tasks.js';
@@ -71,7 +71,7 @@ function netnsOf(node: OwnNode, taskId: string): string {
   if (compareTaskStates(desiredState, 'shutdown') >= 0)
     throw conflict(`task ${taskId} is stopping`);
   // Its loopback is the host's, where other programs listen too.
-  if (identity === identityOf(undefined))
+  if (identity === identifyNamespace(undefined))
     throw conflict(`task ${taskId} uses the network of its host: connect to that host's port`);
   return netns;
 }

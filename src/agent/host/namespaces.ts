@@ -1,14 +1,14 @@
 import { netnsIdentity } from '../../dataplane/io/index.js';
 
 /** `device:inode` of the namespace that is at this path now. */
-export function identityOf(netns: string | undefined): string {
+export function identifyNamespace(netns: string | undefined): string {
   return netnsIdentity(netns ?? '/proc/self/ns/net');
 }
 
 /** `undefined` if the namespace was deleted. */
 export function currentIdentityOf(netns: string | undefined): string | undefined {
   try {
-    return identityOf(netns);
+    return identifyNamespace(netns);
   } catch {
     return undefined;
   }

@@ -60,7 +60,7 @@ export function matches({ saved, netns }: Attachment, request: DetachRequest): b
 }
 
 /** The attachment as the API returns it. */
-export function viewOf({ saved, mtuBytes, state }: Attachment): LocalAttachment {
+export function viewAttachment({ saved, mtuBytes, state }: Attachment): LocalAttachment {
   return {
     id: saved.id as AttachmentId,
     networkId: saved.networkId as NetworkId,

@@ -18,10 +18,10 @@ import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { AttachmentId, AttachmentObject, NetworkId } from '../../model/swarm-model.js';
 import type { Log } from '../host/log.js';
-import { currentIdentityOf, identityOf } from '../host/namespaces.js';
+import { currentIdentityOf, identifyNamespace } from '../host/namespaces.js';
 import { OperationQueue } from '../host/operation-queue.js';
 import type { SavedAttachment, StateFile } from '../host/state-file.js';
-import { type Assigned, type Attachment, matches, netnsOf, viewOf } from './attachment.js';
+import { type Assigned, type Attachment, matches, netnsOf, viewAttachment } from './attachment.js';
 import { Convoy } from './convoy.js';
 import type { HostClient } from './host-client.js';
 import { linkOf, type PortLinks } from './port-links.js';
@@ -129,7 +129,7 @@ export class Attachments {
   attach(request: AttachRequest): Promise<LocalAttachment> {
     return this.#queue(async () => {
       try {
-        return viewOf(await this.#attach(request));
+        return viewAttachment(await this.#attach(request));
       } catch (error) {
         throw asRefusal(error);
       }
@@ -147,7 +147,7 @@ export class Attachments {
         );
       }
       for (const attachment of matching) await this.#remove(attachment);
-      return matching.map(viewOf);
+      return matching.map(viewAttachment);
     });
   }
 
@@ -162,7 +162,7 @@ export class Attachments {
       const netns = netnsOf(target);
       const saved: SavedAttachment = {
         ...savedOf(object, network, target),
-        netnsId: identityOf(netns),
+        netnsId: identifyNamespace(netns),
         ifname: ifname ?? freeLinkName(netns, 'eth'),
       };
       return this.#open(saved, network, assigned);
@@ -303,7 +303,7 @@ export class Attachments {
     const name = request.name ?? defaultName(target, this.#hostname);
     refuseLongNames(name, aliases);
     const netns = netnsOf(target);
-    const netnsId = identityOf(netns);
+    const netnsId = identifyNamespace(netns);
     const existing = this.list().find(
       (a) => a.saved.netnsId === netnsId && a.saved.networkId === network.id,
     );
@@ -357,7 +357,7 @@ export class Attachments {
     const network = this.#deps.network(saved.networkId);
     try {
       if (network === undefined) throw invalid('its network no longer exists');
-      if (identityOf(netnsOf(saved.target)) !== saved.netnsId)
+      if (identifyNamespace(netnsOf(saved.target)) !== saved.netnsId)
         throw invalid('its namespace no longer exists');
       await this.#open(saved, network);
     } catch (error) {

@@ -279,7 +279,7 @@ function concernsIngress({ ports, labels }: ServiceEntry): boolean {
 }
 
 /** Host-mode ports of a local task. */
-export function hostPortsOf({ task, netns, ports }: PublishedTask): readonly HostModePort[] {
+export function listHostModePorts({ task, netns, ports }: PublishedTask): readonly HostModePort[] {
   // In the host's namespace the task listens on the node's ports itself.
   if (netns === undefined) return [];
   const address = task.networks[0]?.addresses[0] ?? '127.0.0.1';

@@ -38,7 +38,7 @@ interface Written extends RecordVersion {
 }
 
 /** A condition that nodes confirm to each other. It has at least one of these parts. */
-export interface Fact {
+export interface AcknowledgedFact {
   /** The node has applied these records. */
   readonly has?: Written | undefined;
   /** After that, the node has no connections to the task with this id. */
@@ -46,12 +46,12 @@ export interface Fact {
 }
 
 /** Format: `has TOPIC EPOCH SEQ`, `free TASK`, or both. Releases before 0.5 never confirm the last form. */
-export function encodeFact({ has, free }: Fact): string {
+export function encodeFact({ has, free }: AcknowledgedFact): string {
   const parts = [has && `has ${has.topic} ${has.epoch} ${has.seq}`, free && `free ${free}`];
   return parts.filter(Boolean).join(' ');
 }
 
-export function decodeFact(text: string): Fact | undefined {
+export function decodeFact(text: string): AcknowledgedFact | undefined {
   const match = /^(?: has (\S+) (\d{1,15}) (\d{1,15}))?(?: free (\S+))?$/.exec(` ${text}`);
   if (match === null) return undefined;
   const [, topic, epoch, seq, free] = match;
@@ -341,7 +341,7 @@ export class NodeAcknowledgements {
     this.#driver.input({ kind: 'answers', answers: [{ request, facts: found }] });
   }
 
-  #hasApplied(peer: string, { has }: Fact): boolean {
+  #hasApplied(peer: string, { has }: AcknowledgedFact): boolean {
     if (has === undefined || !this.#deps.records.isSubscribed(has.topic)) return true;
     return !this.#lacks(peer, has) && this.#deps.areTablesCurrent();
   }
@@ -355,7 +355,7 @@ export class NodeAcknowledgements {
   }
 
   /** Requests records that have not arrived: their messages may have been lost. */
-  #requestMissing(peer: string, facts: readonly { readonly fact: Fact }[]): void {
+  #requestMissing(peer: string, facts: readonly { readonly fact: AcknowledgedFact }[]): void {
     const { records, self } = this.#deps;
     const isBehind = () => facts.some(({ fact }) => fact.has && this.#lacks(peer, fact.has));
     if (peer === self || !isBehind()) return;

@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { errorMessage } from '../../base/error.js';
 import { abortWith } from '../../base/io/abort-with.js';
 import type { TaskId } from '../../model/swarm-model.js';
-import type { LogQuery, Runtime } from '../../runtime/index.js';
+import type { LogRange, Runtime } from '../../runtime/index.js';
 import { type LogBlock, LogMerge } from './log-merge.js';
 
 /** Reads the log of one task of this node. */
@@ -15,7 +15,7 @@ export const taskWaitMs = (follow: boolean): number => (follow ? 400 : 5_000);
 export async function* readLocalLogs(
   readLog: ReadTaskLog,
   tasks: readonly string[],
-  query: LogQuery,
+  query: LogRange,
   signal: AbortSignal,
 ): AsyncIterable<LogBlock> {
   const stopping = new AbortController();

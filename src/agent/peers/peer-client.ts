@@ -4,7 +4,7 @@ import type * as z from 'zod';
 import type { HostPort } from '../../base/host-port.js';
 import { abortWith } from '../../base/io/abort-with.js';
 import type { Gossip } from '../../gossip/index.js';
-import type { LogQuery } from '../../runtime/index.js';
+import type { LogRange } from '../../runtime/index.js';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
 import { LogFrameReader } from './log-frames.js';
 import type { LogBlock, NodeLogItem } from './log-merge.js';
@@ -15,7 +15,7 @@ import {
   LOGS_PATH,
   MANAGERS_PATH,
   managersResponse,
-  readJson,
+  readPeerJson,
 } from './peer-protocol.js';
 import { TunnelPool } from './tunnel-pool.js';
 
@@ -51,7 +51,7 @@ export class PeerClient {
   async *logs(
     nodeId: string,
     tasks: readonly string[],
-    query: LogQuery,
+    query: LogRange,
     signal: AbortSignal,
   ): AsyncIterable<LogBlock> {
     const { self, readLog } = this.#options;
@@ -112,7 +112,7 @@ export class PeerClient {
     signal.addEventListener('abort', abort);
     try {
       opened.end(JSON.stringify(body));
-      return await readJson(await responseOf(opened, nodeId), schema);
+      return await readPeerJson(await responseOf(opened, nodeId), schema);
     } catch (error) {
       opened.destroy();
       throw error;
@@ -124,7 +124,7 @@ export class PeerClient {
   async *#remoteLogs(
     nodeId: string,
     tasks: readonly string[],
-    query: LogQuery,
+    query: LogRange,
     signal: AbortSignal,
   ): AsyncIterable<LogBlock> {
     const opened = await this.open(nodeId, 'POST', LOGS_PATH, signal);

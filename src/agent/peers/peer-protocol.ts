@@ -16,7 +16,7 @@ export const ENGINE_PREFIX = '/engine';
 /** Interval of heartbeats in a log stream. */
 export const HEARTBEAT_MS = 10_000;
 /** Timeout for the headers of a request or response. */
-export const ANSWER_MS_MAX = 15_000;
+export const PEER_ANSWER_MS_MAX = 15_000;
 const BODY_BYTES_MAX = 256 * 1024;
 const FACT_CHARS_MAX = 256;
 
@@ -41,7 +41,7 @@ export const managersResponse = z.object({
 });
 
 /** @throws Error if the body is not valid. */
-export async function readJson<Body>(
+export async function readPeerJson<Body>(
   message: AsyncIterable<Buffer>,
   schema: z.ZodType<Body>,
 ): Promise<Body> {

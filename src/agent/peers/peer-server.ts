@@ -13,13 +13,12 @@ import type { HostPort } from '../../base/host-port.js';
 import { abortWith } from '../../base/io/abort-with.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import type { Gossip } from '../../gossip/index.js';
-import type { LogQuery } from '../../runtime/index.js';
+import type { LogRange } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
 import { readEnvelopes } from './envelope-streams.js';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
 import { encodeLogFrame, type LogFrame } from './log-frames.js';
 import {
-  ANSWER_MS_MAX,
   DOCKER_PREFIX,
   ENGINE_PREFIX,
   ENVELOPES_PATH,
@@ -29,7 +28,8 @@ import {
   LOGS_PATH,
   logsRequest,
   MANAGERS_PATH,
-  readJson,
+  PEER_ANSWER_MS_MAX,
+  readPeerJson,
 } from './peer-protocol.js';
 
 /** This node's Docker API. */
@@ -87,7 +87,7 @@ export class PeerServer {
 
   constructor(options: PeerServerOptions) {
     this.#options = options;
-    this.#server = createServer({ headersTimeout: ANSWER_MS_MAX, requestTimeout: 0 });
+    this.#server = createServer({ headersTimeout: PEER_ANSWER_MS_MAX, requestTimeout: 0 });
     this.#server.on('request', (request, response) => void this.#serve(request, response));
     this.#server.on('upgrade', (request, socket, head) => this.#upgrade(request, socket, head));
     this.#unsubscribe = options.gossip.onTunnel((raw, peer) => {
@@ -152,14 +152,14 @@ export class PeerServer {
 
   async #serveFacts(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const peer = this.#peers.get(request.socket) ?? '';
-    const { facts } = await readJson(request, factsMessage);
+    const { facts } = await readPeerJson(request, factsMessage);
     const confirmed = await this.#options.confirm(peer, facts, this.#closedSignal(response));
     answer(response, { facts: confirmed });
   }
 
   async #serveLogs(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { tasks, tail, sinceMs, untilMs, ...rest } = await readJson(request, logsRequest);
-    const query: LogQuery = {
+    const { tasks, tail, sinceMs, untilMs, ...rest } = await readPeerJson(request, logsRequest);
+    const query: LogRange = {
       ...rest,
       ...(tail !== undefined && { tail }),
       ...(sinceMs !== undefined && { sinceMs }),

@@ -40,11 +40,11 @@ import type { Log } from '../host/log.js';
 import { currentIdentityOf } from '../host/namespaces.js';
 import { OwnLinks } from '../host/own-links.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
-import { type Attachment, netnsOf, toTargetPorts, viewOf } from '../network/attachment.js';
+import { type Attachment, netnsOf, toTargetPorts, viewAttachment } from '../network/attachment.js';
 import { Attachments } from '../network/attachments.js';
 import { NodeDataplane } from '../network/dataplane.js';
 import { HostClient } from '../network/host-client.js';
-import { hostPortsOf, NodeIngress } from '../network/ingress.js';
+import { listHostModePorts, NodeIngress } from '../network/ingress.js';
 import { PortLinks } from '../network/port-links.js';
 import { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { ReadTaskLog } from '../peers/local-logs.js';
@@ -436,7 +436,7 @@ export class ActiveSwarm implements SwarmParts {
     return this.attachments
       .list()
       .filter((a) => a.assigned === undefined)
-      .map(viewOf);
+      .map(viewAttachment);
   }
 
   /** Announces new addresses of this host. Tasks and their interfaces are not touched. */
@@ -733,7 +733,7 @@ export class ActiveSwarm implements SwarmParts {
         usable: (networkIds) => this.#usable(networkIds),
       }),
       publish: (id, published) =>
-        this.ingress.setHostPorts(id, published === undefined ? [] : hostPortsOf(published)),
+        this.ingress.setHostPorts(id, published === undefined ? [] : listHostModePorts(published)),
       node: { id: identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE },
       devices: this.devices,
       volumes: this.#options.volumes(),

@@ -1,6 +1,6 @@
 import { compareText } from '../../base/collections.js';
 import type { Assignments, ManagerSession } from '../../control/index.js';
-import type { Gossip, MemberChange } from '../../gossip/index.js';
+import type { Gossip, GossipMemberChange } from '../../gossip/index.js';
 import { readLabel } from '../../model/labels.js';
 import { onLinkTest } from '../host/interfaces.js';
 
@@ -60,7 +60,7 @@ export class GossipSync {
   }
 
   /** Gossip notices before the session's heartbeats that a manager has moved or failed. */
-  onMember({ member: { address, state }, previousAddress }: MemberChange): void {
+  onMember({ member: { address, state }, previousAddress }: GossipMemberChange): void {
     if (previousAddress === undefined) return;
     if (previousAddress !== address || (this.#isMetered && state === 'dead'))
       this.#session.abandon(previousAddress);

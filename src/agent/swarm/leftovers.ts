@@ -4,7 +4,7 @@ import { removeKernelPath } from '../../dataplane/kernel/index.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import type { Runtime } from '../../runtime/index.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
-import { identityOf } from '../host/namespaces.js';
+import { identifyNamespace } from '../host/namespaces.js';
 import type { SavedAttachment } from '../host/state-file.js';
 import { netnsOf } from '../network/attachment.js';
 
@@ -51,7 +51,7 @@ export async function removeNetworking(
 /** Returns whether the attachment's namespace still exists. Its path or pid may belong to another one by now. */
 function hasNamespace({ target, netnsId }: SavedAttachment): boolean {
   try {
-    return identityOf(netnsOf(target)) === netnsId;
+    return identifyNamespace(netnsOf(target)) === netnsId;
   } catch {
     return false;
   }

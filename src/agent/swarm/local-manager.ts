@@ -6,7 +6,6 @@ import {
   forceNewGroup,
   forgetSwarm,
   hasStore,
-  identityOf,
   identityPath,
   joinManagers,
   type KeyStore,
@@ -21,6 +20,7 @@ import {
   openVault,
   parseSnapshotFile,
   RaftStorageError,
+  recoverIdentity,
   removeState,
   removeVault,
   reopenVault,
@@ -235,7 +235,7 @@ export class LocalManager {
     const file = parseSnapshotFile(bytes);
     const own = identity?.clusterId === file.head.clusterId ? identity : undefined;
     const era = await storedEra(dataDir);
-    const used = own ?? (await identityOf(file, Date.now()));
+    const used = own ?? (await recoverIdentity(file, Date.now()));
     if (own === undefined) await this.forget();
     else await removeState(dataDir);
     this.#vault ??= await openVault(dataDir);

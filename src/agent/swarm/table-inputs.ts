@@ -16,12 +16,14 @@ import type { Attachment } from '../network/attachment.js';
 import type { BackendRow } from './ingress-backends.js';
 
 /** An endpoint of any node. */
-export interface Endpoint extends Omit<LocalPort, 'id'>, Pick<EndpointRecord, 'name' | 'aliases'> {
+export interface TableEndpoint
+  extends Omit<LocalPort, 'id'>,
+    Pick<EndpointRecord, 'name' | 'aliases'> {
   readonly answersDatagrams?: boolean | undefined;
   readonly answersDatagrams6?: boolean | undefined;
 }
 
-export function localEndpointOf(attachment: Attachment): Endpoint & LocalPort {
+export function localEndpointOf(attachment: Attachment): TableEndpoint & LocalPort {
   const { saved, assigned, answersDatagrams, answersDatagrams6 } = attachment;
   const { service, endpointState: state, isFailing } = assigned ?? {};
   const identityMac = deriveIdentityMac({ ...saved, service });
@@ -31,11 +33,11 @@ export function localEndpointOf(attachment: Attachment): Endpoint & LocalPort {
 export function remoteEndpointOf(
   record: EndpointRecord,
   ownerState: OwnerState | undefined,
-): Endpoint {
+): TableEndpoint {
   return { ...record, state: endpointStateOf(record, ownerState) };
 }
 
-export function namedEndpointOf(endpoint: Endpoint | undefined): NamedEndpoint | undefined {
+export function namedEndpointOf(endpoint: TableEndpoint | undefined): NamedEndpoint | undefined {
   if (endpoint === undefined) return undefined;
   const { name, aliases, addresses, service, state = 'ready', isFailing } = endpoint;
   return { name, aliases, addresses: addresses.map(withoutPrefix), state, isFailing, service };
@@ -43,7 +45,7 @@ export function namedEndpointOf(endpoint: Endpoint | undefined): NamedEndpoint |
 
 /** `undefined` unless the endpoint is a task. */
 export function ingressEndpointOf(
-  endpoint: Endpoint | undefined,
+  endpoint: TableEndpoint | undefined,
   vni: number,
   isLocal: boolean,
 ): BackendRow | undefined {

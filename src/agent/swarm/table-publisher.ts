@@ -25,7 +25,6 @@ import { areInternal, type Underlay } from './networks.js';
 import type { NodePaths } from './node-paths.js';
 import type { OwnEndpoint } from './own-records.js';
 import {
-  type Endpoint,
   ingressEndpointOf,
   localEndpointOf,
   namedEndpointOf,
@@ -33,6 +32,7 @@ import {
   networkIdsOf,
   overlayServiceOf,
   remoteEndpointOf,
+  type TableEndpoint,
 } from './table-inputs.js';
 
 /** The host's addresses are read again this long after a change: that is slow with many interfaces. */
@@ -101,7 +101,7 @@ export class TablePublisher {
   /** This node's endpoints whose interface is up. */
   readonly #serving = new Map<
     string,
-    Omit<OwnEndpoint, 'record'> & { readonly record: Endpoint }
+    Omit<OwnEndpoint, 'record'> & { readonly record: TableEndpoint }
   >();
   /** The attachments that give a namespace a resolver. */
   readonly #resolvingByNamespace = new MultiMap<string, string>();

@@ -1,5 +1,5 @@
 import { setOrDelete } from '../../base/collections.js';
-import type { MemberChange } from '../../gossip/index.js';
+import type { GossipMemberChange } from '../../gossip/index.js';
 
 const CRASHES_KEPT = 8;
 
@@ -24,7 +24,7 @@ export class Timeline {
     return this.#away.get(id);
   }
 
-  onMember({ member: { id, state }, from, forgotten }: MemberChange): void {
+  onMember({ member: { id, state }, from, forgotten }: GossipMemberChange): void {
     if (forgotten || state === 'alive' || from === 'alive')
       setOrDelete(this.#away, id, forgotten || state === 'alive' ? undefined : performance.now());
   }

@@ -4,7 +4,7 @@ import { builtProgram } from '../../base/io/package-root.js';
 import { isHostImage } from '../../model/host-image.js';
 import type { Mount } from '../../model/service-model.js';
 import type { ConfigId } from '../../model/swarm-model.js';
-import type { NodeFacts } from '../../model/templates.js';
+import type { TemplateNode } from '../../model/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
 import { SERVICE_FOLDER } from '../host/locations.js';
 
@@ -23,7 +23,7 @@ const CONFIG_ID = 'shoal-hello' as ConfigId;
  * The task's user may be unable to reach Shoal and Node, as under /root, and their paths differ between nodes. So the task
  * gets Node as a mount and the program as a config.
  */
-export function withHello(task: RuntimeTask, node: NodeFacts): RuntimeTask {
+export function withHello(task: RuntimeTask, node: TemplateNode): RuntimeTask {
   const { container } = task;
   const [program, command, ...args] = [...(container.command ?? []), ...(container.args ?? [])];
   if (!isHostImage(container.image) || program !== 'shoal' || command !== 'hello') return task;

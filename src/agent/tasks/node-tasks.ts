@@ -6,10 +6,10 @@ import { DataGuard, type DataGuardOptions } from '../../features/volumes/storage
 import { describeUse } from '../../features/volumes/storage/data-use.js';
 import { isTerminal, type TaskObject, taskName } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
-import type { NodeFacts } from '../../model/templates.js';
+import type { TemplateNode } from '../../model/templates.js';
 import {
   chooseRuntime,
-  type LogQuery,
+  type LogRange,
   type LogRecord,
   type PublishedTask,
   type Runtime,
@@ -22,7 +22,7 @@ import type { Log } from '../host/log.js';
 import { withHello } from './hello-task.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
 import { SocketMounts, type SocketPaths } from './socket-mounts.js';
-import { type RunningTask, readCounters } from './usage-counters.js';
+import { type CountedTask, readCounters } from './usage-counters.js';
 import { UsageSampler } from './usage-sampler.js';
 
 export interface NodeTasksOptions {
@@ -32,7 +32,7 @@ export interface NodeTasksOptions {
   readonly sockets: SocketPaths;
   readonly networks: TaskNetworks;
   publish(id: TaskId, published: PublishedTask | undefined): void;
-  readonly node: NodeFacts;
+  readonly node: TemplateNode;
   readonly devices: FoundDevices;
   readonly volumes: DataGuardOptions['volumes'];
   readonly httpProxies: Pick<NodeProxies, 'extend' | 'mount' | 'lacks'>;
@@ -99,7 +99,7 @@ export class NodeTasks {
     this.#worker.setManagersReachable(session.hasQuorum);
   }
 
-  logs(id: TaskId, query: LogQuery, signal: AbortSignal): AsyncIterable<readonly LogRecord[]> {
+  logs(id: TaskId, query: LogRange, signal: AbortSignal): AsyncIterable<readonly LogRecord[]> {
     return this.#worker.logs(id, query, signal);
   }
 
@@ -155,7 +155,7 @@ export class NodeTasks {
     this.#guard.close();
   }
 
-  #running(): RunningTask[] {
+  #running(): CountedTask[] {
     return this.#assignments.tasks.flatMap((task) => {
       const { state, container } = this.#worker.status(task.id) ?? {};
       if (state !== 'running') return [];

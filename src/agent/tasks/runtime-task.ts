@@ -1,6 +1,6 @@
 import { withoutPrefix } from '../../base/ip-address.js';
 import { type ContainerSpec, type TaskObject, taskName } from '../../model/service-model.js';
-import { expandContainer, type NodeFacts } from '../../model/templates.js';
+import { expandContainer, type TemplateNode } from '../../model/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
 import { resourceVariables } from '../host/generic-resources.js';
 import { type Blobs, expandBlobs } from './task-templates.js';
@@ -15,7 +15,7 @@ const LOCAL_NETWORKS = new Set(['host', 'bridge', 'none']);
  */
 export function runtimeTaskOf(
   task: TaskObject & { readonly registryAuth?: string },
-  node: NodeFacts,
+  node: TemplateNode,
   blobs: Blobs,
 ): RuntimeTask {
   const container = expandContainer(task, node);

@@ -9,7 +9,7 @@ import type { Logger } from '../../base/logger.js';
 import { readLabel } from '../../model/labels.js';
 import { type Mount, type TaskObject, taskName } from '../../model/service-model.js';
 import type { Labels, TaskId } from '../../model/swarm-model.js';
-import { expandContainer, type NodeFacts } from '../../model/templates.js';
+import { expandContainer, type TemplateNode } from '../../model/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
 
 const DOCKER_SOCKET = '/run/docker.sock';
@@ -28,14 +28,14 @@ export interface SocketPaths {
 export class SocketMounts {
   readonly #paths: SocketPaths;
   readonly #agent: string;
-  readonly #node: NodeFacts;
+  readonly #node: TemplateNode;
   readonly #log: Logger;
   readonly #problems = new Map<TaskId, string>();
   /** Tasks whose repair waits or runs. Repairs run one by one, because each may start a process. */
   readonly #queued = new Set<string>();
   #last = Promise.resolve();
 
-  constructor(paths: SocketPaths, node: NodeFacts, log: Logger) {
+  constructor(paths: SocketPaths, node: TemplateNode, log: Logger) {
     this.#paths = paths;
     this.#agent = resolve(paths.agent);
     this.#node = node;

@@ -9,7 +9,7 @@ import {
   type TaskObject,
   taskName,
 } from '../../model/service-model.js';
-import type { LogQuery, LogRecord } from '../../runtime/index.js';
+import type { LogRange, LogRecord } from '../../runtime/index.js';
 import { taskWaitMs } from '../peers/local-logs.js';
 import { type LogBlock, LogMerge, type NodeLogItem } from '../peers/log-merge.js';
 import { LOG_TASKS_MAX } from '../peers/peer-protocol.js';
@@ -28,7 +28,7 @@ export interface TaskLogSources {
   logs(
     nodeId: string,
     tasks: readonly string[],
-    query: LogQuery,
+    query: LogRange,
     signal: AbortSignal,
   ): AsyncIterable<LogBlock>;
 }
@@ -182,7 +182,7 @@ class LogRun {
   }
 
   /** @param readings All have the same `startOf`. */
-  #queryOf(readings: readonly Reading[]): LogQuery {
+  #queryOf(readings: readonly Reading[]): LogRange {
     const { stdout, stderr, follow, tail, sinceMs } = this.#query;
     const base = { stdout, stderr, follow };
     const [first] = readings;

@@ -2,8 +2,8 @@ import type { ContainerSpec, TaskObject } from '../../model/service-model.js';
 import type { ConfigId, SecretId } from '../../model/swarm-model.js';
 import {
   expandTemplate,
-  type NodeFacts,
   type TemplateFunctions,
+  type TemplateNode,
   templateContext,
   withErrorContext,
 } from '../../model/templates.js';
@@ -30,7 +30,7 @@ const PAYLOAD_BYTES_MAX = 1_024_000;
 export function expandBlobs(
   task: TaskObject,
   container: ContainerSpec,
-  node: NodeFacts,
+  node: TemplateNode,
   blobs: Blobs,
 ): { readonly secrets: Map<SecretId, Uint8Array>; readonly configs: Map<ConfigId, Uint8Array> } {
   const context = templateContext(task, node);

@@ -3,7 +3,7 @@ import { freemem, networkInterfaces, totalmem } from 'node:os';
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
 import { slotName, type TaskObject } from '../../model/service-model.js';
 import type { Runtime } from '../../runtime/index.js';
-import type { Counters, Reading } from './usage-sampler.js';
+import type { Counters, UsageReading } from './usage-sampler.js';
 
 /** An engine that hangs may delay a reading by this time. Its tasks then have no figures. */
 const RUNTIME_MS_MAX = 1000;
@@ -11,7 +11,7 @@ const REQUESTS_MAX = 8;
 /** `USER_HZ` is 100 on every Linux that Node supports. */
 const TICK_MS = 10;
 
-export interface RunningTask {
+export interface CountedTask {
   readonly task: TaskObject;
   readonly pid: number;
   readonly runtime: Runtime['kind'];
@@ -19,10 +19,10 @@ export interface RunningTask {
 
 /** Reads the counters of this host and its tasks. @param address Its interface carries the node's traffic. */
 export async function readCounters(
-  running: readonly RunningTask[],
+  running: readonly CountedTask[],
   runtimes: readonly Runtime[],
   address: string,
-): Promise<Reading> {
+): Promise<UsageReading> {
   const measured = new Map<string, Counters>();
   const limit = AbortSignal.timeout(RUNTIME_MS_MAX);
   const work = runtimes.map((runtime) =>

@@ -18,7 +18,7 @@ export interface Counters {
   readonly memoryLimitBytes?: number | undefined;
 }
 
-export interface Reading extends Pick<NodeUsage, 'cpuCount' | 'memoryTotalBytes'> {
+export interface UsageReading extends Pick<NodeUsage, 'cpuCount' | 'memoryTotalBytes'> {
   readonly node: Counters;
   readonly tasks: readonly (Pick<TaskUsage, 'id' | 'serviceId' | 'serviceName' | 'name'> & {
     readonly counters: Counters | undefined;
@@ -27,11 +27,11 @@ export interface Reading extends Pick<NodeUsage, 'cpuCount' | 'memoryTotalBytes'
 
 /** Measures what this node and its tasks use. It has no timer, and reads counters only when it is asked. */
 export class UsageSampler {
-  readonly #read: () => Promise<Reading>;
-  #last: { readonly reading: Reading; readonly usage: NodeUsage } | undefined;
+  readonly #read: () => Promise<UsageReading>;
+  #last: { readonly reading: UsageReading; readonly usage: NodeUsage } | undefined;
   #pending: Promise<NodeUsage> | undefined;
 
-  constructor(read: () => Promise<Reading>) {
+  constructor(read: () => Promise<UsageReading>) {
     this.#read = read;
   }
 
@@ -58,7 +58,7 @@ export class UsageSampler {
   }
 }
 
-export function usageBetween(before: Reading, after: Reading): NodeUsage {
+export function usageBetween(before: UsageReading, after: UsageReading): NodeUsage {
   const { cpuCount, memoryTotalBytes, node } = after;
   const earlier = new Map(before.tasks.map(({ id, counters }) => [id, counters]));
   return {

@@ -29,7 +29,7 @@ import type { SwarmManager } from './swarm-manager.js';
  * This node, as the API needs it. Methods reject with a `SwarmError`, whose `code` selects Docker's
  * status and message.
  */
-export interface Backend {
+export interface ApiBackend {
   /** The manager on this node; `undefined` on workers, outside a swarm, and while it is locked. */
   readonly manager: SwarmManager | undefined;
   facts(): HostFacts;
@@ -120,7 +120,7 @@ export interface ClassicCommands {
 }
 
 /** @throws SwarmError if this node is no manager; the code depends on the node's state. */
-export function requireManager(backend: Pick<Backend, 'manager' | 'swarm'>): SwarmManager {
+export function requireManager(backend: Pick<ApiBackend, 'manager' | 'swarm'>): SwarmManager {
   const { manager } = backend;
   if (manager !== undefined) return manager;
   const { state, error, isManagerStarting } = backend.swarm();

@@ -1,7 +1,7 @@
 import {
   type Constraint,
   checkPatternSize,
-  matchesAny as matchesConstraint,
+  matchesAnyValue as matchesConstraint,
   parseConstraint,
 } from '../../model/constraint.js';
 import type { Labels } from '../../model/swarm-model.js';

@@ -7,7 +7,7 @@ export function flagOf(query: URLSearchParams, name: string): boolean {
 }
 
 /** The `version` parameter of an update: the object's version that the client read. */
-export function versionOf(query: URLSearchParams, what: string): number {
+export function requestedVersion(query: URLSearchParams, what: string): number {
   const text = query.get('version') ?? '';
   if (!/^\d{1,15}$/.test(text)) throw badRequest(`invalid ${what} version '${text}'`);
   return Number(text);

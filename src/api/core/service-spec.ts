@@ -19,7 +19,7 @@ import {
 import { checkTemplates } from '../../model/templates.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
 import { scheduleRefusal, scheduleWarnings } from './schedule-spec.js';
-import { compareVersions } from './version.js';
+import { compareApiVersions } from './version.js';
 
 const UPDATE: UpdateConfig = {
   parallelism: 1,
@@ -163,8 +163,8 @@ function checkCredentialSpec({ configs = [], privileges }: ContainerSpec): void 
 
 /** Removes fields that the client's API version does not have, as Docker does. */
 export function adjustForVersion(spec: ServiceSpec, version: string): ServiceSpec {
-  if (compareVersions(version, '1.44') >= 0) return spec;
-  const isBefore = (other: string) => compareVersions(version, other) < 0;
+  if (compareApiVersions(version, '1.44') >= 0) return spec;
+  const isBefore = (other: string) => compareApiVersions(version, other) < 0;
   if (isBefore('1.41') && (spec.mode.kind === 'replicated-job' || spec.mode.kind === 'global-job'))
     throw badRequest(`jobs need API version 1.41; the client uses ${version}`);
   return { ...spec, task: taskFor(spec.task, isBefore) };

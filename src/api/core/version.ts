@@ -2,7 +2,7 @@ import { badRequest } from '../wire/errors.js';
 import { API_VERSION, API_VERSION_MIN } from '../wire/system-json.js';
 
 /** Negative if `a` is older than `b`, zero if equal, positive if newer. */
-export function compareVersions(a: string, b: string): number {
+export function compareApiVersions(a: string, b: string): number {
   const left = a.split('.').map(Number);
   const right = b.split('.').map(Number);
   for (let index = 0; index < Math.max(left.length, right.length); index++) {
@@ -23,12 +23,12 @@ export function splitVersion(path: string): { readonly version: string; readonly
     return { version: API_VERSION, route: path };
   }
   const version = match[1];
-  if (compareVersions(version, API_VERSION) > 0) {
+  if (compareApiVersions(version, API_VERSION) > 0) {
     throw badRequest(
       `client version ${version} is too new. Maximum supported API version is ${API_VERSION}`,
     );
   }
-  if (compareVersions(version, API_VERSION_MIN) < 0) {
+  if (compareApiVersions(version, API_VERSION_MIN) < 0) {
     throw badRequest(
       `client version ${version} is too old. Minimum supported API version is ${API_VERSION_MIN}, please upgrade your client to a newer version`,
     );

@@ -32,7 +32,7 @@ export interface RemoteContainer {
   readonly task?: TaskObject;
 }
 
-export interface TerminalSize {
+export interface ExecTerminalSize {
   readonly rows: number;
   readonly columns: number;
 }
@@ -43,13 +43,13 @@ export interface HostExecSpec {
   readonly dir?: string;
   readonly user?: string;
   readonly tty: boolean;
-  readonly size?: TerminalSize;
+  readonly size?: ExecTerminalSize;
   readonly privileged?: boolean;
 }
 
 export interface HostProcess {
   readonly pid: number;
-  resize(size: TerminalSize): void;
+  resize(size: ExecTerminalSize): void;
   /** The exit code, after all output was delivered. */
   readonly exited: Promise<number>;
 }

@@ -2,8 +2,9 @@ import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorCode } from '../../base/error.js';
-import { compareVersions } from '../core/version.js';
+import { compareApiVersions } from '../core/version.js';
 import {
+  HIDDEN_SANDBOX_LABEL,
   infoWithContainerCounts,
   infoWithoutEngine,
   isOverlayRequest,
@@ -11,7 +12,6 @@ import {
   mergedInfo,
   mergedPrune,
   mergedVersion,
-  SANDBOX_LABEL,
 } from '../wire/engine-json.js';
 import { ApiError } from '../wire/errors.js';
 import { asList, asObject } from '../wire/json-values.js';
@@ -89,7 +89,7 @@ const mergesOf = ({
 /** Oldest API version that both this agent and the engine support. */
 function oldestVersion(engineVersion: unknown): string {
   const theirs = String(asObject(engineVersion)['MinAPIVersion'] ?? API_VERSION_MIN);
-  return compareVersions(theirs, API_VERSION_MIN) > 0 ? theirs : API_VERSION_MIN;
+  return compareApiVersions(theirs, API_VERSION_MIN) > 0 ? theirs : API_VERSION_MIN;
 }
 
 /** `GET /info`, whose container counts include host tasks and exclude sandboxes, as `docker ps` does. */
@@ -102,7 +102,7 @@ async function info(route: Route, call: Call, options: MergeOptions): Promise<Re
   const theirs = await optionalJson(engine, { path: '/info' });
   if (theirs === undefined)
     return json(infoWithContainerCounts(infoWithoutEngine(own.value), tasks, []));
-  const filters = encodeURIComponent(JSON.stringify({ label: [SANDBOX_LABEL] }));
+  const filters = encodeURIComponent(JSON.stringify({ label: [HIDDEN_SANDBOX_LABEL] }));
   const path = `/containers/json?all=1&filters=${filters}`;
   const sandboxes = await optionalJson(engine, { path });
   return json(infoWithContainerCounts(mergedInfo(own.value, theirs), tasks, sandboxes));

@@ -1,5 +1,5 @@
 import type { ServerResponse } from 'node:http';
-import type { Backend } from '../core/backend.js';
+import type { ApiBackend } from '../core/backend.js';
 import { type Filters, matchesAny, matchesLabels, parseFilters } from '../core/filters.js';
 import { ApiError, badRequest } from '../wire/errors.js';
 import type { SwarmEvent } from '../wire/records.js';
@@ -42,14 +42,14 @@ function matches(filters: Filters, event: SwarmEvent): boolean {
 
 /** Serves `GET /events`, with `since` back to the agent's start at most. */
 export class EventStreams {
-  readonly #backend: Backend;
+  readonly #backend: ApiBackend;
   readonly #open = new Set<ServerResponse>();
 
   /** Past events, oldest first. */
   readonly #kept: SwarmEvent[] = [];
   readonly #unsubscribe: (() => void) | undefined;
 
-  constructor(backend: Backend) {
+  constructor(backend: ApiBackend) {
     this.#backend = backend;
     this.#unsubscribe = backend.onEvent?.((event) => {
       this.#kept.push(event);

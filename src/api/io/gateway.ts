@@ -1,8 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
-import type { Backend } from '../core/backend.js';
+import type { ApiBackend } from '../core/backend.js';
 import { parseStop } from '../core/parameters.js';
-import { compareVersions } from '../core/version.js';
+import { compareApiVersions } from '../core/version.js';
 import { ApiError } from '../wire/errors.js';
 import { API_VERSION } from '../wire/system-json.js';
 import { taskJson } from '../wire/task-json.js';
@@ -45,7 +45,7 @@ interface Inspected {
  */
 export class Gateway {
   readonly #containers: ContainerBackend | undefined;
-  readonly #backend: Backend;
+  readonly #backend: ApiBackend;
   readonly #host: HostRoutes | undefined;
   readonly #overlays: OverlayContainers | undefined;
   /** Node id by exec id, oldest first. */
@@ -53,7 +53,7 @@ export class Gateway {
   /** Closes attached connections, by the container reference in their path. */
   readonly #attached = new Map<string, Set<() => void>>();
 
-  constructor(containers: ContainerBackend | undefined, backend: Backend) {
+  constructor(containers: ContainerBackend | undefined, backend: ApiBackend) {
     this.#containers = containers;
     this.#backend = backend;
     this.#host = containers?.host && new HostRoutes(containers.host);
@@ -63,7 +63,7 @@ export class Gateway {
   /** Newest API version that both this agent and the engine support. */
   get apiVersion(): string {
     const version = this.#engine?.apiVersion ?? API_VERSION;
-    return compareVersions(version, API_VERSION) < 0 ? version : API_VERSION;
+    return compareApiVersions(version, API_VERSION) < 0 ? version : API_VERSION;
   }
 
   get #engine(): Upstream | undefined {

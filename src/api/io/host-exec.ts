@@ -10,10 +10,10 @@ import { encodeOutput } from '../wire/log-frames.js';
 import { withMemberNames } from '../wire/member-names.js';
 import { type Call, empty, json, type Reply } from './call.js';
 import type {
+  ExecTerminalSize,
   HostContainers,
   HostExecSpec,
   HostProcess,
-  TerminalSize,
 } from './container-backend.js';
 import { readUpgradeHead } from './http.js';
 
@@ -196,7 +196,7 @@ function execJson(id: string, { container, spec, process, exitCode }: Exec) {
   };
 }
 
-const sizeOf = (query: URLSearchParams): TerminalSize => ({
+const sizeOf = (query: URLSearchParams): ExecTerminalSize => ({
   rows: Number(query.get('h') ?? 0),
   columns: Number(query.get('w') ?? 0),
 });

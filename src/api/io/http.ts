@@ -4,9 +4,9 @@ import { pipeline } from 'node:stream/promises';
 import { SwarmError } from '../../model/swarm-error.js';
 import {
   ApiError,
+  type ApiRefusal,
   apiRefusal,
   badRequest,
-  type Refusal,
   type RefusalContext,
   swarmRefusal,
 } from '../wire/errors.js';
@@ -69,16 +69,16 @@ export async function readJson(request: IncomingMessage): Promise<unknown> {
 }
 
 /** Status and message of an expected error; `undefined` for a failure of the agent. */
-export function refusalOf(
+export function toApiRefusal(
   error: unknown,
   context: (() => RefusalContext) | undefined,
-): Refusal | undefined {
+): ApiRefusal | undefined {
   if (error instanceof SwarmError) return swarmRefusal(error.detail, error.message, context?.());
   if (error instanceof ApiError) return apiRefusal(error.detail, error.message);
   return undefined;
 }
 
-export function internalError(error: unknown): Refusal {
+export function internalError(error: unknown): ApiRefusal {
   return { status: 500, message: error instanceof Error ? error.message : 'internal error' };
 }
 

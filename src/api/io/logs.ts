@@ -1,9 +1,9 @@
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { errorMessage } from '../../base/error.js';
-import type { Backend } from '../core/backend.js';
+import type { ApiBackend } from '../core/backend.js';
 import { flagOf } from '../core/parameters.js';
-import { compareVersions } from '../core/version.js';
+import { compareApiVersions } from '../core/version.js';
 import { ApiError, badRequest } from '../wire/errors.js';
 import { encodeLines, encodeOutput, type LogFormat } from '../wire/log-frames.js';
 import type { LogQuery, TaskLogQuery } from '../wire/records.js';
@@ -17,10 +17,10 @@ const MULTIPLEXED = 'application/vnd.docker.multiplexed-stream';
 
 /** Serves `GET /services/{id}/logs` and `GET /tasks/{id}/logs`. */
 export class LogStreams {
-  readonly #backend: Backend;
+  readonly #backend: ApiBackend;
   #open = 0;
 
-  constructor(backend: Backend) {
+  constructor(backend: ApiBackend) {
     this.#backend = backend;
   }
 
@@ -38,7 +38,7 @@ export class LogStreams {
       framed: !isTty,
     };
     // Docker before 1.42 used one content type for both.
-    const isMultiplexed = format.framed && compareVersions(call.version, '1.42') >= 0;
+    const isMultiplexed = format.framed && compareApiVersions(call.version, '1.42') >= 0;
     return {
       kind: 'stream',
       open: (response, closing) => {

@@ -12,7 +12,7 @@ import { AssertionFailed } from '../../base/assert.js';
 import { AgentError, errorCode } from '../../base/error.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
-import type { Backend } from '../core/backend.js';
+import type { ApiBackend } from '../core/backend.js';
 import { splitVersion } from '../core/version.js';
 import { ApiError, badRequest, type RefusalContext } from '../wire/errors.js';
 import type { Freshness } from '../wire/records.js';
@@ -21,13 +21,13 @@ import { json, type Route } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
 import { EventStreams } from './events.js';
 import { Gateway } from './gateway.js';
-import { answerRaw, HEAD_BYTES_MAX, internalError, readJson, refusalOf, send } from './http.js';
+import { answerRaw, HEAD_BYTES_MAX, internalError, readJson, send, toApiRefusal } from './http.js';
 import { LogStreams } from './logs.js';
 import { blobRoutes } from './routes/blobs.js';
 import { classicRoutes } from './routes/classic.js';
 import { networkRoutes } from './routes/networks.js';
 import { nodeRoutes } from './routes/nodes.js';
-import { authorizePeer, otherNodeRoutes, type SwarmNodes } from './routes/other-nodes.js';
+import { authorizePeerCall, otherNodeRoutes, type SwarmNodes } from './routes/other-nodes.js';
 import { serviceRoutes } from './routes/services.js';
 import { SHOAL_PREFIX, shoalRoutes } from './routes/shoal.js';
 import { swarmRoutes } from './routes/swarm.js';
@@ -57,7 +57,7 @@ export interface ApiConfig {
 }
 
 export interface ApiDependencies {
-  readonly backend: Backend;
+  readonly backend: ApiBackend;
   readonly log: Logger;
   /** Without this, the server has no container routes. */
   readonly containers?: ContainerBackend;
@@ -84,7 +84,7 @@ export class ApiServer {
   readonly #router = Router({ maxParamLength: PARAM_LENGTH_MAX });
   readonly #routes = new Map<unknown, Route>();
   readonly #log: Logger;
-  readonly #backend: Backend;
+  readonly #backend: ApiBackend;
   readonly #headers: Readonly<Record<string, string>>;
   readonly #events: EventStreams;
   readonly #gateway: Gateway;
@@ -243,7 +243,7 @@ export class ApiServer {
       socket.once('close', () => this.#upgraded.delete(socket));
       this.#gateway.upgrade(request, socket, head).catch((error) => {
         this.#stats.refused += 1;
-        const { status, message } = refusalOf(error, undefined) ?? internalError(error);
+        const { status, message } = toApiRefusal(error, undefined) ?? internalError(error);
         answerRaw(socket, this.#headers, `${status} ${STATUS_CODES[status] ?? ''}`, message);
       });
     });
@@ -268,7 +268,7 @@ export class ApiServer {
       path = split < 0 ? url : url.slice(0, split);
       const found = this.#find(request.method ?? '', path);
       route = found.route;
-      authorizePeer(route, request);
+      authorizePeerCall(route, request);
       refuseCrossSite(request);
       if (route.readsSwarm) markStale(response, await this.#backend.freshen());
       const unused = route.replacesSwarm ? this.#backend.unusedState?.() : undefined;
@@ -330,7 +330,7 @@ export class ApiServer {
       response.destroy();
       return;
     }
-    const refusal = refusalOf(error, context);
+    const refusal = toApiRefusal(error, context);
     if (refusal === undefined) this.#log.error({ err: error, path }, 'API request failed');
     const { status, message, retryAfterSeconds } = refusal ?? internalError(error);
     if (retryAfterSeconds !== undefined && !response.headersSent)

@@ -1,5 +1,5 @@
 import { SwarmError } from '../../model/swarm-error.js';
-import type { Backend } from '../core/backend.js';
+import type { ApiBackend } from '../core/backend.js';
 import type { HistoryItem } from '../wire/records.js';
 
 /** Commands of the control plane that change an object's version but not its spec. */
@@ -25,7 +25,7 @@ interface Versioned {
  * @throws SwarmError `SWARM_OUT_OF_SEQUENCE` if the spec has changed, and the errors of `update`.
  */
 export async function updateSpec<Result>(
-  backend: Backend,
+  backend: ApiBackend,
   version: number,
   find: () => Versioned | undefined,
   update: (version: number) => Promise<Result>,

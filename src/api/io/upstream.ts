@@ -8,7 +8,7 @@ import {
 import type { Duplex } from 'node:stream';
 import { errorMessage } from '../../base/error.js';
 import { parseJson } from '../../base/json.js';
-import { compareVersions } from '../core/version.js';
+import { compareApiVersions } from '../core/version.js';
 import { ApiError } from '../wire/errors.js';
 import { readUpgradeHead } from './http.js';
 
@@ -44,7 +44,7 @@ const HOP_BY_HOP = new Set([
 /** The path on `upstream`, with the API version lowered to the newest that it supports. */
 function pathFor({ prefix, apiVersion }: Upstream, url: string): string {
   const version = /^\/v(\d+\.\d+)\//.exec(url)?.[1];
-  const isTooNew = version !== undefined && compareVersions(version, apiVersion) > 0;
+  const isTooNew = version !== undefined && compareApiVersions(version, apiVersion) > 0;
   return prefix + (isTooNew ? url.replace(`/v${version}/`, `/v${apiVersion}/`) : url);
 }
 

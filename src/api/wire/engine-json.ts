@@ -2,9 +2,10 @@ import { asList, asObject, asTexts } from './json-values.js';
 import type { OverlayEndpoint } from './records.js';
 
 /** Label of sandbox containers, which are hidden from users; see the `engine` runtime. */
-export const SANDBOX_LABEL = 'com.docker.shoal.sandbox';
+export const HIDDEN_SANDBOX_LABEL = 'com.docker.shoal.sandbox';
 
-const isSandbox = (one: unknown) => asObject(asObject(one)['Labels'])[SANDBOX_LABEL] !== undefined;
+const isSandbox = (one: unknown) =>
+  asObject(asObject(one)['Labels'])[HIDDEN_SANDBOX_LABEL] !== undefined;
 
 /** `GET /containers/json` without sandboxes. */
 export function withoutSandboxes(list: unknown): unknown[] {
@@ -13,7 +14,7 @@ export function withoutSandboxes(list: unknown): unknown[] {
 
 /** @param line A line of the answer to `GET /events`. */
 export function isSandboxEvent(line: string): boolean {
-  return line.includes(`"${SANDBOX_LABEL}":`);
+  return line.includes(`"${HIDDEN_SANDBOX_LABEL}":`);
 }
 
 /** Whether `POST /networks/create` is for the swarm rather than the engine. */

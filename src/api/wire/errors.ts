@@ -60,7 +60,7 @@ export const controlRefusal = (status: ControlStatus, message: string) =>
   new ApiError({ code: 'API_CONTROL_REFUSED', status }, message);
 
 /** An error response: HTTP status and Docker's message. */
-export interface Refusal {
+export interface ApiRefusal {
   readonly status: number;
   readonly message: string;
   /** The header `Retry-After` gets this value. */
@@ -132,7 +132,7 @@ export function swarmRefusal(
   detail: SwarmErrorDetail,
   message: string,
   context: RefusalContext = {},
-): Refusal {
+): ApiRefusal {
   switch (detail.code) {
     case 'SWARM_INACTIVE':
       return {
@@ -269,7 +269,7 @@ export function attachRefusal(network: string, error: unknown): ApiError {
   );
 }
 
-export function apiRefusal(detail: ApiErrorDetail, message: string): Refusal {
+export function apiRefusal(detail: ApiErrorDetail, message: string): ApiRefusal {
   if (detail.code !== 'API_CONTROL_REFUSED') return { status: API_STATUS[detail.code], message };
   return {
     status: CONTROL_STATUS[detail.status],

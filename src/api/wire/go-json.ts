@@ -5,9 +5,9 @@ import { nanosecondsOf } from './time.js';
  * structs behind pointers.
  */
 
-export const text = (value: string | undefined) => (value === '' ? undefined : value);
+export const goText = (value: string | undefined) => (value === '' ? undefined : value);
 export const number = (value: number | undefined) => (value === 0 ? undefined : value);
-export const flag = (value: boolean | undefined) => (value === true ? true : undefined);
+export const goFlag = (value: boolean | undefined) => (value === true ? true : undefined);
 export const list = <T>(value: readonly T[] | undefined) =>
   value === undefined || value.length === 0 ? undefined : value;
 

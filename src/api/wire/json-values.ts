@@ -1,8 +1,8 @@
 /** Readers of JSON from other servers. A value of the wrong type is read as an empty one. */
-export type Json = Readonly<Record<string, unknown>>;
+export type JsonValue = Readonly<Record<string, unknown>>;
 
-export const asObject = (value: unknown): Json =>
-  typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as Json) : {};
+export const asObject = (value: unknown): JsonValue =>
+  typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as JsonValue) : {};
 
 export const asList = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
 

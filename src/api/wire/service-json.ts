@@ -17,14 +17,14 @@ import type {
 } from '../../model/service-model.js';
 import type { GenericResource } from '../../model/swarm-model.js';
 import { containerSpecJson } from './container-json.js';
-import { list, map, nanoseconds, number, sorted, text } from './go-json.js';
+import { goText, list, map, nanoseconds, number, sorted } from './go-json.js';
 import { byFamily } from './network-json.js';
 import { formatTimeMs } from './time.js';
 
 export const genericResourceJson = ({ kind, name, value }: GenericResource) =>
   kind === 'named'
-    ? { NamedResourceSpec: { Kind: text(name), Value: text(value) } }
-    : { DiscreteResourceSpec: { Kind: text(name), Value: number(value) } };
+    ? { NamedResourceSpec: { Kind: goText(name), Value: goText(value) } }
+    : { DiscreteResourceSpec: { Kind: goText(name), Value: number(value) } };
 
 const resourcesJson = ({ limits, reservations, swapBytes, memorySwappiness }: Resources) => ({
   Limits: limits && {
@@ -55,8 +55,8 @@ const placementJson = (placement: Placement) => ({
   })),
   MaxReplicas: number(placement.maxReplicas),
   Platforms: list(placement.platforms)?.map(({ architecture, os }) => ({
-    Architecture: text(architecture),
-    OS: text(os),
+    Architecture: goText(architecture),
+    OS: goText(os),
   })),
 });
 
@@ -67,12 +67,12 @@ export const taskSpecJson = (spec: TaskSpec) => ({
   RestartPolicy: spec.restart && restartJson(spec.restart),
   Placement: spec.placement && placementJson(spec.placement),
   Networks: list(spec.networks)?.map(({ target, aliases, driverOptions }) => ({
-    Target: text(target),
+    Target: goText(target),
     Aliases: list(aliases),
     DriverOpts: map(driverOptions),
   })),
   LogDriver: spec.logDriver && {
-    Name: text(spec.logDriver.name),
+    Name: goText(spec.logDriver.name),
     Options: map(spec.logDriver.options),
   },
   ForceUpdate: spec.forceUpdate ?? 0,
@@ -106,7 +106,7 @@ const updateJson = (update: UpdateConfig) => ({
 });
 
 export const portJson = (port: PortConfig) => ({
-  Name: text(port.name),
+  Name: goText(port.name),
   Protocol: port.protocol,
   TargetPort: number(port.targetPort),
   PublishedPort: number(port.publishedPort),
@@ -119,7 +119,7 @@ const endpointSpecJson = ({ mode, ports }: EndpointSpec) => ({
 });
 
 const serviceSpecJson = (spec: ServiceSpec) => ({
-  Name: text(spec.name),
+  Name: goText(spec.name),
   Labels: sorted(spec.labels),
   TaskTemplate: { ...taskSpecJson(spec.task), Runtime: 'container' },
   Mode: modeJson(spec.mode),
@@ -135,7 +135,7 @@ const serviceSpecJson = (spec: ServiceSpec) => ({
 const virtualIpsJson = (virtualIps: readonly VirtualIp[]) =>
   [...new Set(virtualIps.map(({ networkId }) => networkId))].map((NetworkID) => {
     const ofNetwork = virtualIps.filter(({ networkId }) => networkId === NetworkID);
-    const [Addr, IPv6Addr] = byFamily(ofNetwork.flatMap(({ address }) => text(address) ?? []));
+    const [Addr, IPv6Addr] = byFamily(ofNetwork.flatMap(({ address }) => goText(address) ?? []));
     return { NetworkID, Addr, IPv6Addr };
   });
 
@@ -153,7 +153,7 @@ const updateStatusJson = ({ state, startedAtMs, completedAtMs, message }: Update
   State: state,
   StartedAt: startedAtMs === undefined ? undefined : formatTimeMs(startedAtMs),
   CompletedAt: completedAtMs === undefined ? undefined : formatTimeMs(completedAtMs),
-  Message: text(message),
+  Message: goText(message),
 });
 
 const scheduleJson = ({ isRunning, failedRuns }: JobSchedule, nextMs: number | undefined) => ({

@@ -1,7 +1,7 @@
 import { nextAttemptAtMs } from '../../model/restart-delay.js';
 import type { TaskObject, TaskStatus } from '../../model/service-model.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
-import { flag, list, map, number, sorted, text } from './go-json.js';
+import { goFlag, goText, list, map, number, sorted } from './go-json.js';
 import { byFamily, VNI_OPTION } from './network-json.js';
 import { genericResourceJson, portJson, taskSpecJson } from './service-json.js';
 import { formatTimeMs } from './time.js';
@@ -16,19 +16,19 @@ export const taskNetworkJson = (network: NetworkObject) => ({
     Name: network.spec.name,
     Labels: sorted(network.spec.labels),
     DriverConfiguration: {
-      Name: network.spec.ingress ? undefined : text(network.spec.driver),
+      Name: network.spec.ingress ? undefined : goText(network.spec.driver),
       Options: map(network.spec.driverOptions),
     },
-    IPv6Enabled: flag(network.spec.ipv6),
-    Internal: flag(network.spec.internal),
-    Attachable: flag(network.spec.attachable),
-    Ingress: flag(network.spec.ingress),
+    IPv6Enabled: goFlag(network.spec.ipv6),
+    Internal: goFlag(network.spec.internal),
+    Attachable: goFlag(network.spec.attachable),
+    Ingress: goFlag(network.spec.ingress),
     IPAMOptions: {
-      Driver: network.spec.ingress ? {} : { Name: text(network.spec.ipamDriver) },
+      Driver: network.spec.ingress ? {} : { Name: goText(network.spec.ipamDriver) },
       Configs: list(network.spec.ipam)?.map(({ subnet, ipRange, gateway }) => ({
         Subnet: subnet,
-        Range: text(ipRange),
-        Gateway: text(gateway),
+        Range: goText(ipRange),
+        Gateway: goText(gateway),
       })),
     },
     Scope: 'swarm',
@@ -41,7 +41,7 @@ export const taskNetworkJson = (network: NetworkObject) => ({
     Driver: { Name: network.spec.ipamDriver },
     Configs: network.subnets.map(({ subnet, ipRange, gateway }) => ({
       Subnet: subnet,
-      Range: text(ipRange),
+      Range: goText(ipRange),
       Gateway: gateway,
     })),
   },
@@ -50,8 +50,8 @@ export const taskNetworkJson = (network: NetworkObject) => ({
 const statusJson = (status: TaskStatus) => ({
   Timestamp: formatTimeMs(status.atMs),
   State: status.state,
-  Message: text(status.message),
-  Err: text(status.error),
+  Message: goText(status.message),
+  Err: goText(status.error),
   ContainerStatus: status.container && {
     ContainerID: status.container.id,
     PID: status.container.pid,
@@ -74,9 +74,9 @@ export function taskJson(task: TaskObject, networkOf: (id: string) => NetworkObj
     UpdatedAt: formatTimeMs(task.updatedAtMs),
     Labels: {},
     Spec: taskSpecJson(task.spec),
-    ServiceID: text(task.serviceId),
+    ServiceID: goText(task.serviceId),
     Slot: number(slotOf(task)),
-    NodeID: text(task.nodeId),
+    NodeID: goText(task.nodeId),
     Status: statusJson(task.status),
     DesiredState: task.desiredState,
     NetworksAttachments: list(task.networks)?.map(({ networkId, addresses }) => {

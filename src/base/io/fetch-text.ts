@@ -1,14 +1,14 @@
 import { type IncomingHttpHeaders, request as plainRequest } from 'node:http';
 import { type RequestOptions, request as secureRequest } from 'node:https';
 
-export interface Reply {
+export interface FetchedText {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   /** A body above the limit counts as empty. */
   readonly text: string;
 }
 
-export interface Limits {
+export interface FetchLimits {
   readonly timeoutMs: number;
   readonly bytesMax: number;
 }
@@ -17,9 +17,9 @@ export interface Limits {
 export function fetchText(
   url: string,
   options: RequestOptions,
-  { timeoutMs, bytesMax }: Limits,
+  { timeoutMs, bytesMax }: FetchLimits,
   body?: string,
-): Promise<Reply> {
+): Promise<FetchedText> {
   return new Promise((resolve, reject) => {
     const send = url.startsWith('http:') ? plainRequest : secureRequest;
     const request = send(url, { ...options, agent: false }, (response) => {

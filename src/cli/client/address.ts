@@ -15,7 +15,7 @@ export const CONTEXT_SCHEME = 'context://';
 /** One of these exists on a node, also while its agent is down. */
 const NODE_FOLDERS = ['/run/shoal', '/var/lib/shoal'];
 
-export type Endpoint = { readonly context?: string } & (
+export type AgentEndpoint = { readonly context?: string } & (
   | { readonly kind: 'unix'; readonly path: string }
   | { readonly kind: 'ssh'; readonly destination: SshDestination; readonly path: string }
   | {
@@ -59,7 +59,7 @@ export function checkHost(source: string, url: string): string {
 }
 
 /** @throws CliError CLI_USAGE */
-export function parseAddress(address: string, env: NodeJS.ProcessEnv): Endpoint {
+export function parseAgentAddress(address: string, env: NodeJS.ProcessEnv): AgentEndpoint {
   if (!address.toLowerCase().startsWith(CONTEXT_SCHEME))
     return parseUrl(address, () => tlsOfVariables(env));
   const context = address.slice(CONTEXT_SCHEME.length);
@@ -70,7 +70,7 @@ export function parseAddress(address: string, env: NodeJS.ProcessEnv): Endpoint 
   };
 }
 
-function parseUrl(address: string, findTls: () => TlsFiles | undefined): Endpoint {
+function parseUrl(address: string, findTls: () => TlsFiles | undefined): AgentEndpoint {
   const [, scheme, authority = '', path = ''] = /^(\w+):\/\/([^/]*)(\/.*)?$/s.exec(address) ?? [];
   if (scheme === undefined) return { kind: 'unix', path: address };
   if (scheme.toLowerCase() === 'ssh') {
@@ -85,12 +85,12 @@ function parseUrl(address: string, findTls: () => TlsFiles | undefined): Endpoin
 }
 
 export const isOnThisHost = (address: string): boolean =>
-  parseAddress(address, process.env).kind === 'unix';
+  parseAgentAddress(address, process.env).kind === 'unix';
 
 /** Returns `env` with the variables that lead both `shoal` and `docker` to the agent at `address`. */
 export function environmentFor(address: string, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const { DOCKER_CONTEXT: _context, DOCKER_HOST: _host, ...rest } = env;
-  const endpoint = parseAddress(address, env);
+  const endpoint = parseAgentAddress(address, env);
   const shoal = { ...rest, SHOAL_SOCKET: address };
   if (endpoint.kind === 'ssh')
     // Without the path, docker would reach that host's engine.

@@ -10,8 +10,8 @@ import { pipeline } from 'node:stream/promises';
 import { printable } from '../../base/printable.js';
 import { CliError } from '../error.js';
 import { explainRefusal, type LookUp, nameObjects } from './advice.js';
-import { type Dialer, dialerOf, isAgent } from './dialer.js';
-import type { Resources } from './docker-json.js';
+import { type AgentDialer, dialerOf, isAgent } from './dialer.js';
+import type { ApiResources } from './docker-json.js';
 
 const RESPONSE_BYTES_MAX = 64 << 20;
 /** An error message does not wait longer than this for the names of its objects. */
@@ -23,7 +23,7 @@ interface Answer {
 }
 
 /** Whether the agent answered 404. */
-export function notFound(error: unknown): boolean {
+export function isNotFound(error: unknown): boolean {
   return (
     error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.status === 404
   );
@@ -32,7 +32,7 @@ export function notFound(error: unknown): boolean {
 /** Client of the agent's HTTP API. */
 export class AgentClient {
   readonly #socketPath: string;
-  readonly #dialer: Dialer;
+  readonly #dialer: AgentDialer;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal | undefined;
   #staleMs: number | undefined;
@@ -74,14 +74,14 @@ export class AgentClient {
   }
 
   /** Like `call`, for the objects of Docker's API. */
-  get<Path extends keyof Resources>(path: Path): Promise<Resources[Path]> {
-    return this.call('GET', path) as Promise<Resources[Path]>;
+  get<Path extends keyof ApiResources>(path: Path): Promise<ApiResources[Path]> {
+    return this.call('GET', path) as Promise<ApiResources[Path]>;
   }
 
   /** Like `get`, but resolves to `undefined` if the object does not exist. */
-  async find<Path extends keyof Resources>(path: Path): Promise<Resources[Path] | undefined> {
+  async find<Path extends keyof ApiResources>(path: Path): Promise<ApiResources[Path] | undefined> {
     const answer = await this.#exchange('GET', path);
-    if (isSuccess(answer.response)) return answer.value as Resources[Path];
+    if (isSuccess(answer.response)) return answer.value as ApiResources[Path];
     if (answer.response.statusCode === 404) return undefined;
     throw await this.#refused(answer, path);
   }

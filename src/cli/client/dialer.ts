@@ -7,7 +7,7 @@ import { connect, isIP } from 'node:net';
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { CliError, usage } from '../error.js';
-import { type Endpoint, parseAddress } from './address.js';
+import { type AgentEndpoint, parseAgentAddress } from './address.js';
 import { PendingSocket } from './pending-socket.js';
 import type { SshSettings } from './ssh.js';
 import { formatDestination } from './ssh-words.js';
@@ -15,25 +15,25 @@ import { explainUnreachable } from './unreachable.js';
 
 const CONNECT_MS_MAX = 10_000;
 
-export type Connection = Duplex & { setTimeout(ms: number): unknown };
+export type AgentConnection = Duplex & { setTimeout(ms: number): unknown };
 
-export interface Dialer {
+export interface AgentDialer {
   /** The connection can be half-closed. */
-  connect(): Connection;
+  connect(): AgentConnection;
   /** Returns the cause of a connection's error, and the remedy. */
   explain(error: NodeJS.ErrnoException): string | Promise<string>;
 }
 
-type EndpointOf<Kind> = Extract<Endpoint, { kind: Kind }>;
+type EndpointOf<Kind> = Extract<AgentEndpoint, { kind: Kind }>;
 
 /** All clients of an address share its dialer, and so its login. */
-const dialers = new Map<string, Dialer>();
+const dialers = new Map<string, AgentDialer>();
 
 /** @param ssh These apply if this is the first use of the address. @throws CliError CLI_USAGE */
-export function dialerOf(address: string, ssh: SshSettings = {}): Dialer {
+export function dialerOf(address: string, ssh: SshSettings = {}): AgentDialer {
   const known = dialers.get(address);
   if (known !== undefined) return known;
-  const endpoint = parseAddress(address, process.env);
+  const endpoint = parseAgentAddress(address, process.env);
   const plain = createDialer(endpoint, ssh);
   const name = endpoint.context === undefined ? address : `docker's context ${endpoint.context}`;
   const mayBeEngine = endpoint.context !== undefined || endpoint.kind === 'tcp';
@@ -43,9 +43,10 @@ export function dialerOf(address: string, ssh: SshSettings = {}): Dialer {
 }
 
 /** Makes later clients of `address` use `dialer`. */
-export const useDialer = (address: string, dialer: Dialer) => void dialers.set(address, dialer);
+export const useDialer = (address: string, dialer: AgentDialer) =>
+  void dialers.set(address, dialer);
 
-function createDialer(endpoint: Endpoint, ssh: SshSettings): Dialer {
+function createDialer(endpoint: AgentEndpoint, ssh: SshSettings): AgentDialer {
   if (endpoint.kind === 'ssh') return sshDialer(endpoint, ssh);
   if (endpoint.kind === 'tcp') return tcpDialer(endpoint);
   const { path } = endpoint;
@@ -55,7 +56,7 @@ function createDialer(endpoint: Endpoint, ssh: SshSettings): Dialer {
   };
 }
 
-function sshDialer({ destination, path }: EndpointOf<'ssh'>, settings: SshSettings): Dialer {
+function sshDialer({ destination, path }: EndpointOf<'ssh'>, settings: SshSettings): AgentDialer {
   const loaded = import('./ssh-tunnel.js').then(
     ({ SshTunnel }) => new SshTunnel(destination, path, settings),
   );
@@ -70,7 +71,7 @@ function sshDialer({ destination, path }: EndpointOf<'ssh'>, settings: SshSettin
   };
 }
 
-function tcpDialer({ host, port, tls }: EndpointOf<'tcp'>): Dialer {
+function tcpDialer({ host, port, tls }: EndpointOf<'tcp'>): AgentDialer {
   const open = async () => {
     const options = { host, port, allowHalfOpen: true };
     const read = (file: string) => {
@@ -104,7 +105,7 @@ function tcpDialer({ host, port, tls }: EndpointOf<'tcp'>): Dialer {
 }
 
 /** Docker's settings often lead to a plain engine, which would accept commands such as `stack rm` and `swarm init`. */
-function onlyShoal(dialer: Dialer, name: string): Dialer {
+function onlyShoal(dialer: AgentDialer, name: string): AgentDialer {
   let checked: Promise<void> | undefined;
   const check = async () => {
     const ping = request({ path: '/_ping', createConnection: () => dialer.connect() });

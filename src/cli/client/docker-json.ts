@@ -170,7 +170,7 @@ export interface TaskJson {
   };
 }
 
-export type BlobKind = 'secrets' | 'configs';
+export type BlobCollection = 'secrets' | 'configs';
 
 /** A secret or a config. */
 export interface BlobJson extends StoredJson {
@@ -222,10 +222,10 @@ type List<Path extends string, Item> = Record<Path | `${Path}?${string}`, readon
 type Collection<Path extends string, Item> = List<Path, Item> & Record<`${Path}/${string}`, Item>;
 
 /** The answer to GET, by path. */
-export type Resources = Collection<'/nodes', NodeJson> &
+export type ApiResources = Collection<'/nodes', NodeJson> &
   Collection<'/services', ServiceJson> &
   Collection<'/networks', NetworkJson> &
-  Collection<`/${BlobKind}`, BlobJson> &
+  Collection<`/${BlobCollection}`, BlobJson> &
   Collection<'/tasks', TaskJson> & {
     '/info': InfoJson;
     '/swarm': SwarmJson;

@@ -2,10 +2,10 @@ import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import type { Overview, ProblemList, RouteStatus } from '../../tools/health/problems/index.js';
 import { CliError } from '../error.js';
-import { AgentClient, notFound } from './agent-client.js';
+import { AgentClient, isNotFound } from './agent-client.js';
 import type {
+  BlobCollection,
   BlobJson,
-  BlobKind,
   DistributionJson,
   NetworkJson,
   ServiceJson,
@@ -15,13 +15,16 @@ import type {
 const authHeader = (auth: string | undefined) =>
   auth === undefined ? {} : { 'x-registry-auth': auth };
 
-export type Filters = Readonly<Record<string, readonly string[]>>;
+export type RequestFilters = Readonly<Record<string, readonly string[]>>;
 
-export function query(filters: Filters, more: Readonly<Record<string, string>> = {}): string {
+export function query(
+  filters: RequestFilters,
+  more: Readonly<Record<string, string>> = {},
+): string {
   return new URLSearchParams({ filters: JSON.stringify(filters), ...more }).toString();
 }
 
-function ofStack(stack: string): Filters {
+function ofStack(stack: string): RequestFilters {
   return { label: [`${NAMESPACE_LABEL}=${stack}`] };
 }
 
@@ -45,7 +48,7 @@ export class SwarmApi {
   async routes(): Promise<RouteStatus[]> {
     const answer = this.#client.call('GET', '/shoal/v1/https/routes');
     return (await answer.catch((error) =>
-      notFound(error) ? [] : Promise.reject(error),
+      isNotFound(error) ? [] : Promise.reject(error),
     )) as RouteStatus[];
   }
 
@@ -56,7 +59,7 @@ export class SwarmApi {
   /** Returns the node's whole status with `problems` as the first key, which agents before 0.5 do not have. */
   async status(): Promise<Readonly<Record<string, unknown>>> {
     const [list, status] = await Promise.all([
-      this.problems().catch((error) => (notFound(error) ? undefined : Promise.reject(error))),
+      this.problems().catch((error) => (isNotFound(error) ? undefined : Promise.reject(error))),
       this.#client.call('GET', '/shoal/v1/status'),
     ]);
     return { ...(list && { problems: list.problems }), ...(status as object) };
@@ -77,7 +80,7 @@ export class SwarmApi {
     return this.#client.get(`/services/${encodeURIComponent(id)}`);
   }
 
-  tasks(filters: Filters): Promise<readonly TaskJson[]> {
+  tasks(filters: RequestFilters): Promise<readonly TaskJson[]> {
     return this.#client.get(`/tasks?${query(filters)}`);
   }
 
@@ -109,25 +112,25 @@ export class SwarmApi {
     return made.Id;
   }
 
-  blobs(kind: BlobKind, stack: string): Promise<readonly BlobJson[]> {
+  blobs(kind: BlobCollection, stack: string): Promise<readonly BlobJson[]> {
     return this.#client.get(`/${kind}?${query(ofStack(stack))}`);
   }
 
-  blob(kind: BlobKind, name: string): Promise<BlobJson | undefined> {
+  blob(kind: BlobCollection, name: string): Promise<BlobJson | undefined> {
     return this.#client.find(`/${kind}/${encodeURIComponent(name)}`);
   }
 
   /** Unlike `blob`, this throws an error that names the nearest name. */
-  existingBlob(kind: BlobKind, name: string): Promise<BlobJson> {
+  existingBlob(kind: BlobCollection, name: string): Promise<BlobJson> {
     return this.#client.get(`/${kind}/${encodeURIComponent(name)}`);
   }
 
-  async createBlob(kind: BlobKind, spec: unknown): Promise<string> {
+  async createBlob(kind: BlobCollection, spec: unknown): Promise<string> {
     const made = (await this.#client.call('POST', `/${kind}/create`, spec)) as { ID: string };
     return made.ID;
   }
 
-  async updateBlob(kind: BlobKind, { ID, Version }: BlobJson, spec: unknown): Promise<void> {
+  async updateBlob(kind: BlobCollection, { ID, Version }: BlobJson, spec: unknown): Promise<void> {
     await this.#client.call('POST', `/${kind}/${ID}/update?version=${Version.Index}`, spec);
   }
 
@@ -164,12 +167,12 @@ export class SwarmApi {
     return answer;
   }
 
-  async remove(kind: BlobKind | 'services' | 'networks', id: string): Promise<void> {
+  async remove(kind: BlobCollection | 'services' | 'networks', id: string): Promise<void> {
     await this.#client.call('DELETE', `/${kind}/${encodeURIComponent(id)}`);
   }
 
   /** Best effort; the managers refuse to remove an object that a service uses. */
-  async removeIfUnused(kind: BlobKind | 'networks', id: string): Promise<void> {
+  async removeIfUnused(kind: BlobCollection | 'networks', id: string): Promise<void> {
     await this.remove(kind, id).catch((error) => {
       if (!(error instanceof CliError)) throw error;
     });

@@ -6,17 +6,17 @@ import { FilterOption } from '../format/filters.js';
 // with `<service>` or `--node <name>` is completed without a change here.
 
 const KINDS = ['service', 'node', 'network', 'stack', 'secret', 'config'] as const;
-export type ObjectKind = (typeof KINDS)[number] | 'task';
+export type CompletionKind = (typeof KINDS)[number] | 'task';
 
-export interface Candidate {
+export interface Completion {
   readonly word: string;
   readonly description?: string;
 }
 
 export interface Expected {
-  readonly candidates: readonly Candidate[];
+  readonly candidates: readonly Completion[];
   /** The names of these objects are candidates too, each followed by `suffix`. */
-  readonly objects?: { readonly kind: ObjectKind; readonly suffix: string };
+  readonly objects?: { readonly kind: CompletionKind; readonly suffix: string };
   /** The shell completes file names instead. */
   readonly isFile?: boolean;
   /** Each candidate follows this start of the word, such as `--role=`. */
@@ -92,7 +92,7 @@ function expectedFilter({ keys }: FilterOption, typed: string): Expected {
   return { candidates: (values ?? []).map((word) => ({ word })), prefix };
 }
 
-const namesOfKind = (kind: ObjectKind, suffix = ''): Expected => ({
+const namesOfKind = (kind: CompletionKind, suffix = ''): Expected => ({
   ...NOTHING,
   objects: { kind, suffix },
 });

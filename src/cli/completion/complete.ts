@@ -8,7 +8,7 @@ import { SwarmApi } from '../client/swarm-api.js';
 import { takeHostFlags } from '../remote/host-flags.js';
 import { listRunningTasks } from '../service/running-task.js';
 import { readBashLine } from './bash-words.js';
-import { type Candidate, expectedAt, type ObjectKind } from './candidates.js';
+import { type Completion, type CompletionKind, expectedAt } from './candidates.js';
 
 /** A manager without a quorum answers after 1.5 s. */
 const WAIT_MS_MAX = 2_000;
@@ -30,7 +30,7 @@ export async function complete(program: Command, [shell, ...args]: readonly stri
   if (expected.isFile) return ['files'];
   const { objects, socket = address, prefix = '' } = expected;
   const names = objects ? await readNames(objects.kind, socket, typed).catch(() => []) : [];
-  const candidates: readonly Candidate[] = [
+  const candidates: readonly Completion[] = [
     ...expected.candidates,
     // A name must not become a flag, a second line or a command to the terminal.
     ...[...new Set(names)]
@@ -57,7 +57,7 @@ function splitLine(words: readonly string[]): ReturnType<typeof takeHostFlags> {
 }
 
 async function readNames(
-  kind: ObjectKind,
+  kind: CompletionKind,
   socket: string | undefined,
   typed: string,
 ): Promise<string[]> {

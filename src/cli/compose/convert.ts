@@ -7,7 +7,7 @@ import { convertBuilds, type StackBuild } from './build.js';
 import { warnIgnored } from './ignored.js';
 import type { ComposeBlob, ComposeFile, ComposeNetwork } from './model.js';
 import { labelsOf, nameInSwarm, stackLabels } from './names.js';
-import { type ConvertContext, networksOf, ServiceConverter } from './service.js';
+import { type ConvertContext, convertNetworks, ServiceConverter } from './service.js';
 
 /** A compose file as requests to Docker's API. */
 export interface Stack {
@@ -59,7 +59,7 @@ export interface Dependency {
 /** @throws CliError CLI_SPEC with the path of the invalid key. */
 export function convertStack(file: ComposeFile, context: ConvertContext): Stack {
   const services = Object.entries(file.services);
-  const used = new Set(services.flatMap(([, service]) => Object.keys(networksOf(service))));
+  const used = new Set(services.flatMap(([, service]) => Object.keys(convertNetworks(service))));
   const awaited = new Set(
     services
       .flatMap(([, service]) => Object.entries(service.depends_on ?? {}))

@@ -15,7 +15,7 @@ import { readText } from './read-text.js';
 const ENV_BYTES_MAX = 1 << 20;
 
 /** All files of one input share this state. */
-export interface Reading {
+export interface EnvFileReading {
   readonly budget: Budget;
   readonly warn: (message: string) => void;
 }
@@ -25,7 +25,7 @@ export function readVariables(
   folder: string,
   paths: readonly string[] | undefined,
   outer: Variables,
-  reading: Reading,
+  reading: EnvFileReading,
 ): Variables {
   const values = new Map<string, string>();
   for (const path of paths ?? [resolve(folder, '.env')])
@@ -38,7 +38,7 @@ export function readEnvironment(
   { env_file: files = [], environment = {} }: ComposeService,
   where: string,
   outer: Variables,
-  reading: Reading,
+  reading: EnvFileReading,
 ): ComposeService['environment'] {
   const { budget, warn } = reading;
   const shell = metered(outer, budget, where);
@@ -67,7 +67,7 @@ export function readEnvironment(
 export function readLabels(
   { label_file: paths, labels }: ComposeService,
   where: string,
-  reading: Reading,
+  reading: EnvFileReading,
 ): ComposeService['labels'] {
   if (paths === undefined) return labels;
   const values = new Map<string, string>();
@@ -101,7 +101,7 @@ function addEnvFile(
   values: Map<string, string>,
   file: EnvFile,
   outer: Variables,
-  { budget, warn }: Reading,
+  { budget, warn }: EnvFileReading,
 ): readonly string[] {
   const shell = metered(outer, budget, file.path);
   const variables = metered((name) => outer(name) ?? values.get(name), budget, file.path);

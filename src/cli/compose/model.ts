@@ -361,7 +361,7 @@ export const serviceSchema = object({
 
 const externalSchema = z.union([flag, object({ name: text })]).optional();
 
-export const networkSchema = object({
+export const composeNetworkSchema = object({
   name: text.optional(),
   driver: text.optional(),
   driver_opts: mapping.optional(),
@@ -415,7 +415,7 @@ const composeSchema = object({
   version: scalar.optional(),
   name: text.optional(),
   services: section(serviceSchema),
-  networks: section(networkSchema),
+  networks: section(composeNetworkSchema),
   volumes: section(volumeDefinitionSchema),
   secrets: section(blobSchema),
   configs: section(blobSchema),
@@ -425,7 +425,7 @@ const composeSchema = object({
 export type ComposeFile = z.output<typeof composeSchema>;
 export type ComposeService = z.output<typeof serviceSchema>;
 export type ComposeBuild = z.output<typeof buildSchema>;
-export type ComposeNetwork = z.output<typeof networkSchema>;
+export type ComposeNetwork = z.output<typeof composeNetworkSchema>;
 export type ComposeBlob = z.output<typeof blobSchema>;
 export type ComposeVolume = z.output<typeof volumeSchema>;
 export type ComposePort = z.output<typeof portSchema>;

@@ -1,7 +1,7 @@
 import { dirname } from 'node:path';
 import { specError } from '../error.js';
 import { absoluteBuild, withDefaultContexts } from './build-paths.js';
-import { type Reading, readVariables } from './env-file.js';
+import { type EnvFileReading, readVariables } from './env-file.js';
 import { interpolate, interpolateTree, metered, type Variables } from './interpolate.js';
 import { type Locator, located } from './locations.js';
 import { isTree, type Layer, mergeLayers, replacedBelow, type Tree } from './merge.js';
@@ -13,7 +13,7 @@ import { nameOfFile, readYamlFile } from './yaml-file.js';
 /** Nesting of `include` and `extends`. */
 const DEPTH_MAX = 32;
 
-interface ProjectOptions extends Reading {
+interface ProjectOptions extends EnvFileReading {
   /** Base of relative paths. */
   readonly folder: string;
   readonly variables: Variables;

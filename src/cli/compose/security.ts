@@ -1,7 +1,7 @@
 import { parseJson } from '../../base/json.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
-import type { Reading } from './env-file.js';
+import type { EnvFileReading } from './env-file.js';
 import { aboutKey } from './locations.js';
 import { readText } from './read-text.js';
 import { resolveIn } from './resolve-path.js';
@@ -38,7 +38,7 @@ export function seccompFileOf(option: string): string | undefined {
 export function convertSecurity(
   options: readonly string[],
   where: string,
-  context: Reading & { readonly folder: string },
+  context: EnvFileReading & { readonly folder: string },
 ): Json | undefined {
   const privileges: Record<string, unknown> = {};
   const selinux: Record<string, unknown> = {};
@@ -73,7 +73,7 @@ function parseSwitch(value: string, where: string): boolean {
 }
 
 /** The spec carries the profile, so the nodes need no copy of the file. */
-function readProfile(path: string, { budget }: Reading): Json {
+function readProfile(path: string, { budget }: EnvFileReading): Json {
   const text = readText(path, PROFILE_BYTES_MAX, false);
   budget.spendFile(path, text.length);
   if (parseJson(text) === undefined) throw specError(path, 'a seccomp profile must be JSON');

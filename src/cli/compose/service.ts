@@ -43,7 +43,7 @@ function networkModeOf({ networks = {}, network_mode: mode }: ComposeService) {
 }
 
 /** Services without networks use the stack's `default` network. */
-export function networksOf(service: ComposeService): NonNullable<ComposeService['networks']> {
+export function convertNetworks(service: ComposeService): NonNullable<ComposeService['networks']> {
   const { networks = {} } = service;
   return Object.keys(networks).length > 0 || networkModeOf(service) ? networks : { default: null };
 }
@@ -345,7 +345,7 @@ export class ServiceConverter {
     if (mode !== undefined) return [{ Target: mode, Aliases: [] }];
     if (this.#service.network_mode)
       this.#ignore('network_mode', "a service has either networks, or the mode 'host' or 'none'");
-    return Object.entries(networksOf(this.#service))
+    return Object.entries(convertNetworks(this.#service))
       .map(([key, network]) => {
         if (key !== 'default' && !Object.hasOwn(this.#file.networks, key))
           throw specError(this.#at('networks'), `no network '${key}' is defined under networks`);

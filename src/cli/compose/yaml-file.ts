@@ -11,7 +11,7 @@ import {
   type YAMLError,
 } from 'yaml';
 import { specError } from '../error.js';
-import type { Reading } from './env-file.js';
+import type { EnvFileReading } from './env-file.js';
 import { isTree, type Layer } from './merge.js';
 import { readText } from './read-text.js';
 import { DEPTH_MAX, TOO_DEEP, YamlTree } from './yaml-tree.js';
@@ -39,7 +39,11 @@ export function nameOfFile(path: string): string {
 }
 
 /** Reads the first document of a compose file or scenario, without interpolation. @throws CliError CLI_SPEC */
-export function readYamlFile(path: string, { budget, warn }: Reading, mainKey = 'services'): Layer {
+export function readYamlFile(
+  path: string,
+  { budget, warn }: EnvFileReading,
+  mainKey = 'services',
+): Layer {
   const name = nameOfFile(path);
   const lineCounter = new LineCounter();
   const lineAt = (offset: number) => `${name}:${lineCounter.linePos(offset).line}`;

@@ -1,6 +1,6 @@
 import { Option } from 'commander';
 import { TASK_STATES } from '../../model/service-model.js';
-import type { Filters } from '../client/swarm-api.js';
+import type { RequestFilters } from '../client/swarm-api.js';
 import { usage } from '../error.js';
 import { collect } from '../flags.js';
 
@@ -72,7 +72,11 @@ function splitFilter(pair: string): [key: string, value: string] {
   return [pair.slice(0, at).trim().toLowerCase(), pair.slice(at + 1).trim()];
 }
 
-export function parseFilters({ filter = [] }: { readonly filter?: readonly string[] }): Filters {
+export function parseFilterFlags({
+  filter = [],
+}: {
+  readonly filter?: readonly string[];
+}): RequestFilters {
   const filters = new Map<string, string[]>();
   for (const [key, value] of filter.filter((text) => text !== '').map(splitFilter))
     filters.set(key, [...(filters.get(key) ?? []), value]);

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { printable, printableLines } from '../../base/printable.js';
 import type { Json } from '../client/docker-json.js';
-import { asText, dataText, type Fields, type Value } from '../template/value.js';
+import { dataText, type TemplateFields, templateText, type Value } from '../template/value.js';
 import { formatGoDuration, formatGoTime } from './units.js';
 
 // Docker runs the template of `inspect` on Go's structs, and not on their JSON. So a field that the JSON omits has a zero
@@ -9,7 +9,7 @@ import { formatGoDuration, formatGoTime } from './units.js';
 
 export type GoType = (json: unknown) => Value;
 
-/** The way through a buffer replaces lone surrogates, which `encodeOutput` would write as raw bytes. */
+/** The way through a buffer replaces lone surrogates, which `encodeTemplateOutput` would write as raw bytes. */
 const text: GoType = (json) => {
   const value = String(json ?? '');
   return dataText(value, printableLines(Buffer.from(value).toString()));
@@ -40,7 +40,7 @@ const map =
 /** Fields that only the JSON has follow the declared ones. */
 const struct =
   (types: Readonly<Record<string, GoType>>) =>
-  (json: unknown): Fields => {
+  (json: unknown): TemplateFields => {
     const object = (json ?? {}) as Json;
     const others = Object.keys(object).filter((key) => !Object.hasOwn(types, key));
     const entries = [...Object.entries(types), ...others.map((key) => [key, untyped] as const)];
@@ -76,7 +76,7 @@ const time: GoType = (json) => {
   const iso = String(json ?? '0001-01-01T00:00:00Z');
   const methods = {
     String: () => formatGoTime(iso),
-    Format: (layout: Value) => formatGoTime(iso, asText(layout)),
+    Format: (layout: Value) => formatGoTime(iso, templateText(layout)),
     Unix: () => Math.floor(Date.parse(iso) / 1000),
     UnixMilli: () => Date.parse(iso),
     UTC: (): Value => value,
@@ -104,7 +104,7 @@ const fileMode: GoType = (json) => {
 
 /**
  * Returns the content of a config as text. For a pipe the text is exact: a byte that is not UTF-8 becomes a lone
- * surrogate, which `encodeOutput` turns into that byte again.
+ * surrogate, which `encodeTemplateOutput` turns into that byte again.
  */
 export function decodeContent(base64: string, isTerminal: boolean): string {
   const bytes = Buffer.from(base64, 'base64');
@@ -113,7 +113,7 @@ export function decodeContent(base64: string, isTerminal: boolean): string {
   return [...bytes].map((byte) => String.fromCharCode(byte < 128 ? byte : 0xdc00 + byte)).join('');
 }
 
-export function encodeOutput(output: string): Buffer {
+export function encodeTemplateOutput(output: string): Buffer {
   const parts = output.split(/([\udc80-\udcff]+)/u);
   return Buffer.concat(parts.map((part, at) => Buffer.from(part, at % 2 ? 'latin1' : 'utf8')));
 }

@@ -5,7 +5,7 @@ import { forEachArgument } from '../each.js';
 import { usage } from '../error.js';
 import { SOCKET_FLAG } from '../flags.js';
 import { Template } from '../template/execute.js';
-import { encodeOutput, type GoType } from './go-types.js';
+import { encodeTemplateOutput, type GoType } from './go-types.js';
 import { blamingFormat, warnIfStale } from './list.js';
 
 export interface InspectFlags {
@@ -47,7 +47,7 @@ export async function printInspected<Item>(
       found.push(item);
       if (template === undefined) return;
       const text = (await summarize?.(item)) ?? blamingFormat(() => template.run(type(item)));
-      process.stdout.write(process.stdout.isTTY ? `${text}\n` : encodeOutput(`${text}\n`));
+      process.stdout.write(process.stdout.isTTY ? `${text}\n` : encodeTemplateOutput(`${text}\n`));
     });
   } finally {
     if (isJson && found.length > 0) console.log(printableJson(found, format ? 0 : 2));

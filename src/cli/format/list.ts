@@ -6,7 +6,13 @@ import { SOCKET_FLAG } from '../flags.js';
 import { printJson } from '../output.js';
 import { Template } from '../template/execute.js';
 import { HEADER_FUNCTIONS } from '../template/functions.js';
-import { asText, checkLength, dataText, TemplateError, type Value } from '../template/value.js';
+import {
+  checkLength,
+  dataText,
+  TemplateError,
+  templateText,
+  type Value,
+} from '../template/value.js';
 import { measure } from '../terminal/lines.js';
 import { type FilterKind, FilterOption } from './filters.js';
 import { formatGoDuration } from './units.js';
@@ -25,7 +31,7 @@ export interface ListFlags {
 }
 
 /** Says how a list shows its items. */
-export interface View<Item> {
+export interface ListView<Item> {
   /** Each field of the templates has a header and a value. */
   readonly columns: Readonly<Record<string, readonly [string, (item: Item) => string | boolean]>>;
   /** The default table has these columns, as a template. */
@@ -52,7 +58,7 @@ export function addListFlags(command: Command, filters?: FilterKind): Command {
 
 export function printList<Item>(
   client: AgentClient,
-  view: View<Item>,
+  view: ListView<Item>,
   items: readonly Item[],
   flags: ListFlags,
 ): void {
@@ -82,7 +88,7 @@ export const isTable = ({ format }: ListFlags) => (format || 'table').startsWith
 
 /** @throws TemplateError */
 export function formatList<Item>(
-  view: View<Item>,
+  view: ListView<Item>,
   items: readonly Item[],
   flags: ListFlags,
 ): string {
@@ -138,7 +144,7 @@ function rowOf(
     kind: 'struct',
     entries: new Map(values),
     json: Object.fromEntries(cells),
-    methods: label ? { Label: (name) => dataText(label(asText(name))) } : {},
+    methods: label ? { Label: (name) => dataText(label(templateText(name))) } : {},
   };
 }
 

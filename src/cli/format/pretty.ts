@@ -1,5 +1,11 @@
 import { printable } from '../../base/printable.js';
-import type { BlobJson, BlobKind, Json, NodeJson, ServiceJson } from '../client/docker-json.js';
+import type {
+  BlobCollection,
+  BlobJson,
+  Json,
+  NodeJson,
+  ServiceJson,
+} from '../client/docker-json.js';
 import { decodeContent } from './go-types.js';
 import { ago, formatGoDuration, formatGoTime, formatSize, titleCase } from './units.js';
 
@@ -213,7 +219,7 @@ export function prettyNode(node: NodeJson): string {
   );
 }
 
-export function prettyBlob(kind: BlobKind, blob: BlobJson, isTerminal: boolean): string {
+export function prettyBlob(kind: BlobCollection, blob: BlobJson, isTerminal: boolean): string {
   const { ID, Spec, CreatedAt, UpdatedAt } = blob;
   const labels = section('Labels:', pairs(' - ', Spec.Labels, '='));
   if (kind === 'secrets')

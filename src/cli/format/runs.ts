@@ -1,6 +1,6 @@
 // Lists show the runs of scheduled jobs in the time zone of each job.
 import type { ServiceJson } from '../client/docker-json.js';
-import type { View } from './list.js';
+import type { ListView } from './list.js';
 
 export const timezoneOf = ({ Spec }: ServiceJson) =>
   Spec.Labels?.['shoal.schedule.timezone']?.trim();
@@ -42,10 +42,10 @@ export function describeNextRun(service: ServiceJson, nowMs: number): string {
 
 /** The field `NextRun` and its column exist only if a job has a schedule, or if `format` names it. */
 export function withNextRuns(
-  view: View<ServiceJson>,
+  view: ListView<ServiceJson>,
   services: readonly ServiceJson[],
   format = '',
-): View<ServiceJson> {
+): ListView<ServiceJson> {
   if (!format.includes('.NextRun') && !services.some(({ JobStatus }) => JobStatus?.Schedule))
     return view;
   const nowMs = Date.now();

@@ -2,8 +2,8 @@ import type { Command } from 'commander';
 import { compareNames } from '../../base/compare-names.js';
 import type { AgentClient } from '../client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
-import { type Filters, SwarmApi } from '../client/swarm-api.js';
-import { parseFilters } from './filters.js';
+import { type RequestFilters, SwarmApi } from '../client/swarm-api.js';
+import { parseFilterFlags } from './filters.js';
 import { addListFlags, isTable, type ListFlags, printList } from './list.js';
 import { timezoneOf, withNextRuns } from './runs.js';
 import { PIPED_SERVICE_VIEW, SERVICE_VIEW, viewTasks } from './views.js';
@@ -33,9 +33,9 @@ export function printServices(
 export async function taskFilters(
   client: AgentClient,
   flags: ListFlags,
-  own: Filters,
-): Promise<Filters> {
-  const filters = { ...parseFilters(flags) };
+  own: RequestFilters,
+): Promise<RequestFilters> {
+  const filters = { ...parseFilterFlags(flags) };
   for (const [key, values] of Object.entries(own))
     filters[key] = [...(filters[key] ?? []), ...values];
   if (!filters['node']?.includes('self')) return filters;

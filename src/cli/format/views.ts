@@ -4,8 +4,8 @@ import { readLabel } from '../../model/labels.js';
 import { PATH_LABELS } from '../../model/path-status.js';
 import { formatSpan } from '../../tools/health/problems/index.js';
 import type {
+  BlobCollection,
   BlobJson,
-  BlobKind,
   InfoJson,
   NetworkJson,
   NodeJson,
@@ -13,7 +13,7 @@ import type {
   ServiceJson,
   TaskJson,
 } from '../client/docker-json.js';
-import type { View } from './list.js';
+import type { ListView } from './list.js';
 import { formatDueTime } from './runs.js';
 import { ago, formatGoTime, shortId, titleCase } from './units.js';
 
@@ -92,7 +92,7 @@ function portRanges({ Endpoint, Spec }: ServiceJson): string {
     .join(', ');
 }
 
-export const SERVICE_VIEW: View<ServiceJson> = {
+export const SERVICE_VIEW: ListView<ServiceJson> = {
   columns: {
     ID: ['ID', ({ ID }) => shortId(ID)],
     Name: ['NAME', ({ Spec }) => Spec.Name],
@@ -108,7 +108,7 @@ export const SERVICE_VIEW: View<ServiceJson> = {
 };
 
 /** This view has the cells of release 0.2: it joins no ports, keeps the registry, and adds only to replicated jobs. */
-export const PIPED_SERVICE_VIEW: View<ServiceJson> = {
+export const PIPED_SERVICE_VIEW: ListView<ServiceJson> = {
   ...SERVICE_VIEW,
   columns: {
     ...SERVICE_VIEW.columns,
@@ -152,7 +152,7 @@ export interface TaskViewOptions {
 export function viewTasks(
   tasks: readonly TaskJson[],
   { services, nodes, nowMs, truncate, indent, isPiped, timezones }: TaskViewOptions,
-): { readonly view: View<TaskJson>; readonly sorted: readonly TaskJson[] } {
+): { readonly view: ListView<TaskJson>; readonly sorted: readonly TaskJson[] } {
   const nameOf = ({ ServiceID, Slot, NodeID = '' }: TaskJson) =>
     `${services.get(ServiceID) ?? ServiceID}.${Slot || NodeID}`;
   const sorted = tasks.toSorted(
@@ -178,7 +178,7 @@ export function viewTasks(
   const runOf = ({ DueAt, ServiceID }: TaskJson) =>
     DueAt === undefined ? '' : formatDueTime(DueAt, timezones?.get(ServiceID));
   const fields = TASK_FIELDS.filter((name) => !isPiped || name !== 'Ports');
-  const view: View<TaskJson> = {
+  const view: ListView<TaskJson> = {
     columns: {
       ID: ['ID', ({ ID }) => (truncate ? shortId(ID) : ID)],
       Name: ['NAME', (task) => prefixOf(task) + nameOf(task)],
@@ -207,7 +207,11 @@ function pathsOf({ Description, Status }: NodeJson): string {
 }
 
 /** The field `Paths` and its column exist only if a node's paths are not all direct, or if `format` names it. */
-export function viewNodes(nodes: readonly NodeJson[], info: InfoJson, format = ''): View<NodeJson> {
+export function viewNodes(
+  nodes: readonly NodeJson[],
+  info: InfoJson,
+  format = '',
+): ListView<NodeJson> {
   const hasPaths = format.includes('.Paths') || nodes.some((node) => pathsOf(node) !== '');
   const tlsStatusOf = ({ Description: { TLSInfo } }: NodeJson) => {
     const wanted = info.Swarm.Cluster?.TLSInfo;
@@ -237,7 +241,7 @@ export function viewNodes(nodes: readonly NodeJson[], info: InfoJson, format = '
   };
 }
 
-export const viewNetworks = (truncate: boolean): View<NetworkJson> => ({
+export const viewNetworks = (truncate: boolean): ListView<NetworkJson> => ({
   columns: {
     ID: ['NETWORK ID', ({ Id }) => (truncate ? shortId(Id) : Id)],
     Name: ['NAME', ({ Name }) => Name],
@@ -254,7 +258,7 @@ export const viewNetworks = (truncate: boolean): View<NetworkJson> => ({
   labels: ({ Labels }) => Labels,
 });
 
-export const STACK_VIEW: View<{ readonly Name: string; readonly Services: number }> = {
+export const STACK_VIEW: ListView<{ readonly Name: string; readonly Services: number }> = {
   columns: {
     Name: ['NAME', ({ Name }) => Name],
     Services: ['SERVICES', ({ Services }) => String(Services)],
@@ -262,7 +266,7 @@ export const STACK_VIEW: View<{ readonly Name: string; readonly Services: number
   table: tableOf('Name', 'Services'),
 };
 
-export const viewBlobs = (kind: BlobKind, nowMs: number): View<BlobJson> => ({
+export const viewBlobs = (kind: BlobCollection, nowMs: number): ListView<BlobJson> => ({
   columns: {
     ID: ['ID', ({ ID }) => ID],
     Name: ['NAME', ({ Spec }) => Spec.Name],

@@ -2,7 +2,7 @@ import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
-import { findRunningTask, isNotRunning, type RunningTask } from '../service/running-task.js';
+import { type ChosenTask, findRunningTask, isNotRunning } from '../service/running-task.js';
 
 /** A connection waits this long for a task that is being replaced, or for an agent that restarts. */
 const WAIT_MS_MAX = 30_000;
@@ -18,19 +18,19 @@ const REMOVAL_POLL_MS = 1_000;
 export class TaskFollower {
   readonly #client: AgentClient;
   readonly #target: string;
-  readonly #onChange: (task: RunningTask) => void;
-  #task: RunningTask | undefined;
+  readonly #onChange: (task: ChosenTask) => void;
+  #task: ChosenTask | undefined;
   /** Connections that fail together share one search. */
-  #search: Promise<RunningTask> | undefined;
+  #search: Promise<ChosenTask> | undefined;
 
-  constructor(client: AgentClient, target: string, onChange: (task: RunningTask) => void) {
+  constructor(client: AgentClient, target: string, onChange: (task: ChosenTask) => void) {
     this.#client = client;
     this.#target = target;
     this.#onChange = onChange;
   }
 
   /** Chooses the first task, and asks its node for the ports that it listens on. @throws CliError */
-  async start(): Promise<{ readonly task: RunningTask; readonly listening: readonly number[] }> {
+  async start(): Promise<{ readonly task: ChosenTask; readonly listening: readonly number[] }> {
     const task = await this.#find();
     const answer = await this.#client.call('GET', portsPath(task));
     return { task, listening: (answer as { listening: number[] }).listening };
@@ -57,7 +57,7 @@ export class TaskFollower {
   }
 
   /** Rejects when the service has been removed. An agent that restarts or has no quorum does not end the wait. */
-  async watchService({ service }: RunningTask): Promise<never> {
+  async watchService({ service }: ChosenTask): Promise<never> {
     // A manager that has just started may not know the service yet, so one answer is not enough.
     for (let misses = 0; misses < 2; ) {
       await delay(REMOVAL_POLL_MS, undefined, { ref: false });
@@ -72,7 +72,7 @@ export class TaskFollower {
     );
   }
 
-  #find(): Promise<RunningTask> {
+  #find(): Promise<ChosenTask> {
     this.#search ??= findRunningTask(this.#client, this.#target)
       .then((task) => {
         if (this.#task !== undefined && this.#task.id !== task.id) this.#onChange(task);
@@ -86,7 +86,7 @@ export class TaskFollower {
   }
 }
 
-const portsPath = ({ nodeId, id }: RunningTask) => `/shoal/v1/nodes/${nodeId}/tasks/${id}/ports`;
+const portsPath = ({ nodeId, id }: ChosenTask) => `/shoal/v1/nodes/${nodeId}/tasks/${id}/ports`;
 
 const statusOf = (error: unknown) =>
   error instanceof CliError && error.detail.code === 'CLI_REFUSED' ? error.detail.status : 0;

@@ -1,11 +1,11 @@
 // This file keeps a command that is meant for a node from acting on the machine where it is typed.
 import type { Command } from 'commander';
-import { chooseAddress, type Endpoint, parseAddress } from '../client/address.js';
+import { type AgentEndpoint, chooseAddress, parseAgentAddress } from '../client/address.js';
 import { formatSshLine } from '../client/ssh-words.js';
 import { pathOf } from '../command-tree.js';
 import { usage } from '../error.js';
 
-export type Place =
+export type CommandPlace =
   /** The command only calls the agent's API, and its files are the user's. */
   | 'any'
   /** The command shares namespaces, process ids or files with its agent. */
@@ -16,7 +16,7 @@ export type Place =
   | 'here';
 
 /** A command has the place of its nearest entry. Without one, it works anywhere if it has `--socket`, and else only here. */
-const PLACES: Readonly<Record<string, Place>> = {
+const PLACES: Readonly<Record<string, CommandPlace>> = {
   'shoal run': 'beside-agent',
   'shoal network attach': 'beside-agent',
   'shoal network detach': 'beside-agent',
@@ -30,7 +30,7 @@ const PLACES: Readonly<Record<string, Place>> = {
 
 const hasSocketFlag = ({ options }: Command) => options.some(({ long }) => long === '--socket');
 
-export const placeOf = (command: Command): Place =>
+export const placeOf = (command: Command): CommandPlace =>
   PLACES[pathOf(command)] ?? (hasSocketFlag(command) ? 'any' : 'here');
 
 /** These commands use namespaces, systemd or the native parts. */
@@ -61,7 +61,7 @@ export async function checkPlace(
   // Docker's settings say nothing about which host to install on.
   const isNamed = !socket && Boolean(address || env['SHOAL_SOCKET'] || env['SHOAL_HOST']);
   if (place === 'beside-agent' || (place === 'node' && isNamed)) {
-    const endpoint = parseAddress(chooseAddress(address ?? socket, env), env);
+    const endpoint = parseAgentAddress(chooseAddress(address ?? socket, env), env);
     if (endpoint.kind !== 'unix')
       throw usage(`'${path}' works only on the node itself: ${adviseLogin(endpoint, words)}`);
   }
@@ -76,7 +76,7 @@ export async function checkPlace(
     });
 }
 
-function adviseLogin(endpoint: Exclude<Endpoint, { kind: 'unix' }>, words: readonly string[]) {
+function adviseLogin(endpoint: Exclude<AgentEndpoint, { kind: 'unix' }>, words: readonly string[]) {
   const destination =
     endpoint.kind === 'ssh'
       ? endpoint.destination

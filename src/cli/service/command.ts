@@ -1,12 +1,12 @@
 import type { Command } from 'commander';
-import { addRunCommand } from '../../features/jobs/cli.js';
+import { addJobRunCommand } from '../../features/jobs/cli.js';
 import { containerOf, type Json } from '../client/docker-json.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import { splitWords } from '../compose/words.js';
 import { forEachArgument } from '../each.js';
 import { usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
-import { parseFilters } from '../format/filters.js';
+import { parseFilterFlags } from '../format/filters.js';
 import { serviceType } from '../format/go-types.js';
 import {
   addInspectFlags,
@@ -124,7 +124,9 @@ async function scale(pairs: readonly string[], flags: CommonFlags): Promise<void
 
 async function list(flags: ListFlags): Promise<void> {
   const client = clientOf(flags);
-  const services = await client.get(`/services?${query(parseFilters(flags), { status: 'true' })}`);
+  const services = await client.get(
+    `/services?${query(parseFilterFlags(flags), { status: 'true' })}`,
+  );
   printServices(client, services, flags);
   if (flags.json || flags.quiet || flags.format) return;
   // The socket may be that of a Docker Engine.
@@ -369,7 +371,7 @@ Examples:
     .action(followLogs);
   addExecCommand(service, setExitCode);
   addRebalanceCommand(service);
-  addRunCommand(service);
+  addJobRunCommand(service);
 }
 
 function addWaiting(command: Command): Command {

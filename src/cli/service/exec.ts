@@ -8,7 +8,7 @@ import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
 import { isReaderGone, write } from '../standard-streams.js';
 import { LogDemultiplexer } from './logs.js';
-import { findRunningTask, type RunningTask } from './running-task.js';
+import { type ChosenTask, findRunningTask } from './running-task.js';
 
 const FORWARDED = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
 /** A user who interrupts this often wants to leave a command that ignores it. */
@@ -90,7 +90,7 @@ function terminalSize(): readonly [number, number] | undefined {
 
 async function create(
   client: AgentClient,
-  { containerId }: RunningTask,
+  { containerId }: ChosenTask,
   command: readonly string[],
   { interactive = false, tty = false, env = [], user = '', workdir = '' }: ExecFlags,
 ): Promise<string> {
@@ -114,7 +114,7 @@ async function create(
 
 interface Session {
   readonly client: AgentClient;
-  readonly task: RunningTask;
+  readonly task: ChosenTask;
   readonly id: string;
   readonly socket: Duplex;
 }

@@ -3,7 +3,7 @@ import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
 import { chooseAddress } from '../client/address.js';
 import { suggestName } from '../client/advice.js';
-import { AgentClient, notFound } from '../client/agent-client.js';
+import { AgentClient, isNotFound } from '../client/agent-client.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, usage } from '../error.js';
 import { isReaderGone, write } from '../standard-streams.js';
@@ -89,7 +89,7 @@ export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
   const isService = await api.service(ref).then(
     () => true,
     (error) => {
-      if (notFound(error)) return false;
+      if (isNotFound(error)) return false;
       throw error;
     },
   );
@@ -134,7 +134,7 @@ export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
     .download(path, sink, () => {})
     .catch((error) => {
       if (isReaderGone(error)) return;
-      if (isService || !notFound(error)) throw error;
+      if (isService || !isNotFound(error)) throw error;
       const remedy = suggestName('service', ref, [...services.values()]);
       throw new CliError(error.detail, `no service or task is named ${ref}: ${remedy}`);
     });

@@ -6,7 +6,7 @@ import { CliError } from '../error.js';
 
 const LISTED_TASKS_MAX = 8;
 
-export interface RunningTask {
+export interface ChosenTask {
   readonly id: string;
   /** `web.2`, or `web.node1` for a global service. */
   readonly name: string;
@@ -48,7 +48,7 @@ export async function listRunningTasks(client: AgentClient, target: string) {
  *
  * @throws CliError CLI_NO_TASK, CLI_REFUSED
  */
-export async function findRunningTask(client: AgentClient, target: string): Promise<RunningTask> {
+export async function findRunningTask(client: AgentClient, target: string): Promise<ChosenTask> {
   const { service, which, running } = await listRunningTasks(client, target);
   const found =
     running.find(({ name }) => which === '' || name === `${service}.${which}`) ??

@@ -3,14 +3,14 @@ import { parseBytes, parseDuration } from '../compose/units.js';
 import { specError } from '../error.js';
 import { mappingOf } from '../flags.js';
 import {
-  environmentOf,
   fileOf,
   genericResourceOf,
-  hostOf,
   mountOf,
-  networkOf,
   numberOf,
   oomScoreOf,
+  parseEnvironment,
+  parseExtraHost,
+  parseNetworkFlag,
   preferenceOf,
   publishOf,
   ulimitOf,
@@ -117,13 +117,13 @@ export function serviceSpec(image: string, args: readonly string[], flags: Servi
     TaskTemplate: defined({
       ContainerSpec: containerSpec(image, args, flags),
       Resources: resourcesOf(flags),
-      RestartPolicy: restartOf(flags),
+      RestartPolicy: convertRestart(flags),
       Placement: defined({
         Constraints: flags.constraint,
         Preferences: listOf(flags.placementPref, preferenceOf),
         MaxReplicas: count(flags.replicasMaxPerNode, 'replicas-max-per-node'),
       }),
-      Networks: listOf(flags.network, networkOf),
+      Networks: listOf(flags.network, parseNetworkFlag),
       LogDriver: logDriverOf(flags),
     }),
     Mode: modeOf(flags),
@@ -146,7 +146,7 @@ export function containerSpec(
   args: readonly string[],
   flags: Omit<ServiceFlags, 'mode'>,
 ): Json {
-  const env = environmentOf(flags.env ?? [], flags.envFile ?? []);
+  const env = parseEnvironment(flags.env ?? [], flags.envFile ?? []);
   return defined({
     Image: image,
     Labels: flags.containerLabel && mappingOf(flags.containerLabel),
@@ -164,7 +164,7 @@ export function containerSpec(
     Mounts: listOf(flags.mount, mountOf),
     StopGracePeriod: duration(flags.stopGracePeriod, 'stop-grace-period'),
     Healthcheck: healthOf(flags),
-    Hosts: listOf(flags.host, hostOf),
+    Hosts: listOf(flags.host, parseExtraHost),
     DNSConfig: defined({
       Nameservers: flags.dns,
       Search: flags.dnsSearch,
@@ -219,7 +219,7 @@ export function resourcesOf(flags: Omit<ServiceFlags, 'mode'>): Json | undefined
   });
 }
 
-export function restartOf(flags: Omit<ServiceFlags, 'mode'>): Json | undefined {
+export function convertRestart(flags: Omit<ServiceFlags, 'mode'>): Json | undefined {
   return defined({
     Condition: flags.restartCondition,
     Delay: duration(flags.restartDelay, 'restart-delay'),

@@ -4,19 +4,19 @@ import { usage } from '../error.js';
 import { mappingOf } from '../flags.js';
 import {
   containerSpec,
+  convertRestart,
   logDriverOf,
   resourcesOf,
-  restartOf,
   type ServiceFlags,
   updateOf,
 } from './spec.js';
 import {
   fileOf,
   genericResourceOf,
-  hostOf,
   mountOf,
-  networkOf,
   numberOf,
+  parseExtraHost,
+  parseNetworkFlag,
   preferenceOf,
   publishOf,
   ulimitOf,
@@ -114,12 +114,12 @@ export function updatedSpec(
       ContainerSpec: containerAfter(objectAt(template, 'ContainerSpec') ?? {}, flags, args),
       Resources: resourcesAfter(objectAt(template, 'Resources'), flags),
       LogDriver: logDriverOf(flags) ?? template['LogDriver'],
-      RestartPolicy: merge(objectAt(template, 'RestartPolicy'), restartOf(flags)),
+      RestartPolicy: merge(objectAt(template, 'RestartPolicy'), convertRestart(flags)),
       Placement: placementAfter(objectAt(template, 'Placement'), flags),
       Networks: changed(
         listAt(template, 'Networks'),
         flags.networkRm,
-        (flags.networkAdd ?? []).map(networkOf),
+        (flags.networkAdd ?? []).map(parseNetworkFlag),
         ({ Target }) => String(Target),
       ),
       ForceUpdate: force,
@@ -190,7 +190,7 @@ function hostsAfter(
     );
     return left.length === 0 ? [] : [address, ...left].join(' ');
   });
-  return [...new Set([...kept, ...hostAdd.map(hostOf)])];
+  return [...new Set([...kept, ...hostAdd.map(parseExtraHost)])];
 }
 
 /** Adding a dropped capability only undoes the drop, and the reverse, as in docker. `RESET` empties a list. */

@@ -30,7 +30,7 @@ export function publishOf(value: string): readonly PortJson[] {
 }
 
 /** `NAME` or `name=NET,alias=A,driver-opt=K=V`; `alias` and `driver-opt` are repeatable. */
-export function networkOf(value: string): Json {
+export function parseNetworkFlag(value: string): Json {
   const where = '--network';
   if (!value.includes('=')) return { Target: value };
   const entries = parseEntries(value, where);
@@ -121,7 +121,7 @@ export function fileOf(value: string, kind: 'secret' | 'config'): Json {
 }
 
 /** Variables of `files`, then `values`. `KEY` without a value is copied from this process, if set. */
-export function environmentOf(
+export function parseEnvironment(
   values: readonly string[],
   files: readonly string[],
 ): readonly string[] {
@@ -168,7 +168,7 @@ export function oomScoreOf(value: string): number {
 }
 
 /** Converts `db:10.0.0.9` to a line of `/etc/hosts`. */
-export function hostOf(value: string): string {
+export function parseExtraHost(value: string): string {
   const at = value.indexOf(':');
   if (at <= 0) throw specError('--host', `'${value}' must be NAME:ADDRESS`);
   return `${value.slice(at + 1)} ${value.slice(0, at)}`;

@@ -1,8 +1,8 @@
 import { errorMessage } from '../../base/error.js';
 import { listCertificateNames } from '../../features/https/cli/stack-routes.js';
 import {
+  type BlobCollection,
   type BlobJson,
-  type BlobKind,
   containerOf,
   type Json,
   withContainer,
@@ -35,7 +35,7 @@ export interface BlobId {
 }
 
 interface PlannedBlob extends StackBlob {
-  readonly kind: BlobKind;
+  readonly kind: BlobCollection;
   /** Content in base64; empty if external. */
   readonly data: string;
   readonly latest: BlobJson | undefined;
@@ -155,7 +155,7 @@ function contentOf({ content, where }: StackBlob, variables: Variables): Buffer 
 /** Adds the ids and current names of secrets and configs to a service spec; their file names do not change. */
 export async function withBlobIds(
   spec: Json,
-  find: (kind: BlobKind, name: string) => Promise<BlobId | undefined>,
+  find: (kind: BlobCollection, name: string) => Promise<BlobId | undefined>,
 ): Promise<Json> {
   const lists: Record<string, Json[]> = {};
   for (const kind of KINDS) {
@@ -170,7 +170,7 @@ export async function withBlobIds(
   return withContainer(spec, lists);
 }
 
-function referencesOf(spec: Json, kind: BlobKind): readonly Json[] {
+function referencesOf(spec: Json, kind: BlobCollection): readonly Json[] {
   return (containerOf(spec)[NAMES[kind].list] ?? []) as readonly Json[];
 }
 
@@ -178,7 +178,7 @@ function referencesOf(spec: Json, kind: BlobKind): readonly Json[] {
 export async function removeOldBlobs(
   api: SwarmApi,
   stack: string,
-  current: Readonly<Record<BlobKind, ReadonlyMap<string, BlobId>>>,
+  current: Readonly<Record<BlobCollection, ReadonlyMap<string, BlobId>>>,
 ): Promise<void> {
   const specs = (await api.allServices()).flatMap(({ Spec, PreviousSpec }) => [
     Spec,

@@ -123,7 +123,7 @@ async function checkSpec(
   const { Labels: labels = {}, TaskTemplate } = present?.Spec ?? {};
   const container = { ...spec.task.container, labels: TaskTemplate?.ContainerSpec.Labels ?? {} };
   api.checkServiceSpec(spec, present && { ...spec, labels, task: { ...spec.task, container } });
-  store.checkServiceSpec(spec);
+  store.checkStoredSpec(spec);
   return spec;
 }
 

@@ -15,7 +15,7 @@ import { withLocation } from '../compose/locations.js';
 import { CliError, usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
-import { parseFilters } from '../format/filters.js';
+import { parseFilterFlags } from '../format/filters.js';
 import { addListFlags, type ListFlags, printList } from '../format/list.js';
 import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
 import { STACK_VIEW } from '../format/views.js';
@@ -162,7 +162,7 @@ async function list(flags: ListFlags): Promise<void> {
 
 async function services(name: string, flags: ListFlags): Promise<void> {
   const client = clientOf(flags);
-  const { label = [], ...others } = parseFilters(flags);
+  const { label = [], ...others } = parseFilterFlags(flags);
   const filters = { ...others, label: [...label, labelOf(name)] };
   const all = await client.get(`/services?${query(filters, { status: 'true' })}`);
   if (all.length === 0 && flags.filter === undefined) throw nothingFound(name);

@@ -5,7 +5,7 @@ import {
   asCount,
   checkLength,
   dataText,
-  describe,
+  describeValue,
   isComposite,
   isTrue,
   scalarOf,
@@ -116,7 +116,7 @@ export class Template {
     else if (first.kind === 'group') value = this.#evaluate(first.pipeline, dot);
     else if (first.name !== '.') value = this.#variable(first.name).value;
     if (first.fields.length === 0 && args.length > 0)
-      throw new TemplateError(`${describe(value)} is no function, but has arguments`);
+      throw new TemplateError(`${describeValue(value)} is no function, but has arguments`);
     for (const [at, field] of first.fields.entries()) {
       const given = at === first.fields.length - 1 ? args : [];
       this.#step();
@@ -173,7 +173,8 @@ function* iterate(value: Value): Iterable<readonly [key: Value, item: Value]> {
   else if (isComposite(value) && value.kind === 'map')
     for (const [key, item] of value.entries) yield [dataText(key), item];
   else if (typeof value === 'number') for (let at = 0; at < asCount(value); at++) yield [at, at];
-  else throw new TemplateError(`range needs a list, a map or a number, not ${describe(value)}`);
+  else
+    throw new TemplateError(`range needs a list, a map or a number, not ${describeValue(value)}`);
 }
 
 function readField(value: Value, name: string, args: readonly Value[]): Value {
@@ -188,7 +189,7 @@ function readField(value: Value, name: string, args: readonly Value[]): Value {
     return fields.entries.get(name);
   }
   const known = [...(fields?.entries.keys() ?? []), ...Object.keys(methods)];
-  if (known.length === 0) throw new TemplateError(`${describe(value)} has no field .${name}`);
+  if (known.length === 0) throw new TemplateError(`${describeValue(value)} has no field .${name}`);
   const nearest = nearestWord(name, known);
   throw new TemplateError(
     `there is no field .${name}: use ${nearest ? `.${nearest}` : `one of .${known.join(', .')}`}`,

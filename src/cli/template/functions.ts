@@ -2,16 +2,16 @@ import { printableJson } from '../../base/printable.js';
 import { printf } from './printf.js';
 import {
   asCount,
-  asText,
   checkLength,
-  describe,
+  describeValue,
   isComposite,
   isTrue,
   jsonOf,
-  listOf,
   scalarOf,
   show,
   TemplateError,
+  templateList,
+  templateText,
   type Value,
 } from './value.js';
 
@@ -47,11 +47,11 @@ function isLess(left: Value, right: Value): boolean {
 }
 
 const incomparable = (a: Value, b: Value) =>
-  new TemplateError(`${describe(a)} cannot be compared with ${describe(b)}`);
+  new TemplateError(`${describeValue(a)} cannot be compared with ${describeValue(b)}`);
 
 function itemsOf(value: Value): readonly Value[] {
   if (isComposite(value) && value.kind === 'list') return value.items;
-  throw new TemplateError(`a list is needed, not ${describe(value)}`);
+  throw new TemplateError(`a list is needed, not ${describeValue(value)}`);
 }
 
 function lengthOf(value: Value): number {
@@ -63,7 +63,7 @@ function lengthOf(value: Value): number {
 function index(value: Value, key: Value): Value {
   if (isComposite(value) && 'entries' in value) {
     const name = scalarOf(key);
-    return value.entries.get(typeof name === 'string' ? name : asText(key)) ?? '';
+    return value.entries.get(typeof name === 'string' ? name : templateText(key)) ?? '';
   }
   const items = itemsOf(value);
   if (asCount(key) < items.length) return items[asCount(key)];
@@ -71,11 +71,13 @@ function index(value: Value, key: Value): Value {
 }
 
 function slice(value: Value, ...bounds: Value[]): Value {
-  const whole = typeof scalarOf(value) === 'string' ? asText(value) : itemsOf(value);
+  const whole = typeof scalarOf(value) === 'string' ? templateText(value) : itemsOf(value);
   const [start = 0, end = whole.length] = bounds.map(asCount);
   if (start > end || end > whole.length)
     throw new TemplateError(`a length of ${whole.length} has no slice from ${start} to ${end}`);
-  return typeof whole === 'string' ? whole.slice(start, end) : listOf(whole.slice(start, end));
+  return typeof whole === 'string'
+    ? whole.slice(start, end)
+    : templateList(whole.slice(start, end));
 }
 
 /** Go's `Sprint` puts a space between two operands if neither is a string. */
@@ -85,19 +87,22 @@ function print(...args: Value[]): string {
 }
 
 function split(text: Value, separator: Value): Value {
-  const parts = asText(text).split(asText(separator), LIST_ITEMS_MAX + 1);
-  if (parts.length <= LIST_ITEMS_MAX) return listOf(parts);
+  const parts = templateText(text).split(templateText(separator), LIST_ITEMS_MAX + 1);
+  if (parts.length <= LIST_ITEMS_MAX) return templateList(parts);
   throw new TemplateError(`the result has more than ${LIST_ITEMS_MAX} parts`);
 }
 
 function join(list: Value, separator: Value): string {
-  checkLength(itemsOf(list).length * asText(separator).length);
-  return itemsOf(list).map(asText).join(asText(separator));
+  checkLength(itemsOf(list).length * templateText(separator).length);
+  return itemsOf(list).map(templateText).join(templateText(separator));
 }
 
 function pad(text: Value, before: Value, after: Value): string {
   checkLength(asCount(before) + asCount(after));
-  return asText(text) && ' '.repeat(asCount(before)) + asText(text) + ' '.repeat(asCount(after));
+  return (
+    templateText(text) &&
+    ' '.repeat(asCount(before)) + templateText(text) + ' '.repeat(asCount(after))
+  );
 }
 
 /** Makes a function that prints its arguments, and replaces what `pattern` finds. */
@@ -127,7 +132,7 @@ const OF_GO = {
   slice: taking(1, 3, slice),
   print: atLeast(0, print),
   println: atLeast(0, (...args) => `${args.map((value) => show(value)).join(' ')}\n`),
-  printf: atLeast(1, (format, ...args) => printf(asText(format), args)),
+  printf: atLeast(1, (format, ...args) => printf(templateText(format), args)),
   html: escaping(/[&<>"']/g, (c) => `&${ENTITIES[c] ?? `#${c.charCodeAt(0)}`};`),
   js: escaping(/[\\'"<>&=\p{Cc}]/gu, (c) =>
     '\\\'"'.includes(c) ? `\\${c}` : `\\u${hex(c.charCodeAt(0), 4)}`,
@@ -143,10 +148,12 @@ const OF_ROWS = {
   json: fixed((value) => printableJson(jsonOf(value), 0)),
   split: fixed(split),
   join: fixed(join),
-  title: fixed((text) => asText(text).replace(/(?<![\p{L}\p{N}_])\p{L}/gu, (c) => c.toUpperCase())),
-  lower: fixed((text) => asText(text).toLowerCase()),
-  upper: fixed((text) => asText(text).toUpperCase()),
-  truncate: fixed((text, count) => asText(text).slice(0, asCount(count))),
+  title: fixed((text) =>
+    templateText(text).replace(/(?<![\p{L}\p{N}_])\p{L}/gu, (c) => c.toUpperCase()),
+  ),
+  lower: fixed((text) => templateText(text).toLowerCase()),
+  upper: fixed((text) => templateText(text).toUpperCase()),
+  truncate: fixed((text, count) => templateText(text).slice(0, asCount(count))),
 };
 
 /** Go's functions except `call`, and those that docker adds. */

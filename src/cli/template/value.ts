@@ -1,7 +1,7 @@
 import { printable } from '../../base/printable.js';
 
 /** A value as Go's templates see it. `null` is a nil pointer, and `undefined` is a key that a map lacks. */
-export type Value = undefined | null | boolean | number | string | Named | List | Fields;
+export type Value = undefined | null | boolean | number | string | Named | List | TemplateFields;
 
 type Method = (...args: readonly Value[]) => Value;
 
@@ -26,7 +26,7 @@ interface List extends Described {
 }
 
 /** Any name may be looked up in a map, but only its own fields in a struct. */
-export interface Fields extends Described {
+export interface TemplateFields extends Described {
   readonly kind: 'map' | 'struct';
   readonly entries: ReadonlyMap<string, Value>;
 }
@@ -34,7 +34,7 @@ export interface Fields extends Described {
 /** The template is wrong, or does not fit its data. */
 export class TemplateError extends Error {}
 
-export const isComposite = (value: Value): value is Named | List | Fields =>
+export const isComposite = (value: Value): value is Named | List | TemplateFields =>
   typeof value === 'object' && value !== null;
 
 /** Text from the swarm prints escaped, but `eq`, `index` and `json` see the original. */
@@ -42,7 +42,7 @@ export function dataText(value: string, escaped = printable(value)): Value {
   return escaped === value ? value : { kind: 'named', value, text: escaped, json: value };
 }
 
-export const listOf = (items: readonly Value[]): Value => ({
+export const templateList = (items: readonly Value[]): Value => ({
   kind: 'list',
   items,
   json: items.map(jsonOf),
@@ -79,21 +79,21 @@ function showLeaf(value: Value): string {
 }
 
 /** Names the type of a value for an error message. */
-export function describe(value: Value): string {
+export function describeValue(value: Value): string {
   const scalar = scalarOf(value);
   if (isComposite(scalar)) return `a ${scalar.kind}`;
   return scalar === undefined || scalar === null ? 'nil' : `a ${typeof scalar}`;
 }
 
-export function asText(value: Value): string {
+export function templateText(value: Value): string {
   if (typeof scalarOf(value) === 'string') return show(value);
-  throw new TemplateError(`a string is needed, not ${describe(value)}`);
+  throw new TemplateError(`a string is needed, not ${describeValue(value)}`);
 }
 
 export function asCount(value: Value): number {
   const count = scalarOf(value);
   if (typeof count === 'number' && Number.isInteger(count) && count >= 0) return count;
-  const given = typeof count === 'number' ? count : describe(value);
+  const given = typeof count === 'number' ? count : describeValue(value);
   throw new TemplateError(`a whole number from 0 is needed, not ${given}`);
 }
 

@@ -4,8 +4,8 @@ import { printable } from '../../base/printable.js';
 /** These are the parameters of the sequence Select Graphic Rendition (ECMA-48 §8.3.117). */
 const TONES = { good: 32, warning: 33, bad: 31, muted: 2, strong: 1, selected: 7 } as const;
 
-export type Tone = keyof typeof TONES;
-export type Span = string | { readonly text: string; readonly tone: Tone | undefined };
+export type Color = keyof typeof TONES;
+export type Span = string | { readonly text: string; readonly tone: Color | undefined };
 export type Line = readonly Span[];
 
 export interface Size {
@@ -31,7 +31,7 @@ export function describeTerminal(
   return { columns: columns || 80, rows: rows || 24, hasColour };
 }
 
-export const toned = (text: string, tone: Tone | undefined): Span => ({ text, tone });
+export const toned = (text: string, tone: Color | undefined): Span => ({ text, tone });
 
 export const plain = (span: Span) => printable(typeof span === 'string' ? span : span.text);
 const withText = (span: Span, text: string) =>

@@ -18,7 +18,7 @@ export {
   type DispatchBackend,
   Dispatcher,
   type DispatcherStats,
-  type RowChange,
+  type StoreRowChange,
 } from './io/dispatcher.js';
 export { findOtherAgent } from './io/other-agent.js';
 export { Session, type SessionConfig, type SessionEnd } from './io/session.js';

@@ -24,7 +24,7 @@ export {
   type ApiCertificateRequest,
   type Authority,
   createAuthority,
-  type IssuedCertificate,
+  type IssuedNodeCertificate,
   initialCaState,
   issueApiCertificate,
   issueCertificate,
@@ -51,8 +51,8 @@ export {
 export {
   adoptTrust,
   IDENTITY_FOLDER,
+  type IdentityLoadOptions,
   identityPath,
-  type LoadOptions,
   type LockedIdentity,
   loadIdentity,
   makeIdentity,

@@ -7,9 +7,9 @@ import { errorOf } from '../wire/refusal.js';
 import { type Credentials, connectManager } from './manager-connection.js';
 
 /** Time for a new member's log to catch up with the leader's. */
-export const CATCH_UP_MS_MAX = 30_000;
+export const JOIN_CATCH_UP_MS_MAX = 30_000;
 /** Time for a manager that has accepted the connection: the log catches up, then the node's role is proposed. */
-const ANSWER_MS_MAX = CATCH_UP_MS_MAX + PROPOSE_MS_MAX + 1_000;
+const ANSWER_MS_MAX = JOIN_CATCH_UP_MS_MAX + PROPOSE_MS_MAX + 1_000;
 const RETRY_MS = 300;
 /** An attempt follows the managers' hints to the leader until it has asked this many. */
 const ASKED_MAX = 3;

@@ -1,7 +1,7 @@
 import { newId } from '../../base/io/ids.js';
 import type { NodeId, NodeObject } from '../../model/swarm-model.js';
 import type { CaServerBackend } from '../identity/index.js';
-import { type IssuedCertificate, issueCertificate, publicTrust } from '../identity/index.js';
+import { type IssuedNodeCertificate, issueCertificate, publicTrust } from '../identity/index.js';
 import type { NodeRegistration } from '../wire/model.js';
 import { certifiedRoleOf, type ManagerGroup } from './manager-group.js';
 
@@ -48,7 +48,7 @@ function issue(
   nodeId: NodeId,
   role: 'manager' | 'worker',
   publicKey: Uint8Array,
-): Promise<IssuedCertificate> {
+): Promise<IssuedNodeCertificate> {
   return issueCertificate(group.ca, {
     nodeId,
     role,

@@ -7,7 +7,7 @@ import { DamagedFileError } from '../../base/damaged-file.js';
 import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../base/io/durable-files.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
-import { IDENTITY_FOLDER, type LoadOptions, type SaveOptions } from '../identity/index.js';
+import { IDENTITY_FOLDER, type IdentityLoadOptions, type SaveOptions } from '../identity/index.js';
 import { type DiskStorage, KeyStore, openRaftStorage } from '../raft/index.js';
 
 /** Folder of the replicated state in the data folder. */
@@ -85,7 +85,7 @@ export function savedBy(vault: KeyStore | undefined): SaveOptions {
   return { wrap: (seed) => Buffer.from(vault.wrapSecret(KEY_PURPOSE, seed)) };
 }
 
-export function loadedBy(vault: KeyStore | undefined): LoadOptions {
+export function loadedBy(vault: KeyStore | undefined): IdentityLoadOptions {
   if (vault === undefined || vault.locked) return { unwrap: undefined };
   return {
     unwrap: (wrapped) => {

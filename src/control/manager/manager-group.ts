@@ -40,7 +40,7 @@ import { Listener } from '../transport/listener.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
 import type { ControlAddress } from '../wire/model.js';
 import { ALPN_CA, ALPN_DISPATCH, ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../wire/protocol.js';
-import { CATCH_UP_MS_MAX, joinCancelled, requestJoin } from './join-request.js';
+import { JOIN_CATCH_UP_MS_MAX, joinCancelled, requestJoin } from './join-request.js';
 import { type Credentials, connectManager } from './manager-connection.js';
 import { type MemberFile, openStorage, writeMember } from './manager-disk.js';
 import { Replica } from './replica.js';
@@ -507,7 +507,9 @@ export class ManagerGroup {
     for (const member of raft.status().members)
       if (member.id !== raftId && parseMemberContext(member.context)?.nodeId === from)
         await raft.changeMembers({ kind: 'remove', id: member.id });
-    await raft.addVoter(raftId as (typeof status)['id'], context, { timeoutMs: CATCH_UP_MS_MAX });
+    await raft.addVoter(raftId as (typeof status)['id'], context, {
+      timeoutMs: JOIN_CATCH_UP_MS_MAX,
+    });
     await this.propose({
       kind: 'node_role',
       nodeId: from,

@@ -82,7 +82,7 @@ import {
   countAddresses,
   describeEncryption,
   findMadeProxy,
-  findNetwork,
+  findStoredNetwork,
   type HistoryEntry,
   levelObstacles,
   ONLY_ROW,
@@ -435,7 +435,7 @@ export class Manager {
   async createNetwork(spec: NetworkSpec): Promise<NetworkObject> {
     checkLabels('network', spec.labels);
     const id = await this.#propose({ kind: 'network_create', id: newId<NetworkId>(), spec });
-    return findNetwork(this.#state, id);
+    return findStoredNetwork(this.#state, id);
   }
 
   encryption(): EncryptionStatus {
@@ -454,7 +454,7 @@ export class Manager {
       id: newId<NetworkId>(),
       ifUnused: false,
     });
-    return findNetwork(this.#state, id);
+    return findStoredNetwork(this.#state, id);
   }
 
   /** @param ref Id, name, or unique prefix of an id. @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_IN_USE`. */

@@ -4,11 +4,11 @@ import type { ServiceObject, TaskObject } from '../../model/service-model.js';
 import type { Labels, NodeId, NodeObject, ServiceId, TaskId } from '../../model/swarm-model.js';
 import type { OrchestrateCommand, View, ViewChange } from '../orchestrate/index.js';
 import {
-  type Change,
   type CommandBody,
   isTaskTableFull,
   ONLY_ROW,
   type ReadonlyState,
+  type StoreChange,
 } from '../store/index.js';
 
 export class StoreView implements View {
@@ -87,7 +87,7 @@ export class StoreView implements View {
 }
 
 /** The changes that are relevant for the orchestrator. */
-export function viewChanges(changes: readonly Change[]): readonly ViewChange[] {
+export function viewChanges(changes: readonly StoreChange[]): readonly ViewChange[] {
   return changes.flatMap((change): readonly ViewChange[] => {
     const { table } = change;
     if (table === 'cluster') return [{ table }];

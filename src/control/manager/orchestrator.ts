@@ -7,9 +7,9 @@ import { SwarmError } from '../../model/swarm-error.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import {
   type CommandGroup,
+  type CommandRefusal,
   Orchestrator,
   type OrchestratorStats,
-  type Refusal,
 } from '../orchestrate/index.js';
 import { RaftError } from '../raft/index.js';
 import type { ManagerGroup } from './manager-group.js';
@@ -127,7 +127,7 @@ export class LeaderOrchestrator {
   }
 
   async #commit(driver: Driver, groups: readonly CommandGroup[], atMs: number): Promise<void> {
-    const refused: Refusal[] = [];
+    const refused: CommandRefusal[] = [];
     try {
       const batches = batchesOf(groups);
       const outcomes = await Promise.allSettled(

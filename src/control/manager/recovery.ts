@@ -249,7 +249,10 @@ export async function settleRecovered(
  * Issues an identity with the snapshot's CA, for a node outside the swarm.
  * @throws SwarmError `SWARM_INVALID` if the snapshot has no cluster.
  */
-export async function identityOf({ data }: SnapshotFile, nowMs: number): Promise<NodeIdentity> {
+export async function recoverIdentity(
+  { data }: SnapshotFile,
+  nowMs: number,
+): Promise<NodeIdentity> {
   const { state } = inspectSnapshot(data);
   const cluster = state.row('cluster', ONLY_ROW);
   const ca = parseCaState(state.row('secrets', ONLY_ROW)?.ca);

@@ -47,7 +47,7 @@ export interface ReplicaConfig {
   readonly onCheck?: (index: number, state: StateSnapshot) => void;
 }
 
-export interface Applied {
+export interface AppliedCommand {
   readonly id: string;
   readonly ids: readonly string[];
   /** Index of the log entry. */
@@ -56,7 +56,7 @@ export interface Applied {
 
 interface Waiting {
   readonly item: BatchItem<Command>;
-  readonly resolve: (applied: Applied) => void;
+  readonly resolve: (applied: AppliedCommand) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -175,7 +175,7 @@ export class Replica {
    * log entry.
    * @throws RaftError as `RaftNode.propose`; SwarmError the store's refusal.
    */
-  propose(item: BatchItem<Command>): Promise<Applied> {
+  propose(item: BatchItem<Command>): Promise<AppliedCommand> {
     const refusal = levelRefusal(this.state, item.command);
     if (refusal !== undefined) return Promise.reject(refusal);
     return new Promise((resolve, reject) => {

@@ -15,7 +15,7 @@ export { describeEncryption, networksToAdvance } from './core/decide-encryption.
 export { attachProxies } from './core/decide-http.js';
 export { nodesWithoutIngress } from './core/decide-ingress.js';
 export { isKeyStepDue } from './core/decide-keys.js';
-export { findNetwork } from './core/decide-network.js';
+export { findStoredNetwork } from './core/decide-network.js';
 export { isNewStatus } from './core/decide-task.js';
 export type { HistoryEntry, HistoryObjectKind } from './core/history.js';
 export { checkManagerLevel, clusterLevel, levelObstacles, levelRefusal } from './core/level.js';
@@ -40,7 +40,12 @@ export type {
   SecretRow,
   TableName,
 } from './core/rows.js';
-export { checkServiceSpec } from './core/service-spec.js';
-export { type Change, ONLY_ROW, type ReadonlyState, type StateSnapshot } from './core/state.js';
+export { checkStoredSpec } from './core/service-spec.js';
+export {
+  ONLY_ROW,
+  type ReadonlyState,
+  type StateSnapshot,
+  type StoreChange,
+} from './core/state.js';
 export { checkDefaultPools } from './core/subnets.js';
 export type { BatchItem } from './wire/batch.js';

@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { FrameDecoder } from '../../base/frames.js';
-import { decodeJson, encodeFrame, MESSAGE_BYTES_MAX } from '../wire/frame.js';
+import { decodeJson, encodeControlFrame, MESSAGE_BYTES_MAX } from '../wire/frame.js';
 
 /** Unsent bytes after which the connection to a slow peer is closed. */
 const SEND_BUFFER_BYTES_MAX = 16 << 20;
@@ -40,7 +40,7 @@ export class Channel {
 
   /** @returns False if the connection is closed, also because the peer is too slow. */
   send(message: unknown): boolean {
-    return !this.#closed && this.sendFrame(encodeFrame(message));
+    return !this.#closed && this.sendFrame(encodeControlFrame(message));
   }
 
   /** Sends a message that is already encoded, so that many channels can share one encoding. */

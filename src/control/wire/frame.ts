@@ -8,7 +8,7 @@ export const ASSIGNMENTS_BYTES_MAX = 4 << 20;
 const decoder = new TextDecoder('utf-8', { fatal: true });
 
 /** Length, then `message` as JSON. */
-export function encodeFrame(message: unknown): Uint8Array {
+export function encodeControlFrame(message: unknown): Uint8Array {
   const text = JSON.stringify(message);
   const bodyBytes = Buffer.byteLength(text);
   const frame = Buffer.allocUnsafe(FRAME_HEADER_BYTES + bodyBytes);

@@ -165,7 +165,7 @@ export interface KeyedAttachment extends AttachmentObject {
 }
 
 /** Request of a node for addresses on a network. */
-export interface AttachRequest {
+export interface AttachmentRequest {
   /** Idempotency key, unique on the node: a repeated request returns the same attachment. */
   readonly key: string;
   /** Id, exact name, or unique prefix of the id. */

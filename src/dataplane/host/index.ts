@@ -1,5 +1,5 @@
 export { EGRESS_BRIDGE } from './core/egress-items.js';
-export { type HostItem, isPlainName, isShoalLink, nameOf } from './core/items.js';
+export { type HostItem, isPlainName, isShoalLink, itemName } from './core/items.js';
 export { EgressBridge } from './io/egress-bridge.js';
 export { GUARD_OWNER, guardDataPort } from './io/guard.js';
 export { HostState, type ItemStatus } from './io/host-state.js';

@@ -4,7 +4,7 @@ const TIMEOUT_MS = 10_000;
 /** Exit code of a program that is not installed, as in a shell. */
 export const NOT_INSTALLED = 127;
 
-export interface CommandResult {
+export interface ProgramResult {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
@@ -15,7 +15,7 @@ export function runCommand(
   name: string,
   args: readonly string[],
   input = '',
-): Promise<CommandResult> {
+): Promise<ProgramResult> {
   return new Promise((resolve) => {
     const options = { timeout: TIMEOUT_MS, killSignal: 'SIGKILL' } as const;
     const child = execFile(name, args, options, (error, stdout, stderr) => {

@@ -1,7 +1,7 @@
 import { withoutPrefix } from '../../base/ip-address.js';
 import { CLIENT_TABLE, GATEWAY4 } from './client-routes.js';
 import { EGRESS_GROUP, findEgressLink, findSecondAddress, markEgressLink } from './egress-link.js';
-import { addRule, MAIN_TABLE, type Rule } from './netlink/routes.js';
+import { addRule, MAIN_TABLE, type RoutingRule } from './netlink/routes.js';
 import { type Netlink, withNetlink } from './netlink/socket.js';
 import { hasNftTable, replaceNftTable } from './nft.js';
 import { replyFamilyOf } from './stray-replies.js';
@@ -70,7 +70,7 @@ async function prepareEgressLink(netlink: Netlink): Promise<string | undefined> 
   return findSecondAddress(netlink);
 }
 
-function rulesOf({ address, ports }: DatagramRoutes, isV6: boolean): Omit<Rule, 'isV6'>[] {
+function rulesOf({ address, ports }: DatagramRoutes, isV6: boolean): Omit<RoutingRule, 'isV6'>[] {
   const ownRoutes = { table: MAIN_TABLE, suppressLinkGroup: EGRESS_GROUP };
   const from = withoutPrefix(address);
   // This matches only the lookup that chooses a source address. IPv6 has no such match.

@@ -1,7 +1,7 @@
 /** Finds the chain that drops a packet with nftables' tracing, which also covers iptables-nft, ufw and firewalld. */
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { decodeAttributes, readText } from './netlink/message.js';
+import { decodeAttributes, readNetlinkText } from './netlink/message.js';
 import { NETLINK_NETFILTER, Netlink } from './netlink/socket.js';
 
 // linux/netfilter/nfnetlink.h and nf_tables.h
@@ -121,8 +121,8 @@ function createDecoder(): (body: Buffer) => TracedDrop | undefined {
     const headers = [TRACE.NETWORK_HEADER, TRACE.TRANSPORT_HEADER];
     return {
       family,
-      table: readText(message.get(TRACE.TABLE)),
-      chain: readText(message.get(TRACE.CHAIN)),
+      table: readNetlinkText(message.get(TRACE.TABLE)),
+      chain: readNetlinkText(message.get(TRACE.CHAIN)),
       isPolicy: policy !== undefined,
       headers: Buffer.concat(headers.flatMap((type) => packet.get(type) ?? [])),
       inputLink: packet.get(TRACE.IIF)?.readUInt32BE(),

@@ -69,9 +69,9 @@ export {
 export {
   attribute,
   decodeAttributes,
-  type Message,
+  type NetlinkMessage,
   NLM_F_DUMP,
-  text,
+  netlinkText,
 } from './netlink/message.js';
 export { queryNftSet } from './netlink/nft-sets.js';
 export { findRoute, isLocalAddress } from './netlink/route-lookup.js';
@@ -79,12 +79,12 @@ export {
   addRule,
   hasNeighbor,
   hasRoute,
+  type KernelRoute,
   listRoutes,
   listRules,
   listTable,
   MAIN_TABLE,
-  type Route,
-  type Rule,
+  type RoutingRule,
   removeNeighbor,
   removeRoute,
   removeRule,

@@ -17,10 +17,10 @@ export {
 } from './core/derive.js';
 export {
   emptyUpdate,
-  Indexes,
   NOTHING_PUBLISHED,
   type PublishedTables,
   programVteps,
+  TableIndexes,
   type TablesChange,
   type TablesUpdate,
 } from './core/diff.js';

@@ -97,7 +97,7 @@ export interface ListenFailure {
 }
 
 /** The backend selected for a flow. */
-export interface Upstream {
+export interface ChosenBackend {
   readonly ticket: Ticket;
   readonly address: string;
   readonly port: number;

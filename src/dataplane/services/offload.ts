@@ -3,7 +3,7 @@ import type { Ticket } from './balance/backend-set.js';
 import type { Balancer } from './balance/balancer.js';
 import type { NodeObstacle } from './policy.js';
 
-export interface ServiceId {
+export interface FrontendId {
   /** This is 0 for a published port. */
   readonly vni: number;
   /** Every data process of a node gives the service the same number, so that it can adopt the maps. */
@@ -33,7 +33,7 @@ export interface FlowCounters {
   ejected?(): void;
 }
 
-export interface FlowService extends ServiceId {
+export interface FlowService extends FrontendId {
   /** The service takes new flows at these addresses; `::` stands for all addresses of the host. */
   readonly addresses: readonly (readonly number[])[];
   /** This is absent for a VIP, which forwards all ports unchanged. */
@@ -70,11 +70,11 @@ export interface FlowOffload {
    */
   set(service: FlowService, changed?: readonly string[]): void;
   /** Removes a service. Its open TCP flows continue while their tasks exist. */
-  remove(id: ServiceId): void;
+  remove(id: FrontendId): void;
   /** Closes the published ports of an earlier process that are not among these. */
-  retainPorts(ids: readonly ServiceId[]): void;
+  retainPorts(ids: readonly FrontendId[]): void;
   /** Returns why the kernel path does not take the flows of this published port, if the reason lies in that path. */
-  findObstacle(id: ServiceId): NodeObstacle | undefined;
+  findObstacle(id: FrontendId): NodeObstacle | undefined;
   /** All clients on these links use the proxy, because the links are not Ethernet. */
   readonly proxiedLinks: readonly string[];
   /** Returns the TCP ports of tasks to which the host's firewall has lately dropped the proxy's connections. */

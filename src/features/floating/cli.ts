@@ -28,7 +28,10 @@ export function formatAddresses(addresses: readonly AddressOverview[]): string {
 }
 
 /** @param wanted An address in any spelling, or the name of a service. @throws CliError CLI_USAGE */
-export function selectAddresses(all: readonly AddressOverview[], wanted: string | undefined) {
+export function selectFloatingAddresses(
+  all: readonly AddressOverview[],
+  wanted: string | undefined,
+) {
   if (wanted === undefined) return all;
   const found = all.filter(
     ({ address, services }) => address === canonicalAddress(wanted) || services.includes(wanted),
@@ -67,7 +70,7 @@ export function addAddressCommands(program: Command): void {
         throw usage(
           `this node is not active in a swarm: ${problems[0]?.remedy ?? "see 'shoal status'"}`,
         );
-      const addresses = selectAddresses(all, wanted);
+      const addresses = selectFloatingAddresses(all, wanted);
       if (flags.json) printJson(addresses);
       else if (!flags.quiet) console.log(formatAddresses(addresses));
       else

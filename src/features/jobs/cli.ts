@@ -42,7 +42,7 @@ async function run(name: string, flags: RunFlags): Promise<void> {
   });
 }
 
-export function addRunCommand(service: Command): void {
+export function addJobRunCommand(service: Command): void {
   service
     .command('run')
     .argument('<service>')

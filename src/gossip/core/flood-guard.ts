@@ -1,5 +1,5 @@
 /** All rates are per second. */
-export interface FloodLimits {
+export interface GossipFloodLimits {
   /** Total failures up to which no source is throttled. */
   readonly failuresFree: number;
   /** During a flood, failures after which a source is throttled. */
@@ -8,7 +8,7 @@ export interface FloodLimits {
   readonly sourcesMax: number;
 }
 
-export const FLOOD_LIMITS: FloodLimits = {
+export const FLOOD_LIMITS: GossipFloodLimits = {
   failuresFree: 500,
   failuresPerSourceMax: 10,
   sourcesMax: 1_024,
@@ -28,7 +28,7 @@ const TRUSTED_SOURCES_MAX = 20_000;
  * indirect probes and gossip then use others.
  */
 export class FloodGuard {
-  readonly #limits: FloodLimits;
+  readonly #limits: GossipFloodLimits;
   #windowStartMs = 0;
   #failures = 0;
   #failuresBefore = 0;
@@ -39,7 +39,7 @@ export class FloodGuard {
   #trusted = new Set<string>();
   #trustedBefore = new Set<string>();
 
-  constructor(limits: FloodLimits) {
+  constructor(limits: GossipFloodLimits) {
     this.#limits = limits;
   }
 

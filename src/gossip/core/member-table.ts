@@ -3,7 +3,7 @@ import { sameEndpoint } from '../wire/endpoint.js';
 import { DIGEST_BUCKETS } from '../wire/packet.js';
 import type { MemberId, MemberUpdate } from '../wire/update.js';
 import type { Suspicion } from './lifeguard.js';
-import { Reachability } from './reachability.js';
+import { PeerReachability } from './reachability.js';
 import { bucketOf, ringPositionOf, updateHash } from './update.js';
 
 const DRAWS_PER_WANTED = 4;
@@ -18,7 +18,7 @@ export interface KnownMember {
   correctedMs: number;
   /** Smoothed round trip of direct probes; `undefined` before the first ack. */
   rttMs: number | undefined;
-  reachability: Reachability;
+  reachability: PeerReachability;
   readonly ringPosition: number;
   /** Digest bucket. */
   readonly bucket: number;
@@ -96,7 +96,7 @@ export class MemberTable {
     inactiveSinceMs: number | undefined,
   ): KnownMember {
     let member = this.#byId.get(update.member);
-    if (member === undefined || isActive(member) !== (inactiveSinceMs === undefined))
+    if (member === undefined || isActiveMember(member) !== (inactiveSinceMs === undefined))
       this.#ringVersion += 1;
     if (member === undefined) {
       member = {
@@ -105,7 +105,7 @@ export class MemberTable {
         inactiveSinceMs,
         correctedMs: Number.NEGATIVE_INFINITY,
         rttMs: undefined,
-        reachability: new Reachability(update.member, update.endpoint),
+        reachability: new PeerReachability(update.member, update.endpoint),
         ringPosition: ringPositionOf(update.member),
         bucket: bucketOf(update.member),
         index: this.#list.length,
@@ -115,7 +115,7 @@ export class MemberTable {
     } else {
       this.#toggleHash(member.update);
       if (!sameEndpoint(update.endpoint, member.update.endpoint))
-        member.reachability = new Reachability(update.member, update.endpoint);
+        member.reachability = new PeerReachability(update.member, update.endpoint);
       member.update = update;
       member.suspicion = suspicion;
       member.inactiveSinceMs = inactiveSinceMs;
@@ -167,7 +167,7 @@ export class MemberTable {
     let gapMin = Number.POSITIVE_INFINITY;
     for (const member of this.#list) {
       const gap = (direction * (member.ringPosition - position) - 1) >>> 0;
-      if (gap >= gapMin || !isActive(member) || this.isMetered(member)) continue;
+      if (gap >= gapMin || !isActiveMember(member) || this.isMetered(member)) continue;
       nearest = member;
       gapMin = gap;
     }
@@ -180,7 +180,7 @@ export class MemberTable {
   }
 }
 
-export function isActive(member: KnownMember): boolean {
+export function isActiveMember(member: KnownMember): boolean {
   return member.inactiveSinceMs === undefined;
 }
 

@@ -1,8 +1,8 @@
 import { unreachable } from '../../base/assert.js';
 import type { Core } from '../../base/core.js';
 import type { Prng } from '../../base/prng.js';
-import { type Endpoint, sameEndpoint } from '../wire/endpoint.js';
-import type { Message, Packet } from '../wire/packet.js';
+import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.js';
+import type { Packet, SwimMessage } from '../wire/packet.js';
 import {
   INCARNATION_MAX,
   type Incarnation,
@@ -13,9 +13,15 @@ import {
 import { BroadcastQueue, retransmitLimit } from './broadcast-queue.js';
 import type { SwimConfig } from './config.js';
 import { Awareness, Suspicion } from './lifeguard.js';
-import { currentUpdate, isActive, isAlive, type KnownMember, MemberTable } from './member-table.js';
+import {
+  currentUpdate,
+  isActiveMember,
+  isAlive,
+  type KnownMember,
+  MemberTable,
+} from './member-table.js';
 import { correctEndpoint, forwardMove, requestMoves } from './moves.js';
-import { type Connect, Outbox, type Self, type Send, updateMessage } from './outbox.js';
+import { type Connect, type Self, type Send, SwimOutbox, updateMessage } from './outbox.js';
 import {
   type ConnectResult,
   type ProbeFailure,
@@ -23,17 +29,17 @@ import {
   type ProbeStats,
   type RoundTrip,
 } from './probe.js';
-import { type Route, streamRoute } from './reachability.js';
+import { type GossipRoute, streamRoute } from './reachability.js';
 import { StateSync, type StateSyncStats } from './state-sync.js';
 import { overrides } from './update.js';
 
 export type SwimInput =
   | { readonly kind: 'timeout' }
-  | { readonly kind: 'packet'; readonly source: Route; readonly packet: Packet }
+  | { readonly kind: 'packet'; readonly source: GossipRoute; readonly packet: Packet }
   /** Result of the `Connect` with this id. */
   | { readonly kind: 'connect'; readonly id: number; readonly result: ConnectResult }
   /** Contacts the seeds until a member answers, and again whenever no other member is active. */
-  | { readonly kind: 'join'; readonly seeds: readonly Endpoint[] }
+  | { readonly kind: 'join'; readonly seeds: readonly MemberEndpoint[] }
   /** Hint that the member may have failed, such as a broken connection: checks it immediately. */
   | { readonly kind: 'check'; readonly member: MemberId }
   /** Finds a route to the member; one across a metered link is probed again until it answers. */
@@ -43,13 +49,13 @@ export type SwimInput =
   /** Names the members across a metered link, and this member if it is behind one. */
   | { readonly kind: 'metered'; readonly members: ReadonlySet<string> }
   /** This member has a new address. */
-  | { readonly kind: 'move'; readonly endpoint: Endpoint }
+  | { readonly kind: 'move'; readonly endpoint: MemberEndpoint }
   /** `isRestart`: announces the exit of this process instead of a departure for good. */
   | { readonly kind: 'leave'; readonly isRestart?: boolean };
 
 /** The effects must be performed in this order: report `changes`, send, connect, and close if `hasLeft`. */
 export interface SwimReady {
-  readonly changes: readonly Change[];
+  readonly changes: readonly MembershipChange[];
   readonly sends: readonly Send[];
   readonly connects: readonly Connect[];
   /** Direct probes have measured these. */
@@ -60,7 +66,7 @@ export interface SwimReady {
   readonly hasLeft: boolean;
 }
 
-export interface Change {
+export interface MembershipChange {
   readonly update: MemberUpdate;
   /**
    * This is the previous state, or `undefined` for a new member. A change of this member itself means a new
@@ -127,19 +133,19 @@ const LEAVE_REPEAT_MS = 100;
  * Received updates are applied in `#onUpdate`, and failures of own probes in `#onProbeFailure`. `Prober` sends the
  * probes, and `StateSync` repairs what the broadcasts have missed.
  */
-export class Membership implements Core<SwimInput, SwimReady> {
+export class SwimMembership implements Core<SwimInput, SwimReady> {
   readonly #config: SwimConfig;
   readonly #self: Self;
   readonly #prng: Prng;
   readonly #table = new MemberTable();
   readonly #queue = new BroadcastQueue();
   readonly #awareness: Awareness;
-  readonly #out: Outbox;
+  readonly #out: SwimOutbox;
   readonly #prober: Prober;
   readonly #stateSync: StateSync;
 
-  #seeds: readonly Endpoint[] = [];
-  #changes: Change[] = [];
+  #seeds: readonly MemberEndpoint[] = [];
+  #changes: MembershipChange[] = [];
   #roundTrips: RoundTrip[] = [];
   #indirect: ReadonlySet<string> = new Set();
   #nextMeteredSyncMs = 0;
@@ -179,7 +185,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
   /** @param payloadBytesMax Largest packet before encryption. */
   constructor(
     config: SwimConfig,
-    identity: { readonly id: MemberId; readonly endpoint: Endpoint },
+    identity: { readonly id: MemberId; readonly endpoint: MemberEndpoint },
     payloadBytesMax: number,
     prng: Prng,
   ) {
@@ -187,7 +193,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     this.#self = { ...identity, incarnation: 0 as Incarnation };
     this.#prng = prng;
     this.#awareness = new Awareness(config.awarenessMax);
-    this.#out = new Outbox(this.#self, this.#queue, payloadBytesMax);
+    this.#out = new SwimOutbox(this.#self, this.#queue, payloadBytesMax);
     this.#out.retransmitLimit = retransmitLimit(config.retransmitMult, 1);
     this.#prober = new Prober(config, this.#self, this.#table, this.#out, this.#awareness, prng);
     const own = () => this.#ownUpdate();
@@ -249,7 +255,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
         break;
       case 'check': {
         const member = this.#table.get(input.member);
-        if (member !== undefined && isActive(member) && !this.#table.isMetered(member))
+        if (member !== undefined && isActiveMember(member) && !this.#table.isMetered(member))
           this.#prober.check(member, false, nowMs);
         break;
       }
@@ -312,7 +318,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
 
   #verify(id: MemberId, nowMs: number): void {
     const member = this.#table.get(id);
-    if (member === undefined || !isActive(member) || this.#isLeaving) return;
+    if (member === undefined || !isActiveMember(member) || this.#isLeaving) return;
     member.reachability.isVerified = false;
     this.#prober.wake(nowMs);
     if (!this.#table.isMetered(member)) this.#prober.pingOnce(member, nowMs);
@@ -328,12 +334,12 @@ export class Membership implements Core<SwimInput, SwimReady> {
     if (!isInContact && !this.#isLeaving) this.#stateSync.start(streamRoute(id), false, nowMs);
   }
 
-  #move(endpoint: Endpoint): void {
+  #move(endpoint: MemberEndpoint): void {
     if (this.#isLeaving) return;
     this.#self.endpoint = endpoint;
     this.#announce(Math.min(INCARNATION_MAX, this.#self.incarnation + 1) as Incarnation);
     const messages = [updateMessage(this.#ownUpdate())];
-    for (const { reachability } of this.#table.random(LEAVE_FANOUT, this.#prng, isActive))
+    for (const { reachability } of this.#table.random(LEAVE_FANOUT, this.#prng, isActiveMember))
       for (const route of reachability.routes) this.#out.sendBare(route, messages);
   }
 
@@ -346,7 +352,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
 
   // ---- received packets
 
-  #onPacket(source: Route, packet: Packet, nowMs: number): void {
+  #onPacket(source: GossipRoute, packet: Packet, nowMs: number): void {
     if (packet.from === this.#self.id) {
       this.#stats.packetsFromSelf += 1;
       return;
@@ -362,7 +368,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     if (isFirstContact) this.#queue.put(this.#ownUpdate());
   }
 
-  #onMessage(source: Route, packet: Packet, message: Message, nowMs: number): void {
+  #onMessage(source: GossipRoute, packet: Packet, message: SwimMessage, nowMs: number): void {
     switch (message.kind) {
       case 'ping':
         if (this.#prober.onPing(message.seq, message.target, source)) return;
@@ -408,7 +414,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
    * incarnation, the sender receives that update and refutes it. A state sync follows with senders
    * that are unknown, dead or left.
    */
-  #correctSender(source: Route, packet: Packet, nowMs: number): void {
+  #correctSender(source: GossipRoute, packet: Packet, nowMs: number): void {
     const member = this.#table.get(packet.from);
     if (member === undefined) {
       this.#stateSync.start(source, false, nowMs);
@@ -418,7 +424,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     if (packet.incarnation > update.incarnation) {
       // From its known endpoint, the packet itself refutes the suspicion. Otherwise the member may have moved.
       const isAtEndpoint = sameEndpoint(source, update.endpoint);
-      if (!isActive(member) || !isAtEndpoint) this.#stateSync.start(source, false, nowMs);
+      if (!isActiveMember(member) || !isAtEndpoint) this.#stateSync.start(source, false, nowMs);
       if (isAtEndpoint) this.#apply(refutedBy(packet, update), undefined, nowMs, true);
       return;
     }
@@ -426,10 +432,10 @@ export class Membership implements Core<SwimInput, SwimReady> {
     if (nowMs - member.correctedMs < CORRECTION_INTERVAL_MS) return;
     member.correctedMs = nowMs;
     this.#out.send(source, [updateMessage(currentUpdate(member, nowMs))]);
-    if (!isActive(member)) this.#stateSync.start(source, false, nowMs);
+    if (!isActiveMember(member)) this.#stateSync.start(source, false, nowMs);
   }
 
-  #onUpdate(update: MemberUpdate, source: Route, from: MemberId, nowMs: number): void {
+  #onUpdate(update: MemberUpdate, source: GossipRoute, from: MemberId, nowMs: number): void {
     if (update.member === this.#self.id) {
       this.#onUpdateAboutSelf(update, nowMs);
       return;
@@ -448,7 +454,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
       return;
     } else if (update.state === 'suspect') {
       this.#suspect(update, nowMs);
-    } else if (update.state === 'dead' && update.exited !== true && isActive(member)) {
+    } else if (update.state === 'dead' && update.exited !== true && isActiveMember(member)) {
       this.#dispute(update, nowMs);
     } else {
       this.#apply(update, undefined, nowMs, true);
@@ -457,7 +463,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     if (update.silent === true) this.#onSilent(update, nowMs);
   }
 
-  #onNewMember(update: MemberUpdate, source: Route, nowMs: number): void {
+  #onNewMember(update: MemberUpdate, source: GossipRoute, nowMs: number): void {
     const ageMs = (update.ageSeconds ?? 0) * 1000;
     if (isInactive(update) && ageMs >= this.#config.forgetAfterMs) {
       this.#stats.claimsExpired += 1;
@@ -524,7 +530,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
 
   #onProbeFailure(failure: ProbeFailure | undefined, nowMs: number): void {
     const member = failure === undefined ? undefined : this.#table.get(failure.member);
-    if (failure === undefined || member === undefined || !isActive(member)) return;
+    if (failure === undefined || member === undefined || !isActiveMember(member)) return;
     const update: MemberUpdate = {
       member: member.update.member,
       state: 'suspect',
@@ -783,7 +789,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     const update: MemberUpdate = this.#isRestart
       ? { ...this.#ownUpdate(), state: 'dead', exited: true }
       : { ...this.#ownUpdate(), state: 'left' };
-    for (const member of this.#table.random(LEAVE_FANOUT, this.#prng, isActive)) {
+    for (const member of this.#table.random(LEAVE_FANOUT, this.#prng, isActiveMember)) {
       this.#out.sendCopies(member.reachability.routes, [updateMessage(update)]);
     }
   }

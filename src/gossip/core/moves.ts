@@ -4,17 +4,17 @@
  * its owner dead, and behind a metered link it syncs only once an hour.
  */
 import type { Prng } from '../../base/prng.js';
-import { type Endpoint, sameEndpoint } from '../wire/endpoint.js';
+import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.js';
 import type { MemberUpdate } from '../wire/update.js';
 import {
   currentUpdate,
-  isActive,
+  isActiveMember,
   isAlive,
   type KnownMember,
   type MemberTable,
 } from './member-table.js';
-import { type Outbox, updateMessage } from './outbox.js';
-import { type Route, streamRoute } from './reachability.js';
+import { type SwimOutbox, updateMessage } from './outbox.js';
+import { type GossipRoute, streamRoute } from './reachability.js';
 import type { StateSync } from './state-sync.js';
 
 /** Approximate number of members that forward a move to each of these members. */
@@ -22,10 +22,15 @@ const FORWARDERS = 8;
 const DIGESTS_PER_FAILURE = 2;
 
 /** Uses both detours: a NAT closes the mapping of a silent member, and the streams end if the hub has moved. */
-export function forwardMove(move: MemberUpdate, table: MemberTable, out: Outbox, prng: Prng): void {
+export function forwardMove(
+  move: MemberUpdate,
+  table: MemberTable,
+  out: SwimOutbox,
+  prng: Prng,
+): void {
   for (const member of table.members) {
     const { update, reachability } = member;
-    if (!isActive(member) || update.member === move.member) continue;
+    if (!isActiveMember(member) || update.member === move.member) continue;
     if (!table.isMetered(member) && !reachability.isIndirect) continue;
     if (!prng.chance(FORWARDERS / table.activeCount)) continue;
     for (const route of [reachability.mapping ?? update.endpoint, streamRoute(update.member)])
@@ -36,12 +41,12 @@ export function forwardMove(move: MemberUpdate, table: MemberTable, out: Outbox,
 /** Answers a sender that has missed a member at an endpoint other than the known one. */
 export function correctEndpoint(
   member: KnownMember | undefined,
-  missedAt: Endpoint,
-  sender: Route,
-  out: Outbox,
+  missedAt: MemberEndpoint,
+  sender: GossipRoute,
+  out: SwimOutbox,
   nowMs: number,
 ): void {
-  if (member === undefined || !isActive(member)) return;
+  if (member === undefined || !isActiveMember(member)) return;
   if (sameEndpoint(missedAt, member.update.endpoint)) return;
   out.sendBare(sender, [updateMessage(currentUpdate(member, nowMs))]);
 }

@@ -1,30 +1,35 @@
-import type { Endpoint } from '../wire/endpoint.js';
-import { type Message, messageBytes, type Packet, packetHeaderBytes } from '../wire/packet.js';
+import type { MemberEndpoint } from '../wire/endpoint.js';
+import {
+  type Packet,
+  packetHeaderBytes,
+  type SwimMessage,
+  swimMessageBytes,
+} from '../wire/packet.js';
 import type { Incarnation, MemberId, MemberUpdate } from '../wire/update.js';
 import type { BroadcastQueue } from './broadcast-queue.js';
-import type { Route } from './reachability.js';
+import type { GossipRoute } from './reachability.js';
 
 /** This member. */
 export interface Self {
   readonly id: MemberId;
-  endpoint: Endpoint;
+  endpoint: MemberEndpoint;
   incarnation: Incarnation;
 }
 
 export interface Send {
-  readonly to: Route;
+  readonly to: GossipRoute;
   readonly packet: Packet;
 }
 
 /** A TCP probe. Its result is an input with the same `id`. */
 export interface Connect {
   readonly id: number;
-  readonly endpoint: Endpoint;
+  readonly endpoint: MemberEndpoint;
   readonly timeoutMs: number;
 }
 
 /** Collects outgoing packets and fills each with piggybacked updates. */
-export class Outbox {
+export class SwimOutbox {
   readonly #self: Self;
   readonly #queue: BroadcastQueue;
   readonly #payloadBytesMax: number;
@@ -41,17 +46,17 @@ export class Outbox {
   }
 
   /** `messages` must fit into one packet. */
-  send(to: Route, messages: readonly Message[]): void {
+  send(to: GossipRoute, messages: readonly SwimMessage[]): void {
     this.sendCopies([to], messages);
   }
 
   /** Sends one packet by several routes to the same member. */
-  sendCopies(routes: readonly Route[], messages: readonly Message[]): void {
+  sendCopies(routes: readonly GossipRoute[], messages: readonly SwimMessage[]): void {
     let bytes = packetHeaderBytes(this.#self.id);
-    for (const message of messages) bytes += messageBytes(message);
+    for (const message of messages) bytes += swimMessageBytes(message);
     const updates = this.#queue.take(
       this.#payloadBytesMax - bytes,
-      (update) => messageBytes({ kind: 'update', update }),
+      (update) => swimMessageBytes({ kind: 'update', update }),
       this.retransmitLimit,
     );
     if (messages.length === 0 && updates.length === 0) return;
@@ -59,7 +64,7 @@ export class Outbox {
   }
 
   /** Without piggybacked updates, for a route that is unlikely to work. */
-  sendBare(to: Route, messages: readonly Message[]): void {
+  sendBare(to: GossipRoute, messages: readonly SwimMessage[]): void {
     const { id, incarnation } = this.#self;
     this.#sends.push({ to, packet: { from: id, incarnation, messages } });
   }
@@ -69,14 +74,14 @@ export class Outbox {
    *
    * @returns Number of packets. Updates beyond `packetsMax` packets are not sent.
    */
-  sendUpdates(to: Route, updates: Iterable<MemberUpdate>, packetsMax: number): number {
+  sendUpdates(to: GossipRoute, updates: Iterable<MemberUpdate>, packetsMax: number): number {
     const headerBytes = packetHeaderBytes(this.#self.id);
     let packets = 0;
-    let messages: Message[] = [];
+    let messages: SwimMessage[] = [];
     let bytes = headerBytes;
     for (const update of updates) {
       const message = updateMessage(update);
-      const needed = messageBytes(message);
+      const needed = swimMessageBytes(message);
       if (bytes + needed > this.#payloadBytesMax) {
         this.sendBare(to, messages);
         packets += 1;
@@ -104,6 +109,6 @@ export class Outbox {
   }
 }
 
-export function updateMessage(update: MemberUpdate): Message {
+export function updateMessage(update: MemberUpdate): SwimMessage {
   return { kind: 'update', update };
 }

@@ -1,19 +1,19 @@
 import type { Prng } from '../../base/prng.js';
-import { type Endpoint, sameEndpoint } from '../wire/endpoint.js';
-import type { Message, Packet } from '../wire/packet.js';
+import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.js';
+import type { Packet, SwimMessage } from '../wire/packet.js';
 import type { MemberId } from '../wire/update.js';
 import type { SwimConfig } from './config.js';
 import type { Awareness } from './lifeguard.js';
 import {
   currentUpdate,
-  isActive,
+  isActiveMember,
   isAlive,
   type KnownMember,
   type MemberTable,
 } from './member-table.js';
-import { type Outbox, type Self, updateMessage } from './outbox.js';
+import { type Self, type SwimOutbox, updateMessage } from './outbox.js';
 import { ProbeOrder } from './probe-order.js';
-import type { Route } from './reachability.js';
+import type { GossipRoute } from './reachability.js';
 import { RingWatch } from './ring-watch.js';
 import { type SilenceRound, SilenceTests } from './silence.js';
 
@@ -63,7 +63,7 @@ interface Probe {
 
 /** This member makes such a probe for another one. */
 interface Relay {
-  readonly requester: Route;
+  readonly requester: GossipRoute;
   readonly requesterSeq: number;
   /** The `nack` is sent then. This is `undefined` afterwards. */
   nackAtMs: number | undefined;
@@ -108,7 +108,7 @@ export class Prober {
   readonly #config: SwimConfig;
   readonly #self: Self;
   readonly #table: MemberTable;
-  readonly #out: Outbox;
+  readonly #out: SwimOutbox;
   readonly #awareness: Awareness;
   readonly #prng: Prng;
   readonly #order: ProbeOrder;
@@ -124,7 +124,7 @@ export class Prober {
   #restFromMs = 0;
   #seq: number;
   /** A NAT maps this member's socket to this endpoint, if there is a NAT. */
-  #mapping: Endpoint | undefined;
+  #mapping: MemberEndpoint | undefined;
   readonly stats: ProbeStats = {
     probes: 0,
     probesFailed: 0,
@@ -139,7 +139,7 @@ export class Prober {
     config: SwimConfig,
     self: Self,
     table: MemberTable,
-    out: Outbox,
+    out: SwimOutbox,
     awareness: Awareness,
     prng: Prng,
   ) {
@@ -189,7 +189,7 @@ export class Prober {
   /** Sends a ping without a timeout: any reply proves that the member is alive. */
   pingOnce(member: KnownMember, nowMs: number): void {
     const { isDirect } = member.reachability;
-    this.#sendPing(member, this.#nextSeq(), nowMs, isActive(member) && !isDirect);
+    this.#sendPing(member, this.#nextSeq(), nowMs, isActiveMember(member) && !isDirect);
   }
 
   /**
@@ -217,13 +217,19 @@ export class Prober {
     if (connectNow) this.#connect(seq, check, member.update.endpoint);
   }
 
-  onPing(seq: number, target: MemberId | undefined, from: Route): boolean {
+  onPing(seq: number, target: MemberId | undefined, from: GossipRoute): boolean {
     if (target !== undefined && target !== this.#self.id) return false;
     this.#out.send(from, [{ kind: 'ack', seq }]);
     return true;
   }
 
-  onPingRequest(seq: number, target: MemberId, at: Endpoint, from: Route, nowMs: number): void {
+  onPingRequest(
+    seq: number,
+    target: MemberId,
+    at: MemberEndpoint,
+    from: GossipRoute,
+    nowMs: number,
+  ): void {
     if (this.#relays.size >= this.#config.relaysMax) {
       this.stats.relaysRefused += 1;
       return;
@@ -275,7 +281,7 @@ export class Prober {
   }
 
   /** Only members that are reached directly see this one's mapping as all others would. */
-  onMapping(member: MemberId, endpoint: Endpoint, from: MemberId): void {
+  onMapping(member: MemberId, endpoint: MemberEndpoint, from: MemberId): void {
     const reachability = this.#table.get(from)?.reachability;
     if (member === from) reachability?.onReport(endpoint);
     else if (member === this.#self.id && reachability?.isDirect) this.#mapping = endpoint;
@@ -390,7 +396,7 @@ export class Prober {
   #mayRest(): boolean {
     const table = this.#table;
     const isWatchable = (member: KnownMember) =>
-      !isActive(member) || table.isMetered(member) || this.#mayConnect(member);
+      !isActiveMember(member) || table.isMetered(member) || this.#mayConnect(member);
     return (
       this.#awareness.score === 0 && table.suspects.size === 0 && table.members.every(isWatchable)
     );
@@ -518,7 +524,7 @@ export class Prober {
       if (check.timeoutAtMs !== undefined && nowMs >= check.timeoutAtMs) {
         check.timeoutAtMs = undefined;
         const member = this.#table.get(check.member);
-        if (member === undefined || !isActive(member)) {
+        if (member === undefined || !isActiveMember(member)) {
           this.#endCheck(seq, check);
           continue;
         }
@@ -549,7 +555,7 @@ export class Prober {
     this.#connect(seq, check, member.update.endpoint);
   }
 
-  #connect(seq: number, check: Check, endpoint: Endpoint): void {
+  #connect(seq: number, check: Check, endpoint: MemberEndpoint): void {
     check.connecting = true;
     this.#out.connect({ id: seq, endpoint, timeoutMs: this.#config.probeTimeoutMs });
   }
@@ -584,7 +590,7 @@ export class Prober {
     else for (const route of routes) this.#out.sendBare(route, ping);
   }
 
-  #mappings({ update, reachability }: KnownMember): Message[] {
+  #mappings({ update, reachability }: KnownMember): SwimMessage[] {
     const known = [
       [this.#self.id, this.#mapping],
       [update.member, reachability.observed],
@@ -594,7 +600,7 @@ export class Prober {
     );
   }
 
-  #ping(member: KnownMember, seq: number, nowMs: number): Message[] {
+  #ping(member: KnownMember, seq: number, nowMs: number): SwimMessage[] {
     const { member: target } = member.update;
     return [{ kind: 'ping', seq, target }, ...this.#suspicionOf(member, nowMs)];
   }
@@ -602,7 +608,7 @@ export class Prober {
   /**
    * Lifeguard's buddy system: a ping to a suspect includes the suspicion, so that it can refute.
    */
-  #suspicionOf(member: KnownMember, nowMs: number): Message[] {
+  #suspicionOf(member: KnownMember, nowMs: number): SwimMessage[] {
     return isAlive(member) ? [] : [updateMessage(currentUpdate(member, nowMs))];
   }
 

@@ -1,13 +1,13 @@
-import { type Endpoint, sameEndpoint } from '../wire/endpoint.js';
+import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.js';
 import type { MemberId } from '../wire/update.js';
 
 /** Destination or source of a packet: a UDP endpoint, or a stream. */
-export interface Route extends Endpoint {
+export interface GossipRoute extends MemberEndpoint {
   /** The packet travels over TCP connections to or from this member, if necessary through a relay. */
   readonly stream?: MemberId;
 }
 
-export function streamRoute(member: MemberId): Route {
+export function streamRoute(member: MemberId): GossipRoute {
   return { address: '', port: 0, stream: member };
 }
 
@@ -19,11 +19,11 @@ const MISSES_MAX = 3;
  * UDP to the source of its last datagram, which is its mapping in a NAT, or to the mapping that it reports. If two
  * members behind NAT ping each other's mapping, both NATs open (hole punching, RFC 5128 §3.3).
  */
-export class Reachability {
+export class PeerReachability {
   readonly #member: MemberId;
-  readonly #advertised: Endpoint;
-  #observed: Endpoint | undefined;
-  #reported: Endpoint | undefined;
+  readonly #advertised: MemberEndpoint;
+  #observed: MemberEndpoint | undefined;
+  #reported: MemberEndpoint | undefined;
   /** One miss is enough for a route that has never worked. */
   #misses = MISSES_MAX - 1;
   #awaitsDetour = false;
@@ -33,7 +33,7 @@ export class Reachability {
   /** The member has answered since the last reason to doubt it. */
   isVerified = false;
 
-  constructor(member: MemberId, advertised: Endpoint) {
+  constructor(member: MemberId, advertised: MemberEndpoint) {
     this.#member = member;
     this.#advertised = advertised;
   }
@@ -49,38 +49,38 @@ export class Reachability {
   }
 
   /** Returns the member's endpoint outside its NAT, if that is known. */
-  get mapping(): Endpoint | undefined {
+  get mapping(): MemberEndpoint | undefined {
     return this.#observed ?? this.#reported;
   }
 
   /** Returns the routes for packets that are sent only once. */
-  get routes(): readonly Route[] {
+  get routes(): readonly GossipRoute[] {
     if (!this.isIndirect) return [this.#advertised];
     return [this.mapping ?? this.#advertised, streamRoute(this.#member)];
   }
 
   /** Returns the route for packets that are repeated until they are answered. */
-  get route(): Route {
+  get route(): GossipRoute {
     return this.isIndirect ? streamRoute(this.#member) : this.#advertised;
   }
 
   /** @returns The detours, for a ping that follows one on the direct route. */
-  tryDetours(): readonly Route[] {
+  tryDetours(): readonly GossipRoute[] {
     this.#awaitsDetour = true;
     return [...(this.mapping ? [this.mapping] : []), streamRoute(this.#member)];
   }
 
   /** Returns the source of its last datagram, unless that is the advertised endpoint. */
-  get observed(): Endpoint | undefined {
+  get observed(): MemberEndpoint | undefined {
     return this.#observed;
   }
 
-  onPacket(source: Route): void {
+  onPacket(source: GossipRoute): void {
     if (source.stream === undefined)
       this.#observed = sameEndpoint(source, this.#advertised) ? undefined : source;
   }
 
-  onReport(mapping: Endpoint): void {
+  onReport(mapping: MemberEndpoint): void {
     if (this.#reported !== undefined && !sameEndpoint(mapping, this.#reported))
       this.#observed = undefined;
     this.#reported = mapping;

@@ -1,7 +1,7 @@
 import type { Core } from '../../base/core.js';
-import type { Endpoint } from '../wire/endpoint.js';
+import type { MemberEndpoint } from '../wire/endpoint.js';
 import type { MemberState } from '../wire/update.js';
-import type { Change } from './membership.js';
+import type { MembershipChange } from './membership.js';
 import type { Connect } from './outbox.js';
 import type { ConnectResult } from './probe.js';
 
@@ -30,7 +30,7 @@ const SMALL_GROUP_MAX = 24;
 const REPORTED = { hasExited: true, isReported: true };
 
 export interface ExpectedMember {
-  readonly endpoint: Endpoint;
+  readonly endpoint: MemberEndpoint;
   /** A restart may take this long. */
   readonly graceMs: number;
   /** This member decides whether that one is down, so it must know early, and for long, whether its host is up. */
@@ -41,7 +41,7 @@ export type RestartsInput =
   | { readonly kind: 'timeout' }
   /** Names all other members that may restart. */
   | { readonly kind: 'expected'; readonly members: ReadonlyMap<string, ExpectedMember> }
-  | { readonly kind: 'changes'; readonly changes: readonly Change[] }
+  | { readonly kind: 'changes'; readonly changes: readonly MembershipChange[] }
   /**
    * TCP does not reach the hosts of these members. An exit that one of them announces is trusted for the grace period.
    */
@@ -63,7 +63,7 @@ type Ping = Omit<Connect, 'endpoint'> & { readonly member: string };
 
 /** A member that SWIM does not list as alive. */
 interface Absent {
-  endpoint: Endpoint;
+  endpoint: MemberEndpoint;
   /** Start of the grace period. */
   sinceMs: number;
   hasExited: boolean;
@@ -151,7 +151,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
         this.#absent.set(id, { ...absentAt(endpoint, nowMs), probeAtMs });
   }
 
-  #onChange({ update, from, forgotten }: Change, nowMs: number): void {
+  #onChange({ update, from, forgotten }: MembershipChange, nowMs: number): void {
     const { member: id, state, endpoint, ageSeconds = 0 } = update;
     if (forgotten) this.#listed.delete(id);
     else this.#listed.add(id);
@@ -240,7 +240,7 @@ function keepIfEqual(before: ReadonlySet<string>, after: ReadonlySet<string>): R
   return after.size === before.size && [...after].every((id) => before.has(id)) ? before : after;
 }
 
-function absentAt(endpoint: Endpoint, nowMs: number): Absent {
+function absentAt(endpoint: MemberEndpoint, nowMs: number): Absent {
   return {
     endpoint,
     sinceMs: nowMs,

@@ -4,7 +4,7 @@ import type { MemberId } from '../wire/update.js';
 import type { SwimConfig } from './config.js';
 import type { Awareness } from './lifeguard.js';
 import type { KnownMember, MemberTable } from './member-table.js';
-import type { Outbox } from './outbox.js';
+import type { SwimOutbox } from './outbox.js';
 import { ringPositionOf } from './update.js';
 
 /** A heartbeat is overdue after this many intervals. */
@@ -27,7 +27,7 @@ export class RingWatch {
   readonly #intervalMs: number;
   readonly #position: number;
   readonly #table: MemberTable;
-  readonly #out: Outbox;
+  readonly #out: SwimOutbox;
   readonly #awareness: Awareness;
   #watched: MemberId | undefined;
   #ringVersion = -1;
@@ -41,7 +41,7 @@ export class RingWatch {
     config: SwimConfig,
     self: MemberId,
     table: MemberTable,
-    out: Outbox,
+    out: SwimOutbox,
     awareness: Awareness,
   ) {
     this.#intervalMs = config.watchIntervalMs;

@@ -1,7 +1,7 @@
-import type { Outcome, OutcomeRun, RoundRequest, TreeMember } from '../wire/round.js';
+import type { OutcomeRun, RoundOutcome, RoundRequest, TreeMember } from '../wire/round.js';
 
-export const ANSWERED: Outcome = { verdict: 'answered', lacking: [] };
-const UNREACHED: Outcome = { verdict: 'unreached', lacking: [] };
+export const ANSWERED: RoundOutcome = { verdict: 'answered', lacking: [] };
+const UNREACHED: RoundOutcome = { verdict: 'unreached', lacking: [] };
 
 /** Holds what one member knows about the outcomes of a round in its subtree. Indexes are those of the request's tree. */
 export class RoundHop {
@@ -43,7 +43,7 @@ export class RoundHop {
     return this.request.tree.findLast(({ size }, at) => at < index && at + size > index)?.id ?? '';
   }
 
-  setOwn(outcome: Outcome): void {
+  setOwn(outcome: RoundOutcome): void {
     this.#set(0, 1, outcome);
   }
 
@@ -83,7 +83,7 @@ export class RoundHop {
   }
 
   /** The first outcome of a member stands. */
-  #set(start: number, end: number, { verdict, lacking }: Outcome): void {
+  #set(start: number, end: number, { verdict, lacking }: RoundOutcome): void {
     for (let index = start; index < end; index++) {
       const first = index;
       while (index < end && this.#isKnown[index] === 0) this.#isKnown[index++] = 1;

@@ -34,7 +34,7 @@ export interface RoundPayload {
 }
 
 /** The origin of a round asks which of the facts hold on this node. */
-export interface Question {
+export interface RoundQuestion {
   readonly question: number;
   readonly origin: string;
   readonly facts: readonly string[];
@@ -45,7 +45,7 @@ export type RoundResult = Extract<AcknowledgementInput, { kind: 'answers' | 'sil
 export interface RoundsReady {
   readonly sends: { readonly member: string; readonly message: RoundMessage }[];
   readonly received: Delta[];
-  readonly questions: Question[];
+  readonly questions: RoundQuestion[];
   readonly results: RoundResult[];
   /** These deltas of this node have not reached all their receivers. */
   readonly undelivered: Delta[];

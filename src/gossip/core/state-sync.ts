@@ -1,14 +1,14 @@
 import type { Prng } from '../../base/prng.js';
-import type { Message } from '../wire/packet.js';
+import type { SwimMessage } from '../wire/packet.js';
 import type { MemberUpdate } from '../wire/update.js';
 import type { SwimConfig } from './config.js';
 import { currentUpdate, type KnownMember, type MemberTable } from './member-table.js';
-import { type Outbox, updateMessage } from './outbox.js';
-import type { Route } from './reachability.js';
+import { type SwimOutbox, updateMessage } from './outbox.js';
+import type { GossipRoute } from './reachability.js';
 import { bucketOf } from './update.js';
 
 interface Sync {
-  readonly to: Route;
+  readonly to: GossipRoute;
   readonly isJoin: boolean;
   rounds: number;
   nextMs: number;
@@ -31,7 +31,7 @@ export interface StateSyncStats {
 export class StateSync {
   readonly #config: SwimConfig;
   readonly #table: MemberTable;
-  readonly #out: Outbox;
+  readonly #out: SwimOutbox;
   readonly #prng: Prng;
   readonly #own: () => MemberUpdate;
   readonly #syncs = new Map<string, Sync>();
@@ -49,7 +49,7 @@ export class StateSync {
   constructor(
     config: SwimConfig,
     table: MemberTable,
-    out: Outbox,
+    out: SwimOutbox,
     prng: Prng,
     own: () => MemberUpdate,
   ) {
@@ -62,7 +62,7 @@ export class StateSync {
   }
 
   /** Starts a sync with the member at `to`, unless one is active. */
-  start(to: Route, isJoin: boolean, nowMs: number): void {
+  start(to: GossipRoute, isJoin: boolean, nowMs: number): void {
     const key = keyOf(to);
     if (this.#syncs.has(key)) return;
     if (this.#syncs.size >= this.#config.syncsMax) {
@@ -76,16 +76,20 @@ export class StateSync {
   }
 
   /** Sends one digest, for instance to a seed that may be down. */
-  sendDigest(to: Route): void {
+  sendDigest(to: GossipRoute): void {
     this.#out.send(to, [updateMessage(this.#own()), this.#digest(true, false)]);
   }
 
   /** Returns whether `from` answers our join: its updates are known to the rest of the cluster. */
-  isJoining(from: Route): boolean {
+  isJoining(from: GossipRoute): boolean {
     return this.#syncs.get(keyOf(from))?.isJoin === true;
   }
 
-  onDigest(from: Route, digest: Message & { readonly kind: 'digest' }, nowMs: number): void {
+  onDigest(
+    from: GossipRoute,
+    digest: SwimMessage & { readonly kind: 'digest' },
+    nowMs: number,
+  ): void {
     const own = this.#table.digestWith(this.#own());
     const different = new Set<number>();
     for (const [i, bucket] of own.entries()) if (bucket !== digest.buckets[i]) different.add(i);
@@ -126,7 +130,7 @@ export class StateSync {
   /**
    * Delays the next request: a member that answers N others needs about this time for all of them.
    */
-  #postpone(from: Route, nowMs: number): void {
+  #postpone(from: GossipRoute, nowMs: number): void {
     const sync = this.#syncs.get(keyOf(from));
     if (sync === undefined) return;
     const spreadMs = BUSY_SPREAD_MS_PER_MEMBER * (this.#table.size + 1);
@@ -134,7 +138,7 @@ export class StateSync {
   }
 
   /** @returns False if the rate limit is reached. */
-  #sendDifferent(to: Route, buckets: ReadonlySet<number>, nowMs: number): boolean {
+  #sendDifferent(to: GossipRoute, buckets: ReadonlySet<number>, nowMs: number): boolean {
     const perSecond = this.#config.syncPacketsPerSecondMax;
     const refill = ((nowMs - this.#tokensAtMs) / 1000) * perSecond;
     this.#tokens = Math.min(perSecond, this.#tokens + refill);
@@ -161,7 +165,7 @@ export class StateSync {
     }
   }
 
-  #digest(wantsReply: boolean, busy: boolean): Message {
+  #digest(wantsReply: boolean, busy: boolean): SwimMessage {
     return { kind: 'digest', wantsReply, busy, buckets: this.#table.digestWith(this.#own()) };
   }
 }
@@ -173,6 +177,6 @@ export class StateSync {
 const QUICK_ROUNDS = 2;
 const BUSY_SPREAD_MS_PER_MEMBER = 20;
 
-function keyOf({ address, port, stream }: Route): string {
+function keyOf({ address, port, stream }: GossipRoute): string {
   return stream ?? `${address} ${port}`;
 }

@@ -43,7 +43,7 @@ export interface Libp2pConfig {
 }
 
 /** @param seed 32-byte Ed25519 seed. */
-export async function peerIdOf(seed: Uint8Array): Promise<string> {
+export async function libp2pPeerId(seed: Uint8Array): Promise<string> {
   const { peerIdFromPrivateKey } = await modules();
   return peerIdFromPrivateKey(await keyOf(seed)).toString();
 }
@@ -54,10 +54,16 @@ export async function dialAddress(address: string, port: number, peer: string): 
   return multiaddr(`${hostPart(address)}/tcp/${port}/p2p/${peer}`);
 }
 
-export type Libp2pNode = Awaited<ReturnType<typeof createNode>>;
+export type Libp2pNode = Awaited<ReturnType<typeof createLibp2pNode>>;
 
 /** Creates a node that does not listen until `startNode`, so that handlers can be added first. */
-export async function createNode({ seed, bindAddress, port, admits, onInbound }: Libp2pConfig) {
+export async function createLibp2pNode({
+  seed,
+  bindAddress,
+  port,
+  admits,
+  onInbound,
+}: Libp2pConfig) {
   const m = await modules();
   const listen = [`${hostPart(bindAddress)}/tcp/${port}`];
   // libp2p binds IPv6 sockets to IPv6 only.

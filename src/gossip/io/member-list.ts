@@ -1,5 +1,5 @@
 import { CoreDriver } from '../../base/io/driver.js';
-import type { Change } from '../core/membership.js';
+import type { MembershipChange } from '../core/membership.js';
 import type { RoundTrip } from '../core/probe.js';
 import {
   type ExpectedMember,
@@ -11,7 +11,7 @@ import {
 import type { MemberState } from '../wire/update.js';
 import { probeTcp } from './tcp-probe.js';
 
-export interface Member {
+export interface GossipMember {
   readonly id: string;
   readonly address: string;
   readonly port: number;
@@ -25,8 +25,8 @@ export interface Member {
   readonly isStalled?: boolean;
 }
 
-export interface MemberChange {
-  readonly member: Member;
+export interface GossipMemberChange {
+  readonly member: GossipMember;
   /**
    * This is the previous state, or `undefined` for a new member. It equals the current one if only the address or `isStalled` changed,
    * or for this member itself, the incarnation.
@@ -41,10 +41,10 @@ export interface MemberChange {
 export class MemberList {
   /** Resolves to whether a member's data path answers in time. */
   ping: (member: string, timeoutMs: number) => Promise<boolean> = async () => false;
-  readonly #members = new Map<string, Member>();
+  readonly #members = new Map<string, GossipMember>();
   /** SWIM's own states. */
   readonly #states = new Map<string, MemberState>();
-  readonly #listeners = new Set<(change: MemberChange) => void>();
+  readonly #listeners = new Set<(change: GossipMemberChange) => void>();
   readonly #restarts: CoreDriver<RestartsInput, RestartsReady>;
   readonly #bindAddress: string;
   #expected: ReadonlyMap<string, ExpectedMember> = new Map();
@@ -55,17 +55,17 @@ export class MemberList {
   /**
    * These changes are applied together with their effect on restarts, so that a restarting member never appears dead.
    */
-  #pending: readonly Change[] = [];
+  #pending: readonly MembershipChange[] = [];
 
   /** @param probeMs The timeout and interval of the probes of one absent host. */
-  constructor(self: Member, bindAddress: string, probeMs: number) {
+  constructor(self: GossipMember, bindAddress: string, probeMs: number) {
     this.#members.set(self.id, self);
     this.#states.set(self.id, 'alive');
     this.#bindAddress = bindAddress;
     this.#restarts = new CoreDriver(new Restarts(probeMs), (ready) => this.#perform(ready));
   }
 
-  all(): Member[] {
+  all(): GossipMember[] {
     return [...this.#members.values()].map((member) =>
       this.#indirect.has(member.id) ? { ...member, isIndirect: true } : member,
     );
@@ -77,7 +77,7 @@ export class MemberList {
     return counts;
   }
 
-  onChange(listener: (change: MemberChange) => void): () => void {
+  onChange(listener: (change: GossipMemberChange) => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
@@ -87,7 +87,7 @@ export class MemberList {
     this.#restarts.input({ kind: 'expected', members });
   }
 
-  onChanges(changes: readonly Change[]): void {
+  onChanges(changes: readonly MembershipChange[]): void {
     this.#pending = changes;
     this.#restarts.input({ kind: 'changes', changes });
   }
@@ -147,7 +147,7 @@ export class MemberList {
       );
   }
 
-  #apply({ update, forgotten }: Change): void {
+  #apply({ update, forgotten }: MembershipChange): void {
     const { member: id, endpoint, incarnation } = update;
     this.#states.set(id, update.state);
     const state = this.#statusOf(id);
@@ -169,7 +169,7 @@ export class MemberList {
     return this.#restarting.has(id) ? 'restarting' : (this.#states.get(id) ?? 'dead');
   }
 
-  #put({ isStalled: _, ...rest }: Member, forgotten: boolean): void {
+  #put({ isStalled: _, ...rest }: GossipMember, forgotten: boolean): void {
     const member = this.#stalled.has(rest.id) ? { ...rest, isStalled: true } : rest;
     const { state: from, address: previousAddress } = this.#members.get(member.id) ?? {};
     if (forgotten) this.#members.delete(member.id);

@@ -11,7 +11,7 @@ export interface GossipKey {
 }
 
 /** The previous, current and next key. */
-export const KEYS_MAX = 3;
+export const GOSSIP_KEYS_MAX = 3;
 export const KEY_BYTES = 32;
 
 /**
@@ -49,7 +49,7 @@ interface KeyRing {
 
 function ringOf(keys: readonly GossipKey[]): KeyRing {
   const [first] = keys;
-  assert(first !== undefined && keys.length <= KEYS_MAX, `one to ${KEYS_MAX} keys`);
+  assert(first !== undefined && keys.length <= GOSSIP_KEYS_MAX, `one to ${GOSSIP_KEYS_MAX} keys`);
   const byId = new Map<number, KeyObject>();
   for (const { id, secret } of keys) {
     assert(Number.isInteger(id) && id >= 0 && id <= 255, 'a key id is one byte');

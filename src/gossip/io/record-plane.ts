@@ -14,7 +14,7 @@ import {
   type RecordReady,
 } from '../core/record-core.js';
 import type { GossipRecord } from '../core/record-table.js';
-import type { Question, RoundResult } from '../core/rounds.js';
+import type { RoundQuestion, RoundResult } from '../core/rounds.js';
 import {
   type Delta,
   type DeltaDrop,
@@ -31,10 +31,10 @@ import { DatagramStreams } from './datagram-streams.js';
 import { ExchangeStream } from './exchange-stream.js';
 import { paceHeartbeat } from './heartbeat-pace.js';
 import {
-  createNode,
+  createLibp2pNode,
   type Libp2pNode,
+  libp2pPeerId,
   listenPort,
-  peerIdOf,
   STREAM_OPEN_MS_MAX,
   startNode,
   upgradeCircuit,
@@ -45,7 +45,7 @@ import { PORT_TUNNEL, REQUEST_TUNNEL, Tunnels } from './tunnel.js';
 
 export type { RecordMember } from '../core/record-core.js';
 export type { GossipRecord } from '../core/record-table.js';
-export { peerIdOf };
+export { libp2pPeerId };
 
 const EXCHANGE_PROTOCOL = '/shoal/ae/1';
 const TOPIC_PREFIX = '/shoal/n/';
@@ -241,7 +241,7 @@ export class RecordPlane {
   /** @throws SwarmError SWARM_PORT_TAKEN */
   static async open(config: RecordPlaneConfig): Promise<RecordPlane> {
     const { seed, bindAddress, port } = config;
-    const node: Libp2pNode = await createNode({
+    const node: Libp2pNode = await createLibp2pNode({
       seed,
       bindAddress,
       port,
@@ -386,7 +386,7 @@ export class RecordPlane {
     for (const result of ready.results) this.#roundListener?.onResult(result);
   }
 
-  async #answer({ question, origin, facts }: Question): Promise<void> {
+  async #answer({ question, origin, facts }: RoundQuestion): Promise<void> {
     const holding = (await this.#roundListener?.confirm(origin, facts)) ?? [];
     this.#driver.input({ kind: 'answer', question, facts: holding });
   }

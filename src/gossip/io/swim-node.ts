@@ -9,16 +9,16 @@ import { Prng } from '../../base/prng.js';
 import { PROFILES, type SwimProfile } from '../core/config.js';
 import { FLOOD_LIMITS, FloodGuard } from '../core/flood-guard.js';
 import {
-  type Change,
-  Membership,
+  type MembershipChange,
   type SwimInput,
+  SwimMembership,
   type SwimReady,
   type SwimStats,
 } from '../core/membership.js';
 import type { Connect, Send } from '../core/outbox.js';
 import type { RoundTrip } from '../core/probe.js';
 import { streamRoute } from '../core/reachability.js';
-import type { Endpoint } from '../wire/endpoint.js';
+import type { MemberEndpoint } from '../wire/endpoint.js';
 import { decodePacket, encodePacket, type PacketDrop } from '../wire/packet.js';
 import type { MemberId } from '../wire/update.js';
 import {
@@ -35,13 +35,13 @@ export interface SwimNodeConfig {
   readonly bindAddress: string;
   readonly port: number;
   /** Address in the form of `canonicalAddress`. */
-  readonly advertise: Endpoint;
+  readonly advertise: MemberEndpoint;
   readonly profile: SwimProfile;
   readonly keys: readonly GossipKey[];
 }
 
 export interface SwimEvents {
-  onChanges(changes: readonly Change[]): void;
+  onChanges(changes: readonly MembershipChange[]): void;
   onRoundTrips(roundTrips: readonly RoundTrip[]): void;
   onIndirect(members: ReadonlySet<string>): void;
   sendByStream(member: MemberId, datagram: Uint8Array): void;
@@ -92,7 +92,7 @@ export class SwimNode {
   readonly #socket: Socket;
   readonly #cipher: PacketCipher;
   readonly #guard = new FloodGuard(FLOOD_LIMITS);
-  readonly #core: Membership;
+  readonly #core: SwimMembership;
   readonly #driver: CoreDriver<SwimInput, SwimReady>;
   #indirect: ReadonlySet<string>;
   #tcpProbes = 0;
@@ -149,7 +149,7 @@ export class SwimNode {
     const swim = PROFILES[config.profile]();
     const identity = { id: config.self, endpoint: config.advertise };
     const prng = new Prng(randomBytes(6).readUIntBE(0, 6));
-    this.#core = new Membership(swim, identity, swim.packetBytesMax - ENCRYPTION_BYTES, prng);
+    this.#core = new SwimMembership(swim, identity, swim.packetBytesMax - ENCRYPTION_BYTES, prng);
     this.#indirect = this.#core.takeReady().indirect;
     this.#driver = new CoreDriver(this.#core, (ready) => this.#perform(ready));
     socket.on('message', (datagram, remote) => this.#onDatagram(datagram, remote));

@@ -3,7 +3,7 @@ import { assert } from '../../base/assert.js';
 import { errorMessage } from '../../base/error.js';
 import { nowMs } from '../../base/io/driver.js';
 import { SharedJson } from '../../base/io/shared-json.js';
-import type { Change } from '../core/membership.js';
+import type { MembershipChange } from '../core/membership.js';
 import type { RoundTrip } from '../core/probe.js';
 import type { MemberId } from '../wire/update.js';
 import type { GossipKey } from './packet-cipher.js';
@@ -29,7 +29,7 @@ export type FromSwimWorker =
       readonly statsMemory: SharedArrayBuffer;
     }
   | { readonly kind: 'failed'; readonly code: unknown; readonly text: string }
-  | { readonly kind: 'changes'; readonly changes: readonly Change[] }
+  | { readonly kind: 'changes'; readonly changes: readonly MembershipChange[] }
   | { readonly kind: 'roundTrips'; readonly roundTrips: readonly RoundTrip[] }
   | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
   | { readonly kind: 'datagram'; readonly member: MemberId; readonly datagram: Uint8Array }

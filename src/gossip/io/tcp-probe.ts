@@ -1,6 +1,6 @@
 import { connect, isIP } from 'node:net';
 import type { ConnectResult } from '../core/probe.js';
-import type { Endpoint } from '../wire/endpoint.js';
+import type { MemberEndpoint } from '../wire/endpoint.js';
 
 /** First message of both sides of a libp2p connection: receiving it proves that the process runs. */
 const GREETING = Buffer.from('\x13/multistream/1.0.0\n', 'latin1');
@@ -13,7 +13,7 @@ const GREETING = Buffer.from('\x13/multistream/1.0.0\n', 'latin1');
  * @param subject A probe of the host ends with the handshake.
  */
 export function probeTcp(
-  endpoint: Endpoint,
+  endpoint: MemberEndpoint,
   timeoutMs: number,
   localAddress: string,
   done: (result: ConnectResult) => void,

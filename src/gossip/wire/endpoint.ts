@@ -4,7 +4,7 @@ import type { ByteReader, ByteWriter } from '../../base/bytes.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 
 /** A member's address and port, for UDP and TCP. */
-export interface Endpoint {
+export interface MemberEndpoint {
   /** In the form of `canonicalAddress`, so that equal addresses are equal strings. */
   readonly address: string;
   readonly port: number;
@@ -17,7 +17,7 @@ export interface Endpoint {
  *  |4 or 16 |   address bytes  |      port       |
  *  +--------+------------------+--------+--------+
  */
-export function encodeEndpoint(writer: ByteWriter, endpoint: Endpoint): void {
+export function encodeEndpoint(writer: ByteWriter, endpoint: MemberEndpoint): void {
   const bytes = addressBytes(endpoint.address);
   assert(bytes !== undefined, 'endpoints on the wire are address literals');
   writer.u8(bytes.length);
@@ -26,7 +26,7 @@ export function encodeEndpoint(writer: ByteWriter, endpoint: Endpoint): void {
 }
 
 /** Returns `undefined` for an invalid address length, an unspecified address, or port 0. */
-export function decodeEndpoint(reader: ByteReader): Endpoint | undefined {
+export function decodeEndpoint(reader: ByteReader): MemberEndpoint | undefined {
   const length = reader.u8();
   if (length !== 4 && length !== 16) return undefined;
   const bytes = reader.bytes(length);
@@ -35,11 +35,11 @@ export function decodeEndpoint(reader: ByteReader): Endpoint | undefined {
   return { address: addressText(bytes), port };
 }
 
-export function endpointBytes(endpoint: Endpoint): number {
+export function endpointBytes(endpoint: MemberEndpoint): number {
   return (endpoint.address.includes(':') ? 16 : 4) + 3;
 }
 
-export function sameEndpoint(a: Endpoint, b: Endpoint): boolean {
+export function sameEndpoint(a: MemberEndpoint, b: MemberEndpoint): boolean {
   return a.port === b.port && a.address === b.address;
 }
 

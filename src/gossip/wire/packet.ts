@@ -1,6 +1,6 @@
 import { unreachable } from '../../base/assert.js';
 import { ByteReader, ByteWriter } from '../../base/bytes.js';
-import { decodeEndpoint, type Endpoint, encodeEndpoint, endpointBytes } from './endpoint.js';
+import { decodeEndpoint, encodeEndpoint, endpointBytes, type MemberEndpoint } from './endpoint.js';
 import {
   decodeMemberId,
   decodeUpdate,
@@ -17,10 +17,10 @@ export interface Packet {
   readonly from: MemberId;
   /** The sender's own incarnation: a receiver that knows a newer one or a suspicion replies with it. */
   readonly incarnation: Incarnation;
-  readonly messages: readonly Message[];
+  readonly messages: readonly SwimMessage[];
 }
 
-export type Message =
+export type SwimMessage =
   /** Answered with `ack`. Without a `target`, any member at that address answers. */
   | { readonly kind: 'ping'; readonly seq: number; readonly target: MemberId | undefined }
   | { readonly kind: 'ack'; readonly seq: number }
@@ -31,11 +31,11 @@ export type Message =
       readonly kind: 'pingRequest';
       readonly seq: number;
       readonly target: MemberId;
-      readonly endpoint: Endpoint;
+      readonly endpoint: MemberEndpoint;
     }
   | { readonly kind: 'update'; readonly update: MemberUpdate }
   /** The source of a member's datagrams outside its NAT, as another member has seen it. */
-  | { readonly kind: 'mapping'; readonly member: MemberId; readonly endpoint: Endpoint }
+  | { readonly kind: 'mapping'; readonly member: MemberId; readonly endpoint: MemberEndpoint }
   /** Hashes of the sender's member table, one per bucket of members. */
   | {
       readonly kind: 'digest';
@@ -89,13 +89,13 @@ export interface DecodedPacket {
  * body are skipped.
  */
 export function encodePacket(packet: Packet): Buffer {
-  const writer = new ByteWriter(packetBytes(packet));
+  const writer = new ByteWriter(swimPacketBytes(packet));
   writer.u8(PACKET_VERSION);
   writer.text8(packet.from);
   writer.u32(packet.incarnation);
   for (const message of packet.messages) {
     writer.u8(TYPE[message.kind]);
-    writer.u16(messageBytes(message) - MESSAGE_HEADER_BYTES);
+    writer.u16(swimMessageBytes(message) - MESSAGE_HEADER_BYTES);
     encodeBody(writer, message);
   }
   return writer.finish();
@@ -112,7 +112,7 @@ export function decodePacket(bytes: Buffer): DecodedPacket | PacketDrop {
   if (reader.failed) return 'packet_truncated';
   if (from === undefined) return 'packet_malformed';
 
-  const messages: Message[] = [];
+  const messages: SwimMessage[] = [];
   let messagesUnknown = 0;
   while (reader.remaining > 0) {
     const type = reader.u8();
@@ -127,9 +127,9 @@ export function decodePacket(bytes: Buffer): DecodedPacket | PacketDrop {
 }
 
 /** Length of the output of `encodePacket`. */
-export function packetBytes(packet: Packet): number {
+export function swimPacketBytes(packet: Packet): number {
   let bytes = packetHeaderBytes(packet.from);
-  for (const message of packet.messages) bytes += messageBytes(message);
+  for (const message of packet.messages) bytes += swimMessageBytes(message);
   return bytes;
 }
 
@@ -138,11 +138,11 @@ export function packetHeaderBytes(from: MemberId): number {
 }
 
 /** Includes the message header. */
-export function messageBytes(message: Message): number {
+export function swimMessageBytes(message: SwimMessage): number {
   return MESSAGE_HEADER_BYTES + bodyBytes(message);
 }
 
-function bodyBytes(message: Message): number {
+function bodyBytes(message: SwimMessage): number {
   switch (message.kind) {
     case 'ping':
       return 5 + (message.target?.length ?? 0);
@@ -162,7 +162,7 @@ function bodyBytes(message: Message): number {
   }
 }
 
-function encodeBody(writer: ByteWriter, message: Message): void {
+function encodeBody(writer: ByteWriter, message: SwimMessage): void {
   switch (message.kind) {
     case 'ping':
       writer.u32(message.seq);
@@ -193,7 +193,7 @@ function encodeBody(writer: ByteWriter, message: Message): void {
   }
 }
 
-function decodeBody(type: number, body: ByteReader): Message | 'unknown' | 'malformed' {
+function decodeBody(type: number, body: ByteReader): SwimMessage | 'unknown' | 'malformed' {
   switch (type) {
     case TYPE.ping:
       return decodePing(body);
@@ -223,7 +223,7 @@ function decodeBody(type: number, body: ByteReader): Message | 'unknown' | 'malf
   }
 }
 
-function decodePing(body: ByteReader): Message | 'malformed' {
+function decodePing(body: ByteReader): SwimMessage | 'malformed' {
   const seq = body.u32();
   const length = body.u8();
   if (body.failed) return 'malformed';
@@ -232,7 +232,7 @@ function decodePing(body: ByteReader): Message | 'malformed' {
   return !body.failed && isMemberId(target) ? { kind: 'ping', seq, target } : 'malformed';
 }
 
-function decodeMapping(body: ByteReader): Message | 'malformed' {
+function decodeMapping(body: ByteReader): SwimMessage | 'malformed' {
   const member = decodeMemberId(body);
   const endpoint = decodeEndpoint(body);
   return member === undefined || endpoint === undefined
@@ -240,7 +240,7 @@ function decodeMapping(body: ByteReader): Message | 'malformed' {
     : { kind: 'mapping', member, endpoint };
 }
 
-function decodeDigest(body: ByteReader): Message | 'malformed' {
+function decodeDigest(body: ByteReader): SwimMessage | 'malformed' {
   const flags = body.u8();
   const buckets: number[] = [];
   for (let i = 0; i < DIGEST_BUCKETS; i++) buckets.push(body.u32());

@@ -43,14 +43,14 @@ export interface RoundRequest {
  */
 const VERDICTS = ['answered', 'failed', 'silent', 'unreached'] as const;
 
-export interface Outcome {
+export interface RoundOutcome {
   readonly verdict: (typeof VERDICTS)[number];
   /** These are the indexes of the facts that do not hold. */
   readonly lacking: readonly number[];
 }
 
 /** Consecutive members of the request's tree have this outcome. */
-export interface OutcomeRun extends Outcome {
+export interface OutcomeRun extends RoundOutcome {
   readonly first: number;
   readonly count: number;
 }

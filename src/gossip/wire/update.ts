@@ -1,6 +1,6 @@
 import type { Brand } from '../../base/brand.js';
 import type { ByteReader, ByteWriter } from '../../base/bytes.js';
-import { decodeEndpoint, type Endpoint, encodeEndpoint, endpointBytes } from './endpoint.js';
+import { decodeEndpoint, encodeEndpoint, endpointBytes, type MemberEndpoint } from './endpoint.js';
 
 /** 1 to `MEMBER_ID_BYTES_MAX` printable ASCII characters without spaces: the node's id. */
 export type MemberId = Brand<string, 'MemberId'>;
@@ -14,7 +14,7 @@ export interface MemberUpdate {
   readonly state: MemberState;
   readonly incarnation: Incarnation;
   /** Part of every update, so that any update can introduce a member. */
-  readonly endpoint: Endpoint;
+  readonly endpoint: MemberEndpoint;
   /** Source of a `suspect` or `dead` update. Distinct reporters confirm a suspicion. */
   readonly reporter?: MemberId;
   /** The process has exited: the member's host refused a TCP connection from the reporter. */

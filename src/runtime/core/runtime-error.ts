@@ -22,6 +22,6 @@ export function failed(message: string, exitCode?: number): RuntimeError {
   );
 }
 
-export function notFound(message: string): RuntimeError {
+export function taskNotFound(message: string): RuntimeError {
   return new RuntimeError({ code: 'RUNTIME_NOT_FOUND' }, message);
 }

@@ -52,7 +52,7 @@ export interface Runtime {
   /** Events of one task arrive in order. @returns A function that removes the listener. */
   onEvent(listener: (event: RuntimeEvent) => void): () => void;
   /** Blocks of records, oldest first. A block may be empty. */
-  logs(id: TaskId, query: LogQuery, signal: AbortSignal): AsyncIterable<readonly LogRecord[]>;
+  logs(id: TaskId, query: LogRange, signal: AbortSignal): AsyncIterable<readonly LogRecord[]>;
   /**
    * Starts another process inside a running task. It is killed when the task exits, `signal` aborts or the agent exits.
    *
@@ -169,7 +169,7 @@ export type RuntimeEvent =
       readonly output: string;
     };
 
-export interface LogQuery {
+export interface LogRange {
   readonly stdout: boolean;
   readonly stderr: boolean;
   readonly follow: boolean;

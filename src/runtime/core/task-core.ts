@@ -30,11 +30,11 @@ import {
   type TaskEntry,
 } from './task-entry.js';
 import type {
-  AssignedTask,
+  ActionOutcome,
   DataCheck,
-  Outcome,
   PublishedTask,
   RememberedTask,
+  RuntimeAssignment,
   StopOptions,
   TaskInput,
   TaskReady,
@@ -45,7 +45,7 @@ import { planRestart, restoreStatus, TaskTransitions } from './task-transitions.
 /** At most this many ended tasks keep their files and logs. */
 export const ENDED_KEPT_MAX = 500;
 /** Further tasks are rejected. Above the scheduler's limit there is room for ended tasks, and as many stopping ones. */
-export const TASKS_MAX = NODE_TASKS_MAX + 2 * ENDED_KEPT_MAX;
+export const KEPT_TASKS_MAX = NODE_TASKS_MAX + 2 * ENDED_KEPT_MAX;
 
 export interface TaskCoreConfig {
   /** This many preparations run at once. */
@@ -192,7 +192,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     return counts;
   }
 
-  #onAssignments(tasks: readonly AssignedTask[], isConfirmed: boolean, nowMs: number): void {
+  #onAssignments(tasks: readonly RuntimeAssignment[], isConfirmed: boolean, nowMs: number): void {
     this.#isConfirmed ||= isConfirmed;
     const assignedIds = new Set<TaskId>();
     for (const assigned of tasks) {
@@ -235,9 +235,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     return true;
   }
 
-  #admit(assigned: AssignedTask): AssignedTask {
-    if (this.#entries.size <= TASKS_MAX) return assigned;
-    return { ...assigned, refusal: `this node already has ${TASKS_MAX} tasks, the maximum` };
+  #admit(assigned: RuntimeAssignment): RuntimeAssignment {
+    if (this.#entries.size <= KEPT_TASKS_MAX) return assigned;
+    return { ...assigned, refusal: `this node already has ${KEPT_TASKS_MAX} tasks, the maximum` };
   }
 
   #create(id: TaskId, runtime: RuntimeKind): TaskEntry {
@@ -392,7 +392,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     this.#advance(entry, nowMs);
   }
 
-  #onDone(id: TaskId, action: number, outcome: Outcome, nowMs: number): void {
+  #onDone(id: TaskId, action: number, outcome: ActionOutcome, nowMs: number): void {
     const entry = this.#entries.get(id);
     if (entry === undefined) return;
     if (entry.pending?.action !== action) {
@@ -411,7 +411,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   }
 
   /** Handles the answer to an abandoned action: what that action created must be removed. */
-  #onLate(entry: TaskEntry, action: number, outcome: Outcome, nowMs: number): void {
+  #onLate(entry: TaskEntry, action: number, outcome: ActionOutcome, nowMs: number): void {
     if (entry.abandonedAction !== action) return;
     entry.abandonedAction = undefined;
     if (outcome.kind === 'prepared' && entry.presence === 'absent') entry.presence = 'partial';

@@ -10,7 +10,7 @@ import {
 } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import type { RuntimeKind } from './runtime.js';
-import type { AssignedTask, StopOptions, TaskAction, TaskStatusDraft } from './task-input.js';
+import type { RuntimeAssignment, StopOptions, TaskAction, TaskStatusDraft } from './task-input.js';
 
 /**
  * Says what the runtime has of a task. `unknown` means that the runtime has not been listed yet. `partial` means
@@ -35,7 +35,7 @@ export type HostPorts = NonNullable<TaskStatusDraft['ports']>;
 export interface TaskEntry {
   readonly id: TaskId;
   readonly runtime: RuntimeKind;
-  assigned: AssignedTask | undefined;
+  assigned: RuntimeAssignment | undefined;
   desired: TaskState;
   /** A manager no longer assigns the task to this node: it is removed, even if it is assigned again. */
   isRevoked: boolean;

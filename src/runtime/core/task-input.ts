@@ -6,7 +6,7 @@ import type { KnownTask, RuntimeKind } from './runtime.js';
 /** Inputs and outputs of `TaskCore`. */
 
 /** A task that a manager assigned to this node. */
-export interface AssignedTask {
+export interface RuntimeAssignment {
   readonly task: TaskObject;
   readonly runtime: RuntimeKind;
   /** Why the task can never run on this node, in one sentence. */
@@ -36,7 +36,7 @@ export type TaskInput =
   | {
       readonly kind: 'assignments';
       /** All tasks of this node. */
-      readonly tasks: readonly AssignedTask[];
+      readonly tasks: readonly RuntimeAssignment[];
       /**
        * The list is from a manager, not from the disk. Tasks that a list from the disk lacks go on: a lost file must
        * not end tasks.
@@ -55,7 +55,7 @@ export type TaskInput =
       readonly kind: 'done';
       readonly id: TaskId;
       readonly action: number;
-      readonly outcome: Outcome;
+      readonly outcome: ActionOutcome;
     }
   | {
       readonly kind: 'exited';
@@ -71,7 +71,7 @@ export type TaskInput =
   | { readonly kind: 'timeout' };
 
 /** Result of an action. */
-export type Outcome =
+export type ActionOutcome =
   | { readonly kind: 'prepared'; readonly containerId: string; readonly netns?: string }
   | {
       readonly kind: 'started';

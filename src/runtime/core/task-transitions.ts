@@ -13,7 +13,7 @@ import {
   shouldStop,
   type TaskEntry,
 } from './task-entry.js';
-import type { Outcome, RememberedTask } from './task-input.js';
+import type { ActionOutcome, RememberedTask } from './task-input.js';
 import type { TaskOutputs } from './task-outputs.js';
 
 /** The exit event has this long to arrive after a successful stop. */
@@ -33,7 +33,7 @@ export class TaskTransitions {
     this.#out = outputs;
   }
 
-  onSuccess(entry: TaskEntry, kind: PendingKind, outcome: Outcome, nowMs: number): void {
+  onSuccess(entry: TaskEntry, kind: PendingKind, outcome: ActionOutcome, nowMs: number): void {
     switch (outcome.kind) {
       case 'prepared':
         entry.presence = 'prepared';
@@ -75,7 +75,7 @@ export class TaskTransitions {
 
   #onChecked(
     entry: TaskEntry,
-    { data, error }: Extract<Outcome, { readonly kind: 'checked' }>,
+    { data, error }: Extract<ActionOutcome, { readonly kind: 'checked' }>,
     nowMs: number,
   ): void {
     const { wait: waited, ...earlier } = entry.data ?? {};
@@ -117,7 +117,7 @@ export class TaskTransitions {
 
   #onStarted(
     entry: TaskEntry,
-    outcome: Extract<Outcome, { readonly kind: 'started' }>,
+    outcome: Extract<ActionOutcome, { readonly kind: 'started' }>,
     nowMs: number,
   ): void {
     entry.presence = 'running';
@@ -136,7 +136,7 @@ export class TaskTransitions {
   onFailed(
     entry: TaskEntry,
     kind: PendingKind,
-    failure: Partial<Omit<Extract<Outcome, { readonly kind: 'failed' }>, 'kind'>>,
+    failure: Partial<Omit<Extract<ActionOutcome, { readonly kind: 'failed' }>, 'kind'>>,
     nowMs: number,
   ): void {
     const { error, exitCode, isGone = false, isUnavailable = false } = failure;

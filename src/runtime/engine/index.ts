@@ -1,5 +1,5 @@
 export { EngineError, type EngineSocket } from './io/engine-client.js';
-export type { Distribution, RegistryConfig } from './io/engine-images.js';
+export type { ImageDistribution, RegistryConfig } from './io/engine-images.js';
 export { EngineImages } from './io/engine-images.js';
 export { EngineRuntime, type EngineRuntimeConfig } from './io/engine-runtime.js';
 export type { ImageOrder, ImagePeers } from './io/images.js';

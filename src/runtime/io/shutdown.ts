@@ -6,7 +6,7 @@ import type { TaskId } from '../../model/swarm-model.js';
 import { GRACE_MS, STOP_EXTRA_MS_MAX } from '../core/next-step.js';
 import type { Runtime } from '../core/runtime.js';
 import { TaskJournal } from './task-journal.js';
-import type { TaskNetworks, TaskReport } from './worker.js';
+import type { TaskNetworks, WorkerTaskReport } from './worker.js';
 
 /** This is enough for other nodes to stop sending new flows. Open connections do not delay a shutdown. */
 const DRAIN_MS_MAX = 2000;
@@ -19,7 +19,7 @@ export interface Shutdown {
   readonly log: Logger;
   /** This is absent if no agent runs. */
   readonly networks?: Pick<TaskNetworks, 'drain' | 'unwire'>;
-  report?(reports: readonly TaskReport[]): void;
+  report?(reports: readonly WorkerTaskReport[]): void;
 }
 
 /**
@@ -70,7 +70,7 @@ function finalStatus(saved: TaskStatus | undefined, containerId: string): TaskSt
 async function stopTask(
   { tasks, networks, report, log }: Shutdown,
   runtime: Pick<Runtime, 'stop'>,
-  { taskId, status }: TaskReport,
+  { taskId, status }: WorkerTaskReport,
 ): Promise<void> {
   const graceMs = gracePeriodMs(tasks, taskId);
   await succeedsWithin(networks?.drain(taskId), DRAIN_MS_MAX);

@@ -10,21 +10,21 @@ import type { TaskObject, TaskState, TaskStatus } from '../../model/service-mode
 import type { TaskId } from '../../model/swarm-model.js';
 import { restartOf } from '../core/restart.js';
 import type {
-  LogQuery,
+  LogRange,
   LogRecord,
   Runtime,
   RuntimeEvent,
   RuntimeKind,
   RuntimeTask,
 } from '../core/runtime.js';
-import { failed, notFound, RuntimeError } from '../core/runtime-error.js';
+import { failed, RuntimeError, taskNotFound } from '../core/runtime-error.js';
 import { TaskCore, type TaskCoreConfig } from '../core/task-core.js';
 import type {
-  AssignedTask,
+  ActionOutcome,
   DataCheck,
   EndpointState,
-  Outcome,
   PublishedTask,
+  RuntimeAssignment,
   StopOptions,
   TaskAction,
   TaskInput,
@@ -45,7 +45,7 @@ export interface TaskNetworks {
   drain(id: TaskId): Promise<void>;
 }
 
-export interface TaskReport {
+export interface WorkerTaskReport {
   readonly taskId: TaskId;
   readonly status: TaskStatus;
 }
@@ -69,7 +69,7 @@ export interface WorkerDependencies {
   runtimeTask(task: TaskObject): RuntimeTask;
   /** Checks the data of a task that has `AssignedTask.data`. */
   checkData?(check: DataCheck): Promise<{ readonly data: TaskData; readonly error?: string }>;
-  report(reports: readonly TaskReport[]): void;
+  report(reports: readonly WorkerTaskReport[]): void;
   /** Receives the process of a task that has started, and of all running tasks whenever a runtime is listed. */
   onRunning?(pids: ReadonlyMap<TaskId, number>): void;
   /** Opens the task's ports on the node; `undefined` closes them. */
@@ -141,7 +141,7 @@ export class TaskWorker {
   }
 
   /** Sets all tasks of this node; see `TaskInput` for `isConfirmed`. */
-  assign(tasks: readonly AssignedTask[], isConfirmed: boolean): void {
+  assign(tasks: readonly RuntimeAssignment[], isConfirmed: boolean): void {
     this.#assigned = tasks.map(({ task }) => task);
     this.#backingOff = new Set(this.#assigned.filter(isBackingOff).map(({ id }) => id));
     this.#driver.input({ kind: 'assignments', tasks, isConfirmed });
@@ -152,7 +152,7 @@ export class TaskWorker {
   }
 
   /** Called with reports that the managers have committed. */
-  acknowledged(reports: readonly TaskReport[]): void {
+  acknowledged(reports: readonly WorkerTaskReport[]): void {
     const ids: TaskId[] = [];
     for (const { taskId, status } of reports) {
       const own = this.#statuses.get(taskId);
@@ -166,7 +166,7 @@ export class TaskWorker {
   /** @throws RuntimeError RUNTIME_NOT_FOUND, possibly while reading. */
   async *logs(
     id: TaskId,
-    query: LogQuery,
+    query: LogRange,
     signal: AbortSignal,
   ): AsyncGenerator<readonly LogRecord[]> {
     let unavailable: RuntimeError | undefined;
@@ -180,7 +180,7 @@ export class TaskWorker {
       yield* runtime.logs(id, query, signal);
       return;
     }
-    throw unavailable ?? notFound(`this node has no log of task ${id}`);
+    throw unavailable ?? taskNotFound(`this node has no log of task ${id}`);
   }
 
   /**
@@ -370,7 +370,7 @@ export class TaskWorker {
 
   async #runAction(action: Exclude<TaskAction, { readonly kind: 'unwire' | 'cancel' }>) {
     const { id, kind, runtime } = action;
-    let outcome: Outcome;
+    let outcome: ActionOutcome;
     this.#touch(runtime);
     try {
       outcome = await this.#outcomeOf(action);
@@ -390,7 +390,7 @@ export class TaskWorker {
 
   async #outcomeOf(
     action: Exclude<TaskAction, { readonly kind: 'unwire' | 'cancel' }>,
-  ): Promise<Outcome> {
+  ): Promise<ActionOutcome> {
     const { networks } = this.#deps;
     const runtime = this.#runtimes.get(action.runtime);
     if (runtime === undefined)
@@ -457,7 +457,7 @@ function withOomError<Ended extends { readonly error?: string; readonly oomKille
   return { ...ended, error: 'out of memory' };
 }
 
-function failure(error: unknown): Outcome {
+function failure(error: unknown): ActionOutcome {
   const message = errorMessage(error);
   if (!(error instanceof RuntimeError)) return { kind: 'failed', error: message };
   const { detail } = error;

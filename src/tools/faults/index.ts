@@ -10,12 +10,12 @@ export {
   type Fault,
   type FaultKind,
   type FaultList,
+  type FaultTarget,
   type Part,
   type PartState,
   partSchema,
   partStatesSchema,
   type ServiceTargets,
-  type Target,
 } from './wire/messages.js';
 export {
   interruptsAgent,

@@ -1,6 +1,6 @@
 // A client imports this part, which loads no native code.
 export { planFault } from './core/plan.js';
-export { type FaultNode, selectNodes } from './core/selectors.js';
+export { type FaultNode, selectFaultNodes } from './core/selectors.js';
 export {
   FAULTS_MAX,
   type FaultRequest,

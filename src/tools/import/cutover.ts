@@ -7,14 +7,14 @@ import { CliError, specError } from '../../cli/error.js';
 import { poll, type WaitOptions, waitConverged } from '../../cli/stack/wait.js';
 import { WAITS_FOR_DATA } from '../../model/pins.js';
 import { changeService } from './change-service.js';
-import { hasFailed, isActive, isUpdating } from './inventory.js';
-import type { Move } from './plan.js';
+import { hasFailed, isActiveTask, isServiceUpdating } from './inventory.js';
+import type { ServiceMove } from './plan.js';
 import { waitPorts } from './ports.js';
 import { replicasOf, slotOf, whyUnstoppable } from './readiness.js';
 import {
   activated,
   completed,
-  digestOf,
+  digestSpec,
   isMoved,
   moved,
   released,
@@ -39,7 +39,7 @@ export interface Sockets {
 
 /** Moves one imported service from Docker's swarm to this one, or back. Every step can be repeated. */
 export class Cutover {
-  readonly move: Move;
+  readonly move: ServiceMove;
   readonly #sockets: Sockets;
   readonly #docker: SwarmApi;
   readonly #here: SwarmApi;
@@ -52,7 +52,7 @@ export class Cutover {
   /** Docker's running tasks before the cutover. */
   #tasksBefore: number;
 
-  constructor(sockets: Sockets, move: Move, wait: WaitOptions) {
+  constructor(sockets: Sockets, move: ServiceMove, wait: WaitOptions) {
     this.move = move;
     this.#sockets = sockets;
     this.#docker = new SwarmApi(sockets.docker);
@@ -143,7 +143,7 @@ export class Cutover {
       seen = isServing
         ? `${name} stays in Docker, which runs ${tasks}${earlierError}`
         : `${name} is not back in service: Docker runs ${tasks}${hasPorts ? '' : ' without its ports'}${error}: see 'docker service ps ${name}'`;
-      return { text: '', ...(isServing && !isUpdating(service) && { result: true }) };
+      return { text: '', ...(isServing && !isServiceUpdating(service) && { result: true }) };
     };
     const settle = async () => {
       await this.#persist(() => poll(this.#returning, look));
@@ -188,7 +188,7 @@ export class Cutover {
     return changeService(this.#docker, this.#name, (spec, service) => {
       if (isMoved(spec)) return spec;
       this.#wait.signal.throwIfAborted();
-      if (digestOf(service) !== pending.digest)
+      if (digestSpec(service) !== pending.digest)
         throw specError('', 'it was changed in Docker meanwhile, so repeat the command');
       this.#isReleased = true;
       return moved(spec, pending);
@@ -235,7 +235,7 @@ export class Cutover {
     return poll({ ...wait, timeoutMs: Number.POSITIVE_INFINITY }, async () => {
       const tasks = await this.#here.tasks({ service: [this.#name] });
       const waiting = tasks.find(
-        (one) => isActive(one) && one.Status.Err?.startsWith(WAITS_FOR_DATA),
+        (one) => isActiveTask(one) && one.Status.Err?.startsWith(WAITS_FOR_DATA),
       );
       if (waiting === undefined) unblockedAtMs = performance.now();
       else if (performance.now() - unblockedAtMs > DATA_WAIT_MS_MAX)
@@ -256,7 +256,7 @@ export class Cutover {
       const { ID } = await api.service(this.#name);
       const tasks = await api.tasks({ service: [ID] });
       if (api === this.#docker) await this.#checkStoppable(tasks);
-      const { length } = tasks.filter(isActive);
+      const { length } = tasks.filter(isActiveTask);
       return length === 0
         ? { text: `${this.#name}: stopped ${where}`, result: true }
         : { text: `${this.#name}: ${length} still running ${where}` };

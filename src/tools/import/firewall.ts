@@ -1,6 +1,6 @@
 import { printable } from '../../base/printable.js';
 import type { AgentClient } from '../../cli/client/agent-client.js';
-import { listNodes, onEach, perform } from '../health/diagnose/cli/nodes.js';
+import { fetchNodes, onEach, perform } from '../health/diagnose/cli/nodes.js';
 import { EXPOSED_PORTS_MAX, type ExposedPort, findings } from '../health/diagnose/index.js';
 import type { Inventory } from './inventory.js';
 
@@ -18,7 +18,7 @@ export async function warnOfDockerUser(here: AgentClient, { services }: Inventor
   const request = { ports: ports.slice(0, EXPOSED_PORTS_MAX) };
   const warn = (hostname: string, text: string) =>
     console.error(printable(`WARNING: ${hostname}: ${text}`));
-  const nodes = (await listNodes(here)).filter(({ state }) => state !== 'down');
+  const nodes = (await fetchNodes(here)).filter(({ state }) => state !== 'down');
   const errors = await onEach(nodes, async (node) => {
     for (const { text, remedy } of await perform(here, node, 'docker-user', request, findings))
       warn(node.hostname, `${text}: ${remedy}`);

@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { checkHost, formatSshAddress, parseAddress } from '../../cli/client/address.js';
+import { checkHost, formatSshAddress, parseAgentAddress } from '../../cli/client/address.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import {
   type BlobJson,
@@ -17,7 +17,7 @@ import { Cutover, type Sockets } from './cutover.js';
 import { warnOfDockerUser } from './firewall.js';
 import { type Inventory, readInventory, readPins } from './inventory.js';
 import { areTied, selectMoves, tiedTo, waitingOf } from './moves.js';
-import { type Move, planImport, type Step } from './plan.js';
+import { type ImportStep, planImport, type ServiceMove } from './plan.js';
 import { Preflight } from './preflight.js';
 
 const SECRET_BYTES_MAX = 500 * 1024;
@@ -116,7 +116,11 @@ function watchInterrupts(): AbortSignal {
 }
 
 /** @throws CliError, after returning to Docker the service that failed and those that are tied to it. */
-async function moveAll(sockets: Sockets, moves: readonly Move[], wait: WaitOptions): Promise<void> {
+async function moveAll(
+  sockets: Sockets,
+  moves: readonly ServiceMove[],
+  wait: WaitOptions,
+): Promise<void> {
   const cutovers = moves.map((move) => new Cutover(sockets, move, wait));
   for (const [at, cutover] of cutovers.entries())
     try {
@@ -158,7 +162,7 @@ function logins(isWanted: boolean): LoginOf {
 /** A plain path is one on the agent's host, so the default never names the Docker of a laptop. */
 function dockerClientOf(from: string, agent: AgentClient): AgentClient {
   if (/^(?:unix|ssh):\/\//.test(from)) return new AgentClient(checkHost('--from', from));
-  const endpoint = parseAddress(agent.socketPath, process.env);
+  const endpoint = parseAgentAddress(agent.socketPath, process.env);
   if (endpoint.kind === 'unix' && from !== '' && !from.includes('://'))
     return new AgentClient(from);
   if (endpoint.kind === 'ssh' && from.startsWith('/'))
@@ -201,7 +205,11 @@ function readSecrets(folder: string | undefined, source: Inventory): Map<string,
   );
 }
 
-async function apply(here: AgentClient, steps: readonly Step[], loginOf: LoginOf): Promise<void> {
+async function apply(
+  here: AgentClient,
+  steps: readonly ImportStep[],
+  loginOf: LoginOf,
+): Promise<void> {
   let created: Inventory | undefined;
   for (const { kind, name, request, pins = [] } of steps) {
     try {

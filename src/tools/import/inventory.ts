@@ -1,4 +1,4 @@
-import { type AgentClient, notFound } from '../../cli/client/agent-client.js';
+import { type AgentClient, isNotFound } from '../../cli/client/agent-client.js';
 import type {
   BlobJson,
   NetworkJson,
@@ -31,11 +31,11 @@ export interface Swarms {
 /** A task in one of these states has a process, or may get one at any moment. */
 const ACTIVE_STATES = ['assigned', 'accepted', 'preparing', 'ready', 'starting', 'running'];
 
-export const isActive = ({ Status }: TaskJson) => ACTIVE_STATES.includes(Status.State);
+export const isActiveTask = ({ Status }: TaskJson) => ACTIVE_STATES.includes(Status.State);
 
 export const hasFailed = ({ Status }: TaskJson) => ['failed', 'rejected'].includes(Status.State);
 
-export const isUpdating = ({ UpdateStatus }: ServiceJson) =>
+export const isServiceUpdating = ({ UpdateStatus }: ServiceJson) =>
   ['updating', 'rollback_started'].includes(UpdateStatus?.State ?? '');
 
 /** The only node with this host name. A host that joined again has left an entry that is down. */
@@ -55,7 +55,7 @@ export function counterpart(
   return nodeNamed(source, hostname)?.ID === id ? nodeNamed(target, hostname) : undefined;
 }
 
-export function networksOf({ TaskTemplate, Networks }: ServiceSpecJson) {
+export function listServiceNetworks({ TaskTemplate, Networks }: ServiceSpecJson) {
   return TaskTemplate.Networks ?? Networks ?? [];
 }
 
@@ -65,7 +65,7 @@ export async function readInventory(client: AgentClient): Promise<Inventory> {
   const services = await client.get('/services');
   const networks = (await client.get('/networks')).filter(({ Scope }) => Scope === 'swarm');
   // The list omits the swarm's entries for `host` and `bridge`.
-  for (const { Target } of services.flatMap(({ Spec }) => networksOf(Spec)))
+  for (const { Target } of services.flatMap(({ Spec }) => listServiceNetworks(Spec)))
     if (!networks.some(({ Id }) => Id === Target))
       networks.push(await client.get(`/networks/${encodeURIComponent(Target)}?scope=swarm`));
   return {
@@ -82,7 +82,7 @@ export async function readInventory(client: AgentClient): Promise<Inventory> {
 /** Resolves to `undefined` while a manager is too old for pins. */
 export async function readPins(client: AgentClient): Promise<Inventory['pins']> {
   const answer = (await client.call('GET', '/shoal/v1/pins').catch((error) => {
-    if (!notFound(error)) throw error;
+    if (!isNotFound(error)) throw error;
   })) as { readonly isSupported: boolean; readonly pins: Inventory['pins'] } | undefined;
   return answer?.isSupported ? answer.pins : undefined;
 }

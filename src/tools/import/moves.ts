@@ -2,14 +2,14 @@
 
 import { specError } from '../../cli/error.js';
 import { PREDEFINED_NETWORKS } from '../../model/service-model.js';
-import type { Move, Step } from './plan.js';
+import type { ImportStep, ServiceMove } from './plan.js';
 
 /** Interrupted cutovers; then exclusive services, on which others may depend; in each group first those without ports. */
-function rank({ isResumed, pending: { ports, isExclusive } }: Move): number {
+function rank({ isResumed, pending: { ports, isExclusive } }: ServiceMove): number {
   return isResumed ? -1 : (isExclusive ? 0 : 2) + Math.sign(ports.length);
 }
 
-export const waitingOf = (steps: readonly Step[]): Move[] =>
+export const waitingOf = (steps: readonly ImportStep[]): ServiceMove[] =>
   steps.flatMap(({ move }) => move ?? []).sort((a, b) => rank(a) - rank(b));
 
 /**
@@ -18,7 +18,10 @@ export const waitingOf = (steps: readonly Step[]): Move[] =>
  * @param named `undefined`: all that wait.
  * @throws CliError if the plan has a reason against one of them.
  */
-export function selectMoves(steps: readonly Step[], named: readonly string[] | undefined): Move[] {
+export function selectMoves(
+  steps: readonly ImportStep[],
+  named: readonly string[] | undefined,
+): ServiceMove[] {
   const refusal = (name: string, reason: string) => specError(`nothing was moved: ${name}`, reason);
   const skipped = steps.find(
     ({ kind, name, action }) => kind === 'service' && action === 'skip' && named?.includes(name),
@@ -41,7 +44,7 @@ export function selectMoves(steps: readonly Step[], named: readonly string[] | u
 }
 
 /** Whether one may need the other, and does not find it while they are served by different swarms. */
-export function areTied(a: Move, b: Move): boolean {
+export function areTied(a: ServiceMove, b: ServiceMove): boolean {
   return (
     a !== b &&
     (a.pending.isExclusive || b.pending.isExclusive) &&
@@ -50,7 +53,10 @@ export function areTied(a: Move, b: Move): boolean {
 }
 
 /** The moved services that must return to Docker, because services that stay there are tied to them. */
-export function tiedTo(staying: readonly Move[], moved: readonly Move[]): Move[] {
+export function tiedTo(
+  staying: readonly ServiceMove[],
+  moved: readonly ServiceMove[],
+): ServiceMove[] {
   const group = new Set(staying);
   // The iteration includes what is added meanwhile.
   for (const one of group) for (const other of moved) if (areTied(one, other)) group.add(other);

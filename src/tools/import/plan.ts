@@ -9,11 +9,17 @@ import type {
 import { isEncryptedHere } from '../../cli/client/docker-json.js';
 import { PREDEFINED_NETWORKS } from '../../model/service-model.js';
 import { placeNearData } from './data-placement.js';
-import { counterpart, type Inventory, isUpdating, networksOf, type Swarms } from './inventory.js';
+import {
+  counterpart,
+  type Inventory,
+  isServiceUpdating,
+  listServiceNetworks,
+  type Swarms,
+} from './inventory.js';
 import { whyUnstoppable } from './readiness.js';
 import {
   constraintsOf,
-  digestOf,
+  digestSpec,
   isMoved,
   type Pending,
   pendingOf,
@@ -28,7 +34,7 @@ import {
 const VNI_OPTION = 'com.docker.network.driver.overlay.vxlanid_list';
 const MTU_OPTION = 'com.docker.network.driver.mtu';
 
-export interface Step {
+export interface ImportStep {
   readonly kind: 'node' | 'network' | 'config' | 'secret' | 'service';
   readonly name: string;
   /** `blocked`: nothing is imported until the operator has done what the note says. */
@@ -39,11 +45,11 @@ export interface Step {
   /** These changes of the service's pins follow the request. A change without a node is a release. */
   readonly pins?: readonly { service: string; slot: number; nodeId?: string }[];
   /** This is set if the service waits for its cutover after the import. */
-  readonly move?: Move;
+  readonly move?: ServiceMove;
 }
 
 /** A service that waits for its cutover. */
-export interface Move {
+export interface ServiceMove {
   readonly name: string;
   readonly pending: Pending;
   /** These are the networks' names. */
@@ -65,17 +71,17 @@ export interface PlanInput extends Swarms {
   readonly hasLogin: (image: string) => boolean;
 }
 
-type Decision = Omit<Step, 'kind' | 'name'>;
+type Decision = Omit<ImportStep, 'kind' | 'name'>;
 
 /** Decides what to create, in an order that satisfies references. Objects that exist here are kept. */
-export function planImport(input: PlanInput): Step[] {
+export function planImport(input: PlanInput): ImportStep[] {
   const { source } = input;
   // Agents before 0.5 also list the networks of Docker's swarm, if their engine is a node of it.
   const own = input.target.networks.filter(
     ({ Id }) => !source.networks.some((one) => one.Id === Id),
   );
   const target = { ...input.target, networks: own };
-  const step = (kind: Step['kind'], name: string, decision: Decision) => ({
+  const step = (kind: ImportStep['kind'], name: string, decision: Decision) => ({
     kind,
     name,
     ...decision,
@@ -101,7 +107,7 @@ export function planImport(input: PlanInput): Step[] {
   ];
 }
 
-const decide = (action: Step['action'], ...notes: string[]): Decision => ({ action, notes });
+const decide = (action: ImportStep['action'], ...notes: string[]): Decision => ({ action, notes });
 const EXISTS = decide('keep', 'exists here');
 
 function create(collection: string, body: object, notes: string[] = []): Decision {
@@ -156,7 +162,11 @@ function overlaps(network: NetworkJson, target: Inventory): boolean {
 const isEncryptedInDocker = ({ Options }: NetworkJson) => Options?.['encrypted'] !== undefined;
 
 /** Each swarm has its own ingress network, and the import replaces none. */
-function planIngress(network: NetworkJson, target: Inventory, services: readonly Step[]): Decision {
+function planIngress(
+  network: NetworkJson,
+  target: Inventory,
+  services: readonly ImportStep[],
+): Decision {
   const here = target.networks.find(({ Ingress }) => Ingress);
   const isNeeded = services.some(
     ({ move }) =>
@@ -235,7 +245,7 @@ function whyNotImported(spec: ServiceSpecJson, source: Inventory): string | unde
   if ('ReplicatedJob' in Mode || 'GlobalJob' in Mode)
     return 'a job: creating it would run it again';
   const foreign = source.networks
-    .filter(({ Id }) => networksOf(spec).some(({ Target }) => Target === Id))
+    .filter(({ Id }) => listServiceNetworks(spec).some(({ Target }) => Target === Id))
     .find(({ Driver, Name }) => Driver !== 'overlay' && !PREDEFINED_NETWORKS.has(Name));
   return foreign && `needs the ${foreign.Driver} network ${foreign.Name}`;
 }
@@ -248,7 +258,10 @@ function planService(service: ServiceJson, input: PlanInput): Decision {
   const before = here && pendingOf(withoutRehearsal(here));
   if (here !== undefined && before === undefined) return EXISTS;
   const translated = translate(service.Spec, input);
-  const move = { name: Name, networks: networksOf(translated).map(({ Target }) => Target) };
+  const move = {
+    name: Name,
+    networks: listServiceNetworks(translated).map(({ Target }) => Target),
+  };
   if (isMoved(service.Spec)) {
     if (here === undefined || before === undefined)
       return decide('skip', "already moved: undo that with 'docker service rollback'");
@@ -287,7 +300,7 @@ function planService(service: ServiceJson, input: PlanInput): Decision {
   if (obstacle !== undefined) notes.push(`no cutover now: ${obstacle}`);
 
   const { dockerConstraints, mayLackData } = data;
-  const digest = digestOf(service);
+  const digest = digestSpec(service);
   const pending = { ports, isExclusive, mode: service.Spec.Mode, digest, dockerConstraints };
   // What the operator has changed here stays until the service is deployed again in Docker.
   const base =
@@ -328,7 +341,8 @@ function refresh(
 function whyUnsettled(service: ServiceJson): string | undefined {
   const { Name } = service.Spec;
   const state = service.UpdateStatus?.State;
-  if (isUpdating(service)) return 'its update in Docker is still running: wait until it has ended';
+  if (isServiceUpdating(service))
+    return 'its update in Docker is still running: wait until it has ended';
   if (state === 'paused')
     return `its update in Docker is paused: run 'docker service rollback ${Name}' there, or deploy a version that works`;
   if (state === 'rollback_paused')
@@ -348,7 +362,7 @@ function hasFinished({ ID, Spec }: ServiceJson, { tasks }: Inventory): boolean {
 
 /** Replaces Docker's ids of networks and nodes. */
 function translate(original: ServiceSpecJson, input: PlanInput): ServiceSpecJson {
-  const Networks = networksOf(original).map((one) => ({
+  const Networks = listServiceNetworks(original).map((one) => ({
     ...one,
     Target: input.source.networks.find(({ Id }) => Id === one.Target)?.Name ?? one.Target,
   }));

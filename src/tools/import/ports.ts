@@ -1,5 +1,5 @@
 import { errorMessage } from '../../base/error.js';
-import { type AgentClient, notFound } from '../../cli/client/agent-client.js';
+import { type AgentClient, isNotFound } from '../../cli/client/agent-client.js';
 import type { NodeJson, PortsJson } from '../../cli/client/docker-json.js';
 import { specError } from '../../cli/error.js';
 import { poll, type WaitOptions } from '../../cli/stack/wait.js';
@@ -67,6 +67,6 @@ async function readIngress(
     const status = await here.call('GET', `/shoal/v1/nodes/${nodeId}/status`);
     return (status as { ingress?: IngressStatus }).ingress ?? 'its agent is starting';
   } catch (error) {
-    return notFound(error) ? undefined : errorMessage(error);
+    return isNotFound(error) ? undefined : errorMessage(error);
   }
 }

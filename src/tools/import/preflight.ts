@@ -2,14 +2,14 @@
 
 import { randomUUID } from 'node:crypto';
 import { errorMessage } from '../../base/error.js';
-import { type AgentClient, notFound } from '../../cli/client/agent-client.js';
+import { type AgentClient, isNotFound } from '../../cli/client/agent-client.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { specError } from '../../cli/error.js';
 import { poll, type WaitOptions } from '../../cli/stack/wait.js';
 import { changeService } from './change-service.js';
 import { hasFailed, type Inventory } from './inventory.js';
 import { areTied } from './moves.js';
-import type { Move } from './plan.js';
+import type { ServiceMove } from './plan.js';
 import { ingressPorts, waitPorts } from './ports.js';
 import { isHeldByDocker, judgeTasks, replicasOf, whyCrowded } from './readiness.js';
 import { rehearsal, staged, withoutRehearsal } from './staging.js';
@@ -33,7 +33,7 @@ export class Preflight {
   }
 
   /** @throws CliError if one of the services could not take over. Docker is not changed. */
-  async check(moves: readonly Move[]): Promise<void> {
+  async check(moves: readonly ServiceMove[]): Promise<void> {
     // A command that was killed may have left it.
     await this.#removeProbe();
     for (const move of moves.filter(({ isResumed }) => !isResumed)) {
@@ -52,7 +52,7 @@ export class Preflight {
     }
   }
 
-  async #tryPorts({ name, pending }: Move): Promise<void> {
+  async #tryPorts({ name, pending }: ServiceMove): Promise<void> {
     const Ports = ingressPorts(pending.ports);
     const { Spec, Endpoint } = await this.#api.service(name);
     // After an interrupted cutover the service has them itself.
@@ -78,12 +78,12 @@ export class Preflight {
 
   async #removeProbe(): Promise<void> {
     await this.#api.remove('services', PROBE).catch((error) => {
-      if (!notFound(error)) throw error;
+      if (!isNotFound(error)) throw error;
     });
   }
 
   /** The service itself is changed, because only it has the registry's login. */
-  async #rehearse({ name, pending }: Move): Promise<void> {
+  async #rehearse({ name, pending }: ServiceMove): Promise<void> {
     try {
       await changeService(this.#api, name, (spec) => rehearsal(spec, pending, randomUUID()));
       const { spec, tasks } = await this.#waitTasks(name, false, new Set());

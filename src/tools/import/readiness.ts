@@ -1,7 +1,7 @@
 // Decides from the tasks and ports of a service whether it can move.
 
 import type { NodeJson, ServiceSpecJson, TaskJson } from '../../cli/client/docker-json.js';
-import { isActive } from './inventory.js';
+import { isActiveTask } from './inventory.js';
 
 export interface Readiness {
   readonly isReady: boolean;
@@ -72,7 +72,7 @@ export function whyUnstoppable(
   tasks: readonly TaskJson[],
   nodes: readonly NodeJson[],
 ): string | undefined {
-  const used = new Set(tasks.filter(isActive).map(({ NodeID }) => NodeID));
+  const used = new Set(tasks.filter(isActiveTask).map(({ NodeID }) => NodeID));
   const dead = nodes.find((node) => node.Status.State !== 'ready' && used.has(node.ID));
   return (
     dead &&

@@ -23,7 +23,7 @@ export interface Pending {
 }
 
 /** Assigned port numbers count as part of the spec, because a return to Docker writes them into it. */
-export function digestOf({ Spec, Endpoint }: ServiceJson): string {
+export function digestSpec({ Spec, Endpoint }: ServiceJson): string {
   const Ports = Endpoint?.Ports ?? [];
   const spec =
     Ports.length === 0 ? Spec : { ...Spec, EndpointSpec: { ...Spec.EndpointSpec, Ports } };

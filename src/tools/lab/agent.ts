@@ -8,7 +8,7 @@ import { silentLogger } from '../../base/logger.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import { CliError } from '../../cli/error.js';
 import { endProxies } from '../../data-process/processes.js';
-import { isRunning, type ProcessRecord, recordProcess } from './process.js';
+import { isLabProcessRunning, type ProcessRecord, recordProcess } from './process.js';
 import type { LabNode } from './state.js';
 import { netnsPath } from './tools.js';
 
@@ -32,7 +32,7 @@ export function identifyingArguments(node: Pick<LabNode, 'dataDir'>): readonly s
 }
 
 export function agentRuns(node: LabNode): boolean {
-  return node.agent !== undefined && isRunning(node.agent, identifyingArguments(node));
+  return node.agent !== undefined && isLabProcessRunning(node.agent, identifyingArguments(node));
 }
 
 function outputFileOf(node: LabNode): string {

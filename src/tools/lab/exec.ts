@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, readlinkSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { endProcess, parentOf, recordProcess } from './process.js';
+import { endProcess, parentPid, recordProcess } from './process.js';
 import { pidsIn } from './wire.js';
 
 /**
@@ -29,7 +29,7 @@ export async function endCommands(dir: string, namespaces: readonly string[]): P
   for (let round = 0; round < ROUNDS_MAX; round++) {
     const inside = (await Promise.all(namespaces.map(pidsIn))).flat();
     const pids = withDescendants(inside.filter((pid) => recorded.has(utsNamespaceOf(pid))));
-    for (let pid = process.pid; pid > 0; pid = parentOf(pid)) pids.delete(pid);
+    for (let pid = process.pid; pid > 0; pid = parentPid(pid)) pids.delete(pid);
     const records = [...pids].flatMap((pid) => recordProcess(pid) ?? []);
     if (records.length === 0) break;
     await Promise.all(records.map((record) => endProcess(record, [], TERM_TIMEOUT_MS)));
@@ -51,7 +51,7 @@ function withDescendants(pids: readonly number[]): Set<number> {
   const found = new Set(pids);
   if (found.size === 0) return found;
   const all = readdirSync('/proc').map(Number).filter(Number.isInteger);
-  const parents = all.map((pid) => [pid, parentOf(pid)] as const);
+  const parents = all.map((pid) => [pid, parentPid(pid)] as const);
   for (const pid of found)
     for (const [child, parent] of parents) if (parent === pid) found.add(child);
   return found;

@@ -29,7 +29,7 @@ import {
   planLab,
   prefixOf,
   readState,
-  removeState,
+  removeLabState,
   writeState,
 } from './state.js';
 import { formSwarm, localState, type NodeAtManager, nodesAtManagers } from './swarm.js';
@@ -338,7 +338,7 @@ export class Lab {
       rmSync(node.socket, { force: true });
       new ProxyFiles(node.dataDir).keep(new Set());
     }
-    removeState(this.#dir);
+    removeLabState(this.#dir);
     try {
       rmdirSync(this.#dir);
     } catch {

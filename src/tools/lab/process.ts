@@ -11,7 +11,7 @@ export interface ProcessRecord {
 }
 
 /** @returns 0 if the process has exited or has no parent. */
-export function parentOf(pid: number): number {
+export function parentPid(pid: number): number {
   return Number(statOf(pid)[1] ?? 0);
 }
 
@@ -33,7 +33,7 @@ export function commandLineOf(pid: number): readonly string[] {
  * Whether the recorded process still runs: same pid, start time and boot, and its command line contains the consecutive
  * arguments `args`.
  */
-export function isRunning(record: ProcessRecord, args: readonly string[]): boolean {
+export function isLabProcessRunning(record: ProcessRecord, args: readonly string[]): boolean {
   if (record.bootId !== bootId() || startTimeOf(record.pid) !== record.startTicks) return false;
   const commandLine = commandLineOf(record.pid);
   // The command line is empty during execve(2), for example by `nsenter`.
@@ -60,7 +60,7 @@ export async function endProcess(
     ['SIGKILL', KILL_TIMEOUT_MS],
   ] as const) {
     const deadlineMs = performance.now() + timeoutMs;
-    if (!isRunning(record, args)) return;
+    if (!isLabProcessRunning(record, args)) return;
     try {
       process.kill(record.pid, signal);
       // A stopped process handles SIGTERM only after SIGCONT.
@@ -69,7 +69,7 @@ export async function endProcess(
       return;
     }
     while (performance.now() < deadlineMs) {
-      if (!isRunning(record, args)) return;
+      if (!isLabProcessRunning(record, args)) return;
       await delay(POLL_INTERVAL_MS);
     }
   }
@@ -77,5 +77,5 @@ export async function endProcess(
 
 /** Waits until a recorded process exits, without a timeout. */
 export async function untilEnded(record: ProcessRecord, args: readonly string[]): Promise<void> {
-  while (isRunning(record, args)) await delay(POLL_INTERVAL_MS);
+  while (isLabProcessRunning(record, args)) await delay(POLL_INTERVAL_MS);
 }

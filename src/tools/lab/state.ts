@@ -76,7 +76,7 @@ export function writeState(dir: string, state: LabState): void {
   renameSync(`${path}.new`, path);
 }
 
-export function removeState(dir: string): void {
+export function removeLabState(dir: string): void {
   rmSync(stateFileOf(dir), { force: true });
 }
 

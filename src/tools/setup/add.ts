@@ -10,12 +10,12 @@ import { chooseByRoute, chooseFirstAddress, selectAddresses } from './addresses.
 import {
   checkDuplicates,
   checkMembership,
-  compareVersions,
+  compareReleases,
   hostnameOf,
   warnOfEngines,
 } from './checks.js';
 import type { Host } from './host.js';
-import { countPromotions, findUnready, isManager, nameOf, versionOf } from './plan.js';
+import { countPromotions, findUnready, isManagerNode, nodeName, versionOf } from './plan.js';
 import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
 import { CONTROL_PORT } from './scripts.js';
 import { findSwarm, Swarm } from './swarm.js';
@@ -40,9 +40,9 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   const nodes = (await existing?.nodes()) ?? [];
   checkHosts(rollout, hosts, nodes);
   const packages = rollout.assignPackages(hosts.filter(({ agent }) => agent === undefined));
-  const newer = nodes.find((one) => compareVersions(versionOf(one), rollout.release) > 0);
+  const newer = nodes.find((one) => compareReleases(versionOf(one), rollout.release) > 0);
   if (newer !== undefined && packages.size > 0)
-    rollout.object(nameOf(newer), [
+    rollout.object(nodeName(newer), [
       `runs ${versionOf(newer)}, which is newer than ${rollout.release}: use a newer shoal, or give a newer --package`,
     ]);
   rollout.stopAtObstacles();
@@ -81,7 +81,7 @@ function parseFlags({ managers, advertiseAddr }: AddFlags) {
 }
 
 function checkHosts(rollout: Rollout, hosts: readonly Host[], nodes: readonly NodeJson[]): void {
-  const members = nodes.map((node) => ({ id: node.ID, hostname: nameOf(node) }));
+  const members = nodes.map((node) => ({ id: node.ID, hostname: nodeName(node) }));
   for (const host of hosts)
     rollout.object(host.name, [
       ...checkDuplicates(host, hosts, members),
@@ -96,7 +96,7 @@ function chooseManagers(
   nodes: readonly NodeJson[],
   wanted: number | undefined,
 ): Host[] {
-  const managers = nodes.filter(isManager).map(({ ID }) => ID);
+  const managers = nodes.filter(isManagerNode).map(({ ID }) => ID);
   const candidates = hosts.filter((one) => one !== first && !managers.includes(one.nodeId));
   const present = Math.max(managers.length, 1);
   const count = countPromotions(present, candidates.length, wanted);
@@ -261,7 +261,7 @@ async function promote(
     }
     await setRole(host, 'worker');
     const previous = hosts[at - 1];
-    if (previous !== undefined && (await swarm.nodes()).filter(isManager).length % 2 === 0) {
+    if (previous !== undefined && (await swarm.nodes()).filter(isManagerNode).length % 2 === 0) {
       await setRole(previous, 'worker');
       rollout.progress.event(`${previous.name}: is a worker again`);
     }
@@ -285,7 +285,7 @@ async function findUnreachable(swarm: Swarm, manager: Host, prober: Host | undef
 async function conclude(rollout: Rollout, swarm: Swarm, hosts: readonly Host[]): Promise<void> {
   await swarm.rememberDestinations(hosts);
   const nodes = await swarm.nodes();
-  const managers = nodes.filter(isManager).length;
+  const managers = nodes.filter(isManagerNode).length;
   if (nodes.length >= 3 && managers < 3)
     rollout.progress.event(
       `note: the swarm has ${counted(managers, 'manager')}, and needs three to outlast the loss of one: see 'shoal node promote'`,

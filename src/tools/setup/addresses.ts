@@ -1,16 +1,16 @@
 // Chooses the addresses that new nodes advertise.
 import ipaddr from 'ipaddr.js';
 import { type BindTo, rangesInclude } from '../../base/address-ranges.js';
-import type { HostAddress, HostFacts, Probe } from './facts.js';
+import type { SetupAddress, SetupFacts, SetupProbe } from './facts.js';
 
 const isIpv6 = (address: string) => address.includes(':');
 const PRIVATE_RANGES = ['private', 'uniqueLocal', 'carrierGradeNat'];
 
 /** @param wanted The value of `--advertise-addr`. */
 export function selectAddresses(
-  addresses: readonly HostAddress[],
+  addresses: readonly SetupAddress[],
   wanted: BindTo | undefined,
-): readonly HostAddress[] {
+): readonly SetupAddress[] {
   if (wanted === undefined) return addresses;
   return addresses.filter(
     ({ address, interfaceName }) =>
@@ -26,8 +26,8 @@ function toWords(address: string): Int32Array {
 
 /** Returns the host's address on its route to a manager. It is the one that the manager sees, unless NAT lies between them. */
 export function chooseByRoute(
-  candidates: readonly HostAddress[],
-  { to, source, interfaceName }: Probe,
+  candidates: readonly SetupAddress[],
+  { to, source, interfaceName }: SetupProbe,
 ): string | undefined {
   const sameFamily = candidates.filter(({ address }) => isIpv6(address) === isIpv6(to));
   return (
@@ -45,10 +45,10 @@ export function chooseByRoute(
  * @param others Each other host's probes of these addresses.
  */
 export function chooseFirstAddress(
-  { addresses, sshAddress }: Pick<HostFacts, 'addresses' | 'sshAddress'>,
-  others: readonly (readonly Probe[])[],
+  { addresses, sshAddress }: Pick<SetupFacts, 'addresses' | 'sshAddress'>,
+  others: readonly (readonly SetupProbe[])[],
 ): string | undefined {
-  const rank = ({ address, isTunnel, hasDefaultRoute }: HostAddress) => {
+  const rank = ({ address, isTunnel, hasDefaultRoute }: SetupAddress) => {
     // A host that has the address too, as guests behind a hypervisor's NAT do, has only reached itself.
     const cutOff = others.filter((probes) => !probes.some((one) => reaches(one, address)));
     const isPrivate = PRIVATE_RANGES.includes(ipaddr.parse(address).range());
@@ -61,5 +61,5 @@ export function chooseFirstAddress(
   return addresses.toSorted((a, b) => compare(rank(a), rank(b)))[0]?.address;
 }
 
-const reaches = ({ to, result, source }: Probe, address: string) =>
+const reaches = ({ to, result, source }: SetupProbe, address: string) =>
   to === address && result !== 'lost' && source !== '' && source !== address;

@@ -2,7 +2,7 @@
 
 import { formatBytes } from '../../cli/terminal/units.js';
 import { nativeFindings, PODMAN_SOCKET_ON } from '../health/diagnose/index.js';
-import type { HostFacts } from './facts.js';
+import type { SetupFacts } from './facts.js';
 import { checkNodeSupport } from './node-support.js';
 
 /** Each row has the names of Node, uname and Debian, and the field `e_machine` of ELF. */
@@ -45,11 +45,11 @@ export interface AgentFacts {
 export interface SurveyedHost {
   /** This is the ssh destination. */
   readonly name: string;
-  readonly facts: HostFacts;
+  readonly facts: SetupFacts;
   readonly agent: AgentFacts | undefined;
 }
 
-export interface Member {
+export interface SetupMember {
   readonly id: string;
   readonly hostname: string;
 }
@@ -65,7 +65,7 @@ const PROGRAM_PACKAGES = new Map([
 export const releaseOf = (version: string) => version.replace(/\+.*/s, '');
 
 /** Orders versions as Semantic Versioning does: a commit does not count, and a pre-release precedes its release. */
-export function compareVersions(a: string, b: string): number {
+export function compareReleases(a: string, b: string): number {
   const [[coreA = '', preA], [coreB = '', preB]] = [a, b].map((version) =>
     releaseOf(version).split(/-(.*)/s),
   ) as [string[], string[]];
@@ -75,7 +75,7 @@ export function compareVersions(a: string, b: string): number {
 }
 
 /** Returns what keeps any release of Shoal off a host. */
-function checkSystem(facts: HostFacts): string[] {
+function checkSystem(facts: SetupFacts): string[] {
   if (facts.system !== 'Linux') return [`runs ${facts.system}, and Shoal needs Linux`];
   const packages = facts.missingPrograms.map((name) => PROGRAM_PACKAGES.get(name) ?? name);
   const full = (['/opt', '/var/lib'] as const).filter(
@@ -104,7 +104,7 @@ function checkSystem(facts: HostFacts): string[] {
  * @param release The sentence names a package of this version.
  */
 export function choosePackage<Package extends PackageFacts>(
-  facts: HostFacts,
+  facts: SetupFacts,
   packages: readonly Package[],
   release: string,
 ): Package | string[] {
@@ -132,8 +132,8 @@ export function choosePackage<Package extends PackageFacts>(
   return unmet.length > 0 ? unmet : chosen;
 }
 
-function checkLibraries(facts: HostFacts, { glibc, libraries = [] }: PackageFacts): string[] {
-  if (compareVersions(facts.glibc, glibc) < 0)
+function checkLibraries(facts: SetupFacts, { glibc, libraries = [] }: PackageFacts): string[] {
+  if (compareReleases(facts.glibc, glibc) < 0)
     return [
       `has glibc ${facts.glibc}, and the package needs ${glibc}: upgrade the host, or give a --package that was built on a system as old`,
     ];
@@ -175,12 +175,12 @@ export function warnOfEngines(hosts: readonly SurveyedHost[]): string[] {
 }
 
 /** Such a host should have an agent. Any other without one can be installed again. */
-export const isSetUp = (facts: HostFacts) => facts.installation === 'deb' || facts.hasSwarmState;
+export const isSetUp = (facts: SetupFacts) => facts.installation === 'deb' || facts.hasSwarmState;
 
 /** Returns what keeps a host from becoming, or from being, one of these members. */
 export function checkMembership(
   { facts, agent }: SurveyedHost,
-  members: readonly Member[],
+  members: readonly SetupMember[],
 ): string[] {
   const leave = "run 'shoal swarm leave' there first";
   if (agent === undefined && isSetUp(facts))
@@ -208,7 +208,7 @@ export const hostnameOf = ({ facts, agent }: SurveyedHost) => agent?.name ?? fac
 export function checkDuplicates(
   host: SurveyedHost,
   hosts: readonly SurveyedHost[],
-  members: readonly Member[],
+  members: readonly SetupMember[],
 ): string[] {
   const earlier = hosts.slice(0, hosts.indexOf(host));
   const same = earlier.find(({ facts }) => facts.identity === host.facts.identity);

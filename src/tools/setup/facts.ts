@@ -3,7 +3,7 @@ import * as z from 'zod';
 import { canonicalAddress } from '../../base/ip-address.js';
 import { parseJson } from '../../base/json.js';
 
-export interface HostAddress {
+export interface SetupAddress {
   readonly address: string;
   readonly interfaceName: string;
   /** The interface is that of a VPN. */
@@ -11,7 +11,7 @@ export interface HostAddress {
   readonly hasDefaultRoute: boolean;
 }
 
-export interface HostFacts {
+export interface SetupFacts {
   readonly system: string;
   /** This is the processor as `uname -m` names it. */
   readonly machine: string;
@@ -44,11 +44,11 @@ export interface HostFacts {
   /** The default data folder has the identity of a swarm's member. */
   readonly hasSwarmState: boolean;
   /** Other hosts may be able to reach these, and they last. */
-  readonly addresses: readonly HostAddress[];
+  readonly addresses: readonly SetupAddress[];
 }
 
 /** A connection from one host to the control port of an address. */
-export interface Probe {
+export interface SetupProbe {
   readonly to: string;
   /** `closed` means that the host has answered, and `unknown` that the prober lacks bash. */
   readonly result: 'open' | 'closed' | 'lost' | 'unknown';
@@ -70,7 +70,7 @@ const linksSchema = z.array(
   }),
 );
 
-export function parseFacts(text: string): HostFacts {
+export function parseFacts(text: string): SetupFacts {
   const lines = text.split('\n').map((line) => /^([\w-]+)=(.*)$/s.exec(line) ?? []);
   const values = new Map(lines.map(([, key, value = '']) => [key, value.trim()]));
   const read = (key: string) => values.get(key) ?? '';
@@ -109,7 +109,7 @@ export function parseFacts(text: string): HostFacts {
 }
 
 /** @param json What `ip -j address` prints. A floating address is `deprecated` there. */
-function parseAddresses(json: string, defaults: readonly string[]): HostAddress[] {
+function parseAddresses(json: string, defaults: readonly string[]): SetupAddress[] {
   const links = linksSchema.safeParse(parseJson(json)).data ?? [];
   return links
     .filter(({ ifname, flags }) => flags.includes('LOWER_UP') && !LOCAL_LINK.test(ifname))
@@ -128,13 +128,13 @@ function parseAddresses(json: string, defaults: readonly string[]): HostAddress[
 }
 
 /** `timeout` exits with 127 if it does not find its command. */
-const RESULTS = new Map<string, Probe['result']>([
+const RESULTS = new Map<string, SetupProbe['result']>([
   ['0', 'open'],
   ['refused', 'closed'],
   ['127', 'unknown'],
 ]);
 
-export function parseProbes(text: string): Probe[] {
+export function parseProbes(text: string): SetupProbe[] {
   return text
     .split('\n')
     .filter(Boolean)

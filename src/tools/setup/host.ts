@@ -16,7 +16,7 @@ import { awaitGreeting } from '../../cli/client/ssh-tunnel.js';
 import { formatDestination, type SshDestination } from '../../cli/client/ssh-words.js';
 import { CliError } from '../../cli/error.js';
 import type { AgentFacts, SurveyedHost } from './checks.js';
-import { type HostFacts, type Probe, parseFacts, parseProbes } from './facts.js';
+import { parseFacts, parseProbes, type SetupFacts, type SetupProbe } from './facts.js';
 import type { Package } from './package.js';
 import * as scripts from './scripts.js';
 
@@ -34,7 +34,7 @@ export class Host implements SurveyedHost {
   readonly name: string;
   /** This client reaches the agent of any release, so it does not use `shoal dial-stdio`. */
   readonly client: AgentClient;
-  facts: HostFacts = parseFacts('');
+  facts: SetupFacts = parseFacts('');
   agent: AgentFacts | undefined;
   readonly #ssh: SshConnection;
 
@@ -73,7 +73,7 @@ export class Host implements SurveyedHost {
   }
 
   /** @param targets Each is `ADDRESS:PORT`. */
-  async probe(targets: readonly string[]): Promise<Probe[]> {
+  async probe(targets: readonly string[]): Promise<SetupProbe[]> {
     const parsed = targets.flatMap((text) => parseHostPort(text) ?? []);
     if (parsed.length === 0) return [];
     return parseProbes(await this.#run('the probe', scripts.probeScript(parsed), SURVEY_MS_MAX));

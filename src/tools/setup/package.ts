@@ -20,7 +20,7 @@ import {
   tarPaddingBytes,
 } from '../../base/tar.js';
 import { usage } from '../../cli/error.js';
-import { ARCHITECTURES, compareVersions, LIBRARIES, type PackageFacts } from './checks.js';
+import { ARCHITECTURES, compareReleases, LIBRARIES, type PackageFacts } from './checks.js';
 import { readNodeMajor } from './node-support.js';
 
 export interface Package extends PackageFacts {
@@ -102,7 +102,7 @@ function describeTree(files: readonly TarFile[]): PackageFacts | undefined {
   )?.name;
   if (architecture === undefined || !/^\d[\w.+-]{0,60}$/.test(version)) return undefined;
   const binaries = files.filter(({ name }) => /[/.]node$/.test(name)).map(asBuffer);
-  const glibc = binaries.flatMap(listGlibcVersions).sort(compareVersions).at(-1) ?? '';
+  const glibc = binaries.flatMap(listGlibcVersions).sort(compareReleases).at(-1) ?? '';
   const libraries = [...LIBRARIES.keys()].filter((name) =>
     binaries.some((binary) => binary.includes(`\0${name}\0`)),
   );

@@ -1,11 +1,11 @@
 // Decides which nodes become managers, and in which order nodes are upgraded.
 import { compareNames } from '../../base/compare-names.js';
 import type { NodeJson } from '../../cli/client/docker-json.js';
-import { compareVersions, releaseOf } from './checks.js';
+import { compareReleases, releaseOf } from './checks.js';
 
-export const nameOf = (node: NodeJson) => node.Description.Hostname ?? node.ID;
+export const nodeName = (node: NodeJson) => node.Description.Hostname ?? node.ID;
 export const versionOf = (node: NodeJson) => node.Description.Engine?.EngineVersion ?? '';
-export const isManager = (node: NodeJson) => node.Spec.Role === 'manager';
+export const isManagerNode = (node: NodeJson) => node.Spec.Role === 'manager';
 
 /**
  * Returns how many of the named hosts become managers. By default the swarm gets three, or the next odd number if it has more.
@@ -28,11 +28,11 @@ export function countPromotions(
 export const runsVersion = (node: NodeJson, version: string) =>
   version === versionOf(node) || version === releaseOf(versionOf(node));
 
-const rankOf = (node: NodeJson) => (node.ManagerStatus?.Leader ? 1 : isManager(node) ? 0 : 2);
+const rankOf = (node: NodeJson) => (node.ManagerStatus?.Leader ? 1 : isManagerNode(node) ? 0 : 2);
 
 /** The managers come first, with the leader last among them. */
 export const sortForUpgrade = (nodes: readonly NodeJson[]) =>
-  nodes.toSorted((a, b) => rankOf(a) - rankOf(b) || compareNames(nameOf(a), nameOf(b)));
+  nodes.toSorted((a, b) => rankOf(a) - rankOf(b) || compareNames(nodeName(a), nodeName(b)));
 
 /** Returns why `node` cannot get `version` now. @param skipped These nodes will not be upgraded. */
 export function checkUpgrade(
@@ -40,20 +40,20 @@ export function checkUpgrade(
   version: string,
   skipped: readonly NodeJson[],
 ): string[] {
-  if (compareVersions(versionOf(node), version) > 0)
+  if (compareReleases(versionOf(node), version) > 0)
     return [
       `runs ${versionOf(node)}, and ${version} would be a downgrade: use a newer shoal, or give a newer --package`,
     ];
   // Release 0.2 has this version too, but adds its commit.
-  if (isManager(node) && versionOf(node) === '0.1.0')
+  if (isManagerNode(node) && versionOf(node) === '0.1.0')
     return [
       'is a manager of release 0.1, under which a restart replaces tasks: upgrade it by hand',
     ];
   const before = skipped.filter(
-    (other) => rankOf(other) < rankOf(node) && compareVersions(versionOf(other), version) < 0,
+    (other) => rankOf(other) < rankOf(node) && compareReleases(versionOf(other), version) < 0,
   );
   if (before.length === 0) return [];
-  return [`must be upgraded after ${before.map(nameOf).join(', ')}: name those hosts too`];
+  return [`must be upgraded after ${before.map(nodeName).join(', ')}: name those hosts too`];
 }
 
 /** Says which of these nodes, or which manager, is not yet in working order. */
@@ -63,9 +63,9 @@ export function findUnready(
 ): string | undefined {
   if (ids.some((id) => !nodes.some(({ ID }) => ID === id))) return 'a node is not in the swarm';
   const unready = nodes.find(({ ID, Status }) => ids.includes(ID) && Status.State !== 'ready');
-  if (unready !== undefined) return `${nameOf(unready)} is ${unready.Status.State}`;
+  if (unready !== undefined) return `${nodeName(unready)} is ${unready.Status.State}`;
   const away = nodes.find(
-    (one) => isManager(one) && one.ManagerStatus?.Reachability !== 'reachable',
+    (one) => isManagerNode(one) && one.ManagerStatus?.Reachability !== 'reachable',
   );
-  return away && `the manager ${nameOf(away)} is not reachable`;
+  return away && `the manager ${nodeName(away)} is not reachable`;
 }

@@ -5,7 +5,7 @@ const PIPE_INTERVAL_MS = 10_000;
 const TERMINAL_INTERVAL_MS = 100;
 
 /** Writes a line for each event. On a terminal, a last line that is overwritten says what goes on. */
-export class Progress {
+export class SetupProgress {
   readonly #stream: NodeJS.WriteStream;
   readonly #isLive: boolean;
   #hasStatus = false;

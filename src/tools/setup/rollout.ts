@@ -11,7 +11,7 @@ import { counted } from '../health/problems/index.js';
 import { choosePackage, releaseOf, warnOfPackage } from './checks.js';
 import { Host } from './host.js';
 import { type Package, readPackages } from './package.js';
-import { Progress } from './progress.js';
+import { SetupProgress } from './progress.js';
 
 export interface RolloutFlags {
   readonly package?: readonly string[];
@@ -29,7 +29,7 @@ export const unfinished = (message: string) => new CliError({ code: 'CLI_UNFINIS
 
 /** One run of a command over many hosts. It collects the obstacles of all of them, so that one run names them all. */
 export class Rollout {
-  readonly progress = new Progress();
+  readonly progress = new SetupProgress();
   readonly packages: readonly Package[];
   /** This is the version of the packages, without a commit. */
   readonly release: string;

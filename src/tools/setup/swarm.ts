@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { splitHostPort } from '../../base/host-port.js';
 import { printable } from '../../base/printable.js';
-import { chooseAddress, parseAddress, SOCKET_DEFAULT } from '../../cli/client/address.js';
+import { chooseAddress, parseAgentAddress, SOCKET_DEFAULT } from '../../cli/client/address.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import type { NodeJson } from '../../cli/client/docker-json.js';
 import {
@@ -12,9 +12,9 @@ import {
 import { CliError, EXIT_OK } from '../../cli/error.js';
 import { readLabel } from '../../model/labels.js';
 import { doctor } from '../health/diagnose/cli/doctor.js';
-import { compareVersions } from './checks.js';
+import { compareReleases } from './checks.js';
 import type { Host } from './host.js';
-import { isManager, versionOf } from './plan.js';
+import { isManagerNode, versionOf } from './plan.js';
 import { type Rollout, type RolloutFlags, unfinished } from './rollout.js';
 
 const SSH_LABEL = 'shoal.ssh';
@@ -56,7 +56,11 @@ export class Swarm {
 
   async rememberDestinations(hosts: readonly Host[]): Promise<void> {
     const nodes = await this.nodes();
-    if (nodes.some((one) => isManager(one) && compareVersions(versionOf(one), SSH_LABEL_SINCE) < 0))
+    if (
+      nodes.some(
+        (one) => isManagerNode(one) && compareReleases(versionOf(one), SSH_LABEL_SINCE) < 0,
+      )
+    )
       return;
     for (const { ID, Spec } of nodes) {
       const name = hosts.find(({ nodeId }) => nodeId === ID)?.name;
@@ -116,7 +120,7 @@ async function findSelected(
 ): Promise<Host | AgentClient | undefined> {
   const { env } = process;
   const address = chooseAddress(flags.socket, env);
-  const endpoint = parseAddress(address, env);
+  const endpoint = parseAgentAddress(address, env);
   const isOwn = Boolean(flags.socket || env['SHOAL_SOCKET'] || env['SHOAL_HOST']?.trim());
   const fail = (cause: string) =>
     unfinished(`${cause}; for a new swarm, set SHOAL_HOST to its first host`);

@@ -10,7 +10,7 @@ import type { Package } from './package.js';
 import {
   checkUpgrade,
   findUnready,
-  nameOf,
+  nodeName,
   runsVersion,
   sortForUpgrade,
   versionOf,
@@ -44,7 +44,7 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
       ),
     );
   for (const { node, host, one } of listLeft(nodes))
-    progress.event(`  ${nameOf(node)} (${host.name}): ${versionOf(node)} to ${one.version}`);
+    progress.event(`  ${nodeName(node)} (${host.name}): ${versionOf(node)} to ${one.version}`);
   rollout.warnOfPackages(packages);
 
   const look = (ids: readonly string[]) => findSwarmObstacle(swarm, ids, flags);
@@ -61,13 +61,13 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
   for (const done: Host[] = []; ; ) {
     const [next, ...left] = listLeft(await swarm.nodes(), done);
     if (next === undefined) break;
-    progress.event(`${nameOf(next.node)}: upgrading`);
+    progress.event(`${nodeName(next.node)}: upgrading`);
     const obstacle = await upgradeNode(rollout, swarm, next, look);
     if (obstacle !== undefined)
       throw unfinished(
-        `stopped at ${nameOf(next.node)}, with ${counted(left.length, 'more node')} to upgrade: ${obstacle}: correct that, and repeat the command`,
+        `stopped at ${nodeName(next.node)}, with ${counted(left.length, 'more node')} to upgrade: ${obstacle}: correct that, and repeat the command`,
       );
-    progress.event(`${nameOf(next.node)}: runs ${next.one.version}, and is ready`);
+    progress.event(`${nodeName(next.node)}: runs ${next.one.version}, and is ready`);
     done.push(next.host);
   }
   await swarm.rememberDestinations([...named, ...packages.keys()]);
@@ -87,7 +87,7 @@ async function prepare(
   nodes: readonly NodeJson[],
   named: readonly Host[],
 ): Promise<Map<Host, Package>> {
-  const members = nodes.map((node) => ({ id: node.ID, hostname: nameOf(node) }));
+  const members = nodes.map((node) => ({ id: node.ID, hostname: nodeName(node) }));
   for (const host of named)
     rollout.object(
       host.name,
@@ -99,7 +99,7 @@ async function prepare(
   const skipped = nodes.filter((node) => named.length > 0 && hostOf(node) === undefined);
   const wanted = nodes.filter((node) => !skipped.includes(node) && !isCurrent(rollout, node));
   for (const node of wanted)
-    rollout.object(nameOf(node), checkUpgrade(node, rollout.release, skipped));
+    rollout.object(nodeName(node), checkUpgrade(node, rollout.release, skipped));
   rollout.stopAtObstacles();
 
   const hosts = await rollout.each(
@@ -113,7 +113,7 @@ async function prepare(
 
 /** Logs in where the node should be, and makes sure by its id that it is there. */
 async function find(rollout: Rollout, swarm: Swarm, node: NodeJson): Promise<Host> {
-  const name = nameOf(node);
+  const name = nodeName(node);
   const fail = (cause: string) =>
     unfinished(
       `${name}: ${cause}; to use another destination, run 'shoal node update --label-add shoal.ssh=USER@HOST ${name}'`,
@@ -158,6 +158,6 @@ async function upgradeNode(
     if (UnlockKey !== '' && (await host.client.get('/info')).Swarm.LocalNodeState === 'locked')
       await host.client.call('POST', '/swarm/unlock', { UnlockKey });
     const now = await swarm.client.get(`/nodes/${node.ID}`);
-    return runsVersion(now, one.version) ? look([node.ID]) : `${nameOf(node)} is not back yet`;
+    return runsVersion(now, one.version) ? look([node.ID]) : `${nodeName(node)} is not back yet`;
   });
 }

@@ -1,11 +1,11 @@
 import t, { type Test } from 'tap';
 import { openLog } from '../../../src/agent/host/log.js';
 import {
+  type AcknowledgedFact,
   type AcknowledgementDependencies,
   type Drain,
   decodeFact,
   encodeFact,
-  type Fact,
   NodeAcknowledgements,
 } from '../../../src/agent/peers/acknowledgements.js';
 import type { AcknowledgementRequest } from '../../../src/gossip/core/acknowledgements.js';
@@ -79,7 +79,7 @@ class Node {
 t.test('decodes encoded facts, and nothing else', async () => {
   const name = fc.stringMatching(/^[a-z0-9]{1,25}$/);
   const has = fc.record({ topic: name, epoch: fc.nat(2 ** 47), seq: fc.nat(2 ** 47) });
-  const fact: fc.Arbitrary<Fact> = fc.oneof(
+  const fact: fc.Arbitrary<AcknowledgedFact> = fc.oneof(
     fc.record({ has }),
     fc.record({ free: name }),
     fc.record({ has, free: name }),

@@ -10,7 +10,7 @@ import {
 } from '../../../src/agent/peers/log-frames.js';
 import { PeerClient } from '../../../src/agent/peers/peer-client.js';
 import { PeerServer, type PeerServerOptions } from '../../../src/agent/peers/peer-server.js';
-import type { LogQuery, LogRecord } from '../../../src/runtime/index.js';
+import type { LogRange, LogRecord } from '../../../src/runtime/index.js';
 import { Planes } from '../../gossip/io/planes.js';
 import { itemsOf } from '../../support/blocks.js';
 import { fuzzRuns } from '../../support/fuzz.js';
@@ -18,7 +18,7 @@ import { fc } from '../../support/properties.js';
 
 let tunnelCount = 0;
 const never = new AbortController().signal;
-const QUERY: LogQuery = { stdout: true, stderr: true, follow: false };
+const QUERY: LogRange = { stdout: true, stderr: true, follow: false };
 const log = openLog({ logLevel: 'silent' } as never);
 
 const record = (text: string, atNs = 1n): LogRecord => ({

@@ -2,7 +2,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { NodePaths } from '../../../src/agent/swarm/node-paths.js';
 import { labelsOfPaths } from '../../../src/agent/swarm/path-reasons.js';
-import { type RowChange, Rows } from '../../../src/data-process/rows.js';
+import { type DataRowChange, Rows } from '../../../src/data-process/rows.js';
 import type { PathReport } from '../../../src/dataplane/paths/index.js';
 import { endpointOf } from '../../support/overlay.js';
 
@@ -69,7 +69,7 @@ async function open(t: Test, isMetered = false, hasDataProcess = false, first: P
     members: () => nodes as never,
     peers: undefined as never,
     data: {
-      set: (table, key, row) => rows.apply({ table, key, row } as RowChange),
+      set: (table, key, row) => rows.apply({ table, key, row } as DataRowChange),
       flushChanges() {},
       notify() {},
       events,

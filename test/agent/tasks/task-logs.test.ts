@@ -6,7 +6,7 @@ import type { LogBlock, NodeLogItem } from '../../../src/agent/peers/log-merge.j
 import { type TaskLogSources, taskLogs } from '../../../src/agent/tasks/task-logs.js';
 import type { TaskLogQuery, TaskLogRecord } from '../../../src/api/index.js';
 import type { TaskObject, TaskState } from '../../../src/model/service-model.js';
-import type { LogQuery } from '../../../src/runtime/index.js';
+import type { LogRange } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';
 
 interface TaskOptions {
@@ -43,7 +43,7 @@ class FakeNodes implements TaskLogSources {
   readonly requests: {
     readonly node: string;
     readonly tasks: readonly string[];
-    query: LogQuery;
+    query: LogRange;
   }[] = [];
   readonly #answers: Record<string, (() => AsyncIterable<LogBlock>)[]>;
   listener: () => void = () => undefined;
@@ -63,7 +63,7 @@ class FakeNodes implements TaskLogSources {
     };
   }
 
-  logs(node: string, tasks: readonly string[], query: LogQuery): AsyncIterable<LogBlock> {
+  logs(node: string, tasks: readonly string[], query: LogRange): AsyncIterable<LogBlock> {
     this.requests.push({ node, tasks, query });
     const answer = this.#answers[node]?.shift();
     if (answer === undefined) throw new Error(`node ${node} cannot be reached`);

@@ -1,20 +1,20 @@
 import t from 'tap';
 import {
+  type CountedTask,
   parseProcessorTime,
   parseTraffic,
-  type RunningTask,
   readCounters,
 } from '../../../src/agent/tasks/usage-counters.js';
 import {
   type Counters,
-  type Reading,
+  type UsageReading,
   UsageSampler,
   usageBetween,
 } from '../../../src/agent/tasks/usage-sampler.js';
 import type { Runtime } from '../../../src/runtime/index.js';
 
 const WEB = { id: 'a', serviceId: 's', serviceName: 'web', name: 'web.1' };
-const reading = (node: Counters, counters?: Counters): Reading => ({
+const reading = (node: Counters, counters?: Counters): UsageReading => ({
   cpuCount: 4,
   memoryTotalBytes: 8000,
   node,
@@ -89,7 +89,7 @@ t.test('an engine that hangs costs only the figures of its own tasks', async (t)
     runtime,
     pid: process.pid,
     task: { id: runtime, serviceId: 's', serviceName: 'web', slot: slot + 1 },
-  })) as unknown as RunningTask[];
+  })) as unknown as CountedTask[];
   const { node, tasks } = await readCounters(running, runtimes, '127.0.0.1');
   t.match(tasks, [
     { name: 'web.1', counters: undefined },

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { compareVersions, splitVersion } from '../../../src/api/core/version.js';
+import { compareApiVersions, splitVersion } from '../../../src/api/core/version.js';
 
 t.test('splits the version off the path', async (t) => {
   t.same(splitVersion('/v1.45/nodes'), { version: '1.45', route: '/nodes' });
@@ -20,7 +20,7 @@ t.test("refuses unsupported versions with Docker's message", async (t) => {
 });
 
 t.test('compares versions numerically', async (t) => {
-  t.ok(compareVersions('1.9', '1.24') < 0);
-  t.equal(compareVersions('1.45', '1.45.0'), 0);
-  t.ok(compareVersions('2.0', '1.99') > 0);
+  t.ok(compareApiVersions('1.9', '1.24') < 0);
+  t.equal(compareApiVersions('1.45', '1.45.0'), 0);
+  t.ok(compareApiVersions('2.0', '1.99') > 0);
 });

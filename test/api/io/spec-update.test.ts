@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { Backend } from '../../../src/api/index.js';
+import type { ApiBackend } from '../../../src/api/index.js';
 import { updateSpec } from '../../../src/api/io/spec-update.js';
 import type { CommandBody, SingleCommand } from '../../../src/control/store/core/command.js';
 import { decide } from '../../../src/control/store/core/decide.js';
@@ -151,7 +151,7 @@ t.test("agrees with the store's own commands", async (t) => {
     current.push(row().version);
     const backend = { manager: { history: () => history.entries() }, freshen: async () => ({}) };
     const accepts = (version: number) =>
-      updateSpec(backend as unknown as Backend, version, row, async (sent) => {
+      updateSpec(backend as unknown as ApiBackend, version, row, async (sent) => {
         if (sent !== row().version)
           throw new SwarmError({ code: 'SWARM_OUT_OF_SEQUENCE' }, 'update out of sequence');
       });

@@ -2,7 +2,7 @@ import t from 'tap';
 import { formatHostPort, parseHostPort } from '../../../src/base/host-port.js';
 import {
   type AssignmentTables,
-  applyChange,
+  applyAssignmentChange,
   changeSince,
   diffOwn,
   diffShared,
@@ -24,7 +24,7 @@ import {
 } from '../../../src/control/dispatch/wire/messages.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { ONLY_ROW } from '../../../src/control/store/core/state.js';
-import { ASSIGNMENTS_BYTES_MAX, encodeFrame } from '../../../src/control/wire/frame.js';
+import { ASSIGNMENTS_BYTES_MAX, encodeControlFrame } from '../../../src/control/wire/frame.js';
 import type { AssignedTask } from '../../../src/control/wire/task-model.js';
 import type { TaskState, TaskStatus } from '../../../src/model/service-model.js';
 import type { NetworkObject, NodeId, NodeObject } from '../../../src/model/swarm-model.js';
@@ -142,11 +142,11 @@ t.test('a sequence of changes gives the same result as the full assignments', as
         if (n === 6) continue;
         const after = assignmentsOf(bench, sent, changes.splice(0));
         const change = diffShared(sent, after);
-        if (change !== undefined) held = applyChange(held, onTheWire(change));
+        if (change !== undefined) held = applyAssignmentChange(held, onTheWire(change));
         const own = diffOwn(sent, after);
         if (own !== undefined)
           for (const part of splitChange({ era: 0, version: after.version, ...own }))
-            held = applyChange(held, onTheWire(part));
+            held = applyAssignmentChange(held, onTheWire(part));
         sent = after;
         if (
           held === undefined ||
@@ -177,7 +177,8 @@ function newBench(): Bench {
 /** The tables of an agent after it received the full assignments. */
 function received(sent: AssignmentTables): AssignmentTables {
   let held: AssignmentTables | undefined;
-  for (const part of splitChange(fullChange(sent))) held = applyChange(held, onTheWire(part));
+  for (const part of splitChange(fullChange(sent)))
+    held = applyAssignmentChange(held, onTheWire(part));
   if (held === undefined) throw new Error('nothing was received');
   return held;
 }
@@ -221,7 +222,7 @@ t.test('the changes since any version complete the assignments of that version',
         let held: AssignmentTables | undefined = lacksSecrets
           ? { ...had, secrets: new Map() }
           : had;
-        for (const part of splitChange(change)) held = applyChange(held, onTheWire(part));
+        for (const part of splitChange(change)) held = applyAssignmentChange(held, onTheWire(part));
         return held !== undefined && textOf(held) === textOf(received(now));
       },
     ),
@@ -446,9 +447,9 @@ t.test('a large change is split into frames', async (t) => {
   });
   const parts = splitChange(fullChange({ ...shared, ...NO_OWN_ASSIGNMENTS }));
   t.ok(parts.length > 6, `${parts.length} parts`);
-  t.ok(parts.every((part) => encodeFrame(part).length < ASSIGNMENTS_BYTES_MAX / 3));
+  t.ok(parts.every((part) => encodeControlFrame(part).length < ASSIGNMENTS_BYTES_MAX / 3));
   let held: AssignmentTables | undefined;
-  for (const part of parts) held = applyChange(held, part);
+  for (const part of parts) held = applyAssignmentChange(held, part);
   t.equal(held?.nodes.size, 12_500);
 });
 
@@ -486,7 +487,7 @@ t.test(
         const change = parseAssignmentsChange(corrupted(whole, where, other));
         if (change !== undefined) {
           taken++;
-          applyChange(undefined, change);
+          applyAssignmentChange(undefined, change);
         }
         parseAgentMessage(corrupted(report, where, other));
         return true;
@@ -498,7 +499,7 @@ t.test(
 );
 
 t.test('a first change without cluster and keys is rejected', async (t) => {
-  t.equal(applyChange(undefined, { era: 0, version: 1 }), undefined);
+  t.equal(applyAssignmentChange(undefined, { era: 0, version: 1 }), undefined);
 });
 
 t.test('manager addresses are parsed and formatted', async (t) => {

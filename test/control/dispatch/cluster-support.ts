@@ -13,7 +13,7 @@ import {
 } from '../../../src/control/identity/index.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { decide } from '../../../src/control/store/core/decide.js';
-import { type Change, ONLY_ROW, State } from '../../../src/control/store/core/state.js';
+import { ONLY_ROW, State, type StoreChange } from '../../../src/control/store/core/state.js';
 import type { ControlAddress } from '../../../src/control/wire/model.js';
 import type { TaskReport } from '../../../src/control/wire/task-model.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
@@ -123,7 +123,7 @@ export class TestManager {
 
   apply(): void {
     if (this.cut) return;
-    const all: Change[] = [];
+    const all: StoreChange[] = [];
     for (; this.#applied < this.#log.length; this.#applied++) {
       const command = this.#log.entry(this.#applied) as CommandBody;
       const { changes } = decide(this.state, { ...command, atMs: 1 });

@@ -8,7 +8,7 @@ import {
   parseForwardRequest,
   parseForwardResponse,
 } from '../../../src/control/forward/wire/messages.js';
-import { encodeFrame } from '../../../src/control/wire/frame.js';
+import { encodeControlFrame } from '../../../src/control/wire/frame.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import { fc } from '../../support/properties.js';
 import { silent } from '../support.js';
@@ -227,10 +227,10 @@ t.test(
     await until('the first is closed', first.closed);
     t.notOk(second.closed());
     const other = connect(OTHER);
-    const ask = encodeFrame({ kind: 'call', request: 1, method: 'x', params: null });
+    const ask = encodeControlFrame({ kind: 'call', request: 1, method: 'x', params: null });
     for (const bytes of [
-      encodeFrame({ kind: 'propose', request: -1, dedupe: 'd', command: {} }),
-      encodeFrame(null),
+      encodeControlFrame({ kind: 'propose', request: -1, dedupe: 'd', command: {} }),
+      encodeControlFrame(null),
       Buffer.from([0x7f, 0xff, 0xff, 0xff, 1]),
     ]) {
       const bad = connect();
@@ -250,7 +250,7 @@ t.test('a duplicate request number closes the connection', async (t) => {
   const server = new ForwardServer({ log: silent, propose: waiting.propose, methods: {} });
   const [near, far] = duplexPair();
   server.accept(far, ME);
-  const frame = encodeFrame({ kind: 'propose', request: 1, dedupe: 'd', command: COMMAND });
+  const frame = encodeControlFrame({ kind: 'propose', request: 1, dedupe: 'd', command: COMMAND });
   near.write(Buffer.concat([frame, frame]));
   await until('closed', () => far.destroyed);
   t.equal(waiting.requests.length, 1);
@@ -278,7 +278,7 @@ t.test('a request of a newer kind is refused, and the connection stays', async (
   });
   server.accept(far, ME);
   for (const message of [{ kind: 'later' }, { kind: 'later', request: 4 }, { kind: 'ping' }])
-    near.write(encodeFrame(message));
+    near.write(encodeControlFrame(message));
   await until('the ping is answered', () => received.includes('pong'));
   t.match(received, /"refused","request":4,.*SWARM_UNSUPPORTED/);
   server.close();

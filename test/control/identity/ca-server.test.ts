@@ -16,7 +16,7 @@ import {
 import { makeRequest } from '../../../src/control/identity/io/keys.js';
 import { Channel } from '../../../src/control/transport/channel.js';
 import { ask, connectTls } from '../../../src/control/transport/connect.js';
-import { encodeFrame } from '../../../src/control/wire/frame.js';
+import { encodeControlFrame } from '../../../src/control/wire/frame.js';
 import { ALPN_CA } from '../../../src/control/wire/protocol.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';
 import { REGISTRATION } from '../support.js';
@@ -231,7 +231,7 @@ t.test('a joining node sends its token only to the CA that the token names', asy
 
 t.test('slow clients time out and do not delay others', async (t) => {
   await CaWorld.run(async (world) => {
-    const frame = encodeFrame({ kind: 'ca_get' });
+    const frame = encodeControlFrame({ kind: 'ca_get' });
     const slow = await dial(world);
     const closed = new Promise<void>((resolve) => slow.once('close', () => resolve()));
     let sent = 0;
@@ -263,12 +263,12 @@ t.test('oversized, invalid and premature requests close the connection', async (
     t.match(world.ca.stats(), { abandoned: 1, malformed: 0 }, 'one byte over the limit');
     await send(Buffer.from('7fffffff', 'hex'));
     t.match(world.ca.stats(), { abandoned: 2, malformed: 0 });
-    await send(encodeFrame({ kind: 'give_me_the_key' }));
+    await send(encodeControlFrame({ kind: 'give_me_the_key' }));
     await send(Buffer.from('00000001ff', 'hex'));
     t.match(world.ca.stats(), { abandoned: 2, malformed: 2 });
     const join = { kind: 'join', token: 'x'.repeat(90), registration: REGISTRATION };
     const request = makeRequest(randomBytes(32), 'ab');
-    const one = encodeFrame({ ...join, request });
+    const one = encodeControlFrame({ ...join, request });
     await send(Buffer.concat([one, one]));
     t.match(world.ca.stats(), { malformed: 3, timeouts: 0 });
   });

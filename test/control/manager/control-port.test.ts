@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import t from 'tap';
-import { encodeFrame } from '../../../src/control/wire/frame.js';
+import { encodeControlFrame } from '../../../src/control/wire/frame.js';
 import { REGISTRATION } from '../support.js';
 import { HOST, until, World } from './managers.js';
 
@@ -21,8 +21,11 @@ t.test('garbage on the control port does not disturb others', async (t) => {
       Buffer.from([0xff, 0xff, 0xff, 0xff]),
       Buffer.from([0, 0, 0, 3, 1, 2, 3]),
       randomBytes(5_000),
-      encodeFrame({ kind: 'join', token: 'x'.repeat(300) }),
-      encodeFrame({ kind: 'renew', request: { publicKey: 'A'.repeat(44), proof: 'A'.repeat(88) } }),
+      encodeControlFrame({ kind: 'join', token: 'x'.repeat(300) }),
+      encodeControlFrame({
+        kind: 'renew',
+        request: { publicKey: 'A'.repeat(44), proof: 'A'.repeat(88) },
+      }),
     ];
     for (const ALPNProtocols of [['shoal-ca/1'], ['shoal-dispatch/1'], ['h2'], []]) {
       for (const bytes of garbage) {
@@ -69,9 +72,9 @@ t.test('an invalid message closes only the session of its sender', async (t) => 
         socket.on('error', () => {});
         socket.on('close', () => resolve());
       });
-    await send(encodeFrame({ kind: 'hello', registration: 5 }));
+    await send(encodeControlFrame({ kind: 'hello', registration: 5 }));
     await send(
-      encodeFrame({
+      encodeControlFrame({
         kind: 'attach',
         request: 1,
         wish: { key: 'k', network: 'n', addresses: [], name: '', aliases: [] },
@@ -98,9 +101,15 @@ t.test('a request of a newer agent is refused, and its session opens', async (t)
     socket.on('data', (chunk) => {
       received += chunk;
     });
-    socket.write(encodeFrame({ kind: 'later', request: 4 }));
+    socket.write(encodeControlFrame({ kind: 'later', request: 4 }));
     socket.write(
-      encodeFrame({ kind: 'hello', registration: REGISTRATION, session: 1, era: 0, version: 0 }),
+      encodeControlFrame({
+        kind: 'hello',
+        registration: REGISTRATION,
+        session: 1,
+        era: 0,
+        version: 0,
+      }),
     );
     await until('the session is open', () => received.includes('welcome'), 20_000);
     t.match(received, /"refused","request":4,.*SWARM_UNSUPPORTED/);

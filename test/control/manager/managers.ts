@@ -19,7 +19,7 @@ import {
   openVault,
   savedBy,
 } from '../../../src/control/index.js';
-import type { AttachRequest } from '../../../src/control/wire/model.js';
+import type { AttachmentRequest } from '../../../src/control/wire/model.js';
 import type { ClusterSpec, NetworkObject, NodeId } from '../../../src/model/swarm-model.js';
 import { REGISTRATION } from '../support.js';
 
@@ -52,7 +52,11 @@ export function refusalOf(work: () => unknown): unknown {
   }
 }
 
-export function attachRequest(network: string, name: string, more: Partial<AttachRequest> = {}) {
+export function attachRequest(
+  network: string,
+  name: string,
+  more: Partial<AttachmentRequest> = {},
+) {
   return { key: randomUUID(), network, name, addresses: [], aliases: [], ...more };
 }
 

@@ -12,7 +12,7 @@ import {
 } from '../../../src/control/identity/index.js';
 import type { NodeIdentity } from '../../../src/control/index.js';
 import { ask, connectTls } from '../../../src/control/transport/connect.js';
-import { encodeFrame } from '../../../src/control/wire/frame.js';
+import { encodeControlFrame } from '../../../src/control/wire/frame.js';
 import {
   ALPN_CA,
   ALPN_DISPATCH,
@@ -141,7 +141,7 @@ t.test('oversized and invalid messages close only their connection', async (t) =
       Buffer.from([0xff, 0xff, 0xff, 0xff]),
       Buffer.from([0x7f, 0, 0, 0]),
       Buffer.concat([Buffer.from([0x01, 0, 0, 0]), randomBytes(70_000)]),
-      encodeFrame({ kind: 'propose', request: -1 }),
+      encodeControlFrame({ kind: 'propose', request: -1 }),
     ];
     for (const alpn of [...MANAGER_PROTOCOLS, ALPN_DISPATCH, ALPN_CA])
       for (const bytes of messages) {

@@ -3,10 +3,10 @@ import t from 'tap';
 import {
   describeSnapshot,
   forceNewGroup,
-  identityOf,
   openManager,
   openVault,
   parseSnapshotFile,
+  recoverIdentity,
   removeState,
   restoreGroup,
   saveIdentity,
@@ -165,7 +165,7 @@ t.test('a snapshot can be restored on a node outside the swarm, with a new node 
   await World.run({}, async (world) => {
     await world.manager.createNetwork(networkSpec('mesh'));
     const file = parseSnapshotFile(saveSnapshotFile(world.manager));
-    const identity = await identityOf(file, Date.now());
+    const identity = await recoverIdentity(file, Date.now());
     t.equal(identity.clusterId, world.first.identity.clusterId);
     t.not(identity.nodeId, world.first.id);
 

@@ -1,9 +1,9 @@
 import t from 'tap';
 import { FrameDecoder } from '../../../src/base/frames.js';
-import { decodeJson, encodeFrame } from '../../../src/control/wire/frame.js';
+import { decodeJson, encodeControlFrame } from '../../../src/control/wire/frame.js';
 
 t.test('a frame is a length and JSON', async (t) => {
-  const frame = encodeFrame({ a: 'é' });
+  const frame = encodeControlFrame({ a: 'é' });
   t.equal(Buffer.from(frame).toString('hex'), '0000000a7b2261223a22c3a9227d');
   t.same(new FrameDecoder(10).push(frame).map(decodeJson), [{ a: 'é' }]);
   t.equal(decodeJson(Buffer.from('{')), undefined);

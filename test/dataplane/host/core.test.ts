@@ -1,6 +1,6 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
-import { type HostItem, nameOf } from '../../../src/dataplane/host/core/items.js';
+import { type HostItem, itemName } from '../../../src/dataplane/host/core/items.js';
 import { portRules } from '../../../src/dataplane/host/core/masquerade.js';
 import { rulePriorities } from '../../../src/dataplane/host/core/rule-order.js';
 import { isContested, Wanted } from '../../../src/dataplane/host/core/wanted.js';
@@ -13,7 +13,7 @@ const SETTING: HostItem = {
   isV6: false,
   name: 'forwarding',
   value: '1',
-  requires: [nameOf(GUARD)],
+  requires: [itemName(GUARD)],
 };
 
 /** Reconciles against a kernel that is a set of names. @returns The outcomes of what was applied. */
@@ -36,9 +36,9 @@ t.test('a fight is named once, slows down, fails closed, and ends', async (t) =>
   let nowMs = 0;
   let openCount = 0;
   for (; nowMs < 600_000; nowMs += 100) {
-    if (kernel.delete(nameOf(GUARD))) wanted.touch('rules');
+    if (kernel.delete(itemName(GUARD))) wanted.touch('rules');
     outcomes.push(...reconcile(wanted, kernel, nowMs));
-    if (kernel.has(nameOf(SETTING)) && !kernel.has(nameOf(GUARD))) openCount++;
+    if (kernel.has(itemName(SETTING)) && !kernel.has(itemName(GUARD))) openCount++;
   }
   t.equal(openCount, 0, 'the setting is never left without its guard');
   t.equal(outcomes.filter((one) => one === 'fight').length, 1);

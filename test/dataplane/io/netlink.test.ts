@@ -10,8 +10,8 @@ import {
 import {
   attribute,
   decodeAttributes,
-  decodeMessages,
-  encodeMessage,
+  decodeNetlinkMessages,
+  encodeNetlinkMessage,
 } from '../../../src/dataplane/io/netlink/message.js';
 import { withNetlink } from '../../../src/dataplane/io/netlink/socket.js';
 import { makeNetns, cannotMakeNamespaces as skip } from '../../support/netns-fixture.js';
@@ -24,12 +24,12 @@ t.test('attributes survive encoding; truncated and random bytes never throw', as
     fc.uint8Array({ size: 'large' }),
     (values, cut, noise) => {
       const body = Buffer.concat(values.map((value, type) => attribute(type, value)));
-      const bytes = encodeMessage({ type: 16, flags: 5, body });
-      decodeMessages(Buffer.from(noise));
+      const bytes = encodeNetlinkMessage({ type: 16, flags: 5, body });
+      decodeNetlinkMessages(Buffer.from(noise));
       decodeAttributes(Buffer.from(noise));
-      const decoded = decodeAttributes(decodeMessages(bytes)[0]?.body);
+      const decoded = decodeAttributes(decodeNetlinkMessages(bytes)[0]?.body);
       return (
-        decodeMessages(bytes.subarray(0, cut % bytes.length)).length === 0 &&
+        decodeNetlinkMessages(bytes.subarray(0, cut % bytes.length)).length === 0 &&
         values.every((value, type) => decoded.get(type)?.equals(value))
       );
     },

@@ -4,7 +4,7 @@ import { deepStrictEqual as same } from 'node:assert';
 import t, { type Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { KernelPolicy } from '../../../src/dataplane/kernel/core/kernel-policy.js';
-import { PolicyMaps } from '../../../src/dataplane/kernel/io/policy-maps.js';
+import { BpfPolicyMaps } from '../../../src/dataplane/kernel/io/policy-maps.js';
 import {
   type CountedFlows,
   FLOW_COUNTS_MAX,
@@ -17,7 +17,7 @@ import {
 } from '../../../src/dataplane/overlay/index.js';
 import {
   judge,
-  parseIdentity,
+  parsePolicyIdentity,
   readPolicy,
   resolveSource,
 } from '../../../src/features/policy/index.js';
@@ -184,7 +184,7 @@ t.test('random rules and first packets get the verdict of the reference function
       }[protocol]();
       frame[11] = from;
       const source = NAMES.get(from) ?? 'unknown';
-      const attempt = { source: parseIdentity(source), protocol, port };
+      const attempt = { source: parsePolicyIdentity(source), protocol, port };
       const { verdict } = judge(policy, attempt, findService);
       seen[verdict] += 1;
       for (const path of paths) {
@@ -445,7 +445,7 @@ t.test(
   { skip },
   async (t) => {
     const rig = new FlowRig(t);
-    const maps = new PolicyMaps(rig.programs);
+    const maps = new BpfPolicyMaps(rig.programs);
     const client = { vni: 7, mac: Number.parseInt(macOf(CLIENT).replaceAll(':', ''), 16) };
     const own = { vni: 7, identity: 'client', mode: 'enforce', rules: [], vips: [] } as const;
     const vips = [`10.0.1.${RIG_VIP}`];

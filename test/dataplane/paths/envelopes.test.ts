@@ -9,16 +9,16 @@ import { clampMss } from '../../../src/dataplane/paths/core/tcp-mss.js';
 import { RingCipher } from '../../../src/dataplane/paths/io/cipher.js';
 import { EnvelopeSockets } from '../../../src/dataplane/paths/io/sockets.js';
 import {
-  decodeMessage,
-  encodeMessage,
-  type Message,
+  decodePathMessage,
+  encodePathMessage,
+  type PathMessage,
 } from '../../../src/dataplane/paths/wire/messages.js';
 import { keysOf, PathsWorld } from '../../sim/paths-world.js';
 import { bytes, checksum, ethernet, ipv4, viewOf } from '../../support/frames.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 
 const body = bytes('aabb');
-const MESSAGES: readonly (readonly [Message, string])[] = [
+const MESSAGES: readonly (readonly [PathMessage, string])[] = [
   [
     {
       kind: 'probe',
@@ -81,8 +81,8 @@ function cipherOf(
 
 t.test('messages have a fixed encoding', async (t) => {
   for (const [message, hex] of MESSAGES) {
-    t.same(encodeMessage(message), bytes(hex));
-    t.strictSame(decodeMessage(bytes(hex)), message);
+    t.same(encodePathMessage(message), bytes(hex));
+    t.strictSame(decodePathMessage(bytes(hex)), message);
   }
 });
 
@@ -94,7 +94,7 @@ t.test('damaged messages of a member never throw, and do not move a route', asyn
     for (const [message] of MESSAGES) {
       const envelope = world
         .node('a')
-        .cipher.encrypt('b', damaged(world.prng, encodeMessage(message)))!;
+        .cipher.encrypt('b', damaged(world.prng, encodePathMessage(message)))!;
       world.node('b').carrier.receive(envelope, run % 2 ? source : undefined, world.nowMs);
     }
   }
@@ -158,7 +158,7 @@ t.test('fragments fit, and are reassembled in any order', async (t) => {
     const message = Buffer.alloc(1 + prng.nextBelow(65_553), `message ${id}`);
     const bytesMax = 452 + prng.nextBelow(1000);
     const fragments = prng.shuffle(fragmentsOf(message, id, bytesMax));
-    assert.ok(fragments.every((fragment) => encodeMessage(fragment).length <= bytesMax));
+    assert.ok(fragments.every((fragment) => encodePathMessage(fragment).length <= bytesMax));
     assert.deepEqual(
       fragments.flatMap((fragment) => reassembly.add('a', fragment, 0) ?? []),
       [message],

@@ -19,10 +19,13 @@ import {
   signalEventfd,
 } from '../../../src/dataplane/io/sys.js';
 import { PathCounters } from '../../../src/dataplane/paths/core/counters.js';
-import type { Route } from '../../../src/dataplane/paths/core/route.js';
+import type { PathRoute } from '../../../src/dataplane/paths/core/route.js';
 import { nodeTag, RingCipher } from '../../../src/dataplane/paths/io/cipher.js';
 import { PathPlane } from '../../../src/dataplane/paths/io/path-plane.js';
-import { decodeMessage, encodeMessage } from '../../../src/dataplane/paths/wire/messages.js';
+import {
+  decodePathMessage,
+  encodePathMessage,
+} from '../../../src/dataplane/paths/wire/messages.js';
 import { keysOf } from '../../sim/paths-world.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { fc } from '../../support/properties.js';
@@ -76,16 +79,16 @@ class Peer {
   }
 
   wrap(body: Buffer, to = 'self', vni = VNI): Buffer {
-    return this.cipher.encrypt(to, encodeMessage({ kind: 'frame', vni, body }))!;
+    return this.cipher.encrypt(to, encodePathMessage({ kind: 'frame', vni, body }))!;
   }
 
   forward(body: Buffer, target: string): Buffer {
     const message = { kind: 'forward', isProbe: false, target: nodeTag(target), body } as const;
-    return this.cipher.encrypt('self', encodeMessage(message))!;
+    return this.cipher.encrypt('self', encodePathMessage(message))!;
   }
 
   open(envelope: Buffer) {
-    const message = decodeMessage(this.cipher.decrypt(envelope)!.message)!;
+    const message = decodePathMessage(this.cipher.decrypt(envelope)!.message)!;
     assert.ok('body' in message);
     return message;
   }
@@ -177,7 +180,7 @@ class Bed {
   #configure(): void {
     const { plane, dataPort } = this;
     const local = { address: '127.0.2.1', port: dataPort, mtuBytes: 1500, isMetered: false };
-    const direct = (peer: PeerName): Route => ({
+    const direct = (peer: PeerName): PathRoute => ({
       kind: 'udp',
       endpoint: { address: LOOPBACK, port: boundPort(this.peers[peer].fd) },
     });
@@ -411,10 +414,10 @@ t.test('damaged envelopes and messages of members stop nothing', { skip }, async
     return bytes.subarray(0, 1 + prng.nextBelow(2 * bytes.length));
   };
   const [body] = segmentsOf(superFrame({ ...untagged(6, 1)[0]!, gsoSize: 30 })) as [Buffer];
-  const frame = () => damage(encodeMessage({ kind: 'frame', vni: VNI, body }));
+  const frame = () => damage(encodePathMessage({ kind: 'frame', vni: VNI, body }));
   const forward = (target: number) => {
     const inner = damage(far.cipher.encrypt('self', frame())!);
-    return damage(encodeMessage({ kind: 'forward', isProbe: false, target, body: inner }));
+    return damage(encodePathMessage({ kind: 'forward', isProbe: false, target, body: inner }));
   };
   bed.run(function* () {
     for (let run = 0; run < fuzzRuns(300); run++) {

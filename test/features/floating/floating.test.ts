@@ -1,10 +1,13 @@
 import t from 'tap';
 import { derivePublishedPorts } from '../../../src/dataplane/services/index.js';
 import type { Situation } from '../../../src/features/floating/core/candidate.js';
-import { Election } from '../../../src/features/floating/core/election.js';
+import { AddressElection } from '../../../src/features/floating/core/election.js';
 import { findSite } from '../../../src/features/floating/core/sites.js';
 import { TaskProbes } from '../../../src/features/floating/core/task-probes.js';
-import { decodeMessage, encodeMessage } from '../../../src/features/floating/wire/messages.js';
+import {
+  decodeFloatingMessage,
+  encodeFloatingMessage,
+} from '../../../src/features/floating/wire/messages.js';
 import {
   decodeAnswer,
   encodeAnnouncement,
@@ -55,8 +58,8 @@ t.test('frames are read as they were written, and damaged ones never throw', asy
     { kind: 'hold', fitness: 5, address: '192.0.2.10' },
     { kind: 'linger', fitness: 1, address: '2001:db8::10' },
   ] as const;
-  const message = encodeMessage({ node: 'n1', entries });
-  t.strictSame(decodeMessage(Uint8Array.from([...message, 0, 0])), { node: 'n1', entries });
+  const message = encodeFloatingMessage({ node: 'n1', entries });
+  t.strictSame(decodeFloatingMessage(Uint8Array.from([...message, 0, 0])), { node: 'n1', entries });
   const frames = [message];
   for (const { address } of entries) {
     frames.push(encodeAnnouncement(7, address));
@@ -72,7 +75,7 @@ t.test('frames are read as they were written, and damaged ones never throw', asy
       (frame, end, at, byte) => {
         const damaged = frame.map((old, i) => (i === at ? byte : old)).slice(0, end);
         decodeAnswer(damaged);
-        decodeMessage(damaged);
+        decodeFloatingMessage(damaged);
       },
     ),
     RUNS,
@@ -141,7 +144,7 @@ t.test('a routed address is held while the node is healthy, and parked afterward
     isBusy: false,
   };
   for (const change of [{ servedCount: 0 }, { isDrained: true }, { isLeaving: true }]) {
-    const election = new Election('n1');
+    const election = new AddressElection('n1');
     const places = [{}, change, change, change, change, {}].map((fields, at) => {
       election.step({ kind: 'situations', situations: [{ ...healthy, ...fields }] }, at * 2000);
       return election.candidates.get(address)?.wanted;

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { formatAddresses, selectAddresses } from '../../../src/features/floating/cli.js';
+import { formatAddresses, selectFloatingAddresses } from '../../../src/features/floating/cli.js';
 import {
   buildOverview,
   type Facts,
@@ -76,6 +76,9 @@ t.test('the list names a holder whose agent is away', async (t) => {
   const { addresses = [] } = buildOverview(facts, []);
   t.match(formatAddresses(addresses), /\n2001:db8::10 +link +web +node2 +node1 +node3$/);
   for (const wanted of ['web', '2001:DB8:0::10'])
-    t.equal(selectAddresses(addresses, wanted).length, 1);
-  t.throws(() => selectAddresses(addresses, 'wbe'), /neither a floating address nor a service/);
+    t.equal(selectFloatingAddresses(addresses, wanted).length, 1);
+  t.throws(
+    () => selectFloatingAddresses(addresses, 'wbe'),
+    /neither a floating address nor a service/,
+  );
 });

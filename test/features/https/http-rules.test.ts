@@ -3,7 +3,7 @@ import {
   type Facts,
   findProblems,
   type HttpFacts,
-  listRoutes,
+  listHttpRoutes,
   type NodeReport,
   type RouteFacts,
 } from '../../../src/tools/health/problems/index.js';
@@ -52,7 +52,7 @@ function factsOf(report = caddy(), http: Partial<HttpFacts> = {}, more: Partial<
 
 const problemsOf = (facts: Facts) => findProblems(facts).problems;
 const stateOf = (facts: Facts) => {
-  const { scheme, state, reason = '' } = listRoutes(facts)[0] ?? {};
+  const { scheme, state, reason = '' } = listHttpRoutes(facts)[0] ?? {};
   return `${scheme} ${state} ${reason}`.trim();
 };
 

@@ -12,7 +12,7 @@ import type { SwarmApi } from '../../../src/cli/client/swarm-api.js';
 import { convertStack } from '../../../src/cli/compose/convert.js';
 import { checkCompose } from '../../../src/cli/compose/model.js';
 import { buildImage, secretArguments } from '../../../src/features/images/cli/build.js';
-import { fingerprintOf } from '../../../src/features/images/cli/fingerprint.js';
+import { fingerprintImage } from '../../../src/features/images/cli/fingerprint.js';
 import { LocalEngine } from '../../../src/features/images/cli/local-engine.js';
 import { choosePlatform, countPlatforms } from '../../../src/features/images/cli/platform.js';
 import { withSavedImage } from '../../../src/features/images/cli/saved.js';
@@ -116,7 +116,7 @@ function fingerprint(folder: string, layer: Buffer, config: object = {}): string
       return [name, { path: join(folder, name), bytes: content.length }];
     }),
   );
-  return fingerprintOf({ configDigest: 'config', layers: ['layer'], blobs, platform: '' });
+  return fingerprintImage({ configDigest: 'config', layers: ['layer'], blobs, platform: '' });
 }
 
 t.test('a fingerprint changes with everything but times and history', async (t) => {

@@ -4,7 +4,7 @@ import { formatOverride } from '../../../src/features/policy/cli/suggest.js';
 import {
   findPolicyFlaws,
   judge,
-  parseIdentity,
+  parsePolicyIdentity,
   readPolicy,
   type SwarmEdge,
   suggestLabels,
@@ -49,7 +49,7 @@ t.test('the suggested rules allow exactly the flows that were seen', async (t) =
       const find = (name: string) => all.services.get(name);
       return attempts.every(
         (edge) =>
-          judge(policy, { ...edge, source: parseIdentity(edge.source) }, find).verdict ===
+          judge(policy, { ...edge, source: parsePolicyIdentity(edge.source) }, find).verdict ===
           (seen.includes(edge) ? 'allowed' : 'denied'),
       );
     }),

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { chooseNode, listRows, locate } from '../../../src/features/volumes/cli/inventory.js';
+import { chooseVolumeNode, listRows, locate } from '../../../src/features/volumes/cli/inventory.js';
 import { moveVolumes } from '../../../src/features/volumes/cli/move.js';
 import { chooseFormat } from '../../../src/features/volumes/cli/transfer.js';
 
@@ -21,7 +21,7 @@ t.test('the volumes of an engine that does not answer are unknown, not missing',
 
 t.test('a host name means the node that answers', async (t) => {
   const all = swarm(node('a', { error: 'it is down' }), node('b', { hostname: 'a' }));
-  t.equal(chooseNode(all, 'data', { node: 'a' })?.id, 'b');
+  t.equal(chooseVolumeNode(all, 'data', { node: 'a' })?.id, 'b');
 });
 
 t.test('a node of release 0.5 gets digests that it can verify', async (t) => {

@@ -2,7 +2,7 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import t from 'tap';
-import { Gossip, type GossipKey, type Member } from '../../../src/gossip/index.js';
+import { Gossip, type GossipKey, type GossipMember } from '../../../src/gossip/index.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
@@ -41,7 +41,7 @@ async function until(what: string, deadlineMs: number, test: () => boolean): Pro
   return performance.now() - startMs;
 }
 
-const stateOf = (gossip: Gossip, id: string): Member['state'] | undefined =>
+const stateOf = (gossip: Gossip, id: string): GossipMember['state'] | undefined =>
   gossip.members().find((member) => member.id === id)?.state;
 
 const allAlive = (members: readonly Gossip[]) =>

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import t from 'tap';
 import { paceHeartbeat } from '../../../src/gossip/io/heartbeat-pace.js';
 import {
-  createNode,
+  createLibp2pNode,
   dialAddress,
   listenPort,
   startNode,
@@ -11,7 +11,7 @@ import { until } from '../../support/until.js';
 import { seedOf } from './planes.js';
 
 async function openNode(id: string) {
-  const node = await createNode({
+  const node = await createLibp2pNode({
     seed: seedOf(id),
     bindAddress: '127.0.0.1',
     port: 0,

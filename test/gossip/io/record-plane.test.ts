@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import { quantileOf } from '../../../src/base/quantile.js';
-import { peerIdOf } from '../../../src/gossip/io/record-plane.js';
+import { libp2pPeerId } from '../../../src/gossip/io/record-plane.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import { until } from '../../support/until.js';
 import { openPlane, Planes, seedOf, valueAt } from './planes.js';
@@ -252,5 +252,5 @@ t.test('a port in use is an error', async (t) => {
   const plane = await openPlane('a');
   t.teardown(() => plane.close());
   await t.rejects(openPlane('b', plane.port), { code: 'SWARM_PORT_TAKEN' });
-  t.equal(await peerIdOf(seedOf('a')), plane.peerId);
+  t.equal(await libp2pPeerId(seedOf('a')), plane.peerId);
 });

@@ -1,14 +1,14 @@
 import t from 'tap';
 import { canonicalAddress } from '../../../src/base/ip-address.js';
-import type { Endpoint } from '../../../src/gossip/wire/endpoint.js';
+import type { MemberEndpoint } from '../../../src/gossip/wire/endpoint.js';
 import {
   DIGEST_BUCKETS,
   decodePacket,
   encodePacket,
-  type Message,
-  messageBytes,
   type Packet,
-  packetBytes,
+  type SwimMessage,
+  swimMessageBytes,
+  swimPacketBytes,
 } from '../../../src/gossip/wire/packet.js';
 import type { Incarnation, MemberId, MemberUpdate } from '../../../src/gossip/wire/update.js';
 import { fc } from '../../support/properties.js';
@@ -24,7 +24,7 @@ const address = fc
   .oneof(fc.ipV4(), fc.ipV6())
   .map(canonicalAddress)
   .filter((text) => text !== undefined && text !== '0.0.0.0' && text !== '::');
-const endpoint: fc.Arbitrary<Endpoint> = fc.record({
+const endpoint: fc.Arbitrary<MemberEndpoint> = fc.record({
   address: address as fc.Arbitrary<string>,
   port: fc.integer({ min: 1, max: 65_535 }),
 });
@@ -41,7 +41,7 @@ const update: fc.Arbitrary<MemberUpdate> = fc.record(
   },
   { requiredKeys: ['member', 'state', 'incarnation', 'endpoint'], noNullPrototype: true },
 );
-const message: fc.Arbitrary<Message> = fc.oneof(
+const message: fc.Arbitrary<SwimMessage> = fc.oneof(
   fc.record({
     kind: fc.constant('ping' as const),
     seq: u32,
@@ -76,7 +76,7 @@ t.test('decodes encoded packets, which have the predicted length', async (t) => 
   fc.assert(
     fc.property(packet, (given) => {
       const bytes = encodePacket(given);
-      if (bytes.length !== packetBytes(given)) return false;
+      if (bytes.length !== swimPacketBytes(given)) return false;
       const result = decodePacket(bytes);
       if (typeof result === 'string') return false;
       return JSON.stringify(plain(result.packet)) === JSON.stringify(plain(given));
@@ -188,5 +188,5 @@ t.test('thirty updates with node ids fit into a packet', async (t) => {
     incarnation: 1 as Incarnation,
     endpoint: { address: '10.0.0.1', port: 7946 },
   };
-  t.equal(messageBytes({ kind: 'update', update }), 41);
+  t.equal(swimMessageBytes({ kind: 'update', update }), 41);
 });

@@ -10,7 +10,7 @@ import type { TaskId } from '../../../src/model/swarm-model.js';
 import type { KnownTask } from '../../../src/runtime/core/runtime.js';
 import { TaskCore } from '../../../src/runtime/core/task-core.js';
 import type {
-  Outcome,
+  ActionOutcome,
   RememberedTask,
   TaskAction,
   TaskInput,
@@ -268,7 +268,7 @@ class World {
     });
   }
 
-  #effect(id: TaskId, { kind }: TaskAction, isFailed: boolean): Outcome {
+  #effect(id: TaskId, { kind }: TaskAction, isFailed: boolean): ActionOutcome {
     const real = this.#realOf(id);
     switch (kind) {
       case 'prepare':

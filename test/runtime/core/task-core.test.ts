@@ -2,21 +2,21 @@ import t from 'tap';
 import type { TaskObject } from '../../../src/model/service-model.js';
 import type { TaskId } from '../../../src/model/swarm-model.js';
 import type { KnownTask } from '../../../src/runtime/core/runtime.js';
-import { ENDED_KEPT_MAX, TASKS_MAX, TaskCore } from '../../../src/runtime/core/task-core.js';
+import { ENDED_KEPT_MAX, KEPT_TASKS_MAX, TaskCore } from '../../../src/runtime/core/task-core.js';
 import type {
-  AssignedTask,
-  Outcome,
+  ActionOutcome,
   RememberedTask,
+  RuntimeAssignment,
   TaskAction,
 } from '../../../src/runtime/core/task-input.js';
 import { MESH, taskId, taskObject } from '../../support/tasks.js';
 
 const CONFIG = { preparesMax: 2, prepareSlotMs: 10_000, isolatedMs: 10_000 };
 const ID = taskId('task');
-const PREPARED: Outcome = { kind: 'prepared', containerId: 'c1', netns: '/run/netns/1' };
-const STARTED: Outcome = { kind: 'started', containerId: 'c1', pid: 42, health: 'none' };
-const DONE: Outcome = { kind: 'done' };
-const failed = (error: string): Outcome => ({ kind: 'failed', error });
+const PREPARED: ActionOutcome = { kind: 'prepared', containerId: 'c1', netns: '/run/netns/1' };
+const STARTED: ActionOutcome = { kind: 'started', containerId: 'c1', pid: 42, health: 'none' };
+const DONE: ActionOutcome = { kind: 'done' };
+const failed = (error: string): ActionOutcome => ({ kind: 'failed', error });
 
 const running: KnownTask = {
   id: ID,
@@ -57,7 +57,7 @@ class Driven {
     return this;
   }
 
-  assign(...tasks: (TaskObject | AssignedTask)[]): this {
+  assign(...tasks: (TaskObject | RuntimeAssignment)[]): this {
     return this.step({
       kind: 'assignments',
       isConfirmed: true,
@@ -66,7 +66,7 @@ class Driven {
   }
 
   /** Answers the last action of a task, which must be of this kind. */
-  answer(kind: TaskAction['kind'], outcome: Outcome, id: TaskId = ID): this {
+  answer(kind: TaskAction['kind'], outcome: ActionOutcome, id: TaskId = ID): this {
     const action = this.actions.findLast(
       (a) => a.id === id && 'action' in a && a.kind !== 'cancel',
     );
@@ -681,7 +681,7 @@ t.test('chooses host ports without a number, and keeps them', async (t) => {
 
 t.test('limits assigned tasks and kept exited tasks', async (t) => {
   const driven = new Driven();
-  const tasks = Array.from({ length: TASKS_MAX + 1 }, (_, i) => taskObject({ id: `t${i}x` }));
+  const tasks = Array.from({ length: KEPT_TASKS_MAX + 1 }, (_, i) => taskObject({ id: `t${i}x` }));
   driven.assign(...tasks);
   t.equal(
     driven.takeReports().filter((line) => line.startsWith('rejected: accepted (this node')).length,
@@ -701,7 +701,7 @@ t.test('limits assigned tasks and kept exited tasks', async (t) => {
 
 t.test('waits for a runtime that does not run', async (t) => {
   const away = 'the engine cannot be reached';
-  const unavailable: Outcome = { kind: 'failed', error: away, isUnavailable: true };
+  const unavailable: ActionOutcome = { kind: 'failed', error: away, isUnavailable: true };
   const [one, two, three] = ['one', 'two', 'three'].map((id) => taskObject({ id }));
   if (one === undefined || two === undefined || three === undefined) throw new Error('no tasks');
   const node = new Driven().assign(one, two, three);

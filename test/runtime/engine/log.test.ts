@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
 import { readLog } from '../../../src/runtime/engine/io/engine-log.js';
-import { LogPosition, restQuery } from '../../../src/runtime/engine/wire/log-position.js';
+import { EngineLogPosition, restQuery } from '../../../src/runtime/engine/wire/log-position.js';
 import type { LogRecord } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';
 import { fuzzRuns } from '../../support/fuzz.js';
@@ -36,7 +36,7 @@ t.test('a second request continues exactly where the first was cut off', async (
   fc.assert(
     fc.property(logs, fc.nat(), (log, cut) => {
       const at = cut % (log.length + 1);
-      const position = new LogPosition();
+      const position = new EngineLogPosition();
       for (const record of log.slice(0, at)) position.advance(record);
       const isUnseen = position.unseen();
       const since = position.sinceNs ?? 0n;
@@ -49,7 +49,11 @@ t.test('a second request continues exactly where the first was cut off', async (
 
 t.test('the second request asks for everything if nothing was read', async (t) => {
   const of = (tail?: number) =>
-    restQuery({ ...EVERYTHING, ...(tail === undefined ? {} : { tail }) }, new LogPosition(), 1500);
+    restQuery(
+      { ...EVERYTHING, ...(tail === undefined ? {} : { tail }) },
+      new EngineLogPosition(),
+      1500,
+    );
   t.match(of(), { follow: '0', since: undefined });
   t.match(of(3), { follow: '0', tail: '3', since: undefined });
   t.match(
@@ -60,7 +64,7 @@ t.test('the second request asks for everything if nothing was read', async (t) =
 });
 
 t.test('the second request excludes what tail and since excluded', async (t) => {
-  const position = new LogPosition();
+  const position = new EngineLogPosition();
   position.advance({ stream: 'stdout', atNs: 9_000_000_001n, data: Buffer.alloc(0) });
   const sinceOf = (query: object) => restQuery({ ...EVERYTHING, ...query }, position, 0)['since'];
   t.equal(sinceOf({}), '7.000000001');

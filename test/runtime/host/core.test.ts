@@ -7,7 +7,7 @@ import { signalOf } from '../../../src/runtime/host/core/linux.js';
 import { logOptionsOf } from '../../../src/runtime/host/core/log-options.js';
 import { environmentOf } from '../../../src/runtime/host/core/task-plan.js';
 import { usageOf } from '../../../src/runtime/host/core/usage.js';
-import { identityOf } from '../../../src/runtime/host/core/users.js';
+import { resolveUser } from '../../../src/runtime/host/core/users.js';
 import { decodePlan, encodePlan, type PlanRecord } from '../../../src/runtime/host/wire/plan.js';
 import { fc } from '../../support/properties.js';
 
@@ -117,7 +117,7 @@ t.test('resolves users like Docker', async (t) => {
     ['99999999999', [], 'unable to find user 99999999999: no matching entries in passwd file'],
   ];
   for (const [user, extra, want] of cases) {
-    t.strictSame(identityOf(user, extra, PASSWD, GROUP), want, user);
+    t.strictSame(resolveUser(user, extra, PASSWD, GROUP), want, user);
   }
 });
 

@@ -9,7 +9,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import type { LogQuery, LogRecord } from '../../../src/runtime/core/runtime.js';
+import type { LogRange, LogRecord } from '../../../src/runtime/core/runtime.js';
 import { type LogSource, readLogs } from '../../../src/runtime/host/io/log-reader.js';
 import { parseLogRecord } from '../../../src/runtime/host/wire/log-record.js';
 import { itemsOf } from '../../support/blocks.js';
@@ -102,7 +102,7 @@ class Source implements LogSource {
   }
 }
 
-async function read(source: Source, query: Partial<LogQuery> = {}) {
+async function read(source: Source, query: Partial<LogRange> = {}) {
   const records = [];
   const whole = { stdout: true, stderr: true, follow: false, ...query };
   for await (const record of itemsOf(readLogs(source, whole, never))) records.push(seen(record));

@@ -7,7 +7,11 @@ import { type TaskObject, taskName } from '../../../src/model/service-model.js';
 import type { TaskId } from '../../../src/model/swarm-model.js';
 import { chooseRuntime } from '../../../src/runtime/core/choose-runtime.js';
 import { RuntimeError } from '../../../src/runtime/core/runtime-error.js';
-import { type TaskReport, TaskWorker, WORKER_CONFIG } from '../../../src/runtime/io/worker.js';
+import {
+  TaskWorker,
+  WORKER_CONFIG,
+  type WorkerTaskReport,
+} from '../../../src/runtime/io/worker.js';
 import { itemsOf } from '../../support/blocks.js';
 import { FakeRuntime } from '../../support/fake-runtime.js';
 import { MESH, taskId, taskObject } from '../../support/tasks.js';
@@ -22,7 +26,7 @@ class Agent {
   /** Resolves at the first `wire`. */
   readonly wired: Promise<void>;
   #onWire: () => void = () => undefined;
-  readonly #reports: TaskReport[] = [];
+  readonly #reports: WorkerTaskReport[] = [];
   readonly #waiting = new Set<() => void>();
 
   constructor(folder: string, runtime: FakeRuntime, isolatedMs = 10_000) {
@@ -74,7 +78,7 @@ class Agent {
   }
 
   /** Resolves with the next past or future report of this state. */
-  reported(state: string, id: TaskId = ID): Promise<TaskReport['status']> {
+  reported(state: string, id: TaskId = ID): Promise<WorkerTaskReport['status']> {
     return new Promise((resolve) => {
       const look = () => {
         const at = this.#reports.findIndex((r) => r.taskId === id && r.status.state === state);

@@ -1,6 +1,9 @@
 import { Prng } from '../../../src/base/prng.js';
 import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
-import type { Orchestrator, Refusal } from '../../../src/control/orchestrate/core/orchestrator.js';
+import type {
+  CommandRefusal,
+  Orchestrator,
+} from '../../../src/control/orchestrate/core/orchestrator.js';
 import type { CommandGroup, ViewChange } from '../../../src/control/orchestrate/core/view.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import type { TaskObject } from '../../../src/model/service-model.js';
@@ -216,7 +219,7 @@ export class ClusterWorld {
   #propose(leader: Leader, groups: readonly CommandGroup[], atMs: number): void {
     const batches = batched(groups);
     this.#inFlight = { groups: [...groups], atMs };
-    const refused: Refusal[] = [];
+    const refused: CommandRefusal[] = [];
     const next = () => {
       if (leader !== this.#leader) return;
       const batch = batches.shift();

@@ -5,7 +5,7 @@ import type { LocalVolumes } from '../../../src/features/volumes/storage/local-v
 import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/model/service-model.js';
 import type { TaskId } from '../../../src/model/swarm-model.js';
 import { TaskCore } from '../../../src/runtime/core/task-core.js';
-import type { Outcome, TaskAction, TaskInput } from '../../../src/runtime/core/task-input.js';
+import type { ActionOutcome, TaskAction, TaskInput } from '../../../src/runtime/core/task-input.js';
 import { WORKER_CONFIG } from '../../../src/runtime/io/worker.js';
 import { SimNode } from '../cluster/node.js';
 import type { ClusterWorld } from '../cluster/world.js';
@@ -171,7 +171,7 @@ export class DataNode extends SimNode {
     if (reports.length > 0) this.#onReport();
   }
 
-  async #perform(action: TaskAction, guard: DataGuard): Promise<Outcome> {
+  async #perform(action: TaskAction, guard: DataGuard): Promise<ActionOutcome> {
     const { id } = action;
     const { containers, copies } = this.host;
     const container = containers.get(id);

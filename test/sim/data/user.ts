@@ -4,7 +4,7 @@ import { moveVolumes } from '../../../src/features/volumes/cli/move.js';
 import { removeVolumes, setPins } from '../../../src/features/volumes/cli/pins.js';
 import { RemoteVolume } from '../../../src/features/volumes/cli/transfer.js';
 import { Handover } from '../../../src/features/volumes/node/handover.js';
-import { listPins } from '../../../src/features/volumes/node/survey.js';
+import { surveyPins } from '../../../src/features/volumes/node/survey.js';
 import { listData, type PinChange } from '../../../src/model/pins.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';
 import type { SwarmVolumes } from '../../../src/model/volumes.js';
@@ -81,7 +81,7 @@ export class User {
   }
 
   async #survey(): Promise<SwarmVolumes> {
-    const pins = listPins(this.#manager);
+    const pins = surveyPins(this.#manager);
     const nodes = [...this.#world.store.nodes()].map(async ({ id, description: { hostname } }) => {
       const node = await this.#reach(id).catch(() => undefined);
       const listed = await node?.volumes.list();
@@ -124,7 +124,7 @@ export class User {
   #listServed(): string[] {
     const nodes = [...this.#world.nodes.values()] as DataNode[];
     const copies = nodes.flatMap(({ host }) => [...host.copies.values()]);
-    return listPins(this.#manager)
+    return surveyPins(this.#manager)
       .map(({ service, slot }) => `${service}.${slot}`)
       .filter((replica) => copies.some((copy) => this.#judge.hasOwnLastRow(replica, copy)));
   }

@@ -3,7 +3,7 @@ import { LeaderTasks } from '../../../src/control/manager/leader-tasks.js';
 import { dispatchBackend } from '../../../src/control/manager/manager-dispatch.js';
 import type { ManagerGroup } from '../../../src/control/manager/manager-group.js';
 import { LeaderOrchestrator } from '../../../src/control/manager/orchestrator.js';
-import { type Applied, Replica } from '../../../src/control/manager/replica.js';
+import { type AppliedCommand, Replica } from '../../../src/control/manager/replica.js';
 import type { RaftId } from '../../../src/control/raft/index.js';
 import type { CommandBody, Transaction } from '../../../src/control/store/core/command.js';
 import { clusterOf, secretsOf } from '../../../src/control/store/core/decision.js';
@@ -126,13 +126,13 @@ export class FleetManager implements Host {
   }
 
   /** A follower forwards the command, and waits until it has applied it. */
-  async propose(body: CommandBody | Transaction): Promise<Applied> {
+  async propose(body: CommandBody | Transaction): Promise<AppliedCommand> {
     const dedupe = idOf(`${this.raftId}c`, this.#commands++);
     const item = { dedupe, command: { ...body, atMs: Date.now() } };
     const leader = this.#leader();
     if (leader === this) return this.replica.propose(item);
     if (leader?.side !== this.side) throw new Error('no leader');
-    const applied = await new Promise<Applied>((resolve, reject) => {
+    const applied = await new Promise<AppliedCommand>((resolve, reject) => {
       const text = JSON.stringify(item);
       this.counts.add(text.length);
       leader.counts.add(text.length);

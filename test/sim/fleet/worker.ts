@@ -3,17 +3,17 @@ import { CoreDriver } from '../../../src/base/io/driver.js';
 import type { Prng } from '../../../src/base/prng.js';
 import {
   type AssignmentTables,
-  applyChange,
+  applyAssignmentChange,
 } from '../../../src/control/dispatch/core/assignments.js';
 import { TaskReports } from '../../../src/control/dispatch/io/task-reports.js';
 import type { AgentMessage, ManagerMessage } from '../../../src/control/dispatch/wire/messages.js';
-import { decodeJson, encodeFrame } from '../../../src/control/wire/frame.js';
+import { decodeJson, encodeControlFrame } from '../../../src/control/wire/frame.js';
 import type { NodeRegistration } from '../../../src/control/wire/model.js';
 import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';
 import { TaskCore } from '../../../src/runtime/core/task-core.js';
 import type {
-  Outcome,
+  ActionOutcome,
   TaskAction,
   TaskInput,
   TaskReady,
@@ -158,7 +158,7 @@ export class FleetWorker implements Host {
   }
 
   #send(message: AgentMessage): void {
-    this.#link?.write(encodeFrame(message));
+    this.#link?.write(encodeControlFrame(message));
   }
 
   #absorb(message: ManagerMessage): boolean {
@@ -183,7 +183,7 @@ export class FleetWorker implements Host {
     else if (message.kind === 'goodbye') this.#link?.destroy();
     else if (message.kind === 'assignments') {
       const { networks: _, nodes: __, services: ___, ...own } = message.change;
-      this.#tables = applyChange(message.reset ? undefined : this.#tables, own);
+      this.#tables = applyAssignmentChange(message.reset ? undefined : this.#tables, own);
       if (own.tasks === undefined || this.#tables === undefined) return;
       this.#reports.keep(this.#tables.tasks);
       const tasks = [...this.#tables.tasks.values()].map((task) => ({
@@ -199,7 +199,7 @@ export class FleetWorker implements Host {
     for (const one of actions) {
       if (one.kind === 'unwire' || one.kind === 'cancel') continue;
       const { id, action, kind } = one;
-      const outcome: Outcome =
+      const outcome: ActionOutcome =
         kind === 'prepare'
           ? { kind: 'prepared', containerId: id, netns: id }
           : kind === 'start'

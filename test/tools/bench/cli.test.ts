@@ -2,13 +2,13 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { CliError } from '../../../src/cli/error.js';
-import { judge, parseExpectations } from '../../../src/tools/bench/cli/expect.js';
+import { judgeExpectation, parseExpectations } from '../../../src/tools/bench/cli/expect.js';
 import { roundsOf } from '../../../src/tools/bench/cli/mesh.js';
 import { BENCHES } from '../../../src/tools/bench/cli/metrics.js';
 import { chooseNodes, type ListedNode } from '../../../src/tools/bench/cli/nodes.js';
 import { parseQuantity } from '../../../src/tools/bench/cli/quantities.js';
 import { Report } from '../../../src/tools/bench/cli/report.js';
-import { type Result, type Row, readResult } from '../../../src/tools/bench/cli/result.js';
+import { type Result, type ResultRow, readResult } from '../../../src/tools/bench/cli/result.js';
 import { runSwarmBench } from '../../../src/tools/bench/cli/run.js';
 import { Volume } from '../../../src/tools/bench/cli/volume.js';
 import { distributionOf } from '../../../src/tools/bench/node/protocol.js';
@@ -16,7 +16,7 @@ import { fc } from '../../support/properties.js';
 
 const USAGE = { code: 'CLI_USAGE' };
 
-const rowOf = (from: string, to: string, tcp1: number, underlay?: number): Row => ({
+const rowOf = (from: string, to: string, tcp1: number, underlay?: number): ResultRow => ({
   from,
   to,
   values: { tcp1, p99: 2 },
@@ -24,7 +24,7 @@ const rowOf = (from: string, to: string, tcp1: number, underlay?: number): Row =
   baseline: { values: underlay === undefined ? {} : { tcp1: underlay }, latencies: {} },
 });
 
-const resultOf = (...rows: Row[]): Result => ({
+const resultOf = (...rows: ResultRow[]): Result => ({
   format: 1,
   bench: 'mesh',
   version: '1',
@@ -57,7 +57,7 @@ t.test('quantities', async (t) => {
 t.test('an expectation holds for every row, or fails', async (t) => {
   const rows = [rowOf('a', 'b', 5e9, 10e9), rowOf('b', 'a', 4e9)];
   const failures = (text: string) =>
-    parseExpectations(text, BENCHES.mesh).flatMap((one) => judge(one, rows).failures);
+    parseExpectations(text, BENCHES.mesh).flatMap((one) => judgeExpectation(one, rows).failures);
   t.strictSame(failures(' TCP1 >= 4Gbit , p99<=2ms,'), []);
   t.strictSame(failures('tcp1>=5Gbit'), ['b → a 4 Gbit/s']);
   t.strictSame(failures('p99<2ms'), ['a → b 2 ms', 'b → a 2 ms']);
@@ -144,13 +144,13 @@ t.test('a report compares the same pairs, and keeps names off the terminal', asy
 });
 
 t.test('a ratio is that of the medians beside it, and reads alike in each row', async (t) => {
-  const pairs = (...values: [Row['values'], Row['values']][]) =>
+  const pairs = (...values: [ResultRow['values'], ResultRow['values']][]) =>
     values.map(([own, underlay], i) => ({
       ...rowOf('a', String(i), 0),
       values: own,
       baseline: { values: underlay, latencies: {} },
     }));
-  const summaryOf = (rows: Row[]) =>
+  const summaryOf = (rows: ResultRow[]) =>
     new Report(resultOf(...rows), []).text().replace(/ {2,}/g, '|');
   const text = summaryOf(
     pairs([

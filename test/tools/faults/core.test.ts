@@ -11,7 +11,7 @@ import {
   type LocalPart,
   partSchema,
 } from '../../../src/tools/faults/wire/messages.js';
-import { hostOf, readDestination } from '../../../src/tools/faults/wire/packet.js';
+import { faultHost, readDestination } from '../../../src/tools/faults/wire/packet.js';
 import { parseFault } from '../../../src/tools/faults/wire/syntax.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { fc } from '../../support/properties.js';
@@ -127,7 +127,7 @@ t.test('any text is refused or gives parts that nodes accept, and any bytes are 
 });
 
 const TARGET = { peer: 'a', address: '10.0.0.1', port: 4789 };
-const TO = { host: hostOf(TARGET.address), sourcePort: 50_000, port: 4789 };
+const TO = { host: faultHost(TARGET.address), sourcePort: 50_000, port: 4789 };
 
 const part = (id: string, flags: Flags = {}): LocalPart => ({
   fault: { ...parseFault({ fault: `${id} a`, ...flags }), id, by: '' },
@@ -212,7 +212,7 @@ t.test('shapes packets as asked', async (t) => {
 t.test('shapes only the packets of a fault, once', async (t) => {
   const cut = [part('partition')];
   t.equal(shape(cut, { ...TO, port: 22 }).arrived, 100);
-  t.equal(shape(cut, { ...TO, host: hostOf('10.0.0.2') }).arrived, 100);
+  t.equal(shape(cut, { ...TO, host: faultHost('10.0.0.2') }).arrived, 100);
   t.equal(shape(cut, { ...TO, port: 50_000, sourcePort: 4789 }).arrived, 0, 'answers');
   t.equal(
     shape([{ ...part('loss 20%'), targets: [TARGET, { ...TARGET, peer: 'b' }] }]).arrived,

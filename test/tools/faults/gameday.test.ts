@@ -2,10 +2,14 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { CliError } from '../../../src/cli/error.js';
-import { judge, measure, parseAssertion } from '../../../src/tools/faults/gameday/assertions.js';
+import {
+  judgeAssertion,
+  measureAssertion,
+  parseAssertion,
+} from '../../../src/tools/faults/gameday/assertions.js';
 import { untilHealed } from '../../../src/tools/faults/gameday/healing.js';
 import { pageMarkdown } from '../../../src/tools/faults/gameday/markdown.js';
-import type { Recording, Wait } from '../../../src/tools/faults/gameday/recording.js';
+import type { RecordedWait, Recording } from '../../../src/tools/faults/gameday/recording.js';
 import { reportPage } from '../../../src/tools/faults/gameday/report.js';
 import {
   type Overrides,
@@ -129,13 +133,16 @@ t.test('measures and judges a recording', async (t) => {
     ['nodes.down == 0', '1', false],
     ['writes.failed == 0', 'not measured', false],
   ] as const)
-    t.strictSame(judge(parseAssertion(assertion), measure(recording), recording.steps), {
-      assertion,
-      measured,
-      passed,
-    });
+    t.strictSame(
+      judgeAssertion(parseAssertion(assertion), measureAssertion(recording), recording.steps),
+      {
+        assertion,
+        measured,
+        passed,
+      },
+    );
   t.has(
-    measure(recording, recording.steps[1]),
+    measureAssertion(recording, recording.steps[1]),
     { 'requests.failed': 1, 'nodes.down': 0 },
     'of one step',
   );
@@ -147,10 +154,17 @@ t.test('an assertion about p99 of a few writes fails by the slowest', async (t) 
     tookMs: i === 3 ? 1200 : 20,
     node: '',
   }));
-  t.has(judge(parseAssertion('writes.p99 < 1s'), measure({ ...recordingOf(''), writes }), []), {
-    measured: '1.2s',
-    passed: false,
-  });
+  t.has(
+    judgeAssertion(
+      parseAssertion('writes.p99 < 1s'),
+      measureAssertion({ ...recordingOf(''), writes }),
+      [],
+    ),
+    {
+      measured: '1.2s',
+      passed: false,
+    },
+  );
 });
 
 t.test('the time until a swarm has healed is accounted to its reasons', async (t) => {
@@ -163,7 +177,7 @@ t.test('the time until a swarm has healed is accounted to its reasons', async (t
       return problem;
     },
   });
-  const waits: Wait[] = [];
+  const waits: RecordedWait[] = [];
   await untilHealed(
     [
       check('slow nodes', [50, 'down'], [50, 'down'], [5000]),
@@ -187,9 +201,11 @@ t.test('the time until a swarm has healed is accounted to its reasons', async (t
 
 t.test('a report says what healing waited for, by the clock of its plots', async (t) => {
   const recording = recordingOf('x');
-  const measurements = measure(recording);
+  const measurements = measureAssertion(recording);
   const scenario = parseScenario({ steps: [{ wait: '1s' }] }, 'mine', {});
-  const verdicts = [judge(parseAssertion('healed within 400ms'), measurements, recording.steps)];
+  const verdicts = [
+    judgeAssertion(parseAssertion('healed within 400ms'), measurements, recording.steps),
+  ];
   const outcome = { scenario, url: '', recording, measurements, verdicts, stoppedBy: undefined };
   const page = reportPage([outcome], [], '');
   const markdown = pageMarkdown(page);
@@ -244,7 +260,7 @@ t.test('reports draw the faults, and keep names as text', async (t) => {
         scenario,
         url: text,
         recording,
-        measurements: measure(recording),
+        measurements: measureAssertion(recording),
         verdicts,
         stoppedBy: text,
       },

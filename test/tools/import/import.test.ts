@@ -1,11 +1,15 @@
 import t from 'tap';
 import type { AgentClient } from '../../../src/cli/client/agent-client.js';
 import type { ServiceJson, ServiceSpecJson } from '../../../src/cli/client/docker-json.js';
-import { type Constraint, matchesAny, parseConstraint } from '../../../src/model/constraint.js';
+import {
+  type Constraint,
+  matchesAnyValue,
+  parseConstraint,
+} from '../../../src/model/constraint.js';
 import { Cutover } from '../../../src/tools/import/cutover.js';
 import type { Inventory } from '../../../src/tools/import/inventory.js';
 import { selectMoves, tiedTo } from '../../../src/tools/import/moves.js';
-import { type Move, planImport, type Step } from '../../../src/tools/import/plan.js';
+import { type ImportStep, planImport, type ServiceMove } from '../../../src/tools/import/plan.js';
 import { isHeldByDocker, judgeTasks, whyCrowded } from '../../../src/tools/import/readiness.js';
 import {
   activated,
@@ -44,7 +48,7 @@ const plan = (
     exclusive,
     hasLogin: () => hasLogin,
   });
-const specOf = (steps: readonly Step[]) => steps.at(-1)?.request?.body as ServiceSpecJson;
+const specOf = (steps: readonly ImportStep[]) => steps.at(-1)?.request?.body as ServiceSpecJson;
 const service = (template: object = {}, spec: object = {}): ServiceJson => ({
   ID: 's',
   Version,
@@ -203,7 +207,7 @@ t.test('a service follows its data, or is marked', async (t) => {
     }
   const parsed = parseConstraint(both) as Constraint;
   t.strictSame(
-    ['one', 't.wo', 'tawo', 'none', 'one2'].filter((name) => matchesAny(parsed, [name])),
+    ['one', 't.wo', 'tawo', 'none', 'one2'].filter((name) => matchesAnyValue(parsed, [name])),
     ['one', 't.wo'],
   );
 });
@@ -485,7 +489,7 @@ t.test('services that need each other return to Docker together', async (t) => {
         name,
         networks: networks.split(','),
         pending: { isExclusive: name < 'a' },
-      } as unknown as Move;
+      } as unknown as ServiceMove;
     });
   const cases = [
     ['web:a', 'DB:a', 'DB'],
@@ -589,7 +593,11 @@ t.test(
           here: client(() => Promise.reject(new Error('refused'))),
         };
         const wait = { timeoutMs: 0, signal: new AbortController().signal, print: () => {} };
-        const cutover = new Cutover(sockets, plan({ services: [one] }).at(-1)?.move as Move, wait);
+        const cutover = new Cutover(
+          sockets,
+          plan({ services: [one] }).at(-1)?.move as ServiceMove,
+          wait,
+        );
         await t.rejects(cutover.run(), { message: 'refused' });
         tasks = [...tasks, next];
         t.equal(

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { Lab, type LabUpOptions } from '../../../src/tools/lab/lab.js';
-import { isRunning, recordProcess } from '../../../src/tools/lab/process.js';
+import { isLabProcessRunning, recordProcess } from '../../../src/tools/lab/process.js';
 import { parseGroups, planLab, planNode, prefixOf } from '../../../src/tools/lab/state.js';
 import { netnsNames } from '../../../src/tools/lab/tools.js';
 import { scratch, shoal, type Teardown, until } from '../../cli/shoal.js';
@@ -331,10 +331,10 @@ t.test(
     const record = recordProcess(process.pid);
     if (record === undefined) throw new Error('we run');
     const words = [process.argv[1] ?? ''];
-    t.ok(isRunning(record, words));
-    t.notOk(isRunning({ ...record, startTicks: '1' }, words), 'different start time');
-    t.notOk(isRunning({ ...record, bootId: 'other' }, words), 'different boot');
-    t.notOk(isRunning(record, ['--data-dir', '/shl']), 'different arguments');
+    t.ok(isLabProcessRunning(record, words));
+    t.notOk(isLabProcessRunning({ ...record, startTicks: '1' }, words), 'different start time');
+    t.notOk(isLabProcessRunning({ ...record, bootId: 'other' }, words), 'different boot');
+    t.notOk(isLabProcessRunning(record, ['--data-dir', '/shl']), 'different arguments');
     t.equal(recordProcess(0x3fff_ffff), undefined);
   },
 );
@@ -353,8 +353,8 @@ t.test('recognises a process during execve', { skip }, async (t) => {
   if (record === undefined) throw new Error('it runs');
   let missed = 0;
   const endMs = performance.now() + 300;
-  while (performance.now() < endMs) if (!isRunning(record, words)) missed += 1;
+  while (performance.now() < endMs) if (!isLabProcessRunning(record, words)) missed += 1;
   t.equal(missed, 0);
   child.kill('SIGKILL');
-  await until('the process has exited', () => !isRunning(record, words));
+  await until('the process has exited', () => !isLabProcessRunning(record, words));
 });

@@ -2,10 +2,10 @@ import t from 'tap';
 import type { TaskState } from '../../../src/model/service-model.js';
 import type { NodeId, TaskId } from '../../../src/model/swarm-model.js';
 import type { NodeOverview, Overview } from '../../../src/tools/health/problems/index.js';
-import { Answers } from '../../../src/tools/page/node/answers.js';
-import { limitRows, ROWS_MAX, table } from '../../../src/tools/page/node/blocks.js';
+import { PageAnswers } from '../../../src/tools/page/node/answers.js';
+import { limitRows, PAGE_ROWS_MAX, table } from '../../../src/tools/page/node/blocks.js';
 import { publicNodeError, publicReason } from '../../../src/tools/page/node/disclosure.js';
-import { History } from '../../../src/tools/page/node/history.js';
+import { SampleHistory } from '../../../src/tools/page/node/history.js';
 import { whyNoLoad } from '../../../src/tools/page/node/node-views.js';
 import { portPlots } from '../../../src/tools/page/node/plots.js';
 import { problemsByService } from '../../../src/tools/page/node/problem-blocks.js';
@@ -22,7 +22,7 @@ const sample = (atMs: number, count: number, loss = 0) => ({
 });
 
 t.test('rates come from the differences of counters, at clock times', async (t) => {
-  const history = new History();
+  const history = new SampleHistory();
   for (const [atMs, count] of Object.entries({ 0: 100, 2000: 120, 2100: 125, 6000: 200, 8000: 5 }))
     history.add(sample(Number(atMs), count));
   const timeline = { ...history.read(9000), atMs: 1_000_000 };
@@ -34,7 +34,7 @@ t.test('rates come from the differences of counters, at clock times', async (t) 
 
 t.test('the history keeps an hour, with its totals and peaks, in bounded space', async (t) => {
   for (const stepMs of [1500, 2000, 45_000, 60_000, 62_000]) {
-    const history = new History();
+    const history = new SampleHistory();
     const steps = Math.ceil((2 * 3_600_000) / stepMs);
     const peak = Math.floor(0.8 * steps);
     for (let i = 0; i <= steps; i++)
@@ -49,7 +49,7 @@ t.test('the history keeps an hour, with its totals and peaks, in bounded space',
 });
 
 t.test('viewers share an answer, and a silent node delays only the first', async (t) => {
-  const answers = new Answers<number>();
+  const answers = new PageAnswers<number>();
   const pending: ((value: number) => void)[] = [];
   const get = (freshMs: number) =>
     answers.get('node', freshMs, () => new Promise((resolve) => pending.push(resolve)));
@@ -119,11 +119,11 @@ t.test('the filter finds rows beyond the limit', async (t) => {
   const all = [
     table(
       ['name'],
-      Array.from({ length: ROWS_MAX + 5 }, (_, i) => [`web${i}`]),
+      Array.from({ length: PAGE_ROWS_MAX + 5 }, (_, i) => [`web${i}`]),
     ),
   ];
-  t.match(limitRows(all, ''), [{ rows: { length: ROWS_MAX } }, { text: /^5 more rows/ }]);
-  t.match(limitRows(all, `WEB${ROWS_MAX + 4} `), [{ rows: [[`web${ROWS_MAX + 4}`]] }]);
+  t.match(limitRows(all, ''), [{ rows: { length: PAGE_ROWS_MAX } }, { text: /^5 more rows/ }]);
+  t.match(limitRows(all, `WEB${PAGE_ROWS_MAX + 4} `), [{ rows: [[`web${PAGE_ROWS_MAX + 4}`]] }]);
 });
 
 t.test('why a task waits', async (t) => {

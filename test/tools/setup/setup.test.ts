@@ -16,28 +16,28 @@ import {
   checkDuplicates,
   checkMembership,
   choosePackage,
-  compareVersions,
+  compareReleases,
   type PackageFacts,
   warnOfEngines,
   warnOfPackage,
 } from '../../../src/tools/setup/checks.js';
 import {
-  type HostAddress,
-  type HostFacts,
-  type Probe,
   parseFacts,
   parseProbes,
+  type SetupAddress,
+  type SetupFacts,
+  type SetupProbe,
 } from '../../../src/tools/setup/facts.js';
 import { readPackages } from '../../../src/tools/setup/package.js';
 import {
   checkUpgrade,
   countPromotions,
   findUnready,
-  nameOf,
+  nodeName,
   runsVersion,
   sortForUpgrade,
 } from '../../../src/tools/setup/plan.js';
-import { Progress } from '../../../src/tools/setup/progress.js';
+import { SetupProgress } from '../../../src/tools/setup/progress.js';
 import * as scripts from '../../../src/tools/setup/scripts.js';
 import { scratch } from '../../cli/shoal.js';
 import { fc } from '../../support/properties.js';
@@ -127,7 +127,7 @@ t.test('no output of a host throws', async (t) => {
 });
 
 t.test('a host gets a package, or a sentence with the remedy', async (t) => {
-  const cases: [Partial<HostFacts>, PackageFacts[], PackageFacts | RegExp][] = [
+  const cases: [Partial<SetupFacts>, PackageFacts[], PackageFacts | RegExp][] = [
     [{}, [TARBALL], TARBALL],
     [{}, [DEB, TARBALL], DEB],
     [{ hasApt: false }, [DEB, TARBALL], TARBALL],
@@ -163,7 +163,7 @@ t.test('a host gets a package, or a sentence with the remedy', async (t) => {
   }
 });
 
-const hostOf = (name: string, facts: Partial<HostFacts>, agent?: Partial<AgentFacts>) => ({
+const hostOf = (name: string, facts: Partial<SetupFacts>, agent?: Partial<AgentFacts>) => ({
   name,
   facts: { ...EMPTY, ...facts },
   agent: agent && {
@@ -201,7 +201,7 @@ t.test('names the remedy for a host without the socket of an engine', async (t) 
 });
 
 t.test('only empty hosts and members of this swarm pass', async (t) => {
-  const cases: [Partial<HostFacts>, Partial<AgentFacts> | undefined, RegExp][] = [
+  const cases: [Partial<SetupFacts>, Partial<AgentFacts> | undefined, RegExp][] = [
     [{}, undefined, /^$/],
     [{ installation: 'own' }, undefined, /^$/],
     [{}, { state: 'inactive' }, /^$/],
@@ -245,12 +245,16 @@ t.test('hosts and names must be distinct', async (t) => {
   );
 });
 
-const addressOf = (text: string): HostAddress => {
+const addressOf = (text: string): SetupAddress => {
   const [address = '', interfaceName = 'eth0'] = text.split('@');
   const [isTunnel, hasDefaultRoute] = [interfaceName === 'wg0', interfaceName === 'eth0'];
   return { address, interfaceName, isTunnel, hasDefaultRoute };
 };
-const probeOf = (to: string, result: Probe['result'] = 'closed', source = '192.0.2.2'): Probe => ({
+const probeOf = (
+  to: string,
+  result: SetupProbe['result'] = 'closed',
+  source = '192.0.2.2',
+): SetupProbe => ({
   to,
   result,
   source,
@@ -262,7 +266,7 @@ t.test("the first manager's address is the safest one that the others reach", as
   const addresses = [world6, world, `${vpn}@wg0`, `${lan}@eth1`].map(addressOf);
   const reaching = (...reached: string[]) =>
     addresses.map(({ address }) => probeOf(address, reached.includes(address) ? 'closed' : 'lost'));
-  const cases: [string, string, Probe[][], string][] = [
+  const cases: [string, string, SetupProbe[][], string][] = [
     ['a private network', world, [reaching(world, lan, vpn)], lan],
     ['a host at another site', world, [reaching(world, lan, vpn), reaching(world, vpn)], vpn],
     ['only the internet', world6, [reaching(world, world6)], world],
@@ -283,7 +287,7 @@ t.test("the first manager's address is the safest one that the others reach", as
 
 t.test('the other hosts follow their route, within --advertise-addr', async (t) => {
   const addresses = ['10.0.0.2@eth1', '192.0.2.9', '192.0.2.2', '2001:db8::2'].map(addressOf);
-  const cases: [string | undefined, Probe, string | undefined][] = [
+  const cases: [string | undefined, SetupProbe, string | undefined][] = [
     [undefined, probeOf('192.0.2.1'), '192.0.2.2'],
     [undefined, probeOf('2001:db8::1', 'open', '2001:db8::dead'), '2001:db8::2'],
     ['eth1', probeOf('192.0.2.1'), '10.0.0.2'],
@@ -337,7 +341,7 @@ t.test('an upgrade keeps the order, and never goes back', async (t) => {
     nodeOf('b10', 'worker'),
   ];
   const sorted = sortForUpgrade([worker, leader, nodeOf('b9', 'worker'), manager]);
-  t.strictSame(sorted.map(nameOf), ['m', 'a', 'b9', 'b10']);
+  t.strictSame(sorted.map(nodeName), ['m', 'a', 'b9', 'b10']);
   const cases: [NodeJson, NodeJson[], RegExp][] = [
     [manager, [leader, worker], /^$/],
     [leader, [manager, worker], /after m:/],
@@ -350,7 +354,7 @@ t.test('an upgrade keeps the order, and never goes back', async (t) => {
   for (const [node, skipped, want] of cases)
     t.match(checkUpgrade(node, '0.5.0', skipped).join(), want, want.source);
   const versions = ['0.4.0+f', '0.5.0-rc.2', '0.5.0-rc.10', '0.5.0+a', '0.10.0'];
-  t.strictSame(versions.toReversed().sort(compareVersions), versions);
+  t.strictSame(versions.toReversed().sort(compareReleases), versions);
   t.strictSame(
     ['0.4.0', '0.4.0+abc', '0.4.0+abd', '0.5.0'].map((one) => runsVersion(worker, one)),
     [true, true, false, false],
@@ -412,7 +416,7 @@ t.test('progress overwrites its status on a terminal, and spares a pipe', async 
   const show = async (isTTY: boolean) => {
     let text = '';
     const stream = { isTTY, columns: 8, write: (part: string) => (text += part) };
-    const progress = new Progress(stream as unknown as NodeJS.WriteStream, { TERM: 'xterm' });
+    const progress = new SetupProgress(stream as unknown as NodeJS.WriteStream, { TERM: 'xterm' });
     progress.status('uploaded 1MB');
     progress.event('a: \x1b joined');
     return text;

@@ -1,8 +1,8 @@
 import { labelWarnings } from '../../../model/label-problems.js';
 import type { ConfigObject, Labels, SecretObject } from '../../../model/swarm-model.js';
-import { type Backend, requireManager } from '../../core/backend.js';
+import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { parseFilters } from '../../core/filters.js';
-import { versionOf } from '../../core/parameters.js';
+import { requestedVersion } from '../../core/parameters.js';
 import { resolve } from '../../core/references.js';
 import { CONFIG_FILTERS, SECRET_FILTERS, selectBlobs } from '../../core/selection.js';
 import type { SwarmManager } from '../../core/swarm-manager.js';
@@ -21,7 +21,7 @@ interface Kind<Blob extends SecretObject | ConfigObject> {
   readonly remove: SwarmManager['removeSecret'];
 }
 
-export function blobRoutes(backend: Backend): Route[] {
+export function blobRoutes(backend: ApiBackend): Route[] {
   const manager = () => requireManager(backend);
   return [
     ...routesOf<SecretObject>({
@@ -83,7 +83,7 @@ function routesOf<Blob extends SecretObject | ConfigObject>(kind: Kind<Blob>): R
         path: `${root}/:id/update`,
         handle: async (call) => {
           const update = readBlobUpdate(await call.body());
-          const version = versionOf(call.query, kind.name);
+          const version = requestedVersion(call.query, kind.name);
           const { id, spec } = find(call.param('id'));
           await kind.update(id, version, update);
           call.warn(describeLabels(spec.name, update.labels));

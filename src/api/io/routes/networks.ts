@@ -2,7 +2,7 @@ import { labelWarnings } from '../../../model/label-problems.js';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
-import { type Backend, requireManager } from '../../core/backend.js';
+import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { parseFilters } from '../../core/filters.js';
 import { flagOf } from '../../core/parameters.js';
 import { resolve } from '../../core/references.js';
@@ -21,7 +21,7 @@ import { readEncryptionRequest } from '../../wire/shoal-requests.js';
 import { type Call, empty, json, type Reply, type Route, readingSwarm } from '../call.js';
 import { parseTimeMs } from '../time-parameter.js';
 
-export function networkRoutes(backend: Backend): Route[] {
+export function networkRoutes(backend: ApiBackend): Route[] {
   const local = () => [...backend.localAttachments(), ...backend.assignedAttachments()];
   const localIds = () => new Set<string>(local().map(({ networkId }) => networkId));
   const visible = () =>

@@ -1,8 +1,8 @@
 import { labelWarnings } from '../../../model/label-problems.js';
 import type { NodeView } from '../../../model/swarm-model.js';
-import { type Backend, requireManager } from '../../core/backend.js';
+import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { parseFilters } from '../../core/filters.js';
-import { flagOf, versionOf } from '../../core/parameters.js';
+import { flagOf, requestedVersion } from '../../core/parameters.js';
 import { resolve } from '../../core/references.js';
 import { NODE_FILTERS, selectNodes } from '../../core/selection.js';
 import { nodeJson } from '../../wire/node-json.js';
@@ -10,8 +10,8 @@ import { readNodeSpec } from '../../wire/swarm-requests.js';
 import { empty, json, type Route, readingSwarm } from '../call.js';
 import { updateSpec } from '../spec-update.js';
 
-export function nodeRoutes(backend: Backend): Route[] {
-  const find = (ref: string): NodeView => findNode(backend, ref);
+export function nodeRoutes(backend: ApiBackend): Route[] {
+  const find = (ref: string): NodeView => findSwarmNode(backend, ref);
   return readingSwarm([
     {
       method: 'GET',
@@ -42,7 +42,7 @@ export function nodeRoutes(backend: Backend): Route[] {
       path: '/nodes/:id/update',
       handle: async (call) => {
         const spec = readNodeSpec(await call.body());
-        const version = versionOf(call.query, 'node');
+        const version = requestedVersion(call.query, 'node');
         const manager = requireManager(backend);
         const { id } = find(call.param('id'));
         await updateSpec(
@@ -60,7 +60,7 @@ export function nodeRoutes(backend: Backend): Route[] {
 }
 
 /** @throws SwarmError SWARM_NOT_FOUND, SWARM_AMBIGUOUS, or if this node is no manager. */
-export function findNode(backend: Backend, ref: string): NodeView {
+export function findSwarmNode(backend: ApiBackend, ref: string): NodeView {
   const manager = requireManager(backend);
   const wanted = ref === 'self' ? backend.swarm().nodeId : ref;
   return resolve('node', wanted, manager.nodes(), (node) => [

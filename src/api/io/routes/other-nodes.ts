@@ -49,7 +49,7 @@ export function otherNodeRoutes(
 }
 
 /** @throws ApiError API_FORBIDDEN if another node sent the request and the route does not admit it. */
-export function authorizePeer({ peers }: Route, { headers }: IncomingMessage): void {
+export function authorizePeerCall({ peers }: Route, { headers }: IncomingMessage): void {
   if (headers[PEER_HEADER] === undefined || peers === 'members') return;
   if (peers === 'managers' && headers[PEER_ROLE_HEADER] === 'manager') return;
   throw new ApiError(

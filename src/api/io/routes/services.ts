@@ -13,10 +13,10 @@ import {
 } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { ServiceUpdate } from '../../../model/swarm-requests.js';
-import { type Backend, requireManager } from '../../core/backend.js';
+import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { withStoredForm } from '../../core/equal-spec.js';
 import { parseFilters } from '../../core/filters.js';
-import { flagOf, versionOf } from '../../core/parameters.js';
+import { flagOf, requestedVersion } from '../../core/parameters.js';
 import { lostPolicyWarnings, refuseUnenforceable } from '../../core/policy-refusal.js';
 import { resolve } from '../../core/references.js';
 import { withScheduleDefaults } from '../../core/schedule-spec.js';
@@ -39,7 +39,7 @@ import { updateSpec } from '../spec-update.js';
 /** Generated names tried until one is free. */
 const NAME_ATTEMPTS_MAX = 8;
 
-export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
+export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   const cache = new JsonCache<ServiceObject>(serviceJson);
   const find = (ref: string): ServiceObject => findService(backend, ref);
 
@@ -99,7 +99,7 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
 
   async function update(call: Call): Promise<Reply> {
     const requested = await specOf(call);
-    const version = versionOf(call.query, 'service');
+    const version = requestedVersion(call.query, 'service');
     const service = find(call.param('id'));
     const spec = withStoredForm(requested, service);
     const change = updateOf(call, spec, service);
@@ -196,14 +196,14 @@ function importWarnings(before: ServiceSpec, after: ServiceSpec): readonly strin
 const listed = (texts: readonly string[]): Reply => ({ kind: 'json-text', text: jsonList(texts) });
 
 /** @throws SwarmError SWARM_NOT_FOUND, SWARM_AMBIGUOUS, or if this node is no manager. */
-export function findService(backend: Backend, ref: string): ServiceObject {
+export function findService(backend: ApiBackend, ref: string): ServiceObject {
   const manager = requireManager(backend);
   return (
     manager.service(ref) ?? resolve('service', ref, manager.services(), ({ spec }) => [spec.name])
   );
 }
 
-function withNetworkIds(backend: Backend, spec: ServiceSpec): ServiceSpec {
+function withNetworkIds(backend: ApiBackend, spec: ServiceSpec): ServiceSpec {
   const { networks } = spec.task;
   if (networks === undefined) return spec;
   const known = backend.networks();

@@ -1,4 +1,4 @@
-import { type Backend, requireManager } from '../../core/backend.js';
+import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { selectHistory } from '../../core/selection.js';
 import { readAttach, readDetach } from '../../wire/attach-requests.js';
 import {
@@ -14,7 +14,7 @@ import { streamed } from '../http.js';
 /** Path prefix of Shoal's own routes. Their error responses also have a `code`. */
 export const SHOAL_PREFIX = '/shoal/v1/';
 
-export function shoalRoutes(backend: Backend): Route[] {
+export function shoalRoutes(backend: ApiBackend): Route[] {
   return [
     {
       method: 'GET',

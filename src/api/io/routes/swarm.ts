@@ -1,15 +1,15 @@
 import { labelWarnings } from '../../../model/label-problems.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
-import { type Backend, requireManager } from '../../core/backend.js';
-import { flagOf, versionOf } from '../../core/parameters.js';
+import { type ApiBackend, requireManager } from '../../core/backend.js';
+import { flagOf, requestedVersion } from '../../core/parameters.js';
 import { refuseUnenforceable } from '../../core/policy-refusal.js';
 import { clusterJson } from '../../wire/cluster-json.js';
 import { readClusterSpec, readInit, readJoin, readUnlock } from '../../wire/swarm-requests.js';
 import { empty, json, type Route, readingSwarm } from '../call.js';
 import { updateSpec } from '../spec-update.js';
 
-export function swarmRoutes(backend: Backend): Route[] {
+export function swarmRoutes(backend: ApiBackend): Route[] {
   const requireCluster = (): ClusterObject => {
     requireManager(backend);
     const { cluster } = backend.swarm();
@@ -29,7 +29,7 @@ export function swarmRoutes(backend: Backend): Route[] {
         path: '/swarm/update',
         handle: async (call) => {
           const body = await call.body();
-          const version = versionOf(call.query, 'swarm');
+          const version = requestedVersion(call.query, 'swarm');
           const { spec, root } = readClusterSpec(body, requireCluster().spec);
           const manager = requireManager(backend);
           refuseUnenforceable(

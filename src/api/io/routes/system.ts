@@ -1,10 +1,10 @@
-import type { Backend } from '../../core/backend.js';
+import type { ApiBackend } from '../../core/backend.js';
 import { swarmHeaderOf } from '../../wire/cluster-json.js';
 import { infoJson, versionJson } from '../../wire/system-json.js';
 import { json, type Reply, type Route } from '../call.js';
 import type { EventStreams } from '../events.js';
 
-export function systemRoutes(backend: Backend, events: EventStreams): Route[] {
+export function systemRoutes(backend: ApiBackend, events: EventStreams): Route[] {
   const ping = (): Reply => ({
     kind: 'text',
     type: 'text/plain; charset=utf-8',

@@ -1,6 +1,6 @@
 import { type TaskObject, taskName } from '../../../model/service-model.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
-import { type Backend, requireManager } from '../../core/backend.js';
+import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { type Filters, parseFilters } from '../../core/filters.js';
 import { resolve } from '../../core/references.js';
 import { selectTasks, TASK_FILTERS } from '../../core/selection.js';
@@ -8,10 +8,10 @@ import { taskJson } from '../../wire/task-json.js';
 import { type Call, type Reply, type Route, readingSwarm } from '../call.js';
 import { JsonCache, jsonList } from '../json-cache.js';
 import type { LogStreams } from '../logs.js';
-import { findNode } from './nodes.js';
+import { findSwarmNode } from './nodes.js';
 import { findService } from './services.js';
 
-export function taskRoutes(backend: Backend, logs: LogStreams): Route[] {
+export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   let networks: ReadonlyMap<string, NetworkObject> = new Map();
   const networkOf = (id: string) => networks.get(id);
   const cache = new JsonCache<TaskObject>((task) => taskJson(task, networkOf));
@@ -63,10 +63,10 @@ export function taskRoutes(backend: Backend, logs: LogStreams): Route[] {
  *
  * @throws SwarmError SWARM_NOT_FOUND for an unknown service or node.
  */
-function tasksByReferences(backend: Backend, filters: Filters): readonly TaskObject[] {
+function tasksByReferences(backend: ApiBackend, filters: Filters): readonly TaskObject[] {
   const manager = requireManager(backend);
   const services = filters.get('service')?.map((ref) => findService(backend, ref).id);
-  const nodes = filters.get('node')?.map((ref) => findNode(backend, ref).id as string);
+  const nodes = filters.get('node')?.map((ref) => findSwarmNode(backend, ref).id as string);
   let tasks =
     services === undefined
       ? manager.tasks()

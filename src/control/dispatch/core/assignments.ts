@@ -307,7 +307,7 @@ function allCertificates({ certificates }: OwnAssignments): OwnChange {
     : { certificates: { put: [...certificates.values()], remove: [] } };
 }
 
-export interface Since {
+export interface AssignmentsSince {
   readonly version: number;
   /** These concern the agent's node. */
   readonly removals: readonly Removal[];
@@ -320,7 +320,7 @@ export interface Since {
  * node already has.
  */
 export function changeSince(
-  { version, removals, lacksSecrets }: Since,
+  { version, removals, lacksSecrets }: AssignmentsSince,
   assignments: AssignmentTables,
   source: Pick<AssignmentsSource, 'networks' | 'nodes' | 'services'>,
 ): AssignmentsChange {
@@ -429,7 +429,7 @@ function splitTable<Id, Row>(change: TableChange<Id, Row> | undefined): TableCha
  * Applies a change. `undefined` if the cluster or the gossip keys are missing, which a first change must
  * include.
  */
-export function applyChange(
+export function applyAssignmentChange(
   before: AssignmentTables | undefined,
   change: AssignmentsChange,
 ): AssignmentTables | undefined {

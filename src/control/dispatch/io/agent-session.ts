@@ -2,9 +2,10 @@ import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { NodeId } from '../../../model/swarm-model.js';
 import type { Channel } from '../../transport/channel.js';
-import { encodeFrame } from '../../wire/frame.js';
+import { encodeControlFrame } from '../../wire/frame.js';
 import type { NodeRegistration } from '../../wire/model.js';
 import {
+  type AssignmentsSince,
   type AssignmentsSource,
   changeSince,
   diffOwn,
@@ -12,7 +13,6 @@ import {
   fullOwnChange,
   PART_CHARS_MAX,
   type SharedAssignments,
-  type Since,
   splitChange,
 } from '../core/assignments.js';
 import { NO_OWN_ASSIGNMENTS, type OwnAssignments } from '../core/own-assignments.js';
@@ -63,7 +63,7 @@ export class SharedChange {
 export function refuseExpired(stream: Duplex, nowMs: number): void {
   const goodbye: ManagerMessage = { kind: 'goodbye', reason: 'closing', nowMs };
   stream.on('error', () => {});
-  stream.resume().end(encodeFrame(goodbye));
+  stream.resume().end(encodeControlFrame(goodbye));
   setTimeout(() => stream.destroy(), GOODBYE_MS_MAX).unref();
 }
 
@@ -166,7 +166,7 @@ export class AgentSession {
 
   /** Sends the result of `changeSince`. */
   sendSince(
-    since: Since,
+    since: AssignmentsSince,
     version: number,
     shared: SharedAssignments,
     own: OwnAssignments,
@@ -225,7 +225,7 @@ export function framesOf(
         done: isComplete && index === parts.length - 1,
         change: part,
       };
-      return encodeFrame(message);
+      return encodeControlFrame(message);
     });
   const whole = encode([change]);
   return whole.every(({ length }) => length <= PART_CHARS_MAX)

@@ -11,7 +11,7 @@ import type { Logger } from '../../../base/logger.js';
 import { assignedCertificateSchema } from '../../wire/certificate-model.js';
 import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
 import { type AssignedTask, assignedSecretSchema } from '../../wire/task-model.js';
-import { type AssignmentTables, applyChange, fullChange } from '../core/assignments.js';
+import { type AssignmentTables, applyAssignmentChange, fullChange } from '../core/assignments.js';
 import { differsOnlyInRestarts, isBetweenAttempts } from '../core/restart-changes.js';
 import { parseAssignmentsChange, type TableChange } from '../wire/messages.js';
 import { SecretCipher } from './secret-cipher.js';
@@ -87,7 +87,8 @@ export class AssignmentsFile {
       const change = parseAssignmentsChange(value);
       const secrets = this.#decrypt(value.encryptedSecrets, assignedSecretSchema);
       const certificates = this.#decrypt(value.encryptedCertificates, assignedCertificateSchema);
-      const tables = change && applyChange(undefined, { ...change, secrets, certificates });
+      const tables =
+        change && applyAssignmentChange(undefined, { ...change, secrets, certificates });
       if (tables === undefined) throw new Error('unexpected format');
       return { tables, manager: controlAddressSchema.safeParse(value.manager).data };
     } catch (error) {

@@ -14,7 +14,7 @@ import {
 } from '../../../model/swarm-model.js';
 import { Channel } from '../../transport/channel.js';
 import type { CertificateRow } from '../../wire/certificate-model.js';
-import type { AttachRequest, KeyedAttachment, NodeRegistration } from '../../wire/model.js';
+import type { AttachmentRequest, KeyedAttachment, NodeRegistration } from '../../wire/model.js';
 import { UNSUPPORTED_REQUEST, type Unsupported } from '../../wire/newer.js';
 import { refusalOf } from '../../wire/refusal.js';
 import type { TaskReport } from '../../wire/task-model.js';
@@ -90,7 +90,7 @@ export interface DispatchBackend {
     session: NodeSession | undefined,
     peer: PeerFacts | undefined,
   ): Promise<void>;
-  attach(node: NodeId, request: AttachRequest): Promise<KeyedAttachment>;
+  attach(node: NodeId, request: AttachmentRequest): Promise<KeyedAttachment>;
   detach(node: NodeId, id: AttachmentId): Promise<void>;
   /** Commits the status of a node's tasks. Resolves when it is applied here. */
   report(node: NodeId, reports: readonly TaskReport[]): Promise<void>;
@@ -107,7 +107,7 @@ export interface DispatchBackend {
   ): Promise<void> | void;
 }
 
-export interface RowChange {
+export interface StoreRowChange {
   readonly table: string;
   readonly key: string;
   readonly before: unknown;
@@ -263,7 +263,7 @@ export class Dispatcher {
    * Call after each change of the state.
    * @param changes All changes since the last call; absent if unknown, after a snapshot.
    */
-  changed(changes?: readonly RowChange[]): void {
+  changed(changes?: readonly StoreRowChange[]): void {
     const { version } = this.#backend.source();
     if (changes === undefined) {
       this.#removals.reset(version);
@@ -305,7 +305,7 @@ export class Dispatcher {
     );
   }
 
-  #recordRemoval({ table, key, before, after }: RowChange, version: number): void {
+  #recordRemoval({ table, key, before, after }: StoreRowChange, version: number): void {
     if (table === 'service' && isHidden(after) && !isHidden(before))
       this.#removals.add({ table, id: key as ServiceId }, version);
     if (after !== undefined || before === undefined) return;
@@ -317,7 +317,7 @@ export class Dispatcher {
     }
   }
 
-  #markOwn({ table, before, after }: RowChange): void {
+  #markOwn({ table, before, after }: StoreRowChange): void {
     if (table === 'attachment') {
       const row = (after ?? before) as KeyedAttachment | undefined;
       if (row !== undefined) this.#outdatedOwn.add(row.nodeId);
@@ -668,7 +668,7 @@ const SHARED_TABLES: ReadonlySet<string> = new Set([
   'service',
 ]);
 
-function isShared({ table }: RowChange): boolean {
+function isShared({ table }: StoreRowChange): boolean {
   return SHARED_TABLES.has(table);
 }
 

@@ -10,7 +10,7 @@ import { Channel } from '../../transport/channel.js';
 import { connectTls, describeFailure, NO_ANSWER } from '../../transport/connect.js';
 import { ASSIGNMENTS_BYTES_MAX } from '../../wire/frame.js';
 import type {
-  AttachRequest,
+  AttachmentRequest,
   ControlAddress,
   KeyedAttachment,
   NodeRegistration,
@@ -18,7 +18,7 @@ import type {
 import { ALPN_DISPATCH } from '../../wire/protocol.js';
 import { errorOf } from '../../wire/refusal.js';
 import type { TaskReport } from '../../wire/task-model.js';
-import { type AssignmentTables, applyChange } from '../core/assignments.js';
+import { type AssignmentTables, applyAssignmentChange } from '../core/assignments.js';
 import { ManagerChoice } from '../core/manager-choice.js';
 import {
   DEAD_PROBE_MS,
@@ -91,7 +91,7 @@ export type SessionEnd = 'removed' | 'left' | 'closed';
 
 /** Request messages without their number. */
 type Request =
-  | { readonly kind: 'attach'; readonly wish: AttachRequest }
+  | { readonly kind: 'attach'; readonly wish: AttachmentRequest }
   | { readonly kind: 'detach'; readonly id: AttachmentId }
   | { readonly kind: 'leave' | 'shutdown' }
   | { readonly kind: 'status'; readonly reports: readonly TaskReport[] };
@@ -268,7 +268,7 @@ export class Session {
   }
 
   /** @throws SwarmError a refusal, or `SWARM_NO_MANAGER` after the timeout. */
-  async attach(request: AttachRequest, timeoutMs = REQUEST_MS_MAX): Promise<KeyedAttachment> {
+  async attach(request: AttachmentRequest, timeoutMs = REQUEST_MS_MAX): Promise<KeyedAttachment> {
     const attachment = await this.#request({ kind: 'attach', wish: request }, timeoutMs);
     if (attachment === undefined) throw noManager('invalid response from the manager');
     return attachment;
@@ -600,7 +600,7 @@ export class Session {
 
   #onAssignments(message: Extract<ManagerMessage, { kind: 'assignments' }>): void {
     const before = message.reset ? undefined : (this.#partial ?? this.#tables);
-    const after = applyChange(before, message.change);
+    const after = applyAssignmentChange(before, message.change);
     if (after === undefined || !message.done) {
       this.#partial = after;
       return;

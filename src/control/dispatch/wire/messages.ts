@@ -19,7 +19,7 @@ import {
   assignedCertificateSchema,
 } from '../../wire/certificate-model.js';
 import {
-  type AttachRequest,
+  type AttachmentRequest,
   attachmentIdSchema,
   availabilitySchema,
   type ControlAddress,
@@ -154,7 +154,7 @@ export type AgentMessage =
   /** Status of tasks; answered when committed. */
   | { readonly kind: 'status'; readonly request: number; readonly reports: readonly TaskReport[] }
   | { readonly kind: 'registration'; readonly registration: NodeRegistration }
-  | { readonly kind: 'attach'; readonly request: number; readonly wish: AttachRequest }
+  | { readonly kind: 'attach'; readonly request: number; readonly wish: AttachmentRequest }
   | { readonly kind: 'detach'; readonly request: number; readonly id: AttachmentId }
   | { readonly kind: 'leave'; readonly request: number }
   /** The host shuts down, and has stopped its tasks. */

@@ -5,7 +5,7 @@ import { Prng } from '../../../base/prng.js';
 import { Backoff } from '../../core/backoff.js';
 import { Channel } from '../../transport/channel.js';
 import { corkForThisTurn } from '../../transport/cork.js';
-import { encodeFrame } from '../../wire/frame.js';
+import { encodeControlFrame } from '../../wire/frame.js';
 import type { Refusal } from '../../wire/refusal.js';
 import {
   type CallOutcome,
@@ -151,7 +151,7 @@ export class ForwardClient {
 
   #send(message: Request, { timeoutMs, signal }: RequestOptions): Promise<Response | Unanswered> {
     const request = ++this.#lastRequest;
-    const frame = encodeFrame({ ...message, request });
+    const frame = encodeControlFrame({ ...message, request });
     if (frame.length > FORWARD_BYTES_MAX)
       return Promise.resolve({ kind: 'refused', request, refusal: TOO_LARGE });
     const reason = this.#reasonToReject(frame, signal);

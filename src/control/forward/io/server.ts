@@ -2,7 +2,7 @@ import type { Duplex } from 'node:stream';
 import type { NodeId } from '../../../model/swarm-model.js';
 import { Channel } from '../../transport/channel.js';
 import { corkForThisTurn } from '../../transport/cork.js';
-import { encodeFrame } from '../../wire/frame.js';
+import { encodeControlFrame } from '../../wire/frame.js';
 import { UNSUPPORTED_REQUEST } from '../../wire/newer.js';
 import {
   type CallOutcome,
@@ -166,7 +166,7 @@ export class ForwardServer {
 
   #send({ channel, stream }: Connection, message: ForwardResponse): void {
     corkForThisTurn(stream);
-    const frame = encodeFrame(message);
+    const frame = encodeControlFrame(message);
     if (frame.length <= FORWARD_BYTES_MAX) channel.sendFrame(frame);
     else if ('request' in message)
       channel.send({ kind: 'busy', request: message.request, reason: 'the response is too large' });

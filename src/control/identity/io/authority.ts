@@ -100,7 +100,7 @@ export interface NodeCertificateRequest {
   readonly lifeMs: number;
 }
 
-export interface IssuedCertificate {
+export interface IssuedNodeCertificate {
   /** The node's certificate and its intermediates. */
   readonly certPem: string;
   /** All root CAs to trust. */
@@ -111,7 +111,7 @@ export interface IssuedCertificate {
 export async function issueCertificate(
   state: CaState,
   request: NodeCertificateRequest,
-): Promise<IssuedCertificate> {
+): Promise<IssuedNodeCertificate> {
   const { rootPem, rootKeyPem } = issuingRoot(state);
   const leaf = await issueNodeCertificate({ caPem: rootPem, caKeyPem: rootKeyPem }, request);
   return {
@@ -177,7 +177,7 @@ export interface ApiCertificateRequest {
   readonly lifeMs: number;
 }
 
-export interface ApiCertificate extends IssuedCertificate {
+export interface ApiCertificate extends IssuedNodeCertificate {
   /** PKCS #8 of the generated key. */
   readonly keyPem: string;
 }

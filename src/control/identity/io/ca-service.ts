@@ -13,7 +13,7 @@ import { peerIdOf } from '../core/peer-id.js';
 import { RecentKeys } from '../core/recent-keys.js';
 import { type CaReply, type CaRequest, parseCaRequest } from '../wire/ca-messages.js';
 import type { CaState } from '../wire/ca-state.js';
-import type { IssuedCertificate } from './authority.js';
+import type { IssuedNodeCertificate } from './authority.js';
 import { checkRequest } from './keys.js';
 import { authorizePeer, type PeerRefusal } from './peer-authorizer.js';
 
@@ -56,7 +56,7 @@ export interface CaServerBackend {
   /** Returns `undefined` if the node does not exist. */
   member(node: NodeId): Promise<CaMember | undefined>;
   /** Issues a node certificate with its intermediates from the current root CA. */
-  issue(node: NodeId, role: NodeRole, publicKey: Uint8Array): Promise<IssuedCertificate>;
+  issue(node: NodeId, role: NodeRole, publicKey: Uint8Array): Promise<IssuedNodeCertificate>;
 }
 
 export type CaRefusal =

@@ -115,7 +115,7 @@ export interface LockedIdentity {
   readonly expiresAtMs: number;
 }
 
-export interface LoadOptions {
+export interface IdentityLoadOptions {
   readonly unwrap: Unwrap | undefined;
 }
 
@@ -126,11 +126,11 @@ export interface LoadOptions {
 export async function loadIdentity(dataDir: string): Promise<NodeIdentity | undefined>;
 export async function loadIdentity(
   dataDir: string,
-  options: LoadOptions,
+  options: IdentityLoadOptions,
 ): Promise<NodeIdentity | LockedIdentity | undefined>;
 export async function loadIdentity(
   dataDir: string,
-  options?: LoadOptions,
+  options?: IdentityLoadOptions,
 ): Promise<NodeIdentity | LockedIdentity | undefined> {
   const bytes = await readFileIfAny(identityPath(dataDir));
   if (bytes === undefined) return undefined;

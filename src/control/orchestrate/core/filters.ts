@@ -24,7 +24,7 @@ export interface Filter {
 }
 
 /** Requirements shared by all tasks of a service's spec version. */
-export class Filters {
+export class NodeFilters {
   readonly #filters: readonly Filter[];
 
   constructor(filters: readonly Filter[]) {
@@ -60,7 +60,7 @@ export interface FilterScope {
 }
 
 /** Returns only the filters that can reject a node for this task. */
-export function filtersOf(task: TaskObject, scope: FilterScope): Filters {
+export function filtersOf(task: TaskObject, scope: FilterScope): NodeFilters {
   const { constraints, networkDriver } = scope;
   const filters: Filter[] = [READY, HAS_ROOM, ...scope.levelNeeds.map(supports)];
   if (isBuiltImage(task.spec.container.image)) filters.push(TAKES_BUILT_IMAGES);
@@ -132,7 +132,7 @@ export function filtersOf(task: TaskObject, scope: FilterScope): Filters {
       explain: () => 'max replicas per node limit exceed',
     });
   if (scope.filter !== undefined) filters.push(scope.filter);
-  return new Filters(filters);
+  return new NodeFilters(filters);
 }
 
 const READY: Filter = {

@@ -14,7 +14,7 @@ import { AssumedLoads, Draft, type DraftScope } from './draft.js';
 import { noncompliantTasks } from './enforcer.js';
 import { settleMoves } from './moves.js';
 import { isActive, NodeLoads } from './node-load.js';
-import { PinScheduler, type Placement, type ReplicaPin } from './pins.js';
+import { type PinPlacement, PinScheduler, type ReplicaPin } from './pins.js';
 import { reap } from './reaper.js';
 import { startReady } from './restart.js';
 import { reconcileRuns } from './runs.js';
@@ -56,7 +56,7 @@ export interface OrchestratorConfig {
 }
 
 /** A command group refused by the store. */
-export interface Refusal {
+export interface CommandRefusal {
   readonly group: CommandGroup;
   /** Shown as the error of the service's pending tasks. */
   readonly reason: string;
@@ -66,7 +66,7 @@ export type OrchestratorInput =
   /** The view has changed. */
   | { readonly kind: 'changes'; readonly changes: readonly ViewChange[] }
   /** All groups of the last `Ready` are committed and visible in the view, or refused. */
-  | { readonly kind: 'settled'; readonly refused: readonly Refusal[] }
+  | { readonly kind: 'settled'; readonly refused: readonly CommandRefusal[] }
   | { readonly kind: 'timeout' };
 
 /** Commands to commit in this order. No others follow until the `settled` input. */
@@ -300,7 +300,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     this.#passAtMs = Math.min(this.#passAtMs ?? Number.POSITIVE_INFINITY, nowMs + BATCH_MS);
   }
 
-  #onRefusal({ group, reason }: Refusal, nowMs: number): void {
+  #onRefusal({ group, reason }: CommandRefusal, nowMs: number): void {
     this.#stats.refused++;
     for (const command of group) {
       const task = 'id' in command ? this.#view.task(command.id as TaskId) : undefined;
@@ -546,7 +546,7 @@ function scheduleTasks(
       scheduler = new GroupScheduler(task, scope);
       schedulers.set(task.specVersion, scheduler);
     }
-    const { assignment, error }: Placement =
+    const { assignment, error }: PinPlacement =
       refusal === undefined
         ? (pins?.place(task, scheduler) ?? place(task, scheduler))
         : { error: refusal };
@@ -567,7 +567,7 @@ function scheduleTasks(
     stopBlockingTasks(draft, unplaced, current);
 }
 
-function place({ nodeId }: TaskObject, scheduler: GroupScheduler): Placement {
+function place({ nodeId }: TaskObject, scheduler: GroupScheduler): PinPlacement {
   const assignment = nodeId === undefined ? scheduler.next() : scheduler.onNode(nodeId);
   return assignment ? { assignment } : { error: explanationOf(scheduler, nodeId) };
 }

@@ -15,7 +15,7 @@ import { GroupScheduler, type SchedulerScope, type TaskAssignment } from './sche
 import { isFinished } from './task-state.js';
 
 /** Without both fields the task waits for a moment, which needs no explanation. */
-export interface Placement {
+export interface PinPlacement {
   readonly assignment?: TaskAssignment | undefined;
   readonly error?: string | undefined;
 }
@@ -49,7 +49,7 @@ export class PinScheduler {
     if (this.#sharesData) for (const { nodeId } of draft.pins?.pins ?? []) this.#taken.add(nodeId);
   }
 
-  place(task: TaskObject, scheduler: GroupScheduler): Placement {
+  place(task: TaskObject, scheduler: GroupScheduler): PinPlacement {
     const { spec } = this.#draft.service;
     const { slot } = task;
     const data = listData(spec, slot);
@@ -75,7 +75,7 @@ export class PinScheduler {
     task: TaskObject,
     data: readonly string[],
     scheduler: GroupScheduler,
-  ): Placement {
+  ): PinPlacement {
     const node = this.#draft.scope.view.node(nodeId);
     const waits = `${WAITS_FOR_DATA} on node ${node?.description.hostname ?? hostname}, which`;
     const absence = describeAbsence(node);
@@ -101,7 +101,7 @@ export class PinScheduler {
     return false;
   }
 
-  #placeAnywhere(task: TaskObject): Placement {
+  #placeAnywhere(task: TaskObject): PinPlacement {
     const scheduler =
       this.#unpinned.get(task.specVersion) ??
       new GroupScheduler(task, {

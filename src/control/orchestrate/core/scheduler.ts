@@ -5,7 +5,7 @@ import { type LabelValue, readLabel } from '../../../model/labels.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import type { GenericResource, NetworkId, NodeId } from '../../../model/swarm-model.js';
 import { chooseUnits } from './devices.js';
-import { type Filter, type Filters, filtersOf, type KnownNodeLoad } from './filters.js';
+import { type Filter, filtersOf, type KnownNodeLoad, type NodeFilters } from './filters.js';
 import { FAILURES_TOLERATED, type NodeLoads } from './node-load.js';
 import type { View } from './view.js';
 
@@ -37,7 +37,7 @@ export interface TaskAssignment {
 export class GroupScheduler {
   readonly #scope: SchedulerScope;
   readonly #task: TaskObject;
-  readonly #filters: Filters;
+  readonly #filters: NodeFilters;
   /** The first stage has the nodes that also satisfy the soft constraints, and the next all suitable nodes. */
   readonly #stages: (() => DecisionTree)[];
   #stage: DecisionTree | undefined;
@@ -110,7 +110,7 @@ export class GroupScheduler {
     return explanation;
   }
 
-  #branch(filters: Filters): DecisionTree {
+  #branch(filters: NodeFilters): DecisionTree {
     const { spec, serviceLabels, serviceId } = this.#task;
     const strategy = readLabel('shoal.strategy', serviceLabels, this.#scope.view.clusterLabels);
     const ranking = rankingOf(strategy, this.#task, this.#scope);
@@ -179,7 +179,7 @@ const SEARCHED_TASKS_MAX = 8;
  */
 class DecisionTree {
   readonly #ranking: Ranking;
-  readonly #filters: Filters;
+  readonly #filters: NodeFilters;
   readonly #serviceId: TaskObject['serviceId'];
   readonly #isVacated: SchedulerScope['isVacated'];
   readonly #children = new Map<string, DecisionTree>();
@@ -191,7 +191,7 @@ class DecisionTree {
 
   constructor(
     ranking: Ranking,
-    filters: Filters,
+    filters: NodeFilters,
     serviceId: TaskObject['serviceId'],
     isVacated: SchedulerScope['isVacated'],
   ) {

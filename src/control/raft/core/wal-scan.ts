@@ -1,10 +1,10 @@
 import {
   type Crc32,
-  FRAME_HEADER_BYTES,
   type Frame,
   findFrame,
-  readFrame,
+  readWalFrame,
   SEGMENT_HEADER_BYTES,
+  WAL_FRAME_HEADER_BYTES,
 } from '../wire/wal-frame.js';
 import { decodeWalRecords, type WalHead, type WalRecord } from '../wire/wal-record.js';
 
@@ -58,7 +58,7 @@ export function scanSegment(bytes: Buffer, sequence: number, tools: ScanTools): 
     end,
   });
   for (;;) {
-    const read = readFrame(bytes, offset, sequence, tools.crc32);
+    const read = readWalFrame(bytes, offset, sequence, tools.crc32);
     if (read.kind !== 'frame') return result(endAt(bytes, offset, sequence, tools.crc32));
     const { frame } = read;
     const first = counter === -1;
@@ -94,13 +94,13 @@ function endAt(bytes: Buffer, offset: number, sequence: number, crc32: Crc32): S
   if (findFrame(bytes, offset + 1, sequence, crc32) !== undefined)
     return { kind: 'damaged', offsetBytes: offset };
   const torn =
-    lacksSector(bytes, offset, offset + FRAME_HEADER_BYTES) ||
+    lacksSector(bytes, offset, offset + WAL_FRAME_HEADER_BYTES) ||
     lacksBody(bytes, offset, sequence, crc32);
   return { kind: torn ? 'torn' : 'damaged', offsetBytes: offset };
 }
 
 function lacksBody(bytes: Buffer, offset: number, sequence: number, crc32: Crc32): boolean {
-  const read = readFrame(bytes, offset, sequence, crc32);
+  const read = readWalFrame(bytes, offset, sequence, crc32);
   return read.kind === 'broken' && lacksSector(bytes, offset, read.nextOffset);
 }
 

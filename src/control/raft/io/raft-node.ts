@@ -24,7 +24,7 @@ import { Snapshotter } from './snapshotter.js';
 import type { SnapshotReader } from './storage/storage.js';
 import { SnapshotReceiver } from './transport/snapshot-receiver.js';
 import { SnapshotSender } from './transport/snapshot-sender.js';
-import { Transport } from './transport/transport.js';
+import { RaftTransport } from './transport/transport.js';
 
 /** Largest proposal. */
 export const PROPOSAL_BYTES_MAX = 1_536 * 1_024;
@@ -42,7 +42,7 @@ export class RaftNode {
   readonly #electionTimeoutMs: number;
   readonly #core: Raft;
   readonly #loop: RaftLoop;
-  readonly #transport: Transport;
+  readonly #transport: RaftTransport;
   readonly #persistQueue: PersistQueue;
   readonly #applier: Applier;
   readonly #proposals = new Proposals();
@@ -100,7 +100,7 @@ export class RaftNode {
       apply: (ready) => this.#apply(ready),
       failed: (error) => this.#fail(error),
     });
-    this.#transport = new Transport({
+    this.#transport = new RaftTransport({
       self: id,
       prng: new Prng(seed),
       idleTimeoutMs: 2 * raft.electionTimeoutMs,

@@ -1,4 +1,4 @@
-import { ENCRYPTION_OVERHEAD_BYTES } from './wal-frame.js';
+import { WAL_ENCRYPTION_OVERHEAD_BYTES } from './wal-frame.js';
 
 /**
  * Key file of a manager: JSON, version 1. Keys are plain (`key`), or all encrypted (`sealed`: nonce, ciphertext, tag)
@@ -7,9 +7,9 @@ import { ENCRYPTION_OVERHEAD_BYTES } from './wal-frame.js';
 export const KEY_FILE_VERSION = 1;
 const SALT_BYTES = 16;
 const KEY_BYTES = 32;
-const ENCRYPTED_BYTES = KEY_BYTES + ENCRYPTION_OVERHEAD_BYTES;
+const ENCRYPTED_BYTES = KEY_BYTES + WAL_ENCRYPTION_OVERHEAD_BYTES;
 /** Keys are removed when no file uses them; rotation stops at this number. */
-export const KEYS_MAX = 64;
+export const FILE_KEYS_MAX = 64;
 
 export interface StoredKey {
   /** 16 hexadecimal digits. */
@@ -76,7 +76,7 @@ function bytesOf(value: unknown): Buffer | undefined {
 }
 
 function keysOf(list: unknown, field: 'key' | 'sealed'): StoredKey[] | undefined {
-  if (!Array.isArray(list) || list.length === 0 || list.length > KEYS_MAX) return undefined;
+  if (!Array.isArray(list) || list.length === 0 || list.length > FILE_KEYS_MAX) return undefined;
   const keys: StoredKey[] = [];
   for (const item of list as readonly (Fields | null)[]) {
     const id = item?.['id'];

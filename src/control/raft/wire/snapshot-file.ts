@@ -1,7 +1,12 @@
 import { ByteReader, ByteWriter } from '../../../base/bytes.js';
 import { readSnapshotMeta, writeSnapshotMeta } from './entry.js';
 import type { SnapshotMeta } from './records.js';
-import { type Crc32, ENCRYPTION_OVERHEAD_BYTES, KEY_ID_BYTES, SALT_BYTES } from './wal-frame.js';
+import {
+  type Crc32,
+  KEY_ID_BYTES,
+  SALT_BYTES,
+  WAL_ENCRYPTION_OVERHEAD_BYTES,
+} from './wal-frame.js';
 
 /**
  * Layout of a snapshot file (docs/wal-format.md). Integers are big-endian. An encrypted part is a random nonce (12),
@@ -16,8 +21,8 @@ import { type Crc32, ENCRYPTION_OVERHEAD_BYTES, KEY_ID_BYTES, SALT_BYTES } from 
 export const SNAPSHOT_VERSION = 1;
 export const SNAPSHOT_HEADER_BYTES = 64;
 export const CHUNK_BYTES = 256 * 1024;
-export const DIGEST_BYTES = 32;
-export const TRAILER_BYTES = 6 + DIGEST_BYTES;
+export const SNAPSHOT_DIGEST_BYTES = 32;
+export const TRAILER_BYTES = 6 + SNAPSHOT_DIGEST_BYTES;
 /** This is enough for `MEMBERS_MAX` members with a context of 1 KiB each. */
 export const DESCRIPTION_BYTES_MAX = 1024 * 1024;
 
@@ -80,7 +85,7 @@ export function decodeDescription(bytes: Uint8Array): SnapshotDescription | unde
   const reader = new ByteReader(bytes);
   const meta = readSnapshotMeta(reader);
   const sizeBytes = reader.varint();
-  const digest = reader.block(DIGEST_BYTES);
+  const digest = reader.block(SNAPSHOT_DIGEST_BYTES);
   return reader.done ? { meta, sizeBytes, digest } : undefined;
 }
 
@@ -101,11 +106,11 @@ export function decodeTrailer(
 /** Content bytes in `chunksBytes` of encrypted chunks; `undefined` if no content has that size. */
 export function contentBytes(chunksBytes: number): number | undefined {
   if (chunksBytes < 0) return undefined;
-  const whole = Math.floor(chunksBytes / (CHUNK_BYTES + ENCRYPTION_OVERHEAD_BYTES));
-  const rest = chunksBytes - whole * (CHUNK_BYTES + ENCRYPTION_OVERHEAD_BYTES);
+  const whole = Math.floor(chunksBytes / (CHUNK_BYTES + WAL_ENCRYPTION_OVERHEAD_BYTES));
+  const rest = chunksBytes - whole * (CHUNK_BYTES + WAL_ENCRYPTION_OVERHEAD_BYTES);
   if (rest === 0) return whole * CHUNK_BYTES;
-  return rest > ENCRYPTION_OVERHEAD_BYTES
-    ? whole * CHUNK_BYTES + rest - ENCRYPTION_OVERHEAD_BYTES
+  return rest > WAL_ENCRYPTION_OVERHEAD_BYTES
+    ? whole * CHUNK_BYTES + rest - WAL_ENCRYPTION_OVERHEAD_BYTES
     : undefined;
 }
 

@@ -14,11 +14,11 @@
  */
 export const WAL_VERSION = 1;
 export const SEGMENT_HEADER_BYTES = 64;
-export const FRAME_HEADER_BYTES = 24;
+export const WAL_FRAME_HEADER_BYTES = 24;
 export const NONCE_BYTES = 12;
-export const TAG_BYTES = 16;
+export const WAL_TAG_BYTES = 16;
 /** Nonce and tag, stored with the ciphertext. Frames do not store their nonce. */
-export const ENCRYPTION_OVERHEAD_BYTES = NONCE_BYTES + TAG_BYTES;
+export const WAL_ENCRYPTION_OVERHEAD_BYTES = NONCE_BYTES + WAL_TAG_BYTES;
 export const SALT_BYTES = 32;
 export const KEY_ID_BYTES = 8;
 /** Covered by `crc`, and authenticated with the ciphertext as associated data. */
@@ -74,7 +74,7 @@ export function decodeSegmentHeader(bytes: Buffer, crc32: Crc32): SegmentHeaderR
 
 /** Size of a frame in the segment. */
 export function frameBytes(plainBytes: number): number {
-  const bytes = FRAME_HEADER_BYTES + plainBytes + TAG_BYTES;
+  const bytes = WAL_FRAME_HEADER_BYTES + plainBytes + WAL_TAG_BYTES;
   return Math.ceil(bytes / ALIGN_BYTES) * ALIGN_BYTES;
 }
 
@@ -99,12 +99,12 @@ export function finishFrame(
   sequence: number,
   crc32: Crc32,
 ): number {
-  const encryptedBytes = target.readUInt32BE(offset + 4) + TAG_BYTES;
+  const encryptedBytes = target.readUInt32BE(offset + 4) + WAL_TAG_BYTES;
   const crc = frameCrc(target, offset, encryptedBytes, sequence, crc32);
   target.fill(
     0xff,
-    offset + FRAME_HEADER_BYTES + encryptedBytes,
-    offset + frameBytes(encryptedBytes - TAG_BYTES),
+    offset + WAL_FRAME_HEADER_BYTES + encryptedBytes,
+    offset + frameBytes(encryptedBytes - WAL_TAG_BYTES),
   );
   target.writeUInt32BE(crc, offset + 16);
   const header = target.subarray(offset, offset + 20);
@@ -131,13 +131,13 @@ export type FrameRead =
   /** No valid header. */
   | { readonly kind: 'none' };
 
-export function readFrame(
+export function readWalFrame(
   bytes: Buffer,
   offset: number,
   sequence: number,
   crc32: Crc32,
 ): FrameRead {
-  if (offset + FRAME_HEADER_BYTES > bytes.length) return { kind: 'none' };
+  if (offset + WAL_FRAME_HEADER_BYTES > bytes.length) return { kind: 'none' };
   if (bytes.readUInt32BE(offset) !== FRAME_MAGIC) return { kind: 'none' };
   const header = bytes.subarray(offset, offset + 20);
   if (crc32(header, crcStart(sequence)) !== bytes.readUInt32BE(offset + 20))
@@ -146,11 +146,11 @@ export function readFrame(
   const nextOffset = offset + frameBytes(plainBytes);
   if (nextOffset > bytes.length) return { kind: 'broken', nextOffset };
   const crc = bytes.readUInt32BE(offset + 16);
-  if (frameCrc(bytes, offset, plainBytes + TAG_BYTES, sequence, crc32) !== crc)
+  if (frameCrc(bytes, offset, plainBytes + WAL_TAG_BYTES, sequence, crc32) !== crc)
     return { kind: 'broken', nextOffset };
   const counter = bytes.readUInt32BE(offset + 8);
   const link = bytes.readUInt32BE(offset + 12);
-  const endOffset = offset + FRAME_HEADER_BYTES + plainBytes + TAG_BYTES;
+  const endOffset = offset + WAL_FRAME_HEADER_BYTES + plainBytes + WAL_TAG_BYTES;
   return {
     kind: 'frame',
     frame: { offset, counter, link, crc, plainBytes, endOffset, nextOffset },
@@ -168,7 +168,7 @@ export function findFrame(
   magic.writeUInt32BE(FRAME_MAGIC);
   for (let at = bytes.indexOf(magic, offset); at !== -1; at = bytes.indexOf(magic, at + 1)) {
     if (at % ALIGN_BYTES !== 0) continue;
-    if (readFrame(bytes, at, sequence, crc32).kind === 'frame') return at;
+    if (readWalFrame(bytes, at, sequence, crc32).kind === 'frame') return at;
   }
   return undefined;
 }
@@ -181,7 +181,7 @@ function frameCrc(
   crc32: Crc32,
 ): number {
   const start = crc32(bytes.subarray(offset, offset + FRAME_AAD_BYTES), crcStart(sequence));
-  const body = offset + FRAME_HEADER_BYTES;
+  const body = offset + WAL_FRAME_HEADER_BYTES;
   return crc32(bytes.subarray(body, body + encryptedBytes), start);
 }
 

@@ -1,9 +1,9 @@
 import type { NetworkId, NetworkObject, Subnet } from '../../../model/swarm-model.js';
-import { macOf, nextFreeAddress, parsedSubnet, subnetOf } from './addresses.js';
+import { deriveMac, nextFreeAddress, parsedSubnet, subnetOf } from './addresses.js';
 import { change } from './decision.js';
-import { formatAddress, parseAddress } from './ip.js';
+import { formatNumericAddress, parseNumericAddress } from './ip.js';
 import { exhausted, invalid } from './refuse.js';
-import type { Change, ReadonlyState } from './state.js';
+import type { ReadonlyState, StoreChange } from './state.js';
 
 interface Candidate {
   readonly subnet: Subnet;
@@ -70,18 +70,18 @@ export class AddressPlan {
   mac(network: NetworkObject, addresses: readonly string[]): string {
     const [cidr = ''] = addresses;
     const address = cidr.slice(0, cidr.indexOf('/'));
-    const mac = macOf(address);
+    const mac = deriveMac(address);
     if (!address.includes(':')) return mac;
     const used = new Set<string>();
     for (const id of this.#state.addressesOn(network.id).values())
       used.add(this.#state.row('attachment', id)?.mac ?? '');
     let salt = 0;
     let free = mac;
-    while (used.has(free)) free = macOf(address, ++salt);
+    while (used.has(free)) free = deriveMac(address, ++salt);
     return free;
   }
 
-  changes(): readonly Change[] {
+  changes(): readonly StoreChange[] {
     return [...this.#cursors].map(([id, last]) => change(this.#state, 'cursor', id, { id, last }));
   }
 
@@ -100,9 +100,9 @@ export class AddressPlan {
   }
 
   #validate(network: NetworkObject, text: string): Candidate {
-    const parsed = parseAddress(text);
+    const parsed = parseNumericAddress(text);
     if (parsed === undefined) throw invalid(`invalid address ${text}`);
-    const address = formatAddress(parsed);
+    const address = formatNumericAddress(parsed);
     const subnet = subnetOf(network.subnets, address);
     if (subnet === undefined)
       throw invalid(`address ${address} is not in a subnet of network ${network.spec.name}`);

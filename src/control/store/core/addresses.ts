@@ -3,11 +3,11 @@ import type { Subnet } from '../../../model/swarm-model.js';
 import {
   type Cidr,
   contains,
-  formatAddress,
+  formatNumericAddress,
   lastOf,
   networkOf,
-  parseAddress,
   parseCidr,
+  parseNumericAddress,
 } from './ip.js';
 import { isHost } from './subnets.js';
 
@@ -66,12 +66,12 @@ export function nextFreeAddress(
   last: string | undefined,
 ): string | undefined {
   const { cidr, lowest, highest, reserved } = parsedSubnet(subnet);
-  const lastValue = last === undefined ? undefined : parseAddress(last)?.value;
+  const lastValue = last === undefined ? undefined : parseNumericAddress(last)?.value;
   const start =
     lastValue !== undefined && lastValue >= lowest && lastValue < highest ? lastValue + 1n : lowest;
   let value = start;
   do {
-    const text = formatAddress({ family: cidr.family, value });
+    const text = formatNumericAddress({ family: cidr.family, value });
     if (isHost(cidr, value) && !reserved.has(text) && !used.has(text)) return text;
     value = value === highest ? lowest : value + 1n;
   } while (value !== start);
@@ -80,7 +80,7 @@ export function nextFreeAddress(
 
 /** The subnet that contains the address, if the address may be used by an endpoint. */
 export function subnetOf(subnets: readonly Subnet[], address: string): Subnet | undefined {
-  const parsed = parseAddress(address);
+  const parsed = parseNumericAddress(address);
   if (parsed === undefined) return undefined;
   return subnets.find((subnet) => {
     const cidr = cidrOf(subnet.subnet);
@@ -92,8 +92,8 @@ export function subnetOf(subnets: readonly Subnet[], address: string): Subnet | 
  * MAC of an endpoint: `02:42:` followed by the IPv4 address, as in Docker. Without IPv4, an FNV-1a
  * hash of the IPv6 address is used; `salt` resolves collisions.
  */
-export function macOf(address: string, salt = 0): string {
-  const parsed = parseAddress(address);
+export function deriveMac(address: string, salt = 0): string {
+  const parsed = parseNumericAddress(address);
   assert(parsed !== undefined, `allocated address ${address} is malformed`);
   let low = Number(parsed.value & 0xffff_ffffn);
   if (parsed.family === 6) {

@@ -29,7 +29,7 @@ import type {
   TaskId,
 } from '../../../model/swarm-model.js';
 import type { AcmeAccount, CertificateState } from '../../wire/certificate-model.js';
-import type { AttachRequest } from '../../wire/model.js';
+import type { AttachmentRequest } from '../../wire/model.js';
 import type { TaskReport } from '../../wire/task-model.js';
 import type { ClusterSecrets } from './rows.js';
 
@@ -154,7 +154,7 @@ export type CommandBody =
       readonly kind: 'attachment_create';
       readonly id: AttachmentId;
       readonly nodeId: NodeId;
-      readonly request: AttachRequest;
+      readonly request: AttachmentRequest;
     }
   /**
    * Succeeds if the attachment no longer exists. With `nodeId`, only that node's attachment may be

@@ -2,10 +2,13 @@
 import type { NodeObject } from '../../../model/swarm-model.js';
 import { change, secretsOf } from './decision.js';
 import type { ClusterSecrets } from './rows.js';
-import { type Change, ONLY_ROW, type ReadonlyState } from './state.js';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 
 /** Stores `secrets`, and asks all nodes for a new confirmation. */
-export function nextStep(state: ReadonlyState, secrets: ClusterSecrets = secretsOf(state)): Change {
+export function nextEncryptionStep(
+  state: ReadonlyState,
+  secrets: ClusterSecrets = secretsOf(state),
+): StoreChange {
   return change(state, 'secrets', ONLY_ROW, { ...secrets, encryptionStep: state.version + 1 });
 }
 

@@ -12,7 +12,7 @@ import {
 } from './decision.js';
 import { checkSpecSize } from './limits.js';
 import { exhausted, invalid, notFound, refuse } from './refuse.js';
-import type { Rows } from './rows.js';
+import type { StoreRows } from './rows.js';
 import type { ReadonlyState } from './state.js';
 
 /** Secrets and configs follow the same rules; only their size limits differ. */
@@ -45,7 +45,7 @@ export function createBlob(state: ReadonlyState, kind: BlobKind, command: Create
       `${kind} ${spec.name} already exists`,
     );
   checkCapacity(state, kind, data.length);
-  const row = { id, ...newMeta(state, command.atMs), spec, data } as Rows[BlobKind];
+  const row = { id, ...newMeta(state, command.atMs), spec, data } as StoreRows[BlobKind];
   return { id, changes: [change(state, kind, id, row)] };
 }
 
@@ -118,7 +118,7 @@ function inUse(kind: BlobKind, name: string, users: readonly string[]): SwarmErr
   );
 }
 
-function blobOf(state: ReadonlyState, kind: BlobKind, id: string): Rows[BlobKind] {
+function blobOf(state: ReadonlyState, kind: BlobKind, id: string): StoreRows[BlobKind] {
   const row = state.row(kind, id);
   if (row === undefined) throw notFound(kind, id);
   return row;

@@ -13,7 +13,7 @@ import {
 import { checkSpecSize } from './limits.js';
 import { invalid, unsupported } from './refuse.js';
 import type { ClusterSecrets } from './rows.js';
-import { type Change, ONLY_ROW, type ReadonlyState } from './state.js';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 import { checkDefaultPools } from './subnets.js';
 
 const CERT_EXPIRY_MIN_MS = 3_600_000;
@@ -55,7 +55,10 @@ export function updateCluster(
 }
 
 /** An unlock key exists if and only if autolock is on. */
-function updateUnlockKey(state: ReadonlyState, command: CommandOf<'cluster_update'>): Change[] {
+function updateUnlockKey(
+  state: ReadonlyState,
+  command: CommandOf<'cluster_update'>,
+): StoreChange[] {
   const { unlockKey: current, ...secrets } = secretsOf(state);
   const wanted = command.spec.autolock ? (command.unlockKey ?? current) : undefined;
   if (command.spec.autolock && wanted === undefined)

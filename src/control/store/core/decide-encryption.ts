@@ -8,8 +8,8 @@ import {
 } from '../../../model/encryption.js';
 import { levelOf } from '../../../model/feature-level.js';
 import type { NetworkObject, NodeObject } from '../../../model/swarm-model.js';
-import { isUp, nextStep, unconfirmedNodes } from './confirmations.js';
-import { findNetwork } from './decide-network.js';
+import { isUp, nextEncryptionStep, unconfirmedNodes } from './confirmations.js';
+import { findStoredNetwork } from './decide-network.js';
 import {
   type CommandOf,
   change,
@@ -20,7 +20,7 @@ import {
 } from './decision.js';
 import { OPTION_ENCRYPTED } from './network-spec.js';
 import { precondition } from './refuse.js';
-import { type Change, ONLY_ROW, type ReadonlyState } from './state.js';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 
 /** The order of rows differs between managers. */
 const byId = <Row extends { readonly id: string }>(rows: Iterable<Row>) =>
@@ -59,12 +59,12 @@ export function updateEncryption(
   state: ReadonlyState,
   { required, networks: references, atMs }: CommandOf<'encryption_update'>,
 ): Decision {
-  const named = new Set(references.map((ref) => findNetwork(state, ref).id));
+  const named = new Set(references.map((ref) => findStoredNetwork(state, ref).id));
   const plain = byId(state.rows('network')).filter(
     (network) => readEncryption(network) === 'off' && (required || named.has(network.id)),
   );
   const obstacleTo = findObstacles(state);
-  const changes: Change[] = plain.map((network) => {
+  const changes: StoreChange[] = plain.map((network) => {
     const { id, spec } = network;
     if (!named.has(id) && spec.driverOptions[OPTION_ENCRYPTED] !== undefined)
       throw precondition(
@@ -75,7 +75,7 @@ export function updateEncryption(
     const after = { ...touched(state, network, atMs), encryptionPhase: 'accepting' } as const;
     return change(state, 'network', id, after);
   });
-  if (changes.length > 0) changes.push(nextStep(state));
+  if (changes.length > 0) changes.push(nextEncryptionStep(state));
   const { requiresEncryption = false, ...cluster } = clusterOf(state);
   if (required !== undefined && required !== requiresEncryption) {
     const after = {
@@ -110,7 +110,10 @@ export function advanceEncryption(
         : { encryptionPhase: 'switched', isSealed: true }),
     }),
   );
-  return { id: ONLY_ROW, changes: changes.length > 0 ? [...changes, nextStep(state)] : [] };
+  return {
+    id: ONLY_ROW,
+    changes: changes.length > 0 ? [...changes, nextEncryptionStep(state)] : [],
+  };
 }
 
 export function describeEncryption(state: ReadonlyState): EncryptionStatus {

@@ -29,7 +29,7 @@ import { clusterLevel } from './level.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
 import { exhausted, invalid } from './refuse.js';
 import { isJob, networksOf } from './service-spec.js';
-import type { Change, ReadonlyState } from './state.js';
+import type { ReadonlyState, StoreChange } from './state.js';
 import { newAttachment } from './task-attachments.js';
 
 const ROUTES_MAX = 2_048;
@@ -162,7 +162,7 @@ export function attachProxies(
     .filter((task) => isProxyTask(task) && isAssigned(task) && !isTerminal(task.status.state));
   const plan = new AddressPlan(state);
   const wanted = new Set<string>();
-  const added: Change[] = [];
+  const added: StoreChange[] = [];
   const counts = new Map<string, number>();
   for (const task of tasks) {
     const { nodeId } = task;

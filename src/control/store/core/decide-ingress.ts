@@ -2,7 +2,7 @@ import type { NetworkSpec, NodeObject } from '../../../model/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
 import { createNetwork } from './decide-network.js';
 import { type CommandOf, change, type Decision, secretsOf } from './decision.js';
-import { type Change, ONLY_ROW, type ReadonlyState } from './state.js';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 import { INGRESS_KEY, ingressOf, newAttachment } from './task-attachments.js';
 
 /** Bounds the time of one command: each node needs a search for a free address. */
@@ -14,7 +14,7 @@ export function createIngress(
   command: CommandOf<'ingress_create'>,
 ): Decision {
   const { id, atMs } = command;
-  const changes: Change[] = [];
+  const changes: StoreChange[] = [];
   if (ingressOf(state) === undefined && state.row('network', id) === undefined) {
     const spec = ingressSpec(freeName(state));
     changes.push(...createNetwork(state, { kind: 'network_create', id, spec, atMs }).changes);
@@ -60,7 +60,7 @@ export function attachNodesToIngress(
   const ingress = ingressOf(state);
   if (ingress === undefined) return { id: '', changes: [] };
   const plan = new AddressPlan(state);
-  const changes: Change[] = [];
+  const changes: StoreChange[] = [];
   for (const node of nodesWithoutIngress(state).slice(0, NODES_PER_COMMAND_MAX)) {
     try {
       const row = newAttachment(state, plan, ingress, {

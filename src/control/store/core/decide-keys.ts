@@ -2,10 +2,10 @@
 import { assert } from '../../../base/assert.js';
 import { ENCRYPTION_LEVEL } from '../../../model/encryption.js';
 import type { GossipKeyText } from '../../wire/model.js';
-import { isUp, nextStep, unconfirmedNodes } from './confirmations.js';
+import { isUp, nextEncryptionStep, unconfirmedNodes } from './confirmations.js';
 import { type CommandOf, change, type Decision, secretsOf } from './decision.js';
 import { clusterLevel } from './level.js';
-import { type Change, ONLY_ROW, type ReadonlyState } from './state.js';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 
 /** A node that does not confirm must not keep a removed node's keys valid. */
 const CONFIRMATION_MS_MAX = 15_000;
@@ -49,7 +49,7 @@ export function rotateGossipKeys(
  * Starts to replace the keys after the removal of a node. A replacement in progress starts again, because the node
  * knows its keys too.
  */
-export function startKeyReplacement(state: ReadonlyState, atMs: number): Change[] {
+export function startKeyReplacement(state: ReadonlyState, atMs: number): StoreChange[] {
   if (clusterLevel(state) < ENCRYPTION_LEVEL) return [];
   const keyReplacement = { phase: 'due', sinceMs: atMs } as const;
   return [change(state, 'secrets', ONLY_ROW, { ...secretsOf(state), keyReplacement })];
@@ -81,7 +81,7 @@ export function replaceKeys(
   const step = (gossipKeys: Ring, phase?: 'announced' | 'used'): Decision => {
     const rest = { ...secrets, gossipKeys, gossipKeysRotatedAtMs: atMs };
     const after = phase ? { ...rest, keyReplacement: { phase, sinceMs: atMs } } : rest;
-    return { id: ONLY_ROW, changes: [nextStep(state, after)] };
+    return { id: ONLY_ROW, changes: [nextEncryptionStep(state, after)] };
   };
   if (keyReplacement?.phase === 'used') return step([current, announced]);
   if (keyReplacement?.phase === 'announced') return step(rotate(ring, secret), 'used');

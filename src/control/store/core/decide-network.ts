@@ -19,7 +19,7 @@ import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni, OPTION_ENCRYPTED } from '
 import { exhausted, invalid, notFound, precondition, refuse } from './refuse.js';
 import { underlayBlocks } from './routes.js';
 import { networksOf } from './service-spec.js';
-import { type Change, ONLY_ROW, type ReadonlyState } from './state.js';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 import { allocateSubnets, type SubnetPools } from './subnets.js';
 import { isReservedKey, taskIdOfKey } from './task-attachments.js';
 
@@ -85,7 +85,7 @@ export function removeNetwork(
   state: ReadonlyState,
   command: CommandOf<'network_remove'>,
 ): Decision {
-  const network = findNetwork(state, command.ref);
+  const network = findStoredNetwork(state, command.ref);
   checkUnused(state, network);
   return deleteNetwork(state, network);
 }
@@ -93,7 +93,7 @@ export function removeNetwork(
 /** Deletes a network with its attachments. */
 export function deleteNetwork(state: ReadonlyState, network: NetworkObject): Decision {
   const holders = [...new Set(state.addressesOn(network.id).values())].sort();
-  const changes: Change[] = holders.flatMap((id) =>
+  const changes: StoreChange[] = holders.flatMap((id) =>
     state.row('attachment', id) === undefined ? [] : [change(state, 'attachment', id, undefined)],
   );
   changes.push(change(state, 'network', network.id, undefined));
@@ -153,7 +153,7 @@ function taskOf(state: ReadonlyState, userId: string): string | undefined {
  * Looks up by id, exact name, then unique id prefix, as Docker does.
  * @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_AMBIGUOUS`.
  */
-export function findNetwork(state: ReadonlyState, ref: string): NetworkObject {
+export function findStoredNetwork(state: ReadonlyState, ref: string): NetworkObject {
   const exact = state.row('network', ref);
   if (exact !== undefined) return exact;
   const all = [...state.rows('network')];
@@ -175,7 +175,7 @@ export function createAttachment(
 ): Decision {
   const { request, nodeId } = command;
   nodeOf(state, nodeId);
-  const network = findNetwork(state, request.network);
+  const network = findStoredNetwork(state, request.network);
   if (isReservedKey(request.key)) throw invalid(`key ${request.key} is the swarm's own`);
   const existing = state.attachmentByKey(nodeId, request.key);
   if (existing !== undefined) {

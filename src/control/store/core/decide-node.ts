@@ -20,7 +20,7 @@ import {
 import { checkManagerLevel, clusterLevel } from './level.js';
 import { checkSpecSize } from './limits.js';
 import { exhausted, notFound, precondition, refuse } from './refuse.js';
-import type { Change, ReadonlyState } from './state.js';
+import type { ReadonlyState, StoreChange } from './state.js';
 
 /** Includes nodes that are down. */
 export const NODES_MAX = 16_384;
@@ -102,7 +102,7 @@ function withObservation(
   node: NodeObject,
   observation: NodeObservation,
   atMs: number,
-): Change[] {
+): StoreChange[] {
   const differs = Object.entries(observation).some(
     ([field, value]) => JSON.stringify(node[field as keyof NodeObject]) !== JSON.stringify(value),
   );
@@ -179,13 +179,18 @@ export function removeNode(state: ReadonlyState, command: CommandOf<'node_remove
 }
 
 /** Sorted: the order in an index differs between managers. */
-function removeAttachments(state: ReadonlyState, node: NodeId): Change[] {
+function removeAttachments(state: ReadonlyState, node: NodeId): StoreChange[] {
   const ids = [...state.attachmentsOf(node)].sort();
   return ids.map((id) => change(state, 'attachment', id, undefined));
 }
 
 /** Marks tasks as orphaned: their final state will never be reported. */
-function orphanTasks(state: ReadonlyState, node: NodeId, message: string, atMs: number): Change[] {
+function orphanTasks(
+  state: ReadonlyState,
+  node: NodeId,
+  message: string,
+  atMs: number,
+): StoreChange[] {
   const ids = [...state.tasksOnNode(node)].sort();
   return ids.flatMap((id) => {
     const task = state.row('task', id);
@@ -196,7 +201,7 @@ function orphanTasks(state: ReadonlyState, node: NodeId, message: string, atMs: 
 }
 
 /** Keeps the removed node's id until its certificate expires, and drops expired entries. */
-function rememberRemoved(state: ReadonlyState, command: CommandOf<'node_remove'>): Change[] {
+function rememberRemoved(state: ReadonlyState, command: CommandOf<'node_remove'>): StoreChange[] {
   const { nodeId, atMs } = command;
   const expiresAtMs = command.certExpiresAtMs ?? atMs + clusterOf(state).spec.nodeCertExpiryMs;
   const removed = [...state.rows('removed')].filter((one) => one.nodeId !== nodeId);

@@ -32,7 +32,7 @@ import {
   recordStart,
 } from './pin-claims.js';
 import { exhausted, invalid, notFound, precondition } from './refuse.js';
-import type { Change, ReadonlyState } from './state.js';
+import type { ReadonlyState, StoreChange } from './state.js';
 
 /** The pins of removed services remain, so the limit is twice that of services. */
 const PINNED_SERVICES_MAX = 8_192;
@@ -145,7 +145,7 @@ class PinEdit {
   }
 
   /** Copies the claims that have changed into the tasks that may start, and into `assigned`. */
-  informTasks(changes: Change[], assigned: readonly TaskObject[], atMs: number): void {
+  informTasks(changes: StoreChange[], assigned: readonly TaskObject[], atMs: number): void {
     const state = this.#state;
     const stored = new Map(state.row('pin', this.#name)?.pins.map((pin) => [pin.slot, pin]));
     const ids = assigned.map(({ id }) => id as string);
@@ -164,7 +164,7 @@ class PinEdit {
   }
 
   /** Stops the tasks that a pin contradicts, and those of a slot that was released. */
-  stopMisplaced(service: ServiceObject, atMs: number, released?: number): Change[] {
+  stopMisplaced(service: ServiceObject, atMs: number, released?: number): StoreChange[] {
     return listTasks(this.#state, service)
       .filter((task) => task.nodeId !== undefined && isWanted(task))
       .filter(({ status }) => !isTerminal(status.state))
@@ -180,7 +180,7 @@ class PinEdit {
       );
   }
 
-  changes(): Change[] {
+  changes(): StoreChange[] {
     const { row } = this;
     const before = this.#state.row('pin', this.#name);
     return isSame(row, before) ? [] : [change(this.#state, 'pin', this.#name, row)];
@@ -196,7 +196,7 @@ function listTasks(state: ReadonlyState, { id }: ServiceObject): TaskObject[] {
 
 /** Adds to any decision what its changes of tasks, services and the feature level mean for the pins. */
 export function withPins(state: ReadonlyState, decision: Decision, atMs: number): Decision {
-  const more: Change[] = [];
+  const more: StoreChange[] = [];
   const edits = new Map<string, PinEdit>();
   const edit = (name: string) => {
     const found = edits.get(name) ?? new PinEdit(state, name);

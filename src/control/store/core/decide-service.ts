@@ -24,8 +24,8 @@ import {
 } from './decision.js';
 import { allocatePorts } from './ports.js';
 import { invalid, notFound, precondition, refuse, unsupported } from './refuse.js';
-import { checkServiceSpec, isJob, networksOf } from './service-spec.js';
-import type { Change, ReadonlyState } from './state.js';
+import { checkStoredSpec, isJob, networksOf } from './service-spec.js';
+import type { ReadonlyState, StoreChange } from './state.js';
 import { ingressOf } from './task-attachments.js';
 
 /** Limit of the registry credentials, in base64 characters. */
@@ -37,7 +37,7 @@ export function createService(
   command: CommandOf<'service_create'>,
 ): Decision {
   const { id, spec, registryAuth, atMs } = command;
-  checkServiceSpec(spec);
+  checkStoredSpec(spec);
   checkNetworks(state, spec);
   checkAuth(registryAuth);
   checkCapacity(state, spec, undefined);
@@ -66,7 +66,7 @@ export function createService(
 
 interface Endpoint {
   readonly endpoint: ServiceEndpoint;
-  readonly changes: readonly Change[];
+  readonly changes: readonly StoreChange[];
 }
 
 /**
@@ -122,7 +122,7 @@ export function updateService(
 ): Decision {
   const { id, version, registryAuth, atMs } = command;
   if (command.spec !== undefined) {
-    checkServiceSpec(command.spec);
+    checkStoredSpec(command.spec);
     checkNetworks(state, command.spec);
   }
   checkAuth(registryAuth);
@@ -330,7 +330,7 @@ function restorePreviousSpec(
 function serviceDecision(
   state: ReadonlyState,
   row: ServiceObject,
-  more: readonly Change[] = [],
+  more: readonly StoreChange[] = [],
 ): Decision {
   return { id: row.id, changes: [...more, change(state, 'service', row.id, row)] };
 }

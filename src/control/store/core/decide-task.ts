@@ -12,7 +12,7 @@ import { checkRoomForTask } from './capacity.js';
 import { findPinOfTask, isServicePinned } from './decide-pin.js';
 import { type CommandOf, change, type Decision, newMeta, touched } from './decision.js';
 import { notFound, precondition } from './refuse.js';
-import type { Change, ReadonlyState } from './state.js';
+import type { ReadonlyState, StoreChange } from './state.js';
 import { attachTask, detachTask } from './task-attachments.js';
 
 // Commands for removed tasks, or for states that a task has passed, have no effect. They are not
@@ -193,7 +193,7 @@ export function reportStatus(state: ReadonlyState, command: CommandOf<'task_stat
     if (row === undefined || !isNewStatus(row, status, nodeId)) continue;
     rows.set(taskId, { ...touched(state, row, atMs), status, ...milestones(row, status, atMs) });
   }
-  const changes: Change[] = [...rows].flatMap(([id, row]) => [
+  const changes: StoreChange[] = [...rows].flatMap(([id, row]) => [
     ...(isTerminal(row.status.state) ? detachTask(state, row) : []),
     change(state, 'task', id, row),
   ]);

@@ -2,12 +2,12 @@ import { assert } from '../../../base/assert.js';
 import type { ObjectMeta } from '../../../model/swarm-model.js';
 import type { CommandBody } from './command.js';
 import { refuse } from './refuse.js';
-import type { Rows, TableName } from './rows.js';
-import { type Change, ONLY_ROW, type ReadonlyState } from './state.js';
+import type { StoreRows, TableName } from './rows.js';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 
 /** Changes in order, and the id of the command's main object. */
 export interface Decision {
-  readonly changes: readonly Change[];
+  readonly changes: readonly StoreChange[];
   readonly id: string;
 }
 
@@ -20,9 +20,9 @@ export function change<Name extends TableName>(
   state: ReadonlyState,
   table: Name,
   key: string,
-  after: Rows[Name] | undefined,
-): Change {
-  return { table, key, before: state.row(table, key), after } as unknown as Change;
+  after: StoreRows[Name] | undefined,
+): StoreChange {
+  return { table, key, before: state.row(table, key), after } as unknown as StoreChange;
 }
 
 export function newMeta(state: ReadonlyState, atMs: number): ObjectMeta {
@@ -39,13 +39,13 @@ export function checkVersion(row: Pick<ObjectMeta, 'version'>, version: number):
     throw refuse({ code: 'SWARM_OUT_OF_SEQUENCE' }, 'update out of sequence');
 }
 
-export function clusterOf(state: ReadonlyState): Rows['cluster'] {
+export function clusterOf(state: ReadonlyState): StoreRows['cluster'] {
   const cluster = state.row('cluster', ONLY_ROW);
   assert(cluster !== undefined, 'the first command creates the cluster');
   return cluster;
 }
 
-export function secretsOf(state: ReadonlyState): Rows['secrets'] {
+export function secretsOf(state: ReadonlyState): StoreRows['secrets'] {
   const secrets = state.row('secrets', ONLY_ROW);
   assert(secrets !== undefined, 'the first command creates the cluster');
   return secrets;

@@ -2,7 +2,7 @@ import { type TaskObject, taskName } from '../../../model/service-model.js';
 import type { NodeObject } from '../../../model/swarm-model.js';
 import type { CommandBody, SingleCommand } from './command.js';
 import type { TableName } from './rows.js';
-import type { Change } from './state.js';
+import type { StoreChange } from './state.js';
 
 const HISTORY_MAX = 10_000;
 /** Trimming copies the array, so it waits for this many entries beyond the limit. */
@@ -57,7 +57,7 @@ const OBJECT_KINDS: Readonly<Record<TableName, HistoryObjectKind | undefined>> =
 export class History {
   #entries: HistoryEntry[] = [];
 
-  add(version: number, command: SingleCommand, changes: readonly Change[]): void {
+  add(version: number, command: SingleCommand, changes: readonly StoreChange[]): void {
     for (const change of changes) {
       const entry = entryOf(version, command, change);
       // The cluster and its secrets are two rows but one object.
@@ -87,7 +87,7 @@ function isSameChange(entry: HistoryEntry, last: HistoryEntry | undefined): bool
 function entryOf(
   version: number,
   command: SingleCommand,
-  change: Change,
+  change: StoreChange,
 ): HistoryEntry | undefined {
   const objectKind = OBJECT_KINDS[change.table];
   // A frequent job would displace all other entries.
@@ -111,7 +111,7 @@ function entryOf(
  * Omits session changes of nodes and progress of tasks, which are frequent and not worth keeping.
  * Only failures of tasks are recorded.
  */
-function isRecorded(change: Change): boolean {
+function isRecorded(change: StoreChange): boolean {
   if (change.table === 'task') return hasFailed(change.after) && !hasFailed(change.before);
   if (change.table !== 'node' || change.before === undefined || change.after === undefined)
     return true;
@@ -128,7 +128,7 @@ function withoutSession(node: NodeObject): string {
   return JSON.stringify(Object.entries(rest).sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-function identityOf(change: Change): { readonly id: string; readonly name: string } {
+function identityOf(change: StoreChange): { readonly id: string; readonly name: string } {
   if (change.table === 'secrets') return { id: change.key, name: '' };
   if (change.table === 'task') {
     const task = change.after ?? change.before;
@@ -143,7 +143,7 @@ function identityOf(change: Change): { readonly id: string; readonly name: strin
   return { id: change.key, name: 'name' in row ? row.name : '' };
 }
 
-function noteOf(change: Change): string | undefined {
+function noteOf(change: StoreChange): string | undefined {
   if (change.table === 'node') return nodeNoteOf(change.before, change.after);
   if (change.table !== 'task' || change.after === undefined) return undefined;
   const { state, message, error = message } = change.after.status;

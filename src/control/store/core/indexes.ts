@@ -15,7 +15,7 @@ import type {
   TaskId,
 } from '../../../model/swarm-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
-import type { Rows, TableName } from './rows.js';
+import type { StoreRows, TableName } from './rows.js';
 
 /** Services that publish a port. */
 export interface Publishers {
@@ -107,11 +107,11 @@ export class Indexes {
   }
 
   /** @param present Whether the row is added or removed. */
-  put(table: TableName, row: Rows[TableName], present: boolean): void {
+  put(table: TableName, row: StoreRows[TableName], present: boolean): void {
     if (table === 'attachment') this.#putAttachment(row as KeyedAttachment, present);
     if (table === 'task') this.#putTask(row as TaskObject, present);
-    if (table === 'secret') setName(this.secrets, row as Rows['secret'], present);
-    if (table === 'config') setName(this.configs, row as Rows['config'], present);
+    if (table === 'secret') setName(this.secrets, row as StoreRows['secret'], present);
+    if (table === 'config') setName(this.configs, row as StoreRows['config'], present);
     if (table === 'service') this.#putService(row as ServiceObject, present);
     if (table === 'node') {
       const node = row as NodeObject;

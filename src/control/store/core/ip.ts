@@ -24,7 +24,7 @@ export function bitsOf(family: IpFamily): number {
  * Strict: four decimal parts without leading zeros, or IPv6 without a zone. IPv4-mapped IPv6
  * addresses are rejected, since they would be a second spelling of the same address.
  */
-export function parseAddress(text: string): IpAddress | undefined {
+export function parseNumericAddress(text: string): IpAddress | undefined {
   if (V4.test(text)) {
     let value = 0;
     for (const part of text.split('.')) {
@@ -41,7 +41,7 @@ export function parseAddress(text: string): IpAddress | undefined {
   return { family: 6, value };
 }
 
-export function formatAddress({ family, value }: IpAddress): string {
+export function formatNumericAddress({ family, value }: IpAddress): string {
   // Called for every candidate address: avoids bigint arithmetic.
   if (family === 4) {
     const bits = Number(value);
@@ -55,27 +55,27 @@ export function formatAddress({ family, value }: IpAddress): string {
 
 export function parseCidr(text: string): Cidr | undefined {
   const match = /^([^/]+)\/(0|[1-9]\d{0,2})$/.exec(text);
-  const address = parseAddress(match?.[1] ?? '');
+  const address = parseNumericAddress(match?.[1] ?? '');
   const prefix = Number(match?.[2]);
   if (address === undefined || prefix > bitsOf(address.family)) return undefined;
   return { ...address, prefix };
 }
 
 export function formatCidr(cidr: Cidr): string {
-  return `${formatAddress(cidr)}/${cidr.prefix}`;
+  return `${formatNumericAddress(cidr)}/${cidr.prefix}`;
 }
 
-export function sizeOf(cidr: Cidr): bigint {
+export function subnetSize(cidr: Cidr): bigint {
   return 1n << BigInt(bitsOf(cidr.family) - cidr.prefix);
 }
 
 export function networkOf(cidr: Cidr): Cidr {
-  return { ...cidr, value: cidr.value & ~(sizeOf(cidr) - 1n) };
+  return { ...cidr, value: cidr.value & ~(subnetSize(cidr) - 1n) };
 }
 
 /** Highest address of the block; in IPv4 the broadcast address. */
 export function lastOf(cidr: Cidr): bigint {
-  return networkOf(cidr).value + sizeOf(cidr) - 1n;
+  return networkOf(cidr).value + subnetSize(cidr) - 1n;
 }
 
 export function contains(cidr: Cidr, address: IpAddress): boolean {

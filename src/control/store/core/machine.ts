@@ -9,7 +9,7 @@ import { History, type HistoryEntry } from './history.js';
 import { clusterLevel } from './level.js';
 import { type Outcome, Outcomes } from './outcomes.js';
 import { TABLE_NAMES, type TableName } from './rows.js';
-import { type Change, type ReadonlyState, State, type StateSnapshot } from './state.js';
+import { type ReadonlyState, State, type StateSnapshot, type StoreChange } from './state.js';
 
 /**
  * Result of a command: the id of its main object, and for a transaction the ids of all its
@@ -47,7 +47,7 @@ export interface StoreMachineStats {
 }
 
 /** Called after each batch of log entries with all changes in order. */
-export type ChangeListener = (changes: readonly Change[]) => void;
+export type ChangeListener = (changes: readonly StoreChange[]) => void;
 
 /** Encodes a log entry. Its commands are applied in order, each with its own outcome. */
 export function encodeBatch(commands: readonly BatchItem<Command>[]): Uint8Array {
@@ -65,7 +65,7 @@ export class StoreMachine {
   readonly #history = new History();
   readonly #listeners = new Set<ChangeListener>();
   readonly #stats = { commands: 0, refused: 0, repeated: 0, faults: 0 };
-  #pendingChanges: Change[] = [];
+  #pendingChanges: StoreChange[] = [];
   #failure: ControlError | undefined;
 
   constructor(config: StoreMachineConfig) {
@@ -261,18 +261,18 @@ function partsOf(data: Uint8Array): SnapshotParts {
 }
 
 /** Changes that lead from one state to another; rows are compared as JSON. */
-function differences(before: StateSnapshot, after: StateSnapshot): Change[] {
-  const changes: Change[] = [];
+function differences(before: StateSnapshot, after: StateSnapshot): StoreChange[] {
+  const changes: StoreChange[] = [];
   for (const table of TABLE_NAMES) {
     const old = new Map<string, unknown>(before.rows[table]);
     for (const [key, row] of after.rows[table] ?? []) {
       const from = old.get(key);
       old.delete(key);
       if (JSON.stringify(from) !== JSON.stringify(row))
-        changes.push({ table, key, before: from, after: row } as Change);
+        changes.push({ table, key, before: from, after: row } as StoreChange);
     }
     for (const [key, from] of old)
-      changes.push({ table, key, before: from, after: undefined } as Change);
+      changes.push({ table, key, before: from, after: undefined } as StoreChange);
   }
   return changes;
 }

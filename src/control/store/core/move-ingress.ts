@@ -8,7 +8,7 @@ import { formatCidr } from './ip.js';
 import { INGRESS_VNI, lowestFreeVni } from './network-spec.js';
 import { exhausted, notFound, precondition } from './refuse.js';
 import { subnetConflict, underlayBlocks } from './routes.js';
-import type { Change, ReadonlyState } from './state.js';
+import type { ReadonlyState, StoreChange } from './state.js';
 import { allocateSubnets, freeBlock } from './subnets.js';
 import { INGRESS_KEY, ingressOf } from './task-attachments.js';
 
@@ -81,7 +81,7 @@ function removeTasks(
   service: ServiceObject,
   network: NetworkObject,
   atMs: number,
-): Change[] {
+): StoreChange[] {
   return [...state.tasksOfService(service.id)]
     .sort()
     .flatMap((id) => state.row('task', id) ?? [])

@@ -53,7 +53,7 @@ export interface RemovedNode {
   readonly expiresAtMs: number;
 }
 
-export interface Rows {
+export interface StoreRows {
   readonly cluster: ClusterObject;
   readonly secrets: ClusterSecrets;
   readonly node: NodeObject;
@@ -72,7 +72,7 @@ export interface Rows {
   readonly certificate: CertificateRow;
 }
 
-export type TableName = keyof Rows;
+export type TableName = keyof StoreRows;
 
 export const TABLE_NAMES: readonly TableName[] = [
   'cluster',

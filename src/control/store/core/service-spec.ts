@@ -31,7 +31,7 @@ const NETWORKS_MAX = 64;
  *
  * @throws SwarmError `SWARM_INVALID`.
  */
-export function checkServiceSpec(spec: ServiceSpec): void {
+export function checkStoredSpec(spec: ServiceSpec): void {
   checkSpecSize(
     spec,
     'the description of the service is too large: use fewer or shorter labels',

@@ -10,18 +10,18 @@ import type {
   TaskId,
 } from '../../../model/swarm-model.js';
 import { type AddressUser, Indexes, type Publishers } from './indexes.js';
-import { type Rows, TABLE_NAMES, type TableName } from './rows.js';
+import { type StoreRows, TABLE_NAMES, type TableName } from './rows.js';
 
 /** Key in single-row tables. */
 export const ONLY_ROW = 'only';
 
 /** A row before and after a command; `undefined` if it did not exist. */
-export type Change = {
+export type StoreChange = {
   readonly [Name in TableName]: {
     readonly table: Name;
     readonly key: string;
-    readonly before: Rows[Name] | undefined;
-    readonly after: Rows[Name] | undefined;
+    readonly before: StoreRows[Name] | undefined;
+    readonly after: StoreRows[Name] | undefined;
   };
 }[TableName];
 
@@ -29,10 +29,10 @@ export type Change = {
 export interface StateSnapshot {
   readonly version: number;
   /** Missing tables are empty. */
-  readonly rows: { readonly [Name in TableName]?: readonly (readonly [string, Rows[Name]])[] };
+  readonly rows: { readonly [Name in TableName]?: readonly (readonly [string, StoreRows[Name]])[] };
 }
 
-type Tables = { readonly [Name in TableName]: Map<string, Rows[Name]> };
+type Tables = { readonly [Name in TableName]: Map<string, StoreRows[Name]> };
 
 export interface ReadonlyState {
   /**
@@ -40,8 +40,8 @@ export interface ReadonlyState {
    * last.
    */
   readonly version: number;
-  row<Name extends TableName>(table: Name, key: string): Rows[Name] | undefined;
-  rows<Name extends TableName>(table: Name): IterableIterator<Rows[Name]>;
+  row<Name extends TableName>(table: Name, key: string): StoreRows[Name] | undefined;
+  rows<Name extends TableName>(table: Name): IterableIterator<StoreRows[Name]>;
   size(table: TableName): number;
   /** Sums up the replicas of the services that are not marked for removal. */
   readonly replicas: number;
@@ -84,7 +84,7 @@ export class State implements ReadonlyState {
     for (const table of TABLE_NAMES) {
       this.#tables[table].clear();
       for (const [key, after] of snapshot.rows[table] ?? [])
-        this.#put({ table, key, before: undefined, after } as Change, true);
+        this.#put({ table, key, before: undefined, after } as StoreChange, true);
     }
     this.#version = snapshot.version;
   }
@@ -93,12 +93,12 @@ export class State implements ReadonlyState {
     return this.#version;
   }
 
-  row<Name extends TableName>(table: Name, key: string): Rows[Name] | undefined {
-    return (this.#tables[table] as Map<string, Rows[Name]>).get(key);
+  row<Name extends TableName>(table: Name, key: string): StoreRows[Name] | undefined {
+    return (this.#tables[table] as Map<string, StoreRows[Name]>).get(key);
   }
 
-  rows<Name extends TableName>(table: Name): IterableIterator<Rows[Name]> {
-    return (this.#tables[table] as Map<string, Rows[Name]>).values();
+  rows<Name extends TableName>(table: Name): IterableIterator<StoreRows[Name]> {
+    return (this.#tables[table] as Map<string, StoreRows[Name]>).values();
   }
 
   size(table: TableName): number {
@@ -150,13 +150,13 @@ export class State implements ReadonlyState {
   }
 
   /** Applies the changes of one command and increments the version if there are any. */
-  commit(changes: readonly Change[]): void {
+  commit(changes: readonly StoreChange[]): void {
     for (const change of changes) this.#put(change, true);
     if (changes.length > 0) this.#version++;
   }
 
   /** Undoes the latest commit. */
-  revert(changes: readonly Change[]): void {
+  revert(changes: readonly StoreChange[]): void {
     for (const change of changes.toReversed()) this.#put(change, false);
     if (changes.length > 0) this.#version--;
   }
@@ -167,10 +167,10 @@ export class State implements ReadonlyState {
     return { version: this.#version, rows: rows as unknown as StateSnapshot['rows'] };
   }
 
-  #put(change: Change, isCommit: boolean): void {
+  #put(change: StoreChange, isCommit: boolean): void {
     const table = this.#tables[change.table] as Map<string, unknown>;
-    const from: Rows[TableName] | undefined = isCommit ? change.before : change.after;
-    const to: Rows[TableName] | undefined = isCommit ? change.after : change.before;
+    const from: StoreRows[TableName] | undefined = isCommit ? change.before : change.after;
+    const to: StoreRows[TableName] | undefined = isCommit ? change.after : change.before;
     assert(table.get(change.key) === from, `stale change of ${change.table}`);
     if (from !== undefined) this.#indexes.put(change.table, from, false);
     if (to === undefined) table.delete(change.key);

@@ -2,16 +2,16 @@ import type { Subnet, SubnetSpec } from '../../../model/swarm-model.js';
 import {
   type Cidr,
   contains,
-  formatAddress,
   formatCidr,
+  formatNumericAddress,
   type IpAddress,
   type IpFamily,
   lastOf,
   networkOf,
   overlaps,
-  parseAddress,
   parseCidr,
-  sizeOf,
+  parseNumericAddress,
+  subnetSize,
 } from './ip.js';
 import { exhausted, invalid } from './refuse.js';
 
@@ -49,7 +49,7 @@ export function firstFreeBlock(
   const within = taken
     .filter((block) => overlaps(block, pool))
     .sort((a, b) => (networkOf(a).value < networkOf(b).value ? -1 : 1));
-  const size = sizeOf({ ...pool, prefix });
+  const size = subnetSize({ ...pool, prefix });
   let candidate = networkOf({ ...pool, prefix: pool.prefix }).value;
   for (const block of within) {
     if (networkOf(block).value > candidate + size - 1n) break;
@@ -114,14 +114,14 @@ function rejectWithoutSubnet(spec: SubnetSpec): void {
 function makeSubnet(cidr: Cidr, spec: SubnetSpec): Subnet {
   const aux: Record<string, string> = {};
   for (const [name, text] of Object.entries(spec.auxAddresses ?? {})) {
-    aux[name] = formatAddress(
+    aux[name] = formatNumericAddress(
       addressInside(cidr, text, `no matching subnet for aux-address ${text}`, 'auxiliary address'),
     );
   }
   const gateway =
     spec.gateway === undefined
       ? firstAddress(cidr, new Set(Object.values(aux)))
-      : formatAddress(
+      : formatNumericAddress(
           addressInside(
             cidr,
             spec.gateway,
@@ -140,7 +140,7 @@ function makeSubnet(cidr: Cidr, spec: SubnetSpec): Subnet {
 }
 
 function addressInside(cidr: Cidr, text: string, outside: string, what: string): IpAddress {
-  const address = parseAddress(text);
+  const address = parseNumericAddress(text);
   if (address === undefined) throw invalid(`invalid ${what} ${text}: invalid address`);
   if (!contains(cidr, address)) throw invalid(outside);
   if (!isHost(cidr, address.value))
@@ -169,7 +169,7 @@ function parseRange(cidr: Cidr, text: string): string {
 
 function firstAddress(cidr: Cidr, reserved: ReadonlySet<string>): string {
   for (let value = cidr.value + 1n; isHost(cidr, value) && value <= lastOf(cidr); value++) {
-    const text = formatAddress({ family: cidr.family, value });
+    const text = formatNumericAddress({ family: cidr.family, value });
     if (!reserved.has(text)) return text;
   }
   throw invalid(`subnet ${formatCidr(cidr)} has no address left for its gateway`);

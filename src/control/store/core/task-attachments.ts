@@ -12,7 +12,7 @@ import { derivedId } from './derived-id.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
 import { exhausted, notFound, refuse } from './refuse.js';
 import { networksOf } from './service-spec.js';
-import type { Change, ReadonlyState } from './state.js';
+import type { ReadonlyState, StoreChange } from './state.js';
 
 const TASK_KEY = 'task:';
 export const INGRESS_KEY = 'ingress';
@@ -34,7 +34,7 @@ export function ingressOf(state: ReadonlyState): NetworkObject | undefined {
 
 export interface TaskAttachments {
   readonly networks: readonly TaskNetwork[];
-  readonly changes: readonly Change[];
+  readonly changes: readonly StoreChange[];
 }
 
 /**
@@ -122,7 +122,7 @@ export function newAttachment(
 }
 
 /** Releases the attachments of an ended or removed task. */
-export function detachTask(state: ReadonlyState, { networks }: TaskObject): readonly Change[] {
+export function detachTask(state: ReadonlyState, { networks }: TaskObject): readonly StoreChange[] {
   return networks.flatMap(({ attachmentId }) =>
     state.row('attachment', attachmentId) === undefined
       ? []

@@ -11,9 +11,9 @@ import {
   type ChainItem,
   type HostItem,
   isPlainName,
+  itemName,
   LOCAL,
   MAIN,
-  nameOf,
   type SysctlItem,
 } from './items.js';
 import { type PortRule, portRules } from './masquerade.js';
@@ -72,7 +72,7 @@ function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
     isV6,
     name: forwardingSetting(isV6),
     value: '1',
-    requires: guards.map(nameOf),
+    requires: guards.map(itemName),
   });
   // Routing rules outlast a reload of the firewall, and the firewall covers the packets that the rules miss.
   const uplink = ({ name: inputLink, index }: Uplink): HostItem[] => {
@@ -89,7 +89,7 @@ function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
     ...firewall,
     ...family.programs.map((program) => ({
       ...acceptance(program),
-      requires: firewall.map(nameOf),
+      requires: firewall.map(itemName),
     })),
     ...(closedLinks ? [forwarding(BRIDGE, firewall), ...closedLinks.flatMap(uplink)] : []),
   ];

@@ -140,18 +140,18 @@ export const LOCAL = 255;
 const TABLE_NAMES: Partial<Record<number, string>> = { [MAIN]: 'main', [LOCAL]: 'local' };
 
 /** Identifies an item, and shows it in the words of `ip`, `nft` and `sysctl`. */
-export function nameOf(item: HostItem): string {
-  return `${item.kind} ${describe(item)}`;
+export function itemName(item: HostItem): string {
+  return `${item.kind} ${describeItem(item)}`;
 }
 
-/** Returns a name like `nameOf`, which for a setting stays the same when its link is renamed. */
-export function identityOf(item: HostItem): string {
-  return nameOf(
+/** Returns a name like `itemName`, which for a setting stays the same when its link is renamed. */
+export function identifyItem(item: HostItem): string {
+  return itemName(
     item.kind === 'sysctl' && item.hostLink ? { ...item, link: `#${item.hostLink}` } : item,
   );
 }
 
-export function describe(item: HostItem): string {
+export function describeItem(item: HostItem): string {
   switch (item.kind) {
     case 'link':
       return item.name;

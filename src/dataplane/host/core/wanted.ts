@@ -1,5 +1,5 @@
 import { entryOf } from '../../../base/collections.js';
-import { type HostItem, nameOf, type Topic, topicsOf } from './items.js';
+import { type HostItem, itemName, type Topic, topicsOf } from './items.js';
 
 /** A few reloads of a firewall cause fewer repairs of one item than this. */
 const FIGHT_REPAIRS = 12;
@@ -8,7 +8,7 @@ const FIGHT_WINDOW_MS = 60_000;
 const DELAY_MS_MIN = 1000;
 const DELAY_MS_MAX = 60_000;
 
-export interface Entry {
+export interface WantedEntry {
   readonly name: string;
   readonly owner: string;
   item: HostItem;
@@ -28,7 +28,7 @@ export interface Entry {
 }
 
 /** `withdraw`: take the item away, because one that it requires is missing. */
-export type Step = 'none' | 'apply' | 'wait' | 'withdraw';
+export type ItemStep = 'none' | 'apply' | 'wait' | 'withdraw';
 
 const delayMs = (count: number) => Math.min(DELAY_MS_MIN * 2 ** count, DELAY_MS_MAX);
 
@@ -47,18 +47,18 @@ const delayMs = (count: number) => Math.min(DELAY_MS_MIN * 2 ** count, DELAY_MS_
  * are repairs in a fight, when another program keeps undoing the item.
  */
 export class Wanted {
-  readonly #owners = new Map<string, Map<string, Entry>>();
-  readonly #topics = new Map<Topic, Set<Entry>>();
-  readonly #dirty = new Set<Entry>();
+  readonly #owners = new Map<string, Map<string, WantedEntry>>();
+  readonly #topics = new Map<Topic, Set<WantedEntry>>();
+  readonly #dirty = new Set<WantedEntry>();
   /** These entries are known not to be in place, and wait for their `notBeforeMs`. */
-  readonly #waiting = new Set<Entry>();
+  readonly #waiting = new Set<WantedEntry>();
 
   /** Replaces an owner's items. @returns Those that are no longer wanted, last first. */
   set(owner: string, items: readonly HostItem[]): HostItem[] {
-    const before = this.#owners.get(owner) ?? new Map<string, Entry>();
-    const after = new Map<string, Entry>();
+    const before = this.#owners.get(owner) ?? new Map<string, WantedEntry>();
+    const after = new Map<string, WantedEntry>();
     for (const item of items) {
-      const name = nameOf(item);
+      const name = itemName(item);
       const entry = before.get(name) ?? this.#add(owner, name, item);
       if (JSON.stringify(entry.item) !== JSON.stringify(item)) {
         Object.assign(entry, { state: 'pending', notBeforeMs: 0 });
@@ -75,12 +75,12 @@ export class Wanted {
   }
 
   /** Returns the entries of one owner or of all, in the order of their declaration. */
-  entries(owner?: string): Entry[] {
+  entries(owner?: string): WantedEntry[] {
     const owners = owner === undefined ? [...this.#owners.values()] : [this.#owners.get(owner)];
     return owners.flatMap((entries) => [...(entries?.values() ?? [])]);
   }
 
-  isWanted(entry: Entry): boolean {
+  isWanted(entry: WantedEntry): boolean {
     return this.#owners.get(entry.owner)?.get(entry.name) === entry;
   }
 
@@ -100,10 +100,10 @@ export class Wanted {
   }
 
   /** Returns the entries to compare with the kernel now, each after those that it requires. */
-  takeDue(nowMs: number): Entry[] {
+  takeDue(nowMs: number): WantedEntry[] {
     for (const entry of this.#waiting) if (entry.notBeforeMs <= nowMs) this.#dirty.add(entry);
     const owners = new Set(Array.from(this.#dirty, ({ owner }) => owner));
-    const due = new Map<string, Entry>();
+    const due = new Map<string, WantedEntry>();
     for (const entry of [...owners].flatMap((owner) => this.entries(owner))) {
       const followsOne = entry.item.requires?.some((name) => due.has(`${entry.owner} ${name}`));
       if (this.#dirty.has(entry) || followsOne) due.set(`${entry.owner} ${entry.name}`, entry);
@@ -113,7 +113,7 @@ export class Wanted {
   }
 
   /** Records what was found. After `apply` the caller reports the outcome with `applied` or `failed`. */
-  compare(entry: Entry, isPresent: boolean, nowMs: number): Step {
+  compare(entry: WantedEntry, isPresent: boolean, nowMs: number): ItemStep {
     const siblings = this.#owners.get(entry.owner);
     const lacking = entry.item.requires?.find((name) => siblings?.get(name)?.state !== 'present');
     this.#waiting.delete(entry);
@@ -133,7 +133,7 @@ export class Wanted {
   }
 
   /** @returns `fight` for the repair with which a fight begins. */
-  applied(entry: Entry, nowMs: number): 'set' | 'repair' | 'fight' {
+  applied(entry: WantedEntry, nowMs: number): 'set' | 'repair' | 'fight' {
     const isRepair = entry.state === 'missing';
     Object.assign(entry, { state: 'present', error: undefined, failures: 0 });
     if (!isRepair) return 'set';
@@ -145,7 +145,7 @@ export class Wanted {
   }
 
   /** @returns Whether the reason is new. */
-  failed(entry: Entry, error: string, nowMs: number): boolean {
+  failed(entry: WantedEntry, error: string, nowMs: number): boolean {
     const isNew = entry.error !== error;
     entry.error = error;
     entry.notBeforeMs = nowMs + delayMs(entry.failures++);
@@ -159,15 +159,15 @@ export class Wanted {
     return earliestMs;
   }
 
-  #add(owner: string, name: string, item: HostItem): Entry {
+  #add(owner: string, name: string, item: HostItem): WantedEntry {
     const counts = { failures: 0, repairs: 0, streak: 0, notBeforeMs: 0 };
-    const entry: Entry = { name, owner, item, state: 'pending', error: undefined, ...counts };
+    const entry: WantedEntry = { name, owner, item, state: 'pending', error: undefined, ...counts };
     for (const topic of topicsOf(item)) entryOf(this.#topics, topic, () => new Set()).add(entry);
     this.#dirty.add(entry);
     return entry;
   }
 
-  #forget(entry: Entry): void {
+  #forget(entry: WantedEntry): void {
     this.#dirty.delete(entry);
     this.#waiting.delete(entry);
     for (const topic of topicsOf(entry.item)) {
@@ -178,6 +178,6 @@ export class Wanted {
 }
 
 /** Returns whether another program keeps undoing the item. */
-export function isContested({ streak, notBeforeMs }: Entry, nowMs: number): boolean {
+export function isContested({ streak, notBeforeMs }: WantedEntry, nowMs: number): boolean {
   return streak >= FIGHT_REPAIRS && nowMs < notBeforeMs + FIGHT_WINDOW_MS;
 }

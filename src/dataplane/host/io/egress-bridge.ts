@@ -5,9 +5,9 @@ import {
   addressOf,
   BRIDGE_ADDRESS6,
   chooseSubnet,
+  egressSubnet,
   findOverlap,
   portCountOf,
-  subnetOf,
 } from '../../../model/egress-subnet.js';
 import {
   addVeth,
@@ -36,7 +36,7 @@ import {
   formerEgressItems,
 } from '../core/egress-items.js';
 import { EGRESS_LINKS_PREFIX } from '../core/guard-items.js';
-import { nameOf } from '../core/items.js';
+import { itemName } from '../core/items.js';
 import type { BridgePort } from '../core/reach-items.js';
 import {
   hasIpv6Address,
@@ -153,9 +153,9 @@ export class EgressBridge {
       for (const { name, alias } of ports) await this.#adoptMember(portNumber(name), Number(alias));
       await this.#declare();
       for (const { name } of ports) void this.#declarePort(portNumber(name));
-      const current = new Set(this.#host.recorded(OWNER).map(nameOf));
+      const current = new Set(this.#host.recorded(OWNER).map(itemName));
       const former = isFormer ? formerEgressItems(subnet) : [];
-      await this.#host.discard(former.filter((item) => !current.has(nameOf(item))));
+      await this.#host.discard(former.filter((item) => !current.has(itemName(item))));
     });
   }
 
@@ -384,7 +384,7 @@ function existingSubnet(): Promise<string | undefined> {
   return withNetlink(undefined, async (netlink) => {
     const bridge = await findLink(netlink, EGRESS_BRIDGE);
     const [first] = bridge === undefined ? [] : await listAddresses(netlink, bridge.index);
-    return first === undefined || first.includes(':') ? undefined : subnetOf(first);
+    return first === undefined || first.includes(':') ? undefined : egressSubnet(first);
   });
 }
 

@@ -5,9 +5,9 @@ import {
   decodeLinkName,
   type FilterQdisc,
   isAboutFloatingAddress,
-  type Message,
   NETLINK_NETFILTER,
   Netlink,
+  type NetlinkMessage,
 } from '../../io/index.js';
 import { legacyLayout } from './iptables.js';
 
@@ -48,7 +48,7 @@ export type HostEvent =
   /** `lost`: the kernel has dropped events. */
   | { readonly kind: 'rules' | 'sysctls' | 'firewall' | 'lost' };
 
-function eventOf({ type, body }: Message): HostEvent {
+function eventOf({ type, body }: NetlinkMessage): HostEvent {
   const index = body.readUInt32LE(4);
   switch (type) {
     case RTM.NEWRULE:
@@ -79,7 +79,7 @@ function eventOf({ type, body }: Message): HostEvent {
 }
 
 /** Among more than 128 hosts of one link, the kernel collects such entries all the time. Those of items are permanent. */
-function isExpiredNeighbor({ type, body }: Message): boolean {
+function isExpiredNeighbor({ type, body }: NetlinkMessage): boolean {
   return type === RTM.DELNEIGH && body.readUInt16LE(NDMSG_STATE_OFFSET) === NUD_STALE;
 }
 

@@ -1,20 +1,20 @@
 import type { Logger } from '../../../base/logger.js';
 import { lockNamespace, withNetlink } from '../../io/index.js';
 import {
-  describe,
+  describeItem,
   type HostItem,
   type ItemKind,
-  identityOf,
+  identifyItem,
   isShoalLink,
+  itemName,
   type LinkItem,
-  nameOf,
   outlivesLinks,
   type Topic,
 } from '../core/items.js';
-import { type Entry, isContested, Wanted } from '../core/wanted.js';
+import { isContested, Wanted, type WantedEntry } from '../core/wanted.js';
 import { type HostEvent, watchHost } from './events.js';
 import { legacyLayout } from './iptables.js';
-import { type HostReader, KernelItems, type Memory } from './kernel-items.js';
+import { type HostReader, type ItemMemory, KernelItems } from './kernel-items.js';
 import { HostRecord } from './record.js';
 
 /** Events come in bursts, and Shoal's own changes cause some. */
@@ -79,13 +79,13 @@ export class HostState {
   readonly #unwanted: [owner: string, items: HostItem[]][] = [];
   /** The recorded items of these owners are still those of the previous process. */
   readonly #inherited: Set<string>;
-  readonly #memory: Memory = {
+  readonly #memory: ItemMemory = {
     tables: new Map(),
     listings: new Map(),
     linkNames: new Map(),
     qdiscs: new Map(),
   };
-  readonly #recreating = new Set<Entry>();
+  readonly #recreating = new Set<WantedEntry>();
   readonly #stops: (() => void)[] = [];
   #running: Promise<void> = Promise.resolve();
   /** Callers share this reconciliation until it begins. */
@@ -163,7 +163,7 @@ export class HostState {
       owner: entry.owner.replace(/:.*/, ''),
       isOfTask: entry.owner.includes(':'),
       kind: entry.item.kind,
-      name: describe(entry.item),
+      name: describeItem(entry.item),
       state: entry.state === 'present' ? 'present' : 'missing',
       repairs: entry.repairs,
       isContested: isContested(entry, performance.now()),
@@ -207,10 +207,10 @@ export class HostState {
   #set(owner: string, items: readonly HostItem[]): void {
     const dropped = this.#wanted.set(owner, items);
     if (this.#inherited.delete(owner)) {
-      const names = new Set(items.map(nameOf));
+      const names = new Set(items.map(itemName));
       dropped.push(
         ...this.recorded(owner)
-          .filter((one) => !names.has(nameOf(one)))
+          .filter((one) => !names.has(itemName(one)))
           .reverse(),
       );
     }
@@ -325,17 +325,17 @@ export class HostState {
   async #remove(kernel: KernelItems, owner: string, items: readonly HostItem[]): Promise<void> {
     const wanted = () => this.#wanted.entries(owner).map(({ item }) => item);
     // An item may have been declared again meanwhile.
-    const names = new Set(wanted().map(identityOf));
-    for (const item of items.filter((one) => !names.has(identityOf(one))))
+    const names = new Set(wanted().map(identifyItem));
+    for (const item of items.filter((one) => !names.has(identifyItem(one))))
       await kernel
         .remove(item)
         .catch(({ message }: Error) =>
-          this.#log.warn({ item: nameOf(item), error: message }, 'host state not removed'),
+          this.#log.warn({ item: itemName(item), error: message }, 'host state not removed'),
         );
     this.#record.set(owner, wanted().filter(outlivesLinks));
   }
 
-  async #reconcileEntry(kernel: KernelItems, entry: Entry): Promise<'repaired' | undefined> {
+  async #reconcileEntry(kernel: KernelItems, entry: WantedEntry): Promise<'repaired' | undefined> {
     const { item } = entry;
     if (this.#recreating.has(entry)) return;
     const isPresent = await kernel.isPresent(item);
@@ -353,7 +353,7 @@ export class HostState {
     return this.#countRepair(entry) ? 'repaired' : undefined;
   }
 
-  async #recreate(entry: Entry, recreate: NonNullable<LinkItem['recreate']>): Promise<void> {
+  async #recreate(entry: WantedEntry, recreate: NonNullable<LinkItem['recreate']>): Promise<void> {
     this.#recreating.add(entry);
     try {
       const isNeeded = await recreate();
@@ -370,7 +370,7 @@ export class HostState {
   }
 
   /** @returns Whether applying the item was a repair. */
-  #countRepair(entry: Entry): boolean {
+  #countRepair(entry: WantedEntry): boolean {
     const outcome = this.#wanted.applied(entry, performance.now());
     if (outcome === 'set') return false;
     if (outcome === 'fight') this.#log.warn({ item: entry.name }, 'host state keeps being undone');
@@ -391,7 +391,7 @@ export class HostState {
     this.#reconcileAt(performance.now() + REREAD_DELAY_MS);
   }
 
-  #onFailure(entry: Entry, { message }: Error): void {
+  #onFailure(entry: WantedEntry, { message }: Error): void {
     if (this.#wanted.failed(entry, message, performance.now()))
       this.#log.warn({ item: entry.name, error: message }, 'host state not applied');
   }

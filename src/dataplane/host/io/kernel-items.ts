@@ -14,14 +14,14 @@ import {
   hasRoute,
   ignoring,
   isolatePort,
+  type KernelRoute,
   type Link,
   listAddresses,
   listRules,
   listTable,
   type Netlink,
   queryLink,
-  type Route,
-  type Rule,
+  type RoutingRule,
   removeAddress,
   removeFilter,
   removeLink,
@@ -37,7 +37,7 @@ import {
 import { hasTraces, isChainInPlace } from '../core/chains.js';
 import {
   type ChainItem,
-  describe,
+  describeItem,
   describeRule,
   type HostItem,
   type LinkItem,
@@ -46,7 +46,7 @@ import {
 } from '../core/items.js';
 import { type RulePriorities, rulePriorities } from '../core/rule-order.js';
 import { listChains, writeChain } from './iptables.js';
-import { deleteTable, fingerprintOf, loadTable } from './nftables.js';
+import { deleteTable, fingerprintTable, loadTable } from './nftables.js';
 
 /** Deleting what does not exist gives these errors. The last two come from a kernel without IPv6. */
 const ABSENT = ['ENOENT', 'ESRCH', 'ENODEV', 'EADDRNOTAVAIL', 'EAFNOSUPPORT', 'ENOTSUP'];
@@ -63,7 +63,7 @@ export function readSysctl(setting: Parameters<typeof sysctlPath>[0]): string | 
   }
 }
 
-function routeOf({ destination, table, via }: RouteItem, link: number): Route {
+function routeOf({ destination, table, via }: RouteItem, link: number): KernelRoute {
   if (via === 'local') return { destination, table, link };
   return via === 'direct'
     ? { destination, table, link, isDirect: true }
@@ -71,7 +71,7 @@ function routeOf({ destination, table, via }: RouteItem, link: number): Route {
 }
 
 /** Holds what lasts from one reconciliation to the next. */
-export interface Memory {
+export interface ItemMemory {
   /** The body and the fingerprint of each table, from when it was loaded. */
   readonly tables: Map<string, string>;
   /** The output of iptables, by program and table. It is cleared when the firewall changes. */
@@ -90,17 +90,17 @@ export type HostReader = Pick<
 /** Reads and changes the kernel during one reconciliation. What several items need is read once. */
 export class KernelItems {
   readonly #netlink: Netlink;
-  readonly #memory: Memory;
+  readonly #memory: ItemMemory;
   readonly #links = new Map<string, Link | undefined>();
-  #rules: Promise<Rule[]> | undefined;
+  #rules: Promise<RoutingRule[]> | undefined;
 
-  constructor(netlink: Netlink, memory: Memory) {
+  constructor(netlink: Netlink, memory: ItemMemory) {
     this.#netlink = netlink;
     this.#memory = memory;
     netlink.filterDumps();
   }
 
-  async foreignRules(isV6: boolean): Promise<Rule[]> {
+  async foreignRules(isV6: boolean): Promise<RoutingRule[]> {
     return (await this.#listRules()).filter((rule) => rule.isV6 === isV6 && !rule.isOwn);
   }
 
@@ -151,11 +151,14 @@ export class KernelItems {
       case 'rule':
         return (await this.#listRules()).some(
           (rule) =>
-            rule.isOwn && rule.priority === item.priority && describeRule(rule) === describe(item),
+            rule.isOwn &&
+            rule.priority === item.priority &&
+            describeRule(rule) === describeItem(item),
         );
       case 'table':
         return (
-          this.#memory.tables.get(describe(item)) === `${item.body}${fingerprintOf(item) ?? '?'}`
+          this.#memory.tables.get(describeItem(item)) ===
+          `${item.body}${fingerprintTable(item) ?? '?'}`
         );
       case 'chain':
         return isChainInPlace(item, (await this.listing(item)) ?? []);
@@ -192,9 +195,9 @@ export class KernelItems {
         return setFilter(netlink, netlink.indexOf(link), programFd, rank, hook, qdisc);
       }
       case 'table': {
-        const wasMissing = fingerprintOf(item) === undefined;
+        const wasMissing = fingerprintTable(item) === undefined;
         await loadTable(item);
-        this.#memory.tables.set(describe(item), `${item.body}${fingerprintOf(item)}`);
+        this.#memory.tables.set(describeItem(item), `${item.body}${fingerprintTable(item)}`);
         // Without the module for conntrack's netlink, such flows end by their timeout.
         if (wasMissing && item.masquerades)
           await forgetUntranslated(item.masquerades).catch(() => {});
@@ -238,7 +241,7 @@ export class KernelItems {
       case 'filter':
         return removeFilter(netlink, index, item.rank, item.hook);
       case 'table':
-        this.#memory.tables.delete(describe(item));
+        this.#memory.tables.delete(describeItem(item));
         return deleteTable(item);
       case 'chain':
         if (hasTraces(item, (await this.listing(item)) ?? [])) await this.#writeChain(item, false);
@@ -252,7 +255,7 @@ export class KernelItems {
     }
   }
 
-  #listRules(): Promise<Rule[]> {
+  #listRules(): Promise<RoutingRule[]> {
     this.#rules ??= listRules(this.#netlink);
     return this.#rules;
   }

@@ -6,9 +6,9 @@ import {
   NETLINK_NETFILTER,
   Netlink,
   NLM_F_DUMP,
+  netlinkText,
   runCommand,
   runNft,
-  text,
 } from '../../io/index.js';
 import type { TableItem } from '../core/items.js';
 
@@ -29,8 +29,8 @@ type Family = TableItem['family'];
 
 /** Returns the objects of a table; none if it does not exist, or if nftables is not available. */
 function query(type: number, family: Family, table: string, chain?: string) {
-  const parts = [Buffer.of(FAMILIES[family], 0, 0, 0), attribute(NFTA_TABLE, text(table))];
-  if (chain !== undefined) parts.push(attribute(NFTA_CHAIN_NAME, text(chain)));
+  const parts = [Buffer.of(FAMILIES[family], 0, 0, 0), attribute(NFTA_TABLE, netlinkText(table))];
+  if (chain !== undefined) parts.push(attribute(NFTA_CHAIN_NAME, netlinkText(chain)));
   const flags = type === GET.TABLE || chain !== undefined ? 0 : NLM_F_DUMP;
   let netlink: Netlink | undefined;
   try {
@@ -39,7 +39,7 @@ function query(type: number, family: Family, table: string, chain?: string) {
     return netlink
       .query({ what: 'list nftables', type, flags, parts })
       .map((body) => decodeAttributes(body, NFGENMSG_BYTES))
-      .filter((values) => values.get(NFTA_TABLE)?.equals(text(table)));
+      .filter((values) => values.get(NFTA_TABLE)?.equals(netlinkText(table)));
   } catch {
     return [];
   } finally {
@@ -55,7 +55,7 @@ export function hasNftChain(family: Family, table: string, chain: string): boole
  * Returns a hash of the table's chains and rules, so these must have no counters. Returns `undefined` if there are no
  * rules.
  */
-export function fingerprintOf({ family, name }: TableItem): string | undefined {
+export function fingerprintTable({ family, name }: TableItem): string | undefined {
   const hash = createHash('sha256');
   for (const [type, attributes] of COMPARED) {
     const objects = query(type, family, name);

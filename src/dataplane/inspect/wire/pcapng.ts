@@ -50,7 +50,7 @@ export function link(name: string, description: string, snapBytes: number): Buff
   );
 }
 
-export function name(address: string, text: string): Buffer {
+export function nameBlock(address: string, text: string): Buffer {
   const bytes = addressBytes(address);
   const record = Buffer.concat([bytes, Buffer.from(`${text}\0`)]);
   return block(BLOCK.names, option(bytes.length === 4 ? RECORD_IPV4 : RECORD_IPV6, record));

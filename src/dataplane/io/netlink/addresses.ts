@@ -6,7 +6,7 @@ import {
   AF_INET6,
   attribute,
   decodeAttributes,
-  type Message,
+  type NetlinkMessage,
   NLM_F_CREATE,
   NLM_F_DUMP,
   NLM_F_EXCL,
@@ -14,7 +14,7 @@ import {
   u8,
   u32,
 } from './message.js';
-import type { Netlink, Request } from './socket.js';
+import type { Netlink, NetlinkRequest } from './socket.js';
 
 // linux/if_addr.h
 const RTM_NEWADDR = 20;
@@ -74,7 +74,10 @@ export async function setFloatingAddress(
 }
 
 /** Returns whether the message is about a floating address. Each renewal causes one, which watchers should ignore. */
-export function isAboutFloatingAddress({ type, body }: Pick<Message, 'type' | 'body'>): boolean {
+export function isAboutFloatingAddress({
+  type,
+  body,
+}: Pick<NetlinkMessage, 'type' | 'body'>): boolean {
   if (type !== RTM_NEWADDR && type !== RTM_DELADDR) return false;
   const metric = decodeAttributes(body, IFADDRMSG_BYTES).get(IFA_RT_PRIORITY)?.readUInt32LE();
   return metric === FLOATING_METRIC && body[1] === (body[0] === AF_INET ? 32 : 128);
@@ -101,7 +104,7 @@ export function decodeAddress(bytes: Buffer): string {
   return ipaddr.fromByteArray([...bytes]).toString();
 }
 
-const dumpRequest = (index: number): Request => ({
+const dumpRequest = (index: number): NetlinkRequest => ({
   what: 'list addresses',
   type: RTM_GETADDR,
   flags: NLM_F_DUMP,

@@ -1,7 +1,7 @@
 import { isErrno } from '../sys.js';
 import { isAboutFloatingAddress } from './addresses.js';
 import { decodeLinkName } from './links.js';
-import { AF_INET6, decodeAttributes, type Message, u32 } from './message.js';
+import { AF_INET6, decodeAttributes, type NetlinkMessage, u32 } from './message.js';
 import { Netlink } from './socket.js';
 
 // linux/rtnetlink.h
@@ -31,7 +31,7 @@ export type NetworkChange =
   /** A route, rule or address. */
   | { readonly kind: 'routes'; readonly isIpv6: boolean };
 
-function changeOf({ type, body }: Message): NetworkChange | undefined {
+function changeOf({ type, body }: NetlinkMessage): NetworkChange | undefined {
   const index = body.readUInt32LE(4);
   if (type === RTM.NEWLINK || type === RTM.DELLINK) return { kind: 'link', index };
   if (type === RTM.DELQDISC || type === RTM.NEWTFILTER || type === RTM.DELTFILTER)

@@ -6,8 +6,8 @@ import {
   NLM_F_DUMP,
   NLM_F_ECHO,
   NLM_F_EXCL,
-  readText,
-  text,
+  netlinkText,
+  readNetlinkText,
   u32,
 } from './message.js';
 import { ignoring, type Netlink } from './socket.js';
@@ -66,7 +66,7 @@ const filterOf = (
   rank = 0,
   hook: Hook = 'ingress',
   info = INFOS[rank] as number,
-) => [u32(0, index, 1, CLSACT[hook], info), attribute(TCA_KIND, text('bpf'))];
+) => [u32(0, index, 1, CLSACT[hook], info), attribute(TCA_KIND, netlinkText('bpf'))];
 const anchorOf = (index: number, hook: Hook) => filterOf(index, ANCHOR.rank, hook, ANCHOR.info);
 const qdiscOf = (index: number) => u32(0, index, CLSACT.handle, CLSACT.parent, 0);
 const markOf = (index: number) => [
@@ -76,7 +76,7 @@ const markOf = (index: number) => [
 
 /** Returns the kind of the qdisc in a netlink message, if it is one for filters. */
 export function decodeFilterQdisc(body: Buffer | undefined): FilterQdisc | undefined {
-  const kind = readText(decodeAttributes(body, TCMSG_BYTES).get(TCA_KIND));
+  const kind = readNetlinkText(decodeAttributes(body, TCMSG_BYTES).get(TCA_KIND));
   return kind === 'clsact' || kind === 'ingress' ? kind : undefined;
 }
 
@@ -109,7 +109,7 @@ export async function setFilter(
       what: `add the qdisc ${kind} (module sch_ingress)`,
       type: RTM_NEWQDISC,
       flags: NLM_F_CREATE | NLM_F_EXCL,
-      parts: [qdiscOf(index), attribute(TCA_KIND, text(kind))],
+      parts: [qdiscOf(index), attribute(TCA_KIND, netlinkText(kind))],
     })
     .then(
       () => true,
@@ -118,7 +118,7 @@ export async function setFilter(
   const options = attribute(
     TCA_OPTIONS,
     attribute(TCA_BPF.FD, u32(program)),
-    attribute(TCA_BPF.NAME, text('shoal')),
+    attribute(TCA_BPF.NAME, netlinkText('shoal')),
     attribute(TCA_BPF.FLAGS, u32(TCA_BPF_FLAG_ACT_DIRECT)),
   );
   const add = (name: readonly Buffer[]) =>

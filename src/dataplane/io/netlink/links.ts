@@ -10,12 +10,12 @@ import {
   NLM_F_CREATE,
   NLM_F_DUMP,
   NLM_F_EXCL,
-  readText,
-  text,
+  netlinkText,
+  readNetlinkText,
   u8,
   u32,
 } from './message.js';
-import { ignoring, type Netlink, type Request } from './socket.js';
+import { ignoring, type Netlink, type NetlinkRequest } from './socket.js';
 
 // linux/rtnetlink.h and linux/if_link.h
 const RTM_NEWLINK = 16;
@@ -115,7 +115,7 @@ function encodeSettings(settings: LinkSettings): Buffer[] {
     value === undefined ? [] : [attribute(type, u32(value))];
   return [
     header(settings.index, isUp ? IFF_UP : 0),
-    attribute(IFLA.IFNAME, text(name)),
+    attribute(IFLA.IFNAME, netlinkText(name)),
     ...(mac ? [attribute(IFLA.ADDRESS, Buffer.from(mac.replaceAll(':', ''), 'hex'))] : []),
     ...number(IFLA.MTU, settings.mtuBytes),
     ...number(IFLA.TXQLEN, settings.transmitQueueLength),
@@ -126,16 +126,16 @@ function encodeSettings(settings: LinkSettings): Buffer[] {
 }
 
 export const decodeLinkName = (body: Buffer) =>
-  readText(decodeAttributes(body, IFINFOMSG_BYTES).get(IFLA.IFNAME));
+  readNetlinkText(decodeAttributes(body, IFINFOMSG_BYTES).get(IFLA.IFNAME));
 
 function decodeLink(body: Buffer): Link {
   const values = decodeAttributes(body, IFINFOMSG_BYTES);
   const info = decodeAttributes(values.get(IFLA.LINKINFO));
-  const kind = readText(info.get(IFLA_INFO_KIND));
+  const kind = readNetlinkText(info.get(IFLA_INFO_KIND));
   const vxlan = decodeAttributes(kind === 'vxlan' ? info.get(IFLA_INFO_DATA) : undefined);
   return {
     index: body.readUInt32LE(4),
-    name: readText(values.get(IFLA.IFNAME)),
+    name: readNetlinkText(values.get(IFLA.IFNAME)),
     kind,
     framing: FRAMINGS[body.readUInt16LE(2)] ?? 'other',
     mac: values.get(IFLA.ADDRESS)?.toString('hex').replace(/..\B/g, '$&:'),
@@ -144,12 +144,12 @@ function decodeLink(body: Buffer): Link {
     mtuBytes: values.get(IFLA.MTU)?.readUInt32LE() ?? 0,
     peerIndex: kind === 'veth' ? values.get(IFLA.LINK)?.readUInt32LE() : undefined,
     master: values.get(IFLA.MASTER)?.readUInt32LE(),
-    alias: readText(values.get(IFLA.IFALIAS)),
+    alias: readNetlinkText(values.get(IFLA.IFALIAS)),
     udpPort: vxlan.get(IFLA_VXLAN.PORT)?.readUInt16BE(),
   };
 }
 
-function linkRequest(link: string | number): Request {
+function linkRequest(link: string | number): NetlinkRequest {
   const parts = typeof link === 'number' ? [header(link)] : encodeSettings({ name: link });
   return { what: `find link ${link}`, type: RTM_GETLINK, parts };
 }
@@ -212,7 +212,10 @@ export async function addAlternativeName(
   index: number,
   name: string,
 ): Promise<void> {
-  const names = attribute(IFLA.PROP_LIST | NLA_F_NESTED, attribute(IFLA.ALT_IFNAME, text(name)));
+  const names = attribute(
+    IFLA.PROP_LIST | NLA_F_NESTED,
+    attribute(IFLA.ALT_IFNAME, netlinkText(name)),
+  );
   await netlink
     .request({
       what: `add link name ${name}`,
@@ -250,7 +253,7 @@ async function addLink(
   kind: string,
   data: Buffer[],
 ): Promise<void> {
-  const info = [attribute(IFLA_INFO_KIND, text(kind)), attribute(IFLA_INFO_DATA, ...data)];
+  const info = [attribute(IFLA_INFO_KIND, netlinkText(kind)), attribute(IFLA_INFO_DATA, ...data)];
   await netlink.request({
     what: `create ${kind} link ${name}`,
     type: RTM_NEWLINK,

@@ -19,7 +19,7 @@ export const NLM_F_CREATE = 0x400;
 export const AF_INET = 2;
 export const AF_INET6 = 10;
 
-export interface Message {
+export interface NetlinkMessage {
   readonly type: number;
   readonly flags: number;
   /** The fixed header of the message's family, then attributes. */
@@ -30,7 +30,7 @@ const aligned = (bytes: number) => (bytes + 3) & ~3;
 
 export const u8 = (...values: number[]): Buffer => Buffer.from(values);
 export const be16 = (value: number): Buffer => u8(value >> 8, value & 0xff);
-export const text = (value: string): Buffer => Buffer.from(`${value}\0`);
+export const netlinkText = (value: string): Buffer => Buffer.from(`${value}\0`);
 
 export function u32(...values: number[]): Buffer {
   const bytes = Buffer.allocUnsafe(4 * values.length);
@@ -38,7 +38,7 @@ export function u32(...values: number[]): Buffer {
   return bytes;
 }
 
-export function readText(value: Buffer | undefined): string {
+export function readNetlinkText(value: Buffer | undefined): string {
   return value?.toString().split('\0', 1)[0] ?? '';
 }
 
@@ -48,13 +48,13 @@ export function attribute(type: number, ...parts: readonly Uint8Array[]): Buffer
   return Buffer.concat([u32(type * 0x1_0000 + length), ...parts], aligned(length));
 }
 
-export function encodeMessage({ type, flags, body }: Message): Buffer {
+export function encodeNetlinkMessage({ type, flags, body }: NetlinkMessage): Buffer {
   return Buffer.concat([u32(HEADER_BYTES + body.length, flags * 0x1_0000 + type, 0, 0), body]);
 }
 
 /** Stops at a truncated message. */
-export function decodeMessages(bytes: Buffer): Message[] {
-  const messages: Message[] = [];
+export function decodeNetlinkMessages(bytes: Buffer): NetlinkMessage[] {
+  const messages: NetlinkMessage[] = [];
   for (let at = 0; at + HEADER_BYTES <= bytes.length; ) {
     const length = bytes.readUInt32LE(at);
     if (length < HEADER_BYTES || at + length > bytes.length) break;

@@ -1,4 +1,10 @@
-import { attribute, decodeAttributeList, decodeAttributes, NLM_F_DUMP, text } from './message.js';
+import {
+  attribute,
+  decodeAttributeList,
+  decodeAttributes,
+  NLM_F_DUMP,
+  netlinkText,
+} from './message.js';
 import { NETLINK_NETFILTER, Netlink } from './socket.js';
 
 // linux/netfilter/nf_tables.h
@@ -27,8 +33,8 @@ export function queryNftSet(
     netlink = new Netlink(undefined, NETLINK_NETFILTER);
     const parts = [
       Buffer.of(NFPROTO[family], 0, 0, 0),
-      attribute(LIST.TABLE, text(table)),
-      attribute(LIST.SET, text(set)),
+      attribute(LIST.TABLE, netlinkText(table)),
+      attribute(LIST.SET, netlinkText(set)),
     ];
     return netlink
       .query({ what: 'list an nftables set', type: NFT_MSG_GETSETELEM, flags: NLM_F_DUMP, parts })

@@ -8,8 +8,8 @@ import {
   NLM_F_DUMP,
   NLM_F_EXCL,
   NLM_F_REPLACE,
-  readText,
-  text,
+  netlinkText,
+  readNetlinkText,
   u8,
   u32,
 } from './message.js';
@@ -56,7 +56,7 @@ const IPPROTO_UDP = 17;
 export const MAIN_TABLE = 254;
 export const LOCAL_TABLE = 255;
 
-export interface Route {
+export interface KernelRoute {
   /** The address has its prefix length. */
   readonly destination: string;
   readonly table: number;
@@ -73,7 +73,7 @@ export interface Route {
 }
 
 /** A policy routing rule that selects a table, as in ip-rule(8). */
-export interface Rule {
+export interface RoutingRule {
   readonly isV6: boolean;
   readonly priority: number;
   /** Without a table, the rule drops the packets. */
@@ -105,7 +105,7 @@ function optional<Value>(
 }
 
 /** `struct rtmsg` and attributes. */
-function encodeRoute(route: Route): Buffer[] {
+function encodeRoute(route: KernelRoute): Buffer[] {
   const [address = '', prefix] = route.destination.split('/');
   const { family, bytes } = encodeAddress(address);
   const scope = route.isDirect ? RT_SCOPE.LINK : RT_SCOPE.UNIVERSE;
@@ -124,7 +124,7 @@ function encodeRoute(route: Route): Buffer[] {
 }
 
 /** `struct fib_rule_hdr` and attributes. */
-function encodeRule(rule: Rule): Buffer[] {
+function encodeRule(rule: RoutingRule): Buffer[] {
   const sourceBits = rule.from === undefined ? 0 : addressBytes(rule.from).length * 8;
   const [to, toBits = 0] = rule.to?.split('/') ?? [];
   const action = rule.table === undefined ? FR_ACT.BLACKHOLE : FR_ACT.TO_TBL;
@@ -139,7 +139,7 @@ function encodeRule(rule: Rule): Buffer[] {
     ...optional(FRA.FWMARK, rule.markBits, u32),
     ...optional(FRA.FWMASK, rule.isUnmarked ? -1 : rule.markBits, u32),
     ...optional(FRA.SUPPRESS_IFGROUP, rule.suppressLinkGroup, u32),
-    ...optional(FRA.IIFNAME, rule.inputLink, text),
+    ...optional(FRA.IIFNAME, rule.inputLink, netlinkText),
     ...optional(FRA.SUPPRESS_PREFIXLEN, rule.suppressPrefixLength, u32),
     ...optional(FRA.IP_PROTO, rule.udpSourcePorts, () => u8(IPPROTO_UDP)),
     ...optional(FRA.SPORT_RANGE, rule.udpSourcePorts, ([first, last]) =>
@@ -149,7 +149,7 @@ function encodeRule(rule: Rule): Buffer[] {
 }
 
 /** Adds or replaces a route. */
-export async function setRoute(netlink: Netlink, route: Route): Promise<void> {
+export async function setRoute(netlink: Netlink, route: KernelRoute): Promise<void> {
   await netlink.request({
     what: `add route ${route.destination}`,
     type: RTM.NEWROUTE,
@@ -158,7 +158,7 @@ export async function setRoute(netlink: Netlink, route: Route): Promise<void> {
   });
 }
 
-export async function removeRoute(netlink: Netlink, route: Route): Promise<void> {
+export async function removeRoute(netlink: Netlink, route: KernelRoute): Promise<void> {
   await netlink.request({
     what: `delete route ${route.destination}`,
     type: RTM.DELROUTE,
@@ -205,13 +205,13 @@ export function listTable(
   );
 }
 
-export async function hasRoute(netlink: Netlink, route: Route): Promise<boolean> {
+export async function hasRoute(netlink: Netlink, route: KernelRoute): Promise<boolean> {
   const { destination, table, link } = route;
   return (await listTable(netlink, destination.includes(':'), table, link)).includes(destination);
 }
 
 /** Returns the rules of both families, with only the selectors that Shoal's rules on the host use. */
-export async function listRules(netlink: Netlink): Promise<Rule[]> {
+export async function listRules(netlink: Netlink): Promise<RoutingRule[]> {
   const request = { what: 'list rules', type: RTM.GETRULE, flags: NLM_F_DUMP };
   const bodies = await netlink.request({ ...request, parts: [u32(0, 0, 0)] });
   return bodies.flatMap((body) => {
@@ -222,7 +222,7 @@ export async function listRules(netlink: Netlink): Promise<Rule[]> {
     return {
       isV6: family === AF_INET6,
       priority: values.get(FRA.PRIORITY)?.readUInt32LE() ?? 0,
-      inputLink: readText(values.get(FRA.IIFNAME)),
+      inputLink: readNetlinkText(values.get(FRA.IIFNAME)),
       isUnmarked: values.has(FRA.FWMASK) && !values.has(FRA.FWMARK),
       ...(values.get(FRA.PROTOCOL)?.[0] === RTPROT_KERNEL && { isOwn: true as const }),
       markBits: values.get(FRA.FWMARK)?.readUInt32LE() ?? 0,
@@ -233,7 +233,7 @@ export async function listRules(netlink: Netlink): Promise<Rule[]> {
 }
 
 /** Adds a rule unless it exists. */
-export async function addRule(netlink: Netlink, rule: Rule): Promise<void> {
+export async function addRule(netlink: Netlink, rule: RoutingRule): Promise<void> {
   await netlink
     .request({
       what: `add rule ${rule.priority}`,
@@ -244,7 +244,7 @@ export async function addRule(netlink: Netlink, rule: Rule): Promise<void> {
     .catch(ignoring('EEXIST'));
 }
 
-export async function removeRule(netlink: Netlink, rule: Rule): Promise<void> {
+export async function removeRule(netlink: Netlink, rule: RoutingRule): Promise<void> {
   await netlink.request({
     what: `delete rule ${rule.priority}`,
     type: RTM.DELRULE,

@@ -16,11 +16,11 @@ import {
 } from '../sys.js';
 import {
   decodeAttributes,
-  decodeMessages,
-  encodeMessage,
-  type Message,
+  decodeNetlinkMessages,
+  encodeNetlinkMessage,
+  type NetlinkMessage,
   NLM_F_DUMP,
-  readText,
+  readNetlinkText,
   u32,
 } from './message.js';
 
@@ -53,7 +53,7 @@ const BATCH_REQUESTS_MAX = 16;
 /** The kernel sends at most 32 KiB at a time. */
 const received = Buffer.alloc(32 * 1024);
 
-export interface Request {
+export interface NetlinkRequest {
   /** Error messages use this, such as `delete link eth0`. */
   readonly what: string;
   readonly type: number;
@@ -62,7 +62,7 @@ export interface Request {
 }
 
 interface Queued {
-  readonly request: Request;
+  readonly request: NetlinkRequest;
   resolve(bodies: Buffer[]): void;
   reject(error: unknown): void;
 }
@@ -96,7 +96,7 @@ export class Netlink {
    * @returns The bodies of the replies.
    * @throws SysError SYS_CALL_FAILED.
    */
-  request(request: Request): Promise<Buffer[]> {
+  request(request: NetlinkRequest): Promise<Buffer[]> {
     return new Promise((resolve, reject) => {
       assert(!this.#isClosed, 'the netlink socket is open');
       this.#queue.push({ request, resolve, reject });
@@ -116,7 +116,7 @@ export class Netlink {
   }
 
   /** Makes a request on this thread, which suits look-ups. */
-  query(request: Request): Buffer[] {
+  query(request: NetlinkRequest): Buffer[] {
     const bytes = encodeRequest(request);
     check(calls().send(this.#fd, bytes, bytes.length, 0), request.what);
     return this.#replies(request.what);
@@ -149,7 +149,7 @@ export class Netlink {
    */
   subscribe(
     groups: readonly number[],
-    onMessage: (message: Message) => void,
+    onMessage: (message: NetlinkMessage) => void,
     onLoss?: () => void,
   ): void {
     const c = calls();
@@ -166,7 +166,7 @@ export class Netlink {
       for (let i = 0; i < NOTIFICATIONS_PER_TURN; i++) {
         const length = c.recv(this.#fd, received, received.length, 0);
         if (length <= 0) break;
-        decodeMessages(Buffer.from(received.subarray(0, length))).forEach(onMessage);
+        decodeNetlinkMessages(Buffer.from(received.subarray(0, length))).forEach(onMessage);
       }
       if (onLoss === undefined) return;
       const drops = memory.readUInt32LE(DROPS_OFFSET);
@@ -208,7 +208,7 @@ export class Netlink {
     const bodies: Buffer[] = [];
     for (;;) {
       const length = check(calls().recv(this.#fd, received, received.length, 0), what);
-      for (const message of decodeMessages(Buffer.from(received.subarray(0, length)))) {
+      for (const message of decodeNetlinkMessages(Buffer.from(received.subarray(0, length)))) {
         if (isLast(message, what)) return bodies;
         bodies.push(message.body);
       }
@@ -216,16 +216,20 @@ export class Netlink {
   }
 }
 
-function encodeRequest({ type, flags = 0, parts }: Request): Buffer {
-  return encodeMessage({ type, flags: flags | NLM_F_REQUEST_ACK, body: Buffer.concat(parts) });
+function encodeRequest({ type, flags = 0, parts }: NetlinkRequest): Buffer {
+  return encodeNetlinkMessage({
+    type,
+    flags: flags | NLM_F_REQUEST_ACK,
+    body: Buffer.concat(parts),
+  });
 }
 
-function isLast({ type, body }: Message, what: string): boolean {
+function isLast({ type, body }: NetlinkMessage, what: string): boolean {
   if (type !== NLMSG_ERROR && type !== NLMSG_DONE) return false;
   const errno = -body.readInt32LE(0);
   if (errno <= 0) return true;
   const explanation = decodeAttributes(body, NLMSGERR_BYTES).get(NLMSGERR_ATTR_MSG);
-  throw errnoError(errno, what, readText(explanation));
+  throw errnoError(errno, what, readNetlinkText(explanation));
 }
 
 /** Runs `work` with a socket of its own. */

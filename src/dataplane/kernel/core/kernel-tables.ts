@@ -18,7 +18,7 @@ type Entry<List extends 'fdbSet' | 'vtepsSet' | 'portsSet' | 'segmentsSet'> =
 type TableName = 'ports' | 'endpoints' | 'neighbors' | 'addresses';
 
 /** Holds the interface indexes of an attachment in the host's namespace. */
-export interface PortLinks {
+export interface KernelPortLinks {
   readonly veth: number;
   readonly tap: number;
   /** The other end of the veth is in the same namespace. */
@@ -50,7 +50,7 @@ export class KernelTables {
   readonly #segments = new Map<number, Entry<'segmentsSet'>>();
   readonly #vteps = new Map<number, Entry<'vtepsSet'>>();
   readonly #ports = new Map<number, Entry<'portsSet'>>();
-  readonly #links = new Map<number, PortLinks>();
+  readonly #links = new Map<number, KernelPortLinks>();
   /** The keys are the VNI and then the MAC. */
   readonly #fdb = new Map<number, Map<number, Entry<'fdbSet'>>>();
   #addresses: readonly Buffer[] = [];
@@ -100,7 +100,7 @@ export class KernelTables {
   }
 
   /** Moves a port of the tables to the kernel path, until the port is removed. */
-  setLinks(index: number, links: PortLinks): void {
+  setLinks(index: number, links: KernelPortLinks): void {
     this.#links.set(index, links);
     this.#writePort(index);
     const port = this.#ports.get(index);

@@ -38,7 +38,7 @@ export const LINK_MTU_BYTES = 65_520;
 
 export const vethName = (tag: string) => `shv${tag}`;
 export const tapName = (tag: string) => `sht${tag}`;
-export const TAG_BYTES = 6;
+export const PROGRAM_TAG_BYTES = 6;
 
 /** Returns what the veth and the TAP of one attachment have in common; `undefined` for other links. */
 export function tagOf({ name }: Link): string | undefined {

@@ -35,7 +35,7 @@ import {
   raiseLink,
 } from './devices.js';
 import { GRO_OWNER, keepGroDevice } from './gro-device.js';
-import { PolicyMaps } from './policy-maps.js';
+import { BpfPolicyMaps } from './policy-maps.js';
 import { type Inherited, type Started, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
@@ -119,7 +119,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly #host: HostState;
   readonly #onBypass: KernelPathOptions['onBypass'];
   readonly #tables: KernelTables;
-  readonly #policy: PolicyMaps;
+  readonly #policy: BpfPolicyMaps;
   readonly #adopted: AdoptedIdentities;
   readonly #underlays: Underlays;
   readonly #stops: (() => void)[] = [];
@@ -149,7 +149,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#onBypass = options.onBypass;
     this.#veths = new Veths(programs, () => this.#settling?.refresh());
     this.#underlays = new Underlays(programs, options.host, (index) => this.#checkFilters(index));
-    this.#policy = new PolicyMaps(programs);
+    this.#policy = new BpfPolicyMaps(programs);
     this.#adopted = new AdoptedIdentities(programs.maps);
     this.#tables = new KernelTables(programs.maps, options.udpPort, (address) =>
       this.#underlays.routeTo(address),

@@ -8,7 +8,7 @@ import type { Programs } from './programs.js';
 const hashName = (name: string) => createHash('sha256').update(name).digest().readUIntBE(0, 6) || 1;
 
 /** Keeps the maps of policy, and reads the programs' counts of flows. */
-export class PolicyMaps extends KernelPolicy {
+export class BpfPolicyMaps extends KernelPolicy {
   readonly #maps: Programs['maps'];
 
   constructor({ maps }: Pick<Programs, 'maps'>) {

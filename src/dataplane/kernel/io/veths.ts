@@ -13,12 +13,12 @@ import {
   removeLinks,
   withNetlink,
 } from '../../io/index.js';
-import type { PortLinks } from '../core/kernel-tables.js';
+import type { KernelPortLinks } from '../core/kernel-tables.js';
 import {
   LINK_MTU_BYTES,
   linkItems,
+  PROGRAM_TAG_BYTES,
   raiseLink,
-  TAG_BYTES,
   tagOf,
   tapName,
   vethName,
@@ -46,7 +46,7 @@ export interface VethRequest {
 export class Veths {
   readonly #programs: Programs;
   readonly #onAdopt: () => void;
-  readonly #ports = new Map<string, PortLinks & { readonly tag: string }>();
+  readonly #ports = new Map<string, KernelPortLinks & { readonly tag: string }>();
   /** Holds the tags of the open ports and of those being opened. */
   readonly #tags = new Set<string>();
   readonly #namesToRemove: string[] = [];
@@ -57,7 +57,7 @@ export class Veths {
     this.#programs = programs;
   }
 
-  get(id: string): PortLinks | undefined {
+  get(id: string): KernelPortLinks | undefined {
     return this.#ports.get(id);
   }
 
@@ -82,7 +82,9 @@ export class Veths {
     return withNetlink(undefined, async (netlink) => {
       // An existing link may be waiting for its removal.
       const inner = linkNames(netns).includes(name) && (await this.#removal.then(findInner));
-      const tag = inner ? await tagOfPeer(netlink, inner) : randomBytes(TAG_BYTES).toString('hex');
+      const tag = inner
+        ? await tagOfPeer(netlink, inner)
+        : randomBytes(PROGRAM_TAG_BYTES).toString('hex');
       if (tag === undefined || this.#tags.has(tag)) return undefined;
       this.#tags.add(tag);
       try {

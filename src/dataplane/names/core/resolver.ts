@@ -5,7 +5,7 @@ import {
   type DnsQuery,
   type DnsRecord,
   decodeRequest,
-  encodeError,
+  encodeDnsError,
   encodeReply,
   type Rcode,
   UDP_PAYLOAD_BYTES_MAX,
@@ -22,10 +22,10 @@ export const NAME_TTL_SECONDS = 2;
 /** RFC 1035 §4.2.2. */
 const TCP_MESSAGE_BYTES_MAX = 65_535;
 
-export type Transport = 'udp' | 'tcp';
+export type DnsTransport = 'udp' | 'tcp';
 
 /** What to do with a client's message. */
-export type Outcome =
+export type QueryOutcome =
   | { readonly kind: 'reply'; readonly message: Buffer; readonly rcode: Rcode }
   /** Ask the upstream servers; if they fail, reply with `failure`. */
   | { readonly kind: 'forward'; readonly failure: Buffer }
@@ -63,14 +63,14 @@ export class Resolver {
   }
 
   /** Never throws, for any bytes. */
-  resolve(message: Buffer, transport: Transport): Outcome {
+  resolve(message: Buffer, transport: DnsTransport): QueryOutcome {
     const request = decodeRequest(message);
     switch (request.kind) {
       case 'drop':
         return request;
       case 'error': {
         const { error } = request;
-        return { kind: 'reply', message: encodeError(error), rcode: error.rcode };
+        return { kind: 'reply', message: encodeDnsError(error), rcode: error.rcode };
       }
       case 'query':
         return this.#resolveQuery(request.query, transport);
@@ -79,7 +79,7 @@ export class Resolver {
     }
   }
 
-  #resolveQuery(query: DnsQuery, transport: Transport): Outcome {
+  #resolveQuery(query: DnsQuery, transport: DnsTransport): QueryOutcome {
     if (query.edns !== undefined && query.edns.version !== 0) {
       return reply(query, transport, 'BADVERS', []);
     }
@@ -121,7 +121,7 @@ function recordsOfType(hit: NameHit, type: string): DnsRecord[] {
   ];
 }
 
-function bytesMaxOf(query: DnsQuery, transport: Transport): number {
+function bytesMaxOf(query: DnsQuery, transport: DnsTransport): number {
   if (transport === 'tcp') return TCP_MESSAGE_BYTES_MAX;
   const offered = query.edns?.payloadBytes ?? UDP_PAYLOAD_BYTES_MIN;
   return Math.min(UDP_PAYLOAD_BYTES_MAX, Math.max(UDP_PAYLOAD_BYTES_MIN, offered));
@@ -129,7 +129,7 @@ function bytesMaxOf(query: DnsQuery, transport: Transport): number {
 
 function reply(
   query: DnsQuery,
-  transport: Transport,
+  transport: DnsTransport,
   rcode: Rcode,
   records: readonly DnsRecord[],
 ): { readonly kind: 'reply'; readonly message: Buffer; readonly rcode: Rcode } {

@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { isIPv6, Socket } from 'node:net';
-import type { Transport } from '../core/resolver.js';
+import type { DnsTransport } from '../core/resolver.js';
 import { isLameResponse, isResponseTo, messageId, withMessageId } from '../wire/dns.js';
 import { frameMessage, MessageSplitter } from './stream-messages.js';
 
@@ -13,9 +13,13 @@ const ROUNDS = 2;
 /** Timeout of one query, ms; below the 5 s of the C library. */
 const QUERY_TIMEOUT_MS = 4_500;
 
-type Attempt = (upstream: Upstream, request: Buffer, signal: AbortSignal) => Promise<Buffer>;
+type Attempt = (
+  upstream: UpstreamResolver,
+  request: Buffer,
+  signal: AbortSignal,
+) => Promise<Buffer>;
 
-export interface Upstream {
+export interface UpstreamResolver {
   readonly address: string;
   readonly port: number;
 }
@@ -32,7 +36,7 @@ const HOST_SOCKETS: UpstreamSockets = {
 };
 
 /** Parses `10.0.0.1` or, with a port as in dnsmasq, `10.0.0.1#5353`. */
-export function parseUpstream(text: string): Upstream {
+export function parseUpstream(text: string): UpstreamResolver {
   const [address = '', port] = text.split('#');
   return { address, port: port === undefined ? DNS_PORT : Number(port) };
 }
@@ -49,7 +53,7 @@ export function parseUpstream(text: string): Upstream {
 export async function forwardQuery(
   upstreams: readonly string[],
   message: Buffer,
-  transport: Transport,
+  transport: DnsTransport,
   signal: AbortSignal,
   sockets = HOST_SOCKETS,
 ): Promise<Buffer | undefined> {
@@ -111,7 +115,7 @@ async function withTimeout<Result>(
 
 function askByUdp(
   socket: UdpSocket,
-  upstream: Upstream,
+  upstream: UpstreamResolver,
   request: Buffer,
   signal: AbortSignal,
 ): Promise<Buffer> {
@@ -139,7 +143,7 @@ function askByUdp(
 
 function askByTcp(
   socket: Socket,
-  upstream: Upstream,
+  upstream: UpstreamResolver,
   request: Buffer,
   signal: AbortSignal,
 ): Promise<Buffer> {

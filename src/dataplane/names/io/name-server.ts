@@ -5,10 +5,10 @@ import { literalLookup } from '../../../base/io/literal-lookup.js';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
 import type { Names } from '../core/name-table.js';
-import { Resolver, type Transport } from '../core/resolver.js';
+import { type DnsTransport, Resolver } from '../core/resolver.js';
 import type { DnsDrop } from '../wire/dns.js';
 import { forwardQuery, type UpstreamSockets } from './forwarder.js';
-import { TcpConnections } from './tcp-connections.js';
+import { DnsTcpConnections } from './tcp-connections.js';
 
 /** Queries waiting for upstream servers; further ones fail at once (`forwardsRefused`). */
 const FORWARDS_MAX = 256;
@@ -72,7 +72,7 @@ export class NameServer {
   readonly #tcp: Server;
   readonly #resolver: Resolver;
   readonly #log: Logger;
-  readonly #connections = new TcpConnections((query, send) => {
+  readonly #connections = new DnsTcpConnections((query, send) => {
     this.#counters.queriesTcp += 1;
     this.#handle(query, 'tcp', send);
   });
@@ -169,7 +169,11 @@ export class NameServer {
   }
 
   /** @param send Called once; without a reply if there is none. */
-  #handle(message: Buffer, transport: Transport, send: (reply: Buffer | undefined) => void): void {
+  #handle(
+    message: Buffer,
+    transport: DnsTransport,
+    send: (reply: Buffer | undefined) => void,
+  ): void {
     const outcome = this.#resolver.resolve(message, transport);
     if (outcome.kind === 'drop') {
       this.#drops[outcome.reason] += 1;
@@ -188,7 +192,7 @@ export class NameServer {
 
   async #forward(
     message: Buffer,
-    transport: Transport,
+    transport: DnsTransport,
     failure: Buffer,
   ): Promise<Buffer | undefined> {
     this.#counters.forwardsWaiting += 1;

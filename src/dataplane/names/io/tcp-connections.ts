@@ -19,7 +19,7 @@ export type Ask = (query: Buffer, send: (reply: Buffer | undefined) => void) => 
  * DNS clients over TCP. Backpressure and limits per connection keep clients that are slow, send partial queries or do
  * not read their replies from affecting others.
  */
-export class TcpConnections {
+export class DnsTcpConnections {
   /** Monotonic. */
   readonly counters = {
     /** Closed to make room for new connections. */

@@ -178,7 +178,7 @@ export function encodeReply(
 }
 
 /** Encodes the reply to an invalid message. */
-export function encodeError(error: DnsError): Buffer {
+export function encodeDnsError(error: DnsError): Buffer {
   const head = encodeHead(error.head.subarray(0, HEADER_BYTES), error.rcode, false);
   head.writeUInt16BE(0, 4);
   return head;

@@ -171,8 +171,8 @@ export class TableWriter {
   readonly #segments = new Map<number, WrittenSegment>();
   readonly #vteps = new Map<VtepKey, VtepAddress>();
   readonly #ports = new Map<string, PortEntry>();
-  readonly #vtepIndexes: Indexes;
-  readonly #portIndexes: Indexes;
+  readonly #vtepIndexes: TableIndexes;
+  readonly #portIndexes: TableIndexes;
   #encryptedPeers: Tables['encryptedPeers'] = new Map();
   /** A copy, so that the identity of `encryptedPeers` shows whether it has changed. */
   #changedPeers: Map<VtepKey, string> | undefined;
@@ -180,8 +180,8 @@ export class TableWriter {
   #update = emptyUpdate();
 
   constructor({ tables, vtepIndexes, portIndexes }: PublishedTables) {
-    this.#vtepIndexes = new Indexes(vtepIndexes);
-    this.#portIndexes = new Indexes(portIndexes);
+    this.#vtepIndexes = new TableIndexes(vtepIndexes);
+    this.#portIndexes = new TableIndexes(portIndexes);
     this.replace(tables);
     this.take();
   }
@@ -368,7 +368,7 @@ export class TableWriter {
 }
 
 /** A key keeps its index. A removed index is not reused before `free`, that is within the same update. */
-export class Indexes {
+export class TableIndexes {
   readonly byKey: Map<string, number>;
   readonly #taken: Set<number>;
   /** All lower indexes are taken. */

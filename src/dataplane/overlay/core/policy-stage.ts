@@ -25,7 +25,7 @@ import { PolicyTable } from './policy-table.js';
 import { Refusals } from './refusals.js';
 import type { SegmentState } from './segments.js';
 import { type VtepParts, writeVipSource } from './service-stages.js';
-import { type Peer, type SessionKey, Sessions } from './sessions.js';
+import { type SessionKey, type SessionPeer, Sessions } from './sessions.js';
 import { ABSENT } from './word-table.js';
 
 /** Describes a session for another process. The MAC is that of its port. */
@@ -34,7 +34,7 @@ export type SavedSession = SessionKey & {
   readonly mac: number;
   readonly ageMs: number;
   readonly isOutgoing: boolean;
-  readonly peer: Peer | undefined;
+  readonly peer: SessionPeer | undefined;
 };
 
 /** Says who evaluates the frames to a port. */
@@ -275,7 +275,7 @@ export class PolicyStage {
   #evaluate(
     segment: SegmentState,
     port: number,
-    peer: Peer | undefined,
+    peer: SessionPeer | undefined,
     session: number,
     isOpen: boolean,
   ): boolean {
@@ -300,7 +300,7 @@ export class PolicyStage {
 
   #count(
     vni: number,
-    peer: Peer | undefined,
+    peer: SessionPeer | undefined,
     destination: string,
     verdict: FlowVerdict,
     count: number,
@@ -315,7 +315,7 @@ export class PolicyStage {
     port: number,
     key: SessionKey,
     known: number,
-    peer: Peer | undefined,
+    peer: SessionPeer | undefined,
     isOutgoing: boolean,
   ) {
     const sessions = this.#sessionsOf(key.protocol);
@@ -327,7 +327,7 @@ export class PolicyStage {
     return session;
   }
 
-  #identifyPeer({ vni }: SegmentState): Peer | undefined {
+  #identifyPeer({ vni }: SegmentState): SessionPeer | undefined {
     return this.#table.identify(vni, macOf(this.#flowKey.peerHigh, this.#flowKey.peerLow >>> 0));
   }
 

@@ -8,7 +8,7 @@ import {
   type PolicyUpdate,
 } from '../../core/policy.js';
 import { parseAddress } from '../../wire/address.js';
-import type { Peer } from './sessions.js';
+import type { SessionPeer } from './sessions.js';
 
 interface Compiled extends IdentityPolicy {
   readonly bySource: ReadonlyMap<string, readonly PolicyRule[]>;
@@ -16,7 +16,7 @@ interface Compiled extends IdentityPolicy {
 
 class SegmentPolicy {
   /** The key is the MAC. */
-  readonly peers = new Map<number, Peer>();
+  readonly peers = new Map<number, SessionPeer>();
   /** The key is the identity. */
   readonly policies = new Map<string, Compiled>();
   /** Maps the words of a VIP, joined by commas, to the identity of its service. */
@@ -50,7 +50,7 @@ export class PolicyTable {
       if (at(vni).peers.size + at(vni).policies.size === 0) this.#segments.delete(vni);
   }
 
-  identify(vni: number, mac: number): Peer | undefined {
+  identify(vni: number, mac: number): SessionPeer | undefined {
     return this.#segments.get(vni)?.peers.get(mac);
   }
 
@@ -66,7 +66,7 @@ export class PolicyTable {
 
   decide(
     vni: number,
-    source: Peer | undefined,
+    source: SessionPeer | undefined,
     destination: string,
     protocol: FlowProtocol,
     port: number,

@@ -10,7 +10,7 @@ export type SessionKey = Pick<
   PolicyFlowKey,
   'peerHigh' | 'peerLow' | 'protocol' | 'port' | 'peerPort'
 >;
-export type Peer = Pick<EndpointPolicyIdentity, 'identity' | 'group'>;
+export type SessionPeer = Pick<EndpointPolicyIdentity, 'identity' | 'group'>;
 
 /** A set-associative table of what local ports exchange with their peers. A session is the index of its slot. */
 export class Sessions {
@@ -19,7 +19,7 @@ export class Sessions {
   readonly generation = new Int32Array(SESSIONS_MAX);
   /** The local endpoint has sent first. */
   readonly isOutgoing = new Uint8Array(SESSIONS_MAX);
-  readonly peer = new Array<Peer | undefined>(SESSIONS_MAX).fill(undefined);
+  readonly peer = new Array<SessionPeer | undefined>(SESSIONS_MAX).fill(undefined);
   /** The first word is the index of the port plus 1, and 0 in a free slot. */
   readonly #keys = new Int32Array(SESSIONS_MAX * KEY_WORDS);
   readonly #seed: number;

@@ -8,21 +8,21 @@ import { UDP_HEADER_BYTES } from '../../wire/udp.js';
 import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
 import { ENVELOPE_OVERHEAD_BYTES } from '../wire/envelope.js';
 import {
-  decodeMessage,
-  type Endpoint,
-  encodeMessage,
+  decodePathMessage,
+  encodePathMessage,
   FORWARD_HEADER_BYTES,
   type Forward,
   FRAME_MESSAGE_HEADER_BYTES,
-  type Message,
-  type Probe,
+  type PathMessage,
+  type PathProbe,
+  type UdpEndpoint,
 } from '../wire/messages.js';
 import type { PathCounters } from './counters.js';
-import { fragmentsOf, MESSAGE_BYTES_MAX, Reassembly } from './fragments.js';
+import { fragmentsOf, PATH_MESSAGE_BYTES_MAX, Reassembly } from './fragments.js';
 import type { Path } from './path.js';
 import { type LocalNode, PathFinder, type PathInput, type SavedRoutes } from './path-finder.js';
-import { isDirect, type Route, TCP, VXLAN } from './route.js';
-import type { Sessions } from './sessions.js';
+import { isDirect, type PathRoute, TCP, VXLAN } from './route.js';
+import type { PathSessions } from './sessions.js';
 import { SilenceWatch } from './silence-watch.js';
 
 /** Probes have their own limit, so that a saturated relay is not taken for a broken one. */
@@ -37,7 +37,7 @@ const TRAFFIC_REPORT_MS = 1000;
 
 /** Encrypts messages between this node and each member. */
 export interface EnvelopeCipher {
-  readonly sessions: Sessions;
+  readonly sessions: PathSessions;
   tagOf(node: string): number;
   peerOf(tag: number): string | undefined;
   /** Returns `undefined` without a key or nonce. A probe needs no session. */
@@ -66,7 +66,7 @@ export interface CarrierOptions {
   readonly cipher: EnvelopeCipher;
   readonly counters: PathCounters;
   /** @returns Whether it was sent. */
-  sendUdp(envelope: Buffer, to: Endpoint, isFromDataPort: boolean): boolean;
+  sendUdp(envelope: Buffer, to: UdpEndpoint, isFromDataPort: boolean): boolean;
   sendTcp(envelope: Buffer, peer: string): void;
   report(path: PathReport): void;
   /** Asks for higher nonce counters: see `SilenceWatch`. */
@@ -78,7 +78,7 @@ export interface Hop {
   readonly peer: string;
   /** Names the node at `to` if that is a relay, and not the peer itself. */
   readonly relay: string | undefined;
-  readonly to: Endpoint;
+  readonly to: UdpEndpoint;
   readonly isFromDataPort: boolean;
   /** Larger frames need fragments. */
   readonly frameBytesMax: number;
@@ -159,7 +159,7 @@ export class Carrier {
       this.#counters.add('probesSent');
       const peer = path.peer.id;
       const session = cipher.sessions.offerTo(peer);
-      this.#send(path, route, encodeMessage({ ...probe, session }, paddedBytes), true);
+      this.#send(path, route, encodePathMessage({ ...probe, session }, paddedBytes), true);
       const wantsAnswer = probe.kind === 'probe' && probe.id !== 0 && path.peer.isLive;
       if (wantsAnswer && this.#silence.onProbeSent(peer, nowMs)) raiseCounters();
     }
@@ -175,7 +175,7 @@ export class Carrier {
   sendFrame(peer: string, vni: number, body: Buffer, nowMs: number): undefined {
     const path = this.#finder.pathTo(peer);
     if (path === undefined) return this.#counters.add('noRouteDrops');
-    const message = encodeMessage({ kind: 'frame', vni, body });
+    const message = encodePathMessage({ kind: 'frame', vni, body });
     this.#reportTraffic(path, nowMs);
     if (!path.isAsleep(nowMs) || !path.peer.isLive) return this.#sendData(path, message, nowMs);
     if (this.#held.size >= HELD_PATHS_MAX) return this.#counters.add('limitDrops');
@@ -211,7 +211,7 @@ export class Carrier {
    */
   receive(
     envelope: Buffer,
-    source: (() => Endpoint) | undefined,
+    source: (() => UdpEndpoint) | undefined,
     nowMs: number,
   ): ReceivedFrame | undefined {
     const decrypted = this.#options.cipher.decrypt(envelope);
@@ -228,11 +228,11 @@ export class Carrier {
   receiveMessage(
     peer: string,
     bytes: Buffer,
-    from: (() => Endpoint) | string | undefined,
+    from: (() => UdpEndpoint) | string | undefined,
     nowMs: number,
   ): ReceivedFrame | undefined {
     const path = this.#finder.pathTo(peer);
-    const message = decodeMessage(bytes);
+    const message = decodePathMessage(bytes);
     if (path === undefined || message === undefined) return this.#counters.add('rejectedDrops');
     if (typeof from === 'string')
       return this.#accept(path, message, () => ({ kind: 'relay', via: from }), nowMs);
@@ -252,8 +252,8 @@ export class Carrier {
 
   #accept(
     path: Path,
-    message: Message,
-    routeBack: (probe: Probe) => Route | undefined,
+    message: PathMessage,
+    routeBack: (probe: PathProbe) => PathRoute | undefined,
     nowMs: number,
   ): ReceivedFrame | undefined {
     const peer = path.peer.id;
@@ -267,11 +267,11 @@ export class Carrier {
       this.step({ kind: 'probe', peer, route, probe }, nowMs);
       return undefined;
     }
-    let whole: Message | undefined = message;
+    let whole: PathMessage | undefined = message;
     if (message.kind === 'fragment') {
       const bytes = this.#reassembly.add(peer, message, nowMs);
       if (bytes === undefined) return undefined;
-      whole = decodeMessage(bytes);
+      whole = decodePathMessage(bytes);
     }
     if (whole?.kind !== 'frame') return this.#counters.add('rejectedDrops');
     this.#counters.add('framesReceived');
@@ -281,7 +281,7 @@ export class Carrier {
   #relay(message: Forward, nowMs: number): undefined {
     const { target, isProbe, body } = message;
     const path = this.#admitForward(target, isProbe, body.length, nowMs);
-    if (path !== undefined) this.#send(path, path.route, encodeMessage(message), isProbe);
+    if (path !== undefined) this.#send(path, path.route, encodePathMessage(message), isProbe);
   }
 
   /** @returns The direct path to the target, if the relay's limit allows the message. */
@@ -332,10 +332,10 @@ export class Carrier {
     if (message.length <= bytesMax) return this.#send(path, route, message, false);
     this.#counters.add('framesFragmented');
     for (const fragment of fragmentsOf(message, this.#options.prng.nextUint32(), bytesMax))
-      this.#send(path, route, encodeMessage(fragment), false);
+      this.#send(path, route, encodePathMessage(fragment), false);
   }
 
-  #send({ peer }: Path, route: Route, message: Buffer, isProbe: boolean): undefined {
+  #send({ peer }: Path, route: PathRoute, message: Buffer, isProbe: boolean): undefined {
     const { cipher, sendTcp } = this.#options;
     const body = cipher.encrypt(peer.id, message, isProbe);
     if (body === undefined) return this.#noRoute(isProbe);
@@ -348,20 +348,20 @@ export class Carrier {
       this.#send(
         relay,
         relay.route,
-        encodeMessage({ kind: 'forward', isProbe, target, body }),
+        encodePathMessage({ kind: 'forward', isProbe, target, body }),
         isProbe,
       );
     } else if (!this.#sendUdp(body, route, peer.address) && !isProbe)
       this.#counters.add('sendDrops');
   }
 
-  #sendUdp(envelope: Buffer, route: Route, advertised: string): boolean {
+  #sendUdp(envelope: Buffer, route: PathRoute, advertised: string): boolean {
     const to = this.#endpointOf(route, advertised);
     return to !== undefined && this.#options.sendUdp(envelope, to, route.kind === 'udp');
   }
 
   /** Returns `undefined` for this node's own endpoint: nodes behind different NATs may have the same address. */
-  #endpointOf(route: Route, advertised: string): Endpoint | undefined {
+  #endpointOf(route: PathRoute, advertised: string): UdpEndpoint | undefined {
     const { address, port } = this.#finder.local;
     const to = route.kind === 'udp' ? route.endpoint : { address: advertised, port };
     return to.address === address && to.port === port ? undefined : to;
@@ -378,8 +378,8 @@ export class Carrier {
   }
 
   /** @param packetBytes Default: BASE_PLPMTU of RFC 8899 §5.1.2, until the path is measured. */
-  #messageBytesMax(path: Path, route: Route, packetBytes = IPV6_MTU_MIN_BYTES): number {
-    if (route.kind === 'tcp') return MESSAGE_BYTES_MAX;
+  #messageBytesMax(path: Path, route: PathRoute, packetBytes = IPV6_MTU_MIN_BYTES): number {
+    if (route.kind === 'tcp') return PATH_MESSAGE_BYTES_MAX;
     if (route.kind === 'relay') {
       const relay = this.#directPath(route.via);
       const outerBytes = this.#messageBytesMax(relay ?? path, relay?.route ?? VXLAN, packetBytes);
@@ -407,7 +407,11 @@ export class Carrier {
  * Returns the route on which a probe has arrived. VXLAN is accepted only from the advertised address, so its probes are
  * too.
  */
-function directRoute({ peer }: Path, { isVxlan }: Probe, endpoint: Endpoint): Route | undefined {
+function directRoute(
+  { peer }: Path,
+  { isVxlan }: PathProbe,
+  endpoint: UdpEndpoint,
+): PathRoute | undefined {
   if (!isVxlan) return { kind: 'udp', endpoint };
   return endpoint.address === peer.address ? VXLAN : undefined;
 }
@@ -415,7 +419,7 @@ function directRoute({ peer }: Path, { isVxlan }: Probe, endpoint: Endpoint): Ro
 function bucketOf(bytesPerSecond: number): TokenBucket {
   return new TokenBucket(
     bytesPerSecond,
-    Math.max(bytesPerSecond * BURST_SECONDS, MESSAGE_BYTES_MAX),
+    Math.max(bytesPerSecond * BURST_SECONDS, PATH_MESSAGE_BYTES_MAX),
     0,
   );
 }

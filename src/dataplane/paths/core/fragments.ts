@@ -4,7 +4,7 @@ import { FRAGMENT_HEADER_BYTES, type Fragment } from '../wire/messages.js';
 const PENDING_MAX = 128;
 const PENDING_MS_MAX = 5000;
 /** The largest frame with its headers. */
-export const MESSAGE_BYTES_MAX = 66_000;
+export const PATH_MESSAGE_BYTES_MAX = 66_000;
 
 /** Splits a message into fragments of at most `bytesMax` when encoded. Many networks drop IP fragments (RFC 8900). */
 export function fragmentsOf(message: Buffer, id: number, bytesMax: number): Fragment[] {
@@ -40,7 +40,11 @@ export class Reassembly {
       pending = { parts: [], startedMs: nowMs, missing: count, bytes: 0 };
       this.#pending.set(key, pending);
     }
-    if (index >= count || index in pending.parts || pending.bytes + body.length > MESSAGE_BYTES_MAX)
+    if (
+      index >= count ||
+      index in pending.parts ||
+      pending.bytes + body.length > PATH_MESSAGE_BYTES_MAX
+    )
       return undefined;
     pending.parts[index] = body;
     pending.bytes += body.length;

@@ -1,4 +1,4 @@
-import type { Attempt, Route } from './route.js';
+import type { PathRoute, RouteAttempt } from './route.js';
 
 /** Every path is assumed to pass this size (RFC 791). */
 export const MTU_MIN_BYTES = 576;
@@ -17,7 +17,7 @@ const ROUNDS_MAX = 30;
 export class MtuSearch {
   /** This is set when the search has succeeded. The search fails if small probes are lost too. */
   result: number | undefined;
-  readonly #route: Route;
+  readonly #route: PathRoute;
   readonly #ceilingBytes: number;
   #passedBytes = MTU_MIN_BYTES;
   #tried: readonly number[] = [];
@@ -26,13 +26,13 @@ export class MtuSearch {
   #silentRounds = 0;
   #hasProgress = false;
 
-  constructor(route: Route, ceilingBytes: number) {
+  constructor(route: PathRoute, ceilingBytes: number) {
     this.#route = route;
     this.#ceilingBytes = ceilingBytes;
   }
 
   /** @returns Whether the round is complete. */
-  onAnswer({ packetBytes = 0 }: Attempt): boolean {
+  onAnswer({ packetBytes = 0 }: RouteAttempt): boolean {
     this.#silentRounds = 0;
     this.#hasProgress ||= packetBytes > this.#passedBytes;
     this.#passedBytes = Math.max(this.#passedBytes, packetBytes);
@@ -40,7 +40,7 @@ export class MtuSearch {
   }
 
   /** Returns the probes of the next round, or none if the search is over. */
-  nextRound(): readonly Attempt[] {
+  nextRound(): readonly RouteAttempt[] {
     const route = this.#route;
     const passed = this.#passedBytes;
     const ceiling = this.#ceilingBytes;

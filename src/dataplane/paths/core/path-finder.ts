@@ -1,10 +1,17 @@
 import { compareText } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
 import type { Prng } from '../../../base/prng.js';
-import type { Endpoint, Probe } from '../wire/messages.js';
+import type { PathProbe, UdpEndpoint } from '../wire/messages.js';
 import { MTU_MIN_BYTES, MtuSearch } from './mtu-search.js';
 import { Path, type PeerEntry, type SavedPath } from './path.js';
-import { type Attempt, compareRoutes, isDirect, isSameRoute, type Route, VXLAN } from './route.js';
+import {
+  compareRoutes,
+  isDirect,
+  isSameRoute,
+  type PathRoute,
+  type RouteAttempt,
+  VXLAN,
+} from './route.js';
 import { RouteSearch } from './route-search.js';
 import {
   countFollowUps,
@@ -44,7 +51,7 @@ export interface LocalNode {
 
 export interface SavedRoutes {
   readonly local: LocalNode;
-  readonly publicEndpoint: Endpoint | undefined;
+  readonly publicEndpoint: UdpEndpoint | undefined;
   readonly paths: readonly SavedPath[];
 }
 
@@ -59,7 +66,12 @@ export type PathInput =
       readonly removed: readonly string[];
     }
   /** An authenticated probe or answer has arrived. `route` leads back to the sender. */
-  | { readonly kind: 'probe'; readonly peer: string; readonly route: Route; readonly probe: Probe }
+  | {
+      readonly kind: 'probe';
+      readonly peer: string;
+      readonly route: PathRoute;
+      readonly probe: PathProbe;
+    }
   /** Frames are being sent to this peer. `undefined` means that the caller does not know to which. */
   | { readonly kind: 'traffic'; readonly peer: string | undefined }
   /** Asks for one answer on the present route, which sets `Path.heardMs`. */
@@ -70,7 +82,7 @@ export type PathInput =
   | { readonly kind: 'older'; readonly peer: string };
 
 export interface PathReady {
-  readonly probes: (Attempt & { readonly path: Path; readonly probe: Probe })[];
+  readonly probes: (RouteAttempt & { readonly path: Path; readonly probe: PathProbe })[];
   /** These paths have a new state or measurement. */
   readonly updated: Set<Path>;
 }
@@ -79,7 +91,10 @@ export interface PathReady {
 interface Job {
   readonly search: RouteSearch | MtuSearch;
   /** The key is the id of the probe. */
-  readonly unanswered: Map<number, Attempt & { readonly sentMs: number; readonly round: number }>;
+  readonly unanswered: Map<
+    number,
+    RouteAttempt & { readonly sentMs: number; readonly round: number }
+  >;
   readonly hasTraffic: boolean;
   round: number;
   deadlineMs: number;
@@ -101,7 +116,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
   readonly #paths = new Map<string, Path>();
   readonly #jobs = new Map<Path, Job>();
   #local: LocalNode;
-  #publicEndpoint: Endpoint | undefined;
+  #publicEndpoint: UdpEndpoint | undefined;
   /** Caches the result of `#relays`. */
   #rankedRelays: readonly Path[] | undefined;
   #startAtMs = Number.POSITIVE_INFINITY;
@@ -238,7 +253,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     if (this.#nowMs - path.searchedMs >= this.#pace(path).busyMs) this.#searchNow(path, true);
   }
 
-  #onMessage(path: Path, route: Route, probe: Probe): void {
+  #onMessage(path: Path, route: PathRoute, probe: PathProbe): void {
     const { isBehindNat, source } = path;
     const hasNewMtu = path.remote !== undefined && probe.mtuBytes !== path.remote.mtuBytes;
     path.remote = probe;
@@ -267,7 +282,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
    * Searches early if the peer seems to know better. The peer's own searches are no evidence, or the two nodes would
    * keep each other searching.
    */
-  #follow(path: Path, route: Route, isNewRoute: boolean, isSearching: boolean): void {
+  #follow(path: Path, route: PathRoute, isNewRoute: boolean, isSearching: boolean): void {
     if (path.state === 'older') {
       path.state = 'new';
       this.#searchNow(path, false);
@@ -283,7 +298,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     }
   }
 
-  #onAnswer(path: Path, { id, observed }: Probe): void {
+  #onAnswer(path: Path, { id, observed }: PathProbe): void {
     const job = this.#jobs.get(path);
     const attempt = job?.unanswered.get(id);
     if (job === undefined || attempt === undefined) return;
@@ -471,13 +486,13 @@ export class PathFinder implements Core<PathInput, PathReady> {
       .slice(0, count);
   }
 
-  #udpRoutes({ peer, source, remote }: Path): Route[] {
+  #udpRoutes({ peer, source, remote }: Path): PathRoute[] {
     const endpoints = [
       source,
       remote?.publicEndpoint,
       { address: peer.address, port: this.#local.port },
     ];
-    const routes = endpoints.flatMap((endpoint): Route[] =>
+    const routes = endpoints.flatMap((endpoint): PathRoute[] =>
       endpoint ? [{ kind: 'udp', endpoint }] : [],
     );
     return routes.filter(
@@ -485,7 +500,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     );
   }
 
-  #relayRoutes(target: Path, includesRandom: boolean): Route[] {
+  #relayRoutes(target: Path, includesRandom: boolean): PathRoute[] {
     const relays = this.#relays().filter((path) => path !== target);
     const chosen = relays.splice(0, HOME_RELAYS);
     for (let i = 0; includesRandom && i < RANDOM_RELAYS; i++)
@@ -511,8 +526,8 @@ export class PathFinder implements Core<PathInput, PathReady> {
     return Math.max(busyMs, spacingMs * this.#paths.size);
   }
 
-  #send(path: Path, attempt: Attempt, fields: Partial<Probe>): void {
-    const probe: Probe = {
+  #send(path: Path, attempt: RouteAttempt, fields: Partial<PathProbe>): void {
+    const probe: PathProbe = {
       kind: 'probe',
       id: 0,
       isVxlan: attempt.route.kind === 'vxlan',

@@ -25,11 +25,11 @@ import { IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.js';
 import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
 import { ENVELOPE_HEADER_BYTES, ENVELOPE_MARKER, PORT_BIT_OFFSET } from '../wire/envelope.js';
 import {
-  type Endpoint,
   FORWARD_HEADER_BYTES,
   FRAME_MESSAGE_HEADER_BYTES,
   readForwardTarget,
   readFrameVni,
+  type UdpEndpoint,
 } from '../wire/messages.js';
 import type { Carrier, Hop, ReceivedFrame } from './carrier.js';
 import type { PathCounters } from './counters.js';
@@ -364,7 +364,7 @@ function readSource(
   { arena, view, rowSender }: PacketBatch,
   row: number,
   envelope: number,
-): Endpoint {
+): UdpEndpoint {
   const sender = rowSender[row] as number;
   return {
     address: formatAddress(arena, sender),

@@ -1,5 +1,5 @@
-import type { Endpoint, Probe } from '../wire/messages.js';
-import { compareRoutes, isSameRoute, type Route, VXLAN } from './route.js';
+import type { PathProbe, UdpEndpoint } from '../wire/messages.js';
+import { compareRoutes, isSameRoute, type PathRoute, VXLAN } from './route.js';
 import type { SearchMode } from './route-search.js';
 
 /** NATs forget idle UDP flows after 30 s or more. */
@@ -46,12 +46,12 @@ export interface SavedPath
 export class Path {
   peer: PeerEntry;
   state: 'new' | 'silent' | 'older' | 'working' | 'unreachable' = 'new';
-  route: Route = VXLAN;
+  route: PathRoute = VXLAN;
   mtuBytes: number | undefined;
   /** This is the peer's last message, which describes the peer. */
-  remote: Probe | undefined;
+  remote: PathProbe | undefined;
   /** The last probe from the peer's data port came from here. */
-  source: Endpoint | undefined;
+  source: UdpEndpoint | undefined;
 
   /** The peer's last probe or answer arrived then. */
   heardMs = NEVER;
@@ -156,7 +156,7 @@ export class Path {
   }
 
   /** Records a successful search. @returns Whether the route is new or works again. */
-  succeed(route: Route, mode: SearchMode, nowMs: number): boolean {
+  succeed(route: PathRoute, mode: SearchMode, nowMs: number): boolean {
     const isSame = isSameRoute(route, this.route);
     const isNew = !isSame || this.state !== 'working';
     if (this.state === 'working' && compareRoutes(route, this.route) > 0) this.#hold(nowMs);
@@ -175,7 +175,7 @@ export class Path {
     this.state = this.remote === undefined ? 'silent' : 'unreachable';
   }
 
-  #setRoute(route: Route): void {
+  #setRoute(route: PathRoute): void {
     // A NAT that has chosen another port has not changed the path.
     const isRebound =
       route.kind === 'udp' &&

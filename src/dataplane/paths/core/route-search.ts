@@ -1,5 +1,12 @@
 import { entryOf } from '../../../base/collections.js';
-import { type Attempt, compareRoutes, isSameRoute, type Route, routeKey, TCP } from './route.js';
+import {
+  compareRoutes,
+  isSameRoute,
+  type PathRoute,
+  type RouteAttempt,
+  routeKey,
+  TCP,
+} from './route.js';
 
 /**
  * - `verify` tries other routes only if the current one does not answer.
@@ -32,12 +39,12 @@ const WINS = { vxlan: 3, udp: 3, relay: 4, tcp: 8 } as const;
 const CHANCE_MAX = 1e-6;
 
 export interface Candidates {
-  direct(): readonly Route[];
-  relays(includesRandom: boolean): readonly Route[];
+  direct(): readonly PathRoute[];
+  relays(includesRandom: boolean): readonly PathRoute[];
 }
 
 interface Score {
-  readonly route: Route;
+  readonly route: PathRoute;
   wins: number;
   lastRound: number;
 }
@@ -53,10 +60,10 @@ interface Score {
 export class RouteSearch {
   readonly mode: SearchMode;
   /** This is set when the search has succeeded. */
-  result: Route | undefined;
+  result: PathRoute | undefined;
   /** The current route has answered. */
   isConfirmed = false;
-  readonly #current: Route;
+  readonly #current: PathRoute;
   readonly #candidates: Candidates;
   readonly #missesMin: number;
   /** Scores the routes other than the current one, in the order of their first answers. */
@@ -65,7 +72,7 @@ export class RouteSearch {
   #misses = 0;
 
   /** @param loss The loss on the current route. */
-  constructor(mode: SearchMode, current: Route, loss: number, candidates: Candidates) {
+  constructor(mode: SearchMode, current: PathRoute, loss: number, candidates: Candidates) {
     this.mode = mode;
     this.#current = current;
     this.#candidates = candidates;
@@ -73,7 +80,7 @@ export class RouteSearch {
   }
 
   /** @returns Whether the round is complete. */
-  onAnswer({ route }: Attempt): boolean {
+  onAnswer({ route }: RouteAttempt): boolean {
     if (isSameRoute(route, this.#current)) {
       this.isConfirmed = true;
       return this.mode !== 'improve';
@@ -86,7 +93,7 @@ export class RouteSearch {
   }
 
   /** Returns the probes of the next round, or none if the search is over. */
-  nextRound(): readonly Attempt[] {
+  nextRound(): readonly RouteAttempt[] {
     const rivals = [...this.#scores.values()]
       .filter(({ route, lastRound }) => this.#isWanted(route) && this.#round - lastRound < 3)
       .sort((a, b) => compareRoutes(a.route, b.route) || b.wins - a.wins);
@@ -110,17 +117,17 @@ export class RouteSearch {
     return this.mode === 'improve' ? IMPROVE_ROUNDS : 0;
   }
 
-  #isWanted(route: Route): boolean {
+  #isWanted(route: PathRoute): boolean {
     if (!this.isConfirmed) return !isSameRoute(route, this.#current);
     return this.mode === 'improve' && compareRoutes(route, this.#current) < 0;
   }
 
-  #attempts(rivals: readonly Route[]): readonly Attempt[] {
+  #attempts(rivals: readonly PathRoute[]): readonly RouteAttempt[] {
     const { others, anyRelay, tcp } = SCHEDULES[this.mode];
     const round = this.#round;
     const isSearching = this.isConfirmed || round >= others;
     const copies = !this.isConfirmed && rivals.length > 0 ? 3 : 1;
-    const routes = new Array<Route>(copies).fill(this.#current);
+    const routes = new Array<PathRoute>(copies).fill(this.#current);
     this.#misses += copies;
     if (isSearching) {
       const hasUdpRival = rivals.some(({ kind }) => kind !== 'tcp');

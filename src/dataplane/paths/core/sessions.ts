@@ -15,7 +15,7 @@ const NONE: PeerSessions = { sending: undefined, receiving: undefined };
  * A session is a random number that a data process draws at its start, and mixes into the keys of its frames (ADR 61).
  * Each probe and answer carries it, with an echo of the peer's. So one round trip repairs whatever either side has lost.
  */
-export class Sessions {
+export class PathSessions {
   /** Each listener is called before the echo of a new session leaves, and must install its keys at once. */
   readonly onChange = new Set<(peer: string) => void>();
   readonly own: string;

@@ -12,7 +12,7 @@ import {
   type WindowedKey,
 } from '../../io/index.js';
 import type { EnvelopeCipher } from '../core/carrier.js';
-import { Sessions } from '../core/sessions.js';
+import { PathSessions } from '../core/sessions.js';
 import {
   ENVELOPE_HEADER_BYTES,
   ENVELOPE_MARKER,
@@ -55,7 +55,7 @@ export function nodeTag(id: string): number {
  */
 export class RingCipher implements EnvelopeCipher {
   readonly keys: NativeKeys | PortableKeys;
-  readonly sessions = new Sessions(randomBytes(SESSION_BYTES).toString('hex'));
+  readonly sessions = new PathSessions(randomBytes(SESSION_BYTES).toString('hex'));
   readonly #self: string;
   readonly #agree: ReturnType<typeof keyAgreement>;
   readonly #peers = new Map<string, Peer>();

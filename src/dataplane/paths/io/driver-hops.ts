@@ -9,10 +9,16 @@ import {
 } from '../../io/index.js';
 import type { Hop } from '../core/carrier.js';
 import type { EnvelopeOffload } from '../core/path-handler.js';
-import type { Endpoint } from '../wire/messages.js';
+import type { UdpEndpoint } from '../wire/messages.js';
 import type { RingCipher } from './cipher.js';
 import { PortRewriter } from './port-rewriter.js';
-import { type Family, familyOf, openEnvelopeSocket, SOCK_RAW, setSendOptions } from './sockets.js';
+import {
+  familyOf,
+  openEnvelopeSocket,
+  SOCK_RAW,
+  type SocketFamily,
+  setSendOptions,
+} from './sockets.js';
 
 /** A choice of the socket holds for this long. The carrier makes new hops at least every second while frames flow. */
 const CHOICE_MS = 1000;
@@ -33,7 +39,7 @@ export class DriverHops implements EnvelopeOffload {
   readonly #passed = new Map<number, Passed>();
   /** The driver's numbers of the UDP sockets, by descriptor, and of the raw sockets. */
   readonly #senders = new Map<number, number>();
-  readonly #rawSenders = new Map<Family, number>();
+  readonly #rawSenders = new Map<SocketFamily, number>();
   #source = NO_SOURCE;
 
   constructor(io: NativePacketIo, cipher: RingCipher, dataPort: number) {
@@ -80,7 +86,7 @@ export class DriverHops implements EnvelopeOffload {
   }
 
   /** Returns the fastest socket that sends from the data port, or -1 if there is none. */
-  #senderTo(to: Endpoint, nowMs: number): number {
+  #senderTo(to: UdpEndpoint, nowMs: number): number {
     const family = familyOf(to.address);
     const receiver = this.#io.receiverFds[family.index];
     const fd =
@@ -94,7 +100,7 @@ export class DriverHops implements EnvelopeOffload {
     });
   }
 
-  #addRaw(family: Family): number {
+  #addRaw(family: SocketFamily): number {
     const fd = openEnvelopeSocket(family, SOCK_RAW);
     if (fd === -1) return -1;
     const sender = this.#io.addSender(fd, this.#dataPort);

@@ -9,8 +9,8 @@ import {
 } from '../../io/index.js';
 import { attachEgress, BpfMap, createMap, linkProgram, loadProgram } from '../../kernel/index.js';
 import { BYTECODE } from '../wire/bytecode.js';
-import type { Endpoint } from '../wire/messages.js';
-import { type Family, familyOf, openEnvelopeSocket, SOCK_DGRAM } from './sockets.js';
+import type { UdpEndpoint } from '../wire/messages.js';
+import { familyOf, openEnvelopeSocket, SOCK_DGRAM, type SocketFamily } from './sockets.js';
 
 const SOL_SOCKET = 1;
 const SO_COOKIE = 57;
@@ -37,7 +37,7 @@ interface Loaded {
  */
 export class PortRewriter {
   readonly #dataPort: number;
-  readonly #sockets = new Map<Family, { readonly fd: number; readonly cookie: Buffer }>();
+  readonly #sockets = new Map<SocketFamily, { readonly fd: number; readonly cookie: Buffer }>();
   /** The key is the index of the link. A descriptor of -1 means that attaching has failed. */
   readonly #links = new Map<number, { readonly fd: number; readonly atMs: number }>();
   readonly #fds: number[] = [];
@@ -49,7 +49,7 @@ export class PortRewriter {
   }
 
   /** @returns The family's socket, if its datagrams to `to` get the data port now. It stays open until `close`. */
-  socketTo(to: Endpoint, nowMs: number): number | undefined {
+  socketTo(to: UdpEndpoint, nowMs: number): number | undefined {
     if (this.#loaded === undefined) this.#loaded = this.#load();
     if (this.#loaded === null) return undefined;
     const { map, program, routes } = this.#loaded;
@@ -94,7 +94,7 @@ export class PortRewriter {
     }
   }
 
-  #socket(family: Family, map: BpfMap) {
+  #socket(family: SocketFamily, map: BpfMap) {
     const known = this.#sockets.get(family);
     if (known !== undefined) return known;
     const fd = openEnvelopeSocket(family, SOCK_DGRAM, family.any);

@@ -11,7 +11,7 @@ import {
 } from '../../io/index.js';
 import { PROTOCOL_UDP } from '../../wire/ipv4.js';
 import { UDP_CHECKSUM_OFFSET, UDP_HEADER_BYTES } from '../../wire/udp.js';
-import type { Endpoint } from '../wire/messages.js';
+import type { UdpEndpoint } from '../wire/messages.js';
 
 export const SOCK_DGRAM = 2;
 export const SOCK_RAW = 3;
@@ -30,9 +30,9 @@ const BPF_RET_K = 6;
 const ADDRESSES_MAX = 4096;
 const UDP_BYTES_MAX = 0xffff;
 
-export type Family = typeof IPV4;
+export type SocketFamily = typeof IPV4;
 
-export const familyOf = (address: string): Family => (address.includes(':') ? IPV6 : IPV4);
+export const familyOf = (address: string): SocketFamily => (address.includes(':') ? IPV6 : IPV4);
 
 /**
  * Sends the envelopes that TypeScript builds; the packet driver receives them. Those from the data port need a raw socket, because on the kernel
@@ -59,7 +59,7 @@ export class EnvelopeSockets {
   }
 
   /** @returns Whether the kernel took the datagram. */
-  send(envelope: Buffer, { address, port }: Endpoint, isFromDataPort: boolean): boolean {
+  send(envelope: Buffer, { address, port }: UdpEndpoint, isFromDataPort: boolean): boolean {
     const fd = this.#socket(
       familyOf(address),
       isFromDataPort ? SOCK_RAW : SOCK_DGRAM,
@@ -87,7 +87,7 @@ export class EnvelopeSockets {
   }
 
   /** Returns -1 if the host lacks the address, its family or CAP_NET_RAW. Routes that need none of them still work. */
-  #socket(family: Family, type: number, source: string | undefined): number {
+  #socket(family: SocketFamily, type: number, source: string | undefined): number {
     const key = family.domain * 8 + type * 2 + Number(source !== undefined);
     const known = this.#fds.get(key);
     if (known !== undefined) return known;
@@ -98,7 +98,7 @@ export class EnvelopeSockets {
 }
 
 /** Opens a socket that only sends. @param source It is bound to this address. @returns -1 on failure. */
-export function openEnvelopeSocket(family: Family, type: number, source?: string): number {
+export function openEnvelopeSocket(family: SocketFamily, type: number, source?: string): number {
   const c = calls();
   const fd: number = c.socket(family.domain, type | SOCK_NONBLOCK_CLOEXEC, PROTOCOL_UDP);
   if (fd === -1) return fd;
@@ -114,7 +114,7 @@ export function openEnvelopeSocket(family: Family, type: number, source?: string
   return fd;
 }
 
-export function setSendOptions(fd: number, family: Family): void {
+export function setSendOptions(fd: number, family: SocketFamily): void {
   const c = calls();
   c.setsockopt(fd, family.level, family.mtuDiscover, int32(PMTUDISC_PROBE), 4);
   c.setsockopt(fd, SOL_SOCKET, SO_SNDBUFFORCE, int32(SEND_BUFFER_BYTES), 4);

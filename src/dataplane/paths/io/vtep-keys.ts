@@ -1,6 +1,6 @@
 import { MultiMap } from '../../../base/collections.js';
 import { deriveSessionKey, type EncryptionKeys, type PacketIo } from '../../io/index.js';
-import type { Sessions } from '../core/sessions.js';
+import type { PathSessions } from '../core/sessions.js';
 
 /** New keys for one VTEP of the packet thread. */
 export interface PeerKeysUpdate {
@@ -14,11 +14,11 @@ export interface PeerKeysUpdate {
 /** Gives the driver the keys of encrypted networks: each VTEP's pair keys, and the session keys that follow from them. */
 export class VtepKeys {
   readonly #io: Pick<PacketIo, 'setKeys'>;
-  readonly #sessions: Sessions;
+  readonly #sessions: PathSessions;
   readonly #byIndex = new Map<number, PeerKeysUpdate>();
   readonly #byPeer = new MultiMap<string, PeerKeysUpdate>();
 
-  constructor(io: Pick<PacketIo, 'setKeys'>, sessions: Sessions) {
+  constructor(io: Pick<PacketIo, 'setKeys'>, sessions: PathSessions) {
     this.#io = io;
     this.#sessions = sessions;
     sessions.onChange.add((peer) => {

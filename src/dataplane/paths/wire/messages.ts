@@ -1,9 +1,9 @@
-/** The plaintext of an envelope: a type byte, then the fields in the order of `encodeMessage`. */
+/** The plaintext of an envelope: a type byte, then the fields in the order of `encodePathMessage`. */
 import { ByteReader, ByteWriter } from '../../../base/bytes.js';
 import { ADDRESS_BYTES, formatAddress, parseAddress } from '../../wire/address.js';
 import { NODE_TAG_BYTES } from './envelope.js';
 
-export interface Endpoint {
+export interface UdpEndpoint {
   readonly address: string;
   readonly port: number;
 }
@@ -20,7 +20,7 @@ export const SESSION_BYTES = 16;
 export const SESSION_ECHO_BYTES = 4;
 
 /** Bytes after the fields are padding. */
-export interface Probe {
+export interface PathProbe {
   readonly kind: 'probe' | 'answer';
   /** Repeated by the answer; 0: no answer is wanted. */
   readonly id: number;
@@ -36,9 +36,9 @@ export interface Probe {
   /** The sender's interface has this MTU. */
   readonly mtuBytes: number;
   /** The sender's data port outside its NAT. */
-  readonly publicEndpoint: Endpoint | undefined;
+  readonly publicEndpoint: UdpEndpoint | undefined;
   /** An answer gives the source of the probe here. */
-  readonly observed: Endpoint | undefined;
+  readonly observed: UdpEndpoint | undefined;
   /** Releases up to 0.5 send none, and take it for padding. */
   readonly session?: SessionOffer;
 }
@@ -60,8 +60,8 @@ export interface Forward {
   readonly body: Buffer;
 }
 
-export type Message =
-  | Probe
+export type PathMessage =
+  | PathProbe
   | Fragment
   | Forward
   | { readonly kind: 'frame'; readonly vni: number; readonly body: Buffer };
@@ -76,7 +76,7 @@ const KIND_FORWARD = KINDS.indexOf('forward');
 const FLAG = { vxlan: 1, searching: 2, newRoute: 4, metered: 8, session: 16 };
 
 /** @param paddedBytes Smallest size of a probe. */
-export function encodeMessage(message: Message, paddedBytes = 0): Buffer {
+export function encodePathMessage(message: PathMessage, paddedBytes = 0): Buffer {
   const writer = new ByteWriter(
     'body' in message ? message.body.length + FORWARD_HEADER_BYTES : 96,
   );
@@ -105,7 +105,7 @@ export function encodeMessage(message: Message, paddedBytes = 0): Buffer {
 }
 
 /** Returns `undefined` if the message is malformed or of a newer version. Bodies are views. */
-export function decodeMessage(bytes: Buffer): Message | undefined {
+export function decodePathMessage(bytes: Buffer): PathMessage | undefined {
   const reader = new ByteReader(bytes);
   const kind = KINDS[reader.u8()];
   const message = kind && readFields(reader, kind);
@@ -126,7 +126,7 @@ export function readForwardTarget(view: DataView, offset: number, length: number
     : -1;
 }
 
-function readFields(reader: ByteReader, kind: Message['kind']): Message {
+function readFields(reader: ByteReader, kind: PathMessage['kind']): PathMessage {
   switch (kind) {
     case 'frame':
       return {
@@ -154,7 +154,7 @@ function readFields(reader: ByteReader, kind: Message['kind']): Message {
   }
 }
 
-function writeProbe(writer: ByteWriter, probe: Probe): void {
+function writeProbe(writer: ByteWriter, probe: PathProbe): void {
   writer.u8(
     (probe.isVxlan ? FLAG.vxlan : 0) |
       (probe.isSearching ? FLAG.searching : 0) |
@@ -170,7 +170,7 @@ function writeProbe(writer: ByteWriter, probe: Probe): void {
   if (probe.session) writer.bytes(Buffer.from(probe.session.own + probe.session.echo, 'hex'));
 }
 
-function readProbe(reader: ByteReader, kind: Probe['kind']): Probe {
+function readProbe(reader: ByteReader, kind: PathProbe['kind']): PathProbe {
   const flags = reader.u8();
   return {
     kind,
@@ -192,7 +192,7 @@ function readProbe(reader: ByteReader, kind: Probe['kind']): Probe {
   };
 }
 
-function writeEndpoint(writer: ByteWriter, endpoint: Endpoint | undefined): void {
+function writeEndpoint(writer: ByteWriter, endpoint: UdpEndpoint | undefined): void {
   const address = endpoint && parseAddress(endpoint.address);
   writer.flag(address !== undefined);
   if (endpoint === undefined || address === undefined) return;
@@ -200,7 +200,7 @@ function writeEndpoint(writer: ByteWriter, endpoint: Endpoint | undefined): void
   writer.u16(endpoint.port);
 }
 
-function readEndpoint(reader: ByteReader): Endpoint | undefined {
+function readEndpoint(reader: ByteReader): UdpEndpoint | undefined {
   if (!reader.flag()) return undefined;
   const address = reader.bytes(ADDRESS_BYTES);
   const port = reader.u16();

@@ -10,7 +10,7 @@ interface VipId {
 }
 
 /** A service on one network. The object and its map stay the same for as long as the service exists. */
-export interface Vip<Target> extends VipId {
+export interface BalancedVip<Target> extends VipId {
   readonly balancer: Balancer;
   /** What the executor needs to reach each backend, by task id. */
   readonly backends: Map<string, Target>;
@@ -22,18 +22,18 @@ const keyOf = ({ vni, serviceId }: VipId) => `${vni} ${serviceId}`;
 export class VipBalancers<Entry extends BackendEntry, Target> {
   readonly #seed: number;
   readonly #toTarget: (entry: Entry) => Target;
-  readonly #vips = new Map<string, Vip<Target>>();
+  readonly #vips = new Map<string, BalancedVip<Target>>();
 
   constructor(seed: number, toTarget: (entry: Entry) => Target) {
     this.#seed = seed;
     this.#toTarget = toTarget;
   }
 
-  get(id: VipId): Vip<Target> | undefined {
+  get(id: VipId): BalancedVip<Target> | undefined {
     return this.#vips.get(keyOf(id));
   }
 
-  values(): Iterable<Vip<Target>> {
+  values(): Iterable<BalancedVip<Target>> {
     return this.#vips.values();
   }
 
@@ -41,7 +41,7 @@ export class VipBalancers<Entry extends BackendEntry, Target> {
   set(
     set: VipId & { readonly balance: BalanceConfig; readonly backends: readonly Entry[] },
     nowMs: number,
-  ): Vip<Target> {
+  ): BalancedVip<Target> {
     const { vni, serviceId, balance, backends } = set;
     const vip = this.get(set) ?? {
       vni,
@@ -65,7 +65,7 @@ export class VipBalancers<Entry extends BackendEntry, Target> {
   change(
     change: VipId & { readonly removed: readonly string[]; readonly set: readonly Entry[] },
     nowMs: number,
-  ): Vip<Target> | undefined {
+  ): BalancedVip<Target> | undefined {
     const vip = this.get(change);
     for (const key of change.removed) vip?.backends.delete(key);
     for (const entry of change.set) vip?.backends.set(entry.key, this.#toTarget(entry));
@@ -80,7 +80,7 @@ export class VipBalancers<Entry extends BackendEntry, Target> {
 
 /** The services that have had ejections. @param others The list of the other executor, which is added. */
 export function listOutliers(
-  vips: Iterable<Vip<unknown>>,
+  vips: Iterable<BalancedVip<unknown>>,
   others: readonly VipOutliers[] = [],
 ): VipOutliers[] {
   const all = new Map(others.map((one) => [keyOf(one), one]));

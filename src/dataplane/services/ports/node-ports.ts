@@ -13,8 +13,8 @@ import {
   type FlowBackend,
   type FlowOffload,
   type FlowService,
+  type FrontendId,
   numberOfAddress,
-  type ServiceId,
 } from '../offload.js';
 import { choosePath, type NodeObstacle } from '../policy.js';
 import { addressWords } from './client-address.js';
@@ -258,7 +258,7 @@ const PROTOCOLS = { tcp: PROTOCOL_TCP, udp: PROTOCOL_UDP } as const;
 
 const wordsOf = (address: string) => [...addressWords(address)];
 
-function serviceIdOf({ protocol, port, floating }: PublishedPort): ServiceId {
+function serviceIdOf({ protocol, port, floating }: PublishedPort): FrontendId {
   return { vni: 0, number: floating?.number ?? (PROTOCOLS[protocol] << 16) | port };
 }
 

@@ -7,10 +7,10 @@ import { Balancer } from '../balance/balancer.js';
 import type { OpenFlow } from '../model.js';
 import {
   type Backend,
+  type ChosenBackend,
   FLOW_ENDS,
   type FlowEnd,
   type PublishedPort,
-  type Upstream,
 } from '../model.js';
 import { type FlowCounters, numberOfAddress } from '../offload.js';
 import {
@@ -60,11 +60,11 @@ export interface PortStats {
   readonly refusedBackends: number;
   readonly refusals: Readonly<Record<Refusal, number>>;
   readonly backends: { readonly known: number; readonly ready: number; readonly ejected: number };
-  readonly tasks: readonly TaskStats[];
+  readonly tasks: readonly BackendStats[];
 }
 
 /** Counters of a task since it became a backend of the port. */
-export interface TaskStats {
+export interface BackendStats {
   readonly taskId: string;
   readonly active: number;
   readonly connects: number;
@@ -241,7 +241,7 @@ export class PortTable {
     clientPort: number,
     tried: readonly Ticket[],
     nowMs: number,
-  ): Upstream | 'refused' | undefined {
+  ): ChosenBackend | 'refused' | undefined {
     const listener = this.#byNumber.get(number);
     if (listener === undefined || tried.length >= ATTEMPTS_MAX) return undefined;
     this.#readClient(clientAddress);
@@ -525,7 +525,7 @@ export class PortTable {
     clientAddress: string,
     protocol: PublishedPort['protocol'],
     { address, address6, answersDatagrams = false, answersDatagrams6 = false }: Backend,
-  ): Pick<Upstream, 'asClient' | 'address6'> {
+  ): Pick<ChosenBackend, 'asClient' | 'address6'> {
     const isTcp = protocol === 'tcp';
     const accepts4 =
       !address.includes(':') && (isTcp || answersDatagrams) && this.#routesBack('ipv4');
@@ -607,7 +607,10 @@ function isPreserved({ clientAddress, mode }: PublishedPort): boolean {
   return clientAddress === 'preserve' && mode === 'ingress';
 }
 
-function proxyProtocolOf({ clientAddress, protocol }: PublishedPort): Upstream['proxyProtocol'] {
+function proxyProtocolOf({
+  clientAddress,
+  protocol,
+}: PublishedPort): ChosenBackend['proxyProtocol'] {
   if (clientAddress === 'proxy-v2') return 'v2';
   return clientAddress === 'proxy-v1' && protocol === 'tcp' ? 'v1' : undefined;
 }

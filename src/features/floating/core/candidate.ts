@@ -1,8 +1,8 @@
 import { hashText } from '../../../dataplane/core/hash.js';
 import type { AddressMode } from '../../../model/floating-addresses.js';
-import type { Entry } from '../wire/messages.js';
+import type { AddressEntry } from '../wire/messages.js';
 import { computeFitness, countServed, LEAVING, type Standing, UNABLE, UNHEARD } from './fitness.js';
-import { FormerHolders, type Peer } from './former-holders.js';
+import { FormerHolders, type HolderPeer } from './former-holders.js';
 import { Hearing } from './hearing.js';
 import { BEAT_MS, LIFETIME_MS, SILENCE_MS } from './timers.js';
 
@@ -44,8 +44,8 @@ export interface Situation extends Standing {
 }
 
 /** The shell sends these on the link of each address, in this order. */
-export interface Outbox {
-  readonly entries: Entry[];
+export interface CandidateOutbox {
+  readonly entries: AddressEntry[];
   readonly announcements: string[];
   readonly probes: string[];
   /** The name of the link of each receipt. */
@@ -73,7 +73,7 @@ export class Candidate {
   role: 'standby' | 'claiming' | 'holding' = 'standby';
   situation: Situation;
   readonly #self: string;
-  readonly #out: Outbox;
+  readonly #out: CandidateOutbox;
   readonly #hearing: Hearing;
   readonly #former = new FormerHolders();
   #fitness: number;
@@ -82,7 +82,7 @@ export class Candidate {
   #probesLeft = 0;
   /** This is the last other node that was heard to hold the address. */
   #holder:
-    | (Peer & { readonly heardMs: number; readonly fitness: number; isLingering?: true })
+    | (HolderPeer & { readonly heardMs: number; readonly fitness: number; isLingering?: true })
     | undefined;
   #foreign: { readonly mac: number; readonly sinceMs: number; heardMs: number } | undefined;
   #fitterSinceMs: number | undefined;
@@ -96,7 +96,7 @@ export class Candidate {
   /** The link has come back, and no holder has been heard on it yet. */
   #isReplugged = false;
 
-  constructor(self: string, situation: Situation, out: Outbox, nowMs: number) {
+  constructor(self: string, situation: Situation, out: CandidateOutbox, nowMs: number) {
     this.#self = self;
     this.#out = out;
     this.situation = situation;
@@ -169,7 +169,7 @@ export class Candidate {
     if (this.role === 'holding' && this.#hearing.isProven(nowMs)) this.#isIncumbent = true;
   }
 
-  onEntry(peer: Peer, { kind, fitness }: Entry, nowMs: number): void {
+  onEntry(peer: HolderPeer, { kind, fitness }: AddressEntry, nowMs: number): void {
     if (kind === 'hold') this.#onHold(peer, fitness, nowMs);
     else if (kind === 'claim') this.#onClaim(peer, fitness, nowMs);
     else {
@@ -259,7 +259,7 @@ export class Candidate {
     this.#beat(nowMs);
   }
 
-  #onHold(peer: Peer, fitness: number, nowMs: number): void {
+  #onHold(peer: HolderPeer, fitness: number, nowMs: number): void {
     const known = this.#holder;
     this.#former.onHold(peer);
     // A deaf node cannot learn that it has been replaced, and goes on beside the holder.
@@ -287,7 +287,7 @@ export class Candidate {
     else this.#dueMs = Math.min(this.#dueMs, nowMs + this.#skewMs());
   }
 
-  #onClaim(peer: Peer, fitness: number, nowMs: number): void {
+  #onClaim(peer: HolderPeer, fitness: number, nowMs: number): void {
     const isHolding = this.role === 'holding';
     if (isHolding ? fitness > this.#fitness : this.#isOutranked(peer, fitness, this.#fitness)) {
       this.#defersUntilMs = nowMs + SILENCE_MS;
@@ -343,11 +343,11 @@ export class Candidate {
     return this.#isIncumbent ? UNHEARD.incumbent : UNHEARD.newcomer;
   }
 
-  #send(kind: Entry['kind'], fitness: number): void {
+  #send(kind: AddressEntry['kind'], fitness: number): void {
     this.#out.entries.push({ kind, address: this.situation.address, fitness });
   }
 
-  #isOutranked({ node }: Peer, fitness: number, ownFitness: number): boolean {
+  #isOutranked({ node }: HolderPeer, fitness: number, ownFitness: number): boolean {
     if (fitness !== ownFitness) return fitness > ownFitness;
     const { address } = this.situation;
     const order = rankOf(node, address) - rankOf(this.#self, address);

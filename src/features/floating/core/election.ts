@@ -1,7 +1,7 @@
 import { entryOf } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
-import type { Message } from '../wire/messages.js';
-import { Candidate, type Outbox, rankOf, type Situation } from './candidate.js';
+import type { FloatingMessage } from '../wire/messages.js';
+import { Candidate, type CandidateOutbox, rankOf, type Situation } from './candidate.js';
 import { UNHEARD } from './fitness.js';
 import { Receipts } from './hearing.js';
 import { BEAT_MS, LIFETIME_MS } from './timers.js';
@@ -16,7 +16,7 @@ export type ElectionInput =
       readonly kind: 'message';
       readonly link: string;
       readonly mac: number;
-      readonly message: Message;
+      readonly message: FloatingMessage;
     }
   | {
       readonly kind: 'answer';
@@ -27,11 +27,11 @@ export type ElectionInput =
   | { readonly kind: 'timeout' };
 
 /** Runs one `Candidate` for each floating address. Their heartbeats are due together, and so share a frame. */
-export class Election implements Core<ElectionInput, Outbox> {
+export class AddressElection implements Core<ElectionInput, CandidateOutbox> {
   /** After each step the shell makes the kernel agree with their `wanted` and `forwardTo`. */
   readonly candidates = new Map<string, Candidate>();
   readonly #self: string;
-  readonly #out: Outbox = { entries: [], announcements: [], probes: [], receipts: [] };
+  readonly #out: CandidateOutbox = { entries: [], announcements: [], probes: [], receipts: [] };
   /** The key is the name of the link. */
   readonly #receipts = new Map<string, Receipts>();
   #beatMs = 0;
@@ -64,7 +64,7 @@ export class Election implements Core<ElectionInput, Outbox> {
         this.#out.receipts.push(link);
   }
 
-  takeReady(): Outbox {
+  takeReady(): CandidateOutbox {
     const { entries, announcements, probes, receipts } = this.#out;
     return {
       entries: entries.splice(0),

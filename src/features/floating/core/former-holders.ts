@@ -4,12 +4,12 @@ import { SILENCE_MS } from './timers.js';
 const FORWARD_MS = 5000;
 const FORMER_HOLDERS_MAX = 16;
 
-export interface Peer {
+export interface HolderPeer {
   readonly node: string;
   readonly mac: number;
 }
 
-interface FormerHolder extends Peer {
+interface FormerHolder extends HolderPeer {
   readonly heardMs: number;
   /** This node has held the address after it. */
   readonly isEarlier: boolean;
@@ -29,7 +29,7 @@ export class FormerHolders {
   }
 
   /** @param isHolding A node that turns up now has been apart, and forwards to none of the others. So it goes last. */
-  onLinger(peer: Peer, isHolding: boolean, nowMs: number): void {
+  onLinger(peer: HolderPeer, isHolding: boolean, nowMs: number): void {
     const at = this.#nodes.findIndex(({ node }) => node === peer.node);
     const one = { ...peer, heardMs: nowMs, isEarlier: this.#nodes[at]?.isEarlier ?? isHolding };
     if (at >= 0) this.#nodes = this.#nodes.with(at, one);
@@ -37,12 +37,12 @@ export class FormerHolders {
     this.#nodes = this.#nodes.slice(0, FORMER_HOLDERS_MAX);
   }
 
-  onHold({ node }: Peer): void {
+  onHold({ node }: HolderPeer): void {
     this.#nodes = this.#nodes.filter((one) => one.node !== node);
   }
 
   /** This node takes the address from `last`. Unless that lingers it was lost, and may be back at once. */
-  onTake(last: Peer | undefined, nowMs: number): void {
+  onTake(last: HolderPeer | undefined, nowMs: number): void {
     const lingering = this.#nodes.find(({ node }) => node === last?.node);
     const others = this.#nodes.filter((one) => one !== lingering);
     const lost = last === undefined ? [] : [{ ...last, heardMs: nowMs }];

@@ -26,7 +26,7 @@ export function muteTable(address: string, ownAddress: string): MoveTable {
 }
 
 /** A connection that the proxy of this node has. */
-export interface Connection {
+export interface MovedConnection {
   readonly client: string;
   readonly clientPort: number;
   readonly port: number;
@@ -79,7 +79,7 @@ export function forwardTable(
   address: string,
   link: Link,
   formerMac: number,
-  older: readonly Connection[],
+  older: readonly MovedConnection[],
 ): MoveTable {
   const { flow, segments, type } = describeFlow(address);
   const own = older.filter(({ client }) => client.includes(':') === address.includes(':'));

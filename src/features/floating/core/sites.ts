@@ -10,7 +10,7 @@ export interface HostLink {
   readonly hasCarrier: boolean;
 }
 
-export interface HostAddress {
+export interface LinkAddress {
   readonly index: number;
   readonly address: string;
   readonly prefix: number;
@@ -25,14 +25,14 @@ export interface HostAddress {
  */
 export type Obstacle = 'no_link' | 'no_carrier' | 'own_address' | 'reserved' | 'on_link';
 
-export type Site =
+export type FloatingSite =
   | { readonly link: HostLink; readonly ownAddress: string; readonly obstacle?: undefined }
   | { readonly link?: undefined; readonly obstacle: Obstacle };
 
 const LOOPBACK = 'lo';
 
 /** Returns the host's own addresses whose subnets include the address, the narrowest first. */
-export function findSubnets(address: string, all: readonly HostAddress[]): HostAddress[] {
+export function findSubnets(address: string, all: readonly LinkAddress[]): LinkAddress[] {
   const parsed = ipaddr.parse(address);
   return all
     .filter(({ address: own, prefix, isFloating }) => {
@@ -46,9 +46,9 @@ export function findSubnets(address: string, all: readonly HostAddress[]): HostA
 export function findSite(
   address: string,
   mode: AddressMode,
-  all: readonly HostAddress[],
+  all: readonly LinkAddress[],
   links: readonly HostLink[],
-): Site {
+): FloatingSite {
   const subnets = findSubnets(address, all);
   if (subnets.some((own) => own.address === address)) return { obstacle: 'own_address' };
   const attached = subnets.flatMap((own) => {

@@ -9,7 +9,7 @@ const MISSES_MAX = 5;
 const HURRIED_MISSES_MAX = 16;
 
 /** A port of a task that the rows call ready, on the ingress network. */
-export interface Target {
+export interface ProbeTarget {
   readonly address: string;
   readonly mac: number;
   readonly port: number;
@@ -22,11 +22,11 @@ export interface ProbedService {
   /** The node needs to know. It also goes on asking while the service is silent. */
   readonly isWatched: boolean;
   /** Returns the present targets, the cheapest first. */
-  listTargets(): readonly Target[];
+  listTargets(): readonly ProbeTarget[];
 }
 
 /** `unknown`: the node does not ask, or has only begun to. `assumed`: probes cannot tell. */
-export type Reach = 'unknown' | 'answers' | 'assumed' | 'silent';
+export type TaskReachability = 'unknown' | 'answers' | 'assumed' | 'silent';
 
 export type ProbeInput =
   /** The list has all services with a ready task. */
@@ -41,7 +41,7 @@ export type ProbeInput =
 
 interface State {
   service: ProbedService;
-  reach: Reach;
+  reach: TaskReachability;
   dueMs: number;
   /** This many rounds have begun since the last answer. */
   misses: number;
@@ -50,18 +50,18 @@ interface State {
   last?: { readonly address: string; readonly port: number; readonly hasAccepted: boolean };
 }
 
-const isSame = (a: Omit<Target, 'mac'>, b: Omit<Target, 'mac'> | undefined) =>
+const isSame = (a: Omit<ProbeTarget, 'mac'>, b: Omit<ProbeTarget, 'mac'> | undefined) =>
   a.address === b?.address && a.port === b.port;
 
 /**
  * Finds out whether this node reaches a task of each service. The rows cannot tell: they grow old without the agent or
  * the swarm. One answer is enough, because the balancer skips the tasks that fail.
  */
-export class TaskProbes implements Core<ProbeInput, Target[]> {
+export class TaskProbes implements Core<ProbeInput, ProbeTarget[]> {
   #states = new Map<string, State>();
-  readonly #probes: Target[] = [];
+  readonly #probes: ProbeTarget[] = [];
 
-  reachOf(id: string): Reach {
+  reachOf(id: string): TaskReachability {
     return this.#states.get(id)?.reach ?? 'unknown';
   }
 
@@ -72,7 +72,7 @@ export class TaskProbes implements Core<ProbeInput, Target[]> {
       else if (nowMs >= state.dueMs) this.#ask(state, nowMs);
   }
 
-  takeReady(): Target[] {
+  takeReady(): ProbeTarget[] {
     return this.#probes.splice(0);
   }
 
@@ -104,7 +104,7 @@ export class TaskProbes implements Core<ProbeInput, Target[]> {
       state.last = { ...last, hasAccepted: false };
     if (first !== undefined && misses === 0) this.#probes.push(first);
     for (let i = 0; first !== undefined && misses > 0 && i < RETRY.probeCount; i++)
-      this.#probes.push(targets[state.cursor++ % targets.length] as Target);
+      this.#probes.push(targets[state.cursor++ % targets.length] as ProbeTarget);
     if (first !== undefined) state.misses += 1;
     state.dueMs =
       nowMs + (first !== undefined && misses < HURRIED_MISSES_MAX ? RETRY.ms : INTERVAL_MS);

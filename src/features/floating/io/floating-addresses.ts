@@ -17,16 +17,16 @@ import {
 } from '../../../dataplane/io/index.js';
 import { formatMac, parseMac } from '../../../dataplane/wire/ethernet.js';
 import type { AddressMode } from '../../../model/floating-addresses.js';
-import type { Candidate, Outbox, Place, Situation } from '../core/candidate.js';
-import { Election, type ElectionInput } from '../core/election.js';
-import type { Connection } from '../core/move-tables.js';
+import type { Candidate, CandidateOutbox, Place, Situation } from '../core/candidate.js';
+import { AddressElection, type ElectionInput } from '../core/election.js';
+import type { MovedConnection } from '../core/move-tables.js';
 import {
+  type FloatingSite,
   findSite,
   findSubnets,
-  type HostAddress,
   type HostLink,
+  type LinkAddress,
   type Obstacle,
-  type Site,
 } from '../core/sites.js';
 import { LIFETIME_MS } from '../core/timers.js';
 import { LinkPort } from './link-port.js';
@@ -46,7 +46,7 @@ export interface WantedAddress
   /** A node of the swarm has registered with this address. */
   readonly isOfNode: boolean;
   isBusy(): boolean;
-  listConnections(): readonly Connection[];
+  listConnections(): readonly MovedConnection[];
 }
 
 export interface AddressStatus {
@@ -85,19 +85,19 @@ export interface FloatingOptions {
  */
 export class FloatingAddresses {
   readonly #options: FloatingOptions;
-  readonly #election: Election;
-  readonly #driver: CoreDriver<ElectionInput, Outbox>;
+  readonly #election: AddressElection;
+  readonly #driver: CoreDriver<ElectionInput, CandidateOutbox>;
   readonly #netlink = new Netlink();
   readonly #stops: (() => void)[];
   /** The key is the name of the link. */
   readonly #ports = new Map<string, LinkPort>();
   /** The key of these maps is the address. */
-  readonly #sites = new Map<string, Site>();
+  readonly #sites = new Map<string, FloatingSite>();
   readonly #errors = new Map<string, { readonly message: string; readonly atMs: number }>();
   readonly #renewedMs = new Map<string, number>();
   readonly #moves: Moves;
   #wanted: ReadonlyMap<string, WantedAddress> = new Map();
-  #present: readonly HostAddress[] = [];
+  #present: readonly LinkAddress[] = [];
   #parkingIndex: number | undefined;
   /** With two links on one segment, the host hears its own answers. */
   #ownMacs: ReadonlySet<number | undefined> | undefined;
@@ -110,7 +110,7 @@ export class FloatingAddresses {
 
   constructor(options: FloatingOptions) {
     this.#options = options;
-    this.#election = new Election(options.self);
+    this.#election = new AddressElection(options.self);
     this.#moves = new Moves(options.host);
     this.#driver = new CoreDriver(this.#election, (ready) => this.#perform(ready));
     this.#stops = [
@@ -181,7 +181,7 @@ export class FloatingAddresses {
     this.#netlink.close();
   }
 
-  #perform({ entries, announcements, probes, receipts }: Outbox): void {
+  #perform({ entries, announcements, probes, receipts }: CandidateOutbox): void {
     const { candidates } = this.#election;
     const portOf = (address: string) =>
       this.#ports.get(candidates.get(address)?.situation.link ?? '');
@@ -302,7 +302,7 @@ export class FloatingAddresses {
     const candidates = [...this.#election.candidates.values()];
     const places = candidates.map(({ situation, wanted }) => ({ ...situation, wanted }));
     const canPark = await this.#applyTables();
-    const kept = new Set<HostAddress | undefined>();
+    const kept = new Set<LinkAddress | undefined>();
     for (const { address, mode, wanted } of places) {
       const isMuted = canPark || mode === 'routed' || address.includes(':');
       const parking = wanted === 'parked' && isMuted ? this.#parkingIndex : undefined;

@@ -3,7 +3,7 @@ import { entryOf, groupBy, MultiMap } from '../../../base/collections.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Listeners } from '../../../data-process/listeners.js';
-import type { ServiceRow } from '../../../data-process/port-rows.js';
+import type { PortServiceRow } from '../../../data-process/port-rows.js';
 import type { AppliedChange, LinkRow, Rows } from '../../../data-process/rows.js';
 import type { HostState } from '../../../dataplane/host/index.js';
 import {
@@ -31,7 +31,7 @@ export interface FloatingRowsOptions {
   findIngress(): LinkRow | undefined;
 }
 
-type Port = ServiceRow['ports'][number];
+type Port = PortServiceRow['ports'][number];
 
 /** Runs the floating addresses that the rows name. Without any, it has no socket and no timer. */
 export class FloatingRows {

@@ -12,12 +12,12 @@ import {
 import type { ElectionInput } from '../core/election.js';
 import type { HostLink } from '../core/sites.js';
 import {
-  decodeMessage,
-  ENTRIES_MAX,
-  type Entry,
+  ADDRESS_ENTRIES_MAX,
+  type AddressEntry,
+  decodeFloatingMessage,
   ETHERTYPE_FLOATING,
-  encodeMessage,
-  messageBytes,
+  encodeFloatingMessage,
+  floatingMessageBytes,
 } from '../wire/messages.js';
 import {
   answerFilter,
@@ -82,9 +82,9 @@ export class LinkPort {
     }
   }
 
-  send(entries: readonly Entry[]): void {
-    for (let at = 0; at < entries.length; at += ENTRIES_MAX)
-      this.#sendMessage(entries.slice(at, at + ENTRIES_MAX));
+  send(entries: readonly AddressEntry[]): void {
+    for (let at = 0; at < entries.length; at += ADDRESS_ENTRIES_MAX)
+      this.#sendMessage(entries.slice(at, at + ADDRESS_ENTRIES_MAX));
   }
 
   sendReceipt(): void {
@@ -104,7 +104,7 @@ export class LinkPort {
     for (const { socket } of this.#answers.values()) socket.close();
   }
 
-  #sendMessage(entries: readonly Entry[]): void {
+  #sendMessage(entries: readonly AddressEntry[]): void {
     const [key] = this.#options.keys();
     if (key === undefined) return;
     const header = new Uint8Array(ETHERNET_HEADER_BYTES);
@@ -115,7 +115,10 @@ export class LinkPort {
       this.#mac,
       ETHERTYPE_FLOATING,
     );
-    const frame = Buffer.concat([header, encodeMessage({ node: this.#options.self, entries })]);
+    const frame = Buffer.concat([
+      header,
+      encodeFloatingMessage({ node: this.#options.self, entries }),
+    ]);
     this.#messages.send(Buffer.concat([frame, tagOf(key, frame)]));
   }
 
@@ -134,11 +137,11 @@ export class LinkPort {
   /** A node of another swarm fails the check, and so counts as a foreign host. */
   #onMessage(frame: Buffer): void {
     const body = frame.subarray(ETHERNET_HEADER_BYTES);
-    const end = ETHERNET_HEADER_BYTES + messageBytes(body);
+    const end = ETHERNET_HEADER_BYTES + floatingMessageBytes(body);
     if (end + TAG_BYTES > frame.length) return;
     const tag = frame.subarray(end, end + TAG_BYTES);
     const isSigned = (key: Uint8Array) => timingSafeEqual(tag, tagOf(key, frame.subarray(0, end)));
-    const message = this.#options.keys().some(isSigned) ? decodeMessage(body) : undefined;
+    const message = this.#options.keys().some(isSigned) ? decodeFloatingMessage(body) : undefined;
     if (message === undefined) return;
     const mac = readMac(new DataView(frame.buffer, frame.byteOffset), ETHERNET_SOURCE_OFFSET);
     this.#options.onInput({ kind: 'message', link: this.#link.name, mac, message });

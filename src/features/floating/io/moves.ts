@@ -1,32 +1,32 @@
 import { type HostState, hasNftables, isPlainName } from '../../../dataplane/host/index.js';
 import {
-  type Connection,
   forwardTable,
+  type MovedConnection,
   type MoveTable,
   muteTable,
   ownTable,
 } from '../core/move-tables.js';
-import type { Site } from '../core/sites.js';
+import type { FloatingSite } from '../core/sites.js';
 
 const OWNER = 'moves of floating addresses';
 
 /** The host has this address on its link, or parked. */
-export interface Move {
+export interface AddressMove {
   readonly address: string;
-  readonly site: Site | undefined;
+  readonly site: FloatingSite | undefined;
   readonly isParked: boolean;
   readonly forwardTo: number | undefined;
-  listConnections(): readonly Connection[];
+  listConnections(): readonly MovedConnection[];
 }
 
-type UsableSite = Exclude<Site, { link?: undefined }>;
+type UsableSite = Exclude<FloatingSite, { link?: undefined }>;
 
 /** Keeps the nftables tables of the addresses that are moving. */
 export class Moves {
   readonly #host: HostState;
   /** The key of these maps is the address. A parked address stays muted while its link is away, and has its last site. */
   #sites = new Map<string, UsableSite>();
-  #older = new Map<string, { readonly since: string; readonly all: readonly Connection[] }>();
+  #older = new Map<string, { readonly since: string; readonly all: readonly MovedConnection[] }>();
   #loaded: { readonly text: string; readonly error: string | undefined } | undefined;
 
   constructor(host: HostState) {
@@ -34,7 +34,7 @@ export class Moves {
   }
 
   /** @returns Whether the tables are in place. */
-  async apply(moves: readonly Move[]): Promise<boolean> {
+  async apply(moves: readonly AddressMove[]): Promise<boolean> {
     const sited = moves.flatMap((move) => {
       const site = move.site?.link === undefined ? this.#sites.get(move.address) : move.site;
       return site === undefined ? [] : { ...move, ...site };

@@ -10,9 +10,9 @@ import {
 import {
   type ProbedService,
   type ProbeInput,
-  type Reach,
-  type Target,
+  type ProbeTarget,
   TaskProbes,
+  type TaskReachability,
 } from '../core/task-probes.js';
 import { decodeTaskAnswer, encodeTaskProbe, TASK_ANSWER_FILTER } from '../wire/probe-frames.js';
 
@@ -28,7 +28,7 @@ export interface ProbeSource {
 /** Runs `TaskProbes` on a packet socket, which the host's firewall does not see. */
 export class TaskProber {
   readonly #core = new TaskProbes();
-  readonly #driver: CoreDriver<ProbeInput, Target[]>;
+  readonly #driver: CoreDriver<ProbeInput, ProbeTarget[]>;
   readonly #onChange: () => void;
   readonly #sequence = randomInt(2 ** 31);
   #source: ProbeSource | undefined;
@@ -42,7 +42,7 @@ export class TaskProber {
     this.#driver = new CoreDriver(this.#core, (targets) => this.#perform(targets));
   }
 
-  reachOf(id: string): Reach {
+  reachOf(id: string): TaskReachability {
     return this.#core.reachOf(id);
   }
 
@@ -64,7 +64,7 @@ export class TaskProber {
     this.#closeSocket();
   }
 
-  #perform(targets: readonly Target[]): void {
+  #perform(targets: readonly ProbeTarget[]): void {
     for (const target of targets) this.#send('syn', target);
     const reaches = this.#ids.map((id) => this.reachOf(id)).join();
     if (reaches === this.#reaches) return;
@@ -72,7 +72,7 @@ export class TaskProber {
     this.#onChange();
   }
 
-  #send(kind: 'syn' | 'reset', target: Target): void {
+  #send(kind: 'syn' | 'reset', target: ProbeTarget): void {
     const from = this.#source && { ...this.#source, mac: parseMac(this.#source.mac) ?? 0 };
     const frame = from && encodeTaskProbe(kind, from, target, this.#sequence);
     // The link may have been created anew, which leaves the socket unbound.

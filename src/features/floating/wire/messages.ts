@@ -12,7 +12,7 @@ import { ADDRESS_BYTES, formatAddress, parseAddress } from '../../../dataplane/w
 /** IEEE 802 reserves this EtherType for local experiments. */
 export const ETHERTYPE_FLOATING = 0x88b5;
 /** A message with this many entries fits the smallest MTU of IPv6. */
-export const ENTRIES_MAX = 64;
+export const ADDRESS_ENTRIES_MAX = 64;
 
 const VERSION = 1;
 const HEADER_BYTES = 3;
@@ -21,19 +21,19 @@ const ENTRY_BYTES = 2 + ADDRESS_BYTES;
 /** The sender holds the address, is about to take it, or has given it up and still carries its open connections. */
 const KINDS = ['hold', 'claim', 'linger'] as const;
 
-export interface Entry {
+export interface AddressEntry {
   readonly kind: (typeof KINDS)[number];
   readonly address: string;
   /** A node with a higher value takes the address from one with a lower value. */
   readonly fitness: number;
 }
 
-export interface Message {
+export interface FloatingMessage {
   readonly node: string;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly AddressEntry[];
 }
 
-export function encodeMessage({ node, entries }: Message): Uint8Array {
+export function encodeFloatingMessage({ node, entries }: FloatingMessage): Uint8Array {
   const id = new TextEncoder().encode(node);
   return Uint8Array.from([
     ...[VERSION, entries.length, id.length, ...id],
@@ -45,16 +45,16 @@ export function encodeMessage({ node, entries }: Message): Uint8Array {
 }
 
 /** Returns the length that the header states. Ethernet pads short frames, so the frame does not tell it. */
-export function messageBytes(bytes: Uint8Array): number {
+export function floatingMessageBytes(bytes: Uint8Array): number {
   return HEADER_BYTES + (bytes[2] ?? 0) + (bytes[1] ?? 0) * ENTRY_BYTES;
 }
 
 /** Skips the kinds of later versions. @returns `undefined` if the message is truncated or of another version. */
-export function decodeMessage(bytes: Uint8Array): Message | undefined {
-  const end = messageBytes(bytes);
+export function decodeFloatingMessage(bytes: Uint8Array): FloatingMessage | undefined {
+  const end = floatingMessageBytes(bytes);
   if (bytes[0] !== VERSION || end > bytes.length) return undefined;
   const first = HEADER_BYTES + (bytes[2] as number);
-  const entries: Entry[] = [];
+  const entries: AddressEntry[] = [];
   for (let at = first; at < end; at += ENTRY_BYTES) {
     const kind = KINDS[bytes[at] as number];
     const fitness = bytes[at + 1] as number;

@@ -1,7 +1,7 @@
 /** The leader's orders of certificates for host names (RFC 8555, HTTP-01). */
 
-export type { View as IssuanceView } from './core/plan.js';
-export { readSettings } from './core/settings.js';
+export type { AcmeView as IssuanceView } from './core/plan.js';
+export { readAcmeSettings } from './core/settings.js';
 export { describeOrdered } from './core/status.js';
 export { generateKey } from './io/keys.js';
 

@@ -178,7 +178,7 @@ function findBehind(facts: Facts, http: HttpFacts) {
 }
 
 /** Says for each route whether it is served as its labels ask. */
-export function listRoutes(facts: Facts): RouteStatus[] {
+export function listHttpRoutes(facts: Facts): RouteStatus[] {
   const { http } = facts;
   if (http === undefined) return [];
   const ofProxies = describeProxies(facts, http);

@@ -2,16 +2,21 @@ import { createHash } from 'node:crypto';
 import { compareNames } from '../../../base/compare-names.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import type { ManagerGroup } from '../../../control/manager/manager-group.js';
-import { type Change, clusterLevel, ONLY_ROW } from '../../../control/store/index.js';
+import { clusterLevel, ONLY_ROW, type StoreChange } from '../../../control/store/index.js';
 import { SwarmError } from '../../../model/swarm-error.js';
-import { describeOrdered, generateKey, type IssuanceView, readSettings } from '../acme/index.js';
+import {
+  describeOrdered,
+  generateKey,
+  type IssuanceView,
+  readAcmeSettings,
+} from '../acme/index.js';
 import type { CertificateStatus } from '../core/certificate-status.js';
 import {
   deriveSites,
   HTTP_LEVEL,
+  type HttpSite,
   isProxy,
   listNamesToCertify,
-  type Site,
   toRoutedServices,
 } from '../model/http-routes.js';
 import { listOwnSites } from './own-certificates.js';
@@ -20,7 +25,7 @@ import { listOwnSites } from './own-certificates.js';
 const PROXY_START_MS = 30_000;
 const REQUESTS_MAX = 32;
 
-const concernsSites = (change: Change) =>
+const concernsSites = (change: StoreChange) =>
   change.table === 'service'
     ? [change.before, change.after].some((row) => row?.spec.labels['shoal.http.host'] !== undefined)
     : change.table === 'cluster';
@@ -28,7 +33,7 @@ const concernsSites = (change: Change) =>
 /** What a manager's store says about the certificates of host names. No method returns a key to a user. */
 export class HostCertificates {
   readonly #group: ManagerGroup;
-  #derived: { readonly sites: readonly Site[]; readonly names: readonly string[] } | undefined;
+  #derived: { readonly sites: readonly HttpSite[]; readonly names: readonly string[] } | undefined;
 
   constructor(group: ManagerGroup) {
     this.#group = group;
@@ -88,7 +93,7 @@ export class HostCertificates {
   view(): IssuanceView {
     const { replica, cluster, options } = this.#group;
     const { state } = replica;
-    const settings = readSettings(
+    const settings = readAcmeSettings(
       cluster.spec.labels,
       options.acme?.directory ?? 'none',
       (name) => {

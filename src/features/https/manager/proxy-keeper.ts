@@ -2,10 +2,10 @@ import { newId } from '../../../base/io/ids.js';
 import type { ManagerGroup } from '../../../control/manager/manager-group.js';
 import {
   attachProxies,
-  type Change,
   type CommandBody,
   clusterLevel,
   planProxy,
+  type StoreChange,
 } from '../../../control/store/index.js';
 import { isHostImage } from '../../../model/host-image.js';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
@@ -13,7 +13,7 @@ import type { ServiceId } from '../../../model/swarm-model.js';
 import { HTTP_LEVEL, isProxyTask } from '../model/http-routes.js';
 
 /** Returns whether the change may give the leader work for the HTTP proxy at once. */
-export function concernsProxy({ table, before, after }: Change): boolean {
+export function concernsProxy({ table, before, after }: StoreChange): boolean {
   if (table === 'task') return isProxyTask((after ?? before) as TaskObject);
   return table === 'cluster' || (table === 'service' && [before, after].some(hasHttpLabel));
 }
@@ -40,7 +40,7 @@ export class ProxyKeeper {
   }
 
   /** Every manager notes all changes, because it may become the leader. */
-  note(changes: readonly Change[]): void {
+  note(changes: readonly StoreChange[]): void {
     this.#isUnused &&= !changes.some(concernsProxy);
   }
 

@@ -23,7 +23,7 @@ export type RoutedService = Pick<
 >;
 
 /** The requests for a host name and a path prefix go to a service's VIP. */
-export interface Route {
+export interface HttpRoute {
   /** The name is canonical, and may begin with `*.`. */
   readonly host: string;
   readonly path: string;
@@ -39,12 +39,12 @@ export interface Route {
 }
 
 /** A host name with all its routes. */
-export interface Site {
+export interface HttpSite {
   readonly host: string;
   /** The longest path comes first. */
-  readonly routes: readonly Route[];
+  readonly routes: readonly HttpRoute[];
   /** This route's label decides about the name's certificate. */
-  readonly owner: Route;
+  readonly owner: HttpRoute;
 }
 
 /** Returns whether these are the labels of a service whose tasks are Caddy, and get routes and private keys. */
@@ -79,7 +79,7 @@ export function toRoutedServices(rows: Iterable<ServiceObject>): RoutedService[]
 }
 
 /** Returns no routes for a service without a VIP. An older release may have stored such a service. */
-export function readRoutes({ id, name, labels, virtualIps, networks }: RoutedService): Route[] {
+export function readRoutes({ id, name, labels, virtualIps, networks }: RoutedService): HttpRoute[] {
   const hosts = readLabel('shoal.http.host', labels);
   if (hosts === undefined) return [];
   const networkId = findRouteNetwork(networks);
@@ -101,11 +101,11 @@ export function readRoutes({ id, name, labels, virtualIps, networks }: RoutedSer
 
 const isWildcard = (host: string) => host.startsWith('*.');
 /** One service without a certificate must not take that of the others away. */
-const rank = ({ certificate }: Route) =>
+const rank = ({ certificate }: HttpRoute) =>
   certificate === 'none' ? 0 : certificate === 'auto' ? 1 : 2;
 
 /** Returns the sites in the order in which requests are matched: by name, with wildcards last. */
-export function deriveSites(services: Iterable<RoutedService>): Site[] {
+export function deriveSites(services: Iterable<RoutedService>): HttpSite[] {
   const routes = [...services]
     .flatMap(readRoutes)
     .sort(
@@ -116,7 +116,7 @@ export function deriveSites(services: Iterable<RoutedService>): Site[] {
         compareText(a.path, b.path) ||
         compareText(a.serviceName, b.serviceName),
     );
-  const sites: { host: string; routes: Route[]; owner: Route }[] = [];
+  const sites: { host: string; routes: HttpRoute[]; owner: HttpRoute }[] = [];
   for (const route of routes) {
     const site = sites.at(-1);
     if (site?.host !== route.host) sites.push({ host: route.host, routes: [route], owner: route });
@@ -130,7 +130,7 @@ export function deriveSites(services: Iterable<RoutedService>): Site[] {
 }
 
 /** Returns the names for which the leader orders certificates. HTTP-01 cannot prove a wildcard. */
-export function listNamesToCertify(sites: readonly Site[]): string[] {
+export function listNamesToCertify(sites: readonly HttpSite[]): string[] {
   return sites.flatMap(({ host, owner }) =>
     owner.certificate === 'auto' && !isWildcard(host) ? host : [],
   );

@@ -16,7 +16,7 @@ export type LoadResult =
   | { readonly kind: 'refused' | 'silent'; readonly error: string };
 
 /** Replaces Caddy's configuration. Caddy does nothing if it has the same one. Never rejects. */
-export async function loadConfig(socketPath: string, config: string): Promise<LoadResult> {
+export async function loadCaddyConfig(socketPath: string, config: string): Promise<LoadResult> {
   let fd: number | undefined;
   try {
     // The task may write to the socket's folder, and a link there could lead to any socket of the host.

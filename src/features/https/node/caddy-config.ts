@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { formatHostPort } from '../../../base/host-port.js';
-import { PROXY_PORTS, type Route } from '../model/http-routes.js';
+import { type HttpRoute, PROXY_PORTS } from '../model/http-routes.js';
 import type { ServedSite } from './served-sites.js';
 
 const NS_PER_SECOND = 1e9;
@@ -179,7 +179,7 @@ function redirect(httpsPort: number): Json {
   return { handler: 'static_response', status_code: 308, headers };
 }
 
-function reverseProxy({ address, port }: Route, isGraceful: boolean): Json {
+function reverseProxy({ address, port }: HttpRoute, isGraceful: boolean): Json {
   return {
     handler: 'reverse_proxy',
     upstreams: [{ dial: formatHostPort({ address, port }) }],

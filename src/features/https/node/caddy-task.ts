@@ -6,7 +6,7 @@ import type { Assignments } from '../../../control/index.js';
 import { inNetnsOrHere } from '../../../dataplane/io/index.js';
 import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
 import { isProxyTask, PROXY_PORTS, taskIdOfRouteKey } from '../model/http-routes.js';
-import { type LoadResult, loadConfig, prepareReload } from './caddy-admin.js';
+import { type LoadResult, loadCaddyConfig, prepareReload } from './caddy-admin.js';
 import {
   buildCaddyConfig,
   type CaddyInput,
@@ -44,7 +44,7 @@ export interface CaddyStatus {
   readonly failure?: Exclude<LoadResult, { kind: 'loaded' }> | undefined;
 }
 
-export const isSettled = ({ failure, missingNetworkIds }: CaddyStatus) =>
+export const isProxySettled = ({ failure, missingNetworkIds }: CaddyStatus) =>
   failure === undefined && missingNetworkIds.length === 0;
 
 export const shouldRunProxy = (task: TaskObject) =>
@@ -97,7 +97,7 @@ export class CaddyTask {
       .then(() => this.#sync())
       .catch(({ message }: Error) => this.#setFailure({ kind: 'refused', error: message }))
       .then(() => {
-        this.#unsettledSinceMs = isSettled(this.#status)
+        this.#unsettledSinceMs = isProxySettled(this.#status)
           ? undefined
           : (this.#unsettledSinceMs ?? performance.now());
       });
@@ -193,7 +193,7 @@ export class CaddyTask {
     } catch (error) {
       log.debug({ task: id, error: errorMessage(error) }, 'HTTP proxy listeners not steered');
     }
-    const result = await loadConfig(files.socketOf(id), config);
+    const result = await loadCaddyConfig(files.socketOf(id), config);
     if (this.#isClosed) return result;
     if (result.kind === 'loaded') {
       files.writeConfig(id, config);

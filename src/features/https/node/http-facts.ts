@@ -6,7 +6,7 @@ import {
   type RouteFacts,
 } from '../../../tools/health/problems/index.js';
 import { judge, readPolicy } from '../../policy/index.js';
-import { isProxy, type Route, readRoutes, toRoutedServices } from '../model/http-routes.js';
+import { type HttpRoute, isProxy, readRoutes, toRoutedServices } from '../model/http-routes.js';
 import { digestPartOf, digestSites, listServedSites } from './served-sites.js';
 
 /** Reports the running tasks of the HTTP proxy on this node. */
@@ -41,7 +41,7 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
   const faults = new Map(manager.ownSites().map((one) => [one.host, 'fault' in one && one.fault]));
   const labelsOf = new Map([...services, ...routed].map(({ name, labels }) => [name, labels]));
   const proxies = services.filter(({ labels }) => isProxy(labels)).map(({ name }) => name);
-  const findDenied = ({ serviceName, networkId, port }: Route) => {
+  const findDenied = ({ serviceName, networkId, port }: HttpRoute) => {
     const policy = readPolicy({
       service: labelsOf.get(serviceName),
       network: manager.network(networkId)?.spec.labels ?? {},

@@ -8,7 +8,7 @@ import {
   type CaddyStatus,
   CaddyTask,
   type CaddyTaskDependencies,
-  isSettled,
+  isProxySettled,
   shouldRunProxy,
 } from './caddy-task.js';
 
@@ -114,7 +114,7 @@ export class NodeProxies {
     for (const endMs = performance.now() + START.msMax; performance.now() < endMs; ) {
       const caddy = this.#tasks.get(id);
       await caddy?.sync();
-      if (caddy === undefined || this.#isClosed || isSettled(caddy.status)) return;
+      if (caddy === undefined || this.#isClosed || isProxySettled(caddy.status)) return;
       await delay(START.pollMs);
     }
   }
@@ -131,7 +131,7 @@ export class NodeProxies {
           const { status } = caddy;
           const announce = this.#unannounced.get(id);
           if (status.digest !== undefined && this.#unannounced.delete(id)) void announce?.();
-          if (!isSettled(status))
+          if (!isProxySettled(status))
             this.#schedule(RETRY_MS[status.failure?.kind === 'silent' ? 'silent' : 'other']);
         });
     }, afterMs).unref();

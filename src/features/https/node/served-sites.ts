@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
-import { deriveSites, type RoutedService, type Site } from '../model/http-routes.js';
+import { deriveSites, type HttpSite, type RoutedService } from '../model/http-routes.js';
 
 interface Chain {
   readonly chainPem: string;
 }
 
-export interface ServedSite<Certificate = Chain & { readonly keyPem: string }> extends Site {
+export interface ServedSite<Certificate = Chain & { readonly keyPem: string }> extends HttpSite {
   readonly certificate: Certificate | undefined;
 }
 

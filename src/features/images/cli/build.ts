@@ -5,7 +5,7 @@ import type { BuildSecret, Recipe, StackBuild } from '../../../cli/compose/build
 import { isFolder } from '../../../cli/compose/build-paths.js';
 import type { Variables } from '../../../cli/compose/interpolate.js';
 import { specError } from '../../../cli/error.js';
-import { type LocalEngine, type LocalImage, platformOf } from './local-engine.js';
+import { type BuiltImage, type LocalEngine, platformOf } from './local-engine.js';
 import { withoutVariant } from './platform.js';
 
 const STANDARD_ERROR = 2;
@@ -69,7 +69,7 @@ export async function buildImage(
   engine: LocalEngine,
   { context, dockerfile, inlineDockerfile, ...recipe }: Recipe,
   { platform, repository, isQuiet, ...options }: BuildOptions,
-): Promise<LocalImage> {
+): Promise<BuiltImage> {
   const file = inlineDockerfile === undefined ? dockerfile : '-';
   // Another deployment may move a shared tag at any time, and `--iidfile` is wrong with containerd's store.
   const ownTag = `${repository}:${randomUUID()}`;

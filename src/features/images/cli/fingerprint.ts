@@ -12,7 +12,7 @@ export const hashOf = (...values: readonly unknown[]) =>
   createHash('sha256').update(JSON.stringify(values)).digest('hex');
 
 /** Two images with the same fingerprint differ only in their history and in the times of their files. */
-export function fingerprintOf({ configDigest, layers, blobs }: SavedImage): string {
+export function fingerprintImage({ configDigest, layers, blobs }: SavedImage): string {
   const pathOf = (digest: string) => blobs.get(digest)?.path ?? '';
   const { os, architecture, variant, config } = JSON.parse(
     readFileSync(pathOf(configDigest), 'utf8'),

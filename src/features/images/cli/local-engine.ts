@@ -40,7 +40,7 @@ const imageSchema = z.object({
 });
 
 /** With containerd's store `Id` is the digest of a manifest or an index, so only that engine can use it. */
-export type LocalImage = z.output<typeof imageSchema>;
+export type BuiltImage = z.output<typeof imageSchema>;
 
 export interface RunOptions {
   readonly env?: NodeJS.ProcessEnv;
@@ -156,7 +156,7 @@ export class LocalEngine {
   }
 
   /** @returns `undefined` if the engine has no such image. */
-  async inspect(image: string): Promise<LocalImage | undefined> {
+  async inspect(image: string): Promise<BuiltImage | undefined> {
     // All engines print an array by default. With `--format '{{json .}}'` only podman 4.3 does.
     const ended = await this.run(['image', 'inspect', '--', image]);
     if (/no such image|image not known/i.test(ended.stderr)) return undefined;
@@ -165,7 +165,7 @@ export class LocalEngine {
     return data;
   }
 
-  async tag({ Id }: LocalImage, name: string): Promise<void> {
+  async tag({ Id }: BuiltImage, name: string): Promise<void> {
     const ended = await this.run(['tag', '--', Id, name]);
     if (!ended.isOk) throw this.failure(`cannot name the image ${name}: ${lastLine(ended)}`);
   }
@@ -216,4 +216,4 @@ function openText(text: string): number {
 
 export const lastLine = ({ stderr }: Ended) => stderr.trim().split('\n').at(-1) || 'no answer';
 
-export const platformOf = ({ Os, Architecture }: LocalImage) => `${Os}/${Architecture}`;
+export const platformOf = ({ Os, Architecture }: BuiltImage) => `${Os}/${Architecture}`;

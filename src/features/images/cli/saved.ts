@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type SavedImage, unpackSavedImage } from '../io/saved-image.js';
-import { type LocalEngine, type LocalImage, lastLine, platformOf } from './local-engine.js';
+import { type BuiltImage, type LocalEngine, lastLine, platformOf } from './local-engine.js';
 import { withoutVariant } from './platform.js';
 
 /**
@@ -11,7 +11,7 @@ import { withoutVariant } from './platform.js';
  */
 export async function withSavedImage<Result>(
   engine: LocalEngine,
-  image: LocalImage,
+  image: BuiltImage,
   platform: string,
   use: (saved: SavedImage) => Promise<Result>,
 ): Promise<Result> {

@@ -4,13 +4,13 @@ import { pipeline } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createGzip, gzipSync } from 'node:zlib';
 import { errorMessage } from '../../../base/error.js';
-import { AgentClient, notFound } from '../../../cli/client/agent-client.js';
+import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
 import {
   type CommittedImage,
+  type ImageOutcome,
   type MissingBlobs,
-  type Outcome,
   UPLOAD_PATHS,
 } from '../../../model/images.js';
 import { type BlobFile, FILE_CHUNK_BYTES, type SavedImage } from '../io/saved-image.js';
@@ -53,7 +53,7 @@ export class ImageSender {
   /** Rejects if the swarm takes no images, which a user should learn before a long build. */
   async check(): Promise<void> {
     await this.#findMissing([]).catch((error) => {
-      if (!notFound(error)) throw error;
+      if (!isNotFound(error)) throw error;
       throw refusal('this manager takes no images: upgrade all nodes to release 0.5 or later');
     });
   }
@@ -159,7 +159,7 @@ export class ImageSender {
   }
 
   async #operate<Result>(path: string, body?: AsyncIterable<Buffer>): Promise<Result> {
-    const outcome = (await this.#client.upload(path, body)) as Outcome<Result> | undefined;
+    const outcome = (await this.#client.upload(path, body)) as ImageOutcome<Result> | undefined;
     // A line that was cut short arrives as text.
     if (typeof outcome !== 'object')
       throw new CliError(

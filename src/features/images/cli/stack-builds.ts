@@ -11,8 +11,8 @@ import { withLabel } from '../../../cli/stack/update.js';
 import { isHostImage } from '../../../model/host-image.js';
 import { BUILT_HOST, formatBuiltImage, isBuiltImage, toComponent } from '../../../model/images.js';
 import { buildImage, checkPaths, secretArguments } from './build.js';
-import { fingerprintOf, hashOf } from './fingerprint.js';
-import { type LocalImage, platformOf } from './local-engine.js';
+import { fingerprintImage, hashOf } from './fingerprint.js';
+import { type BuiltImage, platformOf } from './local-engine.js';
 import { choosePlatform, countPlatforms, withoutVariant } from './platform.js';
 import { withSavedImage } from './saved.js';
 import type { ImageSession } from './session.js';
@@ -26,7 +26,7 @@ const HASH_CHARS = 32;
 
 /** Services that get the same image share one object. */
 interface Local {
-  readonly image: LocalImage;
+  readonly image: BuiltImage;
   readonly platform: string;
   /** The image has this name in the swarm and in messages. */
   readonly name: string;
@@ -204,7 +204,7 @@ async function supply(
   return (
     (await keep(quick)) ??
     withSavedImage(engine, local, platform, async (saved) => {
-      const fingerprint = fingerprintOf(saved);
+      const fingerprint = fingerprintImage(saved);
       const kept = await keep(fingerprint);
       if (kept !== undefined) return kept;
       const image = formatBuiltImage(name, saved.configDigest);

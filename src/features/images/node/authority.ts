@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import * as z from 'zod';
 import { ApiError } from '../../../api/index.js';
 import { findSources, isKeeper, listBuiltImages, mayHave, type SwarmState } from './directory.js';
-import { keptAnswer, NEAR_MAX, PEER_PATHS, type Sources, sourcesAnswer } from './protocol.js';
+import { type ImageSources, keptAnswer, NEAR_MAX, PEER_PATHS, sourcesAnswer } from './protocol.js';
 import { askManager, type ImageSwarm, type ManagerState, PeerError } from './swarm.js';
 
 /** A transfer has a request for each layer, and a worker asks a manager about them once in this time. */
@@ -21,7 +21,7 @@ export function answerSources(
   state: SwarmState,
   nodeId: string,
   { image, near }: { readonly image: string; readonly near: readonly string[] },
-): Sources {
+): ImageSources {
   answerGrant(state, nodeId, image);
   return findSources(state, { id: nodeId, near: new Set(near) }, image, randomInt(2 ** 30));
 }
@@ -34,7 +34,7 @@ export async function answerKept(state: ManagerState, nodeId: string) {
 }
 
 /** Gets the answers that only managers have: from this node's own state, or else from one of them. */
-export class Authority {
+export class ImageAuthority {
   readonly #swarm: ImageSwarm;
   readonly #closing: AbortSignal;
   readonly #grantedUntilMs = new Map<string, number>();
@@ -44,7 +44,7 @@ export class Authority {
     this.#closing = closing;
   }
 
-  sources(image: string): Promise<Sources> {
+  sources(image: string): Promise<ImageSources> {
     const near = this.#swarm.peers().flatMap(({ id, isNear }) => (isNear ? id : []));
     const json = { image, near: near.slice(0, NEAR_MAX) };
     return this.#ask(PEER_PATHS.sources, json, sourcesAnswer, (state) =>

@@ -1,7 +1,7 @@
 /** A node that lacks an image decides with these pure functions whose turn it is, whom it believes and whom it asks. */
 import type { Offer } from './protocol.js';
 
-export interface Peer {
+export interface ImagePeer {
   readonly id: string;
   readonly hostname: string;
   readonly isManager: boolean;
@@ -11,7 +11,7 @@ export interface Peer {
 }
 
 export interface PeerOffer extends Offer {
-  readonly peer: Peer;
+  readonly peer: ImagePeer;
   readonly tookMs: number;
 }
 
@@ -25,7 +25,7 @@ export interface PeerOffer extends Offer {
 export function chooseTurn(
   self: string,
   wasClaiming: boolean,
-  near: readonly { readonly state: Offer['state']; readonly peer: Pick<Peer, 'id'> }[],
+  near: readonly { readonly state: Offer['state']; readonly peer: Pick<ImagePeer, 'id'> }[],
 ): 'none' | 'claiming' | 'fetching' {
   const claims = near.filter(({ state }) => state === 'claiming');
   if (near.some(({ state }) => state === 'fetching') || claims.some(({ peer }) => peer.id < self))

@@ -5,7 +5,7 @@ import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.js';
 import { isMetered } from '../../../model/link-profile.js';
 import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
 import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
-import type { Sources } from './protocol.js';
+import type { ImageSources } from './protocol.js';
 
 /** These limits keep the cost of a search the same in a swarm of any size. */
 const NEAR_HOLDERS_MAX = 6;
@@ -69,7 +69,7 @@ export function findSources(
   asker: { readonly id: string; readonly near: ReadonlySet<string> },
   image: string,
   turn: number,
-): Sources {
+): ImageSources {
   const usable = state.nodes().filter((node) => node.id !== asker.id && isUsable(node));
   const at = turn % Math.max(1, usable.length);
   const rotated = [...usable.slice(at), ...usable.slice(0, at)];

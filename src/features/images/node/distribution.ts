@@ -4,7 +4,7 @@ import { familiarImageName } from '../../../base/image-name.js';
 import { timeoutSignal } from '../../../base/io/timeout-signal.js';
 import { isHostImage } from '../../../model/host-image.js';
 import { isBuiltImage, PIN_MS_MAX } from '../../../model/images.js';
-import { type Distribution, EngineError, type EngineImages } from '../../../runtime/index.js';
+import { EngineError, type EngineImages, type ImageDistribution } from '../../../runtime/index.js';
 
 const LOOK_UP_MS_MAX = 50_000;
 
@@ -13,7 +13,7 @@ async function lookUp(
   image: string,
   auth: string | undefined,
   msMax: number,
-): Promise<Distribution> {
+): Promise<ImageDistribution> {
   const signal = timeoutSignal(msMax);
   const answer = await engine.distribution(image, auth, msMax);
   if (answer !== undefined) return answer;

@@ -22,7 +22,7 @@ import {
 } from '../../../model/images.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { EngineImages, ImageOrder } from '../../../runtime/index.js';
-import { Authority, answerGrant, answerKept, answerSources } from './authority.js';
+import { answerGrant, answerKept, answerSources, ImageAuthority } from './authority.js';
 import { BlobStore, type BlobStoreOptions } from './blob-store.js';
 import { Fetch, type FetchOrder, type FetchParts } from './fetch.js';
 import { Keeper } from './keeper.js';
@@ -66,7 +66,7 @@ export class ImageExchange {
 
   constructor({ swarm, engine, manifestsFolder, ...disk }: ExchangeOptions) {
     const { signal } = this.#closing;
-    const authority = new Authority(swarm, signal);
+    const authority = new ImageAuthority(swarm, signal);
     const keptConfigs = async () =>
       (await authority.kept()).flatMap((image) => parseBuiltImage(image) ?? []);
     const local = new LocalImages(new BlobStore({ ...disk, keptConfigs }), engine, signal);

@@ -3,22 +3,28 @@ import { ApiError } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import type { WorkSlots } from '../../../base/io/work-slots.js';
 import { CONFIG_BYTES_MAX, parseBuiltImage } from '../../../model/images.js';
-import type { Authority } from './authority.js';
+import type { ImageAuthority } from './authority.js';
 import { DiskFull, WrongContent } from './blob-store.js';
-import { chooseConfig, chooseTurn, type Peer, type PeerOffer, rankSources } from './choices.js';
+import {
+  chooseConfig,
+  chooseTurn,
+  type ImagePeer,
+  type PeerOffer,
+  rankSources,
+} from './choices.js';
 import type { LocalImages, NeedBlob } from './local-images.js';
 import type { Proof } from './manifests.js';
 import type { Proofs } from './proofs.js';
 import {
   BYTES_HEADER,
+  type ImageSources,
   manifestsAnswer,
   type Offer,
   offerAnswer,
   PEER_PATHS,
-  type Sources,
   STATUS_LATER,
 } from './protocol.js';
-import { ask, decodeBlob, type ImageSwarm, PeerError, request } from './swarm.js';
+import { askUntilDone, decodeBlob, type ImageSwarm, PeerError, request } from './swarm.js';
 
 /** A node is no longer asked after this many failures without progress. */
 const FAILURES_MAX = 3;
@@ -32,7 +38,7 @@ const REASONS_MAX = 3;
 export interface FetchParts {
   readonly swarm: ImageSwarm;
   readonly local: LocalImages;
-  readonly authority: Authority;
+  readonly authority: ImageAuthority;
   readonly proofs: Proofs;
   readonly slots: WorkSlots;
 }
@@ -132,7 +138,7 @@ export class Fetch {
     return this.#choose([...near, ...far], async () => []);
   }
 
-  async #list(): Promise<Sources> {
+  async #list(): Promise<ImageSources> {
     try {
       return await this.#parts.authority.sources(this.#order.image);
     } catch (error) {
@@ -207,7 +213,7 @@ export class Fetch {
       if (!hasManifests || this.#hasFailed(peer)) continue;
       try {
         const call = { nodeId: peer.id, path: PEER_PATHS.manifests, json };
-        const { manifests } = await ask(swarm, call, manifestsAnswer, this.#signal);
+        const { manifests } = await askUntilDone(swarm, call, manifestsAnswer, this.#signal);
         const proof = await proofs.accept(json.image, json.platform, manifests);
         if (proof !== undefined) return proof;
         swarm.log.warn({ image: json.image, from: peer.hostname }, 'wrong image manifests refused');
@@ -221,7 +227,7 @@ export class Fetch {
     return undefined;
   }
 
-  async #offers(peers: readonly Peer[], needsConfig = false): Promise<PeerOffer[]> {
+  async #offers(peers: readonly ImagePeer[], needsConfig = false): Promise<PeerOffer[]> {
     const { swarm } = this.#parts;
     const json = { image: this.#order.image, platform: this.#platform, needsConfig };
     const offers = peers
@@ -230,7 +236,7 @@ export class Fetch {
         const startedMs = performance.now();
         const call = { nodeId: peer.id, path: PEER_PATHS.offer, json };
         try {
-          const offer = await ask(swarm, call, offerAnswer, this.#signal);
+          const offer = await askUntilDone(swarm, call, offerAnswer, this.#signal);
           return [{ ...offer, peer, tookMs: performance.now() - startedMs }];
         } catch (error) {
           if (!(error instanceof PeerError)) throw error;
@@ -244,7 +250,7 @@ export class Fetch {
   }
 
   /** @returns Whether the node has the image now. Without a peer, it uses only what it has itself. */
-  async #install(config: string, peer: Peer | undefined): Promise<boolean> {
+  async #install(config: string, peer: ImagePeer | undefined): Promise<boolean> {
     const { local, swarm } = this.#parts;
     const { image, target } = this.#order;
     const need: NeedBlob = async (digest, place) => {
@@ -281,7 +287,7 @@ export class Fetch {
   }
 
   /** @throws PeerError, WrongContent, and the errors of the disk. */
-  async #download(peer: Peer, digest: string, place: Parameters<NeedBlob>[1]): Promise<void> {
+  async #download(peer: ImagePeer, digest: string, place: Parameters<NeedBlob>[1]): Promise<void> {
     const { swarm, local } = this.#parts;
     // Within a site, compression would take longer than the transfer.
     const encoding = peer.isNear ? undefined : 'gzip';
@@ -330,11 +336,11 @@ export class Fetch {
     if (have < bytes) throw new PeerError(0, 'the transfer ended early');
   }
 
-  #hasFailed({ id }: Peer): boolean {
+  #hasFailed({ id }: ImagePeer): boolean {
     return (this.#failures.get(id)?.count ?? 0) >= FAILURES_MAX;
   }
 
-  #fail({ id, hostname }: Peer, reason: string, weight: number): void {
+  #fail({ id, hostname }: ImagePeer, reason: string, weight: number): void {
     const count = (this.#failures.get(id)?.count ?? 0) + weight;
     this.#failures.set(id, { count, reason: `${hostname}: ${reason}` });
   }

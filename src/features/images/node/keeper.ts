@@ -6,7 +6,7 @@ import { UNUSED_MS } from './blob-store.js';
 import { listBuiltImages, listKeepers, type SwarmState } from './directory.js';
 import type { FetchParts } from './fetch.js';
 import { PEER_PATHS } from './protocol.js';
-import { ask } from './swarm.js';
+import { askUntilDone } from './swarm.js';
 
 /** Copies are checked and old images removed this often. */
 const SWEEP_MS = 600_000;
@@ -93,7 +93,7 @@ export class Keeper {
   async #copyTo(node: NodeView, image: string): Promise<string> {
     const call = { nodeId: node.id, path: PEER_PATHS.copy, json: { image } };
     try {
-      await ask(this.#parts.swarm, call, z.object({}), this.#closing);
+      await askUntilDone(this.#parts.swarm, call, z.object({}), this.#closing);
       return hostnameOf(node);
     } catch (error) {
       throw new Error(`${hostnameOf(node)} failed: ${errorMessage(error)}`);

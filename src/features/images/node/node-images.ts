@@ -11,7 +11,7 @@ import type { Throttle } from '../../../base/io/throttle.js';
 import { isBuiltImage, UPLOAD_PATHS } from '../../../model/images.js';
 import { isTerminal } from '../../../model/service-model.js';
 import { EngineImages, type ImageOrder, type ImagePeers } from '../../../runtime/index.js';
-import type { Peer } from './choices.js';
+import type { ImagePeer } from './choices.js';
 import { distributionRoute, pinImage } from './distribution.js';
 import type { ImageExchange } from './exchange.js';
 import { PEER_PATHS, TIMES } from './protocol.js';
@@ -146,7 +146,7 @@ export class NodeImages implements ImagePeers {
   }
 
   /** Sites behind NAT often have the same subnet, but their nodes do not reach each other directly. */
-  #peers(): Peer[] {
+  #peers(): ImagePeer[] {
     const { active } = this.#options.node();
     if (active === undefined) return [];
     const isOnLink = onLinkTest();

@@ -6,7 +6,7 @@ import type { EngineImages } from '../../../runtime/index.js';
 import { digestOfText, followChain, type Proof, pinOf } from './manifests.js';
 import { PEER_PATHS, type Pulled, type PulledAnswer, pulledAnswer } from './protocol.js';
 import { fetchProof } from './registry.js';
-import { ask, hold, type ImageSwarm, PeerError } from './swarm.js';
+import { askUntilDone, hold, type ImageSwarm, PeerError } from './swarm.js';
 
 /** A node keeps the manifests of this many images, besides those that its tasks or the services name. */
 const UNUSED_MAX = 256;
@@ -153,7 +153,7 @@ export class Proofs {
     if (nodeId === this.#swarm.self())
       return (await this.answer(nodeId, json)) ?? this.#tell(nodeId, json);
     const call = { nodeId, path: PEER_PATHS.pulled, json };
-    return ask(this.#swarm, call, pulledAnswer, this.#closing).catch((error) =>
+    return askUntilDone(this.#swarm, call, pulledAnswer, this.#closing).catch((error) =>
       error instanceof PeerError ? undefined : Promise.reject(error),
     );
   }

@@ -69,7 +69,7 @@ export const sourcesAnswer = z.object({
   /** These nodes may have the image too. */
   others: z.array(nodeId).max(NODES_MAX),
 });
-export type Sources = z.infer<typeof sourcesAnswer>;
+export type ImageSources = z.infer<typeof sourcesAnswer>;
 
 export const manifestsAnswer = z.object({ manifests });
 /** The node whose turn it is reads the manifests from the registry. */

@@ -6,9 +6,9 @@ import { rootCertificates } from 'node:tls';
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
 import { splitRegistry } from '../../../base/image-name.js';
-import { describeError, fetchText, type Reply } from '../../../base/io/fetch-text.js';
+import { describeError, type FetchedText, fetchText } from '../../../base/io/fetch-text.js';
 import { parseJson } from '../../../base/json.js';
-import { type Distribution, imageParts, type RegistryConfig } from '../../../runtime/index.js';
+import { type ImageDistribution, imageParts, type RegistryConfig } from '../../../runtime/index.js';
 import {
   CHAIN_BYTES_MAX,
   digestOfText,
@@ -91,7 +91,7 @@ export const fetchProof = (order: RegistryOrder): Promise<Proof> =>
   });
 
 /** Describes an image as Docker's `GET /distribution/NAME/json` does. */
-export const fetchDistribution = (order: Access): Promise<Distribution> =>
+export const fetchDistribution = (order: Access): Promise<ImageDistribution> =>
   askEndpoints(order, async (registry) => {
     const { text, headers } = await registry.read('manifests', imageParts(order.image).tagOrDigest);
     const document = parseManifest(text);
@@ -135,7 +135,7 @@ class Registry {
   }
 
   /** @param reference A tag, or a digest, which the text must have. */
-  async read(kind: 'manifests' | 'blobs', reference: string): Promise<Reply> {
+  async read(kind: 'manifests' | 'blobs', reference: string): Promise<FetchedText> {
     const { host, repository } = this.#endpoint;
     const get = () =>
       this.#send(
@@ -193,7 +193,7 @@ class Registry {
     first: URL,
     authorization: string | undefined,
     form?: string,
-  ): Promise<Reply & { readonly hasLeftOrigin: boolean }> {
+  ): Promise<FetchedText & { readonly hasLeftOrigin: boolean }> {
     const { config, signal, certsFolders = CERTS_FOLDERS } = this.#order;
     const { host } = this.#endpoint;
     this.#tls ??= readCertificates(certsFolders.map((folder) => join(folder, host)));

@@ -3,12 +3,12 @@ import type { IncomingMessage } from 'node:http';
 import { Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import * as z from 'zod';
-import { readJson } from '../../../agent/peers/peer-protocol.js';
+import { readPeerJson } from '../../../agent/peers/peer-protocol.js';
 import { requestStream, type Upstream } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Throttle } from '../../../base/io/throttle.js';
 import type { Logger } from '../../../base/logger.js';
-import type { Peer } from './choices.js';
+import type { ImagePeer } from './choices.js';
 import type { SwarmState } from './directory.js';
 import { STATUS_LATER, type Times } from './protocol.js';
 
@@ -22,7 +22,7 @@ export interface ImageSwarm {
   /** @throws SwarmError outside a swarm. */
   self(): string;
   /** Lists the other nodes that are not down. */
-  peers(): readonly Peer[];
+  peers(): readonly ImagePeer[];
   upstream(nodeId: string): Upstream;
   /** A worker has no state. */
   state(): ManagerState | undefined;
@@ -68,7 +68,9 @@ export async function request(
     const response = await requestStream(upstream, { ...call, method: 'POST' }, ending);
     response.on('error', () => {});
     if (response.statusCode === 200) return { response, chunks: watchPauses(response, answerMs) };
-    const { message } = await readJson(response, refusal).catch(() => ({ message: 'it is busy' }));
+    const { message } = await readPeerJson(response, refusal).catch(() => ({
+      message: 'it is busy',
+    }));
     throw new PeerError(response.statusCode ?? 0, message.slice(0, REFUSAL_CHARS_MAX));
   } catch (error) {
     signal.throwIfAborted();
@@ -95,7 +97,7 @@ export async function* watchPauses(body: Readable, msMax: number): AsyncGenerato
 }
 
 /** Asks a node, and again for as long as it says that its work goes on. @throws PeerError */
-export async function ask<Answer>(
+export async function askUntilDone<Answer>(
   swarm: ImageSwarm,
   call: Parameters<typeof request>[1],
   schema: z.ZodType<Answer>,
@@ -108,7 +110,7 @@ export async function ask<Answer>(
     signal.throwIfAborted();
     signal.addEventListener('abort', abort);
     try {
-      return await readJson((await request(swarm, call, done.signal)).chunks, schema);
+      return await readPeerJson((await request(swarm, call, done.signal)).chunks, schema);
     } catch (error) {
       signal.throwIfAborted();
       if (!(error instanceof PeerError)) throw new PeerError(0, 'its answer is malformed');
@@ -136,7 +138,7 @@ export async function askManager<Answer>(
   let failure = new PeerError(0, 'no manager is up');
   for (const { peer } of managers) {
     try {
-      return await ask(swarm, { ...call, nodeId: peer.id }, schema, signal);
+      return await askUntilDone(swarm, { ...call, nodeId: peer.id }, schema, signal);
     } catch (error) {
       if (!(error instanceof PeerError)) throw error;
       if (error.status === 403) throw error;

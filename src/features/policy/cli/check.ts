@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { printable } from '../../../base/printable.js';
-import { notFound } from '../../../cli/client/agent-client.js';
+import { isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError, EXIT_FAILURE, usage } from '../../../cli/error.js';
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
 import { printJson } from '../../../cli/output.js';
@@ -23,7 +23,7 @@ export function formatCheck({ source, destination, ports, rulings }: CheckAnswer
 
 /** A script must be able to tell a mistyped name from a denial, so it exits with 2. */
 function asUsage(error: unknown): never {
-  if (notFound(error)) throw usage('this agent has no network policy: upgrade it');
+  if (isNotFound(error)) throw usage('this agent has no network policy: upgrade it');
   const isInvalid =
     error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.status === 400;
   throw isInvalid ? usage(error.message) : error;

@@ -6,7 +6,7 @@ import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { CliError, usage } from '../../../cli/error.js';
 import { parseDurationFlag } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
-import { describeTerminal, paint, type Tone } from '../../../cli/terminal/lines.js';
+import { type Color, describeTerminal, paint } from '../../../cli/terminal/lines.js';
 import { formatAge } from '../../../cli/terminal/units.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import {
@@ -33,7 +33,7 @@ export interface SwarmFlowsFlags {
 
 /** A manager asks at most 50 nodes a second for one follower. */
 const FOLLOW = { intervalMs: 1000, msPerNode: 20 };
-const TONES: Readonly<Record<SwarmEdge['verdict'], Tone | undefined>> = {
+const TONES: Readonly<Record<SwarmEdge['verdict'], Color | undefined>> = {
   allowed: undefined,
   audited: 'warning',
   denied: 'bad',

@@ -14,7 +14,7 @@ import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import {
   coveredFromMs,
   describeGaps,
-  listNames,
+  listFlowNames,
   OUTSIDE,
   type SuggestOptions,
   type SwarmFlows,
@@ -46,7 +46,7 @@ function describeCoverage(answer: SwarmFlows): string[] {
   const names = answer.nodes.flatMap(({ name, error }) => (error === undefined ? name : []));
   return [
     `Period: ${formatTime(fromMs)} to ${formatTime(answer.toMs)} (${formatAge(answer.toMs - fromMs)}), and the TCP connections that were open at its end.`,
-    `Nodes: ${listNames(names)} (${names.length} of ${answer.nodes.length}).`,
+    `Nodes: ${listFlowNames(names)} (${names.length} of ${answer.nodes.length}).`,
     ...describeGaps(answer).map((gap) => `Warning: ${gap}.`),
     'What did not happen in that period, such as a nightly job or a failover, has no rule here.',
   ].map((text) => comment(text));

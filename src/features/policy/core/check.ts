@@ -12,7 +12,7 @@ import {
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import { formatIdentity, type Identity } from './identity.js';
-import { type Attempt, judge, type PolicyScope, readPolicy, type Verdict } from './policy.js';
+import { type FlowAttempt, judge, type PolicyScope, readPolicy, type Verdict } from './policy.js';
 import { coversAddress, findReachRule, readReach } from './reach.js';
 
 export interface CheckedNetwork {
@@ -61,7 +61,7 @@ export interface CheckAnswer {
 
 export type NamedIdentity = Extract<Identity, { readonly name: string }>;
 
-const attemptOf = ({ protocol, from }: Ports): Omit<Attempt, 'source'> => ({
+const attemptOf = ({ protocol, from }: Ports): Omit<FlowAttempt, 'source'> => ({
   protocol,
   port: from,
 });

@@ -82,7 +82,7 @@ export function formatEdgePort({ protocol, port }: Pick<Edge, 'protocol' | 'port
   return protocol === 'tcp' || protocol === 'udp' ? `${port || 'many'}/${protocol}` : protocol;
 }
 
-export function listNames(names: readonly string[]): string {
+export function listFlowNames(names: readonly string[]): string {
   const rest = names.length - NAMED_MAX;
   return names.slice(0, NAMED_MAX).join(', ') + (rest > 0 ? ` and ${rest} more` : '');
 }
@@ -105,7 +105,7 @@ export function describeGaps(answer: SwarmFlows): string[] {
       ? ["this node is a worker and shows only its own flows: a manager shows the swarm's"]
       : []),
     ...Array.from(reasons, ([reason, group]) => {
-      const names = listNames(group.map(({ name }) => name));
+      const names = listFlowNames(group.map(({ name }) => name));
       return `${group.length > 1 ? 'each of ' : ''}${names} ${reason}`;
     }),
     ...(uncounted > 0

@@ -19,7 +19,7 @@ export function formatIdentity(identity: Identity): IdentityKey {
 }
 
 /** Text that is no key gives the unknown identity. */
-export function parseIdentity(key: IdentityKey): Identity {
+export function parsePolicyIdentity(key: IdentityKey): Identity {
   for (const kind of ['service', 'attachment'] as const)
     if (key.startsWith(`${kind}:`)) return { kind, name: key.slice(kind.length + 1) };
   return { kind: key === 'ingress' ? key : 'unknown' };

@@ -38,13 +38,13 @@ export interface Policy {
 export type FindService = (name: string) => Labels | undefined;
 
 /** The first packet of a flow. The port of `icmp` and `other` is 0. */
-export interface Attempt {
+export interface FlowAttempt {
   readonly source: Identity;
   readonly protocol: RuleProtocol | 'other';
   readonly port: number;
 }
 
-export interface Decision {
+export interface PolicyDecision {
   readonly verdict: Verdict;
   /** This is the first rule that allows the flow. */
   readonly rule?: ScopedRule;
@@ -109,7 +109,7 @@ function namesSource(rule: ScopedRule, identity: Identity, find: FindService): b
 
 export function coversPort(
   ports: Ports | undefined,
-  { protocol, port }: Omit<Attempt, 'source'>,
+  { protocol, port }: Omit<FlowAttempt, 'source'>,
 ): boolean {
   return (
     ports === undefined || (ports.protocol === protocol && ports.from <= port && port <= ports.to)
@@ -117,7 +117,11 @@ export function coversPort(
 }
 
 /** Decides a new flow. This is the reference for the data paths, `shoal policy check` and `shoal trace`. */
-export function judge(policy: Policy | undefined, attempt: Attempt, find: FindService): Decision {
+export function judge(
+  policy: Policy | undefined,
+  attempt: FlowAttempt,
+  find: FindService,
+): PolicyDecision {
   if (policy === undefined) return { verdict: 'allowed' };
   if (policy.isIngressNetwork && attempt.source.kind === 'ingress') return { verdict: 'allowed' };
   const rule = policy.rules.find(

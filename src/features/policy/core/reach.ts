@@ -2,7 +2,7 @@ import ipaddr from 'ipaddr.js';
 import { readLabel } from '../../../model/labels.js';
 import { INTERNET6, NOT_INTERNET, type ReachRule } from '../../../model/policy-rules.js';
 import type { Labels } from '../../../model/swarm-model.js';
-import { type Attempt, coversPort, type PolicyMode } from './policy.js';
+import { coversPort, type FlowAttempt, type PolicyMode } from './policy.js';
 
 /** What the tasks of a service may reach through the egress bridge. */
 export interface Reach {
@@ -22,7 +22,7 @@ export function readReach(service: Labels, swarm: Labels): Reach | undefined {
 export function findReachRule(
   rules: readonly ReachRule[],
   destination: string,
-  attempt: Omit<Attempt, 'source'>,
+  attempt: Omit<FlowAttempt, 'source'>,
 ): ReachRule | undefined {
   return rules.find(
     ({ target, ports }) => coversPort(ports, attempt) && coversAddress(target, destination),

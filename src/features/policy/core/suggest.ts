@@ -16,8 +16,8 @@ import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import { type Edge, formatEdgeKey, MANY_OUTSIDE, OUTSIDE, type SwarmEdge } from '../wire/flows.js';
 import { PAIR_PORTS_MAX } from './flow-history.js';
-import { formatEdgePort, formatEnd, listNames } from './flows.js';
-import { parseIdentity } from './identity.js';
+import { formatEdgePort, formatEnd, listFlowNames } from './flows.js';
+import { parsePolicyIdentity } from './identity.js';
 import { coversPort, judge, readPolicy } from './policy.js';
 import { findReachRule, type Reach, readReach } from './reach.js';
 
@@ -100,7 +100,7 @@ export function suggestLabels(
   const left = listUnruled([...denied], { ...labels, ...suggested }, all).map(
     (edge) => `${formatPeer(edge)} (${formatEdgePort(edge)})`,
   );
-  if (left.length > 0) notes.add(`These flows stay denied: ${listNames([...new Set(left)])}.`);
+  if (left.length > 0) notes.add(`These flows stay denied: ${listFlowNames([...new Set(left)])}.`);
   return {
     labels: { 'shoal.policy': options.audit ? 'audit' : 'enforce', ...suggested },
     notes: [...notes],
@@ -123,7 +123,7 @@ function listUnruled<One extends Edge>(
     if (isOutside(edge)) return reach !== undefined && !reachesOutside(reach, edge);
     const network = all.networks.get(edge.network) ?? {};
     const policy = readPolicy({ service: enforced, network, swarm: all.swarm });
-    const source = parseIdentity(edge.source);
+    const source = parsePolicyIdentity(edge.source);
     // The clients of published ports need no rule.
     return (
       source.kind !== 'ingress' && judge(policy, { ...edge, source }, find).verdict !== 'allowed'
@@ -184,7 +184,7 @@ function nameSource(
   stack: string | undefined,
   find: (name: string) => Labels | undefined,
 ): AcceptRule['source'] | undefined {
-  const identity = parseIdentity(key);
+  const identity = parsePolicyIdentity(key);
   if (!('name' in identity)) return undefined;
   const short = identity.name.slice(`${stack}_`.length);
   const isInStack =

@@ -16,7 +16,7 @@ import {
   formatEnd,
   OUTSIDE,
   type PolicyFlaw,
-  parseIdentity,
+  parsePolicyIdentity,
   readPolicy,
   readReach,
 } from '../index.js';
@@ -41,7 +41,7 @@ export function reportRefusedFlows({ flows, assignments }: SwarmView<'flows'>): 
     .map((edge) => {
       const { source, destination, count, firstAgeMs, lastAgeMs } = edge;
       const isOutside = destination.startsWith(OUTSIDE);
-      const owner = parseIdentity(isOutside ? source : destination);
+      const owner = parsePolicyIdentity(isOutside ? source : destination);
       return {
         service: owner.kind === 'service' ? owner.name : undefined,
         peer: formatEnd(isOutside ? destination : source),

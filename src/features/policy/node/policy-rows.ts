@@ -1,4 +1,4 @@
-import { type Endpoint, networkIdsOf, vipsOn } from '../../../agent/swarm/table-inputs.js';
+import { networkIdsOf, type TableEndpoint, vipsOn } from '../../../agent/swarm/table-inputs.js';
 import { MultiMap, setOrDelete } from '../../../base/collections.js';
 import type { Assignments } from '../../../control/index.js';
 import type { DataClient } from '../../../data-process/client.js';
@@ -19,7 +19,7 @@ import {
   type IdentityKey,
   identifyEndpoint,
   type Policy,
-  parseIdentity,
+  parsePolicyIdentity,
   readIngressPolicy,
   readPolicy,
   resolveSource,
@@ -88,7 +88,7 @@ export class PolicyRows {
   }
 
   /** `undefined` removes the endpoint. Its network must be among `networks` already. */
-  setEndpoint(id: string, endpoint: Endpoint | undefined, isLocal: boolean): void {
+  setEndpoint(id: string, endpoint: TableEndpoint | undefined, isLocal: boolean): void {
     const before = this.#claims.get(id);
     const after = endpoint && this.#claimOf(endpoint, isLocal);
     if (JSON.stringify(before) === JSON.stringify(after)) return;
@@ -129,7 +129,7 @@ export class PolicyRows {
     this.#changedIdentities.clear();
   }
 
-  #claimOf(endpoint: Endpoint, isLocal: boolean): Claim | undefined {
+  #claimOf(endpoint: TableEndpoint, isLocal: boolean): Claim | undefined {
     const network = this.#options.networks.get(endpoint.networkId);
     const mac = parseMac(endpoint.mac);
     if (network === undefined || mac === undefined) return undefined;
@@ -148,7 +148,7 @@ export class PolicyRows {
       this.#changedIdentities.add(identity);
     }
     if (this.#claimsByIdentity.has(identity)) return;
-    const ended = parseIdentity(identity);
+    const ended = parsePolicyIdentity(identity);
     if (ended.kind === 'service' && this.#removed.delete(ended.name))
       this.#onStackChanged(ended.name);
   }
@@ -174,7 +174,7 @@ export class PolicyRows {
         isLocal === (entry.port !== undefined),
     );
     const [identity, other] = new Set(holders.map((holder) => holder.identity));
-    const parsed = parseIdentity(identity ?? '');
+    const parsed = parsePolicyIdentity(identity ?? '');
     const stack =
       parsed.kind === 'service' ? this.#find(parsed.name)?.[NAMESPACE_LABEL] : undefined;
     const group = stack === undefined ? undefined : `stack:${stack}`;
@@ -213,7 +213,7 @@ export class PolicyRows {
 
   /** A service has a policy on each of its networks that this node takes part in, because its clients may run here. */
   *#derive(key: IdentityKey, find: FindService): Generator<[networkId: string, IdentityPolicy]> {
-    const identity = parseIdentity(key);
+    const identity = parsePolicyIdentity(key);
     if (identity.kind === 'ingress') return;
     const service = identity.kind === 'service' ? this.#services.get(identity.name) : undefined;
     const local = new Set(Array.from(this.#localByIdentity.get(key), (one) => one.networkId));

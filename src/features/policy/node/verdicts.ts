@@ -3,7 +3,7 @@ import {
   type Edge,
   judge,
   OUTSIDE,
-  parseIdentity,
+  parsePolicyIdentity,
   reachesOutside,
   readIngressPolicy,
   readPolicy,
@@ -16,7 +16,7 @@ export function createJudge({ services, networks, cluster }: Assignments) {
   const find = (name: string) => byName.get(name)?.labels;
   const swarm = cluster.policyLabels ?? {};
   const serviceOf = (key: string) => {
-    const identity = parseIdentity(key);
+    const identity = parsePolicyIdentity(key);
     return identity.kind === 'service' ? byName.get(identity.name) : undefined;
   };
   const policyOf = (edge: Omit<Edge, 'verdict'>) => {
@@ -32,7 +32,8 @@ export function createJudge({ services, networks, cluster }: Assignments) {
   };
   return (edge: Omit<Edge, 'verdict'>): Edge['verdict'] => {
     if (!edge.destination.startsWith(OUTSIDE))
-      return judge(policyOf(edge), { ...edge, source: parseIdentity(edge.source) }, find).verdict;
+      return judge(policyOf(edge), { ...edge, source: parsePolicyIdentity(edge.source) }, find)
+        .verdict;
     const reach = readReach(serviceOf(edge.source)?.labels ?? {}, swarm);
     if (reach === undefined || reachesOutside(reach, edge)) return 'allowed';
     return reach.mode === 'audit' ? 'audited' : 'denied';

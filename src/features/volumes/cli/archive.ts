@@ -13,14 +13,14 @@ import { ARCHIVE_HEAD_BYTES, parseArchiveHead, type SwarmVolumes } from '../../.
 import {
   type Choice,
   checkVolumeName,
-  chooseNode,
+  chooseVolumeNode,
   findOnNode,
   locate,
   nameReplica,
   refusal,
   resolveReplica,
 } from './inventory.js';
-import { chooseFormat, describeSize, type ImportOptions, RemoteVolume } from './transfer.js';
+import { chooseFormat, describeSize, type ImportFlags, RemoteVolume } from './transfer.js';
 
 const GZIP_MAGIC = Buffer.of(0x1f, 0x8b);
 
@@ -77,12 +77,12 @@ export async function importVolume(
   client: AgentClient,
   all: SwarmVolumes,
   [reference, file]: readonly [string, string],
-  flags: Choice & ImportOptions,
+  flags: Choice & ImportFlags,
 ): Promise<void> {
   const [name, options] = resolveReplica(all, reference, flags);
   checkVolumeName(name);
   const [only, other] = all.nodes;
-  const node = chooseNode(all, name, options) ?? (other === undefined ? only : undefined);
+  const node = chooseVolumeNode(all, name, options) ?? (other === undefined ? only : undefined);
   if (node === undefined) throw usage(`no node has a volume ${name} yet: give --node`);
   const input = openInput(file);
   try {

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander';
 import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { notFound } from '../../../cli/client/agent-client.js';
+import { isNotFound } from '../../../cli/client/agent-client.js';
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
 import { findNode } from '../../../cli/node-reference.js';
 import { formatTable, printJson } from '../../../cli/output.js';
@@ -115,7 +115,7 @@ async function survey(client: AgentClient): Promise<SwarmVolumes> {
   try {
     return (await client.call('GET', '/shoal/v1/volumes')) as SwarmVolumes;
   } catch (error) {
-    throw notFound(error) ? refusal('the agent is older than release 0.5: upgrade it') : error;
+    throw isNotFound(error) ? refusal('the agent is older than release 0.5: upgrade it') : error;
   }
 }
 

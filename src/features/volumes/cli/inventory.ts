@@ -13,7 +13,7 @@ import {
 } from '../../../model/volumes.js';
 
 export type VolumeNode = SwarmVolumes['nodes'][number];
-export type ReplicaPin = SwarmVolumes['pins'][number];
+export type ListedPin = SwarmVolumes['pins'][number];
 
 export interface Choice {
   readonly node?: string;
@@ -28,10 +28,10 @@ export interface Located {
 export const refusal = (message: string) =>
   new CliError({ code: 'CLI_REFUSED', status: 409, refusal: undefined }, message);
 
-export const nameReplica = ({ service, slot }: Pick<ReplicaPin, 'service' | 'slot'>) =>
+export const nameReplica = ({ service, slot }: Pick<ListedPin, 'service' | 'slot'>) =>
   `${service}.${slot}`;
 
-export const nameReplicas = (pins: readonly ReplicaPin[]) => pins.map(nameReplica).join(', ');
+export const nameReplicas = (pins: readonly ListedPin[]) => pins.map(nameReplica).join(', ');
 
 export const listPins = ({ pins }: SwarmVolumes, nodeId: string, name: string) =>
   pins.filter((pin) => pin.nodeId === nodeId && pin.data.includes(name));
@@ -67,7 +67,7 @@ export function findAnswering({ nodes }: SwarmVolumes, reference: string): Volum
 }
 
 /** Returns the node that `--node` names, or else the only one on which the volume is pinned, or else the only one that has it. */
-export function chooseNode(
+export function chooseVolumeNode(
   all: SwarmVolumes,
   name: string,
   choice: Choice,
@@ -97,7 +97,7 @@ export function findOnNode(node: VolumeNode, name: string, { runtime }: Choice) 
 }
 
 export function locate(all: SwarmVolumes, name: string, choice: Choice): Located {
-  const node = chooseNode(all, name, choice);
+  const node = chooseVolumeNode(all, name, choice);
   const volume = node && findOnNode(node, name, choice);
   if (node !== undefined && volume !== undefined) return { node, volume };
   if (node !== undefined && choice.runtime !== 'host') requireEngine(node);
@@ -133,7 +133,7 @@ export const findPins = ({ pins }: SwarmVolumes, reference: string) =>
  * Returns the pins that a reference to a replica or a volume means, with all that share a volume with them. These can
  * change their node only together.
  */
-export function findGroup(all: SwarmVolumes, reference: string, from?: string): ReplicaPin[] {
+export function findGroup(all: SwarmVolumes, reference: string, from?: string): ListedPin[] {
   const replicas = findPins(all, reference);
   const named = (
     replicas.length > 0 ? replicas : all.pins.filter(({ data }) => data.includes(reference))

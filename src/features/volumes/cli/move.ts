@@ -8,11 +8,11 @@ import {
   findAnswering,
   findGroup,
   findPins,
+  type ListedPin,
   listPins,
   locate,
   nameReplica,
   nameReplicas,
-  type ReplicaPin,
   refusal,
   requireAnswer,
   requireEngine,
@@ -68,7 +68,7 @@ export async function moveVolumes(
   );
 }
 
-function findSource(all: SwarmVolumes, name: string, pins: readonly ReplicaPin[], choice: Choice) {
+function findSource(all: SwarmVolumes, name: string, pins: readonly ListedPin[], choice: Choice) {
   const [pin] = pins;
   if (pin === undefined) {
     const { node, volume } = locate(all, name, choice);

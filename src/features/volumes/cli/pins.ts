@@ -1,6 +1,6 @@
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { usage } from '../../../cli/error.js';
-import { ask } from '../../../cli/prompt.js';
+import { askUser } from '../../../cli/prompt.js';
 import { compareVersions, describeWait, readMark } from '../../../model/data-identity.js';
 import { isClaimOf, isVolumeName } from '../../../model/pins.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
@@ -10,12 +10,12 @@ import {
   findAnswering,
   findGroup,
   findPins,
+  type ListedPin,
   type Located,
   listPins,
   locate,
   nameReplica,
   nameReplicas,
-  type ReplicaPin,
   refusal,
   type VolumeNode,
 } from './inventory.js';
@@ -28,7 +28,7 @@ interface Forced extends Choice {
 async function confirm(consequence: string, { force }: Forced): Promise<void> {
   if (force) return;
   if (!process.stdin.isTTY) throw usage(`${consequence}: give --force to confirm that`);
-  if (!/^y(es)?$/i.test(await ask(`${consequence}. Continue? [y/N] `)))
+  if (!/^y(es)?$/i.test(await askUser(`${consequence}. Continue? [y/N] `)))
     throw refusal('nothing was changed');
 }
 
@@ -86,7 +86,7 @@ export async function setPins(
 }
 
 /** Returns what the replicas would lack on the node. Data that a user has put there, as by an import, needs no confirmation. */
-function describeLoss(group: readonly ReplicaPin[], node: VolumeNode) {
+function describeLoss(group: readonly ListedPin[], node: VolumeNode) {
   const find = (name: string) => node.volumes.find((one) => one.name === name && !one.isEmpty);
   const waits = group.flatMap((pin) => judgeNode(pin, node) ?? []);
   const stale = waits.find(({ reason }) => reason === 'superseded' || reason === 'older');
@@ -103,7 +103,7 @@ function describeLoss(group: readonly ReplicaPin[], node: VolumeNode) {
 }
 
 /** An import has no history that could be compared with that of the replica's own copy. */
-function describeDoubt({ nodes }: SwarmVolumes, [pin]: readonly ReplicaPin[], node: VolumeNode) {
+function describeDoubt({ nodes }: SwarmVolumes, [pin]: readonly ListedPin[], node: VolumeNode) {
   const home = nodes.find(({ id }) => id === pin?.nodeId);
   if (pin === undefined || home === undefined || home === node) return undefined;
   const other = judgeNode(pin, node);

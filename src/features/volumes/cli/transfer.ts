@@ -17,7 +17,7 @@ import { refusal, type VolumeNode } from './inventory.js';
 const ARCHIVE_SILENCE_MS_MAX = 600_000;
 const PROGRESS_MS = 250;
 
-export interface ImportOptions {
+export interface ImportFlags {
   readonly replace?: boolean | undefined;
   readonly unverified?: boolean | undefined;
   readonly labels?: Labels;
@@ -52,7 +52,7 @@ export class RemoteVolume {
     return this.#operate('/remove');
   }
 
-  import(source: AsyncIterable<Buffer>, options: ImportOptions): Promise<ImportResult> {
+  import(source: AsyncIterable<Buffer>, options: ImportFlags): Promise<ImportResult> {
     const { replace = false, unverified = false, labels = {} } = options;
     const query = new URLSearchParams({
       replace: `${replace}`,
@@ -92,7 +92,7 @@ export class RemoteVolume {
   }
 
   /** Resolves when the target has verified the copy. */
-  async copyTo(target: RemoteVolume, summary: TreeSummary, options: ImportOptions) {
+  async copyTo(target: RemoteVolume, summary: TreeSummary, options: ImportFlags) {
     const pipe = new PassThrough();
     const stop = new AbortController();
     let failure: unknown;

@@ -34,7 +34,7 @@ import { markAnswer, markRequest } from '../storage/marks.js';
 import { openEngineStore, openHostStore } from '../storage/stores.js';
 import { prepareService } from './existing-data.js';
 import { Handover, SUPERSEDE_MS } from './handover.js';
-import { listPins, NODE_VOLUMES_PATH, surveyVolumes } from './survey.js';
+import { NODE_VOLUMES_PATH, surveyPins, surveyVolumes } from './survey.js';
 
 /** Writing a mark waits for a disk that may just have received a copy. */
 const MARK_MS_MAX = 20_000;
@@ -130,7 +130,7 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
       handle: () =>
         json({
           isSupported: levelOf(node.manager.cluster()) >= PINS_LEVEL,
-          pins: listPins(node.manager),
+          pins: surveyPins(node.manager),
         }),
     },
     {

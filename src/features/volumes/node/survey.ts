@@ -29,7 +29,7 @@ const nodeVolumes = z.object({
   error: z.string().optional(),
 });
 
-export const listPins = (manager: Manager) =>
+export const surveyPins = (manager: Manager) =>
   manager.pins().flatMap(({ service, pins }) => pins.map((pin) => ({ service, ...pin })));
 
 /** Asks all nodes for their volumes. A node that does not answer is listed with the reason. */
@@ -48,7 +48,7 @@ export async function surveyVolumes(
     return nodeVolumes.safeParse(answer?.json).data ?? failed('it does not answer');
   };
   // The pins are read first, so that a task that starts during the survey makes their versions outdated.
-  const pins = listPins(manager);
+  const pins = surveyPins(manager);
   const listed = await mapConcurrently(
     manager.nodes(),
     CONCURRENT_NODES,

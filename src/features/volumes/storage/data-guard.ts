@@ -17,7 +17,7 @@ import {
 import { WAIT_CHARS_MAX } from '../../../model/data-schemas.js';
 import { WAITS_FOR_DATA } from '../../../model/pins.js';
 import type { TaskId } from '../../../model/swarm-model.js';
-import type { NodeFacts } from '../../../model/templates.js';
+import type { TemplateNode } from '../../../model/templates.js';
 import type { DataCheck } from '../../../runtime/index.js';
 import type { LocalVolumes } from './local-volumes.js';
 import { type Marks, readStoredMark, type StoredMark } from './marks.js';
@@ -28,7 +28,7 @@ const WATCH_MS = 10_000;
 
 export interface DataGuardOptions {
   readonly volumes: Pick<LocalVolumes, 'listStored' | 'isImporting' | 'marks'>;
-  readonly node: Pick<NodeFacts, 'id' | 'hostname'>;
+  readonly node: Pick<TemplateNode, 'id' | 'hostname'>;
   readonly log: Pick<Log, 'warn'>;
 }
 

@@ -65,7 +65,7 @@ export class EngineClient {
   /** @throws EngineError */
   socketPath(): string {
     const path = typeof this.#socket === 'string' ? this.#socket : this.#socket();
-    if (path === undefined) throw unreachable(new Error('none was found'));
+    if (path === undefined) throw engineUnreachable(new Error('none was found'));
     return path;
   }
 
@@ -196,10 +196,10 @@ function isSafeToRepeat({ code, syscall }: NodeJS.ErrnoException, method: string
 function unanswered(error: Error, callSignal: AbortSignal | undefined): Error {
   if (callSignal?.aborted === true) return error;
   if (error.name === 'AbortError') return new EngineError(0, 'the engine did not answer in time');
-  return unreachable(error);
+  return engineUnreachable(error);
 }
 
-export const unreachable = (error: Error) =>
+export const engineUnreachable = (error: Error) =>
   new EngineError(0, `the container engine cannot be reached: ${error.message}`, true);
 
 async function textOf(
@@ -218,7 +218,7 @@ async function textOf(
   } catch (error) {
     if (error instanceof EngineError) throw error;
     if (signal.aborted) throw new EngineError(0, `the engine did not answer within ${msMax} ms`);
-    throw unreachable(error as Error);
+    throw engineUnreachable(error as Error);
   }
   return Buffer.concat(chunks).toString();
 }

@@ -33,7 +33,7 @@ const registryJson = z.object({
 });
 export type RegistryConfig = z.infer<typeof registryJson>['RegistryConfig'];
 const distributionJson = z.looseObject({ Descriptor: z.looseObject({ digest: digestSchema }) });
-export type Distribution = z.infer<typeof distributionJson>;
+export type ImageDistribution = z.infer<typeof distributionJson>;
 
 interface Base {
   readonly id: string;
@@ -75,7 +75,7 @@ export class EngineImages {
     image: string,
     auth: string | undefined,
     msMax: number,
-  ): Promise<Distribution | undefined> {
+  ): Promise<ImageDistribution | undefined> {
     const path = `/distribution/${encodeURI(image)}/json`;
     const headers = auth === undefined ? {} : { 'x-registry-auth': auth };
     try {

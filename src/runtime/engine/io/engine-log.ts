@@ -1,5 +1,5 @@
-import type { LogQuery, LogRecord } from '../../core/runtime.js';
-import { LogPosition, logQuery, restQuery } from '../wire/log-position.js';
+import type { LogRange, LogRecord } from '../../core/runtime.js';
+import { EngineLogPosition, logQuery, restQuery } from '../wire/log-position.js';
 import { LineReader, RawStreamReader, splitTimestamp } from '../wire/raw-stream.js';
 import { type EngineClient, EngineError } from './engine-client.js';
 
@@ -12,7 +12,7 @@ import { type EngineClient, EngineError } from './engine-client.js';
 export async function* readLog(
   client: EngineClient,
   container: { readonly id: string; readonly isTerminal: boolean },
-  query: LogQuery,
+  query: LogRange,
   signal: AbortSignal,
 ): AsyncGenerator<readonly LogRecord[]> {
   const records = container.isTerminal ? terminalRecords : rawRecords;
@@ -25,7 +25,7 @@ export async function* readLog(
       answer.destroy();
     }
   };
-  const position = new LogPosition();
+  const position = new EngineLogPosition();
   const startedAtMs = Date.now();
   for await (const block of read(logQuery(query))) {
     for (const record of block) position.advance(record);

@@ -7,7 +7,7 @@ import type { Health } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import type {
   KnownTask,
-  LogQuery,
+  LogRange,
   LogRecord,
   PreparedTask,
   RunningTask,
@@ -17,7 +17,7 @@ import type {
   RuntimeTask,
   TaskStats,
 } from '../../core/runtime.js';
-import { failed, notFound, RuntimeError } from '../../core/runtime-error.js';
+import { failed, RuntimeError, taskNotFound } from '../../core/runtime-error.js';
 import {
   containerJson,
   OWNER_LABEL,
@@ -28,19 +28,19 @@ import {
   type TaskFile,
 } from '../wire/container-json.js';
 import {
-  exitOf,
+  containerUsesHostNetwork,
+  engineInfoJson,
+  engineVersionJson,
   healthOf,
   healthOutputOf,
   type Inspected,
-  infoJson,
   inspectJson,
   knownTask,
   listJson,
+  readContainerExit,
   stateOf,
   statsJson,
   taskOf,
-  usesHostNetwork,
-  versionJson,
 } from '../wire/inspect-json.js';
 import { SHORT_ID_CHARS } from '../wire/user-container.js';
 import { EngineClient, EngineError, type EngineSocket, WORK_MS_MAX } from './engine-client.js';
@@ -127,8 +127,8 @@ export class EngineRuntime implements Runtime {
 
   async describe(): Promise<RuntimeDescription> {
     const [version, info] = await Promise.all([
-      this.#client.call(versionJson, { path: '/version' }),
-      this.#client.call(infoJson, { path: '/info' }),
+      this.#client.call(engineVersionJson, { path: '/version' }),
+      this.#client.call(engineInfoJson, { path: '/info' }),
     ]);
     const isPodman = version.Components?.some(({ Name }) => Name.startsWith('Podman')) ?? false;
     return {
@@ -234,7 +234,7 @@ export class EngineRuntime implements Runtime {
         const found =
           sandbox === undefined ? undefined : await findSandbox(this.#client, sandbox, id);
         // Without its sandbox's process the container cannot start.
-        if (state === 'prepared' && found === undefined && !usesHostNetwork(inspected))
+        if (state === 'prepared' && found === undefined && !containerUsesHostNetwork(inspected))
           return [orphanTask(id, containerId)];
         const task = knownTask(inspected, id, found?.netns);
         return [found === undefined && state === 'exited' ? { ...task, isReleased: true } : task];
@@ -255,7 +255,7 @@ export class EngineRuntime implements Runtime {
 
   async *logs(
     id: TaskId,
-    query: LogQuery,
+    query: LogRange,
     signal: AbortSignal,
   ): AsyncIterable<readonly LogRecord[]> {
     const containerId = await withRuntimeErrors(() => this.#requireContainer(id));
@@ -491,7 +491,7 @@ export class EngineRuntime implements Runtime {
   async #requireContainer(id: TaskId): Promise<string> {
     const containerId = await this.#container(TASK_LABEL, id);
     if (containerId !== undefined) return containerId;
-    throw notFound(`task ${id} has no container on this engine`);
+    throw taskNotFound(`task ${id} has no container on this engine`);
   }
 
   #inspect(containerId: string): Promise<Inspected> {
@@ -545,7 +545,7 @@ export class EngineRuntime implements Runtime {
     }
     if (state === 'exited' && !reported.hasExited) {
       reported.hasExited = true;
-      this.#emit({ kind: 'exited', id, ...exitOf(inspected) });
+      this.#emit({ kind: 'exited', id, ...readContainerExit(inspected) });
     }
   }
 

@@ -3,7 +3,7 @@ import type { Logger } from '../../../base/logger.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { failed, rejected } from '../../core/runtime-error.js';
 import { missingFields } from '../wire/api-versions.js';
-import { versionJson } from '../wire/inspect-json.js';
+import { engineVersionJson } from '../wire/inspect-json.js';
 import type { EngineClient } from './engine-client.js';
 
 /**
@@ -21,7 +21,7 @@ export async function handleMissingFields(
   // The newest one comes last, so one upgrade is enough.
   const needed = missing.findLast(({ otherwise }) => otherwise === 'reject');
   if (needed !== undefined) {
-    const { Version: version } = await client.call(versionJson, { path: '/version' });
+    const { Version: version } = await client.call(engineVersionJson, { path: '/version' });
     throw rejected(
       `${needed.name} needs Docker ${needed.docker} (API ${needed.api}), and this node's engine is ${version} (API ${apiVersion}): upgrade the engine or remove the option`,
     );

@@ -1,7 +1,7 @@
 import { parseJson } from '../../../base/json.js';
 import { pullJson } from '../wire/inspect-json.js';
 import { LineReader } from '../wire/raw-stream.js';
-import { type EngineClient, EngineError, unreachable } from './engine-client.js';
+import { type EngineClient, EngineError, engineUnreachable } from './engine-client.js';
 
 export const PULL_MS_MAX = 3_600_000;
 /** An image has at most 127 layers; the limit is for an engine that misbehaves. */
@@ -84,7 +84,7 @@ export class Pull {
         for (const line of lines.push(chunk)) this.#onLine(line.toString());
     } catch (error) {
       signal.throwIfAborted();
-      throw error instanceof EngineError ? error : unreachable(error as Error);
+      throw error instanceof EngineError ? error : engineUnreachable(error as Error);
     }
     for (const line of lines.end()) this.#onLine(line.toString());
   }

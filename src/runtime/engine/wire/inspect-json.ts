@@ -59,14 +59,14 @@ export const eventJson = z.object({
   Actor: z.object({ ID: z.string(), Attributes: z.record(z.string(), z.string()).default({}) }),
 });
 
-export const versionJson = z.object({
+export const engineVersionJson = z.object({
   Version: z.string(),
   ApiVersion: z.string(),
   Platform: z.object({ Name: z.string().default('') }).optional(),
   Components: z.array(z.object({ Name: z.string(), Version: z.string() })).optional(),
 });
 
-export const infoJson = z.object({
+export const engineInfoJson = z.object({
   Plugins: z.record(z.string(), z.array(z.string()).nullable()).default({}),
   Labels: z
     .array(z.string())
@@ -93,7 +93,7 @@ export function stateOf({ State: state }: Inspected): KnownTask['state'] {
     : 'exited';
 }
 
-export const usesHostNetwork = ({ HostConfig: config }: Inspected): boolean =>
+export const containerUsesHostNetwork = ({ HostConfig: config }: Inspected): boolean =>
   config?.NetworkMode === 'host';
 
 export function healthOf({ State: { Health: health } }: Inspected): Health {
@@ -104,7 +104,7 @@ export function healthOf({ State: { Health: health } }: Inspected): Health {
 export const healthOutputOf = ({ State: { Health: health } }: Inspected): string =>
   health?.Log.at(-1)?.Output ?? '';
 
-export function exitOf({ State: state }: Inspected): {
+export function readContainerExit({ State: state }: Inspected): {
   readonly exitCode: number;
   readonly error?: string;
   readonly oomKilled?: boolean;
@@ -126,7 +126,7 @@ export function knownTask(inspected: Inspected, id: TaskId, netns: string | unde
     state: kind,
     pid: state.Pid,
     ...(netns === undefined ? {} : { netns }),
-    ...(kind === 'exited' ? exitOf(inspected) : {}),
+    ...(kind === 'exited' ? readContainerExit(inspected) : {}),
     health: kind === 'running' ? healthOf(inspected) : 'none',
     // Go's zero time is in the year 1.
     ...(startedNs === undefined || startedNs <= 0n

@@ -1,4 +1,4 @@
-import type { LogQuery, LogRecord } from '../../core/runtime.js';
+import type { LogRange, LogRecord } from '../../core/runtime.js';
 
 /** How far records of the two streams may be out of order by time. */
 const DISORDER_NS = 2_000_000_000n;
@@ -13,7 +13,7 @@ interface Reached {
  * How far a log has been read, so that a second request can continue there. Times never decrease within a stream, but
  * may do so slightly between the two.
  */
-export class LogPosition {
+export class EngineLogPosition {
   readonly #reached = new Map<LogRecord['stream'], Reached>();
   /** Earliest time of the records read. */
   oldestNs: bigint | undefined;
@@ -53,7 +53,7 @@ const secondsOf = (ns: bigint) => `${ns / NS_PER_S}.${String(ns % NS_PER_S).padS
 const nsOf = (ms: number) => BigInt(Math.round(ms)) * 1_000_000n;
 
 /** Query parameters of `GET /containers/ID/logs`. */
-export function logQuery(query: LogQuery): Record<string, string> {
+export function logQuery(query: LogRange): Record<string, string> {
   const { stdout, stderr, follow, tail, sinceMs, untilMs } = query;
   return {
     timestamps: '1',
@@ -72,8 +72,8 @@ export function logQuery(query: LogQuery): Record<string, string> {
  * @param startedAtMs When the following request was sent.
  */
 export function restQuery(
-  query: LogQuery,
-  position: LogPosition,
+  query: LogRange,
+  position: EngineLogPosition,
   startedAtMs: number,
 ): Record<string, string> {
   const since = position.sinceNs ?? (query.tail === 0 ? nsOf(startedAtMs) : undefined);

@@ -39,7 +39,7 @@ const decoder = new TextDecoder();
 const FORWARDED =
   'HUP INT QUIT USR1 USR2 PIPE ALRM TERM CONT TSTP TTIN TTOU URG WINCH IO PWR'.split(' ');
 
-export const quote = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`;
+export const shQuote = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`;
 
 /**
  * A tmpfs in which mounts wait for their place. It lies in the task's folder, which later steps hide, so it is reached
@@ -124,10 +124,10 @@ function mountCommand(
 ): string {
   const flags = Number(flagText);
   const recursive = (flags & MS_REC) !== 0 ? 'r' : '';
-  const at = quote(target);
+  const at = shQuote(target);
   const opened = sources.get(source);
   if (opened !== undefined) return `mount -n -c --move ${opened} "$(readlink -f ${at})"`;
-  const from = quote(source);
+  const from = shQuote(source);
   if ((flags & MS_REMOUNT) !== 0) return `mount -o remount,bind,rw ${at}`;
   if ((flags & MS_BIND) !== 0) return `mount --${recursive}bind ${from} ${at}`;
   if ((flags & MS_PRIVATE) !== 0) return `mount --make-${recursive}private ${at}`;
@@ -139,8 +139,8 @@ function mountCommand(
     ...((flags & MS_NOEXEC) !== 0 ? ['noexec'] : []),
     ...(data === '' ? [] : [data]),
   ];
-  const wanted = options.length > 0 ? `-o ${quote(options.join(','))}` : '';
-  return `mount -t ${quote(type)} ${wanted} ${from} ${at}`;
+  const wanted = options.length > 0 ? `-o ${shQuote(options.join(','))}` : '';
+  return `mount -t ${shQuote(type)} ${wanted} ${from} ${at}`;
 }
 
 /** Cores have no `Buffer`. */
@@ -169,37 +169,37 @@ function stepCommand(
   const kind = () => {
     const source = sources.get(second);
     if (source === undefined) return second;
-    return `"$(if [ -d ${quote(source)} ]; then echo d; else echo f; fi)"`;
+    return `"$(if [ -d ${shQuote(source)} ]; then echo d; else echo f; fi)"`;
   };
   switch (op) {
     case 'o':
       sources.set(`@${first}`, `${STAGE}/${first}`);
-      return `open_source ${STAGE}/${first} ${quote(second)} ${third === '1' ? '--rbind' : '--bind'}`;
+      return `open_source ${STAGE}/${first} ${shQuote(second)} ${third === '1' ? '--rbind' : '--bind'}`;
     case 'm':
       return mountCommand([...texts, decoder.decode(values[4])], sources);
     case 'a':
-      return `read_only ${quote(first)} ${second}`;
+      return `read_only ${shQuote(first)} ${second}`;
     case 'p':
-      return `mount_point ${quote(first)} ${kind()}`;
+      return `mount_point ${shQuote(first)} ${kind()}`;
     case 'k':
-      return `{ [ -e ${quote(first)} ] || make_entry ${quote(first)} ${kind()}; }`;
+      return `{ [ -e ${shQuote(first)} ] || make_entry ${shQuote(first)} ${kind()}; }`;
     case 'f': {
-      const at = quote(first);
+      const at = shQuote(first);
       const contents = base64Of(values[4] ?? new Uint8Array());
-      return `{ printf %s ${quote(contents)} | base64 -d > ${at} && chown ${third}:${fourth} ${at} && chmod ${second} ${at}; }`;
+      return `{ printf %s ${shQuote(contents)} | base64 -d > ${at} && chown ${third}:${fourth} ${at} && chmod ${second} ${at}; }`;
     }
     case 'w':
-      return `{ printf %s ${quote(second)} > ${quote(first)}; }`;
+      return `{ printf %s ${shQuote(second)} > ${shQuote(first)}; }`;
     case 'l':
-      return `ln -s ${quote(second)} ${quote(first)}`;
+      return `ln -s ${shQuote(second)} ${shQuote(first)}`;
     case 'h':
-      return `hidden=$hidden$newline${quote(first)}`;
+      return `hidden=$hidden$newline${shQuote(first)}`;
     case 'c':
-      return `cover ${quote(first)}`;
+      return `cover ${shQuote(first)}`;
     case 'q':
-      return `cover_root ${quote(first)}`;
+      return `cover_root ${shQuote(first)}`;
     case 'x':
-      return `detach_all ${quote(first)}`;
+      return `detach_all ${shQuote(first)}`;
     case 'u':
       return 'ip link set lo up';
     case 'z':
@@ -245,14 +245,14 @@ export function portableScriptsOf(records: readonly PlanRecord[]): PortableScrip
       const about = decoder.decode(bytes[op === 'o' ? 1 : 0]);
       const line = mayFail
         ? `${command} 2>/dev/null || :`
-        : `${command} || fail ${quote(`${about}: cannot be set up`)}`;
+        : `${command} || fail ${shQuote(`${about}: cannot be set up`)}`;
       steps[part]?.push(line);
     }
   }
   const one = (op: string) => settings.get(op)?.[0]?.[0];
   const all = (op: string) => (settings.get(op) ?? []).map(([value = '']) => value);
   const folder = one('D') ?? '';
-  const before = `${FUNCTIONS}folder=${quote(folder)}\n`;
+  const before = `${FUNCTIONS}folder=${shQuote(folder)}\n`;
   const log = settings.get('L')?.[0];
   const target = settings.get('X')?.[0];
   const command = commandScript(settings, all, one);
@@ -315,16 +315,16 @@ find_program() {
   IFS=$old; set +f
   return $code
 }
-${limits.join('')}${oom}cd ${quote(one('W') ?? '/')} || fail 'working directory' 126
-find_program ${quote(name)} ${quote(path)} || {
+${limits.join('')}${oom}cd ${shQuote(one('W') ?? '/')} || fail 'working directory' 126
+find_program ${shQuote(name)} ${shQuote(path)} || {
   code=$?
-  if [ $code = 127 ]; then fail ${quote(`exec: "${name}": executable file not found in $PATH`)} 127; fi
-  fail ${quote(`exec: "${name}": Permission denied`)} 126
+  if [ $code = 127 ]; then fail ${shQuote(`exec: "${name}": executable file not found in $PATH`)} 127; fi
+  fail ${shQuote(`exec: "${name}": Permission denied`)} 126
 }
-set -- ${args.map(quote).join(' ')}
+set -- ${args.map(shQuote).join(' ')}
 umask 022
 become() {
-  exec setpriv ${privileges.join(' ')} env -i --default-signal ${env.map(quote).join(' ')} "$program" "$@" 5<&-
+  exec setpriv ${privileges.join(' ')} env -i --default-signal ${env.map(shQuote).join(' ')} "$program" "$@" 5<&-
 }
 `;
 }

@@ -18,7 +18,7 @@ import {
 } from './linux.js';
 import { logOptionsOf } from './log-options.js';
 import type { CommandRecord, LimitRecord, TaskRecord } from './task-record.js';
-import { identityOf } from './users.js';
+import { resolveUser } from './users.js';
 import { type ViewFacts, viewPlanOf } from './view.js';
 
 const PATH_DEFAULT = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
@@ -31,7 +31,7 @@ const GROUPS_MAX = 64;
 const HOSTNAME_BYTES_MAX = 64;
 const OOM_SCORE_MAX = 1000;
 
-export interface HostFacts extends ViewFacts {
+export interface HostRuntimeFacts extends ViewFacts {
   readonly passwd: string;
   readonly group: string;
   readonly hostname: string;
@@ -50,7 +50,7 @@ export function taskPlanOf(
   task: RuntimeTask,
   containerId: string,
   cgroups: CgroupPlan,
-  facts: HostFacts,
+  facts: HostRuntimeFacts,
 ): TaskPlan {
   const { container } = task;
   const hostname = hostnameOf(task, containerId, facts);
@@ -99,7 +99,7 @@ export function taskPlanOf(
   return { record, records: [...settings, ...viewPlanOf(task, facts)], hostname };
 }
 
-function hostnameOf(task: RuntimeTask, containerId: string, facts: HostFacts): string {
+function hostnameOf(task: RuntimeTask, containerId: string, facts: HostRuntimeFacts): string {
   const wanted = task.container.hostname;
   if (wanted === undefined || wanted === '') {
     return task.network === 'host' ? facts.hostname : containerId.slice(0, 12);
@@ -110,12 +110,16 @@ function hostnameOf(task: RuntimeTask, containerId: string, facts: HostFacts): s
   return wanted;
 }
 
-function commandOf(container: ContainerSpec, hostname: string, facts: HostFacts): CommandRecord {
+function commandOf(
+  container: ContainerSpec,
+  hostname: string,
+  facts: HostRuntimeFacts,
+): CommandRecord {
   const argv = [...(container.command ?? []), ...(container.args ?? [])];
   if (argv.length === 0 || argv[0] === '') {
     throw rejected('no command specified: the image host runs the command given after it');
   }
-  const identity = identityOf(
+  const identity = resolveUser(
     container.user ?? '',
     container.groups ?? [],
     facts.passwd,

@@ -1,4 +1,4 @@
-export interface Identity {
+export interface UserIdentity {
   readonly uid: number;
   readonly gid: number;
   readonly groups: readonly number[];
@@ -28,12 +28,12 @@ function idOf(text: string): number | undefined {
  * @param group Contents of `/etc/group`.
  * @returns The identity, or an error message.
  */
-export function identityOf(
+export function resolveUser(
   user: string,
   extraGroups: readonly string[],
   passwd: string,
   group: string,
-): Identity | string {
+): UserIdentity | string {
   const [userPart = '', groupPart] = user.split(':');
   const name = userPart === '' ? '0' : userPart;
   const users = rows(passwd);

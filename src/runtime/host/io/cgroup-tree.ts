@@ -3,15 +3,15 @@ import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorCode } from '../../../base/error.js';
 import { type CgroupLayout, type CgroupPlan, cgroupLayoutOf } from '../core/cgroups.js';
-import { readText } from './host-facts.js';
+import { readHostFile } from './host-facts.js';
 
 /** The kernel releases a control group shortly after its last process has exited. */
 const REMOVE_ATTEMPTS_MAX = 40;
 const REMOVE_PAUSE_MS = 25;
 
 export function readCgroupLayout(): CgroupLayout | undefined {
-  return cgroupLayoutOf(readText('/proc/self/mountinfo'), (folder) =>
-    readText(join(folder, 'cgroup.controllers')),
+  return cgroupLayoutOf(readHostFile('/proc/self/mountinfo'), (folder) =>
+    readHostFile(join(folder, 'cgroup.controllers')),
   );
 }
 

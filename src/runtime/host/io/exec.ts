@@ -6,9 +6,9 @@ import { failed, RuntimeError, rejected } from '../../core/runtime-error.js';
 import { ALL_CAPABILITIES } from '../core/capabilities.js';
 import { commandRecords, environmentOf, STRINGS_MAX } from '../core/task-plan.js';
 import type { CommandRecord, TaskRecord } from '../core/task-record.js';
-import { identityOf } from '../core/users.js';
+import { resolveUser } from '../core/users.js';
 import { encodePlan, hasNul, type PlanRecord } from '../wire/plan.js';
-import { readText } from './host-facts.js';
+import { readHostFile } from './host-facts.js';
 import type { ProcessId } from './process.js';
 import { type Shim, sendPlan } from './shim.js';
 
@@ -91,7 +91,7 @@ function execCommandOf({ command }: TaskRecord, spec: ExecSpec): CommandRecord {
   const identity =
     spec.user === undefined || spec.user === ''
       ? command
-      : identityOf(spec.user, [], readText('/etc/passwd'), readText('/etc/group'));
+      : resolveUser(spec.user, [], readHostFile('/etc/passwd'), readHostFile('/etc/group'));
   if (typeof identity === 'string') throw rejected(identity);
   const { uid, gid, groups } = identity;
   const home = 'home' in identity ? [`HOME=${identity.home}`] : [];

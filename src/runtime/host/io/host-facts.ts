@@ -15,13 +15,13 @@ import type { Mount } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { rejected } from '../../core/runtime-error.js';
 import { cleanPath, isBelow } from '../core/paths.js';
-import type { HostFacts } from '../core/task-plan.js';
+import type { HostRuntimeFacts } from '../core/task-plan.js';
 import type { HiddenPaths } from '../core/view.js';
 
 const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 
 /** @returns An empty string if the file cannot be read. */
-export function readText(path: string): string {
+export function readHostFile(path: string): string {
   try {
     return readFileSync(path, 'utf8');
   } catch {
@@ -35,13 +35,13 @@ export function hostFactsOf(
   volumes: string,
   descriptors: DescriptorLimits | undefined,
   hidden: HiddenPaths,
-): HostFacts {
+): HostRuntimeFacts {
   return {
     folder,
     hidden: resolveHidden(hidden),
     rootEntries: new Set(readdirSync('/')),
-    passwd: readText('/etc/passwd'),
-    group: readText('/etc/group'),
+    passwd: readHostFile('/etc/passwd'),
+    group: readHostFile('/etc/group'),
     hostname: hostname(),
     ...(descriptors === undefined ? {} : { descriptors }),
     volumeFolder: (mount) => makeVolume(volumes, folder, mount),

@@ -17,7 +17,7 @@ import type {
   ExecSpec,
   ExecStreams,
   KnownTask,
-  LogQuery,
+  LogRange,
   LogRecord,
   PreparedTask,
   RunningTask,
@@ -28,7 +28,7 @@ import type {
   TaskProcess,
   TaskStats,
 } from '../../core/runtime.js';
-import { failed, notFound, rejected } from '../../core/runtime-error.js';
+import { failed, rejected, taskNotFound } from '../../core/runtime-error.js';
 import { type CgroupLayout, cgroupPlanOf } from '../core/cgroups.js';
 import { signalOf } from '../core/linux.js';
 import { taskPlanOf } from '../core/task-plan.js';
@@ -36,7 +36,7 @@ import { usageOf } from '../core/usage.js';
 import type { HiddenPaths } from '../core/view.js';
 import { encodePlan } from '../wire/plan.js';
 import { createCgroups, readCgroupLayout, removeCgroups } from './cgroup-tree.js';
-import { checkBindSources, hostFactsOf, readText } from './host-facts.js';
+import { checkBindSources, hostFactsOf, readHostFile } from './host-facts.js';
 import { HostTask } from './host-task.js';
 import { readLogs } from './log-reader.js';
 import { processesOf, usageOfProcesses } from './process.js';
@@ -189,7 +189,7 @@ class HostRuntime implements Runtime {
           mkdirSync(folder.file(name));
       if (this.#shim.kind === 'portable') mkdirSync(folder.file('hold'));
       writePublic(folder.file('hosts'), hostsTextOf(task, plan.hostname));
-      writePublic(folder.file('resolv.conf'), resolvConfOf(task, readText('/etc/resolv.conf')));
+      writePublic(folder.file('resolv.conf'), resolvConfOf(task, readHostFile('/etc/resolv.conf')));
       writePublic(folder.file('hostname'), `${plan.hostname}\n`);
       folder.writeRecord(plan.record);
       signal.throwIfAborted();
@@ -271,7 +271,7 @@ class HostRuntime implements Runtime {
     return () => this.#events.off('event', listener);
   }
 
-  logs(id: TaskId, query: LogQuery, signal: AbortSignal): AsyncIterable<readonly LogRecord[]> {
+  logs(id: TaskId, query: LogRange, signal: AbortSignal): AsyncIterable<readonly LogRecord[]> {
     return readLogs(this.#find(id), query, signal);
   }
 
@@ -292,7 +292,7 @@ class HostRuntime implements Runtime {
     const folder = (controller: string) =>
       join(layout.folders.get(controller) ?? '/nowhere', this.#cgroupParent, id);
     const read = (controller: string, file: string) =>
-      readText(join(folder(controller), file)) || undefined;
+      readHostFile(join(folder(controller), file)) || undefined;
     const usage = usageOf(layout, read);
     const isComplete = usage.cpuNs !== undefined && usage.memoryBytes !== undefined;
     return { atMs, ...(!isComplete && usageOfProcesses(pid)), ...usage };
@@ -315,7 +315,7 @@ class HostRuntime implements Runtime {
   #find(id: TaskId): HostTask {
     const task = this.#tasks.get(id);
     if (task !== undefined) return task;
-    throw notFound(`no such task: ${id}`);
+    throw taskNotFound(`no such task: ${id}`);
   }
 
   async #adopt(name: string): Promise<void> {

@@ -1,6 +1,6 @@
 import { watch } from 'node:fs';
 import { type FileHandle, open, readdir } from 'node:fs/promises';
-import type { LogQuery, LogRecord } from '../../core/runtime.js';
+import type { LogRange, LogRecord } from '../../core/runtime.js';
 import { parseLogRecord } from '../wire/log-record.js';
 import { logNumbers } from './task-folder.js';
 
@@ -31,7 +31,7 @@ interface Position {
  */
 export async function* readLogs(
   task: LogSource,
-  query: LogQuery,
+  query: LogRange,
   signal: AbortSignal,
 ): AsyncGenerator<readonly LogRecord[]> {
   if (!query.stdout && !query.stderr) return;
@@ -51,7 +51,7 @@ export async function* readLogs(
   }
 }
 
-function isWanted(record: LogRecord, query: LogQuery): boolean {
+function isWanted(record: LogRecord, query: LogRange): boolean {
   if (!query[record.stream]) return false;
   return query.sinceMs === undefined || record.atNs >= nanoseconds(query.sinceMs);
 }
@@ -70,7 +70,7 @@ async function openLog(folder: string, file: number): Promise<FileHandle | undef
   return await open(`${folder}/log.${file}`).catch(() => undefined);
 }
 
-async function startOf(folder: string, query: LogQuery): Promise<Position> {
+async function startOf(folder: string, query: LogRange): Promise<Position> {
   const files = await fileNumbers(folder);
   const first = { file: files[0] ?? 1, offset: 0 };
   if (query.tail === undefined) return first;
@@ -102,7 +102,7 @@ async function endOf(folder: string, files: readonly number[]): Promise<Position
 async function tailOf(
   handle: FileHandle,
   missing: number,
-  query: LogQuery,
+  query: LogRange,
 ): Promise<{ readonly offset?: number; readonly count: number }> {
   let end = (await handle.stat()).size;
   let rest: Buffer = Buffer.alloc(0);

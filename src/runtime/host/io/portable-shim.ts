@@ -22,7 +22,7 @@ import { constants as osConstants } from 'node:os';
 import { join } from 'node:path';
 import { startTimeOf } from '../../../base/io/process-stat.js';
 import { CLONE_NEWNET } from '../core/linux.js';
-import { type PortableScripts, portableScriptsOf, quote } from '../core/portable-script.js';
+import { type PortableScripts, portableScriptsOf, shQuote } from '../core/portable-script.js';
 import { decodePlan } from '../wire/plan.js';
 import { LineCutter, LogWriter } from './log-writer.js';
 import { killProcess, type ProcessId } from './process.js';
@@ -74,7 +74,7 @@ function exitCodeOf(code: number | null, signal: NodeJS.Signals | null): number 
 }
 
 const joinCgroups = (scripts: PortableScripts) =>
-  scripts.cgroups.map((path) => `echo 0 > ${quote(path)} || exit ${EXIT_SHIM}\n`).join('');
+  scripts.cgroups.map((path) => `echo 0 > ${shQuote(path)} || exit ${EXIT_SHIM}\n`).join('');
 
 class Supervisor {
   readonly #scripts: PortableScripts;
@@ -158,7 +158,7 @@ class Supervisor {
     const name =
       hostname === ''
         ? ''
-        : `hostname ${quote(hostname)} || echo ${quote(hostname)} > /proc/sys/kernel/hostname\n`;
+        : `hostname ${shQuote(hostname)} || echo ${shQuote(hostname)} > /proc/sys/kernel/hostname\n`;
     // The holder ignores the SIGTERM of a shutdown: its exit would kill the task.
     child.stdin?.end(`trap '' TERM\n${name}${setup}`);
     let answer = '';
@@ -247,7 +247,7 @@ class Supervisor {
       this.#log === undefined ? [] : ['stdout', 'stderr'].map((name) => this.#openOutput(name));
     const chain =
       joinCgroups(this.#scripts) +
-      `exec 5< ${quote(this.#file('run.sh'))}\n` +
+      `exec 5< ${shQuote(this.#file('run.sh'))}\n` +
       `exec nsenter -t ${this.#holder?.pid} -m -u -i -n unshare --pid --mount --propagation unchanged --fork --kill-child=KILL sh /dev/fd/5\n`;
     const [out = 'ignore', err = 'ignore'] = outputs.map(({ writeFd }) => writeFd);
     const child = spawn('setpriv', ['--pdeathsig', 'KILL', 'sh', '-c', chain], {
@@ -347,7 +347,7 @@ async function runExec(): Promise<void> {
   writeFileSync(file, `${command}become "$@"\n`, { mode: 0o600 });
   const chain =
     joinCgroups(scripts) +
-    `exec 5< ${quote(file)} 3>&-\nrm -f ${quote(file)}\n` +
+    `exec 5< ${shQuote(file)} 3>&-\nrm -f ${shQuote(file)}\n` +
     `exec nsenter -t ${target.pid} -m -u -i -n -p setpriv --pdeathsig KILL sh /dev/fd/5\n`;
   const child = spawn('sh', ['-c', chain], { cwd: '/', stdio: 'inherit', detached: true });
   answer(`R ${child.pid} 0`);

@@ -2,7 +2,7 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { startTimeOf, statOf } from '../../../base/io/process-stat.js';
 import type { TaskProcess, TaskStats } from '../../core/runtime.js';
 import { processOf } from '../core/usage.js';
-import { readText } from './host-facts.js';
+import { readHostFile } from './host-facts.js';
 
 /** `USER_HZ`, the same on every Linux that Node supports. */
 const TICKS_PER_SECOND = 100;
@@ -51,7 +51,7 @@ export function usageOfProcesses(firstPid: number): Pick<TaskStats, 'cpuNs' | 'm
   for (const pid of pidsBeside(firstPid)) {
     // These fields are utime, stime, cutime and cstime.
     for (const field of statOf(pid).slice(11, 15)) ticks += Number(field);
-    kibibytes += Number(/^VmRSS:\s+(\d+)/m.exec(readText(`/proc/${pid}/status`))?.[1] ?? 0);
+    kibibytes += Number(/^VmRSS:\s+(\d+)/m.exec(readHostFile(`/proc/${pid}/status`))?.[1] ?? 0);
   }
   return { cpuNs: BigInt(ticks) * BigInt(1e9 / TICKS_PER_SECOND), memoryBytes: kibibytes * 1024 };
 }

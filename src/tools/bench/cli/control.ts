@@ -3,8 +3,8 @@ import { usage } from '../../../cli/error.js';
 import { addFaults, removeFaults } from '../../faults/cli.js';
 import { CLIENTS } from './metrics.js';
 import type { BenchNode } from './nodes.js';
-import { failedPercent, type Row, setLatency } from './result.js';
-import { benchFailure, type Session } from './session.js';
+import { failedPercent, type ResultRow, setLatency } from './result.js';
+import { type BenchSession, benchFailure } from './session.js';
 
 const TRIALS_PER_MANAGER = 3;
 /** Time for the writers to start before the leader is cut off, and their time in all, unless a write is pending. */
@@ -14,7 +14,7 @@ const WRITE_MS = 5000;
 const CUT_MS_MAX = 15_000;
 
 export async function benchControl(
-  session: Session,
+  session: BenchSession,
   managers: readonly BenchNode[],
 ): Promise<void> {
   const { durationMs, failover } = session.settings;
@@ -39,7 +39,7 @@ export async function benchControl(
 }
 
 /** @throws CliError unless the swarm keeps its quorum without the leader. */
-async function leaderAndFollowers({ client }: Session) {
+async function leaderAndFollowers({ client }: BenchSession) {
   const managers = (await client.get('/nodes')).filter(({ ManagerStatus }) => ManagerStatus);
   const leader = managers.find(({ ManagerStatus }) => ManagerStatus?.Leader)?.ID;
   const followers = managers.flatMap(({ ID, ManagerStatus }) =>
@@ -54,8 +54,8 @@ async function leaderAndFollowers({ client }: Session) {
 
 /** Drops the leader's control traffic, as if its host were lost; tasks and their traffic are not affected. */
 async function measureFailover(
-  session: Session,
-  measured: readonly { node: BenchNode; row: Row }[],
+  session: BenchSession,
+  measured: readonly { node: BenchNode; row: ResultRow }[],
 ): Promise<void> {
   const { leader, followers } = await leaderAndFollowers(session);
   const writers = measured.filter(({ node }) => followers.includes(node.id));

@@ -2,7 +2,7 @@ import { parseComparison } from '../../../cli/comparison.js';
 import { usage } from '../../../cli/error.js';
 import type { Bench, Metric, Unit } from './metrics.js';
 import { formatQuantity, parseQuantity } from './quantities.js';
-import { labelOf, percentOf, type Row } from './result.js';
+import { percentOf, type ResultRow, resultLabel } from './result.js';
 
 const EXAMPLES: Readonly<Record<Unit, string>> = {
   'bit/s': '5Gbit',
@@ -20,7 +20,7 @@ export interface Expectation {
   holds(value: number): boolean;
 }
 
-export interface Verdict {
+export interface ExpectationVerdict {
   readonly condition: string;
   /** Rows that do not meet it, with their values. */
   readonly failures: readonly string[];
@@ -56,18 +56,18 @@ export function parseExpectations(list: string, bench: Bench): Expectation[] {
 }
 
 /** A value that was not measured fails. */
-export function judge(
+export function judgeExpectation(
   { text, metric, isRelative, holds }: Expectation,
-  rows: readonly Row[],
-): Verdict {
+  rows: readonly ResultRow[],
+): ExpectationVerdict {
   const measured = rows.filter(({ values }) => values[metric.name] !== undefined);
   const failures = (metric.isSparse && measured.length > 0 ? measured : rows).flatMap((row) => {
     const own = row.values[metric.name];
     const value = isRelative ? percentOf(own, row.baseline?.values[metric.name]) : own;
-    if (value === undefined) return `${labelOf(row)} not measured`;
+    if (value === undefined) return `${resultLabel(row)} not measured`;
     return holds(value)
       ? []
-      : `${labelOf(row)} ${formatQuantity(value, isRelative ? '%' : metric.unit)}`;
+      : `${resultLabel(row)} ${formatQuantity(value, isRelative ? '%' : metric.unit)}`;
   });
   return { condition: text, failures };
 }

@@ -2,15 +2,15 @@ import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { usage } from '../../../cli/error.js';
 import type { BenchNode } from './nodes.js';
 import { type Figures, failedPercent, setLatency } from './result.js';
-import { type Endpoint, phasesOf, type Session } from './session.js';
+import { type BenchEndpoint, type BenchSession, phasesOf } from './session.js';
 
 /** A flood has no congestion control and needs no slow start, so it is kept short. */
 const FLOOD_SHARE = 0.25;
 
 /** The overlay or the underlay from one node to another. */
 interface Path {
-  readonly from: Endpoint;
-  readonly to: Endpoint;
+  readonly from: BenchEndpoint;
+  readonly to: BenchEndpoint;
   readonly figures: Figures;
 }
 
@@ -33,14 +33,14 @@ export function roundsOf<Pair extends { readonly from: unknown; readonly to: unk
 /** Says whether all pairs of so many nodes can be measured in time, if the round trips are short. */
 export function meshFits(
   count: number,
-  { durationMs, parallel, lifeMs }: Session['settings'],
+  { durationMs, parallel, lifeMs }: BenchSession['settings'],
 ): boolean {
   const pairMs = 4 * phasesOf(durationMs).totalMs + 2 * FLOOD_SHARE * durationMs;
   const rounds = (count * (count - 1)) / Math.min(parallel, count >> 1);
   return count * durationMs + rounds * pairMs < lifeMs;
 }
 
-export async function benchMesh(session: Session, nodes: readonly BenchNode[]): Promise<void> {
+export async function benchMesh(session: BenchSession, nodes: readonly BenchNode[]): Promise<void> {
   const { durationMs, parallel } = session.settings;
   const network = await networkOf(session);
   const [overlay, underlay] = await Promise.all([
@@ -111,7 +111,7 @@ export async function benchMesh(session: Session, nodes: readonly BenchNode[]): 
   }
 }
 
-async function networkOf(session: Session): Promise<string> {
+async function networkOf(session: BenchSession): Promise<string> {
   const { network: name } = session.settings;
   if (name === undefined) return session.createNetwork();
   const network = await new SwarmApi(session.client).network(name);
@@ -124,17 +124,17 @@ async function networkOf(session: Session): Promise<string> {
   return network.Id;
 }
 
-async function measureIdle(session: Session, { from, to, figures }: Path): Promise<void> {
+async function measureIdle(session: BenchSession, { from, to, figures }: Path): Promise<void> {
   const pings = await session.trial('ping', from, to);
   setLatency(figures, 'idle', pings);
   figures.values['loss'] = failedPercent(pings);
 }
 
-async function measureMtu(session: Session, { from, to, figures }: Path): Promise<void> {
+async function measureMtu(session: BenchSession, { from, to, figures }: Path): Promise<void> {
   figures.values['mtu'] = (await session.trial('mtu', from, to)).value;
 }
 
-async function measureLoaded(session: Session, { from, to, figures }: Path): Promise<void> {
+async function measureLoaded(session: BenchSession, { from, to, figures }: Path): Promise<void> {
   const { durationMs } = session.settings;
   const { totalMs, ...phases } = phasesOf(durationMs, figures.values['p50']);
   const stream = (streams: number) => session.trial('stream', from, to, { ...phases, streams });

@@ -3,7 +3,7 @@ import { medianOf } from '../../../base/quantile.js';
 import { CLIENTS } from './metrics.js';
 import type { BenchNode } from './nodes.js';
 import { failedPercent, setLatency } from './result.js';
-import type { Session } from './session.js';
+import type { BenchSession } from './session.js';
 
 const RESOLVER = { address: '127.0.0.11', port: 53 };
 const RESOLVE_MS_MAX = 20_000;
@@ -11,7 +11,10 @@ const NEW_NAMES = 5;
 /** Time for all nodes to start asking for a name before it is created. */
 const HEAD_START_MS = 200;
 
-export async function benchNames(session: Session, nodes: readonly BenchNode[]): Promise<void> {
+export async function benchNames(
+  session: BenchSession,
+  nodes: readonly BenchNode[],
+): Promise<void> {
   session.needsTime(2 * nodes.length * session.settings.durationMs);
   const network = await session.createNetwork();
   const endpoints = await session.openEndpoints(nodes, network);

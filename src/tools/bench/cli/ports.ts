@@ -4,13 +4,22 @@ import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CLIENTS } from './metrics.js';
 import type { BenchNode } from './nodes.js';
 import { type Figures, failedPercent, setLatency } from './result.js';
-import { benchFailure, type Endpoint, phasesOf, type Session, type Target } from './session.js';
+import {
+  type BenchEndpoint,
+  type BenchSession,
+  type BenchTarget,
+  benchFailure,
+  phasesOf,
+} from './session.js';
 
 const START_MS_MAX = 45_000;
 const TRIALS_PER_PATH = 4;
 
 /** Publishes a service with a task on each node. The client of each node's port is the node before it. */
-export async function benchPorts(session: Session, nodes: readonly BenchNode[]): Promise<void> {
+export async function benchPorts(
+  session: BenchSession,
+  nodes: readonly BenchNode[],
+): Promise<void> {
   const { durationMs } = session.settings;
   session.needsTime(2 * nodes.length * TRIALS_PER_PATH * durationMs);
   const hosts = await session.openEndpoints(nodes);
@@ -29,9 +38,9 @@ export async function benchPorts(session: Session, nodes: readonly BenchNode[]):
 }
 
 async function measure(
-  session: Session,
-  from: Endpoint,
-  to: Target,
+  session: BenchSession,
+  from: BenchEndpoint,
+  to: BenchTarget,
   figures: Figures,
 ): Promise<void> {
   const { durationMs } = session.settings;
@@ -51,7 +60,10 @@ async function measure(
 }
 
 /** @returns The published port, once all nodes balance it over all tasks. */
-async function startService(session: Session, hosts: readonly Endpoint[]): Promise<number> {
+async function startService(
+  session: BenchSession,
+  hosts: readonly BenchEndpoint[],
+): Promise<number> {
   const { client, key, settings } = session;
   const api = new SwarmApi(client, { isQuiet: true });
   // Nodes may have shoal in different folders.

@@ -12,11 +12,11 @@ import {
   textOf,
 } from '../../page/index.js';
 import { type Distribution, QUANTILES } from '../node/protocol.js';
-import type { Verdict } from './expect.js';
+import type { ExpectationVerdict } from './expect.js';
 import { BENCHES, betterOf, type Metric } from './metrics.js';
 import { formatQuantity, scaleOf } from './quantities.js';
 import { ratioCell } from './ratio.js';
-import { type Figures, labelOf, percentOf, type Result, type Row } from './result.js';
+import { type Figures, percentOf, type Result, type ResultRow, resultLabel } from './result.js';
 
 const LISTED_MAX = 6;
 
@@ -27,21 +27,21 @@ const listOf = (items: readonly string[]) =>
 /** A path of all rows: the measured one, its baseline, or that of the earlier run. */
 interface Path {
   readonly name: string;
-  of(row: Row): Figures | undefined;
+  of(row: ResultRow): Figures | undefined;
 }
 
 /** A result as text and as a page. */
 export class Report {
   readonly #result: Result;
   readonly #earlier: Result | undefined;
-  readonly #verdicts: readonly Verdict[];
+  readonly #verdicts: readonly ExpectationVerdict[];
   readonly #metrics: readonly (Metric & ReturnType<typeof scaleOf>)[];
   /** The measured path, then the baseline if there is one. */
   readonly #paths: readonly Path[];
   /** This is empty without an earlier run. */
   readonly #earlierPaths: readonly Path[];
 
-  constructor(result: Result, verdicts: readonly Verdict[], earlier?: Result) {
+  constructor(result: Result, verdicts: readonly ExpectationVerdict[], earlier?: Result) {
     const { metrics, paths = ['now'] } = BENCHES[result.bench];
     this.#result = result;
     this.#earlier = earlier;
@@ -55,9 +55,9 @@ export class Report {
       return typical === undefined ? [] : { ...metric, ...scaleOf(metric.unit, typical) };
     });
     this.#paths = paths.map((name, i) => ({ name, of: (row) => (i === 0 ? row : row.baseline) }));
-    const earlierRows = new Map(earlier?.rows.map((row) => [labelOf(row), row]));
+    const earlierRows = new Map(earlier?.rows.map((row) => [resultLabel(row), row]));
     this.#earlierPaths = earlier
-      ? [{ name: 'earlier', of: (row) => earlierRows.get(labelOf(row)) }]
+      ? [{ name: 'earlier', of: (row) => earlierRows.get(resultLabel(row)) }]
       : [];
   }
 
@@ -114,7 +114,7 @@ export class Report {
       const byProblem = new Map<string, string[]>();
       for (const row of rows) {
         const problem = path.of(row)?.problem;
-        if (problem !== undefined) entryOf(byProblem, problem, () => []).push(labelOf(row));
+        if (problem !== undefined) entryOf(byProblem, problem, () => []).push(resultLabel(row));
       }
       for (const [problem, labels] of byProblem)
         if (i === 0) add('bad', `Not measured: ${listOf(labels)}: ${problem}`);
@@ -176,7 +176,7 @@ export class Report {
     const { name, unit } = metric;
     const measured = this.#result.rows.filter(({ values }) => values[name] !== undefined);
     const pairs = measured.filter((row) => path.of(row)?.values[name] !== undefined);
-    const medianOn = (rows: readonly Row[]) =>
+    const medianOn = (rows: readonly ResultRow[]) =>
       medianOf(rows.map((row) => path.of(row)?.values[name]));
     const own = medianOf(pairs.map(({ values }) => values[name]));
     const other = medianOn(pairs);
@@ -207,7 +207,7 @@ export class Report {
           });
           const cells = [...ifSeveral(path.name), ...values];
           return i === 0
-            ? [labelOf(row), ...cells]
+            ? [resultLabel(row), ...cells]
             : ['', ...cells.map((text): Cell => ({ text, tone: 'muted' }))];
         }),
       ),
@@ -223,8 +223,11 @@ export class Report {
     });
     return this.#metrics.flatMap((metric) => {
       const { name, title, label, factor } = metric;
-      const map = (unit: string, pick: (value: number, row: Row) => number | undefined): Block => {
-        const cell = (row: Row | undefined) =>
+      const map = (
+        unit: string,
+        pick: (value: number, row: ResultRow) => number | undefined,
+      ): Block => {
+        const cell = (row: ResultRow | undefined) =>
           row?.values[name] === undefined ? null : (pick(row.values[name], row) ?? null);
         return {
           kind: 'heat-map',
@@ -277,14 +280,14 @@ export class Report {
           (key) => medianOf(all.map((figures) => figures?.latencies[load]?.[key])) ?? null,
         ),
       });
-      const p99Of = ({ latencies }: Row) => latencies[load]?.p99 ?? 0;
+      const p99Of = ({ latencies }: ResultRow) => latencies[load]?.p99 ?? 0;
       const worst = rows.reduce((a, b) => (p99Of(b) > p99Of(a) ? b : a));
       const series = [
         ...[...this.#paths, ...this.#earlierPaths].map(({ name, of }) =>
           line(`${name}, median`, rows.map(of)),
         ),
         // The line of a single row would hide its own median.
-        ...(rows.length > 1 ? [line(`worst: ${labelOf(worst)}`, [worst])] : []),
+        ...(rows.length > 1 ? [line(`worst: ${resultLabel(worst)}`, [worst])] : []),
       ];
       return {
         kind: 'plot',

@@ -46,12 +46,13 @@ const result = z.object({
 });
 
 export type Figures = z.infer<typeof figures>;
-export type Row = z.infer<typeof row>;
+export type ResultRow = z.infer<typeof row>;
 export type Result = z.infer<typeof result>;
 
 export const noFigures = (): Figures => ({ values: {}, latencies: {} });
 
-export const labelOf = ({ from, to }: Row): string => (to === undefined ? from : `${from} → ${to}`);
+export const resultLabel = ({ from, to }: ResultRow): string =>
+  to === undefined ? from : `${from} → ${to}`;
 
 /** Sets `p50` and `p99`, or for another load than `idle` for example `loaded-p50`. */
 export function setLatency(figures: Figures, load: string, { latency }: TrialResult): void {

@@ -7,7 +7,7 @@ import { checkWritable, clientOf } from '../../../cli/flags.js';
 import { exitCodeOfSignal } from '../../../cli/foreground.js';
 import { formatNumber, pageHtml } from '../../page/index.js';
 import { benchControl } from './control.js';
-import { judge, parseExpectations } from './expect.js';
+import { judgeExpectation, parseExpectations } from './expect.js';
 import { benchMesh, meshFits } from './mesh.js';
 import { BENCHES, type BenchName } from './metrics.js';
 import { benchNames } from './names.js';
@@ -15,7 +15,7 @@ import { chooseNodes, type ListedNode } from './nodes.js';
 import { benchPorts } from './ports.js';
 import { Report } from './report.js';
 import { RESULT_FORMAT, type Result, readResult } from './result.js';
-import { benchFailure, Session } from './session.js';
+import { BenchSession, benchFailure } from './session.js';
 import { type BenchFlags, readSettings } from './settings.js';
 import { Volume } from './volume.js';
 
@@ -32,7 +32,7 @@ export async function runSwarmBench(bench: BenchName, flags: BenchFlags): Promis
   for (const path of [flags.json, flags.html]) if (typeof path === 'string') checkWritable(path);
 
   const { result, failure } = await measure(bench, flags);
-  const verdicts = expectations.map((expectation) => judge(expectation, result.rows));
+  const verdicts = expectations.map((expectation) => judgeExpectation(expectation, result.rows));
   const report = new Report(result, verdicts, earlier);
   const units = Object.fromEntries(BENCHES[bench].metrics.map(({ name, unit }) => [name, unit]));
   const json = printableJson({ ...result, units, verdicts });
@@ -62,7 +62,13 @@ async function measure(bench: BenchName, flags: BenchFlags) {
     process.once(signal, () => stop.abort(new CliError(detail, `interrupted by ${signal}`)));
   }
   const volume = new Volume((bytes) => warnOfVolume(bytes, flags, stop));
-  const session = new Session({ socketPath: client.socketPath, settings, volume, stop, progress });
+  const session = new BenchSession({
+    socketPath: client.socketPath,
+    settings,
+    volume,
+    stop,
+    progress,
+  });
   const started = new Date();
   let failure: CliError | undefined;
   try {

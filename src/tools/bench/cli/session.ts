@@ -16,8 +16,8 @@ import {
   trialResult,
 } from '../node/protocol.js';
 import type { BenchNode } from './nodes.js';
-import { type Figures, noFigures, type Row } from './result.js';
-import type { Settings } from './settings.js';
+import { type Figures, noFigures, type ResultRow } from './result.js';
+import type { BenchSettings } from './settings.js';
 import type { Volume } from './volume.js';
 
 const REQUEST_TIMEOUT_MS = TRIAL_MS_MAX + 60_000;
@@ -25,12 +25,12 @@ const REMOVAL_MS_MAX = 15_000;
 /** The stream from which the volume is first predicted. */
 const SAMPLE_MS = 100;
 
-export interface Target {
+export interface BenchTarget {
   readonly address: string;
   readonly port: number;
 }
 
-export interface Endpoint extends Target {
+export interface BenchEndpoint extends BenchTarget {
   readonly node: BenchNode;
   readonly name: string;
   readonly program: string;
@@ -43,7 +43,7 @@ type TrialOptions = Partial<
 
 export interface SessionOptions {
   readonly socketPath: string;
-  readonly settings: Settings;
+  readonly settings: BenchSettings;
   readonly volume: Volume;
   /** Aborted with the error that ends the run. */
   readonly stop: AbortController;
@@ -64,13 +64,13 @@ export function phasesOf(ms: number, roundTripMs = 0) {
 }
 
 /** A run on the swarm. All that it creates depends on open connections, so the agents remove it when this process ends. */
-export class Session {
-  readonly settings: Settings;
+export class BenchSession {
+  readonly settings: BenchSettings;
   readonly volume: Volume;
   readonly client: AgentClient;
   readonly progress: (text: string) => void;
   readonly key = randomBytes(8).toString('hex');
-  readonly rows: Row[] = [];
+  readonly rows: ResultRow[] = [];
   readonly drivers = new Map<string, string>();
   readonly #stop: AbortController;
   readonly #endMs: number;
@@ -130,7 +130,7 @@ export class Session {
       );
   }
 
-  addRow(from: BenchNode, to?: BenchNode): Row {
+  addRow(from: BenchNode, to?: BenchNode): ResultRow {
     const row = { from: from.name, to: to?.name, ...noFigures(), baseline: to && noFigures() };
     this.rows.push(row);
     return row;
@@ -155,7 +155,7 @@ export class Session {
     node: BenchNode,
     network?: string,
     name = this.newEndpointName(),
-  ): Promise<Endpoint> {
+  ): Promise<BenchEndpoint> {
     const { lifeMs, port } = this.settings;
     const onClose = () => this.#stop.abort(benchFailure(`the connection to ${node.name} was lost`));
     const request = { lifeMs, name, key: this.key, port, network };
@@ -173,14 +173,14 @@ export class Session {
     return { node, name, address, port, program };
   }
 
-  openEndpoints(nodes: readonly BenchNode[], network?: string): Promise<Endpoint[]> {
+  openEndpoints(nodes: readonly BenchNode[], network?: string): Promise<BenchEndpoint[]> {
     return Promise.all(nodes.map((node) => this.openEndpoint(node, network)));
   }
 
   async trial(
     kind: Trial['kind'],
-    from: Endpoint,
-    { address, port }: Target,
+    from: BenchEndpoint,
+    { address, port }: BenchTarget,
     options: TrialOptions = {},
   ): Promise<TrialResult> {
     const { durationMs, bitsPerSecond } = this.settings;
@@ -205,7 +205,7 @@ export class Session {
   }
 
   /** Predicts the volume of streams of `totalMs` from a short one, whose failure the later trials report. */
-  async planVolume(totalMs: number, from: Endpoint, to: Target): Promise<void> {
+  async planVolume(totalMs: number, from: BenchEndpoint, to: BenchTarget): Promise<void> {
     await this.attempt(noFigures(), async () => {
       await this.volume.send(SAMPLE_MS, () =>
         this.trial('stream', from, to, { durationMs: SAMPLE_MS }),

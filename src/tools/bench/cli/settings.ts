@@ -24,7 +24,7 @@ export interface BenchFlags {
   readonly socket?: string;
 }
 
-export type Settings = ReturnType<typeof readSettings>;
+export type BenchSettings = ReturnType<typeof readSettings>;
 
 /** @throws CliError CLI_USAGE */
 export function readSettings(flags: BenchFlags) {

@@ -1,4 +1,10 @@
-import { asObject, asText, asTextMap, asTexts, type Json } from '../../../api/wire/json-values.js';
+import {
+  asObject,
+  asText,
+  asTextMap,
+  asTexts,
+  type JsonValue,
+} from '../../../api/wire/json-values.js';
 import { parseJson } from '../../../base/json.js';
 import { type Constraint, parseConstraint } from '../../../model/constraint.js';
 import { claimsOf, isOnHostNetwork } from '../wire/claims.js';
@@ -18,7 +24,7 @@ export const EXPRESSIONS_MAX = 64;
 
 export interface CreateRequest {
   /** The body for the engine. Scheduling expressions are moved from the environment to labels. */
-  readonly body: Json;
+  readonly body: JsonValue;
   readonly requirements: Requirements;
   /** The user-defined network; empty if there is none. */
   readonly network: string;
@@ -82,7 +88,7 @@ function withExpression(
 }
 
 /** Removes node names from references to containers and networks: the engine knows only its own. */
-export function localBody(body: Json, localName: (ref: string) => string): Json {
+export function localBody(body: JsonValue, localName: (ref: string) => string): JsonValue {
   const hostConfig = asObject(body['HostConfig']);
   const mode = asText(hostConfig['NetworkMode']);
   const local = (value: unknown) => asTexts(value).map((ref) => withLocalName(ref, localName));
@@ -123,7 +129,7 @@ function withLocalName(text: string, localName: (ref: string) => string): string
   return [localName(ref), ...rest].join(':');
 }
 
-function dependenciesOf(hostConfig: Json): Requirements['dependencies'] {
+function dependenciesOf(hostConfig: JsonValue): Requirements['dependencies'] {
   const refOf = (text: string) => text.split(':', 1)[0] ?? '';
   const mode = asText(hostConfig['NetworkMode']);
   return [
@@ -176,7 +182,7 @@ function reschedulePolicyError(policies: readonly string[]): string | undefined 
 const HOSTNAME_CHARS = 12;
 
 /** Builds a create request that reproduces an inspected container. */
-export function bodyOf(inspected: Json): Json {
+export function bodyOf(inspected: JsonValue): JsonValue {
   const { Hostname, MacAddress: _, ...config } = asObject(inspected['Config']);
   const isOwnHostname = Hostname !== asText(inspected['Id']).slice(0, HOSTNAME_CHARS);
   return {

@@ -1,10 +1,10 @@
-import { type Constraint, matchesAny, parseConstraint } from '../../../model/constraint.js';
-import type { Claims, PortClaim } from '../wire/claims.js';
+import { type Constraint, matchesAnyValue, parseConstraint } from '../../../model/constraint.js';
+import type { ContainerClaims, PortClaim } from '../wire/claims.js';
 import type { ClassicContainer, ClassicNode } from './node.js';
 import { findContainer } from './references.js';
 
 /** A new container requires this of its node. */
-export interface Requirements extends Claims {
+export interface Requirements extends ContainerClaims {
   readonly image: string;
   readonly constraints: readonly Constraint[];
   readonly affinities: readonly Constraint[];
@@ -51,7 +51,7 @@ function byExpressions(
   let left = nodes;
   for (const one of expressions) {
     if (one.isSoft && !isSoft) continue;
-    left = left.filter((node) => matchesAny(one, subjectsOf(node, one.key)));
+    left = left.filter((node) => matchesAnyValue(one, subjectsOf(node, one.key)));
     if (left.length === 0) return `unable to find a node that satisfies ${expressionText(one)}`;
   }
   return left;

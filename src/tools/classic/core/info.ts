@@ -17,14 +17,14 @@ export function sizeText(bytes: number): string {
 }
 
 /** Name and value of a line in `docker info`. */
-export type Row = readonly [string, string];
+export type InfoRow = readonly [string, string];
 
 /** The classic Swarm's part of `docker info`. */
 export function systemStatus(
   nodes: readonly ClassicNode[],
   strategy: ClassicStrategy,
   role: 'primary' | 'replica',
-): Row[] {
+): InfoRow[] {
   const sorted = [...nodes].sort((a, b) => (a.name < b.name ? -1 : 1));
   return [
     ['Role', role],
@@ -35,7 +35,7 @@ export function systemStatus(
   ];
 }
 
-function nodeRows(node: ClassicNode): Row[] {
+function nodeRows(node: ClassicNode): InfoRow[] {
   const { name, address, containers, labels, cpus, memoryBytes, problem } = node;
   const reserved = reservedOf(node);
   const texts = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
@@ -52,7 +52,7 @@ function nodeRows(node: ClassicNode): Row[] {
 
 const cpuText = (cpus: number) => String(Number(cpus.toFixed(2)));
 
-export interface ClusterFacts {
+export interface ClassicClusterFacts {
   readonly id: string;
   /** Hostname of the manager that serves the request. */
   readonly name: string;
@@ -68,8 +68,8 @@ export interface ClusterFacts {
 /** `GET /info` with the totals of all nodes. */
 export function clusterInfo(
   nodes: readonly ClassicNode[],
-  rows: readonly Row[],
-  facts: ClusterFacts,
+  rows: readonly InfoRow[],
+  facts: ClassicClusterFacts,
 ) {
   const containers = nodes.flatMap((node) => node.containers);
   const count = (matches: (state: string) => boolean) =>

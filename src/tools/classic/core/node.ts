@@ -1,7 +1,7 @@
 import type { Labels } from '../../../model/swarm-model.js';
-import type { Claims } from '../wire/claims.js';
+import type { ContainerClaims } from '../wire/claims.js';
 
-export interface ClassicContainer extends Claims {
+export interface ClassicContainer extends ContainerClaims {
   readonly id: string;
   /** Names have no leading slash. A link adds `other/alias`. */
   readonly names: readonly string[];

@@ -1,9 +1,9 @@
 import type { Upstream } from '../../../api/io/upstream.js';
-import type { ClusterFacts } from '../core/info.js';
-import type { Origin } from '../wire/lists.js';
+import type { ClassicClusterFacts } from '../core/info.js';
+import type { ListOrigin } from '../wire/lists.js';
 
 /** A node of the swarm, as its managers see it. */
-export interface ClassicMember extends Origin {
+export interface ClassicMember extends ListOrigin {
   /** Why the node cannot be reached; absent if it can. */
   readonly problem?: string;
   /** The node is neither drained nor paused. */
@@ -22,5 +22,5 @@ export interface ClassicBackend {
   upstream(id: string): Upstream;
   /** Returns true on one endpoint of the swarm, which reschedules containers before the others do. */
   isFirst(): boolean;
-  facts(): Omit<ClusterFacts, 'time'> & { readonly role: 'primary' | 'replica' };
+  facts(): Omit<ClassicClusterFacts, 'time'> & { readonly role: 'primary' | 'replica' };
 }

@@ -6,15 +6,15 @@ import {
   asText,
   asTextMap,
   asTexts,
-  type Json,
+  type JsonValue,
 } from '../../../api/wire/json-values.js';
 import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { bodyOf } from '../core/create-request.js';
 import type { ClassicContainer, ClassicImage, ClassicNode } from '../core/node.js';
 import { hasPolicy } from '../core/reschedule.js';
-import { type Claims, claimsOf } from '../wire/claims.js';
-import type { Origin } from '../wire/lists.js';
+import { type ContainerClaims, claimsOf } from '../wire/claims.js';
+import type { ListOrigin } from '../wire/lists.js';
 import type { ClassicBackend, ClassicMember } from './backend.js';
 
 /** Response timeout, after which a node counts as unhealthy. */
@@ -27,14 +27,14 @@ const INSPECTS_AT_ONCE = 8;
 const REFRESH_MS = 30_000;
 
 /** A node with the answers of its engine. */
-export interface NodeState extends ClassicNode {
-  readonly origin: Origin;
+export interface ClassicNodeState extends ClassicNode {
+  readonly origin: ListOrigin;
   /** Entries of the engine's container list, stopped containers included. */
-  readonly list: readonly Json[];
+  readonly list: readonly JsonValue[];
   /** The managers consider the node failed. A timed-out request is not enough. */
   readonly hasFailed: boolean;
   /** Create requests of containers with a rescheduling policy, by container id. */
-  readonly bodies: ReadonlyMap<string, Json>;
+  readonly bodies: ReadonlyMap<string, JsonValue>;
 }
 
 interface Engine {
@@ -45,7 +45,7 @@ interface Engine {
 interface CachedNode {
   engine: Engine;
   engineAtMs: number;
-  list: readonly Json[];
+  list: readonly JsonValue[];
   containers: readonly ClassicContainer[];
   images: readonly ClassicImage[];
   /** The key is the container id. Only `update` changes an existing container. */
@@ -53,8 +53,8 @@ interface CachedNode {
 }
 
 interface Inspected {
-  readonly claims: Claims;
-  readonly body?: Json;
+  readonly claims: ContainerClaims;
+  readonly body?: JsonValue;
 }
 
 const EMPTY: CachedNode = {
@@ -67,7 +67,7 @@ const EMPTY: CachedNode = {
 };
 
 export interface NodeAnswer {
-  readonly origin: Origin;
+  readonly origin: ListOrigin;
   readonly status: number;
   readonly json: unknown;
 }
@@ -97,18 +97,18 @@ export class ClassicCluster {
   }
 
   /** Queries all nodes. Unreachable ones are returned in their last known state. */
-  async refresh(): Promise<NodeState[]> {
+  async refresh(): Promise<ClassicNodeState[]> {
     return mapConcurrently(this.members(), NODES_AT_ONCE, (member) => this.#refreshNode(member));
   }
 
   /** `undefined` if the node has left the swarm. */
-  origin(id: string): Origin | undefined {
+  origin(id: string): ListOrigin | undefined {
     const member = this.members().find((one) => one.id === id);
     return member && originOf(member, (this.#cache.get(id) ?? EMPTY).engine);
   }
 
   /** Last known containers of the nodes that are not in `answered`. */
-  lost(answered: ReadonlySet<string>): { readonly origin: Origin; readonly one: Json }[] {
+  lost(answered: ReadonlySet<string>): { readonly origin: ListOrigin; readonly one: JsonValue }[] {
     return this.members().flatMap((member) => {
       const cached = this.#cache.get(member.id);
       if (answered.has(member.id) || cached === undefined) return [];
@@ -153,7 +153,7 @@ export class ClassicCluster {
     return answers.flat();
   }
 
-  async #refreshNode(member: ClassicMember): Promise<NodeState> {
+  async #refreshNode(member: ClassicMember): Promise<ClassicNodeState> {
     const cached = this.#cache.get(member.id) ?? EMPTY;
     if (member.problem !== undefined) return stateOf(member, cached, member.problem);
     try {
@@ -187,7 +187,7 @@ export class ClassicCluster {
 
   async #inspect(
     upstream: Upstream,
-    list: readonly Json[],
+    list: readonly JsonValue[],
     cached: ReadonlyMap<string, Inspected>,
   ): Promise<Map<string, Inspected>> {
     const found = await mapConcurrently(list, INSPECTS_AT_ONCE, async (one) => {
@@ -216,7 +216,7 @@ async function get(upstream: Upstream, path: string): Promise<unknown> {
 }
 
 /** Derives the classic Swarm's labels from an engine's info. */
-function engineOf(info: Json): Engine {
+function engineOf(info: JsonValue): Engine {
   const driver = asText(info['Driver']);
   const engineLabels = asTexts(info['Labels']).map((text) => {
     const at = text.indexOf('=');
@@ -236,7 +236,7 @@ function engineOf(info: Json): Engine {
   };
 }
 
-function containerOf(one: Json, inspected: ReadonlyMap<string, Inspected>): ClassicContainer {
+function containerOf(one: JsonValue, inspected: ReadonlyMap<string, Inspected>): ClassicContainer {
   const id = asText(one['Id']);
   const { ports = [], cpus = 0, memoryBytes = 0 } = inspected.get(id)?.claims ?? {};
   const open = asList(one['Ports']).flatMap((port) => {
@@ -264,7 +264,7 @@ function stateOf(
   member: ClassicMember,
   cached: CachedNode,
   problem: string | undefined,
-): NodeState {
+): ClassicNodeState {
   const { id, name, address, cpus, memoryBytes, isActive } = member;
   return {
     ...{ id, name, address, cpus, memoryBytes, isActive },
@@ -282,7 +282,7 @@ function stateOf(
   };
 }
 
-function originOf(member: ClassicMember, { labels }: Engine): Origin {
+function originOf(member: ClassicMember, { labels }: Engine): ListOrigin {
   const { id, name, ip, address, cpus, memoryBytes } = member;
   return { id, name, ip, address, cpus, memoryBytes, labels: { ...member.labels, ...labels } };
 }

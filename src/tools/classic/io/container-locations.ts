@@ -1,6 +1,6 @@
 import { ApiError, badRequest } from '../../../api/wire/errors.js';
 import { findContainer, type LocatedContainer } from '../core/references.js';
-import type { ClassicCluster, NodeState } from './cluster.js';
+import type { ClassicCluster, ClassicNodeState } from './cluster.js';
 
 /** Remembered ids of containers and execs. */
 const LOCATIONS_MAX = 8_192;
@@ -50,9 +50,9 @@ export class ContainerLocations {
 
 /** @throws ApiError API_NOT_FOUND, API_BAD_REQUEST */
 export function requireContainer(
-  nodes: readonly NodeState[],
+  nodes: readonly ClassicNodeState[],
   ref: string,
-): LocatedContainer<NodeState> {
+): LocatedContainer<ClassicNodeState> {
   const found = findContainer(nodes, ref);
   if (typeof found === 'object') return found;
   if (found === undefined)

@@ -2,7 +2,7 @@ import { type Filters, parseFilters } from '../../../api/core/filters.js';
 import { flagOf } from '../../../api/core/parameters.js';
 import { json, type Reply } from '../../../api/io/call.js';
 import { requestJson } from '../../../api/io/upstream.js';
-import { asNumber, asObject, asText, type Json } from '../../../api/wire/json-values.js';
+import { asNumber, asObject, asText, type JsonValue } from '../../../api/wire/json-values.js';
 import { splitNodeName } from '../core/references.js';
 import { byCreation, clusterContainer, clusterInspect, lostContainer } from '../wire/lists.js';
 import type { ClassicCluster } from './cluster.js';
@@ -148,7 +148,10 @@ export function containerRoutes({
   ];
 }
 
-async function listContainers(cluster: ClassicCluster, query: URLSearchParams): Promise<Json[]> {
+async function listContainers(
+  cluster: ClassicCluster,
+  query: URLSearchParams,
+): Promise<JsonValue[]> {
   const known = [...CLUSTER_FILTERS, ...ENGINE_FILTERS];
   const filters = parseFilters(query.get('filters'), known);
   const limit = Number(query.get('limit') ?? 0);
@@ -178,8 +181,8 @@ async function listContainers(cluster: ClassicCluster, query: URLSearchParams): 
 async function applyClusterFilters(
   cluster: ClassicCluster,
   filters: Filters,
-  all: readonly { readonly node: string; readonly one: Json }[],
-): Promise<Json[]> {
+  all: readonly { readonly node: string; readonly one: JsonValue }[],
+): Promise<JsonValue[]> {
   const nodes = filters.get('node');
   const names = filters.get('name')?.map((text) => text.replace(/^\//, ''));
   let list = all
@@ -200,7 +203,8 @@ async function applyClusterFilters(
   return list;
 }
 
-const namesOf = (one: Json) => (one['Names'] as readonly string[]).map((name) => name.slice(1));
+const namesOf = (one: JsonValue) =>
+  (one['Names'] as readonly string[]).map((name) => name.slice(1));
 
 /** Matches names by substring, with the anchors `^` and `$`. Docker accepts any regular expression. */
 function nameMatcher(text: string): (name: string) => boolean {

@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http';
 import { EVENT_BACKLOG_BYTES_MAX } from '../../../api/io/events.js';
 import { linesOf, requestStream } from '../../../api/io/upstream.js';
-import { clusterEvent, type Origin } from '../wire/lists.js';
+import { clusterEvent, type ListOrigin } from '../wire/lists.js';
 import type { ClassicCluster } from './cluster.js';
 
 /** Interval at which new and recovered nodes are connected. */
@@ -32,7 +32,7 @@ export function followCluster(
   const connect = () => {
     for (const { problem, labels: _, ...member } of membersOf(cluster)) {
       if (problem !== undefined || streams.has(member.id)) continue;
-      const origin: Origin = { ...member, labels: {} };
+      const origin: ListOrigin = { ...member, labels: {} };
       const isSelf = member.id === cluster.self;
       const done = follow(cluster, origin, isSelf, path, write, signal).finally(() => {
         // With `until`, each node is queried once.
@@ -64,7 +64,7 @@ function membersOf(cluster: ClassicCluster) {
 /** Never rejects. */
 async function follow(
   cluster: ClassicCluster,
-  origin: Origin,
+  origin: ListOrigin,
   isSelf: boolean,
   path: string,
   write: (line: string) => void,

@@ -6,7 +6,7 @@ import { asList } from '../../../api/wire/json-values.js';
 import { errorMessage } from '../../../base/error.js';
 import { isImage } from '../wire/image-name.js';
 import { mergeImages } from '../wire/lists.js';
-import type { ClassicCluster, NodeState } from './cluster.js';
+import type { ClassicCluster, ClassicNodeState } from './cluster.js';
 import { type PullHeaders, pull, pullHeadersOf } from './pull.js';
 import {
   type ClassicRoute,
@@ -20,7 +20,7 @@ import {
 const LIST_FILTERS = ['before', 'dangling', 'label', 'reference', 'since', 'until'];
 
 /** `/images` of the cluster. Each engine has its own images. */
-export function imageRoutes(cluster: ClassicCluster): ClassicRoute[] {
+export function classicImageRoutes(cluster: ClassicCluster): ClassicRoute[] {
   return [
     {
       methods: ['GET'],
@@ -117,7 +117,8 @@ async function listImages(cluster: ClassicCluster, query: URLSearchParams) {
   return mergeImages(wanted.map(({ json: list }) => list));
 }
 
-const hasImage = ({ images }: NodeState, ref: string) => images.some((one) => isImage(ref, one));
+const hasImage = ({ images }: ClassicNodeState, ref: string) =>
+  images.some((one) => isImage(ref, one));
 
 function imageOf(query: URLSearchParams): string {
   const image = query.get('fromImage') ?? '';

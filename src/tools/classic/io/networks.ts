@@ -1,9 +1,9 @@
 import { json, type Reply } from '../../../api/io/call.js';
 import { requestJson } from '../../../api/io/upstream.js';
 import { isOverlayRequest } from '../../../api/wire/engine-json.js';
-import { asList, asObject, asText, type Json } from '../../../api/wire/json-values.js';
+import { asList, asObject, asText, type JsonValue } from '../../../api/wire/json-values.js';
 import { splitNodeName } from '../core/references.js';
-import { localNetworks } from '../wire/lists.js';
+import { classicLocalNetworks } from '../wire/lists.js';
 import type { ClassicCluster } from './cluster.js';
 import type { ContainerLocations } from './container-locations.js';
 import type { ClassicPlacer } from './placer.js';
@@ -23,7 +23,7 @@ export interface NetworkParts {
 }
 
 /** `/networks` of the cluster. Engines' own networks are named `node/name`. */
-export function networkRoutes({ cluster, placer, locations }: NetworkParts): ClassicRoute[] {
+export function classicNetworkRoutes({ cluster, placer, locations }: NetworkParts): ClassicRoute[] {
   const all = async (query: URLSearchParams) => {
     const answers = await cluster.requestAll({ path: withQuery('/networks', query) });
     requireSuccess(answers);
@@ -32,7 +32,7 @@ export function networkRoutes({ cluster, placer, locations }: NetworkParts): Cla
       .flatMap(({ json: list }) => asList(list).map(asObject))
       .filter(({ Scope }) => Scope !== 'local');
     const local = answers.flatMap(({ origin, json: list }) =>
-      localNetworks(list, origin).map((network) => ({ nodeId: origin.id, network })),
+      classicLocalNetworks(list, origin).map((network) => ({ nodeId: origin.id, network })),
     );
     return { ofSwarm, local };
   };
@@ -107,7 +107,7 @@ export function networkRoutes({ cluster, placer, locations }: NetworkParts): Cla
   ];
 }
 
-async function createOn(cluster: ClassicCluster, id: string, body: Json): Promise<Reply> {
+async function createOn(cluster: ClassicCluster, id: string, body: JsonValue): Promise<Reply> {
   const outgoing = { method: 'POST', path: '/networks/create', json: body };
   const answer = await requestJson(cluster.upstream(id), outgoing);
   return json(answer.json, answer.status);
@@ -115,7 +115,7 @@ async function createOn(cluster: ClassicCluster, id: string, body: Json): Promis
 
 const ID_PREFIX_CHARS_MIN = 4;
 
-function isNetwork(network: Json, ref: string): boolean {
+function isNetwork(network: JsonValue, ref: string): boolean {
   const id = asText(network['Id']);
   return (
     network['Name'] === ref ||
@@ -124,4 +124,4 @@ function isNetwork(network: Json, ref: string): boolean {
   );
 }
 
-const nameOnNode = (network: Json) => asText(network['Name']).replace(/^[^/]*\//, '');
+const nameOnNode = (network: JsonValue) => asText(network['Name']).replace(/^[^/]*\//, '');

@@ -15,7 +15,7 @@ import { splitNodeName } from '../core/references.js';
 import { hasPolicy } from '../core/reschedule.js';
 import { type ClassicStrategy, chooseNode } from '../core/scheduler.js';
 import { isImage } from '../wire/image-name.js';
-import type { ClassicCluster, NodeState } from './cluster.js';
+import type { ClassicCluster, ClassicNodeState } from './cluster.js';
 import { type PullHeaders, pull } from './pull.js';
 import { withQuery } from './route.js';
 
@@ -80,12 +80,12 @@ export class ClassicPlacer {
   }
 
   /** Chooses a node for a network. @throws ApiError if none is healthy. */
-  async anyNode(): Promise<NodeState> {
+  async anyNode(): Promise<ClassicNodeState> {
     return this.#choose(await this.#cluster.refresh(), NO_REQUIREMENTS);
   }
 
   /** @throws ApiError API_CONFLICT if a container of the cluster has this name. */
-  requireFreeName(name: string, nodes: readonly NodeState[]): void {
+  requireFreeName(name: string, nodes: readonly ClassicNodeState[]): void {
     const isTaken =
       nodes.some(({ containers }) => containers.some(({ names }) => names.includes(name))) ||
       [...this.#pending].some(({ container }) => container.names.includes(name));
@@ -138,7 +138,7 @@ export class ClassicPlacer {
     return { node, nodes, pending };
   }
 
-  #choose(nodes: readonly NodeState[], requirements: Requirements): NodeState {
+  #choose(nodes: readonly ClassicNodeState[], requirements: Requirements): ClassicNodeState {
     const chosen = chooseNode(nodes, requirements, this.#strategy, this.#prng);
     if (typeof chosen === 'string') throw refused(chosen);
     return chosen;

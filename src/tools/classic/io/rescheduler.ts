@@ -1,10 +1,10 @@
 import { requestJson } from '../../../api/io/upstream.js';
-import { asObject, asText, asTextMap, type Json } from '../../../api/wire/json-values.js';
+import { asObject, asText, asTextMap, type JsonValue } from '../../../api/wire/json-values.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
 import type { LocatedContainer } from '../core/references.js';
 import { FORMER_LABEL, replacementLabel, rescheduleOf } from '../core/reschedule.js';
-import type { ClassicCluster, NodeState } from './cluster.js';
+import type { ClassicCluster, ClassicNodeState } from './cluster.js';
 import type { ClassicPlacer } from './placer.js';
 
 /**
@@ -96,7 +96,7 @@ export class Rescheduler {
     return nowMs < this.#alertUntilMs;
   }
 
-  async #act(nodes: readonly NodeState[], nowMs: number): Promise<void> {
+  async #act(nodes: readonly ClassicNodeState[], nowMs: number): Promise<void> {
     const delayMs = this.#isFirst() ? 0 : SECONDARY_DELAY_MS;
     const { move, remove } = rescheduleOf(
       nodes,
@@ -112,7 +112,7 @@ export class Rescheduler {
     }
   }
 
-  async #move({ node, container }: LocatedContainer<NodeState>): Promise<void> {
+  async #move({ node, container }: LocatedContainer<ClassicNodeState>): Promise<void> {
     const { id } = container;
     const body = node.bodies.get(id);
     if (body === undefined) return;
@@ -147,6 +147,6 @@ export class Rescheduler {
   }
 }
 
-function withLabel(body: Json, name: string, value: string): Json {
+function withLabel(body: JsonValue, name: string, value: string): JsonValue {
   return { ...body, Labels: { ...asTextMap(body['Labels']), [name]: value } };
 }

@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http';
 import { json, type Reply } from '../../../api/io/call.js';
 import { forward, type Upstream } from '../../../api/io/upstream.js';
 import { ApiError, badRequest } from '../../../api/wire/errors.js';
-import { asNumber, asObject, asText, type Json } from '../../../api/wire/json-values.js';
+import { asNumber, asObject, asText, type JsonValue } from '../../../api/wire/json-values.js';
 import type { ClassicCluster, NodeAnswer } from './cluster.js';
 
 /** A request to the cluster, as passed to a route. */
@@ -53,7 +53,7 @@ export function forwardTo(
 }
 
 /** Combines the nodes' answers to a prune. @throws ApiError if all nodes refuse. */
-function summed(answers: readonly NodeAnswer[], key: string): Json {
+function summed(answers: readonly NodeAnswer[], key: string): JsonValue {
   requireSuccess(answers);
   const good = answers.filter(({ status }) => status < 400).map(({ json: one }) => asObject(one));
   const deleted = good.flatMap((one) => (Array.isArray(one[key]) ? (one[key] as unknown[]) : []));

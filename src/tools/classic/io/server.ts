@@ -12,8 +12,8 @@ import {
   HEAD_BYTES_MAX,
   internalError,
   readJson,
-  refusalOf,
   send,
+  toApiRefusal,
 } from '../../../api/io/http.js';
 import { openTcp, type TcpListener } from '../../../api/io/tcp.js';
 import { splice } from '../../../api/io/upstream.js';
@@ -28,12 +28,12 @@ import type { ClassicBackend } from './backend.js';
 import { ClassicCluster } from './cluster.js';
 import { ContainerLocations } from './container-locations.js';
 import { containerRoutes } from './containers.js';
-import { imageRoutes } from './images.js';
-import { networkRoutes } from './networks.js';
+import { classicImageRoutes } from './images.js';
+import { classicNetworkRoutes } from './networks.js';
 import { ClassicPlacer } from './placer.js';
 import { Rescheduler } from './rescheduler.js';
 import type { ClassicRoute } from './route.js';
-import { systemRoutes } from './system.js';
+import { classicSystemRoutes } from './system.js';
 import { volumeRoutes } from './volumes.js';
 
 /** The node's own socket has the same timeout. */
@@ -50,7 +50,7 @@ export interface ClassicFallback {
   onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void;
 }
 
-export interface ClassicOptions {
+export interface ClassicServerOptions {
   readonly backend: ClassicBackend;
   readonly fallback: ClassicFallback;
   readonly strategy: ClassicStrategy;
@@ -72,7 +72,7 @@ export class ClassicServer {
   readonly #closing = new AbortController();
   #listener: TcpListener | undefined;
 
-  private constructor({ backend, fallback, strategy, prng, log }: ClassicOptions) {
+  private constructor({ backend, fallback, strategy, prng, log }: ClassicServerOptions) {
     this.#fallback = fallback;
     this.#log = log;
     const cluster = new ClassicCluster(backend);
@@ -84,11 +84,11 @@ export class ClassicServer {
     const closing = this.#closing.signal;
     const rescheduler = new Rescheduler(cluster, placer, isFirst, log, closing);
     this.#routes = [
-      ...systemRoutes(cluster, backend, strategy),
+      ...classicSystemRoutes(cluster, backend, strategy),
       ...containerRoutes({ cluster, placer, locations, rescheduler }),
-      ...imageRoutes(cluster),
+      ...classicImageRoutes(cluster),
       ...volumeRoutes(cluster),
-      ...networkRoutes({ cluster, placer, locations }),
+      ...classicNetworkRoutes({ cluster, placer, locations }),
     ];
     this.#server = createServer({
       maxHeaderSize: HEAD_BYTES_MAX,
@@ -111,7 +111,7 @@ export class ClassicServer {
   static async open(
     address: ListenAddress,
     security: 'tls' | 'none',
-    options: ClassicOptions,
+    options: ClassicServerOptions,
   ): Promise<ClassicServer> {
     const classic = new ClassicServer(options);
     await classic.#listen(address, security);
@@ -169,7 +169,7 @@ export class ClassicServer {
   }
 
   #refuse(error: unknown, request: IncomingMessage, response: ServerResponse): void {
-    const refusal = refusalOf(error, undefined);
+    const refusal = toApiRefusal(error, undefined);
     if (refusal === undefined)
       this.#log.error({ err: error, url: request.url }, 'cluster API request failed');
     const { status, message } = refusal ?? internalError(error);
@@ -196,7 +196,7 @@ export class ClassicServer {
         this.#fallback.onUpgrade(request, socket, head);
       }
     } catch (error) {
-      const { status, message } = refusalOf(error, undefined) ?? internalError(error);
+      const { status, message } = toApiRefusal(error, undefined) ?? internalError(error);
       answerRaw(socket, {}, `${status} ${STATUS_CODES[status] ?? ''}`, message);
     }
   }

@@ -1,6 +1,6 @@
 import { json } from '../../../api/io/call.js';
 import { requestJson } from '../../../api/io/upstream.js';
-import { asList, asNumber, asObject, type Json } from '../../../api/wire/json-values.js';
+import { asList, asNumber, asObject, type JsonValue } from '../../../api/wire/json-values.js';
 import { formatTimeMs } from '../../../api/wire/time.js';
 import { clusterInfo, systemStatus } from '../core/info.js';
 import type { ClassicStrategy } from '../core/scheduler.js';
@@ -10,7 +10,7 @@ import { followCluster } from './events.js';
 import { type ClassicRoute, PRUNE_MS_MAX, withQuery } from './route.js';
 
 /** `/info`, `/version`, `/events` and `/system/df` of the cluster. */
-export function systemRoutes(
+export function classicSystemRoutes(
   cluster: ClassicCluster,
   backend: ClassicBackend,
   strategy: ClassicStrategy,
@@ -60,7 +60,7 @@ export function systemRoutes(
   ];
 }
 
-function usageOf(usages: readonly Json[]): Json {
+function usageOf(usages: readonly JsonValue[]): JsonValue {
   const lists = ['Images', 'Containers', 'Volumes', 'BuildCache'].map((key) => [
     key,
     usages.flatMap((one) => asList(one[key])),

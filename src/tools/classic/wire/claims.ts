@@ -1,4 +1,10 @@
-import { asList, asNumber, asObject, asText, type Json } from '../../../api/wire/json-values.js';
+import {
+  asList,
+  asNumber,
+  asObject,
+  asText,
+  type JsonValue,
+} from '../../../api/wire/json-values.js';
 
 /** A port of the node that a container publishes whenever it runs. */
 export interface PortClaim {
@@ -10,7 +16,7 @@ export interface PortClaim {
 }
 
 /** Resources that a container reserves on its node, even while it is stopped. */
-export interface Claims {
+export interface ContainerClaims {
   readonly ports: readonly PortClaim[];
   readonly cpus: number;
   readonly memoryBytes: number;
@@ -18,7 +24,7 @@ export interface Claims {
 
 const NANO = 1e9;
 
-export function claimsOf(config: Json, hostConfig: Json): Claims {
+export function claimsOf(config: JsonValue, hostConfig: JsonValue): ContainerClaims {
   return {
     ports: isOnHostNetwork(hostConfig)
       ? Object.keys(asObject(config['ExposedPorts'])).map((key) => ({ ...portOf(key), ip: '' }))
@@ -28,7 +34,8 @@ export function claimsOf(config: Json, hostConfig: Json): Claims {
   };
 }
 
-export const isOnHostNetwork = (hostConfig: Json): boolean => hostConfig['NetworkMode'] === 'host';
+export const isOnHostNetwork = (hostConfig: JsonValue): boolean =>
+  hostConfig['NetworkMode'] === 'host';
 
 /** Reads `PortBindings`, without ports that the engine chooses. */
 function portsOf(bindings: unknown): PortClaim[] {
@@ -50,7 +57,7 @@ function portOf(key: string): { readonly port: string; readonly protocol: string
 }
 
 /** `--cpus`, or `-c`, which the classic Swarm read as whole CPUs. */
-function cpusOf(hostConfig: Json): number {
+function cpusOf(hostConfig: JsonValue): number {
   const nano = asNumber(hostConfig['NanoCpus']);
   return nano > 0 ? nano / NANO : asNumber(hostConfig['CpuShares']);
 }

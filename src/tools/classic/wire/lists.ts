@@ -4,12 +4,12 @@ import {
   asObject,
   asText,
   asTexts,
-  type Json,
+  type JsonValue,
 } from '../../../api/wire/json-values.js';
 import { parseJson } from '../../../base/json.js';
 
 /** A node, as shown in answers about its containers. */
-export interface Origin {
+export interface ListOrigin {
   readonly id: string;
   readonly name: string;
   /** The address has no port. */
@@ -23,7 +23,7 @@ export interface Origin {
 }
 
 /** An entry of an engine's container list, with names as `node/name` and the node's address in ports. */
-export function clusterContainer(one: unknown, { name, ip }: Origin): Json {
+export function clusterContainer(one: unknown, { name, ip }: ListOrigin): JsonValue {
   const container = asObject(one);
   return {
     ...container,
@@ -36,14 +36,14 @@ export function clusterContainer(one: unknown, { name, ip }: Origin): Json {
 }
 
 /** The last known entry of a container on an unreachable node. */
-export function lostContainer(container: Json): Json {
+export function lostContainer(container: JsonValue): JsonValue {
   return { ...container, Status: 'Host Down' };
 }
 
 const isUnspecified = (ip: unknown) => ip === '' || ip === '0.0.0.0' || ip === '::';
 
 /** `GET /containers/{id}/json` with the classic Swarm's `Node` section. */
-export function clusterInspect(inspected: unknown, origin: Origin): Json {
+export function clusterInspect(inspected: unknown, origin: ListOrigin): JsonValue {
   const { id, name, ip, address, cpus, memoryBytes, labels } = origin;
   const container = asObject(inspected);
   const settings = asObject(container['NetworkSettings']);
@@ -74,13 +74,13 @@ export function clusterInspect(inspected: unknown, origin: Origin): Json {
 }
 
 /** Sorts newest first. */
-export function byCreation(a: Json, b: Json): number {
+export function byCreation(a: JsonValue, b: JsonValue): number {
   return asNumber(b['Created']) - asNumber(a['Created']);
 }
 
 /** Lists each image once, with its tags on all nodes. */
-export function mergeImages(lists: readonly unknown[]): Json[] {
-  const merged = new Map<string, Json>();
+export function mergeImages(lists: readonly unknown[]): JsonValue[] {
+  const merged = new Map<string, JsonValue>();
   for (const one of lists.flatMap(asList)) {
     const image = asObject(one);
     const id = asText(image['Id']);
@@ -102,7 +102,9 @@ export function mergeImages(lists: readonly unknown[]): Json[] {
 const unique = (a: unknown, b: unknown) => [...new Set([...asTexts(a), ...asTexts(b)])];
 
 /** Local volumes are listed per node, as `node/name`; those of other drivers once, by name. */
-export function clusterVolumes(answers: readonly { origin: Origin; value: unknown }[]): Json[] {
+export function clusterVolumes(
+  answers: readonly { origin: ListOrigin; value: unknown }[],
+): JsonValue[] {
   const volumes = answers.flatMap(({ origin, value }) =>
     asList(asObject(value)['Volumes']).map((one) => {
       const volume = asObject(one);
@@ -114,10 +116,10 @@ export function clusterVolumes(answers: readonly { origin: Origin; value: unknow
   return [...new Map(volumes.map((one) => [asText(asObject(one)['Name']), one])).values()];
 }
 
-const isLocalVolume = (volume: Json) => volume['Driver'] === 'local';
+const isLocalVolume = (volume: JsonValue) => volume['Driver'] === 'local';
 
 /** An engine's own networks, without the swarm's. */
-export function localNetworks(value: unknown, { name }: Origin): Json[] {
+export function classicLocalNetworks(value: unknown, { name }: ListOrigin): JsonValue[] {
   return asList(value).flatMap((one) => {
     const network = asObject(one);
     if (network['Scope'] !== 'local') return [];
@@ -126,7 +128,10 @@ export function localNetworks(value: unknown, { name }: Origin): Json[] {
 }
 
 /** A line of a node's `GET /events`, with the node added; `undefined` for events of the swarm. */
-export function clusterEvent(line: string, { id, name, ip, address }: Origin): string | undefined {
+export function clusterEvent(
+  line: string,
+  { id, name, ip, address }: ListOrigin,
+): string | undefined {
   const parsed = parseJson(line);
   if (parsed === undefined) return undefined;
   const event = asObject(parsed);

@@ -1,22 +1,22 @@
-import { type Fault, type Part, TEXT_CHARS_MAX } from '../wire/messages.js';
+import { FAULT_TEXT_CHARS_MAX, type Fault, type Part } from '../wire/messages.js';
 import { invalidFault, type ParsedFault } from '../wire/syntax.js';
-import { type FaultNode, isSelectable, selectNodes } from './selectors.js';
+import { type FaultNode, isSelectable, selectFaultNodes } from './selectors.js';
 
 type Nodes = readonly FaultNode[];
-export type Origin = Pick<Fault, 'id' | 'by'>;
+export type FaultOrigin = Pick<Fault, 'id' | 'by'>;
 
 /** @param sides The text of each side. */
 export function completeFault(
   parsed: ParsedFault,
   sides: readonly string[],
-  origin: Origin,
+  origin: FaultOrigin,
 ): Fault {
   const { on: _on, where: _where, isOneWay, ...rest } = parsed;
   const text = `${rest.text} ${sides.join(isOneWay ? ' > ' : ' | ')}`;
   return {
     ...rest,
     ...origin,
-    text: text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX - 1)}…` : text,
+    text: text.length > FAULT_TEXT_CHARS_MAX ? `${text.slice(0, FAULT_TEXT_CHARS_MAX - 1)}…` : text,
   };
 }
 
@@ -24,10 +24,10 @@ export function completeFault(
 export function planFault(
   parsed: ParsedFault,
   nodes: Nodes,
-  origin: Origin,
+  origin: FaultOrigin,
 ): ReadonlyMap<string, Part> {
   const { on, where, isOneWay } = parsed;
-  const groups = on === 'nodes' ? [selectNodes(where, nodes)] : groupsOf(where, nodes);
+  const groups = on === 'nodes' ? [selectFaultNodes(where, nodes)] : groupsOf(where, nodes);
   if (isOneWay && groups.length > 2)
     throw invalidFault(`a one-way fault has two sides, and '${where}' has ${groups.length}`);
   const sides = [...new Set(groups)].map((group) =>
@@ -58,7 +58,9 @@ export function planFault(
 
 /** `a,b|c` and `a-b` name their sides. One group stands against all other nodes; `@all` is every pair. */
 function groupsOf(where: string, nodes: Nodes): Nodes[] {
-  const [first = [], ...others] = sidesOf(where, nodes).map((side) => selectNodes(side, nodes));
+  const [first = [], ...others] = sidesOf(where, nodes).map((side) =>
+    selectFaultNodes(side, nodes),
+  );
   if (others.length > 0) return [first, ...others];
   const rest = nodes.filter((node) => node.isReady && !first.includes(node));
   return [first, rest.length > 0 ? rest : first];

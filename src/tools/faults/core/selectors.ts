@@ -60,7 +60,7 @@ export const isSelectable = (list: string, nodes: Nodes): boolean =>
   namesIn(list).every((name) => find(name, nodes).length > 0);
 
 /** The nodes of a comma-separated list of names, ids and selectors. @throws SwarmError SWARM_INVALID */
-export function selectNodes(list: string, nodes: Nodes): Nodes {
+export function selectFaultNodes(list: string, nodes: Nodes): Nodes {
   const selected = namesIn(list).flatMap((name) => {
     const found = find(name, nodes);
     if (found.length === 0) throw invalidFault(whyNone(name));

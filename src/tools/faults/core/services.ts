@@ -1,9 +1,16 @@
 /** These functions decide whom a fault between services affects: the manager's plan, and each node's targets. */
 import { entryOf } from '../../../base/collections.js';
 import { nearestWord } from '../../../base/nearest-word.js';
-import type { Between, Fault, Part, ServiceTargets, Target, TaskLink } from '../wire/messages.js';
+import type {
+  Between,
+  Fault,
+  FaultTarget,
+  Part,
+  ServiceTargets,
+  TaskLink,
+} from '../wire/messages.js';
 import { invalidFault, type ParsedFault } from '../wire/syntax.js';
-import { completeFault, type Origin } from './plan.js';
+import { completeFault, type FaultOrigin } from './plan.js';
 import type { FaultNode } from './selectors.js';
 
 /** A side selects an endpoint by any of these names. The first is its own, such as `service:web`. */
@@ -37,7 +44,7 @@ export function planServiceFault(
   parsed: ParsedFault,
   nodes: readonly FaultNode[],
   parties: readonly Party[],
-  origin: Origin,
+  origin: FaultOrigin,
 ): { parts: ReadonlyMap<string, Part>; required: readonly string[] } {
   const between = parsed.between as Between;
   const named = between.sides.flat();
@@ -104,7 +111,7 @@ export function deriveServiceTargets(
   interfaces: readonly OwnInterface[],
   listNetwork: (networkId: string) => readonly Addressed[],
 ): ServiceTargets {
-  const targets = new Map(faults.map(({ id }): [string, Target[]] => [id, []]));
+  const targets = new Map(faults.map(({ id }): [string, FaultTarget[]] => [id, []]));
   const networks = new Map<string, readonly Addressed[]>();
   const addScope = (scope: string, { networkId, names }: OwnInterface): boolean => {
     let isAffected = false;

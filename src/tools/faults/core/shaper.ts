@@ -1,7 +1,7 @@
 import { entryOf } from '../../../base/collections.js';
 import type { Prng } from '../../../base/prng.js';
 import type { Effect, LocalPart } from '../wire/messages.js';
-import { type Destination, hostOf } from '../wire/packet.js';
+import { type Destination, faultHost } from '../wire/packet.js';
 
 /** Further packets are dropped. 1 Gbit/s with a delay of 400 ms fits. */
 export const QUEUE_BYTES_MAX = 64 << 20;
@@ -64,7 +64,7 @@ export class Shaper<Packet> {
           () =>
             before.get(key) ?? { faultId: fault.id, effect: fault.effect, idleAtMs: 0, held: [] },
         );
-        const rules = entryOf(this.#rules, hostOf(address, scope), () => new Map());
+        const rules = entryOf(this.#rules, faultHost(address, scope), () => new Map());
         entryOf(rules, lane, () => new Set<number>()).add(port);
       }
     }

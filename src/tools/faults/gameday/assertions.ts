@@ -2,13 +2,13 @@ import { parseDurationMs } from '../../../base/duration.js';
 import { parseComparison } from '../../../cli/comparison.js';
 import { usage } from '../../../cli/error.js';
 import {
-  type Change,
   countedRequests,
   failures,
   latencyMs,
   outageMs,
+  type RecordedChange,
   type Recording,
-  type Sample,
+  type RequestSample,
   type StepRecord,
   successPercent,
   type Window,
@@ -19,12 +19,12 @@ const REASONS_MAX = 3;
 export const formatMs = (ms: number) =>
   ms < 1000 ? `${Number(ms.toPrecision(3))}ms` : `${Number((ms / 1000).toFixed(2))}s`;
 /** Rounded down, so that one failure never shows as 100%. */
-export const formatPercent = (value: number) => `${Math.floor(value * 100 + 1e-6) / 100}%`;
+export const formatShare = (value: number) => `${Math.floor(value * 100 + 1e-6) / 100}%`;
 
 const UNITS = {
   percent: {
     example: '99.9%',
-    format: formatPercent,
+    format: formatShare,
     parse: (text: string) =>
       /^(100|\d?\d(\.\d+)?)%$/.test(text) ? Number.parseFloat(text) : undefined,
   },
@@ -44,7 +44,8 @@ type Metric = readonly [
 
 const ofSamples = (name: 'requests' | 'writes'): Metric[] => {
   const of =
-    (measure: (samples: readonly Sample[]) => number | undefined) => (recording: Recording) =>
+    (measure: (samples: readonly RequestSample[]) => number | undefined) =>
+    (recording: Recording) =>
       recording[name].length === 0 ? undefined : measure(recording[name]);
   return [
     [`${name}.total`, 'count', (recording) => recording[name].length],
@@ -56,7 +57,7 @@ const ofSamples = (name: 'requests' | 'writes'): Metric[] => {
   ];
 };
 
-const ofChanges = (name: Change['kind']): Metric => [
+const ofChanges = (name: RecordedChange['kind']): Metric => [
   name,
   'count',
   ({ changes }) => changes.filter(({ kind }) => kind === name).length,
@@ -83,7 +84,7 @@ export interface Assertion {
 /** Maps a name to a percentage, milliseconds or a count. A value is absent if there was nothing to measure. */
 export type Measurements = Readonly<Record<string, number | undefined>>;
 
-export interface Verdict {
+export interface AssertionVerdict {
   readonly assertion: string;
   readonly measured: string;
   readonly passed: boolean;
@@ -110,7 +111,7 @@ export function parseAssertion(text: string): Assertion {
   return { text, metric, holds: (value) => compare(value, limit) };
 }
 
-export function measure(
+export function measureAssertion(
   recording: Recording,
   { fromMs, toMs }: Window = { fromMs: 0, toMs: Infinity },
 ): Measurements {
@@ -144,11 +145,11 @@ function describeWaits({ text, waits }: StepRecord): string {
  *
  * @param steps The measurements were taken during these steps.
  */
-export function judge(
+export function judgeAssertion(
   { text, metric, holds }: Assertion,
   measurements: Measurements,
   steps: readonly StepRecord[],
-): Verdict {
+): AssertionVerdict {
   const value = measurements[metric];
   const passed = value !== undefined && holds(value);
   const slowest = metric === 'healed' && !passed ? slowestToHeal(steps) : undefined;

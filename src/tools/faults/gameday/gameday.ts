@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { printable } from '../../../base/printable.js';
-import { AgentClient, notFound } from '../../../cli/client/agent-client.js';
+import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
 import { checkWritable, clientOf } from '../../../cli/flags.js';
@@ -22,7 +22,7 @@ import {
   scenarioPath,
   shippedScenarios,
 } from './scenario.js';
-import { expandSteps, type Outcome, ScenarioRun } from './scenario-run.js';
+import { expandSteps, type ScenarioOutcome, ScenarioRun } from './scenario-run.js';
 import { GamedayService } from './service.js';
 import { faultNodes } from './watch.js';
 
@@ -90,7 +90,7 @@ export async function runGameday(
     longestMs + LEASE_MARGIN_MS,
   );
   const faultIds = new Set<string>();
-  const outcomes: Outcome[] = [];
+  const outcomes: ScenarioOutcome[] = [];
   try {
     for (const scenario of scenarios) {
       const progress = (text: string) => console.error(printable(`${scenario.name}: ${text}`));
@@ -155,12 +155,12 @@ async function cleanUp(
     performance.now() < deadlineMs;
     await delay(500)
   )
-    if (await service.remove().then(() => true, notFound)) return;
+    if (await service.remove().then(() => true, isNotFound)) return;
   console.error(`warning: the service ${GAMEDAY_SERVICE} remains until the managers remove it`);
 }
 
 async function report(
-  outcomes: readonly Outcome[],
+  outcomes: readonly ScenarioOutcome[],
   nodes: readonly FaultNode[],
   startedAt: string,
   flags: GamedayFlags,

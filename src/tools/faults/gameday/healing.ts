@@ -1,4 +1,4 @@
-import type { Wait } from './recording.js';
+import type { RecordedWait } from './recording.js';
 
 const POLL_MS = 200;
 /** A check that passes is a wait of its own only if it takes this long. */
@@ -21,7 +21,7 @@ export interface Healing {
 /** Repeats the checks until all pass in one round, and appends to `waits` what the time was spent on. */
 export async function untilHealed(
   checks: readonly Check[],
-  waits: Wait[],
+  waits: RecordedWait[],
   { now, sleep, onProblem }: Healing,
 ): Promise<void> {
   let fromMs = now();

@@ -2,13 +2,13 @@ import { quantileOf } from '../../../base/quantile.js';
 
 /** Holds what a run of a scenario has observed. Times are milliseconds since its start. */
 export interface Recording {
-  readonly requests: Sample[];
-  readonly writes: Sample[];
+  readonly requests: RequestSample[];
+  readonly writes: RequestSample[];
   readonly steps: StepRecord[];
-  readonly changes: Change[];
+  readonly changes: RecordedChange[];
 }
 
-export interface Sample {
+export interface RequestSample {
   readonly atMs: number;
   readonly tookMs: number;
   /** Id of the node that it was sent to; empty for a fixed URL. */
@@ -23,7 +23,7 @@ export interface Window {
 }
 
 /** The swarm did not count as healthy during this time, for the reason in `text`. */
-export interface Wait extends Window {
+export interface RecordedWait extends Window {
   readonly text: string;
 }
 
@@ -41,17 +41,17 @@ export interface StepRecord extends Window {
    */
   readonly healedMs?: number;
   /** These follow each other without a gap from the end of the faults, and make up `healedMs` but for a quick last check. */
-  readonly waits: readonly Wait[];
+  readonly waits: readonly RecordedWait[];
 }
 
-export interface Change {
+export interface RecordedChange {
   readonly atMs: number;
   readonly kind: 'leader.changes' | 'nodes.down' | 'nodes.up' | 'tasks.replaced' | 'writes.lost';
   readonly text: string;
 }
 
 /** Omits requests to a node that was rebooting, because a load balancer would not have sent them. */
-export function countedRequests({ requests, steps }: Recording): Sample[] {
+export function countedRequests({ requests, steps }: Recording): RequestSample[] {
   const outages = steps.filter(({ rebooted }) => rebooted.length > 0);
   return requests.filter(
     ({ atMs, tookMs, node }) =>
@@ -62,18 +62,18 @@ export function countedRequests({ requests, steps }: Recording): Sample[] {
   );
 }
 
-export const failures = (samples: readonly Sample[]) =>
+export const failures = (samples: readonly RequestSample[]) =>
   samples.filter(({ error }) => error !== undefined);
 
 /** `undefined` without samples. */
-export function successPercent(samples: readonly Sample[]): number | undefined {
+export function successPercent(samples: readonly RequestSample[]): number | undefined {
   return samples.length === 0
     ? undefined
     : (100 * (samples.length - failures(samples).length)) / samples.length;
 }
 
 /** Returns a quantile of the successful samples' latencies. */
-export function latencyMs(samples: readonly Sample[], quantile: number): number | undefined {
+export function latencyMs(samples: readonly RequestSample[], quantile: number): number | undefined {
   const sorted = Float64Array.from(
     samples.filter(({ error }) => error === undefined),
     ({ tookMs }) => tookMs,
@@ -85,7 +85,7 @@ export function latencyMs(samples: readonly Sample[], quantile: number): number 
 const OUTAGE_GAP_MS = 1_000;
 
 /** The longest time from the start of a failed sample to the end of the last one that follows without a gap. */
-export function outageMs(samples: readonly Sample[]): number | undefined {
+export function outageMs(samples: readonly RequestSample[]): number | undefined {
   let longestMs = 0;
   let fromMs = 0;
   let toMs = -Infinity;

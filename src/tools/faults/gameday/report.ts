@@ -2,30 +2,30 @@ import { entryOf } from '../../../base/collections.js';
 import type { Block, Cell, Page } from '../../page/index.js';
 import type { FaultNode } from '../index.js';
 import {
+  type AssertionVerdict,
   formatMeasurement,
   formatMs,
   type Measurements,
-  measure,
-  type Verdict,
+  measureAssertion,
 } from './assertions.js';
 import {
   countedRequests,
   failures,
   latencyMs,
   type Recording,
-  type Sample,
+  type RequestSample,
   successPercent,
 } from './recording.js';
-import type { Outcome } from './scenario-run.js';
+import type { ScenarioOutcome } from './scenario-run.js';
 
 const POINTS_MAX = 600;
 const INTERVAL_MS_MIN = 500;
 const ROWS_MAX = 200;
 
-export const hasPassed = ({ stoppedBy, verdicts }: Outcome) =>
+export const hasPassed = ({ stoppedBy, verdicts }: ScenarioOutcome) =>
   stoppedBy === undefined && verdicts.every(({ passed }) => passed);
 
-export const failureReasons = (verdicts: readonly Verdict[]) =>
+export const failureReasons = (verdicts: readonly AssertionVerdict[]) =>
   verdicts.flatMap(({ assertion, reason }) =>
     reason === undefined ? [] : `'${assertion}' failed: ${reason}`,
   );
@@ -42,8 +42,8 @@ function timelineOf(recording: Recording) {
     { length: Math.ceil(endMs / intervalMs) },
     (_, i) => (i * intervalMs) / 1000,
   );
-  const series = (samples: readonly Sample[], lastsUntilNext: boolean) => {
-    const intervals = seconds.map((): Sample[] => []);
+  const series = (samples: readonly RequestSample[], lastsUntilNext: boolean) => {
+    const intervals = seconds.map((): RequestSample[] => []);
     for (const sample of samples) intervals[Math.floor(sample.atMs / intervalMs)]?.push(sample);
     if (lastsUntilNext)
       for (const [i, one] of intervals.entries())
@@ -170,7 +170,7 @@ const cellsOf = (columns: Record<string, string>, values: Measurements, prefix =
   });
 
 function blocksOf(
-  { scenario, url, recording, measurements, verdicts, stoppedBy }: Outcome,
+  { scenario, url, recording, measurements, verdicts, stoppedBy }: ScenarioOutcome,
   nodes: readonly FaultNode[],
 ): Block[] {
   const { name, description, load } = scenario;
@@ -195,7 +195,7 @@ function blocksOf(
       recording.steps.map((step) => [
         formatTime(step.startMs),
         step.text,
-        ...cellsOf(SUMMARY, measure(recording, step)),
+        ...cellsOf(SUMMARY, measureAssertion(recording, step)),
       ]),
     ),
     ...table(
@@ -208,7 +208,7 @@ function blocksOf(
 }
 
 export function reportPage(
-  outcomes: readonly Outcome[],
+  outcomes: readonly ScenarioOutcome[],
   nodes: readonly FaultNode[],
   subtitle: string,
 ): Page {
@@ -227,7 +227,7 @@ export function reportPage(
   };
 }
 
-export function reportJson(outcome: Outcome) {
+export function reportJson(outcome: ScenarioOutcome) {
   const { scenario, recording, ...rest } = outcome;
   const { steps, changes } = recording;
   return {

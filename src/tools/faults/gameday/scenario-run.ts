@@ -11,21 +11,28 @@ import {
   type ListedFault,
   parseFault,
   planFault,
-  selectNodes,
+  selectFaultNodes,
 } from '../plan-index.js';
 import {
   type Assertion,
+  type AssertionVerdict,
   formatMs,
-  judge,
+  judgeAssertion,
   type Measurements,
-  measure,
-  type Verdict,
+  measureAssertion,
 } from './assertions.js';
 import { type Check, untilHealed } from './healing.js';
 import { findHolder, HOLDER_VARIABLE } from './holder.js';
-import type { Change, Recording, Sample, StepRecord, Wait, Window } from './recording.js';
+import type {
+  RecordedChange,
+  RecordedWait,
+  Recording,
+  RequestSample,
+  StepRecord,
+  Window,
+} from './recording.js';
 import { type RequestTarget, requestTargets, sendAtRate, sendRequest } from './requests.js';
-import { at, faultsLengthMs, NODE_VARIABLE, type Scenario, type Step } from './scenario.js';
+import { at, faultsLengthMs, NODE_VARIABLE, type Scenario, type ScenarioStep } from './scenario.js';
 import type { GamedayService } from './service.js';
 import { SwarmWatch } from './watch.js';
 
@@ -48,12 +55,12 @@ export interface RunContext {
   progress(text: string): void;
 }
 
-export interface Outcome {
+export interface ScenarioOutcome {
   readonly scenario: Scenario;
   readonly url: string;
   readonly recording: Recording;
   readonly measurements: Measurements;
-  readonly verdicts: readonly Verdict[];
+  readonly verdicts: readonly AssertionVerdict[];
   /** Why the scenario did not run to its end. */
   readonly stoppedBy: string | undefined;
 }
@@ -62,24 +69,27 @@ const failure = (message: string) =>
   new CliError({ code: 'CLI_TOOL_FAILED', tool: 'gameday' }, message);
 
 /** It takes an id, because a host name may mean something to the shell. */
-const withNode = (step: Step, variable: string, id: string): Step => ({
+const withNode = (step: ScenarioStep, variable: string, id: string): ScenarioStep => ({
   ...step,
   faults: step.faults.map((one) => ({ ...one, fault: one.fault.replaceAll(variable, id) })),
   run: step.run?.replaceAll(variable, id),
 });
 
-const namesHolder = ({ faults, run }: Step) =>
+const namesHolder = ({ faults, run }: ScenarioStep) =>
   [run, ...faults.map(({ fault }) => fault)].some((text) => text?.includes(HOLDER_VARIABLE));
 
 /** The steps, with those that have `each` repeated. @throws CliError if the swarm lacks a node that they name. */
-export function expandSteps({ name, steps, load }: Scenario, nodes: readonly FaultNode[]): Step[] {
-  at(`${name}: load.via`, () => selectNodes(load.via, nodes));
+export function expandSteps(
+  { name, steps, load }: Scenario,
+  nodes: readonly FaultNode[],
+): ScenarioStep[] {
+  at(`${name}: load.via`, () => selectFaultNodes(load.via, nodes));
   return steps.flatMap((step, i) =>
     at(`${name}: step ${i + 1}`, () => {
       const repeated =
         step.each === undefined
           ? [step]
-          : selectNodes(step.each, nodes).map(({ id }) => withNode(step, NODE_VARIABLE, id));
+          : selectFaultNodes(step.each, nodes).map(({ id }) => withNode(step, NODE_VARIABLE, id));
       // The holder is not known before the step begins, so any node stands in for it.
       const faults = repeated.flatMap(
         (one) => withNode(one, HOLDER_VARIABLE, nodes[0]?.id ?? '').faults,
@@ -115,17 +125,17 @@ export class ScenarioRun {
     this.#context = context;
     this.#signal = context.stop.signal;
     this.#url = scenario.load.url ?? `http://${NODE_VARIABLE}:${service.port}/`;
-    this.#targets = requestTargets(this.#url, selectNodes(scenario.load.via, nodes));
+    this.#targets = requestTargets(this.#url, selectFaultNodes(scenario.load.via, nodes));
     this.#hasTasks = serviceId !== undefined;
     this.#watch = new SwarmWatch(client.socketPath, nodes, serviceId, (...change) =>
       this.#note(...change),
     );
   }
 
-  async run(): Promise<Outcome> {
+  async run(): Promise<ScenarioOutcome> {
     const scenario = this.#scenario;
     const recording = this.#recording;
-    let steps: Step[] = [];
+    let steps: ScenarioStep[] = [];
     let stopLoad = async () => {};
     let stoppedBy: string | undefined;
     try {
@@ -148,32 +158,36 @@ export class ScenarioRun {
       await stopLoad();
     }
     const measured = (window?: Window) => ({
-      ...measure(recording, window),
+      ...measureAssertion(recording, window),
       ...(!this.#hasTasks && { 'tasks.replaced': undefined }),
     });
     const ofStep = (record: StepRecord, assertion: Assertion) =>
-      judge({ ...assertion, text: `${record.text}: ${assertion.text}` }, measured(record), [
-        record,
-      ]);
+      judgeAssertion(
+        { ...assertion, text: `${record.text}: ${assertion.text}` },
+        measured(record),
+        [record],
+      );
     const measurements = measured();
     const verdicts = [
       ...recording.steps.flatMap(
         (record, i) => steps[i]?.expect.map((assertion) => ofStep(record, assertion)) ?? [],
       ),
       ...(stoppedBy === undefined
-        ? scenario.expect.map((assertion) => judge(assertion, measurements, recording.steps))
+        ? scenario.expect.map((assertion) =>
+            judgeAssertion(assertion, measurements, recording.steps),
+          )
         : []),
     ];
     return { scenario, url: this.#url, recording, measurements, verdicts, stoppedBy };
   }
 
-  async #withHolder(step: Step): Promise<Step> {
+  async #withHolder(step: ScenarioStep): Promise<ScenarioStep> {
     if (!namesHolder(step)) return step;
     const url = this.#targets[0]?.url ?? this.#url;
     return withNode(step, HOLDER_VARIABLE, await findHolder(this.#context.client, url));
   }
 
-  async #runStep({ faults, run, waitMs }: Step): Promise<void> {
+  async #runStep({ faults, run, waitMs }: ScenarioStep): Promise<void> {
     const { client, faultIds, progress } = this.#context;
     this.#signal.throwIfAborted();
     const fromMs = this.#now();
@@ -191,7 +205,7 @@ export class ScenarioRun {
     );
     const sleepUntil = (atMs: number) =>
       delay(Math.max(0, atMs - this.#now()), undefined, { signal: this.#signal });
-    const waits: Wait[] = [];
+    const waits: RecordedWait[] = [];
     let healedMs: number | undefined;
     progress(text);
     try {
@@ -223,7 +237,7 @@ export class ScenarioRun {
     }
   }
 
-  #untilHealthy(otherwise: string, waits: Wait[]): Promise<void> {
+  #untilHealthy(otherwise: string, waits: RecordedWait[]): Promise<void> {
     const { faultIds, progress } = this.#context;
     const checks: Check[] = [
       { slow: 'the nodes are slow to answer', run: () => this.#watch.askNodes([...faultIds]) },
@@ -281,7 +295,7 @@ export class ScenarioRun {
   }
 
   async #sample(
-    samples: Sample[],
+    samples: RequestSample[],
     node: string,
     attempt: () => Promise<string | undefined>,
   ): Promise<string | undefined> {
@@ -291,7 +305,7 @@ export class ScenarioRun {
     return error;
   }
 
-  #note(kind: Change['kind'], text: string): void {
+  #note(kind: RecordedChange['kind'], text: string): void {
     this.#recording.changes.push({ atMs: this.#now(), kind, text });
   }
 

@@ -58,7 +58,7 @@ const schema = z.strictObject({
 });
 
 /** Faults, command and wait run at the same time. */
-export interface Step {
+export interface ScenarioStep {
   readonly faults: readonly FaultRequest[];
   readonly run: string | undefined;
   readonly waitMs: number;
@@ -67,7 +67,7 @@ export interface Step {
   readonly expect: readonly Assertion[];
 }
 
-export interface Load {
+export interface ScenarioLoad {
   /** Without a URL, the load goes to the service that the run creates. */
   readonly url?: string | undefined;
   /** The service whose tasks are watched. */
@@ -85,8 +85,8 @@ export interface Scenario {
   readonly variables: readonly string[];
   /** These are declared as `null`, and `--set` has not given them a value. */
   readonly unset: readonly string[];
-  readonly load: Load;
-  readonly steps: readonly Step[];
+  readonly load: ScenarioLoad;
+  readonly steps: readonly ScenarioStep[];
   readonly expect: readonly Assertion[];
 }
 
@@ -174,7 +174,11 @@ function validate(tree: unknown, fileName: string) {
   );
 }
 
-function parseStep(step: z.infer<typeof stepSchema>, where: string, isShort: boolean): Step {
+function parseStep(
+  step: z.infer<typeof stepSchema>,
+  where: string,
+  isShort: boolean,
+): ScenarioStep {
   const { fault, faults: listed, wait, run, each, expect: assertions, ...flags } = step;
   const faults = [...(fault === undefined ? [] : [{ fault }]), ...listed].map((one) => ({
     ...flags,

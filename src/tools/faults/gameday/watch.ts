@@ -4,7 +4,7 @@ import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError } from '../../../cli/error.js';
 import type { PathStatus } from '../../../model/path-status.js';
 import type { FaultNode, PartState } from '../index.js';
-import type { Change } from './recording.js';
+import type { RecordedChange } from './recording.js';
 
 const TIMEOUT_MS = 5_000;
 const CONCURRENT_NODES = 16;
@@ -30,7 +30,7 @@ export async function faultNodes(client: AgentClient): Promise<readonly FaultNod
 export class SwarmWatch {
   readonly #client: AgentClient;
   readonly #serviceId: string | undefined;
-  readonly #onChange: (kind: Change['kind'], text: string) => void;
+  readonly #onChange: (kind: RecordedChange['kind'], text: string) => void;
   /** Names of the nodes that were ready, by id. */
   readonly #names: ReadonlyMap<string, string>;
   readonly #down = new Set<string>();
@@ -42,7 +42,7 @@ export class SwarmWatch {
     socketPath: string,
     nodes: readonly FaultNode[],
     serviceId: string | undefined,
-    onChange: (kind: Change['kind'], text: string) => void,
+    onChange: (kind: RecordedChange['kind'], text: string) => void,
   ) {
     this.#client = new AgentClient(socketPath, TIMEOUT_MS);
     this.#names = new Map(nodes.filter(({ isReady }) => isReady).map(({ id, name }) => [id, name]));

@@ -14,8 +14,8 @@ import {
 } from '../../../dataplane/io/index.js';
 import { attachEgress, BpfMap, createMap } from '../../../dataplane/kernel/index.js';
 import { Shaper } from '../core/shaper.js';
-import type { LocalPart, Target, TaskLink } from '../wire/messages.js';
-import { encodeTarget, hostOf, MAPS, readDestination } from '../wire/packet.js';
+import type { FaultTarget, LocalPart, TaskLink } from '../wire/messages.js';
+import { DIVERT_MAPS, encodeTarget, faultHost, readDestination } from '../wire/packet.js';
 import { LinkTap } from './link-tap.js';
 
 /** The underlay links have this scope. */
@@ -23,7 +23,10 @@ const UNDERLAY = '';
 
 /** Passes outgoing packets of the underlay links and of tasks' interfaces through a `Shaper`. Lasts as long as the process. */
 export class Diverter {
-  readonly #targets = new BpfMap(createMap('shf_targets', MAPS.targets), MAPS.targets);
+  readonly #targets = new BpfMap(
+    createMap('shf_targets', DIVERT_MAPS.targets),
+    DIVERT_MAPS.targets,
+  );
   readonly #shaper = new Shaper<{ frame: Buffer; tap: LinkTap }>(
     new Prng(randomInt(2 ** 32)),
     ({ frame, tap }) => tap.send(frame),
@@ -43,7 +46,7 @@ export class Diverter {
   }
 
   /** Attaches the program to the links that lead to the targets. Affects no packet yet. */
-  prepare(targets: readonly Target[]): Promise<void> {
+  prepare(targets: readonly FaultTarget[]): Promise<void> {
     return withNetlink(undefined, async (netlink) => {
       for (const address of new Set(targets.map((target) => target.address)))
         for (const index of findRoute(netlink, address)?.links ?? []) {
@@ -75,7 +78,7 @@ export class Diverter {
   update(parts: readonly LocalPart[]): void {
     this.#shaper.update(parts);
     const targets = parts.flatMap((part) => part.targets);
-    for (const { address, scope } of targets) this.#hosts.add(hostOf(address, scope));
+    for (const { address, scope } of targets) this.#hosts.add(faultHost(address, scope));
     const keys = targets.map((target) => encodeTarget(target, this.#numberOf(target.scope)));
     const wanted = new Set(keys.map((key) => key.toString('hex')));
     if (keys.length === 0) this.#shaper.advance(Infinity);

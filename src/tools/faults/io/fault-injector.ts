@@ -16,7 +16,7 @@ import type {
   PartState,
   ServiceTargets,
 } from '../wire/messages.js';
-import { MAPS } from '../wire/packet.js';
+import { DIVERT_MAPS } from '../wire/packet.js';
 import { Diverter } from './diverter.js';
 import { serveSideChannel, sideChannelKeys } from './side-channel.js';
 import { pauseProcess } from './sys.js';
@@ -27,7 +27,7 @@ const LINGER_MS = 5_000;
 /** Packets are due on time on a busy host too. */
 const NICENESS = -10;
 /** The other half of the map is for faults between nodes. */
-const SERVICE_TARGETS_MAX = MAPS.targets.entriesMax / 2;
+const SERVICE_TARGETS_MAX = DIVERT_MAPS.targets.entriesMax / 2;
 
 class Injector {
   readonly #schedule = new Schedule();

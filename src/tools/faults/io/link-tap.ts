@@ -21,7 +21,7 @@ import {
 } from '../../../dataplane/kernel/index.js';
 import { BYTECODE } from '../wire/bytecode.js';
 import { DELAY_MS_MAX } from '../wire/messages.js';
-import { type DivertedLink, encodeLink, MAPS } from '../wire/packet.js';
+import { DIVERT_MAPS, type DivertedLink, encodeLink } from '../wire/packet.js';
 import { AF, libc, onReadable, openExemptSocket, SOCK, SOL_SOCKET, setOption } from './sys.js';
 
 /** Without `renew` for this long, the kernel stops diverting. */
@@ -134,7 +134,7 @@ export class LinkTap {
     await omitLinkLocal(netlink, name);
     await setLink(netlink, { name, transmitQueueLength: TAP_QUEUE_PACKETS, isUp: true });
     this.#link = { ...this.#link, tapIndex: (await getLink(netlink, name)).index };
-    this.#map = new BpfMap(createMap('shf_link', MAPS.link), MAPS.link);
+    this.#map = new BpfMap(createMap('shf_link', DIVERT_MAPS.link), DIVERT_MAPS.link);
     this.#fds.push(this.#map.fd);
     const code = linkProgram(BYTECODE.divert, { own_link: this.#map, targets });
     const program = loadProgram('shoal_fault', 'tc', code);

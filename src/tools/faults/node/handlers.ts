@@ -1,7 +1,7 @@
 import { finished } from 'node:stream/promises';
 import * as z from 'zod';
 import {
-  type Backend,
+  type ApiBackend,
   json,
   type Route,
   requireManager,
@@ -22,7 +22,7 @@ import { SwarmFaults } from './swarm-faults.js';
 
 export interface HandlerOptions extends NodeFaultsOptions {
   readonly nodes: SwarmNodes;
-  readonly backend: Backend;
+  readonly backend: ApiBackend;
 }
 
 export type Handlers = Record<

@@ -8,10 +8,10 @@ import { SwarmError } from '../../../model/swarm-error.js';
 import {
   type Control,
   type Fault,
+  type FaultTarget,
   InjectorClient,
   type Part,
   type PartState,
-  type Target,
 } from '../index.js';
 import { stepClock } from './clock.js';
 import { restartingPart, restartProgram } from './restart.js';
@@ -117,7 +117,7 @@ function targetsOf(
   swarm: SwarmView<'gossip' | 'identity' | 'paths'>,
   { planes }: Fault,
   peers: ReadonlySet<string>,
-): Target[] {
+): FaultTarget[] {
   const { nodes, cluster } = swarm.assignments;
   const members = new Map(swarm.gossip.members().map((member) => [member.id, member]));
   const endpoints = new Map(

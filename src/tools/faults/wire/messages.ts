@@ -7,7 +7,7 @@ export const DURATION_MS_MAX = 3_600_000;
 export const DELAY_MS_MAX = 10_000;
 export const CLOCK_STEP_MS_MAX = 86_400_000;
 export const RATE_BITS_MIN = 8_000;
-export const TEXT_CHARS_MAX = 200;
+export const FAULT_TEXT_CHARS_MAX = 200;
 const NODES_MAX = 4_096;
 /** A fault between services has at most this many names. */
 export const NAMES_MAX = 16;
@@ -20,7 +20,7 @@ export type Plane = (typeof PLANES)[number];
 const delayMs = z.number().min(0).max(DELAY_MS_MAX);
 const durationMs = z.number().min(DURATION_MS_MIN).max(DURATION_MS_MAX);
 const faultId = z.string().max(64);
-const text = z.string().max(TEXT_CHARS_MAX);
+const text = z.string().max(FAULT_TEXT_CHARS_MAX);
 
 export const effectSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.enum(['partition', 'pause', 'stop', 'kill', 'reboot']) }),
@@ -90,7 +90,7 @@ export const partSchema = z.object({
 export type Part = z.infer<typeof partSchema>;
 
 /** Packets to `address` that have `port` as source or destination; all of them for 0. */
-export interface Target {
+export interface FaultTarget {
   readonly peer: string;
   readonly address: string;
   readonly port: number;
@@ -114,12 +114,12 @@ export interface TaskLink {
 export interface ServiceTargets {
   readonly links: readonly TaskLink[];
   /** The key is the id of the fault. */
-  readonly targets: Readonly<Record<string, readonly Target[]>>;
+  readonly targets: Readonly<Record<string, readonly FaultTarget[]>>;
 }
 
 /** A part with the addresses under which this node knows the peers. */
 export interface LocalPart extends Omit<Part, 'peers'> {
-  readonly targets: readonly Target[];
+  readonly targets: readonly FaultTarget[];
 }
 
 export const partStatesSchema = z

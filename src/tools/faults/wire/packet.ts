@@ -1,10 +1,10 @@
 /** The twin of bpf/divert.c. */
 import ipaddr from 'ipaddr.js';
-import type { Target } from './messages.js';
+import type { FaultTarget } from './messages.js';
 
 export const EXEMPT_PRIORITY = 0x5348_0000;
 
-export const MAPS = {
+export const DIVERT_MAPS = {
   link: { type: 'array', keyBytes: 4, valueBytes: 16, entriesMax: 1 },
   targets: { type: 'hash', keyBytes: 20, valueBytes: 1, entriesMax: 32_768 },
 } as const;
@@ -18,7 +18,7 @@ export interface DivertedLink {
 }
 
 export function encodeLink(leaseNs: bigint, link: DivertedLink): Buffer {
-  const value = Buffer.alloc(MAPS.link.valueBytes);
+  const value = Buffer.alloc(DIVERT_MAPS.link.valueBytes);
   value.writeBigUInt64LE(leaseNs);
   value.writeUInt32LE(link.tapIndex, 8);
   value.writeUInt16LE(link.headerBytes, 12);
@@ -26,12 +26,12 @@ export function encodeLink(leaseNs: bigint, link: DivertedLink): Buffer {
   return value;
 }
 
-export const addressBytes = (address: string): Buffer =>
+export const faultAddressBytes = (address: string): Buffer =>
   Buffer.from(ipaddr.process(address).toByteArray());
 
-export function encodeTarget({ address, port }: Target, scopeNumber: number): Buffer {
-  const key = Buffer.alloc(MAPS.targets.keyBytes);
-  const bytes = addressBytes(address);
+export function encodeTarget({ address, port }: FaultTarget, scopeNumber: number): Buffer {
+  const key = Buffer.alloc(DIVERT_MAPS.targets.keyBytes);
+  const bytes = faultAddressBytes(address);
   key.writeUInt16BE(0xffff, 10);
   key.set(bytes, 16 - bytes.length);
   key.writeUInt16BE(port, 16);
@@ -47,8 +47,8 @@ export interface Destination {
   readonly port: number;
 }
 
-export const hostOf = (address: string, scope = ''): string =>
-  scope + addressBytes(address).toString('latin1');
+export const faultHost = (address: string, scope = ''): string =>
+  scope + faultAddressBytes(address).toString('latin1');
 
 /** @param at Offset of the IP header. @returns `undefined` if there is none. */
 export function readDestination(frame: Buffer, at: number): Destination | undefined {

@@ -1,8 +1,8 @@
 /** The one list of problems, and the overview of a swarm (ADR 47). `tools/health/problems/node` gathers the facts. */
 
-export { listRoutes } from '../../../features/https/core/http-rules.js';
+export { listHttpRoutes } from '../../../features/https/core/http-rules.js';
 export { waitsForData } from '../../../features/volumes/core/volume-rules.js';
-export { GrowthWatch, PortWatch } from './core/counter-watch.js';
+export { GrowthWatch, PortCounterWatch } from './core/counter-watch.js';
 export type {
   Facts,
   HttpFacts,

@@ -2,10 +2,10 @@ import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { printable, printableJson } from '../../../base/printable.js';
-import { AgentClient, notFound } from '../../../cli/client/agent-client.js';
+import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
 import { paint } from '../../../cli/terminal/lines.js';
-import { isManager, listNodes, type SwarmMember } from '../diagnose/cli/nodes.js';
+import { fetchNodes, isManager, type SwarmMember } from '../diagnose/cli/nodes.js';
 import type { Overview } from '../problems/index.js';
 import { layOutStatus } from '../status/screen.js';
 import {
@@ -23,7 +23,7 @@ const REQUEST_MS_MAX = 10_000;
 const FOLDER_CHARS_MAX = 40;
 const SCREEN = { columns: 120, rows: 500, hasColour: false } as const;
 
-export interface Limits {
+export interface ReportLimits {
   readonly timeoutMs: number;
   /** The files together have at most this size before compression, and one has at most a quarter of it. */
   readonly bytesMax: number;
@@ -68,9 +68,9 @@ const SWARM_PARTS: readonly Part[] = [
 ];
 
 /** Asks this node, and on a manager all others. @throws CliError if the local agent does not answer. */
-export async function gatherReport(socketPath: string, limits: Limits): Promise<Gathered> {
+export async function gatherReport(socketPath: string, limits: ReportLimits): Promise<Gathered> {
   const gatherer = new Gatherer(socketPath, limits);
-  const members = await listNodes(gatherer.client).catch((error) => {
+  const members = await fetchNodes(gatherer.client).catch((error) => {
     // A node outside a swarm refuses to list nodes, and still has a status and a log.
     if (error instanceof CliError && error.detail.code === 'CLI_REFUSED') return [];
     throw error;
@@ -106,7 +106,7 @@ class Gatherer {
   readonly #fileBytesMax: number;
   #bytesLeft: number;
 
-  constructor(socketPath: string, { timeoutMs, bytesMax }: Limits) {
+  constructor(socketPath: string, { timeoutMs, bytesMax }: ReportLimits) {
     this.#deadline = AbortSignal.timeout(timeoutMs);
     setMaxListeners(0, this.#deadline);
     this.client = new AgentClient(socketPath, REQUEST_MS_MAX, this.#deadline);
@@ -176,7 +176,7 @@ class Gatherer {
   #explain(error: CliError): string {
     if (this.#deadline.aborted) return 'the time limit has passed: raise --timeout';
     const isRefused = error.detail.code === 'CLI_REFUSED' && error.detail.status === 403;
-    return notFound(error) || isRefused
+    return isNotFound(error) || isRefused
       ? 'the agent is too old to give it'
       : redactText(error.message);
   }

@@ -1,7 +1,7 @@
-import { type Line, type Tone, toned, wrap } from '../../../cli/terminal/lines.js';
+import { type Color, type Line, toned, wrap } from '../../../cli/terminal/lines.js';
 import { countProblems, formatSpan, type Problem, type Severity } from '../problems/index.js';
 
-export const SEVERITY_TONES: Readonly<Record<Severity, Tone>> = {
+export const SEVERITY_TONES: Readonly<Record<Severity, Color>> = {
   failure: 'bad',
   warning: 'warning',
   note: 'muted',
@@ -49,7 +49,7 @@ function layOutProblem(
   columns: number,
   evidenceMax: number,
 ): Line[] {
-  const paragraph = (label: string, tone: Tone, text: string, linesMax: number, body?: Tone) =>
+  const paragraph = (label: string, tone: Color, text: string, linesMax: number, body?: Color) =>
     wrap(text, columns - LABEL_COLUMNS, linesMax).map(
       (line, at): Line => [
         toned((at === 0 ? label : '').padEnd(LABEL_COLUMNS), tone),

@@ -1,6 +1,6 @@
 import { compareNames } from '../../../base/compare-names.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
-import { AgentClient, notFound } from '../../../cli/client/agent-client.js';
+import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import type { ServiceJson } from '../../../cli/client/docker-json.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError } from '../../../cli/error.js';
@@ -46,7 +46,7 @@ export async function readOverview(client: AgentClient): Promise<Overview> {
   try {
     return await new SwarmApi(client).overview();
   } catch (error) {
-    if (!notFound(error)) throw error;
+    if (!isNotFound(error)) throw error;
   }
   const status = (await client.call('GET', '/shoal/v1/status')) as OlderStatus;
   const { Name: name = '' } = (await client.call('GET', '/info')) as { Name?: string };
@@ -101,7 +101,7 @@ async function readOlderSwarm(
 async function readOlderNodes(client: AgentClient, status: OlderStatus): Promise<NodeFacts[]> {
   const members = (await client
     .call('GET', '/shoal/v1/nodes')
-    .catch((error) => (notFound(error) ? [] : Promise.reject(error)))) as readonly Member[];
+    .catch((error) => (isNotFound(error) ? [] : Promise.reject(error)))) as readonly Member[];
   const { raft } = status;
   const lost = new Set(status.members?.flatMap(({ id, state }) => (state === 'dead' ? id : [])));
   const nodeClient = new AgentClient(client.socketPath, NODE_MS_MAX);

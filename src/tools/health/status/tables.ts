@@ -2,9 +2,9 @@
 
 import {
   alignColumns,
+  type Color,
   type Line,
   type Span,
-  type Tone,
   toned,
 } from '../../../cli/terminal/lines.js';
 import { formatBytes, formatCount, formatPercent } from '../../../cli/terminal/units.js';
@@ -22,17 +22,17 @@ interface Row {
   readonly cells: Line;
   /** Rows are counted by this word where they are left out. */
   readonly condition: string;
-  readonly tone: Tone | undefined;
+  readonly tone: Color | undefined;
 }
 
-export interface Table {
+export interface StatusTable {
   readonly noun: string;
   readonly header: readonly string[];
   readonly numbers: readonly string[];
   readonly rows: readonly Row[];
 }
 
-const PATH_TONES: Readonly<Record<PathOverview['state'], Tone | undefined>> = {
+const PATH_TONES: Readonly<Record<PathOverview['state'], Color | undefined>> = {
   cut: 'bad',
   lossy: 'warning',
   relayed: 'warning',
@@ -40,12 +40,12 @@ const PATH_TONES: Readonly<Record<PathOverview['state'], Tone | undefined>> = {
   unknown: undefined,
 };
 
-const rank = (tone: Tone | undefined) => (tone === 'bad' ? 2 : tone === 'warning' ? 1 : 0);
-const worse = (a: Tone | undefined, b: Tone | undefined) => (rank(b) > rank(a) ? b : a);
+const rank = (tone: Color | undefined) => (tone === 'bad' ? 2 : tone === 'warning' ? 1 : 0);
+const worse = (a: Color | undefined, b: Color | undefined) => (rank(b) > rank(a) ? b : a);
 const worstFirst = (rows: readonly Row[]) => rows.toSorted((a, b) => rank(b.tone) - rank(a.tone));
 
-export function buildTables(overview: Overview): Table[] {
-  const tones = new Map<string, Tone>();
+export function buildTables(overview: Overview): StatusTable[] {
+  const tones = new Map<string, Color>();
   for (const { object, severity, nodes } of overview.problems.toReversed()) {
     if (severity === 'note') continue;
     const isOfNodes = object.kind === 'swarm' || object.kind === 'fault';
@@ -67,7 +67,7 @@ export function buildTables(overview: Overview): Table[] {
   const ports = overview.ports
     .toSorted((a, b) => b.openFlows - a.openFlows)
     .map((port) => portRow(port, tones.get(`port ${port.port}`)));
-  const tables: Table[] = [
+  const tables: StatusTable[] = [
     {
       noun: 'node',
       header: ['NODE', 'ROLE', 'STATE', 'TASKS', 'PATHS'],
@@ -91,7 +91,7 @@ export function buildTables(overview: Overview): Table[] {
 }
 
 /** Shows a table in at most `linesMax` lines, the last of which counts the rows that are left out. */
-export function layOutTable(table: Table, columns: number, linesMax: number): Line[] {
+export function layOutTable(table: StatusTable, columns: number, linesMax: number): Line[] {
   const { noun, header, numbers, rows } = table;
   const shownCount = rows.length < linesMax ? rows.length : linesMax - 2;
   if (shownCount < 1)
@@ -111,7 +111,7 @@ export function layOutTable(table: Table, columns: number, linesMax: number): Li
 }
 
 function countConditions(rows: readonly Row[]): Span[] {
-  const counts = new Map<string, { count: number; tone: Tone | undefined }>();
+  const counts = new Map<string, { count: number; tone: Color | undefined }>();
   for (const { condition, tone } of rows) {
     const { count = 0, tone: before } = counts.get(condition) ?? {};
     counts.set(condition, { count: count + 1, tone: worse(before, tone) });
@@ -127,7 +127,7 @@ function nodeRow(
   overview: Overview,
   names: ReadonlyMap<string, string>,
   down: ReadonlySet<string>,
-  problemTone: Tone | undefined,
+  problemTone: Color | undefined,
 ): Row {
   const isSelf = node.name === overview.node;
   const state = describeNodeState(node);
@@ -162,7 +162,7 @@ function describePaths(
   paths: readonly PathOverview[],
   names: ReadonlyMap<string, string>,
   isRemote: boolean,
-): { text: string; tone: Tone | undefined } {
+): { text: string; tone: Color | undefined } {
   const nameOf = (id: string) => names.get(id) ?? id;
   const groups = (Object.keys(PATH_TONES) as PathOverview['state'][])
     .map((state) => paths.filter((path) => path.state === state))
@@ -207,7 +207,7 @@ export function describeService(service: ServiceOverview): string {
 export const isSettled = (service: ServiceOverview) =>
   ['running', 'complete', 'failed', 'scheduled', 'stopped'].includes(describeService(service));
 
-function serviceRow(service: ServiceOverview, problemTone: Tone | undefined): Row {
+function serviceRow(service: ServiceOverview, problemTone: Color | undefined): Row {
   const { name, running, desired, completed, job, isRolledBack } = service;
   const state = describeService(service);
   const isWell = isSettled(service) && state !== 'failed';
@@ -231,7 +231,7 @@ function serviceRow(service: ServiceOverview, problemTone: Tone | undefined): Ro
   };
 }
 
-function portRow(port: PortOverview, problemTone: Tone | undefined): Row {
+function portRow(port: PortOverview, problemTone: Color | undefined): Row {
   const isUnserved = port.readyTasks === 0;
   const tone = problemTone ?? (isUnserved ? 'warning' : undefined);
   return {

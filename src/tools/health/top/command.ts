@@ -7,14 +7,14 @@ import { formatTable, printJson } from '../../../cli/output.js';
 import { FullScreen } from '../../../cli/terminal/full-screen.js';
 import { describeTerminal, paint } from '../../../cli/terminal/lines.js';
 import { computeLoad } from './load.js';
-import { type Sample, takeSample } from './sample.js';
+import { type TopSample, takeSample } from './sample.js';
 import {
   layOutLoad,
   layOutSummary,
   SORT_NAMES,
   type Sort,
   TABLES,
-  type TableName,
+  type TopTableName,
   TopView,
 } from './view.js';
 
@@ -34,9 +34,9 @@ const PIPE_COLUMNS = 1000;
 
 /** A rate needs two samples, so this takes one interval. */
 async function printOnce(
-  next: () => Promise<Sample>,
-  first: Sample,
-  table: TableName | undefined,
+  next: () => Promise<TopSample>,
+  first: TopSample,
+  table: TopTableName | undefined,
   flags: TopFlags,
 ): Promise<void> {
   const sample = await next();
@@ -44,7 +44,7 @@ async function printOnce(
   if (flags.json) return printJson(table === undefined ? load : load[table]);
   const terminal = describeTerminal(process.stdout, process.env);
   const columns = process.stdout.isTTY ? terminal.columns : PIPE_COLUMNS;
-  const layOut = (name: TableName) =>
+  const layOut = (name: TopTableName) =>
     layOutLoad(load, name, { sort: flags.sort, isReversed: false }, columns);
   const lines =
     table === undefined
@@ -57,9 +57,9 @@ async function printOnce(
 }
 
 async function showLive(
-  next: () => Promise<Sample>,
-  first: Sample,
-  table: TableName,
+  next: () => Promise<TopSample>,
+  first: TopSample,
+  table: TopTableName,
   sort: Sort,
 ): Promise<number> {
   const view = new TopView(table, sort, first.overview, computeLoad(first, undefined));
@@ -86,7 +86,7 @@ async function showLive(
   }
 }
 
-async function top(table: TableName | undefined, flags: TopFlags): Promise<number> {
+async function top(table: TopTableName | undefined, flags: TopFlags): Promise<number> {
   const intervalMs = parseDurationFlag('--interval', flags.interval, '1s', '1h');
   const take = () => takeSample(clientOf(flags, OVERVIEW_MS_MAX), clientOf(flags, NODE_MS_MAX));
   const next = () => delay(intervalMs).then(take);
@@ -167,7 +167,7 @@ Examples:
   shoal top nodes --once
   shoal top services`,
     )
-    .action(async (table: TableName | undefined, flags: TopFlags) => {
+    .action(async (table: TopTableName | undefined, flags: TopFlags) => {
       setExitCode(await top(table, flags));
     })
     .command('services')

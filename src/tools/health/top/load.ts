@@ -1,16 +1,16 @@
 /** Turns two samples into the rows of `shoal top`. A figure that no node gave is absent, and not zero. */
 import type { Usage } from '../../../model/usage.js';
 import type { Overview } from '../problems/index.js';
-import type { Sample } from './sample.js';
+import type { TopSample } from './sample.js';
 
 /** The flows are those of published ports. */
-export interface Figures extends Usage {
+export interface LoadFigures extends Usage {
   readonly flowsPerSecond?: number;
   readonly failuresPerSecond?: number;
   readonly openFlows?: number;
 }
 
-export interface LoadRow extends Figures {
+export interface LoadRow extends LoadFigures {
   readonly name: string;
 }
 
@@ -34,10 +34,10 @@ export interface Load {
 const FIGURES = [
   ...['cpuCores', 'memoryBytes', 'rxBytesPerSecond', 'txBytesPerSecond'],
   ...['flowsPerSecond', 'failuresPerSecond', 'openFlows'],
-] as readonly (keyof Figures)[];
+] as readonly (keyof LoadFigures)[];
 
-export function addFigures(parts: readonly Figures[]): Figures {
-  const sums: Partial<Record<keyof Figures, number>> = {};
+export function addFigures(parts: readonly LoadFigures[]): LoadFigures {
+  const sums: Partial<Record<keyof LoadFigures, number>> = {};
   for (const part of parts)
     for (const key of FIGURES) {
       const value = part[key];
@@ -47,11 +47,11 @@ export function addFigures(parts: readonly Figures[]): Figures {
 }
 
 /** @param before Without it the rows have no rates of flows. */
-export function computeLoad({ overview, usages }: Sample, before: Overview | undefined): Load {
+export function computeLoad({ overview, usages }: TopSample, before: Overview | undefined): Load {
   const ports = ratePorts(overview, before);
   const hostnames = new Map(overview.nodes.map(({ id, name }) => [id, name]));
-  const ofService = new Map<string, Figures[]>(overview.services.map(({ name }) => [name, []]));
-  const ofNode = new Map<string, Figures[]>(overview.nodes.map(({ id }) => [id, []]));
+  const ofService = new Map<string, LoadFigures[]>(overview.services.map(({ name }) => [name, []]));
+  const ofNode = new Map<string, LoadFigures[]>(overview.nodes.map(({ id }) => [id, []]));
   for (const port of ports) {
     ofService.get(port.service)?.push(port);
     ofNode.get(port.nodeId)?.push(port);

@@ -7,14 +7,14 @@ import { readOverview } from '../status/read-overview.js';
 
 const REQUESTS_MAX = 32;
 
-export interface Sample {
+export interface TopSample {
   readonly overview: Overview;
   /** The keys are the ids of the nodes that gave their figures. */
   readonly usages: ReadonlyMap<string, NodeUsage>;
 }
 
 /** Asks for the overview, and then asks each node that has answered for it what it uses. */
-export async function takeSample(client: AgentClient, nodeClient: AgentClient): Promise<Sample> {
+export async function takeSample(client: AgentClient, nodeClient: AgentClient): Promise<TopSample> {
   const overview = await readOverview(client);
   const asked = overview.nodes.filter(({ answer }) => answer === 'full');
   const usages = new Map<string, NodeUsage>();

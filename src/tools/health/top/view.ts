@@ -16,7 +16,7 @@ import { layOutVerdict } from '../status/screen.js';
 import { addFigures, type Load, type LoadRow } from './load.js';
 
 export const TABLES = ['services', 'tasks', 'nodes'] as const;
-export type TableName = (typeof TABLES)[number];
+export type TopTableName = (typeof TABLES)[number];
 
 /** Each order has its key on the keyboard, and the figure of which the largest comes first. */
 const SORTS = {
@@ -78,7 +78,7 @@ function shareCell(used: number | undefined, total: number | undefined): Span {
   return toned(formatPercent(share), (share ?? 0) >= 0.9 ? 'warning' : undefined);
 }
 
-const COLUMNS: { readonly [Name in TableName]: readonly Column<Load[Name][number]>[] } = {
+const COLUMNS: { readonly [Name in TopTableName]: readonly Column<Load[Name][number]>[] } = {
   services: [
     named('SERVICE'),
     {
@@ -116,7 +116,7 @@ const COLUMNS: { readonly [Name in TableName]: readonly Column<Load[Name][number
   ],
 };
 
-export interface Order {
+export interface SortOrder {
   readonly sort: Sort;
   readonly isReversed: boolean;
 }
@@ -124,8 +124,8 @@ export interface Order {
 /** Lays out the header and the rows from `from` up to `to`. */
 export function layOutLoad(
   load: Load,
-  table: TableName,
-  { sort, isReversed }: Order,
+  table: TopTableName,
+  { sort, isReversed }: SortOrder,
   width: number,
   [from, to] = [0, Number.POSITIVE_INFINITY],
 ): Line[] {
@@ -178,14 +178,14 @@ export function layOutSummary(overview: Overview, load: Load): Line[] {
 
 /** The live view holds what the keys have chosen, and the last sample. */
 export class TopView implements FullScreenView {
-  #table: TableName;
-  #order: Order;
+  #table: TopTableName;
+  #order: SortOrder;
   #offset = 0;
   #pageRows = 1;
   #shown: { readonly overview: Overview; readonly load: Load };
   #error: string | undefined;
 
-  constructor(table: TableName, sort: Sort, overview: Overview, load: Load) {
+  constructor(table: TopTableName, sort: Sort, overview: Overview, load: Load) {
     this.#table = table;
     this.#order = { sort, isReversed: false };
     this.#shown = { overview, load };

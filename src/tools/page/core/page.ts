@@ -19,7 +19,7 @@ export type Block =
   | Plot
   | NodeMap
   | Graph
-  | Log;
+  | LogChart;
 
 export type Tone = 'good' | 'warning' | 'bad' | 'muted';
 
@@ -141,7 +141,7 @@ export interface Graph extends Chart {
 }
 
 /** Lines that a program has written. */
-export interface Log extends Chart {
+export interface LogChart extends Chart {
   readonly kind: 'log';
   readonly lines: readonly string[];
 }

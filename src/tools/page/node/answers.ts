@@ -13,7 +13,7 @@ interface Entry<Value> {
 }
 
 /** Keeps the answers of other nodes while a browser asks, so that viewers share them and a silent node delays no view. */
-export class Answers<Value> {
+export class PageAnswers<Value> {
   readonly #entries = new Map<string, Entry<Value>>();
 
   /** @param freshMs An answer that is younger than this is used without asking again. */

@@ -15,7 +15,7 @@ import {
 } from '../index.js';
 import { HIDDEN_VALUE, publicReason } from './disclosure.js';
 import type { DatedTimeline } from './history.js';
-import type { NodeLoad } from './remote.js';
+import type { NodeUsageView } from './remote.js';
 
 /** The views are made from these sources. */
 export interface Sources {
@@ -33,13 +33,13 @@ export interface Sources {
   /** The host name of a node. */
   nameOf(id: string | undefined): string;
   /** Resolves to `undefined` if the node may not be asked, or does not answer. */
-  loadOf(node: NodeOverview): Promise<NodeLoad | undefined>;
+  loadOf(node: NodeOverview): Promise<NodeUsageView | undefined>;
   flows(): Promise<SwarmFlows>;
   /** Only an administrator has it, because a log may hold anything. */
   readonly logOf?: (task: TaskObject) => Promise<readonly string[] | Error>;
 }
 
-export const ROWS_MAX = 200;
+export const PAGE_ROWS_MAX = 200;
 const BYTE_UNITS = { step: 1024, names: ['B', 'KiB', 'MiB', 'GiB', 'TiB'] };
 
 /** An error or message, as this client may see it. */
@@ -78,7 +78,7 @@ export const facts = (all: readonly Fact[]): Block => ({
   facts: all.filter(([, value]) => textOf(value) !== ''),
 });
 export const heading = (text: string): Block => ({ kind: 'heading', text });
-export const note = (text: string): Block => ({ kind: 'text', text, tone: 'muted' });
+export const noteBlock = (text: string): Block => ({ kind: 'text', text, tone: 'muted' });
 
 /** Leaves out columns without content, such as those that a worker cannot fill. */
 export function table(header: readonly string[], rows: Table['rows'], empty = 'None.'): Table {
@@ -88,7 +88,7 @@ export function table(header: readonly string[], rows: Table['rows'], empty = 'N
 }
 
 /** Sorts rows by their first cell: `web2` before `web10`. */
-export const byName = (rows: Table['rows']): Table['rows'] =>
+export const sortByName = (rows: Table['rows']): Table['rows'] =>
   rows.toSorted(([a = ''], [b = '']) => compareNames(textOf(a), textOf(b)));
 
 /** Chooses the largest unit in which `value` is at least 1. */
@@ -101,7 +101,7 @@ export function scaleFor(value: number, units: { step: number; names: readonly s
 }
 
 /** Writes an amount, or its share of a limit in the limit's unit: "0.5 of 2 GiB". */
-export function formatBytes(bytes: number, limit?: number): string {
+export function formatPageBytes(bytes: number, limit?: number): string {
   const { divisor, unit } = scaleFor(limit ?? bytes, BYTE_UNITS);
   const amounts = limit === undefined ? [bytes] : [bytes, limit];
   return `${amounts.map((amount) => formatNumber(amount / divisor)).join(' of ')} ${unit}`;
@@ -113,7 +113,7 @@ export function matching(filter: string): (cell: Cell) => boolean {
   return (cell) => textOf(cell).toLowerCase().includes(wanted);
 }
 
-/** Keeps the first `ROWS_MAX` rows of each table that contain `filter`, and the problems that do. */
+/** Keeps the first `PAGE_ROWS_MAX` rows of each table that contain `filter`, and the problems that do. */
 export function limitRows(blocks: readonly Block[], filter: string): Block[] {
   const isWanted = matching(filter);
   return blocks.flatMap((block): Block | Block[] => {
@@ -123,11 +123,14 @@ export function limitRows(blocks: readonly Block[], filter: string): Block[] {
     const rows = block.rows.filter((row) => row.some(isWanted));
     const limited = {
       ...block,
-      rows: rows.slice(0, ROWS_MAX),
+      rows: rows.slice(0, PAGE_ROWS_MAX),
       empty: 'No row matches the filter.',
     };
-    return rows.length <= ROWS_MAX
+    return rows.length <= PAGE_ROWS_MAX
       ? limited
-      : [limited, note(`${rows.length - ROWS_MAX} more rows: use the filter to find them.`)];
+      : [
+          limited,
+          noteBlock(`${rows.length - PAGE_ROWS_MAX} more rows: use the filter to find them.`),
+        ];
   });
 }

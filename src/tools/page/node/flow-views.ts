@@ -12,7 +12,7 @@ import {
 import { createJudge } from '../../../features/policy/node/verdicts.js';
 import { counted, formatSpan } from '../../health/problems/index.js';
 import type { Block, Cell, Graph, Tone } from '../index.js';
-import { matching, note, numberCell, type Sources, serviceLink, table } from './blocks.js';
+import { matching, noteBlock, numberCell, type Sources, serviceLink, table } from './blocks.js';
 import { problemBlocks } from './problem-blocks.js';
 
 /** A larger graph cannot be read, and takes the browser long to lay out. */
@@ -127,7 +127,7 @@ export async function flowsView(sources: Sources, filter: string): Promise<Block
   return [
     ...(graph.edges.length > 0 ? [graph] : []),
     ...(omitted > 0
-      ? [note(`${counted(omitted, 'more arrow')} would not fit: use the filter to see them.`)]
+      ? [noteBlock(`${counted(omitted, 'more arrow')} would not fit: use the filter to see them.`)]
       : []),
     ...problemBlocks(
       sources,
@@ -138,9 +138,9 @@ export async function flowsView(sources: Sources, filter: string): Promise<Block
       rows.map(({ cells }) => cells),
       'No flow has been counted.',
     ),
-    note(
+    noteBlock(
       `The table counts the flows that have begun in the last ${formatSpan(answer.toMs - coveredFromMs(answer))} on ${nodes}, and the TCP connections that are open now.`,
     ),
-    ...describeGaps(answer).map((gap) => note(`Note: ${gap}.`)),
+    ...describeGaps(answer).map((gap) => noteBlock(`Note: ${gap}.`)),
   ];
 }

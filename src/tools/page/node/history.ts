@@ -6,7 +6,7 @@ const DETAILED_MS = 120_000;
 /** Several browsers share the samples. */
 const INTERVAL_MS_MIN = 1500;
 
-export interface Sample {
+export interface HistorySample {
   /** The clock is monotonic. */
   readonly atMs: number;
   /** These totals only grow, and are plotted as rates. */
@@ -16,7 +16,7 @@ export interface Sample {
 }
 
 /** Each value belongs to the interval that ends at the age with the same index. `null` is a gap. */
-export interface Timeline {
+export interface PageTimeline {
   readonly agesMs: readonly number[];
   readonly series: readonly {
     readonly name: string;
@@ -25,21 +25,21 @@ export interface Timeline {
 }
 
 /** The ages are counted from the Unix time `atMs`. */
-export interface DatedTimeline extends Timeline {
+export interface DatedTimeline extends PageTimeline {
   readonly atMs: number;
 }
 
 /** Keeps an hour of samples: at most 61 old ones and 81 recent ones. */
-export class History {
-  #samples: readonly Sample[] = [];
+export class SampleHistory {
+  #samples: readonly HistorySample[] = [];
 
   get lastMs(): number {
     return this.#samples.at(-1)?.atMs ?? Number.NEGATIVE_INFINITY;
   }
 
-  add(sample: Sample): void {
+  add(sample: HistorySample): void {
     if (sample.atMs - this.lastMs < INTERVAL_MS_MIN) return;
-    const kept: Sample[] = [];
+    const kept: HistorySample[] = [];
     for (const next of [...this.#samples, sample]) {
       const ageMs = sample.atMs - next.atMs;
       if (ageMs > WINDOW_MS) continue;
@@ -51,7 +51,7 @@ export class History {
     this.#samples = kept;
   }
 
-  read(nowMs: number): Timeline {
+  read(nowMs: number): PageTimeline {
     const samples = this.#samples;
     const ends = samples.slice(1);
     const namesOf = (kind: 'counters' | 'gauges') => [
@@ -73,7 +73,7 @@ export class History {
   }
 }
 
-function joinIntervals(first: Sample, second: Sample): Sample {
+function joinIntervals(first: HistorySample, second: HistorySample): HistorySample {
   const gauges = new Map(first.gauges);
   for (const [name, value] of second.gauges)
     gauges.set(name, Math.max(value, gauges.get(name) ?? value));
@@ -81,7 +81,7 @@ function joinIntervals(first: Sample, second: Sample): Sample {
 }
 
 /** A counter that has appeared, vanished or started again has no rate. */
-function rateBetween(start: Sample, end: Sample, name: string): number | null {
+function rateBetween(start: HistorySample, end: HistorySample, name: string): number | null {
   const count = (end.counters.get(name) ?? Number.NaN) - (start.counters.get(name) ?? Number.NaN);
   return count >= 0 ? Number(((1000 * count) / (end.atMs - start.atMs)).toPrecision(4)) : null;
 }

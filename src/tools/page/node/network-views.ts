@@ -1,13 +1,13 @@
 import type { PortCounters } from '../../health/problems/index.js';
 import type { Block, Cell } from '../index.js';
 import {
-  byName,
-  formatBytes,
+  formatPageBytes,
   heading,
-  note,
+  noteBlock,
   numberCell,
   type Sources,
   serviceLink,
+  sortByName,
   table,
 } from './blocks.js';
 import { DROP_REASONS, ORDINARY_DROPS } from './drop-reasons.js';
@@ -46,9 +46,9 @@ export function networksView({ swarm }: Sources): Block[] {
       drops.filter(({ name }) => ORDINARY_DROPS.has(name) === isOrdinary).map(({ cells }) => cells),
     );
   return [
-    table(['Network', 'Subnets', 'VNI', 'Options', 'Endpoints'], byName(networks)),
+    table(['Network', 'Subnets', 'VNI', 'Options', 'Endpoints'], sortByName(networks)),
     heading('Endpoints on this node'),
-    table(['Name', 'Network', 'Addresses', 'Interface', 'MTU'], byName(endpoints)),
+    table(['Name', 'Network', 'Addresses', 'Interface', 'MTU'], sortByName(endpoints)),
     heading('Unexpected drops on this node'),
     dropTable(false),
     heading('Drops that are normal in small numbers'),
@@ -65,7 +65,7 @@ export function portsView(sources: Sources): Block[] {
       problems.filter((problem) => namesIn(problem, 'port').length > 0),
     ),
     ...portBlocks(sources),
-    note(
+    noteBlock(
       `The table counts the flows that clients have opened on ${nodes}. A flow is a TCP connection or a UDP client: requests that share a connection count once.`,
     ),
   ];
@@ -87,12 +87,12 @@ export function portTable({ overview }: Sources, ports: readonly PortCounters[])
     numberCell(port.flows),
     { text: numberCell(port.failures), tone: failing.has(port.port) ? 'bad' : undefined },
     numberCell(port.refused),
-    formatBytes(port.bytesUp + port.bytesDown),
+    formatPageBytes(port.bytesUp + port.bytesDown),
     { text: numberCell(port.readyTasks), tone: port.readyTasks === 0 ? 'bad' : undefined },
   ]);
   return table(
     ['Port', 'Service', 'Open flows', 'All flows', 'Failed', 'Refused', 'Traffic', 'Ready tasks'],
-    byName(rows),
+    sortByName(rows),
     'No port is published.',
   );
 }

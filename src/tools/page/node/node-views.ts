@@ -8,15 +8,15 @@ import {
 } from '../../health/problems/index.js';
 import { type Block, type Cell, type Fact, mapMesh, type UnusualPath } from '../index.js';
 import {
-  byName,
   facts,
-  formatBytes,
+  formatPageBytes,
   heading,
   nodeLink,
-  note,
+  noteBlock,
   numberCell,
   type Sources,
   serviceLink,
+  sortByName,
   stateCell,
   table,
 } from './blocks.js';
@@ -87,7 +87,7 @@ const PATH_HEADER = ['To', 'State', 'Detour', 'Round trip', 'Loss'];
 /** Puts the worst paths first. The sort is stable, so the names stay in order. */
 const byState = (rows: readonly (readonly [PathOverview, Cell[]])[]) =>
   PATH_ORDER.flatMap((state) =>
-    byName(rows.flatMap(([path, cells]) => (path.state === state ? [cells] : []))),
+    sortByName(rows.flatMap(([path, cells]) => (path.state === state ? [cells] : []))),
   );
 
 function formatLabels({ swarm, isAdministrator }: Sources, id: string): string {
@@ -185,7 +185,8 @@ export async function nodeView(sources: Sources, node: NodeOverview): Promise<Bl
       .map((task): Cell[] => {
         const { cpuCores, memoryBytes, memoryLimitBytes } = used.get(task.id) ?? {};
         const { label, state, health, age, reason } = taskCells(sources, name, task, siblings);
-        const memory = memoryBytes === undefined ? '' : formatBytes(memoryBytes, memoryLimitBytes);
+        const memory =
+          memoryBytes === undefined ? '' : formatPageBytes(memoryBytes, memoryLimitBytes);
         const processor = numberCell(cpuCores && 100 * cpuCores, '% of a core');
         return [serviceLink(id, label), state, health, age, processor, memory, reason];
       });
@@ -197,7 +198,7 @@ export async function nodeView(sources: Sources, node: NodeOverview): Promise<Bl
     resources.push(['Processor', `${percent} % of ${cores}`]);
   }
   if (usage?.memoryBytes !== undefined)
-    resources.push(['Memory', formatBytes(usage.memoryBytes, usage.memoryTotalBytes)]);
+    resources.push(['Memory', formatPageBytes(usage.memoryBytes, usage.memoryTotalBytes)]);
   const labels = formatLabels(sources, node.id);
   return [
     facts([
@@ -211,12 +212,15 @@ export async function nodeView(sources: Sources, node: NodeOverview): Promise<Bl
       sources,
       overview.problems.filter(({ nodes }) => nodes.includes(node.name)),
     ),
-    ...(timeline ? nodePlots(timeline) : [note(whyNoLoad(overview, node))]),
+    ...(timeline ? nodePlots(timeline) : [noteBlock(whyNoLoad(overview, node))]),
     ...(node.tasks === undefined
       ? []
       : [
           heading('Tasks'),
-          table(['Task', 'State', 'Health', 'For', 'Processor', 'Memory', 'Reason'], byName(tasks)),
+          table(
+            ['Task', 'State', 'Health', 'For', 'Processor', 'Memory', 'Reason'],
+            sortByName(tasks),
+          ),
         ]),
     ...(node.ports.length === 0 ? [] : [heading('Ports'), portTable(sources, node.ports)]),
     ...(timeline ? portPlots(timeline, node.name) : []),

@@ -1,12 +1,12 @@
 /** Turns a node's timeline into plots. */
 import type { Block } from '../index.js';
 import { scaleFor } from './blocks.js';
-import type { DatedTimeline, Timeline } from './history.js';
+import type { DatedTimeline, PageTimeline } from './history.js';
 
 const PLOTTED_PORTS_MAX = 6;
 const BIT_RATE_UNITS = { step: 1000, names: ['bit/s', 'kbit/s', 'Mbit/s', 'Gbit/s', 'Tbit/s'] };
 
-type Series = Timeline['series'];
+type Series = PageTimeline['series'];
 
 const peakOf = ({ values }: Series[number]) => Math.max(0, ...values.map(Number));
 
@@ -17,7 +17,11 @@ function plot(timeline: DatedTimeline, title: string, unit: string, series: Seri
 }
 
 /** @param labels The legend's text for each wanted series. */
-function pick({ series }: Timeline, labels: Readonly<Record<string, string>>, factor = 1): Series {
+function pick(
+  { series }: PageTimeline,
+  labels: Readonly<Record<string, string>>,
+  factor = 1,
+): Series {
   return Object.entries(labels).flatMap(([wanted, label]) => {
     const values = series.find(({ name }) => name === wanted)?.values;
     return values ? { name: label, values: values.map((value) => value && value * factor) } : [];

@@ -5,13 +5,13 @@ import {
   countProblems,
   formatSpan,
   judgeHealth,
-  type ObjectKind,
   type Overview,
   type Problem,
+  type ProblemObjectKind,
   type Severity,
 } from '../../health/problems/index.js';
 import type { Block, Cell, Fact, Tone } from '../index.js';
-import { nodeLink, note, type Sources, serviceLink } from './blocks.js';
+import { nodeLink, noteBlock, type Sources, serviceLink } from './blocks.js';
 
 const TONES: Readonly<Record<Severity, Tone>> = {
   failure: 'bad',
@@ -26,7 +26,7 @@ const TITLES: Readonly<Record<Severity, string>> = {
 const PROBLEMS_MAX = 50;
 
 /** Returns the names of the objects of one kind that have the problem, or one of its effects. */
-export function namesIn({ object, affected = [] }: Problem, kind: ObjectKind): string[] {
+export function namesIn({ object, affected = [] }: Problem, kind: ProblemObjectKind): string[] {
   return [object, ...affected].flatMap((one) => (one.kind === kind ? one.name : []));
 }
 
@@ -88,6 +88,6 @@ export function problemBlocks(
   });
   const more = problems.length - blocks.length;
   return more > 0
-    ? [...blocks, note(`'shoal status --json' lists ${more} more problems.`)]
+    ? [...blocks, noteBlock(`'shoal status --json' lists ${more} more problems.`)]
     : blocks;
 }

@@ -33,13 +33,13 @@ const nodeLoad = z.object({
   }),
 });
 
-export interface NodeLoad {
+export interface NodeUsageView {
   readonly usage?: NodeUsage | undefined;
   readonly timeline: DatedTimeline;
 }
 
 /** Resolves to `undefined` if the node is silent, or its answer is not understood. */
-export async function askLoad(upstream: Upstream): Promise<NodeLoad | undefined> {
+export async function askLoad(upstream: Upstream): Promise<NodeUsageView | undefined> {
   const request = { path: LOAD_PATH, timeoutMs: ASK_MS_MAX };
   const answer = await requestJson(upstream, request).catch(() => undefined);
   const load = nodeLoad.safeParse(answer?.json).data;

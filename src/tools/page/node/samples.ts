@@ -3,7 +3,7 @@ import { freemem, totalmem } from 'node:os';
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { parseProcessorTime } from '../../../agent/tasks/usage-counters.js';
 import { reportPort } from '../../health/problems/index.js';
-import type { Sample } from './history.js';
+import type { HistorySample } from './history.js';
 
 /** Only the ports with the most flows have a history. */
 const RECORDED_PORTS_MAX = 16;
@@ -13,7 +13,7 @@ const portSeries = (kind: 'flows' | 'failures', port: string, service: string) =
   `${kind} ${port} ${service}`;
 
 /** Reads what the page plots. The counters of packets and ports are those of the last `DataClient.refresh`. */
-export function takeSample(swarm: SwarmView<'dataplane' | 'ingress' | 'paths'>): Sample {
+export function takePageSample(swarm: SwarmView<'dataplane' | 'ingress' | 'paths'>): HistorySample {
   const { cpuCount, cpuMs } = parseProcessorTime(readFileSync('/proc/stat', 'utf8'));
   const { rxBytes, txBytes } = swarm.dataplane.counters.totals;
   // The rate of `processor` is a percentage of all cores.

@@ -3,15 +3,15 @@ import { isTerminal, type ServiceEntry, type TaskObject } from '../../../model/s
 import { formatSpan, type ServiceOverview } from '../../health/problems/index.js';
 import type { Block, Cell } from '../index.js';
 import {
-  byName,
   facts,
   heading,
   nodeLink,
-  note,
+  noteBlock,
   reasonFor,
   type Sources,
   serviceLink,
   shareCell,
+  sortByName,
   stateCell,
   table,
   valueFor,
@@ -19,7 +19,7 @@ import {
 import { portBlocks } from './network-views.js';
 import { problemBlocks, problemCell, problemsByService } from './problem-blocks.js';
 
-const WORKER_NOTE = note(
+const WORKER_NOTE = noteBlock(
   "A worker knows only its own tasks. A manager's page shows all, also those that wait for a node.",
 );
 
@@ -145,7 +145,7 @@ export function servicesView(sources: Sources): Block[] {
     'Update',
     'Problem',
   ];
-  return [table(header, byName(rows), 'No services.'), ...(manager ? [] : [WORKER_NOTE])];
+  return [table(header, sortByName(rows), 'No services.'), ...(manager ? [] : [WORKER_NOTE])];
 }
 
 /** Shows the end of the log of the task that failed last, to a client that may read logs. */
@@ -156,10 +156,11 @@ export async function logBlocks(sources: Sources, { id, name }: ServiceOverview)
     .sort((a, b) => b.status.atMs - a.status.atMs);
   if (task === undefined) return [];
   const { label } = taskCells(sources, name, task, []);
-  if (logOf === undefined) return [note(`'shoal ui' shows the last log lines of ${label}.`)];
+  if (logOf === undefined) return [noteBlock(`'shoal ui' shows the last log lines of ${label}.`)];
   const lines = await logOf(task);
-  if (lines instanceof Error) return [note(`The log of ${label} cannot be read: ${lines.message}`)];
-  if (lines.length === 0) return [note(`${label} wrote nothing before it failed.`)];
+  if (lines instanceof Error)
+    return [noteBlock(`The log of ${label} cannot be read: ${lines.message}`)];
+  if (lines.length === 0) return [noteBlock(`${label} wrote nothing before it failed.`)];
   const unit = `failed on ${nameOf(task.nodeId)} ${formatSpan(nowMs - task.status.atMs)} ago`;
   return [{ kind: 'log', title: `Last log lines of ${label}`, unit, lines }];
 }
@@ -208,13 +209,13 @@ export async function serviceView(sources: Sources, service: ServiceOverview): P
     ...problemBlocks(sources, problemsByService(overview).get(service.name) ?? []),
     ...(await logBlocks(sources, service)),
     heading('Tasks'),
-    table(header, byName(tasks.filter(({ status }) => !isTerminal(status.state)).map(rowOf))),
+    table(header, sortByName(tasks.filter(({ status }) => !isTerminal(status.state)).map(rowOf))),
     ...(swarm.manager ? [] : [WORKER_NOTE]),
     ...(ports.length === 0 ? [] : [heading('Ports'), ...portBlocks(sources, service.name)]),
     heading('Ended tasks'),
     table(header.with(header.indexOf('For'), 'Ended'), ended.map(rowOf)),
     heading('Labels'),
-    table(['Label', 'Value'], byName(labelRows)),
+    table(['Label', 'Value'], sortByName(labelRows)),
   ];
 }
 

@@ -1,6 +1,6 @@
 import type { OwnNode, SwarmParts } from '../../../agent/swarm/swarm-view.js';
 import {
-  type Backend,
+  type ApiBackend,
   json,
   type Route,
   type SwarmEvent,
@@ -12,11 +12,11 @@ import type { TaskObject } from '../../../model/service-model.js';
 import type { NodeOverview, Overview } from '../../health/problems/index.js';
 import type { Overviews } from '../../health/problems/node/overviews.js';
 import { LOAD_PATH, PAGE_PATH, type Page, pageHtml, VIEW_PATH } from '../index.js';
-import { Answers } from './answers.js';
+import { PageAnswers } from './answers.js';
 import { publicNodeError, publicReason } from './disclosure.js';
-import { History, RESTING_INTERVAL_MS } from './history.js';
-import type { NodeLoad } from './remote.js';
-import { mayHaveTraffic, takeSample } from './samples.js';
+import { RESTING_INTERVAL_MS, SampleHistory } from './history.js';
+import type { NodeUsageView } from './remote.js';
+import { mayHaveTraffic, takePageSample } from './samples.js';
 
 const EVENTS_MAX = 200;
 const LOAD_FRESH_MS = 1000;
@@ -30,11 +30,11 @@ export class StatusPage {
   readonly #node: OwnNode;
   readonly #nodes: SwarmNodes;
   readonly #overviews: Overviews;
-  readonly #history = new History();
-  readonly #recentOverviews = new Answers<Overview>();
-  readonly #loads = new Answers<NodeLoad | undefined>();
-  readonly #flows = new Answers<SwarmFlows>();
-  readonly #logs = new Answers<readonly string[] | Error>();
+  readonly #history = new SampleHistory();
+  readonly #recentOverviews = new PageAnswers<Overview>();
+  readonly #loads = new PageAnswers<NodeUsageView | undefined>();
+  readonly #flows = new PageAnswers<SwarmFlows>();
+  readonly #logs = new PageAnswers<readonly string[] | Error>();
   /** Events of this node that are not in the managers' history. */
   readonly #events: SwarmEvent[] = [];
 
@@ -42,7 +42,7 @@ export class StatusPage {
     node: OwnNode,
     nodes: SwarmNodes,
     overviews: Overviews,
-    backend: Pick<Backend, 'onEvent'>,
+    backend: Pick<ApiBackend, 'onEvent'>,
   ) {
     this.#node = node;
     this.#nodes = nodes;
@@ -58,7 +58,7 @@ export class StatusPage {
     const sample = async () => {
       // The data process is not woken for counters that cannot have changed.
       if (mayHaveTraffic(swarm)) await swarm.data.refreshCounters();
-      this.#history.add(takeSample(swarm));
+      this.#history.add(takePageSample(swarm));
     };
     let dueMs = 0;
     const stop = addHousekeeping(() => {
@@ -135,18 +135,21 @@ export class StatusPage {
 
   async #sample(swarm: SwarmParts): Promise<void> {
     await swarm.data.refreshCounters();
-    this.#history.add(takeSample(swarm));
+    this.#history.add(takePageSample(swarm));
   }
 
   #timeline() {
     return { ...this.#history.read(performance.now()), atMs: Date.now() };
   }
 
-  async #ownLoad({ tasks }: SwarmParts): Promise<NodeLoad> {
+  async #ownLoad({ tasks }: SwarmParts): Promise<NodeUsageView> {
     return { usage: await tasks?.usage.sample(), timeline: this.#timeline() };
   }
 
-  async #loadOf(swarm: SwarmParts, { id, answer }: NodeOverview): Promise<NodeLoad | undefined> {
+  async #loadOf(
+    swarm: SwarmParts,
+    { id, answer }: NodeOverview,
+  ): Promise<NodeUsageView | undefined> {
     if (id === swarm.identity.nodeId) return this.#ownLoad(swarm);
     if (answer !== 'full') return undefined;
     const { askLoad } = await import('./remote.js');

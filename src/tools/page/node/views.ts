@@ -8,16 +8,16 @@ import {
 } from '../../health/problems/index.js';
 import { type Block, type Cell, type Page, VIEWS } from '../index.js';
 import {
-  byName,
   facts,
   heading,
   limitRows,
   nodeLink,
-  note,
+  noteBlock,
   numberCell,
   reasonFor,
   type Sources,
   shareCell,
+  sortByName,
   stateCell,
   table,
 } from './blocks.js';
@@ -57,7 +57,7 @@ export function inactivePage(overview: Overview): Page {
   return {
     title: overview.node,
     subtitle: `version ${FULL_VERSION}`,
-    blocks: blocks.length > 0 ? blocks : [note('This node is connecting to its swarm.')],
+    blocks: blocks.length > 0 ? blocks : [noteBlock('This node is connecting to its swarm.')],
   };
 }
 
@@ -74,7 +74,7 @@ export async function viewPage(
     subtitle: `As seen by ${overview.node}: ${swarm.identity.role}, version ${FULL_VERSION}`,
     blocks: [
       ...(view === 'overview' ? [verdict(overview)] : alerts(overview)),
-      ...(sample === undefined ? [] : [note(sample)]),
+      ...(sample === undefined ? [] : [noteBlock(sample)]),
       ...limitRows(blocks, filter),
     ],
   });
@@ -90,7 +90,7 @@ export async function viewPage(
   const node = find('nodes', overview.nodes);
   if (node !== undefined) return page(node.name, await nodeView(sources, node));
   return page('Not found', [
-    note('There is no such view, service or node. It may have been removed.'),
+    noteBlock('There is no such view, service or node. It may have been removed.'),
   ]);
 }
 
@@ -204,7 +204,7 @@ function eventBlocks(sources: Sources, limit: number, skipsRepeats = false): Blo
     table(['Object', 'Event', 'When', 'Details'], rows),
     ...(swarm.manager
       ? []
-      : [note("Changes of nodes, services and networks are on a manager's page.")]),
+      : [noteBlock("Changes of nodes, services and networks are on a manager's page.")]),
   ];
 }
 
@@ -245,9 +245,9 @@ function controlView({ swarm: { manager, session, assignments }, nameOf }: Sourc
   return [
     facts(tiles),
     ...(manager?.levelObstacles() ?? []).map((obstacle) =>
-      note(`The feature level is held back: ${obstacle}`),
+      noteBlock(`The feature level is held back: ${obstacle}`),
     ),
     heading('Managers'),
-    table(['Manager', 'Role', 'State', 'Address', 'Entries behind'], byName(rows)),
+    table(['Manager', 'Role', 'State', 'Address', 'Entries behind'], sortByName(rows)),
   ];
 }

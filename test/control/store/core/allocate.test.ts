@@ -1,12 +1,12 @@
 import t from 'tap';
-import { macOf } from '../../../../src/control/store/core/addresses.js';
+import { deriveMac } from '../../../../src/control/store/core/addresses.js';
 import {
   type Cidr,
   contains,
   networkOf,
   overlaps,
-  parseAddress,
   parseCidr,
+  parseNumericAddress,
 } from '../../../../src/control/store/core/ip.js';
 import type { NetworkSpec, SubnetSpec } from '../../../../src/model/swarm-model.js';
 import { fc } from '../../../support/properties.js';
@@ -225,10 +225,10 @@ t.test(
 );
 
 t.test('derives the MAC from the address', async (t) => {
-  t.equal(macOf('255.254.1.2'), '02:42:ff:fe:01:02');
-  t.match(macOf('fd00::1'), /^02:42(:[0-9a-f]{2}){4}$/);
-  t.not(macOf('fd00::1'), macOf('fd00::2'));
-  t.not(macOf('fd00::1'), macOf('fd00::1', 1));
+  t.equal(deriveMac('255.254.1.2'), '02:42:ff:fe:01:02');
+  t.match(deriveMac('fd00::1'), /^02:42(:[0-9a-f]{2}){4}$/);
+  t.not(deriveMac('fd00::1'), deriveMac('fd00::2'));
+  t.not(deriveMac('fd00::1'), deriveMac('fd00::1', 1));
 });
 
 t.test('reports exhausted address pools', async (t) => {
@@ -311,7 +311,7 @@ function isSound(bench: Bench): boolean {
         one.addresses.map((text) => text.split('/')[0] ?? ''),
       );
       const inside = addresses.every((text) => {
-        const address = parseAddress(text);
+        const address = parseNumericAddress(text);
         return network.subnets.some(({ subnet, gateway }) => {
           const block = parseCidr(subnet);
           return (

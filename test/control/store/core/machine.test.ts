@@ -6,7 +6,7 @@ import {
   inspectSnapshot,
   StoreMachine,
 } from '../../../../src/control/store/core/machine.js';
-import { type Change, ONLY_ROW } from '../../../../src/control/store/core/state.js';
+import { ONLY_ROW, type StoreChange } from '../../../../src/control/store/core/state.js';
 import { SwarmError } from '../../../../src/model/swarm-error.js';
 import { fc } from '../../../support/properties.js';
 import { clusterCreate, networkId, networkSpec, node, nodeId } from '../../support.js';
@@ -204,7 +204,7 @@ t.test('stops at corrupt entries and entries of newer versions', async (t) => {
 
 t.test('notifies listeners once per batch, and of the changes made by a restore', async (t) => {
   const { machine } = begun();
-  const notified: (readonly Change[])[] = [];
+  const notified: (readonly StoreChange[])[] = [];
   const stop = machine.watch((changes) => notified.push(changes));
   give(machine, ['', net(1)]);
   give(machine, ['', net(2)], ['', net(2, 3)]);

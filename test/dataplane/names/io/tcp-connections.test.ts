@@ -5,7 +5,7 @@ import {
   frameMessage,
   MessageSplitter,
 } from '../../../../src/dataplane/names/io/stream-messages.js';
-import { type Ask, TcpConnections } from '../../../../src/dataplane/names/io/tcp-connections.js';
+import { type Ask, DnsTcpConnections } from '../../../../src/dataplane/names/io/tcp-connections.js';
 import { fc } from '../../../support/properties.js';
 
 type Teardown = { teardown(work: () => unknown): unknown };
@@ -20,13 +20,13 @@ async function until(what: string, holds: () => boolean): Promise<void> {
 }
 
 interface Bed {
-  readonly connections: TcpConnections;
+  readonly connections: DnsTcpConnections;
   /** Opens a client's connection, accepted by the server. */
   open(): Promise<Socket>;
 }
 
 async function makeBed(t: Teardown, ask: Ask, queryTimeoutMs?: number): Promise<Bed> {
-  const connections = new TcpConnections(ask, queryTimeoutMs);
+  const connections = new DnsTcpConnections(ask, queryTimeoutMs);
   let accepted = 0;
   const server = createServer((socket) => {
     accepted += 1;

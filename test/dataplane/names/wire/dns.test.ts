@@ -2,7 +2,7 @@ import { decode, encode } from 'dns-packet';
 import t from 'tap';
 import {
   decodeRequest,
-  encodeError,
+  encodeDnsError,
   encodeReply,
   isResponseTo,
   questionEnd,
@@ -82,7 +82,7 @@ t.test('never throws for any bytes, and can encode every error', async (t) => {
       const buffer = Buffer.from(message);
       const request = decodeRequest(buffer);
       if (request.kind === 'error') {
-        const error = encodeError(request.error);
+        const error = encodeDnsError(request.error);
         if (error.length !== 12 || error.readUInt16BE(0) !== buffer.readUInt16BE(0)) return false;
       }
       if (request.kind === 'query') {

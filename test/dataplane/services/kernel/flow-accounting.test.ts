@@ -4,7 +4,7 @@ import { CONSTANTS, encode, NEW_FLOWS_MAX } from '../../../../src/dataplane/kern
 import { RESPONSE_TIMEOUT_MS } from '../../../../src/dataplane/services/balance/config.js';
 import { FlowAccounting } from '../../../../src/dataplane/services/kernel/core/flow-accounting.js';
 import type { ServiceTables } from '../../../../src/dataplane/services/kernel/core/service-tables.js';
-import type { ServiceId } from '../../../../src/dataplane/services/offload.js';
+import type { FrontendId } from '../../../../src/dataplane/services/offload.js';
 
 const { EVENT_OPENED, EVENT_ACCEPTED, EVENT_ESTABLISHED, EVENT_REQUEST } = CONSTANTS;
 const { EVENT_RESPONSE, EVENT_CLOSED } = CONSTANTS;
@@ -19,7 +19,7 @@ function open() {
     (name: string) =>
     (...values: unknown[]) =>
       calls.push([name, ...values]);
-  const get = (id: ServiceId) => ({
+  const get = (id: FrontendId) => ({
     backends: new Map([[1, { key: 'task' }]]),
     service: {
       ...id,

@@ -11,11 +11,11 @@ import dns from 'dns-packet';
 import t from 'tap';
 import { fetchText } from '../../../../src/base/io/fetch-text.js';
 import { judgeProbes } from '../../../../src/features/https/acme/core/check.js';
-import { readSettings } from '../../../../src/features/https/acme/core/settings.js';
+import { readAcmeSettings } from '../../../../src/features/https/acme/core/settings.js';
 import { AcmeClient, AcmeError } from '../../../../src/features/https/acme/io/client.js';
 import { parseRetryAfter } from '../../../../src/features/https/acme/io/http-time.js';
 import { generateKey, readChain } from '../../../../src/features/https/acme/io/keys.js';
-import { checkName } from '../../../../src/features/https/acme/io/name-check.js';
+import { checkHostName } from '../../../../src/features/https/acme/io/name-check.js';
 import {
   authorizationSchema,
   orderSchema,
@@ -87,7 +87,7 @@ t.test(
   'settings accept ordinary spellings, and an invalid directory never means the default',
   async (t) => {
     const read = (labels: Record<string, string>, secret?: string) =>
-      readSettings(labels, 'letsencrypt', () => secret);
+      readAcmeSettings(labels, 'letsencrypt', () => secret);
     t.match(read({}).directory, /^https:\/\/acme-v02\./);
     t.equal(
       read({ 'shoal.acme.directory': ' HTTPS://CA.test:443/dir\r\n' }).directory,
@@ -99,7 +99,7 @@ t.test(
         { directory: 'none', fault: /no issuer/ },
         text,
       );
-    t.equal(readSettings({}, 'typo', () => undefined).directory, 'none');
+    t.equal(readAcmeSettings({}, 'typo', () => undefined).directory, 'none');
     const key = 'a-_'.repeat(8);
     for (const secret of [`id:${key}`, ` id: ${key}=\r\n`, `id\r\n${key}`])
       t.strictSame(read({ 'shoal.acme.eab': 'eab' }, secret).binding, { id: 'id', key });
@@ -146,7 +146,7 @@ t.test('a broken issuer gives errors with a reason', { skip: !hasTool('openssl')
   t.teardown(() => void server.close().closeAllConnections());
   const url: string = `https://127.0.0.1:${portOf(server)}/`;
   const client = new AcmeClient(
-    readSettings({ 'shoal.acme.root': cert }, url, () => undefined),
+    readAcmeSettings({ 'shoal.acme.root': cert }, url, () => undefined),
     signal,
   );
   await client.connect(() => {});
@@ -234,7 +234,7 @@ t.test('the check tells the proxy from other servers, stale records and silence'
     for (const one of [server, foreign, socket]) one.close();
   });
   const check = (name: string, thumbprint = 'print') =>
-    checkName(name, { thumbprint, port, signal, resolver: `127.0.0.1:${portOf(socket)}` });
+    checkHostName(name, { thumbprint, port, signal, resolver: `127.0.0.1:${portOf(socket)}` });
   t.strictSame(await check('good.test'), { verdict: 'reached', detail: '' });
   t.match(await check('good.test', 'of another swarm'), { verdict: 'foreign' });
   t.match(await check('stale.test'), { verdict: 'foreign', detail: /^its AAAA record .* 404$/ });

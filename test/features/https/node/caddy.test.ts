@@ -2,7 +2,7 @@ import { existsSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { RoutedService } from '../../../../src/features/https/model/http-routes.js';
-import { loadConfig, prepareReload } from '../../../../src/features/https/node/caddy-admin.js';
+import { loadCaddyConfig, prepareReload } from '../../../../src/features/https/node/caddy-admin.js';
 import {
   ADMIN_SOCKET,
   buildCaddyConfig,
@@ -133,14 +133,14 @@ for (const caddy of skip ? [] : findCaddies())
     const ports = (await netns.must(['ss', '-Hltun'])).match(/:\d+ /g) ?? [];
     t.strictSame(ports.sort(), [':443 ', ':80 ', ':8001 ', ':8002 '], 'no admin port is open');
 
-    const delayed = await loadConfig(socket, configOf(true));
+    const delayed = await loadCaddyConfig(socket, configOf(true));
     if (caddy.keepsWebSockets) t.equal(delayed.kind, 'loaded');
     else t.match(delayed, { kind: 'refused', error: '"stream_close_delay"' });
     const clients = netns.start(t, [process.execPath, '-e', SLOW_CLIENTS]);
     await until('the clients have begun', 30_000, () => clients.output().includes('+'));
     prepareReload(socket, netns.path);
     t.equal(
-      (await loadConfig(socket, configOf(caddy.keepsWebSockets, { httpsPort: 8443 }))).kind,
+      (await loadCaddyConfig(socket, configOf(caddy.keepsWebSockets, { httpsPort: 8443 }))).kind,
       'loaded',
     );
     const { length } = clients.output();
@@ -154,7 +154,7 @@ for (const caddy of skip ? [] : findCaddies())
       SERVICES,
       new Map([['shop.test', { chainPem, keyPem: root.key }]]),
     );
-    t.match(await loadConfig(socket, configOf(false, { sites: broken })), {
+    t.match(await loadCaddyConfig(socket, configOf(false, { sites: broken })), {
       kind: 'refused',
       error: 'private key does not match',
     });
@@ -165,18 +165,18 @@ for (const caddy of skip ? [] : findCaddies())
     );
     symlinkSync(socket, join(folder, 'link'));
     t.equal(
-      (await loadConfig(join(folder, 'link'), configOf(false))).kind,
+      (await loadCaddyConfig(join(folder, 'link'), configOf(false))).kind,
       'silent',
       'no link is followed',
     );
 
     await first.stop('SIGKILL');
     t.ok(existsSync(socket));
-    t.equal((await loadConfig(socket, configOf(false))).kind, 'silent');
+    t.equal((await loadCaddyConfig(socket, configOf(false))).kind, 'silent');
     start();
     await untilServes();
     t.equal(
-      (await loadConfig(socket, configOf(false))).kind,
+      (await loadCaddyConfig(socket, configOf(false))).kind,
       'loaded',
       'it replaces the stale socket',
     );

@@ -11,7 +11,7 @@ import {
 import {
   coversPort,
   judge,
-  parseIdentity,
+  parsePolicyIdentity,
   readPolicy,
 } from '../../../../src/features/policy/index.js';
 import { PolicyRows } from '../../../../src/features/policy/node/policy-rows.js';
@@ -152,7 +152,7 @@ t.test('the rows decide as the reference function does, after any changes', asyn
         });
         const expected = judge(
           policy,
-          { source: parseIdentity(source.identity), ...attempt },
+          { source: parsePolicyIdentity(source.identity), ...attempt },
           find,
         );
         const modes = { allowed: 'allowed', audited: 'audit', denied: 'enforce' };

@@ -8,11 +8,11 @@ import { clusterInfo, sizeText, systemStatus } from '../../../../src/tools/class
 import { discoveryLabel, parseDiscovery } from '../../../../src/tools/classic/wire/discovery.js';
 import { isImage, pullQuery } from '../../../../src/tools/classic/wire/image-name.js';
 import {
+  classicLocalNetworks,
   clusterContainer,
   clusterEvent,
   clusterInspect,
   clusterVolumes,
-  localNetworks,
   mergeImages,
 } from '../../../../src/tools/classic/wire/lists.js';
 import { fc } from '../../../support/properties.js';
@@ -191,7 +191,7 @@ t.test('combines the lists of all engines', async (t) => {
     ['node1/v', 'nfs', 'node2/v'],
   );
   t.strictSame(
-    localNetworks(
+    classicLocalNetworks(
       [
         { Name: 'bridge', Scope: 'local' },
         { Name: 'mesh', Scope: 'swarm' },

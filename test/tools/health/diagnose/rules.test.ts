@@ -13,9 +13,9 @@ import {
   type Finding,
   PROBE_COPIES,
   pairFindings,
-  type Sightings,
   TESTED_ENGINES,
   type Traced,
+  type TraceObservations,
 } from '../../../../src/tools/health/diagnose/index.js';
 
 const causes = (findings: readonly Finding[]) =>
@@ -148,7 +148,7 @@ t.test('a trace ends where the handshake was last seen', async (t) => {
     paths: [],
     connect: { result: 'ETIMEDOUT', ms: 4000 },
   };
-  const node = (id: string) => ({ id, hostname: id, sightings: [] as Sightings });
+  const node = (id: string) => ({ id, hostname: id, sightings: [] as TraceObservations });
   const [a, b] = [node('a'), node('b')];
   const way = [
     [a, 'underlay', 'request', /did not reach b/],

@@ -4,7 +4,7 @@ import { Path } from '../../../../src/dataplane/paths/core/path.js';
 import {
   findProblems,
   GrowthWatch,
-  PortWatch,
+  PortCounterWatch,
   readOlderStatus,
 } from '../../../../src/tools/health/problems/index.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
@@ -14,7 +14,7 @@ import { makeFacts } from './facts.js';
 t.test('a port fails while most of its recent attempts do', async (t) => {
   /** Each step is `seconds connects failures [task]`. @returns The failures that each step shows. */
   const follow = (...steps: string[]) => {
-    const watch = new PortWatch();
+    const watch = new PortCounterWatch();
     return steps.map((step) => {
       const [seconds, connects, connectFailures, task = 0] = step
         .split(' ')

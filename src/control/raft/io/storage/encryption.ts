@@ -1,5 +1,5 @@
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
-import { ENCRYPTION_OVERHEAD_BYTES, NONCE_BYTES, TAG_BYTES } from '../../wire/wal-frame.js';
+import { NONCE_BYTES, WAL_ENCRYPTION_OVERHEAD_BYTES, WAL_TAG_BYTES } from '../../wire/wal-frame.js';
 
 /** A data encryption key of this manager. */
 export interface StorageKey {
@@ -22,7 +22,7 @@ export function fileKey(key: StorageKey, salt: Uint8Array, purpose: string): Buf
 
 /** Encrypts with AES-256-GCM. @returns A random nonce, ciphertext and tag. */
 export function encrypt(key: Uint8Array, aad: Uint8Array, plain: Uint8Array): Buffer {
-  const target = Buffer.allocUnsafe(plain.length + ENCRYPTION_OVERHEAD_BYTES);
+  const target = Buffer.allocUnsafe(plain.length + WAL_ENCRYPTION_OVERHEAD_BYTES);
   const nonce = randomBytes(NONCE_BYTES);
   nonce.copy(target);
   encryptInto(target, NONCE_BYTES, key, nonce, aad, [plain]);
@@ -44,7 +44,7 @@ export function encryptInto(
   aad: Uint8Array,
   plain: readonly Uint8Array[],
 ): void {
-  const cipher = createCipheriv('aes-256-gcm', key, nonce, { authTagLength: TAG_BYTES });
+  const cipher = createCipheriv('aes-256-gcm', key, nonce, { authTagLength: WAL_TAG_BYTES });
   cipher.setAAD(aad);
   let at = offset;
   for (const part of plain) {
@@ -62,11 +62,11 @@ export function decryptWithNonce(
   aad: Uint8Array,
   encrypted: Uint8Array,
 ): Buffer | undefined {
-  if (encrypted.length < TAG_BYTES) return undefined;
-  const decipher = createDecipheriv('aes-256-gcm', key, nonce, { authTagLength: TAG_BYTES });
+  if (encrypted.length < WAL_TAG_BYTES) return undefined;
+  const decipher = createDecipheriv('aes-256-gcm', key, nonce, { authTagLength: WAL_TAG_BYTES });
   decipher.setAAD(aad);
-  decipher.setAuthTag(encrypted.subarray(encrypted.length - TAG_BYTES));
-  const plain = decipher.update(encrypted.subarray(0, encrypted.length - TAG_BYTES));
+  decipher.setAuthTag(encrypted.subarray(encrypted.length - WAL_TAG_BYTES));
+  const plain = decipher.update(encrypted.subarray(0, encrypted.length - WAL_TAG_BYTES));
   try {
     decipher.final();
     return plain;

@@ -10,8 +10,8 @@ import { corrupt, diskFull, locked, newerSchema, wrongKey } from '../../core/err
 import {
   decodeKeyFile,
   encodeKeyFile,
+  FILE_KEYS_MAX,
   formatUnlockKey,
-  KEYS_MAX,
   type KeyFile,
   parseUnlockKey,
   type StoredKey,
@@ -249,9 +249,9 @@ function newKey(): StoredKey {
   return { id: randomBytes(ID_BYTES).toString('hex'), bytes: randomBytes(KEY_BYTES) };
 }
 
-/** No new key beyond `KEYS_MAX`: dropping the oldest could make files unreadable. */
+/** No new key beyond `FILE_KEYS_MAX`: dropping the oldest could make files unreadable. */
 function withNew(keys: readonly StoredKey[]): readonly StoredKey[] {
-  return keys.length < KEYS_MAX ? [...keys, newKey()] : keys;
+  return keys.length < FILE_KEYS_MAX ? [...keys, newKey()] : keys;
 }
 
 function newestOf(keys: readonly StoredKey[]): StorageKey {

@@ -16,12 +16,12 @@ import {
   type SnapshotDescription,
   TRAILER_BYTES,
 } from '../../wire/snapshot-file.js';
-import { ENCRYPTION_OVERHEAD_BYTES, SALT_BYTES } from '../../wire/wal-frame.js';
+import { SALT_BYTES, WAL_ENCRYPTION_OVERHEAD_BYTES } from '../../wire/wal-frame.js';
 import { decrypt, encrypt, fileKey, type KeySource, type StorageKey } from './encryption.js';
 import type { FileLayer, StorageFile } from './files.js';
 import type { SnapshotReader } from './storage.js';
 
-const ENCRYPTED_CHUNK_BYTES = CHUNK_BYTES + ENCRYPTION_OVERHEAD_BYTES;
+const ENCRYPTED_CHUNK_BYTES = CHUNK_BYTES + WAL_ENCRYPTION_OVERHEAD_BYTES;
 /** Flush interval while writing: one long flush at the end would delay flushes of the log. */
 const SYNC_EVERY_CHUNKS = 32;
 
@@ -157,7 +157,7 @@ export class SnapshotFileWriter {
     const digest = this.#hash.digest();
     const trailer = encodeTrailer(sizeBytes, digest);
     const start = this.#startBytes + (this.#chunks - 1) * ENCRYPTED_CHUNK_BYTES;
-    const lastBytes = sizeBytes - (this.#chunks - 1) * CHUNK_BYTES + ENCRYPTION_OVERHEAD_BYTES;
+    const lastBytes = sizeBytes - (this.#chunks - 1) * CHUNK_BYTES + WAL_ENCRYPTION_OVERHEAD_BYTES;
     const at = this.#chunks === 0 ? this.#startBytes : start + lastBytes;
     await this.#file.write(encrypt(this.#key, partAad('trailer', this.#chunks), trailer), at);
     await this.#file.sync();
@@ -242,11 +242,11 @@ export class SnapshotFileReader implements SnapshotReader {
     const file = await files.open(path, 'read');
     try {
       const head = await readHead(file, path, keys);
-      const trailerAt = fileBytes - TRAILER_BYTES - ENCRYPTION_OVERHEAD_BYTES;
+      const trailerAt = fileBytes - TRAILER_BYTES - WAL_ENCRYPTION_OVERHEAD_BYTES;
       const content = contentBytes(trailerAt - head.startBytes);
       const encrypted = await file.read(
         Math.max(0, trailerAt),
-        TRAILER_BYTES + ENCRYPTION_OVERHEAD_BYTES,
+        TRAILER_BYTES + WAL_ENCRYPTION_OVERHEAD_BYTES,
       );
       const chunks = Math.ceil((content ?? 0) / CHUNK_BYTES);
       const plain = decrypt(head.key, partAad('trailer', chunks), encrypted);
@@ -292,7 +292,7 @@ export class SnapshotFileReader implements SnapshotReader {
     if (this.#chunk?.number === number) return this.#chunk.plain;
     const plainBytes = Math.min(CHUNK_BYTES, this.sizeBytes - number * CHUNK_BYTES);
     const at = this.#head.startBytes + number * ENCRYPTED_CHUNK_BYTES;
-    const encrypted = await this.#file.read(at, plainBytes + ENCRYPTION_OVERHEAD_BYTES);
+    const encrypted = await this.#file.read(at, plainBytes + WAL_ENCRYPTION_OVERHEAD_BYTES);
     const plain = decrypt(this.#head.key, partAad('chunk', number), encrypted);
     if (plain === undefined) throw corrupt(this.#path, at, 'the snapshot is damaged');
     this.#chunk = { number, plain };

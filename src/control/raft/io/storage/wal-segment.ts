@@ -4,12 +4,12 @@ import { crc32 } from 'node:zlib';
 import {
   encodeSegmentHeader,
   FRAME_AAD_BYTES,
-  FRAME_HEADER_BYTES,
   type Frame,
   finishFrame,
   frameBytes,
   SALT_BYTES,
   SEGMENT_HEADER_BYTES,
+  WAL_FRAME_HEADER_BYTES,
   writeFrameHeader,
 } from '../../wire/wal-frame.js';
 import {
@@ -28,12 +28,12 @@ export function segmentKey(key: StorageKey, salt: Uint8Array, sequence: number):
 export function decryptFrame(bytes: Buffer, frame: Frame, key: Uint8Array): Buffer | undefined {
   const { offset, counter, endOffset } = frame;
   const aad = bytes.subarray(offset, offset + FRAME_AAD_BYTES);
-  const encrypted = bytes.subarray(offset + FRAME_HEADER_BYTES, endOffset);
+  const encrypted = bytes.subarray(offset + WAL_FRAME_HEADER_BYTES, endOffset);
   return decryptWithNonce(key, frameNonce(counter), aad, encrypted);
 }
 
 /** The segment being written. Appends frames one at a time: each is durable before the next is written. */
-export class Segment {
+export class WalSegment {
   readonly sequence: number;
   readonly keyId: string;
   readonly spare: Spare;
@@ -113,7 +113,7 @@ export class Segment {
     const counter = this.#counter++;
     writeFrameHeader(target, offset, plainBytes, counter, this.#endCrc);
     const aad = target.subarray(offset, offset + FRAME_AAD_BYTES);
-    const at = offset + FRAME_HEADER_BYTES;
+    const at = offset + WAL_FRAME_HEADER_BYTES;
     encryptInto(target, at, this.#key, frameNonce(counter), aad, plain);
     return finishFrame(target, offset, this.sequence, crc32);
   }

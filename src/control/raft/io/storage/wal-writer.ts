@@ -7,7 +7,7 @@ import { encodeWalRecords, type WalHead, type WalRecord } from '../../wire/wal-r
 import type { KeySource } from './encryption.js';
 import { isSpaceError } from './files.js';
 import type { StorageFailure, StorageWrite } from './storage.js';
-import { Segment, type SegmentPool, type Spare } from './wal-segment.js';
+import { type SegmentPool, type Spare, WalSegment } from './wal-segment.js';
 
 /** Largest flush of several writes. A single write may be larger. */
 const FLUSH_BYTES_MAX = 1024 * 1024;
@@ -65,7 +65,7 @@ export class WalWriter {
   /** End of the log after all queued writes. */
   #queuedIndex: number;
   #isReset: boolean;
-  #segment: Segment | undefined;
+  #segment: WalSegment | undefined;
   /** Key of a segment that is being created. */
   #nextKeyId: string | undefined;
   #segmentLastIndex = 0;
@@ -92,7 +92,7 @@ export class WalWriter {
   }
 
   /** Returns `undefined` before the first write. */
-  get segment(): Segment | undefined {
+  get segment(): WalSegment | undefined {
     return this.#segment;
   }
 
@@ -242,7 +242,7 @@ export class WalWriter {
       await current.append([content]);
       return true;
     }
-    const next = new Segment(spare, key, current?.endCrc ?? this.#link);
+    const next = new WalSegment(spare, key, current?.endCrc ?? this.#link);
     const { hardState, base, lastIndex, lastTerm } = state;
     const head: WalHead = { isReset, lastIndex, lastTerm, hardState, base };
     try {
@@ -264,7 +264,7 @@ export class WalWriter {
     return pool.take();
   }
 
-  async #switchTo(next: Segment, isReset: boolean): Promise<void> {
+  async #switchTo(next: WalSegment, isReset: boolean): Promise<void> {
     const previous = this.#segment;
     this.#segment = next;
     this.#nextKeyId = undefined;

@@ -44,7 +44,7 @@ const KEEPALIVE = Buffer.alloc(FRAME_HEADER_BYTES);
  * Length-prefixed frames over a stream. An empty frame is a keepalive: it acknowledges received frames at the next
  * tick, so that the sender can detect a dead connection. TCP alone would take minutes.
  */
-export class Connection {
+export class RaftConnection {
   readonly #stream: Duplex;
   readonly #config: ConnectionConfig;
   readonly #decoder: FrameDecoder;

@@ -18,7 +18,7 @@ export interface DialerConfig {
 }
 
 /** Dials a peer until it succeeds, with backoff. */
-export class Dialer {
+export class RaftDialer {
   readonly #config: DialerConfig;
   readonly #backoff: Backoff;
   #attempt: AbortController | undefined;

@@ -30,7 +30,7 @@ const DIGEST_BYTES = 32;
 const VERSION = 1;
 const MAGIC = [0x53, 0x52] as const;
 
-export interface Hello {
+export interface RaftHello {
   readonly from: RaftId;
   readonly to: RaftId;
 }
@@ -65,7 +65,7 @@ export type SnapshotFrame =
 
 const CODES = { offer: 1, accept: 2, chunk: 3, ack: 4, done: 5, reject: 6 } as const;
 
-export function encodeHello(hello: Hello): Uint8Array {
+export function encodeHello(hello: RaftHello): Uint8Array {
   const writer = frameWriter(32);
   for (const byte of MAGIC) writer.u8(byte);
   writer.u8(VERSION);
@@ -75,7 +75,7 @@ export function encodeHello(hello: Hello): Uint8Array {
 }
 
 /** Returns `undefined` if malformed, or of another version. */
-export function decodeHello(body: Uint8Array): Hello | undefined {
+export function decodeHello(body: Uint8Array): RaftHello | undefined {
   const reader = new ByteReader(body);
   for (const byte of MAGIC) if (reader.u8() !== byte) reader.fail();
   if (reader.u8() !== VERSION) reader.fail();

@@ -3,8 +3,8 @@ import { nowMs } from '../../../../base/io/driver.js';
 import type { Prng } from '../../../../base/prng.js';
 import type { RaftId, RaftMessage } from '../../core/types.js';
 import { messageBytes } from '../../wire/message.js';
-import { Connection, type ConnectionEnd } from './connection.js';
-import { Dialer } from './dialer.js';
+import { type ConnectionEnd, RaftConnection } from './connection.js';
+import { RaftDialer } from './dialer.js';
 import { encodeFrames, FRAME_BYTES_MAX } from './frames.js';
 
 /** Unsent bytes of a slow peer. Beyond that, messages are dropped; raft tolerates their loss. */
@@ -20,7 +20,7 @@ export interface PeerConfig {
   /** First frame on a dialled connection. */
   readonly hello: Uint8Array;
   readonly dial: (signal: AbortSignal) => Promise<Duplex>;
-  readonly onFrame: (body: Uint8Array, connection: Connection) => void;
+  readonly onFrame: (body: Uint8Array, connection: RaftConnection) => void;
   /** The connection is lost and the peer's host refuses new ones: its process has ended. */
   readonly onGone: () => void;
   /** Messages to the peer may have been lost. */
@@ -34,12 +34,12 @@ export interface PeerConfig {
  * Connections with one peer. Each side dials the other, so that both detect a failure quickly. Messages are received on
  * both connections, and sent on the dialled one if it exists.
  */
-export class Peer {
+export class RaftPeer {
   readonly id: RaftId;
   readonly #config: PeerConfig;
-  readonly #dialer: Dialer;
-  #dialled: Connection | undefined;
-  #accepted: Connection | undefined;
+  readonly #dialer: RaftDialer;
+  #dialled: RaftConnection | undefined;
+  #accepted: RaftConnection | undefined;
   /** False for a removed member, and for a node that connects without being one. */
   #isMember = false;
   /** A connection was lost, and dialling has not succeeded or failed since. */
@@ -50,7 +50,7 @@ export class Peer {
   constructor(config: PeerConfig) {
     this.#config = config;
     this.id = config.id;
-    this.#dialer = new Dialer({
+    this.#dialer = new RaftDialer({
       prng: config.prng,
       dial: config.dial,
       onStream: (stream) => this.#onDialled(stream),
@@ -82,7 +82,7 @@ export class Peer {
   }
 
   /** The peer has connected, and sent its hello. */
-  onAccepted(connection: Connection): void {
+  onAccepted(connection: RaftConnection): void {
     this.#accepted?.end('replaced');
     this.#accepted = connection;
     // The peer is up: dial now instead of after the backoff.
@@ -90,7 +90,7 @@ export class Peer {
     this.flush();
   }
 
-  onAcceptedEnd(connection: Connection): void {
+  onAcceptedEnd(connection: RaftConnection): void {
     if (this.#accepted !== connection) return;
     this.#accepted = undefined;
     if (this.#dialled !== undefined) return;
@@ -145,7 +145,7 @@ export class Peer {
   }
 
   #onDialled(stream: Duplex): void {
-    const connection = new Connection(stream, {
+    const connection = new RaftConnection(stream, {
       frameBytesMax: FRAME_BYTES_MAX,
       idleTimeoutMs: this.#config.idleTimeoutMs,
       onFrame: (body) => this.#config.onFrame(body, connection),
@@ -157,7 +157,7 @@ export class Peer {
     this.flush();
   }
 
-  #onDialledEnd(connection: Connection, end: ConnectionEnd): void {
+  #onDialledEnd(connection: RaftConnection, end: ConnectionEnd): void {
     this.#config.onEnd(end);
     if (this.#dialled !== connection) return;
     this.#dialled = undefined;

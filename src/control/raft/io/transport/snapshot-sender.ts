@@ -5,7 +5,7 @@ import type { Member, RaftId, Term } from '../../core/types.js';
 import type { SnapshotReader } from '../storage/storage.js';
 import { CHUNK_BYTES_MAX, encodeHello, encodeSnapshotFrame } from './frames.js';
 import { SnapshotStream, SnapshotStreamEnd } from './snapshot-stream.js';
-import { ANSWER_MS_MAX, DIAL_MS_MAX } from './snapshot-timers.js';
+import { DIAL_MS_MAX, SNAPSHOT_ANSWER_MS_MAX } from './snapshot-timers.js';
 
 /** Unacknowledged bytes. */
 const WINDOW_BYTES_MAX = 8 * CHUNK_BYTES_MAX;
@@ -134,7 +134,7 @@ export class SnapshotSender {
     const { meta, sizeBytes, digest } = reader;
     void stream.write(encodeHello({ from: this.#config.self, to }));
     await stream.write(encodeSnapshotFrame({ kind: 'offer', term, meta, sizeBytes, digest }));
-    const reply = await stream.receive(ANSWER_MS_MAX);
+    const reply = await stream.receive(SNAPSHOT_ANSWER_MS_MAX);
     if (reply.kind === 'done') return;
     if (reply.kind !== 'accept' || reply.offsetBytes > sizeBytes)
       throw new SnapshotStreamEnd(reply.kind === 'reject' ? reply.reason : 'malformed_frame');
@@ -156,7 +156,7 @@ export class SnapshotSender {
         const aheadMs = ((sent - from) / BYTES_PER_SECOND_MAX) * 1_000 - (nowMs() - startMs);
         if (aheadMs >= 1) await new Promise((resolve) => setTimeout(resolve, aheadMs));
       }
-      const reply = await stream.receive(ANSWER_MS_MAX);
+      const reply = await stream.receive(SNAPSHOT_ANSWER_MS_MAX);
       if (reply.kind === 'done' && sent === reader.sizeBytes) return;
       if (reply.kind !== 'ack' || reply.offsetBytes > sent)
         throw new SnapshotStreamEnd(reply.kind === 'reject' ? reply.reason : 'malformed_frame');

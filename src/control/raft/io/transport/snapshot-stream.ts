@@ -1,9 +1,9 @@
 import type { Duplex } from 'node:stream';
-import { Connection, type ConnectionEnd } from './connection.js';
+import { type ConnectionEnd, RaftConnection } from './connection.js';
 import {
   decodeHello,
   decodeSnapshotFrame,
-  type Hello,
+  type RaftHello,
   SNAPSHOT_FRAME_BYTES_MAX,
   type SnapshotFrame,
 } from './frames.js';
@@ -18,7 +18,7 @@ export class SnapshotStreamEnd extends Error {}
 
 /** A snapshot connection, with frames to be read one by one. */
 export class SnapshotStream {
-  readonly #connection: Connection;
+  readonly #connection: RaftConnection;
   readonly #inbox: Uint8Array[] = [];
   #waiting:
     | { readonly resolve: (body: Uint8Array) => void; readonly reject: () => void }
@@ -26,7 +26,7 @@ export class SnapshotStream {
   #end: ConnectionEnd | undefined;
 
   constructor(stream: Duplex) {
-    this.#connection = new Connection(stream, {
+    this.#connection = new RaftConnection(stream, {
       frameBytesMax: SNAPSHOT_FRAME_BYTES_MAX,
       idleTimeoutMs: SILENCE_MS_MAX,
       keepalive: true,
@@ -49,7 +49,7 @@ export class SnapshotStream {
   }
 
   /** @throws SnapshotStreamEnd after `timeoutMs`, or for any other frame. */
-  async receiveHello(timeoutMs: number): Promise<Hello> {
+  async receiveHello(timeoutMs: number): Promise<RaftHello> {
     const hello = decodeHello(await this.#receive(timeoutMs));
     return hello ?? this.#failMalformed();
   }

@@ -6,9 +6,9 @@ const MARGIN_MS = 1_000;
 /** Time for the sender to connect. */
 export const DIAL_MS_MAX = 5_000;
 /** Time for the follower to store a chunk, or to finish. */
-export const ANSWER_MS_MAX = 30_000;
+export const SNAPSHOT_ANSWER_MS_MAX = 30_000;
 
 /** Time for hello and offer, each. The sender may still be in its handshake. */
 export const FIRST_MS_MAX = DIAL_MS_MAX + MARGIN_MS;
 /** Time for the next chunk, before which the sender may wait for an acknowledgement. */
-export const CHUNK_MS_MAX = ANSWER_MS_MAX + MARGIN_MS;
+export const CHUNK_MS_MAX = SNAPSHOT_ANSWER_MS_MAX + MARGIN_MS;

@@ -2,9 +2,9 @@ import type { Duplex } from 'node:stream';
 import type { Prng } from '../../../../base/prng.js';
 import type { Member, Membership, RaftId, RaftMessage } from '../../core/types.js';
 import { decodeMessages, isNewerBatch } from '../../wire/message.js';
-import { Connection, type ConnectionEnd, FRAME_MS_MAX } from './connection.js';
+import { type ConnectionEnd, FRAME_MS_MAX, RaftConnection } from './connection.js';
 import { decodeHello, encodeHello, FRAME_BYTES_MAX } from './frames.js';
-import { Peer } from './peer.js';
+import { RaftPeer } from './peer.js';
 
 /** Accepted connections that have not sent their hello yet. */
 const UNIDENTIFIED_MAX = 64;
@@ -46,15 +46,15 @@ export interface TransportConfig {
  * Messages to and from other members, over one connection per pair and direction. Never blocks: messages that cannot be
  * sent are dropped, counted, and reported through `onLoss`.
  */
-export class Transport {
+export class RaftTransport {
   readonly #config: TransportConfig;
-  readonly #peers = new Map<RaftId, Peer>();
+  readonly #peers = new Map<RaftId, RaftPeer>();
   #members = new Map<RaftId, Member>();
   /** Ticks since removal. The connection stays open for a while, so that the member learns of its removal. */
   readonly #removed = new Map<RaftId, number>();
   /** Ticks since the connection was accepted. */
-  readonly #unidentified = new Map<Connection, number>();
-  readonly #dirty = new Set<Peer>();
+  readonly #unidentified = new Map<RaftConnection, number>();
+  readonly #dirty = new Set<RaftPeer>();
   readonly #dropped = new Map<TransportDrop, number>();
   #stopped = false;
 
@@ -118,8 +118,8 @@ export class Transport {
       stream.destroy();
       return;
     }
-    let peer: Peer | undefined;
-    const connection = new Connection(stream, {
+    let peer: RaftPeer | undefined;
+    const connection = new RaftConnection(stream, {
       frameBytesMax: FRAME_BYTES_MAX,
       idleTimeoutMs: this.#config.idleTimeoutMs,
       frameMs: this.#config.frameMs ?? FRAME_MS_MAX,
@@ -167,7 +167,7 @@ export class Transport {
     this.#dirty.clear();
   }
 
-  #onHello(body: Uint8Array, connection: Connection, from?: RaftId): Peer | undefined {
+  #onHello(body: Uint8Array, connection: RaftConnection, from?: RaftId): RaftPeer | undefined {
     this.#unidentified.delete(connection);
     const hello = decodeHello(body);
     if (hello === undefined) return this.#refuse(connection, 'malformed_hello');
@@ -181,7 +181,7 @@ export class Transport {
     return peer;
   }
 
-  #onFrame(peer: Peer, body: Uint8Array, connection: Connection): void {
+  #onFrame(peer: RaftPeer, body: Uint8Array, connection: RaftConnection): void {
     if (this.#stopped) return;
     const messages = decodeMessages(body);
     if (messages === undefined) {
@@ -198,11 +198,11 @@ export class Transport {
     }
   }
 
-  #peerOf(id: RaftId): Peer | undefined {
+  #peerOf(id: RaftId): RaftPeer | undefined {
     const known = this.#peers.get(id);
     if (known !== undefined) return known;
     if (this.#peers.size >= PEERS_MAX) return undefined;
-    const peer: Peer = new Peer({
+    const peer: RaftPeer = new RaftPeer({
       id,
       prng: this.#config.prng,
       idleTimeoutMs: this.#config.idleTimeoutMs,
@@ -233,7 +233,7 @@ export class Transport {
     peer.stop(true);
   }
 
-  #refuse(connection: Connection, why: TransportDrop): undefined {
+  #refuse(connection: RaftConnection, why: TransportDrop): undefined {
     this.#count(why);
     connection.end('unwanted');
   }

@@ -9,7 +9,7 @@
 import { CONSTANTS } from '../../../kernel/wire/layout.js';
 
 export const FAMILIES = ['ip', 'ip6'] as const;
-export type Family = (typeof FAMILIES)[number];
+export type FirewallFamily = (typeof FAMILIES)[number];
 
 const ADDRESSES = {
   ip: { addressType: 'ipv4_addr', loopback: '127.0.0.1' },
@@ -42,7 +42,7 @@ const portSet = (name: string, timeout: string) =>
  *
  * @param ingressLink The name of the host's interface on the ingress network.
  */
-export function firewallRules(family: Family, ingressLink: string): string {
+export function firewallRules(family: FirewallFamily, ingressLink: string): string {
   const { addressType, loopback } = ADDRESSES[family];
   const destination = `${family} daddr . th dport`;
   const hash = `jhash ${destination} mod ${CONSTANTS.FIREWALL_HASH_COUNT} seed 0x1 offset ${CONSTANTS.FIREWALL_HASH}`;

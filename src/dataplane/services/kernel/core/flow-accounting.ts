@@ -2,7 +2,7 @@ import { CONSTANTS, NEW_FLOWS_MAX, offsetsOf } from '../../../kernel/wire/layout
 import { PROTOCOL_UDP } from '../../../wire/ipv4.js';
 import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
-import type { FlowService, KernelFlowEnd, ServiceId } from '../../offload.js';
+import type { FlowService, FrontendId, KernelFlowEnd } from '../../offload.js';
 import type { Flow } from './flow-store.js';
 import { type ServiceRow, type ServiceTables, textOfId } from './service-tables.js';
 
@@ -205,7 +205,7 @@ export class FlowAccounting {
   }
 
   /** Adopts the flows that waited for this service's backends. Call it when the service has changed. */
-  place(service: ServiceId): void {
+  place(service: FrontendId): void {
     const flows = this.#unplaced.get(textOfId(service)) ?? [];
     this.#unplaced.delete(textOfId(service));
     for (const [id, backend] of flows) this.#adopt(id, service, backend);
@@ -218,7 +218,7 @@ export class FlowAccounting {
     else if (kind === EVENT_ESTABLISHED) this.#adopt(id, service, words[at + BACKEND]!);
   }
 
-  #adopt(id: number, service: ServiceId, backend: number): void {
+  #adopt(id: number, service: FrontendId, backend: number): void {
     if (this.#entries.has(id)) return;
     const entry = this.#add(id, service, this.#tables.get(service), backend, 0);
     if (entry === undefined) return;
@@ -248,7 +248,7 @@ export class FlowAccounting {
 
   #add(
     id: number,
-    service: ServiceId,
+    service: FrontendId,
     row: ServiceRow | undefined,
     backend: number,
     port: number,

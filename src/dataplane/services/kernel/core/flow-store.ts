@@ -28,7 +28,7 @@ export interface FoundFlow {
 }
 
 /** Returns whether this is a direct connection, which became a flow only because a flow to a VIP had its ports. */
-export const isDirect = (flow: Flow): boolean => flow.backend === 0;
+export const isDirectFlow = (flow: Flow): boolean => flow.backend === 0;
 
 type Side = Pick<FlowKey, 'server' | 'client_port' | 'server_port'>;
 

@@ -1,9 +1,9 @@
 import { CONSTANTS, decode, type Fields } from '../../../kernel/wire/layout.js';
 import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
-import type { ServiceId } from '../../offload.js';
+import type { FrontendId } from '../../offload.js';
 import { GONE_GRACE_MS, IDLE_MS } from '../../policy.js';
 import type { FlowKey } from '../wire/flow-packet.js';
-import { type FoundFlow, isDirect } from './flow-store.js';
+import { type FoundFlow, isDirectFlow } from './flow-store.js';
 import { textOfId } from './service-tables.js';
 import type { FlowParts } from './upcalls.js';
 
@@ -39,7 +39,7 @@ export class FlowSweep {
     return this.#removedAtMs.size > 0;
   }
 
-  removed(service: ServiceId, backends: readonly number[], nowMs: number): void {
+  removed(service: FrontendId, backends: readonly number[], nowMs: number): void {
     for (const number of backends) this.#removedAtMs.set(`${textOfId(service)} ${number}`, nowMs);
   }
 
@@ -86,7 +86,7 @@ export class FlowSweep {
     const isGone = vni !== undefined && this.#isGone(found, vni);
     const isIdle = this.#isIdle('flows', key, flow, nowMs);
     if (vni !== undefined && !isGone && !isIdle) {
-      if (!isDirect(flow)) accounting.confirm(flow);
+      if (!isDirectFlow(flow)) accounting.confirm(flow);
       return;
     }
     if (!store.delete(found)) return;
@@ -110,7 +110,7 @@ export class FlowSweep {
 
   #isGone({ flow }: FoundFlow, vni: number): boolean {
     const { tables, store } = this.#parts;
-    if (isDirect(flow)) return !store.hasNeighbor(vni, flow.server);
+    if (isDirectFlow(flow)) return !store.hasNeighbor(vni, flow.server);
     if (tables.get(flow)?.backends.has(flow.backend) || tables.hasBackend(flow, flow.backend))
       return false;
     if (this.#removedAtMs.has(`${textOfId(flow)} ${flow.backend}`)) return false;

@@ -1,5 +1,5 @@
 import type { TablesUpdate } from '../../../overlay/index.js';
-import { listOutliers, type Vip, VipBalancers } from '../../balance/vip-balancers.js';
+import { type BalancedVip, listOutliers, VipBalancers } from '../../balance/vip-balancers.js';
 import type { VipOutliers } from '../../model.js';
 import {
   type FlowBackend,
@@ -26,7 +26,7 @@ export class KernelVips {
   };
   readonly #vips: VipBalancers<VipSet['backends'][number], FlowBackend>;
   readonly #offload: Pick<FlowOffload, 'set' | 'remove'>;
-  readonly #services = new Map<Vip<FlowBackend> | undefined, FlowService>();
+  readonly #services = new Map<BalancedVip<FlowBackend> | undefined, FlowService>();
   readonly #counters: FlowCounters = {
     opened: () => this.totals.vipFlows++,
     expired: () => this.totals.vipEvictions++,
@@ -76,7 +76,7 @@ export class KernelVips {
     return listOutliers(this.#vips.values(), others);
   }
 
-  #remove(vip: Vip<FlowBackend> | undefined): void {
+  #remove(vip: BalancedVip<FlowBackend> | undefined): void {
     const service = this.#services.get(vip);
     this.#services.delete(vip);
     if (service !== undefined) this.#offload.remove(service);

@@ -1,7 +1,7 @@
 import { setOrDelete } from '../../../../base/collections.js';
 import { Mirror } from '../../../kernel/core/mirror.js';
 import { decode, encode, indexKey, MAPS } from '../../../kernel/wire/layout.js';
-import type { FlowBackend, FlowService, ServiceId } from '../../offload.js';
+import type { FlowBackend, FlowService, FrontendId } from '../../offload.js';
 import { keepsBackend } from '../../policy.js';
 import type { FlowMaps } from './flow-store.js';
 
@@ -28,9 +28,9 @@ export interface ServiceRow {
   entries: number;
 }
 
-export const textOfId = ({ vni, number }: ServiceId) => `${vni} ${number}`;
+export const textOfId = ({ vni, number }: FrontendId) => `${vni} ${number}`;
 
-const itemKey = ({ vni, number }: ServiceId, item: number) =>
+const itemKey = ({ vni, number }: FrontendId, item: number) =>
   encode('service_item', { vni, number, item });
 
 /** A VNI has 24 bits, so this bit is free to mark a parked backend. */
@@ -41,7 +41,7 @@ const PARKED = 1 << 24;
  * must leave is parked under a key that they never use. The entry tells the next data process that the connections to
  * it may stay.
  */
-const parkedKey = ({ vni, number }: ServiceId, item: number) =>
+const parkedKey = ({ vni, number }: FrontendId, item: number) =>
   itemKey({ vni: vni | PARKED, number }, item);
 
 /**
@@ -78,17 +78,17 @@ export class ServiceTables {
     return this.#publishedEntries > 0;
   }
 
-  get(id: ServiceId): ServiceRow | undefined {
+  get(id: FrontendId): ServiceRow | undefined {
     return this.#rows.get(textOfId(id));
   }
 
   /** Returns whether the backend exists, in this process's tables or in those of an earlier one. */
-  hasBackend(id: ServiceId, number: number): boolean {
+  hasBackend(id: FrontendId, number: number): boolean {
     return this.isInUse(id, number) || this.#maps.backends.has(parkedKey(id, number));
   }
 
   /** Returns whether the programs find the backend, for new flows and for datagrams. */
-  isInUse(id: ServiceId, number: number): boolean {
+  isInUse(id: FrontendId, number: number): boolean {
     return this.#maps.backends.has(itemKey(id, number));
   }
 
@@ -126,7 +126,7 @@ export class ServiceTables {
   }
 
   /** @returns The numbers of the removed backends. */
-  remove(id: ServiceId): number[] {
+  remove(id: FrontendId): number[] {
     const row = this.get(id);
     if (row === undefined) return [];
     this.#rows.delete(textOfId(id));
@@ -141,7 +141,7 @@ export class ServiceTables {
   }
 
   /** Follows ejections and the end of slow starts. */
-  refresh(id: ServiceId, nowMs: number): void {
+  refresh(id: FrontendId, nowMs: number): void {
     const row = this.get(id);
     if (row === undefined) return;
     const { balancer } = row.service;
@@ -187,12 +187,12 @@ export class ServiceTables {
    *
    * @param vnis 0 stands for the published ports.
    */
-  settleNetworks(vnis: ReadonlySet<number>, expected: readonly ServiceId[] = []): void {
+  settleNetworks(vnis: ReadonlySet<number>, expected: readonly FrontendId[] = []): void {
     const kept = new Set(expected.map(textOfId));
     this.#settleServices((id) => vnis.has(id.vni) && !this.get(id) && !kept.has(textOfId(id)));
   }
 
-  #settleServices(isStale: (id: ServiceId) => boolean): void {
+  #settleServices(isStale: (id: FrontendId) => boolean): void {
     // The values of `frontends`, and the keys of the other maps, begin with a `service_id`.
     const isOfStale = (bytes: Buffer) => {
       const { vni, number } = decode('service_id', bytes);

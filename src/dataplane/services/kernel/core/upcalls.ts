@@ -6,7 +6,7 @@ import { ATTEMPTS_MAX, RETRY_AFTER_MS } from '../../policy.js';
 import { type FlowKey, FlowPacket } from '../wire/flow-packet.js';
 import type { FlowAccounting } from './flow-accounting.js';
 import type { FlowSender } from './flow-sender.js';
-import { type FlowStore, type FoundFlow, isDirect } from './flow-store.js';
+import { type FlowStore, type FoundFlow, isDirectFlow } from './flow-store.js';
 import { FragmentQueue } from './fragment-queue.js';
 import type { ServiceRow, ServiceTables } from './service-tables.js';
 
@@ -169,7 +169,7 @@ export class Upcalls {
   #nextBackend(found: FoundFlow, refusal: Refusal, is4: boolean): number | undefined {
     const { tables } = this.#parts;
     const { flow } = found;
-    if (isDirect(flow)) return refusal === 'collision' ? 0 : undefined;
+    if (isDirectFlow(flow)) return refusal === 'collision' ? 0 : undefined;
     if (refusal === 'collision') return tables.isInUse(flow, flow.backend) ? flow.backend : 0;
     const row = tables.get(flow);
     if (row === undefined) return 0;

@@ -1,11 +1,11 @@
 /** Declares the table of ../core/firewall-rules.ts, and reads what it has found out about the host's output rules. */
 import { existsSync } from 'node:fs';
-import { type HostState, hasNftables, nameOf } from '../../../host/index.js';
+import { type HostState, hasNftables, itemName } from '../../../host/index.js';
 import { queryNftSet } from '../../../io/index.js';
 import { FIREWALL_FILTER, PORTS_TABLE } from '../../../kernel/io/devices.js';
 import type { Programs } from '../../../kernel/io/programs.js';
 import type { NodeObstacle } from '../../policy.js';
-import { FAMILIES, type Family, firewallRules } from '../core/firewall-rules.js';
+import { FAMILIES, type FirewallFamily, firewallRules } from '../core/firewall-rules.js';
 
 /** A SYN that has not left this long after its output hook began was dropped. */
 const SENT_WITHIN_MS = 400;
@@ -14,13 +14,13 @@ const CACHE_MS = 200;
 
 const OWNER = 'firewall for published ports';
 
-const tableOf = (family: Family, ingressLink: string) =>
+const tableOf = (family: FirewallFamily, ingressLink: string) =>
   ({ kind: 'table', family, name: PORTS_TABLE, body: firewallRules(family, ingressLink) }) as const;
 
 /**
  * Maps protocol and port, combined as in the number of a published port, to the milliseconds until the element expires.
  */
-function readPorts(family: Family, set: string): Map<number, number> {
+function readPorts(family: FirewallFamily, set: string): Map<number, number> {
   return new Map(
     queryNftSet(family, PORTS_TABLE, set)?.map(({ key, expiresMs }) => [
       (key.readUInt8(0) << 16) | key.readUInt16BE(4),
@@ -64,7 +64,7 @@ export class PortsFirewall {
     const { rank, hook } = FIREWALL_FILTER;
     const filter = { ...this.#programs.filter('from_firewall', 'lo', rank), hook };
     const tables = FAMILIES.filter((one) => one === 'ip' || existsSync('/proc/net/if_inet6')).map(
-      (family) => ({ ...tableOf(family, this.#options.ingressLink), requires: [nameOf(filter)] }),
+      (family) => ({ ...tableOf(family, this.#options.ingressLink), requires: [itemName(filter)] }),
     );
     this.#state = 'declared';
     if (await this.#host.want(OWNER, [filter, ...tables])) this.#state = 'failed';

@@ -7,7 +7,7 @@ import type { Started } from '../../../kernel/io/start.js';
 import { decode, encode, type Fields, indexKey, MAPS } from '../../../kernel/wire/layout.js';
 import type { TablesUpdate } from '../../../overlay/index.js';
 import { formatAddress } from '../../../wire/address.js';
-import type { FlowOffload, FlowService, KernelFlow, ServiceId } from '../../offload.js';
+import type { FlowOffload, FlowService, FrontendId, KernelFlow } from '../../offload.js';
 import { GONE_GRACE_MS, type NodeObstacle } from '../../policy.js';
 import { FlowAccounting } from '../core/flow-accounting.js';
 import { FlowSender } from '../core/flow-sender.js';
@@ -127,7 +127,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
       this.#parts.tables.settleNetworks(new Set(update.segmentsSet.map(({ vni }) => vni)));
   }
 
-  retainPorts(ids: readonly ServiceId[]): void {
+  retainPorts(ids: readonly FrontendId[]): void {
     this.#host.guard(() => this.#parts.tables.settleNetworks(new Set([0]), ids));
   }
 
@@ -135,11 +135,11 @@ export class KernelFlows implements FlowOffload, KernelServices {
     this.#change(service, () => this.#parts.tables.set(service, performance.now(), changed));
   }
 
-  remove(id: ServiceId): void {
+  remove(id: FrontendId): void {
     this.#change(id, () => this.#parts.tables.remove(id));
   }
 
-  findObstacle(id: ServiceId): NodeObstacle | undefined {
+  findObstacle(id: FrontendId): NodeObstacle | undefined {
     const { addresses, published } = this.#parts.tables.get(id)?.service ?? {};
     if (addresses?.length === 0) return 'maps_full';
     if (addresses?.every((one) => this.#externalDevices.isProxied(one))) return 'no_ethernet';
@@ -228,7 +228,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
   }
 
   /** @param write Returns the removed backends. */
-  #change(id: ServiceId, write: () => number[]): void {
+  #change(id: FrontendId, write: () => number[]): void {
     this.#host.guard(() => {
       const { entry } = this;
       const removed = write();

@@ -1,5 +1,5 @@
 import type { Ticket } from '../../balance/backend-set.js';
-import type { FlowEnd, ListenFailure, OpenFlow, PortProtocol, Upstream } from '../../model.js';
+import type { ChosenBackend, FlowEnd, ListenFailure, OpenFlow, PortProtocol } from '../../model.js';
 
 /**
  * Accepts flows, connects them to the backends that `ProxyPolicy` selects, and relays their bytes. `portable` uses
@@ -40,7 +40,7 @@ export interface ProxyDriver {
 }
 
 /** The open flows of these listeners, at most `countMax`. */
-export function listFlows(
+export function listProxyFlows(
   flows: Iterable<{ readonly listener: number; view(): OpenFlow }>,
   listeners: ReadonlySet<number>,
   countMax: number,
@@ -76,7 +76,7 @@ export interface ProxyPolicy {
     clientAddress: string,
     clientPort: number,
     tried: readonly Ticket[],
-  ): Upstream | 'refused' | undefined;
+  ): ChosenBackend | 'refused' | undefined;
   /**
    * Returns whether the next choices depend neither on the client nor on the state of flows, and can be made in
    * advance.

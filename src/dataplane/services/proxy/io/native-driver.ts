@@ -15,11 +15,11 @@ import type { Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
 import type { PortProtocol } from '../../model.js';
 import {
+  type ChosenBackend,
   FLOW_ENDS,
   type FlowEnd,
   type ListenFailure,
   type OpenFlow,
-  type Upstream,
 } from '../../model.js';
 import { IDLE_MS, MOVE_GRACE_MS } from '../../policy.js';
 import type { ProxyDriver, ProxyPolicy, TakeSocket } from '../core/proxy-driver.js';
@@ -72,7 +72,7 @@ interface NativeBackend {
   readonly id: number;
   readonly listener: number;
   readonly ticket: Ticket;
-  readonly upstream: Upstream;
+  readonly upstream: ChosenBackend;
   /** Flows and preselections that use the ticket. */
   useCount: number;
 }
@@ -508,7 +508,7 @@ export class NativeProxyDriver implements ProxyDriver {
     return backend;
   }
 
-  #backendOf(listener: number, upstream: Upstream): NativeBackend | undefined {
+  #backendOf(listener: number, upstream: ChosenBackend): NativeBackend | undefined {
     let backends = this.#backends.get(listener);
     const existing = backends?.get(upstream.ticket);
     if (existing !== undefined && isSame(existing.upstream, upstream)) return existing;
@@ -542,7 +542,7 @@ export class NativeProxyDriver implements ProxyDriver {
   }
 }
 
-function isSame(a: Upstream, b: Upstream): boolean {
+function isSame(a: ChosenBackend, b: ChosenBackend): boolean {
   return (
     a === b ||
     (a.address === b.address &&

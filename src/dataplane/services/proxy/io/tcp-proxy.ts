@@ -3,12 +3,12 @@ import { createServer, type Server, Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import type { Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
-import type { FlowEnd, ListenFailure, OpenFlow, Upstream } from '../../model.js';
+import type { ChosenBackend, FlowEnd, ListenFailure, OpenFlow } from '../../model.js';
 import { KEEPALIVE_MS } from '../../policy.js';
 import { ClientShares } from '../core/client-shares.js';
 import { Ipv4Only } from '../core/ipv4-only.js';
 import type { ProxyPolicy } from '../core/proxy-driver.js';
-import { listFlows, type TakeSocket } from '../core/proxy-driver.js';
+import { listProxyFlows, type TakeSocket } from '../core/proxy-driver.js';
 import { type FlowAddress, proxyHeader } from '../wire/proxy-protocol.js';
 import { errnoOf, isWithoutIpv6, ListenSockets } from './listen-sockets.js';
 
@@ -50,7 +50,7 @@ export class TcpProxy {
   }
 
   flows(listeners: ReadonlySet<number>, countMax: number): readonly OpenFlow[] {
-    return listFlows(this.#flows, listeners, countMax);
+    return listProxyFlows(this.#flows, listeners, countMax);
   }
 
   open(
@@ -195,7 +195,7 @@ class TcpFlow {
     this.#attempt(upstream, this.#firstSource(upstream));
   }
 
-  #firstSource(upstream: Upstream): Source {
+  #firstSource(upstream: ChosenBackend): Source {
     if (upstream.asClient !== true || this.#isSnatOnly) return 'node';
     const address = this.#separateIpv6(upstream);
     return address === undefined || this.#ipv4Only.shouldTry(address, performance.now())
@@ -204,12 +204,12 @@ class TcpFlow {
   }
 
   /** Names the backend's separate address for IPv6 clients; `undefined` if this client uses the common one. */
-  #separateIpv6({ address6, port }: Upstream): string | undefined {
+  #separateIpv6({ address6, port }: ChosenBackend): string | undefined {
     const isV6 = addressOf(this.#downstream).includes(':');
     return isV6 && address6 !== undefined ? `${address6} ${port}` : undefined;
   }
 
-  #attempt(upstream: Upstream, source: Source): void {
+  #attempt(upstream: ChosenBackend, source: Source): void {
     const { policy } = this.#deps;
     const address = this.#separateIpv6(upstream);
     let socket: Socket;
@@ -278,7 +278,7 @@ class TcpFlow {
    * Selects the next source address after a connection failed from the client's: another node may use the same address
    * and port, or nothing listens at the backend's IPv6 address. The latter is verified from this node's address.
    */
-  #nextSource(upstream: Upstream, source: Source, errno: string): Source {
+  #nextSource(upstream: ChosenBackend, source: Source, errno: string): Source {
     const hasSeparateIpv6 = this.#separateIpv6(upstream) !== undefined;
     const isRefused = errno === 'ECONNREFUSED';
     this.#wasIpv6Refused = source === 'node-ipv6' && isRefused;
@@ -287,7 +287,7 @@ class TcpFlow {
     return source === 'client-any-port' && hasSeparateIpv6 && isRefused ? 'node-ipv6' : 'node';
   }
 
-  #open(upstream: Upstream, source: Source): Socket {
+  #open(upstream: ChosenBackend, source: Source): Socket {
     const { address6, port, netns } = upstream;
     const hasSeparateIpv6 = source !== 'node' && this.#separateIpv6(upstream) !== undefined;
     const host = hasSeparateIpv6 && address6 !== undefined ? address6 : upstream.address;
@@ -322,7 +322,7 @@ class TcpFlow {
     this.connect();
   }
 
-  #relay(upstream: Socket, { proxyProtocol }: Upstream): void {
+  #relay(upstream: Socket, { proxyProtocol }: ChosenBackend): void {
     if (this.#end !== undefined) {
       destroyWithReset(upstream);
       return;

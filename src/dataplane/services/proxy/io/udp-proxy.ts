@@ -3,12 +3,12 @@ import { once } from 'node:events';
 import { performance } from 'node:perf_hooks';
 import { literalLookup } from '../../../../base/io/literal-lookup.js';
 import type { Ticket } from '../../balance/backend-set.js';
-import type { FlowEnd, ListenFailure, OpenFlow, Upstream } from '../../model.js';
+import type { ChosenBackend, FlowEnd, ListenFailure, OpenFlow } from '../../model.js';
 import { IDLE_MS } from '../../policy.js';
 import { ANY_ADDRESS } from '../core/bind.js';
 import { ClientShares } from '../core/client-shares.js';
 import type { ProxyPolicy } from '../core/proxy-driver.js';
-import { listFlows, type TakeSocket } from '../core/proxy-driver.js';
+import { listProxyFlows, type TakeSocket } from '../core/proxy-driver.js';
 import { proxyHeader } from '../wire/proxy-protocol.js';
 import { isWithoutIpv6, ListenSockets } from './listen-sockets.js';
 
@@ -63,7 +63,7 @@ export class UdpProxy {
   }
 
   flows(listeners: ReadonlySet<number>, countMax: number): readonly OpenFlow[] {
-    return listFlows(this.#flows.values(), listeners, countMax);
+    return listProxyFlows(this.#flows.values(), listeners, countMax);
   }
 
   open(
@@ -170,7 +170,7 @@ class UdpFlow {
   readonly downstream: Socket;
   readonly #startedMs = performance.now();
   #upstream: Socket | undefined;
-  #backend: Upstream | undefined;
+  #backend: ChosenBackend | undefined;
   #isReady = false;
   #queued: Buffer[] = [];
   lastMs = 0;
@@ -244,7 +244,7 @@ class UdpFlow {
     return undefined;
   }
 
-  async #connect(backend: Upstream): Promise<void> {
+  async #connect(backend: ChosenBackend): Promise<void> {
     let socket: Socket;
     try {
       socket = await this.#socketFor(backend);
@@ -289,7 +289,7 @@ class UdpFlow {
     return Buffer.concat([proxyHeader(protocol, 'udp', { address, port }, target), datagram]);
   }
 
-  async #socketFor({ address, port, netns }: Upstream): Promise<Socket> {
+  async #socketFor({ address, port, netns }: ChosenBackend): Promise<Socket> {
     const socket =
       netns === undefined ? socketFor(address) : await this.#deps.openIn(netns, address);
     try {
@@ -304,7 +304,7 @@ class UdpFlow {
   }
 
   /** Nothing listens there (ICMP error). Queued and future datagrams go to another backend. */
-  #onRefused(backend: Upstream): void {
+  #onRefused(backend: ChosenBackend): void {
     const { policy } = this.#deps;
     policy.failed(this.listener, backend.ticket);
     const queued = this.#queued;

@@ -33,7 +33,7 @@ import {
   SEGMENT_PROTOCOL,
   VIP,
 } from './flow-table.js';
-import { readMapped, readWords, type VipPacket } from './vip-packet.js';
+import { readMapped, readPacketWords, type VipPacket } from './vip-packet.js';
 
 /** ICMP and ICMPv6 through VIPs: answers echo requests, and translates errors about flows (RFC 5508 §4.2). */
 export class VipIcmp {
@@ -155,8 +155,8 @@ export class VipIcmp {
       if (typeof nextHeader !== 'number') return false;
       this.#quotedProtocol = nextHeader;
       transport = quoted + IPV6_HEADER_BYTES;
-      readWords(view, quoted + IPV6_SOURCE_OFFSET, this.#quotedSource);
-      readWords(view, quoted + IPV6_DESTINATION_OFFSET, this.#quotedDestination);
+      readPacketWords(view, quoted + IPV6_SOURCE_OFFSET, this.#quotedSource);
+      readPacketWords(view, quoted + IPV6_DESTINATION_OFFSET, this.#quotedDestination);
     }
     if (!is4 && this.#quotedProtocol === PROTOCOL_FRAGMENT) {
       if (transport + IPV6_FRAGMENT_BYTES > end) return false;

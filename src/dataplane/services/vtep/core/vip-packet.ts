@@ -92,8 +92,8 @@ export class VipPacket {
     const payload = view.getUint16(ip + IPV6_PAYLOAD_LENGTH_OFFSET);
     const packetEnd = this.transport + payload;
     this.end = payload > 0 && packetEnd <= end ? packetEnd : end;
-    readWords(view, ip + IPV6_SOURCE_OFFSET, this.source);
-    readWords(view, ip + IPV6_DESTINATION_OFFSET, this.destination);
+    readPacketWords(view, ip + IPV6_SOURCE_OFFSET, this.source);
+    readPacketWords(view, ip + IPV6_DESTINATION_OFFSET, this.destination);
     return nextHeader !== PROTOCOL_FRAGMENT || this.#readFragmentHeader(view, this.transport);
   }
 
@@ -175,6 +175,6 @@ export function readMapped(view: DataView, at: number, words: Int32Array): void 
   words[3] = view.getInt32(at);
 }
 
-export function readWords(view: DataView, at: number, words: Int32Array): void {
+export function readPacketWords(view: DataView, at: number, words: Int32Array): void {
   for (let i = 0; i < 4; i++) words[i] = view.getInt32(at + i * 4);
 }

@@ -7,7 +7,7 @@ import type {
 import { VIPS_MAX } from '../../../overlay/core/tables.js';
 import { WordTable } from '../../../overlay/core/word-table.js';
 import { macHigh, macLow } from '../../../wire/ethernet.js';
-import { listOutliers, type Vip, VipBalancers } from '../../balance/vip-balancers.js';
+import { type BalancedVip, listOutliers, VipBalancers } from '../../balance/vip-balancers.js';
 import type { VipOutliers } from '../../model.js';
 
 export interface VipBackendTarget {
@@ -17,7 +17,7 @@ export interface VipBackendTarget {
   readonly macLow: number;
 }
 
-export interface VipService extends Vip<VipBackendTarget> {
+export interface VipService extends BalancedVip<VipBackendTarget> {
   /** Ejections of `balancer` that have been counted. */
   ejections: number;
   addresses: readonly AddressWords[];
@@ -27,7 +27,7 @@ export interface VipService extends Vip<VipBackendTarget> {
 export class VipServices {
   readonly #balancers: VipBalancers<VipBackendSet, VipBackendTarget>;
   readonly #services: (VipService | undefined)[] = [];
-  readonly #indexes = new Map<Vip<VipBackendTarget> | undefined, number>();
+  readonly #indexes = new Map<BalancedVip<VipBackendTarget> | undefined, number>();
   /** Maps segment slot and virtual address to the index of the service. */
   readonly #vips: WordTable;
   readonly #withOutliers = new Set<VipService>();
@@ -77,7 +77,7 @@ export class VipServices {
     this.#balancers.change(change, nowMs);
   }
 
-  #add(vip: Vip<VipBackendTarget>): number {
+  #add(vip: BalancedVip<VipBackendTarget>): number {
     let index = 0;
     while (this.#services[index] !== undefined) index += 1;
     this.#indexes.set(vip, index);

@@ -1,18 +1,18 @@
 import type { NameCheck } from '../../../../control/wire/certificate-model.js';
 
 /** The answer of one address to a request for a challenge. `unroutable`: the leader has no route for its family. */
-export interface Probe {
+export interface NameProbe {
   readonly address: string;
   readonly result: 'reached' | 'foreign' | 'silent' | 'unroutable';
   readonly detail: string;
 }
 
-export type Finding = Pick<NameCheck, 'verdict' | 'detail'>;
+export type NameCheckResult = Pick<NameCheck, 'verdict' | 'detail'>;
 
 /** The issuer may choose any address, and prefers IPv6, so the worst answer decides. */
-export function judgeProbes(probes: readonly Probe[]): Finding {
+export function judgeProbes(probes: readonly NameProbe[]): NameCheckResult {
   if (probes.length === 0) return { verdict: 'unresolved', detail: 'it has no A or AAAA record' };
-  const find = (result: Probe['result']) => probes.find((probe) => probe.result === result);
+  const find = (result: NameProbe['result']) => probes.find((probe) => probe.result === result);
   const worst = find('foreign') ?? find('silent') ?? find('reached') ?? find('unroutable');
   if (worst === undefined || worst.result === 'reached') return { verdict: 'reached', detail: '' };
   const { address, result, detail } = worst;
@@ -25,11 +25,12 @@ export function judgeProbes(probes: readonly Probe[]): Finding {
 /** Returns `before` if nothing has changed. One failure that follows another keeps its time, so that the patience ends. */
 export function recordCheck(
   before: NameCheck | undefined,
-  found: Finding,
+  found: NameCheckResult,
   nowMs: number,
 ): NameCheck {
   if (before?.verdict === found.verdict && before.detail === found.detail) return before;
-  const isFailure = ({ verdict }: Finding) => verdict !== 'reached' && verdict !== 'no-proxy';
+  const isFailure = ({ verdict }: NameCheckResult) =>
+    verdict !== 'reached' && verdict !== 'no-proxy';
   return {
     ...found,
     sinceMs: before !== undefined && isFailure(before) && isFailure(found) ? before.sinceMs : nowMs,

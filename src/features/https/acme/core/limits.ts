@@ -25,14 +25,14 @@ const COUNTED_ORDERS_MAX = 64;
 const RENEWAL_PERIOD_MS_MIN = 5_000;
 
 /** The next attempt is due at `untilMs`. A user's request does not end a wait that has a `limit`. */
-export interface Wait {
+export interface RateLimitWait {
   readonly untilMs: number;
   readonly limit?: string;
 }
 
-const NO_WAIT: Wait = { untilMs: 0 };
+const NO_WAIT: RateLimitWait = { untilMs: 0 };
 
-export const longest = (...waits: readonly Wait[]): Wait =>
+export const longest = (...waits: readonly RateLimitWait[]): RateLimitWait =>
   waits.reduce((a, b) => (b.untilMs > a.untilMs ? b : a), NO_WAIT);
 
 /** A clock that was wrong has written such a time, so it must delay nothing. */
@@ -78,7 +78,7 @@ export function waitForAccount(
   rows: Iterable<CertificateRow>,
   directory: string,
   nowMs: number,
-): Wait {
+): RateLimitWait {
   const orders = [...rows].flatMap((row) =>
     row.orders.filter((one) => one.directory === directory),
   );
@@ -89,7 +89,7 @@ export function waitForAccount(
 }
 
 /** Returns how long the name's own orders delay a new one. */
-export function waitForName(row: CertificateRow, directory: string, nowMs: number): Wait {
+export function waitForName(row: CertificateRow, directory: string, nowMs: number): RateLimitWait {
   const orders = row.orders.filter((order) => order.directory === directory);
   const finalized = orders.filter(({ isFinalized }) => isFinalized);
   const failed = orders.filter(({ isFinalized }) => !isFinalized);
@@ -112,7 +112,7 @@ export function waitForName(row: CertificateRow, directory: string, nowMs: numbe
   );
 }
 
-export interface Backoff {
+export interface OrderBackoff {
   readonly firstMs: number;
   readonly maxMs: number;
 }
@@ -121,9 +121,9 @@ export interface Backoff {
 export function waitAfterFailure(
   failure: AcmeFailure | undefined,
   { directory, cause }: Pick<AcmeFailure, 'directory' | 'cause'>,
-  { firstMs, maxMs }: Backoff,
+  { firstMs, maxMs }: OrderBackoff,
   nowMs: number,
-): Wait {
+): RateLimitWait {
   if (failure?.directory !== directory || isAhead(failure.atMs, nowMs)) return NO_WAIT;
   const delayMs = Math.min(firstMs * 4 ** Math.min(failure.count - 1, 16), maxMs);
   return longest(

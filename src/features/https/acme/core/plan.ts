@@ -1,26 +1,26 @@
-/** Chooses the leader's next step. The rows have all that a rate limit needs, and `Memory` only paces harmless requests. */
+/** Chooses the leader's next step. The rows have all that a rate limit needs, and `IssuanceMemory` only paces harmless requests. */
 import type {
   AccountRow,
   CertificateRow,
   NameCheck,
 } from '../../../../control/wire/certificate-model.js';
 import {
-  type Backoff,
   dueTimeMs,
   endOf,
   HOUR_MS,
   keepCounted,
   longest,
   MINUTE_MS,
-  type Wait,
+  type OrderBackoff,
+  type RateLimitWait,
   waitAfterFailure,
   waitForAccount,
   waitForName,
 } from './limits.js';
-import type { Settings } from './settings.js';
+import type { AcmeSettings } from './settings.js';
 
-export interface View {
-  readonly settings: Settings;
+export interface AcmeView {
+  readonly settings: AcmeSettings;
   /** This value changes with the settings. It is stored, so it does not reveal them. */
   readonly settingsId: string;
   /** Services need certificates for these names. */
@@ -30,14 +30,14 @@ export interface View {
 }
 
 /** A new leader starts without any of this. */
-export interface Memory {
+export interface IssuanceMemory {
   /** The leader has last read the directory, and with it the issuer's clock, at this time and with these settings. */
   connected?: { readonly atMs: number; readonly settingsId: string };
   readonly checkedAtMs: Map<string, number>;
   readonly polled: Map<string, { readonly atMs: number; readonly delayMs: number }>;
 }
 
-export type Step =
+export type AcmeStep =
   | { readonly kind: 'connect' }
   | { readonly kind: 'check'; readonly rows: readonly CertificateRow[] }
   | { readonly kind: 'place' | 'advance' | 'remove'; readonly row: CertificateRow }
@@ -49,7 +49,7 @@ const BACKOFFS = {
   newOrder: { firstMs: 15_000, maxMs: 6 * HOUR_MS },
   // These orders will probably fail, and must leave room for one that follows the user's correction.
   despiteCheck: { firstMs: 20 * MINUTE_MS, maxMs: 6 * HOUR_MS },
-} as const satisfies Record<string, Backoff>;
+} as const satisfies Record<string, OrderBackoff>;
 
 /** The leader may see less than the issuer, so it orders after these times although its check fails. */
 const PATIENCE_MS: Readonly<Record<NameCheck['verdict'], number>> = {
@@ -70,32 +70,32 @@ const ORDERING_MS_MAX = 10_000;
 const CHECKS_MAX = 32;
 const UNUSED_MAX = 256;
 
-export const rowOf = ({ rows }: View, name: string): CertificateRow =>
+export const rowOf = ({ rows }: AcmeView, name: string): CertificateRow =>
   rows.get(name) ?? { name, revision: 0, requests: 0, orders: [] };
 
 /** Returns what a failure of the row, or else of the account, records of its circumstances. */
-export function circumstancesOf({ settings, settingsId, rows }: View, row?: CertificateRow) {
+export function circumstancesOf({ settings, settingsId, rows }: AcmeView, row?: CertificateRow) {
   const requests = row?.requests ?? [...rows.values()].reduce((sum, one) => sum + one.requests, 0);
   return { directory: settings.directory, cause: `${settingsId} ${requests}` };
 }
 
 /** An order of another issuer or account cannot be resumed. */
-export const hasOpenOrder = ({ account }: View, { order }: CertificateRow) =>
+export const hasOpenOrder = ({ account }: AcmeView, { order }: CertificateRow) =>
   order !== undefined && order.accountUrl === account?.registration?.url;
 
-export const waitForIssuer = (view: View, nowMs: number): Wait =>
+export const waitForIssuer = (view: AcmeView, nowMs: number): RateLimitWait =>
   waitAfterFailure(view.account?.failure, circumstancesOf(view), BACKOFFS.issuer, nowMs);
 
 /** Returns how long the next request for a name must wait. `ofAccount` is the result of `waitForAccount`. */
 export function waitForOrder(
-  view: View,
+  view: AcmeView,
   row: CertificateRow,
-  ofAccount: Wait,
+  ofAccount: RateLimitWait,
   nowMs: number,
-): Wait {
+): RateLimitWait {
   const { check, failure, issued, requests } = row;
   const circumstances = circumstancesOf(view, row);
-  const after = (backoff: Backoff) => waitAfterFailure(failure, circumstances, backoff, nowMs);
+  const after = (backoff: OrderBackoff) => waitAfterFailure(failure, circumstances, backoff, nowMs);
   if (hasOpenOrder(view, row)) return after(BACKOFFS.openOrder);
   const limits = longest(ofAccount, waitForName(row, view.settings.directory, nowMs));
   if (check === undefined) return longest(limits, after(BACKOFFS.newOrder));
@@ -117,7 +117,7 @@ function checkIntervalMs({ check }: CertificateRow, isDue: boolean, nowMs: numbe
 }
 
 /** An unused row goes when no limit counts its orders, and its certificate has expired or is among too many. */
-function findRemovable({ names, rows }: View, nowMs: number): CertificateRow | undefined {
+function findRemovable({ names, rows }: AcmeView, nowMs: number): CertificateRow | undefined {
   const used = new Set(names);
   const expiryOf = ({ issued }: CertificateRow) => issued?.notAfterMs ?? 0;
   return [...rows.values()]
@@ -131,7 +131,7 @@ function findRemovable({ names, rows }: View, nowMs: number): CertificateRow | u
     );
 }
 
-export function planStep(view: View, memory: Memory, nowMs: number): Step {
+export function planStep(view: AcmeView, memory: IssuanceMemory, nowMs: number): AcmeStep {
   const { settings, names, account } = view;
   if (names.length === 0 || settings.fault !== undefined)
     return { kind: 'wait', untilMs: Infinity };

@@ -1,7 +1,7 @@
 import { readLabel } from '../../../../model/labels.js';
 import type { Labels } from '../../../../model/swarm-model.js';
 
-export interface Settings {
+export interface AcmeSettings {
   readonly directory: string;
   readonly rootPem: string | undefined;
   readonly email: string | undefined;
@@ -16,11 +16,11 @@ export interface Settings {
  * @param labels These are the swarm's labels.
  * @param defaultDirectory It applies without the label `shoal.acme.directory`.
  */
-export function readSettings(
+export function readAcmeSettings(
   labels: Labels,
   defaultDirectory: string,
   readSecret: (name: string) => string | undefined,
-): Settings {
+): AcmeSettings {
   const directory =
     readLabel('shoal.acme.directory', labels, { 'shoal.acme.directory': defaultDirectory }) ??
     'none';

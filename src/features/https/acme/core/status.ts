@@ -1,9 +1,9 @@
 import type { CertificateStatus } from '../../core/certificate-status.js';
 import { dueTimeMs, longest, renewalTimeMs, waitForAccount } from './limits.js';
-import { hasOpenOrder, rowOf, type View, waitForIssuer, waitForOrder } from './plan.js';
+import { type AcmeView, hasOpenOrder, rowOf, waitForIssuer, waitForOrder } from './plan.js';
 
 /** Describes the names for which the leader orders certificates. Any manager can do that. */
-export function describeOrdered(view: View, nowMs: number): CertificateStatus[] {
+export function describeOrdered(view: AcmeView, nowMs: number): CertificateStatus[] {
   const { directory, fault } = view.settings;
   const ofAccount = waitForAccount(view.rows.values(), directory, nowMs);
   const ofIssuer = waitForIssuer(view, nowMs);

@@ -1,10 +1,10 @@
 /** The requests of RFC 8555. The client keeps only a nonce and the directory, and decides nothing about orders. */
 import type * as z from 'zod';
 import { AgentError } from '../../../../base/error.js';
-import { describeError, fetchText, type Reply } from '../../../../base/io/fetch-text.js';
+import { describeError, type FetchedText, fetchText } from '../../../../base/io/fetch-text.js';
 import { parseJson } from '../../../../base/json.js';
 import type { AcmeAccount } from '../../../../control/wire/certificate-model.js';
-import type { Settings } from '../core/settings.js';
+import type { AcmeSettings } from '../core/settings.js';
 import {
   type Authorization,
   authorizationSchema,
@@ -55,10 +55,10 @@ export interface Issuer {
   download(account: AcmeAccount, url: string): Promise<string>;
 }
 
-const retryAfterOf = ({ headers }: Reply) =>
+const retryAfterOf = ({ headers }: FetchedText) =>
   parseRetryAfter(headers['retry-after'], parseHttpDate(headers.date) ?? Date.now());
 
-function refusalOf(reply: Reply): AcmeError {
+function refusalOf(reply: FetchedText): AcmeError {
   const { status, text } = reply;
   const { type, reason = `the issuer answers with status ${status}` } =
     parseProblem(parseJson(text)) ?? {};
@@ -72,12 +72,12 @@ function expect<Value>(schema: z.ZodType<Value>, value: unknown, what: string): 
 }
 
 export class AcmeClient implements Issuer {
-  readonly #settings: Settings;
+  readonly #settings: AcmeSettings;
   readonly #signal: AbortSignal;
   #directory: Directory = { newNonce: '', newAccount: '', newOrder: '' };
   #nonce: string | undefined;
 
-  constructor(settings: Settings, signal: AbortSignal) {
+  constructor(settings: AcmeSettings, signal: AbortSignal) {
     this.#settings = settings;
     this.#signal = signal;
   }
@@ -145,7 +145,7 @@ export class AcmeClient implements Issuer {
     { keyPem, registration }: Pick<AcmeAccount, 'keyPem' | 'registration'>,
     url: string,
     payload?: object,
-  ): Promise<Reply> {
+  ): Promise<FetchedText> {
     const signer = registration ? { kid: registration.url } : { jwk: jwkOf(keyPem) };
     for (let attempt = 1; ; attempt++) {
       const header = { ...signer, nonce: await this.#takeNonce(), url };
@@ -171,7 +171,7 @@ export class AcmeClient implements Issuer {
     });
   }
 
-  async #send(method: 'GET' | 'HEAD' | 'POST', url: string, body?: string): Promise<Reply> {
+  async #send(method: 'GET' | 'HEAD' | 'POST', url: string, body?: string): Promise<FetchedText> {
     const headers = {
       'User-Agent': 'shoal',
       'Accept-Language': 'en',

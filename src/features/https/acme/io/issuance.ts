@@ -12,17 +12,23 @@ import type {
   CertificateState,
   OpenOrder,
 } from '../../../../control/wire/certificate-model.js';
-import { type Finding, recordCheck } from '../core/check.js';
+import { type NameCheckResult, recordCheck } from '../core/check.js';
 import { HOUR_MS, keepCounted, MINUTE_MS } from '../core/limits.js';
-import { circumstancesOf, type Memory, planStep, type View, waitForIssuer } from '../core/plan.js';
-import type { Settings } from '../core/settings.js';
+import {
+  type AcmeView,
+  circumstancesOf,
+  type IssuanceMemory,
+  planStep,
+  waitForIssuer,
+} from '../core/plan.js';
+import type { AcmeSettings } from '../core/settings.js';
 import type { Order } from '../wire/messages.js';
 import { AcmeError, acmeError, type Issuer } from './client.js';
 import type { Chain } from './keys.js';
 
 export interface IssuanceHost {
   readonly log: Logger;
-  view(): View;
+  view(): AcmeView;
   /** Both resolve when the change is committed and in the view. They reject if `revision` is not the row's. */
   saveAccount(revision: number, account: AcmeAccount): Promise<void>;
   saveCertificate(
@@ -32,8 +38,8 @@ export interface IssuanceHost {
   ): Promise<void>;
   wallMs(): number;
   monotonicMs(): number;
-  openIssuer(settings: Settings): Issuer;
-  check(name: string, thumbprint: string, settings: Settings): Promise<Finding>;
+  openIssuer(settings: AcmeSettings): Issuer;
+  check(name: string, thumbprint: string, settings: AcmeSettings): Promise<NameCheckResult>;
   generateKey(): Pick<AcmeAccount, 'keyPem' | 'thumbprint'>;
   createRequest(name: string, keyPem: string): Promise<Uint8Array>;
   readChain(text: string, name: string, keyPem: string): Chain | string;
@@ -70,7 +76,7 @@ function patch<Row extends object>(row: Row, changes: Patch<Row>): Row {
 
 export class Issuance {
   readonly #host: IssuanceHost;
-  readonly #memory: Memory = { checkedAtMs: new Map(), polled: new Map() };
+  readonly #memory: IssuanceMemory = { checkedAtMs: new Map(), polled: new Map() };
   /** This leader has asked the issuer to validate the order with this URL, by name. */
   readonly #accepted = new Map<string, string>();
   #issuer: Issuer | undefined;
@@ -126,7 +132,7 @@ export class Issuance {
   }
 
   /** Returns the counted orders, with the open one dated to now. */
-  #recount(row: CertificateRow, view: View, isFinalized?: boolean): CertificateState['orders'] {
+  #recount(row: CertificateRow, view: AcmeView, isFinalized?: boolean): CertificateState['orders'] {
     const { orders } = this.#latest(row);
     const open = {
       directory: view.settings.directory,
@@ -136,7 +142,7 @@ export class Issuance {
     return [...orders.slice(0, -1), open];
   }
 
-  #failure(view: View, error: Error, row?: CertificateRow): AcmeFailure {
+  #failure(view: AcmeView, error: Error, row?: CertificateRow): AcmeFailure {
     const before = (row ?? view.account)?.failure;
     const circumstances = circumstancesOf(view, row);
     const atMs = this.#nowMs();
@@ -152,7 +158,7 @@ export class Issuance {
     };
   }
 
-  async #connect(view: View): Promise<void> {
+  async #connect(view: AcmeView): Promise<void> {
     const { settings, settingsId } = view;
     const { directory, binding, email } = settings;
     const known = view.account?.registration;
@@ -195,7 +201,7 @@ export class Issuance {
     }
   }
 
-  async #check({ settings }: View, rows: readonly CertificateRow[]): Promise<void> {
+  async #check({ settings }: AcmeView, rows: readonly CertificateRow[]): Promise<void> {
     const { thumbprint } = this.#account();
     const results = await Promise.allSettled(
       rows.map(async (row) => {
@@ -214,7 +220,7 @@ export class Issuance {
       table.delete(name);
   }
 
-  async #work(view: View, row: CertificateRow, kind: 'place' | 'advance'): Promise<void> {
+  async #work(view: AcmeView, row: CertificateRow, kind: 'place' | 'advance'): Promise<void> {
     const issuer = this.#issuer;
     assert(issuer !== undefined, 'the leader connects first');
     try {
@@ -239,7 +245,7 @@ export class Issuance {
     }
   }
 
-  async #place(issuer: Issuer, view: View, row: CertificateRow): Promise<void> {
+  async #place(issuer: Issuer, view: AcmeView, row: CertificateRow): Promise<void> {
     const account = this.#account();
     const placedAtMs = this.#nowMs();
     const counted = { directory: view.settings.directory, atMs: placedAtMs, isFinalized: false };
@@ -257,7 +263,12 @@ export class Issuance {
   }
 
   /** Does what the order's status at the issuer asks for, so it does not matter what an earlier leader has done. */
-  async #advance(issuer: Issuer, view: View, row: CertificateRow, open: OpenOrder): Promise<void> {
+  async #advance(
+    issuer: Issuer,
+    view: AcmeView,
+    row: CertificateRow,
+    open: OpenOrder,
+  ): Promise<void> {
     const order = await issuer.readOrder(this.#account(), open.url).catch((error: unknown) => {
       throw isFinal(error) ? new LostOrder(error.message, false) : error;
     });
@@ -281,7 +292,7 @@ export class Issuance {
   }
 
   /** The proxies answer every token, so a challenge needs no preparation. */
-  async #accept(issuer: Issuer, view: View, row: CertificateRow, order: Order): Promise<void> {
+  async #accept(issuer: Issuer, view: AcmeView, row: CertificateRow, order: Order): Promise<void> {
     for (const url of order.authorizations) {
       const { status, challenges } = await issuer.readAuthorization(this.#account(), url);
       if (status !== 'pending') continue;
@@ -294,7 +305,13 @@ export class Issuance {
     }
   }
 
-  async #finalize(issuer: Issuer, view: View, row: CertificateRow, open: OpenOrder, order: Order) {
+  async #finalize(
+    issuer: Issuer,
+    view: AcmeView,
+    row: CertificateRow,
+    open: OpenOrder,
+    order: Order,
+  ) {
     if (order.finalize === undefined)
       throw new LostOrder("the issuer's order cannot be finalized", true);
     const request = await this.#host.createRequest(row.name, open.keyPem);
@@ -306,7 +323,13 @@ export class Issuance {
     });
   }
 
-  async #download(issuer: Issuer, view: View, row: CertificateRow, open: OpenOrder, order: Order) {
+  async #download(
+    issuer: Issuer,
+    view: AcmeView,
+    row: CertificateRow,
+    open: OpenOrder,
+    order: Order,
+  ) {
     const { name } = row;
     const { keyPem } = open;
     if (order.certificate === undefined)

@@ -9,7 +9,7 @@ import {
   X509Certificate,
 } from 'node:crypto';
 import { pemBlocks } from '../../../../control/wire/pem.js';
-import type { Settings } from '../core/settings.js';
+import type { AcmeSettings } from '../core/settings.js';
 
 /** A row of the store has room for this. Chains of public issuers have 3 to 6 kB. */
 const CHAIN_CHARS_MAX = 32_768;
@@ -53,7 +53,7 @@ export function signRequest(keyPem: string, header: object, payload: object | un
 
 /** Returns the external account binding of RFC 8555 §7.3.4. */
 export function signBinding(
-  { id, key }: NonNullable<Settings['binding']>,
+  { id, key }: NonNullable<AcmeSettings['binding']>,
   keyPem: string,
   url: string,
 ): object {

@@ -4,7 +4,7 @@ import { Resolver } from 'node:dns/promises';
 import ipaddr from 'ipaddr.js';
 import { formatHostPort } from '../../../../base/host-port.js';
 import { describeError, fetchText } from '../../../../base/io/fetch-text.js';
-import { type Finding, judgeProbes, type Probe } from '../core/check.js';
+import { judgeProbes, type NameCheckResult, type NameProbe } from '../core/check.js';
 
 export interface CheckOptions {
   readonly thumbprint: string;
@@ -22,7 +22,7 @@ const NO_ROUTE = new Set(['ENETUNREACH', 'EADDRNOTAVAIL', 'EAFNOSUPPORT']);
 const NEVER_ASKED = new Set(['unspecified', 'linkLocal', 'multicast', 'broadcast']);
 
 /** Never rejects. It ignores `/etc/hosts`, because the issuer does not see that file. */
-export async function checkName(name: string, options: CheckOptions): Promise<Finding> {
+export async function checkHostName(name: string, options: CheckOptions): Promise<NameCheckResult> {
   const resolver = new Resolver({ timeout: 1_000, tries: 2 });
   if (options.resolver !== undefined) resolver.setServers([options.resolver]);
   const answers = await Promise.allSettled([resolver.resolve6(name), resolver.resolve4(name)]);
@@ -37,7 +37,7 @@ export async function checkName(name: string, options: CheckOptions): Promise<Fi
   return judgeProbes(await Promise.all(addresses.map((one) => probe(name, one, options))));
 }
 
-async function probe(name: string, address: string, options: CheckOptions): Promise<Probe> {
+async function probe(name: string, address: string, options: CheckOptions): Promise<NameProbe> {
   if (NEVER_ASKED.has(ipaddr.process(address).range()))
     return { address, result: 'foreign', detail: 'is no address that an issuer can reach' };
   const { thumbprint, port, signal } = options;

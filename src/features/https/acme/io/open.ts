@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { AcmeClient } from './client.js';
 import { Issuance, type IssuanceHost } from './issuance.js';
 import { generateKey, readChain } from './keys.js';
-import { checkName } from './name-check.js';
+import { checkHostName } from './name-check.js';
 
 export interface IssuanceConfig
   extends Pick<
@@ -28,7 +28,7 @@ export function openIssuance({ signal, port, isProxyReady, ...config }: Issuance
     openIssuer: (settings) => new AcmeClient(settings, signal),
     check: async (name, thumbprint, { resolver }) =>
       isProxyReady()
-        ? checkName(name, { thumbprint, resolver, port, signal })
+        ? checkHostName(name, { thumbprint, resolver, port, signal })
         : { verdict: 'no-proxy', detail: 'no task of the proxy runs' },
   });
 }

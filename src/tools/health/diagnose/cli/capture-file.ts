@@ -55,7 +55,7 @@ export class CaptureFile {
       }
       for (const [address, name] of names) {
         if (this.#names.get(address) !== name)
-          this.#blocks.push(this.#counted(pcapng.name(address, printable(name))));
+          this.#blocks.push(this.#counted(pcapng.nameBlock(address, printable(name))));
         this.#names.set(address, name);
       }
       for (const { link, base64, ...packet } of packets) {

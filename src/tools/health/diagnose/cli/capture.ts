@@ -11,12 +11,12 @@ import { BATCH_BYTES_MAX, type CaptureBatch, captureBatch } from '../index.js';
 import { CaptureFile } from './capture-file.js';
 import { type CaptureFlags, readCaptureFlags } from './capture-flags.js';
 import {
+  fetchNodes,
   isManager,
-  listNodes,
   onEach,
   STEP_MS_MAX,
   type SwarmMember,
-  selectNodes,
+  selectProbedNodes,
 } from './nodes.js';
 
 const tell = (text: string) => console.error(printable(text));
@@ -63,7 +63,7 @@ function batchReader(receive: (batch: CaptureBatch) => Promise<void>): Writable 
 }
 
 function nodesOf(all: SwarmMember[], list: string | undefined): SwarmMember[] {
-  if (list !== undefined) return selectNodes(all, list);
+  if (list !== undefined) return selectProbedNodes(all, list);
   const mayAsk = isManager(all);
   const nodes = all.filter(
     ({ isSelf, state, isMetered }) => isSelf || (mayAsk && state !== 'down' && !isMetered),
@@ -77,7 +77,7 @@ function nodesOf(all: SwarmMember[], list: string | undefined): SwarmMember[] {
 export async function capture(flags: CaptureFlags): Promise<number> {
   const { request, limits, path } = readCaptureFlags(flags);
   const local = clientOf(flags);
-  const nodes = nodesOf(await listNodes(local), flags.nodes);
+  const nodes = nodesOf(await fetchNodes(local), flags.nodes);
   const stop = new AbortController();
   setMaxListeners(0, stop.signal);
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => stop.abort());

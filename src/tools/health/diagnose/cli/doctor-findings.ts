@@ -1,6 +1,6 @@
 /** Joins the list of problems and the results of probes, so that one cause is one finding. */
 
-import { notFound } from '../../../../cli/client/agent-client.js';
+import { isNotFound } from '../../../../cli/client/agent-client.js';
 import type { CliError } from '../../../../cli/error.js';
 import {
   listWords,
@@ -66,7 +66,7 @@ export function describeErrors(
     .filter(([node]) => !joined.has(node))
     .map(([{ hostname: node }, error]) => ({
       node,
-      ...(notFound(error)
+      ...(isNotFound(error)
         ? warning('not_checked', 'runs an older version of shoal', 'upgrade it')
         : failure(
             'node_unreachable',
@@ -92,7 +92,7 @@ export function joinFindings(
   // A node that is cut off from the quorum needs some time to call all others dead.
   const isCutOff = problems.some(({ code }) => code === 'no_leader');
   const isGone = (node: (typeof nodes)[number]) =>
-    isAway(node) || (isCutOff && node.answer === 'none');
+    isNodeAway(node) || (isCutOff && node.answer === 'none');
   const away = new Set(nodes.filter(isGone).map(({ name }) => name));
   const added = new Map(problems.map((problem) => [problem, [] as PairFinding[]]));
   const own: PairFinding[] = [];
@@ -124,7 +124,7 @@ export function joinFindings(
 }
 
 /** The node is down or without its agent, so it cannot be examined. */
-export const isAway = ({ state, answer }: Overview['nodes'][number]) =>
+export const isNodeAway = ({ state, answer }: Overview['nodes'][number]) =>
   (state === 'down' || state === 'disconnected') && answer !== 'full' && answer !== 'older';
 
 function explains(problem: Problem, finding: PairFinding, away: ReadonlySet<string>): boolean {

@@ -3,7 +3,7 @@ import { compareNames } from '../../../../base/compare-names.js';
 import { errorCode } from '../../../../base/error.js';
 import { printable } from '../../../../base/printable.js';
 import { isOnThisHost } from '../../../../cli/client/address.js';
-import { type AgentClient, notFound } from '../../../../cli/client/agent-client.js';
+import { type AgentClient, isNotFound } from '../../../../cli/client/agent-client.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js';
 import { clientOf } from '../../../../cli/flags.js';
 import { printJson } from '../../../../cli/output.js';
@@ -22,17 +22,17 @@ import {
   textAndRemedy,
   warning,
 } from '../index.js';
-import { type DoctorFinding, describeErrors, isAway, joinFindings } from './doctor-findings.js';
+import { type DoctorFinding, describeErrors, isNodeAway, joinFindings } from './doctor-findings.js';
 import { sampleNodes } from './doctor-sample.js';
 import {
+  fetchNodes,
   isManager,
-  listNodes,
   newRun,
   onEach,
   perform,
   STEP_MS_MAX,
   type SwarmMember,
-  selectNodes,
+  selectProbedNodes,
 } from './nodes.js';
 
 interface DoctorFlags {
@@ -77,12 +77,12 @@ export async function doctor(flags: DoctorFlags): Promise<number> {
 async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorReport> {
   let all: SwarmMember[];
   try {
-    all = await listNodes(client);
+    all = await fetchNodes(client);
   } catch (error) {
     if (!(error instanceof CliError) || flags.nodes !== undefined) throw error;
     return examineAlone(client, flags, error);
   }
-  const chosen = new Set(flags.local ? [] : selectNodes(all, flags.nodes));
+  const chosen = new Set(flags.local ? [] : selectProbedNodes(all, flags.nodes));
   const mayAsk = isManager(all) && !flags.local;
   const wanted = all.filter((node) => chosen.has(node) || (node.isSelf && !mayAsk));
   const isNamed = flags.local === true || flags.nodes !== undefined;
@@ -92,7 +92,7 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   const overview = await read();
   const nodes = isNamed ? wanted : sampleNodes(wanted, overview?.problems ?? []);
   const asked = nodes.filter(({ isSelf }) => isSelf || mayAsk);
-  const away = new Set(overview?.nodes.flatMap((node) => (isAway(node) ? node.id : [])));
+  const away = new Set(overview?.nodes.flatMap((node) => (isNodeAway(node) ? node.id : [])));
   const probed = await examineSwarm(
     client,
     nodes,
@@ -120,7 +120,7 @@ async function readOverview(client: AgentClient, chosen?: readonly SwarmMember[]
   const only = chosen === undefined ? '' : `&nodes=${chosen.map(({ id }) => id).join()}`;
   return (await client
     .call('GET', `/shoal/v1/overview?thorough=true${only}`)
-    .catch((error) => (notFound(error) ? undefined : Promise.reject(error)))) as
+    .catch((error) => (isNotFound(error) ? undefined : Promise.reject(error)))) as
     | Overview
     | undefined;
 }

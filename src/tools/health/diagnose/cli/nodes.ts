@@ -18,7 +18,7 @@ export interface SwarmMember {
 
 export const newRun = () => randomInt(1, 2 ** 32);
 
-export async function listNodes(client: AgentClient): Promise<SwarmMember[]> {
+export async function fetchNodes(client: AgentClient): Promise<SwarmMember[]> {
   const nodes = (await client.call('GET', '/shoal/v1/nodes')) as SwarmMember[];
   return nodes.sort((a, b) => compareNames(a.hostname, b.hostname));
 }
@@ -28,7 +28,7 @@ export const isManager = (nodes: readonly SwarmMember[]) =>
   nodes.some(({ isSelf, role }) => isSelf && role === 'manager');
 
 /** @param list The value of `--nodes`. */
-export function selectNodes(nodes: SwarmMember[], list: string | undefined): SwarmMember[] {
+export function selectProbedNodes(nodes: SwarmMember[], list: string | undefined): SwarmMember[] {
   return list === undefined
     ? nodes
     : [...new Set(list.split(',').map((name) => findNode(nodes, name.trim())))];

@@ -6,8 +6,8 @@ import { findNode } from '../../../../cli/node-reference.js';
 import { printJson } from '../../../../cli/output.js';
 import {
   explainTrace,
-  HTTP_PATH,
   sightings,
+  TRACE_HTTP_PATH,
   type Traced,
   type TraceStep,
   traced,
@@ -15,8 +15,8 @@ import {
   watched,
 } from '../index.js';
 import {
+  fetchNodes,
   isManager,
-  listNodes,
   newRun,
   onEach,
   perform,
@@ -38,10 +38,10 @@ export async function trace(target: string, flags: TraceFlags): Promise<number> 
   const [, service, port] = /^([^:]+)(?::([1-9]\d*))?$/.exec(target) ?? [];
   if (service === undefined || Number(port) > 65_535)
     throw usage(`'${target}' is not SERVICE or SERVICE:PORT, with a port from 1 to 65535`);
-  if (flags.http !== undefined && !HTTP_PATH.test(flags.http))
+  if (flags.http !== undefined && !TRACE_HTTP_PATH.test(flags.http))
     throw usage(`--http takes a percent-encoded path such as /health, not '${flags.http}'`);
   const client = clientOf(flags, STEP_MS_MAX);
-  const nodes: (SwarmMember & Witness)[] = await listNodes(client);
+  const nodes: (SwarmMember & Witness)[] = await fetchNodes(client);
   const from = findNode(nodes, flags.from ?? nodes.find(({ isSelf }) => isSelf)?.id ?? '');
   const asked = isManager(nodes)
     ? nodes.filter((node) => node === from || node.state === 'ready')

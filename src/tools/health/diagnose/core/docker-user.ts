@@ -6,10 +6,10 @@ import ipaddr from 'ipaddr.js';
 import { entryOf } from '../../../../base/collections.js';
 import type { ExposedPort, Finding } from '../wire/doctor.js';
 import {
-  type Condition,
   formatConditions,
   type IptablesRule,
   type IptablesTable,
+  type RuleMatch,
 } from '../wire/iptables.js';
 import { word } from './firewall-rules.js';
 import { warning } from './host-rules.js';
@@ -130,7 +130,7 @@ function clientsOf({ program, table, link }: DockerUserFacts): Client[] {
   return [...clients.values()];
 }
 
-const traitOf = ({ option, values }: Condition) => [option, ...values].join(' ');
+const traitOf = ({ option, values }: RuleMatch) => [option, ...values].join(' ');
 
 function isInSubnet(address: string, cidr: string): boolean {
   // Most rules of a large table block single addresses, and parsing is slow.
@@ -175,7 +175,7 @@ const PACKET_TESTS = new Map<string, Test>([
   ['--dst-type', ({ isForwarded }, types) => types.includes(isForwarded ? 'UNICAST' : 'LOCAL')],
 ]);
 
-const isAboutClient = ({ option }: Condition) => !PACKET_TESTS.has(option);
+const isAboutClient = ({ option }: RuleMatch) => !PACKET_TESTS.has(option);
 
 /** Conditions about the client are ignored. */
 function matchesPacket({ conditions }: IptablesRule, packet: Packet): boolean {

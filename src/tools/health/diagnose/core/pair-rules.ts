@@ -1,10 +1,10 @@
 import { entryOf } from '../../../../base/collections.js';
 import {
   type Arrivals,
-  type Attempt,
   type Examination,
   type Finding,
   PROBE_COPIES,
+  type ProbeAttempt,
   type Probes,
   type Traffic,
 } from '../wire/doctor.js';
@@ -139,7 +139,7 @@ function isBehindNat({ from, to, sender, sent }: Pair): boolean {
 
 function judgePort(
   { from, to, sender }: Pair,
-  { use, protocol, port, result }: Attempt,
+  { use, protocol, port, result }: ProbeAttempt,
 ): Blame | undefined {
   const isIn = (probes: Arrivals['beforeFirewall'] = []) =>
     probes.some(

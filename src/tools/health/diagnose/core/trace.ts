@@ -1,11 +1,11 @@
-import type { Sightings, Traced, Watched } from '../wire/trace.js';
+import type { Traced, TraceObservations, Watched } from '../wire/trace.js';
 
 /** A node with the answers that it gave. */
 export interface Witness {
   readonly id: string;
   readonly hostname: string;
   tasks?: Watched | undefined;
-  sightings?: Sightings | undefined;
+  sightings?: TraceObservations | undefined;
 }
 
 export interface TraceStep {
@@ -123,7 +123,11 @@ function chosenTask(
 
 function* deliveryOf(traced: Traced, task: Task, from: Witness, to: Witness): Generator<TraceStep> {
   const { targetPort, connect, paths } = traced;
-  const saw = (node: Witness, at: Sightings[number]['at'], kind: Sightings[number]['kind']) =>
+  const saw = (
+    node: Witness,
+    at: TraceObservations[number]['at'],
+    kind: TraceObservations[number]['kind'],
+  ) =>
     node.sightings?.some(
       (one) => one.at === at && one.kind === kind && task.addresses.includes(one.server),
     );

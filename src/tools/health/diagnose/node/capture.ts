@@ -8,7 +8,7 @@ import { withoutPrefix } from '../../../../base/ip-address.js';
 import { inNetnsOrHere, RawSocket } from '../../../../dataplane/io/index.js';
 import type { NetworkObject } from '../../../../model/swarm-model.js';
 import type { CaptureBatch, CaptureRequest } from '../index.js';
-import { endpointsOn, localEndpoints, nameOf, requireNetwork } from './endpoints.js';
+import { endpointName, endpointsOn, localEndpoints, requireNetwork } from './endpoints.js';
 
 const LINKS_MAX = 128;
 const BUFFER_BYTES = 1 << 20;
@@ -114,7 +114,7 @@ export class Capture {
     for (const endpoint of wanted) {
       const { id, ifname, addresses } = endpoint.saved;
       if (this.#links.has(id) || this.#skipped.has(id)) continue;
-      const name = nameOf(endpoint);
+      const name = endpointName(endpoint);
       try {
         this.#links.set(id, { socket: this.#open(endpoint), number: this.#opened++ });
         links.push({
@@ -148,7 +148,7 @@ export class Capture {
     return (
       endpoints.length === 0 ||
       endpoints.some(
-        (name) => name === nameOf(endpoint) || name === endpoint.assigned?.service?.name,
+        (name) => name === endpointName(endpoint) || name === endpoint.assigned?.service?.name,
       )
     );
   }

@@ -8,12 +8,13 @@ import type { ServiceEntry } from '../../../../model/service-model.js';
 import { SwarmError } from '../../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../../model/swarm-model.js';
 
-export const invalid = (message: string) => new SwarmError({ code: 'SWARM_INVALID' }, message);
+export const invalidRequest = (message: string) =>
+  new SwarmError({ code: 'SWARM_INVALID' }, message);
 
 export function requireNetwork({ assignments }: SwarmView, reference: string): NetworkObject {
   const network = findNetwork(assignments.networks, reference);
   if (network !== undefined) return network;
-  throw invalid(`network ${reference} not found: see 'shoal network ls'`);
+  throw invalidRequest(`network ${reference} not found: see 'shoal network ls'`);
 }
 
 /** A service of a stack may go by its short name, as in `shoal policy check`. */
@@ -23,9 +24,9 @@ export function requireService({ assignments }: SwarmView, reference: string): S
   );
   if (service !== undefined) return service;
   const short = findByShortName(assignments.services, reference);
-  if (typeof short === 'string') throw invalid(short);
+  if (typeof short === 'string') throw invalidRequest(short);
   if (short !== undefined) return short;
-  throw invalid(`service ${reference} not found: see 'shoal service ls'`);
+  throw invalidRequest(`service ${reference} not found: see 'shoal service ls'`);
 }
 
 /** `web.2` for a replica, as in DNS. */
@@ -34,7 +35,8 @@ function shortName(name: string, service: EndpointRecord['service']): string {
   return `${service.name}.${service.slot || service.taskId.slice(0, 12)}`;
 }
 
-export const nameOf = ({ saved, assigned }: Attachment) => shortName(saved.name, assigned?.service);
+export const endpointName = ({ saved, assigned }: Attachment) =>
+  shortName(saved.name, assigned?.service);
 
 export const localEndpoints = (swarm: SwarmView<'attachments'>) =>
   swarm.attachments.list().filter(({ state }) => state === 'up');

@@ -10,7 +10,7 @@ import {
   type Finding,
   parseIptables,
 } from '../index.js';
-import { defaultRoute, linkOf } from './host-network.js';
+import { defaultRoute, findInterface } from './host-network.js';
 
 const IPTABLES_TABLES = ['filter', 'mangle', 'raw', 'nat', 'security'];
 const PROGRAMS = { ip: 'iptables', ip6: 'ip6tables' } as const;
@@ -96,7 +96,7 @@ export async function examineDockerUser(
     if (!own.some((rule) => rule.startsWith('-A') && !rule.endsWith('-j RETURN'))) continue;
     const rules = await listRules(program, 'filter');
     if (rules === undefined) throw new Error(`'${program} -S' fails or prints too much`);
-    const link = (await defaultRoute())?.dev ?? linkOf(address)?.name ?? '';
+    const link = (await defaultRoute())?.dev ?? findInterface(address)?.name ?? '';
     findings.push(
       ...dockerUserFindings({ program, table: parseIptables(rules), link, address, ports }),
     );

@@ -51,7 +51,7 @@ export async function defaultRoute(): Promise<IpRoute | undefined> {
 }
 
 /** The interface that has the address. */
-export function linkOf(address: string): { name: string; mac: string } | undefined {
+export function findInterface(address: string): { name: string; mac: string } | undefined {
   for (const [label, entries] of Object.entries(networkInterfaces())) {
     const mac = entries?.find((entry) => entry.address === address)?.mac;
     if (mac !== undefined) return { name: label.replace(/:.*/, ''), mac };
@@ -65,7 +65,7 @@ export function underlayLink(address: string, peers: readonly string[]) {
     const routes = peers.filter(isIP).map((peer) => findRoute(netlink, peer));
     const used = new Set(routes.flatMap((route) => route?.links ?? []));
     const links = (await listLinks(netlink)).filter(({ index }) => used.has(index));
-    const own = linkOf(address);
+    const own = findInterface(address);
     return (
       links.find(({ name }) => name === own?.name) ??
       links[0] ??
@@ -97,7 +97,7 @@ export async function duplicateAddresses(addresses: readonly string[]): Promise<
 }
 
 async function otherOwners(address: string): Promise<string[]> {
-  const link = linkOf(address);
+  const link = findInterface(address);
   if (link === undefined || link.mac === NO_MAC) return [];
   const socket = RawSocket.onLink({ link: link.name, header: 'ethernet', filter: ARP_FILTER });
   try {

@@ -10,7 +10,7 @@ import {
   type Finding,
   isVmware,
   note,
-  PUBLISHED_PORTS_MAX,
+  PROBED_PORTS_MAX,
 } from '../index.js';
 import { examineEgress } from './egress.js';
 import { examineDockerUser } from './firewall.js';
@@ -56,11 +56,11 @@ export async function examineNode(
     'DOCKER-USER': () => examineDockerUser(nodeAddress, exposedPorts(swarm)),
   });
   const published = publishedAt(swarm, nodeAddress);
-  if (published.length > PUBLISHED_PORTS_MAX)
+  if (published.length > PROBED_PORTS_MAX)
     findings.push(
       note(
         'not_checked',
-        `only ${PUBLISHED_PORTS_MAX} of its ${published.length} published ports are probed`,
+        `only ${PROBED_PORTS_MAX} of its ${published.length} published ports are probed`,
         "try others with 'shoal trace --published'",
       ),
     );
@@ -70,7 +70,7 @@ export async function examineNode(
   const network = {
     link: link?.name ?? 'INTERFACE',
     isVmware: isVmware(vendor, link?.mac ?? ''),
-    published: published.slice(0, PUBLISHED_PORTS_MAX),
+    published: published.slice(0, PROBED_PORTS_MAX),
     paths: [...swarm.paths.list()],
   };
   return { findings, network };

@@ -2,7 +2,7 @@ import { json, type Reply } from '../../../../api/index.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
 import type { Assignments } from '../../../../control/index.js';
 import { type CheckedSwarm, checkFlow } from '../../../../features/policy/index.js';
-import { invalid } from './endpoints.js';
+import { invalidRequest } from './endpoints.js';
 
 /** Returns the labels and networks as this node knows them. */
 export function checkedSwarmOf({ cluster, networks, nodes, services }: Assignments): CheckedSwarm {
@@ -30,6 +30,6 @@ export function checkedSwarmOf({ cluster, networks, nodes, services }: Assignmen
 export function answerCheck(assignments: Assignments, query: URLSearchParams): Reply {
   const swarm = checkedSwarmOf(assignments);
   const answer = checkFlow(swarm, query.get('from') ?? '', query.get('to') ?? '');
-  if (typeof answer === 'string') throw invalid(answer);
+  if (typeof answer === 'string') throw invalidRequest(answer);
   return json(answer);
 }

@@ -21,8 +21,8 @@ import {
 import { openTcpSocketWithMss, RawSocket } from '../../../../dataplane/io/index.js';
 import {
   type Arrivals,
-  type Attempt,
   PROBE_COPIES,
+  type ProbeAttempt,
   type ProbeRequest,
   type Probes,
 } from '../index.js';
@@ -108,7 +108,7 @@ export async function sendProbes(swarm: SwarmParts, request: ProbeRequest): Prom
   }
 }
 
-type Port = Omit<Attempt, 'result'> & { readonly address: string };
+type Port = Omit<ProbeAttempt, 'result'> & { readonly address: string };
 
 function portsOf(
   { assignments, identity }: SwarmView<'identity'>,
@@ -136,7 +136,7 @@ function portsOf(
 async function attempt(
   { address, ...target }: Port,
   { run, sender }: ProbeRequest,
-): Promise<Attempt> {
+): Promise<ProbeAttempt> {
   const { port, protocol } = target;
   if (protocol === 'udp')
     return { ...target, result: await sendDatagrams(address, port, encodePortProbe(run, sender)) };

@@ -9,22 +9,22 @@ import type { Overviews } from '../../problems/node/overviews.js';
 import {
   captureRequest,
   dockerUserRequest,
+  doctorRunRequest,
   type Examination,
   probeRequest,
-  runRequest,
   traceRequest,
   warning,
   watchRequest,
 } from '../index.js';
 import { Capture } from './capture.js';
-import { invalid } from './endpoints.js';
+import { invalidRequest } from './endpoints.js';
 import { examineDockerUser } from './firewall.js';
 import { runChecks } from './host-checks.js';
 import { type ExaminedParts, examineNode } from './node-checks.js';
 import { answerCheck } from './policy-check.js';
 import { watchPorts } from './port-watch.js';
 import { sendProbes, watchProbes } from './probes.js';
-import { sendRequest } from './trace-request.js';
+import { sendTraceRequest } from './trace-request.js';
 import { listenersOf, watchRequestOf } from './trace-watch.js';
 import { Watches } from './watches.js';
 
@@ -38,7 +38,9 @@ const CAPTURES_MAX = 4;
 function parse<Value>(schema: z.ZodType<Value>, value: unknown): Value {
   const { data, error } = schema.safeParse(value);
   if (error === undefined) return data;
-  throw invalid(`invalid request: ${error.issues[0]?.path.join('.')}: ${error.issues[0]?.message}`);
+  throw invalidRequest(
+    `invalid request: ${error.issues[0]?.path.join('.')}: ${error.issues[0]?.message}`,
+  );
 }
 
 /** This node's part of the commands. `diagnose/wire` has the order of the steps. */
@@ -54,7 +56,7 @@ export class Steps {
   async perform(step: string, body: unknown): Promise<Reply> {
     switch (step) {
       case 'examine':
-        return json(await this.#examine(parse(runRequest, body).run));
+        return json(await this.#examine(parse(doctorRunRequest, body).run));
       case 'probe':
         return json(await sendProbes(this.#swarm, parse(probeRequest, body)));
       case 'docker-user': {
@@ -72,12 +74,12 @@ export class Steps {
         return json(listenersOf(this.#swarm, request.service));
       }
       case 'request':
-        return json(await sendRequest(this.#swarm, parse(traceRequest, body)));
+        return json(await sendTraceRequest(this.#swarm, parse(traceRequest, body)));
       case 'arrivals':
       case 'sightings':
-        return json(await this.#watches.finish(parse(runRequest, body).run));
+        return json(await this.#watches.finish(parse(doctorRunRequest, body).run));
       default:
-        throw invalid(`unknown step '${step}': upgrade this node`);
+        throw invalidRequest(`unknown step '${step}': upgrade this node`);
     }
   }
 
@@ -90,7 +92,7 @@ export class Steps {
     const { log } = this.#context;
     const capture = new Capture(this.#swarm, request);
     if (this.#captures >= CAPTURES_MAX)
-      throw invalid(`${CAPTURES_MAX} captures are running: end one first`);
+      throw invalidRequest(`${CAPTURES_MAX} captures are running: end one first`);
     this.#captures++;
     log.info(
       { network: request.network, durationMs: request.durationMs },

@@ -29,10 +29,10 @@ import type { NetworkObject } from '../../../../model/swarm-model.js';
 import type { Traced, TraceRequest } from '../index.js';
 import { CONNECT_MS_MAX, connectFrom } from './connect.js';
 import {
+  endpointName,
   endpointsOn,
-  invalid,
+  invalidRequest,
   localEndpoints,
-  nameOf,
   requireNetwork,
   requireService,
 } from './endpoints.js';
@@ -53,14 +53,16 @@ interface Client {
   close?(): Promise<unknown>;
 }
 
-export async function sendRequest(swarm: SwarmParts, request: TraceRequest): Promise<Traced> {
+export async function sendTraceRequest(swarm: SwarmParts, request: TraceRequest): Promise<Traced> {
   const service = requireService(swarm, request.service);
   const wanted = request.network === undefined ? undefined : requireNetwork(swarm, request.network);
   const networks = swarm.assignments.networks.filter(({ id }) =>
     service.networks.some(({ target }) => target === id),
   );
   if (wanted !== undefined && !networks.includes(wanted))
-    throw invalid(`service ${service.name} is not on network ${wanted.spec.name}: omit --network`);
+    throw invalidRequest(
+      `service ${service.name} is not on network ${wanted.spec.name}: omit --network`,
+    );
   if (request.isPublished || networks.length === 0) return throughPort(swarm, service, request);
   const client = await openClient(swarm, service, request, wanted ? [wanted] : networks);
   try {
@@ -133,7 +135,7 @@ async function throughPort(
   );
   if (published === undefined) {
     const which = request.port === undefined ? '' : ` ${request.port}`;
-    throw invalid(
+    throw invalidRequest(
       `service ${service.name} publishes no TCP port${which} in ingress mode: see 'shoal service ls'`,
     );
   }
@@ -179,7 +181,7 @@ function findHeld({ data }: SwarmView<'data'>, addresses: readonly string[]): st
     ({ address, state }) => state === 'holder' && addresses.includes(address),
   );
   if (held !== undefined) return held.address;
-  throw invalid(
+  throw invalidRequest(
     `this node does not hold ${addresses[0]}: trace from the node that 'shoal address ls' names`,
   );
 }
@@ -193,7 +195,7 @@ async function openClient(
 ): Promise<Client> {
   const checked = checkedSwarmOf(swarm.assignments);
   const wanted = request.as === undefined ? undefined : findNamed(checked, request.as);
-  if (typeof wanted === 'string') throw invalid(wanted);
+  if (typeof wanted === 'string') throw invalidRequest(wanted);
   const port = choosePort(service, request);
   const existing = localEndpoints(swarm).flatMap((endpoint) => {
     const { saved, assigned, netns } = endpoint;
@@ -201,19 +203,19 @@ async function openClient(
     const identity = identifyEndpoint({ ...saved, service: assigned?.service }, false);
     if (network === undefined || !('name' in identity)) return [];
     if (wanted && formatIdentity(wanted) !== formatIdentity(identity)) return [];
-    const client = { name: nameOf(endpoint), netns, network, identity };
+    const client = { name: endpointName(endpoint), netns, network, identity };
     const isDenied = findRuling(checked, service, port, client)?.verdict === 'denied';
     return { ...client, rank: 2 * Number(isDenied) + Number(assigned?.service?.id === service.id) };
   });
   const [client] = existing.sort((a, b) => a.rank - b.rank);
   if (client !== undefined) return client;
   if (wanted !== undefined)
-    throw invalid(
+    throw invalidRequest(
       `${wanted.name} has no endpoint on this node in a network of ${service.name}: choose its node with --from`,
     );
   const network = networks.find(({ spec }) => spec.attachable);
   if (network !== undefined) return temporaryClient(swarm, network);
-  throw invalid(
+  throw invalidRequest(
     `nothing on this node is on a network of ${service.name}, and none is attachable: choose another node with --from, or give --published`,
   );
 }

@@ -2,7 +2,7 @@ import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { AgentError } from '../../../../base/error.js';
 import { decodeSegment, flowFilter } from '../../../../dataplane/inspect/index.js';
 import { inNetnsOrHere, listeningPorts, RawSocket } from '../../../../dataplane/io/index.js';
-import type { Sightings, Watched, WatchRequest } from '../index.js';
+import type { TraceObservations, Watched, WatchRequest } from '../index.js';
 import { localEndpoints, requireService } from './endpoints.js';
 import type { Keep } from './watches.js';
 
@@ -43,14 +43,14 @@ export function watchRequestOf(
   swarm: SwarmView<'attachments'>,
   { service, sequence }: WatchRequest,
   keep: Keep,
-): () => Sightings {
+): () => TraceObservations {
   const open = () =>
     keep(
       RawSocket.onLink({ header: 'ip', filter: flowFilter(sequence), bufferBytes: BUFFER_BYTES }),
     );
   const tasks = forTasks(swarm, service, (netns) => inNetnsOrHere(netns, open));
   const underlay = open();
-  const read = (socket: RawSocket, at: Sightings[number]['at'], vxlanPort?: number) =>
+  const read = (socket: RawSocket, at: TraceObservations[number]['at'], vxlanPort?: number) =>
     socket.drain(HEADERS_BYTES).flatMap(({ bytes, isOutgoing, atUs }) => {
       const segment = decodeSegment(bytes, sequence, vxlanPort);
       // A task may also be the client.

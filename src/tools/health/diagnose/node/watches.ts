@@ -1,4 +1,4 @@
-import { invalid } from './endpoints.js';
+import { invalidRequest } from './endpoints.js';
 
 const WATCHES_MAX = 16;
 /** Ends the watch of a command that was killed. Longer than the timeouts of the steps in between. */
@@ -20,7 +20,8 @@ export class Watches {
   /** @param open Opens the sockets, and returns the function that reads them. */
   async start(run: number, open: (keep: Keep) => Read | Promise<Read>): Promise<void> {
     void this.#open.get(run)?.close();
-    if (this.#open.size >= WATCHES_MAX) throw invalid(`${WATCHES_MAX} diagnoses are running`);
+    if (this.#open.size >= WATCHES_MAX)
+      throw invalidRequest(`${WATCHES_MAX} diagnoses are running`);
     const sockets: Closable[] = [];
     const close = () => {
       clearTimeout(timer);
@@ -42,7 +43,7 @@ export class Watches {
 
   async finish(run: number): Promise<unknown> {
     const watch = this.#open.get(run);
-    if (watch === undefined) throw invalid('the diagnosis has expired: run it again');
+    if (watch === undefined) throw invalidRequest('the diagnosis has expired: run it again');
     try {
       return await watch.read();
     } finally {

@@ -1,10 +1,10 @@
 /** `shoal doctor` calls `examine` on all nodes, which also start to watch for probes, then `probe`, then `arrivals`. */
 import * as z from 'zod';
-import { count, name, port, run, text } from './fields.js';
+import { countField, nameField, port, run, textField } from './fields.js';
 
 /** A probe has one byte for its sender. */
 export const DOCTOR_NODES_MAX = 256;
-export const PUBLISHED_PORTS_MAX = 128;
+export const PROBED_PORTS_MAX = 128;
 /** Each datagram and frame is sent this often: at 20 % loss, all copies are lost once in 400,000 times. */
 export const PROBE_COPIES = 8;
 
@@ -16,10 +16,10 @@ const protocol = z.enum(['tcp', 'udp']);
 
 const finding = z.object({
   /** Stable, for programs; listed in docs/diagnose.md. */
-  cause: name,
+  cause: nameField,
   severity: z.enum(['failure', 'warning', 'note']),
-  text,
-  remedy: text,
+  text: textField,
+  remedy: textField,
 });
 export type Finding = z.infer<typeof finding>;
 
@@ -27,13 +27,13 @@ export const findings = z.array(finding);
 
 /** The chain of a host's firewall that drops some packets. */
 const blocker = z.object({
-  family: name,
-  table: name,
-  chain: name,
+  family: nameField,
+  table: nameField,
+  chain: nameField,
   /** No rule matched, and the policy of the chain is to drop. */
   isPolicy: z.boolean(),
   /** The variant of iptables that has the chain; absent for nft. */
-  program: name.optional(),
+  program: nameField.optional(),
   /** The program that writes the chain. */
   manager: z.enum(['ufw', 'firewalld']).optional(),
   /** The drop was not observed, because these rules cannot be traced. */
@@ -53,14 +53,14 @@ const exposedPort = z.object({
   port,
   /** The port to which Docker translates it before FORWARD: the target port in host mode, otherwise the same. */
   containerPort: port.optional(),
-  service: name,
+  service: nameField,
 });
 export type ExposedPort = z.infer<typeof exposedPort>;
 
 /** The step `docker-user` of `shoal import`, for ports that are not published yet. It is answered with findings. */
 export const dockerUserRequest = z.object({ ports: z.array(exposedPort).max(EXPOSED_PORTS_MAX) });
 
-export const runRequest = z.object({ run });
+export const doctorRunRequest = z.object({ run });
 
 export const examination = z.object({
   findings,
@@ -68,17 +68,17 @@ export const examination = z.object({
   network: z
     .object({
       /** The interface through which the data path reaches other nodes. */
-      link: name,
+      link: nameField,
       isVmware: z.boolean(),
-      published: z.array(z.object({ port, service: name })).max(PUBLISHED_PORTS_MAX),
+      published: z.array(z.object({ port, service: nameField })).max(PROBED_PORTS_MAX),
       /** `PathStatus` explains these fields. */
       paths: z.array(
         z.object({
-          node: name,
-          state: name,
-          cause: name,
-          reason: text,
-          mtuBytes: count.optional(),
+          node: nameField,
+          state: nameField,
+          cause: nameField,
+          reason: textField,
+          mtuBytes: countField.optional(),
         }),
       ),
     })
@@ -89,9 +89,9 @@ export type Examination = z.infer<typeof examination>;
 export const probeRequest = z.object({
   run,
   /** The position of this node in the command's list. */
-  sender: count.lt(DOCTOR_NODES_MAX),
+  sender: countField.lt(DOCTOR_NODES_MAX),
   targets: z
-    .array(z.object({ node: name, published: z.array(port).max(PUBLISHED_PORTS_MAX) }))
+    .array(z.object({ node: nameField, published: z.array(port).max(PROBED_PORTS_MAX) }))
     .max(DOCTOR_NODES_MAX),
 });
 export type ProbeRequest = z.infer<typeof probeRequest>;
@@ -101,29 +101,31 @@ const attempt = z.object({
   protocol,
   port,
   /** `ok` if connected or sent, otherwise an errno name. */
-  result: name,
+  result: nameField,
 });
-export type Attempt = z.infer<typeof attempt>;
+export type ProbeAttempt = z.infer<typeof attempt>;
 
 /** `overlayBytes`: the size of full overlay probes; absent if none were sent. */
 export const probes = z.array(
-  z.object({ node: name, attempts: z.array(attempt), overlayBytes: count.optional() }),
+  z.object({ node: nameField, attempts: z.array(attempt), overlayBytes: countField.optional() }),
 );
 export type Probes = z.infer<typeof probes>;
 
-const portProbes = z.array(z.object({ sender: count, protocol, port }));
+const portProbes = z.array(z.object({ sender: countField, protocol, port }));
 export const arrivals = z.object({
   beforeFirewall: portProbes,
   behindFirewall: portProbes,
   /** The list has one entry for each frame. It is absent without an interface on the ingress network. */
-  overlay: z.array(z.object({ sender: count, kind: name, isIntact: z.boolean() })).optional(),
+  overlay: z
+    .array(z.object({ sender: countField, kind: nameField, isIntact: z.boolean() }))
+    .optional(),
   /** Lists what the firewall has dropped. This and the following fields are absent before 0.5. */
   drops: z.array(z.object({ traffic, blocker })).max(DROPS_MAX).optional(),
   /** Published ports for which the kernel path took a probe behind the firewall. No socket sees such a probe. */
-  offloaded: z.array(port).max(PUBLISHED_PORTS_MAX).optional(),
+  offloaded: z.array(port).max(PROBED_PORTS_MAX).optional(),
   /** Rules that may have dropped more. Their chain depends on the traffic. */
   untraced: blocker.optional(),
   /** Published ports whose proxy accepts connections, and reaches no task. */
-  unserved: z.array(port).max(PUBLISHED_PORTS_MAX).optional(),
+  unserved: z.array(port).max(PROBED_PORTS_MAX).optional(),
 });
 export type Arrivals = z.infer<typeof arrivals>;

@@ -1,6 +1,6 @@
 /** Reads the output of `iptables -S`. */
 
-export interface Condition {
+export interface RuleMatch {
   /** `-s`, `--dport`. */
   readonly option: string;
   readonly values: readonly string[];
@@ -10,7 +10,7 @@ export interface Condition {
 }
 
 export interface IptablesRule {
-  readonly conditions: readonly Condition[];
+  readonly conditions: readonly RuleMatch[];
   /** A verdict or a chain; empty if the rule only counts. */
   readonly target: string;
   readonly isGoto: boolean;
@@ -49,7 +49,7 @@ function splitWords(line: string): string[] {
 }
 
 function parseRule(words: readonly string[]): IptablesRule {
-  const conditions: (Condition & { values: string[] })[] = [];
+  const conditions: (RuleMatch & { values: string[] })[] = [];
   let module: string | undefined;
   for (let at = 0; at < words.length; at++) {
     const option = words[at] ?? '';
@@ -65,7 +65,7 @@ function parseRule(words: readonly string[]): IptablesRule {
 }
 
 /** Returns the conditions as arguments of `iptables`. */
-export function formatConditions(conditions: readonly Condition[]): string[] {
+export function formatConditions(conditions: readonly RuleMatch[]): string[] {
   return conditions.flatMap(({ option, values, isNegated, module }, index) => [
     ...(module !== undefined && module !== conditions[index - 1]?.module ? ['-m', module] : []),
     ...(isNegated ? ['!'] : []),

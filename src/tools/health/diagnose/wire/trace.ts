@@ -1,54 +1,62 @@
 /** `shoal trace` calls `watch` on all nodes, `request` on one, then `sightings` on all. */
 import * as z from 'zod';
-import { name, port, run, text } from './fields.js';
+import { nameField, port, run, textField } from './fields.js';
 
 /** The client's initial sequence number identifies the connection. */
 const sequence = z.uint32().min(2).multipleOf(2);
 
-export const watchRequest = z.object({ run, service: name, sequence });
+export const watchRequest = z.object({ run, service: nameField, sequence });
 export type WatchRequest = z.infer<typeof watchRequest>;
 
 /** The node's tasks of the service, with the TCP ports that they listen on. */
-export const watched = z.array(z.object({ taskId: name, listening: z.array(port) }));
+export const watched = z.array(z.object({ taskId: nameField, listening: z.array(port) }));
 export type Watched = z.infer<typeof watched>;
 
-export const HTTP_PATH = /^\/[!-~]{0,2000}$/;
+export const TRACE_HTTP_PATH = /^\/[!-~]{0,2000}$/;
 
 export const traceRequest = z.object({
-  service: name,
+  service: nameField,
   sequence,
-  network: name.optional(),
+  network: nameField.optional(),
   /** Names the service or container whose endpoint is the client. */
-  as: name.optional(),
+  as: nameField.optional(),
   isPublished: z.boolean(),
   port: port.optional(),
   /** Used if neither the request nor the service names a port. */
   listeningPort: port.optional(),
-  httpPath: z.string().regex(HTTP_PATH).optional(),
+  httpPath: z.string().regex(TRACE_HTTP_PATH).optional(),
 });
 export type TraceRequest = z.infer<typeof traceRequest>;
 
 export const traced = z.object({
-  service: name,
-  client: text,
+  service: nameField,
+  client: textField,
   entry: z.enum(['vip', 'dnsrr', 'published']),
   /** This is absent if the name did not resolve. */
-  address: name.optional(),
+  address: nameField.optional(),
   port,
   targetPort: port,
   /** These are the service's tasks as the client's node knows them. */
   tasks: z.array(
-    z.object({ taskId: name, name, node: name, addresses: z.array(name), isReady: z.boolean() }),
+    z.object({
+      taskId: nameField,
+      name: nameField,
+      node: nameField,
+      addresses: z.array(nameField),
+      isReady: z.boolean(),
+    }),
   ),
-  paths: z.array(z.object({ node: name, state: name, rttMs: z.number().optional() })),
+  paths: z.array(z.object({ node: nameField, state: nameField, rttMs: z.number().optional() })),
   /** This is absent if no policy applies, and if the client's agent is older than policy. */
-  policy: z.object({ verdict: name, reason: text, remedy: text.optional() }).optional(),
+  policy: z
+    .object({ verdict: nameField, reason: textField, remedy: textField.optional() })
+    .optional(),
   /** The task that the proxy of a published port chose. */
-  taskId: name.optional(),
+  taskId: nameField.optional(),
   /** `result`: `ok` or an errno name. */
-  connect: z.object({ result: name, ms: z.number() }).optional(),
+  connect: z.object({ result: nameField, ms: z.number() }).optional(),
   /** `line`: the first of the response; empty without one. */
-  http: z.object({ line: text, ms: z.number() }).optional(),
+  http: z.object({ line: textField, ms: z.number() }).optional(),
 });
 export type Traced = z.infer<typeof traced>;
 
@@ -58,7 +66,7 @@ export const sightings = z.array(
     at: z.enum(['underlay', 'task']),
     kind: z.enum(['request', 'accept', 'reset']),
     /** Address of the task. */
-    server: name,
+    server: nameField,
   }),
 );
-export type Sightings = z.infer<typeof sightings>;
+export type TraceObservations = z.infer<typeof sightings>;

@@ -30,7 +30,7 @@ interface Failing extends Pick<FailingPort, 'failures' | 'attempts'> {
   readonly taskIds: ReadonlySet<string>;
 }
 
-export class PortWatch {
+export class PortCounterWatch {
   #ports = new Map<string, PortState>();
 
   /** Returns the ports on which more than two thirds of the attempts have failed since the last verdict. */

@@ -4,7 +4,7 @@ import {
   buildOverview,
   type Facts,
   findProblems,
-  listRoutes,
+  listHttpRoutes,
   type NodeFacts,
   type Overview,
   type RouteStatus,
@@ -14,7 +14,7 @@ import {
 import { NodeReporter } from './node-report.js';
 import { NodeSample } from './node-sample.js';
 import type { ReportSources } from './sources.js';
-import { REQUEST_MS_MAX, type Request, Survey } from './survey.js';
+import { SURVEY_MS_MAX, Survey, type SurveyRequest } from './survey.js';
 import { gatherFacts } from './swarm-facts.js';
 
 const SHARED_MS = 1000;
@@ -50,8 +50,8 @@ export class Examiner {
   #volumes: { readonly found: Facts['volumes']; readonly atMs: number } | undefined;
 
   constructor(sources: ReportSources) {
-    const request: Request = (nodeId, path) =>
-      requestJson(sources.nodes.upstream(nodeId), { path, timeoutMs: REQUEST_MS_MAX });
+    const request: SurveyRequest = (nodeId, path) =>
+      requestJson(sources.nodes.upstream(nodeId), { path, timeoutMs: SURVEY_MS_MAX });
     this.#sources = sources;
     this.reporter = new NodeReporter(sources);
     this.#brief = { survey: new Survey(request, true) };
@@ -71,7 +71,7 @@ export class Examiner {
   async routes(): Promise<RouteStatus[]> {
     const own = this.reporter.report(true);
     const gathering = { sources: this.#sources, sample: this.#sample, isThorough: false };
-    return listRoutes(await gatherFacts({ ...gathering, own, survey: this.#brief.survey }));
+    return listHttpRoutes(await gatherFacts({ ...gathering, own, survey: this.#brief.survey }));
   }
 
   #gather({ isBrief = false, isThorough = false, chosen }: Question): Promise<Facts> {

@@ -13,7 +13,7 @@ import {
   NOTICE_CHARS_MAX,
   type NodeReport,
   type Notice,
-  PortWatch,
+  PortCounterWatch,
   REPORTED_NOTICES_MAX,
   REPORTED_PATHS_MAX,
   REPORTED_PORTS_MAX,
@@ -32,7 +32,7 @@ const STARTING_MS = 15_000;
 
 interface Watches {
   readonly notices: SwarmNotices;
-  readonly ports: PortWatch;
+  readonly ports: PortCounterWatch;
   readonly tasks: DeafTasks;
   readonly routedTasks: DeafTasks;
 }
@@ -104,7 +104,7 @@ export class NodeReporter {
   #watch(swarm: SwarmParts): Watches {
     const watches = this.#watches.get(swarm) ?? {
       notices: new SwarmNotices(swarm),
-      ports: new PortWatch(),
+      ports: new PortCounterWatch(),
       tasks: new DeafTasks(),
       routedTasks: new DeafTasks(({ service }) => {
         const { labels = {} } =

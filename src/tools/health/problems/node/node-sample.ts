@@ -1,6 +1,6 @@
 import type { NodeEntry } from '../../../../control/index.js';
 import { spreadSample } from '../../../../model/sample.js';
-import type { Answer } from './survey.js';
+import type { SurveyAnswer } from './survey.js';
 
 /** A manager asks all nodes of a swarm up to this size. */
 const ASKED_MAX = 256;
@@ -22,7 +22,7 @@ export class NodeSample {
     return [...new Set([...managers, ...troubled, ...turn])];
   }
 
-  note(answers: ReadonlyMap<string, Answer>): void {
+  note(answers: ReadonlyMap<string, SurveyAnswer>): void {
     for (const [id, { report }] of answers) {
       const { notices, failingPorts, deafTasks, failingTasks, faults } = report ?? {};
       const lists = [notices, failingPorts, deafTasks, failingTasks, faults];

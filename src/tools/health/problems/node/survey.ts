@@ -4,22 +4,22 @@ import { type NodeFacts, nodeReport, readOlderStatus } from '../index.js';
 
 /** A caller waits this long. A request goes on after that, and its answer serves the next caller. */
 const WAIT_MS_MAX = 1500;
-export const REQUEST_MS_MAX = 5000;
+export const SURVEY_MS_MAX = 5000;
 /** A node is not asked again within this time. */
 const REUSE_MS = 1000;
 /** An older answer is not shown, and its memory is freed. */
 const KEEP_MS = 5000;
 const CONCURRENT_NODES = 64;
 
-export type Answer = Pick<NodeFacts, 'answer' | 'report'> & { readonly ageMs: number };
-/** It rejects if the node is not reached within `REQUEST_MS_MAX`. */
-export type Request = (
+export type SurveyAnswer = Pick<NodeFacts, 'answer' | 'report'> & { readonly ageMs: number };
+/** It rejects if the node is not reached within `SURVEY_MS_MAX`. */
+export type SurveyRequest = (
   nodeId: string,
   path: string,
 ) => Promise<{ readonly status: number; readonly json: unknown }>;
 
 interface Entry {
-  answer?: (Omit<Answer, 'ageMs'> & { readonly atMs: number }) | undefined;
+  answer?: (Omit<SurveyAnswer, 'ageMs'> & { readonly atMs: number }) | undefined;
   pending?: Promise<void> | undefined;
   /** A caller has already waited for this node in vain, and the next ones need not. */
   isSilent: boolean;
@@ -27,18 +27,18 @@ interface Entry {
 
 /** Asks other nodes for their reports. Callers share requests and answers, and no node has two requests at once. */
 export class Survey {
-  readonly #request: Request;
+  readonly #request: SurveyRequest;
   readonly #path: string;
   readonly #entries = new Map<string, Entry>();
   #forget: NodeJS.Timeout | undefined;
 
-  constructor(request: Request, isBrief: boolean) {
+  constructor(request: SurveyRequest, isBrief: boolean) {
     this.#request = request;
     this.#path = `/shoal/v1/node-report${isBrief ? '?brief=true' : ''}`;
   }
 
   /** @param isThorough It waits also for nodes that were silent before, and reuses no answer. */
-  async ask(nodeIds: readonly string[], isThorough = false): Promise<Map<string, Answer>> {
+  async ask(nodeIds: readonly string[], isThorough = false): Promise<Map<string, SurveyAnswer>> {
     clearTimeout(this.#forget);
     this.#forget = setTimeout(() => this.#entries.clear(), 4 * KEEP_MS).unref();
     const entries = nodeIds.map((id) => {
@@ -87,7 +87,7 @@ export class Survey {
     };
   }
 
-  async #fetch(id: string): Promise<Omit<Answer, 'ageMs'>> {
+  async #fetch(id: string): Promise<Omit<SurveyAnswer, 'ageMs'>> {
     const { status, json } = await this.#request(id, this.#path);
     if (status === 200) return { answer: 'full', report: nodeReport.parse(json) };
     if (status !== 404) throw new Error(`the node answered with status ${status}`);

@@ -5,7 +5,7 @@ import { entryOf } from '../../../../base/collections.js';
 import type { NodeEntry } from '../../../../control/index.js';
 import { gatherHttp } from '../../../../features/https/node/http-facts.js';
 import { checkPolicies, findUnprotected } from '../../../../features/policy/node/flow-report.js';
-import type { Member } from '../../../../gossip/index.js';
+import type { GossipMember } from '../../../../gossip/index.js';
 import { listVolumesAtRisk } from '../../../../model/pins.js';
 import type { TaskObject } from '../../../../model/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeState } from '../../../../model/swarm-model.js';
@@ -13,7 +13,7 @@ import type { Facts, Labelled, NodeFacts, NodeReport, ServiceFacts } from '../in
 import { distinguishTwins } from '../index.js';
 import type { NodeSample } from './node-sample.js';
 import type { ReportSources } from './sources.js';
-import type { Answer, Survey } from './survey.js';
+import type { Survey, SurveyAnswer } from './survey.js';
 
 const PINGED_MAX = 32;
 const PING_MS = 400;
@@ -22,7 +22,7 @@ const DISCOVERY_MS = 10_000;
 /** A history of this length may have lost older entries. */
 const LONG_HISTORY = 10_000;
 
-const STATES: Readonly<Record<Member['state'], NodeState | undefined>> = {
+const STATES: Readonly<Record<GossipMember['state'], NodeState | undefined>> = {
   alive: 'ready',
   suspect: undefined,
   restarting: 'disconnected',
@@ -136,8 +136,8 @@ const toUnixMs = (monotonicMs: number | undefined) =>
 function describeNode(
   swarm: SwarmView<'session' | 'timeline'>,
   { id, hostname: name, role, state, availability, address }: NodeEntry,
-  member: Member['state'] | undefined,
-  { answer, report, ageMs }: Answer = { answer: 'not_asked', ageMs: 0 },
+  member: GossipMember['state'] | undefined,
+  { answer, report, ageMs }: SurveyAnswer = { answer: 'not_asked', ageMs: 0 },
   atMs: number,
 ): NodeFacts {
   const stored = swarm.manager?.node(id);

@@ -2,7 +2,7 @@
 export const SEVERITIES = ['failure', 'warning', 'note'] as const;
 export type Severity = (typeof SEVERITIES)[number];
 
-export type ObjectKind =
+export type ProblemObjectKind =
   | 'swarm'
   | 'node'
   | 'path'

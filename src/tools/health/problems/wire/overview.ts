@@ -1,14 +1,14 @@
 /** The answers of `GET /shoal/v1/overview` and `/shoal/v1/problems`. Their texts may hold users' control characters. */
 import type { ServiceMode, UpdateState } from '../../../../model/service-model.js';
 import type { NodeAvailability, NodeState } from '../../../../model/swarm-model.js';
-import type { ObjectKind, ProblemCode, Severity } from './codes.js';
+import type { ProblemCode, ProblemObjectKind, Severity } from './codes.js';
 import type { PortCounters } from './node-report.js';
 
 export interface Problem {
   readonly code: ProblemCode;
   readonly severity: Severity;
   /** A port is named `tcp/80`, a path `node1-node2`, a fault by its id. */
-  readonly object: { readonly kind: ObjectKind; readonly name: string };
+  readonly object: { readonly kind: ProblemObjectKind; readonly name: string };
   /** This sentence says what is wrong, and names the object. */
   readonly summary: string;
   /** The problem began at this Unix time. */

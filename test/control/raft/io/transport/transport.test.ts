@@ -7,7 +7,7 @@ import {
   encodeHello,
   FRAME_BYTES_MAX,
 } from '../../../../../src/control/raft/io/transport/frames.js';
-import { Transport } from '../../../../../src/control/raft/io/transport/transport.js';
+import { RaftTransport } from '../../../../../src/control/raft/io/transport/transport.js';
 import { idOf, until } from '../cluster.js';
 import { Pipe } from '../pipe.js';
 
@@ -41,7 +41,7 @@ const append = (from: number, to: number, bytes: number): RaftMessage => ({
 /** A transport whose dials end as `answer` specifies. */
 class Side {
   readonly id: RaftId;
-  readonly transport: Transport;
+  readonly transport: RaftTransport;
   readonly received: RaftMessage[] = [];
   readonly gone: RaftId[] = [];
   losses = 0;
@@ -51,7 +51,7 @@ class Side {
 
   constructor(t: Test, id: number) {
     this.id = idOf(id);
-    this.transport = new Transport({
+    this.transport = new RaftTransport({
       self: this.id,
       prng: new Prng(id),
       idleTimeoutMs: SILENCE_MS,
