@@ -14,7 +14,7 @@ export interface TarFile {
 
 export interface TarHeader {
   readonly name: string;
-  /** This is `0` for a regular file, and `x` for the pax records of the next entry. */
+  /** `type` is `0` for a regular file, and `x` for the pax records of the next entry. */
   readonly type: string;
   readonly bytes: number;
 }

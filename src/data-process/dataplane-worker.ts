@@ -87,7 +87,7 @@ export type DataplaneCommand =
       readonly index: number;
       readonly connections: readonly AcceptedConnection[];
     }
-  /** This is valid only before `start`. A later state adds to the earlier ones. */
+  /** `restore` is valid only before `start`. A later state adds to the earlier ones. */
   | { readonly kind: 'restore'; readonly state: PacketState }
   /** The thread reads nothing and sends no probe before this command, because a predecessor may still do so. */
   | { readonly kind: 'start' }

@@ -54,7 +54,7 @@ export interface NamespaceNames {
   /** The path of the network namespace, or `undefined` for the host's. */
   readonly netns: string | undefined;
   readonly names: Names;
-  /** This is false if all networks of the namespace are internal, because queries could carry data out. */
+  /** `hasUpstreams` is false if all networks of the namespace are internal, because queries could carry data out. */
   readonly hasUpstreams: boolean;
   /** The `--dns` of the task or container; read when the resolver opens. */
   readonly requested: readonly string[];

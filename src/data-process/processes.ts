@@ -20,7 +20,7 @@ import { bootId, startTimeOf } from '../base/io/process-stat.js';
 /** Preferred to the data directory, whose path may be too long for a socket, and whose disk may be full. */
 const SOCKET_FOLDER = '/run/shoal/proxy';
 const END_MS_MAX = 2000;
-/** This is above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
+/** The priority is above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
 const NICENESS = -10;
 /** Number of inherited sockets, which start at descriptor 3. */
 export const INHERITED_VARIABLE = 'SHOAL_LISTEN_FDS';
@@ -128,7 +128,7 @@ export async function spawnProxy(
   });
   child.unref();
   await once(child, 'spawn');
-  // It has inherited a raised priority, but must not delay applications while it loads.
+  // The child has inherited a raised priority, but must not delay applications while it loads.
   if (getPriority() === NICENESS) setPriority(child.pid as number, 0);
   return child.pid as number;
 }
@@ -142,7 +142,7 @@ export async function endProxy(
     try {
       if (isRunning(proxy)) process.kill(proxy.pid, signal);
     } catch {
-      // It has just exited.
+      // The process has just exited.
     }
     const endMs = performance.now() + END_MS_MAX;
     while (isRunning(proxy) && performance.now() < endMs) await delay(10);

@@ -36,7 +36,7 @@ export interface Hello {
   readonly settings: ProcessSettings;
   readonly version: string;
   readonly format: number;
-  /** These are the rows that agents have written, without the process's own. */
+  /** The rows that agents have written, without the process's own. */
   readonly rows: readonly DataRowChange[];
   /** The kernel path has failed, and a new process would try it again. */
   readonly hasFailed?: boolean;
@@ -81,7 +81,7 @@ export interface NetworkStats extends ReturnType<NodePorts['stats']> {
 export interface ProcessStats {
   readonly ingress: IngressStats;
   readonly names: NameTotals;
-  /** This is absent once the process is retired. */
+  /** `network` is absent once the process is retired. */
   readonly network?: NetworkStats | undefined;
 }
 

@@ -26,7 +26,7 @@ import { STARTS_MAX, Standby } from './standby.js';
 const RELAY_LINGER_MS = 300_000;
 /** Each copy of the packet thread's state has what changed during the last, so little is left for the pause. */
 const EARLY_COPIES = 3;
-/** This is enough for another node to take the floating addresses, and SIGKILL follows SIGTERM after two seconds. */
+/** This time is enough for another node to take the floating addresses, and SIGKILL follows SIGTERM after two seconds. */
 const LEAVE_ADDRESSES_MS = 1200;
 
 export interface DataProcessOptions {
@@ -49,7 +49,7 @@ export class DataProcess {
   #network: NodeNetwork | undefined;
   #journal: Journal | undefined;
   #standby: Standby | undefined;
-  /** It serves ports and names until this process has rows for them. */
+  /** The predecessor serves ports and names until this process has rows for them. */
   #predecessor: ProcessChannel<ProcessCalls> | undefined;
   #relayed = { bytes: 0, untilMs: 0 };
   #hasYielded = false;
@@ -70,7 +70,7 @@ export class DataProcess {
     return this.#isRetired;
   }
 
-  /** This is false until the first update, and again once the process is retired. */
+  /** `hasAgentRows` is false until the first update, and again once the process is retired. */
   get hasAgentRows(): boolean {
     return this.rows.one('ports') !== undefined;
   }

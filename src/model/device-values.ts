@@ -5,13 +5,13 @@ import type { Syntax } from './label-values.js';
 export interface DeviceMapping {
   readonly source: string;
   readonly target: string;
-  /** These are some of the letters `rwm`: read, write and mknod. */
+  /** Some of the letters `rwm`: read, write and mknod. */
   readonly permissions: string;
 }
 
 export interface DeviceList {
   readonly paths: readonly DeviceMapping[];
-  /** These are names of the Container Device Interface, such as `nvidia.com/gpu=0`. */
+  /** Names of the Container Device Interface, such as `nvidia.com/gpu=0`. */
   readonly cdiNames: readonly string[];
 }
 

@@ -59,9 +59,9 @@ export function localTagOf(image: string): string | undefined {
 export const isLocalTag = (tag: string): boolean => isBuiltImage(tag.replace(/^copy\./, ''));
 
 export interface ImageConfig {
-  /** This is the form `linux/amd64`. */
+  /** The form `linux/amd64`. */
   readonly platform: string;
-  /** These are the digests of the uncompressed layers, lowest first. */
+  /** The digests of the uncompressed layers, lowest first. */
   readonly layers: readonly string[];
 }
 
@@ -103,8 +103,8 @@ export interface MissingBlobs {
 }
 
 export interface CommittedImage {
-  /** These are the host names of the nodes that have the image now. */
+  /** The host names of the nodes that have the image now. */
   readonly nodes: readonly string[];
-  /** It says why no second node has the image, although the swarm has several. */
+  /** The warning says why no second node has the image, although the swarm has several. */
   readonly warning?: string;
 }

@@ -93,7 +93,7 @@ const POLICY = {
   isAppliedByNode: true,
 } as const;
 const SCHEDULE = { ...CHECK, level: 7 } as const;
-/** These are labels of the container, because a change must replace the tasks. */
+/** Labels of the container, because a change must replace the tasks. */
 const DEVICE = {
   ...({ scopes: ['container'], refusedOn: ['container'], isKernelCapable: true } as const),
   ...({ level: 7, isAppliedByNode: true } as const),
@@ -149,7 +149,7 @@ export const LABELS = {
   'shoal.drain': {
     ...BALANCING,
     syntax: duration('a duration up to 1m', 0, 60_000),
-    // This is enough for requests in progress; an update does not wait for long-lived connections.
+    // The default is enough for requests in progress; an update does not wait for long-lived connections.
     default: '5s',
     help: 'time that open connections of a stopping task get before its stop signal',
   },

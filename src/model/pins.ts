@@ -15,7 +15,7 @@ export interface Pin {
   readonly nodeId: NodeId;
   /** The name stays known after the node was removed. */
   readonly hostname: string;
-  /** These are the names of the replica's volumes and the paths of its bind mounts. */
+  /** The names of the replica's volumes and the paths of its bind mounts. */
   readonly data: readonly string[];
   /** The version rises whenever a task is assigned, so an unchanged one proves that no task has written to the data. */
   readonly version: number;

@@ -30,7 +30,7 @@ export interface AcceptRule {
 }
 
 export interface ReachRule {
-  /** This is `any`, `host`, `internet`, or a canonical CIDR without host bits. */
+  /** `target` is `any`, `host`, `internet`, or a canonical CIDR without host bits. */
   readonly target: string;
   readonly ports?: Ports;
 }
@@ -48,7 +48,7 @@ export const NOT_INTERNET = [
   '198.18.0.0/15',
   '224.0.0.0/3',
 ];
-/** This is the block of global unicast addresses. */
+/** The block of global unicast addresses. */
 export const INTERNET6 = '2000::/3';
 
 const PORT_MAX = 65_535;

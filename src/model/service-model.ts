@@ -276,7 +276,7 @@ export interface UpdateStatus {
 }
 
 export interface JobStatus {
-  /** It is incremented to run the job again. */
+  /** The iteration is incremented to run the job again. */
   readonly iteration: number;
   readonly lastExecutionMs: number;
   readonly schedule?: JobSchedule;

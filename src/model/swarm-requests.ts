@@ -14,7 +14,7 @@ export interface Rotation {
 /** A root CA of the user: `docker swarm ca --rotate --ca-cert --ca-key`. */
 export interface GivenRoot {
   readonly certPem: string;
-  /** This is absent if an external CA has the key. */
+  /** `keyPem` is absent if an external CA has the key. */
   readonly keyPem?: string | undefined;
 }
 

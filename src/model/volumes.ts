@@ -1,4 +1,4 @@
-/** These are the answers of the routes that `shoal volume` uses. */
+/** The answers of the routes that `shoal volume` uses. */
 import type { DataCopy, VolumeRuntime } from './data-identity.js';
 import type { Pin } from './pins.js';
 import type { Labels } from './swarm-model.js';
@@ -26,7 +26,7 @@ export interface NodeVolumes {
   readonly isEngineAway?: boolean | undefined;
   /** The newest format that the node knows. Release 0.5 states none: it knows format 1, and keeps no marks. */
   readonly digestFormat?: number | undefined;
-  /** It says why the list is incomplete. */
+  /** The error says why the list is incomplete. */
   readonly error?: string | undefined;
 }
 
@@ -40,7 +40,7 @@ export interface TreeSummary {
   readonly digest: string;
   /** Absent for format 1. */
   readonly format?: DigestFormat | undefined;
-  /** It changes with every write to the files on this node. */
+  /** The stamp changes with every write to the files on this node. */
   readonly stamp: string;
   readonly files: number;
   /** The files take this much space on the disk. */

@@ -20,7 +20,7 @@ const ports = z.array(
 const containerRecord = z.object({
   id: z.string(),
   name: z.string(),
-  /** This is absent if the container was created on the engine's own networks and connected later. */
+  /** `sandbox` is absent if the container was created on the engine's own networks and connected later. */
   sandbox: z
     .object({
       name: z.string(),

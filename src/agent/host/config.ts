@@ -137,7 +137,7 @@ export interface ApiTls {
 
 export interface ClassicConfig {
   readonly address: ListenAddress;
-  /** This is absent if the endpoint has no TLS. */
+  /** `tls` is absent if the endpoint has no TLS. */
   readonly tls?: Pick<ApiTls, 'files'>;
   readonly strategy: ClassicStrategy;
   /** Token of the discovery group to show; absent: all nodes. */

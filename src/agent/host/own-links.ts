@@ -15,7 +15,7 @@ const SETTLE_MS = 1000;
 export interface AddressLink {
   readonly address: string;
   readonly name: string;
-  /** It is absent if the link no longer exists. */
+  /** `link` is absent if the link no longer exists. */
   readonly link: Link | undefined;
   /** The link no longer has the address, which had this form with its prefix length. */
   readonly lostCidr?: string;

@@ -18,7 +18,7 @@ export interface Attachment {
   /** UDP datagrams may keep the client's source address: see `EndpointRecord.answersDatagrams`. */
   readonly answersDatagrams?: boolean;
   readonly answersDatagrams6?: boolean;
-  /** This is absent for attachments requested through this node's API. */
+  /** `assigned` is absent for attachments requested through this node's API. */
   readonly assigned?: Assigned;
 }
 

@@ -12,7 +12,7 @@ import type { VipOutliers } from '../../dataplane/services/index.js';
 export class NodeDataplane {
   readonly #data: DataClient;
   readonly #writer: TableRowWriter;
-  /** These are the tables that were published last. */
+  /** The tables that were published last. */
   tables: Tables = NOTHING_PUBLISHED.tables;
 
   constructor(data: DataClient) {

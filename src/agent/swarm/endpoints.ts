@@ -4,7 +4,7 @@ import type { OwnEndpoint, OwnRecords } from './own-records.js';
 
 /** Gives the endpoints that the tables are derived from to readers outside the data path. It does nothing until asked. */
 export class Endpoints {
-  /** This is called after each change of the tables, and must not reject. A new task waits for its result. */
+  /** `follower` is called after each change of the tables, and must not reject. A new task waits for its result. */
   follower: (() => Promise<void>) | undefined;
   readonly #view: GossipView;
   readonly #own: Pick<OwnRecords, 'list'>;

@@ -7,7 +7,7 @@ import {
 import type { IngressEndpoint } from '../../dataplane/services/index.js';
 
 export interface BackendRow extends IngressEndpoint {
-  /** This is absent if the task's agent is older than this field. */
+  /** `identity` is absent if the task's agent is older than this field. */
   readonly identity?: EndpointIdentity;
 }
 

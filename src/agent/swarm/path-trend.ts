@@ -15,7 +15,7 @@ const USUAL_AFTER_MS = 86_400_000;
 export class PathTrend {
   lossySinceMs: number | undefined;
   slowSinceMs: number | undefined;
-  /** This is the shortest round trip so far. */
+  /** The shortest round trip so far. */
   usualRttMs = Number.POSITIVE_INFINITY;
   #loss = 0;
   /** These count the reports in which the loss rose, and the chance of those since the last of them. */

@@ -183,7 +183,7 @@ export class SwarmNode implements OwnNode {
     if (saved === undefined) {
       if (hasStore(config.dataDir)) {
         log.warn({ dataDir: config.dataDir }, "a manager's state is unused: see docker info");
-        // It can be recovered only after it was unlocked.
+        // The store can be recovered only after it was unlocked.
         if (await this.#local.isLocked().catch(() => false)) this.#phase = { kind: 'locked' };
       }
       return endProxies(config.dataDir);

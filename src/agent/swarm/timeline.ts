@@ -7,7 +7,7 @@ const CRASHES_KEPT = 8;
 export class Timeline {
   /** The node became active at this time, and knows nothing earlier. */
   readonly startMs = performance.now();
-  /** It is absent while the node reaches a quorum, and if it never has. */
+  /** `quorumLostMs` is absent while the node reaches a quorum, and if it never has. */
   quorumLostMs: number | undefined;
   /** The data process was replaced after a crash at these times. */
   crashesMs: readonly number[] = [];

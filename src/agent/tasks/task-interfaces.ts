@@ -41,7 +41,7 @@ export interface TaskInterfacesDependencies {
   /** Timeout for connections to end before a task of this service is stopped. */
   drainMs(serviceId: string): number;
   readonly checks: Pick<NodeChecks, 'add' | 'remove'>;
-  /** This is also called for a task that only the previous agent had attached. */
+  /** `onUnwire` is also called for a task that only the previous agent had attached. */
   onUnwire?(taskId: string): void;
   /** Resolves when resolvers are open and the records of these networks have arrived. */
   usable(networkIds: readonly string[]): Promise<void>;

@@ -28,7 +28,7 @@ export interface ContainerBackend {
 export interface RemoteContainer {
   readonly nodeId: string;
   readonly containerId: string;
-  /** This is set only if the reference is the task's id, and so names no container. */
+  /** `task` is set only if the reference is the task's id, and so names no container. */
   readonly task?: TaskObject;
 }
 

@@ -16,7 +16,7 @@ import { readUpgradeHead } from './http.js';
 export interface Upstream {
   /** Error messages use this name. */
   readonly name: string;
-  /** This is absent for this host's engine. */
+  /** `nodeId` is absent for this host's engine. */
   readonly nodeId?: string;
   /** Prefix of all paths. */
   readonly prefix: string;
@@ -24,7 +24,7 @@ export interface Upstream {
   readonly headers: Readonly<Record<string, string>>;
   /** Newest supported API version. */
   readonly apiVersion: string;
-  /** It did not respond to the last ping: a request may hang. */
+  /** The node did not respond to the last ping: a request may hang. */
   readonly isAway?: boolean;
   /** The error for a route that the node's agent does not offer to other nodes. */
   readonly tooOldText?: string;

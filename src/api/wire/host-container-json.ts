@@ -225,7 +225,7 @@ export interface HostContainer {
   }[];
   readonly createdAtMs: number;
   readonly startedAtMs?: number;
-  /** This is absent if the time is unknown: workers do not store it. */
+  /** `finishedAtMs` is absent if the time is unknown: workers do not store it. */
   readonly finishedAtMs?: number;
 }
 

@@ -42,7 +42,7 @@ export type LocalState = 'inactive' | 'pending' | 'active' | 'error' | 'locked';
 /** This node's membership in the swarm. */
 export interface LocalSwarm {
   readonly state: LocalState;
-  /** This is empty outside a swarm. */
+  /** `nodeId` is empty outside a swarm. */
   readonly nodeId: string;
   readonly nodeAddress: string;
   /** The reason for state `error` or `pending`; otherwise empty. */
@@ -119,14 +119,14 @@ export interface FlowsAnswer {
     readonly port: string;
     readonly serviceId: string;
     readonly serviceName: string;
-    /** This is absent until the flow is assigned to a task. */
+    /** `taskId` is absent until the flow is assigned to a task. */
     readonly taskId?: string;
     /** The name has the form `web.2`. Agents before 0.5 do not send it. */
     readonly taskName?: string;
     /** The task's address and port. */
     readonly backend?: string;
     readonly ageMs: number;
-    /** This is absent if the driver counts bytes only at the end of a flow. */
+    /** The byte counts are absent if the driver counts bytes only at the end of a flow. */
     readonly bytesUp?: number;
     readonly bytesDown?: number;
   }[];

@@ -7,7 +7,7 @@ import { nearestWord } from '../../base/nearest-word.js';
 import { usage } from '../error.js';
 
 export interface TlsFiles {
-  /** It may hold `ca.pem`, `cert.pem` and `key.pem`. */
+  /** The folder may hold `ca.pem`, `cert.pem` and `key.pem`. */
   readonly folder: string;
   readonly verifies: boolean;
 }

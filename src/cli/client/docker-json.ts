@@ -89,7 +89,7 @@ export interface ServiceJson extends StoredJson {
   };
 }
 
-/** This is a type alias, because an interface would not be assignable to `Json`. */
+/** `ServiceSpecJson` is a type alias, because an interface would not be assignable to `Json`. */
 export type ServiceSpecJson = {
   readonly Name: string;
   readonly Labels?: Labels;

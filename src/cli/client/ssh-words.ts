@@ -6,7 +6,7 @@ import { type SshFailure, usage } from '../error.js';
 
 export interface SshDestination {
   readonly user: string | undefined;
-  /** This is a name, an alias of ssh's configuration, or an address without brackets. */
+  /** A name, an alias of ssh's configuration, or an address without brackets. */
   readonly host: string;
   readonly port: number | undefined;
 }

@@ -1,4 +1,4 @@
-// This is the only file that starts the system's `ssh`, whose configuration, agent and known hosts therefore apply.
+// The only file that starts the system's `ssh`, whose configuration, agent and known hosts therefore apply.
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

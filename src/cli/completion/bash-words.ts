@@ -7,7 +7,7 @@ import { splitWords } from '../compose/words.js';
 const CURSOR = '\0';
 
 interface BashLine {
-  /** These are the words after the command's name, without quotes. The last one ends at the cursor. */
+  /** The words after the command's name, without quotes. The last one ends at the cursor. */
   readonly words: readonly string[];
   /** Returns the text that bash must insert for a whole word. */
   readonly insertion: (word: string) => string;

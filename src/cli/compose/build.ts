@@ -20,7 +20,7 @@ const PLATFORM = /^linux\/[a-z0-9_]+(\/[a-z0-9.]+)?$/;
 
 /** Says how the image of a service is built. Equal recipes are built once. */
 export interface Recipe {
-  /** This is the absolute path of a folder, or a URL. */
+  /** The absolute path of a folder, or a URL. */
   readonly context: string;
   /** The path is absolute unless the context is a URL. */
   readonly dockerfile: string | undefined;
@@ -34,13 +34,13 @@ export interface Recipe {
 
 export interface BuildSecret {
   readonly id: string;
-  /** This is the path of its definition, such as `secrets.token`. */
+  /** The path of its definition, such as `secrets.token`. */
   readonly where: string;
   readonly source: BlobSource;
 }
 
 export interface StackBuild {
-  /** This is the path in the file, such as `services.web.build`. */
+  /** The path in the file, such as `services.web.build`. */
   readonly where: string;
   readonly recipe: Recipe;
   /** The file allows these platforms, such as `linux/arm64`. An empty list allows all. */

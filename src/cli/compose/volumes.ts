@@ -198,7 +198,7 @@ export function convertTmpfs(entry: string, where: string): MountJson {
     else if (/^mode=[0-7]{1,5}$/.test(option)) options.Mode = Number.parseInt(value, 8);
     else if (option === 'ro' || option === 'rw') isReadOnly = option === 'ro';
     else if (/^(exec|suid|dev|[ug]id=\d+)$/.test(option)) flags.push(option.split('='));
-    // These are the defaults, or make no difference in memory.
+    // These options are the defaults, or make no difference in memory.
     else if (!/^(noexec|nosuid|nodev|defaults|noatime|nodiratime|relatime)$/.test(option))
       throw specError(
         where,

@@ -1,6 +1,6 @@
 import { TemplateError, type Value } from './value.js';
 
-// This is the syntax of Go's text/template, without `define`, `template` and `block`.
+// The syntax of Go's text/template, without `define`, `template` and `block`.
 
 const SOURCE_CHARS_MAX = 1 << 16;
 const DEPTH_MAX = 100;

@@ -26,7 +26,7 @@ export interface AcmeAccount {
     readonly directory: string;
     readonly url: string;
     readonly email?: string;
-    /** This is the key id of the external account binding. */
+    /** The key id of the external account binding. */
     readonly bindingId?: string;
   };
   /** The failure concerns the issuer or the account, so it delays all names. */
@@ -57,7 +57,7 @@ export interface OpenOrder {
 /** An order as the rate limits count it. It is stored before the request that it counts. */
 export interface CountedOrder {
   readonly directory: string;
-  /** This is the time of the order's last step that an issuer may count. */
+  /** The time of the order's last step that an issuer may count. */
   readonly atMs: number;
   /** The issuer may have issued a certificate. */
   readonly isFinalized: boolean;
@@ -98,11 +98,11 @@ export interface CertificateRow extends CertificateState {
 
 /** A certificate as a node that runs the proxy receives it. */
 export interface AssignedCertificate {
-  /** This is the host name. */
+  /** The host name. */
   readonly id: string;
   readonly chainPem: string;
   readonly keyPem: string;
-  /** It comes from a secret that nodes do not save. */
+  /** The certificate comes from a secret that nodes do not save. */
   readonly isMemoryOnly?: true | undefined;
 }
 

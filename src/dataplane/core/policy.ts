@@ -11,7 +11,7 @@ export const ANY_SOURCE = 'any';
 /** Says who has a MAC. Every endpoint of the node's segments needs one, also if no rule exists, for the counts. */
 export interface EndpointPolicyIdentity {
   readonly vni: number;
-  /** This is the endpoint's real MAC, as in the FDB. */
+  /** The endpoint's real MAC, as in the FDB. */
   readonly mac: number;
   readonly identity: IdentityKey;
   /** Rules can name the endpoint by this too, such as `stack:shop`. */
@@ -22,7 +22,7 @@ export interface EndpointPolicyIdentity {
 export type FlowProtocol = 'tcp' | 'udp' | 'icmp' | 'other';
 
 export interface PolicyRule {
-  /** This is an identity, a group or `ANY_SOURCE`. */
+  /** An identity, a group or `ANY_SOURCE`. */
   readonly source: string;
   /** The range includes both ends, and `icmp` has the port 0. Without it the rule allows every protocol. */
   readonly ports?:
@@ -59,10 +59,10 @@ export interface CountedFlow {
   readonly source: IdentityKey;
   readonly destination: IdentityKey;
   readonly protocol: FlowProtocol;
-  /** This is the destination's port, and 0 for `icmp` and `other`. */
+  /** The destination's port, and 0 for `icmp` and `other`. */
   readonly port: number;
   readonly verdict: FlowVerdict;
-  /** This is 0 if only flows that began earlier were in use. */
+  /** `count` is 0 if only flows that began earlier were in use. */
   readonly count: number;
 }
 

@@ -9,7 +9,7 @@ import { replyFamilyOf } from './stray-replies.js';
 const TABLE = 'shoal_datagrams';
 /** Releases up to 0.2 used this table to rewrite the addresses of replies. */
 const FORMER_TABLE = 'shoal_answers';
-/** This is above the proxy's UDP flow timeout of two minutes. */
+/** The timeout is above the proxy's UDP flow timeout of two minutes. */
 const FLOW_TIMEOUT_SECONDS = 150;
 /** The last priority before the rule for the table `main`. */
 const BEFORE_MAIN = 32_765;

@@ -13,7 +13,7 @@ import type { Netlink } from './netlink/socket.js';
 
 /** The alternative name of the `ethN`. Releases up to 0.2 gave the link only this name. */
 const ALTERNATIVE_NAME = 'out0';
-/** It ends in 172, so that the MACs of the usual subnets spell their addresses. */
+/** The prefix ends in 172, so that the MACs of the usual subnets spell their addresses. */
 const MAC_PREFIX = '02:53:ac:';
 /** Higher than usual, so that any other default route of the namespace takes precedence. */
 const METRIC = 500;
@@ -42,7 +42,7 @@ export async function findSecondAddress(netlink: Netlink): Promise<string | unde
   return first === undefined || first.includes(':') ? undefined : secondAddressOf(first);
 }
 
-/** It lies in the upper half of the subnet. */
+/** The second address lies in the upper half of the subnet. */
 export function secondAddressOf(cidr: string): string {
   const [address = '', prefix] = cidr.split('/');
   const bytes = Buffer.from(address.split('.').map(Number));

@@ -23,7 +23,7 @@ export interface NativeOptions {
   readonly receiveBufferBytes: number;
   readonly busyPollMicros: number;
   readonly sourcePorts: number;
-  /** These are the keys of the VTEPs. */
+  /** The keys of the VTEPs. */
   readonly keys: KeysHandle;
   readonly egress: PacketBatch;
   /** Size of the egress arena without its scratch area. */

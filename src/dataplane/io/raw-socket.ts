@@ -47,7 +47,7 @@ type Filter = readonly (readonly [number, number, number, number])[];
 
 export interface RawPacket {
   readonly bytes: Buffer;
-  /** This is the packet's length before truncation. */
+  /** The packet's length before truncation. */
   readonly length: number;
   readonly isOutgoing: boolean;
   /** Unix time at which the kernel saw it. */

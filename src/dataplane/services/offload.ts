@@ -4,7 +4,7 @@ import type { Balancer } from './balance/balancer.js';
 import type { NodeObstacle } from './policy.js';
 
 export interface FrontendId {
-  /** This is 0 for a published port. */
+  /** `vni` is 0 for a published port. */
   readonly vni: number;
   /** Every data process of a node gives the service the same number, so that it can adopt the maps. */
   readonly number: number;
@@ -36,7 +36,7 @@ export interface FlowCounters {
 export interface FlowService extends FrontendId {
   /** The service takes new flows at these addresses; `::` stands for all addresses of the host. */
   readonly addresses: readonly (readonly number[])[];
-  /** This is absent for a VIP, which forwards all ports unchanged. */
+  /** `published` is absent for a VIP, which forwards all ports unchanged. */
   readonly published?: {
     readonly protocol: number;
     readonly port: number;
@@ -82,7 +82,7 @@ export interface FlowOffload {
   /** Passes pending events to the balancers. */
   deliverEvents(): void;
   flows(isWanted: (service: FlowService) => boolean, countMax: number): KernelFlow[];
-  /** This is the id of the map that `FindDetour` reads. */
+  /** The id of the map that `FindDetour` reads. */
   readonly detours: number;
 }
 

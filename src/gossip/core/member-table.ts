@@ -10,7 +10,7 @@ const DRAWS_PER_WANTED = 4;
 
 export interface KnownMember {
   update: MemberUpdate;
-  /** This is set if and only if the state is `suspect`. */
+  /** `suspicion` is set if and only if the state is `suspect`. */
   suspicion: Suspicion | undefined;
   /** The member died or left then. This is `undefined` while it is alive or suspect. */
   inactiveSinceMs: number | undefined;

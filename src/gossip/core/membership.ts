@@ -69,7 +69,7 @@ export interface SwimReady {
 export interface MembershipChange {
   readonly update: MemberUpdate;
   /**
-   * This is the previous state, or `undefined` for a new member. A change of this member itself means a new
+   * The previous state, or `undefined` for a new member. A change of this member itself means a new
    * incarnation.
    */
   readonly from: MemberState | undefined;

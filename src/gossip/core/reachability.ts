@@ -28,7 +28,7 @@ export class PeerReachability {
   #misses = MISSES_MAX - 1;
   #awaitsDetour = false;
   #lastRoundTripMs = 0;
-  /** This is the lesser of the last two round trips, so that a stall is not taken for distance. It is 0 before. */
+  /** The lesser of the last two round trips, so that a stall is not taken for distance. It is 0 before. */
   roundTripMs = 0;
   /** The member has answered since the last reason to doubt it. */
   isVerified = false;

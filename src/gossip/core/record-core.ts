@@ -140,7 +140,7 @@ export interface RecordReady {
   readonly changed: readonly TopicChange[];
   /** Each needs an `answer`. They follow `changed`, because their facts are often about those changes. */
   readonly questions: Readonly<RoundsReady['questions']>;
-  /** These are inputs for `Acknowledgements`. */
+  /** Inputs for `Acknowledgements`. */
   readonly results: Readonly<RoundsReady['results']>;
 }
 

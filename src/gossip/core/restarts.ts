@@ -50,7 +50,7 @@ export type RestartsInput =
   | { readonly kind: 'connect'; readonly id: number; readonly result: ConnectResult };
 
 export interface RestartsReady {
-  /** It is the same object until its contents change. */
+  /** The set is the same object until its contents change. */
   readonly restarting: ReadonlySet<string>;
   /** The process of these members is frozen or starved, and their grace period has not ended. Its identity is kept too. */
   readonly stalled: ReadonlySet<string>;
@@ -75,7 +75,7 @@ interface Absent {
   /** The next probe of a stalled member goes to its data path. */
   isPingNext: boolean;
   failures: number;
-  /** This is infinite while a probe is in progress. */
+  /** `probeAtMs` is infinite while a probe is in progress. */
   probeAtMs: number;
 }
 
@@ -165,7 +165,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
     absent.isSuspect = state === 'suspect';
     if (update.exited === true) Object.assign(absent, REPORTED);
     if (from !== undefined || state !== 'dead') return;
-    // It died before this member started, for an unknown reason: a restart until probes show otherwise.
+    // The member died before this member started, for an unknown reason: a restart until probes show otherwise.
     absent.sinceMs -= ageSeconds * 1000;
     Object.assign(absent, REPORTED);
   }

@@ -60,7 +60,7 @@ export interface RoundPeers {
 
 interface Running {
   readonly hop: RoundHop;
-  /** This is `undefined` at the origin. */
+  /** `parent` is `undefined` at the origin. */
   readonly parent: string | undefined;
   readonly startedMs: number;
   /** At the origin, this holds the number of the request to each asked member. */

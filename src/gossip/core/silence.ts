@@ -17,7 +17,7 @@ interface Test {
   readonly intervalMs: number;
   rounds: number;
   timeouts: number;
-  /** This is infinite after the last round. */
+  /** `roundAtMs` is infinite after the last round. */
   roundAtMs: number;
   hasWitness: boolean;
 }

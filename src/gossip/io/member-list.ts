@@ -17,7 +17,7 @@ export interface GossipMember {
   readonly port: number;
   readonly state: MemberStatus;
   readonly incarnation: number;
-  /** This is the smoothed round trip. It is absent before the first ack. */
+  /** The smoothed round trip. It is absent before the first ack. */
   readonly rttMs?: number;
   /** UDP does not reach it at its address, because of NAT or a firewall: gossip takes a detour. */
   readonly isIndirect?: boolean;
@@ -28,7 +28,7 @@ export interface GossipMember {
 export interface GossipMemberChange {
   readonly member: GossipMember;
   /**
-   * This is the previous state, or `undefined` for a new member. It equals the current one if only the address or `isStalled` changed,
+   * The previous state, or `undefined` for a new member. It equals the current one if only the address or `isStalled` changed,
    * or for this member itself, the incarnation.
    */
   readonly from: MemberStatus | undefined;

@@ -45,7 +45,7 @@ export interface SwimEvents {
   onRoundTrips(roundTrips: readonly RoundTrip[]): void;
   onIndirect(members: ReadonlySet<string>): void;
   sendByStream(member: MemberId, datagram: Uint8Array): void;
-  /** This is called after each input and timeout. */
+  /** `onStep` is called after each input and timeout. */
   onStep?(): void;
 }
 

@@ -45,7 +45,7 @@ const VERDICTS = ['answered', 'failed', 'silent', 'unreached'] as const;
 
 export interface RoundOutcome {
   readonly verdict: (typeof VERDICTS)[number];
-  /** These are the indexes of the facts that do not hold. */
+  /** The indexes of the facts that do not hold. */
   readonly lacking: readonly number[];
 }
 

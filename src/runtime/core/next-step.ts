@@ -13,7 +13,7 @@ import {
 } from './task-entry.js';
 import type { DataCheck, StopOptions, TaskAction } from './task-input.js';
 
-/** This is an action without the fields that are common to all. */
+/** An action without the fields that are common to all. */
 export type ActionDraft = TaskAction extends infer A
   ? A extends { readonly action: number; readonly kind: PendingKind }
     ? Omit<A, 'id' | 'runtime' | 'action'>
@@ -40,7 +40,7 @@ export const WIRE_MS_MAX = 30_000;
 const CHOOSE_MS_MAX = 10_000;
 /** The worker's own limit is shorter; this one covers a worker that hangs. */
 const ANNOUNCE_MS_MAX = 15_000;
-/** This is longer than the longest drain time that a service can set. */
+/** The limit is longer than the longest drain time that a service can set. */
 const DRAIN_MS_MAX = 70_000;
 /** A stop may take this much longer than its grace period. */
 export const STOP_EXTRA_MS_MAX = 10_000;

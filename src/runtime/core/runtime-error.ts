@@ -3,7 +3,7 @@ import { AgentError } from '../../base/error.js';
 export type RuntimeErrorDetail =
   /** The task can never work as specified: a malformed mount, an option this runtime lacks. */
   | { readonly code: 'RUNTIME_REJECTED' }
-  /** It may work later or on another node: missing image or program, full disk. */
+  /** The task may work later or on another node: missing image or program, full disk. */
   | { readonly code: 'RUNTIME_FAILED'; readonly exitCode?: number }
   | { readonly code: 'RUNTIME_NOT_FOUND' }
   /** The container engine does not run at present: try again later. */

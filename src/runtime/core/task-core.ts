@@ -265,7 +265,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     } else if (isNew) {
       // The task was found running without a saved status, but the managers know which ports were chosen.
       if (entry.knownPorts.length === 0) entry.knownPorts = status.ports ?? [];
-      // It may have ended before this agent started, or before its restart policy was known.
+      // The task may have ended before this agent started, or before its restart policy was known.
       if (isEnded(entry)) planRestart(entry, nowMs);
       this.#out.report(entry);
     }

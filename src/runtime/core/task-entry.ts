@@ -41,7 +41,7 @@ export interface TaskEntry {
   isRevoked: boolean;
   /** Names the task's replica if it has data on this node. The name stays after the task is revoked. */
   dataOwner: string | undefined;
-  /** It stays after the task is revoked, too. */
+  /** The use of the data stays after the task is revoked, too. */
   dataUse: DataUse | undefined;
   /** How far the checks of the task's data have come. From `claiming` on the task counts as a writer. */
   dataCheck: 'none' | 'passed' | 'claiming' | 'claimed';
@@ -61,7 +61,7 @@ export interface TaskEntry {
   isUnhealthy: boolean;
   /** The task outlived the grace period of a stop; the next one kills it. */
   hasStopTimedOut: boolean;
-  /** This is set from a user's request for a restart until the task runs again or has ended. */
+  /** `userRestart` is set from a user's request for a restart until the task runs again or has ended. */
   userRestart: StopOptions | undefined;
   /** Includes the ports that the node chose for ports without a published number. */
   knownPorts: HostPorts;

@@ -97,7 +97,7 @@ export type ActionOutcome =
 /** A running task with ports published on its node. */
 export interface PublishedTask {
   readonly task: TaskObject;
-  /** This is `undefined` for the host's own network. */
+  /** `netns` is `undefined` for the host's own network. */
   readonly netns: string | undefined;
   readonly ports: NonNullable<TaskStatus['ports']>;
 }

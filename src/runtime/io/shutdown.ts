@@ -8,7 +8,7 @@ import type { Runtime } from '../core/runtime.js';
 import { TaskJournal } from './task-journal.js';
 import type { TaskNetworks, WorkerTaskReport } from './worker.js';
 
-/** This is enough for other nodes to stop sending new flows. Open connections do not delay a shutdown. */
+/** This time is enough for other nodes to stop sending new flows. Open connections do not delay a shutdown. */
 const DRAIN_MS_MAX = 2000;
 
 export interface Shutdown {
@@ -17,7 +17,7 @@ export interface Shutdown {
   readonly tasks: readonly Pick<TaskObject, 'id' | 'spec'>[];
   readonly journalPath: string;
   readonly log: Logger;
-  /** This is absent if no agent runs. */
+  /** `networks` is absent if no agent runs. */
   readonly networks?: Pick<TaskNetworks, 'drain' | 'unwire'>;
   report?(reports: readonly WorkerTaskReport[]): void;
 }

@@ -23,7 +23,7 @@ export interface Inventory {
 }
 
 export interface Swarms {
-  /** This is the inventory of Docker's swarm. */
+  /** The inventory of Docker's swarm. */
   readonly source: Inventory;
   readonly target: Inventory;
 }

@@ -44,7 +44,7 @@ export interface ImportStep {
   readonly request?: { readonly path: string; readonly body: object };
   /** These changes of the service's pins follow the request. A change without a node is a release. */
   readonly pins?: readonly { service: string; slot: number; nodeId?: string }[];
-  /** This is set if the service waits for its cutover after the import. */
+  /** `move` is set if the service waits for its cutover after the import. */
   readonly move?: ServiceMove;
 }
 
@@ -52,11 +52,11 @@ export interface ImportStep {
 export interface ServiceMove {
   readonly name: string;
   readonly pending: Pending;
-  /** These are the networks' names. */
+  /** The networks' names. */
   readonly networks: readonly string[];
   /** An earlier command has already taken it from Docker. */
   readonly isResumed: boolean;
-  /** It may start here without the data of its mounts. */
+  /** The service may start here without the data of its mounts. */
   readonly mayLackData: boolean;
   /** Why it cannot move now, with the remedy. */
   readonly obstacle?: string | undefined;

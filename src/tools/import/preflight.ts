@@ -43,7 +43,7 @@ export class Preflight {
         this.#wait.signal.throwIfAborted();
         await this.#tryPorts(move);
         if (pending.isExclusive) await this.#rehearse(move);
-        // It may fail until a service that it needs has moved.
+        // The service may fail until a service that it needs has moved.
         else await this.#waitTasks(name, !moves.some((other) => areTied(move, other)));
       } catch (error) {
         if (this.#wait.signal.aborted) throw specError('nothing was moved', 'interrupted');

@@ -111,7 +111,7 @@ export function returned(
 ): ServiceSpecJson | 'rollback' {
   if (!isMoved(spec)) return spec;
   const { ports: Ports, dockerConstraints = [] } = pending;
-  // It was updated in Docker after the cutover had begun.
+  // The service was updated in Docker after the cutover had begun.
   if (PreviousSpec === undefined || isMoved(PreviousSpec))
     return withoutLabel(activated(spec, pending), MOVED_LABEL);
   const { EndpointSpec } = PreviousSpec;

@@ -30,7 +30,7 @@ export interface LabNode {
   readonly dataDir: string;
   readonly socket: string;
   readonly logFile: string;
-  /** This is absent if the agent was not started. */
+  /** `agent` is absent if the agent was not started. */
   readonly agent: ProcessRecord | undefined;
 }
 

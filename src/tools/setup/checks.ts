@@ -13,7 +13,7 @@ export const ARCHITECTURES = [
 
 export interface PackageFacts {
   readonly format: 'tar' | 'deb';
-  /** It ends with `+COMMIT` if that is known. */
+  /** The version ends with `+COMMIT` if that is known. */
   readonly version: string;
   readonly architecture: string;
   /** Its binaries need this version. It is empty if that is not known. */
@@ -32,7 +32,7 @@ export const LIBRARIES = new Map([
   ['libstdc++.so.6', 'libstdc++6 (apt) or libstdc++ (dnf)'],
 ]);
 
-/** This is what a host's agent says about itself. */
+/** What a host's agent says about itself. */
 export interface AgentFacts {
   readonly name: string;
   /** A node that is `joining` has been admitted by no swarm yet. The other states are those of `docker info`. */
@@ -43,7 +43,7 @@ export interface AgentFacts {
 }
 
 export interface SurveyedHost {
-  /** This is the ssh destination. */
+  /** The ssh destination. */
   readonly name: string;
   readonly facts: SetupFacts;
   readonly agent: AgentFacts | undefined;

@@ -13,12 +13,12 @@ export interface SetupAddress {
 
 export interface SetupFacts {
   readonly system: string;
-  /** This is the processor as `uname -m` names it. */
+  /** The processor as `uname -m` names it. */
   readonly machine: string;
   readonly hostname: string;
-  /** It is empty if the host has another C library. */
+  /** The version is empty if the host has another C library. */
   readonly glibc: string;
-  /** It differs between running hosts, also between clones of one disk and between containers of one kernel. */
+  /** The identity differs between running hosts, also between clones of one disk and between containers of one kernel. */
   readonly identity: string;
   /** ssh has connected to this address of the host. */
   readonly sshAddress: string;

@@ -61,12 +61,12 @@ export class Host implements SurveyedHost {
     return host;
   }
 
-  /** It is empty unless the host is a member of a swarm. */
+  /** The id is empty unless the host is a member of a swarm. */
   get nodeId(): string {
     return this.agent?.nodeId ?? '';
   }
 
-  /** This is the value of `SHOAL_HOST` that leads to the host's agent. */
+  /** The value of `SHOAL_HOST` that leads to the host's agent. */
   get url(): string {
     const { socket } = this.facts;
     return formatSshAddress(this.destination) + (socket === SOCKET_DEFAULT ? '' : socket);

@@ -31,7 +31,7 @@ export const unfinished = (message: string) => new CliError({ code: 'CLI_UNFINIS
 export class Rollout {
   readonly progress = new SetupProgress();
   readonly packages: readonly Package[];
-  /** This is the version of the packages, without a commit. */
+  /** The version of the packages, without a commit. */
   readonly release: string;
   readonly #flags: RolloutFlags;
   readonly #timeoutMs: number;

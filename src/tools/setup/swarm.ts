@@ -25,7 +25,7 @@ const UPDATE_ATTEMPTS_MAX = 3;
 /** A swarm, as one of its managers shows it. */
 export class Swarm {
   readonly client: AgentClient;
-  /** This is the manager's host, if ssh leads to it. */
+  /** The manager's host, if ssh leads to it. */
   readonly host: Host | undefined;
 
   constructor(manager: Host | AgentClient) {

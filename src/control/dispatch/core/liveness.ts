@@ -121,7 +121,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   #reports: LivenessReport[] = [];
   #closes: SessionClose[] = [];
   #probes: NodeId[] = [];
-  /** This is never later than the earliest deadline. */
+  /** `#deadlineMs` is never later than the earliest deadline. */
   #deadlineMs: number | undefined;
 
   constructor(self: NodeId, heartbeatMs: number) {

@@ -92,7 +92,7 @@ export interface ClusterFacts {
   readonly savesSecrets?: boolean;
   /** The value of the label `shoal.reserved-subnets`. */
   readonly reservedSubnets?: readonly string[];
-  /** These are the swarm's labels of network policy. */
+  /** The swarm's labels of network policy. */
   readonly policyLabels?: Readonly<Record<string, string>>;
   /** Services name these devices, and each node reports which of them it has. */
   readonly devices?: readonly string[];

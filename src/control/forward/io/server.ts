@@ -16,7 +16,7 @@ import { callMethod, type ForwardMethods, type Propose } from './local-calls.js'
 
 /** Unanswered requests per manager; further ones are answered `busy`. */
 const REQUESTS_MAX = 4_096;
-/** This is above the number of managers in any swarm. */
+/** The limit is above the number of managers in any swarm. */
 const CONNECTIONS_MAX = 64;
 
 export interface ForwardServerConfig extends ForwardMethods {

@@ -13,7 +13,7 @@ export interface RootRotation {
 /** A retired root CA: no longer signs, no longer trusted. */
 export interface RetiredRoot {
   readonly rootPem: string;
-  /** This is the root's successor, cross-signed by it. */
+  /** The root's successor, cross-signed by it. */
   readonly crossSignedPem: string;
   readonly retiredAtMs: number;
 }

@@ -22,7 +22,7 @@ export interface PinPlacement {
 
 type Place = Pick<Pin, 'nodeId' | 'hostname'>;
 
-/** This is a pin of the store, or one that an assignment of this pass will make. */
+/** A pin of the store, or one that an assignment of this pass will make. */
 export interface ReplicaPin extends Place, Pick<Pin, 'slot' | 'data'> {
   readonly service: string;
 }

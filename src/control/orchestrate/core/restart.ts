@@ -20,7 +20,7 @@ const STOP_MARGIN_MS = 10_000;
 export function restart(draft: Draft, task: TaskObject, rows: readonly TaskObject[]): void {
   const { nowMs } = draft;
   if (task.desiredState === 'ready' && isTerminal(task.status.state)) {
-    // It failed before its start time: wait for the restart delay.
+    // The task failed before its start time: wait for the restart delay.
     const startsAtMs = startTimeMs(draft, task);
     if (startsAtMs > nowMs) {
       draft.wakeAt(startsAtMs);

@@ -16,7 +16,7 @@ import type { EntryKind, HardState, LogEntry, RaftId, SnapshotMeta } from './rec
 
 /** Largest proposal, plus space for its envelope. */
 export const ENTRY_BYTES_MAX = 1_600 * 1_024;
-/** This is above the number of entries that fit into `uncommittedBytesMax`. */
+/** The limit is above the number of entries that fit into `uncommittedBytesMax`. */
 export const ENTRIES_MAX = 1_048_576;
 
 /** Stored on disk: append only. */

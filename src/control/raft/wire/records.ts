@@ -79,7 +79,7 @@ export type RaftMessage = Envelope &
       }
     | {
         readonly kind: 'heartbeat';
-        /** This is at most the follower's match index. */
+        /** `commitIndex` is at most the follower's match index. */
         readonly commitIndex: LogIndex;
         /** Latest read round, confirmed by the reply; 0 if none. Never reused within a term. */
         readonly readRound: number;

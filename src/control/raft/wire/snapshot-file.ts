@@ -23,7 +23,7 @@ export const SNAPSHOT_HEADER_BYTES = 64;
 export const CHUNK_BYTES = 256 * 1024;
 export const SNAPSHOT_DIGEST_BYTES = 32;
 export const TRAILER_BYTES = 6 + SNAPSHOT_DIGEST_BYTES;
-/** This is enough for `MEMBERS_MAX` members with a context of 1 KiB each. */
+/** The limit is enough for `MEMBERS_MAX` members with a context of 1 KiB each. */
 export const DESCRIPTION_BYTES_MAX = 1024 * 1024;
 
 const MAGIC = new TextEncoder().encode('SHOALSNP');

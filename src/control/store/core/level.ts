@@ -152,7 +152,7 @@ export function levelObstacles(state: ReadonlyState, level: number): string[] {
     const { hostname, engineVersion } = description;
     if (levelOf(description) < level)
       return `manager ${hostname} runs ${engineVersion}, which supports level ${levelOf(description)}: upgrade it`;
-    // It may return with an older version.
+    // The manager may return with an older version.
     return nodeState === 'ready' ? [] : `manager ${hostname} is ${nodeState}: start or demote it`;
   });
 }

@@ -47,7 +47,7 @@ export interface EgressFacts {
   readonly subnet: string;
   readonly bridgeMac: string;
   readonly hasNftables: boolean;
-  /** These are the agent's ports and the published ones, which masquerading must not give to tasks. */
+  /** The agent's ports and the published ones, which masquerading must not give to tasks. */
   readonly reservedPorts: Readonly<Record<(typeof PROTOCOLS)[number], readonly number[]>>;
   readonly families: readonly FamilyFacts[];
 }

@@ -11,7 +11,7 @@ import { type HostItem, isPlainName } from './items.js';
 /** Matches the egress bridge and its ports. The host receives frames to link-local MACs (01:80:c2:…) on the port itself. */
 export const EGRESS_LINKS_PREFIX = 'shoal-o';
 /**
- * This is the priority of `mangle`: after defragmentation, and before NAT and the rules of other programs that accept.
+ * The priority of `mangle`: after defragmentation, and before NAT and the rules of other programs that accept.
  */
 const PRIORITY = -150;
 

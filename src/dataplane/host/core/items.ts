@@ -32,7 +32,7 @@ export interface RouteItem {
   readonly link: string;
   readonly destination: string;
   readonly table: number;
-  /** This is an on-link gateway, `direct` for a subnet of the link, or `local` to deliver to this host. */
+  /** An on-link gateway, `direct` for a subnet of the link, or `local` to deliver to this host. */
   readonly via: string;
 }
 

@@ -62,7 +62,7 @@ const CHECK_PAUSE_MS_PER_ROUTE = 50;
 const PORTS_PER_LISTING = 32;
 
 export interface EgressOptions {
-  /** This is set if the operator has chosen a subnet. */
+  /** `subnet` is set if the operator has chosen a subnet. */
   readonly subnet?: string | undefined;
   /** Returns the subnets and addresses that the swarm uses or reserves. */
   avoided(): readonly string[];

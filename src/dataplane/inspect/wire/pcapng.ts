@@ -59,7 +59,7 @@ export function nameBlock(address: string, text: string): Buffer {
 interface Packet {
   readonly atUs: number;
   readonly bytes: Uint8Array;
-  /** This is the packet's length before truncation. */
+  /** The packet's length before truncation. */
   readonly length: number;
   readonly isOutgoing: boolean;
 }

@@ -80,7 +80,7 @@ export interface RoutingRule {
   readonly table?: number;
   /** Has the protocol `kernel`, the only one whose foreign rules systemd-networkd keeps. */
   readonly isOwn?: true;
-  /** This is a single address. */
+  /** A single address. */
   readonly from?: string;
   /** The address has its prefix length. */
   readonly to?: string;

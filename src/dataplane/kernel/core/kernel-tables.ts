@@ -30,7 +30,7 @@ export interface UnderlayRoute {
   readonly mtuBytes: number;
   /** The route might choose another source address than the advertised one. */
   readonly needsSource?: boolean;
-  /** This is set for IPv4 through one next hop on Ethernet. Addresses are 32-bit numbers. */
+  /** `direct` is set for IPv4 through one next hop on Ethernet. Addresses are 32-bit numbers. */
   readonly direct?: { readonly ifindex: number; readonly source: number; readonly nextHop: number };
 }
 

@@ -52,7 +52,7 @@ export class Programs {
   readonly loaded: Record<string, number> = {};
   /** The `SETTING_DECAP_…` flags that this kernel supports. */
   readonly features: number;
-  /** This is a power of two, as the kernel's bucket arrays are. */
+  /** A power of two, as the kernel's bucket arrays are. */
   readonly flowsMax = Math.min(
     FLOWS_MAX,
     Math.max(FLOWS_MIN, 2 ** Math.round(Math.log2(totalmem() / MEMORY_BYTES_PER_FLOW))),

@@ -30,7 +30,7 @@ export interface VethRequest {
   readonly netns: string | undefined;
   /** The endpoint's interface gets this name. */
   readonly name: string;
-  /** It is given at creation, because udev replaces a random one. */
+  /** The MAC is given at creation, because udev replaces a random one. */
   readonly mac: string;
   /** If set, the kernel hands over super-frames (TSO, USO) and partial checksums. */
   readonly offloads: boolean;

@@ -25,7 +25,7 @@ export interface SrvTargets {
 }
 
 export interface NetworkNames {
-  /** This is the NETWORK of a query for `NAME.NETWORK`. */
+  /** The NETWORK of a query for `NAME.NETWORK`. */
   readonly network: string;
   readonly entries: readonly NameEntry[];
   /** Stacks of the network's services, by service id. */

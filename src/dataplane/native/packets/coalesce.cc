@@ -213,7 +213,7 @@ void Coalescer::deliver(int port, const uint8_t* frame, uint32_t length, bool pa
                         uint8_t gso_type, uint16_t gso_size) {
   FrameView view;
   if (!view_frame(frame, length, &view)) {
-    // It may be a fragment of an open flow, whose earlier frames it must not overtake.
+    // The frame may be a fragment of an open flow, whose earlier frames it must not overtake.
     for (Flow& flow : flows_)
       if (flow.open && flow.port == port) close(&flow);
     write_frame(port, frame, length, plain_header());

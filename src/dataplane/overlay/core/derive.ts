@@ -529,7 +529,7 @@ class Derivation {
       this.#stats.networkUnknown += 1;
       return;
     }
-    // It has no encryption keys.
+    // Such a VTEP has no encryption keys.
     if (segment.isEncrypted) {
       this.#stats.staticUnsealed += 1;
       return;

@@ -35,9 +35,9 @@ import { UDP_HEADER_BYTES } from '../../wire/udp.js';
 /** Policy does not apply: ARP, neighbour discovery, group membership, ICMP errors, TCP resets and later fragments. */
 export const FRAME_EXEMPT = 0;
 export const FRAME_SYN = 1;
-/** This is any other TCP segment. */
+/** Any other TCP segment. */
 export const FRAME_SEGMENT = 2;
-/** This is everything else, including frames that cannot be read. */
+/** Everything else, including frames that cannot be read. */
 export const FRAME_DATAGRAM = 3;
 
 const NO_TRANSPORT = -1;
@@ -47,20 +47,20 @@ const PROTOCOL_IGMP = 2;
 const EXTENSIONS = [PROTOCOL_HOP_BY_HOP, 43, PROTOCOL_FRAGMENT, 60];
 /** These types are errors. Redirects are left out, because they change routes. */
 const ICMP_EXEMPT = [3, 11, 12];
-/** These are errors, multicast listener discovery, router solicitations and neighbour discovery. */
+/** `ICMPV6_EXEMPT` is errors, multicast listener discovery, router solicitations and neighbour discovery. */
 const ICMPV6_EXEMPT = [1, 2, 3, 4, 130, 131, 132, 133, 135, 136, 143];
 
 /** Holds what network policy needs to know of a frame. One instance serves all frames. Its twin is kernel/bpf/policy-flow-key.h. */
 export class PolicyFlowKey {
   peerHigh = 0;
   peerLow = 0;
-  /** This is an IP protocol, with ICMPv6 as ICMP, or one of `SESSION_…`. */
+  /** An IP protocol, with ICMPv6 as ICMP, or one of `SESSION_…`. */
   protocol = 0;
-  /** This is the local endpoint's port. */
+  /** The local endpoint's port. */
   port = 0;
   /** For an echo this is its identifier. */
   peerPort = 0;
-  /** These are the arena offsets of the transport header and of the end of the IP packet. */
+  /** The arena offsets of the transport header and of the end of the IP packet. */
   transport = 0;
   end = 0;
 

@@ -32,7 +32,7 @@ import {
 export interface Claim {
   /** Decides where seniority does not. */
   readonly key: string;
-  /** This is absent for configured VTEPs and tasks of dead nodes, which yield to all others. */
+  /** `seniority` is absent for configured VTEPs and tasks of dead nodes, which yield to all others. */
   readonly seniority?: Seniority;
   readonly remote?: { readonly key: VtepKey; readonly vtep: VtepAddress; readonly floods: boolean };
   readonly fdb?: { readonly mac: Mac; readonly entry: FdbEntry };

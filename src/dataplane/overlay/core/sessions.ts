@@ -14,7 +14,7 @@ export type SessionPeer = Pick<EndpointPolicyIdentity, 'identity' | 'group'>;
 
 /** A set-associative table of what local ports exchange with their peers. A session is the index of its slot. */
 export class Sessions {
-  /** This is the time of the last verdict. */
+  /** The time of the last verdict. */
   readonly checkedMs = new Float64Array(SESSIONS_MAX);
   readonly generation = new Int32Array(SESSIONS_MAX);
   /** The local endpoint has sent first. */

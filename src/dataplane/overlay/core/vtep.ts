@@ -27,7 +27,7 @@ export interface VtepDependencies<Vips, Clients> {
   ) => { vips: Vips; clients: Clients };
 }
 
-/** This is enough for neighbour discovery and service announcements of a /16, but not for a broadcast storm. */
+/** The limits are enough for neighbour discovery and service announcements of a /16, but not for a broadcast storm. */
 export const DEFAULT_SEGMENT_LIMITS: SegmentLimits = {
   floodPerSecond: 2_000,
   floodBurst: 1_000,

@@ -49,7 +49,7 @@ export interface EnvelopeCipher {
 export interface PathReport
   extends Pick<Path, 'peer' | 'state' | 'route' | 'rttMs' | 'loss' | 'mtuBytes' | 'isBehindNat'> {
   /**
-   * This is the largest inner IP packet that is sent in one piece. It is `undefined` on a VXLAN route that is not
+   * The largest inner IP packet that is sent in one piece. It is `undefined` on a VXLAN route that is not
    * measured.
    */
   readonly innerMtuBytes: number | undefined;

@@ -15,7 +15,7 @@ const ROUNDS_MAX = 30;
  * lower it.
  */
 export class MtuSearch {
-  /** This is set when the search has succeeded. The search fails if small probes are lost too. */
+  /** `result` is set when the search has succeeded. The search fails if small probes are lost too. */
   result: number | undefined;
   readonly #route: PathRoute;
   readonly #ceilingBytes: number;

@@ -38,7 +38,7 @@ const SAMPLED_PATHS = 3;
 
 /** Describes this node. */
 export interface LocalNode {
-  /** This is the advertised data path address, in canonical form. */
+  /** The advertised data path address, in canonical form. */
   readonly address: string;
   /** All nodes have the same data port. */
   readonly port: number;

@@ -17,7 +17,7 @@ export interface PeerEntry {
   readonly id: string;
   /** The managers distribute this Ed25519 key. */
   readonly publicKey: Uint8Array;
-  /** This is the advertised data path address, in canonical form. */
+  /** The advertised data path address, in canonical form. */
   readonly address: string;
   /** Gossip considers the peer's agent running. Other peers keep their route and are not probed. */
   readonly isLive: boolean;
@@ -48,7 +48,7 @@ export class Path {
   state: 'new' | 'silent' | 'older' | 'working' | 'unreachable' = 'new';
   route: PathRoute = VXLAN;
   mtuBytes: number | undefined;
-  /** This is the peer's last message, which describes the peer. */
+  /** The peer's last message, which describes the peer. */
   remote: PathProbe | undefined;
   /** The last probe from the peer's data port came from here. */
   source: UdpEndpoint | undefined;

@@ -59,7 +59,7 @@ interface Score {
  */
 export class RouteSearch {
   readonly mode: SearchMode;
-  /** This is set when the search has succeeded. */
+  /** `result` is set when the search has succeeded. */
   result: PathRoute | undefined;
   /** The current route has answered. */
   isConfirmed = false;

@@ -41,7 +41,7 @@ export class PortRewriter {
   /** The key is the index of the link. A descriptor of -1 means that attaching has failed. */
   readonly #links = new Map<number, { readonly fd: number; readonly atMs: number }>();
   readonly #fds: number[] = [];
-  /** This is null if this host cannot load the program. */
+  /** `#loaded` is null if this host cannot load the program. */
   #loaded: Loaded | null | undefined;
 
   constructor(dataPort: number) {

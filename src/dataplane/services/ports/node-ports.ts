@@ -48,7 +48,7 @@ export interface PortProblem {
 interface Entry {
   readonly listener: number;
   port: PublishedPort;
-  /** This is absent until the proxy has reported on the port. */
+  /** `state` is absent until the proxy has reported on the port. */
   state?: PortState;
   problem?: string | undefined;
   /** The kernel path was last given this description of the port. */
@@ -193,7 +193,7 @@ export class NodePorts {
         { ...fields, max: BIND_ADDRESSES_MAX, omitted },
         'published port bound to too many addresses',
       );
-    // This is not a problem: a service may be bound to the addresses of other nodes.
+    // Such a port is not a problem: a service may be bound to the addresses of other nodes.
     if (openAt.length === 0 && failure === undefined)
       log.info(fields, 'published port has no address here');
     const problem = failure && this.#explain(port, failure);

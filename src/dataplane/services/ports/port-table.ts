@@ -78,12 +78,12 @@ export interface FlowItem {
   readonly port: string;
   readonly serviceId: string;
   readonly serviceName: string;
-  /** This is absent while the flow has no backend, and after the task was removed. */
+  /** `taskId` is absent while the flow has no backend, and after the task was removed. */
   readonly taskId?: string;
   /** The task's address and port. */
   readonly backend?: string;
   readonly ageMs: number;
-  /** These are absent if the driver counts bytes only at the end. */
+  /** The byte counts are absent if the driver counts bytes only at the end. */
   readonly bytesUp?: number;
   readonly bytesDown?: number;
 }
@@ -99,7 +99,7 @@ interface Listener {
   readonly number: number;
   port: PublishedPort;
   readonly balancer: Balancer;
-  /** These are the current backends; `port.backends` has those of the last `apply`. */
+  /** The current backends; `port.backends` has those of the last `apply`. */
   backends: Map<string, Backend>;
   accepted: number;
   active: number;

@@ -12,7 +12,7 @@ export interface CdiDevice {
   readonly env: readonly string[];
   readonly mounts: readonly Mount[];
   readonly groups: readonly string[];
-  /** It has edits that the Engine API cannot express, such as hooks, so the engine itself must apply a container's. */
+  /** The device has edits that the Engine API cannot express, such as hooks, so the engine itself must apply a container's. */
   readonly needsEngine: boolean;
 }
 

@@ -25,7 +25,7 @@ interface FloatingAddress {
   readonly reports: readonly (ReportedAddress & { readonly node: NodeFacts })[];
   /** These nodes say that they hold it. */
   readonly holders: readonly NodeFacts[];
-  /** These are the same, and the nodes without a report whose heartbeats others hear. */
+  /** The holders, and the nodes without a report whose heartbeats others hear. */
   readonly knownHolders: readonly NodeFacts[];
 }
 

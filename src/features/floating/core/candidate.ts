@@ -27,7 +27,7 @@ const UNHEARD_BEAT_MS = 2.5 * BEAT_MS;
 /** A `parked` address is local to the host, but is neither answered for on the link nor seen by a routing daemon. */
 export type Place = 'held' | 'parked' | 'none';
 
-/** This is what the node knows about itself and one address. */
+/** What the node knows about itself and one address. */
 export interface Situation extends Standing {
   readonly address: string;
   readonly mode: AddressMode;
@@ -80,7 +80,7 @@ export class Candidate {
   /** At this time a standby begins to claim, and the other roles send their next probe. */
   #dueMs: number;
   #probesLeft = 0;
-  /** This is the last other node that was heard to hold the address. */
+  /** The last other node that was heard to hold the address. */
   #holder:
     | (HolderPeer & { readonly heardMs: number; readonly fitness: number; isLingering?: true })
     | undefined;

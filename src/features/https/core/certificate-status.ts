@@ -1,7 +1,7 @@
 /** The certificate of a host name, as `GET /shoal/v1/certificates` describes it. It has no key. Times are Unix times. */
 export interface CertificateStatus {
   readonly name: string;
-  /** This is the URL of an ACME directory, or `own` for a certificate from the user's secrets. */
+  /** The URL of an ACME directory, or `own` for a certificate from the user's secrets. */
   readonly issuer: string;
   /** These times are absent while the name has no certificate. */
   readonly notBeforeMs?: number;

@@ -15,7 +15,7 @@ export interface OwnCertificate {
   readonly keyPem: string;
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
-  /** These are the DNS names among its subject alternative names, in lower case. */
+  /** The DNS names among its subject alternative names, in lower case. */
   readonly names: readonly string[];
 }
 

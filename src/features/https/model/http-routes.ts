@@ -34,7 +34,7 @@ export interface HttpRoute {
   readonly networkId: NetworkId;
   readonly address: string;
   readonly port: number;
-  /** This is what the service asks for. `Site.owner` decides. */
+  /** What the service asks for. `Site.owner` decides. */
   readonly certificate: CertificateSource;
 }
 

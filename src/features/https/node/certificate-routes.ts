@@ -1,7 +1,7 @@
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { json, type Route } from '../../../api/index.js';
 
-/** These are the routes of `shoal https`. */
+/** The routes of `shoal https`. */
 export function certificateRoutes(node: OwnNode): Route[] {
   return [
     {

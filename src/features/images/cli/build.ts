@@ -16,7 +16,7 @@ export interface BuildOptions {
   readonly platform: string;
   /** The image keeps this name in the engine, so that pruning spares its layers. */
   readonly repository: string;
-  /** These are further flags, such as those of `secretArguments`. */
+  /** Further flags, such as those of `secretArguments`. */
   readonly flags: readonly string[];
   readonly env: NodeJS.ProcessEnv;
   /** The builder's output is shown only if it fails. */

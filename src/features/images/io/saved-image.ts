@@ -45,7 +45,7 @@ export interface BlobFile {
 
 export interface SavedImage extends ImageConfig {
   readonly configDigest: string;
-  /** These are the configuration and each uncompressed layer, by their digests. */
+  /** The configuration and each uncompressed layer, by their digests. */
   readonly blobs: ReadonlyMap<string, BlobFile>;
 }
 

@@ -63,7 +63,7 @@ export class Fetch {
   #pull: FetchOrder['pull'];
   #diskError: Error | undefined;
   #pullError: Error | undefined;
-  /** It says why the nodes that have the image are not believed. */
+  /** The doubt says why the nodes that have the image are not believed. */
   #doubt: string | undefined;
   /** A node or a manager did not answer in this round. */
   #isIncomplete = false;

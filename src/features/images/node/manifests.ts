@@ -27,7 +27,7 @@ const documentJson = z.union([
 export const parseManifest = (text: string) => documentJson.safeParse(parseJson(text)).data;
 
 export interface Proof {
-  /** These are the registry's exact texts, from the one that the service names downwards. */
+  /** The registry's exact texts, from the one that the service names downwards. */
   readonly manifests: readonly string[];
   /** The image has several configurations on a platform if its index lists variants of the processor. */
   readonly configs: readonly string[];

@@ -46,7 +46,7 @@ const tokenJson = z.object({ token: field, access_token: field });
 export interface RegistryOrder {
   readonly image: string;
   readonly platform: string;
-  /** This is the task's `X-Registry-Auth`. */
+  /** The task's `X-Registry-Auth`. */
   readonly auth: string | undefined;
   readonly config: RegistryConfig;
   readonly signal: AbortSignal;

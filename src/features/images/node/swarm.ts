@@ -37,7 +37,7 @@ export interface ImageSwarm {
 
 /** Another node has failed or refused. */
 export class PeerError extends Error {
-  /** This is 0 if the node did not answer. */
+  /** `status` is 0 if the node did not answer. */
   readonly status: number;
 
   constructor(status: number, message: string) {

@@ -1,4 +1,4 @@
-/** This is the form of `shoal flows` that shows who talks to whom in the whole swarm. */
+/** The form of `shoal flows` that shows who talks to whom in the whole swarm. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { nearestWord } from '../../../base/nearest-word.js';
 import { printable, printableJson } from '../../../base/printable.js';

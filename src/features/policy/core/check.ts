@@ -24,9 +24,9 @@ export interface CheckedNetwork {
 export interface CheckedService {
   readonly name: string;
   readonly labels: Labels;
-  /** These are its overlay networks, without the ingress network. */
+  /** `networks` is its overlay networks, without the ingress network. */
   readonly networks: readonly CheckedNetwork[];
-  /** These are its virtual IPs, without prefix lengths. */
+  /** `addresses` is its virtual IPs, without prefix lengths. */
   readonly addresses: readonly string[];
 }
 
@@ -34,18 +34,18 @@ export interface CheckedSwarm {
   readonly labels: Labels;
   /** The key is the name. */
   readonly services: ReadonlyMap<string, CheckedService>;
-  /** These are the CIDRs of each overlay network. */
+  /** The CIDRs of each overlay network. */
   readonly subnets: ReadonlyMap<CheckedNetwork, readonly string[]>;
-  /** These are the hostnames of the nodes by their addresses. */
+  /** The hostnames of the nodes by their addresses. */
   readonly nodes: ReadonlyMap<string, string>;
 }
 
 export interface Ruling {
   /** `unreachable` means that no path exists, whatever the rules say. */
   readonly verdict: Verdict | 'unreachable';
-  /** This is absent for a flow to the outside, and for one without a path. */
+  /** `network` is absent for a flow to the outside, and for one without a path. */
   readonly network?: string;
-  /** This is the rule that allows the flow. */
+  /** The rule that allows the flow. */
   readonly rule?: string;
   readonly reason: string;
   readonly remedy?: string;

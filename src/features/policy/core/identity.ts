@@ -4,9 +4,9 @@
  */
 export type Identity =
   | { readonly kind: 'service'; readonly name: string }
-  /** This is a container, or a namespace or host that `shoal network attach` has joined. It chooses its own name. */
+  /** A container, or a namespace or host that `shoal network attach` has joined. It chooses its own name. */
   | { readonly kind: 'attachment'; readonly name: string }
-  /** This is any node's own interface on the ingress network, through which clients of published ports arrive. */
+  /** Any node's own interface on the ingress network, through which clients of published ports arrive. */
   | { readonly kind: 'ingress' }
   /** The sender has no endpoint record here, like a host behind a configured VTEP. */
   | { readonly kind: 'unknown' };

@@ -20,7 +20,7 @@ export interface PolicyLabels {
 
 export interface ScopedRule extends AcceptRule {
   readonly scope: PolicyScope;
-  /** This is the stack of the object that has the label. Names are looked up there first. */
+  /** The stack of the object that has the label. Names are looked up there first. */
   readonly stack: string | undefined;
 }
 
@@ -46,7 +46,7 @@ export interface FlowAttempt {
 
 export interface PolicyDecision {
   readonly verdict: Verdict;
-  /** This is the first rule that allows the flow. */
+  /** The first rule that allows the flow. */
   readonly rule?: ScopedRule;
 }
 

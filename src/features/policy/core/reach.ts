@@ -18,7 +18,7 @@ export function readReach(service: Labels, swarm: Labels): Reach | undefined {
   return mode === 'off' ? undefined : { mode, rules: [...(own ?? []), ...(shared ?? [])] };
 }
 
-/** This is the reference for the firewall's rules. @param destination An address, or `host` for the task's own node. */
+/** The reference for the firewall's rules. @param destination An address, or `host` for the task's own node. */
 export function findReachRule(
   rules: readonly ReachRule[],
   destination: string,

@@ -23,7 +23,7 @@ export interface FlowRecorderOptions {
   networks(): readonly { readonly vni: number; readonly spec: { readonly name: string } }[];
 }
 
-/** This is Unix time that no step of the clock disturbs while the agent runs. */
+/** Unix time that no step of the clock disturbs while the agent runs. */
 const now = () => performance.timeOrigin + performance.now();
 
 /** Takes the counts of flows from the data process, and keeps them for an hour (ADR 50). */
@@ -34,7 +34,7 @@ export class FlowRecorder {
   readonly #file: FlowFile;
   readonly #history: FlowHistory;
   readonly #stopTimer: () => void;
-  /** It has the names of the networks at the previous take, for those that were removed since. */
+  /** The map has the names of the networks at the previous take, for those that were removed since. */
   #networkNames = new Map<number, string>();
   #taking: Promise<void> | undefined;
   #takenMs = Number.NEGATIVE_INFINITY;

@@ -45,7 +45,7 @@ interface Claim extends Place {
   readonly isLocal: boolean;
 }
 
-/** This is what has been written for one identity, and what it depends on. */
+/** What has been written for one identity, and what it depends on. */
 interface Written {
   /** The key is that of the row. */
   readonly rows: ReadonlyMap<string, { readonly networkId: string; readonly json: string }>;

@@ -1,4 +1,4 @@
-/** These are the counted flows as nodes report and store them (ADR 50). Later versions may add optional fields. */
+/** The counted flows as nodes report and store them (ADR 50). Later versions may add optional fields. */
 import * as z from 'zod';
 
 export const FLOW_WINDOW_MS = 3_600_000;
@@ -19,13 +19,13 @@ const amount = z.number().min(0);
 
 /** An edge stands for all flows with these properties. */
 export const edgeSchema = z.object({
-  /** It is empty for a flow to the outside. */
+  /** The network is empty for a flow to the outside. */
   network: name,
   /** The source and the destination are keys of identities, such as `service:shop_api`. */
   source: name,
   destination: name,
   protocol: z.enum(['tcp', 'udp', 'icmp', 'other']),
-  /** It is 0 for protocols without ports, and for the further ports of a pair that uses very many. */
+  /** The port is 0 for protocols without ports, and for the further ports of a pair that uses very many. */
   port: z.int().min(0).max(65_535),
   verdict: z.enum(VERDICTS),
 });
@@ -74,7 +74,7 @@ export const flowLineSchema = z.object({
 export type FlowLine = z.infer<typeof flowLineSchema>;
 
 export interface FlowFilter {
-  /** This is a service's name or the key of an identity, at either end. */
+  /** A service's name or the key of an identity, at either end. */
   readonly service?: string | undefined;
   readonly network?: string | undefined;
   readonly verdicts?: readonly Edge['verdict'][] | undefined;

@@ -153,7 +153,7 @@ export function findGroup(all: SwarmVolumes, reference: string, from?: string): 
 export interface VolumeRow {
   readonly name: string;
   readonly node: string;
-  /** It is absent for the data of a pin that was not found. */
+  /** `runtime` is absent for the data of a pin that was not found. */
   readonly runtime?: VolumeRuntime;
   readonly state: string;
   readonly pinnedBy: readonly string[];

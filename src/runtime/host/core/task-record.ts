@@ -27,7 +27,7 @@ export interface CommandRecord {
   /** Hexadecimal bit mask. */
   readonly capabilities: string;
   readonly noNewPrivileges: boolean;
-  /** This is absent in files of older agents. */
+  /** `limits` is absent in files of older agents. */
   readonly limits?: readonly LimitRecord[];
 }
 

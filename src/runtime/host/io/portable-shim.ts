@@ -222,7 +222,7 @@ class Supervisor {
     try {
       process.kill(first.pid, number);
     } catch {
-      // It exited in the meantime.
+      // The process exited in the meantime.
     }
   }
 
@@ -356,7 +356,7 @@ async function runExec(): Promise<void> {
     try {
       process.kill(-(child.pid ?? 0), 'SIGKILL');
     } catch {
-      // It has exited.
+      // The process has exited.
     }
   };
   agent.on('data', () => {});

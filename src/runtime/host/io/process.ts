@@ -21,7 +21,7 @@ export function killProcess({ pid, startTime }: ProcessId): void {
   try {
     process.kill(pid, 'SIGKILL');
   } catch {
-    // It exited in the meantime.
+    // The process exited in the meantime.
   }
 }
 
@@ -35,7 +35,7 @@ export function processesOf(firstPid: number): readonly TaskProcess[] {
       const files = { stat: read('stat'), status: read('status'), cmdline: read('cmdline') };
       return processOf(pid, files, clock) ?? [];
     } catch {
-      // It exited in the meantime.
+      // The process exited in the meantime.
       return [];
     }
   });

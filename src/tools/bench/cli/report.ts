@@ -38,7 +38,7 @@ export class Report {
   readonly #metrics: readonly (Metric & ReturnType<typeof scaleOf>)[];
   /** The measured path, then the baseline if there is one. */
   readonly #paths: readonly Path[];
-  /** This is empty without an earlier run. */
+  /** `#earlierPaths` is empty without an earlier run. */
   readonly #earlierPaths: readonly Path[];
 
   constructor(result: Result, verdicts: readonly ExpectationVerdict[], earlier?: Result) {

@@ -100,7 +100,7 @@ export const trialResult = z.object({
   value: z.number(),
   done: z.number(),
   failed: z.number(),
-  /** This is absent unless an operation succeeded. */
+  /** `latency` is absent unless an operation succeeded. */
   latency: distribution.optional(),
 });
 

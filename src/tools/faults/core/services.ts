@@ -20,7 +20,7 @@ type Names = readonly string[];
 export interface Party {
   readonly names: Names;
   readonly networkIds: readonly string[];
-  /** It has an interface on each of these nodes. */
+  /** The service has an interface on each of these nodes. */
   readonly nodeIds: readonly string[];
 }
 

@@ -14,7 +14,7 @@ export interface Check {
 export interface Healing {
   now(): number;
   sleep(ms: number): Promise<void>;
-  /** This is called after each failed round, and may throw to end the wait. */
+  /** `onProblem` is called after each failed round, and may throw to end the wait. */
   onProblem(problem: string): void;
 }
 

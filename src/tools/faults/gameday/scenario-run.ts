@@ -68,7 +68,7 @@ export interface ScenarioOutcome {
 const failure = (message: string) =>
   new CliError({ code: 'CLI_TOOL_FAILED', tool: 'gameday' }, message);
 
-/** It takes an id, because a host name may mean something to the shell. */
+/** The variable takes an id, because a host name may mean something to the shell. */
 const withNode = (step: ScenarioStep, variable: string, id: string): ScenarioStep => ({
   ...step,
   faults: step.faults.map((one) => ({ ...one, fault: one.fault.replaceAll(variable, id) })),

@@ -83,7 +83,7 @@ export interface Scenario {
   readonly description: string;
   /** Names of the variables that it declares. */
   readonly variables: readonly string[];
-  /** These are declared as `null`, and `--set` has not given them a value. */
+  /** These variables are declared as `null`, and `--set` has not given them a value. */
   readonly unset: readonly string[];
   readonly load: ScenarioLoad;
   readonly steps: readonly ScenarioStep[];

@@ -100,7 +100,7 @@ export interface FaultTarget {
 
 /** The interface of a task or attachment on this node. */
 export interface TaskLink {
-  /** This is the id of the attachment. */
+  /** The id of the attachment. */
   readonly id: string;
   /** The path of the namespace, or `undefined` for the host's. */
   readonly netns?: string | undefined;

@@ -40,7 +40,7 @@ const HARMLESS_FIELDS: ReadonlySet<string> = new Set([
     'Propagation',
   ],
 ]);
-/** These are hidden whole, because even their keys or their length may tell something. */
+/** These fields are hidden whole, because even their keys or their length may tell something. */
 const HIDDEN_FIELDS: ReadonlySet<string> = new Set([
   ...['Env', 'Command', 'Args', 'Test', 'Data', 'Privileges', 'Ulimits', 'Sysctls', 'File'],
   ...['JoinTokens', 'TLSInfo', 'ExternalCAs'],

@@ -128,7 +128,7 @@ export interface Graph extends Chart {
   readonly nodes: readonly {
     readonly name: string;
     readonly view?: string;
-    /** This is a service's mode of network policy, and `other` for what is no service. */
+    /** A service's mode of network policy, and `other` for what is no service. */
     readonly mode: 'enforce' | 'audit' | 'open' | 'other';
   }[];
   readonly edges: readonly {

@@ -22,7 +22,7 @@ export interface Sources {
   readonly swarm: SwarmParts;
   /** Its texts are those that this client may see. */
   readonly overview: Overview;
-  /** This is the history of the answering node. */
+  /** The history of the answering node. */
   readonly timeline: DatedTimeline;
   readonly events: readonly SwarmEvent[];
   /** From `excludedTasks`. */

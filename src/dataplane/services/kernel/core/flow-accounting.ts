@@ -8,7 +8,7 @@ import { type ServiceRow, type ServiceTables, textOfId } from './service-tables.
 
 const { EVENT_OPENED, EVENT_ACCEPTED, EVENT_ESTABLISHED, EVENT_REQUEST, EVENT_RESPONSE } =
   CONSTANTS;
-/** These are the offsets of the fields of `struct event`, in words. The protocol shares its word with the port. */
+/** The offsets of the fields of `struct event`, in words. The protocol shares its word with the port. */
 const AT = offsetsOf('event');
 const TIME = AT.time / 4;
 const BYTES_UP = AT.bytes_up / 4;
@@ -41,7 +41,7 @@ interface Entry {
   isConnected: boolean;
   /** A timeout was reported to the balancer, so a late response is not reported. */
   isOverdue: boolean;
-  /** This is the number of the last sweep that found the flow in the maps. */
+  /** The number of the last sweep that found the flow in the maps. */
   round: number;
   /**
    * These say since when the flow is opening, and since when it waits for a response. Each is unset outside that phase.

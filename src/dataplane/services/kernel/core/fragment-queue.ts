@@ -6,7 +6,7 @@ import type { FlowSender } from './flow-sender.js';
 import type { FlowStore } from './flow-store.js';
 
 interface Fragmented {
-  /** This is the packet's key in the map `fragmented`. */
+  /** The packet's key in the map `fragmented`. */
   readonly key: FlowKey;
   readonly isUp: boolean;
 }

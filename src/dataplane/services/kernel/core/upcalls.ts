@@ -65,7 +65,7 @@ export class Upcalls {
     if (action === CONSTANTS.ASK_EARLY_UP || action === CONSTANTS.ASK_EARLY_DOWN)
       this.fragments.add(frame, veth, action === CONSTANTS.ASK_EARLY_UP, nowMs);
     else if (packet === undefined) {
-      // This is a later fragment, whose first fragment has opened the flow.
+      // The packet is a later fragment, whose first fragment has opened the flow.
       if (action === CONSTANTS.ASK_BACKEND) this.#parts.sender.send(frame, veth, DO_OPEN);
     } else if (action === CONSTANTS.ASK_BACKEND) this.#open(packet, veth);
     else if (action === CONSTANTS.ASK_REFUSED) this.#refused(packet, veth);
@@ -201,7 +201,7 @@ export class Upcalls {
     } else if (flow.exchange === 0 && this.#ageMs(found) < RESEND_MS_MAX) {
       this.#retry(found, refusal, error.is4);
     } else {
-      // It is too late for another attempt, so delete the flow: its next datagram chooses a backend again.
+      // No time is left for another attempt, so delete the flow: its next datagram chooses a backend again.
       accounting.fail(flow.id, this.#nowMs);
       accounting.end(flow.id, 'backend_reset', flow.bytes_up, flow.bytes_down);
       store.delete(found);

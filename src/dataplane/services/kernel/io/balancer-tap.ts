@@ -5,7 +5,7 @@ import { calls, VNET_HEADER_BYTES } from '../../../io/index.js';
 const FRAMES_PER_TURN = 128;
 const NO_OFFLOADS = Buffer.alloc(VNET_HEADER_BYTES);
 
-/** This is the data process's end of the TAP `shoal-flows`, on which the programs send their upcalls. */
+/** The data process's end of the TAP `shoal-flows`, on which the programs send their upcalls. */
 export class BalancerTap {
   readonly fd: number;
   readonly #onFrame: (frame: Buffer) => void;

@@ -45,7 +45,7 @@ export class FlowPacket {
   readonly is4: boolean;
   readonly protocol: number;
   readonly isFragment: boolean;
-  /** These are offsets in the frame. `end` is what the header claims, and may lie beyond the frame. */
+  /** Offsets in the frame. `end` is what the header claims, and may lie beyond the frame. */
   readonly transport: number;
   readonly end: number;
   readonly #ip: number;

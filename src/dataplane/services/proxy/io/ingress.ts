@@ -17,7 +17,7 @@ export interface IngressOptions {
   readonly driver: (policy: ProxyPolicy) => ProxyDriver;
   readonly findDetour?: FindDetour;
   readonly onFlowFailed?: (taskId: string) => void;
-  /** This is called when `portStates` has changed. */
+  /** `onPortStates` is called when `portStates` has changed. */
   readonly onPortStates?: () => void;
   /** Default: the addresses of the host's interfaces. */
   readonly ownAddresses?: () => readonly OwnAddress[];
@@ -31,7 +31,7 @@ interface OpenPort {
   /** The port should listen on these addresses. */
   addresses: readonly string[];
   omittedCount: number;
-  /** This is absent until the first attempt to open the port has ended. */
+  /** `state` is absent until the first attempt to open the port has ended. */
   state?: PortState;
   isOpening: boolean;
   /** The addresses have changed while it was being opened. */

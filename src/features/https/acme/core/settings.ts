@@ -5,7 +5,7 @@ export interface AcmeSettings {
   readonly directory: string;
   readonly rootPem: string | undefined;
   readonly email: string | undefined;
-  /** This is the external account binding (RFC 8555 §7.3.4). Its key is in base64url. */
+  /** The external account binding (RFC 8555 §7.3.4). Its key is in base64url. */
   readonly binding: { readonly id: string; readonly key: string } | undefined;
   readonly resolver: string | undefined;
   /** The leader contacts no issuer while this says what is wrong with the settings. */

@@ -25,7 +25,7 @@ const NONCE_ATTEMPTS = 8;
 
 export interface AcmeErrorDetail {
   readonly code: 'ACME_FAILED';
-  /** These are absent unless the issuer has answered with an error. */
+  /** `status` is absent unless the issuer has answered with an error. */
   readonly status?: number;
   readonly type?: string | undefined;
   readonly retryAfterMs?: number | undefined;

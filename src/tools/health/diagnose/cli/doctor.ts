@@ -46,7 +46,7 @@ interface DoctorFlags {
 }
 
 export interface DoctorReport {
-  /** This is the list that `shoal status` shows. Each entry is also among the findings, or among their effects. */
+  /** The list that `shoal status` shows. Each entry is also among the findings, or among their effects. */
   readonly problems?: readonly Problem[];
   /** Nodes that were examined. */
   readonly nodes: number;

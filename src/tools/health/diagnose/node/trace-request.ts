@@ -224,7 +224,7 @@ async function temporaryClient(
   swarm: SwarmView<'attach' | 'detach'>,
   network: NetworkObject,
 ): Promise<Client> {
-  // It ends with its standard input, so also when the agent is killed.
+  // The holder of the namespace ends with its standard input, so also when the agent is killed.
   const holder = spawn('unshare', ['--net', 'sh', '-c', 'echo; read line'], {
     stdio: ['pipe', 'pipe', 'ignore'],
   });

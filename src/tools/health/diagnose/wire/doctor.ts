@@ -64,7 +64,7 @@ export const doctorRunRequest = z.object({ run });
 
 export const examination = z.object({
   findings,
-  /** This is absent if the node cannot watch for probes. */
+  /** `network` is absent if the node cannot watch for probes. */
   network: z
     .object({
       /** The interface through which the data path reaches other nodes. */

@@ -32,11 +32,11 @@ export const traced = z.object({
   service: nameField,
   client: textField,
   entry: z.enum(['vip', 'dnsrr', 'published']),
-  /** This is absent if the name did not resolve. */
+  /** `address` is absent if the name did not resolve. */
   address: nameField.optional(),
   port,
   targetPort: port,
-  /** These are the service's tasks as the client's node knows them. */
+  /** The service's tasks as the client's node knows them. */
   tasks: z.array(
     z.object({
       taskId: nameField,
@@ -47,7 +47,7 @@ export const traced = z.object({
     }),
   ),
   paths: z.array(z.object({ node: nameField, state: nameField, rttMs: z.number().optional() })),
-  /** This is absent if no policy applies, and if the client's agent is older than policy. */
+  /** `policy` is absent if no policy applies, and if the client's agent is older than policy. */
   policy: z
     .object({ verdict: nameField, reason: textField, remedy: textField.optional() })
     .optional(),

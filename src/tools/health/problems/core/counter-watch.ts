@@ -19,7 +19,7 @@ export interface PortAttempts {
 }
 
 interface PortState {
-  /** These are the counters at the last verdict. */
+  /** The counters at the last verdict. */
   readonly judged: ReadonlyMap<string, PortAttempts['tasks'][number]>;
   readonly failing?: Failing | undefined;
 }

@@ -7,7 +7,7 @@ import type { NodeReport } from '../wire/node-report.js';
 import type { NodeOverview, Overview, ServiceOverview } from '../wire/overview.js';
 import type { RouteStatus } from '../wire/routes.js';
 
-/** This is all that the answering node knows at one moment. Times are Unix times by its clock. */
+/** All that the answering node knows at one moment. Times are Unix times by its clock. */
 export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'staleMs' | 'sampled'> {
   /** The volumes of all nodes. A manager asks for them while a replica waits for its data. */
   readonly volumes?: SwarmVolumes | undefined;
@@ -59,11 +59,11 @@ export interface NodeFacts extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks
   readonly awaySinceMs?: number | undefined;
   /** Its data process answers, although the node is not ready. */
   readonly isForwarding?: boolean | undefined;
-  /** It has left the swarm for good. */
+  /** The node has left the swarm for good. */
   readonly hasLeft?: boolean | undefined;
   /** The node is away, and another node has its host name and its address. */
   readonly isSuperseded?: boolean | undefined;
-  /** It is a manager to which the answering manager has no connection. */
+  /** The node is a manager to which the answering manager has no connection. */
   readonly isUnreachableManager?: boolean | undefined;
 }
 

@@ -113,7 +113,7 @@ const EVIDENCE_MAX = 12;
 /** An effect may be noticed this long before its cause. One that is older has another cause. */
 const NOTICE_LAG_MS = 60_000;
 
-/** It holds when each symptom was first seen. */
+/** The map holds when each symptom was first seen. */
 export type Sightings = ReadonlyMap<string, number>;
 
 interface Draft extends Since {

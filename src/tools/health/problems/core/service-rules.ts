@@ -126,7 +126,7 @@ function adviseOnFailure({ name, stored }: ServiceFacts, task: TaskObject): stri
   return stored === undefined ? `on a manager, ${advice}` : advice;
 }
 
-/** It is a note until a service needs a node, and then takes the severity of that effect. */
+/** The problem is a note until a service needs a node, and then takes the severity of that effect. */
 export const noActiveNode: Rule = ({ scope, nodes }) => {
   if (scope !== 'swarm' || nodes.some(({ availability }) => availability === 'active')) return [];
   const sorted = nodes.toSorted(byName);

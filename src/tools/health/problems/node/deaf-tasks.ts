@@ -11,7 +11,7 @@ type OtherPorts = Pick<DeafTask, 'listensOn' | 'onLoopback'>;
 
 interface Look {
   readonly atMs: number;
-  /** It is absent if the task listens on a target port. */
+  /** `others` is absent if the task listens on a target port. */
   readonly others: OtherPorts | undefined;
 }
 

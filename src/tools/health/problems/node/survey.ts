@@ -12,7 +12,7 @@ const KEEP_MS = 5000;
 const CONCURRENT_NODES = 64;
 
 export type SurveyAnswer = Pick<NodeFacts, 'answer' | 'report'> & { readonly ageMs: number };
-/** It rejects if the node is not reached within `SURVEY_MS_MAX`. */
+/** The request rejects if the node is not reached within `SURVEY_MS_MAX`. */
 export type SurveyRequest = (
   nodeId: string,
   path: string,

@@ -83,7 +83,7 @@ export type FailingPort = z.infer<typeof failingPort>;
 const deafTask = z.object({
   service: name,
   listensOn: portNumbers,
-  /** It listens on these ports only at 127.0.0.1 or ::1. */
+  /** The task listens on these ports only at 127.0.0.1 or ::1. */
   onLoopback: portNumbers.optional(),
   since: age,
 });
@@ -120,7 +120,7 @@ export type ReportedFault = z.infer<typeof fault>;
 const refusedFlow = z.object({
   /** The rules of this service have decided. An attachment has only those of its network and the swarm. */
   service: name.optional(),
-  /** This is the other end. */
+  /** The other end. */
   peer: name,
   isOutside: z.boolean(),
   /** The text names both ends and the port. */
@@ -147,7 +147,7 @@ const httpProxy = z.object({
 export const nodeReport = z.object({
   version: name,
   notices: z.array(notice).max(REPORTED_NOTICES_MAX),
-  /** It is present while the node reaches no manager with a quorum. `error` says why it has no session at all. */
+  /** `cutOff` is present while the node reaches no manager with a quorum. `error` says why it has no session at all. */
   cutOff: z.object({ since: age.optional(), error: text.optional() }).optional(),
   /** This link has the data path address. The overlays were sized for `startMtuBytes`. */
   link: z.object({ name, mtuBytes: amount, startMtuBytes: amount }).optional(),
@@ -158,7 +158,7 @@ export const nodeReport = z.object({
   deafRoutes: z.array(deafTask).max(LISTED_MAX).optional(),
   httpProxies: z.array(httpProxy).max(LISTED_MAX).optional(),
   refusedFlows: z.array(refusedFlow).max(LISTED_MAX).optional(),
-  /** These are the ids of the node's tasks that fail the check of the label `shoal.check`. */
+  /** The ids of the node's tasks that fail the check of the label `shoal.check`. */
   failingTasks: z.array(name).max(LISTED_MAX),
   /** A brief report has only the paths that are not ordinary, and no ports. */
   paths: z.array(path).max(REPORTED_PATHS_MAX),

@@ -31,7 +31,7 @@ export interface ProblemList {
   readonly problems: readonly Problem[];
   /** A manager answers for the whole swarm. Any other node tells only what it knows itself. */
   readonly scope: 'swarm' | 'node';
-  /** This is the name of the node that answers. */
+  /** The name of the node that answers. */
   readonly node: string;
   /** The facts were gathered at this Unix time. Ages are counted from it. */
   readonly atMs: number;
@@ -50,7 +50,7 @@ export interface Overview extends ProblemList {
   readonly services: readonly ServiceOverview[];
   /** The counters are sums over the nodes that answered. */
   readonly ports: readonly PortOverview[];
-  /** It is absent if no service has a floating address. */
+  /** `addresses` is absent if no service has a floating address. */
   readonly addresses?: readonly AddressOverview[];
 }
 
@@ -80,7 +80,7 @@ export interface PathOverview {
   readonly to: string;
   /** A path that is both relayed and lossy is `lossy`, and has `via`. */
   readonly state: 'direct' | 'relayed' | 'lossy' | 'cut' | 'unknown';
-  /** This is the relay, or `tcp` for the tunnel on the gossip port. */
+  /** The relay, or `tcp` for the tunnel on the gossip port. */
   readonly via?: string;
   readonly rttMs?: number;
   /** This share of recent probes had no answer. */
