@@ -132,7 +132,10 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   };
   const throttle = config.transfers && new Throttle(config.transfers.bytesPerSecond);
   const images = new NodeImages({
-    ...{ config, engine, throttle, log: log.child({ part: 'images' }) },
+    config,
+    engine,
+    throttle,
+    log: log.child({ part: 'images' }),
     node: () => node,
     upstream: (nodeId) => swarmNodes(node).upstream(nodeId),
   });

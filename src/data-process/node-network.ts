@@ -69,7 +69,9 @@ export class NodeNetwork {
       onRecreated: (id) => notify('linkRecreated', id),
     });
     this.floating = new FloatingRows({
-      ...{ rows, host, log },
+      rows,
+      host,
+      log,
       self: settings.nodeId,
       listeners: options.listeners,
       hasAgent: options.hasAgent,
@@ -100,7 +102,11 @@ export class NodeNetwork {
     await host.watch();
     const seed = Buffer.from(rows.one('seed') ?? '', 'base64');
     const dataplane = await openDataplane({
-      ...{ io, nonces, log, host, inherited },
+      io,
+      nonces,
+      log,
+      host,
+      inherited,
       driver: settings.dataPathDriver,
       self: settings.nodeId,
       address: rows.one('address') ?? '',

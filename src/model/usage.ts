@@ -49,7 +49,10 @@ export const nodeUsage = z.object({
   memoryTotalBytes: amount,
   tasks: z.array(
     z.object({
-      ...{ id: z.string(), serviceId: z.string(), serviceName: z.string(), name: z.string() },
+      id: z.string(),
+      serviceId: z.string(),
+      serviceName: z.string(),
+      name: z.string(),
       ...usage,
       memoryLimitBytes: amount.optional(),
     }),

@@ -257,9 +257,17 @@ t.test('prune keeps newer, differently labelled and just used networks', async (
 });
 
 const NETWORK = {
-  ...{ name: 'ov1', labels: {}, driver: 'overlay', driverOptions: {}, attachable: true },
-  ...{ internal: false, ingress: false, ipv6: false },
-  ...{ ipamDriver: 'default', ipamOptions: {}, ipam: [] },
+  name: 'ov1',
+  labels: {},
+  driver: 'overlay',
+  driverOptions: {},
+  attachable: true,
+  internal: false,
+  ingress: false,
+  ipv6: false,
+  ipamDriver: 'default',
+  ipamOptions: {},
+  ipam: [],
 };
 
 t.test('a worker lists only networks with a local attachment', async (t) => {
@@ -282,9 +290,17 @@ t.test('a worker shows networks that only its tasks use', async (t) => {
   backend.networkObjects = [network, networkObject('ov2', { ...NETWORK, name: 'ov2' }, 4098)];
   backend.assignedObjects = [
     {
-      ...{ id: 'a1' as AttachmentId, networkId: network.id, networkName: 'ov1', aliases: [] },
-      ...{ target: { kind: 'netns', path: '/n' }, ifname: 'eth0', mac: '02:42:0a:00:01:05' },
-      ...{ addresses: ['10.0.1.5/24'], name: 'web.1.t1', mtuBytes: 1450, state: 'up' },
+      id: 'a1' as AttachmentId,
+      networkId: network.id,
+      networkName: 'ov1',
+      aliases: [],
+      target: { kind: 'netns', path: '/n' },
+      ifname: 'eth0',
+      mac: '02:42:0a:00:01:05',
+      addresses: ['10.0.1.5/24'],
+      name: 'web.1.t1',
+      mtuBytes: 1450,
+      state: 'up',
       container: 'cc',
     },
   ];

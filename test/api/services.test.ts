@@ -55,15 +55,18 @@ t.test('finds a service by id, name and id prefix', async (t) => {
 t.test('replaces network names by ids, except predefined networks', async (t) => {
   const { call, backend } = await serve(t);
   const spec = {
-    ...{ name: 'front', labels: {}, driver: 'overlay', driverOptions: {}, attachable: false },
-    ...{
-      internal: false,
-      ingress: false,
-      ipv6: false,
-      ipamDriver: 'default',
-      ipamOptions: {},
-      ipam: [],
-    },
+    name: 'front',
+    labels: {},
+    driver: 'overlay',
+    driverOptions: {},
+    attachable: false,
+
+    internal: false,
+    ingress: false,
+    ipv6: false,
+    ipamDriver: 'default',
+    ipamOptions: {},
+    ipam: [],
   };
   backend.networkObjects = [
     networkObject('front', spec, 4097),
@@ -208,15 +211,18 @@ t.test('filters tasks by service, node, state, name and _up-to-date', async (t) 
 t.test('updates cached JSON when a task or its network changes', async (t) => {
   const { call, backend, service } = await withWeb(t);
   const spec = {
-    ...{ name: 'front', labels: {}, driver: 'overlay', driverOptions: {}, attachable: false },
-    ...{
-      internal: false,
-      ingress: false,
-      ipv6: false,
-      ipamDriver: 'default',
-      ipamOptions: {},
-      ipam: [],
-    },
+    name: 'front',
+    labels: {},
+    driver: 'overlay',
+    driverOptions: {},
+    attachable: false,
+
+    internal: false,
+    ingress: false,
+    ipv6: false,
+    ipamDriver: 'default',
+    ipamOptions: {},
+    ipam: [],
   };
   const network = networkObject('front', spec, 4097);
   const at = {
@@ -329,15 +335,18 @@ t.test('lists ten thousand tasks within seconds, and converts a task only once',
 t.test('a verbose network has its services, addresses and tasks', async (t) => {
   const { call, backend } = await serve(t);
   const spec = {
-    ...{ name: 'front', labels: {}, driver: 'overlay', driverOptions: {}, attachable: true },
-    ...{
-      internal: false,
-      ingress: false,
-      ipv6: false,
-      ipamDriver: 'default',
-      ipamOptions: {},
-      ipam: [],
-    },
+    name: 'front',
+    labels: {},
+    driver: 'overlay',
+    driverOptions: {},
+    attachable: true,
+
+    internal: false,
+    ingress: false,
+    ipv6: false,
+    ipamDriver: 'default',
+    ipamOptions: {},
+    ipam: [],
   };
   const network = networkObject('front', spec, 4097);
   backend.networkObjects = [network];

@@ -154,11 +154,19 @@ const ATTACKS = {
   },
   'giant-datagrams': (test, seconds) =>
     onPort(test, UDP_PORT, {
-      ...{ mode: 'datagrams', bytes: 65_000, perSecond: 2_000, sockets: 16, seconds },
+      mode: 'datagrams',
+      bytes: 65_000,
+      perSecond: 2_000,
+      sockets: 16,
+      seconds,
     }),
   'many-udp-flows': (test, seconds) =>
     onPort(test, UDP_PORT, {
-      ...{ mode: 'datagrams', bytes: 64, perSecond: 20_000, sockets: 4_000, seconds },
+      mode: 'datagrams',
+      bytes: 64,
+      perSecond: 20_000,
+      sockets: 4_000,
+      seconds,
     }),
   'forged-tunnel': async (test, seconds) => {
     const { vni, node2, tasks: sources } = await ingressOf(test);
@@ -172,7 +180,11 @@ const ATTACKS = {
   },
   'dns-garbage': (test, seconds) =>
     onResolver(test, {
-      ...{ mode: 'datagrams', bytes: 200, perSecond: 20_000, isRandom: true, seconds },
+      mode: 'datagrams',
+      bytes: 200,
+      perSecond: 20_000,
+      isRandom: true,
+      seconds,
     }),
   'dns-announcements': (test, seconds) =>
     onResolver(test, { mode: 'datagrams', hex: ANNOUNCING_QUERY, perSecond: 20_000, seconds }),

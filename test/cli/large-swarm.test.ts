@@ -24,7 +24,9 @@ import {
 } from '../tools/health/problems/facts.js';
 
 const NODES = Array.from({ length: 1000 }, (_, i) => ({
-  ...{ id: `n${i + 1}` as NodeId, hostname: `node${i + 1}`, isSelf: i === 0 },
+  id: `n${i + 1}` as NodeId,
+  hostname: `node${i + 1}`,
+  isSelf: i === 0,
   role: i < 3 ? ('manager' as const) : ('worker' as const),
   state: i < 960 ? ('ready' as const) : ('down' as const),
 }));

@@ -216,8 +216,14 @@ t.test('queries the history with the given flags', async (t) => {
 
 t.test('tells the history in few words, and refuses an unknown object', async (t) => {
   const item = (kind: string, action: 'create' | 'update' | 'remove', name: string, more = {}) => ({
-    ...{ version: 1, atMs: 0, kind, action, name, id: `id-${name}` },
-    ...{ objectKind: kind.split('_')[0] ?? '', ...more },
+    version: 1,
+    atMs: 0,
+    kind,
+    action,
+    name,
+    id: `id-${name}`,
+    objectKind: kind.split('_')[0] ?? '',
+    ...more,
   });
   const crash = (id: string, atMs: number) =>
     item('task_status', 'update', `web.1.${id}`, {

@@ -20,19 +20,26 @@ export const makeProblem = (more: Partial<Problem> = {}): Problem => ({
 export function makeOverview(nodeCount: number, serviceCount: number, flows = 10): Overview {
   const numbers = (count: number) => Array.from({ length: count }, (_, at) => at + 1);
   const ports = numbers(serviceCount).map((number) => ({
-    ...{ port: `tcp/${8000 + number}`, service: `service${number}`, flows, openFlows: 1 },
-    ...{ bytesUp: 1000, bytesDown: 500, failures: 0, refused: 0, readyTasks: 2 },
+    port: `tcp/${8000 + number}`,
+    service: `service${number}`,
+    flows,
+    openFlows: 1,
+    bytesUp: 1000,
+    bytesDown: 500,
+    failures: 0,
+    refused: 0,
+    readyTasks: 2,
   }));
   const nodes = numbers(nodeCount).map(
     (number): NodeOverview => ({
-      ...{
-        id: `id${number}`,
-        name: `node${number}`,
-        address: `192.0.2.${number}`,
-        tasks: 2,
-        ports,
-      },
-      ...{ role: number === 1 ? 'leader' : 'worker', state: 'ready', availability: 'active' },
+      id: `id${number}`,
+      name: `node${number}`,
+      address: `192.0.2.${number}`,
+      tasks: 2,
+      ports,
+      role: number === 1 ? 'leader' : 'worker',
+      state: 'ready',
+      availability: 'active',
       answer: 'full',
       paths: numbers(nodeCount)
         .filter((other) => other !== number)
@@ -40,11 +47,21 @@ export function makeOverview(nodeCount: number, serviceCount: number, flows = 10
     }),
   );
   const services = numbers(serviceCount).map((number) => ({
-    ...{ id: `s${number}`, name: `service${number}`, running: 2, desired: 2 },
+    id: `s${number}`,
+    name: `service${number}`,
+    running: 2,
+    desired: 2,
   }));
   return {
-    ...{ problems: [], scope: 'swarm', node: 'node1', atMs: NOW_MS, unanswered: [] },
-    ...{ state: 'active', nodes, services, ports },
+    problems: [],
+    scope: 'swarm',
+    node: 'node1',
+    atMs: NOW_MS,
+    unanswered: [],
+    state: 'active',
+    nodes,
+    services,
+    ports,
   };
 }
 

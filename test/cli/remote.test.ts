@@ -40,7 +40,8 @@ t.test('the address comes from the first setting that is there', async (t) => {
   t.throws(() => choose({ SHOAL_HOST: 'a' }), /SHOAL_HOST must be ssh:\/\/USER@HOST, /);
   t.throws(() => parseAgentAddress('http://a', {}), /is not the path of a socket, ssh:/);
   t.match(parseAgentAddress('tcp://[::1]', { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: '/c' }), {
-    ...{ host: '::1', port: 2376 },
+    host: '::1',
+    port: 2376,
     tls: { folder: '/c', verifies: true },
   });
   t.strictSame(environmentFor('ssh://u@a:2', { DOCKER_CONTEXT: 'c' }), {

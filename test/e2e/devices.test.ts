@@ -70,8 +70,11 @@ t.test('devices in a lab', { skip, timeout: 240_000 }, async (t) => {
       return texts.length === count && texts.sort();
     });
   const serviceOf = (image: string, words: string, keys: object) => ({
-    ...{ image, volumes: [`${out}:${out}`], environment: { TASK: '{{.Task.ID}}' } },
-    ...{ stop_signal: 'KILL', network_mode: 'none' },
+    image,
+    volumes: [`${out}:${out}`],
+    environment: { TASK: '{{.Task.ID}}' },
+    stop_signal: 'KILL',
+    network_mode: 'none',
     command: ['sh', '-c', `echo ${words} > ${out}/$TASK; exec sleep 999`.replaceAll('$', '$$$$')],
     ...keys,
   });
@@ -85,7 +88,8 @@ t.test('devices in a lab', { skip, timeout: 240_000 }, async (t) => {
       [
         `disk${i}`,
         serviceOf(image, `$NODE ${read('/dev/plugged')} ${shm}`, {
-          ...{ devices: [`${plug}:/dev/plugged:r`], shm_size: '3m' },
+          devices: [`${plug}:/dev/plugged:r`],
+          shm_size: '3m',
           environment: { TASK: '{{.Task.ID}}', NODE: '{{.Node.Hostname}}' },
         }),
       ],

@@ -66,8 +66,13 @@ function specOf(Name: string, container: object, template: object = {}) {
     Labels: labels,
     TaskTemplate: {
       ContainerSpec: {
-        ...{ Image: 'host', Command: ['sh', '-c', 'exec sleep 600'], Args: [MARK] },
-        ...{ Env: [`KEY=${MARK}`], Labels: labels, StopGracePeriod: 1e8, ...container },
+        Image: 'host',
+        Command: ['sh', '-c', 'exec sleep 600'],
+        Args: [MARK],
+        Env: [`KEY=${MARK}`],
+        Labels: labels,
+        StopGracePeriod: 1e8,
+        ...container,
       },
       // The failed task stays, and its successor waits.
       RestartPolicy: { Delay: 3600e9 },

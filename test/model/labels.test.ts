@@ -131,8 +131,13 @@ t.test('every keyword is taken in any case, and other values stay as they are', 
       );
   }
   const kept = {
-    ...{ 'shoal.accept': 'Web', 'shoal.http.certificate': 'Shop', 'shoal.volumes': 'Pinned' },
-    ...{ 'shoal.drain': '1M', 'shoal.policy': 'Mine', 'shoal.http.image': 'caddy:RC', a: 'Off' },
+    'shoal.accept': 'Web',
+    'shoal.http.certificate': 'Shop',
+    'shoal.volumes': 'Pinned',
+    'shoal.drain': '1M',
+    'shoal.policy': 'Mine',
+    'shoal.http.image': 'caddy:RC',
+    a: 'Off',
   };
   t.strictSame(lowerKeywords(kept), kept);
   const stored = { 'shoal.address.mode': 'Routed' };

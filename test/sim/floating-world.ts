@@ -171,7 +171,11 @@ export class FloatingWorld {
     const servedCount = reach === 'silent' ? 0 : host.servedCount;
     host.reconcileMs = this.nowMs + RENEW_MS;
     const situations = this.addresses.map((address) => ({
-      ...{ address, isDrained, isLeaving, isBusy, servedCount },
+      address,
+      isDrained,
+      isLeaving,
+      isBusy,
+      servedCount,
       mode: 'link' as const,
       link: host.hasCarrier ? LINK : undefined,
       mac: String(host.mac),

@@ -20,13 +20,23 @@ const AT_ONCE = { 'shoal.replace-after': '0' };
 
 const calm = (runMs: number): Conditions => ({
   timing: { stepMs: [10, 10], stopMs: [50, 50], runMs: [runMs, runMs] },
-  ...{ delayMs: [1, 1], lossChance: 0, repeatChance: 0, commitMs: [1, 1] },
-  ...{ detectionMs: [3_000, 3_000], electionMs: [300, 300], skewMs: 0 },
+  delayMs: [1, 1],
+  lossChance: 0,
+  repeatChance: 0,
+  commitMs: [1, 1],
+  detectionMs: [3_000, 3_000],
+  electionMs: [300, 300],
+  skewMs: 0,
 });
 const ROUGH: Conditions = {
   timing: { stepMs: [5, 300], stopMs: [10, 2_000], runMs: [100, 6_000] },
-  ...{ delayMs: [1, 400], lossChance: 0.1, repeatChance: 0.2, commitMs: [1, 200] },
-  ...{ detectionMs: [500, 4_000], electionMs: [100, 4_000], skewMs: 3_000 },
+  delayMs: [1, 400],
+  lossChance: 0.1,
+  repeatChance: 0.2,
+  commitMs: [1, 200],
+  detectionMs: [500, 4_000],
+  electionMs: [100, 4_000],
+  skewMs: 3_000,
 };
 
 const jobOf = (labels: Labels = {}, mode: ServiceMode = ONE, task = {}): ServiceSpec => ({

@@ -38,7 +38,10 @@ export interface PolicyPath {
 }
 
 export const toUpdate = (update: Partial<PolicyUpdate>): PolicyUpdate => ({
-  ...{ identitiesRemoved: [], policiesRemoved: [], identitiesSet: [], policiesSet: [] },
+  identitiesRemoved: [],
+  policiesRemoved: [],
+  identitiesSet: [],
+  policiesSet: [],
   ...update,
 });
 

@@ -18,7 +18,9 @@ export interface InspectSources {
 /** Returns the routes from which `shoal top` and `shoal report` learn about one node. */
 export function inspectRoutes({ node, facts, output, publicOverview }: InspectSources): Route[] {
   const route = (name: string, handle: Route['handle']): Route => ({
-    ...{ method: 'GET', peers: 'managers', handle },
+    method: 'GET',
+    peers: 'managers',
+    handle,
     path: `/shoal/v1/${name}`,
   });
   return [

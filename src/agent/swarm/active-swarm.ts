@@ -270,7 +270,9 @@ export class ActiveSwarm implements SwarmParts {
     });
     this.endpoints = new Endpoints(this.#view, this.#ownRecords);
     this.flows = new FlowRecorder({
-      ...{ dataDir: config.dataDir, nodeId: self, log },
+      dataDir: config.dataDir,
+      nodeId: self,
+      log,
       take: () => data.call('takeCountedFlows'),
       outside: new OutsideFlows(data),
       mayHaveTraffic: () =>

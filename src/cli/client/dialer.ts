@@ -81,7 +81,9 @@ function tcpDialer({ host, port, tls }: EndpointOf<'tcp'>): AgentDialer {
     const socket = tls
       ? (await import('node:tls')).connect({
           ...options,
-          ...{ ca: read('ca.pem'), cert: read('cert.pem'), key: read('key.pem') },
+          ca: read('ca.pem'),
+          cert: read('cert.pem'),
+          key: read('key.pem'),
           ...(isIP(host) === 0 && { servername: host }),
           rejectUnauthorized: tls.verifies,
         })

@@ -162,8 +162,16 @@ const NAME = /^([\p{L}\p{N}_.[\]-]*)[ \t]*([=:]|$)[ \t]*/u;
 /** A quoted value, which may span lines, up to its quote without a backslash. */
 const QUOTED = { '"': /^"((?:[^"\\]|\\[\s\S])*)"/, "'": /^'((?:[^'\\]|\\[\s\S])*)'/ } as const;
 const ESCAPES: Readonly<Record<string, string>> = {
-  ...{ a: '\x07', b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v' },
-  ...{ '"': '"', '\\': '\\', $: '$$' },
+  a: '\x07',
+  b: '\b',
+  f: '\f',
+  n: '\n',
+  r: '\r',
+  t: '\t',
+  v: '\v',
+  '"': '"',
+  '\\': '\\',
+  $: '$$',
 };
 
 /**

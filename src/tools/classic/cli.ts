@@ -65,7 +65,10 @@ async function manage(discovery: string, flags: ClassicFlags): Promise<void> {
   if (given.length !== 0 && given.length !== 3)
     throw usage('give --tlscacert, --tlscert and --tlskey together, or none of them');
   const body = JSON.stringify({
-    ...{ host, port, discovery, strategy: flags.strategy },
+    host,
+    port,
+    discovery,
+    strategy: flags.strategy,
     plain: flags.tls === false,
     ...(given.length === 0
       ? {}
@@ -75,7 +78,8 @@ async function manage(discovery: string, flags: ClassicFlags): Promise<void> {
   });
   const socketPath = clientOf(flags).socketPath;
   const pending = request({
-    ...{ method: 'POST', path: '/shoal/v1/manage' },
+    method: 'POST',
+    path: '/shoal/v1/manage',
     createConnection: () => dialerOf(socketPath).connect(),
     headers: { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) },
   });

@@ -95,13 +95,16 @@ t.test('reports changes of nodes, networks, secrets and configs', async (t) => {
 });
 
 const NETWORK = {
-  ...{ name: '', labels: {}, driver: 'overlay', driverOptions: {}, attachable: false },
-  ...{
-    internal: false,
-    ingress: false,
-    ipv6: false,
-    ipamDriver: 'default',
-    ipamOptions: {},
-    ipam: [],
-  },
+  name: '',
+  labels: {},
+  driver: 'overlay',
+  driverOptions: {},
+  attachable: false,
+
+  internal: false,
+  ingress: false,
+  ipv6: false,
+  ipamDriver: 'default',
+  ipamOptions: {},
+  ipam: [],
 };

@@ -55,7 +55,10 @@ async function open(t: Test, tasks = TASKS) {
   await once(engine, 'listening');
   t.teardown(() => engine.close());
   const upstream = {
-    ...{ name: 'engine', prefix: '', headers: {}, apiVersion: '1.45' },
+    name: 'engine',
+    prefix: '',
+    headers: {},
+    apiVersion: '1.45',
     connect: async () => connect({ path }),
   };
   const containers = {

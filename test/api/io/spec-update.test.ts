@@ -116,17 +116,24 @@ t.test("agrees with the store's own commands", async (t) => {
     return service;
   };
   const status = (message: string): CommandBody => ({
-    ...{ kind: 'service_status', id, specVersion: row().specVersion },
+    kind: 'service_status',
+    id,
+    specVersion: row().specVersion,
     updateStatus: { state: 'updating', message },
   });
   const update = (replicas?: number): CommandBody => ({
-    ...{ kind: 'service_update', id, version: row().version, authFrom: 'spec' },
+    kind: 'service_update',
+    id,
+    version: row().version,
+    authFrom: 'spec',
     ...(replicas !== undefined && {
       spec: serviceSpec('web', { mode: { kind: 'replicated', replicas } }),
     }),
   });
   const rollBack = (): CommandBody => ({
-    ...{ kind: 'service_rollback', id, specVersion: row().specVersion },
+    kind: 'service_rollback',
+    id,
+    specVersion: row().specVersion,
     updateStatus: { state: 'rollback_started', message: '' },
   });
   const steps = [

@@ -46,7 +46,9 @@ export class Judge {
     const lists = [...this.#engines].map(async ([node, { socket }]) => {
       const all = bodyOf<ContainerJson[]>(await call(socket, 'GET', '/containers/json')) ?? [];
       return all.map(({ Id: id, Labels, Mounts }) => ({
-        ...{ id, node, service: Labels['com.docker.swarm.service.name'] ?? '' },
+        id,
+        node,
+        service: Labels['com.docker.swarm.service.name'] ?? '',
         volume: Mounts.find(({ Destination }) => Destination === '/data')?.Name,
       }));
     });

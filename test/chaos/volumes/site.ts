@@ -47,7 +47,9 @@ function formatStack({ name, source, hasLogs }: StackFile): string {
     exec /bin/su nobody -c 'exec ${POSTGRES}/postgres -D /data -h "" -k /tmp'`;
   const programs = ['/usr', '/lib', '/lib64'].filter(existsSync).map((dir) => `${dir}:${dir}:ro`);
   const service = {
-    ...{ image: TEST_IMAGE, command: ['sh', '-ec', script], stop_signal: 'SIGINT' },
+    image: TEST_IMAGE,
+    command: ['sh', '-ec', script],
+    stop_signal: 'SIGINT',
     volumes: [`${source}:/data`, ...(hasLogs ? ['logs:/logs'] : []), ...programs],
     deploy: {
       labels: ['shoal.volumes=pinned', 'shoal.drain=0'],

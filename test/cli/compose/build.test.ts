@@ -13,7 +13,10 @@ function load(t: Test, files: Files, { paths = ['compose.yml'], buildsAll = fals
   const env = { FROM_SHELL: 'shell' };
   const loaded = loadCompose({
     paths: paths.map((path) => join(folder, path)),
-    ...{ env, warn, buildsAll, stack: 'Shop' },
+    env,
+    warn,
+    buildsAll,
+    stack: 'Shop',
   });
   const stack = toStack(loaded, 'Shop', warn);
   const entries = stack.services.map(({ name, build }) => [name.slice('Shop_'.length), build]);

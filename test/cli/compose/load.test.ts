@@ -516,8 +516,13 @@ t.test('an included file has its own .env, below the variables of the including 
     `services: {${name}: {image: x, environment: [OWN, V=$OWN-$BOTH]}}`;
   const { stack } = stackOf(t, {
     'compose.yml': `include: [p/b.yml, {path: p/c.yml, env_file: c.env}, {path: p/d.yml, project_directory: d}]\n${part('a')}`,
-    ...{ 'p/b.yml': part('b'), 'p/c.yml': part('c'), 'p/d.yml': part('d') },
-    ...{ '.env': 'BOTH=top', 'p/.env': 'OWN=b\nBOTH=b', 'c.env': 'OWN=c', 'd/.env': 'OWN=d' },
+    'p/b.yml': part('b'),
+    'p/c.yml': part('c'),
+    'p/d.yml': part('d'),
+    '.env': 'BOTH=top',
+    'p/.env': 'OWN=b\nBOTH=b',
+    'c.env': 'OWN=c',
+    'd/.env': 'OWN=d',
   });
   t.strictSame(containerOf(specOf(stack, 'a'))['Env'], ['OWN', 'V=-top']);
   for (const name of ['b', 'c', 'd'])

@@ -18,8 +18,13 @@ function play(labels: Labels, mode: ServiceMode, condition: RestartPolicy['condi
     orchestrator: Orchestrator,
     conditions: {
       timing: { stepMs: [1_000, 1_000], stopMs: [50, 50], runMs: [100_000, 100_000] },
-      ...{ delayMs: [1, 1], lossChance: 0, repeatChance: 0, commitMs: [1, 1] },
-      ...{ detectionMs: [1_000, 1_000], electionMs: [300, 300], skewMs: 0 },
+      delayMs: [1, 1],
+      lossChance: 0,
+      repeatChance: 0,
+      commitMs: [1, 1],
+      detectionMs: [1_000, 1_000],
+      electionMs: [300, 300],
+      skewMs: 0,
     },
   });
   const at = (seconds: number, act: () => void) => world.time.at(seconds * 1_000, act);

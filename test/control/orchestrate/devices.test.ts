@@ -18,8 +18,13 @@ class Swarm {
     orchestrator: Orchestrator,
     conditions: {
       timing: { stepMs: [10, 10], stopMs: [50, 50], runMs: [500, 500] },
-      ...{ delayMs: [1, 1], lossChance: 0, repeatChance: 0, commitMs: [1, 1] },
-      ...{ detectionMs: [1_000, 1_000], electionMs: [300, 300], skewMs: 0 },
+      delayMs: [1, 1],
+      lossChance: 0,
+      repeatChance: 0,
+      commitMs: [1, 1],
+      detectionMs: [1_000, 1_000],
+      electionMs: [300, 300],
+      skewMs: 0,
     },
   });
 

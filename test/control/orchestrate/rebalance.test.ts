@@ -31,8 +31,13 @@ class Swarm {
       for (const [i, node] of [...on].entries())
         this.tasks.push(
           taskOf(`${name}.${i + 1}`, {
-            ...{ serviceId, serviceName: name, slot: i + 1, nodeId: node as NodeId, ports },
-            ...{ spec: task, status: { state: 'running', atMs: 0, message: '' } },
+            serviceId,
+            serviceName: name,
+            slot: i + 1,
+            nodeId: node as NodeId,
+            ports,
+            spec: task,
+            status: { state: 'running', atMs: 0, message: '' },
           }),
         );
     }

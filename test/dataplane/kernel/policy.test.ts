@@ -62,7 +62,9 @@ const NAMES = new Map([
 ]);
 const stackOf = (name: string) => /([a-z]+)_/.exec(name)?.[1];
 const identityOf = (n: number, identity = NAMES.get(n) ?? '') => ({
-  ...{ vni: VNI, mac: macNumber(n), identity },
+  vni: VNI,
+  mac: macNumber(n),
+  identity,
   group: stackOf(identity) && `stack:${stackOf(identity)}`,
 });
 const identitiesSet = [...NAMES.keys()].map((n) => identityOf(n));

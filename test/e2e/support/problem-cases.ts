@@ -210,29 +210,28 @@ async function orderFrom(bed: Bed, address: string, records: readonly string[]) 
 
 export const CASES: Readonly<Record<string, Case>> = {
   'an impossible constraint': {
-    ...{
-      code: 'tasks_missing',
-      severity: 'failure',
-      object: 'picky',
-      hasStart: true,
-      isQuick: true,
-    },
+    code: 'tasks_missing',
+    severity: 'failure',
+    object: 'picky',
+    hasStart: true,
+    isQuick: true,
     summary: /^picky runs 0 of 1 task: no suitable node \(scheduling constraints not satisfied/,
     cause: (bed) => pasted(bed.create('picky', '--constraint node.labels.gpu==yes host sleep 999')),
   },
   'a crashing program': {
-    ...{
-      code: 'tasks_crashing',
-      severity: 'failure',
-      object: 'crash',
-      hasStart: true,
-      isQuick: true,
-    },
+    code: 'tasks_crashing',
+    severity: 'failure',
+    object: 'crash',
+    hasStart: true,
+    isQuick: true,
     summary: /^the tasks of crash keep failing: task: non-zero exit \(3\)/,
     cause: (bed) => bed.create('crash', '--restart-delay 1s host sh -c "exit 3"'),
   },
   'a failed run': {
-    ...{ code: 'run_failed', severity: 'warning', object: 'cron', hasStart: true },
+    code: 'run_failed',
+    severity: 'warning',
+    object: 'cron',
+    hasStart: true,
     summary: /^the last run of cron failed: task: non-zero exit \(3\)/,
     async cause(bed) {
       const job = '--mode replicated-job --label shoal.schedule=never';
@@ -242,13 +241,19 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a run that does not end': {
-    ...{ code: 'run_late', severity: 'warning', object: 'long', hasStart: true },
+    code: 'run_late',
+    severity: 'warning',
+    object: 'long',
+    hasStart: true,
     summary: /^the run of long at .* UTC has not started/,
     cause: (bed) =>
       bed.create('long', '--mode replicated-job -l "shoal.schedule=* * * * * *" host sleep 999'),
   },
   'a pinned replica on a drained node': {
-    ...{ code: 'volume_waiting', severity: 'failure', object: 'db', hasStart: true },
+    code: 'volume_waiting',
+    severity: 'failure',
+    object: 'db',
+    hasStart: true,
     summary: /^db\.1 waits for its data on node node4, which is drained/,
     effects: ['tasks_missing'],
     async cause(bed) {
@@ -262,7 +267,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a network that fills up': {
-    ...{ code: 'network_filling', severity: 'note', object: 'narrow' },
+    code: 'network_filling',
+    severity: 'note',
+    object: 'narrow',
     summary: /^network narrow: 4 of its 5 IPv4 addresses are in use$/,
     async cause(bed) {
       await bed.sh('node1', 'shoal network create --subnet 10.79.0.0/29 narrow');
@@ -270,33 +277,47 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a volume without a pin': {
-    ...{ code: 'volume_unpinned', severity: 'note', object: 'cache' },
+    code: 'volume_unpinned',
+    severity: 'note',
+    object: 'cache',
     summary: /^on another node cache would start without the data of volume cache/,
     cause: (bed) => bed.create('cache', '--mount source=cache,target=/mnt host sleep 999'),
   },
   'a mistyped label': {
-    ...{ code: 'label_ignored', severity: 'warning', object: 'web' },
+    code: 'label_ignored',
+    severity: 'warning',
+    object: 'web',
     summary: /^service web: label shoal.balanse is unknown.*did you mean shoal.balance/,
     cause: (bed) =>
       pasted(bed.sh('node1', 'shoal service update -d --label-add shoal.balanse=x web')),
   },
   'a rule on the containers': {
-    ...{ code: 'policy_ineffective', severity: 'warning', object: 'naive' },
+    code: 'policy_ineffective',
+    severity: 'warning',
+    object: 'naive',
     summary: /^service naive: shoal.accept is a label of its containers/,
     cause: (bed) => bed.create('naive', '--container-label shoal.accept=none host sleep 999'),
   },
   'flows in the mode audit': {
-    ...{ code: 'policy_audit', severity: 'warning', object: 'guarded' },
+    code: 'policy_audit',
+    severity: 'warning',
+    object: 'guarded',
     summary: /^the policy of guarded would deny flows from caller$/,
     cause: (bed) => callGuarded(bed, 'audit'),
   },
   'denied flows': {
-    ...{ code: 'policy_denied', severity: 'note', object: 'guarded' },
+    code: 'policy_denied',
+    severity: 'note',
+    object: 'guarded',
     summary: /^the policy of guarded denies flows from caller$/,
     cause: (bed) => callGuarded(bed, 'enforce'),
   },
   'a stopped agent': {
-    ...{ code: 'agent_down', severity: 'warning', object: 'node4', hasStart: true, isQuick: true },
+    code: 'agent_down',
+    severity: 'warning',
+    object: 'node4',
+    hasStart: true,
+    isQuick: true,
     summary: /^the agent of node4 is away, while its data process still forwards/,
     async cause({ lab: { lab } }) {
       await lab.stopAgent('node4');
@@ -304,13 +325,19 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a manager without the others': {
-    ...{ code: 'no_leader', severity: 'failure', object: 'swarm', hasStart: true, isQuick: true },
+    code: 'no_leader',
+    severity: 'failure',
+    object: 'swarm',
+    hasStart: true,
+    isQuick: true,
     summary: /^the managers have no quorum: node1 cannot reach node2 and node3, 2 of 3 managers/,
     effects: ['partition', 'path_cut', 'tasks_missing'],
     cause: (bed) => bed.partition('node1'),
   },
   'a wrong target port': {
-    ...{ code: 'wrong_target_port', severity: 'failure', object: 'tcp/8084' },
+    code: 'wrong_target_port',
+    severity: 'failure',
+    object: 'tcp/8084',
     summary: /^port 8084 leads to port 81 of wrong, whose tasks listen on 80$/,
     effects: ['port_failing'],
     async cause(bed) {
@@ -321,12 +348,16 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a program that listens on loopback': {
-    ...{ code: 'wrong_target_port', severity: 'failure', object: 'tcp/8083' },
+    code: 'wrong_target_port',
+    severity: 'failure',
+    object: 'tcp/8083',
     summary: /^port 8083 leads to port 80 of shy, whose tasks listen on it only at the loopback/,
     cause: (bed) => bed.create('shy', `-p 8083:80 ${SERVER} --bind 127.0.0.1`),
   },
   'drained nodes': {
-    ...{ code: 'no_active_node', severity: 'failure', object: 'swarm' },
+    code: 'no_active_node',
+    severity: 'failure',
+    object: 'swarm',
     summary: /^no node is active/,
     effects: ['tasks_missing'],
     async cause(bed) {
@@ -337,7 +368,10 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'an update that is rolled back': {
-    ...{ code: 'update_rolled_back', severity: 'note', object: 'undone', hasStart: true },
+    code: 'update_rolled_back',
+    severity: 'note',
+    object: 'undone',
+    hasStart: true,
     summary: /^the update of undone failed, and was rolled back/,
     async cause(bed) {
       const flags = '--update-failure-action rollback --update-order start-first';
@@ -348,7 +382,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a port that another program holds': {
-    ...{ code: 'port_taken', severity: 'failure', object: 'tcp/8085' },
+    code: 'port_taken',
+    severity: 'failure',
+    object: 'tcp/8085',
     summary: /^node4: tcp\/8085 of late is not open: .* in use on this node by process \d+/,
     async cause(bed) {
       const end = await bed.keep('node4', 'python3', '-c', LISTEN);
@@ -357,7 +393,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a floating address that another host has': {
-    ...{ code: 'address_conflict', severity: 'failure', object: '10.213.0.99' },
+    code: 'address_conflict',
+    severity: 'failure',
+    object: '10.213.0.99',
     summary: /^no node takes 10.213.0.99 of float: the host with the MAC \S+ answers for it/,
     async cause(bed) {
       await bed.lab.addHost(bed.t, '10.213.0.99/24');
@@ -365,38 +403,52 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a floating address outside all subnets': {
-    ...{ code: 'address_unheld', severity: 'failure', object: '192.0.2.10' },
+    code: 'address_unheld',
+    severity: 'failure',
+    object: '192.0.2.10',
     summary: /^no node can hold 192.0.2.10 of float/,
     cause: (bed) => floatOn(bed, []),
   },
   'a floating address on the link of one node': {
-    ...{ code: 'address_no_standby', severity: 'warning', object: '192.0.2.10' },
+    code: 'address_no_standby',
+    severity: 'warning',
+    object: '192.0.2.10',
     summary: /^only node4 can hold 192.0.2.10 of float/,
     cause: (bed) => floatOn(bed, ['node4']),
   },
   'a floating address on two separate links': {
-    ...{ code: 'address_split', severity: 'warning', object: '192.0.2.10' },
+    code: 'address_split',
+    severity: 'warning',
+    object: '192.0.2.10',
     summary: /^node3 and node4 each hold 192.0.2.10 of float/,
     cause: (bed) => floatOn(bed, ['node3', 'node4']),
   },
   'a floating address whose task takes no connection': {
-    ...{ code: 'address_unserved', severity: 'failure', object: '10.213.0.98' },
+    code: 'address_unserved',
+    severity: 'failure',
+    object: '10.213.0.98',
     summary: /^node\d holds 10.213.0.98 of float but cannot serve it, and no fitter node/,
     cause: (bed) =>
       bed.create('float', `-p 8086:80 --label shoal.address=10.213.0.98 host python3 -c "${HUNG}"`),
   },
   'a host name without a record': {
-    ...{ code: 'host_unreached', severity: 'failure', object: 'shop.test' },
+    code: 'host_unreached',
+    severity: 'failure',
+    object: 'shop.test',
     summary: /^shop.test does not lead to the swarm: it has no A or AAAA record/,
     cause: (bed) => orderFrom(bed, '10.213.0.200', []),
   },
   'a host name that the issuer refuses': {
-    ...{ code: 'order_failed', severity: 'failure', object: 'shop.test' },
+    code: 'order_failed',
+    severity: 'failure',
+    object: 'shop.test',
     summary: /^no certificate for shop.test: rejectedIdentifier: /,
     cause: (bed) => orderFrom(bed, '10.213.0.201', [bed.lab.lab.node('node1').address]),
   },
   'an own certificate that is nearly over': {
-    ...{ code: 'host_certificate_expiry', severity: 'warning', object: 'shop.test' },
+    code: 'host_certificate_expiry',
+    severity: 'warning',
+    object: 'shop.test',
     summary: /^the certificate of shop.test expires in 3 days/,
     async cause(bed) {
       const request =
@@ -408,7 +460,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a failing check': {
-    ...{ code: 'tasks_unhealthy', severity: 'failure', object: 'sick' },
+    code: 'tasks_unhealthy',
+    severity: 'failure',
+    object: 'sick',
     summary: /^the check of sick fails for 1 of 1 task/,
     cause: (bed) =>
       bed.create(
@@ -417,7 +471,10 @@ export const CASES: Readonly<Record<string, Case>> = {
       ),
   },
   'a paused update': {
-    ...{ code: 'update_paused', severity: 'warning', object: 'stuck', hasStart: true },
+    code: 'update_paused',
+    severity: 'warning',
+    object: 'stuck',
+    hasStart: true,
     summary: /^the update of stuck is paused/,
     async cause(bed) {
       const once = join(scratch(bed.t), 'once');
@@ -429,21 +486,30 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'injected loss': {
-    ...{ code: 'fault_active', severity: 'warning', object: /^\w{8}$/, hasStart: true },
+    code: 'fault_active',
+    severity: 'warning',
+    object: /^\w{8}$/,
+    hasStart: true,
     summary: /^the fault 'loss 30% node1 \| node3' is active/,
     effects: ['packet_loss'],
     cause: (bed) =>
       pasted(bed.sh('node1', 'shoal fault add loss 30% node1-node3 --plane data --for 5m')),
   },
   'injected delay': {
-    ...{ code: 'fault_active', severity: 'warning', object: /^\w{8}$/, hasStart: true },
+    code: 'fault_active',
+    severity: 'warning',
+    object: /^\w{8}$/,
+    hasStart: true,
     summary: /^the fault 'delay 200ms node1 \| node4' is active/,
     effects: ['path_slow'],
     cause: (bed) =>
       pasted(bed.sh('node1', 'shoal fault add delay 200ms node1-node4 --plane data --for 5m')),
   },
   'a slow way to the other managers': {
-    ...{ code: 'fault_active', severity: 'warning', object: /^\w{8}$/, hasStart: true },
+    code: 'fault_active',
+    severity: 'warning',
+    object: /^\w{8}$/,
+    hasStart: true,
     summary: /^the fault 'delay 800ms node1 \| node2,node3' is active/,
     effects: ['stale_answer'],
     cause: (bed) =>
@@ -452,7 +518,9 @@ export const CASES: Readonly<Record<string, Case>> = {
       ),
   },
   'a secret that only the managers have': {
-    ...{ code: 'no_manager', severity: 'failure', object: 'node4' },
+    code: 'no_manager',
+    severity: 'failure',
+    object: 'node4',
     summary: /^node4 reaches no manager/,
     effects: ['task_blocked'],
     async cause(bed) {
@@ -472,50 +540,74 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a node that is cut off': {
-    ...{ code: 'node_unreachable', severity: 'failure', object: 'node4', hasStart: true },
+    code: 'node_unreachable',
+    severity: 'failure',
+    object: 'node4',
+    hasStart: true,
     summary: /^node4 is down or cut off/,
     effects: ['path_cut', 'tasks_missing'],
     cause: (bed) => bed.partition('node4'),
   },
   'a worker that is cut off, in its own view': {
-    ...{ code: 'no_manager', severity: 'failure', object: 'node4', hasStart: true, at: 'node4' },
+    code: 'no_manager',
+    severity: 'failure',
+    object: 'node4',
+    hasStart: true,
+    at: 'node4',
     summary: /^node4 reaches no manager/,
     effects: ['partition', 'path_cut'],
     cause: (bed) => bed.partition('node4'),
   },
   'two nodes that are cut off': {
-    ...{ code: 'partition', severity: 'failure', object: 'swarm', hasStart: true },
+    code: 'partition',
+    severity: 'failure',
+    object: 'swarm',
+    hasStart: true,
     summary: /^node3 and node4 became unreachable together/,
     effects: ['path_cut', 'tasks_missing'],
     cause: (bed) => bed.partition('node3,node4'),
   },
   'a blocked control port': {
-    ...{ code: 'no_manager', severity: 'failure', object: 'node4', hasStart: true },
+    code: 'no_manager',
+    severity: 'failure',
+    object: 'node4',
+    hasStart: true,
     summary: /^node4 reaches no manager/,
     cause: (bed) => bed.drop('node4', 'output', 'tcp dport 2377'),
   },
   'a blocked gossip port': {
-    ...{ code: 'node_silent', severity: 'warning', object: 'node4' },
+    code: 'node_silent',
+    severity: 'warning',
+    object: 'node4',
     summary: /^node4 is not down, but does not answer node1/,
     cause: (bed) => bed.drop('node4', 'input', 'tcp dport 7946', 'tcp sport 7946'),
   },
   'a blocked data port': {
-    ...{ code: 'path_relayed', severity: 'warning', object: 'node1-node4', hasStart: true },
+    code: 'path_relayed',
+    severity: 'warning',
+    object: 'node1-node4',
+    hasStart: true,
     summary: /^the data port is blocked between node1 and node4/,
     cause: (bed) => bed.dropOnWire('node4', `ip daddr ${bed.address('node1')} udp dport 4789`),
   },
   'a lossy link': {
-    ...{ code: 'packet_loss', severity: 'warning', object: /node4/ },
+    code: 'packet_loss',
+    severity: 'warning',
+    object: /node4/,
     summary: /^up to \d+ % of the probes between .*node4.* are lost/,
     cause: (bed) => bed.dropOnWire('node4', 'udp dport 4789 numgen random mod 100 < 40'),
   },
   'a narrow link': {
-    ...{ code: 'path_mtu', severity: 'note', object: /node4/ },
+    code: 'path_mtu',
+    severity: 'note',
+    object: /node4/,
     summary: /^packets above 14\d\d bytes do not pass between .*node4/,
     cause: (bed) => bed.dropOnWire('node4', 'udp dport 4789 ip length 1421-1500'),
   },
   'a link with a lowered MTU': {
-    ...{ code: 'link_mtu', severity: 'note', object: 'node3' },
+    code: 'link_mtu',
+    severity: 'note',
+    object: 'node3',
     summary: /^node3: the MTU of eth0 is 1200, but other nodes have 1500$/,
     effects: ['path_mtu'],
     async cause(bed) {
@@ -524,7 +616,10 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a link that is down': {
-    ...{ code: 'link_down', severity: 'failure', object: 'node4', at: 'node4' },
+    code: 'link_down',
+    severity: 'failure',
+    object: 'node4',
+    at: 'node4',
     summary: /^node4: the link eth0, with this node's address \S+, is down$/,
     effects: ['no_manager', 'path_cut'],
     async cause(bed) {
@@ -533,7 +628,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a frozen agent': {
-    ...{ code: 'agent_down', severity: 'warning', object: 'node4' },
+    code: 'agent_down',
+    severity: 'warning',
+    object: 'node4',
     summary: /^the agent of node4 is away, while its data process still forwards/,
     async cause({ lab: { lab } }) {
       const { pid } = lab.node('node4').agent!;
@@ -542,7 +639,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a frozen data process': {
-    ...{ code: 'data_process_down', severity: 'failure', object: 'node4' },
+    code: 'data_process_down',
+    severity: 'failure',
+    object: 'node4',
     summary: /^node4: the data process \(pid \d+\) is stopped/,
     async cause(bed) {
       process.kill(await bed.dataPid('node4'), 'SIGSTOP');
@@ -550,7 +649,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'an overlapping route': {
-    ...{ code: 'subnet_overlap', severity: 'failure', object: 'node4' },
+    code: 'subnet_overlap',
+    severity: 'failure',
+    object: 'node4',
     summary: /^node4: network office \(10.77.0.0\/24\) overlaps the route 10.77.0.0\/24/,
     async cause(bed) {
       await bed.lab.createNetwork('office', { IPAM: { Config: [{ Subnet: '10.77.0.0/24' }] } });
@@ -559,7 +660,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a firewall before the tasks': {
-    ...{ code: 'published_port_unserved', severity: 'failure', object: 'node4' },
+    code: 'published_port_unserved',
+    severity: 'failure',
+    object: 'node4',
     summary: /^node4: the host's firewall drops the proxy's connections to tasks \(port 80\)/,
     async cause(bed) {
       const open = await bed.drop('node4', 'output', 'oifname shoal-ingress');
@@ -568,7 +671,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'IPsec on the host': {
-    ...{ code: 'kernel_path_off', severity: 'note', object: 'node4' },
+    code: 'kernel_path_off',
+    severity: 'note',
+    object: 'node4',
     summary: /^node4: packets take the slower \w+ driver .*IPsec/,
     async cause(bed) {
       await bed.sh('node4', 'ip xfrm policy add src 192.0.2.1 dst 192.0.2.2 dir out');
@@ -576,7 +681,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a flood of broadcasts': {
-    ...{ code: 'multicast_limit', severity: 'warning', object: 'node4' },
+    code: 'multicast_limit',
+    severity: 'warning',
+    object: 'node4',
     summary: /^node4: multicast and broadcast UDP on network noisy exceeded 1 Mbit\/s/,
     async cause(bed) {
       await bed.lab.createNetwork('noisy', {
@@ -591,7 +698,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a full disk': {
-    ...{ code: 'disk_full', severity: 'failure', object: 'node4' },
+    code: 'disk_full',
+    severity: 'failure',
+    object: 'node4',
     summary: /^node4: the file system of \S+ has \d+ MiB free/,
     async cause({ lab: { lab } }) {
       const { dataDir } = lab.node('node4');
@@ -602,7 +711,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a slow disk': {
-    ...{ code: 'disk_slow', severity: 'warning', object: 'node3' },
+    code: 'disk_slow',
+    severity: 'warning',
+    object: 'node3',
     summary: /^node3: a flush in \S+ takes \d+ ms/,
     async cause(bed) {
       const library = join(scratch(bed.t), 'slow.so');
@@ -612,7 +723,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a wrong clock': {
-    ...{ code: 'clock_skew', severity: 'warning', object: 'node4' },
+    code: 'clock_skew',
+    severity: 'warning',
+    object: 'node4',
     summary: /^node4: the clock of this node is 2 h ahead/,
     async cause(bed) {
       const [node = '', ...program] = shoalArgv;
@@ -629,7 +742,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'an old certificate': {
-    ...{ code: 'certificate_expiry', severity: 'warning', object: 'node4' },
+    code: 'certificate_expiry',
+    severity: 'warning',
+    object: 'node4',
     summary: /^node4: the certificate of --tls-cert expires in 5 days/,
     async cause(bed) {
       const [cert, key] = ['cert.pem', 'key.pem'].map((name) => join(scratch(bed.t), name));
@@ -642,7 +757,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a damaged CDI file': {
-    ...{ code: 'cdi_invalid', severity: 'warning', object: 'node4' },
+    code: 'cdi_invalid',
+    severity: 'warning',
+    object: 'node4',
     summary: /^node4: the CDI file \S+gpus.json is ignored/,
     async cause(bed) {
       const folder = scratch(bed.t);
@@ -656,19 +773,25 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a missing device': {
-    ...{ code: 'tasks_missing', severity: 'failure', object: 'modem' },
+    code: 'tasks_missing',
+    severity: 'failure',
+    object: 'modem',
     summary: /^modem runs no task: no suitable node has \/dev\/absent/,
     cause: (bed) =>
       bed.create('modem', '--mode global --container-label shoal.devices=/dev/absent host true'),
   },
   'a missing engine': {
-    ...{ code: 'engine_missing', severity: 'failure', object: 'node4' },
+    code: 'engine_missing',
+    severity: 'failure',
+    object: 'node4',
     summary: /^node4: the container engine at \S+ does not answer/,
     cause: (bed) =>
       bed.restart('node4', { extraFlags: ['--engine-socket', join(scratch(bed.t), 'none.sock')] }),
   },
   'an old engine': {
-    ...{ code: 'engine_old', severity: 'warning', object: 'node4' },
+    code: 'engine_old',
+    severity: 'warning',
+    object: 'node4',
     summary: /^node4: the container engine has API 1.39/,
     cause(bed) {
       const socket = join(scratch(bed.t), 'engine.sock');
@@ -680,7 +803,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a low limit of open files': {
-    ...{ code: 'descriptor_limit', severity: 'warning', object: 'node4' },
+    code: 'descriptor_limit',
+    severity: 'warning',
+    object: 'node4',
     summary: /^node4: the agent may open only 4096 files/,
     cause: (bed) =>
       bed.restart('node4', {
@@ -691,7 +816,9 @@ export const CASES: Readonly<Record<string, Case>> = {
       }),
   },
   'a proxy without descriptors': {
-    ...{ code: 'table_full', severity: 'failure', object: 'node4' },
+    code: 'table_full',
+    severity: 'failure',
+    object: 'node4',
     summary: /^node4: the proxy was at its limit of flows, and refused clients: \d+ in the last/,
     async cause(bed) {
       const pid = await bed.dataPid('node4');
@@ -706,7 +833,9 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a static VTEP on an encrypted network': {
-    ...{ code: 'encryption_incomplete', severity: 'warning', object: 'node4' },
+    code: 'encryption_incomplete',
+    severity: 'warning',
+    object: 'node4',
     summary: /^node4: the static VTEPs of network safe are ignored/,
     async cause(bed) {
       await bed.lab.createNetwork('safe', { Options: { encrypted: '' } });
@@ -718,17 +847,23 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a program that deletes rules': {
-    ...{ code: 'data_port_open', severity: 'warning', object: 'node4' },
+    code: 'data_port_open',
+    severity: 'warning',
+    object: 'node4',
     summary: /^node4: another program keeps undoing the .*data port guard/,
     cause: (bed) => bed.keepDeleting('inet shoal_guard'),
   },
   'a program that deletes the rules for egress': {
-    ...{ code: 'host_state', severity: 'warning', object: 'node4' },
+    code: 'host_state',
+    severity: 'warning',
+    object: 'node4',
     summary: /^node4: another program keeps undoing the .*shoal_out/,
     cause: (bed) => bed.keepDeleting('ip shoal_out'),
   },
   "a former manager's state": {
-    ...{ code: 'unused_state', severity: 'warning', object: 'node4' },
+    code: 'unused_state',
+    severity: 'warning',
+    object: 'node4',
     summary: /^node4: the state of a former swarm was moved to/,
     async cause({ lab: { lab } }) {
       const folder = join(lab.node('node4').dataDir, 'set-aside');
@@ -737,7 +872,10 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a damaged file': {
-    ...{ code: 'swarm_state', severity: 'failure', object: 'node4', at: 'node4' },
+    code: 'swarm_state',
+    severity: 'failure',
+    object: 'node4',
+    at: 'node4',
     summary: /^node4: .*identity.json.* damaged/,
     async cause(bed) {
       const file = join(bed.lab.lab.node('node4').dataDir, 'identity/identity.json');

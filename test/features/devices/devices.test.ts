@@ -28,7 +28,8 @@ devices:
   - {name: all, containerEdits: {deviceNodes: [{path: /dev/zero}, {path: /dev/full}]}}
 `;
 const card = (value: string) => ({
-  ...{ cdiVersion: '0.7.0', kind: 'acme.com/card' },
+  cdiVersion: '0.7.0',
+  kind: 'acme.com/card',
   containerEdits: {
     deviceNodes: ['/dev/card', '/dev/closed'].map((path) => ({
       path,
@@ -40,7 +41,9 @@ const card = (value: string) => ({
     {
       name: 'a',
       containerEdits: {
-        ...{ env: [`CARD=${value}`], additionalGids: [0, 44], hooks: null },
+        env: [`CARD=${value}`],
+        additionalGids: [0, 44],
+        hooks: null,
         deviceNodes: [{ path: '/dev/card', hostPath: '/dev/zero', permissions: 'r' }],
         mounts: [{ hostPath: '/opt/card', containerPath: '/card', options: ['ro'] }],
       },

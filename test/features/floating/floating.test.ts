@@ -86,7 +86,10 @@ t.test(
   'an address goes on the link of its subnet, and never replaces one of the host',
   async (t) => {
     const links = ['lo', 'eth0', 'eth1', 'wg0'].map((name, at) => ({
-      ...{ index: at + 1, name, mac: undefined, hasCarrier: name !== 'eth1' },
+      index: at + 1,
+      name,
+      mac: undefined,
+      hasCarrier: name !== 'eth1',
       framing: name.startsWith('eth') ? 'ethernet' : 'other',
     }));
     const all = (
@@ -193,7 +196,9 @@ t.test('only a task that could serve keeps its service from being silent', async
 
 t.test('ports on different addresses have their own keys and numbers', async (t) => {
   const services = Array.from({ length: 200 }, (_, i) => ({
-    ...{ id: `s${i}`, name: `s${i}`, labels: { 'shoal.address': `192.0.2.${i + 1}` } },
+    id: `s${i}`,
+    name: `s${i}`,
+    labels: { 'shoal.address': `192.0.2.${i + 1}` },
     ports: [{ protocol: 'tcp', publishedPort: 443, targetPort: 443 }],
   }));
   const { ports, problems } = derivePublishedPorts({ services, endpoints: [], hostPorts: [] });

@@ -31,7 +31,9 @@ t.test('a name without a record is one problem, with the refusal as its evidence
   const problems = find([{ ...NEW, ...unresolved(400), ...failed('dns: NXDOMAIN') }]);
   t.equal(problems.length, 1);
   t.match(problems[0], {
-    ...{ code: 'host_unreached', severity: 'failure', effects: ['order_failed'] },
+    code: 'host_unreached',
+    severity: 'failure',
+    effects: ['order_failed'],
     evidence: ['no certificate for shop.test: dns: NXDOMAIN'],
     remedy: /A or AAAA record.*'shoal https renew shop.test'/,
   });
@@ -49,7 +51,9 @@ t.test(
     };
     t.match(find([limited]), [
       {
-        ...{ code: 'order_failed', severity: 'warning', remedy: /^wait[^']*$/ },
+        code: 'order_failed',
+        severity: 'warning',
+        remedy: /^wait[^']*$/,
         summary: 'no new certificate for shop.test: rateLimited: too many',
         evidence: [/^the next attempt is at 2027-.*, because of that$/],
       },

@@ -3,8 +3,14 @@ import { describeOpenRoutes } from '../../../src/features/https/cli/routes.js';
 import type { RouteStatus } from '../../../src/tools/health/problems/index.js';
 
 const route = (host: string, state: RouteStatus['state'], reason?: string): RouteStatus => ({
-  ...{ host, state, reason },
-  ...{ path: '/', service: 'web', port: 80, certificate: 'auto', scheme: 'http' },
+  host,
+  state,
+  reason,
+  path: '/',
+  service: 'web',
+  port: 80,
+  certificate: 'auto',
+  scheme: 'http',
 });
 
 t.test('a wait for many names shows its progress, and the name with a fault', async (t) => {

@@ -17,8 +17,13 @@ import {
 } from '../../tools/health/problems/facts.js';
 
 const ROUTE: RouteFacts = {
-  ...{ host: 'shop.example', path: '/', service: 'web', port: 80 },
-  ...{ certificate: 'auto', hasCertificate: true, digestPart: 0 },
+  host: 'shop.example',
+  path: '/',
+  service: 'web',
+  port: 80,
+  certificate: 'auto',
+  hasCertificate: true,
+  digestPart: 0,
 };
 const web = makeService([makeTask('running', 100)]);
 const proxyWith = (...tasks: ReturnType<typeof makeTask>[]) => ({

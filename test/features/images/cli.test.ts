@@ -86,7 +86,9 @@ t.test('builds use an engine of this machine, unless the user names another', as
 
 const nodes = ['x86_64', 'aarch64', 'aarch64', ''].map(
   (Architecture, at): NodeJson => ({
-    ...{ ID: `id${at}`, Version: { Index: 1 }, Status: { State: 'ready' } },
+    ID: `id${at}`,
+    Version: { Index: 1 },
+    Status: { State: 'ready' },
     Spec: { Role: at === 0 ? 'manager' : 'worker', Availability: 'active' },
     Description: { Hostname: `n${at}`, Platform: { OS: 'linux', Architecture } },
   }),

@@ -15,8 +15,17 @@ export const makeEdge = (
   port: number,
   more: Partial<SwarmEdge> = {},
 ): SwarmEdge => ({
-  ...{ network: 'back', source: keyOf(from), destination: keyOf(to), protocol: 'tcp', port },
-  ...{ verdict: 'allowed', count: 1, open: 0, firstMs: NOW_MS, lastMs: NOW_MS, nodes: ['a'] },
+  network: 'back',
+  source: keyOf(from),
+  destination: keyOf(to),
+  protocol: 'tcp',
+  port,
+  verdict: 'allowed',
+  count: 1,
+  open: 0,
+  firstMs: NOW_MS,
+  lastMs: NOW_MS,
+  nodes: ['a'],
   ...more,
 });
 
@@ -24,7 +33,12 @@ export const makeAnswer = (
   flows: readonly SwarmEdge[],
   more: Partial<SwarmFlows> = {},
 ): SwarmFlows => ({
-  ...{ scope: 'swarm', fromMs: NOW_MS - FLOW_WINDOW_MS, toMs: NOW_MS, flows, total: flows.length },
-  ...{ uncounted: 0, nodes: [{ id: 'a', name: 'a', fromMs: NOW_MS - 600_000 }] },
+  scope: 'swarm',
+  fromMs: NOW_MS - FLOW_WINDOW_MS,
+  toMs: NOW_MS,
+  flows,
+  total: flows.length,
+  uncounted: 0,
+  nodes: [{ id: 'a', name: 'a', fromMs: NOW_MS - 600_000 }],
   ...more,
 });

@@ -5,8 +5,14 @@ import { findProblems, type RefusedFlow } from '../../../src/tools/health/proble
 import { makeFacts, makeTask, reporting } from '../../tools/health/problems/facts.js';
 
 const refused = (more: Partial<RefusedFlow> = {}): RefusedFlow => ({
-  ...{ service: 'db', peer: 'web', isOutside: false, text: 'web to db at 5432/tcp' },
-  ...{ verdict: 'audited', count: 2, since: { ageMs: 60_000 }, lastAgeMs: 5000 },
+  service: 'db',
+  peer: 'web',
+  isOutside: false,
+  text: 'web to db at 5432/tcp',
+  verdict: 'audited',
+  count: 2,
+  since: { ageMs: 60_000 },
+  lastAgeMs: 5000,
   ...more,
 });
 
@@ -23,7 +29,9 @@ t.test('the refused flows of one service on all nodes are one problem', async (t
   t.match(findProblems(facts).problems, {
     length: 2,
     0: {
-      ...{ code: 'policy_audit', severity: 'warning', nodes: ['node4', 'node5'] },
+      code: 'policy_audit',
+      severity: 'warning',
+      nodes: ['node4', 'node5'],
       summary: 'the policy of db would deny flows from web and to the outside',
       evidence: [
         'web to db at 5432/tcp: 4 flows, the last 1 s ago',

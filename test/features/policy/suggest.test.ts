@@ -147,7 +147,10 @@ t.test('prints an override with its period and its nodes', async (t) => {
 
 t.test('finds rules that name nothing, and labels in the wrong place', async (t) => {
   const service = (name: string, labels: Labels, networkIds = ['back'], containerLabels = {}) => ({
-    ...{ name, labels: { ...SHOP, ...labels }, networkIds, containerLabels },
+    name,
+    labels: { ...SHOP, ...labels },
+    networkIds,
+    containerLabels,
   });
   const flaws = findPolicyFlaws(
     [

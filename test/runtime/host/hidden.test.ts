@@ -73,7 +73,11 @@ async function makeHost(t: Test, shim: 'native' | 'portable', moreFiles: readonl
     const id = newTaskId();
     await runtime.prepare(
       {
-        ...{ id, name: id, labels: {}, network: 'isolated', hosts: [] },
+        id,
+        name: id,
+        labels: {},
+        network: 'isolated',
+        hosts: [],
         secrets: new Map([['s' as SecretId, Buffer.from('secret ')]]),
         configs: new Map([['c' as ConfigId, Buffer.from('config ')]]),
         container: { image: 'host', args: ['sleep', '600'], ...container },

@@ -28,8 +28,14 @@ async function startTask(t: Test, runtime: Runtime, trap: string) {
   const mounts = [{ type: 'bind', source: folder, target: '/mnt' }] as const;
   const { netns = '' } = await runtime.prepare(
     {
-      ...{ id, name: 'task', labels: {}, network: 'isolated', hosts: [], resources: {} },
-      ...{ secrets: new Map(), configs: new Map() },
+      id,
+      name: 'task',
+      labels: {},
+      network: 'isolated',
+      hosts: [],
+      resources: {},
+      secrets: new Map(),
+      configs: new Map(),
       container: { image: 'host', args: ['sh', '-c', script], stopSignal: 'USR1', mounts },
     },
     new AbortController().signal,

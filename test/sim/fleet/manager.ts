@@ -76,7 +76,8 @@ export class FleetManager implements Host {
   async open(): Promise<void> {
     const disk = new MemoryDisk();
     const members = this.#all.map(({ id: nodeId, raftId: id, address }) => ({
-      ...{ id, voter: true },
+      id,
+      voter: true,
       context: formatMemberContext({ nodeId, address }),
     }));
     disk.base = { index: 0, term: 0, members };
@@ -103,7 +104,11 @@ export class FleetManager implements Host {
   serve(): void {
     const { replica } = this;
     const group = {
-      ...{ replica, log: silent, nodeId: this.id, member: { era: 0 }, ca: { rootPem: '' } },
+      replica,
+      log: silent,
+      nodeId: this.id,
+      member: { era: 0 },
+      ca: { rootPem: '' },
       nowMs: () => Date.now(),
       propose: (command: CommandBody) => this.propose(command),
       get cluster() {

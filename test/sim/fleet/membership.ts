@@ -42,7 +42,9 @@ class MembershipWorld {
     this.#report = report;
     const countsOf = (id: string) => this.#counts[this.#indexes.get(id)!]!;
     this.swim = new SwimWorld({
-      ...{ ...QUIET, seed, latencyMs: [0.1, 0.4] },
+      ...QUIET,
+      seed,
+      latencyMs: [0.1, 0.4],
       observer: {
         onPacket: (id, bytes) => countsOf(id).add(bytes),
         onStep: (id) => countsOf(id).steps++,

@@ -63,7 +63,9 @@ export class VirtualTime {
       setInterval: timer(true),
       setImmediate: (run: () => void) =>
         new Timer((act) => this.after(0, this.#current, act), run, false),
-      ...{ clearTimeout: clear, clearInterval: clear, clearImmediate: clear },
+      clearTimeout: clear,
+      clearInterval: clear,
+      clearImmediate: clear,
     };
     const real = Object.keys(fakes).map((name) => [name, Reflect.get(globalThis, name)]);
     const { now } = Date;

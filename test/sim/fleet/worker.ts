@@ -30,8 +30,13 @@ const HEARTBEAT_MS = 5_000;
 const RETRY_MS = 2_000;
 /** A task of the host runtime takes about this long for each action, with the confirmations of other nodes. */
 const ACTION_MS: Partial<Record<TaskAction['kind'], number>> = {
-  ...{ prepare: 100, wire: 100, start: 50, announce: 200 },
-  ...{ drain: 350, stop: 50, remove: 20 },
+  prepare: 100,
+  wire: 100,
+  start: 50,
+  announce: 200,
+  drain: 350,
+  stop: 50,
+  remove: 20,
 };
 
 /** Managers send one buffer to all their sessions, which is parsed once. */
@@ -75,7 +80,10 @@ export class FleetWorker implements Host {
     const own = { hostname: `node${index}`, featureLevel: SUPPORTED_LEVEL };
     this.id = idOf('n', index) as NodeId;
     this.registration = {
-      ...{ ...REGISTRATION, address, dataPathAddress: address, gossipAddress: address },
+      ...REGISTRATION,
+      address,
+      dataPathAddress: address,
+      gossipAddress: address,
       description: { ...REGISTRATION.description, plugins: pluginsWith('engine'), ...own },
     };
     this.#time = time;

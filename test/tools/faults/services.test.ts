@@ -15,7 +15,11 @@ type Flags = Omit<FaultRequest, 'fault'>;
 
 const NODES = ['a', 'b', 'c', 'd', 'gone'].map(
   (name): FaultNode => ({
-    ...{ id: name, name, address: '', role: 'worker', labels: {} },
+    id: name,
+    name,
+    address: '',
+    role: 'worker',
+    labels: {},
     isReady: name !== 'gone',
     isSelf: name === 'a',
   }),
@@ -92,7 +96,10 @@ t.test('diverts only the interfaces that send affected packets', async (t) => {
     { names: ['attachment:db'], addresses: ['4'] },
   ];
   const interfaces = [0, 0, 1, 2].map((at, i) => ({
-    ...{ id: 'wxyz'[i]!, netnsId: '', mac: '', networkId: 'back' },
+    id: 'wxyz'[i]!,
+    netnsId: '',
+    mac: '',
+    networkId: 'back',
     names: network[at]!.names,
   }));
   const cases: [string, string, Flags?][] = [

@@ -30,7 +30,11 @@ t.test('a spec keeps what helps, and hides all other strings', async (t) => {
     },
     TaskTemplate: {
       ContainerSpec: {
-        ...{ Image: 'nginx:1', Env: list, Command: list, Args: list, Hostname: secret },
+        Image: 'nginx:1',
+        Env: list,
+        Command: list,
+        Args: list,
+        Hostname: secret,
         Healthcheck: { Test: list, Retries: 3 },
         Mounts: [
           {

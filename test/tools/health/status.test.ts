@@ -108,7 +108,10 @@ t.test(
       fc.property(cases, ({ problems, name, nodes, services, columns, rows, isPartial }) => {
         const base = makeOverview(nodes, services);
         const overview = {
-          ...{ ...base, problems, node: name, nodes: changeAt(base.nodes, 0, { name }) },
+          ...base,
+          problems,
+          node: name,
+          nodes: changeAt(base.nodes, 0, { name }),
           ...(isPartial && { staleMs: 5000, unanswered: [name] }),
         };
         const lines = show(overview, columns, rows);
@@ -321,8 +324,12 @@ t.test('the command chooses its output and its exit code', async (t) => {
 
 t.test('an agent of release 0.2 is judged by its status', async (t) => {
   const member = (number: number) => ({
-    ...{ id: `id${number}`, hostname: `node${number}`, address: `192.0.2.${number}` },
-    ...{ role: 'manager', state: 'ready', availability: 'active' },
+    id: `id${number}`,
+    hostname: `node${number}`,
+    address: `192.0.2.${number}`,
+    role: 'manager',
+    state: 'ready',
+    availability: 'active',
   });
   const answers: Record<string, unknown> = {
     '/info': { Name: 'node1' },
@@ -331,17 +338,14 @@ t.test('an agent of release 0.2 is judged by its status', async (t) => {
       { ID: 's', Spec: { Name: 'web' }, ServiceStatus: { RunningTasks: 0, DesiredTasks: 2 } },
     ],
     '/shoal/v1/status': {
-      ...{
-        state: 'active',
-        node: 'id1',
-        version: '0.2.0',
-        managerReachable: true,
-        raft: { leader: '' },
-      },
-      ...{
-        members: ['id2', 'id3'].map((id) => ({ id, state: 'dead' })),
-        ingress: { problems: [], ports: [] },
-      },
+      state: 'active',
+      node: 'id1',
+      version: '0.2.0',
+      managerReachable: true,
+      raft: { leader: '' },
+
+      members: ['id2', 'id3'].map((id) => ({ id, state: 'dead' })),
+      ingress: { problems: [], ports: [] },
       serviceProblems: { web: 'no suitable node' },
     },
   };

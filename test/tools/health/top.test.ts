@@ -11,16 +11,22 @@ import { startOnTerminal } from '../../cli/pty.js';
 import { fakeAgent, shoal, until } from '../../cli/shoal.js';
 
 const makeUsage = (slot: number, service = 'service1'): NodeUsage => ({
-  ...{ intervalMs: 1000, cpuCount: 4, cpuCores: 1, memoryBytes: 1e9, memoryTotalBytes: 4e9 },
+  intervalMs: 1000,
+  cpuCount: 4,
+  cpuCores: 1,
+  memoryBytes: 1e9,
+  memoryTotalBytes: 4e9,
   tasks: [
     {
-      ...{ id: `t${slot}`, serviceId: 's', serviceName: service, name: `${service}.${slot}` },
-      ...{
-        cpuCores: slot / 4,
-        memoryBytes: 3e6 / slot,
-        rxBytesPerSecond: 100,
-        txBytesPerSecond: 2000,
-      },
+      id: `t${slot}`,
+      serviceId: 's',
+      serviceName: service,
+      name: `${service}.${slot}`,
+
+      cpuCores: slot / 4,
+      memoryBytes: 3e6 / slot,
+      rxBytesPerSecond: 100,
+      txBytesPerSecond: 2000,
     },
   ],
 });
@@ -38,14 +44,17 @@ t.test('rates are sums over nodes, and do not jump when a node returns or restar
   const load = computeLoad({ overview, usages }, before);
   t.strictSame(load.services, [
     {
-      ...{ name: 'service1', running: 2, desired: 2, flowsPerSecond: 10, failuresPerSecond: 0 },
-      ...{
-        openFlows: 4,
-        cpuCores: 0.75,
-        memoryBytes: 4.5e6,
-        rxBytesPerSecond: 200,
-        txBytesPerSecond: 4000,
-      },
+      name: 'service1',
+      running: 2,
+      desired: 2,
+      flowsPerSecond: 10,
+      failuresPerSecond: 0,
+
+      openFlows: 4,
+      cpuCores: 0.75,
+      memoryBytes: 4.5e6,
+      rxBytesPerSecond: 200,
+      txBytesPerSecond: 4000,
     },
   ]);
   t.strictSame(

@@ -7,7 +7,10 @@ type KindOf = (from: number, to: number) => UnusualPath['kind'] | false;
 /** The nodes from index `up` on are down, and report nothing. */
 function mapOf(count: number, kindOf: KindOf, up = count) {
   const nodes = Array.from({ length: count }, (_, i) => ({
-    ...{ name: String(i), view: '', isManager: false, hasReported: i < up },
+    name: String(i),
+    view: '',
+    isManager: false,
+    hasReported: i < up,
     state: i < up ? ('well' as const) : ('down' as const),
   }));
   const paths = nodes.slice(0, up).flatMap((_, from) =>

@@ -167,7 +167,11 @@ const hostOf = (name: string, facts: Partial<SetupFacts>, agent?: Partial<AgentF
   name,
   facts: { ...EMPTY, ...facts },
   agent: agent && {
-    ...{ name: 'a', state: 'active', nodeId: '', isManager: false, managerAddresses: [] },
+    name: 'a',
+    state: 'active',
+    nodeId: '',
+    isManager: false,
+    managerAddresses: [],
     ...agent,
   },
 });

@@ -76,7 +76,11 @@ export class Refusals {
     const isOpen = (flags & TCP_ACK) !== 0;
     const controls = ((flags & TCP_SYN) === 0 ? 0 : 1) + ((flags & TCP_FIN) === 0 ? 0 : 1);
     this.sendSegment(batch, segment, client, task, {
-      ...{ words, from: 4, to: 0, ports: swapPorts(ports), window: REFUSAL_WINDOW },
+      words,
+      from: 4,
+      to: 0,
+      ports: swapPorts(ports),
+      window: REFUSAL_WINDOW,
       sequence: isOpen ? view.getInt32(transport + 8) : 0,
       acknowledgment: isOpen ? 0 : (sequence + end - transport - header + controls) | 0,
       isAck: !isOpen,

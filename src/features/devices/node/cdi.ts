@@ -60,7 +60,8 @@ type Edits = z.output<typeof editsSchema>;
 
 const listNodes = (edits: Edits | null | undefined): DeviceMapping[] =>
   (edits?.deviceNodes ?? []).map(({ path: target, hostPath, permissions }) => ({
-    ...{ source: hostPath ?? target, target },
+    source: hostPath ?? target,
+    target,
     permissions: permissions === 'none' ? NO_ACCESS : permissions || 'rwm',
   }));
 

@@ -46,7 +46,9 @@ function gather({ services, nodes }: Facts): FloatingAddress[] {
       const holders = reports.flatMap(({ state, node }) => (state === 'holder' ? node : []));
       const heard = new Set(reports.map(({ holder }) => holder));
       return {
-        ...{ address, reports, holders },
+        address,
+        reports,
+        holders,
         mode: readLabel('shoal.address.mode', group[0].service.labels),
         services: group.map(({ service }) => service),
         knownHolders: [...holders, ...nodes.filter(({ id, report }) => !report && heard.has(id))],

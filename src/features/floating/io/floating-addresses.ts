@@ -142,7 +142,10 @@ export class FloatingAddresses {
       const error = this.#errors.get(address)?.message;
       const state = ({ held: 'holder', parked: 'former', none: 'standby' } as const)[place];
       return {
-        ...{ address, mode, link, error },
+        address,
+        mode,
+        link,
+        error,
         state: link === undefined ? 'unable' : state,
         obstacle: error === undefined ? this.#sites.get(address)?.obstacle : 'error',
         holder: other?.node,
@@ -246,7 +249,12 @@ export class FloatingAddresses {
         const place = this.#placeOf(address, link);
         const isLingering = this.#election.candidates.get(address)?.wanted === 'parked';
         return {
-          ...{ address, mode, servedCount, isConfirmed, isDrained, place },
+          address,
+          mode,
+          servedCount,
+          isConfirmed,
+          isDrained,
+          place,
           link: link?.name,
           mac: link?.mac,
           isUnplugged: site?.obstacle === 'no_carrier' || site?.obstacle === 'no_link',

@@ -102,7 +102,9 @@ export class FloatingRows {
     const { self, host, log, rows, listeners } = this.#options;
     this.#prober ??= new TaskProber(() => this.#addresses?.refresh());
     this.#addresses ??= new FloatingAddresses({
-      ...{ self, host, log },
+      self,
+      host,
+      log,
       parkingLink: INGRESS_IFNAME,
       keys: () => (rows.one('ring') ?? []).map((key) => Buffer.from(key, 'base64')),
       wanted: () => ({

@@ -126,12 +126,14 @@ function findRouteFault(
       return {
         summary: `requests go to port ${port}, and its tasks listen on ${listWords(listensOn)}`,
         remedy: `run 'shoal service update --label-add shoal.http.port=${Math.min(...listensOn)} ${service}', and add the label to the stack file`,
-        ...{ since, patienceMs: PATIENCE_MS.otherPorts },
+        since,
+        patienceMs: PATIENCE_MS.otherPorts,
       };
     return {
       summary: `requests go to port ${port}, and its tasks listen ${onLoopback.length > 0 ? 'only at the loopback address' : 'on no TCP port'}`,
       remedy: `let the program listen on 0.0.0.0:${port}`,
-      ...{ since, patienceMs: PATIENCE_MS.noPort },
+      since,
+      patienceMs: PATIENCE_MS.noPort,
     };
   }
   return undefined;

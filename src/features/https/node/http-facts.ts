@@ -74,7 +74,11 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
       },
     ].find((one) => typeof one === 'object');
     return {
-      ...{ host, path, service, port, fault },
+      host,
+      path,
+      service,
+      port,
+      fault,
       certificate: typeof source === 'string' ? source : 'own',
       hasCertificate: site?.certificate !== undefined,
       digestPart: digestPartOf(host),

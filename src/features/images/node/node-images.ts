@@ -135,7 +135,12 @@ export class NodeImages implements ImagePeers {
           manifestsFolder: join(this.#options.config.dataDir, 'manifests'),
           engine: () => this.#engine(),
           swarm: {
-            ...{ upstream, throttle, log, hasLeft, ownImages, times: TIMES },
+            upstream,
+            throttle,
+            log,
+            hasLeft,
+            ownImages,
+            times: TIMES,
             self: () => node().requireActive().identity.nodeId,
             state: () => node().active?.manager,
             peers: () => this.#peers(),
@@ -155,7 +160,10 @@ export class NodeImages implements ImagePeers {
       .filter(({ id, state }) => id !== active.identity.nodeId && state !== 'down')
       .filter(({ id }) => members.get(id)?.state !== 'dead')
       .map(({ id, hostname, role, gossipAddress, isMetered = false }) => ({
-        ...{ id, hostname, isMetered, isManager: role === 'manager' },
+        id,
+        hostname,
+        isMetered,
+        isManager: role === 'manager',
         isNear:
           isMetered === this.sharesPulls && isOnLink(gossipAddress) && !members.get(id)?.isIndirect,
       }));

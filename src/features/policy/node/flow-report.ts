@@ -47,7 +47,9 @@ export function reportRefusedFlows({ flows, assignments }: SwarmView<'flows'>): 
         peer: formatEnd(isOutside ? destination : source),
         text: `${formatEnd(source)} to ${formatEnd(destination)} at ${formatEdgePort(edge)}`,
         verdict: edge.verdict === 'denied' ? 'denied' : 'audited',
-        ...{ isOutside, count, lastAgeMs },
+        isOutside,
+        count,
+        lastAgeMs,
         since: { ageMs: firstAgeMs, isFirstSeen: true },
       };
     });
@@ -69,7 +71,9 @@ export function checkPolicies({ manager, assignments }: SwarmView): PolicyFlaw[]
   const { services, networks, cluster } = assignments;
   return findPolicyFlaws(
     services.map(({ id, name, labels, networks }) => ({
-      ...{ name, labels, networkIds: networks.map(({ target }) => target) },
+      name,
+      labels,
+      networkIds: networks.map(({ target }) => target),
       containerLabels: manager.service(id)?.spec.task.container.labels ?? {},
     })),
     [

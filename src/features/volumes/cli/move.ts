@@ -59,8 +59,10 @@ export async function moveVolumes(
     return;
   }
   const changes = pins.map(({ service, slot, version }) => ({
-    ...{ service, slot },
-    ...{ nodeId: to.id, copiedVersion: version },
+    service,
+    slot,
+    nodeId: to.id,
+    copiedVersion: version,
   }));
   await client.call('POST', '/shoal/v1/pins', changes);
   console.log(

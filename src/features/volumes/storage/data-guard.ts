@@ -132,8 +132,12 @@ export class DataGuard {
     try {
       if (!isCounted || old?.generation !== version.generation)
         await this.#marks.write(volume.folder, {
-          ...{ ...version, usedAtMs: Date.now(), hasFiles: !copy.isEmpty },
-          ...{ taskId: use.taskId, nodeId: this.#options.node.id, sharedWith },
+          ...version,
+          usedAtMs: Date.now(),
+          hasFiles: !copy.isEmpty,
+          taskId: use.taskId,
+          nodeId: this.#options.node.id,
+          sharedWith,
           superseded: isSuperseded ? old?.superseded : undefined,
         });
     } catch (error) {

@@ -50,8 +50,11 @@ export function openHostStore(dataDir: string): VolumeStore {
     runtime: 'host',
     list: async () =>
       (await readdir(root)).filter(isVolumeName).map((name) => ({
-        ...{ name, folder: folderOf(name) },
-        ...{ labels: {}, isForeign: false, containers: [] },
+        name,
+        folder: folderOf(name),
+        labels: {},
+        isForeign: false,
+        containers: [],
       })),
     async create(name) {
       await mkdir(folderOf(name), { recursive: true });

@@ -267,7 +267,12 @@ function stateOf(
 ): ClassicNodeState {
   const { id, name, address, cpus, memoryBytes, isActive } = member;
   return {
-    ...{ id, name, address, cpus, memoryBytes, isActive },
+    id,
+    name,
+    address,
+    cpus,
+    memoryBytes,
+    isActive,
     labels: { ...member.labels, ...cached.engine.labels },
     ...(problem === undefined ? {} : { problem }),
     hasEngine: cached.engine.hasEngine,

@@ -53,7 +53,9 @@ async function gatherWithoutAgent(socket: string, error: unknown): Promise<Gathe
   return {
     files: new Map([['log.jsonl', Buffer.from(redactLog(log))]]),
     unanswered: new Map([[hostname(), (error as CliError).message]]),
-    ...{ missing: new Map(), answered: [], isWholeSwarm: false },
+    missing: new Map(),
+    answered: [],
+    isWholeSwarm: false,
   };
 }
 

@@ -78,13 +78,19 @@ async function readOlderSwarm(
     isManager ? new SwarmApi(client).allServices() : [],
   ]);
   const self = nodes.find(({ id }) => id === status.node) ?? {
-    ...{ id: status.node ?? '', name, address: '', role: status.role ?? 'worker' },
+    id: status.node ?? '',
+    name,
+    address: '',
+    role: status.role ?? 'worker',
     ...({ state: 'ready', availability: 'active', answer: 'older' } as const),
   };
   const facts = {
     ...({ scope: isManager ? 'swarm' : 'node', state: 'active', atMs: Date.now(), self } as const),
     nodes: nodes.includes(self) ? nodes : [self],
-    ...{ services: [], labelled: [], taskFailures: new Map(), recordedFromMs: 0 },
+    services: [],
+    labelled: [],
+    taskFailures: new Map(),
+    recordedFromMs: 0,
   };
   const { sightings } = findProblems(facts);
   const earlier = new Map([...sightings].map(([key, atMs]) => [key, atMs - ASSUMED_AGE_MS]));

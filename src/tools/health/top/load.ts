@@ -73,14 +73,18 @@ export function computeLoad({ overview, usages }: TopSample, before: Overview | 
   );
   return {
     services: services.map(({ name, running, desired }) => ({
-      ...{ name, running, desired },
+      name,
+      running,
+      desired,
       ...addFigures(ofService.get(name) ?? []),
     })),
     tasks,
     nodes: nodes.map(({ id, name, state, tasks }) => {
       const usage = usages.get(id);
       return {
-        ...{ name, state, ...(tasks !== undefined && { tasks }) },
+        name,
+        state,
+        ...(tasks !== undefined && { tasks }),
         ...(usage && { cpuCount: usage.cpuCount, memoryTotalBytes: usage.memoryTotalBytes }),
         ...addFigures([usage ?? {}, ...(ofNode.get(id) ?? [])]),
       };
@@ -105,7 +109,9 @@ function ratePorts(overview: Overview, before: Overview | undefined) {
       // The counters begin again when a port is opened again.
       const hasRates = old && seconds > 0 && flows >= old.flows && failures >= old.failures;
       return {
-        ...{ nodeId: id, service, openFlows },
+        nodeId: id,
+        service,
+        openFlows,
         ...(hasRates && {
           flowsPerSecond: (flows - old.flows) / seconds,
           failuresPerSecond: (failures - old.failures) / seconds,

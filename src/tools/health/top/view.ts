@@ -45,7 +45,9 @@ interface Column<Row> {
 }
 
 const named = (title: string): Column<LoadRow> => ({
-  ...{ title, sort: 'name', isText: true },
+  title,
+  sort: 'name',
+  isText: true,
   cell: ({ name }) => name,
 });
 const FLOWS: Column<LoadRow> = {

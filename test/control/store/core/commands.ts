@@ -271,18 +271,27 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     .tuple(few, fc.nat(2), specVersion, fc.integer({ min: 0, max: 2e12 }), fc.boolean())
     .map(([n, iteration, at, dueMs, isSkipped]) => ({
       kind: 'job_due',
-      ...{ id: serviceId(n), iteration, specVersion: at, dueMs, isSkipped },
+      id: serviceId(n),
+      iteration,
+      specVersion: at,
+      dueMs,
+      isSkipped,
     })),
   job_rewind: fc
     .tuple(few, fc.nat(2), specVersion, fc.integer({ min: 0, max: 2e12 }))
     .map(([n, iteration, at, handledMs]) => ({
       kind: 'job_rewind',
-      ...{ id: serviceId(n), iteration, specVersion: at, handledMs },
+      id: serviceId(n),
+      iteration,
+      specVersion: at,
+      handledMs,
     })),
   job_run: few.map((n) => ({ kind: 'job_run', id: serviceId(n) })),
   job_end: fc.tuple(few, fc.nat(2), fc.boolean()).map(([n, iteration, hasFailed]) => ({
     kind: 'job_end',
-    ...{ id: serviceId(n), iteration, hasFailed },
+    id: serviceId(n),
+    iteration,
+    hasFailed,
   })),
   task_create: fc
     .tuple(fc.nat(9), few, maybe(few), specVersion, taskStatus)

@@ -71,7 +71,11 @@ t.test('older nodes get a shoal.bind that keeps the ports closed', async (t) => 
   const bench = benchAt(7);
   bench.do(create(1, at('192.0.2.10 2001:db8::10')));
   const { services } = projectShared({
-    ...{ version: 1, cluster: clusterOf(bench.state), gossipKeys: [], networks: [], nodes: [] },
+    version: 1,
+    cluster: clusterOf(bench.state),
+    gossipKeys: [],
+    networks: [],
+    nodes: [],
     services: bench.state.rows('service'),
   });
   t.equal(services.get(serviceId(1))?.labels['shoal.bind'], '192.0.2.10,2001:db8::10');

@@ -28,7 +28,11 @@ function begin(level = 7) {
     bench.do({
       kind: 'task_create',
       task: {
-        ...{ id: taskId(n), serviceId: serviceId(1), slot: 1, nodeId: nodeId(on), specVersion },
+        id: taskId(n),
+        serviceId: serviceId(1),
+        slot: 1,
+        nodeId: nodeId(on),
+        specVersion,
         desiredState: 'running',
         status: status('assigned'),
       },

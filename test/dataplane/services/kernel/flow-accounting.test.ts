@@ -36,8 +36,16 @@ function open() {
   const accounting = new FlowAccounting({ get, refresh() {} } as unknown as ServiceTables, 0);
   const send = (id: number, kind: number, afterMs = 0, number = 7) => {
     const event = encode('event', {
-      ...{ id, kind, vni: 5, number, backend: 1, server_port: 443, protocol: 6 },
-      ...{ time: (START_MS + afterMs) * 1e6, bytes_up: 2 ** 33, bytes_down: 3 },
+      id,
+      kind,
+      vni: 5,
+      number,
+      backend: 1,
+      server_port: 443,
+      protocol: 6,
+      time: (START_MS + afterMs) * 1e6,
+      bytes_up: 2 ** 33,
+      bytes_down: 3,
     });
     accounting.handle(new Uint32Array(Uint8Array.from(event).buffer), 0);
   };

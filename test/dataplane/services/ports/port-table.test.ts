@@ -208,7 +208,8 @@ t.test('connects IPv6 clients to the IPv6 address of a dual-stack task', async (
         port({ clientAddress: 'preserve', backends: both({}) }),
         port({ ...udp, key: 'udp/80', backends: both({ answersDatagrams: true }) }),
         port({
-          ...{ ...udp, key: 'udp/81' },
+          ...udp,
+          key: 'udp/81',
           backends: both({ answersDatagrams: true, answersDatagrams6: true }),
         }),
         port({ ...udp, key: 'udp/82', backends: both({ answersDatagrams6: true }) }),

@@ -52,12 +52,21 @@ t.test('derives the backends of a port, including draining tasks', async (t) => 
   t.strictSame(ports[0]?.backends, [
     { key: 'a', state: 'ready', weight: 1, isLocal: true, address: '10.0.0.6' },
     {
-      ...{ key: 'b', state: 'draining', weight: 1, isLocal: false },
-      ...{ address: '10.0.0.5', address6: 'fd00::5' },
+      key: 'b',
+      state: 'draining',
+      weight: 1,
+      isLocal: false,
+      address: '10.0.0.5',
+      address6: 'fd00::5',
     },
     {
-      ...{ key: 'c', state: 'ready', weight: 1, isLocal: false, address: 'fd00::7' },
-      ...{ answersDatagrams: true, answersDatagrams6: true },
+      key: 'c',
+      state: 'ready',
+      weight: 1,
+      isLocal: false,
+      address: 'fd00::7',
+      answersDatagrams: true,
+      answersDatagrams6: true,
     },
   ]);
 });

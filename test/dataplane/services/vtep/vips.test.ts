@@ -377,7 +377,10 @@ t.test('ejects tasks that refuse IPv4, but not those that refuse only IPv6', asy
     const first = one(bench.egress('port-1', toVip(1, packet, to)));
     const task = readTask(first) as keyof typeof V6;
     const answer = tcpPacket({
-      ...{ from: isV6 ? V6[task] : task, to: from, fromPort: 80, toPort: fromPort },
+      from: isV6 ? V6[task] : task,
+      to: from,
+      fromPort: 80,
+      toPort: fromPort,
       flags: refusing.includes(task) ? RST | ACK : SYN | ACK,
     });
     const frame = frameOf(first.toMac, M(1), answer, to);

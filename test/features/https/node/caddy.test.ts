@@ -21,7 +21,8 @@ const skip = skipUnless('caddy', 'curl', 'openssl', 'ss');
 function service(host: string, port: number, more = {}, network = 'net'): RoutedService {
   const http = Object.entries({ host, port, ...more });
   return {
-    ...{ id: `${host}${port}` as ServiceId, name: `${host}${port}` },
+    id: `${host}${port}` as ServiceId,
+    name: `${host}${port}`,
     labels: Object.fromEntries(http.map(([key, value]) => [`shoal.http.${key}`, String(value)])),
     networks: [{ target: network as NetworkId }],
     virtualIps: [{ networkId: network as NetworkId, address: '127.0.0.1/8' }],
@@ -59,12 +60,11 @@ for (const caddy of skip ? [] : findCaddies())
     );
     const input = {
       sites: listServedSites(SERVICES, certificates),
-      ...{
-        networkIds: new Set(['net']),
-        acmeThumbprint: 'th-umb_1',
-        httpsPort: 443,
-        runFolder: folder,
-      },
+
+      networkIds: new Set(['net']),
+      acmeThumbprint: 'th-umb_1',
+      httpsPort: 443,
+      runFolder: folder,
     };
     const configOf = (delays: boolean, more = {}) =>
       JSON.stringify(buildCaddyConfig({ ...input, ...more }, delays ? ['stream_close_delay'] : []));
@@ -127,8 +127,11 @@ for (const caddy of skip ? [] : findCaddies())
     );
     t.notMatch(JSON.stringify(app), '192.0.2.66');
     t.has(app?.headers, {
-      ...{ host: 'shop.test', connection: 'close', 'x-forwarded-proto': 'https' },
-      ...{ 'x-forwarded-for': '127.0.0.1', 'x-real-ip': '127.0.0.1' },
+      host: 'shop.test',
+      connection: 'close',
+      'x-forwarded-proto': 'https',
+      'x-forwarded-for': '127.0.0.1',
+      'x-real-ip': '127.0.0.1',
     });
     const ports = (await netns.must(['ss', '-Hltun'])).match(/:\d+ /g) ?? [];
     t.strictSame(ports.sort(), [':443 ', ':80 ', ':8001 ', ':8002 '], 'no admin port is open');

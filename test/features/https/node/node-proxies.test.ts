@@ -25,8 +25,11 @@ async function startWithoutManager(t: Test, file: string | undefined, unknown: s
     },
     log: pino({ level: 'silent' }),
     assignments: () => ({
-      ...{ tasks: [task], services: [], attachments: [] },
-      ...{ certificates: new Map(), cluster: { savesSecrets: true } },
+      tasks: [task],
+      services: [],
+      attachments: [],
+      certificates: new Map(),
+      cluster: { savesSecrets: true },
     }),
     isConfirmed: () => false,
   } as unknown as CaddyTaskDependencies);

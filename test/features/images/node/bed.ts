@@ -34,7 +34,9 @@ export interface NodeOptions {
 export function nodeView(id: string, { level = 8, isMetered }: NodeOptions = {}): NodeView {
   const engineLabels = isMetered ? { 'shoal.link-profile': 'wan' } : {};
   return {
-    ...{ id, state: 'ready', createdAtMs: 0 },
+    id,
+    state: 'ready',
+    createdAtMs: 0,
     spec: { role: id.startsWith('m') ? 'manager' : 'worker', availability: 'active' },
     description: { hostname: id, featureLevel: level, engineLabels },
   } as unknown as NodeView;
@@ -59,7 +61,9 @@ export class State implements ManagerState {
   assign(nodeId: string, image: string, state: 'assigned' | 'running' | 'shutdown' = 'assigned') {
     const container = state === 'assigned' ? {} : { container: { id: 'c', pid: 1 } };
     const task = taskObject({
-      ...{ id: `t${this.all.tasks.length}x`, nodeId: nodeId as NodeId, container: { image } },
+      id: `t${this.all.tasks.length}x`,
+      nodeId: nodeId as NodeId,
+      container: { image },
       desiredState: state === 'shutdown' ? state : 'running',
       status: { state, atMs: 0, message: '', ...container },
     });
@@ -216,12 +220,17 @@ export class Bed {
           Object.entries(all)
             .filter(([other]) => other !== id)
             .map(([other, its]) => ({
-              ...{ id: other, hostname: other, isManager: other.startsWith('m') },
+              id: other,
+              hostname: other,
+              isManager: other.startsWith('m'),
               isNear: site !== undefined && its.site === site,
               isMetered: its.isMetered ?? false,
             })),
         upstream: (to) => ({
-          ...{ name: to, prefix: '', apiVersion: '1.45', headers: headersOf(id) },
+          name: to,
+          prefix: '',
+          apiVersion: '1.45',
+          headers: headersOf(id),
           connect: async (signal) => {
             const link = (await connectUnix(this.node(to).socket, signal)) as Socket;
             this.#links.push({ from: id, to, socket: link });

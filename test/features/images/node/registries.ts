@@ -27,7 +27,9 @@ const describe = (mediaType: string, content: Buffer | string) => ({
 /** The indentation and the text outside ASCII are lost if a node encodes the manifest again. */
 export function manifestOf({ config, layers }: TestImage): string {
   const manifest = {
-    ...{ schemaVersion: 2, mediaType: MANIFEST_TYPE, annotations: { author: 'Zoë' } },
+    schemaVersion: 2,
+    mediaType: MANIFEST_TYPE,
+    annotations: { author: 'Zoë' },
     config: describe('application/vnd.oci.image.config.v1+json', config),
     layers: layers.map((layer) => describe('application/vnd.oci.image.layer.v1.tar', layer)),
   };
@@ -64,7 +66,8 @@ export async function startRegistry(t: Test, needsLogin: boolean) {
   const path = join(folder, 'htpasswd');
   writeFileSync(path, HTPASSWD);
   const config = {
-    ...{ version: '0.1', log: { level: 'error', accesslog: { disabled: true } } },
+    version: '0.1',
+    log: { level: 'error', accesslog: { disabled: true } },
     storage: { filesystem: { rootdirectory: folder } },
     http: { net: 'unix', addr: socket, secret: 'test' },
     ...(needsLogin && { auth: { htpasswd: { realm: 'test', path } } }),

@@ -36,8 +36,11 @@ const serve = serveManifests([INDEX, MANIFEST]);
 
 const read = (host: string, more: Partial<RegistryOrder> = {}, root = INDEX) =>
   fetchProof({
-    ...{ image: `${host}/team/app:1@${digestOf(root)}`, platform: 'linux/amd64' },
-    ...{ auth: encodeLogin(LOGIN), signal: new AbortController().signal, certsFolders: [] },
+    image: `${host}/team/app:1@${digestOf(root)}`,
+    platform: 'linux/amd64',
+    auth: encodeLogin(LOGIN),
+    signal: new AbortController().signal,
+    certsFolders: [],
     config: { InsecureRegistryCIDRs: ['::1/128', '127.0.0.0/8'] },
     ...more,
   });

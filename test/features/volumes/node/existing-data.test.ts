@@ -29,7 +29,10 @@ async function prepare(nodes: Record<string, string[] | undefined>, more: Case =
     changePins: async (changes: PinChange[]) => void made.push(...changes),
   } as unknown as Manager;
   const listed = Object.entries(nodes).map(([id, names]) => ({
-    ...{ id, hostname: id, isEngineAway: true, error: names ? undefined : 'it is down' },
+    id,
+    hostname: id,
+    isEngineAway: true,
+    error: names ? undefined : 'it is down',
     volumes: names?.map((name) => ({ name, runtime: 'host', isEmpty: false })) ?? [],
   }));
   const spec = serviceSpec('db', {

@@ -15,8 +15,15 @@ const ID = { name: 'data', runtime: 'host' } as const;
 const NEW: TaskClaim = { ...ID, generation: 0, isOpen: true };
 let tasks = 0;
 const createUse = (more: Partial<DataUse> = {}): DataUse => ({
-  ...{ taskId: `t${tasks++}`, service: 'db', slot: 1, runtime: 'host', isPinned: true },
-  ...{ isJob: false, writes: ['data'], sharedWith: [], claims: [NEW] },
+  taskId: `t${tasks++}`,
+  service: 'db',
+  slot: 1,
+  runtime: 'host',
+  isPinned: true,
+  isJob: false,
+  writes: ['data'],
+  sharedWith: [],
+  claims: [NEW],
   volumes: [{ name: 'data', target: '/no-such-folder' }],
   ...more,
 });

@@ -91,15 +91,24 @@ async function cluster(t: Test, strategy: ClassicStrategy = 'spread') {
   const passed: string[] = [];
   const members = (): ClassicMember[] =>
     ['node1', 'node2'].map((name) => ({
-      ...{ id: name, name, ip: '10.0.0.1', address: '10.0.0.1:2376', cpus: 2, memoryBytes: 100 },
-      ...{ labels: {}, isActive: true },
+      id: name,
+      name,
+      ip: '10.0.0.1',
+      address: '10.0.0.1:2376',
+      cpus: 2,
+      memoryBytes: 100,
+      labels: {},
+      isActive: true,
       ...(problems.has(name) ? { problem: problems.get(name) ?? '' } : {}),
     }));
   const backend: ClassicBackend = {
     self: 'node1',
     members,
     upstream: (id) => ({
-      ...{ name: id, prefix: '', headers: { 'shoal-hop': '1' }, apiVersion: '1.45' },
+      name: id,
+      prefix: '',
+      headers: { 'shoal-hop': '1' },
+      apiVersion: '1.45',
       connect: async (signal) => {
         const path = engines[id === 'node1' ? 0 : 1].socketPath;
         const socket = connect({ path, signal });
@@ -109,8 +118,14 @@ async function cluster(t: Test, strategy: ClassicStrategy = 'spread') {
     }),
     isFirst: () => true,
     facts: () => ({
-      ...{ id: 'i', name: 'node1', version: 'swarm/1', kernelVersion: '', operatingSystem: '' },
-      ...{ architecture: '', swarm: {}, role: 'primary' },
+      id: 'i',
+      name: 'node1',
+      version: 'swarm/1',
+      kernelVersion: '',
+      operatingSystem: '',
+      architecture: '',
+      swarm: {},
+      role: 'primary',
     }),
   };
   const server = await ClassicServer.open({ host: '127.0.0.1', port: 0 }, 'none', {

@@ -118,8 +118,14 @@ t.test('docker info lists the nodes', async (t) => {
   ]);
   t.strictSame(rows.at(-1), ['  └ Error', 'i/o timeout']);
   const facts = {
-    ...{ id: 'i', name: 'm', version: 'swarm/1', kernelVersion: '', operatingSystem: '' },
-    ...{ architecture: '', swarm: {}, time: '' },
+    id: 'i',
+    name: 'm',
+    version: 'swarm/1',
+    kernelVersion: '',
+    operatingSystem: '',
+    architecture: '',
+    swarm: {},
+    time: '',
   };
   const info = clusterInfo(nodes, rows, facts);
   t.match(info, {

@@ -9,7 +9,11 @@ import {
 import { cut, down, makeFacts, makeService, makeTask, reporting } from '../problems/facts.js';
 
 const probed = (cause: string, node: string, more: Partial<PairFinding> = {}): PairFinding => ({
-  ...{ cause, node, severity: 'failure', text: 'it fails', remedy: 'mend it' },
+  cause,
+  node,
+  severity: 'failure',
+  text: 'it fails',
+  remedy: 'mend it',
   ...more,
 });
 const join = (facts: Facts, ...findings: PairFinding[]) =>

@@ -14,27 +14,43 @@ export const ago = (seconds: number) => NOW_MS - 1000 * seconds;
 
 export const makeReport = (more: Partial<NodeReport> = {}): NodeReport => ({
   version: '0.3.0',
-  ...{ notices: [], faults: [], failingPorts: [], deafTasks: [], failingTasks: [] },
-  ...{ paths: [], ports: [] },
+  notices: [],
+  faults: [],
+  failingPorts: [],
+  deafTasks: [],
+  failingTasks: [],
+  paths: [],
+  ports: [],
   ...more,
 });
 
 /** The id of `node3` is `n3`. The first three are managers. */
 export const makeNode = (number: number, more: Partial<NodeFacts> = {}): NodeFacts => ({
-  ...{ id: `n${number}`, name: `node${number}`, address: `192.0.2.${number}` },
+  id: `n${number}`,
+  name: `node${number}`,
+  address: `192.0.2.${number}`,
   role: number <= 3 ? 'manager' : 'worker',
-  ...{ state: 'ready', availability: 'active', answer: 'full', report: makeReport() },
+  state: 'ready',
+  availability: 'active',
+  answer: 'full',
+  report: makeReport(),
   ...more,
 });
 
 export const down = (seconds: number): Partial<NodeFacts> => ({
-  ...{ state: 'down', answer: 'not_asked', report: undefined, awaySinceMs: ago(seconds) },
+  state: 'down',
+  answer: 'not_asked',
+  report: undefined,
+  awaySinceMs: ago(seconds),
 });
 
 export const reporting = (more: Partial<NodeReport>) => ({ report: makeReport(more) });
 
 export const makePath = (to: number, more: Partial<ReportedPath> = {}): ReportedPath => ({
-  ...{ node: `n${to}`, state: 'direct', transport: 'vxlan', cause: 'none' },
+  node: `n${to}`,
+  state: 'direct',
+  transport: 'vxlan',
+  cause: 'none',
   since: { ageMs: 20_000 },
   ...more,
 });
@@ -76,7 +92,12 @@ export function makeService(
     mode: { kind: 'replicated', replicas },
   };
   return {
-    ...{ id: name, name, labels: {}, ports, tasks, desired: replicas },
+    id: name,
+    name,
+    labels: {},
+    ports,
+    tasks,
+    desired: replicas,
     stored: { spec, updatedAtMs: ago(1000), ...stored } as ServiceObject,
     isCurrent: ({ specVersion }) => specVersion === 1,
   };
@@ -90,8 +111,15 @@ export function makeFacts(
 ): Facts {
   const nodes = Array.from({ length: count }, (_, i) => makeNode(i + 1, changes[i + 1]));
   return {
-    ...{ scope: 'swarm', state: 'active', atMs: NOW_MS, nodes, self: nodes[0] as NodeFacts },
-    ...{ services: [], labelled: [], taskFailures: new Map(), recordedFromMs: 0 },
+    scope: 'swarm',
+    state: 'active',
+    atMs: NOW_MS,
+    nodes,
+    self: nodes[0] as NodeFacts,
+    services: [],
+    labelled: [],
+    taskFailures: new Map(),
+    recordedFromMs: 0,
     ...more,
   };
 }

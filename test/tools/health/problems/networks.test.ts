@@ -13,7 +13,9 @@ t.test('a network is noted from four fifths of its addresses on', async (t) => {
   t.match(problemsOf('back', 203), {
     length: 1,
     0: {
-      ...{ code: 'network_filling', severity: 'note', object: { kind: 'network', name: 'back' } },
+      code: 'network_filling',
+      severity: 'note',
+      object: { kind: 'network', name: 'back' },
       summary: 'network back: 203 of its 253 IPv4 addresses are in use',
     },
   });

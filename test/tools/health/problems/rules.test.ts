@@ -54,8 +54,13 @@ const FAILING = {
   ],
 };
 const fault = (more: Partial<ReportedFault>): ReportedFault => ({
-  ...{ id: 'f1', text: 'partition node1,node2,node3 | node4', by: 'root@node1', kind: 'partition' },
-  ...{ planes: ['data', 'gossip', 'control'], ageMs: 30_000, leftMs: 30_000 },
+  id: 'f1',
+  text: 'partition node1,node2,node3 | node4',
+  by: 'root@node1',
+  kind: 'partition',
+  planes: ['data', 'gossip', 'control'],
+  ageMs: 30_000,
+  leftMs: 30_000,
   ...more,
 });
 
@@ -326,7 +331,9 @@ t.test('one cause is one problem', async (t) => {
       makeFacts(
         {
           1: reporting({ paths: [2, 3, 4].map(cut), cutOff: { since: { ageMs: 20_000 } } }),
-          ...{ 2: down(21), 3: down(22), 4: down(20) },
+          2: down(21),
+          3: down(22),
+          4: down(20),
           5: reporting({ cutOff: { since: { ageMs: 15_000 } } }),
         },
         { services, staleMs: 20_000 },
@@ -402,7 +409,10 @@ t.test('one cause is one problem', async (t) => {
             cutOff: { since: { ageMs: 20_000 } },
             paths: [2, 3, 4, 5].map(cut),
           }),
-          ...{ 2: down(21), 3: down(22), 4: down(20), 5: down(20) },
+          2: down(21),
+          3: down(22),
+          4: down(20),
+          5: down(20),
         },
         { services, staleMs: 20_000 },
       ),
@@ -611,7 +621,9 @@ t.test('nodes with the same host name are told apart', async (t) => {
   const reinstalled = factsWith({ address: '192.0.2.1', state: 'disconnected' });
   t.match(find(reinstalled), [
     {
-      ...{ severity: 'warning', code: 'node_unreachable', nodes: ['node1 (n4)'] },
+      severity: 'warning',
+      code: 'node_unreachable',
+      nodes: ['node1 (n4)'],
       remedy: "run 'shoal node rm --force n4'",
     },
   ]);

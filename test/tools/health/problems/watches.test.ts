@@ -84,7 +84,9 @@ t.test('a path is slow beside its own usual round trip', async (t) => {
 t.test('the status of release 0.2 gives a report, and no answer throws', async (t) => {
   const path = { node: 'n1', state: 'direct', transport: 'vxlan', cause: 'none', loss: 0 };
   const status = {
-    ...{ version: '0.2.0', managerReachable: true, warnings: ['the clock is wrong: set it'] },
+    version: '0.2.0',
+    managerReachable: true,
+    warnings: ['the clock is wrong: set it'],
     paths: [path],
     ingress: {
       problems: [{ key: 'tcp/80', serviceName: 'web', message: 'it is in use' }],

@@ -71,7 +71,13 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
   });
   const nodes = (state === 'active' ? facts.nodes : [])
     .map(({ id, name, role, state, availability, address, answer, report, reportAtMs }) => ({
-      ...{ id, name, role, state, availability, address, answer },
+      id,
+      name,
+      role,
+      state,
+      availability,
+      address,
+      answer,
       ...(report && { version: report.version }),
       ...((scope === 'swarm' || id === self.id) && { tasks: taskCounts.get(id) ?? 0 }),
       paths: report?.paths.map((path) => describePath(path, byId.get(path.node))) ?? [],

@@ -165,7 +165,14 @@ function reportPaths(
     const { node, state, transport, cause, via, rttMs, loss, mtuBytes, changedAt } = path;
     const { lossySinceMs, slowSinceMs, usualRttMs = 0 } = paths.trendOf(node) ?? {};
     return {
-      ...{ node, state, transport, cause, via, rttMs, loss, mtuBytes },
+      node,
+      state,
+      transport,
+      cause,
+      via,
+      rttMs,
+      loss,
+      mtuBytes,
       since: toAge(Date.now() - Date.parse(changedAt)),
       lossy: lossySinceMs === undefined ? undefined : toAge(nowMs - lossySinceMs),
       slow: slowSinceMs === undefined ? undefined : { ...toAge(nowMs - slowSinceMs), usualRttMs },

@@ -48,8 +48,14 @@ export async function gatherFacts(gathering: Gathering): Promise<Facts> {
   if (swarm !== undefined) return gatherSwarm(swarm, gathering);
   const { state } = node.describe();
   const self: NodeFacts = {
-    ...{ id: '', name: config.hostname, address: '', role: 'worker', state: 'unknown' },
-    ...{ availability: 'active', answer: 'full', report: await gathering.own },
+    id: '',
+    name: config.hostname,
+    address: '',
+    role: 'worker',
+    state: 'unknown',
+    availability: 'active',
+    answer: 'full',
+    report: await gathering.own,
   };
   const none = { services: [], labelled: [], taskFailures: new Map(), recordedFromMs: 0 };
   return { scope: 'node', state, atMs: Date.now(), self, nodes: [self], ...none };
@@ -92,7 +98,9 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
   const nodes = distinguishTwins(described, identity.nodeId);
   const self = nodes.find(({ id }) => id === identity.nodeId) ?? {
     // The managers have removed this node.
-    ...{ id: identity.nodeId, name: gathering.sources.config.hostname, address: '' },
+    id: identity.nodeId,
+    name: gathering.sources.config.hostname,
+    address: '',
     ...({ role: 'worker', state: 'down', availability: 'active', answer: 'full' } as const),
     report: own,
   };
@@ -144,7 +152,13 @@ function describeNode(
   const isCurrent = hasQuorum(swarm);
   const isStarting = performance.now() - swarm.timeline.startMs < DISCOVERY_MS;
   return {
-    ...{ id, name, availability, address, answer, report, reportAtMs: atMs - ageMs },
+    id,
+    name,
+    availability,
+    address,
+    answer,
+    report,
+    reportAtMs: atMs - ageMs,
     role: stored?.manager?.leader && isCurrent ? 'leader' : role,
     state: isCurrent
       ? (stored?.state ?? state)
@@ -174,15 +188,13 @@ function storedServices(manager: NonNullable<SwarmView['manager']>): ServiceFact
     const tasks = manager.tasksOfService(id);
     const { desired, completed } = countTasks(stored, tasks);
     return {
-      ...{
-        id,
-        name: spec.name,
-        labels: spec.labels,
-        ports: endpoint.ports,
-        stored,
-        tasks,
-        desired,
-      },
+      id,
+      name: spec.name,
+      labels: spec.labels,
+      ports: endpoint.ports,
+      stored,
+      tasks,
+      desired,
       ...(job && { completed }),
       isCurrent: (task) => manager.isUpToDate(stored, task),
       volumesAtRisk: listVolumesAtRisk(spec, manager.pinsOf(spec.name)),

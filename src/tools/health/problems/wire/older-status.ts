@@ -62,7 +62,10 @@ export function readOlderStatus(json: unknown): NodeReport | undefined {
     version,
     notices: notices.slice(0, REPORTED_NOTICES_MAX),
     ...(!managerReachable && { cutOff: { error: managerProblem } }),
-    ...{ faults: [], failingPorts: [], deafTasks: [], failingTasks: [] },
+    faults: [],
+    failingPorts: [],
+    deafTasks: [],
+    failingTasks: [],
     paths: paths.slice(0, REPORTED_PATHS_MAX).map((path) => ({
       ...path,
       since,
