@@ -2,7 +2,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { ApiServer, type HostContainers } from '../../src/api/index.js';
-import { spanText } from '../../src/api/wire/host-container-json.js';
+import { spanText } from '../../src/base/docker-units.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { FakeBackend } from './fake-backend.js';
 import { call, temporaryFolder } from './harness.js';

@@ -6,6 +6,7 @@ import {
   type ServerResponse,
 } from 'node:http';
 import type { Duplex } from 'node:stream';
+import type * as z from 'zod';
 import { errorMessage } from '../../base/error.js';
 import { parseJson } from '../../base/json.js';
 import { compareApiVersions } from '../core/version.js';
@@ -126,6 +127,16 @@ export async function requestJson(
   } catch (error) {
     throw unreachableUpstream(upstream, error);
   }
+}
+
+/** Asks the agent of another node, and checks its answer. An `older` agent lacks the route. */
+export async function askAgent<Answer extends object>(
+  upstream: Upstream,
+  request: Parameters<typeof requestJson>[1],
+  schema: z.ZodType<Answer>,
+): Promise<Answer | 'older' | 'silent'> {
+  const answer = await requestJson(upstream, request).catch(() => undefined);
+  return answer?.status === 404 ? 'older' : (schema.safeParse(answer?.json).data ?? 'silent');
 }
 
 /** The body of a successful response; `undefined` if the upstream is away or fails. */

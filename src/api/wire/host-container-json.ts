@@ -1,3 +1,4 @@
+import { spanText } from '../../base/docker-units.js';
 import type { Health } from '../../model/service-model.js';
 import { formatTimeMs, TIME_ZERO } from './time.js';
 
@@ -5,26 +6,6 @@ import { formatTimeMs, TIME_ZERO } from './time.js';
 const ANYWHERE = ['0.0.0.0', '::'];
 
 const STATUS = { prepared: 'created', running: 'running', exited: 'exited' } as const;
-
-/** `3 minutes`, in the format of `docker ps`. */
-export function spanText(ms: number): string {
-  const seconds = Math.floor(ms / 1000);
-  const steps = [
-    { unit: 'second', size: 1, until: 60 },
-    { unit: 'minute', size: 60, until: 3_600 },
-    { unit: 'hour', size: 3_600, until: 48 * 3_600 },
-    { unit: 'day', size: 86_400, until: 14 * 86_400 },
-    { unit: 'week', size: 7 * 86_400, until: 60 * 86_400 },
-    { unit: 'month', size: 30 * 86_400, until: 730 * 86_400 },
-  ] as const;
-  if (seconds < 1) return 'Less than a second';
-  const step = steps.find(({ until }) => seconds < until);
-  const count = Math.floor(seconds / (step?.size ?? 365 * 86_400));
-  const unit = step?.unit ?? 'year';
-  if (count === 1 && unit === 'minute') return 'About a minute';
-  if (count === 1 && unit === 'hour') return 'About an hour';
-  return `${count} ${unit}${count === 1 ? '' : 's'}`;
-}
 
 function statusText(container: HostContainer, nowMs: number): string {
   const { state, startedAtMs, finishedAtMs = startedAtMs, exitCode = 0, health } = container;

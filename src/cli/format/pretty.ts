@@ -1,3 +1,4 @@
+import { sizeText } from '../../base/docker-units.js';
 import { printable } from '../../base/printable.js';
 import type {
   BlobCollection,
@@ -7,7 +8,7 @@ import type {
   ServiceJson,
 } from '../client/docker-json.js';
 import { decodeContent } from './go-types.js';
-import { ago, formatGoDuration, formatGoTime, formatSize, titleCase } from './units.js';
+import { ago, formatGoDuration, formatGoTime, titleCase } from './units.js';
 
 // These functions write the summaries of `inspect --pretty`. Scripts search them, so their spaces and tabs are docker's.
 
@@ -38,7 +39,7 @@ function pairs(indent: string, map: object | undefined, separator: string): Line
 }
 
 const duration = (ns: unknown) => formatGoDuration(Number(ns ?? 0));
-const size = (bytes: unknown) => (bytes ? formatSize(Number(bytes)) : '');
+const size = (bytes: unknown) => (bytes ? sizeText(Number(bytes), '') : '');
 const moment = (iso: string | undefined) => formatGoTime(iso ?? '').toLowerCase();
 const bracketed = (items: readonly unknown[]) => items.length > 0 && `[${items.join(' ')}]`;
 const spaced = (items: readonly unknown[]) => items.map((item) => `${item} `).join('');

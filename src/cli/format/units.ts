@@ -1,22 +1,12 @@
-// These functions write times and sizes as docker does.
+// Times, as docker writes them.
+import { spanText } from '../../base/docker-units.js';
+
+const HOUR_MS = 3_600_000;
 
 /** Returns a relative time, such as `3 minutes ago` or `About an hour ago`. */
 export function ago(then: string, nowMs: number): string {
-  const seconds = Math.max(0, Math.floor((nowMs - Date.parse(then)) / 1000));
-  const minutes = Math.floor(seconds / 60);
-  const hours = Math.round(seconds / 3600);
-  const days = Math.floor(hours / 24);
-  if (seconds < 1) return 'Less than a second ago';
-  if (seconds === 1) return '1 second ago';
-  if (seconds < 60) return `${seconds} seconds ago`;
-  if (minutes === 1) return 'About a minute ago';
-  if (minutes < 60) return `${minutes} minutes ago`;
-  if (hours === 1) return 'About an hour ago';
-  if (hours < 48) return `${hours} hours ago`;
-  if (days < 14) return `${days} days ago`;
-  if (days < 60) return `${Math.floor(days / 7)} weeks ago`;
-  if (days < 730) return `${Math.floor(days / 30)} months ago`;
-  return `${Math.floor(days / 365)} years ago`;
+  const ms = nowMs - Date.parse(then);
+  return `${spanText(ms < HOUR_MS ? ms : Math.round(ms / HOUR_MS) * HOUR_MS)} ago`;
 }
 
 /** Returns a duration in Go's notation, such as `1m30s` or `500ms`. */
@@ -28,13 +18,6 @@ export function formatGoDuration(ns: number): string {
   if (ns < 1e9) return `${ns / 1e6}ms`;
   const [hours, minutes] = [Math.floor(ns / 3600e9), Math.floor(ns / 60e9)];
   return `${hours ? `${hours}h` : ''}${minutes ? `${minutes % 60}m` : ''}${(ns % 60e9) / 1e9}s`;
-}
-
-const SIZE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB', 'EiB'];
-
-export function formatSize(bytes: number): string {
-  const power = Math.max(0, Math.floor(Math.log2(bytes) / 10));
-  return `${Number((bytes / 1024 ** power).toPrecision(4))}${SIZE_UNITS[power]}`;
 }
 
 const MONTHS =

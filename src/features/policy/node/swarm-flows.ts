@@ -1,10 +1,11 @@
 /** This module answers questions about flows. The nodes are asked on demand, so nothing enters raft or gossip. */
+
 import * as z from 'zod';
 import type { SwarmParts } from '../../../agent/swarm/swarm-view.js';
-import { ApiError, requestJson, type SwarmNodes } from '../../../api/index.js';
+import { ApiError, askAgent, type SwarmNodes } from '../../../api/index.js';
 import { compareNames } from '../../../base/compare-names.js';
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import type { NodeEntry } from '../../../control/index.js';
+import { askNodes, type NoAnswer } from '../../../model/io/ask-nodes.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import {
   type AgedEdge,
@@ -22,7 +23,6 @@ import {
 } from '../index.js';
 import { listOpenEdges } from './open-connections.js';
 
-const CONCURRENT_NODES = 32;
 const ASK_MS_MAX = 4000;
 /** Nodes whose turn has not come by then are not asked. */
 const GATHER_MS_MAX = 20_000;
@@ -111,6 +111,14 @@ export async function readOwnFlows(swarm: SwarmParts, params: URLSearchParams): 
   return { ...counted, edges: [...counted.edges, ...open.filter(isWanted)] };
 }
 
+const REASONS: Record<NoAnswer, string> = {
+  down: 'is down',
+  metered: 'is on a metered link',
+  late: 'was not asked in time',
+  older: 'runs a Shoal before 0.5',
+  silent: 'does not answer',
+};
+
 export interface GatherOptions {
   /** Each of these nodes reports what it has counted since the answer that gave its cursor. The key is its id. */
   readonly cursors?: ReadonlyMap<string, number> | undefined;
@@ -128,35 +136,26 @@ export async function gatherFlows(
   const { sinceMs, limit } = read(querySchema, Object.fromEntries(params));
   const self = swarm.identity.nodeId;
   const toMs = Date.now();
-  const deadlineMs = performance.now() + GATHER_MS_MAX;
-  /** A text says why the node's flows are missing. */
-  const ask = async ({ id, state, isMetered }: NodeEntry): Promise<NodeFlows | string> => {
+  const sum = new EdgeSum(toMs);
+  const ask = async ({ id, hostname }: NodeEntry) => {
     const own = new URLSearchParams(params);
     const cursor = cursors?.get(id);
     if (cursor !== undefined) own.set('after', String(cursor));
-    if (id === self) return readOwnFlows(swarm, own);
-    if (state === 'down') return 'is down';
-    if (isMetered && sparesMetered) return 'is on a metered link';
-    if (performance.now() > deadlineMs) return 'was not asked in time';
     const request = { path: `${NODE_FLOWS_PATH}?${own}`, timeoutMs: ASK_MS_MAX };
-    const answer = await requestJson(nodes.upstream(id), request).catch(() => undefined);
-    if (answer?.status === 404) return 'runs a Shoal before 0.5';
-    return nodeFlowsSchema.safeParse(answer?.json).data ?? 'does not answer';
+    const answer = await (id === self
+      ? readOwnFlows(swarm, own)
+      : askAgent(nodes.upstream(id), request, nodeFlowsSchema));
+    if (typeof answer === 'string') return answer;
+    sum.add(hostname, answer);
+    return { fromMs: toMs - answer.coveredMs, cursor: answer.cursor };
   };
-  const sum = new EdgeSum(toMs);
   const asked = swarm.assignments.nodes
     .filter(({ id }) => swarm.manager !== undefined || id === self)
     .toSorted((a, b) => compareNames(a.hostname, b.hostname));
-  const coverage = await mapConcurrently(
-    asked,
-    CONCURRENT_NODES,
-    async (node): Promise<FlowCoverage> => {
-      const { id, hostname: name } = node;
-      const answer = await ask(node);
-      if (typeof answer === 'string') return { id, name, error: answer };
-      sum.add(name, answer);
-      return { id, name, fromMs: toMs - answer.coveredMs, cursor: answer.cursor };
-    },
+  const rules = { self, skipsDown: true, skipsMetered: sparesMetered, withinMs: GATHER_MS_MAX };
+  const coverage = (await askNodes(asked, ask, rules)).map(
+    ({ node: { id, hostname: name }, answer }): FlowCoverage =>
+      typeof answer === 'string' ? { id, name, error: REASONS[answer] } : { id, name, ...answer },
   );
   const flows = sum.list();
   return {

@@ -6,12 +6,12 @@ import type { Log } from '../../../agent/host/log.js';
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import {
   ApiError,
+  askAgent,
   json,
   longOperation,
   type Reply,
   type Route,
   readBody,
-  requestJson,
   type SwarmNodes,
   type Upstream,
   watchClose,
@@ -92,10 +92,8 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
     if (nodeId === node.manager.identity.nodeId) return local.mark(volume, json);
     const path = `${NODE_VOLUMES_PATH}/${volume.runtime}/${volume.name}/mark`;
     const request = { method: 'POST', path, json, timeoutMs: MARK_MS_MAX };
-    const answer = await requestJson(nodes.upstream(nodeId), request).catch(() => undefined);
-    const parsed =
-      answer?.status === 404 ? { exists: true } : markAnswer.safeParse(answer?.json).data;
-    if (parsed !== undefined) return parsed;
+    const answer = await askAgent(nodes.upstream(nodeId), request, markAnswer);
+    if (answer !== 'silent') return answer === 'older' ? { exists: true } : answer;
     const message = `volume ${volume.name} cannot be marked, because a node or its engine does not answer: repeat the command`;
     throw new ApiError({ code: 'API_CONFLICT' }, message);
   });

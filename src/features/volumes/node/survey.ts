@@ -1,14 +1,18 @@
 import * as z from 'zod';
-import { requestJson, type SwarmNodes } from '../../../api/index.js';
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { askAgent, type SwarmNodes } from '../../../api/index.js';
 import type { Manager } from '../../../control/index.js';
 import { VOLUME_RUNTIMES } from '../../../model/data-identity.js';
 import { markSchema } from '../../../model/data-schemas.js';
+import { askNodes, type NoAnswer } from '../../../model/io/ask-nodes.js';
 import type { NodeVolumes, SwarmVolumes } from '../../../model/volumes.js';
 
 export const NODE_VOLUMES_PATH = '/shoal/v1/node-volumes';
 const ANSWER_MS_MAX = 10_000;
-const CONCURRENT_NODES = 64;
+
+const REASONS: Partial<Record<NoAnswer, string>> = {
+  down: 'it is down',
+  older: 'its agent is older than release 0.5',
+};
 
 const runtime = z.enum(VOLUME_RUNTIMES);
 const nodeVolumes = z.object({
@@ -38,25 +42,22 @@ export async function surveyVolumes(
   nodes: SwarmNodes,
   listLocal: () => Promise<NodeVolumes>,
 ): Promise<SwarmVolumes> {
-  const failed = (error: string): NodeVolumes => ({ volumes: [], runtimes: [], error });
-  const ask = async (id: string, state: string): Promise<NodeVolumes> => {
-    if (id === manager.identity.nodeId) return listLocal();
-    if (state === 'down') return failed('it is down');
-    const request = { path: NODE_VOLUMES_PATH, timeoutMs: ANSWER_MS_MAX };
-    const answer = await requestJson(nodes.upstream(id), request).catch(() => undefined);
-    if (answer?.status === 404) return failed('its agent is older than release 0.5');
-    return nodeVolumes.safeParse(answer?.json).data ?? failed('it does not answer');
-  };
+  const self = manager.identity.nodeId;
+  const request = { path: NODE_VOLUMES_PATH, timeoutMs: ANSWER_MS_MAX };
   // The pins are read first, so that a task that starts during the survey makes their versions outdated.
   const pins = surveyPins(manager);
-  const listed = await mapConcurrently(
+  const asked = await askNodes(
     manager.nodes(),
-    CONCURRENT_NODES,
-    async ({ id, state, description: { hostname } }) => ({
-      id,
-      hostname,
-      ...(await ask(id, state)),
-    }),
+    async ({ id }) =>
+      id === self ? listLocal() : askAgent(nodes.upstream(id), request, nodeVolumes),
+    { self, skipsDown: true },
   );
+  const listed = asked.map(({ node: { id, description }, answer }) => ({
+    id,
+    hostname: description.hostname,
+    ...(typeof answer === 'string'
+      ? { volumes: [], runtimes: [], error: REASONS[answer] ?? 'it does not answer' }
+      : answer),
+  }));
   return { nodes: listed, pins };
 }

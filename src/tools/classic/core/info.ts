@@ -1,20 +1,7 @@
+import { sizeText } from '../../../base/docker-units.js';
 import { FILTERS } from './filters.js';
 import { type ClassicNode, reservedOf } from './node.js';
 import type { ClassicStrategy } from './scheduler.js';
-
-const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'] as const;
-const DIGITS = 4;
-
-/** `1.022 GiB`, with four significant digits like Go's `%.4g`. */
-export function sizeText(bytes: number): string {
-  let value = bytes;
-  let unit = 0;
-  while (value >= 1024 && unit < UNITS.length - 1) {
-    value /= 1024;
-    unit++;
-  }
-  return `${Number(value.toPrecision(DIGITS))} ${UNITS[unit]}`;
-}
 
 /** Name and value of a line in `docker info`. */
 export type InfoRow = readonly [string, string];

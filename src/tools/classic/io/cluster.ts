@@ -10,6 +10,7 @@ import {
 } from '../../../api/wire/json-values.js';
 import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { askNodes } from '../../../model/io/ask-nodes.js';
 import { bodyOf } from '../core/create-request.js';
 import type { ClassicContainer, ClassicImage, ClassicNode } from '../core/node.js';
 import { hasPolicy } from '../core/reschedule.js';
@@ -19,8 +20,6 @@ import type { ClassicBackend, ClassicMember } from './backend.js';
 
 /** Response timeout, after which a node counts as unhealthy. */
 const ANSWER_MS_MAX = 5_000;
-/** Nodes queried concurrently. */
-const NODES_AT_ONCE = 32;
 /** Containers of one node inspected concurrently. */
 const INSPECTS_AT_ONCE = 8;
 /** Age at which an engine's info is queried again, as in the classic Swarm. */
@@ -98,7 +97,8 @@ export class ClassicCluster {
 
   /** Queries all nodes. Unreachable ones are returned in their last known state. */
   async refresh(): Promise<ClassicNodeState[]> {
-    return mapConcurrently(this.members(), NODES_AT_ONCE, (member) => this.#refreshNode(member));
+    const asked = await askNodes(this.members(), (member) => this.#refreshNode(member));
+    return asked.map(({ answer }) => answer);
   }
 
   /** `undefined` if the node has left the swarm. */
@@ -142,15 +142,12 @@ export class ClassicCluster {
     const reachable = this.members().filter(
       ({ problem, name }) => problem === undefined && (only === undefined || only === name),
     );
-    const answers = await mapConcurrently(reachable, NODES_AT_ONCE, async (member) => {
-      try {
-        const answer = await requestJson(this.upstream(member.id), { ...request, timeoutMs });
-        return [{ origin: originOf(member, EMPTY.engine), ...answer }];
-      } catch {
-        return [];
-      }
-    });
-    return answers.flat();
+    const asked = await askNodes(reachable, ({ id }) =>
+      requestJson(this.upstream(id), { ...request, timeoutMs }).catch(() => undefined),
+    );
+    return asked.flatMap(({ node, answer }) =>
+      answer === undefined ? [] : { origin: originOf(node, EMPTY.engine), ...answer },
+    );
   }
 
   async #refreshNode(member: ClassicMember): Promise<ClassicNodeState> {

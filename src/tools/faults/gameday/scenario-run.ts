@@ -240,7 +240,7 @@ export class ScenarioRun {
   #untilHealthy(otherwise: string, waits: RecordedWait[]): Promise<void> {
     const { faultIds, progress } = this.#context;
     const checks: Check[] = [
-      { slow: 'the nodes are slow to answer', run: () => this.#watch.askNodes([...faultIds]) },
+      { slow: 'the nodes are slow to answer', run: () => this.#watch.checkNodes([...faultIds]) },
       { slow: 'the manager on this node is slow to answer', run: this.#observe },
       { slow: 'a request is slow', run: () => this.#probeTargets() },
       {

@@ -1,13 +1,12 @@
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { AgentClient } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError } from '../../../cli/error.js';
+import { askNodes } from '../../../model/io/ask-nodes.js';
 import type { PathStatus } from '../../../model/path-status.js';
 import type { FaultNode, PartState } from '../index.js';
 import type { RecordedChange } from './recording.js';
 
 const TIMEOUT_MS = 5_000;
-const CONCURRENT_NODES = 16;
 
 interface NodeStatus {
   readonly managerReachable?: boolean;
@@ -58,18 +57,15 @@ export class SwarmWatch {
   }
 
   /** Asks each node. @returns What is amiss, if anything. */
-  async askNodes(faultIds: readonly string[]): Promise<string | undefined> {
+  async checkNodes(faultIds: readonly string[]): Promise<string | undefined> {
     if (!(await faultNodes(this.#client).catch(() => false)))
       return 'the manager on this node is not running';
-    const problems = await mapConcurrently(
-      [...this.#names],
-      CONCURRENT_NODES,
-      async ([id, name]) => {
-        const problem = await this.#askNode(id, faultIds).catch(describeSilence);
-        return problem && `${name} ${problem}`;
-      },
+    const nodes = Array.from(this.#names, ([id, name]) => ({ id, name }));
+    const asked = await askNodes(nodes, ({ id }) =>
+      this.#askNode(id, faultIds).catch(describeSilence),
     );
-    return problems.find(Boolean);
+    const amiss = asked.find(({ answer }) => answer);
+    return amiss && `${amiss.node.name} ${amiss.answer}`;
   }
 
   async #askNode(id: string, faultIds: readonly string[]): Promise<string | undefined> {

@@ -2,8 +2,8 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { SwarmParts } from '../../../agent/swarm/swarm-view.js';
 import { requestJson, type SwarmNodes } from '../../../api/index.js';
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { printable } from '../../../base/printable.js';
+import { askNodes } from '../../../model/io/ask-nodes.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import {
   askBySideChannel,
@@ -29,7 +29,6 @@ import type { NodeFaults } from './node-faults.js';
 const PREPARE_MS_MAX = 20_000;
 const RETRY_MS = 250;
 const CONTROL_MS_MAX = 5_000;
-const CONCURRENT_NODES = 64;
 
 /** Adds, lists and ends faults on all nodes that they involve. Keeps no state, and needs no quorum. */
 export class SwarmFaults {
@@ -132,12 +131,10 @@ export class SwarmFaults {
 
   async #collect(ask: (nodeId: string) => Promise<readonly PartState[]>): Promise<FaultList> {
     const { nodes } = this.#swarm.assignments;
-    const answers = await mapConcurrently(nodes, CONCURRENT_NODES, ({ id }) =>
-      ask(id).catch(() => undefined),
-    );
+    const asked = await askNodes(nodes, ({ id }) => ask(id).catch(() => undefined));
     return {
-      faults: merge(nodes.map(({ id }, i) => [id, answers[i] ?? []])),
-      unreachable: nodes.filter((_, i) => answers[i] === undefined).map(({ hostname }) => hostname),
+      faults: merge(asked.map(({ node, answer = [] }) => [node.id, answer])),
+      unreachable: asked.filter(({ answer }) => !answer).map(({ node }) => node.hostname),
     };
   }
 
@@ -231,9 +228,8 @@ async function onAll(
   work: (nodeId: string) => Promise<unknown>,
 ): Promise<void> {
   const errors: unknown[] = [];
-  await mapConcurrently(nodeIds, CONCURRENT_NODES, (id) =>
-    work(id).catch((error) => errors.push(error)),
-  );
+  const nodes = nodeIds.map((id) => ({ id }));
+  await askNodes(nodes, ({ id }) => work(id).catch((error) => errors.push(error)));
   if (errors.length > 0) throw errors[0];
 }
 

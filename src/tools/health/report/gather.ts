@@ -1,10 +1,10 @@
 import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { printable, printableJson } from '../../../base/printable.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
 import { paint } from '../../../cli/terminal/lines.js';
+import { askNodes } from '../../../model/io/ask-nodes.js';
 import { fetchNodes, isManager, type SwarmMember } from '../diagnose/cli/nodes.js';
 import type { Overview } from '../problems/index.js';
 import { layOutStatus } from '../status/screen.js';
@@ -17,7 +17,6 @@ import {
   redactTexts,
 } from './redact.js';
 
-const NODES_AT_ONCE = 16;
 const REQUEST_MS_MAX = 10_000;
 /** With the archive's folder and a file's name, a node's folder must fit the 100 bytes of a tar header. */
 const FOLDER_CHARS_MAX = 40;
@@ -86,11 +85,8 @@ export async function gatherReport(socketPath: string, limits: ReportLimits): Pr
       gatherer.add([`swarm/${file}`, encodeURI(path), render]),
     ),
   ]);
-  // Nodes that are down come last, because each may take the time limit of a request.
-  const others = members
-    .filter(({ isSelf }) => isWholeSwarm && !isSelf)
-    .sort((a, b) => Number(a.state === 'down') - Number(b.state === 'down'));
-  await mapConcurrently(others, NODES_AT_ONCE, (member) => gatherer.addNode(member));
+  const others = members.filter(({ isSelf }) => isWholeSwarm && !isSelf);
+  await askNodes(others, (member) => gatherer.addNode(member));
   const { files, missing, unanswered, answered } = gatherer;
   return { files, missing, unanswered, answered, isWholeSwarm };
 }

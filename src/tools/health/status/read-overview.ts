@@ -1,14 +1,13 @@
 import { compareNames } from '../../../base/compare-names.js';
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import type { ServiceJson } from '../../../cli/client/docker-json.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError } from '../../../cli/error.js';
+import { askNodes } from '../../../model/io/ask-nodes.js';
 import {
   buildOverview,
   findProblems,
   type NodeFacts,
-  type NodeReport,
   type Overview,
   type Problem,
   readOlderStatus,
@@ -33,7 +32,6 @@ type Member = Pick<NodeFacts, 'id' | 'role' | 'state' | 'availability' | 'addres
 };
 
 const NODE_MS_MAX = 2000;
-const NODES_AT_ONCE = 64;
 /** The rules wait before they report what may pass. A command that looks once cannot, so it dates all to this time ago. */
 const ASSUMED_AGE_MS = 60_000;
 const OUTSIDE_REMEDIES: Readonly<Record<string, string>> = {
@@ -111,36 +109,37 @@ async function readOlderNodes(client: AgentClient, status: OlderStatus): Promise
   const { raft } = status;
   const lost = new Set(status.members?.flatMap(({ id, state }) => (state === 'dead' ? id : [])));
   const nodeClient = new AgentClient(client.socketPath, NODE_MS_MAX);
-  const ask = (id: string): Promise<NodeReport | undefined> =>
-    nodeClient.call('GET', `/shoal/v1/nodes/${id}/status`).then(readOlderStatus, (error) => {
-      if (error instanceof CliError) return undefined;
-      throw error;
-    });
-  return mapConcurrently(members, NODES_AT_ONCE, async (member): Promise<NodeFacts> => {
-    const { id, hostname: name, availability, address } = member;
-    // Without a quorum the managers' states of the nodes no longer change.
-    const state = lost.has(id) ? 'down' : member.state;
-    const known = {
-      id,
-      name,
-      availability,
-      address,
-      state,
-      role: id === raft?.leader ? 'leader' : member.role,
-    } as const;
+  // Without a quorum the managers' states of the nodes no longer change.
+  const current = members.map((one) =>
+    lost.has(one.id) ? { ...one, state: 'down' as const } : one,
+  );
+  const ask = async ({ id, state }: Member): Promise<Pick<NodeFacts, 'answer' | 'report'>> => {
     if (id === status.node) {
       const report = readOlderStatus(status);
       return {
-        ...known,
         answer: 'older',
         report: report && raft?.leader === '' ? { ...report, cutOff: {} } : report,
       };
     }
-    if (raft === undefined || state !== 'ready' || member.isMetered)
-      return { ...known, answer: 'not_asked' };
-    const report = await ask(id);
-    return { ...known, answer: report ? 'older' : 'none', report };
-  });
+    if (raft === undefined || state !== 'ready') return { answer: 'not_asked' };
+    const report = await nodeClient
+      .call('GET', `/shoal/v1/nodes/${id}/status`)
+      .then(readOlderStatus, (error) => {
+        if (error instanceof CliError) return undefined;
+        throw error;
+      });
+    return { answer: report ? 'older' : 'none', report };
+  };
+  const asked = await askNodes(current, ask, { self: status.node, skipsMetered: true });
+  return asked.map(({ node: { id, hostname, availability, address, state, role }, answer }) => ({
+    id,
+    name: hostname,
+    availability,
+    address,
+    state,
+    role: id === raft?.leader ? 'leader' : role,
+    ...(typeof answer === 'string' ? { answer: 'not_asked' } : answer),
+  }));
 }
 
 function describeOlderService({

@@ -1,11 +1,9 @@
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
+import { askNodes } from '../../../model/io/ask-nodes.js';
 import { type NodeUsage, nodeUsage } from '../../../model/usage.js';
 import type { Overview } from '../problems/index.js';
 import { readOverview } from '../status/read-overview.js';
-
-const REQUESTS_MAX = 32;
 
 export interface TopSample {
   readonly overview: Overview;
@@ -18,7 +16,7 @@ export async function takeSample(client: AgentClient, nodeClient: AgentClient): 
   const overview = await readOverview(client);
   const asked = overview.nodes.filter(({ answer }) => answer === 'full');
   const usages = new Map<string, NodeUsage>();
-  await mapConcurrently(asked, REQUESTS_MAX, async ({ id }) => {
+  await askNodes(asked, async ({ id }) => {
     try {
       const answer = await nodeClient.call('GET', `/shoal/v1/nodes/${id}/usage`);
       const usage = nodeUsage.safeParse(answer).data;

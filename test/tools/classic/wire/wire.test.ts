@@ -1,10 +1,11 @@
 import t from 'tap';
+import { sizeText } from '../../../../src/base/docker-units.js';
 import {
   EXPRESSIONS_MAX,
   localBody,
   parseCreate,
 } from '../../../../src/tools/classic/core/create-request.js';
-import { clusterInfo, sizeText, systemStatus } from '../../../../src/tools/classic/core/info.js';
+import { clusterInfo, systemStatus } from '../../../../src/tools/classic/core/info.js';
 import { discoveryLabel, parseDiscovery } from '../../../../src/tools/classic/wire/discovery.js';
 import { isImage, pullQuery } from '../../../../src/tools/classic/wire/image-name.js';
 import {

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { mapConcurrently } from '../../../../base/io/map-concurrently.js';
+import { askNodes } from '../../../../model/io/ask-nodes.js';
 import { type NodeFacts, nodeReport, readOlderStatus } from '../index.js';
 
 /** A caller waits this long. A request goes on after that, and its answer serves the next caller. */
@@ -9,7 +9,6 @@ export const SURVEY_MS_MAX = 5000;
 const REUSE_MS = 1000;
 /** An older answer is not shown, and its memory is freed. */
 const KEEP_MS = 5000;
-const CONCURRENT_NODES = 64;
 
 export type SurveyAnswer = Pick<NodeFacts, 'answer' | 'report'> & { readonly ageMs: number };
 /** The request rejects if the node is not reached within `SURVEY_MS_MAX`. */
@@ -51,8 +50,8 @@ export class Survey {
       .filter(([, entry]) => entry.pending === undefined && (isThorough || ageOf(entry) > REUSE_MS))
       // Silent nodes must not take the places of those that answer.
       .sort(([, a], [, b]) => Number(a.isSilent) - Number(b.isSilent));
-    const starts = due.map(([id, entry]) => this.#prepare(id, entry));
-    void mapConcurrently(starts, CONCURRENT_NODES, (start) => start());
+    const starts = due.map(([id, entry]) => ({ id, start: this.#prepare(id, entry) }));
+    void askNodes(starts, ({ start }) => start());
     const awaited = entries.flatMap(([, entry]) => (isThorough || !entry.isSilent ? entry : []));
     await Promise.race([
       Promise.all(awaited.map(({ pending }) => pending)),
