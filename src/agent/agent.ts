@@ -21,7 +21,7 @@ import { type OpenClassic, openClassic } from '../tools/classic/node/classic-end
 import { beforeAgentStarts, faultRoutes } from '../tools/faults/node/faults.js';
 import { diagnoseRoutes } from '../tools/health/diagnose/node/routes.js';
 import { Overviews } from '../tools/health/problems/node/overviews.js';
-import { publicReason } from '../tools/page/node/disclosure.js';
+import { publicReason } from '../tools/page/core/disclosure.js';
 import { StatusPage } from '../tools/page/node/status-page.js';
 import { createBackend } from './api/backend.js';
 import { EngineNetworks } from './api/container-networks.js';

@@ -1,8 +1,8 @@
 import t from 'tap';
 import { CliError } from '../../src/cli/error.js';
 import { parseExpectations } from '../../src/tools/bench/cli/expect.js';
-import { BENCHES } from '../../src/tools/bench/cli/metrics.js';
-import { parseAssertion } from '../../src/tools/faults/gameday/assertions.js';
+import { BENCHES } from '../../src/tools/bench/core/metrics.js';
+import { parseAssertion } from '../../src/tools/faults/core/assertions.js';
 
 const PARSERS = {
   benchmark: (rest: string) => parseExpectations(`p99${rest}`, BENCHES.mesh)[0]!,

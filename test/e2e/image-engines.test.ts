@@ -18,7 +18,7 @@ import { withSavedImage } from '../../src/features/images/cli/saved.js';
 import { BlobStore, UNUSED_MS } from '../../src/features/images/node/blob-store.js';
 import { distributionRoute, pinImage } from '../../src/features/images/node/distribution.js';
 import type { FetchParts } from '../../src/features/images/node/fetch.js';
-import { Keeper } from '../../src/features/images/node/keeper.js';
+import { Keeper } from '../../src/features/images/node/replicator.js';
 import { LocalImages } from '../../src/features/images/node/local-images.js';
 import { formatBuiltImage } from '../../src/model/images.js';
 import { EngineImages } from '../../src/runtime/index.js';

@@ -3,7 +3,7 @@ import type { Assignments, ManagerSession } from '../../control/index.js';
 import { type FoundDevices, withDevices } from '../../features/devices/node/task-devices.js';
 import type { NodeProxies } from '../../features/https/node/node-proxies.js';
 import { DataGuard, type DataGuardOptions } from '../../features/volumes/storage/data-guard.js';
-import { describeUse } from '../../features/volumes/storage/data-use.js';
+import { describeUse } from '../../features/volumes/core/data-use.js';
 import { isTerminal, type TaskObject, taskName } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import type { TemplateNode } from '../../model/templates.js';

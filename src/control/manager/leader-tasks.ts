@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
-import { concernsProxy, ProxyKeeper } from '../../features/https/manager/proxy-keeper.js';
+import { concernsProxy, ProxyKeeper } from '../../features/https/manager/proxy-reconciler.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../model/service-model.js';
 import type { NetworkId, NodeId } from '../../model/swarm-model.js';

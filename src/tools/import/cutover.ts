@@ -7,10 +7,10 @@ import { CliError, specError } from '../../cli/error.js';
 import { poll, type WaitOptions, waitConverged } from '../../cli/stack/wait.js';
 import { WAITS_FOR_DATA } from '../../model/pins.js';
 import { changeService } from './change-service.js';
-import { hasFailed, isActiveTask, isServiceUpdating } from './inventory.js';
-import type { ServiceMove } from './plan.js';
+import { hasFailed, isActiveTask, isServiceUpdating } from './core/inventory.js';
+import type { ServiceMove } from './core/plan.js';
 import { waitPorts } from './ports.js';
-import { replicasOf, slotOf, whyUnstoppable } from './readiness.js';
+import { replicasOf, slotOf, whyUnstoppable } from './core/readiness.js';
 import {
   activated,
   completed,
@@ -20,7 +20,7 @@ import {
   released,
   returned,
   staged,
-} from './staging.js';
+} from './core/staging.js';
 
 /** Docker's default of `--update-monitor`. */
 const MONITOR_NS = 5e9;

@@ -2,7 +2,7 @@ import { printable } from '../../base/printable.js';
 import type { AgentClient } from '../../cli/client/agent-client.js';
 import { fetchNodes, onEach, perform } from '../health/diagnose/cli/nodes.js';
 import { EXPOSED_PORTS_MAX, type ExposedPort, findings } from '../health/diagnose/index.js';
-import type { Inventory } from './inventory.js';
+import type { Inventory } from './core/inventory.js';
 
 /** Prints the published ports that a node closes in DOCKER-USER, and that a cutover would therefore open. */
 export async function warnOfDockerUser(here: AgentClient, { services }: Inventory): Promise<void> {

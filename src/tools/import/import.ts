@@ -15,9 +15,10 @@ import { timeoutOf } from '../../cli/stack/command.js';
 import type { WaitOptions } from '../../cli/stack/wait.js';
 import { Cutover, type Sockets } from './cutover.js';
 import { warnOfDockerUser } from './firewall.js';
-import { type Inventory, readInventory, readPins } from './inventory.js';
-import { areTied, selectMoves, tiedTo, waitingOf } from './moves.js';
-import { type ImportStep, planImport, type ServiceMove } from './plan.js';
+import type { Inventory } from './core/inventory.js';
+import { readInventory, readPins } from './read-inventory.js';
+import { areTied, selectMoves, tiedTo, waitingOf } from './core/moves.js';
+import { type ImportStep, planImport, type ServiceMove } from './core/plan.js';
 import { Preflight } from './preflight.js';
 
 const SECRET_BYTES_MAX = 500 * 1024;

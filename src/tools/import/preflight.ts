@@ -7,12 +7,12 @@ import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { specError } from '../../cli/error.js';
 import { poll, type WaitOptions } from '../../cli/stack/wait.js';
 import { changeService } from './change-service.js';
-import { hasFailed, type Inventory } from './inventory.js';
-import { areTied } from './moves.js';
-import type { ServiceMove } from './plan.js';
+import { hasFailed, type Inventory } from './core/inventory.js';
+import { areTied } from './core/moves.js';
+import type { ServiceMove } from './core/plan.js';
 import { ingressPorts, waitPorts } from './ports.js';
-import { isHeldByDocker, judgeTasks, replicasOf, whyCrowded } from './readiness.js';
-import { rehearsal, staged, withoutRehearsal } from './staging.js';
+import { isHeldByDocker, judgeTasks, replicasOf, whyCrowded } from './core/readiness.js';
+import { rehearsal, staged, withoutRehearsal } from './core/staging.js';
 
 /** A service without tasks that publishes the ports to be tried. */
 const PROBE = 'shoal-import-port-check';

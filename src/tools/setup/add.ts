@@ -6,16 +6,16 @@ import { parseDestination } from '../../cli/client/ssh-words.js';
 import { usage } from '../../cli/error.js';
 import { formatTable } from '../../cli/output.js';
 import { counted } from '../health/problems/index.js';
-import { chooseByRoute, chooseFirstAddress, selectAddresses } from './addresses.js';
+import { chooseByRoute, chooseFirstAddress, selectAddresses } from './core/addresses.js';
 import {
   checkDuplicates,
   checkMembership,
   compareReleases,
   hostnameOf,
   warnOfEngines,
-} from './checks.js';
+} from './core/checks.js';
 import type { Host } from './host.js';
-import { countPromotions, findUnready, isManagerNode, nodeName, versionOf } from './plan.js';
+import { countPromotions, findUnready, isManagerNode, nodeName, versionOf } from './core/plan.js';
 import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
 import { CONTROL_PORT } from './scripts.js';
 import { findSwarm, Swarm } from './swarm.js';

@@ -15,8 +15,8 @@ import {
 import { awaitGreeting } from '../../cli/client/ssh-tunnel.js';
 import { formatDestination, type SshDestination } from '../../cli/client/ssh-words.js';
 import { CliError } from '../../cli/error.js';
-import type { AgentFacts, SurveyedHost } from './checks.js';
-import { parseFacts, parseProbes, type SetupFacts, type SetupProbe } from './facts.js';
+import type { AgentFacts, SurveyedHost } from './core/checks.js';
+import { parseFacts, parseProbes, type SetupFacts, type SetupProbe } from './wire/facts.js';
 import type { Package } from './package.js';
 import * as scripts from './scripts.js';
 

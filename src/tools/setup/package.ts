@@ -20,8 +20,8 @@ import {
   tarPaddingBytes,
 } from '../../base/tar.js';
 import { usage } from '../../cli/error.js';
-import { ARCHITECTURES, compareReleases, LIBRARIES, type PackageFacts } from './checks.js';
-import { readNodeMajor } from './node-support.js';
+import { ARCHITECTURES, compareReleases, LIBRARIES, type PackageFacts } from './core/checks.js';
+import { readNodeMajor } from './core/node-support.js';
 
 export interface Package extends PackageFacts {
   /** The first call compresses the running program, which takes seconds. */

@@ -8,7 +8,7 @@ import { parseDurationFlag } from '../../cli/flags.js';
 import { exitCodeOfSignal } from '../../cli/foreground.js';
 import { formatBytes } from '../../cli/terminal/units.js';
 import { counted } from '../health/problems/index.js';
-import { choosePackage, releaseOf, warnOfPackage } from './checks.js';
+import { choosePackage, releaseOf, warnOfPackage } from './core/checks.js';
 import { Host } from './host.js';
 import { type Package, readPackages } from './package.js';
 import { SetupProgress } from './progress.js';

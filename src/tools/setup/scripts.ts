@@ -2,7 +2,7 @@
 import type { HostPort } from '../../base/host-port.js';
 import { quoteWord } from '../../base/shell-words.js';
 import { SOCKET_DEFAULT } from '../../cli/client/address.js';
-import { LIBRARIES, type PackageFacts } from './checks.js';
+import { LIBRARIES, type PackageFacts } from './core/checks.js';
 
 /** Each release has a folder of its own here, so a running agent never sees the files of another one. */
 const RELEASES = '/opt/shoal-releases';

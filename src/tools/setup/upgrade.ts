@@ -4,7 +4,7 @@ import { CliError } from '../../cli/error.js';
 import { counted } from '../health/problems/index.js';
 import { findObstacle } from '../health/status/command.js';
 import { readOverview } from '../health/status/read-overview.js';
-import { checkDuplicates, checkMembership, isSetUp } from './checks.js';
+import { checkDuplicates, checkMembership, isSetUp } from './core/checks.js';
 import type { Host } from './host.js';
 import type { Package } from './package.js';
 import {
@@ -14,7 +14,7 @@ import {
   runsVersion,
   sortForUpgrade,
   versionOf,
-} from './plan.js';
+} from './core/plan.js';
 import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
 import { findSwarm, type Swarm } from './swarm.js';
 

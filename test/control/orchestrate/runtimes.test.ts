@@ -5,7 +5,7 @@ import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task
 import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import type { ServiceMode, TaskState } from '../../../src/model/service-model.js';
 import type { ServiceId } from '../../../src/model/swarm-model.js';
-import { publicReason } from '../../../src/tools/page/node/disclosure.js';
+import { publicReason } from '../../../src/tools/page/core/disclosure.js';
 import { nodeOf, pluginsWith } from './objects.js';
 import { VirtualSwarm } from './virtual-swarm.js';
 

@@ -1,5 +1,5 @@
 import type { TaskJson } from '../../../src/cli/client/docker-json.js';
-import { hasFailed } from '../../../src/tools/import/inventory.js';
+import { hasFailed } from '../../../src/tools/import/core/inventory.js';
 import type { TestLab } from './lab.js';
 import { until } from './process.js';
 

@@ -14,7 +14,7 @@ import { checkCompose } from '../../../src/cli/compose/model.js';
 import { buildImage, secretArguments } from '../../../src/features/images/cli/build.js';
 import { fingerprintImage } from '../../../src/features/images/cli/fingerprint.js';
 import { LocalEngine } from '../../../src/features/images/cli/local-engine.js';
-import { choosePlatform, countPlatforms } from '../../../src/features/images/cli/platform.js';
+import { choosePlatform, countPlatforms } from '../../../src/features/images/core/platform.js';
 import { withSavedImage } from '../../../src/features/images/cli/saved.js';
 import { ImageSender } from '../../../src/features/images/cli/send.js';
 import type { ImageSession } from '../../../src/features/images/cli/session.js';

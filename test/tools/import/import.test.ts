@@ -7,10 +7,10 @@ import {
   parseConstraint,
 } from '../../../src/model/constraint.js';
 import { Cutover } from '../../../src/tools/import/cutover.js';
-import type { Inventory } from '../../../src/tools/import/inventory.js';
-import { selectMoves, tiedTo } from '../../../src/tools/import/moves.js';
-import { type ImportStep, planImport, type ServiceMove } from '../../../src/tools/import/plan.js';
-import { isHeldByDocker, judgeTasks, whyCrowded } from '../../../src/tools/import/readiness.js';
+import type { Inventory } from '../../../src/tools/import/core/inventory.js';
+import { selectMoves, tiedTo } from '../../../src/tools/import/core/moves.js';
+import { type ImportStep, planImport, type ServiceMove } from '../../../src/tools/import/core/plan.js';
+import { isHeldByDocker, judgeTasks, whyCrowded } from '../../../src/tools/import/core/readiness.js';
 import {
   activated,
   completed,
@@ -21,7 +21,7 @@ import {
   released,
   returned,
   withConstraints,
-} from '../../../src/tools/import/staging.js';
+} from '../../../src/tools/import/core/staging.js';
 
 const Version = { Index: 1 };
 const EMPTY: Inventory = {

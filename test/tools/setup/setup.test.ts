@@ -10,7 +10,7 @@ import {
   chooseByRoute,
   chooseFirstAddress,
   selectAddresses,
-} from '../../../src/tools/setup/addresses.js';
+} from '../../../src/tools/setup/core/addresses.js';
 import {
   type AgentFacts,
   checkDuplicates,
@@ -20,14 +20,14 @@ import {
   type PackageFacts,
   warnOfEngines,
   warnOfPackage,
-} from '../../../src/tools/setup/checks.js';
+} from '../../../src/tools/setup/core/checks.js';
 import {
   parseFacts,
   parseProbes,
   type SetupAddress,
   type SetupFacts,
   type SetupProbe,
-} from '../../../src/tools/setup/facts.js';
+} from '../../../src/tools/setup/wire/facts.js';
 import { readPackages } from '../../../src/tools/setup/package.js';
 import {
   checkUpgrade,
@@ -36,7 +36,7 @@ import {
   nodeName,
   runsVersion,
   sortForUpgrade,
-} from '../../../src/tools/setup/plan.js';
+} from '../../../src/tools/setup/core/plan.js';
 import { SetupProgress } from '../../../src/tools/setup/progress.js';
 import * as scripts from '../../../src/tools/setup/scripts.js';
 import { scratch } from '../../cli/shoal.js';

@@ -6,7 +6,7 @@ import { errorMessage } from '../../../base/error.js';
 import { decodeText } from '../../../base/text-encoding.js';
 import { isOfKind, NAMED_DEVICES_MAX } from '../../../model/devices.js';
 import type { NodeDevices } from '../../../model/swarm-model.js';
-import { type CdiDevice, groupUnits, readCdiDevices } from './cdi.js';
+import { type CdiDevice, groupUnits, readCdiDevices } from '../core/cdi.js';
 
 const POLL_MS = 1_000;
 const CDI_FILES_MAX = 256;

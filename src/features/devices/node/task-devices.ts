@@ -4,7 +4,7 @@ import { isHostImage } from '../../../model/host-image.js';
 import { readLabel } from '../../../model/labels.js';
 import type { Mount, TaskObject } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../../runtime/index.js';
-import { type CdiDevice, NO_ACCESS } from './cdi.js';
+import { type CdiDevice, NO_ACCESS } from '../core/cdi.js';
 import type { DeviceWatch } from './node-devices.js';
 
 export type FoundDevices = Pick<DeviceWatch, 'cdi' | 'isPseudoTerminal'>;

@@ -1,7 +1,7 @@
 import { hashText } from '../../../dataplane/core/hash.js';
 import type { AddressMode } from '../../../model/floating-addresses.js';
 import type { AddressEntry } from '../wire/messages.js';
-import { computeFitness, countServed, LEAVING, type Standing, UNABLE, UNHEARD } from './fitness.js';
+import { computeFitness, countServed, LEAVING, type Standing, UNABLE, UNHEARD } from './priority.js';
 import { FormerHolders, type HolderPeer } from './former-holders.js';
 import { Hearing } from './hearing.js';
 import { BEAT_MS, LIFETIME_MS, SILENCE_MS } from './timers.js';

@@ -2,7 +2,7 @@ import { entryOf } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
 import type { FloatingMessage } from '../wire/messages.js';
 import { Candidate, type CandidateOutbox, rankOf, type Situation } from './candidate.js';
-import { UNHEARD } from './fitness.js';
+import { UNHEARD } from './priority.js';
 import { Receipts } from './hearing.js';
 import { BEAT_MS, LIFETIME_MS } from './timers.js';
 

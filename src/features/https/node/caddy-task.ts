@@ -12,9 +12,9 @@ import {
   type CaddyInput,
   NEWER_SETTINGS,
   type NewerSetting,
-} from './caddy-config.js';
+} from '../core/caddy-config.js';
 import { type ProxyFiles, RUN_FOLDER } from './proxy-files.js';
-import { digestSites, listServedSites } from './served-sites.js';
+import { digestSites, listServedSites } from '../core/served-sites.js';
 
 const SYSCTLS = {
   // The task is on the networks of all routes, and must not be a router between them.

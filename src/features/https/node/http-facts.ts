@@ -7,7 +7,7 @@ import {
 } from '../../../tools/health/problems/index.js';
 import { judge, readPolicy } from '../../policy/index.js';
 import { type HttpRoute, isProxy, readRoutes, toRoutedServices } from '../model/http-routes.js';
-import { digestPartOf, digestSites, listServedSites } from './served-sites.js';
+import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
 
 /** Reports the running tasks of the HTTP proxy on this node. */
 export function reportProxies(

@@ -5,7 +5,7 @@ import { SERVICE_FOLDER } from '../../../agent/host/locations.js';
 import { writeFileAtomically } from '../../../base/io/atomic-file.js';
 import { makeMemoryFolder } from '../../../base/io/memory-folder.js';
 import type { RuntimeTask } from '../../../runtime/index.js';
-import { ADMIN_SOCKET } from './caddy-config.js';
+import { ADMIN_SOCKET } from '../core/caddy-config.js';
 
 /** Tasks of the image `host` do not see the host's folder. A proxy's task has its own two folders at this path. */
 export const PROXY_FILES = `${SERVICE_FOLDER}/http`;

@@ -6,7 +6,7 @@ import { isFolder } from '../../../cli/compose/build-paths.js';
 import type { Variables } from '../../../cli/compose/interpolate.js';
 import { specError } from '../../../cli/error.js';
 import { type BuiltImage, type LocalEngine, platformOf } from './local-engine.js';
-import { withoutVariant } from './platform.js';
+import { withoutVariant } from '../core/platform.js';
 
 const STANDARD_ERROR = 2;
 /** Docker's classic builder has none of these, and it is the default before version 23. */

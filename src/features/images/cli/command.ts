@@ -4,7 +4,7 @@ import { readPlatform } from '../../../cli/compose/build.js';
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
 import { formatBuiltImage } from '../../../model/images.js';
 import { platformOf } from './local-engine.js';
-import { choosePlatform, countPlatforms } from './platform.js';
+import { choosePlatform, countPlatforms } from '../core/platform.js';
 import { withSavedImage } from './saved.js';
 import { withImageSession } from './session.js';
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type SavedImage, unpackSavedImage } from '../io/saved-image.js';
 import { type BuiltImage, type LocalEngine, lastLine, platformOf } from './local-engine.js';
-import { withoutVariant } from './platform.js';
+import { withoutVariant } from '../core/platform.js';
 
 /**
  * Unpacks an image of the local engine into a temporary folder, which exists while `use` runs. Only the archive has

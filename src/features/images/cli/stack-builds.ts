@@ -13,7 +13,7 @@ import { BUILT_HOST, formatBuiltImage, isBuiltImage, toComponent } from '../../.
 import { buildImage, checkPaths, secretArguments } from './build.js';
 import { fingerprintImage, hashOf } from './fingerprint.js';
 import { type BuiltImage, platformOf } from './local-engine.js';
-import { choosePlatform, countPlatforms, withoutVariant } from './platform.js';
+import { choosePlatform, countPlatforms, withoutVariant } from '../core/platform.js';
 import { withSavedImage } from './saved.js';
 import type { ImageSession } from './session.js';
 

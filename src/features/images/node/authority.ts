@@ -1,8 +1,8 @@
 import { randomInt } from 'node:crypto';
 import * as z from 'zod';
 import { ApiError } from '../../../api/index.js';
-import { findSources, isKeeper, listBuiltImages, mayHave, type SwarmState } from './directory.js';
-import { type ImageSources, keptAnswer, NEAR_MAX, PEER_PATHS, sourcesAnswer } from './protocol.js';
+import { findSources, isKeeper, listBuiltImages, mayHave, type SwarmState } from '../core/directory.js';
+import { type ImageSources, keptAnswer, NEAR_MAX, PEER_PATHS, sourcesAnswer } from '../wire/protocol.js';
 import { askManager, type ImageSwarm, type ManagerState, PeerError } from './swarm.js';
 
 /** A transfer has a request for each layer, and a worker asks a manager about them once in this time. */

@@ -25,10 +25,10 @@ import type { EngineImages, ImageOrder } from '../../../runtime/index.js';
 import { answerGrant, answerKept, answerSources, ImageAuthority } from './authority.js';
 import { BlobStore, type BlobStoreOptions } from './blob-store.js';
 import { Fetch, type FetchOrder, type FetchParts } from './fetch.js';
-import { Keeper } from './keeper.js';
+import { Keeper } from './replicator.js';
 import { LocalImages } from './local-images.js';
-import { Proofs } from './proofs.js';
-import * as wire from './protocol.js';
+import { Proofs } from './manifest-store.js';
+import * as wire from '../wire/protocol.js';
 import { ImageServer, LATER } from './server.js';
 import { decodeBlob, hold, type ImageSwarm, watchPauses } from './swarm.js';
 

@@ -11,10 +11,10 @@ import {
   type ImagePeer,
   type PeerOffer,
   rankSources,
-} from './choices.js';
+} from '../core/choices.js';
 import type { LocalImages, NeedBlob } from './local-images.js';
-import type { Proof } from './manifests.js';
-import type { Proofs } from './proofs.js';
+import type { Proof } from '../wire/manifests.js';
+import type { Proofs } from './manifest-store.js';
 import {
   BYTES_HEADER,
   type ImageSources,
@@ -23,7 +23,7 @@ import {
   offerAnswer,
   PEER_PATHS,
   STATUS_LATER,
-} from './protocol.js';
+} from '../wire/protocol.js';
 import { askUntilDone, decodeBlob, type ImageSwarm, PeerError, request } from './swarm.js';
 
 /** A node is no longer asked after this many failures without progress. */

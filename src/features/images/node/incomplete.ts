@@ -6,7 +6,7 @@
 import { encodeTar } from '../../../base/tar.js';
 import { digestHex } from '../../../model/images.js';
 import type { Manifest } from '../io/saved-image.js';
-import { digestOfText } from './manifests.js';
+import { digestOfText } from '../wire/manifests.js';
 
 const OCI = 'application/vnd.oci.image';
 /** The engine unpacks only manifests of its own platform. */

@@ -11,10 +11,10 @@ import type { Throttle } from '../../../base/io/throttle.js';
 import { isBuiltImage, UPLOAD_PATHS } from '../../../model/images.js';
 import { isTerminal } from '../../../model/service-model.js';
 import { EngineImages, type ImageOrder, type ImagePeers } from '../../../runtime/index.js';
-import type { ImagePeer } from './choices.js';
+import type { ImagePeer } from '../core/choices.js';
 import { distributionRoute, pinImage } from './distribution.js';
 import type { ImageExchange } from './exchange.js';
-import { PEER_PATHS, TIMES } from './protocol.js';
+import { PEER_PATHS, TIMES } from '../wire/protocol.js';
 
 const TICK_MS = 60_000;
 

@@ -16,7 +16,7 @@ import {
   type Proof,
   parseManifest,
   platformJson,
-} from './manifests.js';
+} from '../wire/manifests.js';
 
 const HUB = 'docker.io';
 const HUB_API = 'registry-1.docker.io';

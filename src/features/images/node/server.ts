@@ -13,7 +13,7 @@ import {
   type Offer,
   type offerRequest,
   STATUS_LATER,
-} from './protocol.js';
+} from '../wire/protocol.js';
 import { hold } from './swarm.js';
 
 /** A node sends this many blobs at a time. Further nodes wait, and then find more sources. */

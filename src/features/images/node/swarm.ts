@@ -8,9 +8,9 @@ import { requestStream, type Upstream } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Throttle } from '../../../base/io/throttle.js';
 import type { Logger } from '../../../base/logger.js';
-import type { ImagePeer } from './choices.js';
-import type { SwarmState } from './directory.js';
-import { STATUS_LATER, type Times } from './protocol.js';
+import type { ImagePeer } from '../core/choices.js';
+import type { SwarmState } from '../core/directory.js';
+import { STATUS_LATER, type Times } from '../wire/protocol.js';
 
 export interface ManagerState extends SwarmState {
   /** Waits for the state to be current. Resolves to its age if no quorum confirms that. */

@@ -20,7 +20,7 @@ import {
   readPolicy,
   readReach,
 } from '../index.js';
-import { createJudge } from './verdicts.js';
+import { createJudge } from '../core/verdicts.js';
 
 /** A denial is the policy at work, and is listed only while it goes on. */
 const RECENT_MS = 600_000;

@@ -12,7 +12,7 @@ import {
   formatIdentity,
   identifyEndpoint,
 } from '../index.js';
-import { createJudge } from './verdicts.js';
+import { createJudge } from '../core/verdicts.js';
 
 /**
  * Lists the TCP connections that this node's endpoints have accepted from their overlay networks. A pool of connections

@@ -15,7 +15,7 @@ import {
 import type { ServiceSpec } from '../../../model/service-model.js';
 import type { NodeId } from '../../../model/swarm-model.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
-import { listWarnings } from './warnings.js';
+import { listWarnings } from '../core/warnings.js';
 
 /** One transaction of the store holds the pins of this many replicas. */
 const SLOTS_MAX = 1_000;

@@ -1,7 +1,7 @@
 import { AgentClient } from '../../../cli/client/agent-client.js';
 import { usage } from '../../../cli/error.js';
 import { addFaults, removeFaults } from '../../faults/cli.js';
-import { CLIENTS } from './metrics.js';
+import { CLIENTS } from '../core/metrics.js';
 import type { BenchNode } from './nodes.js';
 import { failedPercent, type ResultRow, setLatency } from './result.js';
 import { type BenchSession, benchFailure } from './session.js';

@@ -1,6 +1,6 @@
 import { parseComparison } from '../../../cli/comparison.js';
 import { usage } from '../../../cli/error.js';
-import type { Bench, Metric, Unit } from './metrics.js';
+import type { Bench, Metric, Unit } from '../core/metrics.js';
 import { formatQuantity, parseQuantity } from './quantities.js';
 import { percentOf, type ResultRow, resultLabel } from './result.js';
 

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { collect, SOCKET_FLAG } from '../../../cli/flags.js';
-import { BENCH_NAMES, BENCHES, PORT_DEFAULT } from './metrics.js';
+import { BENCH_NAMES, BENCHES, PORT_DEFAULT } from '../core/metrics.js';
 import type { BenchFlags } from './settings.js';
 
 /** Declares the benchmarks that run on the swarm. */

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { medianOf } from '../../../base/quantile.js';
-import { CLIENTS } from './metrics.js';
+import { CLIENTS } from '../core/metrics.js';
 import type { BenchNode } from './nodes.js';
 import { failedPercent, setLatency } from './result.js';
 import type { BenchSession } from './session.js';

@@ -4,7 +4,7 @@ import { usage } from '../../../cli/error.js';
 import { findNode } from '../../../cli/node-reference.js';
 import type { Assignments } from '../../../control/index.js';
 import { spreadSample } from '../../../model/sample.js';
-import type { BenchName } from './metrics.js';
+import type { BenchName } from '../core/metrics.js';
 
 /** Each has two connections to the agent for its endpoints, and up to two for trials. */
 const NODES_MAX = 100;

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { PortItem } from '../../../api/index.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
-import { CLIENTS } from './metrics.js';
+import { CLIENTS } from '../core/metrics.js';
 import type { BenchNode } from './nodes.js';
 import { type Figures, failedPercent, setLatency } from './result.js';
 import {

@@ -1,6 +1,6 @@
 import { parseDurationMs } from '../../../base/duration.js';
 import { formatNumber } from '../../page/index.js';
-import type { Unit } from './metrics.js';
+import type { Unit } from '../core/metrics.js';
 
 /**
  * Matches what may follow a number; the group is a key of `EXPONENTS`. `5GB` and a time without a unit are ambiguous.

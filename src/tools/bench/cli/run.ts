@@ -9,7 +9,7 @@ import { formatNumber, pageHtml } from '../../page/index.js';
 import { benchControl } from './control.js';
 import { judgeExpectation, parseExpectations } from './expect.js';
 import { benchMesh, meshFits } from './mesh.js';
-import { BENCHES, type BenchName } from './metrics.js';
+import { BENCHES, type BenchName } from '../core/metrics.js';
 import { benchNames } from './names.js';
 import { chooseNodes, type ListedNode } from './nodes.js';
 import { benchPorts } from './ports.js';

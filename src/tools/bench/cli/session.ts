@@ -5,7 +5,7 @@ import type { z } from 'zod';
 import { AgentClient } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError, usage } from '../../../cli/error.js';
-import { BENCH_LABEL, BENCH_NAME } from '../node/objects.js';
+import { BENCH_LABEL, BENCH_NAME } from '../wire/objects.js';
 import {
   type controlRequest,
   endpointAnswer,
@@ -14,7 +14,7 @@ import {
   type TrialResult,
   type trialRequest,
   trialResult,
-} from '../node/protocol.js';
+} from '../wire/protocol.js';
 import type { BenchNode } from './nodes.js';
 import { type Figures, noFigures, type ResultRow } from './result.js';
 import type { BenchSettings } from './settings.js';

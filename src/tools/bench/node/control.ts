@@ -1,7 +1,7 @@
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import type { z } from 'zod';
 import type { Manager } from '../../../control/index.js';
-import { type controlRequest, distributionOf, type TrialResult } from './protocol.js';
+import { type controlRequest, distributionOf, type TrialResult } from '../wire/protocol.js';
 
 /** Ends a trial early; bounds the memory for latencies. */
 const OPERATIONS_MAX = 1_000_000;

@@ -13,7 +13,7 @@ import {
   type endpointRequest,
   type TrialResult,
   type trialRequest,
-} from './protocol.js';
+} from '../wire/protocol.js';
 
 /** Endpoints and trials at once. */
 const PROCESSES_MAX = 16;

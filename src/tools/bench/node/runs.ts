@@ -2,8 +2,8 @@ import { randomBytes } from 'node:crypto';
 import { ApiError } from '../../../api/index.js';
 import type { Manager } from '../../../control/index.js';
 import { SwarmError } from '../../../model/swarm-error.js';
-import { BENCH_LABEL, BENCH_NAME, runOf } from './objects.js';
-import type { RunAnswer } from './protocol.js';
+import { BENCH_LABEL, BENCH_NAME, runOf } from '../wire/objects.js';
+import type { RunAnswer } from '../wire/protocol.js';
 
 const SWEEP_INTERVAL_MS = 1000;
 /** Sweeps in a row that must find a run's manager away before other managers remove the run. */

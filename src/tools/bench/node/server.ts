@@ -4,7 +4,7 @@ import { readBody } from '../../../api/index.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import { controlTrial } from './control.js';
 import { BenchEndpoints } from './endpoints.js';
-import { controlRequest, endpointRequest, runRequest, trialRequest } from './protocol.js';
+import { controlRequest, endpointRequest, runRequest, trialRequest } from '../wire/protocol.js';
 import type { BenchRuns } from './runs.js';
 
 /** Time that a trial may take beyond its duration. */

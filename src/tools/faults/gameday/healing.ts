@@ -1,4 +1,4 @@
-import type { RecordedWait } from './recording.js';
+import type { RecordedWait } from '../core/recording.js';
 
 const POLL_MS = 200;
 /** A check that passes is a wait of its own only if it takes this long. */

@@ -7,7 +7,7 @@ import {
   formatMs,
   type Measurements,
   measureAssertion,
-} from './assertions.js';
+} from '../core/assertions.js';
 import {
   countedRequests,
   failures,
@@ -15,7 +15,7 @@ import {
   type Recording,
   type RequestSample,
   successPercent,
-} from './recording.js';
+} from '../core/recording.js';
 import type { ScenarioOutcome } from './scenario-run.js';
 
 const POINTS_MAX = 600;

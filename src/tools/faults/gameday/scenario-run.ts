@@ -20,7 +20,7 @@ import {
   judgeAssertion,
   type Measurements,
   measureAssertion,
-} from './assertions.js';
+} from '../core/assertions.js';
 import { type Check, untilHealed } from './healing.js';
 import { findHolder, HOLDER_VARIABLE } from './holder.js';
 import type {
@@ -30,7 +30,7 @@ import type {
   RequestSample,
   StepRecord,
   Window,
-} from './recording.js';
+} from '../core/recording.js';
 import { type RequestTarget, requestTargets, sendAtRate, sendRequest } from './requests.js';
 import { at, faultsLengthMs, NODE_VARIABLE, type Scenario, type ScenarioStep } from './scenario.js';
 import type { GamedayService } from './service.js';

@@ -15,7 +15,7 @@ import {
   faultRequestSchema,
   parseFault,
 } from '../plan-index.js';
-import { type Assertion, parseAssertion } from './assertions.js';
+import { type Assertion, parseAssertion } from '../core/assertions.js';
 
 const SHIPPED_FOLDER = join(packageRoot(), 'packaging/gameday');
 /** `--short` uses these durations. */

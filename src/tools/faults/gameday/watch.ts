@@ -4,7 +4,7 @@ import { CliError } from '../../../cli/error.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
 import type { PathStatus } from '../../../model/path-status.js';
 import type { FaultNode, PartState } from '../index.js';
-import type { RecordedChange } from './recording.js';
+import type { RecordedChange } from '../core/recording.js';
 
 const TIMEOUT_MS = 5_000;
 

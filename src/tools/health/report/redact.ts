@@ -10,7 +10,7 @@ import { printableJson } from '../../../base/printable.js';
 import { TEXT } from '../../../model/label-values.js';
 import { isLabelName, LABELS } from '../../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import { publicReason } from '../../page/node/disclosure.js';
+import { publicReason } from '../../page/core/disclosure.js';
 
 export const HIDDEN = '(hidden)';
 

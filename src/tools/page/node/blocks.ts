@@ -13,8 +13,8 @@ import {
   type Tone,
   textOf,
 } from '../index.js';
-import { HIDDEN_VALUE, publicReason } from './disclosure.js';
-import type { DatedTimeline } from './history.js';
+import { HIDDEN_VALUE, publicReason } from '../core/disclosure.js';
+import type { DatedTimeline } from '../core/history.js';
 import type { NodeUsageView } from './remote.js';
 
 /** The views are made from these sources. */

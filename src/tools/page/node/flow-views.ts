@@ -9,7 +9,7 @@ import {
   readPolicy,
   type SwarmEdge,
 } from '../../../features/policy/index.js';
-import { createJudge } from '../../../features/policy/node/verdicts.js';
+import { createJudge } from '../../../features/policy/core/verdicts.js';
 import { counted, formatSpan } from '../../health/problems/index.js';
 import type { Block, Cell, Graph, Tone } from '../index.js';
 import { matching, noteBlock, numberCell, type Sources, serviceLink, table } from './blocks.js';

@@ -3,7 +3,7 @@ import { freemem, totalmem } from 'node:os';
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { parseProcessorTime } from '../../../agent/tasks/usage-counters.js';
 import { reportPort } from '../../health/problems/index.js';
-import type { HistorySample } from './history.js';
+import type { HistorySample } from '../core/history.js';
 
 /** Only the ports with the most flows have a history. */
 const RECORDED_PORTS_MAX = 16;

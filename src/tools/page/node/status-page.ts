@@ -13,8 +13,8 @@ import type { NodeOverview, Overview } from '../../health/problems/index.js';
 import type { Overviews } from '../../health/problems/node/overviews.js';
 import { LOAD_PATH, PAGE_PATH, type Page, pageHtml, VIEW_PATH } from '../index.js';
 import { PageAnswers } from './answers.js';
-import { publicNodeError, publicReason } from './disclosure.js';
-import { RESTING_INTERVAL_MS, SampleHistory } from './history.js';
+import { publicNodeError, publicReason } from '../core/disclosure.js';
+import { RESTING_INTERVAL_MS, SampleHistory } from '../core/history.js';
 import type { NodeUsageView } from './remote.js';
 import { mayHaveTraffic, takePageSample } from './samples.js';
 

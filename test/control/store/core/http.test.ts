@@ -5,8 +5,8 @@ import type { CommandBody } from '../../../../src/control/store/core/command.js'
 import { attachProxies } from '../../../../src/control/store/core/decide-http.js';
 import { clusterOf } from '../../../../src/control/store/core/decision.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import { findMadeProxy, planProxy } from '../../../../src/control/store/core/made-proxy.js';
-import { ProxyKeeper } from '../../../../src/features/https/manager/proxy-keeper.js';
+import { findMadeProxy, planProxy } from '../../../../src/control/store/core/managed-proxy.js';
+import { ProxyKeeper } from '../../../../src/features/https/manager/proxy-reconciler.js';
 import { taskIdOfRouteKey } from '../../../../src/features/https/model/http-routes.js';
 import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
 import type { SecretId } from '../../../../src/model/swarm-model.js';

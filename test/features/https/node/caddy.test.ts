@@ -6,8 +6,8 @@ import { loadCaddyConfig, prepareReload } from '../../../../src/features/https/n
 import {
   ADMIN_SOCKET,
   buildCaddyConfig,
-} from '../../../../src/features/https/node/caddy-config.js';
-import { listServedSites } from '../../../../src/features/https/node/served-sites.js';
+} from '../../../../src/features/https/core/caddy-config.js';
+import { listServedSites } from '../../../../src/features/https/core/served-sites.js';
 import type { NetworkId, ServiceId } from '../../../../src/model/swarm-model.js';
 import { appArgv, curl } from '../../../e2e/support/https.js';
 import { scratch, skipUnless } from '../../../e2e/support/lab.js';

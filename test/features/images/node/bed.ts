@@ -10,7 +10,7 @@ import { Throttle } from '../../../../src/base/io/throttle.js';
 import { silentLogger } from '../../../../src/base/logger.js';
 import { ImageExchange } from '../../../../src/features/images/node/exchange.js';
 import { imageRoutes } from '../../../../src/features/images/node/node-images.js';
-import { BYTES_HEADER, PEER_PATHS, TIMES } from '../../../../src/features/images/node/protocol.js';
+import { BYTES_HEADER, PEER_PATHS, TIMES } from '../../../../src/features/images/wire/protocol.js';
 import type { ManagerState } from '../../../../src/features/images/node/swarm.js';
 import { formatBuiltImage, type MissingBlobs, UPLOAD_PATHS } from '../../../../src/model/images.js';
 import type { ServiceObject, TaskObject } from '../../../../src/model/service-model.js';

@@ -5,7 +5,7 @@ import type { ClientRequest } from 'node:http';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import t from 'tap';
-import { PEER_PATHS } from '../../../../src/features/images/node/protocol.js';
+import { PEER_PATHS } from '../../../../src/features/images/wire/protocol.js';
 import { digestHex, formatBuiltImage, UPLOAD_PATHS } from '../../../../src/model/images.js';
 import { until } from '../../../e2e/support/process.js';
 import { Bed } from './bed.js';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { Prng } from '../../../../src/base/prng.js';
-import { followChain } from '../../../../src/features/images/node/manifests.js';
+import { followChain } from '../../../../src/features/images/wire/manifests.js';
 import {
   fetchProof,
   listEndpoints,

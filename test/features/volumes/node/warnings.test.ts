@@ -1,5 +1,5 @@
 import t from 'tap';
-import { listWarnings } from '../../../../src/features/volumes/node/warnings.js';
+import { listWarnings } from '../../../../src/features/volumes/core/warnings.js';
 import type { ServiceSpec } from '../../../../src/model/service-model.js';
 import { serviceSpec } from '../../../control/store/core/commands.js';
 

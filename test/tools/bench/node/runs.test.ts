@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { Manager } from '../../../../src/control/index.js';
-import { BENCH_LABEL } from '../../../../src/tools/bench/node/objects.js';
+import { BENCH_LABEL } from '../../../../src/tools/bench/wire/objects.js';
 import { AWAY_SWEEPS, BenchRuns } from '../../../../src/tools/bench/node/runs.js';
 
 t.test(

@@ -1,7 +1,7 @@
 // Reads what the scripts have printed on a host. A line that is missing or malformed gives the empty value.
 import * as z from 'zod';
-import { canonicalAddress } from '../../base/ip-address.js';
-import { parseJson } from '../../base/json.js';
+import { canonicalAddress } from '../../../base/ip-address.js';
+import { parseJson } from '../../../base/json.js';
 
 export interface SetupAddress {
   readonly address: string;

@@ -1,8 +1,8 @@
 // Decides from the facts of hosts whether they can be set up. Each obstacle is a sentence with its remedy.
 
-import { formatBytes } from '../../cli/terminal/units.js';
-import { nativeFindings, PODMAN_SOCKET_ON } from '../health/diagnose/index.js';
-import type { SetupFacts } from './facts.js';
+import { formatBytes } from '../../../cli/terminal/units.js';
+import { nativeFindings, PODMAN_SOCKET_ON } from '../../health/diagnose/index.js';
+import type { SetupFacts } from '../wire/facts.js';
 import { checkNodeSupport } from './node-support.js';
 
 /** Each row has the names of Node, uname and Debian, and the field `e_machine` of ELF. */

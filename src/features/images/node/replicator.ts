@@ -3,9 +3,9 @@ import { errorMessage } from '../../../base/error.js';
 import { type CommittedImage, localTagOf, parseBuiltImage } from '../../../model/images.js';
 import type { NodeView } from '../../../model/swarm-model.js';
 import { UNUSED_MS } from './blob-store.js';
-import { listBuiltImages, listKeepers, type SwarmState } from './directory.js';
+import { listBuiltImages, listKeepers, type SwarmState } from '../core/directory.js';
 import type { FetchParts } from './fetch.js';
-import { PEER_PATHS } from './protocol.js';
+import { PEER_PATHS } from '../wire/protocol.js';
 import { askUntilDone } from './swarm.js';
 
 /** Copies are checked and old images removed this often. */

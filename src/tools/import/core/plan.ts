@@ -5,9 +5,9 @@ import type {
   NodeJson,
   ServiceJson,
   ServiceSpecJson,
-} from '../../cli/client/docker-json.js';
-import { isEncryptedHere } from '../../cli/client/docker-json.js';
-import { PREDEFINED_NETWORKS } from '../../model/service-model.js';
+} from '../../../cli/client/docker-json.js';
+import { isEncryptedHere } from '../../../cli/client/docker-json.js';
+import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
 import { placeNearData } from './data-placement.js';
 import {
   counterpart,

@@ -1,7 +1,7 @@
 // Chooses the addresses that new nodes advertise.
 import ipaddr from 'ipaddr.js';
-import { type BindTo, rangesInclude } from '../../base/address-ranges.js';
-import type { SetupAddress, SetupFacts, SetupProbe } from './facts.js';
+import { type BindTo, rangesInclude } from '../../../base/address-ranges.js';
+import type { SetupAddress, SetupFacts, SetupProbe } from '../wire/facts.js';
 
 const isIpv6 = (address: string) => address.includes(':');
 const PRIVATE_RANGES = ['private', 'uniqueLocal', 'carrierGradeNat'];

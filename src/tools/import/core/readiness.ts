@@ -1,6 +1,6 @@
 // Decides from the tasks and ports of a service whether it can move.
 
-import type { NodeJson, ServiceSpecJson, TaskJson } from '../../cli/client/docker-json.js';
+import type { NodeJson, ServiceSpecJson, TaskJson } from '../../../cli/client/docker-json.js';
 import { isActiveTask } from './inventory.js';
 
 export interface Readiness {

@@ -20,6 +20,7 @@ function findEndOfLife(major: number): string {
 export function checkNodeSupport(major: number | undefined, nowMs: number, use: string): string[] {
   if (major === undefined) return [];
   const end = findEndOfLife(major);
+  // biome-ignore lint/style/noRestrictedGlobals: Parsing a date does not read the clock.
   if (nowMs <= Date.parse(`${end}T23:59:59Z`)) return [];
   return [
     `the package contains Node ${major}, which reached its end of life on ${end} and gets no security fixes: unpack a current LTS build for Linux from https://nodejs.org/dist/ into FOLDER, and ${use}`,

@@ -1,8 +1,8 @@
 // Volumes and bind mounts are not copied: a task finds its data only on a host where Docker ran it.
 
-import type { MountJson, ServiceJson } from '../../cli/client/docker-json.js';
-import { readLabel } from '../../model/labels.js';
-import { isEverywhere } from '../../model/pins.js';
+import type { MountJson, ServiceJson } from '../../../cli/client/docker-json.js';
+import { readLabel } from '../../../model/labels.js';
+import { isEverywhere } from '../../../model/pins.js';
 import { counterpart, type Swarms } from './inventory.js';
 
 /** Docker deletes the tasks of a service that is scaled to 0. */

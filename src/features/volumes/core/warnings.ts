@@ -5,7 +5,7 @@ import { findOtherWriter } from '../../../model/data-identity.js';
 import { readLabel } from '../../../model/labels.js';
 import { isPinned, listIdentified, listVolumesAtRisk } from '../../../model/pins.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
-import { describeSpecUse } from '../storage/data-use.js';
+import { describeSpecUse } from './data-use.js';
 
 type Store = Pick<Manager, 'services' | 'pinsOf' | 'isAllowed'>;
 

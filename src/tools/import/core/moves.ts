@@ -1,7 +1,7 @@
 // Decides which services a cutover moves, in which order, and which of them belong together.
 
-import { specError } from '../../cli/error.js';
-import { PREDEFINED_NETWORKS } from '../../model/service-model.js';
+import { specError } from '../../../cli/error.js';
+import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
 import type { ImportStep, ServiceMove } from './plan.js';
 
 /** Interrupted cutovers; then exclusive services, on which others may depend; in each group first those without ports. */

@@ -1,7 +1,7 @@
 import { mkdirSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { PEER_PATHS } from '../../../../src/features/images/node/protocol.js';
+import { PEER_PATHS } from '../../../../src/features/images/wire/protocol.js';
 import { digestHex, localTagOf } from '../../../../src/model/images.js';
 import { Bed, type NodeOptions } from './bed.js';
 import { createImage, digestOf } from './fake-engine.js';

@@ -3,7 +3,7 @@
  * more ways than could be removed, so none of their text is passed on: a known phrase only selects one of the sentences
  * here.
  */
-import type { Cell } from '../index.js';
+import type { Cell } from './page.js';
 
 /** The sentence to show, then the lower-case phrases that select it. Without phrases, the sentence selects itself. */
 type Cause = readonly [shown: string, ...phrases: string[]];

@@ -1,14 +1,9 @@
 import type { Assignments } from '../../../control/index.js';
-import {
-  type Edge,
-  judge,
-  OUTSIDE,
-  parsePolicyIdentity,
-  reachesOutside,
-  readIngressPolicy,
-  readPolicy,
-  readReach,
-} from '../index.js';
+import { type Edge, OUTSIDE } from '../wire/flows.js';
+import { parseIdentity } from './identity.js';
+import { judge, readIngressPolicy, readPolicy } from './policy.js';
+import { readReach } from './reach.js';
+import { reachesOutside } from './suggest.js';
 
 /** Returns a function that gives the verdict which a flow would get by the present labels. */
 export function createJudge({ services, networks, cluster }: Assignments) {

@@ -1,20 +1,20 @@
 import t from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.js';
 import {
   chooseTurn,
   type PeerOffer,
   rankSources,
-} from '../../../../src/features/images/node/choices.js';
+} from '../../../src/features/images/core/choices.js';
 import {
   findSources,
   listKeepers,
   mayHave,
-} from '../../../../src/features/images/node/directory.js';
-import { sourcesAnswer } from '../../../../src/features/images/node/protocol.js';
-import { formatBuiltImage } from '../../../../src/model/images.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { type NodeOptions, nodeView, State } from './bed.js';
-import { digestOf } from './fake-engine.js';
+} from '../../../src/features/images/core/directory.js';
+import { sourcesAnswer } from '../../../src/features/images/wire/protocol.js';
+import { formatBuiltImage } from '../../../src/model/images.js';
+import { fuzzRuns } from '../../support/fuzz.js';
+import { type NodeOptions, nodeView, State } from './node/bed.js';
+import { digestOf } from './node/fake-engine.js';
 
 const BUILT = formatBuiltImage('web', digestOf('config'));
 

@@ -5,7 +5,7 @@ import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.js';
 import { isMetered } from '../../../model/link-profile.js';
 import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
 import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
-import type { ImageSources } from './protocol.js';
+import type { ImageSources } from '../wire/protocol.js';
 
 /** These limits keep the cost of a search the same in a swarm of any size. */
 const NEAR_HOLDERS_MAX = 6;

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { compareText } from '../../../base/collections.js';
 import { digestHex } from '../../../model/images.js';
 import type { EngineImages } from '../../../runtime/index.js';
-import { digestOfText, followChain, type Proof, pinOf } from './manifests.js';
-import { PEER_PATHS, type Pulled, type PulledAnswer, pulledAnswer } from './protocol.js';
+import { digestOfText, followChain, type Proof, pinOf } from '../wire/manifests.js';
+import { PEER_PATHS, type Pulled, type PulledAnswer, pulledAnswer } from '../wire/protocol.js';
 import { fetchProof } from './registry.js';
 import { askUntilDone, hold, type ImageSwarm, PeerError } from './swarm.js';
 

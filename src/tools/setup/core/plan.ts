@@ -1,6 +1,6 @@
 // Decides which nodes become managers, and in which order nodes are upgraded.
-import { compareNames } from '../../base/compare-names.js';
-import type { NodeJson } from '../../cli/client/docker-json.js';
+import { compareNames } from '../../../base/compare-names.js';
+import type { NodeJson } from '../../../cli/client/docker-json.js';
 import { compareReleases, releaseOf } from './checks.js';
 
 export const nodeName = (node: NodeJson) => node.Description.Hostname ?? node.ID;
