@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { EGRESS_BRIDGE } from '../../src/dataplane/host/index.js';
-import { BENCHES, type BenchName } from '../../src/tools/bench/core/metrics.js';
 import { readResult, resultLabel } from '../../src/tools/bench/cli/result.js';
+import { BENCHES, type BenchName } from '../../src/tools/bench/core/metrics.js';
 import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
 import { must, run, start, until } from './support/process.js';
 

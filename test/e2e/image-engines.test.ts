@@ -18,8 +18,8 @@ import { withSavedImage } from '../../src/features/images/cli/saved.js';
 import { BlobStore, UNUSED_MS } from '../../src/features/images/node/blob-store.js';
 import { distributionRoute, pinImage } from '../../src/features/images/node/distribution.js';
 import type { FetchParts } from '../../src/features/images/node/fetch.js';
-import { Keeper } from '../../src/features/images/node/replicator.js';
 import { LocalImages } from '../../src/features/images/node/local-images.js';
+import { ImageReplicator } from '../../src/features/images/node/replicator.js';
 import { formatBuiltImage } from '../../src/model/images.js';
 import { EngineImages } from '../../src/runtime/index.js';
 import { createImage, digestOf, type TestImage } from '../features/images/node/fake-engine.js';
@@ -125,8 +125,12 @@ t.test("current Docker with containerd's store", { skip, timeout: 180_000 }, asy
       const name = await pull(publish(imageWith(base, createLayer()))[form]);
       const swarm = { ownImages: () => [name], state() {}, log: silentLogger };
       const parts = { local: new LocalImages(store, () => engine, signal), swarm };
-      const keeper = new Keeper(parts as unknown as FetchParts, async () => {}, signal);
-      for (const nowMs of [0, UNUSED_MS]) await keeper.tick(nowMs);
+      const replicator = new ImageReplicator(
+        parts as unknown as FetchParts,
+        async () => {},
+        signal,
+      );
+      for (const nowMs of [0, UNUSED_MS]) await replicator.tick(nowMs);
       rmSync(folder, { recursive: true });
       t.ok(await canSupply(name));
       t.strictSame(await engine.listLocalTags(), [nameOf(first)], 'only the base is kept');

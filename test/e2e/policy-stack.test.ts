@@ -137,7 +137,7 @@ t.test('a changed rule holds on ten nodes within a second', { skip }, async (t) 
     const cidrs = running.map((task) => task.NetworksAttachments[0]?.Addresses[0] ?? '');
     return cidrs.length === nodes && cidrs.map((cidr) => cidr.replace(/\/.*/, ''));
   });
-  // Each task is addressed directly, so that its own node judges.
+  // Each task is addressed directly, so that its own node evaluates the flow.
   const { netns } = await lab.addEndpoint(t, 'node1', 'mesh', { name: 'probe' });
   const pings = addresses.map((one) =>
     start(t, ['ip', 'netns', 'exec', netns.name, 'ping', '-nDO', '-i0.02', '-c10000', one]),

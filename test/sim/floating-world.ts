@@ -1,6 +1,6 @@
 /** Runs the elections of several nodes on a simulated link, with a model of each host's kernel. */
 import { Prng } from '../../src/base/prng.js';
-import type { Place } from '../../src/features/floating/core/candidate.js';
+import type { AddressState } from '../../src/features/floating/core/candidate.js';
 import { AddressElection, type ElectionInput } from '../../src/features/floating/core/election.js';
 import { TaskProbes } from '../../src/features/floating/core/task-probes.js';
 import { LIFETIME_MS } from '../../src/features/floating/core/timers.js';
@@ -38,7 +38,10 @@ export class SimHost {
   probes = new TaskProbes();
   /** Hosts with the same number hear each other. */
   segment = 0;
-  readonly kernel = new Map<string, { readonly place: Place; readonly endMs: number }>();
+  readonly kernel = new Map<
+    string,
+    { readonly addressState: AddressState; readonly endMs: number }
+  >();
   readonly inbox: ElectionInput[] = [];
   reconcileMs = 0;
 
@@ -98,7 +101,9 @@ export class FloatingWorld {
   holders(address: string, segment = 0): SimHost[] {
     return this.hosts.filter(
       (host) =>
-        host.isOnLink && host.segment === segment && host.kernel.get(address)?.place === 'held',
+        host.isOnLink &&
+        host.segment === segment &&
+        host.kernel.get(address)?.addressState === 'held',
     );
   }
 
@@ -170,7 +175,7 @@ export class FloatingWorld {
     const reach = host.probes.reachOf('');
     const servedCount = reach === 'silent' ? 0 : host.servedCount;
     host.reconcileMs = this.nowMs + RENEW_MS;
-    const situations = this.addresses.map((address) => ({
+    const allInputs = this.addresses.map((address) => ({
       address,
       isDrained,
       isLeaving,
@@ -181,20 +186,20 @@ export class FloatingWorld {
       mac: String(host.mac),
       isUnplugged: !host.hasCarrier,
       isConfirmed: reach !== 'unknown',
-      place: host.kernel.get(address)?.place ?? 'none',
+      addressState: host.kernel.get(address)?.addressState ?? 'none',
     }));
-    this.#step(host, election, { kind: 'situations', situations });
+    this.#step(host, election, { kind: 'inputs', allInputs });
     for (const [address, { wanted }] of election.candidates)
       if (wanted === 'none') host.kernel.delete(address);
-      else host.kernel.set(address, { place: wanted, endMs: this.nowMs + LIFETIME_MS });
+      else host.kernel.set(address, { addressState: wanted, endMs: this.nowMs + LIFETIME_MS });
   }
 
   #step(host: SimHost, election: AddressElection, input: ElectionInput): void {
     election.step(input, this.nowMs);
     const { entries, announcements, probes, receipts } = election.takeReady();
     const hasMessage = entries.length > 0 || (receipts.length > 0 && !host.isOld);
-    for (const { wanted, situation } of election.candidates.values())
-      if (wanted !== situation.place)
+    for (const { wanted, inputs } of election.candidates.values())
+      if (wanted !== inputs.addressState)
         host.reconcileMs = Math.min(host.reconcileMs, this.nowMs + this.prng.nextBelow(40));
     if (!host.isOnLink) return;
     const { mac, segment } = host;
@@ -212,7 +217,10 @@ export class FloatingWorld {
     for (const address of probes) {
       const answer = (from: number) =>
         this.#carry(() => this.#receive(host, { kind: 'answer', link: LINK, mac: from, address }));
-      this.#broadcast(host, (to) => to.kernel.get(address)?.place === 'held' && answer(to.mac));
+      this.#broadcast(
+        host,
+        (to) => to.kernel.get(address)?.addressState === 'held' && answer(to.mac),
+      );
       if (segment === 0 && this.foreign.has(address)) this.#carry(() => answer(FOREIGN_MAC));
     }
   }

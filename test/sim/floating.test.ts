@@ -81,7 +81,7 @@ t.test('a planned move leaves no gap and no overlap, and the successor forwards'
     const holds = () => world.isReachable(A) && world.holders(A).length <= 1;
     t.equal(countViolations(world, 20_000, holds), 0);
     const next = world.holders(A)[0]?.election?.candidates.get(A);
-    t.strictSame([holder.kernel.get(A)?.place, next?.forwardTo], ['parked', holder.mac]);
+    t.strictSame([holder.kernel.get(A)?.addressState, next?.forwardTo], ['parked', holder.mac]);
     change(holder, { isBusy: false });
     t.ok(world.until(() => !holder.kernel.has(A) && next?.forwardTo === undefined) < 8000);
   }
@@ -308,15 +308,15 @@ t.test(
         change(host, { hasCarrier: true, isDeaf: false, segment: 0, isLeaving: false });
       }
       world.run(500);
-      const fitnessOf = (host: SimHost) =>
+      const priorityOf = (host: SimHost) =>
         (host.hasStaleRows ? 0 : 2 * host.servedCount) + Number(!host.isDrained);
-      const best = Math.max(...world.hosts.map(fitnessOf));
+      const best = Math.max(...world.hosts.map(priorityOf));
       const isSingle = () => [A, B].every((address) => world.holders(address).length <= 1);
       const isSettled = () =>
         [A, B].every((address) => {
           const [holder] = world.holders(address);
           return (
-            holder && fitnessOf(holder) === best && world.clientCache.get(address) === holder.mac
+            holder && priorityOf(holder) === best && world.clientCache.get(address) === holder.mac
           );
         });
       return (

@@ -1,5 +1,5 @@
 import { hasProxy, planRoutes } from '../../features/https/cli/stack-routes.js';
-import { isMadeProxy } from '../../features/https/model/http-routes.js';
+import { isManagedProxy } from '../../features/https/model/http-routes.js';
 import { canSharePort } from '../../model/floating-addresses.js';
 import { IMPORT_PENDING_LABEL } from '../../model/import-pin.js';
 import { labelRefusal } from '../../model/label-problems.js';
@@ -51,7 +51,8 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
   const isPruned = (one: ServiceJson) => prune && isOwn(one) && !isWanted(one);
   checkCutOver(all.filter(isWanted));
   const updatedPorts = new PortTable(all.filter(isWanted).flatMap(portsInUse));
-  const isReplaced = ({ Spec }: ServiceJson) => isMadeProxy(Spec.Labels ?? {}) && hasProxy(stack);
+  const isReplaced = ({ Spec }: ServiceJson) =>
+    isManagedProxy(Spec.Labels ?? {}) && hasProxy(stack);
   const others = all.filter((one) => !isWanted(one) && !isPruned(one) && !isReplaced(one));
   const finalPorts = new PortTable(others.flatMap(portsInUse));
   const claimRoutes = planRoutes(others, all.filter(isWanted));

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
-import { concernsProxy, ProxyKeeper } from '../../features/https/manager/proxy-reconciler.js';
+import { concernsProxy, ProxyReconciler } from '../../features/https/manager/proxy-reconciler.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../model/service-model.js';
 import type { NetworkId, NodeId } from '../../model/swarm-model.js';
@@ -39,7 +39,7 @@ const SETTLE_MS_PER_NODE = 0.1;
  */
 export class LeaderTasks {
   readonly #group: ManagerGroup;
-  readonly #proxy: ProxyKeeper;
+  readonly #proxy: ProxyReconciler;
   readonly #stopChecks: () => void;
   readonly #unwatch: () => void;
   #soon: NodeJS.Timeout | undefined;
@@ -55,7 +55,7 @@ export class LeaderTasks {
 
   constructor(group: ManagerGroup) {
     this.#group = group;
-    this.#proxy = new ProxyKeeper(group, () => this.wake());
+    this.#proxy = new ProxyReconciler(group, () => this.wake());
     this.#stopChecks = addHousekeeping(() => this.#check());
     this.#unwatch = group.replica.watch((changes) => {
       this.#proxy.note(changes);

@@ -81,7 +81,7 @@ import {
   constraintsInTheWay,
   countAddresses,
   describeEncryption,
-  findMadeProxy,
+  findManagedProxy,
   findStoredNetwork,
   type HistoryEntry,
   levelObstacles,
@@ -500,10 +500,10 @@ export class Manager {
       ...(encoded !== undefined && { registryAuth: encoded }),
     };
     // The user's own proxy takes the place of Shoal's, which may have its ports.
-    const made = isProxy(spec.labels) ? findMadeProxy(this.#state) : undefined;
+    const managed = isProxy(spec.labels) ? findManagedProxy(this.#state) : undefined;
     const { id } = await this.#group.propose(
-      made
-        ? { kind: 'transaction', commands: [{ kind: 'service_remove', id: made.id }, create] }
+      managed
+        ? { kind: 'transaction', commands: [{ kind: 'service_remove', id: managed.id }, create] }
         : create,
     );
     return this.#answerFor(id);

@@ -30,7 +30,7 @@ export {
   type StoreMachineConfig,
   type StoreMachineStats,
 } from './core/machine.js';
-export { findMadeProxy, planProxy } from './core/managed-proxy.js';
+export { findManagedProxy, planProxy } from './core/managed-proxy.js';
 export { shouldMoveIngress } from './core/move-ingress.js';
 export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';
 export { blocksOfNode, subnetConflict, underlayBlocks } from './core/routes.js';

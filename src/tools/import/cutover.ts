@@ -9,7 +9,6 @@ import { WAITS_FOR_DATA } from '../../model/pins.js';
 import { changeService } from './change-service.js';
 import { hasFailed, isActiveTask, isServiceUpdating } from './core/inventory.js';
 import type { ServiceMove } from './core/plan.js';
-import { waitPorts } from './ports.js';
 import { replicasOf, slotOf, whyUnstoppable } from './core/readiness.js';
 import {
   activated,
@@ -21,6 +20,7 @@ import {
   returned,
   staged,
 } from './core/staging.js';
+import { waitPorts } from './ports.js';
 
 /** Docker's default of `--update-monitor`. */
 const MONITOR_NS = 5e9;

@@ -13,13 +13,13 @@ import { formatTable } from '../../cli/output.js';
 import { registryAuthOf } from '../../cli/registry-auth.js';
 import { timeoutOf } from '../../cli/stack/command.js';
 import type { WaitOptions } from '../../cli/stack/wait.js';
-import { Cutover, type Sockets } from './cutover.js';
-import { warnOfDockerUser } from './firewall.js';
 import type { Inventory } from './core/inventory.js';
-import { readInventory, readPins } from './read-inventory.js';
 import { areTied, selectMoves, tiedTo, waitingOf } from './core/moves.js';
 import { type ImportStep, planImport, type ServiceMove } from './core/plan.js';
+import { Cutover, type Sockets } from './cutover.js';
+import { warnOfDockerUser } from './firewall.js';
 import { Preflight } from './preflight.js';
+import { readInventory, readPins } from './read-inventory.js';
 
 const SECRET_BYTES_MAX = 500 * 1024;
 

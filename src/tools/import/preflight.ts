@@ -10,9 +10,9 @@ import { changeService } from './change-service.js';
 import { hasFailed, type Inventory } from './core/inventory.js';
 import { areTied } from './core/moves.js';
 import type { ServiceMove } from './core/plan.js';
-import { ingressPorts, waitPorts } from './ports.js';
 import { isHeldByDocker, judgeTasks, replicasOf, whyCrowded } from './core/readiness.js';
 import { rehearsal, staged, withoutRehearsal } from './core/staging.js';
+import { ingressPorts, waitPorts } from './ports.js';
 
 /** A service without tasks that publishes the ports to be tried. */
 const PROBE = 'shoal-import-port-check';

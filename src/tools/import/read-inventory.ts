@@ -1,5 +1,5 @@
-import { type AgentClient, notFound } from '../../cli/client/agent-client.js';
-import { type Inventory, networksOf } from './core/inventory.js';
+import { type AgentClient, isNotFound } from '../../cli/client/agent-client.js';
+import { type Inventory, listServiceNetworks } from './core/inventory.js';
 
 /** @throws CliError CLI_UNREACHABLE, CLI_REFUSED */
 export async function readInventory(client: AgentClient): Promise<Inventory> {

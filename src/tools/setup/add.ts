@@ -14,8 +14,8 @@ import {
   hostnameOf,
   warnOfEngines,
 } from './core/checks.js';
-import type { Host } from './host.js';
 import { countPromotions, findUnready, isManagerNode, nodeName, versionOf } from './core/plan.js';
+import type { Host } from './host.js';
 import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
 import { CONTROL_PORT } from './scripts.js';
 import { findSwarm, Swarm } from './swarm.js';

@@ -16,9 +16,9 @@ import { awaitGreeting } from '../../cli/client/ssh-tunnel.js';
 import { formatDestination, type SshDestination } from '../../cli/client/ssh-words.js';
 import { CliError } from '../../cli/error.js';
 import type { AgentFacts, SurveyedHost } from './core/checks.js';
-import { parseFacts, parseProbes, type SetupFacts, type SetupProbe } from './wire/facts.js';
 import type { Package } from './package.js';
 import * as scripts from './scripts.js';
+import { parseFacts, parseProbes, type SetupFacts, type SetupProbe } from './wire/facts.js';
 
 const STEP_MS_MAX = 600_000;
 const SURVEY_MS_MAX = 60_000;

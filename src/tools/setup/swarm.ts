@@ -13,8 +13,8 @@ import { CliError, EXIT_OK } from '../../cli/error.js';
 import { readLabel } from '../../model/labels.js';
 import { doctor } from '../health/diagnose/cli/doctor.js';
 import { compareReleases } from './core/checks.js';
-import type { Host } from './host.js';
 import { isManagerNode, versionOf } from './core/plan.js';
+import type { Host } from './host.js';
 import { type Rollout, type RolloutFlags, unfinished } from './rollout.js';
 
 const SSH_LABEL = 'shoal.ssh';

@@ -5,8 +5,6 @@ import { counted } from '../health/problems/index.js';
 import { findObstacle } from '../health/status/command.js';
 import { readOverview } from '../health/status/read-overview.js';
 import { checkDuplicates, checkMembership, isSetUp } from './core/checks.js';
-import type { Host } from './host.js';
-import type { Package } from './package.js';
 import {
   checkUpgrade,
   findUnready,
@@ -15,6 +13,8 @@ import {
   sortForUpgrade,
   versionOf,
 } from './core/plan.js';
+import type { Host } from './host.js';
+import type { Package } from './package.js';
 import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
 import { findSwarm, type Swarm } from './swarm.js';
 

@@ -16,7 +16,7 @@ import {
   SESSION_IDLE_MS,
 } from '../../../src/dataplane/overlay/index.js';
 import {
-  judge,
+  evaluatePolicy,
   parsePolicyIdentity,
   readPolicy,
   resolveSource,
@@ -187,7 +187,7 @@ t.test('random rules and first packets get the verdict of the reference function
       frame[11] = from;
       const source = NAMES.get(from) ?? 'unknown';
       const attempt = { source: parsePolicyIdentity(source), protocol, port };
-      const { verdict } = judge(policy, attempt, findService);
+      const { verdict } = evaluatePolicy(policy, attempt, findService);
       seen[verdict] += 1;
       for (const path of paths) {
         const { isDelivered } = path.receive(frame);
@@ -364,7 +364,7 @@ onBothPaths('flows are counted without any rule, and long ones stay visible', (t
 });
 
 onBothPaths(
-  'group frames are judged without an answer, and nothing unreadable passes',
+  'group frames are evaluated without an answer, and nothing unreadable passes',
   (t, path) => {
     path.apply(policyOf([fromApi('udp', 5353), fromApi('tcp', 80)]));
     const to = (destination: string, frame: Buffer) =>

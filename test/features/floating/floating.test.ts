@@ -1,6 +1,6 @@
 import t from 'tap';
 import { derivePublishedPorts } from '../../../src/dataplane/services/index.js';
-import type { Situation } from '../../../src/features/floating/core/candidate.js';
+import type { CandidateInputs } from '../../../src/features/floating/core/candidate.js';
 import { AddressElection } from '../../../src/features/floating/core/election.js';
 import { findSite } from '../../../src/features/floating/core/sites.js';
 import { TaskProbes } from '../../../src/features/floating/core/task-probes.js';
@@ -55,8 +55,8 @@ t.test('the label takes ordinary spellings, and explains mistakes', async (t) =>
 
 t.test('frames are read as they were written, and damaged ones never throw', async (t) => {
   const entries = [
-    { kind: 'hold', fitness: 5, address: '192.0.2.10' },
-    { kind: 'linger', fitness: 1, address: '2001:db8::10' },
+    { kind: 'hold', priority: 5, address: '192.0.2.10' },
+    { kind: 'linger', priority: 1, address: '2001:db8::10' },
   ] as const;
   const message = encodeFloatingMessage({ node: 'n1', entries });
   t.strictSame(decodeFloatingMessage(Uint8Array.from([...message, 0, 0])), { node: 'n1', entries });
@@ -133,7 +133,7 @@ t.test(
 
 t.test('a routed address is held while the node is healthy, and parked afterwards', async (t) => {
   const address = '198.51.100.10';
-  const healthy: Situation = {
+  const healthy: CandidateInputs = {
     address,
     mode: 'routed',
     link: 'lo',
@@ -141,18 +141,18 @@ t.test('a routed address is held while the node is healthy, and parked afterward
     isUnplugged: false,
     isConfirmed: true,
     servedCount: 1,
-    place: 'none',
+    addressState: 'none',
     isDrained: false,
     isLeaving: false,
     isBusy: false,
   };
   for (const change of [{ servedCount: 0 }, { isDrained: true }, { isLeaving: true }]) {
     const election = new AddressElection('n1');
-    const places = [{}, change, change, change, change, {}].map((fields, at) => {
-      election.step({ kind: 'situations', situations: [{ ...healthy, ...fields }] }, at * 2000);
+    const states = [{}, change, change, change, change, {}].map((fields, at) => {
+      election.step({ kind: 'inputs', allInputs: [{ ...healthy, ...fields }] }, at * 2000);
       return election.candidates.get(address)?.wanted;
     });
-    t.strictSame(places, ['held', 'parked', 'parked', 'parked', 'none', 'held']);
+    t.strictSame(states, ['held', 'parked', 'parked', 'parked', 'none', 'held']);
     t.strictSame(election.takeReady(), {
       entries: [],
       announcements: [],

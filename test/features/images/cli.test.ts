@@ -14,11 +14,11 @@ import { checkCompose } from '../../../src/cli/compose/model.js';
 import { buildImage, secretArguments } from '../../../src/features/images/cli/build.js';
 import { fingerprintImage } from '../../../src/features/images/cli/fingerprint.js';
 import { LocalEngine } from '../../../src/features/images/cli/local-engine.js';
-import { choosePlatform, countPlatforms } from '../../../src/features/images/core/platform.js';
 import { withSavedImage } from '../../../src/features/images/cli/saved.js';
 import { ImageSender } from '../../../src/features/images/cli/send.js';
 import type { ImageSession } from '../../../src/features/images/cli/session.js';
 import { supplyImages } from '../../../src/features/images/cli/stack-builds.js';
+import { choosePlatform, countPlatforms } from '../../../src/features/images/core/platform.js';
 import { fakeAgent, scratch } from '../../cli/shoal.js';
 import { fc } from '../../support/properties.js';
 

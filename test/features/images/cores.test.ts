@@ -7,7 +7,7 @@ import {
 } from '../../../src/features/images/core/choices.js';
 import {
   findSources,
-  listKeepers,
+  listReplicaHolders,
   mayHave,
 } from '../../../src/features/images/core/directory.js';
 import { sourcesAnswer } from '../../../src/features/images/wire/protocol.js';
@@ -25,7 +25,7 @@ function stateOf(nodes: Readonly<Record<string, NodeOptions>>): State {
 }
 
 t.test(
-  'one node at a time fetches from afar, in any order of questions and failures',
+  'one node at a time fetches from another site, in any order of questions and failures',
   async (t) => {
     type Turn = ReturnType<typeof chooseTurn> | 'gone';
     for (let seed = 1; seed <= fuzzRuns(300); seed++) {
@@ -76,10 +76,10 @@ t.test('sources are ranked by site, meter, store and time', async (t) => {
 
 t.test('a worker keeps built images only beside a single manager', async (t) => {
   const workers = { w1: { level: 7 }, w2: { isMetered: true }, w3: {}, w4: {} };
-  const keepers = (state: State) => listKeepers(state).map(({ id }) => id);
+  const holders = (state: State) => listReplicaHolders(state).map(({ id }) => id);
   const single = stateOf({ m1: {}, ...workers });
-  t.strictSame(keepers(single), ['m1', 'w3']);
-  t.strictSame(keepers(stateOf({ m1: {}, m2: {}, ...workers })), ['m1', 'm2']);
+  t.strictSame(holders(single), ['m1', 'w3']);
+  t.strictSame(holders(stateOf({ m1: {}, m2: {}, ...workers })), ['m1', 'm2']);
   t.ok(mayHave(single, 'w3', BUILT));
   t.notOk(mayHave(single, 'w3', `app@${digestOf('manifest')}`));
   t.notOk(mayHave(single, 'w4', BUILT));

@@ -2,8 +2,8 @@ import t from 'tap';
 import { parse, parseAllDocuments } from 'yaml';
 import { formatOverride } from '../../../src/features/policy/cli/suggest.js';
 import {
+  evaluatePolicy,
   findPolicyFlaws,
-  judge,
   parsePolicyIdentity,
   readPolicy,
   type SwarmEdge,
@@ -49,8 +49,8 @@ t.test('the suggested rules allow exactly the flows that were seen', async (t) =
       const find = (name: string) => all.services.get(name);
       return attempts.every(
         (edge) =>
-          judge(policy, { ...edge, source: parsePolicyIdentity(edge.source) }, find).verdict ===
-          (seen.includes(edge) ? 'allowed' : 'denied'),
+          evaluatePolicy(policy, { ...edge, source: parsePolicyIdentity(edge.source) }, find)
+            .verdict === (seen.includes(edge) ? 'allowed' : 'denied'),
       );
     }),
     { numRuns: fuzzRuns(50), seed: 1 },

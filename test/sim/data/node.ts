@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import { DataGuard } from '../../../src/features/volumes/storage/data-guard.js';
 import { describeUse } from '../../../src/features/volumes/core/data-use.js';
+import { DataGuard } from '../../../src/features/volumes/storage/data-guard.js';
 import type { LocalVolumes } from '../../../src/features/volumes/storage/local-volumes.js';
 import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/model/service-model.js';
 import type { TaskId } from '../../../src/model/swarm-model.js';

@@ -4,13 +4,13 @@ import t from 'tap';
 import { CliError } from '../../../src/cli/error.js';
 import { judgeExpectation, parseExpectations } from '../../../src/tools/bench/cli/expect.js';
 import { roundsOf } from '../../../src/tools/bench/cli/mesh.js';
-import { BENCHES } from '../../../src/tools/bench/core/metrics.js';
 import { chooseNodes, type ListedNode } from '../../../src/tools/bench/cli/nodes.js';
 import { parseQuantity } from '../../../src/tools/bench/cli/quantities.js';
 import { Report } from '../../../src/tools/bench/cli/report.js';
 import { type Result, type ResultRow, readResult } from '../../../src/tools/bench/cli/result.js';
 import { runSwarmBench } from '../../../src/tools/bench/cli/run.js';
 import { Volume } from '../../../src/tools/bench/cli/volume.js';
+import { BENCHES } from '../../../src/tools/bench/core/metrics.js';
 import { distributionOf } from '../../../src/tools/bench/wire/protocol.js';
 import { fc } from '../../support/properties.js';
 

@@ -7,9 +7,9 @@ import {
   measureAssertion,
   parseAssertion,
 } from '../../../src/tools/faults/core/assertions.js';
+import type { RecordedWait, Recording } from '../../../src/tools/faults/core/recording.js';
 import { untilHealed } from '../../../src/tools/faults/gameday/healing.js';
 import { pageMarkdown } from '../../../src/tools/faults/gameday/markdown.js';
-import type { RecordedWait, Recording } from '../../../src/tools/faults/core/recording.js';
 import { reportPage } from '../../../src/tools/faults/gameday/report.js';
 import {
   type Overrides,

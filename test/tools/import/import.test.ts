@@ -6,11 +6,18 @@ import {
   matchesAnyValue,
   parseConstraint,
 } from '../../../src/model/constraint.js';
-import { Cutover } from '../../../src/tools/import/cutover.js';
 import type { Inventory } from '../../../src/tools/import/core/inventory.js';
 import { selectMoves, tiedTo } from '../../../src/tools/import/core/moves.js';
-import { type ImportStep, planImport, type ServiceMove } from '../../../src/tools/import/core/plan.js';
-import { isHeldByDocker, judgeTasks, whyCrowded } from '../../../src/tools/import/core/readiness.js';
+import {
+  type ImportStep,
+  planImport,
+  type ServiceMove,
+} from '../../../src/tools/import/core/plan.js';
+import {
+  isHeldByDocker,
+  judgeTasks,
+  whyCrowded,
+} from '../../../src/tools/import/core/readiness.js';
 import {
   activated,
   completed,
@@ -22,6 +29,7 @@ import {
   returned,
   withConstraints,
 } from '../../../src/tools/import/core/staging.js';
+import { Cutover } from '../../../src/tools/import/cutover.js';
 
 const Version = { Index: 1 };
 const EMPTY: Inventory = {

@@ -22,14 +22,6 @@ import {
   warnOfPackage,
 } from '../../../src/tools/setup/core/checks.js';
 import {
-  parseFacts,
-  parseProbes,
-  type SetupAddress,
-  type SetupFacts,
-  type SetupProbe,
-} from '../../../src/tools/setup/wire/facts.js';
-import { readPackages } from '../../../src/tools/setup/package.js';
-import {
   checkUpgrade,
   countPromotions,
   findUnready,
@@ -37,8 +29,16 @@ import {
   runsVersion,
   sortForUpgrade,
 } from '../../../src/tools/setup/core/plan.js';
+import { readPackages } from '../../../src/tools/setup/package.js';
 import { SetupProgress } from '../../../src/tools/setup/progress.js';
 import * as scripts from '../../../src/tools/setup/scripts.js';
+import {
+  parseFacts,
+  parseProbes,
+  type SetupAddress,
+  type SetupFacts,
+  type SetupProbe,
+} from '../../../src/tools/setup/wire/facts.js';
 import { scratch } from '../../cli/shoal.js';
 import { fc } from '../../support/properties.js';
 

@@ -2,9 +2,9 @@
 
 import {
   HTTP_LEVEL,
-  isMadeProxy,
+  isManagedProxy,
   isProxy,
-  MADE_PROXY_NAME,
+  MANAGED_PROXY_NAME,
   PROXY_PORTS,
   readRoutes,
   toRoutedServices,
@@ -33,29 +33,35 @@ const listProxies = (state: ReadonlyState) =>
     ({ spec, pendingDelete }) => !pendingDelete && isProxy(spec.labels),
   );
 
-export function findMadeProxy(state: ReadonlyState): ServiceObject | undefined {
-  return listProxies(state).find(({ spec }) => isMadeProxy(spec.labels));
+export function findManagedProxy(state: ReadonlyState): ServiceObject | undefined {
+  return listProxies(state).find(({ spec }) => isManagedProxy(spec.labels));
 }
 
 /** @param id A new service gets this id. */
 export function planProxy(state: ReadonlyState, id: ServiceId): ProxyPlan {
   const hasRoutes = toRoutedServices(state.rows('service')).some((one) => readRoutes(one).length);
-  const made = findMadeProxy(state);
-  if (made === undefined && (!hasRoutes || listProxies(state).length > 0)) return {};
+  const managed = findManagedProxy(state);
+  if (managed === undefined && (!hasRoutes || listProxies(state).length > 0)) return {};
   if (clusterLevel(state) < HTTP_LEVEL)
     return { obstacle: `it needs feature level ${HTTP_LEVEL}: upgrade all managers` };
   const setting = readLabel('shoal.http.image', clusterOf(state).spec.labels) ?? 'default';
   if (setting === 'none')
-    return made === undefined
+    return managed === undefined
       ? { obstacle: 'the swarm has the label shoal.http.image=none' }
-      : { command: { kind: 'service_remove', id: made.id } };
+      : { command: { kind: 'service_remove', id: managed.id } };
   // The service is the user's to change, until the swarm's label changes.
-  if (made?.spec.labels['shoal.http.made-with'] === setting) return {};
-  const spec = withImage(made?.spec ?? SPEC, setting, chooseImage(state, setting));
+  if (managed?.spec.labels['shoal.http.made-with'] === setting) return {};
+  const spec = withImage(managed?.spec ?? SPEC, setting, chooseImage(state, setting));
   const command: CommandBody =
-    made === undefined
+    managed === undefined
       ? { kind: 'service_create', id, spec }
-      : { kind: 'service_update', id: made.id, version: made.version, spec, authFrom: 'spec' };
+      : {
+          kind: 'service_update',
+          id: managed.id,
+          version: managed.version,
+          spec,
+          authFrom: 'spec',
+        };
   try {
     decide(state, { ...command, atMs: 0 });
     return { command };
@@ -80,7 +86,7 @@ function withImage(spec: ServiceSpec, setting: string, image: string): ServiceSp
 }
 
 const SPEC: ServiceSpec = {
-  name: MADE_PROXY_NAME,
+  name: MANAGED_PROXY_NAME,
   labels: {
     'shoal.http.proxy': 'true',
     // The proxy is on the networks of all routes, whose tasks must not reach each other through it.

@@ -1,8 +1,8 @@
 /**
  * Derives the firewall of the label `shoal.reach`. One table ties each restricted port of the egress bridge to its
- * addresses, and the other judges connections by these addresses, because the IP hooks do not see the port.
+ * addresses, and the other evaluates connections by these addresses, because the IP hooks do not see the port.
  *
- * Every packet is judged, in both directions, by the connection as the task has opened it. So a connection ends with its
+ * Every packet is evaluated, in both directions, by the connection as the task has opened it. So a connection ends with its
  * permission, and connections that the host opens towards a task are not affected.
  */
 import { groupBy } from '../../../base/collections.js';

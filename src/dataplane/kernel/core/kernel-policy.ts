@@ -141,8 +141,12 @@ export class KernelPolicy {
         (prefix): Entry => ['rules', encode('rule', { ...head, ...prefix }), PRESENT],
       );
     });
-    const otherwise = indexKey(mode === 'audit' ? VERDICT_AUDITED : VERDICT_DENIED);
-    entries.push(['policies', encode('policy_key', { identity: destination, vni }), otherwise]);
+    const defaultVerdict = indexKey(mode === 'audit' ? VERDICT_AUDITED : VERDICT_DENIED);
+    entries.push([
+      'policies',
+      encode('policy_key', { identity: destination, vni }),
+      defaultVerdict,
+    ]);
     const owner = Buffer.from(BigUint64Array.of(BigInt(destination)).buffer);
     for (const bytes of vips.flatMap((vip) => parseAddress(vip) ?? [])) {
       const address = readWords(Buffer.from(bytes), 0);

@@ -1,9 +1,16 @@
 import { hashText } from '../../../dataplane/core/hash.js';
 import type { AddressMode } from '../../../model/floating-addresses.js';
 import type { AddressEntry } from '../wire/messages.js';
-import { computeFitness, countServed, LEAVING, type Standing, UNABLE, UNHEARD } from './priority.js';
 import { FormerHolders, type HolderPeer } from './former-holders.js';
 import { Hearing } from './hearing.js';
+import {
+  computePriority,
+  countServed,
+  LEAVING,
+  type Standing,
+  UNABLE,
+  UNHEARD,
+} from './priority.js';
 import { BEAT_MS, LIFETIME_MS, SILENCE_MS } from './timers.js';
 
 /** Standbys start up to twice this much later, so that the first claim silences the others. */
@@ -25,10 +32,10 @@ const LINGER_MS = { min: 5000, max: 3_600_000 };
 const UNHEARD_BEAT_MS = 2.5 * BEAT_MS;
 
 /** A `parked` address is local to the host, but is neither answered for on the link nor seen by a routing daemon. */
-export type Place = 'held' | 'parked' | 'none';
+export type AddressState = 'held' | 'parked' | 'none';
 
 /** What the node knows about itself and one address. */
-export interface Situation extends Standing {
+export interface CandidateInputs extends Standing {
   readonly address: string;
   readonly mode: AddressMode;
   /** The link has this MAC. */
@@ -40,7 +47,7 @@ export interface Situation extends Standing {
   /** The node has open flows to the address's services. */
   readonly isBusy: boolean;
   /** The kernel has the address here. */
-  readonly place: Place;
+  readonly addressState: AddressState;
 }
 
 /** The shell sends these on the link of each address, in this order. */
@@ -59,33 +66,33 @@ export const rankOf = (node: string, subject: string) =>
 /**
  * Decides whether this node holds one address (ADR 53).
  *
- *             the holder is silent, or less fit              no probe is answered
+ *             the holder is silent, or outranked             no probe is answered
  *   standby ─────────────────────────────────────► claiming ─────────────────────► holding
  *      ▲      a holder, a better claim, an answer     │                               │
  *      ├──────────────────────────────────────────────┘                               │
  *      └──────────────────────────────────────────────────────────────────────────────┘
- *             a fitter claim, a better holder, a foreign host, the loss of the link
+ *             a higher claim, a better holder, a foreign host, the loss of the link
  *
  * A holder that yields to a node, or loses its link, *lingers*: it parks the address until its connections have ended,
  * and its successor forwards their packets to it. In routed mode nodes do not talk, and each holds the address while it is healthy.
  */
 export class Candidate {
   role: 'standby' | 'claiming' | 'holding' = 'standby';
-  situation: Situation;
+  inputs: CandidateInputs;
   readonly #self: string;
   readonly #out: CandidateOutbox;
   readonly #hearing: Hearing;
   readonly #former = new FormerHolders();
-  #fitness: number;
+  #priority: number;
   /** At this time a standby begins to claim, and the other roles send their next probe. */
   #dueMs: number;
   #probesLeft = 0;
   /** The last other node that was heard to hold the address. */
   #holder:
-    | (HolderPeer & { readonly heardMs: number; readonly fitness: number; isLingering?: true })
+    | (HolderPeer & { readonly heardMs: number; readonly priority: number; isLingering?: true })
     | undefined;
   #foreign: { readonly mac: number; readonly sinceMs: number; heardMs: number } | undefined;
-  #fitterSinceMs: number | undefined;
+  #higherSinceMs: number | undefined;
   #defersUntilMs = 0;
   #announcement = { count: 0, dueMs: 0 };
   #lingersSinceMs: number | undefined;
@@ -96,18 +103,18 @@ export class Candidate {
   /** The link has come back, and no holder has been heard on it yet. */
   #isReplugged = false;
 
-  constructor(self: string, situation: Situation, out: CandidateOutbox, nowMs: number) {
+  constructor(self: string, inputs: CandidateInputs, out: CandidateOutbox, nowMs: number) {
     this.#self = self;
     this.#out = out;
-    this.situation = situation;
+    this.inputs = inputs;
     this.#hearing = new Hearing(nowMs);
-    this.#fitness = computeFitness(situation);
+    this.#priority = computePriority(inputs);
     this.#dueMs = nowMs + SILENCE_MS + this.#skewMs();
     // An earlier process has left the address, and the other nodes have seen the kernel answer for it.
-    if (situation.place === 'held' && this.#fitness > UNABLE) this.role = 'holding';
+    if (inputs.addressState === 'held' && this.#priority > UNABLE) this.role = 'holding';
   }
 
-  get wanted(): Place {
+  get wanted(): AddressState {
     if (this.role === 'holding') return 'held';
     return this.#lingersSinceMs === undefined ? 'none' : 'parked';
   }
@@ -120,7 +127,7 @@ export class Candidate {
   /** Says why the node must find out whether its tasks answer: it holds the address, or wants it. */
   get need(): 'hold' | 'claim' | undefined {
     if (this.role === 'holding') return 'hold';
-    return this.role === 'claiming' || this.#fitterSinceMs !== undefined ? 'claim' : undefined;
+    return this.role === 'claiming' || this.#higherSinceMs !== undefined ? 'claim' : undefined;
   }
 
   /** Returns who else has the address at present, and how many services that node says it serves. */
@@ -133,21 +140,21 @@ export class Candidate {
     const holder = this.#holder;
     if (holder === undefined || holder.isLingering || nowMs - holder.heardMs >= GUARD_MS)
       return undefined;
-    return { node: holder.node, mac: holder.mac, servedCount: countServed(holder.fitness) };
+    return { node: holder.node, mac: holder.mac, servedCount: countServed(holder.priority) };
   }
 
-  update(situation: Situation, nowMs: number): void {
-    const [before, fitness] = [this.situation, this.#fitness];
-    this.situation = situation;
-    this.#fitness = computeFitness(situation);
-    if (situation.mode === 'link') {
-      if (situation.link === undefined) this.#onLinkAbsent(nowMs);
+  update(inputs: CandidateInputs, nowMs: number): void {
+    const [before, priority] = [this.inputs, this.#priority];
+    this.inputs = inputs;
+    this.#priority = computePriority(inputs);
+    if (inputs.mode === 'link') {
+      if (inputs.link === undefined) this.#onLinkAbsent(nowMs);
       else if (before.link === undefined) this.#onLinkBack(nowMs);
-      if (situation.mac !== before.mac) this.#announceFrom(nowMs);
-      if (this.#fitness !== fitness || situation.mac !== before.mac) this.#beat(nowMs);
+      if (inputs.mac !== before.mac) this.#announceFrom(nowMs);
+      if (this.#priority !== priority || inputs.mac !== before.mac) this.#beat(nowMs);
       return;
     }
-    const isHealthy = this.#fitness > LEAVING && situation.servedCount > 0 && !situation.isDrained;
+    const isHealthy = this.#priority > LEAVING && inputs.servedCount > 0 && !inputs.isDrained;
     if (isHealthy) this.#lingersSinceMs = undefined;
     else if (this.role === 'holding') this.#lingersSinceMs = nowMs;
     this.role = isHealthy ? 'holding' : 'standby';
@@ -155,7 +162,7 @@ export class Candidate {
 
   /** Returns whether `onBeat` has something to send. */
   get isBeating(): boolean {
-    return this.situation.mode === 'link' && this.#fitness > UNABLE && this.wanted !== 'none';
+    return this.inputs.mode === 'link' && this.#priority > UNABLE && this.wanted !== 'none';
   }
 
   onBeat(nowMs: number): void {
@@ -169,9 +176,9 @@ export class Candidate {
     if (this.role === 'holding' && this.#hearing.isProven(nowMs)) this.#isIncumbent = true;
   }
 
-  onEntry(peer: HolderPeer, { kind, fitness }: AddressEntry, nowMs: number): void {
-    if (kind === 'hold') this.#onHold(peer, fitness, nowMs);
-    else if (kind === 'claim') this.#onClaim(peer, fitness, nowMs);
+  onEntry(peer: HolderPeer, { kind, priority }: AddressEntry, nowMs: number): void {
+    if (kind === 'hold') this.#onHold(peer, priority, nowMs);
+    else if (kind === 'claim') this.#onClaim(peer, priority, nowMs);
     else {
       if (this.#holder?.node === peer.node) this.#holder.isLingering = true;
       this.#former.onLinger(peer, this.role === 'holding', nowMs);
@@ -194,7 +201,7 @@ export class Candidate {
   }
 
   onTime(nowMs: number): void {
-    const { address, mode, place, isBusy } = this.situation;
+    const { address, mode, addressState, isBusy } = this.inputs;
     const lingeredMs = nowMs - (this.#lingersSinceMs ?? nowMs);
     const isNeeded = isBusy || this.#forwardTo !== undefined;
     if (lingeredMs >= (isNeeded ? LINGER_MS.max : LINGER_MS.min)) this.#lingersSinceMs = undefined;
@@ -202,7 +209,8 @@ export class Candidate {
     if (nowMs >= this.#dueMs) this.#onDue(nowMs);
     this.#former.onTime(nowMs);
     this.#forwardTo = this.wanted === 'none' ? undefined : this.#former.findNext(nowMs);
-    if (this.role !== 'holding' || place !== 'held' || nowMs < this.#announcement.dueMs) return;
+    if (this.role !== 'holding' || addressState !== 'held' || nowMs < this.#announcement.dueMs)
+      return;
     const { count } = this.#announcement;
     const pauseMs = ANNOUNCE_PAUSES_MS[Math.min(count, ANNOUNCE_PAUSES_MS.length - 1)] as number;
     this.#announcement = { count: count + 1, dueMs: nowMs + pauseMs };
@@ -211,15 +219,15 @@ export class Candidate {
 
   /** The heartbeats and the shell's renewals are frequent enough for all other timers. */
   get dueMs(): number {
-    return this.situation.mode === 'link' && this.#fitness > LEAVING ? this.#dueMs : Infinity;
+    return this.inputs.mode === 'link' && this.#priority > LEAVING ? this.#dueMs : Infinity;
   }
 
   #onDue(nowMs: number): void {
     if (this.role === 'holding') {
       const isSuspicious = nowMs - (this.#foreign?.heardMs ?? -Infinity) < FOREIGN_MS;
       this.#dueMs = nowMs + (isSuspicious ? BEAT_MS : GUARD_MS);
-      this.#out.probes.push(this.situation.address);
-    } else if (this.#fitness <= LEAVING) this.#standBy(nowMs);
+      this.#out.probes.push(this.inputs.address);
+    } else if (this.#priority <= LEAVING) this.#standBy(nowMs);
     else if (this.role === 'claiming' && this.#probesLeft === 0) this.#take(nowMs);
     else {
       // After a switch has restarted, the others ask for longer than the former holder.
@@ -231,15 +239,15 @@ export class Candidate {
       // Probes are counted and not timed, so a process that stalls still sends them all.
       this.#probesLeft -= 1;
       this.#dueMs = nowMs + PROBE_MS;
-      this.#send('claim', this.#fitness);
-      this.#out.probes.push(this.situation.address);
+      this.#send('claim', this.#priority);
+      this.#out.probes.push(this.inputs.address);
     }
   }
 
   #onLinkAbsent(nowMs: number): void {
-    if (!this.situation.isUnplugged) this.#lingersSinceMs = undefined;
+    if (!this.inputs.isUnplugged) this.#lingersSinceMs = undefined;
     else if (this.role === 'holding') this.#lingersSinceMs = nowMs;
-    this.#fitterSinceMs = undefined;
+    this.#higherSinceMs = undefined;
     this.#standBy(nowMs);
   }
 
@@ -253,43 +261,43 @@ export class Candidate {
     this.#former.onTake(this.#holder, nowMs);
     this.#hearing.onTake(nowMs);
     this.role = 'holding';
-    this.#holder = this.#lingersSinceMs = this.#foreign = this.#fitterSinceMs = undefined;
+    this.#holder = this.#lingersSinceMs = this.#foreign = this.#higherSinceMs = undefined;
     this.#dueMs = nowMs + GUARD_MS;
     this.#announceFrom(nowMs);
     this.#beat(nowMs);
   }
 
-  #onHold(peer: HolderPeer, fitness: number, nowMs: number): void {
+  #onHold(peer: HolderPeer, priority: number, nowMs: number): void {
     const known = this.#holder;
     this.#former.onHold(peer);
     // A deaf node cannot learn that it has been replaced, and goes on beside the holder.
     const hasBetter =
-      known && !known.isLingering && known.node !== peer.node && known.fitness > fitness;
+      known && !known.isLingering && known.node !== peer.node && known.priority > priority;
     if (hasBetter && this.role !== 'holding' && nowMs - known.heardMs < SILENCE_MS) return;
-    this.#holder = { ...peer, fitness, heardMs: nowMs };
+    this.#holder = { ...peer, priority, heardMs: nowMs };
     this.#isReplugged = false;
     if (this.#foreign?.mac === peer.mac || this.role !== 'holding') this.#foreign = undefined;
     if (this.role === 'holding') {
       this.#defend(nowMs);
-      if (!this.#isOutranked(peer, fitness, this.#stateFitness(nowMs))) return;
+      if (!this.#isOutranked(peer, priority, this.#statedPriority(nowMs))) return;
       // The winner must hear of the conflict too, so that it announces the address again.
       this.#beat(nowMs);
       this.#yield(nowMs);
       return;
     }
     this.#isIncumbent = false;
-    const isFitter = this.#fitness > Math.max(fitness, LEAVING) && nowMs >= this.#defersUntilMs;
-    this.#fitterSinceMs = isFitter ? (this.#fitterSinceMs ?? nowMs) : undefined;
-    const patienceMs = fitness === LEAVING ? 0 : CHALLENGE_MS;
-    const isSure = this.situation.isConfirmed || fitness === LEAVING;
-    if (!isSure || nowMs - (this.#fitterSinceMs ?? Infinity) < patienceMs) this.#standBy(nowMs);
+    const isHigher = this.#priority > Math.max(priority, LEAVING) && nowMs >= this.#defersUntilMs;
+    this.#higherSinceMs = isHigher ? (this.#higherSinceMs ?? nowMs) : undefined;
+    const patienceMs = priority === LEAVING ? 0 : CHALLENGE_MS;
+    const isSure = this.inputs.isConfirmed || priority === LEAVING;
+    if (!isSure || nowMs - (this.#higherSinceMs ?? Infinity) < patienceMs) this.#standBy(nowMs);
     else if (this.role === 'claiming') this.#probesLeft = PROBE_COUNTS.afterHolder;
     else this.#dueMs = Math.min(this.#dueMs, nowMs + this.#skewMs());
   }
 
-  #onClaim(peer: HolderPeer, fitness: number, nowMs: number): void {
+  #onClaim(peer: HolderPeer, priority: number, nowMs: number): void {
     const isHolding = this.role === 'holding';
-    if (isHolding ? fitness > this.#fitness : this.#isOutranked(peer, fitness, this.#fitness)) {
+    if (isHolding ? priority > this.#priority : this.#isOutranked(peer, priority, this.#priority)) {
       this.#defersUntilMs = nowMs + SILENCE_MS;
       if (isHolding) this.#yield(nowMs);
       else this.#standBy(nowMs);
@@ -300,9 +308,13 @@ export class Candidate {
   /** Another node has drawn the clients to itself. One that hears nothing will do so again, and gets an answer at once. */
   #defend(nowMs: number): void {
     this.#announceFrom(nowMs);
-    const isDeaf = (this.#holder?.fitness ?? Infinity) <= UNHEARD.incumbent;
-    if (isDeaf && this.#stateFitness(nowMs) > UNHEARD.incumbent && this.situation.place === 'held')
-      this.#out.announcements.push(this.situation.address);
+    const isDeaf = (this.#holder?.priority ?? Infinity) <= UNHEARD.incumbent;
+    if (
+      isDeaf &&
+      this.#statedPriority(nowMs) > UNHEARD.incumbent &&
+      this.inputs.addressState === 'held'
+    )
+      this.#out.announcements.push(this.inputs.address);
   }
 
   #yield(nowMs: number): void {
@@ -334,28 +346,28 @@ export class Candidate {
   #beat(nowMs: number): void {
     if (!this.isBeating) return;
     this.#beatMs = nowMs;
-    this.#send(this.role === 'holding' ? 'hold' : 'linger', this.#stateFitness(nowMs));
+    this.#send(this.role === 'holding' ? 'hold' : 'linger', this.#statedPriority(nowMs));
   }
 
-  /** Returns the fitness that this node states as a holder. */
-  #stateFitness(nowMs: number): number {
-    if (this.#fitness === LEAVING || this.#hearing.isProven(nowMs)) return this.#fitness;
+  /** Returns the priority that this node states as a holder. */
+  #statedPriority(nowMs: number): number {
+    if (this.#priority === LEAVING || this.#hearing.isProven(nowMs)) return this.#priority;
     return this.#isIncumbent ? UNHEARD.incumbent : UNHEARD.newcomer;
   }
 
-  #send(kind: AddressEntry['kind'], fitness: number): void {
-    this.#out.entries.push({ kind, address: this.situation.address, fitness });
+  #send(kind: AddressEntry['kind'], priority: number): void {
+    this.#out.entries.push({ kind, address: this.inputs.address, priority });
   }
 
-  #isOutranked({ node }: HolderPeer, fitness: number, ownFitness: number): boolean {
-    if (fitness !== ownFitness) return fitness > ownFitness;
-    const { address } = this.situation;
+  #isOutranked({ node }: HolderPeer, priority: number, ownPriority: number): boolean {
+    if (priority !== ownPriority) return priority > ownPriority;
+    const { address } = this.inputs;
     const order = rankOf(node, address) - rankOf(this.#self, address);
     return order === 0 ? node < this.#self : order < 0;
   }
 
   #skewMs(): number {
-    const { address, isDrained, servedCount } = this.situation;
+    const { address, isDrained, servedCount } = this.inputs;
     return SKEW_MS * (rankOf(this.#self, address) + Number(isDrained || servedCount === 0));
   }
 }

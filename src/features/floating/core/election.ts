@@ -1,17 +1,17 @@
 import { entryOf } from '../../../base/collections.js';
 import type { Core } from '../../../base/core.js';
 import type { FloatingMessage } from '../wire/messages.js';
-import { Candidate, type CandidateOutbox, rankOf, type Situation } from './candidate.js';
-import { UNHEARD } from './priority.js';
+import { Candidate, type CandidateInputs, type CandidateOutbox, rankOf } from './candidate.js';
 import { Receipts } from './hearing.js';
+import { UNHEARD } from './priority.js';
 import { BEAT_MS, LIFETIME_MS } from './timers.js';
 
 /** A process that was stopped for this long may have lost its addresses, and another node may have them. */
 const STALL_MS = LIFETIME_MS - 3000;
 
 export type ElectionInput =
-  /** The list has all addresses. The shell repeats it before each renewal, and after each change of a `place`. */
-  | { readonly kind: 'situations'; readonly situations: readonly Situation[] }
+  /** The list has all addresses. The shell repeats it before each renewal, and after each change of an `addressState`. */
+  | { readonly kind: 'inputs'; readonly allInputs: readonly CandidateInputs[] }
   | {
       readonly kind: 'message';
       readonly link: string;
@@ -43,10 +43,10 @@ export class AddressElection implements Core<ElectionInput, CandidateOutbox> {
 
   step(input: ElectionInput, nowMs: number): void {
     if (nowMs - this.#steppedMs > STALL_MS)
-      for (const { situation } of [...this.candidates.values()])
-        this.#restart({ ...situation, place: 'none' }, nowMs);
+      for (const { inputs } of [...this.candidates.values()])
+        this.#restart({ ...inputs, addressState: 'none' }, nowMs);
     this.#steppedMs = nowMs;
-    if (input.kind === 'situations') this.#setSituations(input.situations, nowMs);
+    if (input.kind === 'inputs') this.#setInputs(input.allInputs, nowMs);
     else if (input.kind === 'answer')
       this.#find(input.link, input.address)?.onAnswer(input.mac, nowMs);
     else if (input.kind === 'message' && input.message.node !== this.#self)
@@ -96,41 +96,40 @@ export class AddressElection implements Core<ElectionInput, CandidateOutbox> {
       () => new Receipts(this.#self, rankOf(this.#self, link)),
     );
     const held = entries.filter(({ kind }) => kind === 'hold');
-    const isNew = held.some(({ fitness }) => fitness === UNHEARD.newcomer);
+    const isNew = held.some(({ priority }) => priority === UNHEARD.newcomer);
     if (held.length > 0) receipts.onHeartbeat(node, isNew, nowMs);
     else receipts.onMessage(node);
   }
 
-  #setSituations(situations: readonly Situation[], nowMs: number): void {
-    const addresses = new Set(situations.map(({ address }) => address));
+  #setInputs(allInputs: readonly CandidateInputs[], nowMs: number): void {
+    const addresses = new Set(allInputs.map(({ address }) => address));
     for (const address of this.candidates.keys())
       if (!addresses.has(address)) this.candidates.delete(address);
-    for (const situation of situations) {
-      const known = this.candidates.get(situation.address);
-      const { link, mode } = known?.situation ?? {};
-      const isOtherLink =
-        link !== situation.link && (mode === 'routed' || (link && situation.link));
-      if (known === undefined) this.#restart(situation, nowMs);
-      else if (mode === situation.mode && !isOtherLink) known.update(situation, nowMs);
-      else this.#restart({ ...situation, place: 'none' }, nowMs);
+    for (const inputs of allInputs) {
+      const known = this.candidates.get(inputs.address);
+      const { link, mode } = known?.inputs ?? {};
+      const isOtherLink = link !== inputs.link && (mode === 'routed' || (link && inputs.link));
+      if (known === undefined) this.#restart(inputs, nowMs);
+      else if (mode === inputs.mode && !isOtherLink) known.update(inputs, nowMs);
+      else this.#restart({ ...inputs, addressState: 'none' }, nowMs);
     }
-    const links = new Set(situations.map(({ link }) => link));
+    const links = new Set(allInputs.map(({ link }) => link));
     for (const link of this.#receipts.keys()) if (!links.has(link)) this.#receipts.delete(link);
   }
 
-  #restart(situation: Situation, nowMs: number): void {
-    const candidate = new Candidate(this.#self, situation, this.#out, nowMs);
-    candidate.update(situation, nowMs);
-    this.candidates.set(situation.address, candidate);
+  #restart(inputs: CandidateInputs, nowMs: number): void {
+    const candidate = new Candidate(this.#self, inputs, this.#out, nowMs);
+    candidate.update(inputs, nowMs);
+    this.candidates.set(inputs.address, candidate);
   }
 
   #listOn(link: string): Candidate[] {
-    return [...this.candidates.values()].filter(({ situation }) => situation.link === link);
+    return [...this.candidates.values()].filter(({ inputs }) => inputs.link === link);
   }
 
   #find(link: string, address: string): Candidate | undefined {
     const candidate = this.candidates.get(address);
-    const { situation } = candidate ?? {};
-    return situation?.mode === 'link' && situation.link === link ? candidate : undefined;
+    const { inputs } = candidate ?? {};
+    return inputs?.mode === 'link' && inputs.link === link ? candidate : undefined;
   }
 }

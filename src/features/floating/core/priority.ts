@@ -1,4 +1,4 @@
-/** A node with a higher fitness takes an address from one with a lower. The values are those of release 0.5. */
+/** A node with a higher priority takes an address from one with a lower. The values are those of release 0.5. */
 
 export const UNABLE = 0;
 export const LEAVING = 1;
@@ -22,12 +22,12 @@ export interface Standing {
   readonly isLeaving: boolean;
 }
 
-export function computeFitness({ link, isLeaving, isDrained, servedCount }: Standing): number {
+export function computePriority({ link, isLeaving, isDrained, servedCount }: Standing): number {
   if (link === undefined) return UNABLE;
   return isLeaving ? LEAVING : LEAST + Number(!isDrained) + 2 * Math.min(servedCount, SERVED_MAX);
 }
 
-/** Returns the number of services that a holder serves, or `undefined` if its fitness does not tell. */
-export function countServed(fitness: number): number | undefined {
-  return fitness === LEAVING ? undefined : Math.max(0, (fitness - LEAST) >> 1);
+/** Returns the number of services that a holder serves, or `undefined` if its priority does not tell. */
+export function countServed(priority: number): number | undefined {
+  return priority === LEAVING ? undefined : Math.max(0, (priority - LEAST) >> 1);
 }

@@ -17,7 +17,12 @@ import {
 } from '../../../dataplane/io/index.js';
 import { formatMac, parseMac } from '../../../dataplane/wire/ethernet.js';
 import type { AddressMode } from '../../../model/floating-addresses.js';
-import type { Candidate, CandidateOutbox, Place, Situation } from '../core/candidate.js';
+import type {
+  AddressState,
+  Candidate,
+  CandidateInputs,
+  CandidateOutbox,
+} from '../core/candidate.js';
 import { AddressElection, type ElectionInput } from '../core/election.js';
 import type { MovedConnection } from '../core/move-tables.js';
 import {
@@ -42,7 +47,7 @@ const RETRY_MS = 10_000;
 const LEAVE_POLL_MS = 20;
 
 export interface WantedAddress
-  extends Pick<Situation, 'address' | 'mode' | 'servedCount' | 'isConfirmed'> {
+  extends Pick<CandidateInputs, 'address' | 'mode' | 'servedCount' | 'isConfirmed'> {
   /** A node of the swarm has registered with this address. */
   readonly isOfNode: boolean;
   isBusy(): boolean;
@@ -137,10 +142,10 @@ export class FloatingAddresses {
 
   status(): AddressStatus[] {
     return Array.from(this.#election.candidates, ([address, candidate]) => {
-      const { mode, link, place, servedCount } = candidate.situation;
+      const { mode, link, addressState, servedCount } = candidate.inputs;
       const other = candidate.findOther(nowMs());
       const error = this.#errors.get(address)?.message;
-      const state = ({ held: 'holder', parked: 'former', none: 'standby' } as const)[place];
+      const state = ({ held: 'holder', parked: 'former', none: 'standby' } as const)[addressState];
       return {
         address,
         mode,
@@ -149,7 +154,7 @@ export class FloatingAddresses {
         state: link === undefined ? 'unable' : state,
         obstacle: error === undefined ? this.#sites.get(address)?.obstacle : 'error',
         holder: other?.node,
-        servedCount: place === 'held' ? servedCount : other?.servedCount,
+        servedCount: addressState === 'held' ? servedCount : other?.servedCount,
         foreignMac: other && other.node === undefined ? formatMac(other.mac) : undefined,
       };
     });
@@ -186,8 +191,7 @@ export class FloatingAddresses {
 
   #perform({ entries, announcements, probes, receipts }: CandidateOutbox): void {
     const { candidates } = this.#election;
-    const portOf = (address: string) =>
-      this.#ports.get(candidates.get(address)?.situation.link ?? '');
+    const portOf = (address: string) => this.#ports.get(candidates.get(address)?.inputs.link ?? '');
     for (const [port, own] of groupBy(entries, ({ address }) => portOf(address))) port?.send(own);
     for (const address of announcements) portOf(address)?.announce(address);
     for (const address of probes) portOf(address)?.probe(address);
@@ -242,11 +246,11 @@ export class FloatingAddresses {
         isOfNode ? { obstacle: 'own_address' } : findSite(address, mode, all, links),
       );
     this.#openPorts(addresses);
-    const situations = addresses.map(
-      ({ address, mode, servedCount, isConfirmed, isBusy }): Situation => {
+    const allInputs = addresses.map(
+      ({ address, mode, servedCount, isConfirmed, isBusy }): CandidateInputs => {
         const site = this.#sites.get(address);
         const link = this.#errors.has(address) ? undefined : site?.link;
-        const place = this.#placeOf(address, link);
+        const addressState = this.#readAddressState(address, link);
         const isLingering = this.#election.candidates.get(address)?.wanted === 'parked';
         return {
           address,
@@ -254,7 +258,7 @@ export class FloatingAddresses {
           servedCount,
           isConfirmed,
           isDrained,
-          place,
+          addressState,
           link: link?.name,
           mac: link?.mac,
           isUnplugged: site?.obstacle === 'no_carrier' || site?.obstacle === 'no_link',
@@ -263,10 +267,10 @@ export class FloatingAddresses {
         };
       },
     );
-    this.#driver.input({ kind: 'situations', situations });
+    this.#driver.input({ kind: 'inputs', allInputs });
   }
 
-  #placeOf(address: string, link: HostLink | undefined): Place {
+  #readAddressState(address: string, link: HostLink | undefined): AddressState {
     const isOn = (index: number | undefined) =>
       this.#present.some((one) => one.address === address && one.index === index);
     if (isOn(link?.index)) return 'held';
@@ -305,13 +309,13 @@ export class FloatingAddresses {
     }
   }
 
-  /** An address is added in its new place before it leaves the old one, so the host accepts its packets throughout. */
+  /** An address is added on its new link before it leaves the old one, so the host accepts its packets throughout. */
   async #apply(): Promise<void> {
     const candidates = [...this.#election.candidates.values()];
-    const places = candidates.map(({ situation, wanted }) => ({ ...situation, wanted }));
+    const states = candidates.map(({ inputs, wanted }) => ({ ...inputs, wanted }));
     const canPark = await this.#applyTables();
     const kept = new Set<LinkAddress | undefined>();
-    for (const { address, mode, wanted } of places) {
+    for (const { address, mode, wanted } of states) {
       const isMuted = canPark || mode === 'routed' || address.includes(':');
       const parking = wanted === 'parked' && isMuted ? this.#parkingIndex : undefined;
       const index = wanted === 'held' ? this.#sites.get(address)?.link?.index : parking;
@@ -341,8 +345,8 @@ export class FloatingAddresses {
   /** @returns Whether the tables are in place. A move works without them, but ends open connections. */
   #applyTables(): Promise<boolean> {
     const moves = [...this.#election.candidates].flatMap(
-      ([address, { wanted, forwardTo, situation }]) => {
-        if (situation.mode === 'routed' || wanted === 'none') return [];
+      ([address, { wanted, forwardTo, inputs }]) => {
+        if (inputs.mode === 'routed' || wanted === 'none') return [];
         const listConnections = () => this.#wanted.get(address)?.listConnections() ?? [];
         const site = this.#sites.get(address);
         return { address, site, isParked: wanted === 'parked', forwardTo, listConnections };
@@ -352,12 +356,12 @@ export class FloatingAddresses {
   }
 
   /** The election must learn of each change, because it announces only an address that the kernel has. */
-  #report(address: string, place: Place | undefined): void {
+  #report(address: string, addressState: AddressState | undefined): void {
     const { log, onChange } = this.#options;
     const { link } = this.#sites.get(address) ?? {};
-    if (place === 'held') log.info({ address, link: link?.name }, 'floating address taken');
-    if (place === 'parked') log.info({ address }, 'floating address handed over');
-    if (place === 'none') log.info({ address }, 'floating address removed');
+    if (addressState === 'held') log.info({ address, link: link?.name }, 'floating address taken');
+    if (addressState === 'parked') log.info({ address }, 'floating address handed over');
+    if (addressState === 'none') log.info({ address }, 'floating address removed');
     this.#isStale = true;
     onChange();
   }

@@ -5,7 +5,7 @@ import { ADDRESS_BYTES, formatAddress, parseAddress } from '../../../dataplane/w
  * firewall does not see them. `io/link-port.ts` appends an authentication tag.
  *
  *   +---------+---------+-----------+---------+-----------------------------------+
- *   | version |  count  | id length | node id | count × (kind, fitness, address)  |
+ *   | version |  count  | id length | node id | count × (kind, priority, address)  |
  *   +---------+---------+-----------+---------+-----------------------------------+
  *        1         1          1                            1       1       16
  */
@@ -25,7 +25,7 @@ export interface AddressEntry {
   readonly kind: (typeof KINDS)[number];
   readonly address: string;
   /** A node with a higher value takes the address from one with a lower value. */
-  readonly fitness: number;
+  readonly priority: number;
 }
 
 export interface FloatingMessage {
@@ -37,8 +37,8 @@ export function encodeFloatingMessage({ node, entries }: FloatingMessage): Uint8
   const id = new TextEncoder().encode(node);
   return Uint8Array.from([
     ...[VERSION, entries.length, id.length, ...id],
-    ...entries.flatMap(({ kind, fitness, address }) => [
-      ...[KINDS.indexOf(kind), fitness],
+    ...entries.flatMap(({ kind, priority, address }) => [
+      ...[KINDS.indexOf(kind), priority],
       ...(parseAddress(address) as Uint8Array),
     ]),
   ]);
@@ -57,8 +57,8 @@ export function decodeFloatingMessage(bytes: Uint8Array): FloatingMessage | unde
   const entries: AddressEntry[] = [];
   for (let at = first; at < end; at += ENTRY_BYTES) {
     const kind = KINDS[bytes[at] as number];
-    const fitness = bytes[at + 1] as number;
-    if (kind !== undefined) entries.push({ kind, fitness, address: formatAddress(bytes, at + 2) });
+    const priority = bytes[at + 1] as number;
+    if (kind !== undefined) entries.push({ kind, priority, address: formatAddress(bytes, at + 2) });
   }
   return { node: new TextDecoder().decode(bytes.subarray(HEADER_BYTES, first)), entries };
 }

@@ -16,7 +16,7 @@ import {
 } from '../../../tools/health/problems/core/rule.js';
 import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
 import type { RouteStatus } from '../../../tools/health/problems/wire/routes.js';
-import { isProxy, MADE_PROXY_NAME } from '../model/http-routes.js';
+import { isProxy, MANAGED_PROXY_NAME } from '../model/http-routes.js';
 
 const PATIENCE_MS = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000, check: 20_000 };
 
@@ -40,7 +40,7 @@ function findProxyFault(facts: Facts, { obstacle }: HttpFacts) {
     .filter((task) => first.isCurrent(task) && task.status.error)
     .sort((a, b) => b.createdAtMs - a.createdAtMs)[0];
   const image =
-    first.name === MADE_PROXY_NAME
+    first.name === MANAGED_PROXY_NAME
       ? "; 'shoal swarm update --label-add shoal.http.image=IMAGE' chooses another image"
       : '';
   return {

@@ -24,7 +24,7 @@ function hasHttpLabel(row: unknown): boolean {
 }
 
 /** This task of the leader keeps the service of the HTTP proxy, and its attachments to the networks of the routes. */
-export class ProxyKeeper {
+export class ProxyReconciler {
   readonly #group: ManagerGroup;
   #settledVersion = 0;
   /** No service has had a label for HTTP since a pass that found nothing to do. */

@@ -137,10 +137,10 @@ export function listNamesToCertify(sites: readonly HttpSite[]): string[] {
 }
 
 /** Shoal creates a proxy of this name if the swarm has routes and no proxy. */
-export const MADE_PROXY_NAME = 'shoal-http';
+export const MANAGED_PROXY_NAME = 'shoal-http';
 
 /** Returns whether Shoal has created the service as the swarm's proxy. */
-export function isMadeProxy(labels: Labels): boolean {
+export function isManagedProxy(labels: Labels): boolean {
   return isProxy(labels) && labels['shoal.http.made-with'] !== undefined;
 }
 

@@ -5,16 +5,16 @@ import type { Logger } from '../../../base/logger.js';
 import type { Assignments } from '../../../control/index.js';
 import { inNetnsOrHere } from '../../../dataplane/io/index.js';
 import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
-import { isProxyTask, PROXY_PORTS, taskIdOfRouteKey } from '../model/http-routes.js';
-import { type LoadResult, loadCaddyConfig, prepareReload } from './caddy-admin.js';
 import {
   buildCaddyConfig,
   type CaddyInput,
   NEWER_SETTINGS,
   type NewerSetting,
 } from '../core/caddy-config.js';
-import { type ProxyFiles, RUN_FOLDER } from './proxy-files.js';
 import { digestSites, listServedSites } from '../core/served-sites.js';
+import { isProxyTask, PROXY_PORTS, taskIdOfRouteKey } from '../model/http-routes.js';
+import { type LoadResult, loadCaddyConfig, prepareReload } from './caddy-admin.js';
+import { type ProxyFiles, RUN_FOLDER } from './proxy-files.js';
 
 const SYSCTLS = {
   // The task is on the networks of all routes, and must not be a router between them.

@@ -5,9 +5,9 @@ import {
   type NodeReport,
   type RouteFacts,
 } from '../../../tools/health/problems/index.js';
-import { judge, readPolicy } from '../../policy/index.js';
-import { type HttpRoute, isProxy, readRoutes, toRoutedServices } from '../model/http-routes.js';
+import { evaluatePolicy, readPolicy } from '../../policy/index.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
+import { type HttpRoute, isProxy, readRoutes, toRoutedServices } from '../model/http-routes.js';
 
 /** Reports the running tasks of the HTTP proxy on this node. */
 export function reportProxies(
@@ -49,7 +49,7 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
     });
     return proxies.find((name) => {
       const attempt = { source: { kind: 'service', name }, protocol: 'tcp', port } as const;
-      return judge(policy, attempt, (one) => labelsOf.get(one)).verdict === 'denied';
+      return evaluatePolicy(policy, attempt, (one) => labelsOf.get(one)).verdict === 'denied';
     });
   };
   const byHost = new Map(sites.map((site) => [site.host, site]));

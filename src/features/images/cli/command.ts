@@ -3,8 +3,8 @@ import { shortImageName } from '../../../base/image-name.js';
 import { readPlatform } from '../../../cli/compose/build.js';
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
 import { formatBuiltImage } from '../../../model/images.js';
-import { platformOf } from './local-engine.js';
 import { choosePlatform, countPlatforms } from '../core/platform.js';
+import { platformOf } from './local-engine.js';
 import { withSavedImage } from './saved.js';
 import { withImageSession } from './session.js';
 

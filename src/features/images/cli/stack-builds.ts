@@ -10,10 +10,10 @@ import type { PlannedService } from '../../../cli/stack/check.js';
 import { withLabel } from '../../../cli/stack/update.js';
 import { isHostImage } from '../../../model/host-image.js';
 import { BUILT_HOST, formatBuiltImage, isBuiltImage, toComponent } from '../../../model/images.js';
+import { choosePlatform, countPlatforms, withoutVariant } from '../core/platform.js';
 import { buildImage, checkPaths, secretArguments } from './build.js';
 import { fingerprintImage, hashOf } from './fingerprint.js';
 import { type BuiltImage, platformOf } from './local-engine.js';
-import { choosePlatform, countPlatforms, withoutVariant } from '../core/platform.js';
 import { withSavedImage } from './saved.js';
 import type { ImageSession } from './session.js';
 

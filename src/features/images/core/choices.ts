@@ -16,7 +16,7 @@ export interface PeerOffer extends Offer {
 }
 
 /**
- * Lets one node of a site at a time fetch an image from afar, by the one-bit mutual exclusion of Burns and Lamport. A node
+ * Lets one node of a site at a time fetch an image from another site, by the one-bit mutual exclusion of Burns and Lamport. A node
  * shows its claim before it asks the others, so of two nodes at least one sees the other's.
  *
  * @param wasClaiming The node's claim was visible during all of these answers.

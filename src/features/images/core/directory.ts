@@ -29,7 +29,7 @@ const byAge = (a: NodeView | TaskObject, b: NodeView | TaskObject) =>
   a.createdAtMs - b.createdAtMs || compareText(a.id, b.id);
 
 /** All managers keep the built images. A single manager shares that job with its oldest active worker. */
-export function listKeepers(state: SwarmState): NodeView[] {
+export function listReplicaHolders(state: SwarmState): NodeView[] {
   const managers = state.nodes().filter(isManager);
   if (managers.length > 1) return managers;
   const workers = state
@@ -39,8 +39,8 @@ export function listKeepers(state: SwarmState): NodeView[] {
   return [...managers, ...workers.sort(byAge).slice(0, 1)];
 }
 
-export const isKeeper = (state: SwarmState, nodeId: string): boolean =>
-  listKeepers(state).some(({ id }) => id === nodeId);
+export const isReplicaHolder = (state: SwarmState, nodeId: string): boolean =>
+  listReplicaHolders(state).some(({ id }) => id === nodeId);
 
 /** Returns the built images that services, their rollbacks and their remaining tasks need. */
 export function listBuiltImages(state: SwarmState): string[] {
@@ -52,7 +52,7 @@ export function listBuiltImages(state: SwarmState): string[] {
 }
 
 export function mayHave(state: SwarmState, nodeId: string, image: string): boolean {
-  if (isBuiltImage(image) && isKeeper(state, nodeId)) return true;
+  if (isBuiltImage(image) && isReplicaHolder(state, nodeId)) return true;
   // A node restarts an ended task by itself while it is cut off, so the desired state counts too.
   const isNeeded = ({ status, desiredState }: TaskObject) =>
     !isTerminal(status.state) || !isTerminal(desiredState);
@@ -97,7 +97,9 @@ export function findSources(
   const rivals = [...new Set(waiting.map(({ nodeId }) => String(nodeId)))]
     .filter((id) => !holders.includes(id))
     .slice(0, RIVALS_MAX);
-  const spare = isBuiltImage(image) ? listKeepers(state).filter((one) => usable.includes(one)) : [];
+  const spare = isBuiltImage(image)
+    ? listReplicaHolders(state).filter((one) => usable.includes(one))
+    : [];
   const rest = nodes.filter((node) => isNear(node) || !isBehindMeter(node));
   const others = [...new Set([...spare, ...rest.filter(isNear), ...rest].map(({ id }) => id))]
     .filter((id) => !holders.includes(id) && !rivals.includes(id))

@@ -1,8 +1,20 @@
 import { randomInt } from 'node:crypto';
 import * as z from 'zod';
 import { ApiError } from '../../../api/index.js';
-import { findSources, isKeeper, listBuiltImages, mayHave, type SwarmState } from '../core/directory.js';
-import { type ImageSources, keptAnswer, NEAR_MAX, PEER_PATHS, sourcesAnswer } from '../wire/protocol.js';
+import {
+  findSources,
+  isReplicaHolder,
+  listBuiltImages,
+  mayHave,
+  type SwarmState,
+} from '../core/directory.js';
+import {
+  type ImageSources,
+  keptAnswer,
+  NEAR_MAX,
+  PEER_PATHS,
+  sourcesAnswer,
+} from '../wire/protocol.js';
 import { askManager, type ImageSwarm, type ManagerState, PeerError } from './swarm.js';
 
 /** A transfer has a request for each layer, and a worker asks a manager about them once in this time. */
@@ -30,7 +42,7 @@ export function answerSources(
 export async function answerKept(state: ManagerState, nodeId: string) {
   if ((await state.fresh()) !== undefined)
     throw new ApiError({ code: 'API_UNAVAILABLE' }, 'the managers have no quorum');
-  return { images: isKeeper(state, nodeId) ? listBuiltImages(state) : [] };
+  return { images: isReplicaHolder(state, nodeId) ? listBuiltImages(state) : [] };
 }
 
 /** Gets the answers that only managers have: from this node's own state, or else from one of them. */

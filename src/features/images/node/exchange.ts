@@ -22,13 +22,13 @@ import {
 } from '../../../model/images.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { EngineImages, ImageOrder } from '../../../runtime/index.js';
+import * as wire from '../wire/protocol.js';
 import { answerGrant, answerKept, answerSources, ImageAuthority } from './authority.js';
 import { BlobStore, type BlobStoreOptions } from './blob-store.js';
 import { Fetch, type FetchOrder, type FetchParts } from './fetch.js';
-import { Keeper } from './replicator.js';
 import { LocalImages } from './local-images.js';
-import { Proofs } from './manifest-store.js';
-import * as wire from '../wire/protocol.js';
+import { ManifestStore } from './manifest-store.js';
+import { ImageReplicator } from './replicator.js';
 import { ImageServer, LATER } from './server.js';
 import { decodeBlob, hold, type ImageSwarm, watchPauses } from './swarm.js';
 
@@ -57,7 +57,7 @@ export interface ExchangeOptions extends Omit<BlobStoreOptions, 'keptConfigs'> {
 
 /** Joins the parts that get, serve and keep images, and answers their routes. */
 export class ImageExchange {
-  readonly keeper: Keeper;
+  readonly replicator: ImageReplicator;
   readonly #parts: FetchParts;
   readonly #server: ImageServer;
   readonly #closing = new AbortController();
@@ -71,9 +71,9 @@ export class ImageExchange {
       (await authority.kept()).flatMap((image) => parseBuiltImage(image) ?? []);
     const local = new LocalImages(new BlobStore({ ...disk, keptConfigs }), engine, signal);
     const slots = new WorkSlots(DOWNLOADS_MAX, DOWNLOAD_SLOT_MS);
-    const proofs = new Proofs(manifestsFolder, swarm, signal);
-    this.#parts = { swarm, local, authority, proofs, slots };
-    this.keeper = new Keeper(this.#parts, (image) => this.#keep(image), signal);
+    const manifestStore = new ManifestStore(manifestsFolder, swarm, signal);
+    this.#parts = { swarm, local, authority, manifestStore, slots };
+    this.replicator = new ImageReplicator(this.#parts, (image) => this.#keep(image), signal);
     this.#server = new ImageServer(
       this.#parts,
       (image, platform) => this.#jobs.get(`engine ${image}`)?.fetch.stateFor(platform) ?? 'none',
@@ -99,7 +99,7 @@ export class ImageExchange {
   /** Gets the manifests of a pinned image that the engine has just pulled. It never rejects. */
   async afterPull(image: string, auth: string | undefined): Promise<void> {
     const engine = this.#parts.local.engine();
-    if (engine !== undefined) await this.#parts.proofs.collect(image, auth, engine);
+    if (engine !== undefined) await this.#parts.manifestStore.collect(image, auth, engine);
   }
 
   close(): void {
@@ -133,7 +133,7 @@ export class ImageExchange {
   commit({ query }: Call): Reply {
     const state = this.#requireUploads();
     const { image } = readBody(builtRequest, Object.fromEntries(query));
-    return longOperation(() => this.keeper.commit(state, image));
+    return longOperation(() => this.replicator.commit(state, image));
   }
 
   async sources(call: Call): Promise<Reply> {
@@ -154,7 +154,7 @@ export class ImageExchange {
     const request = readBody(wire.pulledRequest, await call.body());
     const { id } = this.#askerOf(call);
     answerGrant(this.#requireState(), id, request.image);
-    const answer = await this.#parts.proofs.answer(id, request);
+    const answer = await this.#parts.manifestStore.answer(id, request);
     return answer === undefined ? LATER : json(answer);
   }
 

@@ -3,8 +3,6 @@ import { ApiError } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import type { WorkSlots } from '../../../base/io/work-slots.js';
 import { CONFIG_BYTES_MAX, parseBuiltImage } from '../../../model/images.js';
-import type { ImageAuthority } from './authority.js';
-import { DiskFull, WrongContent } from './blob-store.js';
 import {
   chooseConfig,
   chooseTurn,
@@ -12,9 +10,7 @@ import {
   type PeerOffer,
   rankSources,
 } from '../core/choices.js';
-import type { LocalImages, NeedBlob } from './local-images.js';
-import type { Proof } from '../wire/manifests.js';
-import type { Proofs } from './manifest-store.js';
+import type { ManifestChain } from '../wire/manifests.js';
 import {
   BYTES_HEADER,
   type ImageSources,
@@ -24,6 +20,10 @@ import {
   PEER_PATHS,
   STATUS_LATER,
 } from '../wire/protocol.js';
+import type { ImageAuthority } from './authority.js';
+import { DiskFull, WrongContent } from './blob-store.js';
+import type { LocalImages, NeedBlob } from './local-images.js';
+import type { ManifestStore } from './manifest-store.js';
 import { askUntilDone, decodeBlob, type ImageSwarm, PeerError, request } from './swarm.js';
 
 /** A node is no longer asked after this many failures without progress. */
@@ -39,13 +39,13 @@ export interface FetchParts {
   readonly swarm: ImageSwarm;
   readonly local: LocalImages;
   readonly authority: ImageAuthority;
-  readonly proofs: Proofs;
+  readonly manifestStore: ManifestStore;
   readonly slots: WorkSlots;
 }
 
 export interface FetchOrder {
   readonly image: string;
-  /** A keeper wants the image in its store, and needs no engine. */
+  /** A replica holder wants the image in its store, and needs no engine. */
   readonly target: 'engine' | 'store';
   /** Pulls from the registry. The node does that if its site lacks the image, before it asks nodes elsewhere. */
   readonly pull?: ((signal: AbortSignal) => Promise<void>) | undefined;
@@ -182,15 +182,15 @@ export class Fetch {
   ): Promise<readonly string[]> {
     const names = (some: readonly PeerOffer[]) =>
       some.flatMap(({ state, peer }) => (state === 'has' ? peer.hostname : [])).join(', ');
-    const proof =
-      (await this.#parts.proofs.read(this.#order.image, this.#platform ?? '')) ??
-      (await this.#askForProof(offers)) ??
-      (await this.#askForProof(await askManagers()));
-    if (proof !== undefined) {
-      if (proof.configs.every((config) => rankSources(offers, config).length === 0))
+    const chain =
+      (await this.#parts.manifestStore.read(this.#order.image, this.#platform ?? '')) ??
+      (await this.#askForChain(offers)) ??
+      (await this.#askForChain(await askManagers()));
+    if (chain !== undefined) {
+      if (chain.configs.every((config) => rankSources(offers, config).length === 0))
         this.#doubt = `the image on ${names(offers)} does not match its digest`;
       else this.#doubt = undefined;
-      return proof.configs;
+      return chain.configs;
     }
     let managers = [...offers, ...(await askManagers())].filter(
       ({ state, peer }) => state === 'has' && peer.isManager,
@@ -206,16 +206,16 @@ export class Fetch {
     return config === undefined ? [] : [config];
   }
 
-  async #askForProof(offers: readonly PeerOffer[]): Promise<Proof | undefined> {
-    const { swarm, proofs } = this.#parts;
+  async #askForChain(offers: readonly PeerOffer[]): Promise<ManifestChain | undefined> {
+    const { swarm, manifestStore } = this.#parts;
     const json = { image: this.#order.image, platform: this.#platform ?? '' };
     for (const { peer, hasManifests } of offers) {
       if (!hasManifests || this.#hasFailed(peer)) continue;
       try {
         const call = { nodeId: peer.id, path: PEER_PATHS.manifests, json };
         const { manifests } = await askUntilDone(swarm, call, manifestsAnswer, this.#signal);
-        const proof = await proofs.accept(json.image, json.platform, manifests);
-        if (proof !== undefined) return proof;
+        const chain = await manifestStore.accept(json.image, json.platform, manifests);
+        if (chain !== undefined) return chain;
         swarm.log.warn({ image: json.image, from: peer.hostname }, 'wrong image manifests refused');
         this.#fail(peer, 'its manifests do not match the digest', FAILURES_MAX);
       } catch (error) {

@@ -194,7 +194,7 @@ export class LocalImages {
   async #saveIncomplete(manifest: Manifest): Promise<Contents> {
     const engine = this.requireEngine();
     const configDigest = manifest.config.digest;
-    // The keeper removes a local tag that a crash leaves behind.
+    // The replicator removes a local tag that a crash leaves behind.
     const tag = localTagOf(`blobs@${configDigest}`) ?? '';
     await engine.load(packBlobIndex(manifest, tag), tag, this.#closing);
     await this.#export(tag, unpackFiles).finally(() => engine.untag(tag).catch(() => {}));

@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import { compareText } from '../../../base/collections.js';
 import { digestHex } from '../../../model/images.js';
 import type { EngineImages } from '../../../runtime/index.js';
-import { digestOfText, followChain, type Proof, pinOf } from '../wire/manifests.js';
+import { digestOfText, followChain, type ManifestChain, pinOf } from '../wire/manifests.js';
 import { PEER_PATHS, type Pulled, type PulledAnswer, pulledAnswer } from '../wire/protocol.js';
-import { fetchProof } from './registry.js';
+import { fetchChain } from './registry.js';
 import { askUntilDone, hold, type ImageSwarm, PeerError } from './swarm.js';
 
 /** A node keeps the manifests of this many images, besides those that its tasks or the services name. */
@@ -25,7 +25,7 @@ interface Turns {
  * Keeps the manifests of pinned images, and gets them after a pull. A registry may count each read as a pull, so one node
  * of a platform reads them for the swarm, and all managers keep them.
  */
-export class Proofs {
+export class ManifestStore {
   readonly #folder: string;
   readonly #swarm: ImageSwarm;
   readonly #closing: AbortSignal;
@@ -41,19 +41,19 @@ export class Proofs {
   }
 
   /** A damaged file has another hash, and so counts as missing. */
-  async read(image: string, platform: string): Promise<Proof | undefined> {
+  async read(image: string, platform: string): Promise<ManifestChain | undefined> {
     const folder = this.#folderOf(image);
     const names = await fs.readdir(folder).catch(() => []);
     const texts = names.map((name) => fs.readFile(join(folder, name), 'utf8').catch(() => ''));
-    return followChain(image, platform, await Promise.all(texts)).proof;
+    return followChain(image, platform, await Promise.all(texts)).chain;
   }
 
-  /** Keeps the texts if they are a proof, and returns it even if the disk fails. */
+  /** Keeps the texts if they are a whole chain, and returns it even if the disk fails. */
   async accept(image: string, platform: string, texts: readonly string[]) {
-    const { proof } = followChain(image, platform, texts);
-    if (proof !== undefined && (await this.read(image, platform)) === undefined)
-      await this.#write(image, proof).catch(({ message }: Error) => this.#warn(image, message));
-    return proof;
+    const { chain } = followChain(image, platform, texts);
+    if (chain !== undefined && (await this.read(image, platform)) === undefined)
+      await this.#write(image, chain).catch(({ message }: Error) => this.#warn(image, message));
+    return chain;
   }
 
   /** Gets the manifests of an image that the engine has just pulled. It never rejects. */
@@ -79,14 +79,14 @@ export class Proofs {
     const { image, platform, manifests } = request;
     const turns = this.#turnsOf(`${pinOf(image)} ${platform}`);
     if (manifests !== undefined) {
-      const proof = await this.accept(image, platform, manifests);
-      if (proof !== undefined || turns.running?.nodeId === nodeId) turns.running?.end();
+      const chain = await this.accept(image, platform, manifests);
+      if (chain !== undefined || turns.running?.nodeId === nodeId) turns.running?.end();
       return { manifests: [], isYourTurn: false };
     }
     for (;;) {
       const { running } = turns;
-      const proof = await this.read(image, platform);
-      if (proof !== undefined) return { manifests: [...proof.manifests], isYourTurn: false };
+      const chain = await this.read(image, platform);
+      if (chain !== undefined) return { manifests: [...chain.manifests], isYourTurn: false };
       if (turns.running !== running) continue;
       if (running === undefined)
         return { manifests: [], isYourTurn: turns.count < TURNS_MAX && this.#begin(turns, nodeId) };
@@ -130,20 +130,20 @@ export class Proofs {
       .flatMap(({ id, isManager }) => (isManager ? id : []))
       .concat(swarm.state() ? swarm.self() : [])
       .sort(compareText);
-    let proof = await this.read(image, platform);
+    let chain = await this.read(image, platform);
     let answer: PulledAnswer | undefined;
     for (const id of managers) answer ??= await this.#tell(id, { image, platform });
     if (answer === undefined) return;
-    proof ??= await this.accept(image, platform, answer.manifests);
+    chain ??= await this.accept(image, platform, answer.manifests);
     if (!answer.isYourTurn) return;
     try {
       const config = await engine.registryConfig();
       const signal = AbortSignal.any([this.#closing, AbortSignal.timeout(swarm.times.answerMs)]);
-      proof ??= await fetchProof({ image, platform, auth, config, signal });
-      await this.accept(image, platform, proof.manifests);
+      chain ??= await fetchChain({ image, platform, auth, config, signal });
+      await this.accept(image, platform, chain.manifests);
     } finally {
       // An empty list ends the turn too.
-      const manifests = [...(proof?.manifests ?? [])];
+      const manifests = [...(chain?.manifests ?? [])];
       await Promise.all(managers.map((id) => this.#tell(id, { image, platform, manifests })));
     }
   }
@@ -158,12 +158,12 @@ export class Proofs {
     );
   }
 
-  async #write(image: string, { manifests }: Proof): Promise<void> {
+  async #write(image: string, { manifests }: ManifestChain): Promise<void> {
     const folder = this.#folderOf(image);
     await fs.mkdir(folder, { recursive: true, mode: 0o700 });
     for (const text of manifests) {
       const path = join(folder, digestHex(digestOfText(text)));
-      // Another platform's proof may be reading the same index.
+      // Another platform's chain may be reading the same index.
       if ((await fs.readFile(path, 'utf8').catch(() => '')) !== text)
         await fs.writeFile(path, text);
     }

@@ -12,9 +12,9 @@ import { isBuiltImage, UPLOAD_PATHS } from '../../../model/images.js';
 import { isTerminal } from '../../../model/service-model.js';
 import { EngineImages, type ImageOrder, type ImagePeers } from '../../../runtime/index.js';
 import type { ImagePeer } from '../core/choices.js';
+import { PEER_PATHS, TIMES } from '../wire/protocol.js';
 import { distributionRoute, pinImage } from './distribution.js';
 import type { ImageExchange } from './exchange.js';
-import { PEER_PATHS, TIMES } from '../wire/protocol.js';
 
 const TICK_MS = 60_000;
 
@@ -91,7 +91,7 @@ export class NodeImages implements ImagePeers {
   }
 
   async problems(): Promise<readonly string[]> {
-    return (await this.#exchange)?.keeper.problems ?? [];
+    return (await this.#exchange)?.replicator.problems ?? [];
   }
 
   async close(): Promise<void> {
@@ -114,7 +114,7 @@ export class NodeImages implements ImagePeers {
         services.some(({ spec, previousSpec = spec }) =>
           [spec, previousSpec].some(({ task }) => isBuiltImage(task.container.image)),
         );
-      if (isUsed) await (await this.#open()).keeper.tick(Date.now());
+      if (isUsed) await (await this.#open()).replicator.tick(Date.now());
     } catch (error) {
       this.#options.log.warn({ error: errorMessage(error) }, 'upkeep of images failed');
     }

@@ -13,7 +13,7 @@ import {
   CHAIN_BYTES_MAX,
   digestOfText,
   followChain,
-  type Proof,
+  type ManifestChain,
   parseManifest,
   platformJson,
 } from '../wire/manifests.js';
@@ -80,11 +80,11 @@ export function listEndpoints({
   return [...mirrors, { host: HUB_API, login }].map((one) => ({ ...one, repository }));
 }
 
-export const fetchProof = (order: RegistryOrder): Promise<Proof> =>
+export const fetchChain = (order: RegistryOrder): Promise<ManifestChain> =>
   askEndpoints(order, async (registry) => {
     for (const texts: string[] = []; ; ) {
-      const { proof, missing } = followChain(order.image, order.platform, texts);
-      if (proof !== undefined) return proof;
+      const { chain, missing } = followChain(order.image, order.platform, texts);
+      if (chain !== undefined) return chain;
       if (missing === undefined) throw new Error(`no usable manifest for ${order.platform}`);
       texts.push((await registry.read('manifests', missing)).text);
     }

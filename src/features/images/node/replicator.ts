@@ -2,24 +2,24 @@ import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
 import { type CommittedImage, localTagOf, parseBuiltImage } from '../../../model/images.js';
 import type { NodeView } from '../../../model/swarm-model.js';
-import { UNUSED_MS } from './blob-store.js';
-import { listBuiltImages, listKeepers, type SwarmState } from '../core/directory.js';
-import type { FetchParts } from './fetch.js';
+import { listBuiltImages, listReplicaHolders, type SwarmState } from '../core/directory.js';
 import { PEER_PATHS } from '../wire/protocol.js';
+import { UNUSED_MS } from './blob-store.js';
+import type { FetchParts } from './fetch.js';
 import { askUntilDone } from './swarm.js';
 
 /** Copies are checked and old images removed this often. */
 const SWEEP_MS = 600_000;
 
 /** Keeps the copies of built images that the swarm needs, and removes the images that it needs no more. */
-export class Keeper {
+export class ImageReplicator {
   /** Each has the form `what is wrong: what to do`. */
   problems: readonly string[] = [];
   readonly #parts: FetchParts;
   readonly #fetch: (image: string) => Promise<void>;
   readonly #closing: AbortSignal;
   readonly #unusedSinceMs = new Map<string, number>();
-  /** These were the keepers and images at the last repair without a problem. */
+  /** These were the replica holders and images at the last repair without a problem. */
   #repaired = '';
   #sweptAtMs = Number.NEGATIVE_INFINITY;
 
@@ -30,13 +30,13 @@ export class Keeper {
     this.#closing = closing;
   }
 
-  /** Resolves when a second node has an uploaded image. The other keepers go on copying it. */
+  /** Resolves when a second node has an uploaded image. The other replica holders go on copying it. */
   async commit(state: SwarmState, image: string): Promise<CommittedImage> {
     const { swarm, local } = this.#parts;
     if (!(await local.store.hasImage(parseBuiltImage(image) ?? '')))
       throw new Error('parts of the image are missing on the manager: send it again');
     const nodes = state.nodes().flatMap((one) => (one.id === swarm.self() ? hostnameOf(one) : []));
-    const others = listKeepers(state).filter(({ id }) => id !== swarm.self());
+    const others = listReplicaHolders(state).filter(({ id }) => id !== swarm.self());
     if (others.length === 0 && state.nodes().length === 1) return { nodes };
     if (others.length === 0)
       return {
@@ -72,7 +72,9 @@ export class Keeper {
     const { swarm } = this.#parts;
     const state = swarm.state();
     const images = state === undefined ? [] : listBuiltImages(state);
-    const workers = state ? listKeepers(state).filter(({ spec }) => spec.role === 'worker') : [];
+    const workers = state
+      ? listReplicaHolders(state).filter(({ spec }) => spec.role === 'worker')
+      : [];
     const wanted = JSON.stringify([images, workers.map(({ id }) => id)]);
     if (wanted === this.#repaired && !isDue) return;
     const problems: string[] = [];
@@ -100,7 +102,7 @@ export class Keeper {
     }
   }
 
-  /** The keepers have what a rollback needs, and the engine keeps the images of the tasks in the history. */
+  /** The replica holders have what a rollback needs, and the engine keeps the images of the tasks in the history. */
   async #sweepEngine(nowMs: number): Promise<void> {
     const engine = this.#parts.local.engine();
     const tags = (await engine?.listLocalTags()) ?? [];

@@ -5,7 +5,6 @@ import type * as z from 'zod';
 import { ApiError, json, type Reply } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import { isBuiltImage } from '../../../model/images.js';
-import type { FetchParts } from './fetch.js';
 import {
   BYTES_HEADER,
   type contentRequest,
@@ -14,6 +13,7 @@ import {
   type offerRequest,
   STATUS_LATER,
 } from '../wire/protocol.js';
+import type { FetchParts } from './fetch.js';
 import { hold } from './swarm.js';
 
 /** A node sends this many blobs at a time. Further nodes wait, and then find more sources. */
@@ -45,15 +45,15 @@ export class ImageServer {
   }
 
   async offer(asker: Asker, { image, platform, needsConfig }: z.infer<typeof offerRequest>) {
-    const { proofs } = this.#parts;
+    const { manifestStore } = this.#parts;
     // A fetch may end during the search, and the image must then be in one of the two answers.
     const stateBefore = this.#stateOf(image, platform);
     const held = await this.#find(image, platform);
     const state = this.#stateOf(image, platform);
     const isPulled = platform !== undefined && !isBuiltImage(image);
     // Without the manifests, which follow a pull, the rest of the site would pull the image again.
-    if (isPulled && held !== undefined) await proofs.settle(image);
-    const hasManifests = isPulled && (await proofs.read(image, platform)) !== undefined;
+    if (isPulled && held !== undefined) await manifestStore.settle(image);
+    const hasManifests = isPulled && (await manifestStore.read(image, platform)) !== undefined;
     const answer = (offer: Offer) => json({ ...offer, hasManifests } satisfies Offer);
     if (held === undefined) return answer({ state: state === 'none' ? stateBefore : state });
     if (isPulled && !hasManifests && state === 'fetching') return answer({ state });
@@ -67,9 +67,9 @@ export class ImageServer {
 
   async manifests(asker: Asker, { image, platform }: z.infer<typeof manifestsRequest>) {
     await this.#authorize(asker, image);
-    const proof = await this.#parts.proofs.read(image, platform);
-    if (proof === undefined) throw notFound();
-    return json({ manifests: proof.manifests });
+    const chain = await this.#parts.manifestStore.read(image, platform);
+    if (chain === undefined) throw notFound();
+    return json({ manifests: chain.manifests });
   }
 
   async content(asker: Asker, request: z.infer<typeof contentRequest>): Promise<Reply> {

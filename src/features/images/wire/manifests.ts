@@ -26,7 +26,7 @@ const documentJson = z.union([
 
 export const parseManifest = (text: string) => documentJson.safeParse(parseJson(text)).data;
 
-export interface Proof {
+export interface ManifestChain {
   /** The registry's exact texts, from the one that the service names downwards. */
   readonly manifests: readonly string[];
   /** The image has several configurations on a platform if its index lists variants of the processor. */
@@ -42,13 +42,13 @@ export const pinOf = (image: string): string => image.split('@')[1] ?? '';
  * Follows a pinned image's digest through any texts, which it knows only by their hashes (OCI Image Format, image-index.md
  * and manifest.md).
  *
- * @returns The proof, or else the digest of the next text that it needs, or neither if no text can help.
+ * @returns The chain, or else the digest of the next text that it needs, or neither if no text can help.
  */
 export function followChain(
   image: string,
   platform: string,
   texts: readonly string[],
-): { readonly proof?: Proof; readonly missing?: string } {
+): { readonly chain?: ManifestChain; readonly missing?: string } {
   const byDigest = new Map(texts.map((text) => [digestOfText(text), text]));
   const manifests: string[] = [];
   const configs: string[] = [];
@@ -65,5 +65,5 @@ export function followChain(
       if (!its || `${its.os}/${its.architecture}` === platform) digests.add(next);
   }
   const fits = Buffer.byteLength(JSON.stringify(manifests)) <= CHAIN_BYTES_MAX;
-  return configs.length > 0 && fits ? { proof: { manifests, configs } } : {};
+  return configs.length > 0 && fits ? { chain: { manifests, configs } } : {};
 }

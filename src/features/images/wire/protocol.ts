@@ -79,7 +79,7 @@ export type PulledAnswer = z.infer<typeof pulledAnswer>;
 export const keptAnswer = z.object({ images: z.array(z.string()) });
 
 export const offerAnswer = z.object({
-  /** A node that is `claiming` asks its site whether it may fetch the image from afar, which is then `fetching`. */
+  /** A node that is `claiming` asks its site whether it may fetch the image from another site, which is then `fetching`. */
   state: z.enum(['none', 'claiming', 'fetching', 'has']),
   config: digestSchema.optional(),
   /** The node can send the image without saving it from its engine first. */

@@ -12,7 +12,13 @@ import {
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import { formatIdentity, type Identity } from './identity.js';
-import { type FlowAttempt, judge, type PolicyScope, readPolicy, type Verdict } from './policy.js';
+import {
+  evaluatePolicy,
+  type FlowAttempt,
+  type PolicyScope,
+  readPolicy,
+  type Verdict,
+} from './policy.js';
 import { coversAddress, findReachRule, readReach } from './reach.js';
 
 export interface CheckedNetwork {
@@ -92,7 +98,7 @@ export function ruleOn(
     swarm: 'the swarm',
   };
   const find = (name: string) => swarm.services.get(name)?.labels;
-  const { verdict, rule } = judge(policy, { source, ...attemptOf(ports) }, find);
+  const { verdict, rule } = evaluatePolicy(policy, { source, ...attemptOf(ports) }, find);
   if (rule !== undefined) {
     const text = formatAcceptRule(rule);
     const reason = `the rule ${text} of ${owners[rule.scope]} allows it`;

@@ -1,4 +1,4 @@
-/** This file defines what the labels of policy mean. All executors must agree with `judge`. */
+/** This file defines what the labels of policy mean. All executors must agree with `evaluatePolicy`. */
 import { readLabel } from '../../../model/labels.js';
 import type { AcceptRule, Ports, RuleProtocol, RuleSource } from '../../../model/policy-rules.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
@@ -117,7 +117,7 @@ export function coversPort(
 }
 
 /** Decides a new flow. This is the reference for the data paths, `shoal policy check` and `shoal trace`. */
-export function judge(
+export function evaluatePolicy(
   policy: Policy | undefined,
   attempt: FlowAttempt,
   find: FindService,

@@ -21,7 +21,7 @@ import type { RefusedFlow } from '../../../tools/health/problems/wire/node-repor
 /** The services of a stack are created one after the other. */
 const DEPLOYMENT_MS = 30_000;
 
-/** The flows that one service's rules have judged are one problem. */
+/** The flows that one service's rules have evaluated are one problem. */
 const refusedFlows =
   (verdict: RefusedFlow['verdict']): Rule =>
   (scene) => {

@@ -18,7 +18,7 @@ import { type Edge, formatEdgeKey, MANY_OUTSIDE, OUTSIDE, type SwarmEdge } from 
 import { PAIR_PORTS_MAX } from './flow-history.js';
 import { formatEdgePort, formatEnd, listFlowNames } from './flows.js';
 import { parsePolicyIdentity } from './identity.js';
-import { coversPort, judge, readPolicy } from './policy.js';
+import { coversPort, evaluatePolicy, readPolicy } from './policy.js';
 import { findReachRule, type Reach, readReach } from './reach.js';
 
 /** The maps have the labels of each object by its name. */
@@ -126,7 +126,8 @@ function listUnruled<One extends Edge>(
     const source = parsePolicyIdentity(edge.source);
     // The clients of published ports need no rule.
     return (
-      source.kind !== 'ingress' && judge(policy, { ...edge, source }, find).verdict !== 'allowed'
+      source.kind !== 'ingress' &&
+      evaluatePolicy(policy, { ...edge, source }, find).verdict !== 'allowed'
     );
   });
 }

@@ -1,12 +1,12 @@
 import type { Assignments } from '../../../control/index.js';
 import { type Edge, OUTSIDE } from '../wire/flows.js';
-import { parseIdentity } from './identity.js';
-import { judge, readIngressPolicy, readPolicy } from './policy.js';
+import { parsePolicyIdentity } from './identity.js';
+import { evaluatePolicy, readIngressPolicy, readPolicy } from './policy.js';
 import { readReach } from './reach.js';
 import { reachesOutside } from './suggest.js';
 
 /** Returns a function that gives the verdict which a flow would get by the present labels. */
-export function createJudge({ services, networks, cluster }: Assignments) {
+export function createEvaluator({ services, networks, cluster }: Assignments) {
   const byName = new Map(services.map((service) => [service.name, service]));
   const find = (name: string) => byName.get(name)?.labels;
   const swarm = cluster.policyLabels ?? {};
@@ -27,8 +27,11 @@ export function createJudge({ services, networks, cluster }: Assignments) {
   };
   return (edge: Omit<Edge, 'verdict'>): Edge['verdict'] => {
     if (!edge.destination.startsWith(OUTSIDE))
-      return judge(policyOf(edge), { ...edge, source: parsePolicyIdentity(edge.source) }, find)
-        .verdict;
+      return evaluatePolicy(
+        policyOf(edge),
+        { ...edge, source: parsePolicyIdentity(edge.source) },
+        find,
+      ).verdict;
     const reach = readReach(serviceOf(edge.source)?.labels ?? {}, swarm);
     if (reach === undefined || reachesOutside(reach, edge)) return 'allowed';
     return reach.mode === 'audit' ? 'audited' : 'denied';

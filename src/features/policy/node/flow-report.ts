@@ -9,6 +9,7 @@ import {
   type RefusedFlow,
 } from '../../../tools/health/problems/index.js';
 import { createNotice } from '../../../tools/health/problems/node/host-notices.js';
+import { createEvaluator } from '../core/verdicts.js';
 import {
   FLOW_WINDOW_MS,
   findPolicyFlaws,
@@ -20,7 +21,6 @@ import {
   readPolicy,
   readReach,
 } from '../index.js';
-import { createJudge } from '../core/verdicts.js';
 
 /** A denial is the policy at work, and is listed only while it goes on. */
 const RECENT_MS = 600_000;
@@ -31,11 +31,11 @@ const UNKNOWN_FLOWS_MIN = 100;
 export function reportRefusedFlows({ flows, assignments }: SwarmView<'flows'>): RefusedFlow[] {
   const { edges } = flows.read({ sinceMs: FLOW_WINDOW_MS }, ({ verdict }) => verdict !== 'allowed');
   if (edges.length === 0) return [];
-  const judge = createJudge(assignments);
+  const evaluate = createEvaluator(assignments);
   return edges
     .filter(({ verdict, lastAgeMs }) => verdict === 'audited' || lastAgeMs < RECENT_MS)
     .filter(({ source, count }) => source !== 'unknown' || count >= UNKNOWN_FLOWS_MIN)
-    .filter((edge) => judge(edge) === edge.verdict)
+    .filter((edge) => evaluate(edge) === edge.verdict)
     .sort((a, b) => b.count - a.count)
     .slice(0, LISTED_MAX)
     .map((edge) => {

@@ -5,6 +5,7 @@ import { entryOf, groupBy } from '../../../base/collections.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
 import { listTcpConnections, type TcpConnections } from '../../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../../dataplane/overlay/index.js';
+import { createEvaluator } from '../core/verdicts.js';
 import {
   type AgedEdge,
   EDGES_MAX,
@@ -12,7 +13,6 @@ import {
   formatIdentity,
   identifyEndpoint,
 } from '../index.js';
-import { createJudge } from '../core/verdicts.js';
 
 /**
  * Lists the TCP connections that this node's endpoints have accepted from their overlay networks. A pool of connections
@@ -44,7 +44,7 @@ export async function listOpenEdges({
           record.addresses.map((cidr) => [withoutPrefix(cidr), keyOf(record)] as const),
         ),
     ]);
-  const judge = createJudge(assignments);
+  const evaluate = createEvaluator(assignments);
   const edges = new Map<string, AgedEdge>();
   const own = endpoints.own().flatMap(([, one]) => (networks.has(one.record.networkId) ? one : []));
   for (const group of groupBy(own, ({ netnsId }) => netnsId).values()) {
@@ -64,7 +64,7 @@ export async function listOpenEdges({
         protocol: 'tcp',
         port,
       } as const;
-      const edge = { ...flow, verdict: judge(flow) };
+      const edge = { ...flow, verdict: evaluate(flow) };
       const open = (edges.get(formatEdgeKey(edge))?.open ?? 0) + count;
       edges.set(formatEdgeKey(edge), { ...edge, count: 0, open, firstAgeMs: 0, lastAgeMs: 0 });
     }

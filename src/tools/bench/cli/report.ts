@@ -11,9 +11,9 @@ import {
   type Tone,
   textOf,
 } from '../../page/index.js';
+import { BENCHES, betterOf, type Metric } from '../core/metrics.js';
 import { type Distribution, QUANTILES } from '../wire/protocol.js';
 import type { ExpectationVerdict } from './expect.js';
-import { BENCHES, betterOf, type Metric } from '../core/metrics.js';
 import { formatQuantity, scaleOf } from './quantities.js';
 import { ratioCell } from './ratio.js';
 import { type Figures, percentOf, type Result, type ResultRow, resultLabel } from './result.js';

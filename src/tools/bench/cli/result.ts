@@ -3,8 +3,8 @@ import { parseJson } from '../../../base/json.js';
 import { printable } from '../../../base/printable.js';
 import { readText } from '../../../cli/compose/read-text.js';
 import { usage } from '../../../cli/error.js';
-import { distribution, type TrialResult } from '../wire/protocol.js';
 import { BENCH_NAMES, type BenchName } from '../core/metrics.js';
+import { distribution, type TrialResult } from '../wire/protocol.js';
 
 export const RESULT_FORMAT = 1;
 const FILE_BYTES_MAX = 64 << 20;

@@ -6,10 +6,10 @@ import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli
 import { checkWritable, clientOf } from '../../../cli/flags.js';
 import { exitCodeOfSignal } from '../../../cli/foreground.js';
 import { formatNumber, pageHtml } from '../../page/index.js';
+import { BENCHES, type BenchName } from '../core/metrics.js';
 import { benchControl } from './control.js';
 import { judgeExpectation, parseExpectations } from './expect.js';
 import { benchMesh, meshFits } from './mesh.js';
-import { BENCHES, type BenchName } from '../core/metrics.js';
 import { benchNames } from './names.js';
 import { chooseNodes, type ListedNode } from './nodes.js';
 import { benchPorts } from './ports.js';

@@ -1,7 +1,7 @@
 import { parseDurationMs } from '../../../base/duration.js';
 import { usage } from '../../../cli/error.js';
-import { LIFE_MS_MAX, PORT_MIN, TRIAL_MS_MAX } from '../wire/protocol.js';
 import { PORT_DEFAULT } from '../core/metrics.js';
+import { LIFE_MS_MAX, PORT_MIN, TRIAL_MS_MAX } from '../wire/protocol.js';
 import { parseQuantity } from './quantities.js';
 
 const BITS_PER_SECOND_MIN = 100_000;

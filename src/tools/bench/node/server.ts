@@ -2,9 +2,9 @@ import type { ServerResponse } from 'node:http';
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { readBody } from '../../../api/index.js';
 import { SwarmError } from '../../../model/swarm-error.js';
+import { controlRequest, endpointRequest, runRequest, trialRequest } from '../wire/protocol.js';
 import { controlTrial } from './control.js';
 import { BenchEndpoints } from './endpoints.js';
-import { controlRequest, endpointRequest, runRequest, trialRequest } from '../wire/protocol.js';
 import type { BenchRuns } from './runs.js';
 
 /** Time that a trial may take beyond its duration. */

@@ -1,6 +1,5 @@
 import { entryOf } from '../../../base/collections.js';
 import type { Block, Cell, Page } from '../../page/index.js';
-import type { FaultNode } from '../index.js';
 import {
   type AssertionVerdict,
   formatMeasurement,
@@ -16,6 +15,7 @@ import {
   type RequestSample,
   successPercent,
 } from '../core/recording.js';
+import type { FaultNode } from '../index.js';
 import type { ScenarioOutcome } from './scenario-run.js';
 
 const POINTS_MAX = 600;

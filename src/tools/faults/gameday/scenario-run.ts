@@ -7,13 +7,6 @@ import { CliError } from '../../../cli/error.js';
 import { exitOf } from '../../../cli/foreground.js';
 import { addFaults } from '../cli.js';
 import {
-  type FaultNode,
-  type ListedFault,
-  parseFault,
-  planFault,
-  selectFaultNodes,
-} from '../plan-index.js';
-import {
   type Assertion,
   type AssertionVerdict,
   formatMs,
@@ -21,8 +14,6 @@ import {
   type Measurements,
   measureAssertion,
 } from '../core/assertions.js';
-import { type Check, untilHealed } from './healing.js';
-import { findHolder, HOLDER_VARIABLE } from './holder.js';
 import type {
   RecordedChange,
   RecordedWait,
@@ -31,6 +22,15 @@ import type {
   StepRecord,
   Window,
 } from '../core/recording.js';
+import {
+  type FaultNode,
+  type ListedFault,
+  parseFault,
+  planFault,
+  selectFaultNodes,
+} from '../plan-index.js';
+import { type Check, untilHealed } from './healing.js';
+import { findHolder, HOLDER_VARIABLE } from './holder.js';
 import { type RequestTarget, requestTargets, sendAtRate, sendRequest } from './requests.js';
 import { at, faultsLengthMs, NODE_VARIABLE, type Scenario, type ScenarioStep } from './scenario.js';
 import type { GamedayService } from './service.js';

@@ -8,6 +8,7 @@ import { Budget } from '../../../cli/compose/budget.js';
 import { formatPath, located } from '../../../cli/compose/locations.js';
 import { nameOfFile, readYamlFile } from '../../../cli/compose/yaml-file.js';
 import { specError, usage } from '../../../cli/error.js';
+import { type Assertion, parseAssertion } from '../core/assertions.js';
 import {
   durationOf,
   FAULTS_MAX,
@@ -15,7 +16,6 @@ import {
   faultRequestSchema,
   parseFault,
 } from '../plan-index.js';
-import { type Assertion, parseAssertion } from '../core/assertions.js';
 
 const SHIPPED_FOLDER = join(packageRoot(), 'packaging/gameday');
 /** `--short` uses these durations. */

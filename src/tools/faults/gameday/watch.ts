@@ -3,8 +3,8 @@ import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError } from '../../../cli/error.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
 import type { PathStatus } from '../../../model/path-status.js';
-import type { FaultNode, PartState } from '../index.js';
 import type { RecordedChange } from '../core/recording.js';
+import type { FaultNode, PartState } from '../index.js';
 
 const TIMEOUT_MS = 5_000;
 

@@ -3,7 +3,11 @@
 import { createHash } from 'node:crypto';
 import { parseJson } from '../../../base/json.js';
 import type { PortsJson, ServiceJson, ServiceSpecJson } from '../../../cli/client/docker-json.js';
-import { IMPORT_CONSTRAINT_LABEL, IMPORT_PENDING_LABEL, NO_NODE } from '../../../model/import-pin.js';
+import {
+  IMPORT_CONSTRAINT_LABEL,
+  IMPORT_PENDING_LABEL,
+  NO_NODE,
+} from '../../../model/import-pin.js';
 
 /** Docker's service gets this label once it has given up its ports. Its previous spec is the original. */
 const MOVED_LABEL = 'com.docker.shoal.moved';

@@ -4,6 +4,8 @@ import { compareNames } from '../../../base/compare-names.js';
 import type { SwarmFlows } from '../../../features/policy/index.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import type { NodeOverview, Overview } from '../../health/problems/index.js';
+import { HIDDEN_VALUE, publicReason } from '../core/disclosure.js';
+import type { DatedTimeline } from '../core/history.js';
 import {
   type Block,
   type Cell,
@@ -13,8 +15,6 @@ import {
   type Tone,
   textOf,
 } from '../index.js';
-import { HIDDEN_VALUE, publicReason } from '../core/disclosure.js';
-import type { DatedTimeline } from '../core/history.js';
 import type { NodeUsageView } from './remote.js';
 
 /** The views are made from these sources. */

@@ -1,5 +1,6 @@
 import { groupBy } from '../../../base/collections.js';
 import type { Assignments } from '../../../control/index.js';
+import { createEvaluator } from '../../../features/policy/core/verdicts.js';
 import {
   coveredFromMs,
   describeGaps,
@@ -9,7 +10,6 @@ import {
   readPolicy,
   type SwarmEdge,
 } from '../../../features/policy/index.js';
-import { createJudge } from '../../../features/policy/core/verdicts.js';
 import { counted, formatSpan } from '../../health/problems/index.js';
 import type { Block, Cell, Graph, Tone } from '../index.js';
 import { matching, noteBlock, numberCell, type Sources, serviceLink, table } from './blocks.js';
@@ -113,10 +113,10 @@ export async function flowsView(sources: Sources, filter: string): Promise<Block
       edge.open > 0 ? 'now' : `${formatSpan(answer.toMs - edge.lastMs)} ago`,
     ],
   }));
-  const judge = createJudge(swarm.assignments);
+  const evaluate = createEvaluator(swarm.assignments);
   // An audited flow that has got its rule needs no second arrow.
   const settle = (edge: SwarmEdge): SwarmEdge =>
-    edge.verdict === 'audited' && judge(edge) === 'allowed'
+    edge.verdict === 'audited' && evaluate(edge) === 'allowed'
       ? { ...edge, verdict: 'allowed' }
       : edge;
   const { graph, omitted } = drawFlows(

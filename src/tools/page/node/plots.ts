@@ -1,7 +1,8 @@
 /** Turns a node's timeline into plots. */
+
+import type { DatedTimeline, PageTimeline } from '../core/history.js';
 import type { Block } from '../index.js';
 import { scaleFor } from './blocks.js';
-import type { DatedTimeline, PageTimeline } from '../core/history.js';
 
 const PLOTTED_PORTS_MAX = 6;
 const BIT_RATE_UNITS = { step: 1000, names: ['bit/s', 'kbit/s', 'Mbit/s', 'Gbit/s', 'Tbit/s'] };

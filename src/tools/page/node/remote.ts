@@ -6,8 +6,8 @@ import type { PeerClient } from '../../../agent/peers/peer-client.js';
 import { requestJson, type Upstream } from '../../../api/index.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import { amount, type NodeUsage, nodeUsage } from '../../../model/usage.js';
-import { LOAD_PATH } from '../index.js';
 import type { DatedTimeline } from '../core/history.js';
+import { LOAD_PATH } from '../index.js';
 
 const ASK_MS_MAX = 2000;
 export const LOG_LINES_MAX = 20;

@@ -11,10 +11,10 @@ import type { SwarmFlows } from '../../../features/policy/index.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import type { NodeOverview, Overview } from '../../health/problems/index.js';
 import type { Overviews } from '../../health/problems/node/overviews.js';
-import { LOAD_PATH, PAGE_PATH, type Page, pageHtml, VIEW_PATH } from '../index.js';
-import { PageAnswers } from './answers.js';
 import { publicNodeError, publicReason } from '../core/disclosure.js';
 import { RESTING_INTERVAL_MS, SampleHistory } from '../core/history.js';
+import { LOAD_PATH, PAGE_PATH, type Page, pageHtml, VIEW_PATH } from '../index.js';
+import { PageAnswers } from './answers.js';
 import type { NodeUsageView } from './remote.js';
 import { mayHaveTraffic, takePageSample } from './samples.js';
 

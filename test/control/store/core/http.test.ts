@@ -5,8 +5,8 @@ import type { CommandBody } from '../../../../src/control/store/core/command.js'
 import { attachProxies } from '../../../../src/control/store/core/decide-http.js';
 import { clusterOf } from '../../../../src/control/store/core/decision.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import { findMadeProxy, planProxy } from '../../../../src/control/store/core/managed-proxy.js';
-import { ProxyKeeper } from '../../../../src/features/https/manager/proxy-reconciler.js';
+import { findManagedProxy, planProxy } from '../../../../src/control/store/core/managed-proxy.js';
+import { ProxyReconciler } from '../../../../src/features/https/manager/proxy-reconciler.js';
 import { taskIdOfRouteKey } from '../../../../src/features/https/model/http-routes.js';
 import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
 import type { SecretId } from '../../../../src/model/swarm-model.js';
@@ -141,7 +141,7 @@ t.test('the leader creates a proxy for the first route, and follows the swarm la
   const settle = () => {
     bench.do(plan().command ?? { kind: 'state_check' });
     t.equal(plan().command, undefined, 'one command is enough');
-    return findMadeProxy(bench.state)?.spec;
+    return findManagedProxy(bench.state)?.spec;
   };
   t.strictSame(plan(), {}, 'a swarm without routes has none');
   bench.do(create(1, { host: 'a.example' }));
@@ -207,20 +207,20 @@ t.test('the leader of a swarm without routes reads no table for the proxy', asyn
   const { state } = bench;
   const propose = async (body: CommandBody) => bench.do(body);
   const group = { replica: { state }, log: silentLogger, propose, options: {} };
-  const keeper = new ProxyKeeper(group as unknown as ManagerGroup, () => {});
+  const reconciler = new ProxyReconciler(group as unknown as ManagerGroup, () => {});
   const commit = state.commit.bind(state);
   state.commit = (changes) => {
-    keeper.note(changes);
+    reconciler.note(changes);
     return commit(changes);
   };
-  await keeper.settle();
+  await reconciler.settle();
   bench.do(create(1, {}));
   const reads = t.capture(state, 'rows', state.rows);
-  await keeper.settle();
+  await reconciler.settle();
   t.strictSame(reads.args(), []);
   bench.do(create(2, { host: 'a.example' }));
-  await keeper.settle();
-  t.ok(findMadeProxy(state), 'the first route ends the rest');
+  await reconciler.settle();
+  t.ok(findManagedProxy(state), 'the first route ends the rest');
 });
 
 t.test("the leader pins the proxy's image once, and does not wait for the registry", async (t) => {
@@ -230,11 +230,11 @@ t.test("the leader pins the proxy's image once, and does not wait for the regist
   const propose = async (body: CommandBody) => bench.do(body);
   const group = { replica: { state: bench.state }, log: silentLogger, propose, options };
   const wake = t.captureFn(() => {});
-  const keeper = new ProxyKeeper(group as unknown as ManagerGroup, wake);
+  const reconciler = new ProxyReconciler(group as unknown as ManagerGroup, wake);
   const settle = async () => {
-    await keeper.settle();
-    await keeper.settle();
-    return findMadeProxy(bench.state)?.spec.task.container.image;
+    await reconciler.settle();
+    await reconciler.settle();
+    return findManagedProxy(bench.state)?.spec.task.container.image;
   };
   bench.do(create(1, { host: 'a.example' }));
   for (const image of ['caddy:1', 'caddy:2']) {

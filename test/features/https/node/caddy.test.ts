@@ -1,13 +1,13 @@
 import { existsSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { RoutedService } from '../../../../src/features/https/model/http-routes.js';
-import { loadCaddyConfig, prepareReload } from '../../../../src/features/https/node/caddy-admin.js';
 import {
   ADMIN_SOCKET,
   buildCaddyConfig,
 } from '../../../../src/features/https/core/caddy-config.js';
 import { listServedSites } from '../../../../src/features/https/core/served-sites.js';
+import type { RoutedService } from '../../../../src/features/https/model/http-routes.js';
+import { loadCaddyConfig, prepareReload } from '../../../../src/features/https/node/caddy-admin.js';
 import type { NetworkId, ServiceId } from '../../../../src/model/swarm-model.js';
 import { appArgv, curl } from '../../../e2e/support/https.js';
 import { scratch, skipUnless } from '../../../e2e/support/lab.js';

@@ -28,7 +28,7 @@ const pathOf = (bed: Bed, id: string, blob: Buffer) =>
   join(bed.node(id).folder, digestHex(digestOf(blob)));
 
 t.test(
-  'six nodes of a site fetch a built image from afar once, and then only its new layer',
+  'six nodes of a site fetch a built image from another site once, and then only its new layer',
   async (t) => {
     const bed = await Bed.open(t, { ...SITE, m1: { hasEngine: false }, m2: {} });
     t.match(await bed.upload('m1', v1), { result: { nodes: ['m1', 'm2'] } });
@@ -225,28 +225,31 @@ t.test('an upload resumes, is verified, and succeeds only with a second copy', a
   t.match(await bed.upload('m1', v2), { error: /^no second node has taken a copy.*w2 failed/ });
 });
 
-t.test('keepers repair lost and damaged copies, and report those that they cannot', async (t) => {
-  const bed = await Bed.open(t, { m1: {}, w1: {}, w2: {} });
-  const { keeper } = bed.node('m1').exchange;
-  await bed.upload('m1', v1);
-  bed.state.service = { image: BUILT };
-  let nowMs = Date.now();
-  const tick = () => {
-    nowMs += 600_000;
-    return keeper.tick(nowMs);
-  };
-  for (const id of ['m1', 'w1']) {
-    rmSync(bed.node(id).folder, { recursive: true });
+t.test(
+  'replica holders repair lost and damaged copies, and report those that they cannot',
+  async (t) => {
+    const bed = await Bed.open(t, { m1: {}, w1: {}, w2: {} });
+    const { replicator } = bed.node('m1').exchange;
+    await bed.upload('m1', v1);
+    bed.state.service = { image: BUILT };
+    let nowMs = Date.now();
+    const tick = () => {
+      nowMs += 600_000;
+      return replicator.tick(nowMs);
+    };
+    for (const id of ['m1', 'w1']) {
+      rmSync(bed.node(id).folder, { recursive: true });
+      await tick();
+      t.ok(existsSync(pathOf(bed, id, base)), id);
+    }
+    writeFileSync(pathOf(bed, 'm1', base), randomBytes(BYTES));
+    await bed.obtain('m1', BUILT);
+    t.strictSame(replicator.problems, []);
+    bed.stop('w1');
     await tick();
-    t.ok(existsSync(pathOf(bed, id, base)), id);
-  }
-  writeFileSync(pathOf(bed, 'm1', base), randomBytes(BYTES));
-  await bed.obtain('m1', BUILT);
-  t.strictSame(keeper.problems, []);
-  bed.stop('w1');
-  await tick();
-  t.match(keeper.problems, [/^the image of service web lacks a copy \(w1 failed/]);
-});
+    t.match(replicator.problems, [/^the image of service web lacks a copy \(w1 failed/]);
+  },
+);
 
 t.test('old images go, but not those of a service or its rollback', async (t) => {
   const bed = await Bed.open(t, { m1: {}, w1: {}, w2: {} });
@@ -259,7 +262,7 @@ t.test('old images go, but not those of a service or its rollback', async (t) =>
   bed.state.service = { image: BUILT2, previous: BUILT };
   const sweep = async (hours: number) => {
     for (const id of ['m1', 'w1', 'w2'])
-      await bed.node(id).exchange.keeper.tick(Date.now() + hours * HOUR_MS);
+      await bed.node(id).exchange.replicator.tick(Date.now() + hours * HOUR_MS);
     return ['m1', 'w1', 'w2'].map((id) => readdirSync(bed.node(id).folder).length);
   };
   t.strictSame(await sweep(0.5), [7, 7, 5]);

@@ -45,7 +45,7 @@ t.test(
     for (const id of ['m2', ...workers]) rmSync(manifestsOf(id), { recursive: true });
     for (const id of workers) bed.node(id).engine.store = 'containerd';
     await bed.obtain('m2', image);
-    t.equal(copyOn('m2'), real.digest, 'a manager without an engine has kept the proof');
+    t.equal(copyOn('m2'), real.digest, 'a manager without an engine has kept the manifests');
     writeFileSync(join(manifestsOf('m1'), PIN, PIN), 'damaged');
     await bed.obtain('w5', image);
     t.equal(copyOn('w5'), real.digest);

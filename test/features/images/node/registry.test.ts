@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { Prng } from '../../../../src/base/prng.js';
-import { followChain } from '../../../../src/features/images/wire/manifests.js';
 import {
-  fetchProof,
+  fetchChain,
   listEndpoints,
   type RegistryOrder,
 } from '../../../../src/features/images/node/registry.js';
+import { followChain } from '../../../../src/features/images/wire/manifests.js';
 import { temporaryFolder } from '../../../api/harness.js';
 import { hasTool } from '../../../e2e/support/process.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
@@ -30,12 +30,12 @@ const image = createImage([Buffer.from('layer')]);
 const MANIFEST = manifestOf(image);
 const OTHER = manifestOf(createImage([], 'arm64'));
 const INDEX = indexOf(['arm64', OTHER], ['amd64', MANIFEST]);
-const PROOF = { manifests: [INDEX, MANIFEST], configs: [image.digest] };
+const CHAIN = { manifests: [INDEX, MANIFEST], configs: [image.digest] };
 const BASIC = `Basic ${btoa(`${LOGIN.username}:${LOGIN.password}`)}`;
 const serve = serveManifests([INDEX, MANIFEST]);
 
 const read = (host: string, more: Partial<RegistryOrder> = {}, root = INDEX) =>
-  fetchProof({
+  fetchChain({
     image: `${host}/team/app:1@${digestOf(root)}`,
     platform: 'linux/amd64',
     auth: encodeLogin(LOGIN),
@@ -45,14 +45,14 @@ const read = (host: string, more: Partial<RegistryOrder> = {}, root = INDEX) =>
     ...more,
   });
 
-t.test('only the exact chain of the platform is a proof', async (t) => {
+t.test('only the exact chain of the platform is accepted', async (t) => {
   const follow = (root: string, ...texts: string[]) =>
     followChain(`app@${digestOf(root)}`, 'linux/amd64', texts);
-  t.strictSame(follow(INDEX, OTHER, MANIFEST, INDEX), { proof: PROOF });
+  t.strictSame(follow(INDEX, OTHER, MANIFEST, INDEX), { chain: CHAIN });
   t.strictSame(follow(INDEX, INDEX, OTHER), { missing: digestOf(MANIFEST) });
   t.strictSame(follow(INDEX, MANIFEST), { missing: digestOf(INDEX) });
   const variants = indexOf(['amd64', MANIFEST], ['amd64', OTHER]);
-  t.equal(follow(variants, variants, MANIFEST, OTHER).proof?.configs.length, 2);
+  t.equal(follow(variants, variants, MANIFEST, OTHER).chain?.configs.length, 2);
   const withFields = (more: object) => JSON.stringify({ ...JSON.parse(MANIFEST), ...more });
   for (const useless of [
     ...['null', '{', '{"schemaVersion":1,"fsLayers":[]}', indexOf(['arm64', OTHER])],
@@ -68,7 +68,7 @@ t.test('only the exact chain of the platform is a proof', async (t) => {
     const at = prng.nextBelow(whole.length);
     const changed = whole.slice(0, at) + whole.slice(at + 1 + prng.nextBelow(9));
     follow(changed, changed, MANIFEST);
-    if (follow(INDEX, changed, whole === INDEX ? MANIFEST : INDEX).proof) t.fail(changed);
+    if (follow(INDEX, changed, whole === INDEX ? MANIFEST : INDEX).chain) t.fail(changed);
   }
 });
 
@@ -119,8 +119,8 @@ for (const needsLogin of [false, true])
       await send('PUT', `${base}/manifests/one`, MANIFEST, MANIFEST_TYPE);
       await send('PUT', `${base}/manifests/all`, index, 'application/vnd.oci.image.index.v1+json');
       const login = needsLogin ? {} : { auth: undefined };
-      t.strictSame(await read(host, login, index), { ...PROOF, manifests: [index, MANIFEST] });
-      t.strictSame(await read(host, login, MANIFEST), { ...PROOF, manifests: [MANIFEST] });
+      t.strictSame(await read(host, login, index), { ...CHAIN, manifests: [index, MANIFEST] });
+      t.strictSame(await read(host, login, MANIFEST), { ...CHAIN, manifests: [MANIFEST] });
       await t.rejects(read(host, login, OTHER), /status 404/);
       if (!needsLogin) return;
       for (const auth of [undefined, 'junk', encodeLogin({ ...LOGIN, password: 'wrong' })])
@@ -143,7 +143,7 @@ t.test('a Bearer challenge is answered once, with each kind of login', async (t)
     return void response.writeHead(401, { 'www-authenticate': challenge }).end();
   });
   for (const login of [{}, LOGIN, { identitytoken: 'I' }, { registrytoken: 'T' }])
-    t.strictSame(await read(host, { auth: encodeLogin(login) }), PROOF);
+    t.strictSame(await read(host, { auth: encodeLogin(login) }), CHAIN);
   const query = 'service=a,b&scope=repository:team/app:pull';
   t.strictSame(seen, [
     `GET /token?${query} undefined `,
@@ -170,7 +170,7 @@ t.test('a redirect takes no credentials to another origin', async (t) => {
     const location = url.startsWith('/v2') ? `/moved${url}` : `http://${other}${url}`;
     return response.writeHead(307, { location }).end();
   });
-  t.strictSame(await read(host), PROOF);
+  t.strictSame(await read(host), CHAIN);
   asksForLogin = true;
   await t.rejects(read(host), /status 401/);
   t.strictSame(seen, [undefined, undefined, undefined]);
@@ -207,12 +207,12 @@ t.test(
     const host = await listen(t, serve, { key, cert });
     const secure = { config: {}, certsFolders: [folder] };
     await t.rejects(read(host, secure), /self.signed/);
-    t.strictSame(await read(host), PROOF, 'an insecure registry may have any certificate');
+    t.strictSame(await read(host), CHAIN, 'an insecure registry may have any certificate');
     const mutual = await listen(t, serve, { key, cert, ca: cert, requestCert: true });
     mkdirSync(join(folder, mutual));
     for (const name of ['ca.crt', 'client.cert'])
       copyFileSync(certPath, join(folder, mutual, name));
     copyFileSync(keyPath, join(folder, mutual, 'client.key'));
-    t.strictSame(await read(mutual, secure), PROOF);
+    t.strictSame(await read(mutual, secure), CHAIN);
   },
 );

@@ -10,7 +10,7 @@ import {
 } from '../../../../src/dataplane/overlay/index.js';
 import {
   coversPort,
-  judge,
+  evaluatePolicy,
   parsePolicyIdentity,
   readPolicy,
 } from '../../../../src/features/policy/index.js';
@@ -150,7 +150,7 @@ t.test('the rows decide as the reference function does, after any changes', asyn
           network: node.networks.get('net')?.spec.labels ?? {},
           swarm: node.cluster.policyLabels ?? {},
         });
-        const expected = judge(
+        const expected = evaluatePolicy(
           policy,
           { source: parsePolicyIdentity(source.identity), ...attempt },
           find,

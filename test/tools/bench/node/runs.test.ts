@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { Manager } from '../../../../src/control/index.js';
-import { BENCH_LABEL } from '../../../../src/tools/bench/wire/objects.js';
 import { AWAY_SWEEPS, BenchRuns } from '../../../../src/tools/bench/node/runs.js';
+import { BENCH_LABEL } from '../../../../src/tools/bench/wire/objects.js';
 
 t.test(
   "a manager removes its own ended runs, a lost manager's later, and nothing else",

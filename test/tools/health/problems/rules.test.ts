@@ -89,7 +89,7 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       // The lab of `node add` produces the next two.
       'host_runtime_failed',
       'native_missing',
-      // A keeper looks only once a minute, so the tests of the exchange of images produce this one.
+      // A replica holder looks only once a minute, so the tests of the exchange of images produce this one.
       'image_copy',
       'node_warning',
     ],
