@@ -131,6 +131,24 @@ export function proxyConformance(t: Test, driver: OpenDriver): void {
     });
   });
 
+  t.test('closes a client whose task resets while its FIN is being relayed', async (t) => {
+    const [published, target] = [await freePort(), await freePort()];
+    const server = await backend(t, NAMES[0], target, (socket) => socket.write('hello'));
+    const accepted = once(server, 'connection');
+    openIngress(t, driver).update(inputs('tcp', published, target, [endpoint(NAMES[0])]));
+    const socket = await client(t, published);
+    await once(socket, 'data');
+    const [task] = (await accepted) as [Socket];
+    // The proxy reads the task's FIN, and in the same turn writes more than once to its closed socket.
+    task.destroy();
+    socket.write(Buffer.alloc(100_000));
+    await until(() => {
+      socket.write('x');
+      return socket.destroyed;
+    });
+    t.pass('the proxy has closed its socket');
+  });
+
   t.test('skips tasks that refuse, and resets the client if none is left', async (t) => {
     const [published, target] = [await freePort(), await freePort()];
     await backend(t, NAMES[1], target, (socket) => socket.end('taken'));

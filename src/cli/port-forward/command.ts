@@ -10,6 +10,7 @@ import {
 import type { Command } from 'commander';
 import { formatHostPort } from '../../base/host-port.js';
 import { joinStreams } from '../../base/io/join-streams.js';
+import { resetSocket } from '../../base/io/reset-socket.js';
 import { printable } from '../../base/printable.js';
 import { CliError, usage } from '../error.js';
 import { clientOf, SOCKET_FLAG } from '../flags.js';
@@ -105,7 +106,7 @@ function limited(accept: Accept): Accept {
     client.on('error', () => client.destroy());
     if (open >= CONNECTIONS_MAX) {
       warn(`connection refused: ${CONNECTIONS_MAX} are open, so close some first`);
-      client.resetAndDestroy();
+      resetSocket(client);
       return;
     }
     open++;
@@ -115,16 +116,17 @@ function limited(accept: Accept): Accept {
 }
 
 function relay(follower: TaskFollower, client: Socket, port: number): void {
-  // A reset tells the client that the connection failed, and did not simply end.
-  const reset = () => client.destroyed || client.resetAndDestroy();
   follower
     .connect(port, () => !client.destroyed)
     .then(
-      (task) => joinStreams(client, task, (side) => (side === client ? reset() : side.destroy())),
+      (task) =>
+        joinStreams(client, task, (side) =>
+          side === client ? resetSocket(client) : side.destroy(),
+        ),
       (error) => {
         if (!(error instanceof CliError)) throw error;
         warn(`connection to port ${port} failed: ${error.message}`);
-        reset();
+        resetSocket(client);
       },
     );
 }

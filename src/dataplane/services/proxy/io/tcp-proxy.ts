@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { createServer, type Server, Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
+import { resetSocket } from '../../../../base/io/reset-socket.js';
 import type { Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
 import type { ChosenBackend, FlowEnd, ListenFailure, OpenFlow } from '../../model.js';
@@ -101,7 +102,7 @@ export class TcpProxy {
     const client = downstream.remoteAddress ?? '';
     if (this.#flows.size >= this.#flowsMax || !this.#shares.acquire(client)) {
       downstream.on('error', () => undefined);
-      downstream.resetAndDestroy();
+      resetSocket(downstream);
       policy.ended(listener, 'limit', 0, 0);
       return;
     }
@@ -265,8 +266,8 @@ class TcpFlow {
     )
       this.#deps.policy.failed(this.listener, this.#ticket);
     this.#finish(end);
-    destroyWithReset(this.#downstream);
-    if (this.#upstream !== undefined) destroyWithReset(this.#upstream);
+    resetSocket(this.#downstream);
+    if (this.#upstream !== undefined) resetSocket(this.#upstream);
   }
 
   resetIfGone(): void {
@@ -324,7 +325,7 @@ class TcpFlow {
 
   #relay(upstream: Socket, { proxyProtocol }: ChosenBackend): void {
     if (this.#end !== undefined) {
-      destroyWithReset(upstream);
+      resetSocket(upstream);
       return;
     }
     this.#isConnected = true;
@@ -406,11 +407,6 @@ function pump(from: Socket, to: Socket): void {
   to.on('drain', () => from.resume());
   from.on('end', () => to.end());
   from.resume();
-}
-
-function destroyWithReset(socket: Socket): void {
-  if (socket.connecting) socket.destroy();
-  else if (!socket.destroyed) socket.resetAndDestroy();
 }
 
 async function listen(server: Server, host: string, port: number): Promise<void> {
