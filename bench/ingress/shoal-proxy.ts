@@ -1,3 +1,4 @@
+import { silentLogger } from '../../src/base/logger.js';
 import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/index.js';
 import type { IngressEndpoint } from '../../src/dataplane/services/index.js';
 /**
@@ -33,16 +34,17 @@ const options = Object.fromEntries(
   }),
 );
 
-const ingress: Ingress = new Ingress({
+const ingress = new Ingress({
   seed: 1,
   driver: (policy) =>
     driver === 'native'
       ? new NativeProxyDriver(policy, { binding: nativeBinding(), ...options })
       : new PortableProxyDriver(policy, { sockets }),
-  onPortStates: () => {
-    for (const { key, failure } of ingress.portStates())
-      if (failure) process.stderr.write(`port ${key} cannot be opened: ${failure.errno}\n`);
+  log: {
+    ...silentLogger,
+    warn: (fields, message) => process.stderr.write(`${message}: ${JSON.stringify(fields)}\n`),
   },
+  portHolder: () => 'another process',
 });
 
 const endpointsOf = (serviceId: string): IngressEndpoint[] =>

@@ -8,15 +8,7 @@ import {
   probeTransparentSockets,
   StaleDnat,
 } from '../dataplane/io/index.js';
-import {
-  addPortStats,
-  endedCounters,
-  type FlowItem,
-  IngressTasks,
-  NodePorts,
-  type PortStats,
-  withTasks,
-} from '../dataplane/services/index.js';
+import { type FlowItem, IngressTasks, withTasks } from '../dataplane/services/index.js';
 import { findDetour, type KernelFlows } from '../dataplane/services/kernel/index.js';
 import { Ingress } from '../dataplane/services/proxy/index.js';
 import { type IngressDriverConfig, openIngressDriver } from './ingress-driver.js';
@@ -37,21 +29,16 @@ const FAILURE_INTERVAL_MS = 500;
 /** Runs in the data process, and serves the published ports and names that the rows describe. */
 export class Listeners {
   readonly ingress: Ingress;
-  ports: NodePorts;
   /** The kernel path, while it carries the flows of outside clients. */
   offload: KernelFlows | undefined;
   /** A flow failed to reach a task at this time, by `performance.now()`. */
   failedMs = Number.NEGATIVE_INFINITY;
   readonly #rows: Rows;
-  readonly #log: Logger;
   readonly #notify: NotifyAgent | undefined;
   readonly #tasks = new IngressTasks();
   readonly #servers: NameServers;
   readonly #names: NameRows;
   readonly #inherited: InheritedSockets;
-  /** The kernel path's, after this process has left it to another. */
-  #endedCounters: readonly PortStats[] = [];
-  #report: NodeJS.Immediate | undefined;
   #hold: NodeJS.Timeout | undefined;
   #probed: Promise<void> = Promise.resolve();
   #isProbeDue = false;
@@ -68,18 +55,19 @@ export class Listeners {
   ) {
     const host = identifyNamespace(undefined);
     this.#rows = rows;
-    this.#log = log;
     this.#notify = notify;
     this.#inherited = inherited;
-    this.ports = this.#createPorts();
+    const staleDnat = new StaleDnat(({ message }) =>
+      log.warn({ error: message }, 'deleting stale conntrack entries failed'),
+    );
     this.ingress = new Ingress({
+      log,
+      portHolder,
       findDetour,
       onFlowFailed: (taskId) => this.#onFlowFailed(taskId),
       seed: randomInt(2 ** 32),
       driver: openIngressDriver(config, (...socket) => inherited.take(host, ...socket)),
-      onPortStates: () => {
-        this.#report ??= setImmediate(() => this.#reportPorts());
-      },
+      onUdpOpened: (port, addresses) => void staleDnat.clear(port, addresses),
     });
     this.#servers = new NameServers(log, inherited);
     this.#names = new NameRows(this.#servers, randomInt(2 ** 32));
@@ -87,14 +75,12 @@ export class Listeners {
 
   /** Whether the kernel path has all ports of the rows. */
   get isApplied(): boolean {
-    return this.#hasPortsRow && this.ports.isApplied;
+    return this.#hasPortsRow && this.ingress.ports.isApplied;
   }
 
-  /** Call it before the first ports, and with `undefined` before the kernel path closes. */
   setOffload(offload: KernelFlows | undefined): void {
-    this.#endedCounters = endedCounters(this.ports.stats().ports);
     this.offload = offload;
-    this.ports = this.#createPorts();
+    this.ingress.setOffload(offload);
   }
 
   /**
@@ -111,18 +97,13 @@ export class Listeners {
       this.setOverlayDown(true);
     const tasks = this.#tasks.takeChanges();
     const row = changes.find((change) => change.table === 'ports')?.row;
-    if (row === undefined) {
-      this.ingress.changeTasks(tasks);
-      this.ports.changeTasks(tasks, performance.now());
-    } else {
+    if (row === undefined) this.ingress.changeTasks(tasks);
+    else {
       const ports = withTasks(decodePorts(row.published ?? []), this.#tasks.all());
-      const { ingressSubnets } = row;
-      this.ingress.update(ports, { ingressSubnets, detours: this.offload?.detours });
-      this.ports.update(ports, ingressSubnets, performance.now());
+      this.ingress.update(ports, row.ingressSubnets);
       this.#hasPortsRow = true;
       this.ingress.resume(flows);
       await this.ingress.opened();
-      this.#reportPorts();
     }
     if (changes.some(({ table }) => table === 'resolvers')) await this.#servers.opened();
     this.#inherited.close();
@@ -161,25 +142,8 @@ export class Listeners {
       .map(([key]) => ({ table: 'resolvers', key }));
   }
 
-  /** Open and connecting TCP flows to a task; at least 1 while those of an earlier process are unknown. */
-  flowsTo(taskId: string): number {
-    const count = this.ingress.flowsTo(taskId) + this.ports.flowsTo(taskId);
-    return this.offload?.isAdopting ? Math.max(count, 1) : count;
-  }
-
-  flows(service: string | undefined, countMax: number): { total: number; flows: FlowItem[] } {
-    const inKernel = this.ports.flows(service, countMax, performance.now());
-    const proxied = this.ingress.flows(service, countMax);
-    return {
-      total: inKernel.total + proxied.total,
-      flows: [...inKernel.flows, ...proxied.flows].slice(0, countMax),
-    };
-  }
-
   stats(): ProcessStats {
-    const proxy = this.ingress.stats();
-    const ports = addPortStats(proxy.ports, this.#endedCounters);
-    return { ingress: { ...proxy, ports }, names: this.#servers.stats() };
+    return { ingress: this.ingress.stats(), names: this.#servers.stats() };
   }
 
   /** `ProcessCalls.retire` describes this call. */
@@ -190,32 +154,11 @@ export class Listeners {
     return flows;
   }
 
-  #createPorts(): NodePorts {
-    const log = this.#log;
-    const staleDnat = new StaleDnat(({ message }) =>
-      log.warn({ error: message }, 'deleting stale conntrack entries failed'),
-    );
-    return new NodePorts({
-      seed: randomInt(2 ** 32),
-      log,
-      offload: this.offload,
-      portHolder,
-      onFlowFailed: (taskId) => this.#onFlowFailed(taskId),
-      onUdpOpened: (port, addresses) => void staleDnat.clear(port, addresses),
-    });
-  }
-
   #onFlowFailed(taskId: string): void {
     const nowMs = performance.now();
     this.failedMs = nowMs;
     if (nowMs < this.#nextFailureMs) return;
     this.#nextFailureMs = nowMs + FAILURE_INTERVAL_MS;
     this.#notify?.('flowFailed', taskId);
-  }
-
-  #reportPorts(): void {
-    clearImmediate(this.#report);
-    this.#report = undefined;
-    this.ports.setStates(this.ingress.portStates());
   }
 }

@@ -206,7 +206,7 @@ export class NodeNetwork {
       canEncrypt,
       hostProblems: this.host.problems(),
       egress: { subnet, notes, hiddenRoutes },
-      portProblems: listeners.ports.problems(),
+      portProblems: listeners.ingress.ports.problems(),
       addresses: this.floating.status(),
       blockedTargets: listeners.offload?.blockedTargets() ?? [],
     };
@@ -227,7 +227,7 @@ export class NodeNetwork {
       },
       outliers: dataplane.vipOutliers(),
       repairs: Object.fromEntries(this.host.repairs),
-      ...listeners.ports.stats(this.#findObstacle()),
+      ...listeners.ingress.ports.stats(this.#findObstacle()),
       proxiedLinks: listeners.offload?.proxiedLinks ?? [],
     };
   }

@@ -83,8 +83,8 @@ const calls = {
   facts: () => data.network.facts(),
   takeCountedFlows: () => data.network.dataplane.takeCountedFlows(),
   stats: () => data.stats(),
-  flows: ({ service, countMax }) => listeners.flows(service, countMax),
-  flowsTo: (taskIds) => taskIds.map((id) => listeners.flowsTo(id)),
+  flows: ({ service, countMax }) => listeners.ingress.flows(service, countMax),
+  flowsTo: (taskIds) => taskIds.map((id) => listeners.ingress.flowsTo(id)),
   resume: () => {
     listeners.setOverlayDown(false);
     listeners.probe();

@@ -16,6 +16,7 @@ import {
 import { until } from '../support/until.js';
 import { proxyConformance } from './proxy.js';
 import { datagramConformance, udpClient } from './proxy-datagrams.js';
+import { ejectionConformance } from './proxy-ejection.js';
 import { shareConformance } from './proxy-shares.js';
 
 const binding = loadNative();
@@ -32,6 +33,7 @@ else {
       knowsTarget: true,
     });
     shareConformance(t, (more) => open({ ...options, ...more }));
+    ejectionConformance(t, open(options));
     t.end();
   };
   t.test('one thread', (t) => conform(t, {}));

@@ -7,7 +7,6 @@ import { decodePorts, encodePorts } from '../../src/data-process/port-rows.js';
 import {
   derivePublishedPorts,
   type IngressEndpoint,
-  NodePorts,
   withTasks,
 } from '../../src/dataplane/services/index.js';
 import type { IngressInputs } from '../../src/dataplane/services/ports/published-ports.js';
@@ -49,18 +48,14 @@ export function openIngress(
   driver: OpenDriver = portable,
   extra: Pick<IngressOptions, 'ownAddresses'> = {},
 ) {
-  const ports = new NodePorts({
+  const ingress = new Ingress({
     seed: 5,
     log: {
       ...silentLogger,
       warn: (fields) => warnings.push((fields as { reason?: unknown }).reason),
     },
     portHolder: () => 'another process',
-  });
-  const ingress: Ingress = new Ingress({
-    seed: 5,
     driver,
-    onPortStates: () => ports.setStates(ingress.portStates()),
     repeat: (run) => {
       const timer = setInterval(run, 20).unref();
       return () => clearInterval(timer);
@@ -69,14 +64,15 @@ export function openIngress(
     ...extra,
   });
   t.teardown(() => ingress.close());
+  const { ports } = ingress;
   return {
+    inner: ingress,
     update(inputs: IngressInputs & { readonly ingressSubnets?: readonly string[] }): void {
       const derived = derivePublishedPorts(inputs);
       warnings.push(...derived.problems.filter((problem) => !warnings.includes(problem)));
       const json = JSON.stringify(encodePorts(derived.ports));
       const published = withTasks(decodePorts(JSON.parse(json)), inputs.endpoints);
-      ports.update(published, inputs.ingressSubnets, 0);
-      ingress.update(published, inputs);
+      ingress.update(published, inputs.ingressSubnets);
     },
     problems: () => ports.problems(),
     flows: (service: string | undefined, countMax: number) => ingress.flows(service, countMax),

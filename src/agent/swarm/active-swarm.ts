@@ -17,7 +17,6 @@ import {
   type EndpointRecord,
   segmentMtuBytes,
 } from '../../dataplane/overlay/index.js';
-import { balanceOfLabels } from '../../dataplane/services/index.js';
 import { DeviceWatch } from '../../features/devices/node/node-devices.js';
 import { setFloatingRow } from '../../features/floating/node/floating.js';
 import { readRoutedPort } from '../../features/https/model/http-routes.js';
@@ -30,6 +29,7 @@ import type { LocalVolumes } from '../../features/volumes/storage/local-volumes.
 import { Gossip } from '../../gossip/index.js';
 import { readCheck } from '../../model/check-labels.js';
 import { listNamedDevices } from '../../model/devices.js';
+import { readLabel } from '../../model/labels.js';
 import { isTerminal } from '../../model/service-model.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import { isRoutableIpv6 } from '../host/addresses.js';
@@ -731,7 +731,7 @@ export class ActiveSwarm implements SwarmParts {
         listeningPorts,
         countClients,
         onUnwire: (taskId) => this.#ownRecords.withdrawTask(taskId),
-        drainMs: (serviceId) => balanceOfLabels(this.#service(serviceId)?.labels ?? {}).drainMs,
+        drainMs: (serviceId) => readLabel('shoal.drain', this.#service(serviceId)?.labels ?? {}),
         usable: (networkIds) => this.#usable(networkIds),
       }),
       publish: (id, published) =>

@@ -10,6 +10,7 @@ import {
   parseIdentity,
 } from '../../dataplane/overlay/index.js';
 import { balanceOfLabels } from '../../dataplane/services/index.js';
+import { readLabel } from '../../model/labels.js';
 /** Translates services, attachments and endpoint records into the inputs of tables, names and published ports. */
 import { NAMESPACE_LABEL, type ServiceEntry } from '../../model/service-model.js';
 import type { Attachment } from '../network/attachment.js';
@@ -82,7 +83,7 @@ export function overlayServiceOf(
     vipsOn(service, networkId).map((address) => ({ networkId, address })),
   );
   if (vips.length === 0) return undefined;
-  return { id: service.id, vips, balance: balanceOfLabels(service.labels).balance };
+  return { id: service.id, vips, balance: balanceOfLabels(service.labels) };
 }
 
 /** `undefined` if the service is not on the network. */
@@ -96,7 +97,7 @@ export function namedServiceOf(service: ServiceEntry, networkId: string): NamedS
     port,
   }));
   const aliases = network.aliases ?? [];
-  const { ceiling } = balanceOfLabels(labels).balance.outlier;
+  const ceiling = readLabel('shoal.outlier.ceiling', labels);
   const stack = labels[NAMESPACE_LABEL];
   return { id, name, stack, aliases, vips: vipsOn(service, networkId), ports, ceiling };
 }

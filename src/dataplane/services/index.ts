@@ -7,7 +7,7 @@ export {
 } from './model.js';
 export type { NodeObstacle } from './policy.js';
 export { IngressTasks } from './ports/ingress-tasks.js';
-export { NodePorts, type PortProblem } from './ports/node-ports.js';
+export type { NodePorts, PortProblem } from './ports/node-ports.js';
 export type { FlowItem, PortStats } from './ports/port-table.js';
 export { addPortStats, endedCounters } from './ports/port-totals.js';
 export {

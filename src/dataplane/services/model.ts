@@ -3,9 +3,9 @@
 import type { BindTo } from '../../base/address-ranges.js';
 import type { Access } from '../../model/access-labels.js';
 import type { AddressMode } from '../../model/floating-addresses.js';
+import type { LabelValue } from '../../model/labels.js';
 import type { BackendEntry, Ticket } from './balance/backend-set.js';
 import type { BalanceConfig } from './balance/config.js';
-import type { ClientAddressWay } from './balance/labels.js';
 
 export type PortProtocol = 'tcp' | 'udp';
 
@@ -33,7 +33,8 @@ export interface Floating {
 /** What a service's labels say about its flows. Only `balance` applies to VIPs. */
 export interface ServicePolicy {
   readonly balance: BalanceConfig;
-  readonly clientAddress: ClientAddressWay;
+  /** How tasks see the address of clients. */
+  readonly clientAddress: LabelValue<'shoal.client-address'>;
   readonly access: Access;
   /** Addresses to listen on; absent: all. */
   readonly bind: BindTo | undefined;

@@ -1,8 +1,9 @@
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
-import { NodePorts } from '../../../src/dataplane/services/index.js';
 import type { FlowOffload, FlowService } from '../../../src/dataplane/services/offload.js';
 import { connectTimeoutMs, type NodeObstacle } from '../../../src/dataplane/services/policy.js';
+import { NodePorts } from '../../../src/dataplane/services/ports/node-ports.js';
+import { PortTable } from '../../../src/dataplane/services/ports/port-table.js';
 import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.js';
 
 const OPEN = { key: 'tcp/80', serviceId: 's1', openAt: ['::'], omittedCount: 0 };
@@ -16,17 +17,13 @@ function publish(labels: Record<string, string>, obstacle?: NodeObstacle) {
     deliverEvents() {},
     retainPorts() {},
   };
-  const ports = new NodePorts({
-    seed: 1,
-    log: silentLogger,
-    portHolder: () => 'nginx',
-    offload: offload as FlowOffload,
-  });
+  const table = new PortTable(1);
+  const ports = new NodePorts(table, { log: silentLogger, portHolder: () => 'nginx' });
+  ports.offload = offload as FlowOffload;
   const services = [{ id: 's1', name: 'web', labels, ports: [PORT] }];
+  table.setIngressSubnets(['10.0.0.0/24']);
   ports.update(
-    derivePublishedPorts({ services, endpoints: [], hostPorts: [] }).ports,
-    ['10.0.0.0/24'],
-    0,
+    table.apply(derivePublishedPorts({ services, endpoints: [], hostPorts: [] }).ports, 0),
   );
   return { ports, given };
 }
@@ -43,7 +40,7 @@ t.test('the path that is shown is the one that the kernel is given', async (t) =
   for (const [labels, reason] of cases) {
     const { ports, given } = publish(labels);
     t.equal(given.length, 0, 'nothing is given before the proxy has the port');
-    ports.setStates([OPEN]);
+    ports.setState(OPEN);
     const [port] = ports.stats().ports;
     t.strictSame(
       [port?.path, port?.pathReason, given.map(({ addresses }) => addresses.length)],
@@ -56,7 +53,7 @@ t.test('names what keeps a port off the kernel path on this node', async (t) => 
   const { ports } = publish({}, 'no_nftables');
   const reason = (obstacle?: NodeObstacle) => ports.stats(obstacle).ports[0]?.pathReason;
   t.equal(reason(), 'the port is not open');
-  ports.setStates([OPEN]);
+  ports.setState(OPEN);
   t.equal(reason(), 'this node has no nftables');
   t.match(reason('ingress_driver'), /--ingress-driver/);
 });
@@ -65,10 +62,10 @@ t.test('a port has a problem until the proxy reports it open for its own service
   const { ports } = publish({});
   const messages = () => ports.problems().map(({ message }) => message);
   const taken = { ...OPEN, openAt: [], failure: { address: '::', errno: 'EADDRINUSE' } };
-  ports.setStates([taken]);
-  ports.setStates([{ ...OPEN, serviceId: 'earlier' }]);
+  ports.setState(taken);
+  ports.setState({ ...OPEN, serviceId: 'earlier' });
   t.match(messages(), [/in use on this node by nginx/]);
-  ports.setStates([OPEN]);
+  ports.setState(OPEN);
   t.strictSame(messages(), []);
 });
 

@@ -68,12 +68,14 @@ export class Balancer {
   /**
    * @param nodeSeed Different on each node, and unpredictable.
    * @param sharedSeed The same on all nodes, different for each service.
+   * @param onEjected Called while a backend in use is being ejected. It must not use the balancer.
    */
-  constructor(config: BalanceConfig, nodeSeed: number, sharedSeed: number) {
+  constructor(config: BalanceConfig, nodeSeed: number, sharedSeed: number, onEjected?: () => void) {
     this.#config = config;
     this.#sharedSeed = sharedSeed;
     this.#set = new BackendSet(nodeSeed, sharedSeed);
     this.#outliers = new Outliers(config.outlier);
+    this.#outliers.onEjected = onEjected;
     this.#view = viewOf(this.#set, this.#outliers);
     this.#prng = new Prng(nodeSeed);
     this.#affinity = config.affinityMs > 0 ? new AffinityTable(nodeSeed) : undefined;

@@ -1,25 +1,14 @@
-import { type LabelValue, readLabel } from '../../../model/labels.js';
+import { readLabel } from '../../../model/labels.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import { type BalanceConfig, DEFAULT_BALANCE } from './config.js';
 
-/** How tasks see the address of clients of published ports. */
-export type ClientAddressWay = LabelValue<'shoal.client-address'>;
-
-/** Load balancing options from a service's labels. */
-export interface BalanceLabels {
-  readonly balance: BalanceConfig;
-  /** How long a task's connections may continue before it is stopped. */
-  readonly drainMs: number;
-  readonly clientAddress: ClientAddressWay;
-}
-
-export function balanceOfLabels(labels: Labels): BalanceLabels {
+export function balanceOfLabels(labels: Labels): BalanceConfig {
   const method = readLabel('shoal.balance', labels);
   const hasAffinity = readLabel('shoal.affinity', labels) !== 'none';
   const isOff = readLabel('shoal.outlier', labels) === 'off';
   // If each task has its own clients, response times may differ because of their requests.
   const slowFactor = hasAffinity || method === 'sh' ? 0 : DEFAULT_BALANCE.outlier.slowFactor;
-  const balance: BalanceConfig = {
+  return {
     method,
     weights: readLabel('shoal.balance.weights', labels) ?? DEFAULT_BALANCE.weights,
     affinityMs: hasAffinity ? readLabel('shoal.affinity.lifetime', labels) : 0,
@@ -32,10 +21,5 @@ export function balanceOfLabels(labels: Labels): BalanceLabels {
       ceiling: readLabel('shoal.outlier.ceiling', labels),
       slowFactor: isOff ? 0 : (readLabel('shoal.outlier.slow', labels) ?? slowFactor),
     },
-  };
-  return {
-    balance,
-    drainMs: readLabel('shoal.drain', labels),
-    clientAddress: readLabel('shoal.client-address', labels),
   };
 }

@@ -37,6 +37,7 @@ export class Outliers {
   #slowEjectedMs = Number.NEGATIVE_INFINITY;
   readonly #responses = new LastResponses();
   ejectionsTotal = 0;
+  onEjected: (() => void) | undefined;
 
   constructor(config: OutlierConfig) {
     this.config = config;
@@ -200,6 +201,7 @@ export class Outliers {
       const excluded = this.#ejectedCount + this.#failingCount;
       if (excluded + 1 > Math.floor(readyCount * this.config.ceiling)) return false;
       this.#ejectedCount += 1;
+      this.onEjected?.();
     }
     this.#isOnTrial[slot] = 0;
     this.#passed[slot] = 0;

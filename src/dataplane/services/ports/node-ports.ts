@@ -5,6 +5,7 @@ import {
   type Backend,
   BIND_ADDRESSES_MAX,
   type ListenFailure,
+  type OpenFlow,
   type PortProtocol,
   type PortState,
   type PublishedPort,
@@ -19,17 +20,12 @@ import {
 import { choosePath, type NodeObstacle } from '../policy.js';
 import { addressWords } from './client-address.js';
 import type { TasksChange } from './ingress-tasks.js';
-import { PortTable } from './port-table.js';
+import type { ListenerChanges, PortTable } from './port-table.js';
 
 export interface NodePortsOptions {
-  /** Random and specific to this node. */
-  readonly seed: number;
   readonly log: Logger;
-  /** The kernel path, which then carries the flows of outside clients. */
-  readonly offload?: FlowOffload | undefined;
   /** Names the process that listens on a port, for error messages: `process 812 (nginx)`. */
   readonly portHolder: (protocol: PortProtocol, port: number) => string;
-  readonly onFlowFailed?: (taskId: string) => void;
   /** Called when a UDP port has begun to listen on further addresses, with all that it listens on. */
   readonly onUdpOpened?: (port: number, addresses: readonly string[]) => void;
 }
@@ -59,10 +55,12 @@ interface Entry {
  * Learns where the proxy listens, and gives the published ports to the kernel path at those addresses only. At another
  * address the port may belong to another program, whose packets the eBPF programs must not take.
  *
- * So a new port takes three steps: `update` gives it a balancer, the proxy opens its sockets, and `setStates` passes it
+ * So a new port takes three steps: the table gives it a balancer, the proxy opens its sockets, and `setState` passes it
  * to the kernel path. A removed port leaves the kernel path at once.
  */
 export class NodePorts {
+  /** The kernel path, while it carries the flows of outside clients. Set it before the first ports. */
+  offload: FlowOffload | undefined;
   readonly #options: NodePortsOptions;
   readonly #table: PortTable;
   /** The key is that of the port, such as `tcp/80`. */
@@ -76,37 +74,30 @@ export class NodePorts {
     udp: new WeakMap<Backend, FlowBackend>(),
   };
 
-  constructor(options: NodePortsOptions) {
+  constructor(table: PortTable, options: NodePortsOptions) {
+    this.#table = table;
     this.#options = options;
-    this.#table = new PortTable(options.seed, options.onFlowFailed);
   }
 
-  /** Applies the ports to all new flows of the kernel path. */
-  update(
-    ports: readonly PublishedPort[],
-    ingressSubnets: readonly string[] | undefined,
-    nowMs: number,
-  ): void {
-    const { offload } = this.#options;
-    this.#table.setIngressSubnets(ingressSubnets);
-    const { opened, kept } = this.#table.apply(ports, nowMs);
+  /** Follows `PortTable.apply`. */
+  update({ opened, kept }: ListenerChanges): void {
     const keptPorts = new Map(kept.map(({ port }) => [port.key, port]));
     for (const [key, entry] of this.#entries) {
       const port = keptPorts.get(key);
       if (port !== undefined) entry.port = port;
       else {
         this.#entries.delete(key);
-        if (entry.service !== undefined) offload?.remove(entry.service);
+        if (entry.service !== undefined) this.offload?.remove(entry.service);
       }
     }
     for (const entry of this.#entries.values()) this.#offload(entry);
     for (const { listener, port } of opened) this.#entries.set(port.key, { listener, port });
-    offload?.retainPorts(ports.filter(({ mode }) => mode === 'ingress').map(serviceIdOf));
+    const ports = [...this.#entries.values()].map(({ port }) => port);
+    this.offload?.retainPorts(ports.filter(({ mode }) => mode === 'ingress').map(serviceIdOf));
   }
 
-  /** Applies changes of endpoints alone, which is cheaper than `update`. */
-  changeTasks(changes: readonly TasksChange[], nowMs: number): void {
-    for (const change of changes) this.#table.changeTasks(change, nowMs);
+  /** Follows `PortTable.changeTasks`. */
+  changeTasks(changes: readonly TasksChange[]): void {
     for (const { serviceId, removed, set } of changes) {
       const keys = [...removed, ...set.map(({ taskId }) => taskId)];
       for (const entry of this.#entries.values())
@@ -114,12 +105,16 @@ export class NodePorts {
     }
   }
 
-  /** @param states The proxy's report. */
-  setStates(states: readonly PortState[]): void {
-    for (const state of states) {
-      const entry = this.#entries.get(state.key);
-      if (entry?.port.serviceId === state.serviceId) this.#setState(entry, state);
-    }
+  /** Makes the kernel path follow an ejection by the listener's balancer. */
+  refresh(listener: number): void {
+    for (const entry of this.#entries.values())
+      if (entry.listener === listener) this.#offloadTasks(entry, []);
+  }
+
+  /** @param state The proxy's report, which differs from its last one. */
+  setState(state: PortState): void {
+    const entry = this.#entries.get(state.key);
+    if (entry?.port.serviceId === state.serviceId) this.#setState(entry, state);
   }
 
   /** Returns whether the proxy has reported on each port, so that the kernel path has them all. */
@@ -137,31 +132,20 @@ export class NodePorts {
     });
   }
 
-  /** Counts the open and connecting TCP flows of the kernel path to a task. */
-  flowsTo(taskId: string): number {
-    this.#options.offload?.deliverEvents();
-    return this.#table.flowsTo(taskId);
-  }
-
-  /** Describes the open flows of the kernel path, in the form of `PortTable.listFlows`. */
-  flows(service: string | undefined, countMax: number, nowMs: number) {
-    const { offload } = this.#options;
+  /** Returns the kernel path's open flows of these listeners, at most `countMax`. */
+  flows(listeners: ReadonlySet<number>, countMax: number): OpenFlow[] {
     const listenerOf = ({ balancer }: FlowService) => this.#listeners.get(balancer) ?? 0;
-    const find = (listeners: ReadonlySet<number>) =>
-      (offload?.flows((one) => listeners.has(listenerOf(one)), countMax) ?? []).map(
-        ({ service: one, ...flow }) => ({ ...flow, listener: listenerOf(one) }),
-      );
-    offload?.deliverEvents();
-    return this.#table.listFlows(service, find, nowMs);
+    const flows = this.offload?.flows((one) => listeners.has(listenerOf(one)), countMax) ?? [];
+    return flows.map(({ service, ...flow }) => ({ ...flow, listener: listenerOf(service) }));
   }
 
   /**
    * Returns each port's path, and its counters on the kernel path. @param obstacle Applies to all ports of this node.
    */
   stats(obstacle?: NodeObstacle) {
-    const { offload } = this.#options;
+    const { offload } = this;
     offload?.deliverEvents();
-    const ports = this.#table.stats().map((counters) => {
+    const ports = this.#table.stats('kernel').map((counters) => {
       const { port, state, problem } = this.#entries.get(counters.key) as Entry;
       const openAt = state?.openAt ?? [];
       const own = openAt.length === 0 ? 'not_open' : offload?.findObstacle(serviceIdOf(port));
@@ -182,7 +166,6 @@ export class NodePorts {
     const { log, onUdpOpened } = this.#options;
     const { port, state: before } = entry;
     const { openAt, failure, omittedCount: omitted } = state;
-    if (JSON.stringify(state) === JSON.stringify(before)) return;
     entry.state = state;
     if (port.protocol === 'udp' && openAt.some((address) => !before?.openAt.includes(address)))
       onUdpOpened?.(port.port, openAt);
@@ -212,7 +195,7 @@ export class NodePorts {
   }
 
   #offload(entry: Entry): void {
-    const { offload } = this.#options;
+    const { offload } = this;
     const view = offload && this.#table.offloadView(entry.listener);
     if (offload === undefined || view === undefined || entry.state === undefined) return;
     const { port, balancer, counters } = view;
@@ -250,7 +233,7 @@ export class NodePorts {
         backend && flowBackendOf(backend, view.targetsOf(backend)),
       );
     }
-    this.#options.offload?.set(service, keys);
+    this.offload?.set(service, keys);
   }
 }
 

@@ -4,12 +4,12 @@ import { formatHostPort } from '../../../base/host-port.js';
 import { hashText } from '../../core/hash.js';
 import { NO_BACKEND, type Ticket } from '../balance/backend-set.js';
 import { Balancer } from '../balance/balancer.js';
-import type { OpenFlow } from '../model.js';
 import {
   type Backend,
   type ChosenBackend,
   FLOW_ENDS,
   type FlowEnd,
+  type OpenFlow,
   type PublishedPort,
 } from '../model.js';
 import { type FlowCounters, numberOfAddress } from '../offload.js';
@@ -42,20 +42,24 @@ const CLIENT_RANGES: ReadonlySet<string> = new Set([
 const REFUSALS = ['allow_from', 'connections_max', 'rate'] as const;
 type Refusal = (typeof REFUSALS)[number];
 
+/** What one executor has counted of a port's flows since the port was opened. */
+interface FlowTally {
+  accepted: number;
+  active: number;
+  readonly ends: Record<FlowEnd, number>;
+  bytesUp: number;
+  bytesDown: number;
+  connectFailures: number;
+  connects: number;
+  connectMsTotal: number;
+}
+
 /** Counters of a published port since it was opened. */
-export interface PortStats {
+export interface PortStats extends Readonly<FlowTally> {
   readonly key: string;
   readonly serviceId: string;
   readonly serviceName: string;
   readonly mode: 'ingress' | 'host';
-  readonly accepted: number;
-  readonly active: number;
-  readonly ends: Readonly<Record<FlowEnd, number>>;
-  readonly bytesUp: number;
-  readonly bytesDown: number;
-  readonly connectFailures: number;
-  readonly connects: number;
-  readonly connectMsTotal: number;
   readonly ejections: number;
   readonly refusedBackends: number;
   readonly refusals: Readonly<Record<Refusal, number>>;
@@ -101,17 +105,11 @@ interface Listener {
   readonly balancer: Balancer;
   /** The current backends; `port.backends` has those of the last `apply`. */
   backends: Map<string, Backend>;
-  accepted: number;
-  active: number;
-  bytesUp: number;
-  bytesDown: number;
-  connectFailures: number;
-  connects: number;
-  connectMsTotal: number;
-  readonly ends: Record<FlowEnd, number>;
+  readonly proxy: FlowTally;
+  readonly kernel: FlowTally;
   readonly refusals: Record<Refusal, number>;
-  tasks: Map<string, { connects: number; failures: number }>;
-  /** Counts the tickets that flows and preselected backends hold. */
+  tasks: Map<string, { connects: number; connectFailures: number }>;
+  /** Counts the tickets that the proxy's flows and preselected backends hold. */
   ticketCount: number;
   rates: ClientRates | undefined;
   /** These two fields cache the policy's results for `port`, which each flow needs. */
@@ -122,8 +120,8 @@ interface Listener {
 }
 
 /**
- * Keeps the published ports of a node with their balancers and counters. The proxy has one table for its flows, and
- * `NodePorts` one for those of the kernel path.
+ * Keeps the published ports of a node with their balancers and counters. The proxy and the kernel path share each
+ * port's balancer, so both see all of its load and its ejections. Each of them has its own `FlowTally`.
  *
  * A port keeps its listener number while it belongs to the same service. Numbers are never reused, because flows can
  * outlive their listener.
@@ -135,6 +133,7 @@ export class PortTable {
     | undefined;
   readonly #seed: number;
   readonly #onFailed: ((taskId: string) => void) | undefined;
+  readonly #onEjected: ((listener: number) => void) | undefined;
   readonly #byKey = new Map<string, Listener>();
   readonly #byNumber = new Map<number, Listener>();
   readonly #client = new Int32Array(4);
@@ -143,11 +142,19 @@ export class PortTable {
   #nextNumber = 1;
   #offloadedCount = 0;
 
-  /** @param seed Specific to this node. */
-  /** @param onFailed Is called with the task of each flow that has failed. */
-  constructor(seed: number, onFailed?: (taskId: string) => void) {
+  /**
+   * @param seed Specific to this node.
+   * @param onFailed Called with the task of each flow that has failed.
+   * @param onEjected Called while a task of the listener is being ejected. It must not use the table.
+   */
+  constructor(
+    seed: number,
+    onFailed?: (taskId: string) => void,
+    onEjected?: (listener: number) => void,
+  ) {
     this.#seed = seed;
     this.#onFailed = onFailed;
+    this.#onEjected = onEjected;
   }
 
   /**
@@ -171,7 +178,7 @@ export class PortTable {
       if (port !== undefined && isSameListener(listener.port, port)) continue;
       this.#byKey.delete(listener.port.key);
       closed.push(listener.number);
-      if (listener.active === 0) this.#byNumber.delete(listener.number);
+      this.#deleteIfUnused(listener);
     }
     for (const port of wanted.values()) {
       let listener = this.#byKey.get(port.key);
@@ -190,10 +197,7 @@ export class PortTable {
             ? undefined
             : new ClientRates(flowsPerSecondMax, hashText(port.key, this.#seed));
       listener.tasks = new Map(
-        port.backends.map(({ key }) => [
-          key,
-          listener?.tasks.get(key) ?? { connects: 0, failures: 0 },
-        ]),
+        port.backends.map(({ key }) => [key, listener?.tasks.get(key) ?? newTaskCounts()]),
       );
       listener.balancer.configure(port.balance);
       listener.balancer.replace(port.backends, nowMs);
@@ -213,7 +217,7 @@ export class PortTable {
       }
       for (const backend of changed) {
         backends.set(backend.key, backend);
-        tasks.set(backend.key, tasks.get(backend.key) ?? { connects: 0, failures: 0 });
+        tasks.set(backend.key, tasks.get(backend.key) ?? newTaskCounts());
       }
       balancer.change(removed, changed, nowMs);
     }
@@ -231,8 +235,8 @@ export class PortTable {
   accepted(number: number): void {
     const listener = this.#byNumber.get(number);
     if (listener === undefined) return;
-    listener.accepted += 1;
-    listener.active += 1;
+    listener.proxy.accepted += 1;
+    listener.proxy.active += 1;
   }
 
   choose(
@@ -305,7 +309,7 @@ export class PortTable {
   connected(number: number, ticket: Ticket, latencyMs: number): void {
     const listener = this.#byNumber.get(number);
     if (listener === undefined) return;
-    countConnect(listener, ticket, latencyMs);
+    countConnect(listener, listener.proxy, ticket, latencyMs);
     listener.balancer.connected(ticket, latencyMs);
   }
 
@@ -320,7 +324,7 @@ export class PortTable {
   failed(number: number, ticket: Ticket, nowMs: number): void {
     const listener = this.#byNumber.get(number);
     if (listener === undefined) return;
-    countFailure(listener, ticket, this.#onFailed);
+    this.#countFailure(listener, listener.proxy, ticket);
     listener.balancer.failed(ticket, nowMs);
   }
 
@@ -333,37 +337,29 @@ export class PortTable {
 
   ended(number: number, end: FlowEnd, bytesUp: number, bytesDown: number): void {
     const listener = this.#byNumber.get(number);
-    if (listener === undefined) return;
-    listener.ends[end] += 1;
-    listener.active -= 1;
-    listener.bytesUp += bytesUp;
-    listener.bytesDown += bytesDown;
-    const isClosed = this.#byKey.get(listener.port.key) !== listener;
-    if (isClosed && listener.active === 0) this.#byNumber.delete(number);
+    if (listener !== undefined) this.#countEnd(listener, listener.proxy, end, bytesUp, bytesDown);
   }
 
   /** What the kernel path needs of a port; `undefined` in host mode, and until the host is on the ingress network. */
   offloadView(number: number) {
     const listener = this.#byNumber.get(number);
     if (listener?.port.mode !== 'ingress' || this.#subnets === undefined) return undefined;
-    const { port, balancer, backends } = listener;
+    const { port, balancer, backends, kernel } = listener;
     const adopted = () => {
-      listener.active += 1;
-      listener.ticketCount += 1;
+      kernel.active += 1;
       this.#offloadedCount += 1;
     };
     const counters: FlowCounters = {
       adopted,
       connected: (ticket, latencyMs) => {
         adopted();
-        listener.accepted += 1;
-        countConnect(listener, ticket, latencyMs);
+        kernel.accepted += 1;
+        countConnect(listener, kernel, ticket, latencyMs);
       },
-      failed: (ticket) => countFailure(listener, ticket, this.#onFailed),
+      failed: (ticket) => this.#countFailure(listener, kernel, ticket),
       ended: (end, bytesUp, bytesDown) => {
-        listener.ticketCount -= 1;
         this.#offloadedCount -= 1;
-        this.ended(number, end, bytesUp, bytesDown);
+        this.#countEnd(listener, kernel, end, bytesUp, bytesDown);
       },
     };
     return {
@@ -425,38 +421,61 @@ export class PortTable {
         ...bytes,
       };
     });
-    return { total: wanted.reduce((sum, { active }) => sum + active, 0), flows };
+    return { total: wanted.reduce((sum, listener) => sum + countOpen(listener), 0), flows };
   }
 
   findPort(number: number): PublishedPort | undefined {
     return this.#byNumber.get(number)?.port;
   }
 
-  stats(): readonly PortStats[] {
-    return [...this.#byKey.values()].map(({ port, balancer, ends, refusals, ...listener }) => ({
-      key: port.key,
-      serviceId: port.serviceId,
-      serviceName: port.serviceName,
-      mode: port.mode,
-      accepted: listener.accepted,
-      active: listener.active,
-      ends: { ...ends },
-      refusals: { ...refusals },
-      tasks: [...listener.tasks].map(([taskId, { connects, failures }]) => ({
-        taskId,
-        active: balancer.activeOf(taskId),
-        connects,
-        connectFailures: failures,
-      })),
-      bytesUp: listener.bytesUp,
-      bytesDown: listener.bytesDown,
-      connectFailures: listener.connectFailures,
-      connects: listener.connects,
-      connectMsTotal: listener.connectMsTotal,
-      ejections: balancer.ejectionsTotal,
-      refusedBackends: port.refusedCount,
-      backends: balancer.counts,
-    }));
+  /**
+   * Returns the counters of one executor, which add up to those of the port. Ejections and the counters of tasks belong
+   * to both. They are reported with the proxy's, because a retired process still has its proxy.
+   */
+  stats(executor: 'proxy' | 'kernel' = 'proxy'): readonly PortStats[] {
+    const isProxy = executor === 'proxy';
+    return [...this.#byKey.values()].map(
+      ({ port, balancer, refusals, tasks, [executor]: tally }) => ({
+        key: port.key,
+        serviceId: port.serviceId,
+        serviceName: port.serviceName,
+        mode: port.mode,
+        ...tally,
+        ends: { ...tally.ends },
+        refusals: isProxy ? { ...refusals } : zeros(REFUSALS),
+        tasks: [...tasks].map(([taskId, counts]) =>
+          isProxy
+            ? { taskId, active: balancer.activeOf(taskId), ...counts }
+            : { taskId, active: 0, ...newTaskCounts() },
+        ),
+        ejections: isProxy ? balancer.ejectionsTotal : 0,
+        refusedBackends: port.refusedCount,
+        backends: balancer.counts,
+      }),
+    );
+  }
+
+  #countFailure({ balancer, tasks }: Listener, tally: FlowTally, ticket: Ticket): void {
+    tally.connectFailures += 1;
+    const taskId = balancer.keyOf(ticket) ?? '';
+    const task = tasks.get(taskId);
+    if (task === undefined) return;
+    task.connectFailures += 1;
+    this.#onFailed?.(taskId);
+  }
+
+  #countEnd(listener: Listener, tally: FlowTally, end: FlowEnd, up: number, down: number): void {
+    tally.ends[end] += 1;
+    tally.active -= 1;
+    tally.bytesUp += up;
+    tally.bytesDown += down;
+    this.#deleteIfUnused(listener);
+  }
+
+  /** A closed listener is deleted with its last flow. */
+  #deleteIfUnused(listener: Listener): void {
+    if (countOpen(listener) === 0 && this.#byKey.get(listener.port.key) !== listener)
+      this.#byNumber.delete(listener.number);
   }
 
   #newListener(port: PublishedPort): Listener {
@@ -467,16 +486,10 @@ export class PortTable {
     const listener: Listener = {
       number,
       port,
-      balancer: new Balancer(port.balance, nodeSeed, sharedSeed),
+      balancer: new Balancer(port.balance, nodeSeed, sharedSeed, () => this.#onEjected?.(number)),
       backends: new Map(),
-      accepted: 0,
-      active: 0,
-      bytesUp: 0,
-      bytesDown: 0,
-      connectFailures: 0,
-      connects: 0,
-      connectMsTotal: 0,
-      ends: zeros(FLOW_ENDS),
+      proxy: newTally(),
+      kernel: newTally(),
       refusals: zeros(REFUSALS),
       tasks: new Map(),
       ticketCount: 0,
@@ -579,24 +592,33 @@ function resumeDatagrams(balancer: Balancer, taskId: string): Ticket | undefined
     : undefined;
 }
 
-function countConnect(listener: Listener, ticket: Ticket, latencyMs: number): void {
-  listener.connects += 1;
-  listener.connectMsTotal += latencyMs;
+function countConnect(
+  listener: Listener,
+  tally: FlowTally,
+  ticket: Ticket,
+  latencyMs: number,
+): void {
+  tally.connects += 1;
+  tally.connectMsTotal += latencyMs;
   const task = listener.tasks.get(listener.balancer.keyOf(ticket) ?? '');
   if (task !== undefined) task.connects += 1;
 }
 
-function countFailure(
-  listener: Listener,
-  ticket: Ticket,
-  onFailed?: (taskId: string) => void,
-): void {
-  listener.connectFailures += 1;
-  const taskId = listener.balancer.keyOf(ticket) ?? '';
-  const task = listener.tasks.get(taskId);
-  if (task === undefined) return;
-  task.failures += 1;
-  onFailed?.(taskId);
+const countOpen = ({ proxy, kernel }: Listener) => proxy.active + kernel.active;
+
+const newTaskCounts = () => ({ connects: 0, connectFailures: 0 });
+
+function newTally(): FlowTally {
+  return {
+    accepted: 0,
+    active: 0,
+    ends: zeros(FLOW_ENDS),
+    bytesUp: 0,
+    bytesDown: 0,
+    connectFailures: 0,
+    connects: 0,
+    connectMsTotal: 0,
+  };
 }
 
 function zeros<Word extends string>(words: readonly Word[]): Record<Word, number> {

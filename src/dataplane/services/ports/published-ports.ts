@@ -8,7 +8,7 @@ import { PUBLISHED_PORTS_MAX } from '../../../model/service-model.js';
 import { hashText } from '../../core/hash.js';
 import type { BackendState } from '../balance/backend-set.js';
 import { BACKENDS_MAX } from '../balance/backend-set.js';
-import type { BalanceConfig } from '../balance/config.js';
+import { type BalanceConfig, DEFAULT_BALANCE } from '../balance/config.js';
 import { balanceOfLabels } from '../balance/labels.js';
 import type { Backend, PortProtocol, PublishedPort } from '../model.js';
 
@@ -95,7 +95,8 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
     for (const text of invalidLabelWarnings('service', service.labels))
       problems.push(`service ${service.name}: ${text}`);
     if (service.ports.length === 0) continue;
-    const { balance, clientAddress } = balanceOfLabels(service.labels);
+    const balance = balanceOfLabels(service.labels);
+    const clientAddress = readLabel('shoal.client-address', service.labels);
     const addresses = readLabel('shoal.address', service.labels);
     const mode = readLabel('shoal.address.mode', service.labels);
     for (const { protocol, publishedPort, targetPort } of service.ports) {
@@ -216,7 +217,7 @@ function hostPortOf(
     mode: 'host',
     serviceId,
     serviceName,
-    balance: balanceOfLabels({}).balance,
+    balance: DEFAULT_BALANCE,
     clientAddress: 'snat',
     access,
     bind,

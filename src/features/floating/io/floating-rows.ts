@@ -146,14 +146,14 @@ export class FloatingRows {
         servedCount: served.length,
         isConfirmed: served.every((id) => reachOf(id) !== 'unknown'),
         isOfNode: rows.one('floating')?.ofNodes.includes(address) === true,
-        isBusy: () => ids.some((id) => listeners.flows(id, 0).total > 0),
+        isBusy: () => ids.some((id) => listeners.ingress.flows(id, 0).total > 0),
         listConnections: () => ids.flatMap((id) => this.#listConnections(id)),
       };
     });
   }
 
   #listConnections(serviceId: string) {
-    const { flows } = this.#options.listeners.ingress.flows(serviceId, CONNECTIONS_MAX);
+    const flows = this.#options.listeners.ingress.proxiedFlows(serviceId, CONNECTIONS_MAX);
     return flows.flatMap(({ client, clientPort, port: key }) => {
       const port = this.#ports.find((one) => one.key === key && one.protocol === 'tcp')?.port;
       return port === undefined || client.includes('%') ? [] : { client, clientPort, port };

@@ -27,7 +27,7 @@ import {
   portOf,
 } from '../../../support/overlay.js';
 
-const { balance } = balanceOfLabels({});
+const balance = balanceOfLabels({});
 const subnets = [{ subnet: '10.0.0.0/16' }, { subnet: 'fd00:1::/64' }];
 
 /** The entries of a receiver that has applied all updates. */

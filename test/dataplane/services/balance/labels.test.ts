@@ -2,10 +2,11 @@ import t from 'tap';
 import { DEFAULT_BALANCE, sameBalance } from '../../../../src/dataplane/services/balance/config.js';
 import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.js';
 import { labelWarnings } from '../../../../src/model/label-problems.js';
+import { readLabel } from '../../../../src/model/labels.js';
 import { fc } from '../../../support/properties.js';
 
 t.test('reads every label', async (t) => {
-  const { balance } = balanceOfLabels({
+  const balance = balanceOfLabels({
     'shoal.balance': 'p2c',
     'shoal.balance.weights': '1=5, 2=3',
     'shoal.affinity': 'client-ip',
@@ -34,8 +35,8 @@ t.test('reads every label', async (t) => {
 });
 
 t.test('defaults to Docker’s behaviour; `off` disables ejection', async (t) => {
-  t.ok(sameBalance(balanceOfLabels({}).balance, DEFAULT_BALANCE));
-  t.equal(balanceOfLabels({ 'shoal.outlier': 'off' }).balance.outlier.failures, 0);
+  t.ok(sameBalance(balanceOfLabels({}), DEFAULT_BALANCE));
+  t.equal(balanceOfLabels({ 'shoal.outlier': 'off' }).outlier.failures, 0);
 });
 
 t.test('reports invalid labels and uses their defaults', async (t) => {
@@ -45,7 +46,7 @@ t.test('reports invalid labels and uses their defaults', async (t) => {
     'shoal.outlier.ceiling': '120',
     'shoal.outlier.slow': '1',
   };
-  t.ok(sameBalance(balanceOfLabels(labels).balance, DEFAULT_BALANCE));
+  t.ok(sameBalance(balanceOfLabels(labels), DEFAULT_BALANCE));
   const problems = labelWarnings('service', labels);
   t.equal(problems.length, 4);
   t.match(problems[0], 'label shoal.balance=best is ignored: it must be rr, wrr');
@@ -58,14 +59,14 @@ t.test('reads the drain time', async (t) => {
     ['1m', 60_000],
     ['61s', 5000],
   ] as const)
-    t.equal(balanceOfLabels(label === undefined ? {} : { 'shoal.drain': label }).drainMs, want);
+    t.equal(readLabel('shoal.drain', label === undefined ? {} : { 'shoal.drain': label }), want);
 });
 
 t.test('accepts any text without throwing', async () => {
   const names = fc.constantFrom('shoal.balance', 'shoal.balance.weights', 'shoal.slow-start');
   fc.assert(
     fc.property(fc.dictionary(names, fc.string()), (labels) => {
-      const { balance } = balanceOfLabels(labels);
+      const balance = balanceOfLabels(labels);
       return balance.slowStartMs >= 0 && [...balance.weights.values()].every((w) => w >= 1);
     }),
   );
@@ -81,5 +82,5 @@ t.test('does not compare response times by default if each task has its own clie
     [{ 'shoal.outlier.slow': 'off' }, 0],
     [{ 'shoal.outlier': 'off', 'shoal.outlier.slow': '3' }, 0],
   ] as const)
-    t.equal(balanceOfLabels(labels).balance.outlier.slowFactor, factor, JSON.stringify(labels));
+    t.equal(balanceOfLabels(labels).outlier.slowFactor, factor, JSON.stringify(labels));
 });

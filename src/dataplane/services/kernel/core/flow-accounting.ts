@@ -186,6 +186,10 @@ export class FlowAccounting {
     if (entry !== undefined) this.#end(entry, end, bytesUp, bytesDown);
   }
 
+  endAll(): void {
+    for (const id of this.#entries.keys()) this.end(id, 'closed');
+  }
+
   beginSweep(): void {
     this.#round += 1;
     this.#unplaced.clear();

@@ -220,6 +220,8 @@ export class KernelFlows implements FlowOffload, KernelServices {
     this.#poll.close();
     this.#ring.close();
     this.#tap.close();
+    // The proxy goes on with the balancers, and the next process counts these flows.
+    this.#parts.accounting.endAll();
   }
 
   #writeSetup(change: Partial<Fields<'flow_setup'>>): void {

@@ -4,21 +4,21 @@ import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { addHousekeeping } from '../../../../base/io/housekeeping.js';
 import type { PortState, PublishedPort } from '../../model.js';
-import type { FindDetour } from '../../offload.js';
+import type { FindDetour, FlowOffload } from '../../offload.js';
 import { GONE_GRACE_MS } from '../../policy.js';
 import type { TasksChange } from '../../ports/ingress-tasks.js';
-import { type FlowItem, PortTable } from '../../ports/port-table.js';
+import { NodePorts, type NodePortsOptions } from '../../ports/node-ports.js';
+import { type FlowItem, type PortStats, PortTable } from '../../ports/port-table.js';
+import { addPortStats, endedCounters } from '../../ports/port-totals.js';
 import { bindAddresses, type OwnAddress } from '../core/bind.js';
 import type { ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
 
-export interface IngressOptions {
+export interface IngressOptions extends NodePortsOptions {
   /** Random and specific to this node. */
   readonly seed: number;
   readonly driver: (policy: ProxyPolicy) => ProxyDriver;
   readonly findDetour?: FindDetour;
   readonly onFlowFailed?: (taskId: string) => void;
-  /** `onPortStates` is called when `portStates` has changed. */
-  readonly onPortStates?: () => void;
   /** Default: the addresses of the host's interfaces. */
   readonly ownAddresses?: () => readonly OwnAddress[];
   /** Schedules the retries of ports that failed to open, and the checks for changed addresses. */
@@ -41,17 +41,18 @@ interface OpenPort {
 export type IngressStats = ReturnType<Ingress['stats']>;
 
 /**
- * Runs the proxy of one node: listens on published ports and balances their flows. It works without the agent.
+ * Serves the published ports of one node: listens on them and balances their flows. It works without the agent.
  *
- * `PortTable` decides and a `ProxyDriver` moves the bytes; this class joins the two. A change of backends takes these
- * steps:
+ * One `PortTable` decides for two executors: a `ProxyDriver`, and the kernel path behind `NodePorts`. A change of
+ * backends takes these steps:
  *
  * 1. The driver returns the backends that it was given in advance, so that the balancer's turn is right.
- * 2. The table changes, and new flows follow it.
+ * 2. The table changes, and new flows of both executors follow it.
  * 3. UDP flows leave the backends that they may not keep.
  * 4. After `GONE_GRACE_MS` the connections to removed tasks are reset.
  */
 export class Ingress {
+  readonly ports: NodePorts;
   readonly #core: PortTable;
   readonly #driver: ProxyDriver;
   readonly #options: IngressOptions;
@@ -61,13 +62,19 @@ export class Ingress {
   readonly #stopRetries: () => void;
   /** These flows wait for the overlay; the driver limits their number. */
   #held: (() => void)[] | undefined;
+  /** The kernel path's counters, after this process has left that path to another. */
+  #endedCounters: readonly PortStats[] = [];
   #goneTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
 
   constructor(options: IngressOptions) {
     this.#options = options;
-    const core = new PortTable(options.seed, options.onFlowFailed);
+    const core = new PortTable(options.seed, options.onFlowFailed, (listener) =>
+      // The executor that has caused the ejection is still in the middle of its events.
+      queueMicrotask(() => this.#onEjected(listener)),
+    );
     this.#core = core;
+    this.ports = new NodePorts(core, options);
     const now = () => performance.now();
     this.#driver = options.driver({
       accepted: (listener) => core.accepted(listener),
@@ -90,26 +97,21 @@ export class Ingress {
     this.#stopRetries = (options.repeat ?? addHousekeeping)(() => this.#openPorts(true));
   }
 
-  /**
-   * Applies the ports to all new flows.
-   *
-   * @param node `ingressSubnets` is as in `PortTable.setIngressSubnets`, `detours` as in `FlowOffload`.
-   */
-  update(
-    ports: readonly PublishedPort[],
-    node: {
-      readonly ingressSubnets?: readonly string[] | undefined;
-      readonly detours?: number | undefined;
-    } = {},
-  ): void {
+  /** Call it before the first ports, and with `undefined` before the kernel path closes. */
+  setOffload(offload: FlowOffload | undefined): void {
+    this.#endedCounters = endedCounters(this.ports.stats().ports);
+    this.ports.offload = offload;
+  }
+
+  /** Applies the ports to all new flows. @param ingressSubnets As in `PortTable.setIngressSubnets`. */
+  update(ports: readonly PublishedPort[], ingressSubnets?: readonly string[]): void {
     if (this.#isClosed) return;
+    const { offload } = this.ports;
     this.#driver.returnPreselected();
-    this.#core.findDetour =
-      node.detours === undefined
-        ? undefined
-        : this.#options.findDetour?.bind(undefined, node.detours);
-    this.#core.setIngressSubnets(node.ingressSubnets);
-    const { closed, opened, kept } = this.#core.apply(ports, performance.now());
+    this.#core.findDetour = offload && this.#options.findDetour?.bind(undefined, offload.detours);
+    this.#core.setIngressSubnets(ingressSubnets);
+    const changes = this.#core.apply(ports, performance.now());
+    const { closed, opened, kept } = changes;
     this.#driver.moveGone?.();
     for (const listener of closed) this.#close(listener);
     for (const { listener, port } of kept) {
@@ -125,6 +127,7 @@ export class Ingress {
         isStale: false,
       });
     this.#openPorts(false);
+    this.ports.update(changes);
     this.#resetGoneLater();
   }
 
@@ -134,7 +137,15 @@ export class Ingress {
     this.#driver.returnPreselected();
     for (const change of changes) this.#core.changeTasks(change, performance.now());
     this.#driver.moveGone?.();
+    this.ports.changeTasks(changes);
     this.#resetGoneLater();
+  }
+
+  /** Both executors hold choices that were made in advance: the driver's queue, and the slots in the BPF maps. */
+  #onEjected(listener: number): void {
+    if (this.#isClosed) return;
+    this.#driver.returnPreselected();
+    this.ports.refresh(listener);
   }
 
   #resetGoneLater(): void {
@@ -144,32 +155,45 @@ export class Ingress {
     }, this.#options.goneGraceMs ?? GONE_GRACE_MS).unref();
   }
 
-  /** Counts the open and connecting TCP flows from this node to a task. */
+  /** Counts the open and connecting TCP flows to a task; at least 1 while those of an earlier process are unknown. */
   flowsTo(taskId: string): number {
-    this.#driver.deliverEvents();
-    return this.#core.flowsTo(taskId);
+    this.#deliverEvents();
+    return Math.max(this.#core.flowsTo(taskId), this.ports.offload?.isAdopting ? 1 : 0);
   }
 
   /** Returns at most `countMax` open flows of one service (id or name) or of all. `total` counts all of them. */
   flows(service: string | undefined, countMax: number): { total: number; flows: FlowItem[] } {
+    this.#deliverEvents();
+    const find = (listeners: ReadonlySet<number>) => {
+      const inKernel = this.ports.flows(listeners, countMax);
+      return [...inKernel, ...this.#driver.flows(listeners, countMax - inKernel.length)];
+    };
+    return this.#core.listFlows(service, find, performance.now());
+  }
+
+  /** Returns only the proxy's flows, whose sockets are on this node. */
+  proxiedFlows(service: string | undefined, countMax: number): FlowItem[] {
     this.#driver.deliverEvents();
-    return this.#core.listFlows(
-      service,
-      (listeners) => this.#driver.flows(listeners, countMax),
-      performance.now(),
-    );
+    const find = (listeners: ReadonlySet<number>) => this.#driver.flows(listeners, countMax);
+    return this.#core.listFlows(service, find, performance.now()).flows;
+  }
+
+  #deliverEvents(): void {
+    this.#driver.deliverEvents();
+    this.ports.offload?.deliverEvents();
   }
 
   portStates(): PortState[] {
     return [...this.#ports.values()].flatMap(({ state }) => state ?? []);
   }
 
+  /** Returns the proxy's counters. `NodePorts.stats` has those of the kernel path. */
   stats() {
-    this.#driver.deliverEvents();
+    this.#deliverEvents();
     return {
       flows: this.#driver.flowCount,
       datagramDrops: this.#driver.datagramDrops?.() ?? {},
-      ports: this.#core.stats(),
+      ports: addPortStats(this.#core.stats(), this.#endedCounters),
     };
   }
 
@@ -194,7 +218,7 @@ export class Ingress {
 
   /** Closes all listeners for good; TCP flows continue. @returns The UDP flows, for a successor's `resume`. */
   retire(): readonly FlowItem[] {
-    const { flows } = this.flows(undefined, Number.POSITIVE_INFINITY);
+    const flows = this.proxiedFlows(undefined, Number.POSITIVE_INFINITY);
     this.#isClosed = true;
     for (const listener of [...this.#ports.keys()]) this.#close(listener);
     return flows.filter(({ port }) => port.startsWith('udp/'));
@@ -250,7 +274,7 @@ export class Ingress {
       const state = { key, serviceId, openAt, failure, omittedCount: omitted };
       if (isDeepStrictEqual(state, open.state)) continue;
       open.state = state;
-      this.#options.onPortStates?.();
+      this.ports.setState(state);
     } while (open.isStale);
     open.isOpening = false;
   }
