@@ -8,7 +8,7 @@ import { loadConfig } from '../../src/agent/host/config.js';
 import { makeProgram } from '../../src/cli/program.js';
 import { labelWarnings } from '../../src/model/label-problems.js';
 import type { LabelScope } from '../../src/model/labels.js';
-import { PROBLEMS } from '../../src/tools/health/problems/wire/codes.js';
+import { PROBLEMS } from '../../src/model/problem-codes.js';
 import { skipUnless, TestLab } from '../e2e/support/lab.js';
 
 /**

@@ -29,8 +29,8 @@ function withNodes(nodes: readonly Partial<NodeFacts>[], mode = 'link'): Facts {
 
 /** Returns the problems of addresses that have lasted for ten seconds. */
 function find(facts: Facts, disclose?: () => string) {
-  const { sightings } = findProblems(facts, undefined, disclose);
-  const { problems } = findProblems({ ...facts, atMs: NOW_MS + 10_000 }, sightings, disclose);
+  const { firstSeen } = findProblems(facts, undefined, disclose);
+  const { problems } = findProblems({ ...facts, atMs: NOW_MS + 10_000 }, firstSeen, disclose);
   return problems.filter(({ code }) => code.startsWith('address_'));
 }
 

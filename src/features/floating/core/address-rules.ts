@@ -3,13 +3,13 @@ import { groupBy } from '../../../base/collections.js';
 import { compareNames } from '../../../base/compare-names.js';
 import { readLabel } from '../../../model/labels.js';
 import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
-import { deafTasksByService } from '../../../tools/health/problems/core/port-rules.js';
+import { groupNonListeningTasks } from '../../../tools/health/problems/core/port-rules.js';
 import {
   type Condition,
   linkBetween,
   type Rule,
-  type Scene,
-  type Symptom,
+  type RuleContext,
+  type RuleResult,
 } from '../../../tools/health/problems/core/rule.js';
 import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
 import type { ReportedAddress } from '../../../tools/health/problems/wire/node-report.js';
@@ -77,7 +77,7 @@ export function describeAddresses(facts: Facts): AddressOverview[] {
 }
 
 /** A reader without a login gets no label value, so the address is then named by its services. */
-function describe({ isPublic }: Scene, { address, services }: FloatingAddress) {
+function describe({ isPublic }: RuleContext, { address, services }: FloatingAddress) {
   const owners = listWords(namesOf(services));
   return {
     object: { kind: 'address', name: isPublic ? owners : address } as const,
@@ -89,14 +89,14 @@ function describe({ isPublic }: Scene, { address, services }: FloatingAddress) {
 const findConflicts = ({ reports }: FloatingAddress) =>
   reports.filter(({ obstacle, foreignMac }) => obstacle === 'own_address' || foreignMac);
 
-export const conflictingAddresses: Rule = (scene) =>
-  gather(scene).flatMap((one): Symptom[] => {
+export const conflictingAddresses: Rule = (context) =>
+  gather(context).flatMap((one): RuleResult[] => {
     const found = findConflicts(one);
     if (found.length === 0) return [];
-    const { object, subject, change } = describe(scene, one);
+    const { object, subject, change } = describe(context, one);
     const mac = found.find(({ foreignMac }) => foreignMac)?.foreignMac;
     const isOwn = found.some(({ obstacle }) => obstacle === 'own_address');
-    const host = scene.isPublic ? 'another host' : `the host with the MAC ${mac}`;
+    const host = context.isPublic ? 'another host' : `the host with the MAC ${mac}`;
     return [
       {
         object,
@@ -115,7 +115,7 @@ const OBSTACLES: Readonly<Record<string, string>> = {
   error: 'the address could not be set up',
 };
 
-function explainObstacles({ isPublic }: Scene, { reports }: FloatingAddress): string[] {
+function explainObstacles({ isPublic }: RuleContext, { reports }: FloatingAddress): string[] {
   const unable = reports.filter(({ obstacle }) => obstacle !== undefined);
   const groups = groupBy(unable, ({ obstacle = '', error }) =>
     error === undefined || isPublic ? (OBSTACLES[obstacle] ?? obstacle) : error,
@@ -124,17 +124,17 @@ function explainObstacles({ isPublic }: Scene, { reports }: FloatingAddress): st
 }
 
 /** A node that was not asked, or that forwards without its agent, may hold the address. */
-const knowsAllNodes = ({ scope, nodes }: Scene) =>
+const knowsAllNodes = ({ scope, nodes }: RuleContext) =>
   scope === 'swarm' &&
   nodes.every(({ report, state, isForwarding }) => report || (state === 'down' && !isForwarding));
 
-export const unheldAddresses: Rule = (scene) =>
-  gather(scene).flatMap((one): Symptom[] => {
+export const unheldAddresses: Rule = (context) =>
+  gather(context).flatMap((one): RuleResult[] => {
     if (one.knownHolders.length > 0 || findConflicts(one).length > 0) return [];
-    if (!knowsAllNodes(scene)) return [];
-    const { object, subject, change } = describe(scene, one);
+    if (!knowsAllNodes(context)) return [];
+    const { object, subject, change } = describe(context, one);
     const isAble = one.reports.some(({ state }) => state !== 'unable');
-    const common = { object, evidence: explainObstacles(scene, one) };
+    const common = { object, evidence: explainObstacles(context, one) };
     if (!isAble && one.reports.length > 0)
       return [
         {
@@ -149,26 +149,26 @@ export const unheldAddresses: Rule = (scene) =>
         ...common,
         summary: `no node holds ${subject}`,
         remedy: `a node needs release 0.5${one.mode === 'routed' ? ', must not be drained, and must reach a task' : ''}: see 'shoal node ls' and 'shoal service ps ${one.services[0]?.name}'`,
-        patienceMs: SETTLE_MS,
+        durationMsMin: SETTLE_MS,
         causes: one.services.map(({ id }): Condition => `service ${id}`),
       },
     ];
   });
 
 /** Services without a running task, or whose tasks do not listen, have problems of their own. */
-export const unservedAddresses: Rule = (scene) =>
-  gather(scene).flatMap((one): Symptom[] => {
+export const unservedAddresses: Rule = (context) =>
+  gather(context).flatMap((one): RuleResult[] => {
     const [holder] = one.knownHolders;
     const counts = one.reports.flatMap(({ servedCount }) => servedCount ?? []);
     if (one.mode === 'routed' || holder === undefined || counts.length === 0) return [];
-    const deaf = deafTasksByService(scene);
+    const notListening = groupNonListeningTasks(context);
     const running = one.services.filter(
       ({ name, tasks }) =>
-        !deaf.has(name) && tasks.some(({ status }) => status.state === 'running'),
+        !notListening.has(name) && tasks.some(({ status }) => status.state === 'running'),
     );
     const servedCount = Math.max(...counts);
     if (servedCount >= running.length) return [];
-    const { object, subject } = describe(scene, one);
+    const { object, subject } = describe(context, one);
     const extent = servedCount === 0 ? 'it' : 'all of its services';
     return [
       {
@@ -176,17 +176,17 @@ export const unservedAddresses: Rule = (scene) =>
         summary: `${holder.name} holds ${subject} but cannot serve ${extent}, and no fitter node takes over`,
         remedy: `run 'shoal doctor' on ${holder.name}: a holder must hear its link, have the ports open, and reach a task`,
         nodes: [holder],
-        patienceMs: SETTLE_MS,
+        durationMsMin: SETTLE_MS,
         causes: running.map(({ id }): Condition => `service ${id}`),
       },
     ];
   });
 
-export const splitAddresses: Rule = (scene) =>
-  gather(scene).flatMap((one): Symptom[] => {
+export const splitAddresses: Rule = (context) =>
+  gather(context).flatMap((one): RuleResult[] => {
     const [first, second] = one.holders;
     if (one.mode === 'routed' || first === undefined || second === undefined) return [];
-    const { object, subject } = describe(scene, one);
+    const { object, subject } = describe(context, one);
     return [
       {
         object,
@@ -194,27 +194,27 @@ export const splitAddresses: Rule = (scene) =>
         remedy:
           'connect their links, and let the switches pass broadcasts of EtherType 0x88b5; if the links are separate networks with the same subnet, use shoal.address.mode=routed',
         nodes: one.holders,
-        patienceMs: SETTLE_MS,
+        durationMsMin: SETTLE_MS,
         causes: [linkBetween(first.id, second.id)],
       },
     ];
   });
 
-export const loneHolders: Rule = (scene) =>
-  gather(scene).flatMap((one): Symptom[] => {
+export const loneHolders: Rule = (context) =>
+  gather(context).flatMap((one): RuleResult[] => {
     const able = one.reports.filter(({ state }) => state !== 'unable');
     if (one.mode === 'routed' || one.holders.length !== 1 || able.length !== 1) return [];
-    if (scene.nodes.length < 2 || !knowsAllNodes(scene)) return [];
-    const { object, subject } = describe(scene, one);
+    if (context.nodes.length < 2 || !knowsAllNodes(context)) return [];
+    const { object, subject } = describe(context, one);
     return [
       {
         object,
         summary: `only ${listNodes(one.holders)} can hold ${subject}, which would not survive that node`,
-        evidence: explainObstacles(scene, one),
+        evidence: explainObstacles(context, one),
         remedy: 'connect another node of release 0.5 or later to that subnet',
         nodes: one.holders,
-        patienceMs: SETTLE_MS,
-        causes: scene.nodes.map(({ id }): Condition => `node ${id}`),
+        durationMsMin: SETTLE_MS,
+        causes: context.nodes.map(({ id }): Condition => `node ${id}`),
       },
     ];
   });

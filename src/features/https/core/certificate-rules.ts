@@ -4,14 +4,14 @@ import { formatUtc } from '../../../model/cron.js';
 import {
   exactly,
   type Rule,
-  type Scene,
-  type Symptom,
+  type RuleContext,
+  type RuleResult,
 } from '../../../tools/health/problems/core/rule.js';
 import { formatSpan, listWords } from '../../../tools/health/problems/core/words.js';
 import { type CertificateStatus, expiryNoticeMs } from './certificate-status.js';
 
 /** A new proxy needs this long, and so does an order despite a silent check. */
-const PATIENCE_MS = { unresolved: 10_000, foreign: 20_000, silent: 60_000 };
+const DURATION_MS_MIN = { unresolved: 10_000, foreign: 20_000, silent: 60_000 };
 const DIRECTORY_FLAG = "'shoal swarm update --label-add shoal.acme.directory=URL'";
 
 const UNREACHED_REMEDIES = {
@@ -51,7 +51,8 @@ const FAILURE_REMEDIES: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-const isServed = ({ notAfterMs = 0 }: CertificateStatus, { atMs }: Scene) => notAfterMs > atMs;
+const isServed = ({ notAfterMs = 0 }: CertificateStatus, { atMs }: RuleContext) =>
+  notAfterMs > atMs;
 const objectOf = ({ name }: CertificateStatus) => ({ kind: 'host', name }) as const;
 
 function describeWait({ nextAttemptMs, limit }: CertificateStatus): string[] {
@@ -62,8 +63,8 @@ function describeWait({ nextAttemptMs, limit }: CertificateStatus): string[] {
 const retry = ({ name, limit, isDue }: CertificateStatus) =>
   isDue && limit === undefined ? `; 'shoal https renew ${name}' tries at once` : '';
 
-export const unreachedNames: Rule = (scene) =>
-  (scene.certificates ?? []).flatMap((one): Symptom[] => {
+export const unreachedNames: Rule = (context) =>
+  (context.certificates ?? []).flatMap((one): RuleResult[] => {
     if (one.unreached === undefined) return [];
     const { verdict, detail, sinceMs } = one.unreached;
     // The problem `http_proxy_missing` says so once for all names.
@@ -71,23 +72,23 @@ export const unreachedNames: Rule = (scene) =>
     return [
       {
         object: objectOf(one),
-        severity: isServed(one, scene) ? 'warning' : 'failure',
-        summary: `${one.name} does not lead to the swarm${scene.isPublic ? '' : `: ${detail}`}`,
+        severity: isServed(one, context) ? 'warning' : 'failure',
+        summary: `${one.name} does not lead to the swarm${context.isPublic ? '' : `: ${detail}`}`,
         evidence: describeWait(one),
         remedy: UNREACHED_REMEDIES[verdict] + retry(one),
         since: exactly(sinceMs),
-        patienceMs: one.failure?.isOfIssuer === false ? 0 : PATIENCE_MS[verdict],
+        durationMsMin: one.failure?.isOfIssuer === false ? 0 : DURATION_MS_MIN[verdict],
         causes: ['quorum'],
         explains: [`certificate ${one.name}`],
       },
     ];
   });
 
-export const refusedOrders: Rule = (scene) => {
-  const failed = (scene.certificates ?? []).filter(({ failure, limit }) => failure ?? limit);
+export const refusedOrders: Rule = (context) => {
+  const failed = (context.certificates ?? []).filter(({ failure, limit }) => failure ?? limit);
   const shared = failed.filter(({ failure }) => failure?.isOfIssuer);
   const groups = [shared, ...failed.filter((one) => !one.failure?.isOfIssuer).map((one) => [one])];
-  return groups.flatMap((group): Symptom[] => {
+  return groups.flatMap((group): RuleResult[] => {
     const [first] = group;
     if (first === undefined) return [];
     const { reason = first.limit ?? '', isOfIssuer = false } = first.failure ?? {};
@@ -95,12 +96,12 @@ export const refusedOrders: Rule = (scene) => {
       FAILURE_REMEDIES.find(([pattern]) => pattern.test(first.failure ? reason : 'rateLimited')) ??
       [];
     const conditions = group.map(({ name }) => `certificate ${name}` as const);
-    const areServed = group.every((one) => isServed(one, scene));
+    const areServed = group.every((one) => isServed(one, context));
     return [
       {
         object: isOfIssuer ? { kind: 'swarm', name: 'swarm' } : objectOf(first),
         severity: areServed || first.issuer === 'none' ? 'warning' : 'failure',
-        summary: `no ${areServed ? 'new ' : ''}certificate for ${listWords(group.map(({ name }) => name))}${scene.isPublic ? '' : `: ${reason}`}`,
+        summary: `no ${areServed ? 'new ' : ''}certificate for ${listWords(group.map(({ name }) => name))}${context.isPublic ? '' : `: ${reason}`}`,
         evidence: describeWait(first),
         remedy: remedy + (first.nextAttemptMs === undefined ? '' : retry(first)),
         causes: isOfIssuer ? [] : conditions,
@@ -111,7 +112,7 @@ export const refusedOrders: Rule = (scene) => {
 };
 
 export const expiringCertificates: Rule = ({ certificates = [], atMs }) =>
-  certificates.flatMap((one): Symptom[] => {
+  certificates.flatMap((one): RuleResult[] => {
     const { name, notBeforeMs, notAfterMs } = one;
     if (notBeforeMs === undefined || notAfterMs === undefined) return [];
     if (atMs < expiryNoticeMs(notBeforeMs, notAfterMs)) return [];

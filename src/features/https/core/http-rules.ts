@@ -10,15 +10,15 @@ import { keyOfPort } from '../../../tools/health/problems/core/port-rules.js';
 import {
   type Condition,
   type Rule,
+  type RuleResult,
   SWARM,
-  type Symptom,
   sinceAge,
 } from '../../../tools/health/problems/core/rule.js';
 import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
 import type { RouteStatus } from '../../../tools/health/problems/wire/routes.js';
 import { isProxy, MANAGED_PROXY_NAME } from '../model/http-routes.js';
 
-const PATIENCE_MS = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000, check: 20_000 };
+const DURATION_MS_MIN = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000, check: 20_000 };
 
 const listProxies = ({ services }: Facts) => services.filter(({ labels }) => isProxy(labels));
 const isRunning = ({ status, desiredState }: ServiceFacts['tasks'][number]) =>
@@ -50,12 +50,12 @@ function findProxyFault(facts: Facts, { obstacle }: HttpFacts) {
   };
 }
 
-export const missingProxy: Rule = (scene) => {
-  const { http } = scene;
-  const fault = http && http.routes.length > 0 ? findProxyFault(scene, http) : undefined;
+export const missingProxy: Rule = (context) => {
+  const { http } = context;
+  const fault = http && http.routes.length > 0 ? findProxyFault(context, http) : undefined;
   if (http === undefined || fault === undefined) return [];
-  const proxies = listProxies(scene);
-  const detail = fault.detail === undefined ? '' : `: ${scene.quote(fault.detail)}`;
+  const proxies = listProxies(context);
+  const detail = fault.detail === undefined ? '' : `: ${context.quote(fault.detail)}`;
   const createdAtMs = proxies[0]?.stored?.createdAtMs;
   return [
     {
@@ -63,7 +63,7 @@ export const missingProxy: Rule = (scene) => {
       summary: `no host name is served: ${fault.text}${detail}`,
       remedy: fault.remedy,
       since: createdAtMs === undefined ? undefined : { sinceMs: createdAtMs, isFirstSeen: true },
-      patienceMs: fault.detail === undefined ? PATIENCE_MS.proxy : 0,
+      durationMsMin: fault.detail === undefined ? DURATION_MS_MIN.proxy : 0,
       causes: ['quorum', ...proxies.map(({ id }): Condition => `service ${id}`)],
     },
   ];
@@ -100,22 +100,24 @@ function findUnconfigured(facts: Facts, isPublic: boolean) {
   });
 }
 
-export const unconfiguredProxies: Rule = (scene) =>
-  findUnconfigured(scene, scene.isPublic).map(({ service, node, nodes, since, text, remedy }) => ({
-    object: { kind: 'service', name: service },
-    summary: text,
-    remedy,
-    nodes,
-    since: sinceAge(scene, node, since),
-    patienceMs: PATIENCE_MS.proxy,
-    causes: ['quorum', ...nodes.map(({ id }): Condition => `node ${id}`)],
-  }));
+export const unconfiguredProxies: Rule = (context) =>
+  findUnconfigured(context, context.isPublic).map(
+    ({ service, node, nodes, since, text, remedy }) => ({
+      object: { kind: 'service', name: service },
+      summary: text,
+      remedy,
+      nodes,
+      since: sinceAge(context, node, since),
+      durationMsMin: DURATION_MS_MIN.proxy,
+      causes: ['quorum', ...nodes.map(({ id }): Condition => `node ${id}`)],
+    }),
+  );
 
 /** Returns what keeps the proxy from serving one route, apart from missing tasks. */
 function findRouteFault(
   facts: Facts,
   { service, port, fault }: RouteFacts,
-): Pick<Symptom, 'summary' | 'remedy' | 'since' | 'patienceMs'> | undefined {
+): Pick<RuleResult, 'summary' | 'remedy' | 'since' | 'durationMsMin'> | undefined {
   if (fault !== undefined) return fault;
   for (const node of facts.nodes) {
     const task = node.report?.deafRoutes?.find((one) => one.service === service);
@@ -127,23 +129,23 @@ function findRouteFault(
         summary: `requests go to port ${port}, and its tasks listen on ${listWords(listensOn)}`,
         remedy: `run 'shoal service update --label-add shoal.http.port=${Math.min(...listensOn)} ${service}', and add the label to the stack file`,
         since,
-        patienceMs: PATIENCE_MS.otherPorts,
+        durationMsMin: DURATION_MS_MIN.otherPorts,
       };
     return {
       summary: `requests go to port ${port}, and its tasks listen ${onLoopback.length > 0 ? 'only at the loopback address' : 'on no TCP port'}`,
       remedy: `let the program listen on 0.0.0.0:${port}`,
       since,
-      patienceMs: PATIENCE_MS.noPort,
+      durationMsMin: DURATION_MS_MIN.noPort,
     };
   }
   return undefined;
 }
 
-export const unservedRoutes: Rule = (scene) =>
-  [...groupBy(scene.http?.routes ?? [], ({ service }) => service)].flatMap(([name, routes]) => {
-    const fault = routes.map((route) => findRouteFault(scene, route)).find(Boolean);
+export const unservedRoutes: Rule = (context) =>
+  [...groupBy(context.http?.routes ?? [], ({ service }) => service)].flatMap(([name, routes]) => {
+    const fault = routes.map((route) => findRouteFault(context, route)).find(Boolean);
     if (fault === undefined) return [];
-    const isPrivate = scene.isPublic && fault.since === undefined;
+    const isPrivate = context.isPublic && fault.since === undefined;
     return {
       ...fault,
       object: { kind: 'service' as const, name },
@@ -212,7 +214,7 @@ export function listHttpRoutes(facts: Facts): RouteStatus[] {
       return { ...common, state: 'served', reason: 'the swarm has no issuer of certificates' };
     // The first check may come before the proxy has the name, and then takes the proxy for another server.
     const isEarly =
-      unreached?.verdict === 'foreign' && facts.atMs - unreached.sinceMs < PATIENCE_MS.check;
+      unreached?.verdict === 'foreign' && facts.atMs - unreached.sinceMs < DURATION_MS_MIN.check;
     const wait = failure?.reason ?? limit ?? (isEarly ? undefined : unreached?.detail);
     return { ...common, state: 'uncertified', reason: wait };
   });

@@ -8,8 +8,8 @@ import type { ServiceFacts } from '../../../tools/health/problems/core/facts.js'
 import {
   exactly,
   type Rule,
-  type Scene,
-  type Symptom,
+  type RuleContext,
+  type RuleResult,
 } from '../../../tools/health/problems/core/rule.js';
 import { adviseOnTask } from '../../../tools/health/problems/core/task-advice.js';
 import { formatSpan, listNodes } from '../../../tools/health/problems/core/words.js';
@@ -25,21 +25,21 @@ const REPLACED_RUNS_MIN = 2;
 const hasFailed = ({ status: { state }, desiredState }: TaskObject) =>
   isTerminal(state) ? state !== 'complete' : desiredState === 'shutdown';
 
-export const failedRuns: Rule = (scene) =>
-  scene.services.flatMap(({ id, name, stored, tasks }): Symptom[] => {
+export const failedRuns: Rule = (context) =>
+  context.services.flatMap(({ id, name, stored, tasks }): RuleResult[] => {
     const { iteration = 0, schedule } = stored?.job ?? {};
     if (schedule === undefined) return [];
     if (schedule.failedRuns === 0) return findReplacedRuns(name, schedule);
     const [task] = tasks
       .filter((one) => hasFailed(one) && (one.jobIteration === iteration) !== schedule.isRunning)
       .sort((a, b) => b.createdAtMs - a.createdAtMs);
-    const node = scene.nodeById.get(task?.nodeId ?? '');
+    const node = context.nodeById.get(task?.nodeId ?? '');
     const hasOwnError = task?.status.state === 'failed' || task?.status.state === 'rejected';
     const hasDeadline = Number.isFinite(
       readLabel('shoal.schedule.deadline', stored?.spec.labels ?? {}),
     );
     const reason = hasOwnError
-      ? scene.quote(task.status.error ?? task.status.message).slice(0, ERROR_CHARS_MAX)
+      ? context.quote(task.status.error ?? task.status.message).slice(0, ERROR_CHARS_MAX)
       : task === undefined && hasDeadline
         ? 'no node took it within its deadline'
         : 'a task was stopped, or lost with its node';
@@ -65,7 +65,7 @@ export const failedRuns: Rule = (scene) =>
     ];
   });
 
-function findReplacedRuns(name: string, { replacedRuns = 0 }: JobSchedule): Symptom[] {
+function findReplacedRuns(name: string, { replacedRuns = 0 }: JobSchedule): RuleResult[] {
   if (replacedRuns < REPLACED_RUNS_MIN) return [];
   return [
     {
@@ -76,16 +76,16 @@ function findReplacedRuns(name: string, { replacedRuns = 0 }: JobSchedule): Symp
   ];
 }
 
-export const lateRuns: Rule = (scene) =>
-  scene.services.flatMap((service): Symptom[] => {
-    const found = findDelay(scene, service);
+export const lateRuns: Rule = (context) =>
+  context.services.flatMap((service): RuleResult[] => {
+    const found = findDelay(context, service);
     return found ? [{ object: { kind: 'service', name: service.name }, ...found }] : [];
   });
 
 function findDelay(
-  { atMs }: Scene,
+  { atMs }: RuleContext,
   { id, name, stored }: ServiceFacts,
-): Omit<Symptom, 'object'> | undefined {
+): Omit<RuleResult, 'object'> | undefined {
   const { schedule, lastExecutionMs = 0 } = stored?.job ?? {};
   if (stored === undefined || schedule === undefined) return undefined;
   const { handledMs, skippedMs, isRunning, ranSpans } = schedule;

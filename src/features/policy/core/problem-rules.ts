@@ -1,10 +1,11 @@
 /** These rules find flows that network policy refuses or would refuse, and labels of policy without effect. */
 import { groupBy } from '../../../base/collections.js';
+import { PROBLEMS } from '../../../model/problem-codes.js';
 import {
   earliest,
   type Rule,
+  type RuleResult,
   SWARM,
-  type Symptom,
   sinceAge,
 } from '../../../tools/health/problems/core/rule.js';
 import {
@@ -15,7 +16,6 @@ import {
   listWords,
   shellName,
 } from '../../../tools/health/problems/core/words.js';
-import { PROBLEMS } from '../../../tools/health/problems/wire/codes.js';
 import type { RefusedFlow } from '../../../tools/health/problems/wire/node-report.js';
 
 /** The services of a stack are created one after the other. */
@@ -24,15 +24,15 @@ const DEPLOYMENT_MS = 30_000;
 /** The flows that one service's rules have evaluated are one problem. */
 const refusedFlows =
   (verdict: RefusedFlow['verdict']): Rule =>
-  (scene) => {
-    const all = scene.nodes.flatMap((node) =>
+  (context) => {
+    const all = context.nodes.flatMap((node) =>
       (node.report?.refusedFlows ?? []).flatMap((flow) =>
         flow.verdict === verdict ? { node, flow } : [],
       ),
     );
     return Array.from(
       groupBy(all, ({ flow }) => flow.service),
-      ([service, group]): Symptom => {
+      ([service, group]): RuleResult => {
         const flows = group.map(({ flow }) => flow);
         const peers = (isOutside: boolean) =>
           flows.flatMap((flow) => (flow.isOutside === isOutside ? flow.peer : []));
@@ -44,7 +44,7 @@ const refusedFlows =
         const filter = service !== undefined && isPlainWord(service) ? ` --service ${service}` : '';
         const suggest = `'shoal policy suggest${verdict === 'denied' ? ' --denied' : ''}'`;
         // The address that a task has tried to reach may be part of its configuration.
-        const shown = flows.filter(({ isOutside }) => !(isOutside && scene.isPublic));
+        const shown = flows.filter(({ isOutside }) => !(isOutside && context.isPublic));
         return {
           object: service === undefined ? SWARM : { kind: 'service', name: service },
           summary: `${subject} ${verdict === 'denied' ? 'denies' : 'would deny'} flows ${directions}`,
@@ -58,7 +58,7 @@ const refusedFlows =
           ),
           remedy: `see 'shoal flows --verdict ${verdict}${filter}'; if they are wanted, ${suggest} prints rules for them`,
           nodes: group.map(({ node }) => node),
-          since: earliest(group.map(({ node, flow }) => sinceAge(scene, node, flow.since))),
+          since: earliest(group.map(({ node, flow }) => sinceAge(context, node, flow.since))),
         };
       },
     );
@@ -77,12 +77,12 @@ export const ineffectivePolicies: Rule = ({ policyFlaws = [], isPublic }) =>
       summary: `${kind === 'swarm' ? 'the swarm' : `${kind} ${name}`}: ${isPublic ? PROBLEMS.policy_ineffective.title : first.text}`,
       evidence: isPublic ? [] : flaws.flatMap((flaw) => (flaw === first ? [] : flaw.text)),
       remedy: isPublic ? "run 'shoal status' on a manager for the details" : first.remedy,
-      patienceMs: DEPLOYMENT_MS,
+      durationMsMin: DEPLOYMENT_MS,
     };
   });
 
 export const unenforcedPolicies: Rule = ({ unprotected = [], nodeById }) =>
-  unprotected.flatMap(({ service, nodeIds }): Symptom[] => {
+  unprotected.flatMap(({ service, nodeIds }): RuleResult[] => {
     const nodes = nodeIds.flatMap((id) => nodeById.get(id) ?? []);
     return nodes.slice(0, 1).map((first) => ({
       object: { kind: 'service', name: service },

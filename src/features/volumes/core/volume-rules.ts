@@ -3,28 +3,28 @@
 import type { DataWait } from '../../../model/data-identity.js';
 import { isVolumeName, listData, toMounting, WAITS_FOR_DATA } from '../../../model/pins.js';
 import { isTerminal, slotName, type TaskObject } from '../../../model/service-model.js';
-import type { Rule, Scene, Symptom } from '../../../tools/health/problems/core/rule.js';
+import type { Rule, RuleContext, RuleResult } from '../../../tools/health/problems/core/rule.js';
 import { formatSpan } from '../../../tools/health/problems/core/words.js';
 import { listCopies } from './data-copies.js';
 
 /** A node is not ready for a moment after each election. */
-const PATIENCE_MS = 5_000;
+const DURATION_MS_MIN = 5_000;
 
 export const waitsForData = ({ desiredState, status }: TaskObject) =>
   (!isTerminal(desiredState) || desiredState === 'complete') &&
   status.error?.startsWith(WAITS_FOR_DATA) === true;
 
 /** The problem stands beside that of the node, because it has a remedy of its own. */
-export const waitingReplicas: Rule = (scene) =>
-  scene.services.flatMap(({ id, name, tasks }): Symptom[] => {
+export const waitingReplicas: Rule = (context) =>
+  context.services.flatMap(({ id, name, tasks }): RuleResult[] => {
     const waiting = tasks.filter(waitsForData).sort((a, b) => a.slot - b.slot);
     const [first] = waiting;
     if (first === undefined) return [];
     const describe = (task: TaskObject) =>
-      `${slotName(task)} ${scene.isPublic ? WAITS_FOR_DATA : task.status.error}`;
+      `${slotName(task)} ${context.isPublic ? WAITS_FOR_DATA : task.status.error}`;
     const serves = (task: TaskObject) => task.status.state === 'running' && !task.status.error;
     // A task on a node that is down still has the time of its last report.
-    const node = scene.nodeById.get(first.nodeId ?? '');
+    const node = context.nodeById.get(first.nodeId ?? '');
     const wait = node?.state === 'down' ? undefined : first.status.data?.wait;
     const away = wait === undefined ? node : undefined;
     const sinceMs = away === undefined ? first.status.atMs : away.awaySinceMs;
@@ -33,16 +33,16 @@ export const waitingReplicas: Rule = (scene) =>
         object: { kind: 'service', name },
         severity: tasks.some(serves) ? 'warning' : 'failure',
         summary: describe(first),
-        evidence: [...describeCopies(scene, first, wait), ...waiting.slice(1).map(describe)],
+        evidence: [...describeCopies(context, first, wait), ...waiting.slice(1).map(describe)],
         remedy: wait
           ? adviseOnData(
               first,
-              scene.isPublic ? { reason: wait.reason, volume: 'VOLUME' } : wait,
+              context.isPublic ? { reason: wait.reason, volume: 'VOLUME' } : wait,
               node?.name ?? 'NODE',
             )
           : advise(slotName(first), first.status.error ?? ''),
         since: sinceMs === undefined ? undefined : { sinceMs, isFirstSeen: false },
-        patienceMs: away === undefined ? PATIENCE_MS : 0,
+        durationMsMin: away === undefined ? DURATION_MS_MIN : 0,
         explains: [`service ${id}`],
       },
     ];
@@ -50,7 +50,11 @@ export const waitingReplicas: Rule = (scene) =>
 
 const COPIES_SHOWN_MAX = 8;
 
-function describeCopies({ volumes, isPublic, atMs }: Scene, task: TaskObject, wait?: DataWait) {
+function describeCopies(
+  { volumes, isPublic, atMs }: RuleContext,
+  task: TaskObject,
+  wait?: DataWait,
+) {
   if (volumes === undefined || isPublic || wait?.reason === 'writer') return [];
   const mounted = listData(toMounting(task), task.slot).filter(isVolumeName);
   const replaced = wait?.reason === 'swapped' ? (wait.other ?? []) : [];
@@ -104,8 +108,8 @@ function advise(replica: string, error: string): string {
   return `start or reconnect that node; if it is lost for good, 'shoal volume import' of a backup and ${pin} bring the data back, and ${release}`;
 }
 
-export const unpinnedVolumes: Rule = (scene) =>
-  scene.services.flatMap(({ name, tasks, volumesAtRisk = [] }): Symptom[] => {
+export const unpinnedVolumes: Rule = (context) =>
+  context.services.flatMap(({ name, tasks, volumesAtRisk = [] }): RuleResult[] => {
     const anonymous = tasks.find(({ status }) => status.state === 'running')?.status.data
       ?.anonymous;
     if (anonymous !== undefined)
@@ -113,13 +117,13 @@ export const unpinnedVolumes: Rule = (scene) =>
         {
           object: { kind: 'service', name },
           severity: 'warning',
-          summary: `${name} is pinned, but loses what it writes to ${scene.isPublic ? 'an anonymous volume' : `the anonymous volume at ${anonymous.join(', ')}`} with each task`,
+          summary: `${name} is pinned, but loses what it writes to ${context.isPublic ? 'an anonymous volume' : `the anonymous volume at ${anonymous.join(', ')}`} with each task`,
           remedy:
             "mount a named volume at that path, which the image's VOLUME names, or a tmpfs if the data may be lost",
         },
       ];
     if (volumesAtRisk.length === 0) return [];
-    const volumes = scene.isPublic ? 'its volumes' : `volume ${volumesAtRisk.join(', ')}`;
+    const volumes = context.isPublic ? 'its volumes' : `volume ${volumesAtRisk.join(', ')}`;
     return [
       {
         object: { kind: 'service', name },

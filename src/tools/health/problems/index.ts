@@ -2,6 +2,7 @@
 
 export { listHttpRoutes } from '../../../features/https/core/http-rules.js';
 export { waitsForData } from '../../../features/volumes/core/volume-rules.js';
+export * from '../../../model/problem-codes.js';
 export { GrowthWatch, PortCounterWatch } from './core/counter-watch.js';
 export type {
   Facts,
@@ -18,7 +19,7 @@ export {
   findUnreadyNodes,
   judgeHealth,
 } from './core/overview.js';
-export { findProblems, type Sightings } from './core/problems.js';
+export { type FirstSeen, findProblems } from './core/problems.js';
 export { distinguishTwins } from './core/twins.js';
 export {
   counted,
@@ -28,7 +29,6 @@ export {
   listWords,
   shellName,
 } from './core/words.js';
-export * from './wire/codes.js';
 export * from './wire/node-report.js';
 export { readOlderStatus } from './wire/older-status.js';
 export type * from './wire/overview.js';

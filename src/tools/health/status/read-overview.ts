@@ -90,8 +90,8 @@ async function readOlderSwarm(
     taskFailures: new Map(),
     recordedFromMs: 0,
   };
-  const { sightings } = findProblems(facts);
-  const earlier = new Map([...sightings].map(([key, atMs]) => [key, atMs - ASSUMED_AGE_MS]));
+  const { firstSeen } = findProblems(facts);
+  const earlier = new Map([...firstSeen].map(([key, atMs]) => [key, atMs - ASSUMED_AGE_MS]));
   const services = stored.map(describeOlderService).sort((a, b) => compareNames(a.name, b.name));
   const problems = [
     ...findProblems(facts, earlier).problems.map((one) => ({ ...one, sinceMs: facts.atMs })),

@@ -195,9 +195,9 @@ t.test('a service that stays below its replicas is named, whatever the reason', 
   ]);
 
   const ahead = withTasks([makeTask('pending', -86_400, { error: NO_NODE })]);
-  const { problems, sightings } = findProblems(ahead);
+  const { problems, firstSeen } = findProblems(ahead);
   t.strictSame(problems, []);
-  t.match(findProblems({ ...ahead, atMs: NOW_MS + 300_000 }, sightings).problems, [
+  t.match(findProblems({ ...ahead, atMs: NOW_MS + 300_000 }, firstSeen).problems, [
     { summary: /^web runs 0 of 1 task: no suitable node/ },
   ]);
 });
@@ -303,10 +303,10 @@ t.test('a problem has its true start, or says that it was first seen', async (t)
   const noticed = makeFacts({
     2: reporting({ notices: [{ code: 'disk_full', text: 'a', remedy: 'b' }] }),
   });
-  const { sightings } = findProblems({ ...noticed, atMs: ago(50) });
+  const { firstSeen } = findProblems({ ...noticed, atMs: ago(50) });
   t.strictSame(since(noticed), [0, true]);
-  t.strictSame(since(noticed, sightings), [50, true]);
-  t.strictSame(since(noticed, findProblems(makeFacts(), sightings).sightings), [0, true]);
+  t.strictSame(since(noticed, firstSeen), [50, true]);
+  t.strictSame(since(noticed, findProblems(makeFacts(), firstSeen).firstSeen), [0, true]);
 });
 
 t.test('one cause is one problem', async (t) => {
@@ -512,7 +512,7 @@ t.test('a node that misses one request is named, but is no problem yet', async (
   const facts = makeFacts({ 4: { answer: 'none', report: undefined } });
   const first = findProblems({ ...facts, atMs: ago(10) });
   t.match(buildOverview(facts, first.problems), { problems: { length: 0 }, unanswered: ['node4'] });
-  t.match(findProblems(facts, first.sightings).problems, [{ code: 'node_silent' }]);
+  t.match(findProblems(facts, first.firstSeen).problems, [{ code: 'node_silent' }]);
 });
 
 t.test('a reader without a login gets no text of users or hosts', async (t) => {

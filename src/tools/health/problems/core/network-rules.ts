@@ -1,5 +1,5 @@
-import { PROBLEMS } from '../wire/codes.js';
-import type { Rule, Symptom } from './rule.js';
+import { PROBLEMS } from '../../../../model/problem-codes.js';
+import type { Rule, RuleResult } from './rule.js';
 
 /** A network is listed from this share of its addresses on. */
 const FILLING = 0.8;
@@ -9,7 +9,7 @@ const FILLING = 0.8;
  * itself: each new node needs one of its addresses.
  */
 export const fillingNetworks: Rule = ({ addressUse = [], isPublic }) =>
-  addressUse.flatMap(({ name, isIngress, used, total }): Symptom[] => {
+  addressUse.flatMap(({ name, isIngress, used, total }): RuleResult[] => {
     if (used === 0 || used < FILLING * total) return [];
     const use = `${used} of its ${Math.max(used, total)} IPv4 addresses are in use`;
     const users = isIngress

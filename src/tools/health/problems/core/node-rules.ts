@@ -9,9 +9,9 @@ import {
   isAway,
   linkBetween,
   type Rule,
-  type Scene,
+  type RuleContext,
+  type RuleResult,
   SWARM,
-  type Symptom,
   sinceAge,
 } from './rule.js';
 import { byName, counted, formatSpan, isPlainWord, listNodes, shellName } from './words.js';
@@ -33,8 +33,8 @@ const conditions = (kind: 'lost' | 'node' | 'disk' | 'clock', nodes: readonly No
   nodes.map(({ id }): Condition => `${kind} ${id}`);
 const be = (nodes: readonly unknown[]) => (nodes.length === 1 ? 'is' : 'are');
 
-export const activeFaults: Rule = (scene) => {
-  const all = scene.nodes.flatMap((node) =>
+export const activeFaults: Rule = (context) => {
+  const all = context.nodes.flatMap((node) =>
     (node.report?.faults ?? []).map((fault) => ({ node, fault })),
   );
   return Array.from(groupBy(all, ({ fault }) => fault.id).values(), ([{ node, fault }]) => {
@@ -42,14 +42,14 @@ export const activeFaults: Rule = (scene) => {
     // A fault between services names no node, however long its text is.
     const isTruncated =
       fault.text.endsWith('…') && !/ (service|stack|attachment):/.test(fault.text);
-    const nodes = scene.nodes.filter(({ name }) => isTruncated || named.has(name));
+    const nodes = context.nodes.filter(({ name }) => isTruncated || named.has(name));
     return {
       object: { kind: 'fault', name: fault.id },
       summary: `the fault '${fault.text}' is active`,
       evidence: [`${fault.by} added it, and it ends by itself in ${formatSpan(fault.leftMs)}`],
       remedy: `run 'shoal fault rm ${isPlainWord(fault.id) ? fault.id : '--all'}'`,
       nodes,
-      since: sinceAge(scene, node, fault),
+      since: sinceAge(context, node, fault),
       explains: explainedByFault(fault, nodes),
     };
   });
@@ -72,8 +72,8 @@ function explainedByFault(
   return isSevere && planes.some((plane) => plane !== 'data') ? [...links, ...lost] : links;
 }
 
-export const noLeader: Rule = (scene) => {
-  const { self, nodes, scope, staleMs } = scene;
+export const noLeader: Rule = (context) => {
+  const { self, nodes, scope, staleMs } = context;
   const cutOff = self.report?.cutOff;
   if (cutOff === undefined || cutOff.error !== undefined) return [];
   // A quorum has confirmed a read since the node made its report. An older agent's status does not say that.
@@ -97,16 +97,16 @@ export const noLeader: Rule = (scene) => {
         ? `start or reconnect ${names}; only if they are lost for good, run 'shoal recover' ${where}`
         : `run 'shoal doctor' ${where} to find slow disks and blocked ports of the managers`,
       nodes: [self, ...missing],
-      since: sinceAge(scene, self, cutOff.since),
-      patienceMs: scope === 'swarm' ? 0 : RECONNECT_MS,
+      since: sinceAge(context, self, cutOff.since),
+      durationMsMin: scope === 'swarm' ? 0 : RECONNECT_MS,
       causes: ['quorum'],
       explains: ['quorum', ...conditions('lost', missing)],
     },
   ];
 };
 
-export const noManager: Rule = (scene) => {
-  const { self, nodes, isPublic } = scene;
+export const noManager: Rule = (context) => {
+  const { self, nodes, isPublic } = context;
   const cutOff = nodes.filter(
     (node) => node.report?.cutOff && (node !== self || node.report.cutOff.error !== undefined),
   );
@@ -124,8 +124,8 @@ export const noManager: Rule = (scene) => {
       evidence: isPublic ? [] : errors,
       remedy: `check that the agent runs on ${listNodes(managers)}, and run 'shoal doctor' on ${first.name}: it probes the control port`,
       nodes: cutOff,
-      since: earliest(cutOff.map((node) => sinceAge(scene, node, node.report?.cutOff?.since))),
-      patienceMs: RECONNECT_MS,
+      since: earliest(cutOff.map((node) => sinceAge(context, node, node.report?.cutOff?.since))),
+      durationMsMin: RECONNECT_MS,
       causes: ['quorum', ...conditions('lost', cutOff)],
       explains: [
         ...conditions('node', cutOff),
@@ -136,7 +136,7 @@ export const noManager: Rule = (scene) => {
 };
 
 /** Groups the lost nodes by when they were lost. Those that have left, were superseded or were drained each stand alone. */
-function groupLost({ nodes }: Scene): NodeFacts[][] {
+function groupLost({ nodes }: RuleContext): NodeFacts[][] {
   const lost = nodes.filter(isLost).sort((a, b) => (a.awaySinceMs ?? 0) - (b.awaySinceMs ?? 0));
   const groups: NodeFacts[][] = [];
   for (const node of lost.filter((one) => !isRetired(one))) {
@@ -158,26 +158,26 @@ const aboutAway = (nodes: readonly NodeFacts[]) => ({
   explains: conditions('node', nodes),
 });
 
-export const partitions: Rule = (scene) =>
-  groupLost(scene)
+export const partitions: Rule = (context) =>
+  groupLost(context)
     .filter((nodes) => nodes.length > 1)
     .map((nodes) => ({
       ...aboutAway(nodes),
       object: SWARM,
       summary: `${listNodes(nodes)} became unreachable together`,
       evidence: [
-        ...describeMargin(scene, nodes),
-        ...(scene.scope === 'swarm'
+        ...describeMargin(context, nodes),
+        ...(context.scope === 'swarm'
           ? []
           : [
-              `${scene.self.name} may be on the side that is cut off: 'shoal status' on a manager shows that`,
+              `${context.self.name} may be on the side that is cut off: 'shoal status' on a manager shows that`,
             ]),
       ],
       remedy: `check the power and the network that they share, then run 'shoal doctor' on ${nodes.toSorted(byName)[0]?.name}`,
     }));
 
-export const unreachableNodes: Rule = (scene) =>
-  groupLost(scene).flatMap(([node, other]): Symptom[] => {
+export const unreachableNodes: Rule = (context) =>
+  groupLost(context).flatMap(([node, other]): RuleResult[] => {
     if (node === undefined || other !== undefined) return [];
     const [name, word] = [node.name, shellName(node)];
     const force = node.state === 'down' ? '' : '--force ';
@@ -185,16 +185,16 @@ export const unreachableNodes: Rule = (scene) =>
       ? 'is an earlier node of a host that has joined again'
       : node.hasLeft && 'has left the swarm';
     const demote = isManager(node) ? `shoal node demote ${word} && ` : '';
-    const away = scene.hasEncryption ? scene.nodes.filter(hasLostAgent) : [];
+    const away = context.hasEncryption ? context.nodes.filter(hasLostAgent) : [];
     const caution = away.length > 0 ? `start the agent on ${listNodes(away)} and then ` : '';
-    const remove = `${caution}run '${demote}shoal node rm ${force}${word}'${scene.scope === 'swarm' ? '' : ' on a manager'}`;
+    const remove = `${caution}run '${demote}shoal node rm ${force}${word}'${context.scope === 'swarm' ? '' : ' on a manager'}`;
     return [
       {
         ...aboutAway([node]),
         severity: isRetired(node) ? 'warning' : 'failure',
         object: { kind: 'node', name },
         summary: `${name} ${fate || 'is down or cut off'}`,
-        evidence: describeMargin(scene, [node]),
+        evidence: describeMargin(context, [node]),
         remedy: fate
           ? remove
           : `start or reconnect ${name} (${node.address}); if it is gone for good, ${remove}`,
@@ -203,7 +203,7 @@ export const unreachableNodes: Rule = (scene) =>
   });
 
 /** Says when the swarm could not lose one more manager. */
-function describeMargin({ nodes, self }: Scene, lost: readonly NodeFacts[]): string[] {
+function describeMargin({ nodes, self }: RuleContext, lost: readonly NodeFacts[]): string[] {
   const managers = nodes.filter(isManager);
   const left = managers.filter((node) => !isAway(node)).length;
   const isLast = left === Math.floor(managers.length / 2) + 1 && !self.report?.cutOff;
@@ -212,8 +212,8 @@ function describeMargin({ nodes, self }: Scene, lost: readonly NodeFacts[]): str
     : [];
 }
 
-export const lostAgents: Rule = (scene) =>
-  scene.nodes.filter(hasLostAgent).map((node) => {
+export const lostAgents: Rule = (context) =>
+  context.nodes.filter(hasLostAgent).map((node) => {
     const { name, isForwarding, state } = node;
     return {
       ...aboutAway([node]),
@@ -224,31 +224,31 @@ export const lostAgents: Rule = (scene) =>
         state === 'down'
           ? `${name} counts as down, so other nodes send its tasks nothing, and replace them`
           : `the tasks of ${name} run on, but nothing restarts them, and its tables grow old`,
-        ...(scene.hasEncryption
+        ...(context.hasEncryption
           ? [
               `'shoal node rm' of another node would now cut ${name} off from encrypted networks until its agent is back`,
             ]
           : []),
-        ...describeMargin(scene, [node]),
+        ...describeMargin(context, [node]),
       ],
       remedy: `run 'systemctl restart shoal' on ${name}, and 'shoal doctor' there if that fails`,
     };
   });
 
-export const silentNodes: Rule = (scene) => {
-  const silent = scene.nodes.filter((node) => node.answer === 'none' && !isAway(node));
+export const silentNodes: Rule = (context) => {
+  const silent = context.nodes.filter((node) => node.answer === 'none' && !isAway(node));
   const causesOf = ({ id }: NodeFacts): Condition[] => [
     `lost ${id}`,
-    linkBetween(id, scene.self.id),
+    linkBetween(id, context.self.id),
   ];
-  const groups = groupBy(silent, (node) => scene.findCause(causesOf(node)));
+  const groups = groupBy(silent, (node) => context.findCause(causesOf(node)));
   return Array.from(groups.values(), (nodes) => ({
     object: nodes.length > 1 ? SWARM : { kind: 'node', name: nodes[0].name },
-    summary: `${listNodes(nodes)} ${be(nodes)} not down, but ${nodes.length > 1 ? 'do' : 'does'} not answer ${scene.self.name}`,
+    summary: `${listNodes(nodes)} ${be(nodes)} not down, but ${nodes.length > 1 ? 'do' : 'does'} not answer ${context.self.name}`,
     evidence: ['problems that only the node itself can see are missing from this list'],
     remedy: `look at the load of ${nodes[0].name}, and run 'shoal doctor': it probes the gossip port`,
     nodes,
-    patienceMs: SILENT_MS,
+    durationMsMin: SILENT_MS,
     causes: nodes.flatMap(causesOf),
   }));
 };

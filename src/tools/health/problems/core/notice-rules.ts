@@ -1,21 +1,21 @@
 /** These rules pass on what nodes have found alone, and the labels that have no effect. */
 import { groupBy } from '../../../../base/collections.js';
 import { labelWarnings } from '../../../../model/label-problems.js';
+import { isProblemCode, PROBLEMS, type ProblemCode } from '../../../../model/problem-codes.js';
 import type { Labels } from '../../../../model/swarm-model.js';
-import { isProblemCode, PROBLEMS, type ProblemCode } from '../wire/codes.js';
 import type { Labelled } from './facts.js';
 import {
   type Condition,
   earliest,
   type Rule,
-  type Scene,
+  type RuleContext,
+  type RuleResult,
   SWARM,
-  type Symptom,
   sinceAge,
 } from './rule.js';
 import { isPlainWord, listNodes } from './words.js';
 
-type Links = (nodeId: string, scene: Scene) => Pick<Symptom, 'causes' | 'explains'>;
+type Links = (nodeId: string, context: RuleContext) => Pick<RuleResult, 'causes' | 'explains'>;
 
 /** A notice of a code that is not listed stands alone. */
 const LINKS: Partial<Record<ProblemCode, Links>> = {
@@ -38,43 +38,46 @@ const PRIVATE_REMEDY = "run 'shoal status' on this host for the details";
 const IGNORED_LABELS_MAX = 10;
 
 /** Equal notices of several nodes are one problem. A code of a later version counts as `node_warning`. */
-export function findNotices(scene: Scene, code: ProblemCode): Symptom[] {
-  const all = scene.nodes.flatMap((node) =>
+export function findNotices(context: RuleContext, code: ProblemCode): RuleResult[] {
+  const all = context.nodes.flatMap((node) =>
     (node.report?.notices ?? [])
       .filter((notice) => (isProblemCode(notice.code) ? notice.code : 'node_warning') === code)
       .map((notice) => ({ node, notice })),
   );
   const groups = groupBy(all, ({ notice }) => `${notice.severity} ${notice.text}`);
-  return Array.from(groups.values(), (group): Symptom => {
+  return Array.from(groups.values(), (group): RuleResult => {
     const [{ node, notice }] = group;
     const nodes = [...new Set(group.map((one) => one.node))];
-    const links = notice.severity === 'note' ? [] : nodes.map(({ id }) => LINKS[code]?.(id, scene));
+    const links =
+      notice.severity === 'note' ? [] : nodes.map(({ id }) => LINKS[code]?.(id, context));
     const all = (key: 'causes' | 'explains'): Condition[] =>
       links.flatMap((one) => one?.[key] ?? []);
     return {
       severity: notice.severity,
       object: notice.object ?? (nodes.length > 1 ? SWARM : { kind: 'node', name: node.name }),
-      summary: `${listNodes(nodes)}: ${scene.isPublic ? PROBLEMS[code].title : notice.text}`,
-      remedy: scene.isPublic ? PRIVATE_REMEDY : notice.remedy,
+      summary: `${listNodes(nodes)}: ${context.isPublic ? PROBLEMS[code].title : notice.text}`,
+      remedy: context.isPublic ? PRIVATE_REMEDY : notice.remedy,
       nodes,
-      since: earliest(group.map((one) => sinceAge(scene, one.node, one.notice.since))),
+      since: earliest(group.map((one) => sinceAge(context, one.node, one.notice.since))),
       causes: all('causes'),
       explains: all('explains'),
     };
   });
 }
 
-export const ignoredLabels: Rule = (scene) => [
-  ...scene.services.flatMap(({ name, labels }) => checkLabels(scene, 'service', name, labels)),
-  ...scene.labelled.flatMap(({ scope, name, labels }) => checkLabels(scene, scope, name, labels)),
+export const ignoredLabels: Rule = (context) => [
+  ...context.services.flatMap(({ name, labels }) => checkLabels(context, 'service', name, labels)),
+  ...context.labelled.flatMap(({ scope, name, labels }) =>
+    checkLabels(context, scope, name, labels),
+  ),
 ];
 
 function checkLabels(
-  { isPublic }: Scene,
+  { isPublic }: RuleContext,
   kind: Labelled['scope'] | 'service',
   name: string,
   labels: Labels,
-): Symptom[] {
+): RuleResult[] {
   const [first, ...others] = labelWarnings(kind, labels);
   if (first === undefined) return [];
   const keys = Object.keys(labels)

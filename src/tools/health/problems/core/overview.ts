@@ -12,7 +12,7 @@ import type {
 } from '../wire/overview.js';
 import type { Facts, NodeFacts } from './facts.js';
 import { isCut, isGivenUp } from './path-rules.js';
-import { deafTasksByService, keyOfPort, tcpPortsOf } from './port-rules.js';
+import { groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.js';
 import { describeProgress } from './service-rules.js';
 import { byName } from './words.js';
 
@@ -49,7 +49,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
   const down = new Set(facts.nodes.flatMap((node) => (node.state === 'down' ? node.id : [])));
   const byId = new Map(facts.nodes.map((node) => [node.id, node]));
   const taskCounts = new Map<string, number>();
-  const deaf = deafTasksByService(facts);
+  const notListening = groupNonListeningTasks(facts);
   const addresses = describeAddresses(facts);
   const services = facts.services.map((service): ServiceOverview => {
     const { id, name, desired, stored, tasks } = service;
@@ -65,7 +65,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
       running: running.length,
       desired,
       ...describeProgress(service, atMs),
-      ...(deaf.has(name) && tcpPortsOf(service).length > 0 && { isDeaf: true }),
+      ...(notListening.has(name) && tcpPortsOf(service).length > 0 && { isDeaf: true }),
       ...(stored?.updateStatus && { update: stored.updateStatus.state }),
     };
   });

@@ -1,6 +1,6 @@
 /** These rules judge the data paths. All paths with the same trouble that share a node are one problem. */
 import { groupBy } from '../../../../base/collections.js';
-import type { Severity } from '../wire/codes.js';
+import type { Severity } from '../../../../model/problem-codes.js';
 import type { Age, ReportedPath } from '../wire/node-report.js';
 import type { NodeFacts } from './facts.js';
 import {
@@ -8,8 +8,8 @@ import {
   earliest,
   linkBetween,
   type Rule,
-  type Scene,
-  type Symptom,
+  type RuleContext,
+  type RuleResult,
   sinceAge,
 } from './rule.js';
 import { byName, counted, isPlainWord, listNodes, listWords, shellName } from './words.js';
@@ -31,9 +31,9 @@ interface Trouble {
     between: string,
     paths: readonly ReportedPath[],
     nodes: string,
-  ): Pick<Symptom, 'summary' | 'remedy'>;
+  ): Pick<RuleResult, 'summary' | 'remedy'>;
   /** Returns further evidence if several paths have the trouble, and all of them end at this node. */
-  suspect?(node: NodeFacts, scene: Scene): string;
+  suspect?(node: NodeFacts, context: RuleContext): string;
   readonly severity?: Severity;
   /** Connections on such a path may fail. */
   readonly harmsFlows?: boolean;
@@ -61,14 +61,14 @@ const isLimitedBy = ({ report }: NodeFacts, { mtuBytes = 0 }: ReportedPath) =>
   report?.link !== undefined && mtuBytes >= report.link.mtuBytes;
 
 function pathRule({ ageOf, describe, suspect, severity, harmsFlows }: Trouble): Rule {
-  return (scene) => {
-    const troubled = scene.nodes.flatMap((from) =>
+  return (context) => {
+    const troubled = context.nodes.flatMap((from) =>
       (from.report?.paths ?? []).flatMap((path) => {
-        const to = ageOf(path) && scene.nodeById.get(path.node);
+        const to = ageOf(path) && context.nodeById.get(path.node);
         return to === undefined || to === from || isGivenUp(path, to) ? [] : { from, to, path };
       }),
     );
-    const groups = [...groupBy(troubled, (one) => scene.findCause(causesOf(one)))].flatMap(
+    const groups = [...groupBy(troubled, (one) => context.findCause(causesOf(one)))].flatMap(
       ([cause, paths]) => (cause === undefined ? connectedGroups(paths) : [paths]),
     );
     return groups.map((paths) => {
@@ -83,11 +83,11 @@ function pathRule({ ageOf, describe, suspect, severity, harmsFlows }: Trouble): 
       return {
         ...describe(describeEnds(paths, nodes), reported, pair.map(shellName).join()),
         severity,
-        evidence: hub && suspect ? [suspect(hub, scene)] : [],
+        evidence: hub && suspect ? [suspect(hub, context)] : [],
         object: { kind: 'path', name: pair.map(({ name }) => name).join('-') },
         nodes,
-        since: earliest(paths.map(({ from, path }) => sinceAge(scene, from, ageOf(path)))),
-        patienceMs: SETTLE_MS,
+        since: earliest(paths.map(({ from, path }) => sinceAge(context, from, ageOf(path)))),
+        durationMsMin: SETTLE_MS,
         causes: paths.flatMap(causesOf),
         explains: harmsFlows ? paths.map(({ from, to }) => linkBetween(from.id, to.id)) : [],
       };
@@ -163,7 +163,10 @@ const relayedForNat = pathRule({
   severity: 'note',
 });
 
-export const relayedPaths: Rule = (scene) => [...blockedPaths(scene), ...relayedForNat(scene)];
+export const relayedPaths: Rule = (context) => [
+  ...blockedPaths(context),
+  ...relayedForNat(context),
+];
 
 export const lossyPaths = pathRule({
   ageOf: (path) => (isCut(path) ? undefined : path.lossy),
@@ -199,7 +202,7 @@ export const narrowLinks: Rule = ({ nodes, isPublic }) => {
       path.cause === 'small_mtu' ? { from, path } : [],
     ),
   );
-  return nodes.flatMap((node): Symptom[] => {
+  return nodes.flatMap((node): RuleResult[] => {
     const link = node.report?.link;
     if (link === undefined || link.mtuBytes >= Math.max(usualBytes, link.startMtuBytes)) return [];
     const limits = ({ from, path }: (typeof narrow)[number]) =>

@@ -2,15 +2,15 @@
 import { groupBy } from '../../../../base/collections.js';
 import { portKeyOf } from '../../../../model/floating-addresses.js';
 import { readLabel } from '../../../../model/labels.js';
-import type { DeafTask } from '../wire/node-report.js';
+import type { NonListeningTask } from '../wire/node-report.js';
 import type { Facts, ServiceFacts } from './facts.js';
 import {
   type Condition,
   earliest,
   linkBetween,
   type Rule,
-  type Scene,
-  type Symptom,
+  type RuleContext,
+  type RuleResult,
   sinceAge,
 } from './rule.js';
 import { listNodes, listWords } from './words.js';
@@ -26,7 +26,7 @@ export const keyOfPort = ({ labels }: ServiceFacts, { protocol, publishedPort }:
 export const tcpPortsOf = ({ ports }: ServiceFacts) =>
   ports.filter(({ protocol, publishMode }) => protocol === 'tcp' && publishMode === 'ingress');
 
-export function deafTasksByService({ nodes }: Facts) {
+export function groupNonListeningTasks({ nodes }: Facts) {
   const all = nodes.flatMap((node) =>
     (node.report?.deafTasks ?? []).map((task) => ({ node, task })),
   );
@@ -34,7 +34,11 @@ export function deafTasksByService({ nodes }: Facts) {
 }
 
 /** Says where a task listens instead of its target port, and what mends that. */
-function explainDeafness(name: string, { publishedPort, targetPort }: Port, task: DeafTask) {
+function explainNotListening(
+  name: string,
+  { publishedPort, targetPort }: Port,
+  task: NonListeningTask,
+) {
   const { listensOn, onLoopback = [] } = task;
   const flag = (target: number) => `${publishedPort}:${target}`;
   const isMisbound = onLoopback.includes(targetPort);
@@ -58,17 +62,17 @@ function explainDeafness(name: string, { publishedPort, targetPort }: Port, task
 }
 
 /** Tasks that listen on none of their target ports are found before any client tries. */
-export const wrongTargetPorts: Rule = (scene) => {
-  const deaf = deafTasksByService(scene);
-  return scene.services.flatMap((service): Symptom[] => {
+export const wrongTargetPorts: Rule = (context) => {
+  const notListening = groupNonListeningTasks(context);
+  return context.services.flatMap((service): RuleResult[] => {
     const { id, name } = service;
-    const found = deaf.get(name);
+    const found = notListening.get(name);
     if (found === undefined) return [];
     const { task } = found.reduce((a, b) => (b.task.since.ageMs > a.task.since.ageMs ? b : a));
     const ports = tcpPortsOf(service);
     const port = ports.find(({ targetPort }) => task.onLoopback?.includes(targetPort)) ?? ports[0];
     if (port === undefined) return [];
-    const { where, remedy, mayBeStarting } = explainDeafness(name, port, task);
+    const { where, remedy, mayBeStarting } = explainNotListening(name, port, task);
     return [
       {
         object: { kind: 'port', name: keyOfPort(service, port) },
@@ -76,8 +80,8 @@ export const wrongTargetPorts: Rule = (scene) => {
         summary: `port ${port.publishedPort} leads to port ${port.targetPort} of ${name}, whose tasks listen ${where}`,
         remedy,
         nodes: found.map(({ node }) => node),
-        since: earliest(found.map(({ node, task }) => sinceAge(scene, node, task.since))),
-        patienceMs: mayBeStarting ? LISTEN_MS.none : LISTEN_MS.some,
+        since: earliest(found.map(({ node, task }) => sinceAge(context, node, task.since))),
+        durationMsMin: mayBeStarting ? LISTEN_MS.none : LISTEN_MS.some,
         causes: [`service ${id}`],
         explains: [`service ${id}`],
       },
@@ -85,13 +89,13 @@ export const wrongTargetPorts: Rule = (scene) => {
   });
 };
 
-export const failingPorts: Rule = (scene) => {
-  const services = new Map(scene.services.map((service) => [service.name, service]));
-  const deaf = deafTasksByService(scene);
-  const all = scene.nodes.flatMap((node) =>
+export const failingPorts: Rule = (context) => {
+  const services = new Map(context.services.map((service) => [service.name, service]));
+  const notListening = groupNonListeningTasks(context);
+  const all = context.nodes.flatMap((node) =>
     (node.report?.failingPorts ?? []).map((port) => ({ node, port })),
   );
-  return [...groupBy(all, ({ port }) => port.port).values()].flatMap((group): Symptom[] => {
+  return [...groupBy(all, ({ port }) => port.port).values()].flatMap((group): RuleResult[] => {
     const [{ node, port }] = group;
     const service = services.get(port.service);
     if (service === undefined) return [];
@@ -99,25 +103,29 @@ export const failingPorts: Rule = (scene) => {
     const sum = (key: 'failures' | 'attempts') => group.reduce((a, one) => a + one.port[key], 0);
     const number = Number.parseInt(port.port.slice(4), 10);
     const published = tcpPortsOf(service).find((one) => keyOfPort(service, one) === port.port);
-    const task = deaf.get(service.name)?.[0].task;
-    const deafness = published && task && explainDeafness(service.name, published, task);
+    const task = notListening.get(service.name)?.[0].task;
+    const mismatch = published && task && explainNotListening(service.name, published, task);
     return [
       {
         object: { kind: 'port', name: port.port },
-        summary: `connections to ${port.port} of ${service.name} fail on ${listNodes(nodes)}${deafness ? `: it leads to port ${published.targetPort}, and the tasks listen ${deafness.where}` : ''}`,
+        summary: `connections to ${port.port} of ${service.name} fail on ${listNodes(nodes)}${mismatch ? `: it leads to port ${published.targetPort}, and the tasks listen ${mismatch.where}` : ''}`,
         evidence: [`${sum('failures')} of the last ${sum('attempts')} attempts reached no task`],
         remedy:
-          deafness?.remedy ??
+          mismatch?.remedy ??
           `run 'shoal trace ${service.name}:${number} --published' on ${node.name}: it shows where a connection ends`,
         nodes,
-        since: earliest(group.map((one) => sinceAge(scene, one.node, one.port.since))),
-        causes: nodes.flatMap(({ id }) => causesOf(scene, id, service)),
+        since: earliest(group.map((one) => sinceAge(context, one.node, one.port.since))),
+        causes: nodes.flatMap(({ id }) => causesOf(context, id, service)),
       },
     ];
   });
 };
 
-function causesOf({ nodeById }: Scene, nodeId: string, { id, tasks }: ServiceFacts): Condition[] {
+function causesOf(
+  { nodeById }: RuleContext,
+  nodeId: string,
+  { id, tasks }: ServiceFacts,
+): Condition[] {
   const hosts = new Set(
     tasks.flatMap(({ status, nodeId }) => (status.state === 'running' && nodeId) || []),
   );

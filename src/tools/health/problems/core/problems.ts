@@ -27,7 +27,12 @@ import {
   unpinnedVolumes,
   waitingReplicas,
 } from '../../../../features/volumes/core/volume-rules.js';
-import { PROBLEM_CODES, PROBLEMS, type ProblemCode, SEVERITIES } from '../wire/codes.js';
+import {
+  PROBLEM_CODES,
+  PROBLEMS,
+  type ProblemCode,
+  SEVERITIES,
+} from '../../../../model/problem-codes.js';
 import type { Problem } from '../wire/overview.js';
 import type { Facts } from './facts.js';
 import { fillingNetworks } from './network-rules.js';
@@ -51,7 +56,7 @@ import {
   slowPaths,
 } from './path-rules.js';
 import { failingPorts, wrongTargetPorts } from './port-rules.js';
-import type { Condition, Rule, Scene, Since, Symptom } from './rule.js';
+import type { Condition, Rule, RuleContext, RuleResult, Since } from './rule.js';
 import {
   crashingTasks,
   missingTasks,
@@ -114,34 +119,34 @@ const EVIDENCE_MAX = 12;
 const NOTICE_LAG_MS = 60_000;
 
 /** The map holds when each symptom was first seen. */
-export type Sightings = ReadonlyMap<string, number>;
+export type FirstSeen = ReadonlyMap<string, number>;
 
 interface Draft extends Since {
   readonly code: ProblemCode;
-  readonly symptom: Symptom;
+  readonly symptom: RuleResult;
   rank: number;
-  readonly effects: { readonly code: ProblemCode; readonly symptom: Symptom }[];
+  readonly effects: { readonly code: ProblemCode; readonly symptom: RuleResult }[];
 }
 
 /**
  * Applies the rules in the order of the table, and folds each effect into its cause.
  *
- * @param before The sightings that the previous call returned.
+ * @param before The firstSeen that the previous call returned.
  * @param disclose `Overviews.get` describes it.
  */
 export function findProblems(
   facts: Facts,
-  before: Sightings = new Map(),
+  before: FirstSeen = new Map(),
   disclose?: (error: string) => string,
-): { readonly problems: Problem[]; readonly sightings: Sightings } {
-  const sightings = new Map<string, number>();
+): { readonly problems: Problem[]; readonly firstSeen: FirstSeen } {
+  const firstSeen = new Map<string, number>();
   const drafts: Draft[] = [];
   const explained = new Map<Condition, Draft>();
   const findCause = (conditions: readonly Condition[], since?: Since) =>
     conditions
       .map((condition) => explained.get(condition))
       .find((cause) => cause !== undefined && !precedes(since, cause));
-  const scene: Scene = {
+  const context: RuleContext = {
     ...facts,
     nodeById: new Map(facts.nodes.map((node) => [node.id, node])),
     isPublic: disclose !== undefined,
@@ -149,12 +154,12 @@ export function findProblems(
     findCause,
   };
   for (const code of PROBLEM_CODES)
-    for (const symptom of [...(RULES[code]?.(scene) ?? []), ...findNotices(scene, code)]) {
+    for (const symptom of [...(RULES[code]?.(context) ?? []), ...findNotices(context, code)]) {
       const key = `${code} ${symptom.object.kind} ${symptom.object.name}`;
       const since = date(symptom, before.get(key) ?? facts.atMs, facts.atMs);
-      sightings.set(key, Math.min(since.sinceMs, sightings.get(key) ?? facts.atMs));
+      firstSeen.set(key, Math.min(since.sinceMs, firstSeen.get(key) ?? facts.atMs));
       const rank = SEVERITIES.indexOf(symptom.severity ?? PROBLEMS[code].severity);
-      const isDue = facts.atMs - since.sinceMs >= (symptom.patienceMs ?? 0);
+      const isDue = facts.atMs - since.sinceMs >= (symptom.durationMsMin ?? 0);
       let draft = findCause(symptom.causes ?? [], since);
       if (draft !== undefined) {
         draft.effects.push({ code, symptom });
@@ -170,11 +175,11 @@ export function findProblems(
     a.rank - b.rank ||
     PROBLEM_CODES.indexOf(a.code) - PROBLEM_CODES.indexOf(b.code) ||
     compareNames(a.symptom.object.name, b.symptom.object.name);
-  return { problems: drafts.sort(order).slice(0, PROBLEMS_MAX).map(finish), sightings };
+  return { problems: drafts.sort(order).slice(0, PROBLEMS_MAX).map(finish), firstSeen };
 }
 
 /** A time from another clock may lie in the future. */
-function date({ since }: Symptom, seenMs: number, atMs: number): Since {
+function date({ since }: RuleResult, seenMs: number, atMs: number): Since {
   if (since?.isFirstSeen === false) return { ...since, sinceMs: Math.min(since.sinceMs, atMs) };
   return { sinceMs: Math.min(since?.sinceMs ?? atMs, seenMs, atMs), isFirstSeen: true };
 }

@@ -1,4 +1,4 @@
-import type { Severity } from '../wire/codes.js';
+import type { Severity } from '../../../../model/problem-codes.js';
 import type { Age } from '../wire/node-report.js';
 import type { Problem } from '../wire/overview.js';
 import type { Facts, NodeFacts } from './facts.js';
@@ -22,21 +22,21 @@ export const linkBetween = (a: string, b: string): Condition =>
 
 export type Since = Pick<Problem, 'sinceMs' | 'isFirstSeen'>;
 
-/** A rule finds symptoms. Each becomes a problem, or the evidence of an earlier one. */
-export interface Symptom extends Pick<Problem, 'object' | 'summary' | 'remedy'> {
+/** What a rule states about a problem. A result is listed, or becomes the evidence of an earlier problem. */
+export interface RuleResult extends Pick<Problem, 'object' | 'summary' | 'remedy'> {
   readonly severity?: Severity | undefined;
   readonly evidence?: readonly string[];
   readonly nodes?: readonly NodeFacts[];
   /** Without it the problem is dated to when it was first seen. */
   readonly since?: Since | undefined;
-  /** A younger symptom is normal, and no problem of its own. */
-  readonly patienceMs?: number;
-  /** The symptom is an effect of a problem that explains one of these. */
+  /** A younger result is normal, and not listed. */
+  readonly durationMsMin?: number;
+  /** The result is an effect of a problem that explains one of these. */
   readonly causes?: readonly Condition[];
   readonly explains?: readonly Condition[];
 }
 
-export interface Scene extends Facts {
+export interface RuleContext extends Facts {
   readonly nodeById: ReadonlyMap<string, NodeFacts>;
   /** The reader has no login, and gets no path, label value or other text that users or hosts have supplied. */
   readonly isPublic: boolean;
@@ -46,7 +46,7 @@ export interface Scene extends Facts {
   findCause(conditions: readonly Condition[]): object | undefined;
 }
 
-export type Rule = (scene: Scene) => readonly Symptom[];
+export type Rule = (context: RuleContext) => readonly RuleResult[];
 
 export const SWARM = { kind: 'swarm', name: 'swarm' } as const;
 

@@ -14,16 +14,16 @@ import {
   exactly,
   isAway,
   type Rule,
-  type Scene,
+  type RuleContext,
+  type RuleResult,
   type Since,
   SWARM,
-  type Symptom,
 } from './rule.js';
 import { adviseOnTask } from './task-advice.js';
 import { byName, counted, formatSpan, listNodes, listWords, shellName } from './words.js';
 
 /** A task may wait this long for a node, for the pull and the first health check, and after one failure. */
-const PATIENCE_MS = { placement: 5000, start: 300_000, restart: 30_000 };
+const DURATION_MS_MIN = { placement: 5000, start: 300_000, restart: 30_000 };
 /** Failures that are further apart than this and the restart delay are not one series. */
 const SERIES_GAP_MS = 600_000;
 /** A task ends a series of failures when it has run twice as long as its predecessors, and at least this long. */
@@ -60,19 +60,20 @@ function slotsOf({ tasks, stored }: ServiceFacts): Slot[] {
   return [...groupBy(current, ({ slot, nodeId }) => slot || nodeId).values()];
 }
 
-function isOnLostNode({ nodeById }: Scene, { nodeId }: TaskObject): boolean {
+function isOnLostNode({ nodeById }: RuleContext, { nodeId }: TaskObject): boolean {
   return nodeById.get(nodeId ?? '')?.state === 'down';
 }
 
-const isServing = (scene: Scene, task: TaskObject) =>
-  task.status.state === 'running' && !isOnLostNode(scene, task);
+const isServing = (context: RuleContext, task: TaskObject) =>
+  task.status.state === 'running' && !isOnLostNode(context, task);
 
-function describeEnd(scene: Scene, { status }: TaskObject): string {
+function describeEnd(context: RuleContext, { status }: TaskObject): string {
   if (status.state === 'complete') return 'it exited with 0';
-  return quote(scene, status.error ?? status.message);
+  return quote(context, status.error ?? status.message);
 }
 
-const quote = (scene: Scene, error: string) => scene.quote(error).slice(0, ERROR_CHARS_MAX);
+const quote = (context: RuleContext, error: string) =>
+  context.quote(error).slice(0, ERROR_CHARS_MAX);
 
 /** Returns the unbroken series of failures at the end of a slot's history, newest first. */
 function failuresOf(service: ServiceFacts, slot: Slot): TaskObject[] {
@@ -83,39 +84,46 @@ function failuresOf(service: ServiceFacts, slot: Slot): TaskObject[] {
 
 const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + firstDelayMs(spec.restart);
 
-function isCrashing({ atMs }: Scene, service: ServiceFacts, slot: Slot): boolean {
+function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): boolean {
   const [last, before] = failuresOf(service, slot);
   if (last === undefined || before === undefined || endOf(last) - endOf(before) > gapOf(last))
     return false;
   const next = slot.find(isWanted);
   // The leader needs a moment to replace a task. If it does not, the service is short of tasks.
-  if (next === undefined) return atMs - endOf(last) < PATIENCE_MS.placement;
+  if (next === undefined) return atMs - endOf(last) < DURATION_MS_MIN.placement;
   if (!service.isCurrent(next)) return false;
   const provenMs = Math.max(PROVEN_MS_MIN, 2 * Math.max(lifeOf(last), lifeOf(before)));
   return next.status.state !== 'running' || atMs - (next.runningAtMs ?? atMs) < provenMs;
 }
 
 /** The store keeps only the last few tasks of a slot, so the start of a long series is in the record of failures. */
-function findSeriesStart(scene: Scene, { name }: ServiceFacts, failures: TaskObject[]): Since {
+function findSeriesStart(
+  context: RuleContext,
+  { name }: ServiceFacts,
+  failures: TaskObject[],
+): Since {
   const ends = failures.map(endOf).sort((a, b) => a - b);
   const steps = ends.slice(1).map((endMs, i) => endMs - (ends[i] as number));
   const gapMs = steps.reduce((a, b) => Math.max(a, 3 * b), 6 * RESTART_DELAY_MS);
-  const recorded = scene.taskFailures.get(name) ?? [];
-  let sinceMs = ends[0] ?? scene.atMs;
+  const recorded = context.taskFailures.get(name) ?? [];
+  let sinceMs = ends[0] ?? context.atMs;
   for (const atMs of recorded.toReversed())
     if (atMs < sinceMs && sinceMs - atMs <= gapMs) sinceMs = atMs;
-  const isRecorded = recorded.length > 0 && sinceMs - scene.recordedFromMs > gapMs;
+  const isRecorded = recorded.length > 0 && sinceMs - context.recordedFromMs > gapMs;
   return { sinceMs, isFirstSeen: !isRecorded };
 }
 
 const about = ({ id, name }: ServiceFacts) =>
-  ({ object: { kind: 'service', name }, explains: [`service ${id}`] }) satisfies Partial<Symptom>;
+  ({
+    object: { kind: 'service', name },
+    explains: [`service ${id}`],
+  }) satisfies Partial<RuleResult>;
 
 /** A worker knows only its own tasks, so it cannot tell an outage. */
 const judgeLoss = ({ stored }: ServiceFacts, working: number) =>
   working === 0 && stored !== undefined && stored.job === undefined ? 'failure' : 'warning';
 
-const nodesOf = ({ nodeById }: Scene, tasks: readonly TaskObject[]) => [
+const nodesOf = ({ nodeById }: RuleContext, tasks: readonly TaskObject[]) => [
   ...new Set(tasks.flatMap(({ nodeId = '' }) => nodeById.get(nodeId) ?? [])),
 ];
 
@@ -143,22 +151,22 @@ export const noActiveNode: Rule = ({ scope, nodes }) => {
   ];
 };
 
-export const crashingTasks: Rule = (scene) =>
-  scene.services.flatMap((service): Symptom[] => {
+export const crashingTasks: Rule = (context) =>
+  context.services.flatMap((service): RuleResult[] => {
     const slots = slotsOf(service);
-    const crashing = new Set(slots.filter((slot) => isCrashing(scene, service, slot)));
+    const crashing = new Set(slots.filter((slot) => isCrashing(context, service, slot)));
     const failures = [...crashing].flatMap((slot) => failuresOf(service, slot));
     if (failures.length === 0) return [];
     const last = failures.reduce((a, b) => (endOf(b) > endOf(a) ? b : a));
     // During a start-first update the old task serves while its successors fail.
     const working = slots.filter((slot) =>
       slot.some(
-        (task) => isServing(scene, task) && !(crashing.has(slot) && service.isCurrent(task)),
+        (task) => isServing(context, task) && !(crashing.has(slot) && service.isCurrent(task)),
       ),
     ).length;
-    const nodes = nodesOf(scene, failures);
+    const nodes = nodesOf(context, failures);
     const attemptsMs = [...crashing].flatMap(([newest]) => nextAttemptAtMs(newest) ?? []);
-    const waitMs = attemptsMs.reduce((a, b) => Math.min(a, b), Infinity) - scene.atMs;
+    const waitMs = attemptsMs.reduce((a, b) => Math.min(a, b), Infinity) - context.atMs;
     const next = waitMs > 0 && waitMs < Infinity ? `; next attempt in ${formatSpan(waitMs)}` : '';
     return [
       {
@@ -167,13 +175,13 @@ export const crashingTasks: Rule = (scene) =>
         summary:
           last.status.state === 'complete'
             ? `the tasks of ${service.name} keep exiting with 0, and are restarted`
-            : `the tasks of ${service.name} keep failing: ${describeEnd(scene, last)}`,
+            : `the tasks of ${service.name} keep failing: ${describeEnd(context, last)}`,
         evidence: [
-          `${working} of ${counted(Math.max(service.desired, slots.length), 'task')} work; the last one ended ${formatSpan(scene.atMs - endOf(last))} ago on ${listNodes(nodesOf(scene, [last]))}${next}`,
+          `${working} of ${counted(Math.max(service.desired, slots.length), 'task')} work; the last one ended ${formatSpan(context.atMs - endOf(last))} ago on ${listNodes(nodesOf(context, [last]))}${next}`,
         ],
         remedy: adviseOnFailure(service, last),
         nodes,
-        since: findSeriesStart(scene, service, failures),
+        since: findSeriesStart(context, service, failures),
         causes: /container engine/.test(last.status.error ?? '') ? ['engine'] : [],
       },
     ];
@@ -194,12 +202,12 @@ function isStoppedForGood({ stored }: ServiceFacts, { status, spec }: TaskObject
 }
 
 /** Explains why a slot has no running task, unless that is normal. */
-function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefined {
+function findGap(context: RuleContext, service: ServiceFacts, slot: Slot): Gap | undefined {
   const { name } = service;
   const next = slot.find(isWanted);
   const [failed] = failuresOf(service, slot);
   const lost = nodesOf(
-    scene,
+    context,
     slot.filter(({ status }) => !isTerminal(status.state)),
   ).filter((node) => node.state === 'down' || isAway(node));
   const causes = lost.map(({ id }): Condition => `node ${id}`);
@@ -211,8 +219,8 @@ function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefin
     ? endOf(failed)
     : Math.max(slot[0].createdAtMs, previous ? endOf(previous) : 0);
   const sinceMs = lost[0]?.awaySinceMs ?? emptyMs;
-  const after = (patienceMs: number, reason: string, remedy: string, more: Condition[] = []) =>
-    scene.atMs - sinceMs < patienceMs
+  const after = (durationMsMin: number, reason: string, remedy: string, more: Condition[] = []) =>
+    context.atMs - sinceMs < durationMsMin
       ? undefined
       : { reason, remedy, sinceMs, causes: [...causes, ...more] };
   const look = `run 'shoal service ps --no-trunc ${name}'`;
@@ -221,13 +229,13 @@ function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefin
     const retry = `'shoal service update --force ${name}' tries again`;
     const giveUp = (end: string, advice: string) =>
       after(
-        PATIENCE_MS.placement,
+        DURATION_MS_MIN.placement,
         `the last one ${end}, and the restart policy starts no other`,
         `${advice}; ${retry}`,
         ['quorum'],
       );
     if (failed !== undefined)
-      return giveUp(`failed (${describeEnd(scene, failed)})`, adviseOnFailure(service, failed));
+      return giveUp(`failed (${describeEnd(context, failed)})`, adviseOnFailure(service, failed));
     if (!isGivenUp) return undefined;
     return readDevices(slot[0].spec).names.length > 0
       ? giveUp('was stopped, as for the loss of a device', 'check that its device is plugged in')
@@ -236,26 +244,27 @@ function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefin
   const { state, error, health } = next.status;
   if (error?.startsWith(NO_NODE))
     return after(
-      PATIENCE_MS.placement,
-      quote(scene, error),
-      adviseOnPlacement(scene, service, error),
+      DURATION_MS_MIN.placement,
+      quote(context, error),
+      adviseOnPlacement(context, service, error),
       error.includes('no container engine') ? ['placement', 'engine'] : ['placement'],
     );
   if (lost.length > 0 && next.nodeId === lost[0]?.id)
     return after(0, `${listNodes(lost)} is away`, `start or reconnect ${listNodes(lost)}`);
-  if (error !== undefined) return after(PATIENCE_MS.restart, quote(scene, error), look, ['quorum']);
+  if (error !== undefined)
+    return after(DURATION_MS_MIN.restart, quote(context, error), look, ['quorum']);
   if (failed !== undefined)
     return after(
-      PATIENCE_MS.restart,
-      `the last one failed (${describeEnd(scene, failed)})`,
+      DURATION_MS_MIN.restart,
+      `the last one failed (${describeEnd(context, failed)})`,
       adviseOnFailure(service, failed),
       ['quorum'],
     );
   const waits = health === 'starting' ? 'waits for its first health check' : `is still ${state}`;
-  return after(PATIENCE_MS.start, `a task ${waits}`, look, ['quorum']);
+  return after(DURATION_MS_MIN.start, `a task ${waits}`, look, ['quorum']);
 }
 
-function adviseOnPlacement({ isPublic }: Scene, service: ServiceFacts, error: string) {
+function adviseOnPlacement({ isPublic }: RuleContext, service: ServiceFacts, error: string) {
   const { name, stored, blockingConstraints } = service;
   const update = 'shoal service update';
   if (error.includes('too few free units'))
@@ -277,24 +286,24 @@ function adviseOnPlacement({ isPublic }: Scene, service: ServiceFacts, error: st
   return "add a node, or make one available: 'shoal node ls' shows those that are down or drained";
 }
 
-export const missingTasks: Rule = (scene) =>
-  scene.services.flatMap((service): Symptom[] => {
+export const missingTasks: Rule = (context) =>
+  context.services.flatMap((service): RuleResult[] => {
     const { id, name, stored, desired } = service;
     if (stored === undefined || stored.job?.schedule?.isRunning === false) return [];
     const slots = slotsOf(service);
     if (stored.spec.mode.kind === 'global' && !slots.some(isMeantToRun))
-      return scene.atMs - stored.updatedAtMs < PATIENCE_MS.placement
+      return context.atMs - stored.updatedAtMs < DURATION_MS_MIN.placement
         ? []
-        : [noNode(scene, service)];
-    const empty = slots.filter((slot) => !slot.some((task) => isServing(scene, task)));
+        : [noNode(context, service)];
+    const empty = slots.filter((slot) => !slot.some((task) => isServing(context, task)));
     const running = slots.length - empty.length;
     if (stored.spec.mode.kind === 'replicated' && running >= desired) return [];
     const gaps = empty
-      .filter((slot) => !isCrashing(scene, service, slot))
-      .flatMap((slot) => findGap(scene, service, slot) ?? [])
+      .filter((slot) => !isCrashing(context, service, slot))
+      .flatMap((slot) => findGap(context, service, slot) ?? [])
       .sort((a, b) => a.sinceMs - b.sinceMs);
     const [first] = gaps;
-    if (first === undefined) return findShortage(scene, service, slots);
+    if (first === undefined) return findShortage(context, service, slots);
     const wanted = Math.max(desired, running + gaps.length);
     return [
       {
@@ -310,10 +319,14 @@ export const missingTasks: Rule = (scene) =>
   });
 
 /** Names a replicated service that stays below its replicas for a reason that no other rule knows. */
-function findShortage(scene: Scene, service: ServiceFacts, slots: readonly Slot[]): Symptom[] {
+function findShortage(
+  context: RuleContext,
+  service: ServiceFacts,
+  slots: readonly Slot[],
+): RuleResult[] {
   const { id, name, stored, desired } = service;
-  if (stored?.spec.mode.kind !== 'replicated' || scene.findCause([`service ${id}`])) return [];
-  const empty = slots.filter((slot) => !slot.some((task) => isServing(scene, task)));
+  if (stored?.spec.mode.kind !== 'replicated' || context.findCause([`service ${id}`])) return [];
+  const empty = slots.filter((slot) => !slot.some((task) => isServing(context, task)));
   const short = empty.filter(([last]) => last.status.state !== 'complete' || hasFailed(last));
   const starts = short.map((slot) => {
     const ran = slot.find((task) => task.runningAtMs !== undefined);
@@ -328,18 +341,18 @@ function findShortage(scene: Scene, service: ServiceFacts, slots: readonly Slot[
     starts.reduce((a, b) => Math.min(a, b)),
   );
   // Times from a clock that was ahead say nothing, so the first sighting counts.
-  const isDated = sinceMs - scene.atMs < SKEW_MS_MAX;
-  if (isDated && scene.atMs - sinceMs < PATIENCE_MS.start) return [];
+  const isDated = sinceMs - context.atMs < SKEW_MS_MAX;
+  if (isDated && context.atMs - sinceMs < DURATION_MS_MIN.start) return [];
   const running = slots.length - empty.length;
   const error = short[0]?.[0].status.error;
   return [
     {
       ...about(service),
       severity: judgeLoss(service, running),
-      summary: `${name} runs ${running} of ${counted(desired, 'task')}${error ? `: ${quote(scene, error)}` : ''}`,
+      summary: `${name} runs ${running} of ${counted(desired, 'task')}${error ? `: ${quote(context, error)}` : ''}`,
       remedy: `run 'shoal service ps --no-trunc ${name}', and read the leader's log; 'shoal service update --force ${name}' starts new tasks`,
       since: isDated ? exactly(sinceMs) : undefined,
-      patienceMs: PATIENCE_MS.start,
+      durationMsMin: DURATION_MS_MIN.start,
       causes: ['quorum'],
     },
   ];
@@ -349,39 +362,40 @@ function findShortage(scene: Scene, service: ServiceFacts, slots: readonly Slot[
 const isMeantToRun = (slot: Slot) =>
   slot.some(isWanted) || hasFailed(slot[0]) || slot[0].status.state === 'complete';
 
-function noNode(scene: Scene, service: ServiceFacts): Symptom {
+function noNode(context: RuleContext, service: ServiceFacts): RuleResult {
   const isConstrained =
-    scene.nodes.some(({ state, availability }) => state === 'ready' && availability === 'active') &&
-    (service.stored?.spec.task.placement?.constraints?.length ?? 0) > 0;
-  const away = nodesOf(scene, service.tasks).filter(isAway);
+    context.nodes.some(
+      ({ state, availability }) => state === 'ready' && availability === 'active',
+    ) && (service.stored?.spec.task.placement?.constraints?.length ?? 0) > 0;
+  const away = nodesOf(context, service.tasks).filter(isAway);
   const devices = service.stored ? readDevices(service.stored.spec.task).names : [];
   if (devices.length > 0)
     return {
       ...about(service),
-      summary: `${service.name} runs no task: no suitable node has ${scene.isPublic ? 'its devices' : listWords(devices)}`,
-      remedy: adviseOnPlacement(scene, service, 'missing device'),
+      summary: `${service.name} runs no task: no suitable node has ${context.isPublic ? 'its devices' : listWords(devices)}`,
+      remedy: adviseOnPlacement(context, service, 'missing device'),
       causes: ['placement', ...away.map(({ id }) => `node ${id}` as const)],
     };
   return {
     ...about(service),
     summary: `${service.name} runs no task: ${isConstrained ? 'no active node satisfies its constraints' : 'no node is available'}`,
-    remedy: adviseOnPlacement(scene, service, isConstrained ? 'constraints not satisfied' : ''),
+    remedy: adviseOnPlacement(context, service, isConstrained ? 'constraints not satisfied' : ''),
     causes: ['placement', ...away.map(({ id }) => `node ${id}` as const)],
   };
 }
 
-export const pausedUpdates: Rule = (scene) =>
-  scene.services.flatMap((service): Symptom[] => {
+export const pausedUpdates: Rule = (context) =>
+  context.services.flatMap((service): RuleResult[] => {
     const { id, name, stored } = service;
     const { state, message = '' } = stored?.updateStatus ?? {};
-    if (state === 'updating') return findStuckUpdate(scene, service);
+    if (state === 'updating') return findStuckUpdate(context, service);
     if (stored === undefined || (state !== 'paused' && state !== 'rollback_paused')) return [];
     const undo = state === 'paused' ? `run 'shoal service rollback ${name}', or ` : '';
     return [
       {
         object: { kind: 'service', name },
         summary: `the ${state === 'paused' ? 'update' : 'rollback'} of ${name} is paused`,
-        evidence: [quote(scene, message)],
+        evidence: [quote(context, message)],
         remedy: `${undo}correct the service and update it again; 'shoal service ps --no-trunc ${name}' shows the failed task`,
         // The pause was the last change of the service, because any update resumes.
         since: exactly(stored.updatedAtMs),
@@ -391,7 +405,7 @@ export const pausedUpdates: Rule = (scene) =>
   });
 
 /** A start-first update whose new task finds no node waits for ever, while the old tasks serve. */
-function findStuckUpdate(scene: Scene, service: ServiceFacts): Symptom[] {
+function findStuckUpdate(context: RuleContext, service: ServiceFacts): RuleResult[] {
   const { id, name, tasks } = service;
   const task = tasks.find((one) => isWanted(one) && one.status.error?.startsWith(NO_NODE));
   if (task === undefined) return [];
@@ -399,10 +413,10 @@ function findStuckUpdate(scene: Scene, service: ServiceFacts): Symptom[] {
   return [
     {
       object: { kind: 'service', name },
-      summary: `the update of ${name} waits: ${quote(scene, error)}`,
-      remedy: `run 'shoal service rollback ${name}', or ${adviseOnPlacement(scene, service, error)}`,
+      summary: `the update of ${name} waits: ${quote(context, error)}`,
+      remedy: `run 'shoal service rollback ${name}', or ${adviseOnPlacement(context, service, error)}`,
       since: exactly(task.createdAtMs),
-      patienceMs: PATIENCE_MS.start,
+      durationMsMin: DURATION_MS_MIN.start,
       causes: [`service ${id}`, 'placement'],
     },
   ];
@@ -412,11 +426,11 @@ function findStuckUpdate(scene: Scene, service: ServiceFacts): Symptom[] {
 const isRolledBack = ({ stored }: ServiceFacts) =>
   stored?.updateStatus?.state === 'rollback_completed' && stored.previousSpec === undefined;
 
-export const rolledBackUpdates: Rule = (scene) =>
-  scene.services.filter(isRolledBack).flatMap((service): Symptom[] => {
+export const rolledBackUpdates: Rule = (context) =>
+  context.services.filter(isRolledBack).flatMap((service): RuleResult[] => {
     const { name, stored, tasks } = service;
     const { startedAtMs = 0, completedAtMs = 0 } = stored?.updateStatus ?? {};
-    if (scene.atMs - completedAtMs > ROLLBACK_SHOWN_MS) return [];
+    if (context.atMs - completedAtMs > ROLLBACK_SHOWN_MS) return [];
     const failed = tasks.find(
       (task) => hasFailed(task) && !service.isCurrent(task) && endOf(task) >= startedAtMs,
     );
@@ -424,7 +438,7 @@ export const rolledBackUpdates: Rule = (scene) =>
       {
         object: { kind: 'service', name },
         summary: `the update of ${name} failed, and was rolled back`,
-        evidence: failed ? [`a new task failed: ${describeEnd(scene, failed)}`] : [],
+        evidence: failed ? [`a new task failed: ${describeEnd(context, failed)}`] : [],
         remedy: `correct the update and repeat it; 'shoal service ps --no-trunc ${name}' shows the failed task`,
         since: exactly(completedAtMs),
       },
@@ -448,7 +462,7 @@ export function describeProgress(
     const isGivenUp =
       ended.length === slots.length &&
       ended.some(hasFailed) &&
-      ended.every((task) => atMs - endOf(task) >= PATIENCE_MS.placement);
+      ended.every((task) => atMs - endOf(task) >= DURATION_MS_MIN.placement);
     const state = completed >= total ? 'complete' : isGivenUp ? 'failed' : 'running';
     return { completed, job: { state, total } };
   }
@@ -459,7 +473,7 @@ export function describeProgress(
   // The leader needs a moment to begin an update, and to create the tasks of a global service.
   const isChanging =
     stored !== undefined &&
-    atMs - stored.updatedAtMs < PATIENCE_MS.placement &&
+    atMs - stored.updatedAtMs < DURATION_MS_MIN.placement &&
     (running.some((task) => !service.isCurrent(task)) ||
       (mode?.kind === 'global' && running.length === 0));
   const done = ended.filter(
@@ -472,16 +486,16 @@ export function describeProgress(
   };
 }
 
-export const unhealthyTasks: Rule = (scene) => {
-  const failing = new Set(scene.nodes.flatMap(({ report }) => report?.failingTasks ?? []));
-  return scene.services.flatMap((service): Symptom[] => {
+export const unhealthyTasks: Rule = (context) => {
+  const failing = new Set(context.nodes.flatMap(({ report }) => report?.failingTasks ?? []));
+  return context.services.flatMap((service): RuleResult[] => {
     const { id, name, tasks } = service;
-    const running = tasks.filter((task) => isWanted(task) && isServing(scene, task));
+    const running = tasks.filter((task) => isWanted(task) && isServing(context, task));
     const sick = running.filter(
       (task) => failing.has(task.id) || task.status.health === 'unhealthy',
     );
     if (sick.length === 0) return [];
-    const nodes = nodesOf(scene, sick);
+    const nodes = nodesOf(context, sick);
     const setting = sick.some((task) => failing.has(task.id))
       ? `the labels shoal.check in 'shoal service inspect ${name}' with what the program serves, and correct them with --label-add`
       : `the health check in 'shoal service inspect ${name}' with what the program does, and correct it with --health-cmd`;

@@ -1,5 +1,5 @@
 import { compareNames } from '../../../../base/compare-names.js';
-import { SEVERITIES, type Severity } from '../wire/codes.js';
+import { SEVERITIES, type Severity } from '../../../../model/problem-codes.js';
 
 const NAMED_MAX = 4;
 

@@ -3,12 +3,12 @@ import { requestJson } from '../../../../api/index.js';
 import {
   buildOverview,
   type Facts,
+  type FirstSeen,
   findProblems,
   listHttpRoutes,
   type NodeFacts,
   type Overview,
   type RouteStatus,
-  type Sightings,
   waitsForData,
 } from '../index.js';
 import { NodeReporter } from './node-report.js';
@@ -45,7 +45,7 @@ export class Examiner {
   readonly #brief: Source;
   readonly #full: Source;
   readonly #sample = new NodeSample();
-  #sightings: Sightings = new Map();
+  #firstSeen: FirstSeen = new Map();
   #surveying: Promise<void> | undefined;
   #volumes: { readonly found: Facts['volumes']; readonly atMs: number } | undefined;
 
@@ -62,8 +62,8 @@ export class Examiner {
     const { chosen, disclose } = question;
     const facts = await this.#gather(question);
     if (chosen !== undefined) return this.#answerFor(chosen, facts);
-    const { problems, sightings } = findProblems(facts, this.#sightings, disclose);
-    this.#sightings = sightings;
+    const { problems, firstSeen } = findProblems(facts, this.#firstSeen, disclose);
+    this.#firstSeen = firstSeen;
     return buildOverview(facts, problems);
   }
 
@@ -130,7 +130,7 @@ export class Examiner {
     );
     const facts = { ...all, nodes, self: nodes.find(({ id }) => id === all.self.id) ?? all.self };
     const names = new Set(nodes.flatMap(({ id, name }) => (chosen.has(id) ? name : [])));
-    const { problems } = findProblems(facts, this.#sightings);
+    const { problems } = findProblems(facts, this.#firstSeen);
     return buildOverview(
       facts,
       problems.filter((problem) => problem.nodes.some((name) => names.has(name))),

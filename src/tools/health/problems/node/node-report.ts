@@ -21,9 +21,9 @@ import {
   type ReportedPath,
   reportPort,
 } from '../index.js';
-import { DeafTasks } from './deaf-tasks.js';
 import { findHostNotices } from './host-notices.js';
 import { checkLink } from './link-notices.js';
+import { ListenWatch } from './listen-watch.js';
 import type { ReportSources } from './sources.js';
 import { SwarmNotices } from './swarm-notices.js';
 
@@ -33,8 +33,8 @@ const STARTING_MS = 15_000;
 interface Watches {
   readonly notices: SwarmNotices;
   readonly ports: PortCounterWatch;
-  readonly tasks: DeafTasks;
-  readonly routedTasks: DeafTasks;
+  readonly tasks: ListenWatch;
+  readonly routedTasks: ListenWatch;
 }
 
 /** Reports what only this node knows. */
@@ -105,8 +105,8 @@ export class NodeReporter {
     const watches = this.#watches.get(swarm) ?? {
       notices: new SwarmNotices(swarm),
       ports: new PortCounterWatch(),
-      tasks: new DeafTasks(),
-      routedTasks: new DeafTasks(({ service }) => {
+      tasks: new ListenWatch(),
+      routedTasks: new ListenWatch(({ service }) => {
         const { labels = {} } =
           swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
         const port = readRoutedPort(labels);

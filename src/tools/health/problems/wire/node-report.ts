@@ -1,7 +1,7 @@
 /** A node answers `GET /shoal/v1/node-report` with what only it knows. Later versions may add optional fields and codes. */
 import * as z from 'zod';
 import { SWARM_ADDRESSES_MAX } from '../../../../model/floating-addresses.js';
-import { SEVERITIES } from './codes.js';
+import { SEVERITIES } from '../../../../model/problem-codes.js';
 
 export const REPORTED_NOTICES_MAX = 64;
 export const REPORTED_PATHS_MAX = 256;
@@ -80,14 +80,14 @@ const failingPort = z.object({
 export type FailingPort = z.infer<typeof failingPort>;
 
 /** A task on this node listens on none of its service's TCP target ports. */
-const deafTask = z.object({
+const nonListeningTask = z.object({
   service: name,
   listensOn: portNumbers,
   /** The task listens on these ports only at 127.0.0.1 or ::1. */
   onLoopback: portNumbers.optional(),
   since: age,
 });
-export type DeafTask = z.infer<typeof deafTask>;
+export type NonListeningTask = z.infer<typeof nonListeningTask>;
 
 /** The fields are those of `AddressStatus`. */
 const floatingAddress = z.object({
@@ -153,9 +153,9 @@ export const nodeReport = z.object({
   link: z.object({ name, mtuBytes: amount, startMtuBytes: amount }).optional(),
   faults: z.array(fault).max(LISTED_MAX),
   failingPorts: z.array(failingPort).max(LISTED_MAX),
-  deafTasks: z.array(deafTask).max(LISTED_MAX),
+  deafTasks: z.array(nonListeningTask).max(LISTED_MAX),
   /** These tasks do not listen on the port of the label `shoal.http.port`. */
-  deafRoutes: z.array(deafTask).max(LISTED_MAX).optional(),
+  deafRoutes: z.array(nonListeningTask).max(LISTED_MAX).optional(),
   httpProxies: z.array(httpProxy).max(LISTED_MAX).optional(),
   refusedFlows: z.array(refusedFlow).max(LISTED_MAX).optional(),
   /** The ids of the node's tasks that fail the check of the label `shoal.check`. */

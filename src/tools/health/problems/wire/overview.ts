@@ -1,7 +1,8 @@
 /** The answers of `GET /shoal/v1/overview` and `/shoal/v1/problems`. Their texts may hold users' control characters. */
+
+import type { ProblemCode, ProblemObjectKind, Severity } from '../../../../model/problem-codes.js';
 import type { ServiceMode, UpdateState } from '../../../../model/service-model.js';
 import type { NodeAvailability, NodeState } from '../../../../model/swarm-model.js';
-import type { ProblemCode, ProblemObjectKind, Severity } from './codes.js';
 import type { PortCounters } from './node-report.js';
 
 export interface Problem {

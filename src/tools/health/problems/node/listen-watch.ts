@@ -1,13 +1,13 @@
 import type { Assigned } from '../../../../agent/network/attachment.js';
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { listeningPorts } from '../../../../dataplane/io/index.js';
-import { type DeafTask, LISTED_MAX } from '../index.js';
+import { LISTED_MAX, type NonListeningTask } from '../index.js';
 
 /** The kernel walks all sockets of the host for each look, so a report takes only a few. */
 const LOOKS_MAX = 8;
-const MEMORY_MS = { listening: 600_000, deaf: 3000 };
+const MEMORY_MS = { listening: 600_000, notListening: 3000 };
 
-type OtherPorts = Pick<DeafTask, 'listensOn' | 'onLoopback'>;
+type OtherPorts = Pick<NonListeningTask, 'listensOn' | 'onLoopback'>;
 
 interface Look {
   readonly atMs: number;
@@ -16,7 +16,7 @@ interface Look {
 }
 
 /** Finds the services whose oldest task on this node listens on none of their TCP target ports. */
-export class DeafTasks {
+export class ListenWatch {
   /** The key is the task with its target ports. */
   #looks = new Map<string, Look>();
   readonly #targetsOf: (assigned: Assigned) => readonly number[];
@@ -30,7 +30,7 @@ export class DeafTasks {
   find(
     { attachments, assignments, tasks }: SwarmView<'attachments' | 'tasks'>,
     failing: ReadonlySet<string>,
-  ): DeafTask[] {
+  ): NonListeningTask[] {
     const nowMs = performance.now();
     const byId = new Map(assignments.tasks.map((task) => [task.id as string, task]));
     const candidates = attachments
@@ -55,7 +55,8 @@ export class DeafTasks {
       .flatMap(({ key, service, netns, targets, startedMs }) => {
         let look = before.get(key);
         const isSuspect = look?.others !== undefined || failing.has(service);
-        const isDue = !look || nowMs - look.atMs > MEMORY_MS[isSuspect ? 'deaf' : 'listening'];
+        const isDue =
+          !look || nowMs - look.atMs > MEMORY_MS[isSuspect ? 'notListening' : 'listening'];
         if (isDue && looks++ < LOOKS_MAX)
           look = { atMs: nowMs, others: findOtherPorts(netns, targets) };
         if (look !== undefined) this.#looks.set(key, look);
