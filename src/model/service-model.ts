@@ -1,13 +1,12 @@
+import type { Parsed } from '../base/parsed.js';
 import type { TaskClaims, TaskData } from './data-identity.js';
 import type { RunSpan } from './run-spans.js';
+import type * as schemas from './service-schemas.js';
 import type {
-  ConfigId,
   GenericResource,
   Labels,
-  NetworkId,
   NodeId,
   ObjectMeta,
-  SecretId,
   ServiceId,
   TaskId,
 } from './swarm-model.js';
@@ -16,6 +15,27 @@ import type {
  * Services and tasks, as in Docker. Durations are in milliseconds, with fractions because Docker uses nanoseconds. Absent
  * fields were not set by the user and are omitted from API responses.
  */
+
+export type RestartPolicy = NonNullable<TaskSpec['restart']>;
+export type HealthConfig = NonNullable<ContainerSpec['health']>;
+export type Mount = Parsed<typeof schemas.mountSchema>;
+/** File of a secret or config in the task. */
+export type FileTarget = Parsed<typeof schemas.fileTargetSchema>;
+export type SecretReference = Parsed<typeof schemas.secretReferenceSchema>;
+export type ConfigReference = Parsed<typeof schemas.configReferenceSchema>;
+export type ContainerSpec = Parsed<typeof schemas.containerSpecSchema>;
+export type Resources = Parsed<typeof schemas.resourcesSchema>;
+export type Platform = NonNullable<Placement['platforms']>[number];
+export type Placement = NonNullable<TaskSpec['placement']>;
+/** Network attachment of the tasks. */
+export type NetworkTarget = Parsed<typeof schemas.networkTargetSchema>;
+export type TaskSpec = Parsed<typeof schemas.taskSpecSchema>;
+export type PortConfig = Parsed<typeof schemas.portConfigSchema>;
+export type VirtualIp = Parsed<typeof schemas.virtualIpSchema>;
+/** Addresses of a task on a network. */
+export type TaskNetwork = Parsed<typeof schemas.taskNetworkSchema>;
+/** Service data replicated to every node, for DNS and load balancing without a manager. */
+export type ServiceEntry = Parsed<typeof schemas.serviceEntrySchema>;
 
 export type ServiceMode =
   | { readonly kind: 'replicated'; readonly replicas: number }
@@ -41,148 +61,8 @@ export interface UpdateConfig {
 export const MONITOR_MS = 5_000;
 export const monitorMsOf = (config: UpdateConfig | undefined) => config?.monitorMs ?? MONITOR_MS;
 
-export interface RestartPolicy {
-  readonly condition?: 'none' | 'on-failure' | 'any';
-  readonly delayMs?: number;
-  /** If this is absent or 0, attempts are unlimited. */
-  readonly maxAttempts?: number;
-  /** Window for `maxAttempts`; absent or 0: unlimited. */
-  readonly windowMs?: number;
-}
-
-export interface HealthConfig {
-  /** `['NONE']`, `['CMD', …]` or `['CMD-SHELL', text]`; absent or empty: that of the image. */
-  readonly test?: readonly string[];
-  readonly intervalMs?: number;
-  readonly timeoutMs?: number;
-  readonly startPeriodMs?: number;
-  readonly startIntervalMs?: number;
-  readonly retries?: number;
-}
-
 /** Linux's PATH_MAX. Node takes quadratic time to normalize a path, so longer ones are refused first. */
 export const PATH_CHARS_MAX = 4_096;
-
-export interface Mount {
-  readonly type: 'bind' | 'volume' | 'tmpfs' | 'npipe' | 'cluster' | 'image';
-  readonly source?: string;
-  readonly target: string;
-  readonly readOnly?: boolean;
-  readonly consistency?: string;
-  readonly bind?: {
-    readonly propagation?: string;
-    readonly nonRecursive?: boolean;
-    readonly createMountpoint?: boolean;
-    readonly readOnlyNonRecursive?: boolean;
-    readonly readOnlyForceRecursive?: boolean;
-  };
-  readonly volume?: {
-    readonly noCopy?: boolean;
-    readonly labels?: Labels;
-    readonly subpath?: string;
-    readonly driver?: { readonly name?: string; readonly options?: Labels };
-  };
-  readonly tmpfs?: {
-    readonly sizeBytes?: number;
-    readonly mode?: number;
-    readonly options?: readonly (readonly string[])[];
-  };
-}
-
-/** File of a secret or config in the task. */
-export interface FileTarget {
-  /** Absolute, or relative to `/run/secrets` (secrets) or `/` (configs). */
-  readonly name: string;
-  readonly uid: string;
-  readonly gid: string;
-  /** Permission bits. */
-  readonly mode: number;
-}
-
-export interface SecretReference {
-  readonly secretId: SecretId;
-  readonly secretName: string;
-  readonly file?: FileTarget;
-}
-
-export interface ConfigReference {
-  readonly configId: ConfigId;
-  readonly configName: string;
-  readonly file?: FileTarget;
-  /** The config is for the container runtime, such as a credential spec, and becomes no file. */
-  readonly runtime?: boolean;
-}
-
-export interface ContainerSpec {
-  readonly image: string;
-  readonly labels?: Labels;
-  /** Overrides the entrypoint of the image. */
-  readonly command?: readonly string[];
-  readonly args?: readonly string[];
-  readonly hostname?: string;
-  readonly env?: readonly string[];
-  readonly dir?: string;
-  readonly user?: string;
-  readonly groups?: readonly string[];
-  /** Docker's JSON, passed to the engine unchanged. */
-  readonly privileges?: Readonly<Record<string, unknown>>;
-  readonly init?: boolean;
-  readonly stopSignal?: string;
-  readonly tty?: boolean;
-  readonly openStdin?: boolean;
-  readonly readOnly?: boolean;
-  readonly mounts?: readonly Mount[];
-  readonly stopGracePeriodMs?: number;
-  readonly health?: HealthConfig;
-  /** Lines of `/etc/hosts`: address, then names. */
-  readonly hosts?: readonly string[];
-  readonly dns?: {
-    readonly nameservers?: readonly string[];
-    readonly search?: readonly string[];
-    readonly options?: readonly string[];
-  };
-  readonly secrets?: readonly SecretReference[];
-  readonly configs?: readonly ConfigReference[];
-  readonly isolation?: string;
-  readonly sysctls?: Labels;
-  readonly capabilityAdd?: readonly string[];
-  readonly capabilityDrop?: readonly string[];
-  readonly ulimits?: readonly {
-    readonly name: string;
-    readonly hard: number;
-    readonly soft: number;
-  }[];
-  readonly oomScoreAdj?: number;
-}
-
-export interface Resources {
-  readonly limits?: {
-    readonly nanoCpus?: number;
-    readonly memoryBytes?: number;
-    readonly pids?: number;
-  };
-  readonly reservations?: {
-    readonly nanoCpus?: number;
-    readonly memoryBytes?: number;
-    readonly generic?: readonly GenericResource[];
-  };
-  readonly swapBytes?: number;
-  readonly memorySwappiness?: number;
-}
-
-export interface Platform {
-  readonly architecture?: string;
-  readonly os?: string;
-}
-
-export interface Placement {
-  /** Such as `node.labels.zone==a`. */
-  readonly constraints?: readonly string[];
-  /** Keys such as `node.labels.rack`, coarsest first: tasks are spread evenly over their values. */
-  readonly spreadOver?: readonly string[];
-  readonly maxReplicas?: number;
-  readonly platforms?: readonly Platform[];
-}
 
 /**
  * Local networks of each node, which are not in the store. A target may name one instead of an id: `host` is the node's
@@ -190,28 +70,9 @@ export interface Placement {
  */
 export const PREDEFINED_NETWORKS: ReadonlySet<string> = new Set(['host', 'bridge', 'none']);
 
-/** Network attachment of the tasks. */
-export interface NetworkTarget {
-  readonly target: NetworkId;
-  readonly aliases?: readonly string[];
-  readonly driverOptions?: Labels;
-}
-
 /** Such a task listens on the node's ports itself. */
 export function usesHostNetwork({ networks = [] }: Pick<TaskSpec, 'networks'>): boolean {
   return networks.some(({ target }) => target === 'host');
-}
-
-export interface TaskSpec {
-  readonly container: ContainerSpec;
-  readonly resources?: Resources;
-  readonly restart?: RestartPolicy;
-  readonly placement?: Placement;
-  readonly networks?: readonly NetworkTarget[];
-  readonly logDriver?: { readonly name: string; readonly options?: Labels };
-  /** Incremented by the user to replace all tasks. */
-  readonly forceUpdate?: number;
-  readonly runtime?: string;
 }
 
 /** Tasks that the scheduler gives to one node. */
@@ -219,15 +80,6 @@ export const NODE_TASKS_MAX = 2_000;
 
 /** Ports that a node opens for services, in both publish modes together. */
 export const PUBLISHED_PORTS_MAX = 4_096;
-
-export interface PortConfig {
-  readonly name?: string;
-  readonly protocol: 'tcp' | 'udp' | 'sctp';
-  readonly targetPort: number;
-  /** If this is absent or 0, a port from 30000 to 32767 is allocated. */
-  readonly publishedPort?: number;
-  readonly publishMode: 'ingress' | 'host';
-}
 
 export interface EndpointSpec {
   readonly mode: 'vip' | 'dnsrr';
@@ -245,12 +97,6 @@ export interface ServiceSpec {
   /** Deprecated form of `task.networks`: used only if that is absent. */
   readonly networks?: readonly NetworkTarget[];
   readonly endpoint?: EndpointSpec;
-}
-
-export interface VirtualIp {
-  readonly networkId: NetworkId;
-  /** `10.0.1.5/24`; absent in endpoint mode `dnsrr`. */
-  readonly address?: string;
 }
 
 /** `ServiceSpec.endpoint` with allocated ports and virtual IPs. */
@@ -376,17 +222,6 @@ export interface TaskStatus {
   readonly data?: TaskData;
 }
 
-/** Addresses of a task on a network. */
-export interface TaskNetwork {
-  readonly networkId: NetworkId;
-  readonly attachmentId: string;
-  /** `10.0.1.5/24`. */
-  readonly addresses: readonly string[];
-  readonly mac: string;
-  /** DNS names in addition to the name of the service. */
-  readonly aliases: readonly string[];
-}
-
 export interface TaskObject extends ObjectMeta {
   readonly id: TaskId;
   readonly serviceId: ServiceId;
@@ -447,20 +282,6 @@ export function slotName({
   nodeId,
 }: Pick<TaskObject, 'serviceName' | 'slot' | 'nodeId'>): string {
   return `${serviceName}.${slot > 0 ? slot : (nodeId ?? '')}`;
-}
-
-/** Service data replicated to every node, for DNS and load balancing without a manager. */
-export interface ServiceEntry {
-  readonly id: ServiceId;
-  readonly version: number;
-  readonly name: string;
-  readonly labels: Labels;
-  readonly endpointMode: 'vip' | 'dnsrr';
-  readonly virtualIps: readonly VirtualIp[];
-  /** Ports published in ingress mode. */
-  readonly ports: readonly (PortConfig & { readonly publishedPort: number })[];
-  /** Networks of the service, with its DNS aliases. */
-  readonly networks: readonly NetworkTarget[];
 }
 
 /** Names the stack that an object belongs to. */

@@ -1,6 +1,6 @@
 import * as z from 'zod';
 import type { NodeId } from '../../model/swarm-model.js';
-import { nodeIdSchema } from './model.js';
+import { nodeIdSchema } from '../../model/value-schemas.js';
 
 /** Content of a raft member's `context`. */
 export interface MemberContext {

@@ -3,38 +3,20 @@ import type { HostPort } from '../../base/host-port.js';
 import { DEVICE_NAME_CHARS_MAX } from '../../model/device-values.js';
 import { NAMED_DEVICES_MAX } from '../../model/devices.js';
 import type {
-  AttachmentId,
   AttachmentObject,
-  ClusterId,
-  GenericResource,
-  NetworkId,
   NetworkObject,
   NodeAvailability,
   NodeDescription,
-  NodeId,
   NodeRole,
   NodeState,
 } from '../../model/swarm-model.js';
 import { ENCRYPTION_PHASES, ROUTES_MAX } from '../../model/swarm-model.js';
+import { genericResourceSchema, networkIdSchema, textSchema } from '../../model/value-schemas.js';
 import { withFallback } from './newer.js';
 
-/** Largest text field accepted from a peer. */
-export const TEXT_CHARS_MAX = 4096;
 /** Largest list or label map accepted from a peer. */
 export const LIST_ENTRIES_MAX = 1024;
 
-const ID_PATTERN = /^[0-9a-z]{25}$/;
-
-export function idSchema<Id extends string>(): z.ZodType<Id> {
-  return z.custom<Id>((value) => typeof value === 'string' && ID_PATTERN.test(value));
-}
-
-export const nodeIdSchema = idSchema<NodeId>();
-export const networkIdSchema = idSchema<NetworkId>();
-export const clusterIdSchema = idSchema<ClusterId>();
-export const attachmentIdSchema = idSchema<AttachmentId>();
-
-export const textSchema = z.string().max(TEXT_CHARS_MAX);
 export const labelsSchema = z
   .record(textSchema, textSchema)
   .refine((labels) => Object.keys(labels).length <= LIST_ENTRIES_MAX);
@@ -75,11 +57,6 @@ export interface NodeRegistration {
   readonly gossipAddress: string;
   readonly gossipPort: number;
 }
-
-export const genericResourceSchema: z.ZodType<GenericResource> = z.discriminatedUnion('kind', [
-  z.object({ kind: z.literal('named'), name: textSchema, value: textSchema }),
-  z.object({ kind: z.literal('discrete'), name: textSchema, value: z.number() }),
-]);
 
 const devicesSchema = z.array(z.string().max(DEVICE_NAME_CHARS_MAX)).max(NAMED_DEVICES_MAX);
 const addressSchema = z.string().max(255);

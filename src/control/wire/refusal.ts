@@ -1,6 +1,6 @@
 import * as z from 'zod';
 import { SwarmError, type SwarmErrorDetail } from '../../model/swarm-error.js';
-import { textSchema } from './model.js';
+import { textSchema } from '../../model/value-schemas.js';
 
 /** A `SwarmError` as sent over the wire. */
 export interface Refusal {

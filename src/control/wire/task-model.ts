@@ -1,29 +1,28 @@
 import * as z from 'zod';
 import { taskClaimsSchema, taskDataSchema } from '../../model/data-schemas.js';
 import {
-  type ConfigReference,
-  type ContainerSpec,
-  type NetworkTarget,
-  type PortConfig,
   PUBLISHED_PORTS_MAX,
-  type Resources,
-  type SecretReference,
-  type ServiceEntry,
   TASK_STATES,
-  type TaskNetwork,
   type TaskObject,
-  type TaskSpec,
   type TaskState,
   type TaskStatus,
 } from '../../model/service-model.js';
-import type { ConfigId, SecretId, ServiceId, TaskId, Templating } from '../../model/swarm-model.js';
 import {
+  openPortSchema,
+  portConfigSchema,
+  taskNetworkSchema,
+  taskSpecSchema,
+} from '../../model/service-schemas.js';
+import type { ConfigId, SecretId, TaskId, Templating } from '../../model/swarm-model.js';
+import {
+  configIdSchema,
   genericResourceSchema,
-  idSchema,
-  networkIdSchema,
   nodeIdSchema,
+  secretIdSchema,
+  serviceIdSchema,
+  taskIdSchema,
   textSchema,
-} from './model.js';
+} from '../../model/value-schemas.js';
 
 /** Status reports per message. */
 export const REPORTS_MAX = 1_024;
@@ -60,32 +59,10 @@ export interface TaskReport {
 
 // Schemas for messages of managers check types only: managers have validated and limited the contents.
 const text = z.string();
-const texts = z.array(text).readonly();
 const labels = z.record(text, text);
 const number = z.number();
-const flag = z.boolean();
-
-export const serviceIdSchema = idSchema<ServiceId>();
-export const taskIdSchema = idSchema<TaskId>();
-export const secretIdSchema = idSchema<SecretId>();
-export const configIdSchema = idSchema<ConfigId>();
 
 const stateSchema: z.ZodType<TaskState> = z.enum(TASK_STATES);
-
-const portFields = {
-  name: text.exactOptional(),
-  protocol: z.enum(['tcp', 'udp', 'sctp']),
-  targetPort: number,
-  publishMode: z.enum(['ingress', 'host']),
-};
-const portSchema: z.ZodType<PortConfig> = z.object({
-  ...portFields,
-  publishedPort: number.exactOptional(),
-});
-const openPortSchema: z.ZodType<PortConfig & { readonly publishedPort: number }> = z.object({
-  ...portFields,
-  publishedPort: number,
-});
 
 const statusFields = {
   state: stateSchema,
@@ -126,151 +103,6 @@ export const reportSchema: z.ZodType<TaskReport> = z.object({
   }),
 });
 
-const fileSchema = z.object({ name: text, uid: text, gid: text, mode: number });
-const secretReferenceSchema: z.ZodType<SecretReference> = z.object({
-  secretId: secretIdSchema,
-  secretName: text,
-  file: fileSchema.exactOptional(),
-});
-const configReferenceSchema: z.ZodType<ConfigReference> = z.object({
-  configId: configIdSchema,
-  configName: text,
-  file: fileSchema.exactOptional(),
-  runtime: flag.exactOptional(),
-});
-
-const mountSchema = z.object({
-  type: z.enum(['bind', 'volume', 'tmpfs', 'npipe', 'cluster', 'image']),
-  source: text.exactOptional(),
-  target: text,
-  readOnly: flag.exactOptional(),
-  consistency: text.exactOptional(),
-  bind: z
-    .object({
-      propagation: text.exactOptional(),
-      nonRecursive: flag.exactOptional(),
-      createMountpoint: flag.exactOptional(),
-      readOnlyNonRecursive: flag.exactOptional(),
-      readOnlyForceRecursive: flag.exactOptional(),
-    })
-    .exactOptional(),
-  volume: z
-    .object({
-      noCopy: flag.exactOptional(),
-      labels: labels.exactOptional(),
-      subpath: text.exactOptional(),
-      driver: z
-        .object({ name: text.exactOptional(), options: labels.exactOptional() })
-        .exactOptional(),
-    })
-    .exactOptional(),
-  tmpfs: z
-    .object({
-      sizeBytes: number.exactOptional(),
-      mode: number.exactOptional(),
-      options: z.array(texts).exactOptional(),
-    })
-    .exactOptional(),
-});
-
-const containerSchema: z.ZodType<ContainerSpec> = z.object({
-  image: text,
-  labels: labels.exactOptional(),
-  command: texts.exactOptional(),
-  args: texts.exactOptional(),
-  hostname: text.exactOptional(),
-  env: texts.exactOptional(),
-  dir: text.exactOptional(),
-  user: text.exactOptional(),
-  groups: texts.exactOptional(),
-  privileges: z.record(text, z.unknown()).exactOptional(),
-  init: flag.exactOptional(),
-  stopSignal: text.exactOptional(),
-  tty: flag.exactOptional(),
-  openStdin: flag.exactOptional(),
-  readOnly: flag.exactOptional(),
-  mounts: z.array(mountSchema).exactOptional(),
-  stopGracePeriodMs: number.exactOptional(),
-  health: z
-    .object({
-      test: texts.exactOptional(),
-      intervalMs: number.exactOptional(),
-      timeoutMs: number.exactOptional(),
-      startPeriodMs: number.exactOptional(),
-      startIntervalMs: number.exactOptional(),
-      retries: number.exactOptional(),
-    })
-    .exactOptional(),
-  hosts: texts.exactOptional(),
-  dns: z
-    .object({
-      nameservers: texts.exactOptional(),
-      search: texts.exactOptional(),
-      options: texts.exactOptional(),
-    })
-    .exactOptional(),
-  secrets: z.array(secretReferenceSchema).exactOptional(),
-  configs: z.array(configReferenceSchema).exactOptional(),
-  isolation: text.exactOptional(),
-  sysctls: labels.exactOptional(),
-  capabilityAdd: texts.exactOptional(),
-  capabilityDrop: texts.exactOptional(),
-  ulimits: z.array(z.object({ name: text, hard: number, soft: number })).exactOptional(),
-  oomScoreAdj: number.exactOptional(),
-});
-
-const quantities = { nanoCpus: number.exactOptional(), memoryBytes: number.exactOptional() };
-const resourcesSchema: z.ZodType<Resources> = z.object({
-  limits: z.object({ ...quantities, pids: number.exactOptional() }).exactOptional(),
-  reservations: z
-    .object({ ...quantities, generic: z.array(genericResourceSchema).exactOptional() })
-    .exactOptional(),
-  swapBytes: number.exactOptional(),
-  memorySwappiness: number.exactOptional(),
-});
-
-/** A network id, or the name of a network local to the node. */
-const networkTargetSchema: z.ZodType<NetworkTarget> = z.object({
-  target: z.custom<NetworkTarget['target']>((value) => typeof value === 'string'),
-  aliases: texts.exactOptional(),
-  driverOptions: labels.exactOptional(),
-});
-
-const specSchema: z.ZodType<TaskSpec> = z.object({
-  container: containerSchema,
-  resources: resourcesSchema.exactOptional(),
-  restart: z
-    .object({
-      condition: z.enum(['none', 'on-failure', 'any']).exactOptional(),
-      delayMs: number.exactOptional(),
-      maxAttempts: number.exactOptional(),
-      windowMs: number.exactOptional(),
-    })
-    .exactOptional(),
-  placement: z
-    .object({
-      constraints: texts.exactOptional(),
-      spreadOver: texts.exactOptional(),
-      maxReplicas: number.exactOptional(),
-      platforms: z
-        .array(z.object({ architecture: text.exactOptional(), os: text.exactOptional() }))
-        .exactOptional(),
-    })
-    .exactOptional(),
-  networks: z.array(networkTargetSchema).exactOptional(),
-  logDriver: z.object({ name: text, options: labels.exactOptional() }).exactOptional(),
-  forceUpdate: number.exactOptional(),
-  runtime: text.exactOptional(),
-});
-
-const taskNetworkSchema: z.ZodType<TaskNetwork> = z.object({
-  networkId: networkIdSchema,
-  attachmentId: text,
-  addresses: texts,
-  mac: text,
-  aliases: texts,
-});
-
 export const assignedTaskSchema: z.ZodType<AssignedTask> = z.object({
   id: taskIdSchema,
   version: number,
@@ -281,7 +113,7 @@ export const assignedTaskSchema: z.ZodType<AssignedTask> = z.object({
   serviceLabels: labels,
   slot: number,
   nodeId: nodeIdSchema.exactOptional(),
-  spec: specSchema,
+  spec: taskSpecSchema,
   specVersion: number,
   jobIteration: number.exactOptional(),
   desiredState: stateSchema,
@@ -290,7 +122,7 @@ export const assignedTaskSchema: z.ZodType<AssignedTask> = z.object({
   runningAtMs: number.exactOptional(),
   endedAtMs: number.exactOptional(),
   networks: z.array(taskNetworkSchema),
-  ports: z.array(portSchema),
+  ports: z.array(portConfigSchema),
   assignedResources: z.array(genericResourceSchema).exactOptional(),
   claims: taskClaimsSchema.exactOptional(),
   registryAuth: text.exactOptional(),
@@ -310,15 +142,4 @@ export const assignedSecretSchema: z.ZodType<AssignedSecret> = z.object({
 export const assignedConfigSchema: z.ZodType<AssignedConfig> = z.object({
   id: configIdSchema,
   ...blobFields,
-});
-
-export const serviceEntrySchema: z.ZodType<ServiceEntry> = z.object({
-  id: serviceIdSchema,
-  version: number,
-  name: text,
-  labels,
-  endpointMode: z.enum(['vip', 'dnsrr']),
-  virtualIps: z.array(z.object({ networkId: networkIdSchema, address: text.exactOptional() })),
-  ports: z.array(openPortSchema),
-  networks: z.array(networkTargetSchema),
 });

@@ -1,5 +1,6 @@
 import * as z from 'zod';
 import type { ServiceEntry } from '../../../model/service-model.js';
+import { serviceEntrySchema } from '../../../model/service-schemas.js';
 import type {
   AttachmentId,
   ClusterId,
@@ -15,27 +16,33 @@ import type {
   TaskId,
 } from '../../../model/swarm-model.js';
 import {
+  attachmentIdSchema,
+  clusterIdSchema,
+  configIdSchema,
+  networkIdSchema,
+  nodeIdSchema,
+  secretIdSchema,
+  serviceIdSchema,
+  taskIdSchema,
+  textSchema,
+} from '../../../model/value-schemas.js';
+import {
   type AssignedCertificate,
   assignedCertificateSchema,
 } from '../../wire/certificate-model.js';
 import {
   type AttachmentRequest,
-  attachmentIdSchema,
   availabilitySchema,
   type ControlAddress,
-  clusterIdSchema,
   controlAddressSchema,
   type GossipKeyText,
   type KeyedAttachment,
   type NodeRegistration,
-  networkIdSchema,
   networkSchema,
-  nodeIdSchema,
   nodeStateSchema,
   portSchema,
   registrationSchema,
   roleSchema,
-  textSchema,
 } from '../../wire/model.js';
 import {
   type OnUnknown,
@@ -51,14 +58,9 @@ import {
   assignedConfigSchema,
   assignedSecretSchema,
   assignedTaskSchema,
-  configIdSchema,
   REPORTS_MAX,
   reportSchema,
-  secretIdSchema,
-  serviceEntrySchema,
-  serviceIdSchema,
   type TaskReport,
-  taskIdSchema,
 } from '../../wire/task-model.js';
 
 const NAME_CHARS_MAX = 255;

@@ -1,7 +1,8 @@
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
 import type { NodeId } from '../../../model/swarm-model.js';
-import { type ControlAddress, controlAddressSchema, nodeIdSchema } from '../../wire/model.js';
+import { nodeIdSchema } from '../../../model/value-schemas.js';
+import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
 import { parseTolerantly, type Unsupported } from '../../wire/newer.js';
 import { type Refusal, refusalSchema } from '../../wire/refusal.js';
 

@@ -1,11 +1,10 @@
 import * as z from 'zod';
 import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
+import { clusterIdSchema, nodeIdSchema } from '../../../model/value-schemas.js';
 import {
   type ControlAddress,
-  clusterIdSchema,
   controlAddressSchema,
   type NodeRegistration,
-  nodeIdSchema,
   registrationSchema,
   roleSchema,
 } from '../../wire/model.js';
