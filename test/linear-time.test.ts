@@ -9,7 +9,6 @@ import t from 'tap';
 const BUILDERS = [
   'agent/host/locations.js',
   'data-process/processes.js',
-  'tools/page/core/disclosure.js',
   'tools/classic/io/route.js',
   'api/wire/attach-requests.js',
   'base/pattern.js',

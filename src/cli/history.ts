@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 import type { HistoryItem } from '../api/index.js';
 import { nearestWord } from '../base/nearest-word.js';
 import { printable } from '../base/printable.js';
+import { readReason } from '../model/task-reasons.js';
 import type { AgentClient } from './client/agent-client.js';
 import { checkLimit, clientOf, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';
@@ -72,11 +73,11 @@ export function formatHistory(items: readonly HistoryItem[]): string {
 const shortName = ({ objectKind, name, id }: HistoryItem) =>
   objectKind === 'task' ? name.replace(`.${id}`, '') : name;
 
-/** The note of a task has the form `failed (ERROR)`. */
 function describeFailure(note: string, count: number): string {
-  const [opening = '', state] = /^([a-z]+) \((?:task: )?/.exec(note) ?? [];
+  const failure = readReason('taskNote', note);
   const times = count === 1 ? '' : ` ${count} times`;
-  return state === undefined ? note + times : `${state}${times}: ${note.slice(opening.length, -1)}`;
+  if (failure === undefined) return note + times;
+  return `${failure.state}${times}: ${failure.error.replace(/^task: /, '')}`;
 }
 
 /**

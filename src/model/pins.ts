@@ -56,9 +56,6 @@ export interface ChosenCopy extends Pick<DataClaim, 'name' | 'runtime' | 'isOpen
   readonly formerId?: string;
 }
 
-/** The error of a task that waits for the node with its data begins with these words. */
-export const WAITS_FOR_DATA = 'waits for its data';
-
 /** Every host has these. An entry with a final slash includes what is in the folder. */
 const SYSTEM_PATHS = [
   ...['/etc/localtime', '/etc/timezone', '/etc/hostname', '/etc/machine-id', '/etc/os-release'],

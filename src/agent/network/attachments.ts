@@ -17,6 +17,7 @@ import { freeLinkName, type TargetPorts } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { AttachmentId, AttachmentObject, NetworkId } from '../../model/swarm-model.js';
+import { writeReason } from '../../model/task-reasons.js';
 import type { Log } from '../host/log.js';
 import { currentIdentityOf, identifyNamespace } from '../host/namespaces.js';
 import { OperationQueue } from '../host/operation-queue.js';
@@ -263,7 +264,7 @@ export class Attachments {
     return this.#limits.run(STALL_MS_MAX, (late) =>
       untilAborted(this.#operations.run(operation, key), late).catch((error) => {
         if (error !== late.reason) throw error;
-        throw new Error(`networks not attached within ${STALL_MS_MAX / 1000} s`);
+        throw new Error(writeReason('notAttached', { why: ` within ${STALL_MS_MAX / 1000} s` }));
       }),
     );
   }

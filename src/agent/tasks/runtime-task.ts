@@ -1,5 +1,6 @@
 import { withoutPrefix } from '../../base/ip-address.js';
 import { type ContainerSpec, type TaskObject, taskName } from '../../model/service-model.js';
+import { writeReason } from '../../model/task-reasons.js';
 import { expandContainer, type TemplateNode } from '../../model/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
 import { resourceVariables } from '../host/generic-resources.js';
@@ -76,7 +77,7 @@ function ownHostsOf(task: TaskObject): RuntimeTask['hosts'] {
 export function missingBlobOf(task: TaskObject, blobs: Blobs): string | undefined {
   const { secrets = [], configs = [] } = task.spec.container;
   const secret = secrets.find(({ secretId }) => !blobs.secrets.has(secretId));
-  if (secret !== undefined) return `waiting for secret ${secret.secretName} from a manager`;
+  if (secret !== undefined) return writeReason('awaitsSecret', { name: secret.secretName });
   const config = configs.find(({ configId }) => !blobs.configs.has(configId));
-  return config && `waiting for config ${config.configName} from a manager`;
+  return config && writeReason('awaitsConfig', { name: config.configName });
 }

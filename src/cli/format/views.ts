@@ -2,6 +2,7 @@ import { compareNames } from '../../base/compare-names.js';
 import { isBuiltImage } from '../../model/images.js';
 import { readLabel } from '../../model/labels.js';
 import { PATH_LABELS } from '../../model/path-status.js';
+import { isImageProgress } from '../../model/task-reasons.js';
 import { formatSpan } from '../../tools/health/problems/index.js';
 import type {
   BlobCollection,
@@ -166,7 +167,7 @@ export function viewTasks(
     return Err && `"${isCut ? `${Err.slice(0, ERROR_CHARS - 1)}…` : Err}"`;
   };
   const stateOf = ({ Status: { State, Timestamp, Message = '' }, NextAttemptAt }: TaskJson) => {
-    if (State === 'preparing' && Message.includes(' image')) return `Preparing: ${Message}`;
+    if (State === 'preparing' && isImageProgress(Message)) return `Preparing: ${Message}`;
     const waitMs = Date.parse(NextAttemptAt ?? '') - nowMs;
     const next = waitMs > 0 ? `, next attempt in ${formatSpan(waitMs)}` : '';
     return titleCase(`${State} ${ago(Timestamp, nowMs)}`) + next;

@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { printable } from '../../base/printable.js';
+import { hasObstacle, readReason, writeReason } from '../../model/task-reasons.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
@@ -66,7 +67,7 @@ export async function waitConverged(
     const text = `${name}: ${count}/${desired} ${isJob ? 'complete' : 'running'}`;
     if (state === 'rollback_started') return { text: `${name}: rolling back` };
     const error = lastError(tasks);
-    if (count < desired && error.includes('constraints not satisfied')) {
+    if (count < desired && hasObstacle(findLastError(tasks), 'constraints')) {
       constraints ??= nameConstraints(api, name);
       return { text: `${text}${error}${await constraints}` };
     }
@@ -79,7 +80,8 @@ export async function waitConverged(
 async function nameConstraints(api: SwarmApi, service: string): Promise<string> {
   const status = await api.status().catch(() => ({}));
   const { serviceProblems = {} } = status as { serviceProblems?: Record<string, string> };
-  return /: check .*/s.exec(serviceProblems[service] ?? '')?.[0] ?? '';
+  const blocked = readReason('blocked', serviceProblems[service]);
+  return blocked ? writeReason('blocked', { ...blocked, error: '' }) : '';
 }
 
 /** Why a dependency is not ready; `undefined` if it is. @throws CliError if its update has failed. */
@@ -178,10 +180,16 @@ function scaleOf({ Spec }: ServiceJson): number | undefined {
   return Replicated?.Replicas ?? ReplicatedJob?.TotalCompletions;
 }
 
-/** The error of the newest task that has one, as the end of a message. */
-export function lastError(tasks: readonly TaskJson[]): string {
+/** The error of the newest task that has one. */
+function findLastError(tasks: readonly TaskJson[]): string | undefined {
   const [last] = tasks
     .filter(({ Status }) => Status.Err)
     .toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt));
-  return last === undefined ? '' : `: ${last.Status.Err}`;
+  return last?.Status.Err;
+}
+
+/** The newest error, as the end of a message. */
+export function lastError(tasks: readonly TaskJson[]): string {
+  const error = findLastError(tasks);
+  return error === undefined ? '' : `: ${error}`;
 }

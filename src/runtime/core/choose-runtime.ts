@@ -1,4 +1,5 @@
 import { runtimeOfImage } from '../../model/host-image.js';
+import { writeReason } from '../../model/task-reasons.js';
 import type { RuntimeKind } from './runtime.js';
 
 /** The runtime for an image. With `refusal`, this node cannot run it. */
@@ -11,6 +12,6 @@ export function chooseRuntime(
   const refusal =
     runtime === 'host'
       ? 'this node cannot run tasks of the image host: the host runtime failed to start'
-      : `image ${image} needs a container engine, and this node has none: start one or use the image host`;
+      : writeReason('needsEngine', { image });
   return { runtime, refusal };
 }

@@ -9,6 +9,7 @@ import {
   type TaskState,
 } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
+import { writeReason } from '../../model/task-reasons.js';
 import { nextStep, type TaskStep, WIRE_MS_MAX } from './next-step.js';
 import { PrepareSlots } from './prepare-slots.js';
 import { RESTARTS_REMEMBERED_MAX } from './restart.js';
@@ -60,7 +61,7 @@ export interface TaskCoreConfig {
 const CANCEL_MS_MAX = 10_000;
 /** A start in progress has this long to return once the task is to stop. */
 const START_MS_MAX = 10_000;
-const WAITS_FOR_PREDECESSOR = 'waiting for the previous task to stop using the volumes';
+const WAITS_FOR_PREDECESSOR = writeReason('awaitsPredecessor');
 
 /**
  * Decides what happens to all tasks of a node (ADR 18).

@@ -2,6 +2,7 @@ import { unreachable } from '../../base/assert.js';
 import { nextDelayMs, plannedDelayMs } from '../../model/restart-delay.js';
 import { isTerminal, type TaskState } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
+import { writeReason } from '../../model/task-reasons.js';
 import { WIRE_MS_MAX } from './next-step.js';
 import { mayRestart } from './restart.js';
 import {
@@ -147,7 +148,7 @@ export class TaskTransitions {
         return;
       case 'wire':
         if (entry.presence !== 'running') this.#fail(entry, error, nowMs);
-        else this.#retryLater(entry, `networks not attached: ${error}`, nowMs);
+        else this.#retryLater(entry, writeReason('notAttached', { why: `: ${error}` }), nowMs);
         return;
       case 'start':
         entry.earlyExit = undefined;
@@ -219,7 +220,7 @@ export class TaskTransitions {
         this.onEnded(entry, undefined, undefined, nowMs);
         return;
       case 'wire': {
-        const error = `networks not attached within ${WIRE_MS_MAX / 1000} s`;
+        const error = writeReason('notAttached', { why: ` within ${WIRE_MS_MAX / 1000} s` });
         this.onFailed(entry, kind, { error }, nowMs);
         return;
       }
@@ -323,8 +324,8 @@ function exitMessage(
   isUnhealthy: boolean,
   error: string | undefined,
 ): string {
-  const cause = isUnhealthy ? 'unhealthy container' : error;
+  const cause = isUnhealthy ? writeReason('unhealthy') : error;
   if (exitCode === undefined) return cause ?? 'task: exited, exit code unknown';
   if (exitCode === 0) return cause ?? 'task: exited before it was started';
-  return `task: non-zero exit (${exitCode})${cause === undefined ? '' : `: ${cause}`}`;
+  return writeReason('exit', { exitCode, cause: cause === undefined ? '' : `: ${cause}` });
 }

@@ -8,6 +8,7 @@ import type { TaskData } from '../../model/data-identity.js';
 import { isBackingOff } from '../../model/restart-delay.js';
 import type { TaskObject, TaskState, TaskStatus } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
+import { writeReason } from '../../model/task-reasons.js';
 import { restartOf } from '../core/restart.js';
 import type {
   LogRange,
@@ -454,7 +455,7 @@ function withOomError<Ended extends { readonly error?: string; readonly oomKille
   ended: Ended,
 ): Ended {
   if (ended.oomKilled !== true || ended.error !== undefined) return ended;
-  return { ...ended, error: 'out of memory' };
+  return { ...ended, error: writeReason('outOfMemory') };
 }
 
 function failure(error: unknown): ActionOutcome {

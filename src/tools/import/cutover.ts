@@ -5,7 +5,7 @@ import type { TaskJson } from '../../cli/client/docker-json.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { CliError, specError } from '../../cli/error.js';
 import { poll, type WaitOptions, waitConverged } from '../../cli/stack/wait.js';
-import { WAITS_FOR_DATA } from '../../model/pins.js';
+import { readDataWait } from '../../model/task-reasons.js';
 import { changeService } from './change-service.js';
 import { hasFailed, isActiveTask, isServiceUpdating } from './core/inventory.js';
 import type { ServiceMove } from './core/plan.js';
@@ -235,7 +235,7 @@ export class Cutover {
     return poll({ ...wait, timeoutMs: Number.POSITIVE_INFINITY }, async () => {
       const tasks = await this.#here.tasks({ service: [this.#name] });
       const waiting = tasks.find(
-        (one) => isActiveTask(one) && one.Status.Err?.startsWith(WAITS_FOR_DATA),
+        (one) => isActiveTask(one) && readDataWait(one.Status.Err) !== undefined,
       );
       if (waiting === undefined) unblockedAtMs = performance.now();
       else if (performance.now() - unblockedAtMs > DATA_WAIT_MS_MAX)

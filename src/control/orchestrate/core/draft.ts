@@ -8,6 +8,7 @@ import {
   type TaskStatus,
 } from '../../../model/service-model.js';
 import type { NodeId, NodeObject, TaskId } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import { isActive, type NodeLoads } from './node-load.js';
 import type { TaskAssignment } from './scheduler.js';
 import type { CommandGroup, OrchestrateCommand, View } from './view.js';
@@ -185,7 +186,7 @@ export class Draft {
       ...(nodeId !== undefined && { nodeId }),
       specVersion: service.specVersion,
       desiredState,
-      status: { state: 'pending', atMs: nowMs, message: 'pending task scheduling' },
+      status: { state: 'pending', atMs: nowMs, message: writeReason('pending') },
       ...(startsAtMs !== undefined && { startsAtMs }),
     };
     const creation: Creation = { kind: 'task_create', task };
@@ -208,10 +209,7 @@ export class Draft {
   }
 
   assign(task: TaskObject, { nodeId, assignedResources }: TaskAssignment): void {
-    const message =
-      task.nodeId === undefined
-        ? 'scheduler assigned task to node'
-        : 'scheduler confirmed task can run on preassigned node';
+    const message = task.nodeId === undefined ? writeReason('assigned') : writeReason('confirmed');
     const status: TaskStatus = { state: 'assigned', atMs: this.nowMs, message };
     const assigned = {
       nodeId,

@@ -12,6 +12,7 @@ import {
   usesHostNetwork,
 } from '../../../model/service-model.js';
 import type { NetworkId, NodeObject } from '../../../model/swarm-model.js';
+import { joinObstacles, writeObstacle } from '../../../model/task-reasons.js';
 import { chooseUnits } from './devices.js';
 import { hostPortsOf, type NodeLoad } from './node-load.js';
 
@@ -42,10 +43,8 @@ export class NodeFilters {
       const filter = this.#filters.find((each) => !each.fits(load));
       if (filter !== undefined) failures.set(filter, (failures.get(filter) ?? 0) + 1);
     }
-    return [...failures]
-      .sort(([, a], [, b]) => b - a)
-      .map(([filter, nodes]) => filter.explain(nodes))
-      .join('; ');
+    const sorted = [...failures].sort(([, a], [, b]) => b - a);
+    return joinObstacles(sorted.map(([filter, nodes]) => filter.explain(nodes)));
   }
 }
 
@@ -72,34 +71,34 @@ export function filtersOf(task: TaskObject, scope: FilterScope): NodeFilters {
         load.nanoCpus + nanoCpus <= load.node.description.nanoCpus &&
         load.memoryBytes + memoryBytes <= load.node.description.memoryBytes &&
         load.choose(generic) !== undefined,
-      explain: onNodes('insufficient resources'),
+      explain: writeObstacle('resources'),
     });
   const runtime = runtimeOfImage(task.spec.container.image);
   filters.push({
     fits: ({ node }) => hasRuntime(node, runtime),
-    explain: onNodes(runtime === 'host' ? 'no host task support' : 'no container engine'),
+    explain: writeObstacle(runtime === 'host' ? 'noHostRuntime' : 'noEngine'),
   });
   const plugins = pluginsOf(task, networkDriver);
   if (plugins.length > 0)
     filters.push({
       fits: ({ node }) => plugins.every((plugin) => hasPlugin(node, plugin)),
-      explain: onNodes('missing plugin'),
+      explain: writeObstacle('plugin'),
     });
   if (constraints.length > 0)
     filters.push({
       fits: ({ node }) => constraints.every((constraint) => satisfies(node, constraint)),
-      explain: onNodes('scheduling constraints not satisfied'),
+      explain: writeObstacle('constraints'),
     });
   const devices = readDevices(task.spec);
   for (const name of devices.names)
     filters.push({
       fits: ({ node }) => hasDevice(node, name),
-      explain: onNodes(`missing device ${name}`),
+      explain: writeObstacle('device', { name }),
     });
   if (devices.reserved !== undefined)
     filters.push({
       fits: (load) => chooseUnits(load, task.spec) !== undefined,
-      explain: onNodes(`too few free units of ${devices.reserved.kind}`),
+      explain: writeObstacle('units', { name: devices.reserved.kind }),
     });
   const { platforms = [], maxReplicas = 0 } = placement ?? {};
   if (platforms.length > 0)
@@ -110,7 +109,7 @@ export function filtersOf(task: TaskObject, scope: FilterScope): NodeFilters {
             (os === '' || os === description.os) &&
             (architecture === '' || architectures(description.architecture).includes(architecture)),
         ),
-      explain: onNodes('unsupported platform'),
+      explain: writeObstacle('platform'),
     });
   const ports = hostPortsOf(task);
   if (ports.length > 0) {
@@ -118,18 +117,18 @@ export function filtersOf(task: TaskObject, scope: FilterScope): NodeFilters {
     filters.push(
       {
         fits: ({ hostPorts }) => !ports.some((port) => hostPorts.has(port)),
-        explain: onNodes('host-mode port already in use'),
+        explain: writeObstacle('hostPort'),
       },
       {
         fits: ({ hostPorts }) => usesHostNetwork(task.spec) || hostPorts.size <= othersMax,
-        explain: onNodes(`more than ${PUBLISHED_PORTS_MAX} published ports`),
+        explain: writeObstacle('portLimit', { count: PUBLISHED_PORTS_MAX }),
       },
     );
   }
   if (maxReplicas > 0)
     filters.push({
       fits: (load) => load.activeOf(task.serviceId) < maxReplicas,
-      explain: () => 'max replicas per node limit exceed',
+      explain: writeObstacle('maxReplicas'),
     });
   if (scope.filter !== undefined) filters.push(scope.filter);
   return new NodeFilters(filters);
@@ -137,28 +136,24 @@ export function filtersOf(task: TaskObject, scope: FilterScope): NodeFilters {
 
 const READY: Filter = {
   fits: ({ node }) => node.state === 'ready' && node.spec.availability === 'active',
-  explain: (nodes) => `${nodes} node${nodes === 1 ? '' : 's'} not available for new tasks`,
+  explain: writeObstacle('unavailable'),
 };
 
 const HAS_ROOM: Filter = {
   fits: ({ activeTasks }) => activeTasks < NODE_TASKS_MAX,
-  explain: onNodes(`limit of ${NODE_TASKS_MAX} tasks reached`),
+  explain: writeObstacle('full', { count: NODE_TASKS_MAX }),
 };
 
 const TAKES_BUILT_IMAGES: Filter = {
   fits: ({ node }) => levelOf(node.description) >= IMAGES_LEVEL,
-  explain: onNodes(`a built image needs a newer Shoal (feature level ${IMAGES_LEVEL})`),
+  explain: writeObstacle('imageLevel', { count: IMAGES_LEVEL }),
 };
 
 function supports({ name, level }: LevelNeed): Filter {
   return {
     fits: ({ node }) => levelOf(node.description) >= level,
-    explain: onNodes(`label ${name} needs a newer Shoal (feature level ${level})`),
+    explain: writeObstacle('labelLevel', { label: name, count: level }),
   };
-}
-
-function onNodes(what: string): (nodes: number) => string {
-  return (nodes) => `${what} on ${nodes} node${nodes === 1 ? '' : 's'}`;
 }
 
 interface Plugin {

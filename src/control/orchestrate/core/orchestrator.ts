@@ -9,6 +9,7 @@ import {
   type TaskObject,
 } from '../../../model/service-model.js';
 import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.js';
+import { writeNoNode, writeReason } from '../../../model/task-reasons.js';
 import { awaitsSite, settleCutOff } from './cut-off.js';
 import { AssumedLoads, Draft, type DraftScope } from './draft.js';
 import { noncompliantTasks } from './enforcer.js';
@@ -477,11 +478,8 @@ function reconcile(draft: Draft): void {
     if (draft.isNoncompliant(task))
       draft.setStatus(task, {
         ...task.status,
-        message: 'task rejected by constraint enforcer',
-        error:
-          node && isUnplugged(node, task.spec)
-            ? 'a device of the task was unplugged'
-            : 'assigned node no longer meets constraints',
+        message: writeReason('enforced'),
+        error: writeReason(node && isUnplugged(node, task.spec) ? 'unplugged' : 'noncompliant'),
       });
     const isOrphan = task.nodeId !== undefined && node === undefined;
     if (isOrphan && !isTerminal(task.status.state))
@@ -489,7 +487,7 @@ function reconcile(draft: Draft): void {
         ...task.status,
         state: 'orphaned',
         atMs: nowMs,
-        message: 'Task belonged to a node that has been deleted',
+        message: writeReason('nodeDeleted'),
       });
   }
   if (service.pendingDelete === true) removeService(draft);
@@ -569,14 +567,10 @@ function scheduleTasks(
 
 function place({ nodeId }: TaskObject, scheduler: GroupScheduler): PinPlacement {
   const assignment = nodeId === undefined ? scheduler.next() : scheduler.onNode(nodeId);
-  return assignment ? { assignment } : { error: explanationOf(scheduler, nodeId) };
-}
-
-function explanationOf(scheduler: GroupScheduler, nodeId: NodeId | undefined): string {
-  const why = scheduler.explain(nodeId);
+  if (assignment !== undefined) return { assignment };
+  const obstacles = scheduler.explain(nodeId);
   // A preassigned task has no other node to consider.
-  if (nodeId !== undefined) return why;
-  return why === '' ? 'no suitable node' : `no suitable node (${why})`;
+  return { error: nodeId === undefined ? writeNoNode(obstacles) : obstacles };
 }
 
 function isPending(task: TaskObject): boolean {

@@ -1,14 +1,8 @@
 /** The scheduler of a pinned service follows the pins. The store writes one with each first assignment, and refuses any other node. */
-import {
-  findPin,
-  isVolumeName,
-  listData,
-  listHeldData,
-  type Pin,
-  WAITS_FOR_DATA,
-} from '../../../model/pins.js';
+import { findPin, isVolumeName, listData, listHeldData, type Pin } from '../../../model/pins.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeId, type NodeObject } from '../../../model/swarm-model.js';
+import { writeObstacle, writeReason } from '../../../model/task-reasons.js';
 import type { Draft } from './draft.js';
 import { isAllowed } from './outdated.js';
 import { GroupScheduler, type SchedulerScope, type TaskAssignment } from './scheduler.js';
@@ -77,14 +71,16 @@ export class PinScheduler {
     scheduler: GroupScheduler,
   ): PinPlacement {
     const node = this.#draft.scope.view.node(nodeId);
-    const waits = `${WAITS_FOR_DATA} on node ${node?.description.hostname ?? hostname}, which`;
-    const absence = describeAbsence(node);
-    if (absence !== undefined) return { error: `${waits} ${absence}` };
+    const name = node?.description.hostname ?? hostname;
+    const absence = findAbsence(node);
+    if (absence !== undefined) return { error: writeReason(absence, { node: name }) };
     if (this.#isInUse(nodeId, task, data)) return {};
     const assignment = scheduler.onNode(nodeId);
     return assignment
       ? { assignment }
-      : { error: `${waits} is not suitable (${scheduler.explain(nodeId)})` };
+      : {
+          error: writeReason('dataNodeUnfit', { node: name, obstacles: scheduler.explain(nodeId) }),
+        };
   }
 
   /** A node that returns may still run the previous task, and so may a removed service. */
@@ -108,13 +104,14 @@ export class PinScheduler {
         ...this.#scope,
         filter: {
           fits: ({ node }) => !this.#taken.has(node.id),
-          explain: (nodes) =>
-            `another replica has the same volumes on ${nodes} node${nodes === 1 ? '' : 's'}`,
+          explain: writeObstacle('sharedVolumes'),
         },
       });
     this.#unpinned.set(task.specVersion, scheduler);
     const assignment = scheduler.next();
-    return assignment ? { assignment } : { error: `no suitable node (${scheduler.explain()})` };
+    return assignment
+      ? { assignment }
+      : { error: writeReason('noNode', { obstacles: scheduler.explain() }) };
   }
 
   /**
@@ -146,15 +143,15 @@ export class PinScheduler {
       .filter(({ nodeId }) => holders.every((pins) => pins.some((pin) => pin.nodeId === nodeId)))
       .sort((a, b) => Number(b.slot === slot) - Number(a.slot === slot) || a.slot - b.slot);
     const hostnames = [...new Set(holders.flat().map(({ hostname }) => hostname))].sort();
-    return common[0] ?? `${WAITS_FOR_DATA}, which is spread over the nodes ${hostnames.join(', ')}`;
+    return common[0] ?? writeReason('dataSpread', { nodes: hostnames.join(', ') });
   }
 }
 
-function describeAbsence(node: NodeObject | undefined): string | undefined {
-  if (node === undefined) return 'was removed';
-  if (node.stateMessage === NODE_LEFT_MESSAGE) return 'has left the swarm';
-  if (node.state !== 'ready') return node.state === 'down' ? 'is down' : 'is not ready';
+function findAbsence(node: NodeObject | undefined) {
+  if (node === undefined) return 'dataNodeRemoved';
+  if (node.stateMessage === NODE_LEFT_MESSAGE) return 'dataNodeLeft';
+  if (node.state !== 'ready') return node.state === 'down' ? 'dataNodeDown' : 'dataNodeNotReady';
   const { availability } = node.spec;
   if (availability === 'active') return undefined;
-  return availability === 'drain' ? 'is drained' : 'is paused';
+  return availability === 'drain' ? 'dataNodeDrained' : 'dataNodePaused';
 }

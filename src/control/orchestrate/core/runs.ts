@@ -3,6 +3,7 @@ import { findLastDueMs, findNextDueMs } from '../../../model/cron.js';
 import { findUnrunMs, readCalendar } from '../../../model/job-schedule.js';
 import { readLabel } from '../../../model/labels.js';
 import { isTerminal, type JobSchedule, type TaskObject } from '../../../model/service-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import { hasReturnedTask } from './cut-off.js';
 import { lacksDevices } from './devices.js';
 import type { Draft } from './draft.js';
@@ -39,7 +40,7 @@ export function reconcileRuns(draft: Draft, schedule: JobSchedule, reconcileJob:
 function completeRollback(draft: Draft): void {
   const { id, specVersion, updateStatus: status } = draft.service;
   if (status?.state !== 'rollback_started') return;
-  const completed = { completedAtMs: draft.nowMs, message: 'rollback completed' };
+  const completed = { completedAtMs: draft.nowMs, message: writeReason('rolledBack') };
   const updateStatus = { ...status, ...completed, state: 'rollback_completed' } as const;
   draft.push({ kind: 'service_status', id, specVersion, updateStatus });
 }

@@ -7,6 +7,7 @@ import {
   type UpdateStatus,
 } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import type { Draft } from './draft.js';
 import { Outdated } from './outdated.js';
 import type { Slot } from './slots.js';
@@ -194,7 +195,7 @@ function stopOnFailures(
   ).length;
   if (failed.length === 0 || failed.length / total <= maxFailureRatio) return false;
   const last = failed.reduce((a, b) => ((b.endedAtMs ?? 0) > (a.endedAtMs ?? 0) ? b : a));
-  const reason = `due to failure or early termination of task ${last.id}`;
+  const cause = { task: last.id };
   const { service } = draft;
   const of = { id: service.id, specVersion: service.specVersion };
   // A failed rollback is only paused.
@@ -202,7 +203,11 @@ function stopOnFailures(
     draft.push({
       kind: 'service_status',
       ...of,
-      updateStatus: { ...status, state: 'rollback_paused', message: `rollback paused ${reason}` },
+      updateStatus: {
+        ...status,
+        state: 'rollback_paused',
+        message: writeReason('rollbackPaused', cause),
+      },
     });
   else if (failureAction === 'rollback' && service.previousSpec !== undefined)
     draft.push({
@@ -211,14 +216,14 @@ function stopOnFailures(
       updateStatus: {
         ...status,
         state: 'rollback_started',
-        message: `update rolled back ${reason}`,
+        message: writeReason('updateRolledBack', cause),
       },
     });
   else
     draft.push({
       kind: 'service_status',
       ...of,
-      updateStatus: { ...status, state: 'paused', message: `update paused ${reason}` },
+      updateStatus: { ...status, state: 'paused', message: writeReason('updatePaused', cause) },
     });
   return true;
 }
@@ -236,7 +241,7 @@ function startUpdate(draft: Draft): void {
     kind: 'service_status',
     id: service.id,
     specVersion: service.specVersion,
-    updateStatus: { state: 'updating', startedAtMs: nowMs, message: 'update in progress' },
+    updateStatus: { state: 'updating', startedAtMs: nowMs, message: writeReason('updating') },
   });
 }
 
@@ -270,7 +275,7 @@ function finishUpdate(
       ...status,
       state: isRollback ? 'rollback_completed' : 'completed',
       completedAtMs: nowMs,
-      message: isRollback ? 'rollback completed' : 'update completed',
+      message: writeReason(isRollback ? 'rolledBack' : 'updated'),
     },
   });
 }

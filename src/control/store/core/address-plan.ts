@@ -1,4 +1,5 @@
 import type { NetworkId, NetworkObject, Subnet } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import { deriveMac, nextFreeAddress, parsedSubnet, subnetOf } from './addresses.js';
 import { change } from './decision.js';
 import { formatNumericAddress, parseNumericAddress } from './ip.js';
@@ -131,7 +132,7 @@ export class AddressPlan {
     }
     throw exhausted(
       `IPv${family} address`,
-      `no available IPv${family} address is left on network ${network.spec.name}`,
+      writeReason('noAddress', { family, network: network.spec.name }),
     );
   }
 }

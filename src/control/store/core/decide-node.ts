@@ -6,6 +6,7 @@ import {
   type NodeObject,
   type NodeSpec,
 } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import type { NodeObservation } from './command.js';
 import { startKeyReplacement } from './decide-keys.js';
 import {
@@ -29,7 +30,6 @@ const MANAGERS_MAX = 7;
 /** Beyond this limit, the nodes whose certificates expire first are forgotten. */
 const REMOVED_NODES_MAX = 16_384;
 /** Message of swarmkit. */
-const DELETED_TEXT = 'Task belonged to a node that has been deleted';
 
 export function createNode(state: ReadonlyState, command: CommandOf<'node_create'>): Decision {
   // A retried join of the same node.
@@ -170,7 +170,7 @@ export function removeNode(state: ReadonlyState, command: CommandOf<'node_remove
     id: node.id,
     changes: [
       ...removeAttachments(state, node.id),
-      ...orphanTasks(state, node.id, DELETED_TEXT, command.atMs),
+      ...orphanTasks(state, node.id, writeReason('nodeDeleted'), command.atMs),
       change(state, 'node', node.id, undefined),
       ...rememberRemoved(state, command),
       ...startKeyReplacement(state, command.atMs),

@@ -10,6 +10,7 @@ import {
 } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import { AddressPlan } from './address-plan.js';
 import { checkCapacity, checkRoomForService } from './capacity.js';
 import { checkHttp } from './decide-http.js';
@@ -151,7 +152,7 @@ export function updateService(
       updateStatus: {
         state: 'rollback_started',
         startedAtMs: atMs,
-        message: 'manually requested rollback',
+        message: writeReason('rollbackRequested'),
       },
     }),
   };
@@ -291,7 +292,7 @@ export function rollBackService(
     const paused: UpdateStatus = {
       ...updateStatus,
       state: 'paused',
-      message: `the spec before cannot be used any more: ${error.message}`,
+      message: writeReason('rollbackRefused', { why: error.message }),
     };
     return serviceDecision(state, { ...touched(state, row, atMs), updateStatus: paused });
   }

@@ -8,6 +8,7 @@ import {
 } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { TaskId } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import { checkRoomForTask } from './capacity.js';
 import { findPinOfTask, isServicePinned } from './decide-pin.js';
 import { type CommandOf, change, type Decision, newMeta, touched } from './decision.js';
@@ -64,7 +65,7 @@ export function createTask(
   if (!isAssigned(row)) return { id, changes: [change(state, 'task', id, row)] };
   if (isPinnedElsewhere(state, row, nodeId)) {
     const { nodeId: _, assignedResources: __, ...unassigned } = row;
-    const pending = { ...status, state: 'pending', message: 'pending task scheduling' } as const;
+    const pending = { ...status, state: 'pending', message: writeReason('pending') } as const;
     return { id, changes: [change(state, 'task', id, { ...unassigned, status: pending })] };
   }
   return assignOrWait(state, { ...row, status: { ...status, state: 'pending' } }, row, atMs);
@@ -101,7 +102,7 @@ export function moveTask(state: ReadonlyState, command: CommandOf<'task_move'>):
     if (isMoving || (other.slot === slot && otherId !== from))
       throw refusal(`${slotName(other)} is being replaced`);
   }
-  const status = { state: 'pending', atMs, message: 'pending task scheduling' } as const;
+  const status = { state: 'pending', atMs, message: writeReason('pending') } as const;
   const task = {
     id,
     serviceId,
@@ -156,7 +157,7 @@ function assignOrWait(
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error;
     const { atMs: sinceMs } = row.status;
-    const status = { ...row.status, message: 'waiting for addresses', error: error.message };
+    const status = { ...row.status, message: writeReason('awaitsAddresses'), error: error.message };
     const isSame = JSON.stringify({ ...status, atMs: sinceMs }) === JSON.stringify(row.status);
     const isNew = state.row('task', id) === undefined;
     return { id, changes: isSame && !isNew ? [] : [change(state, 'task', id, { ...row, status })] };

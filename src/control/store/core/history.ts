@@ -1,5 +1,6 @@
 import { type TaskObject, taskName } from '../../../model/service-model.js';
 import type { NodeObject } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import type { CommandBody, SingleCommand } from './command.js';
 import type { TableName } from './rows.js';
 import type { StoreChange } from './state.js';
@@ -29,7 +30,7 @@ export interface HistoryEntry {
   readonly id: string;
   readonly name: string;
   /**
-   * State change of a node (`ready → down (heartbeat failure)`), or the reason reason a task failed.
+   * State change of a node (`ready → down (heartbeat failure)`), or the reason a task failed.
    */
   readonly note?: string;
   /** Initiator of the command, if known. */
@@ -147,7 +148,7 @@ function noteOf(change: StoreChange): string | undefined {
   if (change.table === 'node') return nodeNoteOf(change.before, change.after);
   if (change.table !== 'task' || change.after === undefined) return undefined;
   const { state, message, error = message } = change.after.status;
-  return `${state} (${error})`;
+  return writeReason('taskNote', { state, error });
 }
 
 function nodeNoteOf(
@@ -156,5 +157,5 @@ function nodeNoteOf(
 ): string | undefined {
   if (before === undefined || after === undefined || before.state === after.state) return undefined;
   const reason = after.stateMessage === '' ? '' : ` (${after.stateMessage})`;
-  return `${before.state} → ${after.state}${reason}`;
+  return writeReason('nodeNote', { before: before.state, after: after.state + reason });
 }

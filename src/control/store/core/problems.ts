@@ -1,5 +1,4 @@
 import { blockingConstraints } from '../../../model/constraint.js';
-import { WAITS_FOR_DATA } from '../../../model/pins.js';
 import {
   compareTaskStates,
   isTerminal,
@@ -7,6 +6,7 @@ import {
   type TaskObject,
   type TaskSpec,
 } from '../../../model/service-model.js';
+import { hasObstacle, writeReason } from '../../../model/task-reasons.js';
 import { findPinOfTask } from './decide-pin.js';
 import type { ReadonlyState } from './state.js';
 
@@ -26,12 +26,12 @@ function nodeProblem(state: ReadonlyState, task: TaskObject, nowMs: number): str
   const { nodeId, status } = task;
   const node = nodeId && state.row('node', nodeId);
   if (node === undefined) return undefined;
-  const { hostname } = node.description;
+  const fields = { node: node.description.hostname };
   if (node.state === 'down' && findPinOfTask(state, task) !== undefined)
-    return `${WAITS_FOR_DATA} on node ${hostname}, which is down`;
-  if (node.state === 'down') return `node ${hostname} is down: this is the task's last known state`;
+    return writeReason('dataNodeDown', fields);
+  if (node.state === 'down') return writeReason('nodeDown', fields);
   if (status.state !== 'assigned' || nowMs - status.atMs < ACCEPT_MS_MAX) return undefined;
-  return `node ${hostname} has not accepted the task: check its agent, and the control port (2377/tcp by default) and the MTU on its path to the managers`;
+  return writeReason('notAccepted', fields);
 }
 
 /** Returns why not all tasks of a service are known to run; `undefined` if they are, and for jobs. */
@@ -48,18 +48,18 @@ export function serviceProblem(
   const wanted = tasks.filter(isWanted);
   const stuck = wanted.findLast(({ status }) => status.error !== undefined);
   const error = stuck?.status.error;
-  if (error?.includes('constraints not satisfied')) return error + nameConstraints(state, template);
-  if (error !== undefined) return error;
+  if (error !== undefined)
+    return hasObstacle(error, 'constraints') ? nameConstraints(error, state, template) : error;
   const starting = wanted.find(({ status }) => status.state !== 'running');
   if (starting === undefined && wanted.length >= (mode.kind === 'replicated' ? mode.replicas : 1))
     return undefined;
   const ended = tasks.find(({ status }) => isTerminal(status.state))?.status;
-  if (ended?.error !== undefined) return `the last task failed: ${ended.error}`;
+  if (ended?.error !== undefined) return writeReason('lastFailure', { error: ended.error });
   if (ended?.state === 'complete') return 'the last task exited with 0';
   if (starting?.status.health === 'starting') return 'a task waits for its health check';
   if (starting !== undefined) return `a task is ${starting.status.state}`;
   return mode.kind === 'global'
-    ? `no active node satisfies its constraints${nameConstraints(state, template)}`
+    ? nameConstraints('no active node satisfies its constraints', state, template)
     : undefined;
 }
 
@@ -72,7 +72,7 @@ export function constraintsInTheWay(state: ReadonlyState, { placement }: TaskSpe
 }
 
 /** The task's own error is Docker's, which only counts the nodes. */
-function nameConstraints(state: ReadonlyState, spec: TaskSpec): string {
-  const blocking = constraintsInTheWay(state, spec);
-  return blocking.length === 0 ? '' : `: check ${blocking.join(' and ')}`;
+function nameConstraints(error: string, state: ReadonlyState, spec: TaskSpec): string {
+  const constraints = constraintsInTheWay(state, spec).join(' and ');
+  return constraints === '' ? error : writeReason('blocked', { error, constraints });
 }

@@ -3,6 +3,7 @@ import { ApiError } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import type { WorkSlots } from '../../../base/io/work-slots.js';
 import { CONFIG_BYTES_MAX, parseBuiltImage } from '../../../model/images.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import {
   chooseConfig,
   chooseTurn,
@@ -53,7 +54,7 @@ export interface FetchOrder {
 
 /** Gets one image from other nodes. */
 export class Fetch {
-  progress = 'looking for the image on other nodes';
+  progress = writeReason('imageSought');
   readonly #parts: FetchParts;
   readonly #order: FetchOrder;
   readonly #signal: AbortSignal;
@@ -126,7 +127,7 @@ export class Fetch {
       if (!hasTurn) this.#state = chooseTurn(this.#parts.swarm.self(), wasClaiming, near);
       if (this.#state === 'fetching' && round > 0) break;
       const first = near.find(({ state }) => state === 'fetching');
-      if (first) this.progress = `waiting for ${first.peer.hostname}, which fetches the image`;
+      if (first) this.progress = writeReason('imageAwaited', { node: first.peer.hostname });
       if (round > 0) await this.#pause(Math.min(round, 4));
       wasClaiming = this.#state === 'claiming';
       near = await this.#offers(asked);
@@ -153,7 +154,7 @@ export class Fetch {
     const pull = this.#pull;
     if (pull === undefined) return false;
     this.#pull = undefined;
-    this.progress = 'pulling the image for its site';
+    this.progress = writeReason('imagePulling');
     try {
       await pull(this.#signal);
       return true;
@@ -260,7 +261,7 @@ export class Fetch {
       await download().catch((error) =>
         error instanceof WrongContent && !error.isSendersFault ? download() : Promise.reject(error),
       );
-      if (place && place.layer === place.layers) this.progress = 'loading the image';
+      if (place && place.layer === place.layers) this.progress = writeReason('imageLoading');
     };
     const bytesBefore = this.#receivedBytes;
     try {
@@ -276,7 +277,7 @@ export class Fetch {
       if (peer === undefined) return false;
       const { hostname } = peer;
       if (error instanceof PeerError && error.status === STATUS_LATER) {
-        this.progress = `waiting for ${hostname}, which is busy with images`;
+        this.progress = writeReason('imageQueued', { node: hostname });
         return false;
       }
       swarm.log.warn({ image, from: hostname, error: error.message }, 'image transfer failed');
@@ -304,7 +305,9 @@ export class Fetch {
         const show = (have: number) => {
           const part = place && `: layer ${place.layer} of ${place.layers}`;
           const amount = `${(have / 1e6).toFixed(1)} of ${(bytes / 1e6).toFixed(1)} MB`;
-          this.progress = `fetching the image from ${peer.hostname}${part ? `${part}, ${amount}` : ''}`;
+          this.progress = writeReason('imageFetching', {
+            source: part ? `${peer.hostname}${part}, ${amount}` : peer.hostname,
+          });
         };
         const decoded = decodeBlob(chunks, encoding, swarm.throttle);
         return { bytes, offset, chunks: this.#count(decoded, offset, bytes, show) };
@@ -356,10 +359,8 @@ export class Fetch {
     const reasons = [...(this.#doubt ? [this.#doubt] : []), ...failures].slice(0, REASONS_MAX);
     const why = reasons.length === 0 ? '' : ` (${reasons.join('; ')})`;
     if (parseBuiltImage(image) !== undefined)
-      return new Error(
-        `no node can supply the built image${why}: run 'shoal stack deploy' again where its source is`,
-      );
-    const text = `no other node can supply the image${why}: make its registry reachable, or correct the image`;
+      return new Error(writeReason('builtImageLost', { why }));
+    const text = writeReason('imageUnsupplied', { why });
     return new Error(this.#pullError ? `${this.#pullError.message}; ${text}` : text);
   }
 }

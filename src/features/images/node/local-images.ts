@@ -1,5 +1,6 @@
 import { WorkSlots } from '../../../base/io/work-slots.js';
 import { isBuiltImage, isLocalTag, localTagOf, parseBuiltImage } from '../../../model/images.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import type { EngineImages } from '../../../runtime/index.js';
 import {
   IncompleteImage,
@@ -103,9 +104,7 @@ export class LocalImages {
     const { layers, platform } = await this.#needConfig(configDigest, need);
     const ownPlatform = await engine.platform();
     if (platform !== ownPlatform)
-      throw new Error(
-        `the image is for ${platform}, but this node is ${ownPlatform}: build it for that platform, or constrain the service by node.platform.arch`,
-      );
+      throw new Error(writeReason('wrongPlatform', { platform, own: ownPlatform }));
     const tag = localTagOf(image) ?? '';
     const damaged = new Set<string>();
     const loadWith = async (sent: readonly string[]): Promise<Error | undefined> => {

@@ -1,8 +1,9 @@
 /** These rules judge whether replicas stay with their data. */
 
 import type { DataWait } from '../../../model/data-identity.js';
-import { isVolumeName, listData, toMounting, WAITS_FOR_DATA } from '../../../model/pins.js';
+import { isVolumeName, listData, toMounting } from '../../../model/pins.js';
 import { isTerminal, slotName, type TaskObject } from '../../../model/service-model.js';
+import { type DataWaitCode, readDataWait } from '../../../model/task-reasons.js';
 import type { Rule, RuleContext, RuleResult } from '../../../tools/health/problems/core/rule.js';
 import { formatSpan } from '../../../tools/health/problems/core/words.js';
 import { listCopies } from './data-copies.js';
@@ -12,7 +13,7 @@ const DURATION_MS_MIN = 5_000;
 
 export const waitsForData = ({ desiredState, status }: TaskObject) =>
   (!isTerminal(desiredState) || desiredState === 'complete') &&
-  status.error?.startsWith(WAITS_FOR_DATA) === true;
+  readDataWait(status.error) !== undefined;
 
 /** The problem stands beside that of the node, because it has a remedy of its own. */
 export const waitingReplicas: Rule = (context) =>
@@ -21,7 +22,7 @@ export const waitingReplicas: Rule = (context) =>
     const [first] = waiting;
     if (first === undefined) return [];
     const describe = (task: TaskObject) =>
-      `${slotName(task)} ${context.isPublic ? WAITS_FOR_DATA : task.status.error}`;
+      `${slotName(task)} ${context.quote(task.status.error ?? '')}`;
     const serves = (task: TaskObject) => task.status.state === 'running' && !task.status.error;
     // A task on a node that is down still has the time of its last report.
     const node = context.nodeById.get(first.nodeId ?? '');
@@ -40,7 +41,7 @@ export const waitingReplicas: Rule = (context) =>
               context.isPublic ? { reason: wait.reason, volume: 'VOLUME' } : wait,
               node?.name ?? 'NODE',
             )
-          : advise(slotName(first), first.status.error ?? ''),
+          : advise(slotName(first), readDataWait(first.status.error)),
         since: sinceMs === undefined ? undefined : { sinceMs, isFirstSeen: false },
         durationMsMin: away === undefined ? DURATION_MS_MIN : 0,
         explains: [`service ${id}`],
@@ -94,16 +95,16 @@ function adviseOnData(task: TaskObject, { reason, volume, other, sharer }: DataW
   }
 }
 
-function advise(replica: string, error: string): string {
+function advise(replica: string, wait: DataWaitCode | undefined): string {
   const move = `'shoal volume move ${replica} NODE' takes the data to another node`;
   const release = `'shoal volume release ${replica}' starts the replica elsewhere without its data`;
   const pin = `'shoal volume pin ${replica} NODE'`;
-  if (/is (?:drained|paused)$/.test(error))
+  if (wait === 'dataNodeDrained' || wait === 'dataNodePaused')
     return `run 'shoal node update --availability active NODE'; ${move}`;
-  if (error.includes('is not suitable')) return `correct the service or the node; ${move}`;
-  if (error.includes('is spread over'))
+  if (wait === 'dataNodeUnfit') return `correct the service or the node; ${move}`;
+  if (wait === 'dataSpread')
     return `bring the volumes to one node with 'shoal volume move', or choose one with ${pin}`;
-  if (/(?:was removed|has left the swarm)$/.test(error))
+  if (wait === 'dataNodeRemoved' || wait === 'dataNodeLeft')
     return `if a node has the data, or gets it from 'shoal volume import', run ${pin}; ${release}`;
   return `start or reconnect that node; if it is lost for good, 'shoal volume import' of a backup and ${pin} bring the data back, and ${release}`;
 }

@@ -15,8 +15,8 @@ import {
   type TaskData,
 } from '../../../model/data-identity.js';
 import { WAIT_CHARS_MAX } from '../../../model/data-schemas.js';
-import { WAITS_FOR_DATA } from '../../../model/pins.js';
 import type { TaskId } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import type { TemplateNode } from '../../../model/templates.js';
 import type { DataCheck } from '../../../runtime/index.js';
 import type { LocalVolumes } from './local-volumes.js';
@@ -55,7 +55,7 @@ export class DataGuard {
     const { hostname } = this.#options.node;
     return {
       data: { wait },
-      error: `${WAITS_FOR_DATA} on node ${hostname}: ${describeWait(wait)}`,
+      error: writeReason('dataRefused', { node: hostname, why: describeWait(wait) }),
     };
   }
 

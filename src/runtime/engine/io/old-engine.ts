@@ -1,5 +1,6 @@
 import { mkdir, stat } from 'node:fs/promises';
 import type { Logger } from '../../../base/logger.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { failed, rejected } from '../../core/runtime-error.js';
 import { missingFields } from '../wire/api-versions.js';
@@ -23,7 +24,11 @@ export async function handleMissingFields(
   if (needed !== undefined) {
     const { Version: version } = await client.call(engineVersionJson, { path: '/version' });
     throw rejected(
-      `${needed.name} needs Docker ${needed.docker} (API ${needed.api}), and this node's engine is ${version} (API ${apiVersion}): upgrade the engine or remove the option`,
+      writeReason('oldEngine', {
+        option: needed.name,
+        needed: `${needed.docker} (API ${needed.api})`,
+        found: `${version} (API ${apiVersion})`,
+      }),
     );
   }
   for (const { name: field, api, otherwise } of missing) {

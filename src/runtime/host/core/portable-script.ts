@@ -1,3 +1,4 @@
+import { writeReason } from '../../../model/task-reasons.js';
 import type { PlanRecord } from '../wire/plan.js';
 import {
   MS_BIND,
@@ -245,7 +246,7 @@ export function portableScriptsOf(records: readonly PlanRecord[]): PortableScrip
       const about = decoder.decode(bytes[op === 'o' ? 1 : 0]);
       const line = mayFail
         ? `${command} 2>/dev/null || :`
-        : `${command} || fail ${shQuote(`${about}: cannot be set up`)}`;
+        : `${command} || fail ${shQuote(writeReason('setUp', { what: about }))}`;
       steps[part]?.push(line);
     }
   }

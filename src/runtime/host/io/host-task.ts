@@ -1,6 +1,7 @@
 import { timeoutSignal } from '../../../base/io/timeout-signal.js';
 import type { Health } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import { type HealthState, hasHealthCheck } from '../../core/health.js';
 import type {
   ExecProcess,
@@ -242,7 +243,7 @@ export class HostTask {
     // The supervisor was killed, or the host restarted. Its children get SIGKILL, except for a first process that has
     // lost its parent-death signal, as set-user-ID programs do.
     if (running !== undefined) killProcess(running.first);
-    const error = 'the task supervisor was killed';
+    const error = writeReason('supervisorKilled');
     this.#exit = { run: running?.run ?? 1, exitCode: EXIT_KILLED, oomKilled: false, error };
     this.#listener.onExit(this, this.#exit);
     this.#checkHealth();

@@ -10,7 +10,7 @@ import { printableJson } from '../../../base/printable.js';
 import { TEXT } from '../../../model/label-values.js';
 import { isLabelName, LABELS } from '../../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import { publicReason } from '../../page/core/disclosure.js';
+import { publicReason, publicTaskNote } from '../../page/core/disclosure.js';
 
 export const HIDDEN = '(hidden)';
 
@@ -72,10 +72,7 @@ const isFields = (value: unknown): value is Fields => typeof value === 'object' 
 const mapFields = (fields: Fields, change: (value: unknown, key: string) => unknown) =>
   Object.fromEntries(Object.entries(fields).map(([key, value]) => [key, change(value, key)]));
 
-function reduceToKind(text: unknown): string {
-  const reason = publicReason(String(text).replace(/^the last task failed: /, ''));
-  return reason.replace("the reason is shown by 'shoal ui'", HIDDEN);
-}
+const reduceToKind = (text: unknown) => publicReason(String(text), HIDDEN);
 
 /** Redacts an object of Docker's API, or a list of them. Numbers and booleans stay. */
 export function redactObject(value: unknown, key = '', parentKey = ''): unknown {
@@ -156,12 +153,7 @@ export function redactHistory(items: unknown): unknown {
   return redactTexts(
     items.map((item: HistoryItem) => {
       if (item.objectKind !== 'task' || item.note === undefined) return item;
-      // The note has the form `failed (ERROR)`.
-      const [opening = ''] = /^[a-z]+ \(/.exec(item.note) ?? [];
-      return {
-        ...item,
-        note: `${opening || '('}${reduceToKind(item.note.slice(opening.length, -1))})`,
-      };
+      return { ...item, note: publicTaskNote(item.note, HIDDEN) };
     }),
   );
 }

@@ -4,6 +4,7 @@ import type { ServiceJson } from '../../../cli/client/docker-json.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError } from '../../../cli/error.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
+import { isOlderPassingProblem } from '../../../model/older-texts.js';
 import {
   buildOverview,
   findProblems,
@@ -172,8 +173,7 @@ function findOlderProblem(
   status: OlderStatus,
 ): Problem[] {
   const reason = new Map(Object.entries(status.serviceProblems ?? {})).get(name);
-  // A reason such as `a task is starting` passes by itself.
-  if (reason === undefined || reason.startsWith('a task ')) return [];
+  if (reason === undefined || isOlderPassingProblem(reason)) return [];
   return [
     createProblem({
       code: 'tasks_missing',

@@ -6,6 +6,7 @@ import {
   type Overview,
   type ProblemCode,
 } from '../../health/problems/index.js';
+import { publicTaskNote } from '../core/disclosure.js';
 import { type Block, type Cell, type Page, VIEWS } from '../index.js';
 import {
   facts,
@@ -14,7 +15,6 @@ import {
   nodeLink,
   noteBlock,
   numberCell,
-  reasonFor,
   type Sources,
   shareCell,
   sortByName,
@@ -151,13 +151,9 @@ async function overviewView(sources: Sources): Promise<Block[]> {
   ];
 }
 
-/** The note of a task in the history is `STATE (ERROR)`; that of a node has only the managers' own words. */
-function historyNote(sources: Sources, objectKind: string, note: string): string {
-  if (objectKind === 'node') return note;
-  const [start, state] = /^(failed|rejected|orphaned) \(/.exec(note) ?? [];
-  if (start === undefined) return reasonFor(sources, note);
-  return `${state} (${reasonFor(sources, note.slice(start.length, -1))})`;
-}
+/** The note of a node has only the managers' own words. */
+const historyNote = ({ isAdministrator }: Sources, objectKind: string, note: string) =>
+  isAdministrator || objectKind === 'node' ? note : publicTaskNote(note);
 
 /** @param skipsRepeats Only the latest of equal events is shown, so that a crashing task does not fill a short list. */
 function eventBlocks(sources: Sources, limit: number, skipsRepeats = false): Block[] {

@@ -7,6 +7,7 @@ import {
   RESTART_DELAY_MS,
 } from '../../../../model/restart-delay.js';
 import { isTerminal, monitorMsOf, type TaskObject } from '../../../../model/service-model.js';
+import { findCauses, type ObstacleCode, readUnplaced } from '../../../../model/task-reasons.js';
 import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
 import {
@@ -30,7 +31,6 @@ const SERIES_GAP_MS = 600_000;
 const PROVEN_MS_MIN = 10_000;
 const SKEW_MS_MAX = 60_000;
 const ROLLBACK_SHOWN_MS = 3_600_000;
-const NO_NODE = 'no suitable node';
 const ERROR_CHARS_MAX = 400;
 
 /** A slot has the tasks of one replica, or those of a global service on one node, newest first. */
@@ -182,7 +182,7 @@ export const crashingTasks: Rule = (context) =>
         remedy: adviseOnFailure(service, last),
         nodes,
         since: findSeriesStart(context, service, failures),
-        causes: /container engine/.test(last.status.error ?? '') ? ['engine'] : [],
+        causes: findCauses(last.status.error).includes('engineAway') ? ['engine'] : [],
       },
     ];
   });
@@ -242,12 +242,13 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot): Gap |
       : giveUp('was stopped', look);
   }
   const { state, error, health } = next.status;
-  if (error?.startsWith(NO_NODE))
+  const obstacles = readNoNode(next);
+  if (obstacles !== undefined)
     return after(
       DURATION_MS_MIN.placement,
-      quote(context, error),
-      adviseOnPlacement(context, service, error),
-      error.includes('no container engine') ? ['placement', 'engine'] : ['placement'],
+      quote(context, error ?? ''),
+      adviseOnPlacement(context, service, obstacles),
+      obstacles.includes('noEngine') ? ['placement', 'engine'] : ['placement'],
     );
   if (lost.length > 0 && next.nodeId === lost[0]?.id)
     return after(0, `${listNodes(lost)} is away`, `start or reconnect ${listNodes(lost)}`);
@@ -264,24 +265,35 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot): Gap |
   return after(DURATION_MS_MIN.start, `a task ${waits}`, look, ['quorum']);
 }
 
-function adviseOnPlacement({ isPublic }: RuleContext, service: ServiceFacts, error: string) {
+/** Returns the obstacles of a task for which the scheduler finds no node. */
+function readNoNode({ status }: TaskObject): ObstacleCode[] | undefined {
+  const unplaced = readUnplaced(status.error);
+  return unplaced?.code === 'noNode' ? unplaced.obstacles.map(({ code }) => code) : undefined;
+}
+
+function adviseOnPlacement(
+  { isPublic }: RuleContext,
+  service: ServiceFacts,
+  obstacles: ObstacleCode[],
+) {
   const { name, stored, blockingConstraints } = service;
   const update = 'shoal service update';
-  if (error.includes('too few free units'))
+  const has = (...codes: ObstacleCode[]) => codes.some((code) => obstacles.includes(code));
+  if (has('units'))
     return "run fewer tasks with GPUs, or let them share one: name it in the container label shoal.devices, or under 'devices' in a compose file, in the place of the reservation";
-  if (error.includes('missing device'))
+  if (has('device'))
     return `plug the device in, or install its CDI file, and the task starts by itself; 'shoal service inspect ${name}' has its name in the labels of the container`;
-  if (error.includes('needs a newer Shoal')) return 'upgrade Shoal on the nodes';
-  if (error.includes('constraints not satisfied')) {
+  if (has('labelLevel', 'imageLevel')) return 'upgrade Shoal on the nodes';
+  if (has('constraints')) {
     const first = blockingConstraints?.()[0] ?? stored?.spec.task.placement?.constraints?.[0] ?? '';
     // Inside double quotes an interactive shell expands each `!` that no `=` follows.
     const isShown = !isPublic && /^\w(?:[\w.= -]|!=){0,200}$/.test(first);
     return `give a node what the constraints ask for, or run '${update} --constraint-rm ${isShown ? `"${first}"` : 'CONSTRAINT'} ${name}'`;
   }
-  if (error.includes('insufficient resources'))
+  if (has('resources'))
     return `add a node, or reserve less with '${update} --reserve-cpu 0 --reserve-memory 0 ${name}'`;
-  if (error.includes('no container engine')) return 'install Docker or podman on a node';
-  if (/max replicas|host-mode port/.test(error))
+  if (has('noEngine')) return 'install Docker or podman on a node';
+  if (has('maxReplicas', 'hostPort'))
     return `add a node, or run fewer tasks with 'shoal service scale ${name}=N'`;
   return "add a node, or make one available: 'shoal node ls' shows those that are down or drained";
 }
@@ -373,13 +385,13 @@ function noNode(context: RuleContext, service: ServiceFacts): RuleResult {
     return {
       ...about(service),
       summary: `${service.name} runs no task: no suitable node has ${context.isPublic ? 'its devices' : listWords(devices)}`,
-      remedy: adviseOnPlacement(context, service, 'missing device'),
+      remedy: adviseOnPlacement(context, service, ['device']),
       causes: ['placement', ...away.map(({ id }) => `node ${id}` as const)],
     };
   return {
     ...about(service),
     summary: `${service.name} runs no task: ${isConstrained ? 'no active node satisfies its constraints' : 'no node is available'}`,
-    remedy: adviseOnPlacement(context, service, isConstrained ? 'constraints not satisfied' : ''),
+    remedy: adviseOnPlacement(context, service, isConstrained ? ['constraints'] : []),
     causes: ['placement', ...away.map(({ id }) => `node ${id}` as const)],
   };
 }
@@ -407,14 +419,14 @@ export const pausedUpdates: Rule = (context) =>
 /** A start-first update whose new task finds no node waits for ever, while the old tasks serve. */
 function findStuckUpdate(context: RuleContext, service: ServiceFacts): RuleResult[] {
   const { id, name, tasks } = service;
-  const task = tasks.find((one) => isWanted(one) && one.status.error?.startsWith(NO_NODE));
+  const task = tasks.find((one) => isWanted(one) && readNoNode(one));
   if (task === undefined) return [];
   const { error = '' } = task.status;
   return [
     {
       object: { kind: 'service', name },
       summary: `the update of ${name} waits: ${quote(context, error)}`,
-      remedy: `run 'shoal service rollback ${name}', or ${adviseOnPlacement(context, service, error)}`,
+      remedy: `run 'shoal service rollback ${name}', or ${adviseOnPlacement(context, service, readNoNode(task) ?? [])}`,
       since: exactly(task.createdAtMs),
       durationMsMin: DURATION_MS_MIN.start,
       causes: [`service ${id}`, 'placement'],

@@ -1,5 +1,6 @@
 /** Chooses the remedy for a task that has failed. The logs are empty if its program never ran or was killed. */
 import type { TaskObject } from '../../../../model/service-model.js';
+import { type CauseCode, findCauses } from '../../../../model/task-reasons.js';
 
 const MIB = 2 ** 20;
 
@@ -13,59 +14,56 @@ const adviseOnMemory: Advice = (update, { spec }) => {
     : `free memory on the node, or state what a task needs with ${update('--reserve-memory SIZE --limit-memory SIZE')}`;
 };
 
-/** The first match applies. The phrases are those of the host runtime and of Docker's engine. */
-const ADVICE: readonly (readonly [RegExp, Advice])[] = [
+/** The first match applies. */
+const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
   [
-    /supply the built image/,
+    ['builtImageLost'],
     () => "run 'shoal stack deploy' again where the image's source is, which sends it to the swarm",
   ],
   [
-    /the image is for \w+\//,
+    ['wrongPlatform'],
     (update) =>
       `set build.platforms to that of the nodes, or run ${update('--constraint-add node.platform.arch==ARCH')}`,
   ],
   [
-    /unhealthy container/,
+    ['unhealthy'],
     (update) =>
       `correct the health check with ${update('--health-cmd COMMAND')}, or allow for a slow start with --health-start-period`,
   ],
   [
-    /could not select device driver|unresolvable CDI/,
+    ['deviceDriver'],
     () =>
       "the device's CDI file has hooks, so the engine must read it too: use Docker 28.2 or later, or enable the feature cdi in Docker 25 or later",
   ],
-  [/out of memory/, adviseOnMemory],
+  [['outOfMemory'], adviseOnMemory],
   [
-    /executable file not found|exec: "|no command specified/,
+    ['commandNotFound', 'notExecutable', 'noCommand'],
     (update, { spec }) =>
       `install the program, or correct the command with ${update(`${spec.container.command?.length ? '--entrypoint' : '--args'} COMMAND`)}`,
   ],
-  [/unable to find user/, (update) => `name a user that exists with ${update('--user USER')}`],
+  [['noUser'], (update) => `name a user that exists with ${update('--user USER')}`],
   [
-    /unable to find group/,
+    ['noGroup'],
     (update) => `name a group that exists with ${update('--user USER:GROUP')}, or use --group-rm`,
   ],
+  [['workingDirectory'], (update) => `name a folder that exists with ${update('--workdir PATH')}`],
   [
-    /working directory|chdir to cwd/,
-    (update) => `name a folder that exists with ${update('--workdir PATH')}`,
-  ],
-  [
-    /bind source path does not exist/,
+    ['noBindSource'],
     (update) =>
       `create the path on the nodes, or run ${update('--mount-rm TARGET')}; --mount-add gives another mount`,
   ],
   [
-    /no such image|pull access denied|manifest (?:unknown|for)|unauthorized|resolve reference/i,
+    ['imageNotFound', 'imageRefused', 'imageUnresolved'],
     (update) =>
       `correct the image with ${update('--image IMAGE')}; a private one needs --with-registry-auth`,
   ],
   [
-    /supply the image/,
+    ['imageUnsupplied'],
     (update) =>
       `make the registry reachable, or name another image with ${update('--image IMAGE')}`,
   ],
   [
-    /\b(?:mount(?:s|ing)?|volumes?|tmpfs)\b/,
+    ['mount'],
     (update) =>
       `replace the mount with ${update('--mount-add MOUNT')}, or remove it with --mount-rm`,
   ],
@@ -73,10 +71,11 @@ const ADVICE: readonly (readonly [RegExp, Advice])[] = [
 
 export function adviseOnTask(service: string, task: TaskObject): string {
   const update = (flags: string) => `'shoal service update ${flags} ${service}'`;
-  const { state, error = '' } = task.status;
+  const { state, error } = task.status;
   if (state === 'complete')
     return `if the program is meant to end, run ${update('--restart-condition on-failure')}, or create a job with --mode replicated-job; otherwise keep it in the foreground`;
-  const advice = ADVICE.find(([pattern]) => pattern.test(error))?.[1];
+  const causes = findCauses(error);
+  const advice = ADVICE.find(([codes]) => codes.some((code) => causes.includes(code)))?.[1];
   if (advice !== undefined) return advice(update, task);
   return state === 'rejected'
     ? `correct the setting that the error names; 'shoal service update --help' lists the flags`

@@ -9,6 +9,7 @@ import type { GossipMember } from '../../../../gossip/index.js';
 import { listVolumesAtRisk } from '../../../../model/pins.js';
 import type { TaskObject } from '../../../../model/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeState } from '../../../../model/swarm-model.js';
+import { readReason } from '../../../../model/task-reasons.js';
 import type { Facts, Labelled, NodeFacts, NodeReport, ServiceFacts } from '../index.js';
 import { distinguishTwins } from '../index.js';
 import type { NodeSample } from './node-sample.js';
@@ -173,7 +174,8 @@ function readHistory({ manager }: SwarmView) {
   const taskFailures = new Map<string, number[]>();
   const entries = manager?.history() ?? [];
   for (const { objectKind, id, name, note, atMs } of entries) {
-    if (objectKind === 'node' && note?.startsWith('ready →')) awayAtMs.set(id, atMs);
+    if (objectKind === 'node' && readReason('nodeNote', note)?.before === 'ready')
+      awayAtMs.set(id, atMs);
     // A task's name is that of its service, its slot and its id.
     if (objectKind === 'task')
       entryOf(taskFailures, name.split('.').slice(0, -2).join('.'), () => []).push(atMs);

@@ -1,0 +1,337 @@
+/**
+ * Docker's API has only text for why a task waits or has failed, so the store holds text too. This module writes those
+ * texts and reads them back, from the same tables. Do not reword one: stored tasks and older nodes have the old words,
+ * many are Docker's, and all managers must replay the log to the same state.
+ */
+import {
+  containsSentence,
+  type FieldArguments,
+  readSentence,
+  writeSentence,
+} from '../base/sentence.js';
+
+export interface Wording {
+  /** The template with which Shoal writes the text. */
+  readonly text?: string;
+  /** The words of an engine or the kernel for the same cause. The host runtime borrows Docker's. */
+  readonly foreign?: RegExp;
+  /** The public form, which has nothing that a user has written. Without it, `text` is public. */
+  readonly shown?: string;
+}
+
+/** Why the scheduler rules out a node. */
+export const OBSTACLES = {
+  unavailable: { text: '{nodes} not available for new tasks' },
+  full: { text: 'limit of {count} tasks reached on {nodes}' },
+  labelLevel: { text: 'label {label} needs a newer Shoal (feature level {count}) on {nodes}' },
+  imageLevel: { text: 'a built image needs a newer Shoal (feature level {count}) on {nodes}' },
+  resources: { text: 'insufficient resources on {nodes}' },
+  noHostRuntime: { text: 'no host task support on {nodes}' },
+  noEngine: { text: 'no container engine on {nodes}' },
+  plugin: { text: 'missing plugin on {nodes}' },
+  constraints: { text: 'scheduling constraints not satisfied on {nodes}' },
+  device: { text: 'missing device {name} on {nodes}', shown: 'missing device on {nodes}' },
+  units: {
+    text: 'too few free units of {name} on {nodes}',
+    shown: 'too few free GPUs or other units of a device on {nodes}',
+  },
+  platform: { text: 'unsupported platform on {nodes}' },
+  hostPort: { text: 'host-mode port already in use on {nodes}' },
+  portLimit: { text: 'more than {count} published ports on {nodes}' },
+  maxReplicas: { text: 'max replicas per node limit exceed' },
+  sharedVolumes: { text: 'another replica has the same volumes on {nodes}' },
+} as const satisfies Record<string, Wording>;
+
+export type ObstacleCode = keyof typeof OBSTACLES;
+
+export interface NodeObstacle {
+  readonly code: ObstacleCode;
+  /** `nodes` has the form `2 nodes`, and `count` has only digits. The other fields are unchecked. */
+  readonly fields: Readonly<Partial<Record<'nodes' | 'count' | 'label' | 'name', string>>>;
+}
+
+/** Returns a function that writes the obstacle for a number of nodes. */
+export function writeObstacle(
+  code: ObstacleCode,
+  fields: { readonly count?: number; readonly label?: string; readonly name?: string } = {},
+): (nodes: number) => string {
+  return (nodes) =>
+    writeSentence(OBSTACLES[code].text, {
+      ...fields,
+      nodes: `${nodes} node${nodes === 1 ? '' : 's'}`,
+    });
+}
+
+export const joinObstacles = (obstacles: readonly string[]): string => obstacles.join('; ');
+
+function readObstacle(text: string): NodeObstacle | [] {
+  for (const code of Object.keys(OBSTACLES) as ObstacleCode[]) {
+    const fields: NodeObstacle['fields'] | undefined = readSentence(OBSTACLES[code].text, text);
+    if (fields === undefined) continue;
+    const { nodes = '1 node', count = '0' } = fields;
+    if (/^\d{1,6} nodes?$/.test(nodes) && /^\d{1,6}$/.test(count)) return { code, fields };
+  }
+  return [];
+}
+
+/** Why a replica with local data cannot start. */
+export const DATA_WAITS = {
+  dataNodeUnfit: {
+    text: 'waits for its data on node {node}, which is not suitable ({obstacles})',
+    shown: 'waits for its data on a node that is not suitable ({obstacles})',
+  },
+  dataNodeRemoved: onDataNode('was removed'),
+  dataNodeLeft: onDataNode('has left the swarm'),
+  dataNodeDown: onDataNode('is down'),
+  dataNodeNotReady: onDataNode('is not ready'),
+  dataNodeDrained: onDataNode('is drained'),
+  dataNodePaused: onDataNode('is paused'),
+  dataSpread: {
+    text: 'waits for its data, which is spread over the nodes {nodes}',
+    shown: 'waits for its data, which is spread over several nodes',
+  },
+  dataRefused: {
+    text: 'waits for its data on node {node}: {why}',
+    shown: 'waits for its data: a volume is missing, has other data or has another writer',
+  },
+  /** A newer release may have further reasons. */
+  dataOther: { text: 'waits for its data{why}', shown: 'waits for its data' },
+} as const satisfies Record<string, Wording>;
+
+export type DataWaitCode = keyof typeof DATA_WAITS;
+
+function onDataNode(state: string) {
+  return {
+    text: `waits for its data on node {node}, which ${state}` as 'waits for its data on node {node}',
+    shown: `waits for its data on a node that ${state}`,
+  };
+}
+
+/** The messages of a task whose image comes from another node. */
+const IMAGE_PROGRESS = {
+  imageSought: { text: 'looking for the image on other nodes' },
+  imageAwaited: {
+    text: 'waiting for {node}, which fetches the image',
+    shown: 'waiting for a node that fetches the image',
+  },
+  imageQueued: {
+    text: 'waiting for {node}, which is busy with images',
+    shown: 'waiting for a node that is busy with images',
+  },
+  imagePulling: { text: 'pulling the image for its site' },
+  imageFetching: {
+    text: 'fetching the image from {source}',
+    shown: 'fetching the image from another node',
+  },
+  imageLoading: { text: 'loading the image' },
+} as const;
+
+/** The errors and messages of tasks, updates and ports. One text may have several; the specific ones come first. */
+export const CAUSES = {
+  unhealthy: { text: 'unhealthy container' },
+  outOfMemory: { text: 'out of memory', foreign: /out of memory/i },
+  supervisorKilled: { text: 'the task supervisor was killed' },
+  commandNotFound: { foreign: /executable file not found/i, shown: 'the command was not found' },
+  noCommand: { foreign: /no command specified/i, shown: 'no command specified' },
+  workingDirectory: {
+    foreign: /working directory|chdir to cwd/i,
+    shown: 'the working directory is missing or invalid',
+  },
+  noUser: { foreign: /unable to find user/i, shown: 'the user or group does not exist' },
+  noGroup: { foreign: /unable to find group/i, shown: 'the user or group does not exist' },
+  noBindSource: {
+    foreign: /bind source path does not exist/i,
+    shown: 'the source of a bind mount does not exist',
+  },
+  template: { foreign: /expanding |failed to expand/i, shown: 'a template cannot be expanded' },
+  notExecutable: { foreign: /exec: "/i, shown: 'the command is missing or not executable' },
+  awaitsSecret: {
+    text: 'waiting for secret {name} from a manager',
+    shown: 'waits for a secret or config from a manager',
+  },
+  awaitsConfig: {
+    text: 'waiting for config {name} from a manager',
+    shown: 'waits for a secret or config from a manager',
+  },
+  awaitsPredecessor: { text: 'waiting for the previous task to stop using the volumes' },
+  needsEngine: {
+    text: 'image {image} needs a container engine, and this node has none: start one or use the image host',
+    shown: 'the node has no container engine',
+  },
+  oldEngine: {
+    text: "{option} needs Docker {needed}, and this node's engine is {found}: upgrade the engine or remove the option",
+    shown: 'the container engine is too old for an option',
+  },
+  builtImageLost: {
+    text: "no node can supply the built image{why}: run 'shoal stack deploy' again where its source is",
+    shown: 'no node can supply the built image',
+  },
+  wrongPlatform: {
+    text: 'the image is for {platform}, but this node is {own}: build it for that platform, or constrain the service by node.platform.arch',
+    shown: 'the image is for another platform',
+  },
+  imageRefused: {
+    foreign: /pull access denied|unauthorized/i,
+    shown: 'the registry refused access to the image',
+  },
+  imageNotFound: {
+    foreign: /no such image|manifest (?:unknown|for)/i,
+    shown: 'the image was not found',
+  },
+  imageUnresolved: { foreign: /resolve reference/i, shown: 'the image cannot be pulled' },
+  imageUnsupplied: {
+    text: 'no other node can supply the image{why}: make its registry reachable, or correct the image',
+    shown: 'the image cannot be pulled',
+  },
+  ...IMAGE_PROGRESS,
+  pullFailed: { foreign: /pull|registry|\/v2\//i, shown: 'the image cannot be pulled' },
+  engineAway: { foreign: /container engine/i, shown: 'the container engine is not available' },
+  deviceDriver: {
+    foreign: /could not select device driver|unresolvable CDI/i,
+    shown: 'the container engine does not know a device',
+  },
+  unplugged: { text: 'a device of the task was unplugged' },
+  nodeDown: {
+    text: "node {node} is down: this is the task's last known state",
+    shown: 'its node is down: this is the last known state',
+  },
+  notAccepted: {
+    text: 'node {node} has not accepted the task: check its agent, and the control port (2377/tcp by default) and the MTU on its path to the managers',
+    shown: 'its node has not accepted the task',
+  },
+  nodeDeleted: {
+    text: 'Task belonged to a node that has been deleted',
+    shown: 'its node has been deleted',
+  },
+  noncompliant: { text: 'assigned node no longer meets constraints' },
+  noAddress: {
+    text: 'no available IPv{family} address is left on network {network}',
+    shown: 'a network has no free address',
+  },
+  notAttached: {
+    text: 'networks not attached{why}',
+    shown: 'its networks were not attached in time',
+  },
+  portInUse: {
+    foreign: /is in use on this node|port is already allocated/i,
+    shown: 'the port is in use on this node',
+  },
+  portUnopened: { foreign: /cannot be opened/i, shown: 'the port cannot be opened' },
+  updatePaused: afterFailure('update paused'),
+  updateRolledBack: afterFailure('update rolled back'),
+  rollbackPaused: afterFailure('rollback paused'),
+  rollbackRefused: {
+    text: 'the spec before cannot be used any more: {why}',
+    shown: 'the previous spec cannot be used any more',
+  },
+  mount: {
+    foreign: /\b(?:mount(?:s|ing)?|volumes?|tmpfs)\b/,
+    shown: 'a mount or volume cannot be set up',
+  },
+  setUp: {
+    text: '{what}: cannot be set up',
+    foreign: /mount|volume|tmpfs/i,
+    shown: 'a mount or volume cannot be set up',
+  },
+  logOption: { foreign: /log driver|max-size|max-file/i, shown: 'a log option is invalid' },
+  sysctl: { foreign: /sysctl|\/proc\/sys\//i, shown: 'a sysctl is invalid' },
+  ulimit: { foreign: /ulimit/i, shown: 'a ulimit is invalid' },
+  capability: { foreign: /capability/i, shown: 'a capability is invalid' },
+  signal: { foreign: /invalid signal/i, shown: 'the stop signal is invalid' },
+  hostName: {
+    foreign: /invalid (?:hostname|hosts|dns)/i,
+    shown: 'a host name or DNS setting is invalid',
+  },
+  diskFull: { foreign: /no space left on device/i, shown: 'no space left on device' },
+  denied: { foreign: /permission denied/i, shown: 'permission denied' },
+  noFile: { foreign: /no such file or directory/i, shown: 'no such file or directory' },
+  unsupported: { foreign: /not support/i, shown: 'an option is not supported on the node' },
+  pending: { text: 'pending task scheduling' },
+  assigned: { text: 'scheduler assigned task to node' },
+  confirmed: { text: 'scheduler confirmed task can run on preassigned node' },
+  awaitsAddresses: { text: 'waiting for addresses' },
+  enforced: { text: 'task rejected by constraint enforcer' },
+  updating: { text: 'update in progress' },
+  updated: { text: 'update completed' },
+  rolledBack: { text: 'rollback completed' },
+  rollbackRequested: { text: 'manually requested rollback' },
+} as const satisfies Record<string, Wording>;
+
+export type CauseCode = keyof typeof CAUSES;
+
+function afterFailure<What extends string>(what: What) {
+  return {
+    text: `${what} due to failure or early termination of task {task}`,
+    shown: `${what} after a task failed`,
+  } as const;
+}
+
+/** These texts contain another one. */
+const FRAMES = {
+  noNode: { text: 'no suitable node ({obstacles})' },
+  noNodeAtAll: { text: 'no suitable node' },
+  exit: { text: 'task: non-zero exit ({exitCode}){cause}' },
+  lastFailure: { text: 'the last task failed: {error}' },
+  blocked: { text: '{error}: check {constraints}' },
+  taskNote: { text: '{state} ({error})' },
+  nodeNote: { text: '{before} → {after}' },
+} as const;
+
+const REASONS = { ...DATA_WAITS, ...CAUSES, ...FRAMES };
+type Reasons = typeof REASONS;
+type Written = {
+  [Code in keyof Reasons]: Reasons[Code] extends { text: string } ? Code : never;
+}[keyof Reasons];
+
+export function writeReason<Code extends Written>(
+  code: Code,
+  ...[fields]: FieldArguments<Reasons[Code]['text']>
+): string {
+  return writeSentence(REASONS[code].text, fields);
+}
+
+/** Returns the fields if the whole text is this reason. */
+export const readReason = <Code extends Written>(code: Code, text = '') =>
+  readSentence<Reasons[Code]['text']>(REASONS[code].text, text);
+
+export const writeNoNode = (obstacles: string): string =>
+  obstacles === '' ? writeReason('noNodeAtAll') : writeReason('noNode', { obstacles });
+
+/** The scheduler's reason for a pending task. */
+export interface Unplaced {
+  /** A preassigned task, as that of a global service, has only the obstacle of its own node. */
+  readonly code: 'noNode' | 'ownNode' | DataWaitCode;
+  /** The most frequent one comes first. Those of a newer release are left out. */
+  readonly obstacles: readonly NodeObstacle[];
+}
+
+export function readUnplaced(text = ''): Unplaced | undefined {
+  if (text === '') return undefined;
+  const split = (list = '') => list.split('; ').flatMap(readObstacle);
+  const noNode = readReason('noNode', text);
+  if (noNode || readReason('noNodeAtAll', text))
+    return { code: 'noNode', obstacles: split(noNode?.obstacles) };
+  const code = readDataWait(text);
+  if (code) return { code, obstacles: split(readReason('dataNodeUnfit', text)?.obstacles) };
+  const obstacles = [readObstacle(text)].flat();
+  return obstacles.length === 0 ? undefined : { code: 'ownNode', obstacles };
+}
+
+export const hasObstacle = (text: string | undefined, code: ObstacleCode): boolean =>
+  readUnplaced(text)?.obstacles.some((one) => one.code === code) === true;
+
+export function readDataWait(text: string | undefined): DataWaitCode | undefined {
+  if (text === undefined) return undefined;
+  return (Object.keys(DATA_WAITS) as DataWaitCode[]).find((code) => readReason(code, text));
+}
+
+export const isImageProgress = (message: string): boolean =>
+  Object.values(IMAGE_PROGRESS).some(({ text }) => readSentence(text, message));
+
+/** Returns the causes that an error or message names anywhere, the most specific one first. */
+export function findCauses(text = ''): CauseCode[] {
+  return (Object.keys(CAUSES) as CauseCode[]).filter((code) => {
+    const { text: template, foreign }: Wording = CAUSES[code];
+    return foreign?.test(text) || (template !== undefined && containsSentence(template, text));
+  });
+}
