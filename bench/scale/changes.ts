@@ -18,6 +18,7 @@ import { ServiceTables } from '../../src/dataplane/services/kernel/core/service-
 import { PortTable } from '../../src/dataplane/services/ports/port-table.js';
 import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.js';
 import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
+import { PolicyRows } from '../../src/features/policy/node/policy-rows.js';
 import { RecordCore, type RecordInput } from '../../src/gossip/core/record-core.js';
 import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.js';
 import { memoryMaps } from './memory-maps.js';
@@ -177,6 +178,7 @@ export class SimulatedNode {
           vips.apply(update, 0);
         },
       },
+      followers: [(sources) => new PolicyRows(sources)],
       inherited: () => new Map(),
       nameServersOf: () => ({ requested: [] }),
       data: {

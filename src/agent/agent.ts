@@ -8,12 +8,7 @@ import { raiseDescriptorLimits } from '../base/io/descriptor-limits.js';
 import { protectFromOomKiller } from '../base/io/oom-score.js';
 import { Throttle } from '../base/io/throttle.js';
 import { plannedDataPathDriver, plannedIngressDriver } from '../data-process/driver-info.js';
-import { certificateRoutes } from '../features/https/node/certificate-routes.js';
-import { NodeImages } from '../features/images/node/node-images.js';
-import { jobRoutes } from '../features/jobs/node/job-routes.js';
-import { flowRoutes } from '../features/policy/node/routes.js';
-import { openVolumes } from '../features/volumes/node/routes.js';
-import type { LocalVolumes } from '../features/volumes/storage/local-volumes.js';
+import { NODE_FEATURES } from '../features/node.js';
 import { labelWarnings } from '../model/label-problems.js';
 import { benchRoutes } from '../tools/bench/node/routes.js';
 import { classicCommands } from '../tools/classic/node/classic-commands.js';
@@ -45,6 +40,7 @@ import { ServiceManager } from './host/service-manager.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
 import { createMetrics } from './metrics/agent-metrics.js';
 import { MetricsServer } from './metrics/metrics-server.js';
+import type { AgentHooks, FeatureServices } from './swarm/node-feature.js';
 import { SwarmNode } from './swarm/swarm-node.js';
 import { Runtimes } from './tasks/runtimes.js';
 
@@ -131,15 +127,6 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     onUpgrade: (...request: Parameters<ApiServer['onUpgrade']>) => api.onUpgrade(...request),
   };
   const throttle = config.transfers && new Throttle(config.transfers.bytesPerSecond);
-  const images = new NodeImages({
-    config,
-    engine,
-    throttle,
-    log: log.child({ part: 'images' }),
-    node: () => node,
-    upstream: (nodeId) => swarmNodes(node).upstream(nodeId),
-  });
-  const runtimes = await Runtimes.open(config, facts, engine, descriptors?.started, log, images);
   const node: SwarmNode = new SwarmNode({
     config,
     facts,
@@ -147,12 +134,26 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     log,
     onFatal,
     docker,
-    runtimes,
-    volumes: (): LocalVolumes => volumes.local,
+    runtimes: () => runtimes,
+    features: () => features,
     throttle,
-    pinImage: (image) => images.pin(image),
+    pinImage: async (image) => provided.pinImage?.(image) ?? image,
   });
-  const volumes = openVolumes({ config, node, nodes: swarmNodes(node), engine, log });
+  const nodes = swarmNodes(node);
+  const features: readonly AgentHooks[] = NODE_FEATURES.map((feature) =>
+    feature.open({ config, log, node, nodes, engine, throttle }),
+  );
+  const provided: FeatureServices = Object.assign({}, ...features.map(({ provides }) => provides));
+  const { imagePeers, prepareService, surveyVolumes } = provided;
+  const runtimes = await Runtimes.open(
+    config,
+    facts,
+    engine,
+    descriptors?.started,
+    log,
+    imagePeers,
+  );
+  runtimes.onChange(() => node.refreshRegistration());
   reloader.handle(['label', 'generic-resource'], ({ labels, genericResources }, isChanged) => {
     Object.assign(facts, { labels, genericResources });
     if (isChanged) node.active?.session.refreshRegistration();
@@ -171,17 +172,17 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   const overviews = new Overviews({
     config,
     node,
-    nodes: swarmNodes(node),
+    nodes,
     engine,
     hostRuntimeError: runtimes.hostError,
     limitProblems,
-    surveyVolumes: volumes.survey,
-    imageProblems: () => images.problems(),
+    features,
+    surveyVolumes,
     labels: () => facts.labels,
   });
-  const metrics = createMetrics(node, overviews);
+  const metrics = createMetrics(node, overviews, features);
   const backend = createBackend({
-    prepareService: volumes.prepareService,
+    prepareService,
     facts,
     plannedDriver: () => plannedDataPathDriver(config),
     ingressDriver: plannedIngressDriver(config),
@@ -200,7 +201,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     },
     metrics: () => metrics.text(),
   });
-  const page = new StatusPage(node, swarmNodes(node), overviews, backend);
+  const page = new StatusPage(node, nodes, overviews, backend);
   node.onActive.add((swarm) => page.record(swarm));
   const networks =
     engine &&
@@ -216,7 +217,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     dataDir: config.dataDir,
     log: log.child({ part: 'faults' }),
     node,
-    nodes: swarmNodes(node),
+    nodes,
     backend,
     emit: backend.emit,
     onParts: (parts) => overviews.setFaults(parts),
@@ -235,7 +236,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         ...createContainerBackend(node, engine, hostRuntime, networks),
         ports: taskPorts(node),
       },
-      nodes: swarmNodes(node),
+      nodes,
       routes: [
         ...benchRoutes(node),
         ...inspectRoutes({
@@ -245,13 +246,9 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
           publicOverview: () => overviews.get(publicReason),
         }),
         ...rebalanceRoutes(node),
-        ...jobRoutes(node),
-        ...certificateRoutes(node),
         ...taskPortRoutes(node),
-        ...volumes.routes,
-        ...images.routes,
+        ...features.flatMap(({ routes = [] }) => routes),
         ...faults,
-        ...flowRoutes(node, swarmNodes(node)),
         ...overviews.routes(),
         ...page.routes(),
         ...diagnoseRoutes({ config, node, runtimes, overviews, log }),
@@ -270,7 +267,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     await metricsServer?.close();
     networks?.close();
     await node.close();
-    await images.close();
+    for (const feature of features) await feature.close?.();
     await runtimes.close();
     engine?.close();
   };

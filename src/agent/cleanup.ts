@@ -6,7 +6,7 @@ import { silentLogger } from '../base/logger.js';
 import { savedTasks } from '../control/index.js';
 import { endProxies } from '../data-process/processes.js';
 import { HostState } from '../dataplane/host/index.js';
-import { ProxyFiles } from '../features/https/node/proxy-files.js';
+import { removeFeatureFiles } from '../features/node.js';
 import { FAULT_SOCKET } from '../model/fault-names.js';
 import { isHostImage } from '../model/host-image.js';
 import type { TaskId } from '../model/swarm-model.js';
@@ -140,7 +140,7 @@ async function removeWorkloads(
   // A mount point only where /run is not a tmpfs.
   spawnSync('umount', [secrets]);
   rmSync(secrets, { recursive: true, force: true });
-  new ProxyFiles(config.dataDir).keep(new Set());
+  removeFeatureFiles(config.dataDir);
   if (hasEngine || tasks.every(({ spec }) => isHostImage(spec.container.image))) return [];
   return [
     `the container engine does not respond, so containers of tasks are left: start it, then run: docker rm -f $(docker ps -aq --filter label=${OWNER_LABEL}=${id})`,

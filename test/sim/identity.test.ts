@@ -13,6 +13,7 @@ import {
   type EndpointRecord,
   encodeEndpointRecord,
 } from '../../src/dataplane/overlay/index.js';
+import { PolicyRows } from '../../src/features/policy/node/policy-rows.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { endpointOf, macOfEndpoint, NETWORK_ID, vtepAddressOf } from '../support/overlay.js';
 import { pick } from '../support/random-frames.js';
@@ -142,6 +143,7 @@ class Node {
       },
       attachments: { list: () => [...this.own.values()].map(({ attachment }) => attachment) },
       dataplane: { publish: (change) => writer.write(change) },
+      followers: [(sources) => new PolicyRows(sources)],
       inherited: () => new Map(),
       nameServersOf: () => ({ requested: [] }),
       data: this.data,

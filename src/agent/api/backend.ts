@@ -35,7 +35,7 @@ export interface BackendOptions {
   readonly node: SwarmNode;
   readonly classic: ClassicCommands;
   readonly reload: ApiBackend['reload'];
-  readonly prepareService: NonNullable<ApiBackend['prepareService']>;
+  readonly prepareService: ApiBackend['prepareService'];
   status(): unknown;
   metrics(): Promise<string>;
 }
@@ -73,7 +73,7 @@ export function createBackend(
 
   return {
     emit,
-    prepareService: options.prepareService,
+    ...(options.prepareService && { prepareService: options.prepareService }),
     get manager() {
       return node.active?.manager;
     },

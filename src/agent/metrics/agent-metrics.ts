@@ -1,9 +1,8 @@
 import { Metrics, type Sample } from '../../base/io/metrics.js';
 import { STATS_FIELDS } from '../../dataplane/io/index.js';
-import { addAddressMetrics } from '../../features/floating/node/address-metrics.js';
-import { addFlowMetrics } from '../../features/policy/node/flow-metrics.js';
 import type { ProblemList } from '../../tools/health/problems/index.js';
 import type { Overviews } from '../../tools/health/problems/node/overviews.js';
+import type { AgentHooks } from '../swarm/node-feature.js';
 import { vipOutliers } from '../swarm/status.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { addIngressMetrics } from './ingress-metrics.js';
@@ -43,18 +42,22 @@ const DRIVER_HELP: Readonly<Record<(typeof STATS_FIELDS)[number], string>> = {
 };
 
 /** Declares the agent's metrics. Those that dockerd also has use its names. */
-export function createMetrics(node: SwarmNode, overviews: Overviews): Metrics {
+export function createMetrics(
+  node: SwarmNode,
+  overviews: Overviews,
+  features: readonly AgentHooks[],
+): Metrics {
   const metrics = new Metrics();
   let problems: ProblemList | undefined;
   metrics.beforeRead = async () => {
     [problems] = await Promise.all([
       overviews.forScrape(),
       node.active?.data.refresh(),
-      node.active?.flows.refresh(),
+      ...features.map((feature) => feature.beforeScrape?.()),
     ]);
   };
   addProblemMetrics(metrics, () => problems);
-  addFlowMetrics(metrics, node);
+  for (const feature of features) feature.addMetrics?.(metrics);
   const active = () => node.active;
   const outliers = () => (node.active === undefined ? [] : vipOutliers(node.active));
   metrics.add({
@@ -206,7 +209,6 @@ export function createMetrics(node: SwarmNode, overviews: Overviews): Metrics {
     },
   });
   addIngressMetrics(metrics, () => active()?.ingress);
-  addAddressMetrics(metrics, () => active()?.data.facts.addresses ?? []);
   metrics.add({
     name: 'shoal_vip_ejections_total',
     help: 'Times that a task behind a VIP was ejected from load balancing, by service and network.',

@@ -17,20 +17,9 @@ import {
   type EndpointRecord,
   segmentMtuBytes,
 } from '../../dataplane/overlay/index.js';
-import { DeviceWatch } from '../../features/devices/node/node-devices.js';
-import { setFloatingRow } from '../../features/floating/node/floating.js';
-import { readRoutedPort } from '../../features/https/model/http-routes.js';
-import { NodeProxies } from '../../features/https/node/node-proxies.js';
-import { ProxyFiles } from '../../features/https/node/proxy-files.js';
-import { FlowRecorder } from '../../features/policy/node/flow-recorder.js';
-import { OutsideFlows } from '../../features/policy/node/outside-flows.js';
-import { TaskReach } from '../../features/policy/node/task-reach.js';
-import type { LocalVolumes } from '../../features/volumes/storage/local-volumes.js';
 import { Gossip } from '../../gossip/index.js';
 import { readCheck } from '../../model/check-labels.js';
-import { listNamedDevices } from '../../model/devices.js';
 import { readLabel } from '../../model/labels.js';
-import { isTerminal } from '../../model/service-model.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import { isRoutableIpv6 } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
@@ -52,7 +41,7 @@ import { PeerClient } from '../peers/peer-client.js';
 import { type NodeDocker, PeerServer } from '../peers/peer-server.js';
 import { EgressRuntime } from '../tasks/egress-runtime.js';
 import { EgressTasks } from '../tasks/egress-tasks.js';
-import { NodeTasks } from '../tasks/node-tasks.js';
+import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.js';
@@ -64,6 +53,7 @@ import { GossipSync } from './gossip-sync.js';
 import { InheritedView } from './inherited-view.js';
 import { LocalRoutes } from './local-routes.js';
 import { areInternal, attachableNetwork, findNetwork, type Underlay } from './networks.js';
+import type { AgentHooks, SwarmHooks } from './node-feature.js';
 import { NodePaths } from './node-paths.js';
 import { OwnRecords } from './own-records.js';
 import { Subscriptions } from './subscriptions.js';
@@ -88,7 +78,7 @@ export interface ActiveSwarmOptions {
   readonly docker?: NodeDocker;
   readonly throttle?: Throttle | undefined;
   readonly runtimes: Runtimes;
-  volumes(): LocalVolumes;
+  readonly features: readonly AgentHooks[];
 }
 
 const LEAVE_GOSSIP_MS = 2000;
@@ -122,14 +112,12 @@ export class ActiveSwarm implements SwarmParts {
   readonly encryption: EncryptionReport;
   readonly acknowledgements: NodeAcknowledgements;
   readonly routes: LocalRoutes;
-  readonly devices: DeviceWatch;
   readonly checks: NodeChecks;
   readonly paths: NodePaths;
   readonly ownLinks: OwnLinks;
   readonly timeline: Timeline;
   readonly endpoints: Endpoints;
-  readonly flows: FlowRecorder;
-  readonly httpProxies: NodeProxies;
+  readonly features: readonly SwarmHooks[];
   readonly #options: ActiveSwarmOptions;
   readonly #links: PortLinks;
   readonly #peerServer: PeerServer;
@@ -138,7 +126,6 @@ export class ActiveSwarm implements SwarmParts {
   readonly #ownRecords: OwnRecords;
   readonly #subscriptions: Subscriptions;
   readonly #tables: TablePublisher;
-  readonly #reach: TaskReach;
   readonly #unsubscribe: (() => void)[] = [];
   #tasks: NodeTasks | undefined;
   /** Shared by the ports that are added together. */
@@ -161,19 +148,6 @@ export class ActiveSwarm implements SwarmParts {
     this.#links = new PortLinks(data);
     this.#assignments = options.assignments;
     dataplane.move(address);
-    const apply = () =>
-      this.#usable([])
-        .then(() => data.flush())
-        .then(() => data.applied());
-    this.#reach = new TaskReach({
-      data,
-      apply: () => {
-        this.flows.takeOutside();
-        return apply();
-      },
-      assignments: () => this.#assignments,
-    });
-    this.egressTasks = new EgressTasks({ data, hostUpstreams, apply, reach: this.#reach });
     this.encryption = new EncryptionReport({
       session,
       log,
@@ -269,25 +243,6 @@ export class ActiveSwarm implements SwarmParts {
       confirmedAssignments: () => (session.isConfirmed ? this.#assignments : undefined),
     });
     this.endpoints = new Endpoints(this.#view, this.#ownRecords);
-    this.flows = new FlowRecorder({
-      dataDir: config.dataDir,
-      nodeId: self,
-      log,
-      take: () => data.call('takeCountedFlows'),
-      outside: new OutsideFlows(data),
-      mayHaveTraffic: () =>
-        data.rows.of('reach').size > 0 ||
-        this.attachments.list().some(({ assigned }) => assigned?.purpose !== 'ingress'),
-      networks: () => this.#assignments.networks,
-    });
-    this.httpProxies = new NodeProxies({
-      attachments: this.attachments,
-      files: new ProxyFiles(config.dataDir),
-      log,
-      assignments: () => this.#assignments,
-      isConfirmed: () => session.isConfirmed,
-      usable: (networkIds) => this.#usable(networkIds),
-    });
     this.#gossipSync = new GossipSync(gossip, self, session);
     this.#subscriptions = new Subscriptions({
       records: gossip.records,
@@ -308,11 +263,6 @@ export class ActiveSwarm implements SwarmParts {
       },
     });
     this.ingress.mayAttach = (network) => this.routes.mayAttachHost(network);
-    this.devices = new DeviceWatch({
-      cdiFolders: config.cdiFolders,
-      log,
-      onChange: () => session.refreshRegistration(),
-    });
     this.checks = new NodeChecks({
       seed: randomInt(2 ** 32),
       checkOf: (serviceId) => {
@@ -339,6 +289,13 @@ export class ActiveSwarm implements SwarmParts {
     this.ownLinks = new OwnLinks([saved.advertise.address, address], () =>
       this.paths.setLinkMtu(readMtuBytes(this.underlay.address, this.#assignments)),
     );
+    this.features = options.features.flatMap((feature) => feature.join?.(this) ?? []);
+    this.egressTasks = new EgressTasks({
+      data,
+      hostUpstreams,
+      apply: () => this.applyRows(),
+      hooks: this.features.flatMap(({ egress }) => egress ?? []),
+    });
     this.#tables = new TablePublisher({
       self,
       underlay: this.underlay,
@@ -355,6 +312,7 @@ export class ActiveSwarm implements SwarmParts {
       ingress: this.ingress,
       checks: this.checks,
       acknowledgements: this.acknowledgements,
+      followers: this.features.flatMap(({ followTables }) => followTables ?? []),
       onPublished: () => this.endpoints.changed(),
     });
   }
@@ -398,7 +356,7 @@ export class ActiveSwarm implements SwarmParts {
     const swarm = new ActiveSwarm(options, gossip, data);
     swarm.#subscribe();
     await swarm.attachments.restore();
-    await swarm.#watchDevices();
+    for (const feature of swarm.features) await feature.beforeTasks?.();
     swarm.#openTasks();
     swarm.encryption.start();
     void swarm.#markComplete();
@@ -425,7 +383,7 @@ export class ActiveSwarm implements SwarmParts {
     const attachment = await this.attachments.attach(request);
     if (request.egress === true) await this.#addEgress(attachment);
     if (this.gossip.members().length > 1) await delay(RECORD_HEAD_START_MS);
-    await this.#usable([attachment.networkId]);
+    await this.usable([attachment.networkId]);
     return attachment;
   }
 
@@ -469,23 +427,18 @@ export class ActiveSwarm implements SwarmParts {
 
   /** Stops the tasks, deletes the attachments, and announces the departure to the other members. */
   async leave(): Promise<void> {
-    await this.#leaveAddresses();
+    for (const feature of this.features) await feature.beforeTasksStop?.();
     await this.#stop(true);
     await this.gossip.leave(LEAVE_GOSSIP_MS);
   }
 
-  /** Hands over the floating addresses and stops the tasks, because the host shuts down. */
+  /** Stops the tasks, because the host shuts down. */
   async shutDown(): Promise<void> {
-    await this.#leaveAddresses();
+    for (const feature of this.features) await feature.beforeTasksStop?.();
     await this.#tasks?.shutDown();
     // Without this report the managers wait for the node as for one whose link is down.
     const isAwaited = this.session.hasQuorum && this.#assignments.nodes.length > 1;
     if (isAwaited) await this.session.reportShutdown(LEAVE_GOSSIP_MS).catch(() => {});
-  }
-
-  async #leaveAddresses(): Promise<void> {
-    if (this.data.rows.one('floating') !== undefined)
-      await this.data.call('leaveAddresses').catch(() => {});
   }
 
   /** Tasks keep running and their records stay published; attachments are restored at the next start. */
@@ -505,10 +458,8 @@ export class ActiveSwarm implements SwarmParts {
     // Stop the tasks before the attachments go, because tasks may use the network while they stop.
     if (forget) await this.#tasks?.leave(LEAVE_TASKS_MS);
     else await this.#tasks?.close();
-    this.httpProxies.close(forget);
+    for (const feature of this.features) feature.close?.(forget);
     this.checks.close();
-    this.devices.close();
-    this.flows.close(forget);
     this.routes.close();
     this.ownLinks.close();
     this.#subscriptions.close();
@@ -556,8 +507,6 @@ export class ActiveSwarm implements SwarmParts {
     this.#subscriptions.update();
     this.dataplane.setRing(assignments.gossipKeys);
     this.encryption.update();
-    void this.#watchDevices();
-    setFloatingRow(this.data, this.identity.nodeId, assignments);
     this.host.reservePorts(reservedPorts(assignments, this.#options.config.gossipPort));
     if (networks !== assignments.networks)
       void this.attachments.reconcile(({ saved }) =>
@@ -570,16 +519,8 @@ export class ActiveSwarm implements SwarmParts {
       const service = services.get(id);
       return service && toTargetPorts(service.ports);
     });
-    this.#reach.update();
-    this.httpProxies.update();
+    for (const feature of this.features) feature.onAssignments?.();
     this.#tables.schedule();
-  }
-
-  /** A task with an older spec may need a device that no service names any more. */
-  #watchDevices(): Promise<void> {
-    const { cluster, tasks } = this.#assignments;
-    const specs = tasks.filter(({ status }) => !isTerminal(status.state)).map(({ spec }) => spec);
-    return this.devices.setNames([...(cluster.devices ?? []), ...listNamedDevices(specs)]);
   }
 
   #onMembers(): void {
@@ -628,8 +569,13 @@ export class ActiveSwarm implements SwarmParts {
     await this.host.repeat();
   }
 
-  /** Resolves when new endpoints on these networks can resolve names and reach their peers. */
-  async #usable(networkIds: readonly string[]): Promise<void> {
+  async applyRows(): Promise<void> {
+    await this.usable([]);
+    this.data.flush();
+    await this.data.applied();
+  }
+
+  async usable(networkIds: readonly string[]): Promise<void> {
     await this.#subscriptions.joined(networkIds);
     if (!this.#tables.isCurrent) this.#tables.publish();
     // A receiver that still knows the last holder of the address would judge the new endpoint as that one.
@@ -702,6 +648,7 @@ export class ActiveSwarm implements SwarmParts {
   #openTasks(): void {
     const { config, session, runtimes, log, identity } = this.#options;
     const { hostname, dataDir } = config;
+    const hooks = this.features.flatMap(({ tasks }) => tasks ?? []);
     this.#tasks = new NodeTasks(this.#assignments, {
       dataDir,
       runtimes: runtimes.all.map((runtime) =>
@@ -727,19 +674,18 @@ export class ActiveSwarm implements SwarmParts {
         hasOthers: () => this.gossip.members().length > 1,
         acknowledgements: this.acknowledgements,
         portsOf: (serviceId) => this.#service(serviceId)?.ports ?? [],
-        routedPortOf: (serviceId) => readRoutedPort(this.#service(serviceId)?.labels ?? {}),
+        routedPortOf: (serviceId) =>
+          askTaskHooks(hooks, (one) => one.routedPort?.(this.#service(serviceId)?.labels ?? {})),
         listeningPorts,
         countClients,
         onUnwire: (taskId) => this.#ownRecords.withdrawTask(taskId),
         drainMs: (serviceId) => readLabel('shoal.drain', this.#service(serviceId)?.labels ?? {}),
-        usable: (networkIds) => this.#usable(networkIds),
+        usable: (networkIds) => this.usable(networkIds),
       }),
       publish: (id, published) =>
         this.ingress.setHostPorts(id, published === undefined ? [] : listHostModePorts(published)),
       node: { id: identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE },
-      devices: this.devices,
-      volumes: this.#options.volumes(),
-      httpProxies: this.httpProxies,
+      hooks,
       dataPathAddress: () => this.underlay.address,
       log,
     });

@@ -61,7 +61,7 @@ export function findWarnings(swarm: SwarmParts, conflicts = swarm.routes.conflic
   return [
     as('clock_skew', session.clock.problem),
     as('subnet_overlap', conflicts),
-    as('cdi_invalid', swarm.devices.problems()),
+    swarm.features.flatMap((feature) => feature.warnings?.() ?? []),
     as('task_blocked', tasks?.problems()),
     facts.hostProblems.flatMap(({ owner, problem }) =>
       as(owner === GUARD_OWNER ? 'data_port_open' : 'host_state', problem),

@@ -14,8 +14,7 @@ import {
 } from '../../control/index.js';
 import { endProxies } from '../../data-process/processes.js';
 import { HostState } from '../../dataplane/host/index.js';
-import { ProxyFiles } from '../../features/https/node/proxy-files.js';
-import type { LocalVolumes } from '../../features/volumes/storage/local-volumes.js';
+import { removeFeatureFiles } from '../../features/node.js';
 import { managerStarting, SwarmError } from '../../model/swarm-error.js';
 import type { NodeAvailability } from '../../model/swarm-model.js';
 import { discoveryLabel } from '../../tools/classic/index.js';
@@ -45,6 +44,7 @@ import { LocalManager } from './local-manager.js';
 import { ingressHint, underlayRoutes } from './local-routes.js';
 import { gossipAddress, watchManagers } from './manager-hints.js';
 import { ManagerRole } from './manager-role.js';
+import type { AgentHooks } from './node-feature.js';
 import { registrationOf } from './registration.js';
 import { describeDataPath, describeSwarm, NO_SWARM, warningsOf } from './status.js';
 import type { OwnNode, SwarmParts } from './swarm-view.js';
@@ -66,8 +66,9 @@ export interface SwarmNodeOptions {
   readonly docker?: NodeDocker;
   readonly throttle?: Throttle | undefined;
   readonly pinImage?: (image: string) => Promise<string>;
-  readonly runtimes: Runtimes;
-  volumes(): LocalVolumes;
+  /** The runtimes and the features are opened after the node, and before its first operation. */
+  runtimes(): Runtimes;
+  features(): readonly AgentHooks[];
 }
 
 type Phase =
@@ -118,7 +119,6 @@ export class SwarmNode implements OwnNode {
       queue: (work) => this.#queue(work),
       isActive: (swarm) => this.active === swarm,
     });
-    options.runtimes.onChange(() => this.#session?.refreshRegistration());
     const saved = options.state.swarm;
     // Set the phase before `restore` runs, because an `init` or `join` request may arrive first and must be refused.
     this.#phase =
@@ -127,6 +127,11 @@ export class SwarmNode implements OwnNode {
 
   onManager(listener: (manager: Manager) => void): void {
     this.#local.onManager(listener);
+  }
+
+  /** Sends the node's description again, also while the swarm is not active yet. */
+  refreshRegistration(): void {
+    this.#session?.refreshRegistration();
   }
 
   get active(): ActiveSwarm | undefined {
@@ -363,8 +368,12 @@ export class SwarmNode implements OwnNode {
         throw managerLeave(false);
       } else {
         const { runtimes, state, config, log } = this.#options;
-        await removeLeftovers(runtimes.all, state.attachments, new HostState(config.dataDir, log));
-        new ProxyFiles(config.dataDir).keep(new Set());
+        await removeLeftovers(
+          runtimes().all,
+          state.attachments,
+          new HostState(config.dataDir, log),
+        );
+        removeFeatureFiles(config.dataDir);
       }
       await this.#local.close();
       await this.#forget();
@@ -459,9 +468,9 @@ export class SwarmNode implements OwnNode {
       labels: { ...facts.labels, ...Object.fromEntries(groups), ...this.active?.paths.labels },
       routes: underlayRoutes(this.#options.state),
       encryption: this.active?.encryption.value,
-      devices: this.active?.devices.value,
+      ...Object.assign({}, ...(this.active?.features.map((one) => one.describe?.()) ?? [])),
     };
-    return registrationOf(config, grouped, runtimes, addresses, availability);
+    return registrationOf(config, grouped, runtimes(), addresses, availability);
   }
 
   async #join(
@@ -538,14 +547,14 @@ export class SwarmNode implements OwnNode {
         session,
         assignments,
         onFatal,
-        runtimes,
-        volumes: this.#options.volumes,
+        runtimes: runtimes(),
+        features: this.#options.features(),
         throttle: this.#options.throttle,
         ...(docker === undefined ? {} : { docker }),
       });
       this.#phase = { kind: 'active', swarm };
       // The registrations so far could not include what the swarm found while it opened.
-      if (swarm.devices.value !== undefined) session.refreshRegistration();
+      if (swarm.features.some((one) => one.describe?.())) session.refreshRegistration();
       extraManagers = watchManagers(swarm, config.linkProfile === 'wan', log);
       this.#follow(swarm, saved);
       for (const listener of this.onActive) listener(swarm);

@@ -2,10 +2,9 @@
 import type { AttachRequest, DetachRequest, LocalAttachment, LocalSwarm } from '../../api/index.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
-import type { DeviceWatch } from '../../features/devices/node/node-devices.js';
-import type { NodeProxies } from '../../features/https/node/node-proxies.js';
-import type { FlowRecorder } from '../../features/policy/node/flow-recorder.js';
 import type { Gossip } from '../../gossip/index.js';
+import type { ProblemCode } from '../../model/problem-codes.js';
+import type { NodeReport } from '../../tools/health/problems/index.js';
 import type { OwnLinks } from '../host/own-links.js';
 import type { Attachments } from '../network/attachments.js';
 import type { NodeDataplane } from '../network/dataplane.js';
@@ -38,7 +37,7 @@ export interface SwarmParts {
   readonly dataplane: NodeDataplane;
   readonly underlay: Underlay;
   readonly paths: NodePaths;
-  readonly attachments: Pick<Attachments, 'list'>;
+  readonly attachments: Pick<Attachments, 'list' | 'addAssigned' | 'removeAssigned'>;
   readonly endpoints: Endpoints;
   readonly ingress: NodeIngress;
   readonly host: HostClient;
@@ -50,13 +49,29 @@ export interface SwarmParts {
   readonly routes: LocalRoutes;
   readonly ownLinks: Pick<OwnLinks, 'list'>;
   readonly timeline: Timeline;
-  readonly devices: DeviceWatch;
-  readonly flows: FlowRecorder;
-  readonly httpProxies: NodeProxies;
+  readonly features: readonly FeatureReports[];
   /** Resolves when names resolve in the namespace and peers can reach it. */
   attach(request: AttachRequest): Promise<LocalAttachment>;
   detach(request: DetachRequest): Promise<readonly LocalAttachment[]>;
+  /** Resolves when new endpoints on these networks can resolve names and reach their peers. */
+  usable(networkIds: readonly string[]): Promise<void>;
+  /** Resolves when the data process has applied the rows that were set. */
+  applyRows(): Promise<void>;
   recordStats(): RecordStats;
+}
+
+/** A sentence of the form `what is wrong: what to do`, with its code in the list of problems. */
+export interface Warning {
+  readonly code: ProblemCode;
+  readonly text: string;
+}
+
+/** What a feature tells the tools about its part of the swarm on this node. */
+export interface FeatureReports {
+  /** Returns the warnings that `docker info` prints too. */
+  warnings?(): readonly Warning[];
+  /** Returns the feature's fields of the node's report. Only a request calls it, so import its code here. */
+  report?(): Promise<Partial<NodeReport>>;
 }
 
 /** The assignments, the node's manager, and the named parts. */

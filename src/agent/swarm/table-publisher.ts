@@ -8,8 +8,8 @@ import {
   decodeEndpointRecord,
   IncrementalTables,
   type OwnerState,
+  type TablesChange,
 } from '../../dataplane/overlay/index.js';
-import { PolicyRows } from '../../features/policy/node/policy-rows.js';
 import type { ServiceEntry } from '../../model/service-model.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
 import type { AgentConfig } from '../host/config.js';
@@ -40,6 +40,28 @@ const HOST_REFRESH_MS = 5000;
 
 const decoder = new TextDecoder();
 
+export interface TableSources {
+  readonly data: Pick<DataClient, 'set'>;
+  readonly assignments: () => Pick<Assignments, 'cluster' | 'tasks'>;
+  /** The networks that this node takes part in, by id. */
+  readonly networks: ReadonlyMap<string, NetworkObject>;
+}
+
+/** A feature's rows that must change in the same update as the forwarding tables. */
+export interface TableFollower {
+  /** A network was joined, left or changed. */
+  networksChanged(): void;
+  setService(before: ServiceEntry | undefined, after: ServiceEntry | undefined): void;
+  /** `undefined` removes the endpoint. Its network is among `networks` already. */
+  setEndpoint(id: string, endpoint: TableEndpoint | undefined, isLocal: boolean): void;
+  /** Writes the rows that have changed. They are flushed together with `change`. */
+  write(change: TablesChange): void;
+  /** Returns whether something on the network is protected. */
+  hasPolicyOn(networkId: string): boolean;
+}
+
+export type FollowTables = (sources: TableSources) => TableFollower;
+
 export interface TablePublisherOptions {
   /** Id of this node. */
   readonly self: string;
@@ -62,6 +84,7 @@ export interface TablePublisherOptions {
   readonly paths: Pick<NodePaths, 'adapt' | 'noteRecord'>;
   readonly ingress: Pick<NodeIngress, 'update' | 'flush'>;
   readonly checks: Pick<NodeChecks, 'update'>;
+  readonly followers: readonly FollowTables[];
   readonly onPublished?: () => void;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'tablesPublished'>;
 }
@@ -86,7 +109,7 @@ export class TablePublisher {
   readonly #options: TablePublisherOptions;
   readonly #tables: IncrementalTables;
   readonly #backends = new IngressBackends();
-  readonly #policy: PolicyRows;
+  readonly #followers: readonly TableFollower[];
 
   readonly #members = new Map<string, OwnerState>();
   readonly #networks = new Map<string, NetworkObject>();
@@ -127,7 +150,8 @@ export class TablePublisher {
       staticVteps: staticVteps.map(({ port, ...vtep }) => ({ ...vtep, udpPort: port })),
     });
     this.#tables.setOwnAddresses(options.ownAddresses());
-    this.#policy = new PolicyRows({ data: options.data, assignments, networks: this.#networks });
+    const sources = { data: options.data, assignments, networks: this.#networks };
+    this.#followers = options.followers.map((follow) => follow(sources));
   }
 
   get stats(): RecordStats {
@@ -146,7 +170,7 @@ export class TablePublisher {
 
   /** Returns whether something on the network was protected at the last pass. */
   hasPolicyOn(networkId: string): boolean {
-    return this.#policy.hasPolicyOn(networkId);
+    return this.#followers.some((one) => one.hasPolicyOn(networkId));
   }
 
   /** Members, assignments, attachments or subscriptions have changed. */
@@ -199,7 +223,7 @@ export class TablePublisher {
     this.#changedOwners.clear();
     const change = this.#tables.takeChange();
     for (const { id, after } of this.#backends.takeChanges(change)) data.set('backends', id, after);
-    this.#policy.write(change);
+    for (const one of this.#followers) one.write(change);
     dataplane.publish(change);
     ingress.flush();
     this.#options.onPublished?.();
@@ -249,7 +273,7 @@ export class TablePublisher {
     );
     if (changes.length === 0) return;
     this.#tables.setNetworks(joined);
-    this.#policy.networksChanged();
+    for (const one of this.#followers) one.networksChanged();
     for (const { id, before, after } of changes) {
       if (after === undefined) this.#leave(id);
       else if (before === undefined) this.#join(after);
@@ -284,7 +308,7 @@ export class TablePublisher {
       for (const networkId of affected)
         this.#servicesByNetwork.set(networkId, id, current.includes(networkId));
       this.#setService(id, affected);
-      this.#policy.setService(before, after);
+      for (const one of this.#followers) one.setService(before, after);
     }
     this.#options.checks.update();
   }
@@ -329,7 +353,7 @@ export class TablePublisher {
     if (value !== undefined && record === undefined) this.#malformed.add(id);
     else this.#malformed.delete(id);
     this.#tables.setEndpoint(id, record && { owner, record });
-    this.#policy.setEndpoint(id, record, false);
+    for (const one of this.#followers) one.setEndpoint(id, record, false);
     const state = this.#members.get(owner);
     const endpoint = state === 'left' ? undefined : record && remoteEndpointOf(record, state);
     this.#options.data.set('records', id, record && decoder.decode(value));
@@ -378,7 +402,7 @@ export class TablePublisher {
       id,
       endpoint && { ...(port ?? endpoint), id, addresses: endpoint.addresses },
     );
-    this.#policy.setEndpoint(id, endpoint, true);
+    for (const one of this.#followers) one.setEndpoint(id, endpoint, true);
     this.#setName(networkId, id, namedEndpointOf(endpoint));
     this.#backends.set(
       id,

@@ -1,7 +1,15 @@
 import ipaddr from 'ipaddr.js';
 import type { DataClient } from '../../data-process/client.js';
-import type { TaskReach } from '../../features/policy/node/task-reach.js';
 import { currentIdentityOf } from '../host/namespaces.js';
+
+/** Lets a feature restrict what the tasks on the egress bridge may reach. */
+export interface EgressHooks {
+  add(taskId: string, netns: string): void;
+  remove(taskId: string): void;
+  /** Resolves when the task's rules are in force. @throws Error if they cannot be enforced, so that it does not start. */
+  confirm(taskId: string): Promise<void>;
+  isEnforced(taskId: string): boolean;
+}
 
 export interface EgressTasksDependencies {
   readonly data: Pick<DataClient, 'set' | 'inherited'>;
@@ -9,7 +17,7 @@ export interface EgressTasksDependencies {
   apply(): Promise<void>;
   /** The name servers in the host's resolv.conf. */
   hostUpstreams(): readonly string[];
-  readonly reach: Pick<TaskReach, 'add' | 'remove' | 'confirm' | 'isEnforced'>;
+  readonly hooks: readonly EgressHooks[];
 }
 
 interface EgressTask {
@@ -46,7 +54,9 @@ export class EgressTasks {
 
   /** Returns the namespaces of the running tasks that may reach everything. */
   namespaces(): string[] {
-    const open = [...this.#running].filter((id) => !this.#deps.reach.isEnforced(id));
+    const open = [...this.#running].filter(
+      (id) => !this.#deps.hooks.some((one) => one.isEnforced(id)),
+    );
     return open.flatMap((id) => this.#tasks.get(id)?.netns ?? []);
   }
 
@@ -57,7 +67,7 @@ export class EgressTasks {
   /** A task whose resolver is open keeps it, because its resolv.conf names it. */
   add(id: string, { netns, needsResolver }: EgressTask): void {
     this.#tasks.set(id, { netns, needsResolver: needsResolver || this.#resolvers.has(id) });
-    this.#deps.reach.add(id, netns);
+    for (const hooks of this.#deps.hooks) hooks.add(id, netns);
   }
 
   /**
@@ -70,9 +80,9 @@ export class EgressTasks {
       if (!this.#running.has(id) && !isAwaited(id)) this.stopped(id);
   }
 
-  /** Readies a task that is about to start. @throws Error if its label `shoal.reach` cannot be enforced. */
+  /** Readies a task that is about to start. @throws Error if its rules cannot be enforced. */
   async starting(id: string): Promise<void> {
-    await this.#deps.reach.confirm(id);
+    for (const hooks of this.#deps.hooks) await hooks.confirm(id);
     await this.started(id);
   }
 
@@ -111,6 +121,6 @@ export class EgressTasks {
   remove(id: string): void {
     this.stopped(id);
     this.#tasks.delete(id);
-    this.#deps.reach.remove(id);
+    for (const hooks of this.#deps.hooks) hooks.remove(id);
   }
 }

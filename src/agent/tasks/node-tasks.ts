@@ -1,18 +1,17 @@
 import { join } from 'node:path';
 import type { Assignments, ManagerSession } from '../../control/index.js';
-import { type FoundDevices, withDevices } from '../../features/devices/node/task-devices.js';
-import type { NodeProxies } from '../../features/https/node/node-proxies.js';
-import { describeUse } from '../../features/volumes/core/data-use.js';
-import { DataGuard, type DataGuardOptions } from '../../features/volumes/storage/data-guard.js';
+import type { DataUse, TaskData } from '../../model/data-identity.js';
 import { isTerminal, type TaskObject, taskName } from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
+import type { Labels, TaskId } from '../../model/swarm-model.js';
 import type { TemplateNode } from '../../model/templates.js';
 import {
   chooseRuntime,
+  type DataCheck,
   type LogRange,
   type LogRecord,
   type PublishedTask,
   type Runtime,
+  type RuntimeTask,
   stopForShutdown,
   type TaskNetworks,
   TaskWorker,
@@ -25,6 +24,32 @@ import { SocketMounts, type SocketPaths } from './socket-mounts.js';
 import { type CountedTask, readCounters } from './usage-counters.js';
 import { UsageSampler } from './usage-sampler.js';
 
+/** Lets a feature take part in the life of this node's tasks. */
+export interface TaskHooks {
+  /** Adds steps to the wiring of tasks. */
+  extendNetworks?(networks: TaskNetworks): TaskNetworks;
+  /** Changes what the runtime starts. @throws Error, whose message becomes the task's error. */
+  adapt?(runtimeTask: RuntimeTask, task: TaskObject): RuntimeTask;
+  /** Says what a task must wait for while the assignments are those from the disk. */
+  lacks?(task: TaskObject): string | undefined;
+  /** Returns an unpublished TCP port at which the tasks of a service with these labels get clients. */
+  routedPort?(labels: Labels): number | undefined;
+  /** Returns the local data of a task, which `checkData` then checks before the task starts. */
+  describeData?(task: TaskObject, assignments: Assignments): DataUse | undefined;
+  checkData?(check: DataCheck): Promise<{ readonly data: TaskData; readonly error?: string }>;
+  onEnded?(id: TaskId): void;
+  /** The worker stops following the tasks. May be called twice. */
+  close?(): void;
+}
+
+/** Returns the first answer that one of the hooks gives. */
+export function askTaskHooks<Answer>(
+  all: readonly TaskHooks[],
+  ask: (hooks: TaskHooks) => Answer | undefined,
+): Answer | undefined {
+  return all.reduce<Answer | undefined>((answer, hooks) => answer ?? ask(hooks), undefined);
+}
+
 export interface NodeTasksOptions {
   readonly dataDir: string;
   readonly runtimes: readonly Runtime[];
@@ -33,9 +58,7 @@ export interface NodeTasksOptions {
   readonly networks: TaskNetworks;
   publish(id: TaskId, published: PublishedTask | undefined): void;
   readonly node: TemplateNode;
-  readonly devices: FoundDevices;
-  readonly volumes: DataGuardOptions['volumes'];
-  readonly httpProxies: Pick<NodeProxies, 'extend' | 'mount' | 'lacks'>;
+  readonly hooks: readonly TaskHooks[];
   dataPathAddress(): string;
   readonly log: Log;
 }
@@ -50,7 +73,6 @@ export class NodeTasks {
   readonly #options: NodeTasksOptions;
   readonly #worker: TaskWorker;
   readonly #socketMounts: SocketMounts;
-  readonly #guard: DataGuard;
   readonly #kinds: ReadonlySet<Runtime['kind']>;
   readonly #unsubscribe: readonly (() => void)[];
   #assignments: Assignments;
@@ -58,34 +80,29 @@ export class NodeTasks {
   constructor(assignments: Assignments, options: NodeTasksOptions) {
     this.#options = options;
     this.#assignments = assignments;
-    const { runtimes, session, networks, publish, node, log, dataDir, httpProxies } = options;
+    const { runtimes, session, networks, publish, node, log, dataDir, hooks } = options;
     this.#kinds = new Set(runtimes.map(({ kind }) => kind));
     this.#socketMounts = new SocketMounts(options.sockets, node, log);
-    this.#guard = new DataGuard(options);
     this.#worker = TaskWorker.open(
       { ...WORKER_CONFIG, journalPath: taskJournalPath(dataDir) },
       {
         runtimes,
-        networks: httpProxies.extend(networks),
+        networks: hooks.reduce((inner, one) => one.extendNetworks?.(inner) ?? inner, networks),
         publish,
         log: log.child({ part: 'tasks' }),
-        runtimeTask: (task) =>
-          this.#socketMounts.mapSources(
-            withHello(
-              withDevices(
-                httpProxies.mount(runtimeTaskOf(task, node, this.#assignments), task),
-                task,
-                options.devices,
-              ),
-              node,
-            ),
-            task.serviceLabels,
-          ),
+        runtimeTask: (task) => {
+          const adapted = hooks.reduce(
+            (inner, one) => one.adapt?.(inner, task) ?? inner,
+            runtimeTaskOf(task, node, this.#assignments),
+          );
+          return this.#socketMounts.mapSources(withHello(adapted, node), task.serviceLabels);
+        },
         onRunning: (pids) => void this.#socketMounts.repair(this.#assignments.tasks, pids),
-        checkData: (check) => this.#guard.check(check),
+        checkData: (check) =>
+          askTaskHooks(hooks, (one) => one.checkData?.(check)) ?? Promise.resolve({ data: {} }),
         report: (reports) => {
           for (const { taskId, status } of reports)
-            if (isTerminal(status.state)) this.#guard.onEnded(taskId);
+            if (isTerminal(status.state)) for (const one of hooks) one.onEnded?.(taskId);
           session.reportTasks(reports);
         },
       },
@@ -130,7 +147,7 @@ export class NodeTasks {
   /** Closes the worker, and leaves the tasks running. */
   async close(): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
-    this.#guard.close();
+    for (const hooks of this.#options.hooks) hooks.close?.();
     await this.#worker.close();
   }
 
@@ -152,7 +169,7 @@ export class NodeTasks {
   async leave(timeoutMs: number): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     await this.#worker.leave(timeoutMs);
-    this.#guard.close();
+    for (const hooks of this.#options.hooks) hooks.close?.();
   }
 
   #running(): CountedTask[] {
@@ -169,16 +186,19 @@ export class NodeTasks {
     const tasks = assignments.tasks.map((task) => {
       // Tasks that need a secret that was not saved wait for a manager.
       const lacks = isConfirmed ? undefined : this.#lacks(task);
-      const service =
-        task.spec.container.mounts && assignments.services.find(({ id }) => id === task.serviceId);
-      const data = describeUse(task, service?.labels ?? task.serviceLabels);
+      const data = askTaskHooks(this.#options.hooks, (one) =>
+        one.describeData?.(task, assignments),
+      );
       return { task, data, ...this.#choose(task), ...(lacks !== undefined && { lacks }) };
     });
     this.#worker.assign(tasks, isConfirmed);
   }
 
   #lacks(task: TaskObject): string | undefined {
-    return missingBlobOf(task, this.#assignments) ?? this.#options.httpProxies.lacks(task);
+    return (
+      missingBlobOf(task, this.#assignments) ??
+      askTaskHooks(this.#options.hooks, (one) => one.lacks?.(task))
+    );
   }
 
   #choose({ spec }: TaskObject): ReturnType<typeof chooseRuntime> {

@@ -2,7 +2,6 @@ import { rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { CliError, usage } from '../../cli/error.js';
-import { ProxyFiles } from '../../features/https/node/proxy-files.js';
 import {
   agentRuns,
   endTasks,
@@ -333,10 +332,12 @@ export class Lab {
     await this.#stopUnrecordedAgents();
     await Promise.all(recorded.map(({ dataDir }) => endTasks(dataDir)));
     await removeWire(this.#prefix);
+    // Loaded on demand, so that other commands start faster.
+    const { removeFeatureFiles } = await import('../../features/node.js');
     for (const node of recorded) {
       rmSync(node.dataDir, { recursive: true, force: true });
       rmSync(node.socket, { force: true });
-      new ProxyFiles(node.dataDir).keep(new Set());
+      removeFeatureFiles(node.dataDir);
     }
     removeLabState(this.#dir);
     try {

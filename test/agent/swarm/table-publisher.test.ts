@@ -11,6 +11,7 @@ import type { NamespaceNames } from '../../../src/data-process/name-servers.js';
 import { Rows } from '../../../src/data-process/rows.js';
 import { encodeEndpointRecord, type TablesChange } from '../../../src/dataplane/overlay/index.js';
 import { IngressTasks } from '../../../src/dataplane/services/index.js';
+import { PolicyRows } from '../../../src/features/policy/node/policy-rows.js';
 import { endpointOf, portOf } from '../../support/overlay.js';
 
 const NETWORKS = ['a', 'b', 'ingress'];
@@ -98,6 +99,7 @@ function open(t: Test, inputs: Inputs) {
     },
     attachments: { list: () => [...inputs.attachments.values()] },
     dataplane: { publish: (change) => changes.push(change) },
+    followers: [(sources) => new PolicyRows(sources)],
     inherited: () => inputs.inherited,
     nameServersOf: () => ({ requested: [] }),
     data: {

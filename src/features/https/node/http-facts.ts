@@ -5,17 +5,40 @@ import {
   type NodeReport,
   type RouteFacts,
 } from '../../../tools/health/problems/index.js';
+import { ListenWatch } from '../../../tools/health/problems/node/listen-watch.js';
 import { evaluatePolicy, readPolicy } from '../../policy/index.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
-import { type HttpRoute, isProxy, readRoutes, toRoutedServices } from '../model/http-routes.js';
+import {
+  type HttpRoute,
+  isProxy,
+  readRoutedPort,
+  readRoutes,
+  toRoutedServices,
+} from '../model/http-routes.js';
+import type { NodeProxies } from './node-proxies.js';
 
-/** Reports the running tasks of the HTTP proxy on this node. */
-export function reportProxies(
-  swarm: SwarmView<'httpProxies' | 'tasks'>,
-): Pick<NodeReport, 'httpProxies'> {
-  const { httpProxies, assignments, tasks } = swarm;
+const routedTasks = new WeakMap<NodeProxies, ListenWatch>();
+
+/** Reports this node's tasks of the HTTP proxy, and its tasks that do not listen on the port of their routes. */
+export function reportHttp(
+  proxies: NodeProxies,
+  swarm: SwarmView<'attachments' | 'tasks'>,
+): Pick<NodeReport, 'deafRoutes' | 'httpProxies'> {
+  const watch =
+    routedTasks.get(proxies) ??
+    new ListenWatch(({ service }) => {
+      const { labels = {} } = swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
+      const port = readRoutedPort(labels);
+      return port === undefined ? [] : [port];
+    });
+  routedTasks.set(proxies, watch);
+  const deafRoutes = watch.find(swarm, new Set());
+  return { ...(deafRoutes.length > 0 && { deafRoutes }), ...reportProxies(proxies, swarm) };
+}
+
+function reportProxies(proxies: NodeProxies, { assignments, tasks }: SwarmView<'tasks'>) {
   const nameOf = (id: string) => assignments.networks.find((one) => one.id === id)?.spec.name ?? id;
-  const all = httpProxies.statuses().flatMap(({ taskId, status, unsettledMs }) => {
+  const all = proxies.statuses().flatMap(({ taskId, status, unsettledMs }) => {
     const task = assignments.tasks.find(({ id }) => id === taskId);
     const own = task && tasks?.status(task.id);
     if (task?.desiredState !== 'running' || own?.state !== 'running') return [];

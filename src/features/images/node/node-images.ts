@@ -1,13 +1,9 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import type { AgentConfig } from '../../../agent/host/config.js';
-import type { Engine } from '../../../agent/host/engine.js';
 import { onLinkTest } from '../../../agent/host/interfaces.js';
-import type { Log } from '../../../agent/host/log.js';
-import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
-import type { Route, SwarmNodes } from '../../../api/index.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.js';
+import type { Route } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
-import type { Throttle } from '../../../base/io/throttle.js';
 import { isBuiltImage, UPLOAD_PATHS } from '../../../model/images.js';
 import { isTerminal } from '../../../model/service-model.js';
 import { EngineImages, type ImageOrder, type ImagePeers } from '../../../runtime/index.js';
@@ -17,15 +13,6 @@ import { distributionRoute, pinImage } from './distribution.js';
 import type { ImageExchange } from './exchange.js';
 
 const TICK_MS = 60_000;
-
-interface Options {
-  readonly config: Pick<AgentConfig, 'dataDir' | 'linkProfile'>;
-  readonly node: () => OwnNode;
-  readonly upstream: SwarmNodes['upstream'];
-  readonly engine: Engine | undefined;
-  readonly throttle: Throttle | undefined;
-  readonly log: Log;
-}
 
 export function imageRoutes(open: () => Promise<ImageExchange>): Route[] {
   const paths = { ...UPLOAD_PATHS, ...PEER_PATHS };
@@ -54,14 +41,14 @@ export function imageRoutes(open: () => Promise<ImageExchange>): Route[] {
 export class NodeImages implements ImagePeers {
   readonly sharesPulls: boolean;
   readonly routes = [...imageRoutes(() => this.#open()), distributionRoute(() => this.#engine())];
-  readonly #options: Options;
+  readonly #options: AgentParts;
   readonly #folder: string;
   readonly #engineImages: EngineImages;
   #exchange: Promise<ImageExchange> | undefined;
   readonly #timer = setTimeout(() => void this.#tick(), TICK_MS).unref();
   #isClosed = false;
 
-  constructor(options: Options) {
+  constructor(options: AgentParts) {
     this.#options = options;
     this.#folder = join(options.config.dataDir, 'images');
     this.#engineImages = new EngineImages(() => options.engine?.socketPath);
@@ -80,7 +67,6 @@ export class NodeImages implements ImagePeers {
       );
   }
 
-  /** Adds its registry's digest to an image, if this node can learn it. Never rejects. */
   async pin(image: string): Promise<string> {
     const engine = this.#engine();
     if (engine === undefined) return image;
@@ -107,7 +93,7 @@ export class NodeImages implements ImagePeers {
 
   async #tick(): Promise<void> {
     try {
-      const services = this.#options.node().active?.manager?.services() ?? [];
+      const services = this.#options.node.active?.manager?.services() ?? [];
       const isUsed =
         this.#exchange !== undefined ||
         existsSync(this.#folder) ||
@@ -122,11 +108,12 @@ export class NodeImages implements ImagePeers {
   }
 
   #open(): Promise<ImageExchange> {
-    const { node, upstream, throttle, log } = this.#options;
-    const hasLeft = () => node().describe().state === 'inactive';
+    const { node, nodes, throttle, log } = this.#options;
+    const upstream = (nodeId: string) => nodes.upstream(nodeId);
+    const hasLeft = () => node.describe().state === 'inactive';
     const ownImages = () =>
-      node()
-        .active?.assignments.tasks.filter(({ desiredState }) => !isTerminal(desiredState))
+      node.active?.assignments.tasks
+        .filter(({ desiredState }) => !isTerminal(desiredState))
         .map(({ spec }) => spec.container.image) ?? (hasLeft() ? [] : undefined);
     this.#exchange ??= import('./exchange.js').then(
       ({ ImageExchange }) =>
@@ -141,8 +128,8 @@ export class NodeImages implements ImagePeers {
             hasLeft,
             ownImages,
             times: TIMES,
-            self: () => node().requireActive().identity.nodeId,
-            state: () => node().active?.manager,
+            self: () => node.requireActive().identity.nodeId,
+            state: () => node.active?.manager,
             peers: () => this.#peers(),
           },
         }),
@@ -152,7 +139,7 @@ export class NodeImages implements ImagePeers {
 
   /** Sites behind NAT often have the same subnet, but their nodes do not reach each other directly. */
   #peers(): ImagePeer[] {
-    const { active } = this.#options.node();
+    const { active } = this.#options.node;
     if (active === undefined) return [];
     const isOnLink = onLinkTest();
     const members = new Map(active.gossip.members().map((member) => [member.id, member]));

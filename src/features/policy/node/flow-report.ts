@@ -21,6 +21,7 @@ import {
   readPolicy,
   readReach,
 } from '../index.js';
+import type { FlowRecorder } from './flow-recorder.js';
 
 /** A denial is the policy at work, and is listed only while it goes on. */
 const RECENT_MS = 600_000;
@@ -28,7 +29,10 @@ const RECENT_MS = 600_000;
 const UNKNOWN_FLOWS_MIN = 100;
 
 /** Lists the flows that the present labels still refuse, so that a new rule ends its problem at once. */
-export function reportRefusedFlows({ flows, assignments }: SwarmView<'flows'>): RefusedFlow[] {
+export function reportRefusedFlows(
+  flows: FlowRecorder,
+  assignments: SwarmView['assignments'],
+): RefusedFlow[] {
   const { edges } = flows.read({ sinceMs: FLOW_WINDOW_MS }, ({ verdict }) => verdict !== 'allowed');
   if (edges.length === 0) return [];
   const evaluate = createEvaluator(assignments);
@@ -55,7 +59,7 @@ export function reportRefusedFlows({ flows, assignments }: SwarmView<'flows'>): 
     });
 }
 
-export function checkUncountedFlows({ flows }: SwarmView<'flows'>): Notice[] {
+export function checkUncountedFlows(flows: FlowRecorder): Notice[] {
   if (flows.read({ sinceMs: FLOW_WINDOW_MS }, () => false).uncounted === 0) return [];
   return [
     createNotice(

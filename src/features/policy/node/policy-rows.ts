@@ -1,7 +1,6 @@
 import { networkIdsOf, type TableEndpoint, vipsOn } from '../../../agent/swarm/table-inputs.js';
+import type { TableFollower, TableSources } from '../../../agent/swarm/table-publisher.js';
 import { MultiMap, setOrDelete } from '../../../base/collections.js';
-import type { Assignments } from '../../../control/index.js';
-import type { DataClient } from '../../../data-process/client.js';
 import {
   ANY_SOURCE,
   type IdentityPolicy,
@@ -11,7 +10,7 @@ import {
   type TablesChange,
 } from '../../../dataplane/overlay/index.js';
 import { NAMESPACE_LABEL, type ServiceEntry } from '../../../model/service-model.js';
-import type { Labels, NetworkObject } from '../../../model/swarm-model.js';
+import type { Labels } from '../../../model/swarm-model.js';
 import {
   type FindService,
   formatIdentity,
@@ -24,13 +23,6 @@ import {
   readPolicy,
   resolveSource,
 } from '../index.js';
-
-export interface PolicyRowsOptions {
-  readonly data: Pick<DataClient, 'set'>;
-  readonly assignments: () => Pick<Assignments, 'cluster' | 'tasks'>;
-  /** The networks that this node takes part in, by id. */
-  readonly networks: ReadonlyMap<string, NetworkObject>;
-}
 
 interface Place {
   readonly vni: number;
@@ -60,8 +52,8 @@ const macKey = ({ vni, mac }: Place) => `${vni} ${mac}`;
  * Derives the rows `identities` and `policies` of the data process. A changed endpoint costs one row. A changed service
  * costs its own policies, and those that name it if it appears, disappears or changes its stack.
  */
-export class PolicyRows {
-  readonly #options: PolicyRowsOptions;
+export class PolicyRows implements TableFollower {
+  readonly #options: TableSources;
   /** The key is the name. */
   readonly #services = new Map<string, ServiceEntry>();
   /** A removed service keeps its rules and its stack until its last task has ended. The key is its name. */
@@ -78,16 +70,14 @@ export class PolicyRows {
   readonly #changedIdentities = new Set<IdentityKey>();
   #swarm: Labels = {};
 
-  constructor(options: PolicyRowsOptions) {
+  constructor(options: TableSources) {
     this.#options = options;
   }
 
-  /** Returns whether something on the network is protected. */
   hasPolicyOn(networkId: string): boolean {
     return this.#rowsByNetwork.has(networkId);
   }
 
-  /** `undefined` removes the endpoint. Its network must be among `networks` already. */
   setEndpoint(id: string, endpoint: TableEndpoint | undefined, isLocal: boolean): void {
     const before = this.#claims.get(id);
     const after = endpoint && this.#claimOf(endpoint, isLocal);
@@ -110,13 +100,11 @@ export class PolicyRows {
       this.#onStackChanged(name);
   }
 
-  /** A network was joined, left or changed. */
   networksChanged(): void {
     for (const name of this.#services.keys()) this.#changedIdentities.add(serviceKey(name));
     for (const identity of this.#localByIdentity.keys()) this.#changedIdentities.add(identity);
   }
 
-  /** Writes the rows that have changed. They must be flushed together with `change`. */
   write({ update, published }: TablesChange): void {
     const swarm = this.#options.assignments().cluster.policyLabels ?? {};
     if (JSON.stringify(swarm) !== JSON.stringify(this.#swarm)) this.networksChanged();

@@ -21,6 +21,7 @@ import {
   type SwarmFlows,
   VERDICTS,
 } from '../index.js';
+import { findFlowRecorder } from './node-policy.js';
 import { listOpenEdges } from './open-connections.js';
 
 const ASK_MS_MAX = 4000;
@@ -103,11 +104,12 @@ export async function readOwnFlows(swarm: SwarmParts, params: URLSearchParams): 
   const isWanted = (edge: Edge) =>
     matchesFilter(filter, edge) &&
     (query.stack === undefined || inStack.has(edge.source) || inStack.has(edge.destination));
+  const recorder = findFlowRecorder(swarm);
   const [open] = await Promise.all([
     query.open === 'true' ? shareOpenEdges(swarm) : [],
-    swarm.flows.refresh(),
+    recorder.refresh(),
   ]);
-  const counted = swarm.flows.read(query, isWanted);
+  const counted = recorder.read(query, isWanted);
   return { ...counted, edges: [...counted.edges, ...open.filter(isWanted)] };
 }
 

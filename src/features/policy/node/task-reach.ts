@@ -1,4 +1,5 @@
 import { currentIdentityOf } from '../../../agent/host/namespaces.js';
+import type { EgressHooks } from '../../../agent/tasks/egress-tasks.js';
 import type { Assignments } from '../../../control/index.js';
 import type { DataClient } from '../../../data-process/client.js';
 import { readReach } from '../index.js';
@@ -11,7 +12,7 @@ export interface TaskReachDependencies {
 }
 
 /** Writes the rows `reach` for the local tasks on the egress bridge, from the label `shoal.reach`. */
-export class TaskReach {
+export class TaskReach implements EgressHooks {
   readonly #deps: TaskReachDependencies;
   /** The key is the task id. */
   readonly #namespaces = new Map<string, { readonly netns: string; readonly netnsId: string }>();
@@ -66,7 +67,6 @@ export class TaskReach {
     if (changes.length > 0) void apply();
   }
 
-  /** Resolves when the task's rules are in force. @throws Error if they cannot be enforced, so that it does not start. */
   async confirm(id: string): Promise<void> {
     const { data, apply } = this.#deps;
     const mode = data.rows.of('reach').get(id)?.mode;

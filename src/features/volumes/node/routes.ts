@@ -1,8 +1,7 @@
 import { machine } from 'node:os';
 import { join } from 'node:path';
 import * as z from 'zod';
-import type { AgentConfig } from '../../../agent/host/config.js';
-import type { Log } from '../../../agent/host/log.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import {
   ApiError,
@@ -12,8 +11,6 @@ import {
   type Reply,
   type Route,
   readBody,
-  type SwarmNodes,
-  type Upstream,
   watchClose,
 } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
@@ -22,17 +19,11 @@ import { VOLUME_RUNTIMES } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { isHostImage } from '../../../model/host-image.js';
 import { isVolumeName, PINS_LEVEL, type PinChange } from '../../../model/pins.js';
-import {
-  isTerminal,
-  type ServiceSpec,
-  type TaskStatus,
-  taskName,
-} from '../../../model/service-model.js';
+import { isTerminal, type TaskStatus, taskName } from '../../../model/service-model.js';
 import { expandContainer } from '../../../model/templates.js';
 import { LocalVolumes, type VolumeId } from '../storage/local-volumes.js';
 import { markAnswer, markRequest } from '../storage/marks.js';
 import { openEngineStore, openHostStore } from '../storage/stores.js';
-import { prepareService } from './existing-data.js';
 import { Handover, SUPERSEDE_MS } from './handover.js';
 import { NODE_VOLUMES_PATH, surveyPins, surveyVolumes } from './survey.js';
 
@@ -70,16 +61,8 @@ const pinChanges = z
   )
   .min(1);
 
-interface Sources {
-  readonly config: Pick<AgentConfig, 'dataDir'>;
-  readonly node: OwnNode;
-  readonly nodes: SwarmNodes;
-  readonly engine: Upstream | undefined;
-  readonly log: Log;
-}
-
-/** Returns the routes of `shoal volume`, and the check of a service's data that precedes its creation and its updates. */
-export function openVolumes({ config, node, nodes, engine, log }: Sources) {
+/** Opens this node's volumes, and returns them with the routes of `shoal volume`. */
+export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
   const hostStore = openHostStore(join(config.dataDir, 'host'));
   const engineStore = engine && openEngineStore(engine);
   const local = new LocalVolumes({
@@ -199,12 +182,7 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
       }),
     ),
   ];
-  return {
-    routes,
-    local,
-    survey,
-    prepareService: (spec: ServiceSpec) => prepareService(node.manager, spec, survey),
-  };
+  return { routes, local, survey };
 }
 
 /** A task that waits for its data is checked again before it starts. */

@@ -102,7 +102,7 @@ export class Examiner {
   /** The copies are only evidence, so an answer does not wait long for them: a later one gets what has arrived. */
   async #surveyVolumes(): Promise<Facts['volumes']> {
     this.#surveying ??= this.#sources
-      .surveyVolumes()
+      .surveyVolumes?.()
       .then(
         (found) => {
           this.#volumes = { found, atMs: performance.now() };

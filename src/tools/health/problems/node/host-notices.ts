@@ -36,10 +36,11 @@ export const toNotice = ({ cause: code, ...rest }: Finding): Notice => ({ code, 
 /** These notices apply in a swarm and outside. @param flushMs A flush was lately measured to take this long. */
 export async function findHostNotices(sources: ReportSources, flushMs = 0): Promise<Notice[]> {
   const { config, node, engine, limitProblems } = sources;
-  const [disk, certificate] = await Promise.all([
+  const [disk, certificate, ...ofFeatures] = await Promise.all([
     checkDisk(config.dataDir, flushMs).catch(() => []),
     // The listener goes on with the certificate that it has loaded.
     checkApiCertificate(config).catch(() => []),
+    ...sources.features.map((feature) => feature.warnings?.() ?? []),
   ]);
   return [
     ...checkState(sources),
@@ -47,7 +48,7 @@ export async function findHostNotices(sources: ReportSources, flushMs = 0): Prom
     ...checkHostRuntime(sources),
     ...nativeFindings(MISSING_PARTS).map(toNotice),
     ...limitProblems.map((text) => splitNotice('descriptor_limit', text)),
-    ...((await sources.imageProblems?.()) ?? []).map((text) => splitNotice('image_copy', text)),
+    ...ofFeatures.flat().map(({ code, text }) => splitNotice(code, text)),
     ...labelWarnings('agent', sources.labels()).map((text) =>
       createNotice(
         'label_ignored',

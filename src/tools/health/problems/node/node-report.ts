@@ -1,11 +1,5 @@
 import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { FULL_VERSION } from '../../../../base/io/build-info.js';
-import { readRoutedPort } from '../../../../features/https/model/http-routes.js';
-import { reportProxies } from '../../../../features/https/node/http-facts.js';
-import {
-  checkUncountedFlows,
-  reportRefusedFlows,
-} from '../../../../features/policy/node/flow-report.js';
 import { SWARM_ADDRESSES_MAX } from '../../../../model/floating-addresses.js';
 import {
   type Age,
@@ -34,7 +28,6 @@ interface Watches {
   readonly notices: SwarmNotices;
   readonly ports: PortCounterWatch;
   readonly tasks: ListenWatch;
-  readonly routedTasks: ListenWatch;
 }
 
 /** Reports what only this node knows. */
@@ -51,11 +44,11 @@ export class NodeReporter {
     const sources = this.#sources;
     const swarm = sources.node.active;
     const watches = swarm && this.#watch(swarm);
-    const [ofHost, links = []] = await Promise.all([
+    const [ofHost, links = [], ofFeatures] = await Promise.all([
       findHostNotices(sources, watches?.notices.measureFlushMs(sources.config.dataDir)),
       swarm?.ownLinks.list().catch(() => undefined),
+      Promise.all(swarm?.features.flatMap((feature) => feature.report?.() ?? []) ?? []),
       watches?.notices.refresh(),
-      swarm?.flows.refresh(),
     ]);
     const common = { version: FULL_VERSION, faults: reportFaults(sources) };
     if (swarm === undefined || watches === undefined) {
@@ -71,14 +64,14 @@ export class NodeReporter {
     const failingTasks = swarm.attachments
       .list()
       .flatMap(({ assigned }) => (assigned?.isFailing && assigned.service?.taskId) || []);
-    const deafRoutes = watches.routedTasks.find(swarm, new Set());
     return {
       ...common,
+      ...ofFeatures.reduce((all, part) => Object.assign(all, part), {}),
       notices: limitNotices([
         ...links.flatMap(checkLink),
         ...ofHost.filter(({ code }) => !isPaused || code !== 'disk_full'),
         ...ofSwarm,
-        ...checkUncountedFlows(swarm),
+        ...ofFeatures.flatMap(({ notices = [] }) => notices),
       ]),
       cutOff: reportCutOff(swarm),
       link: link && {
@@ -87,10 +80,7 @@ export class NodeReporter {
         startMtuBytes: swarm.underlay.mtuBytes,
       },
       failingPorts,
-      refusedFlows: reportRefusedFlows(swarm),
       deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
-      ...(deafRoutes.length > 0 && { deafRoutes }),
-      ...reportProxies(swarm),
       failingTasks: [...new Set(failingTasks)].slice(0, LISTED_MAX),
       paths: reportPaths(swarm, isBrief),
       ...(addresses.length > 0 && { addresses: addresses.slice(0, SWARM_ADDRESSES_MAX) }),
@@ -106,12 +96,6 @@ export class NodeReporter {
       notices: new SwarmNotices(swarm),
       ports: new PortCounterWatch(),
       tasks: new ListenWatch(),
-      routedTasks: new ListenWatch(({ service }) => {
-        const { labels = {} } =
-          swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
-        const port = readRoutedPort(labels);
-        return port === undefined ? [] : [port];
-      }),
     };
     this.#watches.set(swarm, watches);
     return watches;

@@ -1,8 +1,8 @@
 import type { AgentConfig } from '../../../../agent/host/config.js';
 import type { Engine } from '../../../../agent/host/engine.js';
+import type { AgentHooks, FeatureServices } from '../../../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../../../agent/swarm/swarm-view.js';
 import type { SwarmNodes } from '../../../../api/index.js';
-import type { SwarmVolumes } from '../../../../model/volumes.js';
 import type { PartState } from '../../../faults/index.js';
 
 /** A node's report and the swarm's facts are read from these parts of the agent. */
@@ -14,9 +14,8 @@ export interface ReportSources {
   readonly hostRuntimeError: string | undefined;
   /** They say that the limit of open files is low. */
   readonly limitProblems: readonly string[];
-  /** They say which copies of built images are missing. */
-  surveyVolumes(): Promise<SwarmVolumes>;
-  imageProblems?(): Promise<readonly string[]>;
+  readonly features: readonly Pick<AgentHooks, 'warnings'>[];
+  readonly surveyVolumes: FeatureServices['surveyVolumes'];
   /** The labels of the agent change with a reload. */
   labels(): Readonly<Record<string, string>>;
   /** The injector last reported these parts of faults, at this monotonic time. */

@@ -1,0 +1,71 @@
+/** How a feature attaches to a node. The hooks of several features run in the order of `features/node.ts`. */
+import type { ApiBackend, Route, SwarmNodes } from '../../api/index.js';
+import type { Metrics } from '../../base/io/metrics.js';
+import type { Throttle } from '../../base/io/throttle.js';
+import type { NodeDevices } from '../../model/swarm-model.js';
+import type { SwarmVolumes } from '../../model/volumes.js';
+import type { ImagePeers } from '../../runtime/index.js';
+import type { AgentConfig } from '../host/config.js';
+import type { Engine } from '../host/engine.js';
+import type { Log } from '../host/log.js';
+import type { EgressHooks } from '../tasks/egress-tasks.js';
+import type { TaskHooks } from '../tasks/node-tasks.js';
+import type { FeatureReports, OwnNode, SwarmParts, Warning } from './swarm-view.js';
+import type { FollowTables } from './table-publisher.js';
+
+export interface NodeFeature {
+  /** Called once when the agent starts, before the node reconnects to its swarm. */
+  open(agent: AgentParts): AgentHooks;
+  /** Deletes the files that outlive the agent on purpose. No task runs any more. */
+  removeFiles?(dataDir: string): void;
+}
+
+export interface AgentParts {
+  readonly config: AgentConfig;
+  readonly log: Log;
+  readonly node: OwnNode;
+  readonly nodes: SwarmNodes;
+  readonly engine: Engine | undefined;
+  /** Limits bulk transfers, if the configuration says so. */
+  readonly throttle: Throttle | undefined;
+}
+
+/** The hooks that last as long as the agent. */
+export interface AgentHooks {
+  readonly routes?: readonly Route[];
+  readonly provides?: FeatureServices;
+  addMetrics?(metrics: Metrics): void;
+  /** Fetches what the metrics cannot read synchronously. */
+  beforeScrape?(): Promise<void> | undefined;
+  /** Returns what is wrong on this host, in a swarm or not. */
+  warnings?(): Promise<readonly Warning[]>;
+  /** Called each time that the node becomes active in a swarm, before any assignment is applied or row is sent. */
+  join?(swarm: Omit<SwarmParts, 'egressTasks' | 'features' | 'recordStats'>): SwarmHooks;
+  /** Called after the node has stopped, and before the runtimes close. */
+  close?(): Promise<void>;
+}
+
+/** What other parts of the agent can use. Each service has at most one provider, and its user works without it. */
+export interface FeatureServices extends Pick<ApiBackend, 'prepareService'> {
+  readonly imagePeers?: ImagePeers;
+  /** Adds its registry's digest to an image, if this node can learn it. Never rejects. */
+  pinImage?(image: string): Promise<string>;
+  surveyVolumes?(): Promise<SwarmVolumes>;
+}
+
+/** The hooks that last while the node is active in one swarm. */
+export interface SwarmHooks extends FeatureReports {
+  readonly tasks?: TaskHooks;
+  readonly egress?: EgressHooks;
+  readonly followTables?: FollowTables;
+  /** Called with the first assignments and with each change, before the tables are published. */
+  onAssignments?(): void;
+  /** No task is started or adopted before this resolves. */
+  beforeTasks?(): Promise<void>;
+  /** Returns fields for the node's description. Call `session.refreshRegistration()` when they change. */
+  describe?(): { readonly devices: NodeDevices } | undefined;
+  /** The tasks are about to stop, because the node leaves its swarm or the host shuts down. */
+  beforeTasksStop?(): Promise<void>;
+  /** Called after the task worker has closed. @param forget The node leaves its swarm, and its tasks have ended. */
+  close?(forget: boolean): void;
+}

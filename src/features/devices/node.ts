@@ -1,0 +1,30 @@
+import type { NodeFeature } from '../../agent/swarm/node-feature.js';
+import { listNamedDevices } from '../../model/devices.js';
+import { isTerminal } from '../../model/service-model.js';
+import { DeviceWatch } from './node/node-devices.js';
+import { withDevices } from './node/task-devices.js';
+
+export const devicesOnNode: NodeFeature = {
+  open: ({ config: { cdiFolders }, log }) => ({
+    join(swarm) {
+      const onChange = () => swarm.session.refreshRegistration();
+      const devices = new DeviceWatch({ cdiFolders, log, onChange });
+      // A task with an older spec may need a device that no service names any more.
+      const watch = () => {
+        const { cluster, tasks } = swarm.assignments;
+        const specs = tasks
+          .filter(({ status }) => !isTerminal(status.state))
+          .map(({ spec }) => spec);
+        return devices.setNames([...(cluster.devices ?? []), ...listNamedDevices(specs)]);
+      };
+      return {
+        tasks: { adapt: (runtimeTask, task) => withDevices(runtimeTask, task, devices) },
+        onAssignments: () => void watch(),
+        beforeTasks: watch,
+        describe: () => devices.value && { devices: devices.value },
+        warnings: () => devices.problems().map((text) => ({ code: 'cdi_invalid', text })),
+        close: () => devices.close(),
+      };
+    },
+  }),
+};

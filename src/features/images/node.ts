@@ -1,0 +1,14 @@
+import type { NodeFeature } from '../../agent/swarm/node-feature.js';
+import { NodeImages } from './node/node-images.js';
+
+export const imagesOnNode: NodeFeature = {
+  open(agent) {
+    const images = new NodeImages({ ...agent, log: agent.log.child({ part: 'images' }) });
+    return {
+      routes: images.routes,
+      provides: { imagePeers: images, pinImage: (image) => images.pin(image) },
+      warnings: async () => (await images.problems()).map((text) => ({ code: 'image_copy', text })),
+      close: () => images.close(),
+    };
+  },
+};

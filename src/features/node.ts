@@ -1,0 +1,24 @@
+import type { NodeFeature } from '../agent/swarm/node-feature.js';
+import { devicesOnNode } from './devices/node.js';
+import { floatingOnNode } from './floating/node.js';
+import { httpsOnNode } from './https/node.js';
+import { imagesOnNode } from './images/node.js';
+import { jobsOnNode } from './jobs/node.js';
+import { policyOnNode } from './policy/node.js';
+import { volumesOnNode } from './volumes/node.js';
+
+/** The features of every node, in the order in which their hooks run. */
+export const NODE_FEATURES: readonly NodeFeature[] = [
+  httpsOnNode,
+  imagesOnNode,
+  volumesOnNode,
+  devicesOnNode,
+  jobsOnNode,
+  floatingOnNode,
+  policyOnNode,
+];
+
+/** Deletes what the features keep outside the data directory, after the node's tasks have ended. */
+export function removeFeatureFiles(dataDir: string): void {
+  for (const feature of NODE_FEATURES) feature.removeFiles?.(dataDir);
+}

@@ -1,0 +1,58 @@
+import type { NodeFeature } from '../../agent/swarm/node-feature.js';
+import type { OwnNode } from '../../agent/swarm/swarm-view.js';
+import { json, type Route, type SwarmNodes } from '../../api/index.js';
+import { NODE_FLOWS_PATH, SWARM_FLOWS_PATH } from './index.js';
+import { findFlowRecorder, NodePolicy } from './node/node-policy.js';
+
+const load = () => import('./node/swarm-flows.js');
+
+export const policyOnNode: NodeFeature = {
+  open(agent) {
+    const { node, nodes } = agent;
+    const flows = () => node.active && findFlowRecorder(node.active);
+    return {
+      routes: flowRoutes(node, nodes),
+      addMetrics(metrics) {
+        metrics.add({
+          name: 'shoal_policy_flows_total',
+          help: 'New flows that this node has judged, by their ends and verdict. Beyond 512 series both ends are "(other)".',
+          kind: 'counter',
+          labelNames: ['source', 'destination', 'verdict'],
+          read: () => flows()?.totals.list() ?? [],
+        });
+        metrics.add({
+          name: 'shoal_policy_flows_uncounted_total',
+          help: 'New flows that are missing from shoal_policy_flows_total, because a table of counts was full.',
+          kind: 'counter',
+          read: () => [{ value: flows()?.totals.uncounted ?? 0 }],
+        });
+      },
+      beforeScrape: () => flows()?.refresh(),
+      join: (swarm) => new NodePolicy(agent, swarm),
+    };
+  },
+};
+
+/** The POST changes nothing: its body holds a cursor for each node, which a URL could not. */
+function flowRoutes(node: OwnNode, nodes: SwarmNodes): Route[] {
+  const ofSwarm = (method: 'GET' | 'POST'): Route => ({
+    method,
+    path: SWARM_FLOWS_PATH,
+    async handle({ query, body }) {
+      const { gatherFlows, readCursors } = await load();
+      const cursors = method === 'POST' ? readCursors(await body()) : undefined;
+      return json(await gatherFlows(node.requireActive(), nodes, query, { cursors }));
+    },
+  });
+  return [
+    ofSwarm('GET'),
+    ofSwarm('POST'),
+    {
+      method: 'GET',
+      path: NODE_FLOWS_PATH,
+      peers: 'managers',
+      handle: async ({ query }) =>
+        json(await (await load()).readOwnFlows(node.requireActive(), query)),
+    },
+  ];
+}

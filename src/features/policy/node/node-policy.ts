@@ -1,0 +1,70 @@
+import type { AgentParts, SwarmHooks } from '../../../agent/swarm/node-feature.js';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
+import type { TableSources } from '../../../agent/swarm/table-publisher.js';
+import { assert } from '../../../base/assert.js';
+import { FlowRecorder } from './flow-recorder.js';
+import { OutsideFlows } from './outside-flows.js';
+import { PolicyRows } from './policy-rows.js';
+import { TaskReach } from './task-reach.js';
+
+/** Writes the rows that enforce policy on this node, and records its flows. */
+export class NodePolicy implements SwarmHooks {
+  readonly egress: TaskReach;
+  readonly flows: FlowRecorder;
+  readonly #swarm: SwarmView;
+
+  constructor(
+    { config, log }: Pick<AgentParts, 'config' | 'log'>,
+    swarm: SwarmView<'applyRows' | 'attachments' | 'data' | 'identity'>,
+  ) {
+    const { data, attachments } = swarm;
+    this.#swarm = swarm;
+    this.egress = new TaskReach({
+      data,
+      apply: () => {
+        this.flows.takeOutside();
+        return swarm.applyRows();
+      },
+      assignments: () => swarm.assignments,
+    });
+    this.flows = new FlowRecorder({
+      dataDir: config.dataDir,
+      nodeId: swarm.identity.nodeId,
+      log,
+      take: () => data.call('takeCountedFlows'),
+      outside: new OutsideFlows(data),
+      mayHaveTraffic: () =>
+        data.rows.of('reach').size > 0 ||
+        attachments.list().some(({ assigned }) => assigned?.purpose !== 'ingress'),
+      networks: () => swarm.assignments.networks,
+    });
+  }
+
+  readonly followTables = (sources: TableSources) => new PolicyRows(sources);
+
+  onAssignments(): void {
+    this.egress.update();
+  }
+
+  async report() {
+    const { flows } = this;
+    const [{ checkUncountedFlows, reportRefusedFlows }] = await Promise.all([
+      import('./flow-report.js'),
+      flows.refresh(),
+    ]);
+    return {
+      notices: checkUncountedFlows(flows),
+      refusedFlows: reportRefusedFlows(flows, this.#swarm.assignments),
+    };
+  }
+
+  close(forget: boolean): void {
+    this.flows.close(forget);
+  }
+}
+
+export function findFlowRecorder({ features }: SwarmView<'features'>): FlowRecorder {
+  const policy = features.find((one) => one instanceof NodePolicy);
+  assert(policy !== undefined, 'policy is among the features of the node');
+  return policy.flows;
+}

@@ -1,0 +1,35 @@
+import type { NodeFeature } from '../../agent/swarm/node-feature.js';
+import { describeUse } from './core/data-use.js';
+import { prepareService } from './node/existing-data.js';
+import { openVolumes } from './node/routes.js';
+import { DataGuard } from './storage/data-guard.js';
+
+export const volumesOnNode: NodeFeature = {
+  open(agent) {
+    const { config, node, log } = agent;
+    const { routes, local, survey } = openVolumes(agent);
+    return {
+      routes,
+      provides: {
+        surveyVolumes: survey,
+        prepareService: (spec) => prepareService(node.manager, spec, survey),
+      },
+      join({ identity }) {
+        const self = { id: identity.nodeId, hostname: config.hostname };
+        const guard = new DataGuard({ volumes: local, node: self, log });
+        return {
+          tasks: {
+            describeData(task, { services }) {
+              const service =
+                task.spec.container.mounts && services.find(({ id }) => id === task.serviceId);
+              return describeUse(task, service?.labels ?? task.serviceLabels);
+            },
+            checkData: (check) => guard.check(check),
+            onEnded: (id) => guard.onEnded(id),
+            close: () => guard.close(),
+          },
+        };
+      },
+    };
+  },
+};
