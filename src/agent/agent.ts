@@ -2,7 +2,7 @@ import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { ApiServer } from '../api/index.js';
 import { AssertionFailed } from '../base/assert.js';
-import { descriptorProblems } from '../base/descriptor-limits.js';
+import { findLowLimit } from '../base/descriptor-limits.js';
 import { toError } from '../base/error.js';
 import { raiseDescriptorLimits } from '../base/io/descriptor-limits.js';
 import { protectFromOomKiller } from '../base/io/oom-score.js';
@@ -10,6 +10,7 @@ import { Throttle } from '../base/io/throttle.js';
 import { plannedDataPathDriver, plannedIngressDriver } from '../data-process/driver-info.js';
 import { NODE_FEATURES } from '../features/node.js';
 import { labelWarnings } from '../model/label-problems.js';
+import { createProblem, formatProblem } from '../model/problem-texts.js';
 import { benchRoutes } from '../tools/bench/node/routes.js';
 import { classicCommands } from '../tools/classic/node/classic-commands.js';
 import { type OpenClassic, openClassic } from '../tools/classic/node/classic-endpoint.js';
@@ -107,11 +108,12 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   const exitCode = new ExitCode();
   // Raise the limit before the proxy starts: its threads derive their maximum number of flows from it.
   const descriptors = await raiseDescriptorLimits();
-  const limitProblems = descriptorProblems(descriptors);
+  const lowLimit = findLowLimit(descriptors);
+  const limitProblems = lowLimit ? [createProblem('descriptor_limit', lowLimit)] : [];
   if (descriptors !== undefined && descriptors.now.soft > descriptors.started.soft)
     log.info(descriptors, 'file descriptor limit raised');
   logConfigWarnings(config, log);
-  for (const problem of limitProblems)
+  for (const problem of limitProblems.map(formatProblem))
     log.warn({ ...descriptors, problem }, 'file descriptor limit is low');
   const state = StateFile.load(join(config.dataDir, STATE_FILE));
   const facts = readFacts(config);
@@ -188,9 +190,11 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     ingressDriver: plannedIngressDriver(config),
     warnings: [
       ...tcpWarnings(config),
-      ...[...config.warnings, ...labelWarnings('agent', config.labels), ...limitProblems].map(
-        (text) => `WARNING: ${text}`,
-      ),
+      ...[
+        ...config.warnings,
+        ...labelWarnings('agent', config.labels),
+        ...limitProblems.map(formatProblem),
+      ].map((text) => `WARNING: ${text}`),
     ],
     node,
     classic: classicCommands(classic),

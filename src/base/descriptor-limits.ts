@@ -42,10 +42,8 @@ export function raiseLimits(
   return { started, now: calls.get() };
 }
 
-/** Returns a message with cause and remedy if the limit is so low that clients of a busy node would notice it. */
-export function descriptorProblems(raised: RaisedLimits | undefined): string[] {
-  if (raised === undefined || raised.now.soft >= DESCRIPTORS_ENOUGH) return [];
-  return [
-    `the agent may open only ${raised.now.soft} files, which limits the flows of published ports: raise its hard limit to ${DESCRIPTORS_WANTED} (LimitNOFILE= in a systemd unit, --ulimit nofile in a container)`,
-  ];
+/** Returns the limit if it is so low that clients of a busy node would notice it. */
+export function findLowLimit(raised: RaisedLimits | undefined) {
+  if (raised === undefined || raised.now.soft >= DESCRIPTORS_ENOUGH) return undefined;
+  return { limit: raised.now.soft, wanted: DESCRIPTORS_WANTED };
 }

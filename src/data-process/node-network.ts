@@ -197,12 +197,13 @@ export class NodeNetwork {
   }
 
   facts(): NetworkFacts {
-    const { driver, reason, canEncrypt } = this.dataplane;
+    const { driver, reason, canEncrypt, kernel } = this.dataplane;
     const { subnet, notes, hiddenRoutes } = this.egress;
     const { listeners } = this.#options;
     return {
       driver,
       reason,
+      yieldsToIpsec: kernel?.bypassReason !== undefined && !kernel.hasFailed,
       canEncrypt,
       hostProblems: this.host.problems(),
       egress: { subnet, notes, hiddenRoutes },

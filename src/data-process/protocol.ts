@@ -55,6 +55,8 @@ export interface NetworkFacts {
   /** This driver carries traffic between known endpoints at present. */
   readonly driver: PacketIoKind | 'kernel';
   readonly reason: string;
+  /** The kernel path works, but is bypassed while the host has IPsec policies. */
+  readonly yieldsToIpsec: boolean;
   readonly canEncrypt: boolean;
   readonly hostProblems: ReturnType<HostState['problems']>;
   readonly egress: Pick<EgressBridge, 'subnet' | 'notes' | 'hiddenRoutes'>;

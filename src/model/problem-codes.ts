@@ -16,7 +16,7 @@ export type ProblemObjectKind =
 interface Row {
   /** A rule may choose another severity for one case. */
   readonly severity: Severity;
-  /** The title names no object, and so it may be shown to anyone. */
+  /** The public form: the title names no object, and so it may be shown to anyone. */
   readonly title: string;
 }
 
@@ -109,3 +109,45 @@ export const PROBLEMS = {
 export type ProblemCode = keyof typeof PROBLEMS;
 export const PROBLEM_CODES = Object.keys(PROBLEMS) as readonly ProblemCode[];
 export const isProblemCode = (text: string): text is ProblemCode => Object.hasOwn(PROBLEMS, text);
+
+/** The usual severities of the causes that only `shoal doctor` finds. docs/diagnose.md describes them. */
+const PROBE_SEVERITIES = {
+  port_blocked: 'failure',
+  published_port_blocked: 'warning',
+  docker_user: 'warning',
+  no_egress: 'warning',
+  vmware_nsx: 'failure',
+  nat: 'note',
+  checksum_offload: 'failure',
+  segmentation_offload: 'failure',
+  overlay_broken: 'failure',
+  disk_unwritable: 'failure',
+  engine_untested: 'note',
+  requirement: 'failure',
+  configuration: 'failure',
+  damaged_file: 'failure',
+  not_checked: 'warning',
+} as const satisfies Record<string, Severity>;
+
+export type ProbeCode = keyof typeof PROBE_SEVERITIES;
+
+/** A problem that a node or a probe has detected. `createProblem` makes one, and nodes send it as one of their `notices`. */
+export interface DetectedProblem {
+  /** A node of a later release may send a code that this one does not know. */
+  readonly code: string;
+  /** Absent if it is the usual one of the code. */
+  readonly severity?: Severity | undefined;
+  readonly text: string;
+  readonly remedy: string;
+  /** Absent if the problem is about the node. */
+  readonly object?: { readonly kind: 'network' | 'port'; readonly name: string } | undefined;
+  readonly since?:
+    | { readonly ageMs: number; readonly isFirstSeen?: boolean | undefined }
+    | undefined;
+}
+
+export function severityOf({ code, severity }: DetectedProblem): Severity {
+  if (severity !== undefined) return severity;
+  if (isProblemCode(code)) return PROBLEMS[code].severity;
+  return Object.hasOwn(PROBE_SEVERITIES, code) ? PROBE_SEVERITIES[code as ProbeCode] : 'warning';
+}

@@ -413,7 +413,7 @@ export class FakeBackend implements ApiBackend, SwarmManager {
     return this.attachmentObjects;
   }
 
-  subnetConflicts(): string[] {
+  subnetConflicts() {
     return [];
   }
 

@@ -1,7 +1,7 @@
 import t from 'tap';
 import {
   type DescriptorLimits,
-  descriptorProblems,
+  findLowLimit,
   type LimitCalls,
   raiseLimits,
 } from '../../src/base/descriptor-limits.js';
@@ -70,8 +70,8 @@ t.test('reads and removes the variable of bin/shoal', async (t) => {
 
 t.test('names a limit that is too low for a busy node', async (t) => {
   const problems = (now: number) =>
-    descriptorProblems({ started: limits(1024, 1024), now: limits(now, now) });
-  t.match(problems(16_383), [/only 16383 files.*: raise its hard limit to 262144/]);
-  t.strictSame(problems(16_384), []);
-  t.strictSame(descriptorProblems(undefined), []);
+    findLowLimit({ started: limits(1024, 1024), now: limits(now, now) });
+  t.strictSame(problems(16_383), { limit: 16_383, wanted: 262_144 });
+  t.equal(problems(16_384), undefined);
+  t.equal(findLowLimit(undefined), undefined);
 });

@@ -12,6 +12,7 @@ import type {
 import { errorMessage } from '../../base/error.js';
 import { describeSnapshot, parseSnapshotFile, saveSnapshotFile } from '../../control/index.js';
 import { type DriverInfo, dataPathDriverName } from '../../data-process/driver-info.js';
+import { formatProblem } from '../../model/problem-texts.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
 import type { StaticFacts } from '../host/facts.js';
@@ -90,7 +91,7 @@ export function createBackend(
       await node.active?.data.refreshFacts();
       return node.problems();
     },
-    unusedState: () => node.unusedState(),
+    unusedState: () => node.unusedState().map(formatProblem),
     swarm: (): LocalSwarm => node.describe(),
     init: (request) => node.init(request),
     join: (request) => node.join(request),

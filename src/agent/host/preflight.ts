@@ -3,6 +3,8 @@ import { networkInterfaces } from 'node:os';
 import { AgentError } from '../../base/error.js';
 import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
 import { findOverlap } from '../../model/egress-subnet.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem, formatProblem } from '../../model/problem-texts.js';
 
 export type PreflightErrorDetail =
   | { readonly code: 'PREFLIGHT_NOT_ROOT' }
@@ -17,7 +19,19 @@ export type PreflightErrorDetail =
   /** Another agent uses the same data directory. */
   | { readonly code: 'PREFLIGHT_LOCKED'; readonly pid: number };
 
-export class PreflightError extends AgentError<PreflightErrorDetail> {}
+export class PreflightError extends AgentError<PreflightErrorDetail> {
+  /** The requirements that `shoal doctor` checks without an agent have one. */
+  readonly problem: DetectedProblem | undefined;
+
+  constructor(
+    detail: PreflightErrorDetail,
+    cause: string | DetectedProblem,
+    options?: ErrorOptions,
+  ) {
+    super(detail, typeof cause === 'string' ? cause : formatProblem(cause), options);
+    this.problem = typeof cause === 'string' ? undefined : cause;
+  }
+}
 
 /** Required capabilities, with their bit numbers from linux/capability.h. */
 const CAPABILITIES = [
@@ -35,8 +49,8 @@ function missingCapabilities(capEffHex: string): readonly string[] {
 
 const TUN_DEVICE = '/dev/net/tun';
 const COMMANDS = [
-  { name: 'ip', hint: 'install iproute2' },
-  { name: 'nsenter', hint: 'install util-linux' },
+  { name: 'ip', packageName: 'iproute2' },
+  { name: 'nsenter', packageName: 'util-linux' },
 ] as const;
 
 function commandExists(name: string): boolean {
@@ -48,30 +62,27 @@ function commandExists(name: string): boolean {
 export function preflight(outsideSubnet?: string): void {
   checkOutsideSubnet(outsideSubnet);
   if (process.getuid?.() !== 0) {
-    throw new PreflightError(
-      { code: 'PREFLIGHT_NOT_ROOT' },
-      'the agent must run as root: start it with sudo',
-    );
+    throw new PreflightError({ code: 'PREFLIGHT_NOT_ROOT' }, createProblem('requirement/root'));
   }
   const status = readFileSync('/proc/self/status', 'utf8');
   const missing = missingCapabilities(/^CapEff:\s*([0-9a-f]+)/m.exec(status)?.[1] ?? '');
   if (missing.length > 0) {
     throw new PreflightError(
       { code: 'PREFLIGHT_CAPABILITY', missing },
-      `the agent lacks ${missing.join(' and ')}: grant it, or run the agent outside this container`,
+      createProblem('requirement/capability', { missing }),
     );
   }
   if (!existsSync(TUN_DEVICE)) {
     throw new PreflightError(
       { code: 'PREFLIGHT_DEVICE', path: TUN_DEVICE },
-      `${TUN_DEVICE} does not exist: load the tun module (modprobe tun)`,
+      createProblem('requirement/tun', { path: TUN_DEVICE }),
     );
   }
-  for (const { name, hint } of COMMANDS) {
+  for (const { name, packageName } of COMMANDS) {
     if (commandExists(name)) continue;
     throw new PreflightError(
       { code: 'PREFLIGHT_COMMAND', command: name },
-      `the command '${name}' is missing: ${hint}`,
+      createProblem('requirement/command', { name, packageName }),
     );
   }
 }

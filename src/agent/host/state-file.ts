@@ -3,6 +3,7 @@ import * as z from 'zod';
 import { errorCode } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
+import { createProblem } from '../../model/problem-texts.js';
 import { PreflightError } from './preflight.js';
 
 /** Name in the data folder. */
@@ -84,7 +85,7 @@ export class StateFile {
     if (!parsed.success) {
       throw new PreflightError(
         { code: 'PREFLIGHT_DATA_DIR', path },
-        `${path} is corrupt: restore it from a backup, or delete it to start without a swarm`,
+        createProblem('requirement/state_file', { path }),
       );
     }
     return new StateFile(path, parsed.data);

@@ -14,6 +14,8 @@ import {
   type HostModePort,
   type PortProblem,
 } from '../../dataplane/services/index.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem } from '../../model/problem-texts.js';
 import type { ServiceEntry } from '../../model/service-model.js';
 import type { PublishedTask } from '../../runtime/index.js';
 import type { AgentConfig } from '../host/config.js';
@@ -118,12 +120,11 @@ export class NodeIngress {
   }
 
   /** Returns what the operator must change on this host. */
-  warnings(): string[] {
+  warnings(): DetectedProblem[] {
     const ports = this.#data.facts.blockedTargets;
     if (ports.length === 0) return [];
-    return [
-      `the host's firewall drops the proxy's connections to tasks (port ${ports.slice(0, LISTED_PORTS_MAX).join(', ')}), so published ports fail for the clients that it serves: accept output on ${INGRESS_IFNAME}`,
-    ];
+    const fields = { ports: ports.slice(0, LISTED_PORTS_MAX), link: INGRESS_IFNAME };
+    return [createProblem('published_port_unserved/blocked', fields)];
   }
 
   /** Open and connecting TCP flows to each of the tasks; 1 until the data process has this agent's rows. */

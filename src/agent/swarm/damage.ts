@@ -1,6 +1,6 @@
 import { AgentError } from '../../base/error.js';
-
-// Has the messages about stored state that a node cannot use. docs/operate.md has the procedures.
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem } from '../../model/problem-texts.js';
 
 /** Files without which the store can still be read. */
 const REPLACEABLE_FILES = ['identity.json', 'member.json'];
@@ -12,23 +12,13 @@ const DAMAGE_CODES = [
   'CONTROL_STORE_CORRUPT',
 ];
 
-/** @returns Cause and remedies, or `undefined` if the error is not about a damaged file. */
-export function describeDamage(error: unknown, isManager: boolean): string | undefined {
+/** Returns `undefined` if the error is not about a damaged file. docs/operate.md has the procedures. */
+export function describeDamage(error: unknown, isManager: boolean): DetectedProblem | undefined {
   if (!(error instanceof AgentError) || !DAMAGE_CODES.includes(error.code)) return undefined;
   // Raft's errors end with a general remedy.
   const [cause = ''] = error.message.split('; ');
-  const rejoin = `run 'docker swarm leave${isManager ? ' --force' : ''}' and join again`;
-  if (!isManager) return `${cause}: restore it from a backup and restart the agent, or ${rejoin}`;
-  const alone = REPLACEABLE_FILES.some((name) => cause.includes(name))
-    ? "'docker swarm init --force-new-cluster'"
-    : "'shoal snapshot restore', or restore the data folder from a backup and restart the agent";
-  return `${cause}: if the swarm has other managers, ${rejoin}; otherwise run ${alone}`;
-}
-
-export function describeUnusedStore(dataDir: string): string {
-  return `${dataDir} holds a manager's state, although the node is in no swarm: 'docker swarm init --force-new-cluster' continues that swarm; a plain init or join moves the state aside`;
-}
-
-export function describeSetAside(folder: string): string {
-  return `the state of a former swarm was moved to ${folder}: it contains keys and secrets, so delete it when it is no longer needed`;
+  if (!isManager) return createProblem('swarm_state/damaged_worker', { cause });
+  const { path, file = path }: { path?: string; file?: string } = error.detail;
+  const isStoreIntact = REPLACEABLE_FILES.some((name) => file?.endsWith(name));
+  return createProblem('swarm_state/damaged_manager', { cause, isStoreIntact });
 }

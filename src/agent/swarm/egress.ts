@@ -2,6 +2,8 @@ import { readFileSync } from 'node:fs';
 import type { Assignments } from '../../control/index.js';
 import { EGRESS_BRIDGE, type EgressBridge } from '../../dataplane/host/index.js';
 import { findOverlap } from '../../model/egress-subnet.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem } from '../../model/problem-texts.js';
 
 /** The subnets and addresses that a new bridge must not cover. */
 export const avoidedByEgress = (assignments: Assignments) => [
@@ -23,7 +25,7 @@ export function egressConflict(
   { subnet, hiddenRoutes }: Pick<EgressBridge, 'subnet' | 'hiddenRoutes'>,
   assignments: Assignments,
   routes: readonly string[],
-): string | undefined {
+): DetectedProblem | undefined {
   if (subnet === undefined) return undefined;
   // A wider route is a summary, of which the operator may have chosen an unused part.
   const prefixOf = (cidr: string) => Number(cidr.split('/')[1]);
@@ -31,10 +33,8 @@ export function egressConflict(
     (route) => prefixOf(route) >= Math.min(prefixOf(subnet), 16),
   );
   const overlap = findOverlap(subnet, [...specific, ...usedBySwarm(assignments)]);
-  return (
-    overlap &&
-    `the bridge ${EGRESS_BRIDGE} has the subnet ${subnet}, which overlaps ${overlap}: drain this node, and restart its agent, with --outside-subnet if you want to choose the new one`
-  );
+  if (overlap === undefined) return undefined;
+  return createProblem('subnet_overlap/bridge', { name: EGRESS_BRIDGE, subnet, other: overlap });
 }
 
 function usedBySwarm({ cluster, networks, nodes }: Assignments): string[] {

@@ -1,13 +1,10 @@
 import ipaddr from 'ipaddr.js';
 import { parseHostPort } from '../../base/host-port.js';
 import type { NodeEntry } from '../../control/index.js';
-import {
-  type EncryptionStatus,
-  isSwitching,
-  listNames,
-  sendsEncrypted,
-} from '../../model/encryption.js';
+import { isSwitching, sendsEncrypted } from '../../model/encryption.js';
 import type { PathStatus } from '../../model/path-status.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem } from '../../model/problem-texts.js';
 import type { NetworkObject, NodeEncryption } from '../../model/swarm-model.js';
 
 /** The parts of a node that the warnings are made from. */
@@ -26,7 +23,7 @@ export interface EncryptionFacts {
     list(): readonly Pick<PathStatus, 'transport' | 'endpoint'>[];
     aliases(): ReadonlyMap<string, string>;
   };
-  readonly manager: { encryption(): Pick<EncryptionStatus, 'pending'> } | undefined;
+  readonly manager: { encryptionWaits(): DetectedProblem[] } | undefined;
   readonly encryption: { readonly obstacles: NodeEncryption };
 }
 
@@ -34,7 +31,7 @@ const isPublic = (address: string) =>
   ipaddr.isValid(address) && ipaddr.process(address).range() === 'unicast';
 
 /** Names the networks and peers whose plain VXLAN goes to or from a public address. */
-export function plainPathWarnings(facts: EncryptionFacts): string[] {
+export function plainPathWarnings(facts: EncryptionFacts): DetectedProblem[] {
   const { assignments, underlay, dataplane, paths } = facts;
   // All other transports carry envelopes, which are always encrypted.
   const enveloped = new Set(paths.aliases().keys());
@@ -55,28 +52,24 @@ export function plainPathWarnings(facts: EncryptionFacts): string[] {
   if (names.length === 0) return [];
   const hostnames = new Map(assignments.nodes.map((one) => [one.dataPathAddress, one.hostname]));
   const peers = [...exposed].map((one) => `${hostnames.get(one) ?? 'VTEP'} (${one})`);
-  return [
-    `traffic of ${listNames('network', names)} uses public addresses without encryption, between ${underlay.address} and ${listNames('peer', peers)}: run 'shoal swarm update --require-encryption' on a manager, or give the nodes private data path addresses`,
-  ];
+  return [createProblem('unencrypted_path', { networks: names, address: underlay.address, peers })];
 }
 
 /** Names what a switch waits for, and what this node cannot do on the networks that are encrypted. */
-export function obstacleWarnings({ assignments, encryption, manager }: EncryptionFacts): string[] {
+export function obstacleWarnings({
+  assignments,
+  encryption,
+  manager,
+}: EncryptionFacts): DetectedProblem[] {
   const { isUnsupported, staticVnis = [] } = encryption.obstacles;
   const encrypted = assignments.networks.filter(sendsEncrypted);
-  const named = (networks: readonly NetworkObject[]) =>
-    listNames(
-      'network',
-      networks.map(({ spec }) => spec.name),
-    );
+  const named = (all: readonly NetworkObject[]) => ({ networks: all.map(({ spec }) => spec.name) });
   const withVteps = encrypted.filter(({ vni }) => staticVnis.includes(vni));
   return [
-    (assignments.networks.some(isSwitching) && manager?.encryption().pending) || [],
+    (assignments.networks.some(isSwitching) && manager?.encryptionWaits()) || [],
     isUnsupported && encrypted.length > 0
-      ? `this node cannot use ${named(encrypted)}, because its packet driver has no encryption: start the agent with --data-path-driver portable`
+      ? createProblem('encryption_incomplete/own_driver', named(encrypted))
       : [],
-    withVteps.length > 0
-      ? `the static VTEPs of ${named(withVteps)} are ignored, because they cannot encrypt: remove them from static-vteps`
-      : [],
+    withVteps.length > 0 ? createProblem('encryption_incomplete/own_vteps', named(withVteps)) : [],
   ].flat();
 }

@@ -4,6 +4,8 @@ import {
   MULTICAST_OPTION,
   parseMulticastMbit,
 } from '../../model/multicast-limit.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem, formatProblem } from '../../model/problem-texts.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
 import type { Log } from '../host/log.js';
 
@@ -14,7 +16,10 @@ const SHOWN_MS = 10 * 60_000;
 export class FloodWarnings {
   readonly #log: Log;
   /** The key is the network id. */
-  readonly #recent = new Map<string, { readonly problem: string; readonly atMs: number }>();
+  readonly #recent = new Map<
+    string,
+    { readonly problem: DetectedProblem; readonly atMs: number }
+  >();
 
   constructor(log: Log) {
     this.#log = log;
@@ -22,17 +27,19 @@ export class FloodWarnings {
 
   add({ id, spec }: NetworkObject, kind: FloodKind): void {
     const mbit = parseMulticastMbit(spec.driverOptions[MULTICAST_OPTION]) ?? MULTICAST_MBIT_DEFAULT;
+    const network = spec.name;
+    const perSecond = DEFAULT_SEGMENT_LIMITS.floodPerSecond;
     const problem =
       kind === 'datagrams'
-        ? `multicast and broadcast UDP on network ${spec.name} exceeded ${mbit} Mbit/s on this node, and the excess was dropped: send less, or create the network with a higher --opt ${MULTICAST_OPTION}`
-        : `broadcasts other than UDP on network ${spec.name} exceeded ${DEFAULT_SEGMENT_LIMITS.floodPerSecond} frames a second on this node, and the excess was dropped: find the sender with 'shoal capture'`;
+        ? createProblem('multicast_limit/datagrams', { network, mbit })
+        : createProblem('multicast_limit/frames', { network, perSecond });
     this.#expire();
     if (!this.#recent.has(id))
-      this.#log.warn({ network: spec.name, problem }, 'multicast limit exceeded');
+      this.#log.warn({ network, problem: formatProblem(problem) }, 'multicast limit exceeded');
     this.#recent.set(id, { problem, atMs: performance.now() });
   }
 
-  problems(): string[] {
+  problems(): DetectedProblem[] {
     this.#expire();
     return Array.from(this.#recent.values(), ({ problem }) => problem);
   }

@@ -1,6 +1,8 @@
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { type Assignments, blocksOfNode, subnetConflict } from '../../control/index.js';
 import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { formatProblem } from '../../model/problem-texts.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
@@ -39,7 +41,7 @@ export class LocalRoutes {
   readonly #stopPolls: () => void;
   #routes: readonly string[];
   #checked: Assignments['networks'] | undefined;
-  #conflicts: readonly string[] = [];
+  #conflicts: readonly DetectedProblem[] = [];
 
   constructor(options: LocalRoutesOptions) {
     this.#options = options;
@@ -51,15 +53,16 @@ export class LocalRoutes {
     return this.#routes;
   }
 
-  /** Returns one sentence for each network that overlaps a route, and logs the new ones. */
-  conflicts(): readonly string[] {
+  /** Returns a problem for each network that overlaps a route, and logs the new ones. */
+  conflicts(): readonly DetectedProblem[] {
     const { hostname, log, assignments } = this.#options;
     const { networks } = assignments();
     if (networks === this.#checked) return this.#conflicts;
     const blocks = blocksOfNode({ hostname, address: '', routes: this.#routes });
     const conflicts = networks.flatMap((network) => subnetConflict(network, blocks) ?? []);
-    for (const problem of conflicts)
-      if (!this.#conflicts.includes(problem)) log.warn({ problem }, 'subnet overlaps a route');
+    const logged = this.#conflicts.map(formatProblem);
+    for (const problem of conflicts.map(formatProblem))
+      if (!logged.includes(problem)) log.warn({ problem }, 'subnet overlaps a route');
     this.#checked = networks;
     this.#conflicts = conflicts;
     return conflicts;

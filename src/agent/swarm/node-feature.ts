@@ -2,6 +2,7 @@
 import type { ApiBackend, Route, SwarmNodes } from '../../api/index.js';
 import type { Metrics } from '../../base/io/metrics.js';
 import type { Throttle } from '../../base/io/throttle.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
 import type { NodeDevices } from '../../model/swarm-model.js';
 import type { SwarmVolumes } from '../../model/volumes.js';
 import type { ImagePeers } from '../../runtime/index.js';
@@ -10,7 +11,7 @@ import type { Engine } from '../host/engine.js';
 import type { Log } from '../host/log.js';
 import type { EgressHooks } from '../tasks/egress-tasks.js';
 import type { TaskHooks } from '../tasks/node-tasks.js';
-import type { FeatureReports, OwnNode, SwarmParts, Warning } from './swarm-view.js';
+import type { FeatureReports, OwnNode, SwarmParts } from './swarm-view.js';
 import type { FollowTables } from './table-publisher.js';
 
 export interface NodeFeature {
@@ -38,7 +39,7 @@ export interface AgentHooks {
   /** Fetches what the metrics cannot read synchronously. */
   beforeScrape?(): Promise<void> | undefined;
   /** Returns what is wrong on this host, in a swarm or not. */
-  warnings?(): Promise<readonly Warning[]>;
+  warnings?(): Promise<readonly DetectedProblem[]>;
   /** Called each time that the node becomes active in a swarm, before any assignment is applied or row is sent. */
   join?(swarm: Omit<SwarmParts, 'egressTasks' | 'features' | 'recordStats'>): SwarmHooks;
   /** Called after the node has stopped, and before the runtimes close. */

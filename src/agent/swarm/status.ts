@@ -6,7 +6,7 @@ import { GUARD_OWNER } from '../../dataplane/host/index.js';
 import { tablesDigest } from '../../dataplane/overlay/index.js';
 import { readEncryption } from '../../model/encryption.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.js';
-import type { ProblemCode } from '../../tools/health/problems/index.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
 import type { ActiveSwarm } from './active-swarm.js';
 import { egressConflict } from './egress.js';
 import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.js';
@@ -49,34 +49,35 @@ export function describeSwarm(swarm: SwarmView<'identity'>, nodeAddress: string)
 }
 
 /**
- * Returns the warnings of this node's parts, each with its remedy and its code in the list of problems.
+ * Returns the problems that this node's parts know of. The status shows them as `warnings` too.
  *
  * @param conflicts These networks overlap routes.
  */
-export function findWarnings(swarm: SwarmParts, conflicts = swarm.routes.conflicts()) {
+export function findWarnings(
+  swarm: SwarmParts,
+  conflicts = swarm.routes.conflicts(),
+): DetectedProblem[] {
   const { session, routes, tasks, assignments, floods, ingress } = swarm;
   const { facts } = swarm.data;
-  const as = (code: ProblemCode, texts: string | readonly string[] = []) =>
-    [texts].flat().map((text) => ({ code, text }));
   return [
-    as('clock_skew', session.clock.problem),
-    as('subnet_overlap', conflicts),
+    session.clock.problem ?? [],
+    conflicts,
     swarm.features.flatMap((feature) => feature.warnings?.() ?? []),
-    as('task_blocked', tasks?.problems()),
-    facts.hostProblems.flatMap(({ owner, problem }) =>
-      as(owner === GUARD_OWNER ? 'data_port_open' : 'host_state', problem),
+    tasks?.problems() ?? [],
+    facts.hostProblems.map(({ owner, problem }) =>
+      owner === GUARD_OWNER ? { ...problem, code: 'data_port_open' } : problem,
     ),
-    as('subnet_overlap', egressConflict(facts.egress, assignments, routes.routes)),
-    as('multicast_limit', floods.problems()),
-    as('published_port_unserved', ingress.warnings()),
-    as('encryption_incomplete', obstacleWarnings(swarm)),
-    as('unencrypted_path', plainPathWarnings(swarm)),
+    egressConflict(facts.egress, assignments, routes.routes) ?? [],
+    floods.problems(),
+    ingress.warnings(),
+    obstacleWarnings(swarm),
+    plainPathWarnings(swarm),
   ].flat();
 }
 
 /** Returns the key `warnings` of the status, which `docker info` prints too. A manager knows the routes of all nodes. */
-export function warningsOf(swarm: SwarmParts): string[] {
-  return findWarnings(swarm, swarm.manager?.subnetConflicts()).map(({ text }) => text);
+export function warningsOf(swarm: SwarmParts): DetectedProblem[] {
+  return findWarnings(swarm, swarm.manager?.subnetConflicts());
 }
 
 /** Returns the answer to `shoal host show`. */
@@ -143,7 +144,10 @@ export function describeDataPath(
     tasks: Object.fromEntries(swarm.tasks?.stats().tasks ?? []),
     names: swarm.nameStats(),
     proxies: swarm.data.processes(),
-    ingress: { ...ingress.stats(), problems: ingress.problems() },
+    ingress: {
+      ...ingress.stats(),
+      problems: ingress.problems().map(({ cause: _, ...shown }) => shown),
+    },
     vipOutliers: vipOutliers(swarm),
     gossip: gossip.stats(),
   };

@@ -15,6 +15,8 @@ import {
 import { endProxies } from '../../data-process/processes.js';
 import { HostState } from '../../dataplane/host/index.js';
 import { removeFeatureFiles } from '../../features/node.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem, formatProblem } from '../../model/problem-texts.js';
 import { managerStarting, SwarmError } from '../../model/swarm-error.js';
 import type { NodeAvailability } from '../../model/swarm-model.js';
 import { discoveryLabel } from '../../tools/classic/index.js';
@@ -38,7 +40,7 @@ import type { NodeDocker } from '../peers/peer-server.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { ActiveSwarm } from './active-swarm.js';
 import { CloneGuard } from './clone-guard.js';
-import { describeDamage, describeSetAside, describeUnusedStore } from './damage.js';
+import { describeDamage } from './damage.js';
 import { removeLeftovers } from './leftovers.js';
 import { LocalManager } from './local-manager.js';
 import { ingressHint, underlayRoutes } from './local-routes.js';
@@ -84,7 +86,7 @@ type Phase =
   /** A manager whose log is encrypted with an unlock key that was not entered yet. */
   | { readonly kind: 'locked' }
   /** Removed from its swarm, or a stored file is damaged. */
-  | { readonly kind: 'error'; readonly message: string };
+  | { readonly kind: 'error'; readonly problem: DetectedProblem };
 
 /** This node's membership in a swarm: init, join, leave, and restore after a restart, one at a time. */
 export class SwarmNode implements OwnNode {
@@ -142,8 +144,10 @@ export class SwarmNode implements OwnNode {
     const phase = this.#phase;
     if (phase.kind === 'active') return phase.swarm;
     if (phase.kind === 'locked') throw lockedError();
-    if (phase.kind === 'error')
-      throw new SwarmError({ code: 'SWARM_INACTIVE', reason: phase.message }, phase.message);
+    if (phase.kind === 'error') {
+      const reason = formatProblem(phase.problem);
+      throw new SwarmError({ code: 'SWARM_INACTIVE', reason }, reason);
+    }
     if (phase.kind === 'returning')
       throw new SwarmError(
         { code: 'SWARM_STARTING' },
@@ -206,10 +210,10 @@ export class SwarmNode implements OwnNode {
   /** The agent keeps running, because the remedies are requests to it. @throws The error, if it has another cause. */
   #onDamage(error: unknown): void {
     const { state, log } = this.#options;
-    const message = describeDamage(error, state.swarm?.manager === true);
-    if (message === undefined) throw error;
-    log.error({ error: message }, 'stored state is damaged');
-    this.#phase = { kind: 'error', message };
+    const problem = describeDamage(error, state.swarm?.manager === true);
+    if (problem === undefined) throw error;
+    log.error({ error: formatProblem(problem) }, 'stored state is damaged');
+    this.#phase = { kind: 'error', problem };
   }
 
   /** @throws SwarmError SWARM_NOT_LOCKED, SWARM_UNLOCK_KEY_REFUSED */
@@ -400,7 +404,8 @@ export class SwarmNode implements OwnNode {
 
   #describePhase(): LocalSwarm {
     const phase = this.#phase;
-    if (phase.kind === 'error') return { ...NO_SWARM, state: 'error', error: phase.message };
+    if (phase.kind === 'error')
+      return { ...NO_SWARM, state: 'error', error: formatProblem(phase.problem) };
     if (phase.kind === 'locked') return { ...NO_SWARM, state: 'locked' };
     if (phase.kind === 'pending' || phase.kind === 'returning') {
       const remoteManagers = phase.remotes.map((remote) => ({
@@ -424,14 +429,20 @@ export class SwarmNode implements OwnNode {
   /** Problems that need an operator, each with its remedy. */
   problems(): string[] {
     const { active } = this;
-    return [...(active === undefined ? [] : warningsOf(active)), ...this.unusedState()];
+    return [...(active ? warningsOf(active) : []), ...this.unusedState()].map(formatProblem);
   }
 
-  unusedState(): string[] {
+  get failure(): DetectedProblem | undefined {
+    return this.#phase.kind === 'error' ? this.#phase.problem : undefined;
+  }
+
+  unusedState(): DetectedProblem[] {
     const { dataDir } = this.#options.config;
     const isUnused = this.#phase.kind === 'inactive' && hasStore(dataDir);
-    const setAside = foldersSetAside(dataDir).map(describeSetAside);
-    return isUnused ? [describeUnusedStore(dataDir), ...setAside] : setAside;
+    const setAside = foldersSetAside(dataDir).map((folder) =>
+      createProblem('unused_state/set_aside', { folder }),
+    );
+    return isUnused ? [createProblem('unused_state/store', { dataDir }), ...setAside] : setAside;
   }
 
   health(): { readonly ok: boolean; readonly detail: object } {
@@ -694,10 +705,9 @@ export class SwarmNode implements OwnNode {
   /** Another manager removed this node with `docker node rm`. */
   async #onRemoved(swarm: ActiveSwarm): Promise<void> {
     if (this.active !== swarm) return;
-    const message =
-      'this node was removed from the swarm: leave it (docker swarm leave), then join again';
-    this.#options.log.error(message);
-    this.#phase = { kind: 'error', message };
+    const problem = createProblem('swarm_state/removed');
+    this.#options.log.error(formatProblem(problem));
+    this.#phase = { kind: 'error', problem };
     await swarm.leave();
     await swarm.session.close();
     await this.#local.close();

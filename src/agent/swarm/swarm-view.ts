@@ -3,7 +3,7 @@ import type { AttachRequest, DetachRequest, LocalAttachment, LocalSwarm } from '
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
 import type { Gossip } from '../../gossip/index.js';
-import type { ProblemCode } from '../../model/problem-codes.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
 import type { NodeReport } from '../../tools/health/problems/index.js';
 import type { OwnLinks } from '../host/own-links.js';
 import type { Attachments } from '../network/attachments.js';
@@ -60,16 +60,10 @@ export interface SwarmParts {
   recordStats(): RecordStats;
 }
 
-/** A sentence of the form `what is wrong: what to do`, with its code in the list of problems. */
-export interface Warning {
-  readonly code: ProblemCode;
-  readonly text: string;
-}
-
 /** What a feature tells the tools about its part of the swarm on this node. */
 export interface FeatureReports {
   /** Returns the warnings that `docker info` prints too. */
-  warnings?(): readonly Warning[];
+  warnings?(): readonly DetectedProblem[];
   /** Returns the feature's fields of the node's report. Only a request calls it, so import its code here. */
   report?(): Promise<Partial<NodeReport>>;
 }
@@ -94,6 +88,8 @@ export interface OwnNode {
   /** The part of `docker info` about the swarm. */
   describe(): LocalSwarm;
   health(): { readonly ok: boolean; readonly detail: object };
-  /** Returns one sentence for each manager's state in the data folder that is not in use. */
-  unusedState(): string[];
+  /** Why the node's state is `error`. */
+  readonly failure: DetectedProblem | undefined;
+  /** Returns a problem for each manager's state in the data folder that is not in use. */
+  unusedState(): DetectedProblem[];
 }

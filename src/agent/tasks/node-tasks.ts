@@ -1,6 +1,8 @@
 import { join } from 'node:path';
 import type { Assignments, ManagerSession } from '../../control/index.js';
 import type { DataUse, TaskData } from '../../model/data-identity.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem } from '../../model/problem-texts.js';
 import { isTerminal, type TaskObject, taskName } from '../../model/service-model.js';
 import type { Labels, TaskId } from '../../model/swarm-model.js';
 import type { TemplateNode } from '../../model/templates.js';
@@ -132,14 +134,15 @@ export class NodeTasks {
     return this.#worker.stats();
   }
 
-  /** Returns one sentence for each task that waits for its secrets from a manager, or has lost the agent's socket. */
-  problems(): string[] {
+  /** Returns a problem for each task that waits for its secrets from a manager, or has lost the agent's socket. */
+  problems(): DetectedProblem[] {
     const { tasks } = this.#assignments;
     const running = this.#running().map(({ task }) => task);
     const waiting = tasks.flatMap((task) => {
       const { message } = this.#worker.status(task.id) ?? {};
       const lacks = this.#lacks(task);
-      return lacks !== undefined && message === lacks ? `task ${taskName(task)} is ${lacks}` : [];
+      if (lacks === undefined || message !== lacks) return [];
+      return createProblem('task_blocked/waiting', { task: taskName(task), lacks });
     });
     return [...waiting, ...this.#socketMounts.problems(running)];
   }

@@ -7,6 +7,8 @@ import { errorMessage } from '../../base/error.js';
 import { builtProgram } from '../../base/io/package-root.js';
 import type { Logger } from '../../base/logger.js';
 import { readLabel } from '../../model/labels.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem } from '../../model/problem-texts.js';
 import { type Mount, type TaskObject, taskName } from '../../model/service-model.js';
 import type { Labels, TaskId } from '../../model/swarm-model.js';
 import { expandContainer, type TemplateNode } from '../../model/templates.js';
@@ -30,7 +32,7 @@ export class SocketMounts {
   readonly #agent: string;
   readonly #node: TemplateNode;
   readonly #log: Logger;
-  readonly #problems = new Map<TaskId, string>();
+  readonly #problems = new Map<TaskId, DetectedProblem>();
   /** Tasks whose repair waits or runs. Repairs run one by one, because each may start a process. */
   readonly #queued = new Set<string>();
   #last = Promise.resolve();
@@ -69,7 +71,7 @@ export class SocketMounts {
   }
 
   /** Returns a sentence for each of the given tasks whose mount could not be repaired, and forgets other tasks. */
-  problems(running: readonly TaskObject[]): string[] {
+  problems(running: readonly TaskObject[]): DetectedProblem[] {
     const ids = new Set(running.map(({ id }) => id));
     for (const id of this.#problems.keys()) if (!ids.has(id)) this.#problems.delete(id);
     return [...this.#problems.values()];
@@ -105,10 +107,8 @@ export class SocketMounts {
       if (hasExited || this.#problems.has(task.id)) return;
       const message = errorMessage(error);
       this.#log.warn({ task: task.id, error: message }, 'mounting the API socket failed');
-      this.#problems.set(
-        task.id,
-        `task ${taskName(task)} has lost the agent's socket (${message}): replace it with "docker service update --force ${task.serviceName}"`,
-      );
+      const fields = { task: taskName(task), service: task.serviceName, error: message };
+      this.#problems.set(task.id, createProblem('task_blocked/socket', fields));
     }
   }
 }

@@ -1,4 +1,5 @@
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.js';
 import type {
   ClusterSpec,
@@ -38,8 +39,8 @@ export interface SwarmManager {
   removeNode(id: string, force: boolean): Promise<void>;
 
   createNetwork(spec: NetworkSpec): Promise<NetworkObject>;
-  /** Returns one sentence for each network that overlaps a route of a node. */
-  subnetConflicts(networks: readonly NetworkObject[]): readonly string[];
+  /** Returns a problem for each network that overlaps a route of a node. */
+  subnetConflicts(networks: readonly NetworkObject[]): readonly DetectedProblem[];
   /** Gives the ingress network a subnet without such an overlap. */
   moveIngress(): Promise<NetworkObject>;
   removeNetwork(id: string): Promise<void>;

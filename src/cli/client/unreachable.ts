@@ -23,33 +23,48 @@ export const OVER_SSH: Remedies = {
   sudo: 'a login whose sudo needs neither a password nor a terminal',
 };
 
+const RESTARTING = 'it may be restarting, so try again in a few seconds';
+const REQUEST_REMEDIES: Readonly<Record<string, string>> = {
+  ETIMEDOUT:
+    "if that repeats, the agent is stopped or overloaded, so look at it with 'systemctl status shoal', and restart it",
+  ECONNRESET: RESTARTING,
+  EPIPE: RESTARTING,
+};
+
 /** Says why a request to the agent got no answer, and what to do about it. */
-export async function explainUnreachable(
+export async function adviseOnUnreachable(
   socket: string,
   error: NodeJS.ErrnoException,
   findAgent: () => Promise<HostAgent> = findHostAgent,
   remedies = LOCAL,
-): Promise<string> {
+): Promise<{ text: string; remedy: string }> {
   if (error.code === 'EACCES')
-    return `permission denied for ${socket}: ${howToGetAccess(socket, remedies)}`;
-  const failed = `request to the agent on ${socket} failed: ${error.message}`;
-  if (error.code === 'ETIMEDOUT')
-    return `${failed}: if that repeats, the agent is stopped or overloaded, so look at it with 'systemctl status shoal', and restart it`;
+    return { text: `permission denied for ${socket}`, remedy: howToGetAccess(socket, remedies) };
   if (error.code !== 'ENOENT' && error.code !== 'ECONNREFUSED') {
-    const isCut = error.code === 'ECONNRESET' || error.code === 'EPIPE';
-    const remedy = isCut ? ': it may be restarting, so try again in a few seconds' : '';
-    return `${failed}${remedy}`;
+    const text = `request to the agent on ${socket} failed: ${error.message}`;
+    return { text, remedy: REQUEST_REMEDIES[error.code ?? ''] ?? '' };
   }
-  const cause = `no agent ${error.code === 'ENOENT' ? 'socket at' : 'listens on'} ${socket}`;
-  if (process.platform !== 'linux') return `${cause}: name a node with SHOAL_HOST=ssh://USER@HOST`;
-  const agent = await findAgent();
-  if (agent.pid !== undefined)
-    return agent.socket === socket
-      ? `the agent (pid ${agent.pid}) is starting or stopping: try again in a few seconds`
-      : `${cause}: this host's agent listens on ${agent.socket}, so give that as ${remedies.socket}`;
-  return agent.isService && agent.socket === socket
-    ? `${cause}: see 'systemctl status shoal', or give ${remedies.socket}`
-    : `${cause}: start 'shoal agent' or give ${remedies.socket}`;
+  const text = `no agent ${error.code === 'ENOENT' ? 'socket at' : 'listens on'} ${socket}`;
+  if (process.platform !== 'linux')
+    return { text, remedy: 'name a node with SHOAL_HOST=ssh://USER@HOST' };
+  const { pid, socket: own, isService } = await findAgent();
+  const give = remedies.socket;
+  if (pid === undefined) {
+    const start =
+      isService && own === socket ? "see 'systemctl status shoal'," : "start 'shoal agent'";
+    return { text, remedy: `${start} or give ${give}` };
+  }
+  return own === socket
+    ? {
+        text: `the agent (pid ${pid}) is starting or stopping`,
+        remedy: 'try again in a few seconds',
+      }
+    : { text, remedy: `this host's agent listens on ${own}, so give that as ${give}` };
+}
+
+export async function explainUnreachable(...request: Parameters<typeof adviseOnUnreachable>) {
+  const { text, remedy } = await adviseOnUnreachable(...request);
+  return remedy === '' ? text : `${text}: ${remedy}`;
 }
 
 async function findHostAgent(): Promise<HostAgent> {

@@ -1,15 +1,20 @@
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { createProblem } from '../../model/problem-texts.js';
+
 /** Smaller differences may be delays of the network, and affect no certificate. */
 const SKEW_MS_MIN = 60_000;
 
 /**
- * Describes a wrong clock, with the remedy; `undefined` if the difference is harmless.
+ * Returns the problem of a wrong clock; `undefined` if the difference is harmless.
  *
  * @param aheadMs This node's time minus the manager's.
  */
-export function describeSkew(aheadMs: number): string | undefined {
+export function findSkew(aheadMs: number): DetectedProblem | undefined {
   if (Math.abs(aheadMs) < SKEW_MS_MIN) return undefined;
-  const direction = aheadMs > 0 ? 'ahead of' : 'behind';
-  return `the clock of this node is ${roughly(Math.abs(aheadMs))} ${direction} the manager's: synchronize both with NTP`;
+  return createProblem('clock_skew/manager', {
+    span: roughly(Math.abs(aheadMs)),
+    isAhead: aheadMs > 0,
+  });
 }
 
 function roughly(durationMs: number): string {

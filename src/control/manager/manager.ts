@@ -17,6 +17,8 @@ import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { labelRefusal } from '../../model/label-problems.js';
 import type { LabelScope } from '../../model/labels.js';
 import type { PinChange, ServicePins } from '../../model/pins.js';
+import type { DetectedProblem } from '../../model/problem-codes.js';
+import { formatProblem } from '../../model/problem-texts.js';
 import type { RebalancePlan, RebalanceRequest } from '../../model/rebalance.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.js';
 import { SwarmError } from '../../model/swarm-error.js';
@@ -81,6 +83,7 @@ import {
   constraintsInTheWay,
   countAddresses,
   describeEncryption,
+  findEncryptionWaits,
   findManagedProxy,
   findStoredNetwork,
   type HistoryEntry,
@@ -333,8 +336,8 @@ export class Manager {
     return countAddresses(this.#state, network);
   }
 
-  /** Returns one sentence for each of these networks that overlaps a route of any node. */
-  subnetConflicts(networks: readonly NetworkObject[] = this.networks()): string[] {
+  /** Returns a problem for each of these networks that overlaps a route of any node. */
+  subnetConflicts(networks: readonly NetworkObject[] = this.networks()): DetectedProblem[] {
     const blocks = underlayBlocks(this.#state);
     return networks.flatMap((network) => subnetConflict(network, blocks) ?? []);
   }
@@ -440,6 +443,10 @@ export class Manager {
 
   encryption(): EncryptionStatus {
     return describeEncryption(this.#state);
+  }
+
+  encryptionWaits(): DetectedProblem[] {
+    return findEncryptionWaits(this.#state);
   }
 
   /** Resolves when the switch has begun. @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_PRECONDITION`. */
@@ -685,7 +692,7 @@ export class Manager {
     const shortages = networks.flatMap(
       (network) => (service && addressShortage(this.#state, service, network)) ?? [],
     );
-    return { id, warnings: [...this.subnetConflicts(networks), ...shortages] };
+    return { id, warnings: [...this.subnetConflicts(networks).map(formatProblem), ...shortages] };
   }
 
   #refuse(socket: TLSSocket): void {

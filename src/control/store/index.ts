@@ -11,7 +11,11 @@ export type {
 } from './core/command.js';
 export { isCommand } from './core/decide.js';
 export { checkClusterSpec } from './core/decide-cluster.js';
-export { describeEncryption, networksToAdvance } from './core/decide-encryption.js';
+export {
+  describeEncryption,
+  findEncryptionWaits,
+  networksToAdvance,
+} from './core/decide-encryption.js';
 export { attachProxies } from './core/decide-http.js';
 export { nodesWithoutIngress } from './core/decide-ingress.js';
 export { isKeyStepDue } from './core/decide-keys.js';

@@ -22,7 +22,7 @@ export const devicesOnNode: NodeFeature = {
         onAssignments: () => void watch(),
         beforeTasks: watch,
         describe: () => devices.value && { devices: devices.value },
-        warnings: () => devices.problems().map((text) => ({ code: 'cdi_invalid', text })),
+        warnings: () => devices.problems(),
         close: () => devices.close(),
       };
     },

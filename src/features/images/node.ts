@@ -7,7 +7,7 @@ export const imagesOnNode: NodeFeature = {
     return {
       routes: images.routes,
       provides: { imagePeers: images, pinImage: (image) => images.pin(image) },
-      warnings: async () => (await images.problems()).map((text) => ({ code: 'image_copy', text })),
+      warnings: () => images.problems(),
       close: () => images.close(),
     };
   },

@@ -37,7 +37,7 @@ t.test('plain VXLAN to or from a public address is named', async (t) => {
     ['fd00::1', '2a00::2', true],
   ] as const)
     t.strictSame(
-      plainPathWarnings(factsOf(own, peer)).map((text) => text.split(': run')[0]),
+      plainPathWarnings(factsOf(own, peer)).map(({ text }) => text),
       isNamed
         ? [
             `traffic of network open uses public addresses without encryption, between ${own} and peer b (${peer})`,
@@ -58,10 +58,10 @@ t.test('plain VXLAN to or from a public address is named', async (t) => {
 
 t.test('a node names the encrypted networks that it cannot serve', async (t) => {
   const encryption = { obstacles: { isUnsupported: true, staticVnis: [1, 2] } } as const;
-  t.match(obstacleWarnings(factsOf('10.0.0.1', '10.0.0.2', { encryption })), [
-    /^this node cannot use network closed, /,
-    /^the static VTEPs of network closed are ignored/,
-  ]);
+  t.match(
+    obstacleWarnings(factsOf('10.0.0.1', '10.0.0.2', { encryption })).map(({ text }) => text),
+    [/^this node cannot use network closed, /, /^the static VTEPs of network closed are ignored/],
+  );
 });
 
 t.test('a step is confirmed only when it is applied and saved', async (t) => {

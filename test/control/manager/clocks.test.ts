@@ -41,7 +41,7 @@ for (const [days, problem] of [
         const { identity, managers } = await joined;
         const session = await world.session(identity, world.folder('worker'), managers);
         await session.firstAssignments(20_000);
-        t.match(session.clock.problem, `the clock of this node is ${problem} the manager's`);
+        t.match(session.clock.problem?.text, `the clock of this node is ${problem} the manager's`);
         t.equal(world.logged(/clock skew detected/).length, 1);
       }),
     ),

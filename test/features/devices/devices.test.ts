@@ -7,6 +7,7 @@ import { Prng } from '../../../src/base/prng.js';
 import { DeviceWatch } from '../../../src/features/devices/node/node-devices.js';
 import { withDevices } from '../../../src/features/devices/node/task-devices.js';
 import { DEVICE_LIST, UNIT_REQUEST } from '../../../src/model/device-values.js';
+import { formatProblem } from '../../../src/model/problem-texts.js';
 import type { Labels, NodeId } from '../../../src/model/swarm-model.js';
 import { containerJson } from '../../../src/runtime/engine/wire/container-json.js';
 import { taskOf } from '../../control/orchestrate/objects.js';
@@ -112,7 +113,7 @@ t.test('a damaged CDI file is named, and the others still count', async (t) => {
     const { watch } = createWatch();
     writeFileSync(join(folder, 'etc', name), text);
     await watch.setNames(['*/gpu']);
-    t.match(watch.problems(), [reason]);
+    t.match(watch.problems().map(formatProblem), [reason]);
     t.strictSame(watch.value?.present, ['*/gpu']);
     watch.close();
     rmSync(join(folder, 'etc', name));

@@ -1,4 +1,5 @@
 import { labelWarnings } from '../../../model/label-problems.js';
+import { formatProblem } from '../../../model/problem-texts.js';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
@@ -77,7 +78,7 @@ export function networkRoutes(backend: ApiBackend): Route[] {
         const manager = requireManager(backend);
         const network = await manager.createNetwork(spec);
         const warnings = [
-          ...manager.subnetConflicts([network]),
+          ...manager.subnetConflicts([network]).map(formatProblem),
           ...labelWarnings('network', spec.labels).map((text) => `network ${spec.name}: ${text}`),
         ];
         return json({ Id: network.id, Warning: warnings.join('; ') }, 201);

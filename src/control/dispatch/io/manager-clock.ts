@@ -1,5 +1,7 @@
 import type { Logger } from '../../../base/logger.js';
-import { describeSkew } from '../../core/clock-skew.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
+import { formatProblem } from '../../../model/problem-texts.js';
+import { findSkew } from '../../core/clock-skew.js';
 
 /** The time of the managers, by which certificates expire. Setting this node's clock does not affect it. */
 export class ManagerClock {
@@ -14,7 +16,8 @@ export class ManagerClock {
 
   set(nowMs: number): void {
     this.#originMs = nowMs - performance.now();
-    const { problem } = this;
+    const skew = this.problem;
+    const problem = skew && formatProblem(skew);
     if (problem !== undefined && problem !== this.#logged)
       this.#log.warn({ problem }, 'clock skew detected');
     this.#logged = problem;
@@ -25,7 +28,7 @@ export class ManagerClock {
     return this.#originMs === undefined ? Date.now() : this.#originMs + performance.now();
   }
 
-  get problem(): string | undefined {
-    return describeSkew(Date.now() - this.nowMs());
+  get problem(): DetectedProblem | undefined {
+    return findSkew(Date.now() - this.nowMs());
   }
 }

@@ -2,9 +2,10 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
+import { formatProblem } from '../../../model/problem-texts.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import { Backoff } from '../../core/backoff.js';
-import { describeSkew } from '../../core/clock-skew.js';
+import { findSkew } from '../../core/clock-skew.js';
 import { digestOf } from '../../transport/certificates.js';
 import { ask, connectTls, describeFailure } from '../../transport/connect.js';
 import { ManagerExpired } from '../../transport/verify-manager.js';
@@ -142,9 +143,9 @@ async function joinAt(
   const socket = await connectTls({ ...common, caPem }).catch((error) => {
     if (!(error instanceof ManagerExpired)) throw error;
     // The time is not authenticated, so it only explains the refusal.
-    const skew = 'nowMs' in first ? describeSkew(Date.now() - first.nowMs) : undefined;
+    const skew = 'nowMs' in first ? findSkew(Date.now() - first.nowMs) : undefined;
     if (skew === undefined) throw error;
-    const message = `the manager's certificate appears expired, because ${skew}`;
+    const message = `the manager's certificate appears expired, because ${formatProblem(skew)}`;
     throw new SwarmError({ code: 'SWARM_INVALID' }, message);
   });
   return accept(await exchange(socket, request, options.signal), seed);

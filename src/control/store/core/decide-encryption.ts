@@ -3,10 +3,11 @@ import {
   ENCRYPTION_LEVEL,
   type EncryptionStatus,
   isSwitching,
-  listNames,
   readEncryption,
 } from '../../../model/encryption.js';
 import { levelOf } from '../../../model/feature-level.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
+import { createProblem, formatProblem } from '../../../model/problem-texts.js';
 import type { NetworkObject, NodeObject } from '../../../model/swarm-model.js';
 import { isUp, nextEncryptionStep, unconfirmedNodes } from './confirmations.js';
 import { findStoredNetwork } from './decide-network.js';
@@ -29,20 +30,21 @@ const byId = <Row extends { readonly id: string }>(rows: Iterable<Row>) =>
 const canConfirm = ({ description }: NodeObject) => levelOf(description) >= ENCRYPTION_LEVEL;
 
 /** Returns why the node would lose traffic if the network were switched. */
-function findObstacle(node: NodeObject, network: NetworkObject): string | undefined {
+function findObstacle(node: NodeObject, network: NetworkObject): DetectedProblem | undefined {
   const { hostname, engineVersion, encryption } = node.description;
-  const cause = `network ${network.spec.name} cannot be encrypted, because node ${hostname}`;
+  const fields = { network: network.spec.name, node: hostname };
   if (!canConfirm(node))
-    return `${cause} runs ${engineVersion}, which cannot switch a network: upgrade that node`;
-  if (encryption?.isUnsupported)
-    return `${cause} has a packet driver without encryption: start its agent with --data-path-driver portable`;
+    return createProblem('encryption_incomplete/old_node', { ...fields, version: engineVersion });
+  if (encryption?.isUnsupported) return createProblem('encryption_incomplete/driver', fields);
   if (encryption?.staticVnis?.includes(network.vni))
-    return `${cause} has a static VTEP in it: remove VNI ${network.vni} from its static-vteps`;
+    return createProblem('encryption_incomplete/vtep', { ...fields, vni: network.vni });
   return undefined;
 }
 
 /** Returns a function that names the first obstacle to a network's switch, among the nodes that are up. */
-function findObstacles(state: ReadonlyState): (network: NetworkObject) => string | undefined {
+function findObstacles(
+  state: ReadonlyState,
+): (network: NetworkObject) => DetectedProblem | undefined {
   const suspects = byId(
     [...state.rows('node')].filter((node) => {
       const { isUnsupported, staticVnis } = node.description.encryption ?? {};
@@ -71,7 +73,7 @@ export function updateEncryption(
         `network ${spec.name} was created with encryption off: remove it, or add --encrypt-network ${spec.name}`,
       );
     const obstacle = obstacleTo(network);
-    if (obstacle !== undefined) throw precondition(obstacle);
+    if (obstacle !== undefined) throw precondition(formatProblem(obstacle));
     const after = { ...touched(state, network, atMs), encryptionPhase: 'accepting' } as const;
     return change(state, 'network', id, after);
   });
@@ -116,28 +118,30 @@ export function advanceEncryption(
   };
 }
 
-export function describeEncryption(state: ReadonlyState): EncryptionStatus {
-  const networks = byId(state.rows('network'));
+const hostnames = (nodes: readonly NodeObject[]) =>
+  nodes.map(({ description }) => description.hostname);
+
+/** Returns what a switch of networks or keys waits for. */
+export function findEncryptionWaits(state: ReadonlyState): DetectedProblem[] {
+  const all = byId(state.rows('network'));
   const obstacleTo = findObstacles(state);
-  const obstacles = networks.flatMap(
+  const waits = all.flatMap(
     (network) => (network.encryptionPhase === 'accepting' && obstacleTo(network)) || [],
   );
-  const hostnames = (nodes: readonly NodeObject[]) =>
-    nodes.map(({ description }) => description.hostname);
-  const switching = networks.filter(isSwitching).map(({ spec }) => spec.name);
-  const awaited = hostnames(awaitedNodes(state));
-  const subject =
-    switching.length > 0
-      ? `the encryption of ${listNames('network', switching)}`
-      : 'the last change of encryption';
-  const waiting =
-    awaited.length > 0
-      ? `${subject} waits for ${listNames('node', awaited)}: if this lasts, read the log of that agent, or remove its node`
-      : switching.length > obstacles.length && `${subject} is in progress: wait a few seconds`;
+  const networks = all.filter(isSwitching).map(({ spec }) => spec.name);
+  const nodes = hostnames(awaitedNodes(state));
+  if (nodes.length > 0)
+    waits.push(createProblem('encryption_incomplete/waiting', { networks, nodes }));
+  else if (networks.length > waits.length)
+    waits.push(createProblem('encryption_incomplete/in_progress', { networks }));
+  return waits;
+}
+
+export function describeEncryption(state: ReadonlyState): EncryptionStatus {
   return {
     required: clusterOf(state).requiresEncryption === true,
     rotatingKeys: secretsOf(state).keyReplacement !== undefined,
-    pending: waiting ? [...obstacles, waiting] : obstacles,
+    pending: findEncryptionWaits(state).map(formatProblem),
     missedBy: hostnames(unconfirmedNodes(state).filter((node) => !isUp(node))).sort(),
   };
 }

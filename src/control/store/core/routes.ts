@@ -1,4 +1,6 @@
 import { readLabel } from '../../../model/labels.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
+import { createProblem } from '../../../model/problem-texts.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { clusterOf } from './decision.js';
 import { type Cidr, overlaps, parseCidr } from './ip.js';
@@ -44,19 +46,17 @@ export function underlayBlocks(state: ReadonlyState): UnderlayBlock[] {
   return blocks;
 }
 
-/** Describes an overlap of a network with the underlay, and its remedy; `undefined` if there is none. */
+/** Returns the overlap of a network with the underlay; `undefined` if there is none. */
 export function subnetConflict(
   { spec, subnets }: Pick<NetworkObject, 'spec' | 'subnets'>,
   blocks: readonly UnderlayBlock[],
-): string | undefined {
+): DetectedProblem | undefined {
   for (const { subnet } of subnets) {
     const cidr = parseCidr(subnet);
     const block = cidr && blocks.find((one) => overlaps(one.cidr, cidr));
     if (block === undefined) continue;
-    const consequence = spec.ingress
-      ? "published ports fail for those addresses: run 'shoal network move-ingress' on a manager"
-      : 'its tasks cannot reach those addresses: create it again with another --subnet';
-    return `network ${spec.name} (${subnet}) overlaps ${block.text}, so ${consequence}`;
+    const fields = { name: spec.name, subnet, other: block.text };
+    return createProblem(`subnet_overlap/${spec.ingress ? 'ingress' : 'network'}`, fields);
   }
   return undefined;
 }

@@ -1,4 +1,6 @@
 import type { Logger } from '../../../base/logger.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
+import { createProblem } from '../../../model/problem-texts.js';
 import { lockNamespace, withNetlink } from '../../io/index.js';
 import {
   describeItem,
@@ -29,7 +31,7 @@ const SWEEP_INTERVAL_MS = 300_000;
 /** A node with many tasks looks at their links in turn. */
 const SWEEP_LINKS_MAX = 64;
 const GENERAL_TOPICS: readonly Topic[] = ['links', 'rules', 'tables', 'chains', 'sysctls'];
-/** One log line names at most this many items, and so do the sentences about problems. */
+/** One log line names at most this many items, and so does the list of problems. */
 const NAMED_MAX = 8;
 
 /** A line of `shoal host show`. */
@@ -171,16 +173,16 @@ export class HostState {
     }));
   }
 
-  /** Returns one sentence with a remedy for each item that cannot be kept in place. */
-  problems(): { owner: string; problem: string }[] {
+  /** Returns a problem for each item that cannot be kept in place. */
+  problems(): { owner: string; problem: DetectedProblem }[] {
     const nowMs = performance.now();
     const problems = this.#wanted.entries().flatMap((entry) => {
       const { owner, name, error } = entry;
       if (error === undefined && !isContested(entry, nowMs)) return [];
       const problem =
         error === undefined
-          ? `another program keeps undoing the ${name} (${owner}), so the agent restores it less often: find it with 'ip monitor' or 'nft monitor', and make it leave that alone`
-          : `the ${name} (${owner}) is missing (${error}): repair that, and the agent applies it within a minute`;
+          ? createProblem('host_state/contested', { name, owner })
+          : createProblem('host_state/missing', { name, owner, error });
       return { owner, problem };
     });
     return problems.slice(0, NAMED_MAX);

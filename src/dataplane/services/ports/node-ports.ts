@@ -1,5 +1,7 @@
 import { setOrDelete } from '../../../base/collections.js';
 import type { Logger } from '../../../base/logger.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
+import { createProblem, formatProblem } from '../../../model/problem-texts.js';
 import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
 import {
   type Backend,
@@ -38,6 +40,8 @@ export interface PortProblem {
   readonly mode: 'ingress' | 'host';
   /** Only a port in host mode has a task. */
   readonly taskId: string | undefined;
+  /** Why the port is not open, without the remedy that `message` adds. */
+  readonly cause: string;
   readonly message: string;
 }
 
@@ -46,7 +50,7 @@ interface Entry {
   port: PublishedPort;
   /** `state` is absent until the proxy has reported on the port. */
   state?: PortState;
-  problem?: string | undefined;
+  problem?: DetectedProblem | undefined;
   /** The kernel path was last given this description of the port. */
   service?: FlowService & { readonly backends: Map<string, FlowBackend> };
 }
@@ -124,11 +128,21 @@ export class NodePorts {
 
   /** Returns the ports that are not open, with the reason. */
   problems(): readonly PortProblem[] {
-    return [...this.#entries.values()].flatMap(({ port, problem: message }) => {
-      if (message === undefined) return [];
+    return [...this.#entries.values()].flatMap(({ port, problem }) => {
+      if (problem === undefined) return [];
       const { key, serviceId, serviceName, mode } = port;
       const taskId = mode === 'host' ? port.backends[0]?.key : undefined;
-      return [{ key, serviceId, serviceName, mode, taskId, message }];
+      return [
+        {
+          key,
+          serviceId,
+          serviceName,
+          mode,
+          taskId,
+          cause: problem.text,
+          message: formatProblem(problem),
+        },
+      ];
     });
   }
 
@@ -180,18 +194,18 @@ export class NodePorts {
     if (openAt.length === 0 && failure === undefined)
       log.info(fields, 'published port has no address here');
     const problem = failure && this.#explain(port, failure);
-    if (problem === entry.problem) return;
+    if (problem?.text === entry.problem?.text) return;
     entry.problem = problem;
     if (problem === undefined) log.info(fields, 'published port opened');
-    else log.warn({ ...fields, reason: problem }, 'published port not opened');
+    else log.warn({ ...fields, reason: formatProblem(problem) }, 'published port not opened');
   }
 
-  #explain({ protocol, port, bind }: PublishedPort, failure: ListenFailure): string {
+  #explain({ protocol, port, bind }: PublishedPort, failure: ListenFailure): DetectedProblem {
     const { address, errno } = failure;
-    const at = bind === undefined ? '' : ` at ${address}`;
-    if (errno !== 'EADDRINUSE') return `port ${port}/${protocol} cannot be opened${at}: ${errno}`;
+    const listener = { protocol, port, address: bind === undefined ? undefined : address };
+    if (errno !== 'EADDRINUSE') return createProblem('port_taken/refused', { ...listener, errno });
     const holder = this.#options.portHolder(protocol, port);
-    return `port ${port}/${protocol} is in use on this node${at} by ${holder}: stop it, or publish another port`;
+    return createProblem('port_taken/in_use', { ...listener, holder });
   }
 
   #offload(entry: Entry): void {

@@ -5,6 +5,8 @@ import type { Log } from '../../../agent/host/log.js';
 import { errorMessage } from '../../../base/error.js';
 import { decodeText } from '../../../base/text-encoding.js';
 import { isOfKind, NAMED_DEVICES_MAX } from '../../../model/devices.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
+import { createProblem } from '../../../model/problem-texts.js';
 import type { NodeDevices } from '../../../model/swarm-model.js';
 import { type CdiDevice, groupUnits, readCdiDevices } from '../core/cdi.js';
 
@@ -67,12 +69,10 @@ export class DeviceWatch {
     return this.#scanSoon();
   }
 
-  /** Returns one sentence for each CDI file that cannot be used. */
-  problems(): string[] {
+  /** Returns a problem for each CDI file that cannot be used. */
+  problems(): DetectedProblem[] {
     return [...this.#files].flatMap(([path, { content }]) =>
-      typeof content === 'string'
-        ? `the CDI file ${path} is ignored (${content}): generate it again, or remove it`
-        : [],
+      typeof content === 'string' ? createProblem('cdi_invalid', { path, error: content }) : [],
     );
   }
 

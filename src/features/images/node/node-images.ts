@@ -5,6 +5,7 @@ import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import type { Route } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import { isBuiltImage, UPLOAD_PATHS } from '../../../model/images.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { isTerminal } from '../../../model/service-model.js';
 import { EngineImages, type ImageOrder, type ImagePeers } from '../../../runtime/index.js';
 import type { ImagePeer } from '../core/choices.js';
@@ -76,7 +77,7 @@ export class NodeImages implements ImagePeers {
     });
   }
 
-  async problems(): Promise<readonly string[]> {
+  async problems(): Promise<readonly DetectedProblem[]> {
     return (await this.#exchange)?.replicator.problems ?? [];
   }
 

@@ -1,6 +1,8 @@
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
 import { type CommittedImage, localTagOf, parseBuiltImage } from '../../../model/images.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
+import { createProblem } from '../../../model/problem-texts.js';
 import type { NodeView } from '../../../model/swarm-model.js';
 import { listBuiltImages, listReplicaHolders, type SwarmState } from '../core/directory.js';
 import { PEER_PATHS } from '../wire/protocol.js';
@@ -13,8 +15,7 @@ const SWEEP_MS = 600_000;
 
 /** Keeps the copies of built images that the swarm needs, and removes the images that it needs no more. */
 export class ImageReplicator {
-  /** Each has the form `what is wrong: what to do`. */
-  problems: readonly string[] = [];
+  problems: readonly DetectedProblem[] = [];
   readonly #parts: FetchParts;
   readonly #fetch: (image: string) => Promise<void>;
   readonly #closing: AbortSignal;
@@ -77,16 +78,14 @@ export class ImageReplicator {
       : [];
     const wanted = JSON.stringify([images, workers.map(({ id }) => id)]);
     if (wanted === this.#repaired && !isDue) return;
-    const problems: string[] = [];
+    const problems: DetectedProblem[] = [];
     for (const image of images) {
       let failure = await settle(this.#fetch(image));
       for (const worker of workers) failure ??= await settle(this.#copyTo(worker, image));
       // A user cannot send the image of a previous version again.
       const service = state?.services().find(({ spec }) => spec.task.container.image === image);
       if (failure !== undefined && service !== undefined)
-        problems.push(
-          `the image of service ${service.spec.name} lacks a copy (${failure}): correct that cause, and deploy the stack again`,
-        );
+        problems.push(createProblem('image_copy', { service: service.spec.name, error: failure }));
     }
     this.problems = problems;
     this.#repaired = problems.length === 0 ? wanted : '';

@@ -2,13 +2,9 @@ import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { groupBy } from '../../../base/collections.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { LABELS } from '../../../model/labels.js';
-import {
-  type Facts,
-  LISTED_MAX,
-  type Notice,
-  type RefusedFlow,
-} from '../../../tools/health/problems/index.js';
-import { createNotice } from '../../../tools/health/problems/node/host-notices.js';
+import type { DetectedProblem } from '../../../model/problem-codes.js';
+import { createProblem } from '../../../model/problem-texts.js';
+import { type Facts, LISTED_MAX, type RefusedFlow } from '../../../tools/health/problems/index.js';
 import { createEvaluator } from '../core/verdicts.js';
 import {
   FLOW_WINDOW_MS,
@@ -59,15 +55,9 @@ export function reportRefusedFlows(
     });
 }
 
-export function checkUncountedFlows(flows: FlowRecorder): Notice[] {
+export function checkUncountedFlows(flows: FlowRecorder): DetectedProblem[] {
   if (flows.read({ sinceMs: FLOW_WINDOW_MS }, () => false).uncounted === 0) return [];
-  return [
-    createNotice(
-      'flows_uncounted',
-      "a table of counts was full within the last hour, so 'shoal flows' and 'shoal policy suggest' miss some flows",
-      "look for a port scan or for many short-lived attachments with 'shoal flows --swarm'; rules are enforced all the same",
-    ),
-  ];
+  return [createProblem('flows_uncounted')];
 }
 
 export function checkPolicies({ manager, assignments }: SwarmView): PolicyFlaw[] {

@@ -1,9 +1,9 @@
 /** Messages and conclusions of `shoal doctor`, `shoal trace` and `shoal capture`. `tools/health/diagnose/node` gathers the facts. */
-export { DOCKER_USER, dockerUserFindings } from './core/docker-user.js';
-export { type EgressProbe, egressFindings, NO_EGRESS_LINK } from './core/egress-rules.js';
+export { DOCKER_USER, dockerUserProblems } from './core/docker-user.js';
+export { type EgressProbe, egressProblems } from './core/egress-rules.js';
 export { BUILT_IN_CHAINS } from './core/firewall-rules.js';
 export * from './core/host-rules.js';
-export { type Examined, type PairFinding, pairFindings } from './core/pair-rules.js';
+export { type Examined, pairFindings } from './core/pair-rules.js';
 export { explainTrace, type TraceStep, type Witness } from './core/trace.js';
 export * from './wire/capture.js';
 export * from './wire/doctor.js';

@@ -1,7 +1,8 @@
 // Decides from the facts of hosts whether they can be set up. Each obstacle is a sentence with its remedy.
 
 import { formatBytes } from '../../../cli/terminal/units.js';
-import { nativeFindings, PODMAN_SOCKET_ON } from '../../health/diagnose/index.js';
+import { formatProblem, PODMAN_SOCKET_ON } from '../../../model/problem-texts.js';
+import { nativeProblems } from '../../health/diagnose/index.js';
 import type { SetupFacts } from '../wire/facts.js';
 import { checkNodeSupport } from './node-support.js';
 
@@ -153,7 +154,7 @@ export function warnOfPackage(facts: PackageFacts, isOwn: boolean, nowMs: number
       nowMs,
       `${use}, with 'npm run package -- --node FOLDER/bin/node'`,
     ),
-    ...nativeFindings(facts.missingParts ?? []).map(({ text, remedy }) => `${text}: ${remedy}`),
+    ...nativeProblems(facts.missingParts ?? []).map(formatProblem),
   ];
 }
 

@@ -247,7 +247,7 @@ t.test(
     t.strictSame(replicator.problems, []);
     bed.stop('w1');
     await tick();
-    t.match(replicator.problems, [/^the image of service web lacks a copy \(w1 failed/]);
+    t.match(replicator.problems, [{ text: /^the image of service web lacks a copy \(w1 failed/ }]);
   },
 );
 

@@ -1,6 +1,6 @@
 import t from 'tap';
 import {
-  dockerUserFindings,
+  dockerUserProblems,
   type ExposedPort,
   parseIptables,
 } from '../../../../src/tools/health/diagnose/index.js';
@@ -15,7 +15,7 @@ const PORTS: readonly ExposedPort[] = [
   { protocol: 'tcp', port: 5432, containerPort: 5000, service: 'db' },
 ];
 const examine = (rules: string, ports = PORTS) =>
-  dockerUserFindings({
+  dockerUserProblems({
     program: 'iptables',
     table: parseIptables(rules),
     link: 'eth0',
@@ -161,7 +161,7 @@ t.test('ports that no rule tells apart are examined once', async (t) => {
       address: HOST,
       ports,
     } as const;
-    const named = dockerUserFindings(facts).flatMap(({ text }) => text.match(/9\d{3}/g) ?? []);
+    const named = dockerUserProblems(facts).flatMap(({ text }) => text.match(/9\d{3}/g) ?? []);
     return { lookups, named: named.length };
   };
   const { lookups } = examineCounting(10);

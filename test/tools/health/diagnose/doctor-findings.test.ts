@@ -1,6 +1,6 @@
 import t from 'tap';
 import { joinFindings } from '../../../../src/tools/health/diagnose/cli/doctor-findings.js';
-import type { PairFinding } from '../../../../src/tools/health/diagnose/index.js';
+import type { DoctorEntry } from '../../../../src/tools/health/diagnose/index.js';
 import {
   buildOverview,
   type Facts,
@@ -8,7 +8,7 @@ import {
 } from '../../../../src/tools/health/problems/index.js';
 import { cut, down, makeFacts, makeService, makeTask, reporting } from '../problems/facts.js';
 
-const probed = (cause: string, node: string, more: Partial<PairFinding> = {}): PairFinding => ({
+const probed = (cause: string, node: string, more: Partial<DoctorEntry> = {}): DoctorEntry => ({
   cause,
   node,
   severity: 'failure',
@@ -16,7 +16,7 @@ const probed = (cause: string, node: string, more: Partial<PairFinding> = {}): P
   remedy: 'mend it',
   ...more,
 });
-const join = (facts: Facts, ...findings: PairFinding[]) =>
+const join = (facts: Facts, ...findings: DoctorEntry[]) =>
   joinFindings(buildOverview(facts, findProblems(facts).problems), findings).map(
     ({ cause, node, effects = [] }) => [cause, node, ...effects].join(' '),
   );

@@ -4,7 +4,7 @@ import {
   type Arrivals,
   type Blocker,
   type EgressProbe,
-  egressFindings,
+  egressProblems,
   pairFindings,
   type Traffic,
 } from '../../../../src/tools/health/diagnose/index.js';
@@ -60,7 +60,7 @@ t.test('a rule is worded for the program that manages the chain', async (t) => {
 
 t.test('tasks have egress if one target can be reached', async (t) => {
   const judge = (...stages: EgressProbe['stage'][]) =>
-    egressFindings(stages.map((stage, i) => ({ address: `t${i}`, stage, blocker: undefined })))
+    egressProblems(stages.map((stage, i) => ({ address: `t${i}`, stage, blocker: undefined })))
       .map(({ text }) => text.replace(/.* to (?=t\d)/, ''))
       .join();
   t.equal(judge(), '');

@@ -2,29 +2,34 @@ import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { packageRoot } from '../../../../src/base/io/package-root.js';
 import { Prng } from '../../../../src/base/prng.js';
+import type { DetectedProblem } from '../../../../src/model/problem-codes.js';
 import {
   type Arrivals,
-  certificateFindings,
-  diskFindings,
+  certificateProblems,
+  type DoctorEntry,
+  diskProblems,
   type Examined,
-  engineFindings,
-  engineVersionFindings,
+  engineProblems,
+  engineVersionProblems,
   explainTrace,
-  type Finding,
   PROBE_COPIES,
   pairFindings,
   TESTED_ENGINES,
   type Traced,
   type TraceObservations,
+  toDoctorForm,
 } from '../../../../src/tools/health/diagnose/index.js';
 
-const causes = (findings: readonly Finding[]) =>
-  findings.map(({ severity, cause }) => `${severity} ${cause}`).join();
+const causes = (found: readonly (DetectedProblem | DoctorEntry)[]) =>
+  found
+    .map((one) => ('cause' in one ? one : toDoctorForm(one)))
+    .map(({ severity, cause }) => `${severity} ${cause}`)
+    .join();
 
 t.test('limits of disks, certificates and engines', async (t) => {
   const disk = (freeMib: number, totalMib: number, flush: number | string = 10) =>
     causes(
-      diskFindings({
+      diskProblems({
         path: '/d',
         freeBytes: freeMib * 2 ** 20,
         totalBytes: totalMib * 2 ** 20,
@@ -38,7 +43,7 @@ t.test('limits of disks, certificates and engines', async (t) => {
   t.equal(disk(5000, 1e6, 'EROFS'), 'failure disk_unwritable');
   const certificate = (lifeDays: number, day: number) =>
     causes(
-      certificateFindings(
+      certificateProblems(
         { use: 'root', notBeforeMs: 0, expiresAtMs: lifeDays * 864e5 },
         day * 864e5,
       ),
@@ -47,10 +52,10 @@ t.test('limits of disks, certificates and engines', async (t) => {
   t.equal(certificate(7300, 7000), '');
   t.equal(certificate(7300, 7250), 'warning certificate_expiry');
   const engine = (apiVersion: string) =>
-    causes(engineFindings({ socketPath: '/e', isAway: false, apiVersion }));
+    causes(engineProblems({ socketPath: '/e', isAway: false, apiVersion }));
   t.strictSame(['1.9', '1.41', '1.100', '2.0'].map(engine), ['warning engine_old', '', '', '']);
   t.equal(
-    causes(engineFindings({ socketPath: undefined, isAway: true, apiVersion: '' })),
+    causes(engineProblems({ socketPath: undefined, isAway: true, apiVersion: '' })),
     'note engine_missing',
   );
 });
@@ -63,7 +68,7 @@ t.test('an engine outside the table of the manual gets a note', async (t) => {
   );
   const judge = (text: string) => {
     const [name = '', version = ''] = text.split(' ');
-    return causes(engineVersionFindings({ name, version }));
+    return causes(engineVersionProblems({ name, version }));
   };
   for (const text of ['docker 20.10.24+dfsg1', 'docker 28.5.2', 'podman 5.8.2', 'host 6.1.0'])
     t.equal(judge(text), '', text);

@@ -3,22 +3,20 @@
 import { isNotFound } from '../../../../cli/client/agent-client.js';
 import type { CliError } from '../../../../cli/error.js';
 import {
+  quotesOlderWarning,
+  repeatsOlderNotice,
+  withoutNodeName,
+} from '../../../../model/older-texts.js';
+import { createProblem } from '../../../../model/problem-texts.js';
+import {
   listWords,
   type Overview,
   type Problem,
   type ProblemCode,
   SEVERITIES,
 } from '../../problems/index.js';
-import { failure, type PairFinding, warning } from '../index.js';
+import { type DoctorEntry, toDoctorForm } from '../index.js';
 import type { SwarmMember } from './nodes.js';
-
-export interface DoctorFinding extends PairFinding {
-  /** The text names its object itself, so `node` is only one of its nodes, or the one that answered. */
-  readonly namesObject?: true;
-  readonly evidence?: readonly string[];
-  /** Problems of these codes have the same cause, and are listed only as evidence. */
-  readonly effects?: readonly string[];
-}
 
 /** A finding of a probe names the firewall, the direction or the card, where these problems say only that something is wrong. */
 const REFINES: Readonly<Record<string, readonly ProblemCode[]>> = {
@@ -49,8 +47,8 @@ const EXPLAINS: Partial<Record<ProblemCode, readonly string[]>> = {
   packet_loss: LOST_PROBES,
 };
 
-const endsOf = ({ node, from = [], to = [] }: PairFinding) => [node, ...from, ...to];
-const describe = ({ node, text }: PairFinding) => `${node}: ${text}`;
+const endsOf = ({ node, from = [], to = [] }: DoctorEntry) => [node, ...from, ...to];
+const describe = ({ node, text }: DoctorEntry) => `${node}: ${text}`;
 
 /** All requests pass this node's agent. If it leaves more than this many unanswered, it is the likely cause. */
 const UNANSWERED_MAX = 3;
@@ -59,43 +57,38 @@ const UNANSWERED_MAX = 3;
 export function describeErrors(
   errors: ReadonlyMap<SwarmMember, CliError>,
   nodes: readonly SwarmMember[],
-): PairFinding[] {
+): DoctorEntry[] {
   const unanswered = [...errors].filter(([, { code }]) => code === 'CLI_UNREACHABLE');
   const joined = new Map(unanswered.length > UNANSWERED_MAX ? unanswered : []);
   const findings = [...errors]
     .filter(([node]) => !joined.has(node))
     .map(([{ hostname: node }, error]) => ({
       node,
-      ...(isNotFound(error)
-        ? warning('not_checked', 'runs an older version of shoal', 'upgrade it')
-        : failure(
-            'node_unreachable',
-            `does not answer (${error.message})`,
-            "run 'shoal doctor' on that host",
-          )),
+      ...toDoctorForm(
+        isNotFound(error)
+          ? createProblem('not_checked/older')
+          : createProblem('node_unreachable', { error: error.message }),
+      ),
     }));
   const [first] = joined.values();
   if (first === undefined) return findings;
   const names = listWords(Array.from(joined.keys(), ({ hostname }) => hostname));
-  const text = `has not returned the results of ${names} (${first.message})`;
+  const problem = createProblem('not_checked/no_results', { nodes: names, error: first.message });
   const node = nodes.find(({ isSelf }) => isSelf)?.hostname ?? 'this node';
-  return [
-    ...findings,
-    { node, ...failure('not_checked', text, 'examine fewer nodes at once, with --nodes') },
-  ];
+  return [...findings, { node, ...toDoctorForm(problem) }];
 }
 
 export function joinFindings(
   { problems, nodes, node: self }: Pick<Overview, 'problems' | 'nodes' | 'node'>,
-  probed: readonly PairFinding[],
-): DoctorFinding[] {
+  probed: readonly DoctorEntry[],
+): DoctorEntry[] {
   // A node that is cut off from the quorum needs some time to call all others dead.
   const isCutOff = problems.some(({ code }) => code === 'no_leader');
   const isGone = (node: (typeof nodes)[number]) =>
     isNodeAway(node) || (isCutOff && node.answer === 'none');
   const away = new Set(nodes.filter(isGone).map(({ name }) => name));
-  const added = new Map(problems.map((problem) => [problem, [] as PairFinding[]]));
-  const own: PairFinding[] = [];
+  const added = new Map(problems.map((problem) => [problem, [] as DoctorEntry[]]));
+  const own: DoctorEntry[] = [];
   for (const finding of probed) {
     const cause = problems.find(
       (problem) => explains(problem, finding, away) || isOfPort(problem, finding, probed),
@@ -104,7 +97,7 @@ export function joinFindings(
     else if (!problems.some((problem) => repeats(finding, problem))) own.push(finding);
   }
   const refined = new Set<Problem>();
-  const findings = own.map((finding): DoctorFinding => {
+  const findings = own.map((finding): DoctorEntry => {
     const effects = problems.filter((problem) => refines(finding, problem));
     for (const problem of effects) refined.add(problem);
     if (effects.length === 0) return finding;
@@ -118,16 +111,16 @@ export function joinFindings(
   });
   // The probes of an older agent have brought its warnings with their own causes.
   const isRepeated = ({ code, summary }: Problem) =>
-    code === 'node_warning' && own.some(({ text }) => summary.includes(text));
+    code === 'node_warning' && own.some(({ text }) => quotesOlderWarning(summary, text));
   const listed = problems.filter((problem) => !refined.has(problem) && !isRepeated(problem));
-  return [...listed.map((one) => toFinding(one, self, added.get(one) ?? [])), ...findings];
+  return [...listed.map((one) => toEntry(one, self, added.get(one) ?? [])), ...findings];
 }
 
 /** The node is down or without its agent, so it cannot be examined. */
 export const isNodeAway = ({ state, answer }: Overview['nodes'][number]) =>
   (state === 'down' || state === 'disconnected') && answer !== 'full' && answer !== 'older';
 
-function explains(problem: Problem, finding: PairFinding, away: ReadonlySet<string>): boolean {
+function explains(problem: Problem, finding: DoctorEntry, away: ReadonlySet<string>): boolean {
   const { code, nodes } = problem;
   const ends = endsOf(finding);
   const others = ends.slice(1);
@@ -144,12 +137,12 @@ function explains(problem: Problem, finding: PairFinding, away: ReadonlySet<stri
 }
 
 /** Returns the published ports that a finding names, in the form `tcp/80`. */
-const portsIn = ({ published = [] }: PairFinding) => published.map(({ port }) => `tcp/${port}`);
+const portsIn = ({ published = [] }: DoctorEntry) => published.map(({ port }) => `tcp/${port}`);
 
-function isOfPort({ code, object }: Problem, finding: PairFinding, all: readonly PairFinding[]) {
+function isOfPort({ code, object }: Problem, finding: DoctorEntry, all: readonly DoctorEntry[]) {
   if (object.kind !== 'port' || finding.published?.length !== 1) return false;
   const ofPort = all.filter((one) => portsIn(one).join() === object.name);
-  const serviceOf = ({ published }: PairFinding) => published?.[0]?.service;
+  const serviceOf = ({ published }: DoctorEntry) => published?.[0]?.service;
   // The problem names one port, but the tasks listen on no target port of their service.
   if (code === 'wrong_target_port')
     return ofPort.some((one) => serviceOf(one) === serviceOf(finding));
@@ -158,20 +151,18 @@ function isOfPort({ code, object }: Problem, finding: PairFinding, all: readonly
   return code === 'port_failing' && ofPort.includes(finding) && isEverywhere;
 }
 
-/** An agent also returns its own notices, and one of release 0.2 the loss of its managers. */
-function repeats(finding: PairFinding, { code, effects, nodes, summary, evidence }: Problem) {
+/** An older agent also returns its own notices, and one of release 0.2 the loss of its managers. */
+function repeats(finding: DoctorEntry, { code, effects, nodes, summary, evidence }: Problem) {
   const codes: readonly string[] = [code, ...effects];
   if (finding.cause === 'no_leader' || finding.cause === 'no_manager')
     return (
       codes.includes('no_leader') || (codes.includes('no_manager') && nodes.includes(finding.node))
     );
   if (!codes.includes(finding.cause) || !nodes.includes(finding.node)) return false;
-  // Two findings of one cause differ in more than their numbers.
-  const words = (text: string) => text.replace(/\d+/g, '');
-  return [summary, ...evidence].some((text) => words(text).includes(words(finding.text)));
+  return [summary, ...evidence].some((text) => repeatsOlderNotice(text, finding.text));
 }
 
-function refines(finding: PairFinding, { code, object, nodes, severity }: Problem): boolean {
+function refines(finding: DoctorEntry, { code, object, nodes, severity }: Problem): boolean {
   if (!REFINES[finding.cause]?.includes(code)) return false;
   if (object.kind === 'port' && !portsIn(finding).includes(object.name)) return false;
   if (finding.cause === 'nat' && severity !== 'note') return false;
@@ -181,7 +172,7 @@ function refines(finding: PairFinding, { code, object, nodes, severity }: Proble
   return [node, ...others].some((name) => nodes.includes(name));
 }
 
-function toFinding(problem: Problem, self: string, probed: readonly PairFinding[]): DoctorFinding {
+function toEntry(problem: Problem, self: string, probed: readonly DoctorEntry[]): DoctorEntry {
   const { code, summary, remedy, effects, object, nodes } = problem;
   // The swarm works, so `status` stays healthy; but `doctor` is asked for risks too.
   const severity = code === 'volume_unpinned' ? 'warning' : problem.severity;
@@ -192,14 +183,14 @@ function toFinding(problem: Problem, self: string, probed: readonly PairFinding[
   const worst = SEVERITIES.find((rank) =>
     [{ severity }, ...counting].some((one) => one.severity === rank),
   );
-  const isPrefixed = summary.startsWith(`${name}: `);
+  const text = withoutNodeName(summary, name);
   return {
     node: name,
     cause: code,
     severity: worst ?? severity,
-    text: isPrefixed ? summary.slice(name.length + 2) : summary,
+    text: text ?? summary,
     remedy,
-    ...(!isPrefixed && { namesObject: true }),
+    ...(text === undefined && { namesObject: true }),
     evidence: [...problem.evidence, ...new Set(probed.map(describe))],
     effects,
   };

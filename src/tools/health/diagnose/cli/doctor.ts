@@ -1,28 +1,27 @@
 import { hostname } from 'node:os';
 import { compareNames } from '../../../../base/compare-names.js';
-import { errorCode } from '../../../../base/error.js';
+import { errorCode, toError } from '../../../../base/error.js';
 import { printable } from '../../../../base/printable.js';
-import { isOnThisHost } from '../../../../cli/client/address.js';
+import { parseAgentAddress } from '../../../../cli/client/address.js';
 import { type AgentClient, isNotFound } from '../../../../cli/client/agent-client.js';
+import { adviseOnUnreachable } from '../../../../cli/client/unreachable.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js';
 import { clientOf } from '../../../../cli/flags.js';
 import { printJson } from '../../../../cli/output.js';
+import { createProblem } from '../../../../model/problem-texts.js';
 import { counted, type Overview, type Problem, SEVERITIES } from '../../problems/index.js';
 import {
   arrivals,
   DOCTOR_NODES_MAX,
+  type DoctorEntry,
+  type Examination,
   type Examined,
   examination,
-  type Finding,
-  failure,
-  note,
-  type PairFinding,
   pairFindings,
   probes,
-  textAndRemedy,
-  warning,
+  toDoctorForm,
 } from '../index.js';
-import { type DoctorFinding, describeErrors, isNodeAway, joinFindings } from './doctor-findings.js';
+import { describeErrors, isNodeAway, joinFindings } from './doctor-findings.js';
 import { sampleNodes } from './doctor-sample.js';
 import {
   fetchNodes,
@@ -54,7 +53,7 @@ export interface DoctorReport {
   readonly sampledFrom?: number;
   /** Ordered pairs that were probed. */
   readonly paths: number;
-  readonly findings: DoctorFinding[];
+  readonly findings: DoctorEntry[];
 }
 
 type Patient = SwarmMember & Examined;
@@ -65,11 +64,11 @@ const PUBLISHED_PROBERS = 2;
 
 export async function doctor(flags: DoctorFlags): Promise<number> {
   const report = await examine(clientOf(flags, STEP_MS_MAX), flags);
-  const rank = ({ severity }: PairFinding) => SEVERITIES.indexOf(severity);
+  const rank = ({ severity }: DoctorEntry) => SEVERITIES.indexOf(severity);
   report.findings.sort((a, b) => rank(a) - rank(b));
   if (flags.json) printJson(report);
   else console.log(formatReport(report));
-  const isBad = ({ severity }: PairFinding) =>
+  const isBad = ({ severity }: DoctorEntry) =>
     severity === 'failure' || (severity === 'warning' && flags.strict);
   return report.findings.some(isBad) ? EXIT_FAILURE : EXIT_OK;
 }
@@ -93,10 +92,14 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   const nodes = isNamed ? wanted : sampleNodes(wanted, overview?.problems ?? []);
   const asked = nodes.filter(({ isSelf }) => isSelf || mayAsk);
   const away = new Set(overview?.nodes.flatMap((node) => (isNodeAway(node) ? node.id : [])));
+  const listed = new Set(
+    overview?.nodes.flatMap(({ id, answer }) => (answer === 'full' ? id : [])),
+  );
   const probed = await examineSwarm(
     client,
     nodes,
     asked.filter(({ id }) => !away.has(id)),
+    listed,
   );
   // These problems last until a connection or a large packet passes, which one of the probes may just have done.
   const mayBeOver = overview?.problems.some(({ code }) =>
@@ -106,11 +109,7 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   if (asked.length < nodes.length)
     report.findings.push({
       node: asked[0]?.hostname ?? '',
-      ...note(
-        'not_checked',
-        'is a worker, and sees only its own side of the paths',
-        "run 'shoal doctor' on a manager",
-      ),
+      ...toDoctorForm(createProblem('not_checked/worker')),
     });
   return nodes.length < wanted.length ? { ...report, sampledFrom: wanted.length } : report;
 }
@@ -133,46 +132,44 @@ function withProblems(report: DoctorReport, overview: Overview | undefined): Doc
 
 /** @param why This is the reason that no nodes are known. */
 async function examineAlone(client: AgentClient, flags: DoctorFlags, why: CliError) {
-  const report = (node: string, findings: readonly Finding[]): DoctorReport => ({
+  const report = (node: string, findings: Examination['findings']): DoctorReport => ({
     nodes: 1,
     paths: 0,
     findings: findings.map((finding) => ({ node, ...finding })),
   });
   // Without an answer, only this machine could be examined.
-  const mayBeNode = process.platform === 'linux' && isOnThisHost(client.socketPath);
-  if (!mayBeNode && why.code !== 'CLI_REFUSED') throw why;
-  if (why.code !== 'CLI_UNREACHABLE') {
+  const agent = parseAgentAddress(client.socketPath, process.env);
+  const socket = process.platform === 'linux' && agent.kind === 'unix' ? agent.path : undefined;
+  if (socket === undefined && why.code !== 'CLI_REFUSED') throw why;
+  if (socket === undefined || why.code !== 'CLI_UNREACHABLE') {
     const overview = await readOverview(client);
-    const { findings } = await perform(
-      client,
-      undefined,
-      'examine',
-      { run: newRun() },
-      examination,
-    );
+    const request = { run: newRun(), omitsNotices: overview !== undefined };
+    const { findings } = await perform(client, undefined, 'examine', request, examination);
     return withProblems(report(overview?.node ?? hostname(), findings), overview);
   }
   // The agent may be healthy, and the error says how to reach it.
   if (errorCode(why.cause) === 'EACCES') throw why;
-  const down = warning('agent_down', ...textAndRemedy(why.message));
-  if (process.getuid?.() !== 0) {
-    const text = 'only root can examine a host whose agent does not answer';
-    return report(hostname(), [failure('not_checked', text, "run 'sudo shoal doctor'"), down]);
-  }
+  const advice = await adviseOnUnreachable(socket, toError(why.cause));
+  const down = toDoctorForm({ code: 'agent_down', ...advice });
+  if (process.getuid?.() !== 0)
+    return report(hostname(), [toDoctorForm(createProblem('not_checked/not_root')), down]);
   const { examineWithoutAgent } = await import('../node/host-checks.js');
-  const findings = await examineWithoutAgent({ config: flags.config, 'data-dir': flags.dataDir });
-  return report(hostname(), [down, ...findings]);
+  const problems = await examineWithoutAgent({ config: flags.config, 'data-dir': flags.dataDir });
+  return report(hostname(), [down, ...problems.map(toDoctorForm)]);
 }
 
+/** @param listed The list of problems has the notices of the nodes with these ids. */
 async function examineSwarm(
   client: AgentClient,
   nodes: readonly Patient[],
   asked: readonly Patient[],
+  listed: ReadonlySet<string>,
 ): Promise<DoctorReport> {
   const run = newRun();
-  const findings: PairFinding[] = [];
+  const findings: DoctorEntry[] = [];
   const unexamined = await onEach(asked, async (node) => {
-    const answer = await perform(client, node, 'examine', { run }, examination);
+    const request = { run, omitsNotices: listed.has(node.id) };
+    const answer = await perform(client, node, 'examine', request, examination);
     node.network = answer.network;
     for (const finding of answer.findings) findings.push({ node: node.hostname, ...finding });
   });

@@ -4,7 +4,9 @@
  */
 import ipaddr from 'ipaddr.js';
 import { entryOf } from '../../../../base/collections.js';
-import type { ExposedPort, Finding } from '../wire/doctor.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { createProblem } from '../../../../model/problem-texts.js';
+import type { ExposedPort } from '../wire/doctor.js';
 import {
   formatConditions,
   type IptablesRule,
@@ -12,7 +14,6 @@ import {
   type RuleMatch,
 } from '../wire/iptables.js';
 import { word } from './firewall-rules.js';
-import { warning } from './host-rules.js';
 
 export const DOCKER_USER = 'DOCKER-USER';
 const CLIENTS_MAX = 16;
@@ -58,7 +59,7 @@ interface Packet {
   readonly isForwarded: boolean;
 }
 
-export function dockerUserFindings(facts: DockerUserFacts): Finding[] {
+export function dockerUserProblems(facts: DockerUserFacts): DetectedProblem[] {
   const { program, table, address } = facts;
   const clients = clientsOf(facts);
   const groups = new Map<string, { rules: string[][]; protocol: string; ports: ExposedPort[] }>();
@@ -87,15 +88,12 @@ export function dockerUserFindings(facts: DockerUserFacts): Finding[] {
   }
   return [...groups.values()].flatMap(({ rules, protocol, ports }) =>
     chunks(ports, PORTS_PER_FINDING_MAX).map((some) => {
-      const names = some.map(({ port, service }) => `${port}/${protocol} (${service})`).join(', ');
       const commands = commandsOf(program, rules, protocol, some).join(' && ');
-      return warning(
-        'docker_user',
-        `the chain ${DOCKER_USER} (${program}) would close ${names} to some or all clients under Docker, but Shoal's published ports pass INPUT, which admits them`,
-        commands.length > COMMANDS_CHARACTERS_MAX
-          ? `repeat the rules of ${DOCKER_USER} in INPUT for these ports`
-          : `run '${commands}', and save the rules`,
-      );
+      return createProblem('docker_user', {
+        program,
+        ports: some.map(({ port, service }) => `${port}/${protocol} (${service})`),
+        commands: commands.length > COMMANDS_CHARACTERS_MAX ? undefined : commands,
+      });
     }),
   );
 }

@@ -1,6 +1,7 @@
-import type { Blocker, Finding } from '../wire/doctor.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { createProblem } from '../../../../model/problem-texts.js';
+import type { Blocker } from '../wire/doctor.js';
 import { allowRemedy, describeBlocker } from './firewall-rules.js';
-import { warning } from './host-rules.js';
 
 /** How far a connection from a task to an address outside the host got. */
 export interface EgressProbe {
@@ -14,31 +15,20 @@ export interface EgressProbe {
   readonly blocker: Blocker | undefined;
 }
 
-const SHOW = "see 'shoal host show' and the agent's log on this node";
-const LOSSES = {
-  sent: "do not reach the host's bridge",
-  received: 'do not leave the host',
-  unmasqueraded: 'leave the host without masquerading',
-  answered: 'get answers that the host does not pass on',
-} as const;
-
-export const NO_EGRESS_LINK = warning('no_egress', 'tasks have no link to the outside', SHOW);
-
 /** One target that tasks can reach is enough: the operator may have closed the others on purpose. */
-export function egressFindings(probes: readonly EgressProbe[]): Finding[] {
+export function egressProblems(probes: readonly EgressProbe[]): DetectedProblem[] {
   if (probes.some(({ stage }) => stage === 'complete')) return [];
   const lost = probes.find(({ stage }) => stage === 'answered');
   if (lost === undefined && probes.some(({ stage }) => stage === 'left')) return [];
-  const { address, stage, blocker } = lost ?? probes.find((one) => one.blocker) ?? probes[0] ?? {};
+  const {
+    address = '',
+    stage,
+    blocker,
+  } = lost ?? probes.find((one) => one.blocker) ?? probes[0] ?? {};
   if (stage === undefined || stage === 'left' || stage === 'complete') return [];
-  const text = `tasks have no egress: their connections to ${address} ${LOSSES[stage]}`;
-  if (blocker === undefined || stage === 'sent' || stage === 'unmasqueraded')
-    return [warning('no_egress', text, SHOW)];
-  return [
-    warning(
-      'no_egress',
-      `${text}; the firewall drops them ${describeBlocker(blocker)}`,
-      allowRemedy(blocker, { kind: 'egress' }),
-    ),
-  ];
+  const drop =
+    blocker === undefined || stage === 'sent' || stage === 'unmasqueraded'
+      ? undefined
+      : { place: describeBlocker(blocker), remedy: allowRemedy(blocker, { kind: 'egress' }) };
+  return [createProblem('no_egress/lost', { address, stage, drop })];
 }

@@ -1,17 +1,5 @@
-import type { Finding } from '../wire/doctor.js';
-
-const findingOf =
-  (severity: Finding['severity']) =>
-  (cause: string, text: string, remedy: string): Finding => ({ cause, severity, text, remedy });
-export const failure = findingOf('failure');
-export const warning = findingOf('warning');
-export const note = findingOf('note');
-
-/** Splits a message in this project's form, `what happened: what to do`. */
-export function textAndRemedy(message: string): [string, string] {
-  const at = message.lastIndexOf(': ');
-  return at < 0 ? [message, ''] : [message.slice(0, at), message.slice(at + 2)];
-}
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { createProblem } from '../../../../model/problem-texts.js';
 
 const MIB = 2 ** 20;
 /** Room for a segment of the raft log. */
@@ -29,70 +17,39 @@ export interface DiskFacts {
   readonly flush: number | string;
 }
 
-export function diskFindings({ path, freeBytes, totalBytes, flush }: DiskFacts): Finding[] {
-  const space = `the file system of ${path} has ${Math.floor(freeBytes / MIB)} MiB free`;
-  const free = 'free some space, or move the data folder (--data-dir)';
-  if (freeBytes < FULL_BYTES) return [failure('disk_full', space, free)];
-  if (flush === 'ENOSPC' || flush === 'EDQUOT')
-    return [failure('disk_full', `${space}, but its inodes or the quota are used up`, free)];
-  if (typeof flush === 'string')
-    return [
-      failure(
-        'disk_unwritable',
-        `${path} cannot be written (${flush})`,
-        "check its permissions, its mount options and the kernel's log",
-      ),
-    ];
-  const findings: Finding[] = [];
-  if (freeBytes < Math.min(LOW_BYTES, LOW_SHARE * totalBytes))
-    findings.push(warning('disk_full', space, free));
-  if (flush > SLOW_FLUSH_MS)
-    findings.push(
-      warning(
-        'disk_slow',
-        `a flush in ${path} takes ${Math.round(flush)} ms`,
-        'move the data folder to a faster or less busy disk, above all on managers',
-      ),
-    );
-  return findings;
+export function diskProblems(disk: DiskFacts): DetectedProblem[] {
+  const { path, freeBytes, totalBytes, flush } = disk;
+  if (freeBytes < FULL_BYTES) return [createProblem('disk_full/space', disk)];
+  if (flush === 'ENOSPC' || flush === 'EDQUOT') return [createProblem('disk_full/quota', disk)];
+  if (typeof flush === 'string') return [createProblem('disk_unwritable', { path, errno: flush })];
+  const isLow = freeBytes < Math.min(LOW_BYTES, LOW_SHARE * totalBytes);
+  return [
+    isLow ? createProblem('disk_full/low', disk) : [],
+    flush > SLOW_FLUSH_MS ? createProblem('disk_slow', { path, flushMs: flush }) : [],
+  ].flat();
 }
 
 const DAY_MS = 86_400_000;
 /** Nodes renew with at least 20 % of the lifetime left. */
 const OVERDUE_SHARE = 0.15;
-const CERTIFICATES = {
-  node: [
-    "the node's certificate",
-    'check the clock, and let the agent reach a manager, which renews it',
-  ],
-  root: ["the swarm's root certificate", "run 'docker swarm ca --rotate'"],
-  api: ['the certificate of --tls-cert', "replace the file, then run 'shoal reload'"],
-} as const;
 
 export interface CertificateFacts {
-  readonly use: keyof typeof CERTIFICATES;
+  readonly use: 'node' | 'root' | 'api';
   readonly notBeforeMs: number;
   readonly expiresAtMs: number;
 }
 
-export function certificateFindings(
+export function certificateProblems(
   { use, notBeforeMs, expiresAtMs }: CertificateFacts,
   nowMs: number,
-): Finding[] {
-  const [what, remedy] = CERTIFICATES[use];
+): DetectedProblem[] {
   const leftMs = expiresAtMs - nowMs;
   if (nowMs < notBeforeMs)
-    return [
-      failure(
-        'clock_skew',
-        `${what} becomes valid only in ${span(notBeforeMs - nowMs)}`,
-        'synchronize the clock with NTP',
-      ),
-    ];
+    return [createProblem('clock_skew/certificate', { use, span: span(notBeforeMs - nowMs) })];
   if (leftMs <= 0)
-    return [failure('certificate_expiry', `${what} expired ${span(-leftMs)} ago`, remedy)];
+    return [createProblem('certificate_expiry/expired', { use, span: span(-leftMs) })];
   if (leftMs > Math.min(90 * DAY_MS, OVERDUE_SHARE * (expiresAtMs - notBeforeMs))) return [];
-  return [warning('certificate_expiry', `${what} expires in ${span(leftMs)}`, remedy)];
+  return [createProblem('certificate_expiry/soon', { use, span: span(leftMs) })];
 }
 
 const span = (ms: number) =>
@@ -101,40 +58,18 @@ const span = (ms: number) =>
 /** Docker 20.10, the oldest that tasks are tested with. Capabilities and ulimits of services date from it. */
 const ENGINE_API_MINOR_MIN = 41;
 
-export const PODMAN_SOCKET_ON = 'systemctl enable --now podman.socket';
-
 export interface EngineFacts {
   readonly socketPath: string | undefined;
   readonly isAway: boolean;
   readonly apiVersion: string;
 }
 
-export function engineFindings({ socketPath, isAway, apiVersion }: EngineFacts): Finding[] {
-  if (socketPath === undefined)
-    return [
-      note(
-        'engine_missing',
-        "no container engine was found: only tasks of the image 'host' run here",
-        `install Docker or podman, which also needs '${PODMAN_SOCKET_ON}', or set --engine-socket to its socket or to none`,
-      ),
-    ];
-  if (isAway)
-    return [
-      failure(
-        'engine_missing',
-        `the container engine at ${socketPath} does not answer`,
-        'start it, or correct --engine-socket',
-      ),
-    ];
+export function engineProblems({ socketPath, isAway, apiVersion }: EngineFacts): DetectedProblem[] {
+  if (socketPath === undefined) return [createProblem('engine_missing/none')];
+  if (isAway) return [createProblem('engine_missing/away', { socketPath })];
   const minor = /^1\.(\d+)/.exec(apiVersion)?.[1];
   if (minor === undefined || Number(minor) >= ENGINE_API_MINOR_MIN) return [];
-  return [
-    warning(
-      'engine_old',
-      `the container engine has API ${apiVersion}, and ignores newer options of tasks`,
-      `upgrade it to API 1.${ENGINE_API_MINOR_MIN} (Docker 20.10) or later`,
-    ),
-  ];
+  return [createProblem('engine_old', { apiVersion, wantedMinor: ENGINE_API_MINOR_MIN })];
 }
 
 /** The release series on which the suite of engines runs. A test compares docs/install.md with this table. */
@@ -144,35 +79,15 @@ export const TESTED_ENGINES: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Takes the description of any runtime. Distributions add to a version: `20.10.24+dfsg1`. */
-export function engineVersionFindings({
-  name,
-  version,
-}: {
-  name: string;
-  version: string;
-}): Finding[] {
+export function engineVersionProblems({ name, version }: { name: string; version: string }) {
   const tested = TESTED_ENGINES[name];
   if (tested === undefined || tested.some((series) => version.startsWith(`${series}.`))) return [];
-  return [
-    note(
-      'engine_untested',
-      `has ${name} ${version.slice(0, 40)}, with which this release of Shoal was not tested`,
-      `if containers misbehave, try a tested version: ${tested.join(', ')}`,
-    ),
-  ];
+  return [createProblem('engine_untested', { name, version, tested })];
 }
 
-/** The finding is a note, because a build without a compiler is supported. @param missing Names of native parts. */
-export function nativeFindings(missing: readonly string[]): Finding[] {
-  if (missing.length === 0) return [];
-  return [
-    note(
-      'native_missing',
-      `the agent was built without ${missing.join(', ')}, and its portable substitutes are slower and need more memory`,
-      "install g++ where Shoal was built, run 'npm run build' there, and install the result",
-    ),
-  ];
-}
+/** The problem is a note, because a build without a compiler is supported. @param missing Names of native parts. */
+export const nativeProblems = (missing: readonly string[]) =>
+  missing.length === 0 ? [] : [createProblem('native_missing', { missing })];
 
 /** @param vendor The machine's vendor, from DMI. @param mac The address of the underlay interface. */
 export function isVmware(vendor: string, mac: string): boolean {

@@ -1,15 +1,17 @@
 import { entryOf } from '../../../../base/collections.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { createProblem } from '../../../../model/problem-texts.js';
 import {
   type Arrivals,
+  type DoctorEntry,
   type Examination,
-  type Finding,
   PROBE_COPIES,
   type ProbeAttempt,
   type Probes,
   type Traffic,
+  toDoctorForm,
 } from '../wire/doctor.js';
 import { allowRemedy, BUILT_IN_CHAINS, describeBlocker } from './firewall-rules.js';
-import { failure, note, warning } from './host-rules.js';
 
 /** A node with the answers that it gave. Its position in the list is its number as a sender. */
 export interface Examined {
@@ -27,46 +29,38 @@ interface Pair {
   readonly sent: Probes[number];
 }
 
-interface PortFinding extends Finding {
-  /** The published TCP ports that the finding is about. */
-  readonly published?: readonly { readonly port: number; readonly service: string }[];
-}
-
-/** A finding about one end of a pair. Its text does not name the other end, so that equal ones can be merged. */
-type Blame = readonly ['from' | 'to', PortFinding];
-
-export interface PairFinding extends PortFinding {
-  readonly node: string;
-  /** The other ends of the affected pairs: senders or receivers. */
-  readonly from?: string[];
-  readonly to?: string[];
-}
+/** A problem of one end of a pair, with the published ports that it is about. */
+type Blame = readonly ['from' | 'to', DetectedProblem, DoctorEntry['published']?];
 
 const VXLAN_PORT = 4789;
 const USES = { data: 'overlay', gossip: 'gossip', control: 'control' } as const;
 
 /** Compares what each node sent with what the others received. */
-export function pairFindings(nodes: readonly Examined[]): PairFinding[] {
+export function pairFindings(nodes: readonly Examined[]): DoctorEntry[] {
   const byId = new Map(nodes.map((node) => [node.id, node]));
-  const merged = new Map<string, PairFinding>();
+  const merged = new Map<string, DoctorEntry>();
   for (const [sender, from] of nodes.entries())
     for (const sent of from.probes ?? []) {
       const to = byId.get(sent.node);
       if (to === undefined) continue;
       const pair = { from, to, sender, sent };
-      for (const [end, finding] of judge(pair)) {
+      for (const [end, problem, published] of judge(pair)) {
         const other = end === 'from' ? 'to' : 'from';
-        const key = `${pair[end].id} ${finding.text}`;
-        const entry = entryOf(
-          merged,
-          key,
-          (): PairFinding => ({ node: pair[end].hostname, ...finding, [other]: [] }),
-        );
+        const entry = entryOf(merged, `${pair[end].id} ${problem.text}`, () => ({
+          ...toEntry(pair[end], problem, published),
+          [other]: [],
+        }));
         entry[other]?.push(pair[other].hostname);
       }
     }
   return [...merged.values(), ...nodes.flatMap(judgeProxy)];
 }
+
+const toEntry = (
+  { hostname }: Examined,
+  problem: DetectedProblem,
+  published: DoctorEntry['published'],
+): DoctorEntry => ({ node: hostname, ...toDoctorForm(problem), ...(published && { published }) });
 
 /** Returns where a node's firewall has dropped the traffic, and the remedy. @param mayGuess Nothing else explains the loss. */
 function findDrop({ arrivals }: Examined, traffic: Traffic, mayGuess = false) {
@@ -80,7 +74,7 @@ function findDrop({ arrivals }: Examined, traffic: Traffic, mayGuess = false) {
 }
 
 /** A client completes its handshake with the proxy before the proxy connects to a task. */
-function judgeProxy(node: Examined): PairFinding[] {
+function judgeProxy(node: Examined): DoctorEntry[] {
   const unserved = new Set(node.arrivals?.unserved);
   const ports = node.network?.published.filter(({ port }) => unserved.has(port)) ?? [];
   if (ports.length === 0) return [];
@@ -88,39 +82,19 @@ function judgeProxy(node: Examined): PairFinding[] {
   const drop =
     findDrop(node, { kind: 'from_tasks' }) ??
     findDrop(node, { kind: 'to_tasks' }, ports.length === node.network?.published.length);
-  const describe = (some: typeof ports) =>
-    `the proxy accepts connections to ${some.map(({ port, service }) => `${port}/tcp (published by ${service})`).join(', ')}, but reaches no task`;
-  const found = (published: typeof ports, text: string, remedy: string) => ({
-    node: node.hostname,
-    published,
-    ...failure('published_port_unserved', text, remedy),
-  });
+  if (drop !== undefined)
+    return [toEntry(node, createProblem('published_port_unserved/traced', { ports, drop }), ports)];
   // Without a common cause, each port may have its own.
-  if (drop === undefined)
-    return ports.map((one) =>
-      found(
-        [one],
-        describe([one]),
-        `run 'shoal trace ${one.service}:${one.port} --published' on this node`,
-      ),
-    );
-  const cause = `the firewall drops its packets on shoal-ingress ${drop.place}`;
-  return [found(ports, `${describe(ports)}: ${cause}`, drop.remedy)];
+  return ports.map((one) =>
+    toEntry(node, createProblem('published_port_unserved/unknown', one), [one]),
+  );
 }
 
 const pathOf = (from: Examined, to: Examined) =>
   from.network?.paths.find(({ node }) => node === to.id);
 
 function judge(pair: Pair): Blame[] {
-  if (isBehindNat(pair)) {
-    const text = 'is behind NAT, and reached through punched holes or relays';
-    const nat = note(
-      'nat',
-      text,
-      'for plain VXLAN, forward its ports and advertise the public address',
-    );
-    return [['to', nat], ...judgeOverlay(pair, false)];
-  }
+  if (isBehindNat(pair)) return [['to', createProblem('nat')], ...judgeOverlay(pair, false)];
   const { attempts } = pair.sent;
   const ports = attempts.map((attempt) => judgePort(pair, attempt));
   const isDataBlocked = attempts.some(
@@ -156,192 +130,71 @@ function judgePort(
   if (protocol === 'tcp' ? result === 'ok' : isAdmitted) return undefined;
   const key = `${port}/${protocol}`;
   const published = to.network?.published.filter((one) => one.port === port) ?? [];
-  const service = published[0]?.service;
+  const service = published[0]?.service ?? '';
   const what = `${key} (${use === 'published' ? `published by ${service}` : USES[use]})`;
-  const blocked = (text: string, remedy: string) =>
-    // A published port may be meant for clients only.
+  const probed = { key, what, service, port, errno: result };
+  const blame = (end: Blame[0], problem: DetectedProblem): Blame =>
+    // A published port may be meant for clients only, so its code is a warning.
     use === 'published'
-      ? { ...warning('published_port_blocked', text, remedy), published }
-      : failure('port_blocked', text, remedy);
+      ? [end, { ...problem, code: 'published_port_blocked' }, published]
+      : [end, problem];
 
   const hasArrived = isAdmitted || isIn(to.arrivals?.beforeFirewall);
   const outgoing = hasArrived
     ? undefined
     : findDrop(from, { kind: 'out', protocol, port }, result === 'EPERM');
   if (outgoing !== undefined && use === 'published')
-    return [
-      'from',
-      note(
-        'not_checked',
-        `cannot probe ${what}: its firewall blocks outgoing packets ${outgoing.place}`,
-        'try the port from a client',
-      ),
-    ];
+    return ['from', createProblem('not_checked/outgoing', { what, drop: outgoing })];
   if (outgoing !== undefined || result === 'EPERM')
-    return [
-      'from',
-      blocked(
-        `its firewall blocks outgoing packets to ${what}${outgoing ? ` ${outgoing.place}` : ''}`,
-        outgoing?.remedy ?? `allow ${key} in its output rules`,
-      ),
-    ];
+    return blame('from', createProblem('port_blocked/outgoing', { ...probed, drop: outgoing }));
   if (result === 'ENETUNREACH')
-    return [
-      'from',
-      blocked(
-        `has no route for ${what}`,
-        'add a route, or let the other node advertise a reachable address',
-      ),
-    ];
-  if (to.arrivals === undefined) {
-    if (protocol === 'udp') return undefined;
-    return [
-      'to',
-      blocked(
-        `${what} accepts no connection (${result})`,
-        `check that host and agent run, and that firewalls allow ${key}`,
-      ),
-    ];
+    return blame('from', createProblem('port_blocked/no_route', probed));
+  if (to.arrivals === undefined)
+    return protocol === 'udp'
+      ? undefined
+      : blame('to', createProblem('port_blocked/unwatched', probed));
+  if (isAdmitted) {
+    const how = use === 'published' ? 'failing' : result === 'ECONNREFUSED' ? 'refused' : 'replies';
+    return blame('to', createProblem(`port_blocked/${how}`, probed));
   }
-  if (isAdmitted && use === 'published')
-    return [
-      'to',
-      blocked(
-        `${what} passes the firewall, but connections fail`,
-        `check the way back to the clients, and run 'shoal trace ${service}:${port} --published' on this node`,
-      ),
-    ];
-  if (isAdmitted && result === 'ECONNREFUSED')
-    return [
-      'to',
-      blocked(`${what} refuses connections`, "check the listen address, and read the agent's log"),
-    ];
-  if (isAdmitted)
-    return [
-      'to',
-      blocked(
-        `${what} receives requests, but its replies are lost`,
-        'allow established connections in the firewalls, and check the route back',
-      ),
-    ];
   if (hasArrived) {
     const drop = findDrop(to, incoming, true);
-    return [
-      'to',
-      blocked(
-        `${what} reaches the host, whose firewall blocks it${drop ? ` ${drop.place}` : ''}`,
-        drop?.remedy ??
-          `allow it there, as with 'ufw allow ${key}' or 'firewall-cmd --add-port=${key}'`,
-      ),
-    ];
+    return blame('to', createProblem('port_blocked/incoming', { ...probed, drop }));
   }
   const isOnlyLoss = to.arrivals.beforeFirewall.some((probe) => probe.sender === sender);
-  if (
-    use === 'data' &&
-    port === VXLAN_PORT &&
-    isOnlyLoss &&
-    (from.network?.isVmware || to.network?.isVmware)
-  )
-    return [
-      'to',
-      failure(
-        'vmware_nsx',
-        `${what} is lost on a path through VMware, where NSX takes this port for itself`,
-        "unless a firewall drops it, create the swarm with another port: 'docker swarm init --data-path-port 7789'",
-      ),
-    ];
-  return [
-    'to',
-    blocked(
-      `${what} is lost before it reaches the host`,
-      `allow ${key} in this direction in routers, security groups and the sender's firewall`,
-    ),
-  ];
+  const hasVmware = from.network?.isVmware || to.network?.isVmware;
+  if (use === 'data' && port === VXLAN_PORT && isOnlyLoss && hasVmware)
+    return ['to', createProblem('vmware_nsx', probed)];
+  return blame('to', createProblem('port_blocked/lost', probed));
 }
 
 /** @param isExplained The data port is blocked, and reported as such. */
 function judgeOverlay({ from, to, sender, sent }: Pair, isExplained: boolean): Blame[] {
   const path = pathOf(from, to);
-  const findings: Finding[] = [];
+  const link = from.network?.link ?? '';
+  const problems: DetectedProblem[] = [];
   if (path?.cause === 'small_mtu')
-    findings.push(
-      warning(
-        'path_mtu',
-        `the path drops packets above ${path.mtuBytes} bytes; overlays adapt to that`,
-        `raise the MTU of the links in between, or set that of ${from.network?.link} to ${path.mtuBytes}`,
-      ),
-    );
+    problems.push(createProblem('path_mtu/adapted', { link, mtuBytes: path.mtuBytes }));
   const frames = to.arrivals?.overlay?.filter((frame) => frame.sender === sender);
   if (frames === undefined || sent.overlayBytes === undefined) {
     const isAgentUp = sent.attempts.some(
       ({ protocol, result }) => protocol === 'tcp' && result === 'ok',
     );
     if (path?.cause === 'port_blocked' && isAgentUp && !isExplained)
-      findings.push(
-        failure(
-          'port_blocked',
-          path.reason,
-          "run 'shoal doctor' on a manager to find the direction",
-        ),
-      );
-  } else if (frames.length > 0) {
-    findings.push(...judgeFrames(frames, sent.overlayBytes, from.network?.link));
-  } else if (!isExplained) {
-    findings.push(
-      failure(
-        'overlay_broken',
-        'its overlay packets do not arrive',
-        "compare paths and counters.drops in 'shoal status' on both nodes, and see 'shoal fault ls'",
-      ),
-    );
-  }
-  return findings.map((finding) => ['from', finding]);
+      problems.push(createProblem('port_blocked/path', path));
+  } else if (frames.length > 0) problems.push(...judgeFrames(frames, sent.overlayBytes, link));
+  else if (!isExplained) problems.push(createProblem('overlay_broken'));
+  return problems.map((problem) => ['from', problem]);
 }
 
-function judgeFrames(
-  frames: NonNullable<Arrivals['overlay']>,
-  fullBytes: number,
-  link = '',
-): Finding[] {
+function judgeFrames(frames: NonNullable<Arrivals['overlay']>, fullBytes: number, link: string) {
   const intact = (kind: string) =>
     frames.filter((frame) => frame.kind === kind && frame.isIntact).length;
   /** Random loss does not take all of one kind and spare most of another. */
   const failsBeside = (kind: string, control: string) =>
     intact(kind) === 0 && intact(control) > PROBE_COPIES / 2;
-  const turnOff = (features: string) =>
-    `run 'ethtool -K ${link} ${features}' on this node, and make that permanent`;
-  if (failsBeside('offloaded', 'small'))
-    return [
-      failure(
-        'checksum_offload',
-        `overlay packets are damaged or lost if ${link} computes their checksums`,
-        turnOff('tx off'),
-      ),
-    ];
-  if (failsBeside('full', 'small'))
-    return [
-      failure(
-        'path_mtu',
-        `small overlay packets arrive, those of ${fullBytes} bytes do not`,
-        `raise the MTU of the links in between, or lower that of ${link}`,
-      ),
-    ];
-  if (failsBeside('segmented', 'full'))
-    return [
-      failure(
-        'segmentation_offload',
-        `overlay packets are damaged or lost if ${link} segments them: small requests pass, bulk transfers crawl`,
-        turnOff(
-          'tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off tx-udp-segmentation off',
-        ),
-      ),
-    ];
-  if (intact('small') + intact('full') > PROBE_COPIES) return [];
-  return [
-    warning(
-      'packet_loss',
-      'half or more of its overlay packets are damaged or lost',
-      "check the links in between; 'shoal status' shows the loss of each path",
-    ),
-  ];
+  if (failsBeside('offloaded', 'small')) return [createProblem('checksum_offload', { link })];
+  if (failsBeside('full', 'small')) return [createProblem('path_mtu/lost', { link, fullBytes })];
+  if (failsBeside('segmented', 'full')) return [createProblem('segmentation_offload', { link })];
+  return intact('small') + intact('full') > PROBE_COPIES ? [] : [createProblem('packet_loss')];
 }

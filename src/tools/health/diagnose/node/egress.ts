@@ -20,13 +20,9 @@ import {
   traceDrops,
   withNetlink,
 } from '../../../../dataplane/io/index.js';
-import {
-  BUILT_IN_CHAINS,
-  type EgressProbe,
-  egressFindings,
-  type Finding,
-  NO_EGRESS_LINK,
-} from '../index.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { createProblem } from '../../../../model/problem-texts.js';
+import { BUILT_IN_CHAINS, type EgressProbe, egressProblems } from '../index.js';
 import { connectFrom } from './connect.js';
 import { findUntraced, identifyBlocker, isOwnDrop } from './firewall.js';
 import { defaultRoute } from './host-network.js';
@@ -53,7 +49,7 @@ interface Client {
 
 export async function examineEgress(
   swarm: SwarmView<'egressTasks' | 'gossip' | 'identity'>,
-): Promise<Finding[]> {
+): Promise<DetectedProblem[]> {
   const namespaces = swarm.egressTasks.namespaces().slice(0, TASKS_TRIED_MAX);
   if (namespaces.length === 0) return [];
   const targets = await findTargets(swarm);
@@ -63,12 +59,12 @@ export async function examineEgress(
       const address = await findEgressAddress(netns);
       if (address === undefined) unlinked++;
       else if (await usesBridge({ netns, address }, targets))
-        return egressFindings(await probeAll({ netns, address }, targets));
+        return egressProblems(await probeAll({ netns, address }, targets));
     } catch (error) {
       // The task may have ended.
       if (currentIdentityOf(netns) !== undefined) throw error;
     }
-  return unlinked === namespaces.length ? [NO_EGRESS_LINK] : [];
+  return unlinked === namespaces.length ? [createProblem('no_egress/no_link')] : [];
 }
 
 async function findTargets({

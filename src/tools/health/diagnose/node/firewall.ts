@@ -2,12 +2,12 @@
 import { readFile } from 'node:fs/promises';
 import { isIPv6 } from 'node:net';
 import { runCommand, type TracedDrop } from '../../../../dataplane/io/index.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import {
   type Blocker,
   DOCKER_USER,
-  dockerUserFindings,
+  dockerUserProblems,
   type ExposedPort,
-  type Finding,
   parseIptables,
 } from '../index.js';
 import { defaultRoute, findInterface } from './host-network.js';
@@ -89,17 +89,17 @@ export async function findUntraced(
 export async function examineDockerUser(
   address: string,
   ports: readonly ExposedPort[],
-): Promise<Finding[]> {
-  const findings: Finding[] = [];
+): Promise<DetectedProblem[]> {
+  const problems: DetectedProblem[] = [];
   for (const program of ports.length === 0 ? [] : Object.values(PROGRAMS)) {
     const own = (await listRules(program, 'filter', DOCKER_USER))?.split('\n') ?? [];
     if (!own.some((rule) => rule.startsWith('-A') && !rule.endsWith('-j RETURN'))) continue;
     const rules = await listRules(program, 'filter');
     if (rules === undefined) throw new Error(`'${program} -S' fails or prints too much`);
     const link = (await defaultRoute())?.dev ?? findInterface(address)?.name ?? '';
-    findings.push(
-      ...dockerUserFindings({ program, table: parseIptables(rules), link, address, ports }),
+    problems.push(
+      ...dockerUserProblems({ program, table: parseIptables(rules), link, address, ports }),
     );
   }
-  return findings;
+  return problems;
 }

@@ -12,44 +12,29 @@ import { DamagedFileError } from '../../../../base/damaged-file.js';
 import { errorMessage } from '../../../../base/error.js';
 import { silentLogger } from '../../../../base/logger.js';
 import { loadIdentity, savedDataPathPort } from '../../../../control/index.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { createProblem } from '../../../../model/problem-texts.js';
 import { checkApiCertificate, checkIdentity } from '../../problems/node/certificates.js';
-import {
-  diskFindings,
-  engineFindings,
-  type Finding,
-  failure,
-  textAndRemedy,
-  warning,
-} from '../index.js';
+import { diskProblems, engineProblems } from '../index.js';
 import { duplicateAddresses, takenPorts } from './host-network.js';
 
 const DATA_PORT_DEFAULT = 4789;
 const CONTROL_PORT_DEFAULT = 2377;
 const ADDRESSES_MAX = 16;
 
-export type Checks = Readonly<Record<string, () => Finding[] | Promise<Finding[]>>>;
+export type Checks = Readonly<Record<string, () => DetectedProblem[] | Promise<DetectedProblem[]>>>;
 
-/** Runs the checks concurrently. One that throws becomes a finding. */
-export async function runChecks(checks: Checks): Promise<Finding[]> {
+/** Runs the checks concurrently. One that throws becomes a problem. */
+export async function runChecks(checks: Checks): Promise<DetectedProblem[]> {
   const results = Object.entries(checks).map(async ([name, check]) => {
     try {
       return await check();
     } catch (error) {
-      const message = errorMessage(error);
-      if (error instanceof PreflightError) return failure('requirement', ...textAndRemedy(message));
-      if (error instanceof DamagedFileError)
-        return failure(
-          'damaged_file',
-          message,
-          "start the agent: 'shoal status' names the remedies",
-        );
-      if (error instanceof ConfigError)
-        return failure('configuration', message, 'correct the configuration');
-      return warning(
-        'not_checked',
-        `${name} not checked (${message})`,
-        'remove that obstacle, and try again',
-      );
+      if (error instanceof PreflightError && error.problem) return error.problem;
+      const fields = { check: name, error: errorMessage(error) };
+      if (error instanceof DamagedFileError) return createProblem('damaged_file', fields);
+      if (error instanceof ConfigError) return createProblem('configuration', fields);
+      return createProblem('not_checked/error', fields);
     }
   });
   return (await Promise.all(results)).flat();
@@ -57,7 +42,7 @@ export async function runChecks(checks: Checks): Promise<Finding[]> {
 
 /** The agent looks only at the free space, and at the flushes of a manager's log. */
 export const checkDisk = async ({ dataDir }: AgentConfig) =>
-  diskFindings(await measureDisk(dataDir));
+  diskProblems(await measureDisk(dataDir));
 
 /**
  * Returns the checks for a host that is in no swarm at present. @param mayHoldPorts An agent may have opened its ports.
@@ -86,7 +71,9 @@ export function idleChecks({ dataDir, gossipPort }: AgentConfig, mayHoldPorts: b
 }
 
 /** Examines this host in the process of the command. @param flags The flags mean the same as the agent's. */
-export function examineWithoutAgent(flags: Readonly<Record<string, unknown>>): Promise<Finding[]> {
+export function examineWithoutAgent(
+  flags: Readonly<Record<string, unknown>>,
+): Promise<DetectedProblem[]> {
   return runChecks({
     requirements() {
       preflight();
@@ -99,7 +86,7 @@ export function examineWithoutAgent(flags: Readonly<Record<string, unknown>>): P
       const isRunning = lockHolder(config.dataDir) !== undefined;
       return runChecks({
         disk: () => checkDisk(config),
-        engine: () => (engine === undefined ? [] : engineFindings(engine)),
+        engine: () => (engine === undefined ? [] : engineProblems(engine)),
         '--tls-cert': () => checkApiCertificate(config),
         ...idleChecks(config, isRunning),
       });

@@ -19,7 +19,8 @@ import {
   withNetlink,
 } from '../../../../dataplane/io/index.js';
 import { DEVICE_NAME } from '../../../../dataplane/kernel/index.js';
-import { type Finding, failure } from '../index.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { createProblem } from '../../../../model/problem-texts.js';
 
 const ARP_PROBES = 3;
 const ARP_INTERVAL_MS = 100;
@@ -75,16 +76,10 @@ export function underlayLink(address: string, peers: readonly string[]) {
 }
 
 /** Asks the LAN for each IPv4 address. For IPv6 the kernel has done that. */
-export async function duplicateAddresses(addresses: readonly string[]): Promise<Finding[]> {
-  const duplicate = (text: string) =>
-    failure(
-      'duplicate_address',
-      text,
-      'give one of the hosts another address, and keep static addresses out of DHCP ranges',
-    );
+export async function duplicateAddresses(addresses: readonly string[]): Promise<DetectedProblem[]> {
   const probed = addresses.filter(isIPv4).map(async (address) => {
     const macs = await otherOwners(address);
-    return macs.map((mac) => duplicate(`${address} is also used by the host with MAC ${mac}`));
+    return macs.map((mac) => createProblem('duplicate_address/host', { address, mac }));
   });
   const [links, ...found] = await Promise.all([ip('-6 address show dadfailed'), ...probed]);
   const failed = links.flatMap(({ addr_info = [] }) =>
@@ -92,7 +87,7 @@ export async function duplicateAddresses(addresses: readonly string[]): Promise<
   );
   return [
     ...found.flat(),
-    ...failed.map((address) => duplicate(`${address} is also used by another host`)),
+    ...failed.map((address) => createProblem('duplicate_address/host', { address })),
   ];
 }
 
@@ -138,36 +133,29 @@ export interface AgentPorts {
 }
 
 /** Finds other users of the agent's ports, on a host whose agent has not opened them. */
-export async function takenPorts({ data, gossip, control }: AgentPorts): Promise<Finding[]> {
-  const otherPort = "choose another port with 'docker swarm init --data-path-port'";
+export async function takenPorts({
+  data,
+  gossip,
+  control,
+}: AgentPorts): Promise<DetectedProblem[]> {
   const devices = (await ip('-details link show up type vxlan')).filter(
     ({ linkinfo }) => linkinfo?.info_data?.port === data,
   );
-  const findings = devices
+  const problems = devices
     // The kernel path keeps its device while the agent is away.
     .filter(({ ifname }) => ifname !== DEVICE_NAME)
     .slice(0, LISTED_MAX)
-    .map(({ ifname }) =>
-      failure(
-        'port_taken',
-        `${data}/udp is taken by the vxlan device ${ifname}`,
-        `delete the device, or ${otherPort}`,
-      ),
-    );
+    .map(({ ifname = '' }) => createProblem('port_taken/vxlan', { port: data, device: ifname }));
   const ports = [
-    ['udp', devices.length === 0 ? data : undefined, otherPort],
-    ['udp', gossip, 'set --gossip-port'],
-    ['tcp', gossip, 'set --gossip-port'],
-    ['tcp', control, 'give another port in --listen-addr'],
+    ['udp', devices.length === 0 ? data : undefined, 'data'],
+    ['udp', gossip, 'gossip'],
+    ['tcp', gossip, 'gossip'],
+    ['tcp', control, 'control'],
   ] as const;
-  for (const [protocol, port, instead] of ports)
-    if (port !== undefined && (await isTaken(protocol, port)))
-      findings.push(
-        failure(
-          'port_taken',
-          `${port}/${protocol} is taken by ${portHolder(protocol, port)}`,
-          `stop it (an engine in swarm mode: 'docker swarm leave'), or ${instead}`,
-        ),
-      );
-  return findings;
+  for (const [protocol, port, use] of ports) {
+    if (port === undefined || !(await isTaken(protocol, port))) continue;
+    const holder = portHolder(protocol, port);
+    problems.push(createProblem('port_taken/agent', { key: `${port}/${protocol}`, use, holder }));
+  }
+  return problems;
 }

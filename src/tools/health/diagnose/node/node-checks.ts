@@ -2,15 +2,15 @@ import { readFile } from 'node:fs/promises';
 import type { AgentConfig } from '../../../../agent/host/config.js';
 import type { OwnNode, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import type { Runtimes } from '../../../../agent/tasks/runtimes.js';
-import { isProblemCode, type Notice, PROBLEMS } from '../../problems/index.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { createProblem } from '../../../../model/problem-texts.js';
 import {
   type Examination,
   type ExposedPort,
-  engineVersionFindings,
-  type Finding,
+  engineVersionProblems,
   isVmware,
-  note,
   PROBED_PORTS_MAX,
+  toDoctorForm,
 } from '../index.js';
 import { examineEgress } from './egress.js';
 import { examineDockerUser } from './firewall.js';
@@ -33,23 +33,22 @@ const PROBED = ['disk_full', 'disk_slow', 'published_port_unserved'];
  */
 export async function examineNode(
   { config, node, runtimes }: ExaminedParts,
-  notices: readonly Notice[],
+  notices: readonly DetectedProblem[],
 ): Promise<Examination> {
   const { active: swarm } = node;
   const { state, nodeAddress } = node.describe();
   const common = {
-    notices: () => notices.filter(({ code }) => !PROBED.includes(code)).map(toFinding),
-    engine: () => runtimes.descriptions.flatMap(engineVersionFindings),
+    notices: () => notices.filter(({ code }) => !PROBED.includes(code)),
+    engine: () => runtimes.descriptions.flatMap(engineVersionProblems),
     disk: () => checkDisk(config),
   };
   if (swarm === undefined) {
-    const findings = await runChecks({ ...common, ...idleChecks(config, state === 'pending') });
-    // The state's finding names a damaged file too, and with its remedy.
-    return {
-      findings: findings.filter(({ cause }) => state !== 'error' || cause !== 'damaged_file'),
-    };
+    const problems = await runChecks({ ...common, ...idleChecks(config, state === 'pending') });
+    // The state's problem names a damaged file too, and with its remedy.
+    const shown = problems.filter(({ code }) => state !== 'error' || code !== 'damaged_file');
+    return { findings: shown.map(toDoctorForm) };
   }
-  const findings = await runChecks({
+  const problems = await runChecks({
     ...common,
     addresses: () => duplicateAddresses([...new Set([nodeAddress, swarm.underlay.address])]),
     egress: () => examineEgress(swarm),
@@ -57,12 +56,11 @@ export async function examineNode(
   });
   const published = publishedAt(swarm, nodeAddress);
   if (published.length > PROBED_PORTS_MAX)
-    findings.push(
-      note(
-        'not_checked',
-        `only ${PROBED_PORTS_MAX} of its ${published.length} published ports are probed`,
-        "try others with 'shoal trace --published'",
-      ),
+    problems.push(
+      createProblem('not_checked/many_ports', {
+        probed: PROBED_PORTS_MAX,
+        count: published.length,
+      }),
     );
   const peers = swarm.assignments.nodes.map(({ dataPathAddress }) => dataPathAddress);
   const link = await underlayLink(swarm.underlay.address, peers);
@@ -73,12 +71,7 @@ export async function examineNode(
     published: published.slice(0, PROBED_PORTS_MAX),
     paths: [...swarm.paths.list()],
   };
-  return { findings, network };
-}
-
-function toFinding({ code, severity, text, remedy }: Notice): Finding {
-  const usual = isProblemCode(code) ? PROBLEMS[code].severity : 'warning';
-  return { cause: code, severity: severity ?? usual, text, remedy };
+  return { findings: problems.map(toDoctorForm), network };
 }
 
 function publishedAt({ ingress }: SwarmView<'ingress'>, address: string) {

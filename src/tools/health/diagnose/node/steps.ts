@@ -4,6 +4,7 @@ import type { SwarmParts } from '../../../../agent/swarm/swarm-view.js';
 import { json, type Reply } from '../../../../api/index.js';
 import { AgentError } from '../../../../base/error.js';
 import { parseJson } from '../../../../base/json.js';
+import { createProblem } from '../../../../model/problem-texts.js';
 import { SwarmError } from '../../../../model/swarm-error.js';
 import type { Overviews } from '../../problems/node/overviews.js';
 import {
@@ -11,9 +12,10 @@ import {
   dockerUserRequest,
   doctorRunRequest,
   type Examination,
+  examineRequest,
   probeRequest,
+  toDoctorForm,
   traceRequest,
-  warning,
   watchRequest,
 } from '../index.js';
 import { Capture } from './capture.js';
@@ -56,15 +58,16 @@ export class Steps {
   async perform(step: string, body: unknown): Promise<Reply> {
     switch (step) {
       case 'examine':
-        return json(await this.#examine(parse(doctorRunRequest, body).run));
+        return json(await this.#examine(parse(examineRequest, body)));
       case 'probe':
         return json(await sendProbes(this.#swarm, parse(probeRequest, body)));
       case 'docker-user': {
         const { ports } = parse(dockerUserRequest, body);
         const { nodeAddress } = this.#context.node.describe();
-        return json(
-          await runChecks({ 'DOCKER-USER': () => examineDockerUser(nodeAddress, ports) }),
-        );
+        const problems = await runChecks({
+          'DOCKER-USER': () => examineDockerUser(nodeAddress, ports),
+        });
+        return json(problems.map(toDoctorForm));
       }
       case 'watch': {
         const request = parse(watchRequest, body);
@@ -105,13 +108,13 @@ export class Steps {
     };
   }
 
-  async #examine(run: number): Promise<Examination> {
+  async #examine({ run, omitsNotices }: z.infer<typeof examineRequest>): Promise<Examination> {
     const { node, overviews } = this.#context;
-    const [{ notices }] = await Promise.all([
-      overviews.reportNode(true),
+    const [report] = await Promise.all([
+      omitsNotices ? undefined : overviews.reportNode(true),
       node.active?.paths.raiseMtus(),
     ]);
-    const examination = await examineNode(this.#context, notices);
+    const examination = await examineNode(this.#context, report?.notices ?? []);
     try {
       const published = examination.network?.published.map(({ port }) => port);
       if (published === undefined) return examination;
@@ -123,11 +126,7 @@ export class Steps {
       return examination;
     } catch (error) {
       if (!(error instanceof AgentError)) throw error;
-      const skipped = warning(
-        'not_checked',
-        `cannot watch for probes (${error.message})`,
-        'try again in a minute; the agent needs CAP_NET_RAW',
-      );
+      const skipped = toDoctorForm(createProblem('not_checked/no_watch', { error: error.message }));
       return { findings: [...examination.findings, skipped] };
     }
   }

@@ -1,5 +1,6 @@
 /** `shoal doctor` calls `examine` on all nodes, which also start to watch for probes, then `probe`, then `arrivals`. */
 import * as z from 'zod';
+import { type DetectedProblem, SEVERITIES, severityOf } from '../../../../model/problem-codes.js';
 import { countField, nameField, port, run, textField } from './fields.js';
 
 /** A probe has one byte for its sender. */
@@ -14,16 +15,34 @@ export const EXPOSED_PORTS_MAX = 4096;
 
 const protocol = z.enum(['tcp', 'udp']);
 
-const finding = z.object({
-  /** Stable, for programs; listed in docs/diagnose.md. */
+/** `shoal doctor` has its own form of a problem, in which the code is named `cause`. */
+const doctorProblem = z.object({
   cause: nameField,
-  severity: z.enum(['failure', 'warning', 'note']),
+  severity: z.enum(SEVERITIES),
   text: textField,
   remedy: textField,
 });
-export type Finding = z.infer<typeof finding>;
+export const findings = z.array(doctorProblem);
 
-export const findings = z.array(finding);
+export function toDoctorForm(problem: DetectedProblem): z.infer<typeof doctorProblem> {
+  const { code, text, remedy } = problem;
+  return { cause: code, severity: severityOf(problem), text, remedy };
+}
+
+/** An entry of `findings` in `shoal doctor --json`. */
+export interface DoctorEntry extends z.infer<typeof doctorProblem> {
+  readonly node: string;
+  /** The other ends of the affected pairs: senders or receivers. */
+  readonly from?: string[];
+  readonly to?: string[];
+  /** The published TCP ports that the entry is about. */
+  readonly published?: readonly { readonly port: number; readonly service: string }[];
+  /** The text names its object itself, so `node` is only one of its nodes, or the one that answered. */
+  readonly namesObject?: true;
+  readonly evidence?: readonly string[];
+  /** Problems of these codes have the same cause, and are listed only as evidence. */
+  readonly effects?: readonly string[];
+}
 
 /** The chain of a host's firewall that drops some packets. */
 const blocker = z.object({
@@ -61,6 +80,9 @@ export type ExposedPort = z.infer<typeof exposedPort>;
 export const dockerUserRequest = z.object({ ports: z.array(exposedPort).max(EXPOSED_PORTS_MAX) });
 
 export const doctorRunRequest = z.object({ run });
+
+/** A command that has the node's `notices` from the list of problems asks it not to repeat them. */
+export const examineRequest = doctorRunRequest.extend({ omitsNotices: z.boolean().optional() });
 
 export const examination = z.object({
   findings,

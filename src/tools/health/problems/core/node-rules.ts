@@ -1,5 +1,6 @@
 /** These rules find injected faults, a lost quorum and lost nodes. */
 import { groupBy } from '../../../../base/collections.js';
+import { readFaultNodes } from '../../../../model/older-texts.js';
 import type { ReportedFault } from '../wire/node-report.js';
 import type { NodeFacts } from './facts.js';
 import {
@@ -38,11 +39,8 @@ export const activeFaults: Rule = (context) => {
     (node.report?.faults ?? []).map((fault) => ({ node, fault })),
   );
   return Array.from(groupBy(all, ({ fault }) => fault.id).values(), ([{ node, fault }]) => {
-    const named = new Set(fault.text.split(/[ ,]+/));
-    // A fault between services names no node, however long its text is.
-    const isTruncated =
-      fault.text.endsWith('…') && !/ (service|stack|attachment):/.test(fault.text);
-    const nodes = context.nodes.filter(({ name }) => isTruncated || named.has(name));
+    const isNamed = readFaultNodes(fault.text);
+    const nodes = context.nodes.filter(({ name }) => isNamed(name));
     return {
       object: { kind: 'fault', name: fault.id },
       summary: `the fault '${fault.text}' is active`,

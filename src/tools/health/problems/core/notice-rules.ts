@@ -1,7 +1,12 @@
 /** These rules pass on what nodes have found alone, and the labels that have no effect. */
 import { groupBy } from '../../../../base/collections.js';
 import { labelWarnings } from '../../../../model/label-problems.js';
-import { isProblemCode, PROBLEMS, type ProblemCode } from '../../../../model/problem-codes.js';
+import {
+  isProblemCode,
+  PROBLEMS,
+  type ProblemCode,
+  severityOf,
+} from '../../../../model/problem-codes.js';
 import type { Labels } from '../../../../model/swarm-model.js';
 import type { Labelled } from './facts.js';
 import {
@@ -44,7 +49,7 @@ export function findNotices(context: RuleContext, code: ProblemCode): RuleResult
       .filter((notice) => (isProblemCode(notice.code) ? notice.code : 'node_warning') === code)
       .map((notice) => ({ node, notice })),
   );
-  const groups = groupBy(all, ({ notice }) => `${notice.severity} ${notice.text}`);
+  const groups = groupBy(all, ({ notice }) => `${severityOf(notice)} ${notice.text}`);
   return Array.from(groups.values(), (group): RuleResult => {
     const [{ node, notice }] = group;
     const nodes = [...new Set(group.map((one) => one.node))];

@@ -118,20 +118,21 @@ const EVIDENCE_MAX = 12;
 /** An effect may be noticed this long before its cause. One that is older has another cause. */
 const NOTICE_LAG_MS = 60_000;
 
-/** The map holds when each symptom was first seen. */
+/** The map holds when each problem was first seen. */
 export type FirstSeen = ReadonlyMap<string, number>;
 
-interface Draft extends Since {
+/** A listed problem, and the results of later rules that it explains. */
+interface Cause extends Since {
   readonly code: ProblemCode;
-  readonly symptom: RuleResult;
+  readonly result: RuleResult;
   rank: number;
-  readonly effects: { readonly code: ProblemCode; readonly symptom: RuleResult }[];
+  readonly effects: { readonly code: ProblemCode; readonly result: RuleResult }[];
 }
 
 /**
  * Applies the rules in the order of the table, and folds each effect into its cause.
  *
- * @param before The firstSeen that the previous call returned.
+ * @param before The times that the previous call returned.
  * @param disclose `Overviews.get` describes it.
  */
 export function findProblems(
@@ -140,8 +141,8 @@ export function findProblems(
   disclose?: (error: string) => string,
 ): { readonly problems: Problem[]; readonly firstSeen: FirstSeen } {
   const firstSeen = new Map<string, number>();
-  const drafts: Draft[] = [];
-  const explained = new Map<Condition, Draft>();
+  const causes: Cause[] = [];
+  const explained = new Map<Condition, Cause>();
   const findCause = (conditions: readonly Condition[], since?: Since) =>
     conditions
       .map((condition) => explained.get(condition))
@@ -154,28 +155,28 @@ export function findProblems(
     findCause,
   };
   for (const code of PROBLEM_CODES)
-    for (const symptom of [...(RULES[code]?.(context) ?? []), ...findNotices(context, code)]) {
-      const key = `${code} ${symptom.object.kind} ${symptom.object.name}`;
-      const since = date(symptom, before.get(key) ?? facts.atMs, facts.atMs);
+    for (const result of [...(RULES[code]?.(context) ?? []), ...findNotices(context, code)]) {
+      const key = `${code} ${result.object.kind} ${result.object.name}`;
+      const since = date(result, before.get(key) ?? facts.atMs, facts.atMs);
       firstSeen.set(key, Math.min(since.sinceMs, firstSeen.get(key) ?? facts.atMs));
-      const rank = SEVERITIES.indexOf(symptom.severity ?? PROBLEMS[code].severity);
-      const isDue = facts.atMs - since.sinceMs >= (symptom.durationMsMin ?? 0);
-      let draft = findCause(symptom.causes ?? [], since);
-      if (draft !== undefined) {
-        draft.effects.push({ code, symptom });
-        if (isDue) draft.rank = Math.min(draft.rank, rank);
+      const rank = SEVERITIES.indexOf(result.severity ?? PROBLEMS[code].severity);
+      const isDue = facts.atMs - since.sinceMs >= (result.durationMsMin ?? 0);
+      let cause = findCause(result.causes ?? [], since);
+      if (cause !== undefined) {
+        cause.effects.push({ code, result });
+        if (isDue) cause.rank = Math.min(cause.rank, rank);
       } else if (isDue) {
-        draft = { code, symptom, rank, ...since, effects: [] };
-        drafts.push(draft);
+        cause = { code, result, rank, ...since, effects: [] };
+        causes.push(cause);
       } else continue;
-      for (const condition of symptom.explains ?? [])
-        if (!explained.has(condition)) explained.set(condition, draft);
+      for (const condition of result.explains ?? [])
+        if (!explained.has(condition)) explained.set(condition, cause);
     }
-  const order = (a: Draft, b: Draft) =>
+  const order = (a: Cause, b: Cause) =>
     a.rank - b.rank ||
     PROBLEM_CODES.indexOf(a.code) - PROBLEM_CODES.indexOf(b.code) ||
-    compareNames(a.symptom.object.name, b.symptom.object.name);
-  return { problems: drafts.sort(order).slice(0, PROBLEMS_MAX).map(finish), firstSeen };
+    compareNames(a.result.object.name, b.result.object.name);
+  return { problems: causes.sort(order).slice(0, PROBLEMS_MAX).map(finish), firstSeen };
 }
 
 /** A time from another clock may lie in the future. */
@@ -188,13 +189,13 @@ function date({ since }: RuleResult, seenMs: number, atMs: number): Since {
 const precedes = (effect: Since | undefined, cause: Since) =>
   effect !== undefined && !cause.isFirstSeen && effect.sinceMs < cause.sinceMs - NOTICE_LAG_MS;
 
-function finish({ code, symptom, rank, sinceMs, isFirstSeen, effects }: Draft): Problem {
-  const { object, summary, remedy } = symptom;
+function finish({ code, result, rank, sinceMs, isFirstSeen, effects }: Cause): Problem {
+  const { object, summary, remedy } = result;
   const all = [
-    ...new Set([...effects.map((one) => one.symptom.summary), ...(symptom.evidence ?? [])]),
+    ...new Set([...effects.map((one) => one.result.summary), ...(result.evidence ?? [])]),
   ];
-  // The symptom's own evidence is last, and stays when a long list of effects is cut.
-  const own = Math.min(symptom.evidence?.length ?? 0, EVIDENCE_MAX / 2);
+  // The cause's own evidence is last, and stays when a long list of effects is cut.
+  const own = Math.min(result.evidence?.length ?? 0, EVIDENCE_MAX / 2);
   const evidence =
     all.length <= EVIDENCE_MAX
       ? all
@@ -203,7 +204,7 @@ function finish({ code, symptom, rank, sinceMs, isFirstSeen, effects }: Draft): 
           all.length - EVIDENCE_MAX + 1,
           `${all.length - EVIDENCE_MAX + 1} more are left out`,
         );
-  const nodes = [symptom, ...effects.map((one) => one.symptom)].flatMap(({ nodes = [] }) => nodes);
+  const nodes = [result, ...effects.map((one) => one.result)].flatMap(({ nodes = [] }) => nodes);
   return {
     code,
     severity: SEVERITIES[rank] ?? 'failure',
@@ -215,6 +216,6 @@ function finish({ code, symptom, rank, sinceMs, isFirstSeen, effects }: Draft): 
     remedy,
     nodes: [...new Set(nodes.map(({ name }) => name))].sort(compareNames),
     effects: [...new Set(effects.map((one) => one.code))],
-    ...(effects.length > 0 && { affected: effects.map((one) => one.symptom.object) }),
+    ...(effects.length > 0 && { affected: effects.map((one) => one.result.object) }),
   };
 }

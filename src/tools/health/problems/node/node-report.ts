@@ -1,12 +1,12 @@
 import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { FULL_VERSION } from '../../../../base/io/build-info.js';
 import { SWARM_ADDRESSES_MAX } from '../../../../model/floating-addresses.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import {
   type Age,
   LISTED_MAX,
   NOTICE_CHARS_MAX,
   type NodeReport,
-  type Notice,
   PortCounterWatch,
   REPORTED_NOTICES_MAX,
   REPORTED_PATHS_MAX,
@@ -15,17 +15,17 @@ import {
   type ReportedPath,
   reportPort,
 } from '../index.js';
-import { findHostNotices } from './host-notices.js';
+import { findHostProblems } from './host-notices.js';
 import { checkLink } from './link-notices.js';
 import { ListenWatch } from './listen-watch.js';
 import type { ReportSources } from './sources.js';
-import { SwarmNotices } from './swarm-notices.js';
+import { SwarmProblems } from './swarm-notices.js';
 
 /** What a node notices this soon after its start may be older than the node's memory. */
 const STARTING_MS = 15_000;
 
 interface Watches {
-  readonly notices: SwarmNotices;
+  readonly problems: SwarmProblems;
   readonly ports: PortCounterWatch;
   readonly tasks: ListenWatch;
 }
@@ -45,20 +45,20 @@ export class NodeReporter {
     const swarm = sources.node.active;
     const watches = swarm && this.#watch(swarm);
     const [ofHost, links = [], ofFeatures] = await Promise.all([
-      findHostNotices(sources, watches?.notices.measureFlushMs(sources.config.dataDir)),
+      findHostProblems(sources, watches?.problems.measureFlushMs(sources.config.dataDir)),
       swarm?.ownLinks.list().catch(() => undefined),
       Promise.all(swarm?.features.flatMap((feature) => feature.report?.() ?? []) ?? []),
-      watches?.notices.refresh(),
+      watches?.problems.refresh(),
     ]);
     const common = { version: FULL_VERSION, faults: reportFaults(sources) };
     if (swarm === undefined || watches === undefined) {
       const none = { paths: [], ports: [], failingPorts: [], deafTasks: [], failingTasks: [] };
-      return { ...common, ...none, notices: limitNotices(ofHost) };
+      return { ...common, ...none, notices: toNotices(ofHost) };
     }
     const { ports } = swarm.ingress.stats();
     const { addresses } = swarm.data.facts;
     const failingPorts = watches.ports.update(ports, performance.now()).slice(0, LISTED_MAX);
-    const ofSwarm = watches.notices.find(ports);
+    const ofSwarm = watches.problems.find(ports);
     const isPaused = ofSwarm.some(({ code }) => code === 'disk_full');
     const { link } = links.find(({ address }) => address === swarm.underlay.address) ?? {};
     const failingTasks = swarm.attachments
@@ -67,7 +67,7 @@ export class NodeReporter {
     return {
       ...common,
       ...ofFeatures.reduce((all, part) => Object.assign(all, part), {}),
-      notices: limitNotices([
+      notices: toNotices([
         ...links.flatMap(checkLink),
         ...ofHost.filter(({ code }) => !isPaused || code !== 'disk_full'),
         ...ofSwarm,
@@ -93,7 +93,7 @@ export class NodeReporter {
 
   #watch(swarm: SwarmParts): Watches {
     const watches = this.#watches.get(swarm) ?? {
-      notices: new SwarmNotices(swarm),
+      problems: new SwarmProblems(swarm),
       ports: new PortCounterWatch(),
       tasks: new ListenWatch(),
     };
@@ -102,11 +102,11 @@ export class NodeReporter {
   }
 }
 
-const limitNotices = (notices: readonly Notice[]): Notice[] =>
-  notices.slice(0, REPORTED_NOTICES_MAX).map((notice) => ({
-    ...notice,
-    text: notice.text.slice(0, NOTICE_CHARS_MAX),
-    remedy: notice.remedy.slice(0, NOTICE_CHARS_MAX),
+const toNotices = (problems: readonly DetectedProblem[]): DetectedProblem[] =>
+  problems.slice(0, REPORTED_NOTICES_MAX).map((problem) => ({
+    ...problem,
+    text: problem.text.slice(0, NOTICE_CHARS_MAX),
+    remedy: problem.remedy.slice(0, NOTICE_CHARS_MAX) || "read the agent's log on that node",
   }));
 
 function reportCutOff({

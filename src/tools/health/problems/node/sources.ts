@@ -3,6 +3,7 @@ import type { Engine } from '../../../../agent/host/engine.js';
 import type { AgentHooks, FeatureServices } from '../../../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../../../agent/swarm/swarm-view.js';
 import type { SwarmNodes } from '../../../../api/index.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import type { PartState } from '../../../faults/index.js';
 
 /** A node's report and the swarm's facts are read from these parts of the agent. */
@@ -12,8 +13,7 @@ export interface ReportSources {
   readonly nodes: SwarmNodes;
   readonly engine: Engine | undefined;
   readonly hostRuntimeError: string | undefined;
-  /** They say that the limit of open files is low. */
-  readonly limitProblems: readonly string[];
+  readonly limitProblems: readonly DetectedProblem[];
   readonly features: readonly Pick<AgentHooks, 'warnings'>[];
   readonly surveyVolumes: FeatureServices['surveyVolumes'];
   /** The labels of the agent change with a reload. */

@@ -4,10 +4,11 @@ import { findWarnings } from '../../../../agent/swarm/status.js';
 import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { statOf } from '../../../../base/io/process-stat.js';
 import type { PortStats } from '../../../../dataplane/services/index.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { createProblem } from '../../../../model/problem-texts.js';
 import { SLOW_FLUSH_MS } from '../../diagnose/index.js';
-import { formatSpan, GrowthWatch, type Notice } from '../index.js';
+import { formatSpan, GrowthWatch } from '../index.js';
 import { checkIdentity } from './certificates.js';
-import { createNotice, splitNotice, toNotice } from './host-notices.js';
 import { checkKernelTables } from './kernel-tables.js';
 
 /** A report goes out with the previous counters after this time. */
@@ -19,12 +20,13 @@ const FLUSH_MEMORY_MS = 10_000;
 /** Refusals in a longer time may be long over. */
 const RECENT_MS = 300_000;
 
-const ageOf = (sinceMs: number, isFirstSeen = false) => ({
-  since: { ageMs: performance.now() - sinceMs, isFirstSeen },
+const firstSeenAt = (sinceMs: number) => ({
+  ageMs: performance.now() - sinceMs,
+  isFirstSeen: true,
 });
 
 /** Finds what is wrong with this node's part of its swarm. */
-export class SwarmNotices {
+export class SwarmProblems {
   readonly #swarm: SwarmParts;
   readonly #growth: Record<'flows' | 'entries' | 'clients', GrowthWatch>;
   /** The data process has not answered a call that was sent at this time. */
@@ -69,155 +71,77 @@ export class SwarmNotices {
     return this.#flush.tookMs;
   }
 
-  find(ports: readonly PortStats[]): Notice[] {
+  find(ports: readonly PortStats[]): DetectedProblem[] {
     const swarm = this.#swarm;
     const { identity, session, ingress } = swarm;
     const { addressConflicts, macConflicts } = swarm.recordStats();
     return [
-      ...this.#checkDataProcess(),
-      ...checkManager(swarm),
-      ...checkIdentity(identity, session.clock.nowMs()).map(toNotice),
-      ...checkKernelPath(swarm),
-      ...this.#checkTables(ports),
-      ...(addressConflicts + macConflicts === 0
-        ? []
-        : [
-            createNotice(
-              'duplicate_address',
-              'overlay endpoints share an address, and the newer ones are ignored',
-              "compare 'shoal network attachments' on the nodes, and attach the newer endpoint again",
-            ),
-          ]),
-      ...findWarnings(swarm).map(({ code, text }) => splitNotice(code, text)),
-      ...ingress.problems().map(({ key, serviceName, message }) => {
-        const cause = message.replace(': stop it, or publish another port', '');
-        return createNotice(
-          'port_taken',
-          `${key} of ${serviceName} is not open: ${cause}`,
-          `free the port, or publish another with 'shoal service update ${serviceName}'`,
-          { object: { kind: 'port', name: key } },
-        );
-      }),
-    ];
+      this.#checkDataProcess() ?? [],
+      checkManager(swarm),
+      checkIdentity(identity, session.clock.nowMs()),
+      checkKernelPath(swarm) ?? [],
+      this.#checkTables(ports),
+      addressConflicts + macConflicts === 0 ? [] : createProblem('duplicate_address/endpoints'),
+      findWarnings(swarm),
+      ingress.problems().map((port) => createProblem('port_taken/published', port)),
+    ].flat();
   }
 
-  #checkDataProcess(): Notice[] {
+  #checkDataProcess(): DetectedProblem | undefined {
     const { data, timeline } = this.#swarm;
-    const notice = (text: string, remedy: string, more?: Partial<Notice>) => [
-      createNotice('data_process_down', text, remedy, more),
-    ];
-    const readLog = "if that goes on, read the agent's log: 'journalctl -u shoal -p warning'";
     const current = data.processes().find(({ retired }) => !retired);
-    if (current === undefined)
-      return notice('the data process has ended, and the agent starts another', readLog);
-    const { pid } = current;
+    if (current === undefined) return createProblem('data_process_down/ended');
     const askedMs = this.#askedMs;
-    if (statOf(pid)[0] === 'T')
-      return notice(
-        `the data process (pid ${pid}) is stopped`,
-        `run 'kill -CONT ${pid}' on that node; otherwise the agent replaces it within 30 s`,
-      );
+    if (statOf(current.pid)[0] === 'T') return createProblem('data_process_down/stopped', current);
     if (askedMs !== undefined && performance.now() - askedMs > FROZEN_MS)
-      return notice(
-        `the data process (pid ${pid}) does not answer`,
-        `the agent replaces it within 30 s; ${readLog}`,
-        ageOf(askedMs, true),
-      );
+      return { ...createProblem('data_process_down/frozen', current), since: firstSeenAt(askedMs) };
     const crashes = timeline.crashesMs.filter(
       (atMs) => performance.now() - atMs < CRASHES.withinMs,
     );
-    if (crashes.length < CRASHES.count) return [];
-    return notice(`the data process has crashed ${crashes.length} times in 10 min`, readLog, {
-      severity: 'warning',
-      ...ageOf(Math.min(...crashes), true),
-    });
+    if (crashes.length < CRASHES.count) return undefined;
+    const problem = createProblem('data_process_down/crashing', { count: crashes.length });
+    return { ...problem, since: firstSeenAt(Math.min(...crashes)) };
   }
 
-  #checkTables(ports: readonly PortStats[]): Notice[] {
+  #checkTables(ports: readonly PortStats[]): DetectedProblem[] {
     const { drops, totals } = this.#swarm.dataplane.counters;
-    const grown = (watch: GrowthWatch, count: number, what: string, remedy: string) => {
-      const { amount, withinMs = 0 } = watch.update(count, performance.now()) ?? {};
+    const grown = (table: 'flows' | 'entries' | 'clients', count: number): DetectedProblem[] => {
+      const { amount, withinMs = 0 } = this.#growth[table].update(count, performance.now()) ?? {};
       if (amount === undefined) return [];
-      const text = `${what}: ${amount} in the last ${formatSpan(withinMs)}`;
-      const severity = withinMs > RECENT_MS ? 'warning' : 'failure';
-      return createNotice('table_full', text, remedy, { severity });
+      const problem = createProblem(`table_full/${table}`, { amount, span: formatSpan(withinMs) });
+      return [{ ...problem, severity: withinMs > RECENT_MS ? 'warning' : 'failure' }];
     };
-    const { flows, entries, clients } = this.#growth;
-    const split = 'put fewer endpoints on the networks of this node';
-    const refused = this.#swarm.recordStats().refused;
+    const refusedClients = ports.reduce((sum, { ends }) => sum + ends.limit, 0);
+    const { refused } = this.#swarm.recordStats();
     return [
-      grown(
-        flows,
-        drops.flow_table_full,
-        'the table of flows was full, and new ones were dropped',
-        "spread the clients over more nodes; 'shoal flows --open' shows who has the flows",
-      ),
-      grown(entries, totals.tableRefusals, 'a table of the overlay refused entries', split),
-      grown(
-        clients,
-        ports.reduce((sum, { ends }) => sum + ends.limit, 0),
-        'the proxy was at its limit of flows, and refused clients',
-        "spread the clients over more nodes, or raise the agent's limit of open files; 'shoal flows --open' shows who has the flows",
-      ),
-      refused === 0
-        ? []
-        : createNotice('table_full', `${refused} entries do not fit the overlay's tables`, split),
+      grown('flows', drops.flow_table_full),
+      grown('entries', totals.tableRefusals),
+      grown('clients', refusedClients),
+      refused === 0 ? [] : createProblem('table_full/records', { count: refused }),
       ports
         .filter(({ refusedBackends }) => refusedBackends > 0)
-        .map(({ key, serviceName, refusedBackends }) =>
-          createNotice(
-            'table_full',
-            `${refusedBackends} tasks of ${serviceName} do not fit the backends of ${key}, and get no flows`,
-            `run fewer tasks with 'shoal service scale ${serviceName}=N'`,
-            { severity: 'warning', object: { kind: 'port', name: key } },
-          ),
-        ),
+        .map((port) => createProblem('table_full/backends', port)),
       checkKernelTables(),
     ].flat();
   }
 }
 
-function checkManager({ manager, assignments }: SwarmView): Notice[] {
+function checkManager({ manager, assignments }: SwarmView): DetectedProblem[] {
   if (manager === undefined) return [];
   const { raft, stateCheck } = manager.stats();
-  const different = (stateCheck?.different ?? []).flatMap(
-    ({ node }) => assignments.nodes.find(({ id, role }) => id === node && role === 'manager') ?? [],
+  const others = (stateCheck?.different ?? []).flatMap(
+    ({ node }) =>
+      assignments.nodes.find(({ id, role }) => id === node && role === 'manager')?.hostname ?? [],
   );
   // A manager that agrees with another one is not the one that differs, which reports it itself.
-  const isOdd = different.length > 0 && stateCheck?.equal.length === 0;
-  const { nodeId } = manager.identity;
+  const isOdd = others.length > 0 && stateCheck?.equal.length === 0;
   return [
-    raft.readOnly
-      ? createNotice(
-          'disk_full',
-          "the manager's disk is full, and its writes are paused",
-          'free space on the file system of the data folder; the manager then continues by itself',
-        )
-      : [],
-    isOdd
-      ? createNotice(
-          'state_differs',
-          `its state differs from that of ${different.map(({ hostname }) => hostname).join(', ')}`,
-          `run 'shoal node demote ${nodeId}', and 'shoal node promote ${nodeId}' when it is a worker`,
-        )
-      : [],
+    raft.readOnly ? createProblem('disk_full/paused') : [],
+    isOdd ? createProblem('state_differs', { nodeId: manager.identity.nodeId, others }) : [],
   ].flat();
 }
 
-function checkKernelPath({
-  timeline,
-  dataplane: { driver, reason },
-}: SwarmView<'dataplane' | 'timeline'>): Notice[] {
-  if (!timeline.hadKernelPath || driver === 'kernel') return [];
-  const isIpsec = reason.includes('IPsec');
-  return [
-    createNotice(
-      'kernel_path_off',
-      `packets take the slower ${driver} driver (${reason})`,
-      isIpsec
-        ? "remove the policies that 'ip xfrm policy' lists, if the host does not need them"
-        : "run 'systemctl restart shoal' on that node",
-      isIpsec ? { severity: 'note' } : {},
-    ),
-  ];
+function checkKernelPath({ timeline, data: { facts } }: SwarmView<'data' | 'timeline'>) {
+  if (!timeline.hadKernelPath || facts.driver === 'kernel') return undefined;
+  return createProblem(`kernel_path_off/${facts.yieldsToIpsec ? 'ipsec' : 'failed'}`, facts);
 }

@@ -1,7 +1,7 @@
 /** A node answers `GET /shoal/v1/node-report` with what only it knows. Later versions may add optional fields and codes. */
 import * as z from 'zod';
 import { SWARM_ADDRESSES_MAX } from '../../../../model/floating-addresses.js';
-import { SEVERITIES } from '../../../../model/problem-codes.js';
+import { type DetectedProblem, SEVERITIES } from '../../../../model/problem-codes.js';
 
 export const REPORTED_NOTICES_MAX = 64;
 export const REPORTED_PATHS_MAX = 256;
@@ -24,17 +24,14 @@ const age = z.object({
 });
 export type Age = z.infer<typeof age>;
 
-/** A notice is a problem that a node finds alone. */
-const notice = z.object({
+const detectedProblem: z.ZodType<DetectedProblem> = z.object({
   code: name,
   severity: z.enum(SEVERITIES).optional(),
   text,
   remedy: text,
-  /** Without it the notice is about the node. */
   object: z.object({ kind: z.enum(['network', 'port']), name }).optional(),
   since: age.optional(),
 });
-export type Notice = z.infer<typeof notice>;
 
 /** The fields are those of `PathStatus`. */
 const path = z.object({
@@ -146,7 +143,8 @@ const httpProxy = z.object({
 
 export const nodeReport = z.object({
   version: name,
-  notices: z.array(notice).max(REPORTED_NOTICES_MAX),
+  /** The problems that the node has detected alone. */
+  notices: z.array(detectedProblem).max(REPORTED_NOTICES_MAX),
   /** `cutOff` is present while the node reaches no manager with a quorum. `error` says why it has no session at all. */
   cutOff: z.object({ since: age.optional(), error: text.optional() }).optional(),
   /** This link has the data path address. The overlays were sized for `startMtuBytes`. */

@@ -1,0 +1,567 @@
+/**
+ * The wording of each problem that a node or a probe of `shoal doctor` detects. A detector names a case and gives its
+ * fields. Nothing reads these sentences back, so they can be improved freely.
+ */
+import { listNames } from './encryption.js';
+import { MULTICAST_OPTION } from './multicast-limit.js';
+import type { DetectedProblem, ProbeCode, ProblemCode } from './problem-codes.js';
+
+type Code = ProblemCode | ProbeCode;
+type Wording = Pick<DetectedProblem, 'severity' | 'text' | 'remedy' | 'object'>;
+
+/** `word` stands for the link in a command that users paste. */
+type Link = { name: string; word: string; address: string };
+type Disk = { path: string; freeBytes: number };
+type Certificate = { use: keyof typeof CERTIFICATES; span: string };
+/** A counter has grown by `amount` within `span`. */
+type Growth = { amount: number; span: string };
+/** `key` has the form `tcp/80`. */
+type Published = { key: string; serviceName: string };
+/** `address` is given for a port that is bound to certain addresses. */
+type Listener = { protocol: string; port: number; address: string | undefined };
+/** Where a firewall has dropped the traffic, and the command that allows it. */
+type Drop = { place: string; remedy: string };
+/** `key` has the form `7946/udp`, and `what` adds the use of the port. */
+type Probed = { key: string; what: string; drop?: Drop | undefined };
+type Unserved = { port: number; service: string };
+type Unencrypted = { network: string; node: string };
+
+export const PODMAN_SOCKET_ON = 'systemctl enable --now podman.socket';
+const FREE_SPACE = 'free some space, or move the data folder (--data-dir)';
+const READ_WARNINGS = "if that goes on, read the agent's log: 'journalctl -u shoal -p warning'";
+const FEWER_ENDPOINTS = 'put fewer endpoints on the networks of this node';
+const SHOW_FLOWS = "'shoal flows --open' shows who has the flows";
+const SHOW_HOST = "see 'shoal host show' and the agent's log on this node";
+const OTHER_PORT = {
+  data: "choose another port with 'docker swarm init --data-path-port'",
+  gossip: 'set --gossip-port',
+  control: 'give another port in --listen-addr',
+};
+const CERTIFICATES = {
+  node: {
+    name: "the node's certificate",
+    remedy: 'check the clock, and let the agent reach a manager, which renews it',
+  },
+  root: { name: "the swarm's root certificate", remedy: "run 'docker swarm ca --rotate'" },
+  api: {
+    name: 'the certificate of --tls-cert',
+    remedy: "replace the file, then run 'shoal reload'",
+  },
+};
+const EGRESS_LOSSES = {
+  sent: "do not reach the host's bridge",
+  received: 'do not leave the host',
+  unmasqueraded: 'leave the host without masquerading',
+  answered: 'get answers that the host does not pass on',
+};
+
+const ownLink = ({ name, address }: Link) =>
+  `the link ${name}, with this node's address ${address},`;
+const freeSpace = ({ path, freeBytes }: Disk) =>
+  `the file system of ${path} has ${Math.floor(freeBytes / 2 ** 20)} MiB free`;
+const grown = ({ amount, span }: Growth) => `${amount} in the last ${span}`;
+const at = ({ address }: Listener) => (address === undefined ? '' : ` at ${address}`);
+const unencrypted = ({ network, node }: Unencrypted) =>
+  `network ${network} cannot be encrypted, because node ${node}`;
+const switchOf = (networks: readonly string[]) =>
+  networks.length > 0
+    ? `the encryption of ${listNames('network', networks)}`
+    : 'the last change of encryption';
+const unserved = (ports: readonly Unserved[]) =>
+  `the proxy accepts connections to ${ports.map(({ port, service }) => `${port}/tcp (published by ${service})`).join(', ')}, but reaches no task`;
+const turnOff = (link: string, features: string) =>
+  `run 'ethtool -K ${link} ${features}' on this node, and make that permanent`;
+
+/** A key is a code, or `code/case`. The code's row in `problem-codes.ts` has the usual severity and the public form. */
+const TEXTS = {
+  // The node's membership and its stored state
+  'swarm_state/inactive': () => ({
+    severity: 'note',
+    text: 'is in no swarm',
+    remedy: "run 'shoal swarm init' or 'shoal swarm join'",
+  }),
+  'swarm_state/locked': () => ({ text: 'is locked', remedy: "run 'shoal swarm unlock'" }),
+  'swarm_state/pending': (f: { error: string }) => ({
+    text: `is not active in its swarm: ${f.error || 'it is connecting'}`,
+    remedy: "wait a few seconds, then read the agent's log",
+  }),
+  'swarm_state/removed': () => ({
+    text: 'this node was removed from the swarm',
+    remedy: 'leave it (docker swarm leave), then join again',
+  }),
+  'swarm_state/damaged_worker': (f: { cause: string }) => ({
+    text: f.cause,
+    remedy:
+      "restore it from a backup and restart the agent, or run 'docker swarm leave' and join again",
+  }),
+  'swarm_state/damaged_manager': (f: { cause: string; isStoreIntact: boolean }) => ({
+    text: f.cause,
+    remedy: `if the swarm has other managers, run 'docker swarm leave --force' and join again; otherwise run ${f.isStoreIntact ? "'docker swarm init --force-new-cluster'" : "'shoal snapshot restore', or restore the data folder from a backup and restart the agent"}`,
+  }),
+  state_differs: (f: { nodeId: string; others: readonly string[] }) => ({
+    text: `its state differs from that of ${f.others.join(', ')}`,
+    remedy: `run 'shoal node demote ${f.nodeId}', and 'shoal node promote ${f.nodeId}' when it is a worker`,
+  }),
+  'unused_state/store': (f: { dataDir: string }) => ({
+    text: `${f.dataDir} holds a manager's state, although the node is in no swarm`,
+    remedy:
+      "'docker swarm init --force-new-cluster' continues that swarm; a plain init or join moves the state aside",
+  }),
+  'unused_state/set_aside': (f: { folder: string }) => ({
+    text: `the state of a former swarm was moved to ${f.folder}`,
+    remedy: 'it contains keys and secrets, so delete it when it is no longer needed',
+  }),
+  damaged_file: (f: { error: string }) => ({
+    text: f.error,
+    remedy: "start the agent: 'shoal status' names the remedies",
+  }),
+
+  // The agent and its host
+  'requirement/root': () => ({ text: 'the agent must run as root', remedy: 'start it with sudo' }),
+  'requirement/capability': (f: { missing: readonly string[] }) => ({
+    text: `the agent lacks ${f.missing.join(' and ')}`,
+    remedy: 'grant it, or run the agent outside this container',
+  }),
+  'requirement/tun': (f: { path: string }) => ({
+    text: `${f.path} does not exist`,
+    remedy: 'load the tun module (modprobe tun)',
+  }),
+  'requirement/command': (f: { name: string; packageName: string }) => ({
+    text: `the command '${f.name}' is missing`,
+    remedy: `install ${f.packageName}`,
+  }),
+  'requirement/state_file': (f: { path: string }) => ({
+    text: `${f.path} is corrupt`,
+    remedy: 'restore it from a backup, or delete it to start without a swarm',
+  }),
+  configuration: (f: { error: string }) => ({ text: f.error, remedy: 'correct the configuration' }),
+  label_ignored: (f: { warning: string }) => ({
+    text: f.warning,
+    remedy: "correct the agent's configuration, and run 'shoal reload'",
+  }),
+  native_missing: (f: { missing: readonly string[] }) => ({
+    text: `the agent was built without ${f.missing.join(', ')}, and its portable substitutes are slower and need more memory`,
+    remedy: "install g++ where Shoal was built, run 'npm run build' there, and install the result",
+  }),
+  descriptor_limit: (f: { limit: number; wanted: number }) => ({
+    text: `the agent may open only ${f.limit} files, which limits the flows of published ports`,
+    remedy: `raise its hard limit to ${f.wanted} (LimitNOFILE= in a systemd unit, --ulimit nofile in a container)`,
+  }),
+  'disk_full/space': (f: Disk) => ({ text: freeSpace(f), remedy: FREE_SPACE }),
+  'disk_full/low': (f: Disk) => ({ severity: 'warning', text: freeSpace(f), remedy: FREE_SPACE }),
+  'disk_full/quota': (f: Disk) => ({
+    text: `${freeSpace(f)}, but its inodes or the quota are used up`,
+    remedy: FREE_SPACE,
+  }),
+  'disk_full/paused': () => ({
+    text: "the manager's disk is full, and its writes are paused",
+    remedy:
+      'free space on the file system of the data folder; the manager then continues by itself',
+  }),
+  disk_unwritable: (f: { path: string; errno: string }) => ({
+    text: `${f.path} cannot be written (${f.errno})`,
+    remedy: "check its permissions, its mount options and the kernel's log",
+  }),
+  disk_slow: (f: { path: string; flushMs: number }) => ({
+    text: `a flush in ${f.path} takes ${Math.round(f.flushMs)} ms`,
+    remedy: 'move the data folder to a faster or less busy disk, above all on managers',
+  }),
+  'clock_skew/manager': (f: { span: string; isAhead: boolean }) => ({
+    text: `the clock of this node is ${f.span} ${f.isAhead ? 'ahead of' : 'behind'} the manager's`,
+    remedy: 'synchronize both with NTP',
+  }),
+  'clock_skew/certificate': (f: Certificate) => ({
+    severity: 'failure',
+    text: `${CERTIFICATES[f.use].name} becomes valid only in ${f.span}`,
+    remedy: 'synchronize the clock with NTP',
+  }),
+  'certificate_expiry/expired': (f: Certificate) => ({
+    severity: 'failure',
+    text: `${CERTIFICATES[f.use].name} expired ${f.span} ago`,
+    remedy: CERTIFICATES[f.use].remedy,
+  }),
+  'certificate_expiry/soon': (f: Certificate) => ({
+    text: `${CERTIFICATES[f.use].name} expires in ${f.span}`,
+    remedy: CERTIFICATES[f.use].remedy,
+  }),
+  'host_state/missing': (f: { name: string; owner: string; error: string }) => ({
+    text: `the ${f.name} (${f.owner}) is missing (${f.error})`,
+    remedy: 'repair that, and the agent applies it within a minute',
+  }),
+  'host_state/contested': (f: { name: string; owner: string }) => ({
+    text: `another program keeps undoing the ${f.name} (${f.owner}), so the agent restores it less often`,
+    remedy: "find it with 'ip monitor' or 'nft monitor', and make it leave that alone",
+  }),
+
+  // Engines and tasks
+  'engine_missing/none': () => ({
+    severity: 'note',
+    text: "no container engine was found: only tasks of the image 'host' run here",
+    remedy: `install Docker or podman, which also needs '${PODMAN_SOCKET_ON}', or set --engine-socket to its socket or to none`,
+  }),
+  'engine_missing/away': (f: { socketPath: string }) => ({
+    text: `the container engine at ${f.socketPath} does not answer`,
+    remedy: 'start it, or correct --engine-socket',
+  }),
+  engine_old: (f: { apiVersion: string; wantedMinor: number }) => ({
+    text: `the container engine has API ${f.apiVersion}, and ignores newer options of tasks`,
+    remedy: `upgrade it to API 1.${f.wantedMinor} (Docker 20.10) or later`,
+  }),
+  engine_untested: (f: { name: string; version: string; tested: readonly string[] }) => ({
+    text: `has ${f.name} ${f.version.slice(0, 40)}, with which this release of Shoal was not tested`,
+    remedy: `if containers misbehave, try a tested version: ${f.tested.join(', ')}`,
+  }),
+  host_runtime_failed: (f: { error: string }) => ({
+    text: `cannot run tasks of the image 'host' (${f.error})`,
+    remedy: 'correct that, and restart the agent',
+  }),
+  'task_blocked/waiting': (f: { task: string; lacks: string }) => ({
+    text: `task ${f.task} is ${f.lacks}`,
+    remedy: '',
+  }),
+  'task_blocked/socket': (f: { task: string; service: string; error: string }) => ({
+    text: `task ${f.task} has lost the agent's socket (${f.error})`,
+    remedy: `replace it with "docker service update --force ${f.service}"`,
+  }),
+  cdi_invalid: (f: { path: string; error: string }) => ({
+    text: `the CDI file ${f.path} is ignored (${f.error})`,
+    remedy: 'generate it again, or remove it',
+  }),
+  image_copy: (f: { service: string; error: string }) => ({
+    text: `the image of service ${f.service} lacks a copy (${f.error})`,
+    remedy: 'correct that cause, and deploy the stack again',
+  }),
+
+  // Links, addresses and networks
+  'link_down/gone': (f: Link) => ({
+    text: `${ownLink(f)} no longer exists`,
+    remedy: `plug the device in again, or start the program that creates ${f.word}`,
+  }),
+  'link_down/down': (f: Link) => ({
+    text: `${ownLink(f)} is down`,
+    remedy: `run 'ip link set ${f.word} up' on that node`,
+  }),
+  'link_down/no_carrier': (f: Link) => ({
+    text: `${ownLink(f)} has no carrier`,
+    remedy: `check the cable and the switch's port; 'ip link show ${f.word}' on that node shows the state`,
+  }),
+  'link_down/no_address': (f: Link & { lostCidr: string }) => ({
+    text: `the link ${f.name} has lost this node's address ${f.address}`,
+    remedy: `renew the DHCP lease, or run 'ip address add ${f.lostCidr} dev ${f.word}' on that node`,
+  }),
+  'duplicate_address/host': (f: { address: string; mac?: string }) => ({
+    text: `${f.address} is also used by ${f.mac ? `the host with MAC ${f.mac}` : 'another host'}`,
+    remedy: 'give one of the hosts another address, and keep static addresses out of DHCP ranges',
+  }),
+  'duplicate_address/endpoints': () => ({
+    text: 'overlay endpoints share an address, and the newer ones are ignored',
+    remedy: "compare 'shoal network attachments' on the nodes, and attach the newer endpoint again",
+  }),
+  'subnet_overlap/network': (f: { name: string; subnet: string; other: string }) => ({
+    text: `network ${f.name} (${f.subnet}) overlaps ${f.other}, so its tasks cannot reach those addresses`,
+    remedy: 'create it again with another --subnet',
+  }),
+  'subnet_overlap/ingress': (f: { name: string; subnet: string; other: string }) => ({
+    text: `network ${f.name} (${f.subnet}) overlaps ${f.other}, so published ports fail for those addresses`,
+    remedy: "run 'shoal network move-ingress' on a manager",
+  }),
+  'subnet_overlap/bridge': (f: { name: string; subnet: string; other: string }) => ({
+    text: `the bridge ${f.name} has the subnet ${f.subnet}, which overlaps ${f.other}`,
+    remedy:
+      'drain this node, and restart its agent, with --outside-subnet if you want to choose the new one',
+  }),
+  'multicast_limit/datagrams': (f: { network: string; mbit: number }) => ({
+    text: `multicast and broadcast UDP on network ${f.network} exceeded ${f.mbit} Mbit/s on this node, and the excess was dropped`,
+    remedy: `send less, or create the network with a higher --opt ${MULTICAST_OPTION}`,
+  }),
+  'multicast_limit/frames': (f: { network: string; perSecond: number }) => ({
+    text: `broadcasts other than UDP on network ${f.network} exceeded ${f.perSecond} frames a second on this node, and the excess was dropped`,
+    remedy: "find the sender with 'shoal capture'",
+  }),
+  'no_egress/no_link': () => ({ text: 'tasks have no link to the outside', remedy: SHOW_HOST }),
+  'no_egress/lost': (f: {
+    address: string;
+    stage: keyof typeof EGRESS_LOSSES;
+    drop: Drop | undefined;
+  }) => ({
+    text: `tasks have no egress: their connections to ${f.address} ${EGRESS_LOSSES[f.stage]}${f.drop ? `; the firewall drops them ${f.drop.place}` : ''}`,
+    remedy: f.drop?.remedy ?? SHOW_HOST,
+  }),
+
+  // Encryption
+  unencrypted_path: (f: { networks: string[]; address: string; peers: string[] }) => ({
+    text: `traffic of ${listNames('network', f.networks)} uses public addresses without encryption, between ${f.address} and ${listNames('peer', f.peers)}`,
+    remedy:
+      "run 'shoal swarm update --require-encryption' on a manager, or give the nodes private data path addresses",
+  }),
+  'encryption_incomplete/own_driver': (f: { networks: string[] }) => ({
+    text: `this node cannot use ${listNames('network', f.networks)}, because its packet driver has no encryption`,
+    remedy: 'start the agent with --data-path-driver portable',
+  }),
+  'encryption_incomplete/own_vteps': (f: { networks: string[] }) => ({
+    text: `the static VTEPs of ${listNames('network', f.networks)} are ignored, because they cannot encrypt`,
+    remedy: 'remove them from static-vteps',
+  }),
+  'encryption_incomplete/old_node': (f: Unencrypted & { version: string }) => ({
+    text: `${unencrypted(f)} runs ${f.version}, which cannot switch a network`,
+    remedy: 'upgrade that node',
+  }),
+  'encryption_incomplete/driver': (f: Unencrypted) => ({
+    text: `${unencrypted(f)} has a packet driver without encryption`,
+    remedy: 'start its agent with --data-path-driver portable',
+  }),
+  'encryption_incomplete/vtep': (f: Unencrypted & { vni: number }) => ({
+    text: `${unencrypted(f)} has a static VTEP in it`,
+    remedy: `remove VNI ${f.vni} from its static-vteps`,
+  }),
+  'encryption_incomplete/waiting': (f: { networks: string[]; nodes: string[] }) => ({
+    text: `${switchOf(f.networks)} waits for ${listNames('node', f.nodes)}`,
+    remedy: 'if this lasts, read the log of that agent, or remove its node',
+  }),
+  'encryption_incomplete/in_progress': (f: { networks: string[] }) => ({
+    text: `${switchOf(f.networks)} is in progress`,
+    remedy: 'wait a few seconds',
+  }),
+
+  // The data process and its tables
+  'data_process_down/ended': () => ({
+    text: 'the data process has ended, and the agent starts another',
+    remedy: READ_WARNINGS,
+  }),
+  'data_process_down/stopped': (f: { pid: number }) => ({
+    text: `the data process (pid ${f.pid}) is stopped`,
+    remedy: `run 'kill -CONT ${f.pid}' on that node; otherwise the agent replaces it within 30 s`,
+  }),
+  'data_process_down/frozen': (f: { pid: number }) => ({
+    text: `the data process (pid ${f.pid}) does not answer`,
+    remedy: `the agent replaces it within 30 s; ${READ_WARNINGS}`,
+  }),
+  'data_process_down/crashing': (f: { count: number }) => ({
+    severity: 'warning',
+    text: `the data process has crashed ${f.count} times in 10 min`,
+    remedy: READ_WARNINGS,
+  }),
+  'kernel_path_off/failed': (f: { driver: string; reason: string }) => ({
+    text: `packets take the slower ${f.driver} driver (${f.reason})`,
+    remedy: "run 'systemctl restart shoal' on that node",
+  }),
+  'kernel_path_off/ipsec': (f: { driver: string; reason: string }) => ({
+    severity: 'note',
+    text: `packets take the slower ${f.driver} driver (${f.reason})`,
+    remedy: "remove the policies that 'ip xfrm policy' lists, if the host does not need them",
+  }),
+  'table_full/flows': (f: Growth) => ({
+    text: `the table of flows was full, and new ones were dropped: ${grown(f)}`,
+    remedy: `spread the clients over more nodes; ${SHOW_FLOWS}`,
+  }),
+  'table_full/entries': (f: Growth) => ({
+    text: `a table of the overlay refused entries: ${grown(f)}`,
+    remedy: FEWER_ENDPOINTS,
+  }),
+  'table_full/clients': (f: Growth) => ({
+    text: `the proxy was at its limit of flows, and refused clients: ${grown(f)}`,
+    remedy: `spread the clients over more nodes, or raise the agent's limit of open files; ${SHOW_FLOWS}`,
+  }),
+  'table_full/records': (f: { count: number }) => ({
+    text: `${f.count} entries do not fit the overlay's tables`,
+    remedy: FEWER_ENDPOINTS,
+  }),
+  'table_full/backends': (f: Published & { refusedBackends: number }) => ({
+    severity: 'warning',
+    object: { kind: 'port', name: f.key },
+    text: `${f.refusedBackends} tasks of ${f.serviceName} do not fit the backends of ${f.key}, and get no flows`,
+    remedy: `run fewer tasks with 'shoal service scale ${f.serviceName}=N'`,
+  }),
+  'table_full/kernel': (f: {
+    table: 'conntrack' | 'IPv4' | 'IPv6';
+    sysctl: string;
+    max: number;
+  }) => ({
+    text:
+      f.table === 'conntrack'
+        ? "the host's conntrack table is full, so the kernel drops new connections"
+        : `the host's table of ${f.table} neighbours is full, so the kernel drops packets to further hosts on its links`,
+    remedy: `run 'sysctl -w ${f.sysctl}=${2 * f.max}' on that node, and make that permanent`,
+  }),
+  flows_uncounted: () => ({
+    text: "a table of counts was full within the last hour, so 'shoal flows' and 'shoal policy suggest' miss some flows",
+    remedy:
+      "look for a port scan or for many short-lived attachments with 'shoal flows --swarm'; rules are enforced all the same",
+  }),
+
+  // Ports
+  'port_taken/in_use': (f: Listener & { holder: string }) => ({
+    text: `port ${f.port}/${f.protocol} is in use on this node${at(f)} by ${f.holder}`,
+    remedy: 'stop it, or publish another port',
+  }),
+  'port_taken/refused': (f: Listener & { errno: string }) => ({
+    text: `port ${f.port}/${f.protocol} cannot be opened${at(f)}: ${f.errno}`,
+    remedy: '',
+  }),
+  /** The list of problems names the service with one of the two cases above. */
+  'port_taken/published': (f: Published & { cause: string }) => ({
+    object: { kind: 'port', name: f.key },
+    text: `${f.key} of ${f.serviceName} is not open: ${f.cause}`,
+    remedy: `free the port, or publish another with 'shoal service update ${f.serviceName}'`,
+  }),
+  'port_taken/vxlan': (f: { port: number; device: string }) => ({
+    text: `${f.port}/udp is taken by the vxlan device ${f.device}`,
+    remedy: `delete the device, or ${OTHER_PORT.data}`,
+  }),
+  'port_taken/agent': (f: { key: string; use: keyof typeof OTHER_PORT; holder: string }) => ({
+    text: `${f.key} is taken by ${f.holder}`,
+    remedy: `stop it (an engine in swarm mode: 'docker swarm leave'), or ${OTHER_PORT[f.use]}`,
+  }),
+  'published_port_unserved/blocked': (f: { ports: readonly number[]; link: string }) => ({
+    text: `the host's firewall drops the proxy's connections to tasks (port ${f.ports.join(', ')}), so published ports fail for the clients that it serves`,
+    remedy: `accept output on ${f.link}`,
+  }),
+  'published_port_unserved/traced': (f: { ports: readonly Unserved[]; drop: Drop }) => ({
+    text: `${unserved(f.ports)}: the firewall drops its packets on shoal-ingress ${f.drop.place}`,
+    remedy: f.drop.remedy,
+  }),
+  'published_port_unserved/unknown': (f: Unserved) => ({
+    text: unserved([f]),
+    remedy: `run 'shoal trace ${f.service}:${f.port} --published' on this node`,
+  }),
+  docker_user: (f: { program: string; ports: string[]; commands: string | undefined }) => ({
+    text: `the chain DOCKER-USER (${f.program}) would close ${f.ports.join(', ')} to some or all clients under Docker, but Shoal's published ports pass INPUT, which admits them`,
+    remedy:
+      f.commands === undefined
+        ? 'repeat the rules of DOCKER-USER in INPUT for these ports'
+        : `run '${f.commands}', and save the rules`,
+  }),
+
+  // Probes between two nodes. A text does not name the other end, so that equal ones can be merged.
+  'port_blocked/outgoing': (f: Probed) => ({
+    text: `its firewall blocks outgoing packets to ${f.what}${f.drop ? ` ${f.drop.place}` : ''}`,
+    remedy: f.drop?.remedy ?? `allow ${f.key} in its output rules`,
+  }),
+  'port_blocked/no_route': (f: Probed) => ({
+    text: `has no route for ${f.what}`,
+    remedy: 'add a route, or let the other node advertise a reachable address',
+  }),
+  'port_blocked/unwatched': (f: Probed & { errno: string }) => ({
+    text: `${f.what} accepts no connection (${f.errno})`,
+    remedy: `check that host and agent run, and that firewalls allow ${f.key}`,
+  }),
+  'port_blocked/failing': (f: Probed & Unserved) => ({
+    text: `${f.what} passes the firewall, but connections fail`,
+    remedy: `check the way back to the clients, and run 'shoal trace ${f.service}:${f.port} --published' on this node`,
+  }),
+  'port_blocked/refused': (f: Probed) => ({
+    text: `${f.what} refuses connections`,
+    remedy: "check the listen address, and read the agent's log",
+  }),
+  'port_blocked/replies': (f: Probed) => ({
+    text: `${f.what} receives requests, but its replies are lost`,
+    remedy: 'allow established connections in the firewalls, and check the route back',
+  }),
+  'port_blocked/incoming': (f: Probed) => ({
+    text: `${f.what} reaches the host, whose firewall blocks it${f.drop ? ` ${f.drop.place}` : ''}`,
+    remedy:
+      f.drop?.remedy ??
+      `allow it there, as with 'ufw allow ${f.key}' or 'firewall-cmd --add-port=${f.key}'`,
+  }),
+  'port_blocked/lost': (f: Probed) => ({
+    text: `${f.what} is lost before it reaches the host`,
+    remedy: `allow ${f.key} in this direction in routers, security groups and the sender's firewall`,
+  }),
+  'port_blocked/path': (f: { reason: string }) => ({
+    text: f.reason,
+    remedy: "run 'shoal doctor' on a manager to find the direction",
+  }),
+  vmware_nsx: (f: Probed) => ({
+    text: `${f.what} is lost on a path through VMware, where NSX takes this port for itself`,
+    remedy:
+      "unless a firewall drops it, create the swarm with another port: 'docker swarm init --data-path-port 7789'",
+  }),
+  nat: () => ({
+    text: 'is behind NAT, and reached through punched holes or relays',
+    remedy: 'for plain VXLAN, forward its ports and advertise the public address',
+  }),
+  'path_mtu/adapted': (f: { link: string; mtuBytes: number | undefined }) => ({
+    severity: 'warning',
+    text: `the path drops packets above ${f.mtuBytes} bytes; overlays adapt to that`,
+    remedy: `raise the MTU of the links in between, or set that of ${f.link} to ${f.mtuBytes}`,
+  }),
+  'path_mtu/lost': (f: { link: string; fullBytes: number }) => ({
+    severity: 'failure',
+    text: `small overlay packets arrive, those of ${f.fullBytes} bytes do not`,
+    remedy: `raise the MTU of the links in between, or lower that of ${f.link}`,
+  }),
+  overlay_broken: () => ({
+    text: 'its overlay packets do not arrive',
+    remedy:
+      "compare paths and counters.drops in 'shoal status' on both nodes, and see 'shoal fault ls'",
+  }),
+  checksum_offload: (f: { link: string }) => ({
+    text: `overlay packets are damaged or lost if ${f.link} computes their checksums`,
+    remedy: turnOff(f.link, 'tx off'),
+  }),
+  segmentation_offload: (f: { link: string }) => ({
+    text: `overlay packets are damaged or lost if ${f.link} segments them: small requests pass, bulk transfers crawl`,
+    remedy: turnOff(
+      f.link,
+      'tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off tx-udp-segmentation off',
+    ),
+  }),
+  packet_loss: () => ({
+    text: 'half or more of its overlay packets are damaged or lost',
+    remedy: "check the links in between; 'shoal status' shows the loss of each path",
+  }),
+
+  // What `shoal doctor` could not examine
+  node_unreachable: (f: { error: string }) => ({
+    text: `does not answer (${f.error})`,
+    remedy: "run 'shoal doctor' on that host",
+  }),
+  'not_checked/error': (f: { check: string; error: string }) => ({
+    text: `${f.check} not checked (${f.error})`,
+    remedy: 'remove that obstacle, and try again',
+  }),
+  'not_checked/older': () => ({ text: 'runs an older version of shoal', remedy: 'upgrade it' }),
+  'not_checked/no_watch': (f: { error: string }) => ({
+    text: `cannot watch for probes (${f.error})`,
+    remedy: 'try again in a minute; the agent needs CAP_NET_RAW',
+  }),
+  'not_checked/not_root': () => ({
+    severity: 'failure',
+    text: 'only root can examine a host whose agent does not answer',
+    remedy: "run 'sudo shoal doctor'",
+  }),
+  'not_checked/no_results': (f: { nodes: string; error: string }) => ({
+    severity: 'failure',
+    text: `has not returned the results of ${f.nodes} (${f.error})`,
+    remedy: 'examine fewer nodes at once, with --nodes',
+  }),
+  'not_checked/worker': () => ({
+    severity: 'note',
+    text: 'is a worker, and sees only its own side of the paths',
+    remedy: "run 'shoal doctor' on a manager",
+  }),
+  'not_checked/many_ports': (f: { probed: number; count: number }) => ({
+    severity: 'note',
+    text: `only ${f.probed} of its ${f.count} published ports are probed`,
+    remedy: "try others with 'shoal trace --published'",
+  }),
+  'not_checked/outgoing': (f: { what: string; drop: Drop }) => ({
+    severity: 'note',
+    text: `cannot probe ${f.what}: its firewall blocks outgoing packets ${f.drop.place}`,
+    remedy: 'try the port from a client',
+  }),
+} satisfies { [Key in Code | `${Code}/${string}`]?: (fields: never) => Wording };
+
+export type ProblemCase = keyof typeof TEXTS;
+
+export function createProblem<Case extends ProblemCase>(
+  key: Case,
+  ...[fields]: Parameters<(typeof TEXTS)[Case]>
+): DetectedProblem {
+  const [code = key] = key.split('/');
+  return { code, ...TEXTS[key](fields as never) };
+}
+
+/** Returns the problem as one sentence, for logs, errors and the list `warnings`. */
+export const formatProblem = ({ text, remedy }: Pick<DetectedProblem, 'text' | 'remedy'>) =>
+  remedy === '' ? text : `${text}: ${remedy}`;
