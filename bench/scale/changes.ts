@@ -4,12 +4,13 @@ import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
 import { assert } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { Assignments } from '../../src/control/index.js';
-import type { DataRowChange } from '../../src/data-process/rows.js';
+import { type DataRowChange, Rows } from '../../src/data-process/rows.js';
+import { TableRowReader } from '../../src/data-process/table-rows.js';
 import {
   DEFAULT_SEGMENT_LIMITS,
   type EndpointRecord,
   encodeEndpointRecord,
-  NOTHING_PUBLISHED,
+  NO_TABLES,
   newOverlayCounters,
 } from '../../src/dataplane/overlay/index.js';
 import { IngressTasks } from '../../src/dataplane/services/index.js';
@@ -94,7 +95,7 @@ export class SimulatedNode {
   });
   readonly #peers;
   readonly #publisher: TablePublisher;
-  #published = NOTHING_PUBLISHED;
+  #tables = NO_TABLES;
 
   constructor(nodes: number, isIngress: boolean) {
     const members = Array.from({ length: nodes }, (_, n) => ({
@@ -132,10 +133,7 @@ export class SimulatedNode {
     for (const { bytes, count } of messages) {
       this.#receive(bytes);
       await setImmediate();
-      assert(
-        this.#published.tables.segments.get(VNI)?.fdb.size === count,
-        'the change is in the tables',
-      );
+      assert(this.#tables.segments.get(VNI)?.fdb.size === count, 'the change is in the tables');
     }
     const { user, system } = process.cpuUsage(before);
     return (user + system) / 1000 / messages.length;
@@ -154,6 +152,7 @@ export class SimulatedNode {
       set: (service, changed) => services.set(service, 0, changed),
       remove: (id) => services.remove(id),
     });
+    const [rows, reader] = [new Rows(), new TableRowReader()];
     const ignore = () => {};
     return new TablePublisher({
       self: 'self',
@@ -172,8 +171,10 @@ export class SimulatedNode {
       },
       attachments: { list: () => [] },
       dataplane: {
-        publish: ({ update, published }) => {
-          this.#published = published;
+        publish: (change) => {
+          this.#tables = change.tables;
+          const applied = change.rows.flatMap((row) => rows.apply(row as DataRowChange) ?? []);
+          const update = reader.read(applied, rows);
           vtep.apply(structuredClone(update));
           vips.apply(update, 0);
         },

@@ -1,6 +1,11 @@
 /** Published ports as JSON, for the data process. The ports of a service share one copy of its policy. */
 import { entryOf } from '../base/collections.js';
-import type { PublishedPort, ServicePolicy } from '../dataplane/services/index.js';
+import {
+  decodeBalance,
+  encodeBalance,
+  type PublishedPort,
+  type ServicePolicy,
+} from '../dataplane/services/index.js';
 
 export type PortServiceRow = ReturnType<typeof encodePolicy> & {
   readonly ports: Omit<PublishedPort, keyof ServicePolicy>[];
@@ -39,13 +44,3 @@ function encodePolicy({ balance, clientAddress, access, bind }: ServicePolicy) {
     bind: bind && { ...bind, interfaces: [...bind.interfaces] },
   };
 }
-
-type Balance = ServicePolicy['balance'];
-export type BalanceRow = ReturnType<typeof encodeBalance>;
-
-export const encodeBalance = (balance: Balance) => ({ ...balance, weights: [...balance.weights] });
-
-export const decodeBalance = (row: BalanceRow): Balance => ({
-  ...row,
-  weights: new Map(row.weights),
-});

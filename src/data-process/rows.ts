@@ -7,11 +7,11 @@ import type {
   EndpointPolicyIdentity,
   IdentityPolicy,
   OwnerState,
+  TableRowTypes,
 } from '../dataplane/overlay/index.js';
 import type { Detour, LocalNode, PeerEntry, SavedPaths } from '../dataplane/paths/index.js';
 import type { HostModePort, IngressEndpoint, PortStats } from '../dataplane/services/index.js';
 import type { PortServiceRow } from './port-rows.js';
-import type { TableRowTypes } from './table-row-types.js';
 
 /** Version of `RowTypes`. An agent replaces a process of another version. */
 export const ROWS_FORMAT = 3;

@@ -1,115 +1,21 @@
-/**
- * The overlay's tables as rows. Rows name VTEPs and ports by their keys, and each process gives them its own indexes.
- * So the rows of two agents differ only where their tables do.
- */
+import { assert } from '../base/assert.js';
 import { entryOf, MultiMap } from '../base/collections.js';
-import {
-  emptyUpdate,
-  TableIndexes,
-  type TablesChange,
-  type TablesUpdate,
-  vtepKey,
-} from '../dataplane/overlay/index.js';
-import { decodeBalance, encodeBalance } from './port-rows.js';
-import type { AppliedChange, Rows, SetRow } from './rows.js';
-import type { RowEntry, TableRowTypes, VipId } from './table-row-types.js';
+import { type TablesUpdate, vipRowKey } from '../dataplane/overlay/index.js';
+import { decodeBalance } from '../dataplane/services/index.js';
+import type { AppliedChange, Rows } from './rows.js';
 
-const macKey = ({ vni, mac }: Pick<RowEntry<'fdbSet'>, 'vni' | 'mac'>) => `${vni} ${mac}`;
-const addressKey = ({ vni, address }: RowEntry<'sendersSet'>) => `${vni} ${address}`;
-const vipKey = ({ vni, serviceId }: VipId) => `${vni} ${serviceId}`;
+type Draft = {
+  -readonly [Field in keyof TablesUpdate]: TablesUpdate[Field] extends readonly (infer Item)[]
+    ? Item[]
+    : TablesUpdate[Field];
+};
+type VipId = TablesUpdate['vipsRemoved'][number];
+type Backend = TablesUpdate['vipsSet'][number]['backends'][number];
 
-/** Runs in the agent, and turns the updates of its tables into rows. */
-export class TableRowWriter {
-  readonly #set: SetRow;
-  /** Maps an index to the key of its row. */
-  readonly #vteps = new Map<number, string>();
-  readonly #ports = new Map<number, string>();
-  /** The keys of each VIP's backends. */
-  readonly #backends = new MultiMap<string, string>();
-  #encryptedPeers: ReadonlyMap<string, string> = new Map();
-
-  constructor(set: SetRow) {
-    this.#set = set;
-  }
-
-  write({ update, published }: TablesChange): void {
-    const set = this.#set;
-    this.#remove(update);
-    if (update.ownAddresses !== undefined) set('ownAddresses', '', update.ownAddresses);
-    for (const { index, ...vtep } of update.vtepsSet) {
-      this.#vteps.set(index, vtepKey(vtep));
-      set('vteps', vtepKey(vtep), vtep);
-    }
-    this.#writePeers(published.tables.encryptedPeers);
-    for (const segment of update.segmentsSet) {
-      const floodList = segment.floodList.flatMap((index) => this.#vteps.get(index) ?? []);
-      set('segments', String(segment.vni), { ...segment, floodList });
-    }
-    if (update.portsSet.length > 0)
-      for (const [id, index] of published.portIndexes) this.#ports.set(index, id);
-    for (const { index, ...port } of update.portsSet)
-      set('overlayPorts', this.#ports.get(index) ?? '', port);
-    for (const entry of update.fdbSet) {
-      const location = { port: this.#ports.get(entry.port), vtep: this.#vteps.get(entry.vtep) };
-      set('fdb', macKey(entry), { ...entry, ...location });
-    }
-    for (const entry of update.neighborsSet) set('neighbors', addressKey(entry), entry);
-    for (const entry of update.sendersSet) set('senders', addressKey(entry), entry);
-    this.#writeVips(update);
-  }
-
-  #remove(update: TablesUpdate): void {
-    const set = this.#set;
-    for (const entry of update.fdbRemoved) set('fdb', macKey(entry), undefined);
-    for (const entry of update.neighborsRemoved) set('neighbors', addressKey(entry), undefined);
-    for (const entry of update.sendersRemoved) set('senders', addressKey(entry), undefined);
-    for (const vip of update.vipsRemoved) set('vips', vipKey(vip), undefined);
-    for (const vip of [...update.vipsRemoved, ...update.vipsSet])
-      for (const key of [...this.#backends.get(vipKey(vip))]) this.#setBackend(vip, key, undefined);
-    for (const vni of update.segmentsRemoved) set('segments', String(vni), undefined);
-    for (const index of update.portsRemoved) {
-      set('overlayPorts', this.#ports.get(index) ?? '', undefined);
-      this.#ports.delete(index);
-    }
-    for (const index of update.vtepsRemoved) {
-      set('vteps', this.#vteps.get(index) ?? '', undefined);
-      this.#vteps.delete(index);
-    }
-  }
-
-  #writePeers(peers: ReadonlyMap<string, string>): void {
-    if (peers === this.#encryptedPeers) return;
-    for (const key of [...this.#encryptedPeers.keys(), ...peers.keys()])
-      this.#set('encryptedPeers', key, peers.get(key));
-    this.#encryptedPeers = peers;
-  }
-
-  #writeVips({ vipsSet, backendsChanged }: TablesUpdate): void {
-    for (const { backends, balance, ...vip } of vipsSet) {
-      this.#set('vips', vipKey(vip), { ...vip, balance: encodeBalance(balance) });
-      for (const backend of backends) this.#setBackend(vip, backend.key, backend);
-    }
-    for (const change of backendsChanged) {
-      for (const key of change.removed) this.#setBackend(change, key, undefined);
-      for (const backend of change.set) this.#setBackend(change, backend.key, backend);
-    }
-  }
-
-  #setBackend(
-    { vni, serviceId }: VipId,
-    key: string,
-    backend: TableRowTypes['vipBackends']['backend'] | undefined,
-  ): void {
-    const vip = vipKey({ vni, serviceId });
-    this.#backends.set(vip, key, backend !== undefined);
-    this.#set('vipBackends', `${vip} ${key}`, backend && { vni, serviceId, backend });
-  }
-}
-
-/** Runs in the data process, and turns changes of rows into updates for the packet thread and the kernel path. */
+/** Turns changes of the overlay's rows into updates for the packet thread and the kernel path, and assigns the indexes. */
 export class TableRowReader {
-  readonly #vteps = new TableIndexes(new Map());
-  readonly #ports = new TableIndexes(new Map());
+  readonly #vteps = new TableIndexes();
+  readonly #ports = new TableIndexes();
   /** The keys of the rows of each VIP's backends. */
   readonly #backends = new MultiMap<string, string>();
   /** Node ids by the index of the VTEP. The same object until it changes. */
@@ -159,7 +65,7 @@ export class TableRowReader {
       const port = row?.port === undefined ? -1 : this.#ports.of(row.port);
       const vtep = row?.vtep === undefined ? -1 : this.#vteps.of(row.vtep);
       if (row) update.fdbSet.push({ ...row, port, vtep });
-      else if (before) update.fdbRemoved.push(before);
+      else if (before) update.fdbRemoved.push({ vni: before.vni, mac: before.mac });
     } else if (table === 'neighbors') {
       if (row) update.neighborsSet.push(row);
       else if (before) update.neighborsRemoved.push(before);
@@ -175,8 +81,8 @@ export class TableRowReader {
       const known = table === 'vipBackends' ? (row ?? before) : undefined;
       if (known === undefined) continue;
       const { backend, ...vip } = known;
-      this.#backends.set(vipKey(vip), key, row !== undefined);
-      const change = entryOf(changed, vipKey(vip), () => ({ ...vip, removed: [], set: [] }));
+      this.#backends.set(vipRowKey(vip), key, row !== undefined);
+      const change = entryOf(changed, vipRowKey(vip), () => ({ ...vip, removed: [], set: [] }));
       if (row === undefined) change.removed.push(backend.key);
       else change.set.push(backend);
     }
@@ -193,5 +99,58 @@ export class TableRowReader {
   }
 }
 
-type Draft = ReturnType<typeof emptyUpdate>;
-type Backend = TableRowTypes['vipBackends']['backend'];
+/** A key keeps its index. A removed index is not reused before `free`, that is within the same update. */
+class TableIndexes {
+  readonly byKey = new Map<string, number>();
+  readonly #taken = new Set<number>();
+  /** All lower indexes are taken. */
+  #next = 0;
+
+  of(key: string): number {
+    const index = this.byKey.get(key);
+    assert(index !== undefined, 'every VTEP and port in the tables has an index');
+    return index;
+  }
+
+  add(key: string): number {
+    if (this.byKey.has(key)) return this.of(key);
+    while (this.#taken.has(this.#next)) this.#next += 1;
+    this.#taken.add(this.#next);
+    this.byKey.set(key, this.#next);
+    return this.#next;
+  }
+
+  remove(key: string): number {
+    const index = this.of(key);
+    this.byKey.delete(key);
+    return index;
+  }
+
+  free(indexes: readonly number[]): void {
+    for (const index of indexes) {
+      this.#taken.delete(index);
+      this.#next = Math.min(this.#next, index);
+    }
+  }
+}
+
+function emptyUpdate(): Draft {
+  return {
+    fdbRemoved: [],
+    neighborsRemoved: [],
+    sendersRemoved: [],
+    portsRemoved: [],
+    vipsRemoved: [],
+    segmentsRemoved: [],
+    vtepsRemoved: [],
+    ownAddresses: undefined,
+    vtepsSet: [],
+    segmentsSet: [],
+    portsSet: [],
+    fdbSet: [],
+    neighborsSet: [],
+    sendersSet: [],
+    vipsSet: [],
+    backendsChanged: [],
+  };
+}

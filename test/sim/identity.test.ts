@@ -7,7 +7,7 @@ import type { Attachment } from '../../src/agent/network/attachment.js';
 import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
 import { Prng } from '../../src/base/prng.js';
 import { type DataRowChange, Rows } from '../../src/data-process/rows.js';
-import { TableRowReader, TableRowWriter } from '../../src/data-process/table-rows.js';
+import { TableRowReader } from '../../src/data-process/table-rows.js';
 import {
   deriveIdentityMac,
   type EndpointRecord,
@@ -109,7 +109,6 @@ class Node {
   startAgent(): void {
     this.publisher?.close();
     this.data.adopt();
-    const writer = new TableRowWriter(this.data.set);
     const { isIngress } = this.#scenario;
     const spec = { name: 'app', ingress: isIngress };
     const assignments = {
@@ -142,7 +141,11 @@ class Node {
         },
       },
       attachments: { list: () => [...this.own.values()].map(({ attachment }) => attachment) },
-      dataplane: { publish: (change) => writer.write(change) },
+      dataplane: {
+        publish: ({ rows }) => {
+          for (const { table, key, row } of rows) this.data.set(table, key, row);
+        },
+      },
       followers: [(sources) => new PolicyRows(sources)],
       inherited: () => new Map(),
       nameServersOf: () => ({ requested: [] }),

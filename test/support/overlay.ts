@@ -1,4 +1,4 @@
-import type { LocalPort, OverlayInputs } from '../../src/dataplane/overlay/core/derive.js';
+import type { LocalPort, OverlayInputs } from '../../src/dataplane/overlay/core/inputs.js';
 import { deriveIdentityMac } from '../../src/dataplane/overlay/io/identity-mac.js';
 import type { EndpointRecord } from '../../src/dataplane/overlay/wire/endpoint-record.js';
 

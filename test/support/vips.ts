@@ -4,17 +4,13 @@ import {
   type OverlayStats,
   readOverlayStats,
 } from '../../src/dataplane/overlay/core/counters.js';
-import { deriveTables, type OverlayInputs } from '../../src/dataplane/overlay/core/derive.js';
-import {
-  NOTHING_PUBLISHED,
-  type PublishedTables,
-  type TablesChange,
-} from '../../src/dataplane/overlay/core/diff.js';
+import { type OverlayInputs } from '../../src/dataplane/overlay/core/inputs.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.js';
 import { DEFAULT_BALANCE } from '../../src/dataplane/services/balance/config.js';
 import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../src/dataplane/wire/address.js';
-import { diffTables } from './diff-tables.js';
+import { deriveTables } from './derive-tables.js';
+import { diffTables, NOTHING_PUBLISHED, type PublishedTables } from './diff-tables.js';
 import { checksum, checksum6, ethernet, ip4, ipv4, ipv6 } from './frames.js';
 import { endpointOf, inputsOf, macOfEndpoint, NETWORK_ID, portOf } from './overlay.js';
 
@@ -80,7 +76,7 @@ export class VipBench {
     this.apply(diffTables(this.#published, deriveTables(inputs).tables));
   }
 
-  apply({ update, published }: TablesChange): void {
+  apply({ update, published }: ReturnType<typeof diffTables>): void {
     this.#published = published;
     this.vtep.apply(structuredClone(update));
   }

@@ -1,23 +1,16 @@
 import type { DataClient } from '../../data-process/client.js';
-import { TableRowWriter } from '../../data-process/table-rows.js';
 import type { RingKey } from '../../dataplane/io/index.js';
-import {
-  NOTHING_PUBLISHED,
-  type Tables,
-  type TablesChange,
-} from '../../dataplane/overlay/index.js';
+import { NO_TABLES, type Tables, type TablesChange } from '../../dataplane/overlay/index.js';
 import type { VipOutliers } from '../../dataplane/services/index.js';
 
 /** The agent's view of the overlay in the data process. Changes take effect with `DataClient.flush`. */
 export class NodeDataplane {
   readonly #data: DataClient;
-  readonly #writer: TableRowWriter;
   /** The tables that were published last. */
-  tables: Tables = NOTHING_PUBLISHED.tables;
+  tables: Tables = NO_TABLES;
 
   constructor(data: DataClient) {
     this.#data = data;
-    this.#writer = new TableRowWriter((...row) => data.set(...row));
   }
 
   /** Returns the driver that carries traffic between known endpoints at present. */
@@ -56,8 +49,8 @@ export class NodeDataplane {
     this.#data.set('address', '', address);
   }
 
-  publish(change: TablesChange): void {
-    this.tables = change.published.tables;
-    this.#writer.write(change);
+  publish({ tables, rows }: TablesChange): void {
+    this.tables = tables;
+    for (const { table, key, row } of rows) this.#data.set(table, key, row);
   }
 }

@@ -37,14 +37,12 @@ export class IngressBackends {
   }
 
   /** Returns how the backends differ from those of the last call. */
-  takeChanges({ update, published }: TablesChange) {
-    for (const { mac } of [...update.fdbRemoved, ...update.fdbSet])
-      for (const id of this.#idsByMac.get(mac)) this.#changed.add(id);
+  takeChanges({ tables, macs }: TablesChange) {
+    for (const { mac } of macs) for (const id of this.#idsByMac.get(mac)) this.#changed.add(id);
     const changes = [...this.#changed].flatMap((id) => {
       const before = this.#selected.get(id);
       const task = this.#tasks.get(id);
-      const after =
-        task?.identity && isSuperseded(published.tables, task.identity) ? undefined : task;
+      const after = task?.identity && isSuperseded(tables, task.identity) ? undefined : task;
       setOrDelete(this.#selected, id, after);
       return before === after ? [] : { id, after };
     });

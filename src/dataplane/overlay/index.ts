@@ -7,6 +7,11 @@ export {
   readOverlayStats,
   TOTAL_INDEX,
 } from './core/counters.js';
+export { programVteps, type TablesUpdate } from './core/diff.js';
+export type { FloodKind } from './core/flood-limiter.js';
+export { IncrementalTables } from './core/incremental-tables.js';
+export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';
+export { packetBytes } from './core/inner.js';
 export {
   type DeriveStats,
   type LocalPort,
@@ -14,20 +19,7 @@ export {
   type OwnerState,
   parseIdentity,
   segmentMtuBytes,
-} from './core/derive.js';
-export {
-  emptyUpdate,
-  NOTHING_PUBLISHED,
-  type PublishedTables,
-  programVteps,
-  TableIndexes,
-  type TablesChange,
-  type TablesUpdate,
-} from './core/diff.js';
-export type { FloodKind } from './core/flood-limiter.js';
-export { IncrementalTables } from './core/incremental-tables.js';
-export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';
-export { packetBytes } from './core/inner.js';
+} from './core/inputs.js';
 export { type AddressFamily, overlayMtuBytes, UNDERLAY_MTU_AMPLE_BYTES } from './core/mtu.js';
 export type { PolicyEvaluator } from './core/policy-stage.js';
 export {
@@ -38,9 +30,11 @@ export {
   writeProhibited4,
   writeProhibited6,
 } from './core/replies.js';
+export { type TableRowTypes, type TablesChange, vipRowKey } from './core/table-writer.js';
 export {
   type EndpointIdentity,
   isSuperseded,
+  NO_TABLES,
   type Tables,
   tablesDigest,
   VIP_MAC,

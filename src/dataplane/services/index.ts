@@ -1,3 +1,4 @@
+export { decodeBalance, encodeBalance } from './balance/config.js';
 export { balanceOfLabels } from './balance/labels.js';
 export {
   FLOW_ENDS,

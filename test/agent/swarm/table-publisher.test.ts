@@ -126,7 +126,7 @@ function open(t: Test, inputs: Inputs) {
       ]),
     ].filter((name) => names.lookup(name));
   const outputs = () => ({
-    tables: changes.at(-1)?.published.tables,
+    tables: changes.at(-1)?.tables,
     stats: publisher.stats,
     identities: rows.of('identities'),
     policies: rows.of('policies'),
@@ -208,7 +208,7 @@ t.test('publishes the changes of one turn together', async (t) => {
   await setImmediate();
   t.equal(publisher.isCurrent, true);
   t.strictSame(
-    changes.map(({ update }) => update.fdbSet.length),
+    changes.map(({ macs }) => macs.length),
     [1, 3],
   );
 });

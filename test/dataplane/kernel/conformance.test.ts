@@ -22,13 +22,12 @@ import {
   newOverlayCounters,
   readOverlayStats,
 } from '../../../src/dataplane/overlay/core/counters.js';
-import { deriveTables } from '../../../src/dataplane/overlay/core/derive.js';
-import { NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../../src/dataplane/overlay/core/vtep.js';
 import { ServiceVtep } from '../../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../../src/dataplane/wire/address.js';
 import { skipWithoutBpf, withTunnelKey } from '../../support/bpf.js';
-import { diffTables } from '../../support/diff-tables.js';
+import { deriveTables } from '../../support/derive-tables.js';
+import { diffTables, NOTHING_PUBLISHED } from '../../support/diff-tables.js';
 import {
   bytes,
   checksum,

@@ -7,9 +7,9 @@ import {
   type UnderlayRoute,
 } from '../../../src/dataplane/kernel/core/kernel-tables.js';
 import { CONSTANTS, decode } from '../../../src/dataplane/kernel/wire/layout.js';
-import { deriveTables, type OverlayInputs } from '../../../src/dataplane/overlay/core/derive.js';
-import { NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
-import { diffTables } from '../../support/diff-tables.js';
+import { type OverlayInputs } from '../../../src/dataplane/overlay/core/inputs.js';
+import { deriveTables } from '../../support/derive-tables.js';
+import { diffTables, NOTHING_PUBLISHED } from '../../support/diff-tables.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { endpointOf, identityOfEndpoint, inputsOf, portOf } from '../../support/overlay.js';
 import { pick } from '../../support/random-frames.js';

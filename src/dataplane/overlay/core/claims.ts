@@ -1,19 +1,17 @@
 import { parseAddress } from '../../wire/address.js';
 import { type Mac, parseMac } from '../../wire/ethernet.js';
-import { endpointStateOf } from '../wire/endpoint-record.js';
+import { type EndpointRecord, endpointStateOf } from '../wire/endpoint-record.js';
 import {
   addressIn,
-  createFdbEntry,
   type DeriveStats,
-  exclusionOf,
   type LocalPort,
   type OverlayInputs,
   type OwnerState,
   type SegmentPlan,
   type StaticVtep,
-} from './derive.js';
+} from './inputs.js';
 import type { Claim } from './segment-claims.js';
-import { type VtepAddress, type VtepKey, vtepKey } from './tables.js';
+import { type FdbEntry, type VtepAddress, type VtepKey, vtepKey } from './tables.js';
 
 /** What one input of the tables yields: claims, and a reason for each part that is left out in any case. */
 export type Claims = readonly (Claim | keyof DeriveStats)[];
@@ -29,7 +27,9 @@ export function claimsOfPort(
   const mac = parseMac(port.mac);
   if (mac === undefined) return ['refused'];
   const entry = createFdbEntry(port, vtepKey(self.vtep), port.id);
-  return [{ key, fdb: { mac, entry }, ...endpointClaim(self.id, port, mac, plan, true) }];
+  const own = { vni: plan.vni, mac, isTrusted: port.isTrusted === true };
+  const claim = endpointClaim(self.id, port, mac, plan, true);
+  return [{ key, port: own, fdb: { mac, entry }, ...claim }];
 }
 
 export function claimsOfRecord(
@@ -71,6 +71,31 @@ export function claimsOfStaticVtep(
     return mac === undefined ? 'macConflicts' : { key, fdb: { mac, entry }, addresses: [] };
   });
   return [{ key, remote, addresses: [] }, ...ofMacs];
+}
+
+/** Returns why another node's record is left out of the tables; `undefined` if it is not. */
+export function exclusionOf(
+  record: EndpointRecord,
+  ownerState: OwnerState | undefined,
+  segment: SegmentPlan | undefined,
+  selfKey: VtepKey,
+): keyof DeriveStats | undefined {
+  if (ownerState === undefined) return 'ownerUnknown';
+  if (ownerState === 'dead' || ownerState === 'left') return 'suspended';
+  if (segment === undefined) return 'networkUnknown';
+  if (segment.vni !== record.vni) return 'vniMismatch';
+  const key = vtepKey({ address: record.vtepAddress, udpPort: record.vtepPort });
+  return key === selfKey ? 'vtepClaimed' : undefined;
+}
+
+/** The FDB entry of an endpoint. @param port Its id, if the endpoint is local. */
+export function createFdbEntry(
+  endpoint: Pick<LocalPort, 'identityMac'>,
+  vtep: VtepKey,
+  port: string | undefined,
+): FdbEntry {
+  const identityMac = parseMac(endpoint.identityMac ?? '');
+  return { vtep, port, isStatic: false, ...(identityMac !== undefined && { identityMac }) };
 }
 
 function remoteOf(vtep: VtepAddress, floods: boolean): NonNullable<Claim['remote']> {

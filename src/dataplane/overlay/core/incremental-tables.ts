@@ -3,7 +3,6 @@ import { type Claims, claimsOfPort, claimsOfRecord, claimsOfStaticVtep } from '.
 import {
   canonicalVip,
   type DeriveStats,
-  deriveTables,
   type LocalPort,
   needsKeys,
   noStats,
@@ -14,19 +13,11 @@ import {
   planSegments,
   type StaticVtep,
   selectOwnAddresses,
-} from './derive.js';
-import { NOTHING_PUBLISHED, type TablesChange, TableWriter } from './diff.js';
-import { type Claim, firstOf, SegmentClaims } from './segment-claims.js';
-import {
-  FDB_ENTRIES_MAX,
-  NEIGHBORS_MAX,
-  PORTS_MAX,
-  type PortEntry,
-  VIPS_MAX,
-  VTEPS_MAX,
-  type VtepKey,
-  vtepKey,
-} from './tables.js';
+} from './inputs.js';
+import { byPrecedence, type Claim, firstOf, SegmentClaims } from './segment-claims.js';
+import { TableUsage } from './table-usage.js';
+import { type TablesChange, TableWriter } from './table-writer.js';
+import { type PortEntry, TABLE_LIMITS, type TableLimits, type VtepKey, vtepKey } from './tables.js';
 
 /** The inputs that describe this node. */
 export type NodeSettings = Pick<
@@ -43,19 +34,25 @@ interface Placed {
 }
 
 /**
- * Maintains the result of `deriveTables` for inputs in the order of their keys, at a cost that depends on the
- * change and not on the size of the tables. In all setters `undefined` removes the input.
+ * Derives FDB, neighbours, flood lists and VIPs from the cluster's state, at a cost that depends on the change and not
+ * on the size of the tables. Nothing is learned from packets, and the order of changes does not matter: all nodes with
+ * the same inputs have the same tables. In all setters `undefined` removes the input.
  *
- * Which entries a full table refuses depends on all others. While the claims exceed a limit over all segments,
- * each update is therefore computed by `deriveTables`.
+ * - Conflicts: of two endpoints in a segment with the same MAC or address, the older one gets it (then the smaller node
+ *   id, MAC, addresses). Configured VTEPs only get MACs that no endpoint has.
+ * - Overflow: services get room first, by their ids, then endpoints, the oldest first, then configured VTEPs. An input
+ *   whose entries do not all fit is refused as a whole. While one is refused, each change sorts all inputs.
+ *
+ * `deriveTables` in test/support is the reference: it computes the same tables at once.
  */
 export class IncrementalTables {
   #settings: NodeSettings;
   #selfKey: VtepKey;
-  readonly #writer = new TableWriter(NOTHING_PUBLISHED);
+  readonly #writer = new TableWriter();
+  readonly #limits: TableLimits;
 
   #ownAddresses: readonly string[] = [];
-  #networks: readonly OverlayNetwork[] = [];
+  #networkCount = 0;
   readonly #members = new Map<string, OwnerState>();
   readonly #endpoints = new Map<string, Endpoint>();
   readonly #ports = new Map<string, LocalPort>();
@@ -70,16 +67,19 @@ export class IncrementalTables {
   readonly #placed = new Map<string, Placed>();
   readonly #byVtep = new MultiMap<VtepKey, Claim>();
   readonly #byEncryptedVtep = new MultiMap<VtepKey, Claim>();
-  readonly #claimed = { macs: 0, addresses: 0, vips: 0 };
+  /** Counts all inputs, also the refused ones. */
+  readonly #usage: TableUsage;
+  /** The inputs for which the tables have no room. Their claims are in no segment. */
+  #refused = new Set<OverlayService | Placed>();
 
   readonly #markedSegments = new Set<SegmentClaims>();
   readonly #markedVteps = new Set<VtepKey>();
   readonly #markedPorts = new Map<string, PortEntry | undefined>();
   #own: ReturnType<typeof selectOwnAddresses>;
-  /** Set if the last update exceeded a limit. */
-  #statsOverLimit: Readonly<DeriveStats> | undefined;
 
-  constructor(settings: NodeSettings) {
+  constructor(settings: NodeSettings, limits = TABLE_LIMITS) {
+    this.#limits = limits;
+    this.#usage = new TableUsage(limits);
     this.#settings = settings;
     this.#selfKey = vtepKey(settings.self.vtep);
     this.#own = selectOwnAddresses({ ...settings, ownAddresses: [] });
@@ -103,7 +103,7 @@ export class IncrementalTables {
   }
 
   setNetworks(networks: readonly OverlayNetwork[]): void {
-    this.#networks = networks;
+    this.#networkCount = networks.length;
     const plans = planSegments({ ...this.#settings, networks });
     const changed = [...new Set([...this.#segmentsByNetwork.keys(), ...plans.keys()])].filter(
       (id) =>
@@ -152,39 +152,30 @@ export class IncrementalTables {
     const segment = port && this.#segmentsByNetwork.get(port.networkId);
     const claims = port && claimsOfPort(id, port, segment?.plan, this.#settings.self);
     this.#place(`port ${id}`, claims && { segment, claims });
-    const fdb = typeof claims?.[0] === 'object' ? claims[0].fdb : undefined;
-    const isTrusted = port?.isTrusted === true;
-    this.#markedPorts.set(id, segment && fdb && { vni: segment.vni, mac: fdb.mac, isTrusted });
   }
 
   setService(id: string, service: OverlayService | undefined): void {
     const before = this.#services.get(id)?.vips.map(({ networkId }) => networkId) ?? [];
     const after = service?.vips.map(({ networkId }) => networkId) ?? [];
-    setOrDelete(this.#services, id, service);
-    this.#claimed.vips += after.length - before.length;
+    this.#replace(this.#services, id, service);
     for (const networkId of new Set([...before, ...after])) {
       this.#servicesByNetwork.set(networkId, id, after.includes(networkId));
       this.#placeVips(id, networkId);
     }
   }
 
-  /** Returns one update for all changes since the last call. */
+  /** Returns the result of all changes since the last call. */
   takeChange(): TablesChange {
-    const isOverLimit = this.#isOverLimit();
-    if (isOverLimit || this.#statsOverLimit !== undefined) {
-      const { tables, stats } = deriveTables(this.#inputs());
-      this.#statsOverLimit = isOverLimit ? stats : undefined;
-      this.#writer.replace(tables);
-      this.#writeMarked(undefined);
-    } else this.#writeMarked(this.#writer);
+    if (!this.#usage.fits || this.#refused.size > 0) this.#refuseOverflow();
+    this.#writeMarked();
     return this.#writer.take();
   }
 
   /** Visits all claims. */
   stats(): Readonly<DeriveStats> {
-    if (this.#statsOverLimit !== undefined) return this.#statsOverLimit;
     const stats = noStats();
-    stats.refused = this.#own.refused + this.#networks.length - this.#segmentsByNetwork.size;
+    stats.refused = this.#own.refused + this.#networkCount - this.#segmentsByNetwork.size;
+    stats.refused += this.#refused.size;
     for (const { claims } of this.#placed.values())
       for (const claim of claims) if (typeof claim === 'string') stats[claim] += 1;
     for (const segment of this.#segmentsByNetwork.values()) segment.countConflicts(stats);
@@ -221,7 +212,8 @@ export class IncrementalTables {
   #placeVips(serviceId: string, networkId: string): void {
     const segment = this.#segmentsByNetwork.get(networkId);
     if (segment === undefined) return;
-    const { vips = [], balance } = this.#services.get(serviceId) ?? {};
+    const service = this.#services.get(serviceId);
+    const { vips = [], balance } = service && !this.#refused.has(service) ? service : {};
     const addresses = vips
       .filter((vip) => vip.networkId === networkId)
       .flatMap(({ address }) => canonicalVip(address) ?? []);
@@ -234,20 +226,49 @@ export class IncrementalTables {
 
   #place(input: string, placed: Placed | undefined): void {
     this.#setClaims(this.#placed.get(input), false);
-    setOrDelete(this.#placed, input, placed);
+    this.#replace(this.#placed, input, placed);
     this.#setClaims(placed, true);
+  }
+
+  /** A new input counts as admitted until `takeChange`. */
+  #replace<Input extends OverlayService | Placed>(
+    inputs: Map<string, Input>,
+    key: string,
+    input: Input | undefined,
+  ): void {
+    const before = inputs.get(key);
+    if (before !== undefined) {
+      this.#usage.add(before, -1);
+      this.#refused.delete(before);
+    }
+    if (input !== undefined) this.#usage.add(input, 1);
+    setOrDelete(inputs, key, input);
+  }
+
+  /** Decides again which inputs are refused, and withdraws or restores their claims. */
+  #refuseOverflow(): void {
+    const services = [...this.#services.values()].sort((a, b) => compareText(a.id, b.id));
+    const placed = [...this.#placed.values()]
+      .filter(({ claims }) => typeof claims[0] === 'object')
+      .sort((a, b) => byPrecedence(a.claims[0] as Claim, b.claims[0] as Claim));
+    const usage = new TableUsage(this.#limits);
+    const before = this.#refused;
+    this.#refused = new Set([...services, ...placed].filter((input) => !usage.admit(input)));
+    for (const input of [...before, ...this.#refused]) {
+      if (before.has(input) === this.#refused.has(input)) continue;
+      if ('claims' in input) this.#setClaims(input, before.has(input));
+      else for (const { networkId } of input.vips) this.#placeVips(input.id, networkId);
+    }
   }
 
   #setClaims(placed: Placed | undefined, isPresent: boolean): void {
     if (placed?.segment === undefined) return;
     const { segment, claims } = placed;
-    const sign = isPresent ? 1 : -1;
     for (const claim of claims) {
       if (typeof claim === 'string') continue;
       segment.setClaim(claim, isPresent);
       this.#markedSegments.add(segment);
-      this.#claimed.macs += claim.fdb === undefined ? 0 : sign;
-      this.#claimed.addresses += sign * claim.addresses.length;
+      if (claim.port) this.#markedPorts.set(claim.key, isPresent ? claim.port : undefined);
       if (claim.remote === undefined) continue;
       const { key } = claim.remote;
       this.#byVtep.set(key, claim, isPresent);
@@ -256,14 +277,15 @@ export class IncrementalTables {
     }
   }
 
-  #writeMarked(writer: TableWriter | undefined): void {
-    writer?.setOwnAddresses(this.#own.ownAddresses);
+  #writeMarked(): void {
+    const writer = this.#writer;
+    writer.setOwnAddresses(this.#own.ownAddresses);
     for (const key of this.#markedVteps) {
       const [claim] = this.#byVtep.get(key);
-      writer?.setVtep(key, claim?.remote?.vtep);
-      writer?.setEncryptedPeer(key, firstOf(this.#byEncryptedVtep.get(key))?.seniority?.owner);
+      writer.setVtep(key, claim?.remote?.vtep);
+      writer.setEncryptedPeer(key, firstOf(this.#byEncryptedVtep.get(key))?.seniority?.owner);
     }
-    for (const [id, port] of this.#markedPorts) writer?.setPort(id, port);
+    for (const [id, port] of this.#markedPorts) writer.setPort(id, port);
     for (const segment of this.#markedSegments) {
       segment.write(writer);
       if (segment.plan === undefined) this.#segmentsByVni.delete(segment.vni);
@@ -272,31 +294,4 @@ export class IncrementalTables {
     this.#markedPorts.clear();
     this.#markedSegments.clear();
   }
-
-  #isOverLimit(): boolean {
-    const { macs, addresses, vips } = this.#claimed;
-    return (
-      macs > FDB_ENTRIES_MAX ||
-      addresses > NEIGHBORS_MAX ||
-      vips > VIPS_MAX ||
-      this.#byVtep.size > VTEPS_MAX ||
-      this.#ports.size > PORTS_MAX
-    );
-  }
-
-  #inputs(): OverlayInputs {
-    return {
-      ...this.#settings,
-      ownAddresses: this.#ownAddresses,
-      networks: this.#networks,
-      members: [...this.#members].map(([id, state]) => ({ id, state })),
-      endpoints: sortedByKey(this.#endpoints),
-      ports: sortedByKey(this.#ports),
-      services: sortedByKey(this.#services),
-    };
-  }
-}
-
-function sortedByKey<Value>(map: ReadonlyMap<string, Value>): Value[] {
-  return [...map].sort(([a], [b]) => compareText(a, b)).map(([, value]) => value);
 }

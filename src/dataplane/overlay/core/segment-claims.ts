@@ -5,22 +5,17 @@ import {
   setOrDelete,
   setSorted,
 } from '../../../base/collections.js';
+import type { BackendState } from '../../services/balance/backend-set.js';
 import type { BalanceConfig } from '../../services/balance/config.js';
 import { TaskSelection } from '../../services/balance/task-selection.js';
 import type { Mac } from '../../wire/ethernet.js';
-import {
-  backendOf,
-  bySeniority,
-  type DeriveStats,
-  type SegmentPlan,
-  type Seniority,
-  type Task,
-} from './derive.js';
-import type { TableWriter } from './diff.js';
+import type { DeriveStats, SegmentPlan } from './inputs.js';
+import type { TableWriter } from './table-writer.js';
 import {
   type FdbEntry,
   FLOOD_MAX,
   hasOtherIdentity,
+  type PortEntry,
   VIP_MAC,
   type Vip,
   type VipBackend,
@@ -35,12 +30,31 @@ export interface Claim {
   /** `seniority` is absent for configured VTEPs and tasks of dead nodes, which yield to all others. */
   readonly seniority?: Seniority;
   readonly remote?: { readonly key: VtepKey; readonly vtep: VtepAddress; readonly floods: boolean };
+  /** Set for a local endpoint, whose `key` is the id of its port. */
+  readonly port?: PortEntry;
   readonly fdb?: { readonly mac: Mac; readonly entry: FdbEntry };
   /** Set for the task of a dead node, which is a backend until another identity gets its MAC. */
   readonly suspended?: { readonly mac: Mac; readonly identityMac: Mac | undefined };
   /** Canonical. Granted only together with the MAC. */
   readonly addresses: readonly string[];
   readonly task?: Task & { readonly serviceId: string };
+}
+
+interface Seniority {
+  readonly createdAtMs: number;
+  readonly owner: string;
+  readonly mac: string;
+  readonly addresses: readonly string[];
+}
+
+export interface Task {
+  readonly id: string;
+  readonly slot: number;
+  readonly state: BackendState;
+  readonly isFailing: boolean;
+  readonly isLocal: boolean;
+  readonly mac: Mac;
+  readonly addresses: readonly string[];
 }
 
 /** The virtual addresses that a service claims in a segment. */
@@ -57,7 +71,16 @@ export function firstOf(
   return first;
 }
 
-function byPrecedence(a: Claim, b: Claim): number {
+export function bySeniority(a: Seniority, b: Seniority): number {
+  return (
+    a.createdAtMs - b.createdAtMs ||
+    compareText(a.owner, b.owner) ||
+    compareText(a.mac, b.mac) ||
+    compareText(a.addresses.join(), b.addresses.join())
+  );
+}
+
+export function byPrecedence(a: Claim, b: Claim): number {
   const order =
     a.seniority && b.seniority
       ? bySeniority(a.seniority, b.seniority)
@@ -135,26 +158,28 @@ export class SegmentClaims {
     this.#marked.vips.add(serviceId);
   }
 
-  /** Writes the marked entries. Without a writer they are only unmarked. */
-  write(writer: TableWriter | undefined): void {
+  /** Writes the marked entries. */
+  write(writer: TableWriter): void {
     const { vni, plan } = this;
     if (plan === undefined) {
-      writer?.setSegment(vni, undefined);
+      writer.removeSegment(vni);
       return;
     }
     this.#markDependents();
     const { isHead, macs, addresses, senders, vips, tasks } = this.#marked;
     this.#marked = nothingMarked();
-    if (isHead) writer?.setSegment(vni, { ...plan, floodList: this.#flooded.slice(0, FLOOD_MAX) });
-    for (const address of senders) writer?.setSender(vni, address, this.#bySender.has(address));
-    for (const mac of macs) writer?.setFdb(vni, mac, firstOf(this.#byMac.get(mac))?.fdb?.entry);
-    for (const address of addresses) writer?.setNeighbor(vni, address, this.#macAt(address));
-    for (const id of vips) writer?.setVip(vni, id, this.#vipOf(id));
+    const { subnets: _, ...settings } = plan;
+    if (isHead) writer.setSegment({ ...settings, floodList: this.#flooded.slice(0, FLOOD_MAX) });
+    for (const address of senders) writer.setSender(vni, address, this.#bySender.has(address));
+    for (const mac of macs) writer.setFdb(vni, mac, firstOf(this.#byMac.get(mac))?.fdb?.entry);
+    for (const address of addresses) writer.setNeighbor(vni, address, this.#macAt(address));
+    for (const id of vips) writer.setVip(vni, id, this.#vipOf(id));
     for (const [id, selection] of tasks) {
       const changed = selection.takeChanged();
       const balance = this.#vips.get(id)?.balance;
       if (balance !== undefined && !vips.has(id))
-        writer?.setBackends(vni, id, changed, (key) => this.#backendOf(id, key, balance));
+        for (const key of changed)
+          writer.setBackend(vni, id, key, this.#backendOf(id, key, balance));
       if (selection.ids.length === 0) this.#tasks.delete(id);
     }
   }
@@ -238,6 +263,20 @@ export class SegmentClaims {
     const addresses = claim.addresses.filter((address) => this.#endpointAt(address) === claim);
     return backendOf({ ...claim.task, addresses }, balance);
   }
+}
+
+export function backendOf(task: Task, balance: BalanceConfig): VipBackend {
+  const { id, slot, state, isFailing, isLocal, mac, addresses } = task;
+  return {
+    key: id,
+    state,
+    weight: balance.weights.get(slot) ?? 1,
+    isLocal,
+    ...(isFailing && { isFailing }),
+    mac,
+    address4: addresses.find((address) => !address.includes(':')),
+    address6: addresses.find((address) => address.includes(':')),
+  };
 }
 
 function nothingMarked() {

@@ -2,8 +2,7 @@ import type { BackendEntry } from '../../services/balance/backend-set.js';
 import type { BalanceConfig } from '../../services/balance/config.js';
 import { formatMac, type Mac, macOf } from '../../wire/ethernet.js';
 
-// Limits over all segments; `deriveTables` leaves out further entries, the same ones every time, and
-// counts them.
+// Limits over all segments. `IncrementalTables` decides what a full table refuses.
 export const FDB_ENTRIES_MAX = 65_536;
 export const NEIGHBORS_MAX = 131_072;
 /** Remote VTEPs. */
@@ -16,6 +15,15 @@ export const FLOOD_MAX = 1_024;
 export const OWN_ADDRESSES_MAX = 256;
 /** Virtual addresses. */
 export const VIPS_MAX = 16_384;
+
+export type TableLimits = typeof TABLE_LIMITS;
+export const TABLE_LIMITS = {
+  macs: FDB_ENTRIES_MAX,
+  neighbors: NEIGHBORS_MAX,
+  vteps: VTEPS_MAX,
+  ports: PORTS_MAX,
+  vips: VIPS_MAX,
+};
 
 /**
  * MAC of every VIP, and of the gateway through which tasks answer clients outside the overlay.
@@ -70,17 +78,10 @@ export function isSuperseded(tables: Tables, { vni, mac, identityMac }: Endpoint
 }
 
 /** A VXLAN segment: one network, identified by its VNI. */
-export interface Segment {
+export interface SegmentSettings {
   readonly vni: number;
   /** Largest IP packet that endpoints may send. */
   readonly mtuBytes: number;
-  readonly fdb: ReadonlyMap<Mac, FdbEntry>;
-  /** The key is the address in canonical text. */
-  readonly neighbors: ReadonlyMap<string, Mac>;
-  /** Remote VTEPs that receive broadcasts, sorted. */
-  readonly floodList: readonly VtepKey[];
-  /** Underlay addresses that may send into the segment, sorted. */
-  readonly senders: readonly string[];
   /** The ingress network: return paths to clients outside the overlay are learned. */
   readonly isIngress: boolean;
   /** Datagrams are sent encrypted. Those of the other kind are dropped, unless `isSwitching`. */
@@ -89,6 +90,19 @@ export interface Segment {
   readonly isSwitching?: true;
   /** The limit of broadcast and multicast UDP, if the network sets one. */
   readonly multicastMbit?: number;
+}
+
+export interface SegmentHead extends SegmentSettings {
+  /** Remote VTEPs that receive broadcasts, sorted. */
+  readonly floodList: readonly VtepKey[];
+}
+
+export interface Segment extends SegmentHead {
+  readonly fdb: ReadonlyMap<Mac, FdbEntry>;
+  /** The key is the address in canonical text. */
+  readonly neighbors: ReadonlyMap<string, Mac>;
+  /** Underlay addresses that may send into the segment, sorted. */
+  readonly senders: readonly string[];
   /** The key is the service id. */
   readonly vips: ReadonlyMap<string, Vip>;
 }
@@ -116,7 +130,7 @@ export interface PortEntry {
   readonly isTrusted: boolean;
 }
 
-/** Forwarding state of the packet thread, keyed by text; `TableWriter` assigns the indexes. */
+/** Forwarding state of the packet thread, keyed by text; the data process assigns the indexes. */
 export interface Tables {
   readonly segments: ReadonlyMap<number, Segment>;
   readonly vteps: ReadonlyMap<VtepKey, VtepAddress>;

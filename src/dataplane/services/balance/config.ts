@@ -68,3 +68,16 @@ export function sameBalance(a: BalanceConfig, b: BalanceConfig): boolean {
     [...a.weights].every(([slot, weight]) => b.weights.get(slot) === weight)
   );
 }
+
+/** A `BalanceConfig` as JSON. */
+export type BalanceRow = ReturnType<typeof encodeBalance>;
+
+export const encodeBalance = (config: BalanceConfig) => ({
+  ...config,
+  weights: [...config.weights],
+});
+
+export const decodeBalance = (row: BalanceRow): BalanceConfig => ({
+  ...row,
+  weights: new Map(row.weights),
+});

@@ -105,13 +105,12 @@ export class PolicyRows implements TableFollower {
     for (const identity of this.#localByIdentity.keys()) this.#changedIdentities.add(identity);
   }
 
-  write({ update, published }: TablesChange): void {
+  write({ tables, macs }: TablesChange): void {
     const swarm = this.#options.assignments().cluster.policyLabels ?? {};
     if (JSON.stringify(swarm) !== JSON.stringify(this.#swarm)) this.networksChanged();
     this.#swarm = swarm;
-    for (const one of [...update.fdbRemoved, ...update.fdbSet])
-      this.#changedMacs.set(macKey(one), one);
-    for (const place of this.#changedMacs.values()) this.#writeIdentity(place, published.tables);
+    for (const one of macs) this.#changedMacs.set(macKey(one), one);
+    for (const place of this.#changedMacs.values()) this.#writeIdentity(place, tables);
     this.#changedMacs.clear();
     for (const identity of this.#changedIdentities) this.#writePolicies(identity);
     this.#changedIdentities.clear();
@@ -152,7 +151,7 @@ export class PolicyRows implements TableFollower {
   }
 
   /** The FDB has chosen among the claims. If old records leave its choice in doubt, the MAC has no identity. */
-  #writeIdentity({ vni, mac }: Place, tables: TablesChange['published']['tables']): void {
+  #writeIdentity({ vni, mac }: Place, tables: TablesChange['tables']): void {
     const key = macKey({ vni, mac });
     const entry = tables.segments.get(vni)?.fdb.get(mac as Mac);
     const holders = [...this.#claimsByMac.get(key)].filter(

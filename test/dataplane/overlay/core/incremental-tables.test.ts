@@ -2,29 +2,40 @@ import assert from 'node:assert/strict';
 import t from 'tap';
 import { compareText, setOrDelete } from '../../../../src/base/collections.js';
 import { Prng } from '../../../../src/base/prng.js';
+import { type TablesUpdate } from '../../../../src/dataplane/overlay/core/diff.js';
+import { IncrementalTables } from '../../../../src/dataplane/overlay/core/incremental-tables.js';
 import {
-  deriveTables,
   type LocalPort,
   type OverlayInputs,
   type OverlayNetwork,
   type OverlayService,
   type OwnerState,
-} from '../../../../src/dataplane/overlay/core/derive.js';
+} from '../../../../src/dataplane/overlay/core/inputs.js';
+import { TableWriter } from '../../../../src/dataplane/overlay/core/table-writer.js';
 import {
-  NOTHING_PUBLISHED,
-  type TablesUpdate,
-} from '../../../../src/dataplane/overlay/core/diff.js';
-import { IncrementalTables } from '../../../../src/dataplane/overlay/core/incremental-tables.js';
-import { NO_TABLES, PORTS_MAX } from '../../../../src/dataplane/overlay/core/tables.js';
+  NO_TABLES,
+  PORTS_MAX,
+  TABLE_LIMITS,
+  type Tables,
+  tablesDigest,
+  VIP_MAC,
+} from '../../../../src/dataplane/overlay/core/tables.js';
 import { BACKENDS_MAX } from '../../../../src/dataplane/services/balance/backend-set.js';
 import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.js';
-import { diffTables } from '../../../support/diff-tables.js';
+import { deriveTables } from '../../../support/derive-tables.js';
+import {
+  diffTables,
+  NOTHING_PUBLISHED,
+  RowReceiver,
+  writeTables,
+} from '../../../support/diff-tables.js';
 import {
   endpointOf,
   identityOfEndpoint,
   inputsOf,
   macOfEndpoint,
   portOf,
+  vtepAddressOf,
 } from '../../../support/overlay.js';
 
 const balance = balanceOfLabels({});
@@ -69,8 +80,9 @@ class Receiver {
 }
 
 /** Passes the same inputs to `IncrementalTables` and to `deriveTables`. */
-function twins(settings: OverlayInputs) {
-  const tables = new IncrementalTables(settings);
+function twins(settings: OverlayInputs, limits = TABLE_LIMITS) {
+  const tables = new IncrementalTables(settings, limits);
+  const process = new RowReceiver();
   const receiver = new Receiver();
   const input = <Value>(pass: (key: string, value: Value | undefined) => void) => {
     const map = new Map<string, Value>();
@@ -90,8 +102,9 @@ function twins(settings: OverlayInputs) {
   const networks = input<OverlayNetwork>((): void => tables.setNetworks(networks.values()));
   const own = input<string>((): void => tables.setOwnAddresses(own.values()));
   const compare = () => {
-    const { update, published } = tables.takeChange();
-    const expected = deriveTables({
+    const change = tables.takeChange();
+    const update = process.receive(change);
+    const inputs = {
       ...settings,
       members: members.sorted().map(([id, state]) => ({ id, state })),
       endpoints: endpoints.values(),
@@ -99,11 +112,18 @@ function twins(settings: OverlayInputs) {
       services: services.values(),
       networks: networks.values(),
       ownAddresses: own.values(),
-    });
-    assert.deepEqual({ tables: published.tables, stats: tables.stats() }, expected);
-    const whole = diffTables({ ...published, tables: NO_TABLES }, expected.tables).update;
+    };
+    const expected = deriveTables(inputs, limits);
+    assert.deepEqual({ tables: change.tables, stats: tables.stats() }, expected);
+    const fresh = new RowReceiver();
+    fresh.receive(writeTables(new TableWriter(), expected.tables));
+    assert.deepEqual(process.rows.changesFrom(fresh.rows), []);
+    assert.equal(new Set(change.rows.map((one) => one.table + one.key)).size, change.rows.length);
+    // Rows that are read again keep their indexes.
+    const all = process.rows.changesFrom().map((one) => ({ ...one, before: undefined }));
+    const whole = process.reader.read(all as never, process.rows);
     assert.deepEqual(receiver.apply(update).entries, new Receiver().apply(whole).entries);
-    return { update, stats: expected.stats };
+    return { inputs, update, rows: change.rows, ...expected };
   };
   return { members, endpoints, ports, services, networks, own, compare };
 }
@@ -171,14 +191,15 @@ function changeAtRandom(node: ReturnType<typeof twins>, prng: Prng): void {
   )();
 }
 
+const staticVteps = [4097, 4097, 4098].map((vni, i) => ({
+  vni,
+  address: `192.0.2.${4 + i}`,
+  udpPort: 4789,
+  macs: [macOfEndpoint(1), macOfEndpoint(2 + i)],
+  flood: i !== 1,
+}));
+
 t.test('equals deriveTables after any changes, and so does the sum of its updates', async (t) => {
-  const staticVteps = [4097, 4097, 4098].map((vni, i) => ({
-    vni,
-    address: `192.0.2.${4 + i}`,
-    udpPort: 4789,
-    macs: [macOfEndpoint(1), macOfEndpoint(2 + i)],
-    flood: i !== 1,
-  }));
   const unseen = new Set(Object.keys(deriveTables(inputsOf({})).stats));
   for (let seed = 1; seed <= 12; seed++) {
     const prng = new Prng(seed);
@@ -233,4 +254,87 @@ t.test('equals deriveTables beyond a limit and after returning below it', async 
     return node.compare().stats.refused;
   });
   t.strictSame(refused, [1, 0, 0]);
+});
+
+t.test('full tables keep their limits, and do not depend on the order of changes', async (t) => {
+  const sizesOf = ({ segments, vteps, ports }: Tables) => {
+    const all = [...segments.values()];
+    const macs = all.flatMap(({ neighbors }) => [...neighbors.values()]);
+    return {
+      macs: all.reduce((sum, { fdb }) => sum + fdb.size, 0),
+      neighbors: macs.length,
+      vteps: vteps.size,
+      ports: ports.size,
+      vips: macs.filter((mac) => mac === VIP_MAC).length,
+    };
+  };
+  const small = { macs: 3, neighbors: 4, vteps: 2, ports: 1, vips: 2 };
+  const cases = Object.entries(small).map(([name, max]) => ({ ...TABLE_LIMITS, [name]: max }));
+  for (const [i, limits] of [...cases, small].entries()) {
+    let overflows = 0;
+    for (let seed = 1; seed <= 4; seed++) {
+      const prng = new Prng(10 * i + seed);
+      const settings = inputsOf({ staticVteps: seed % 2 === 0 ? staticVteps : [] });
+      const node = twins(settings, limits);
+      for (let step = 0; step < 60; step++) {
+        for (let left = step % 5; left >= 0; left--) changeAtRandom(node, prng);
+        // The reference sees only the current inputs.
+        const { inputs, tables, stats } = node.compare();
+        for (const [name, size] of Object.entries(sizesOf(tables)))
+          assert.ok(size <= limits[name as keyof typeof small], `${size} ${name}`);
+        if (stats.refused > deriveTables(inputs).stats.refused) overflows++;
+      }
+    }
+    t.ok(overflows > 10, `${overflows} overflows of ${JSON.stringify(limits)}`);
+  }
+});
+
+t.test('VIPs get room first, and then the oldest endpoints, on every node', async (t) => {
+  const digests = ['b', 'c', 'd'].map((id, i) => {
+    const self = { id, vtep: { address: vtepAddressOf(id), udpPort: 4789 } };
+    const node = twins({ ...inputsOf({}), self }, { ...TABLE_LIMITS, neighbors: 3 });
+    node.networks.set('n0', { id: 'n0', vni: 4097, subnets });
+    for (const [n, owner] of ['b', 'c', 'd'].entries()) {
+      const fields = { networkId: 'n0', addresses: [`10.0.1.${n + 1}/16`], createdAtMs: 9 - n };
+      node.members.set(owner, 'alive');
+      if (n === i) node.ports.set('port', { ...portOf(n + 1, fields), id: 'port' });
+      else node.endpoints.set(owner, endpointOf(owner, n + 1, fields));
+      node.compare();
+    }
+    node.services.set('s', { id: 's', vips: [{ networkId: 'n0', address: '10.0.9.9' }], balance });
+    const { tables, stats } = node.compare();
+    const addresses = [...(tables.segments.get(4097)?.neighbors.keys() ?? [])];
+    t.strictSame([addresses.sort(), stats.refused], [['10.0.1.2', '10.0.1.3', '10.0.9.9'], 1]);
+    return tablesDigest(tables, 4097);
+  });
+  t.equal(new Set(digests).size, 1);
+});
+
+t.test('writes the rows of format 3', async (t) => {
+  const node = twins(inputsOf({}));
+  const service = { id: 's', name: 'web', taskId: 't', slot: 1 };
+  const at = (n: number) => ({ networkId: 'n0', addresses: [`10.0.1.${n}/16`] });
+  node.networks.set('n0', { id: 'n0', vni: 4097, subnets, isSealed: true });
+  node.members.set('b', 'alive');
+  node.ports.set('port-1', portOf(1, at(1)));
+  node.endpoints.set('e', endpointOf('b', 2, { ...at(2), service }));
+  node.services.set('s', { id: 's', vips: [{ networkId: 'n0', address: '10.0.9.9' }], balance });
+  const lines = node
+    .compare()
+    .rows.map(({ table, key, row }) => `${table} [${key}] ${JSON.stringify(row)}`);
+  t.strictSame(lines.sort(), [
+    'encryptedPeers [192.0.2.98 4789] "b"',
+    'fdb [4097 2482658869505] {"vni":4097,"mac":2482658869505,"port":"port-1","identityMac":2482658869505}',
+    'fdb [4097 2482658869506] {"vni":4097,"mac":2482658869506,"vtep":"192.0.2.98 4789","identityMac":2482658869506}',
+    'neighbors [4097 0,0,65535,167772417] {"vni":4097,"address":[0,0,65535,167772417],"mac":2482658869505}',
+    'neighbors [4097 0,0,65535,167772418] {"vni":4097,"address":[0,0,65535,167772418],"mac":2482658869506}',
+    'neighbors [4097 0,0,65535,167774473] {"vni":4097,"address":[0,0,65535,167774473],"mac":2556718694732}',
+    'overlayPorts [port-1] {"vni":4097,"mac":2482658869505,"isTrusted":false}',
+    'ownAddresses [] [[0,0,65535,3221225985]]',
+    'segments [4097] {"vni":4097,"mtuBytes":1422,"isIngress":false,"isEncrypted":true,"floodList":["192.0.2.98 4789"]}',
+    'senders [4097 0,0,65535,3221226082] {"vni":4097,"address":[0,0,65535,3221226082]}',
+    'vipBackends [4097 s t] {"vni":4097,"serviceId":"s","backend":{"key":"t","state":"ready","weight":1,"isLocal":false,"mac":2482658869506,"words4":[0,0,65535,167772418]}}',
+    'vips [4097 s] {"vni":4097,"serviceId":"s","addresses":[[0,0,65535,167774473]],"balance":{"method":"rr","weights":[],"affinityMs":0,"preferLocal":false,"overflowAt":0,"slowStartMs":0,"outlier":{"failures":5,"ejectionMs":10000,"ceiling":0.5,"slowFactor":5}}}',
+    'vteps [192.0.2.98 4789] {"address":"192.0.2.98","udpPort":4789,"words":[0,0,65535,3221226082]}',
+  ]);
 });

@@ -5,17 +5,18 @@ import {
   newOverlayCounters,
   readOverlayStats,
 } from '../../../../src/dataplane/overlay/core/counters.js';
-import { deriveTables, type OverlayInputs } from '../../../../src/dataplane/overlay/core/derive.js';
-import {
-  NOTHING_PUBLISHED,
-  type PublishedTables,
-} from '../../../../src/dataplane/overlay/core/diff.js';
+import { type OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
 import type { Tables } from '../../../../src/dataplane/overlay/core/tables.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../../../src/dataplane/overlay/core/vtep.js';
 import { ServiceVtep } from '../../../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../../../src/dataplane/wire/address.js';
 import { parseMac } from '../../../../src/dataplane/wire/ethernet.js';
-import { diffTables } from '../../../support/diff-tables.js';
+import { deriveTables } from '../../../support/derive-tables.js';
+import {
+  diffTables,
+  NOTHING_PUBLISHED,
+  type PublishedTables,
+} from '../../../support/diff-tables.js';
 import { ethernet } from '../../../support/frames.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
 import {

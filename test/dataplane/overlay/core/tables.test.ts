@@ -1,11 +1,11 @@
 import t from 'tap';
-import { deriveTables, type OverlayInputs } from '../../../../src/dataplane/overlay/core/derive.js';
-import { NOTHING_PUBLISHED } from '../../../../src/dataplane/overlay/core/diff.js';
 import { ingressAddress6 } from '../../../../src/dataplane/overlay/core/ingress-addresses.js';
+import { type OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
 import { overlayMtuBytes } from '../../../../src/dataplane/overlay/core/mtu.js';
 import { NO_TABLES, tablesDigest } from '../../../../src/dataplane/overlay/core/tables.js';
 import { parseMac } from '../../../../src/dataplane/wire/ethernet.js';
-import { diffTables } from '../../../support/diff-tables.js';
+import { deriveTables } from '../../../support/derive-tables.js';
+import { diffTables, NOTHING_PUBLISHED } from '../../../support/diff-tables.js';
 import { endpointOf, inputsOf, macOfEndpoint, portOf } from '../../../support/overlay.js';
 
 const mac = (n: number) => parseMac(macOfEndpoint(n)) ?? 0;

@@ -16,12 +16,12 @@ import {
   OVERLAY_DROPS,
   readOverlayStats,
 } from '../../../../src/dataplane/overlay/core/counters.js';
-import { deriveTables, type OverlayInputs } from '../../../../src/dataplane/overlay/core/derive.js';
-import { NOTHING_PUBLISHED } from '../../../../src/dataplane/overlay/core/diff.js';
+import { type OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../../../src/dataplane/overlay/core/vtep.js';
 import { ServiceVtep } from '../../../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../../../src/dataplane/wire/address.js';
-import { diffTables } from '../../../support/diff-tables.js';
+import { deriveTables } from '../../../support/derive-tables.js';
+import { diffTables, NOTHING_PUBLISHED } from '../../../support/diff-tables.js';
 import {
   arp,
   bytes,

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/derive.js';
+import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
 import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
 import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from '../../../support/overlay.js';

@@ -1,0 +1,56 @@
+import type { Claims } from './claims.js';
+import type { OverlayService } from './inputs.js';
+import type { TableLimits, VtepKey } from './tables.js';
+
+/** An input of the tables that takes room in them. */
+type TableDemand = OverlayService | { readonly claims: Claims };
+
+/** Counts the entries that inputs ask for, also those that they lose in a conflict. */
+export class TableUsage {
+  readonly #limits: TableLimits;
+  readonly #counts = { ports: 0, macs: 0, addresses: 0, vips: 0 };
+  /** The number of claims to each VTEP. */
+  readonly #vteps = new Map<VtepKey, number>();
+
+  constructor(limits: TableLimits) {
+    this.#limits = limits;
+  }
+
+  get fits(): boolean {
+    const { ports, macs, addresses, vips } = this.#counts;
+    const limits = this.#limits;
+    return (
+      ports <= limits.ports &&
+      macs <= limits.macs &&
+      vips <= limits.vips &&
+      addresses + vips <= limits.neighbors &&
+      this.#vteps.size <= limits.vteps
+    );
+  }
+
+  /** @param sign -1 takes the input back. */
+  add(input: TableDemand, sign: 1 | -1): void {
+    if ('vips' in input) {
+      this.#counts.vips += sign * input.vips.length;
+      return;
+    }
+    for (const claim of input.claims) {
+      if (typeof claim === 'string') continue;
+      if (claim.port !== undefined) this.#counts.ports += sign;
+      if (claim.fdb !== undefined) this.#counts.macs += sign;
+      this.#counts.addresses += sign * claim.addresses.length;
+      if (claim.remote === undefined) continue;
+      const count = (this.#vteps.get(claim.remote.key) ?? 0) + sign;
+      if (count === 0) this.#vteps.delete(claim.remote.key);
+      else this.#vteps.set(claim.remote.key, count);
+    }
+  }
+
+  /** Adds the input if all of its entries fit. */
+  admit(input: TableDemand): boolean {
+    this.add(input, 1);
+    if (this.fits) return true;
+    this.add(input, -1);
+    return false;
+  }
+}
