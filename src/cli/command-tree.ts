@@ -1,5 +1,10 @@
 import { Command, type ParseOptionsResult } from 'commander';
 
+type AddCommands = (program: Command, setExitCode: (code: number) => void) => void;
+
+/** Each key lists the commands that its module adds or extends. */
+export type CommandModules = Readonly<Record<string, () => Promise<AddCommands>>>;
+
 const SWITCH = /^(--[^=]+)=(?:(true|1)|false|0)$/i;
 
 /** This command also takes docker's `--flag=true` and `--flag=false` for each flag without a value. */

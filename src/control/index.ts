@@ -29,7 +29,8 @@ export {
   reopenVault,
   savedBy,
 } from './manager/manager-disk.js';
-export type { ManagerOptions, RaftReport } from './manager/manager-group.js';
+export type { ManagerHooks } from './manager/manager-feature.js';
+export type { ManagerFeature, ManagerOptions, ManagerParts, RaftReport } from './manager/manager-group.js';
 export {
   createManager,
   joinManagers,

@@ -14,6 +14,7 @@ import { formatList } from '../../src/cli/format/list.js';
 import { ago } from '../../src/cli/format/units.js';
 import { viewTasks } from '../../src/cli/format/views.js';
 import { type DeployOptions, deployStack } from '../../src/cli/stack/deploy.js';
+import { loadDeploySteps } from '../../src/features/cli.js';
 
 type Json = Record<string, unknown>;
 
@@ -110,6 +111,8 @@ function stackWith(secret: string, image: string): Stack {
   return stackOf(`web: {image: "${image}", secrets: [s]}`, `secrets: {s: {content: ${secret}}}`);
 }
 
+const steps = await loadDeploySteps();
+
 function deploy(
   api: SwarmApi,
   stack: Stack,
@@ -117,6 +120,7 @@ function deploy(
   options: Partial<DeployOptions> = {},
 ): Promise<void> {
   return deployStack(api, stack, {
+    steps,
     variablesOf: () => () => undefined,
     prune: true,
     wait: false,

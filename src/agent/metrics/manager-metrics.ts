@@ -71,21 +71,6 @@ export function addManagerMetrics(metrics: Metrics, manager: () => Manager | und
   gauge('swarm_manager_configs_total', 'Configs in the swarm.', (manager) => [
     { value: manager.configs().length },
   ]);
-  for (const [bound, field, help] of [
-    ['start', 'notBeforeMs', 'Time from which the certificate of a host name is valid.'],
-    ['expiry', 'notAfterMs', 'Time at which the certificate of a host name expires.'],
-  ] as const)
-    gauge(
-      `shoal_host_certificate_${bound}_timestamp_seconds`,
-      help,
-      (manager) =>
-        manager.certificates
-          .list()
-          .flatMap(({ name: host, [field]: atMs }) =>
-            atMs === undefined ? [] : { labels: { host }, value: atMs / 1000 },
-          ),
-      'host',
-    );
   gauge('shoal_feature_level', 'Feature level of the swarm.', (manager) => [
     { value: levelOf(manager.cluster()) },
   ]);

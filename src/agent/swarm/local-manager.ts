@@ -32,6 +32,7 @@ import {
   settleRecovered,
   storedEra,
 } from '../../control/index.js';
+import { MANAGER_FEATURES } from '../../features/manager.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { Log } from '../host/log.js';
 import { STATE_FILE } from '../host/state-file.js';
@@ -270,7 +271,7 @@ export class LocalManager {
       onFatal,
       addressHint,
       pinImage,
-      acme: { directory: process.env['SHOAL_ACME_DIRECTORY'] ?? 'letsencrypt' },
+      features: MANAGER_FEATURES,
     };
   }
 }

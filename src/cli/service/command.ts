@@ -1,5 +1,4 @@
 import type { Command } from 'commander';
-import { addJobRunCommand } from '../../features/jobs/cli.js';
 import { containerOf, type Json } from '../client/docker-json.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import { splitWords } from '../compose/words.js';
@@ -371,7 +370,6 @@ Examples:
     .action(followLogs);
   addExecCommand(service, setExitCode);
   addRebalanceCommand(service);
-  addJobRunCommand(service);
 }
 
 function addWaiting(command: Command): Command {

@@ -1,5 +1,4 @@
 import { errorMessage } from '../../base/error.js';
-import { listCertificateNames } from '../../features/https/cli/stack-routes.js';
 import {
   type BlobCollection,
   type BlobJson,
@@ -12,6 +11,7 @@ import type { Stack, StackBlob } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
 import { readBytes } from '../compose/read-text.js';
 import { CliError, specError } from '../error.js';
+import type { DeployStep } from './step.js';
 
 /** Label of later versions of a secret or config; its value is the name in the compose file. */
 const VERSION_OF_LABEL = 'com.docker.shoal.version-of';
@@ -179,17 +179,19 @@ export async function removeOldBlobs(
   api: SwarmApi,
   stack: string,
   current: Readonly<Record<BlobCollection, ReadonlyMap<string, BlobId>>>,
+  steps: readonly DeployStep[],
 ): Promise<void> {
   const specs = (await api.allServices()).flatMap(({ Spec, PreviousSpec }) => [
     Spec,
     PreviousSpec ?? Spec,
   ]);
+  const inLabels = specs.flatMap((spec) => steps.flatMap((step) => step.listSecrets?.(spec) ?? []));
   for (const kind of KINDS) {
     const kept = new Set([
       ...[...current[kind].values()].map(({ id }) => id),
       ...specs.flatMap((spec) => referencesOf(spec, kind)).map((one) => one[NAMES[kind].id]),
     ]);
-    const named = new Set(kind === 'secrets' ? specs.flatMap(listCertificateNames) : []);
+    const named = new Set(kind === 'secrets' ? inLabels : []);
     for (const { ID, Spec } of await api.blobs(kind, stack))
       if (
         !kept.has(ID) &&

@@ -1,5 +1,3 @@
-import { hasProxy, planRoutes } from '../../features/https/cli/stack-routes.js';
-import { isManagedProxy } from '../../features/https/model/http-routes.js';
 import { canSharePort } from '../../model/floating-addresses.js';
 import { IMPORT_PENDING_LABEL } from '../../model/import-pin.js';
 import { labelRefusal } from '../../model/label-problems.js';
@@ -16,13 +14,8 @@ import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
 import { about, specError } from '../error.js';
 import { withBlobIds } from './blobs.js';
 import { DeployOrder } from './order.js';
+import type { DeployStep, PlannedService } from './step.js';
 import { networkWarnings, volumeWarnings } from './unapplied.js';
-
-export interface PlannedService extends StackService {
-  readonly present: ServiceJson | undefined;
-  /** Services to deploy first: dependencies, and those that release a port or a host name which this one takes. */
-  readonly after: readonly string[];
-}
 
 interface Plan {
   readonly newNetworks: readonly StackNetwork[];
@@ -37,7 +30,7 @@ interface Plan {
  *
  * @throws CliError CLI_SPEC for what the managers would refuse.
  */
-export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Promise<Plan> {
+export async function planStack(api: SwarmApi, stack: Stack, prune: boolean, steps: readonly DeployStep[]): Promise<Plan> {
   if (prune && stack.services.length === 0)
     throw specError(
       'services',
@@ -51,11 +44,10 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
   const isPruned = (one: ServiceJson) => prune && isOwn(one) && !isWanted(one);
   checkCutOver(all.filter(isWanted));
   const updatedPorts = new PortTable(all.filter(isWanted).flatMap(portsInUse));
-  const isReplaced = ({ Spec }: ServiceJson) =>
-    isManagedProxy(Spec.Labels ?? {}) && hasProxy(stack);
+  const isReplaced = (one: ServiceJson) => steps.some((step) => step.replaces?.(stack, one));
   const others = all.filter((one) => !isWanted(one) && !isPruned(one) && !isReplaced(one));
   const finalPorts = new PortTable(others.flatMap(portsInUse));
-  const claimRoutes = planRoutes(others, all.filter(isWanted));
+  const claims = steps.flatMap((step) => step.planClaims?.(others, all.filter(isWanted)) ?? []);
   const services: PlannedService[] = [];
   for (const service of stack.services) {
     const { name, where, spec, dependsOn } = service;
@@ -82,7 +74,8 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
       );
     finalPorts.add(ports);
     const after = [...dependsOn, ...updatedPorts.conflicts(ports)].map((one) => one.service);
-    services.push({ ...service, present, after: [...after, ...claimRoutes(service)] });
+    after.push(...claims.flatMap((claim) => claim(service)));
+    services.push({ ...service, present, after });
   }
   checkOrder(services);
   const networks = await api.networks(stack.name);

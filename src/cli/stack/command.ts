@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander';
 import { compareNames } from '../../base/compare-names.js';
 import { printable } from '../../base/printable.js';
+import { loadDeploySteps } from '../../features/cli.js';
 import { isTerminal, NAMESPACE_LABEL, type TaskState } from '../../model/service-model.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import type { Stack } from '../compose/convert.js';
@@ -24,6 +25,7 @@ import { planBlobs } from './blobs.js';
 import { planStack } from './check.js';
 import { deployStack } from './deploy.js';
 import { type ImageOptions, RESOLVE_MODES } from './images.js';
+import type { DeployStep } from './step.js';
 import { poll } from './wait.js';
 
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
@@ -81,20 +83,25 @@ export function timeoutOf(text: string): number {
   throw usage(`--wait-timeout must be a number of seconds, not '${text}'`);
 }
 
-/** The whole stack is checked before the builds. The deployment checks it again, because a build can take long. */
-async function withImages(stack: Stack, loaded: LoadedCompose, flags: StackFlags): Promise<Stack> {
-  const pushesImages = flags.pushImages === true;
-  if (!pushesImages && stack.services.every(({ build }) => build === undefined)) return stack;
-  const { withImageSession } = await import('../../features/images/cli/session.js');
-  const { supplyImages } = await import('../../features/images/cli/stack-builds.js');
+async function prepare(
+  name: string,
+  loaded: LoadedCompose,
+  flags: StackFlags,
+  steps: readonly DeployStep[],
+): Promise<Stack> {
   const { variablesOf, locations } = loaded;
-  const api = apiOf(flags);
-  try {
-    const { services } = await planStack(api, stack, flags.prune === true);
+  let stack = toStack(loaded, name, warn);
+  const client = clientOf(flags);
+  const check = async () => {
+    const api = new SwarmApi(client);
+    const { services } = await planStack(api, stack, flags.prune === true, steps);
     await planBlobs(api, stack, variablesOf);
-    return await withImageSession(clientOf(flags), flags.quiet === true, (session) =>
-      supplyImages(api, session, stack, services, { variablesOf, pushesImages }),
-    );
+    return services;
+  };
+  try {
+    for (const step of steps)
+      stack = (await step.prepare?.(stack, { client, flags, variablesOf, check })) ?? stack;
+    return stack;
   } catch (error) {
     throw withLocation(error, locations);
   }
@@ -104,13 +111,15 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
   checkStackName(name);
   const timeoutMs = timeoutOf(flags.waitTimeout);
   const loaded = load(flags, name);
-  const stack = await withImages(toStack(loaded, name, warn), loaded, flags);
+  const steps = await loadDeploySteps();
+  const stack = await prepare(name, loaded, flags, steps);
   const warnOnce = withoutRepeats(warn);
   const interrupted = new AbortController();
   const onSignal = () => interrupted.abort();
   process.once('SIGINT', onSignal);
   try {
     await deployStack(apiOf(flags), stack, {
+      steps,
       variablesOf: loaded.variablesOf,
       prune: flags.prune === true,
       wait: flags.wait === true || flags['detach=false'] === true || flags.detach === false,

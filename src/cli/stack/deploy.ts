@@ -1,16 +1,17 @@
-import { waitForRoutes, withCertificateVersions } from '../../features/https/cli/stack-routes.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
 import { about } from '../error.js';
 import { type BlobId, deployBlob, planBlobs, removeOldBlobs, withBlobIds } from './blobs.js';
-import { type PlannedService, planStack } from './check.js';
+import { planStack } from './check.js';
 import { type ImageOptions, ImageResolver } from './images.js';
 import { DeployOrder } from './order.js';
+import type { DeployStep, PlannedService } from './step.js';
 import { deployService } from './update.js';
 import { poll, readDependency, type WaitOptions, waitConverged } from './wait.js';
 
 export interface DeployOptions extends ImageOptions {
+  readonly steps: readonly DeployStep[];
   readonly variablesOf: (where: string) => Variables;
   /** Remove services that are no longer in the compose file. */
   readonly prune: boolean;
@@ -35,8 +36,8 @@ export async function deployStack(
   stack: Stack,
   options: DeployOptions,
 ): Promise<void> {
-  const { print, waiting } = options;
-  const plan = await planStack(api, stack, options.prune);
+  const { print, waiting, steps } = options;
+  const plan = await planStack(api, stack, options.prune, steps);
   const blobs = await planBlobs(api, stack, options.variablesOf);
   const resolver = new ImageResolver(api, options, waiting.signal);
   // Registries that do not answer delay the deployment once, not once for each image.
@@ -67,7 +68,7 @@ export async function deployStack(
     }
     for await (const service of whenReady(api, services, waiting)) {
       const spec = await withBlobIds(
-        withCertificateVersions(service.spec, ids.secrets),
+        steps.reduce((one, step) => step.withSecrets?.(one, ids.secrets) ?? one, service.spec),
         async (kind, name) => ids[kind].get(name),
       );
       await about(service.where, deployService(api, { ...service, spec }, service.auth, print));
@@ -77,8 +78,8 @@ export async function deployStack(
     throw error;
   }
   if (options.wait) await waitForStack(api, stack, waiting);
-  await removeOldBlobs(api, stack.name, ids);
-  if (options.wait) await waitForRoutes(api, stack, waiting);
+  await removeOldBlobs(api, stack.name, ids, steps);
+  if (options.wait) for (const step of steps) await step.wait?.(api, stack, waiting);
 }
 
 async function waitForStack(

@@ -1,7 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
-import { concernsProxy, ProxyReconciler } from '../../features/https/manager/proxy-reconciler.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../model/service-model.js';
 import type { NetworkId, NodeId } from '../../model/swarm-model.js';
@@ -18,6 +17,7 @@ import {
   shouldMoveIngress,
 } from '../store/index.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
+import type { ManagerHooks } from './manager-feature.js';
 import type { ManagerGroup } from './manager-group.js';
 
 const GOSSIP_KEY_BYTES = 32;
@@ -35,11 +35,11 @@ const SETTLE_MS_PER_NODE = 0.1;
 
 /**
  * Background tasks of the leader: raft membership and roles, key and CA rotation, switches to encryption, ingress
- * network, HTTP proxy, orphaned tasks, feature level, state checks. All are idempotent, so a new leader can repeat them.
+ * network, the features' tasks, orphaned tasks, feature level, state checks. All are idempotent, so a new leader can repeat them.
  */
 export class LeaderTasks {
   readonly #group: ManagerGroup;
-  readonly #proxy: ProxyReconciler;
+  readonly #features: readonly ManagerHooks[];
   readonly #stopChecks: () => void;
   readonly #unwatch: () => void;
   #soon: NodeJS.Timeout | undefined;
@@ -53,13 +53,12 @@ export class LeaderTasks {
   /** Term, snapshot and managers at the last state check. */
   #checkedAt = '';
 
-  constructor(group: ManagerGroup) {
+  constructor(group: ManagerGroup, features: readonly ManagerHooks[] = []) {
     this.#group = group;
-    this.#proxy = new ProxyReconciler(group, () => this.wake());
+    this.#features = features;
     this.#stopChecks = addHousekeeping(() => this.#check());
     this.#unwatch = group.replica.watch((changes) => {
-      this.#proxy.note(changes);
-      if (changes.some((one) => WAKING_TABLES.has(one.table) || concernsProxy(one))) this.wake();
+      if (changes.some(({ table }) => WAKING_TABLES.has(table))) this.wake();
     });
   }
 
@@ -103,7 +102,7 @@ export class LeaderTasks {
       () => this.#finishRotation(),
       () => this.#moveUnusedIngress(),
       () => this.#settleIngress(),
-      () => this.#proxy.settle(),
+      ...this.#features.map((feature) => () => feature.settle?.()),
       () => this.#orphanTasks(),
       () => this.#raiseLevel(),
       () => this.#checkState(),

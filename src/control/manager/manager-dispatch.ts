@@ -1,7 +1,5 @@
 import { assert } from '../../base/assert.js';
 import { newId } from '../../base/io/ids.js';
-import { listProxyCertificates } from '../../features/https/manager/own-certificates.js';
-import { isProxyTask } from '../../features/https/model/http-routes.js';
 import { IDENTITY_LEVEL } from '../../model/data-identity.js';
 import type { AttachmentId, NodeId } from '../../model/swarm-model.js';
 import type { DispatchBackend } from '../dispatch/index.js';
@@ -9,6 +7,7 @@ import { trustBundle } from '../identity/index.js';
 import { clusterLevel, isNewStatus, ONLY_ROW } from '../store/index.js';
 import type { KeyedAttachment } from '../wire/model.js';
 import { addressesOf, trustOf } from './manager-ca.js';
+import type { ManagerHooks } from './manager-feature.js';
 import type { ManagerGroup } from './manager-group.js';
 import { StatusBatches } from './status-batches.js';
 
@@ -16,6 +15,7 @@ import { StatusBatches } from './status-batches.js';
 export function dispatchBackend(
   group: ManagerGroup,
   leader: () => NodeId | undefined,
+  features: readonly ManagerHooks[] = [],
 ): DispatchBackend {
   const { replica, log } = group;
   const { state } = replica;
@@ -57,7 +57,7 @@ export function dispatchBackend(
       service: (id) => state.row('service', id),
       secret: (id) => state.row('secret', id),
       config: (id) => state.row('config', id),
-      certificates: (tasks) => (tasks.some(isProxyTask) ? listProxyCertificates(state) : []),
+      certificates: (tasks) => features.flatMap((one) => one.assignCertificates?.(tasks) ?? []),
     }),
     node: (id) => state.row('node', id),
     isRemoved: (id) => state.row('removed', id) !== undefined,

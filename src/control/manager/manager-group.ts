@@ -43,6 +43,7 @@ import { ALPN_CA, ALPN_DISPATCH, ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../wire/p
 import { JOIN_CATCH_UP_MS_MAX, joinCancelled, requestJoin } from './join-request.js';
 import { type Credentials, connectManager } from './manager-connection.js';
 import { type MemberFile, openStorage, writeMember } from './manager-disk.js';
+import type { ManagerHooks } from './manager-feature.js';
 import { Replica } from './replica.js';
 import { StateChecks } from './state-checks.js';
 
@@ -62,11 +63,18 @@ export interface ManagerOptions {
   readonly now?: () => number;
   /** Address of a node according to gossip, which follows nodes that change their address. */
   readonly addressHint?: (nodeId: NodeId) => string | undefined;
-  /** The issuer at `directory` applies unless a label names one, and it validates names at `port`. The defaults are none and 80. */
-  readonly acme?: { readonly directory?: string; readonly port?: number };
+  readonly features?: readonly ManagerFeature[];
   /** Adds its registry's digest to an image, if possible. Never rejects. */
   readonly pinImage?: ((image: string) => Promise<string>) | undefined;
 }
+
+export type ManagerParts = Pick<
+  ManagerGroup,
+  'replica' | 'cluster' | 'options' | 'log' | 'nowMs' | 'propose'
+>;
+
+/** Called once for each manager that has the complete state. @param wake Asks for a call of `settle` soon. */
+export type ManagerFeature = (manager: ManagerParts, wake: () => void) => ManagerHooks;
 
 export interface GroupParts {
   readonly vault: KeyStore;

@@ -1,17 +1,9 @@
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
+import { assert } from '../../base/assert.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
-import { HostCertificates } from '../../features/https/manager/host-certificates.js';
-import { LeaderCertificates } from '../../features/https/manager/leader-certificates.js';
-import {
-  checkOwnCertificate,
-  listOwnSites,
-  listProxyCertificates,
-  type OwnSite,
-} from '../../features/https/manager/own-certificates.js';
-import { isProxy } from '../../features/https/model/http-routes.js';
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { labelRefusal } from '../../model/label-problems.js';
@@ -84,12 +76,10 @@ import {
   countAddresses,
   describeEncryption,
   findEncryptionWaits,
-  findManagedProxy,
   findStoredNetwork,
   type HistoryEntry,
   levelObstacles,
   ONLY_ROW,
-  planProxy,
   serviceProblem,
   subnetConflict,
   underlayBlocks,
@@ -100,6 +90,7 @@ import { parseMemberContext } from '../wire/member-context.js';
 import { LeaderTasks } from './leader-tasks.js';
 import { caBackend } from './manager-ca.js';
 import { dispatchBackend } from './manager-dispatch.js';
+import type { ManagerHooks } from './manager-feature.js';
 import type { ManagerGroup } from './manager-group.js';
 import { ManagerLock } from './manager-lock.js';
 import { StoreView } from './orchestrate-store.js';
@@ -135,8 +126,7 @@ export interface ManagerStats {
  * to the leader and resolve when they are committed and applied here.
  */
 export class Manager {
-  readonly certificates: HostCertificates;
-  readonly #leaderCertificates: LeaderCertificates;
+  readonly #features: readonly ManagerHooks[];
   readonly #group: ManagerGroup;
   readonly #dispatcher: Dispatcher;
   readonly #caServer: CaServer;
@@ -159,15 +149,15 @@ export class Manager {
   constructor(group: ManagerGroup, unlockKey: string | undefined) {
     this.#group = group;
     const { replica } = group;
+    const wake = () => this.#leaderTasks.wake();
+    this.#features = (group.options.features ?? []).map((open) => open(group, wake));
     this.#dispatcher = new Dispatcher({
-      ...dispatchBackend(group, () => this.#leaderId()),
+      ...dispatchBackend(group, () => this.#leaderId(), this.#features),
       onSessionEnd: (node) => this.#checkMember?.(node),
     });
     this.#caServer = new CaServer(caBackend(group));
-    this.#leaderTasks = new LeaderTasks(group);
+    this.#leaderTasks = new LeaderTasks(group, this.#features);
     this.#orchestrator = new LeaderOrchestrator(group);
-    this.certificates = new HostCertificates(group);
-    this.#leaderCertificates = new LeaderCertificates(group, this.certificates);
     this.#lock = new ManagerLock(group, unlockKey);
     group.serve(
       {
@@ -213,6 +203,13 @@ export class Manager {
 
   get identity(): NodeIdentity {
     return this.#group.identity;
+  }
+
+  /** Returns a feature's part of this manager, for the feature's routes and reports. */
+  feature<Hooks extends ManagerHooks>(type: new (...args: never[]) => Hooks): Hooks {
+    const found = this.#features.find((one): one is Hooks => one instanceof type);
+    assert(found !== undefined, 'the manager has the feature');
+    return found;
   }
 
   /** Sets the renewed certificate of this node. */
@@ -499,19 +496,16 @@ export class Manager {
 
   /** @throws SwarmError `SWARM_INVALID`, `SWARM_NAME_TAKEN`, … with swarmkit's messages. */
   async createService(spec: ServiceSpec, { encoded }: RegistryAuth): Promise<ServiceAnswer> {
-    checkOwnCertificate(this.#state, spec.labels, {}, this.#group.nowMs());
+    for (const feature of this.#features) feature.checkService?.(spec, {});
     const create: CommandBody = {
       kind: 'service_create',
       id: newId<ServiceId>(),
       spec,
       ...(encoded !== undefined && { registryAuth: encoded }),
     };
-    // The user's own proxy takes the place of Shoal's, which may have its ports.
-    const managed = isProxy(spec.labels) ? findManagedProxy(this.#state) : undefined;
-    const { id } = await this.#group.propose(
-      managed
-        ? { kind: 'transaction', commands: [{ kind: 'service_remove', id: managed.id }, create] }
-        : create,
+    const before = this.#features.flatMap((feature) => feature.beforeCreate?.(spec) ?? []);
+    const id = await this.#propose(
+      before.length > 0 ? { kind: 'transaction', commands: [...before, create] } : create,
     );
     return this.#answerFor(id);
   }
@@ -523,7 +517,7 @@ export class Manager {
     { spec, rollback, auth: { encoded }, authFrom }: ServiceUpdate,
   ): Promise<ServiceAnswer> {
     const { labels = {} } = this.service(id)?.spec ?? {};
-    if (!rollback) checkOwnCertificate(this.#state, spec.labels, labels, this.#group.nowMs());
+    if (!rollback) for (const feature of this.#features) feature.checkService?.(spec, labels);
     await this.#propose({
       kind: 'service_update',
       id: id as ServiceId,
@@ -586,23 +580,6 @@ export class Manager {
   isAllowed(nodeId: string, { placement }: ServiceSpec['task']): boolean {
     const node = this.#state.row('node', nodeId);
     return node !== undefined && satisfiesAll(node, placement?.constraints ?? []);
-  }
-
-  /** Returns the host names whose certificates come from users' secrets. */
-  ownSites(): OwnSite[] {
-    return listOwnSites(this.#state);
-  }
-
-  /** Returns the chain that the proxy has for each host name. */
-  proxyChains(): ReadonlyMap<string, { readonly chainPem: string }> {
-    return new Map(
-      listProxyCertificates(this.#state).map(({ id, chainPem }) => [id, { chainPem }]),
-    );
-  }
-
-  /** Returns what keeps the leader from creating or changing the HTTP proxy. */
-  proxyObstacle(): string | undefined {
-    return planProxy(this.#state, newId<ServiceId>()).obstacle;
   }
 
   pins(): ServicePins[] {
@@ -670,7 +647,7 @@ export class Manager {
     clearTimeout(this.#timer);
     for (const end of this.#unsubscribe) end();
     this.#leaderTasks.close();
-    this.#leaderCertificates.close();
+    for (const feature of this.#features) feature.close?.();
     this.#orchestrator.close();
     this.#dispatcher.close();
     await this.#lock.close();

@@ -9,7 +9,7 @@ export type {
   NodeObservation,
   Transaction,
 } from './core/command.js';
-export { isCommand } from './core/decide.js';
+export { decide, isCommand } from './core/decide.js';
 export { checkClusterSpec } from './core/decide-cluster.js';
 export {
   describeEncryption,
@@ -21,6 +21,7 @@ export { nodesWithoutIngress } from './core/decide-ingress.js';
 export { isKeyStepDue } from './core/decide-keys.js';
 export { findStoredNetwork } from './core/decide-network.js';
 export { isNewStatus } from './core/decide-task.js';
+export { clusterOf } from './core/decision.js';
 export type { HistoryEntry, HistoryObjectKind } from './core/history.js';
 export { checkManagerLevel, clusterLevel, levelObstacles, levelRefusal } from './core/level.js';
 export {
@@ -34,7 +35,6 @@ export {
   type StoreMachineConfig,
   type StoreMachineStats,
 } from './core/machine.js';
-export { findManagedProxy, planProxy } from './core/managed-proxy.js';
 export { shouldMoveIngress } from './core/move-ingress.js';
 export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';
 export { blocksOfNode, subnetConflict, underlayBlocks } from './core/routes.js';

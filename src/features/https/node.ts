@@ -1,6 +1,8 @@
 import type { NodeFeature } from '../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../agent/swarm/swarm-view.js';
 import { json, type Route } from '../../api/index.js';
+import type { Metrics } from '../../base/io/metrics.js';
+import { HttpsManager } from './manager.js';
 import { readRoutedPort } from './model/http-routes.js';
 import { NodeProxies } from './node/node-proxies.js';
 import { ProxyFiles } from './node/proxy-files.js';
@@ -8,6 +10,7 @@ import { ProxyFiles } from './node/proxy-files.js';
 export const httpsOnNode: NodeFeature = {
   open: ({ config, node, log }) => ({
     routes: certificateRoutes(node),
+    addMetrics: (metrics) => addCertificateMetrics(metrics, node),
     join(swarm) {
       const proxies = new NodeProxies({
         attachments: swarm.attachments,
@@ -33,27 +36,47 @@ export const httpsOnNode: NodeFeature = {
   removeFiles: (dataDir) => new ProxyFiles(dataDir).keep(new Set()),
 };
 
+/** Only managers have samples. */
+function addCertificateMetrics(metrics: Metrics, node: OwnNode): void {
+  const list = () => node.active?.manager?.feature(HttpsManager).certificates.list() ?? [];
+  for (const [bound, field, help] of [
+    ['start', 'notBeforeMs', 'Time from which the certificate of a host name is valid.'],
+    ['expiry', 'notAfterMs', 'Time at which the certificate of a host name expires.'],
+  ] as const)
+    metrics.add({
+      name: `shoal_host_certificate_${bound}_timestamp_seconds`,
+      help,
+      kind: 'gauge',
+      labelNames: ['host'],
+      read: () =>
+        list().flatMap(({ name: host, [field]: atMs }) =>
+          atMs === undefined ? [] : { labels: { host }, value: atMs / 1000 },
+        ),
+    });
+}
+
 /** Returns the routes of `shoal https`. */
 function certificateRoutes(node: OwnNode): Route[] {
+  const certificates = () => node.manager.feature(HttpsManager).certificates;
   return [
     {
       method: 'GET',
       path: '/shoal/v1/certificates',
       readsSwarm: true,
-      handle: () => json(node.manager.certificates.list()),
+      handle: () => json(certificates().list()),
     },
     {
       method: 'POST',
       path: '/shoal/v1/certificates/rotate',
       readsSwarm: true,
-      handle: async () => json({ names: await node.manager.certificates.rotate() }, 202),
+      handle: async () => json({ names: await certificates().rotate() }, 202),
     },
     {
       method: 'POST',
       path: '/shoal/v1/certificates/:name/renew',
       readsSwarm: true,
       handle: async (call) => {
-        await node.manager.certificates.request(call.param('name'));
+        await certificates().request(call.param('name'));
         return json({}, 202);
       },
     },

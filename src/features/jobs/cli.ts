@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
+import { resolveCommand } from '../../cli/command-tree.js';
 import { specError } from '../../cli/error.js';
 import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
 import { allComplete, lastError, poll } from '../../cli/stack/wait.js';
@@ -42,8 +43,8 @@ async function run(name: string, flags: RunFlags): Promise<void> {
   });
 }
 
-export function addJobRunCommand(service: Command): void {
-  service
+export function addJobRunCommand(program: Command): void {
+  resolveCommand(program, ['service']).command
     .command('run')
     .argument('<service>')
     .description('Run a scheduled job now')

@@ -12,6 +12,7 @@ import {
   loadedBy,
   loadIdentity,
   type Manager,
+  type ManagerFeature,
   ManagerSession,
   type NodeIdentity,
   type NodeRegistration,
@@ -20,6 +21,7 @@ import {
   savedBy,
 } from '../../../src/control/index.js';
 import type { AttachmentRequest } from '../../../src/control/wire/model.js';
+import { HttpsManager } from '../../../src/features/https/manager.js';
 import type { ClusterSpec, NetworkObject, NodeId } from '../../../src/model/swarm-model.js';
 import { REGISTRATION } from '../support.js';
 
@@ -232,6 +234,9 @@ export class World {
   }
 
   place(dataDir: string, port = 0) {
+    const features: ManagerFeature[] = [
+      (manager, wake) => new HttpsManager(manager, wake, 'none', this.#httpPort),
+    ];
     return {
       dataDir,
       listen: { address: HOST, port },
@@ -239,7 +244,7 @@ export class World {
       log: this.log,
       onFatal: (error: Error) => this.fatals.push(error),
       now: () => Date.now() + this.aheadMs,
-      acme: { port: this.#httpPort },
+      features,
     };
   }
 

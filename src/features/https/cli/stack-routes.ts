@@ -5,17 +5,24 @@ import type { Json, ServiceJson } from '../../../cli/client/docker-json.js';
 import type { SwarmApi } from '../../../cli/client/swarm-api.js';
 import type { Stack, StackService } from '../../../cli/compose/convert.js';
 import { specError } from '../../../cli/error.js';
+import type { DeployStep } from '../../../cli/stack/step.js';
 import { poll, type WaitOptions } from '../../../cli/stack/wait.js';
 import { readLabel } from '../../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
-import { findInStack, isProxy, listCertificateSecrets } from '../model/http-routes.js';
+import { findInStack, isManagedProxy, isProxy, listCertificateSecrets } from '../model/http-routes.js';
 import { describeOpenRoutes, describeRoute, urlOf } from './routes.js';
 
 const labelsOf = (spec: Json) => (spec['Labels'] ?? {}) as Labels;
 
-export const hasProxy = ({ services }: Stack) =>
-  services.some(({ spec }) => isProxy(labelsOf(spec)));
+export const routesStep: DeployStep = {
+  replaces: ({ services }, { Spec }) =>
+    isManagedProxy(Spec.Labels ?? {}) && services.some(({ spec }) => isProxy(labelsOf(spec))),
+  planClaims: planRoutes,
+  withSecrets: withCertificateVersions,
+  listSecrets: listCertificateNames,
+  wait: waitForRoutes,
+};
 
 function listRoutes(labels: Labels = {}): string[] {
   const path = readLabel('shoal.http.path', labels);
@@ -27,11 +34,6 @@ const indexRoutes = (services: readonly ServiceJson[]) =>
     services.flatMap(({ Spec }) => listRoutes(Spec.Labels).map((route) => [route, Spec.Name])),
   );
 
-/**
- * Returns a function that reserves the routes of a service, and returns the services that must release them first.
- *
- * @param others The deployment leaves these services as they are.
- */
 export function planRoutes(others: readonly ServiceJson[], updated: readonly ServiceJson[]) {
   const [final, present] = [indexRoutes(others), indexRoutes(updated)];
   return ({ name, where, spec }: StackService): string[] =>
@@ -71,7 +73,7 @@ export function listCertificateNames(spec: Json): string[] {
 }
 
 /** Waits until the names of the stack are served as their labels ask. @throws CliError after the timeout. */
-export async function waitForRoutes(
+async function waitForRoutes(
   api: SwarmApi,
   stack: Stack,
   options: WaitOptions,

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { compareNames } from '../../../base/compare-names.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
-import type { ManagerGroup } from '../../../control/manager/manager-group.js';
+import type { ManagerParts } from '../../../control/index.js';
 import { clusterLevel, ONLY_ROW, type StoreChange } from '../../../control/store/index.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import {
@@ -32,10 +32,12 @@ const concernsSites = (change: StoreChange) =>
 
 /** What a manager's store says about the certificates of host names. No method returns a key to a user. */
 export class HostCertificates {
-  readonly #group: ManagerGroup;
+  readonly #group: ManagerParts;
+  readonly #directory: string;
   #derived: { readonly sites: readonly HttpSite[]; readonly names: readonly string[] } | undefined;
 
-  constructor(group: ManagerGroup) {
+  constructor(group: ManagerParts, directory: string) {
+    this.#directory = directory;
     this.#group = group;
     group.replica.watch((changes) => {
       if (changes.some(concernsSites)) this.#derived = undefined;
@@ -91,11 +93,11 @@ export class HostCertificates {
   }
 
   view(): IssuanceView {
-    const { replica, cluster, options } = this.#group;
+    const { replica, cluster } = this.#group;
     const { state } = replica;
     const settings = readAcmeSettings(
       cluster.spec.labels,
-      options.acme?.directory ?? 'none',
+      this.#directory,
       (name) => {
         const secret = state.row('secret', state.secretByName(name) ?? '');
         return secret && Buffer.from(secret.data, 'base64').toString();

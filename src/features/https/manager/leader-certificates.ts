@@ -1,5 +1,5 @@
 import { createSigningRequest } from '../../../control/identity/index.js';
-import type { ManagerGroup } from '../../../control/manager/manager-group.js';
+import type { ManagerParts } from '../../../control/index.js';
 import { RaftError } from '../../../control/raft/index.js';
 import type { CommandBody } from '../../../control/store/index.js';
 import { loadIssuance } from '../acme/index.js';
@@ -14,15 +14,17 @@ const SLEEP_MS_MAX = 86_400_000;
 
 /** Orders certificates while this manager is the leader and a name needs one. The next leader continues from the store. */
 export class LeaderCertificates {
-  readonly #group: ManagerGroup;
+  readonly #group: ManagerParts;
   readonly #certificates: HostCertificates;
+  readonly #port: number;
   readonly #unsubscribe: readonly (() => void)[];
   #run: { readonly term: number; readonly abort: AbortController } | undefined;
   #wake: (() => void) | undefined;
   #soon: NodeJS.Timeout | undefined;
   #closed = false;
 
-  constructor(group: ManagerGroup, certificates: HostCertificates) {
+  constructor(group: ManagerParts, certificates: HostCertificates, port: number) {
+    this.#port = port;
     this.#group = group;
     this.#certificates = certificates;
     const { replica } = group;
@@ -102,7 +104,7 @@ export class LeaderCertificates {
     return openIssuance({
       log: group.log,
       signal,
-      port: group.options.acme?.port ?? 80,
+      port: this.#port,
       view: () => this.#certificates.view(),
       isProxyReady: () => this.#certificates.isProxyReady(),
       wallMs: () => group.nowMs(),

@@ -1,19 +1,19 @@
 import { newId } from '../../../base/io/ids.js';
-import type { ManagerGroup } from '../../../control/manager/manager-group.js';
+import type { ManagerParts } from '../../../control/index.js';
 import {
   attachProxies,
   type CommandBody,
   clusterLevel,
-  planProxy,
   type StoreChange,
 } from '../../../control/store/index.js';
 import { isHostImage } from '../../../model/host-image.js';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
 import type { ServiceId } from '../../../model/swarm-model.js';
+import { planProxy } from '../core/managed-proxy.js';
 import { HTTP_LEVEL, isProxyTask } from '../model/http-routes.js';
 
 /** Returns whether the change may give the leader work for the HTTP proxy at once. */
-export function concernsProxy({ table, before, after }: StoreChange): boolean {
+function concernsProxy({ table, before, after }: StoreChange): boolean {
   if (table === 'task') return isProxyTask((after ?? before) as TaskObject);
   return table === 'cluster' || (table === 'service' && [before, after].some(hasHttpLabel));
 }
@@ -25,7 +25,7 @@ function hasHttpLabel(row: unknown): boolean {
 
 /** This task of the leader keeps the service of the HTTP proxy, and its attachments to the networks of the routes. */
 export class ProxyReconciler {
-  readonly #group: ManagerGroup;
+  readonly #group: ManagerParts;
   #settledVersion = 0;
   /** No service has had a label for HTTP since a pass that found nothing to do. */
   #isUnused = false;
@@ -34,14 +34,16 @@ export class ProxyReconciler {
   #pin: { readonly image: string; pinned?: string } | undefined;
 
   /** @param wake Asks for another call of `settle`. */
-  constructor(group: ManagerGroup, wake: () => void) {
+  constructor(group: ManagerParts, wake: () => void) {
     this.#group = group;
     this.#wake = wake;
   }
 
   /** Every manager notes all changes, because it may become the leader. */
   note(changes: readonly StoreChange[]): void {
-    this.#isUnused &&= !changes.some(concernsProxy);
+    if (!changes.some(concernsProxy)) return;
+    this.#isUnused = false;
+    this.#wake();
   }
 
   async settle(): Promise<void> {

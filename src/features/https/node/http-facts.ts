@@ -7,6 +7,7 @@ import {
 } from '../../../tools/health/problems/index.js';
 import { ListenWatch } from '../../../tools/health/problems/node/listen-watch.js';
 import { evaluatePolicy, readPolicy } from '../../policy/index.js';
+import { HttpsManager } from '../manager.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
 import {
   type HttpRoute,
@@ -53,6 +54,9 @@ function reportProxies(proxies: NodeProxies, { assignments, tasks }: SwarmView<'
   return all.length === 0 ? {} : { httpProxies: all.slice(0, LISTED_MAX) };
 }
 
+export const gatherCertificates = ({ manager }: SwarmView) =>
+  manager?.feature(HttpsManager).certificates.list();
+
 /** Returns `undefined` on a worker, and in a swarm without routes. */
 export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | undefined {
   if (manager === undefined) return undefined;
@@ -60,8 +64,9 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
   // The assignments may be a moment behind the store.
   const routed = toRoutedServices(manager.services());
   if (routed.length === 0) return undefined;
-  const sites = listServedSites(routed, manager.proxyChains());
-  const faults = new Map(manager.ownSites().map((one) => [one.host, 'fault' in one && one.fault]));
+  const https = manager.feature(HttpsManager);
+  const sites = listServedSites(routed, https.proxyChains());
+  const faults = new Map(https.ownSites().map((one) => [one.host, 'fault' in one && one.fault]));
   const labelsOf = new Map([...services, ...routed].map(({ name, labels }) => [name, labels]));
   const proxies = services.filter(({ labels }) => isProxy(labels)).map(({ name }) => name);
   const findDenied = ({ serviceName, networkId, port }: HttpRoute) => {
@@ -108,5 +113,5 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
     };
   });
   routes.sort((a, b) => `${a.host}${a.path}`.localeCompare(`${b.host}${b.path}`, 'en'));
-  return { routes, digest: digestSites(sites), obstacle: manager.proxyObstacle() };
+  return { routes, digest: digestSites(sites), obstacle: https.proxyObstacle() };
 }

@@ -6,7 +6,7 @@ import type { StackBuild } from '../../../cli/compose/build.js';
 import type { Stack, StackService } from '../../../cli/compose/convert.js';
 import type { Variables } from '../../../cli/compose/interpolate.js';
 import { about, specError } from '../../../cli/error.js';
-import type { PlannedService } from '../../../cli/stack/check.js';
+import type { PlannedService } from '../../../cli/stack/step.js';
 import { withLabel } from '../../../cli/stack/update.js';
 import { isHostImage } from '../../../model/host-image.js';
 import { BUILT_HOST, formatBuiltImage, isBuiltImage, toComponent } from '../../../model/images.js';

@@ -5,7 +5,7 @@ import type { CommandBody } from '../../../../src/control/store/core/command.js'
 import { attachProxies } from '../../../../src/control/store/core/decide-http.js';
 import { clusterOf } from '../../../../src/control/store/core/decision.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import { findManagedProxy, planProxy } from '../../../../src/control/store/core/managed-proxy.js';
+import { findManagedProxy, planProxy } from '../../../../src/features/https/core/managed-proxy.js';
 import { ProxyReconciler } from '../../../../src/features/https/manager/proxy-reconciler.js';
 import { taskIdOfRouteKey } from '../../../../src/features/https/model/http-routes.js';
 import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.js';

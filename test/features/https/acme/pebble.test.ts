@@ -6,6 +6,7 @@ import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { HttpsManager } from '../../../../src/features/https/manager.js';
 import { SUPPORTED_LEVEL } from '../../../../src/model/feature-level.js';
 import type { Labels } from '../../../../src/model/swarm-model.js';
 import { until as poll, World } from '../../../control/manager/managers.js';
@@ -90,7 +91,7 @@ class Bed {
   }
 
   status(name: string) {
-    return this.manager.certificates.list().find((one) => one.name === name);
+    return this.manager.feature(HttpsManager).certificates.list().find((one) => one.name === name);
   }
 
   assigned(name: string) {
@@ -151,7 +152,7 @@ t.test(
       const { manager } = bed;
       const visible = [
         world.lines,
-        manager.certificates.list(),
+        manager.feature(HttpsManager).certificates.list(),
         manager.history(),
         manager.secrets(),
       ];
@@ -200,7 +201,7 @@ t.test(
       };
       await bed.deploy('shop.test,blocked.test,missing.test');
       await fails('shop.test', /no issuer/);
-      await t.rejects(bed.manager.certificates.request('shop.test'), /no issuer/);
+      await t.rejects(bed.manager.feature(HttpsManager).certificates.request('shop.test'), /no issuer/);
       await bed.setLabels({ 'shoal.acme.directory': staging.directory });
       await fails('shop.test', /self.signed certificate/);
       await bed.setLabels(staging.labels);
@@ -212,17 +213,17 @@ t.test(
       await fails('blocked.test', /^rejectedIdentifier/);
       t.equal(bed.status('missing.test')?.unreached?.verdict, 'unresolved');
       t.equal(staging.count().orders, 1);
-      await bed.manager.certificates.request('missing.test');
+      await bed.manager.feature(HttpsManager).certificates.request('missing.test');
       await fails('missing.test', /^(dns|connection).*missing\.test/);
 
       await bed.setLabels({ 'shoal.acme.email': 'ops@shop.test' });
-      await bed.manager.certificates.request('shop.test');
+      await bed.manager.feature(HttpsManager).certificates.request('shop.test');
       const renewed = await bed.untilNew('shop.test', first);
       t.not(renewed.keyPem, first.keyPem);
       t.match(staging.count(), { accounts: 1, certificates: 2 });
       const thumbprint = () => bed.proxy.session.assignments()?.cluster.acmeThumbprint;
       const before = thumbprint();
-      await bed.manager.certificates.rotate();
+      await bed.manager.feature(HttpsManager).certificates.rotate();
       const second = await bed.untilNew('shop.test', renewed);
       t.not(thumbprint(), before);
       t.match(staging.count(), { accounts: 2, certificates: 3 });

@@ -3,7 +3,7 @@ import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.j
 import { countTasks } from '../../../../api/index.js';
 import { entryOf } from '../../../../base/collections.js';
 import type { NodeEntry } from '../../../../control/index.js';
-import { gatherHttp } from '../../../../features/https/node/http-facts.js';
+import { gatherCertificates, gatherHttp } from '../../../../features/https/node/http-facts.js';
 import { checkPolicies, findUnprotected } from '../../../../features/policy/node/flow-report.js';
 import type { GossipMember } from '../../../../gossip/index.js';
 import { listVolumesAtRisk } from '../../../../model/pins.js';
@@ -119,7 +119,7 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     unprotected: findUnprotected(swarm),
     policyFlaws: checkPolicies(swarm),
     addressUse: manager && listAddressUse(manager),
-    certificates: manager?.certificates.list(),
+    certificates: gatherCertificates(swarm),
     hasEncryption: swarm.assignments.networks.some((one) => one.isSealed || one.encryptionPhase),
     taskFailures: history.taskFailures,
     recordedFromMs: history.recordedFromMs,

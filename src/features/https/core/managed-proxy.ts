@@ -8,17 +8,19 @@ import {
   PROXY_PORTS,
   readRoutes,
   toRoutedServices,
-} from '../../../features/https/model/http-routes.js';
+} from '../model/http-routes.js';
+import {
+  type CommandBody,
+  clusterLevel,
+  clusterOf,
+  decide,
+  type ReadonlyState,
+} from '../../../control/store/index.js';
 import { hasRuntime } from '../../../model/host-image.js';
 import { readLabel } from '../../../model/labels.js';
 import type { ServiceObject, ServiceSpec } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { ServiceId } from '../../../model/swarm-model.js';
-import type { CommandBody } from './command.js';
-import { decide } from './decide.js';
-import { clusterOf } from './decision.js';
-import { clusterLevel } from './level.js';
-import type { ReadonlyState } from './state.js';
 
 const DEFAULT_IMAGE = 'caddy:2.11';
 

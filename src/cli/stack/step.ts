@@ -1,0 +1,43 @@
+import type { AgentClient } from '../client/agent-client.js';
+import type { Json, ServiceJson } from '../client/docker-json.js';
+import type { SwarmApi } from '../client/swarm-api.js';
+import type { Stack, StackService } from '../compose/convert.js';
+import type { Variables } from '../compose/interpolate.js';
+import type { WaitOptions } from './wait.js';
+
+export interface PlannedService extends StackService {
+  readonly present: ServiceJson | undefined;
+  /** Services to deploy first: dependencies, and those that release a port or a host name which this one takes. */
+  readonly after: readonly string[];
+}
+
+export interface DeployPreparation {
+  readonly client: AgentClient;
+  readonly flags: { readonly pushImages?: boolean; readonly quiet?: boolean };
+  readonly variablesOf: (where: string) => Variables;
+  /** Checks the whole stack against the swarm. The deployment checks it again, because a step can take long. */
+  check(): Promise<readonly PlannedService[]>;
+}
+
+/** What a feature adds to `shoal stack deploy`, in the order of the calls. `features/cli.ts` lists the steps. */
+export interface DeployStep {
+  /** Returns the stack to deploy. Must not change any service. */
+  prepare?(stack: Stack, preparation: DeployPreparation): Promise<Stack>;
+  /** Returns whether the managers remove another stack's service when they get this stack. */
+  replaces?(stack: Stack, present: ServiceJson): boolean;
+  /**
+   * Returns a function that reserves what only one service can have, and returns the services that must release it first.
+   *
+   * @param others The deployment leaves these services as they are.
+   */
+  planClaims?(
+    others: readonly ServiceJson[],
+    updated: readonly ServiceJson[],
+  ): (service: StackService) => readonly string[];
+  /** Lets a spec's labels name the present versions of the stack's secrets. */
+  withSecrets?(spec: Json, secrets: ReadonlyMap<string, { readonly name: string }>): Json;
+  /** Returns the secrets that a spec's labels may name. Old versions of these stay. */
+  listSecrets?(spec: Json): readonly string[];
+  /** Runs with `--wait`, after the services have converged. */
+  wait?(api: SwarmApi, stack: Stack, options: WaitOptions): Promise<void>;
+}

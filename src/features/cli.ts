@@ -1,0 +1,19 @@
+/** What the features add to the `shoal` command. Each module is loaded only when it is needed. */
+import type { CommandModules } from '../cli/command-tree.js';
+import type { DeployStep } from '../cli/stack/step.js';
+
+export const FEATURE_COMMANDS: CommandModules = {
+  https: async () => (await import('./https/cli/command.js')).addHttpsCommands,
+  image: async () => (await import('./images/cli/command.js')).addImageCommands,
+  volume: async () => (await import('./volumes/cli/command.js')).addVolumeCommands,
+  service: async () => (await import('./jobs/cli.js')).addJobRunCommand,
+  address: async () => (await import('./floating/cli.js')).addAddressCommands,
+  policy: async () => (await import('./policy/cli/command.js')).addPolicyCommands,
+};
+
+const DEPLOY_STEPS: readonly (() => Promise<DeployStep>)[] = [
+  async () => (await import('./https/cli/stack-routes.js')).routesStep,
+  async () => (await import('./images/cli/stack-step.js')).buildsStep,
+];
+
+export const loadDeploySteps = () => Promise.all(DEPLOY_STEPS.map((load) => load()));

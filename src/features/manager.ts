@@ -1,0 +1,5 @@
+import type { ManagerFeature } from '../control/index.js';
+import { httpsOnManager } from './https/manager.js';
+
+/** The features of every manager, in the order in which their hooks run. */
+export const MANAGER_FEATURES: readonly ManagerFeature[] = [httpsOnManager];
