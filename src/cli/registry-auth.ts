@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import * as z from 'zod';
-import { familiarImageName } from '../base/image-name.js';
 import { parseJson } from '../base/json.js';
 import { isHostImage } from '../model/host-image.js';
+import { familiarImageName } from '../model/image-name.js';
 import { dockerFolder } from './client/docker-context.js';
 import { readText } from './compose/read-text.js';
 import { CliError, specError } from './error.js';

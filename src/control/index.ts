@@ -30,7 +30,12 @@ export {
   savedBy,
 } from './manager/manager-disk.js';
 export type { ManagerHooks } from './manager/manager-feature.js';
-export type { ManagerFeature, ManagerOptions, ManagerParts, RaftReport } from './manager/manager-group.js';
+export type {
+  ManagerFeature,
+  ManagerOptions,
+  ManagerParts,
+  RaftReport,
+} from './manager/manager-group.js';
 export {
   createManager,
   joinManagers,

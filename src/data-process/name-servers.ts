@@ -4,7 +4,6 @@ import { currentIdentityOf } from '../agent/host/namespaces.js';
 import { addCounts } from '../base/collections.js';
 import { errorMessage } from '../base/error.js';
 import type { Logger } from '../base/logger.js';
-import { SECOND_NAME_SERVER_ADDRESS } from '../base/resolv-conf.js';
 import {
   type InheritedSockets,
   openTcpListenerInNetns,
@@ -18,6 +17,7 @@ import {
   parseUpstreams,
   usableUpstreams,
 } from '../dataplane/names/index.js';
+import { SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.js';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
 
 const DNS_PORT = 53;

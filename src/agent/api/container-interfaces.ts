@@ -4,13 +4,13 @@ import { createServer } from 'node:net';
 import { type ApiBackend, ApiError, attachRefusal, type LocalAttachment } from '../../api/index.js';
 import { errorMessage } from '../../base/error.js';
 import { withoutPrefix } from '../../base/ip-address.js';
+import { parseUpstreams, usableUpstreams } from '../../dataplane/names/index.js';
+import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../model/network-sysctls.js';
 import {
   NAME_SERVER_ADDRESS,
   overlayResolvConf,
   withSecondNameServer,
-} from '../../base/resolv-conf.js';
-import { parseUpstreams, usableUpstreams } from '../../dataplane/names/index.js';
-import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../model/network-sysctls.js';
+} from '../../model/resolv-conf.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import {
   SHORT_ID_CHARS,

@@ -3,7 +3,6 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AttachRequest, DetachRequest, LocalAttachment } from '../../api/index.js';
 import { oncePerTick } from '../../base/io/once-per-tick.js';
 import type { Throttle } from '../../base/io/throttle.js';
-import { NAME_SERVER_ADDRESS } from '../../base/resolv-conf.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import { DataClient } from '../../data-process/client.js';
 import { ingressDriverKind } from '../../data-process/ingress-driver.js';
@@ -20,6 +19,7 @@ import {
 import { Gossip } from '../../gossip/index.js';
 import { readCheck } from '../../model/check-labels.js';
 import { readLabel } from '../../model/labels.js';
+import { NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import { isRoutableIpv6 } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';

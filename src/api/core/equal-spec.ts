@@ -1,4 +1,4 @@
-import { familiarImageName } from '../../base/image-name.js';
+import { familiarImageName } from '../../model/image-name.js';
 import { RESTART_DELAY_MS } from '../../model/restart-delay.js';
 import type {
   ConfigReference,

@@ -1,4 +1,4 @@
-import { familiarImageName } from '../../base/image-name.js';
+import { familiarImageName } from '../../model/image-name.js';
 import { specError } from '../error.js';
 import { type BlobSource, sourceOf } from './blob-source.js';
 import type { Budget } from './budget.js';

@@ -12,7 +12,7 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { overlayResolvConf } from '../../base/resolv-conf.js';
+import { overlayResolvConf } from '../../model/resolv-conf.js';
 
 /**
  * Prepares the new namespaces, reports `ready` on file descriptor 3, waits there until the networks are attached, and

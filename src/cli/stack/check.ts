@@ -30,7 +30,12 @@ interface Plan {
  *
  * @throws CliError CLI_SPEC for what the managers would refuse.
  */
-export async function planStack(api: SwarmApi, stack: Stack, prune: boolean, steps: readonly DeployStep[]): Promise<Plan> {
+export async function planStack(
+  api: SwarmApi,
+  stack: Stack,
+  prune: boolean,
+  steps: readonly DeployStep[],
+): Promise<Plan> {
   if (prune && stack.services.length === 0)
     throw specError(
       'services',

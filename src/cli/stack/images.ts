@@ -1,7 +1,7 @@
-import { familiarImageName, splitRegistry } from '../../base/image-name.js';
 import { timeoutSignal } from '../../base/io/timeout-signal.js';
 import { WorkSlots } from '../../base/io/work-slots.js';
 import { isHostImage } from '../../model/host-image.js';
+import { familiarImageName, splitRegistry } from '../../model/image-name.js';
 import { isBuiltImage, PIN_MS_MAX } from '../../model/images.js';
 import {
   containerOf,

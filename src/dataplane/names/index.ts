@@ -1,6 +1,6 @@
 /** The resolver that tasks see at 127.0.0.11: names of their networks, and the host's upstreams. */
 
-export { NAME_SERVER_ADDRESS } from '../../base/resolv-conf.js';
+export { NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
 export { NameDirectory, NameView } from './core/name-directory.js';
 export { type NameEntry, NameIndex, type Names, type NameTable } from './core/name-table.js';
 export type { NamedEndpoint, NamedService } from './core/service-names.js';

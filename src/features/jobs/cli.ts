@@ -44,8 +44,8 @@ async function run(name: string, flags: RunFlags): Promise<void> {
 }
 
 export function addJobRunCommand(program: Command): void {
-  resolveCommand(program, ['service']).command
-    .command('run')
+  resolveCommand(program, ['service'])
+    .command.command('run')
     .argument('<service>')
     .description('Run a scheduled job now')
     .option('-d, --detach', 'do not wait for the end of the run')

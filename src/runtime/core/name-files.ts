@@ -1,5 +1,5 @@
 /** The contents of `/etc/hosts` and `/etc/resolv.conf`, for every runtime. */
-import { NAME_SERVER_ADDRESS, resolverOptions, searchLines } from '../../base/resolv-conf.js';
+import { NAME_SERVER_ADDRESS, resolverOptions, searchLines } from '../../model/resolv-conf.js';
 import type { ContainerSpec } from '../../model/service-model.js';
 import type { RuntimeTask } from './runtime.js';
 import { rejected } from './runtime-error.js';

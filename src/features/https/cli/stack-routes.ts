@@ -10,7 +10,12 @@ import { poll, type WaitOptions } from '../../../cli/stack/wait.js';
 import { readLabel } from '../../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
-import { findInStack, isManagedProxy, isProxy, listCertificateSecrets } from '../model/http-routes.js';
+import {
+  findInStack,
+  isManagedProxy,
+  isProxy,
+  listCertificateSecrets,
+} from '../model/http-routes.js';
 import { describeOpenRoutes, describeRoute, urlOf } from './routes.js';
 
 const labelsOf = (spec: Json) => (spec['Labels'] ?? {}) as Labels;
@@ -73,11 +78,7 @@ export function listCertificateNames(spec: Json): string[] {
 }
 
 /** Waits until the names of the stack are served as their labels ask. @throws CliError after the timeout. */
-async function waitForRoutes(
-  api: SwarmApi,
-  stack: Stack,
-  options: WaitOptions,
-): Promise<void> {
+async function waitForRoutes(api: SwarmApi, stack: Stack, options: WaitOptions): Promise<void> {
   const names = new Set(
     stack.services.flatMap(({ name, spec }) => {
       const { Replicated } = spec['Mode'] as { Replicated?: { Replicas?: number } };

@@ -1,15 +1,6 @@
 /** This file decides when the leader creates, changes or removes the service `shoal-http` (ADR 58). */
 
 import {
-  HTTP_LEVEL,
-  isManagedProxy,
-  isProxy,
-  MANAGED_PROXY_NAME,
-  PROXY_PORTS,
-  readRoutes,
-  toRoutedServices,
-} from '../model/http-routes.js';
-import {
   type CommandBody,
   clusterLevel,
   clusterOf,
@@ -21,6 +12,15 @@ import { readLabel } from '../../../model/labels.js';
 import type { ServiceObject, ServiceSpec } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { ServiceId } from '../../../model/swarm-model.js';
+import {
+  HTTP_LEVEL,
+  isManagedProxy,
+  isProxy,
+  MANAGED_PROXY_NAME,
+  PROXY_PORTS,
+  readRoutes,
+  toRoutedServices,
+} from '../model/http-routes.js';
 
 const DEFAULT_IMAGE = 'caddy:2.11';
 

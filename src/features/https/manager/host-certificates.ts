@@ -95,14 +95,10 @@ export class HostCertificates {
   view(): IssuanceView {
     const { replica, cluster } = this.#group;
     const { state } = replica;
-    const settings = readAcmeSettings(
-      cluster.spec.labels,
-      this.#directory,
-      (name) => {
-        const secret = state.row('secret', state.secretByName(name) ?? '');
-        return secret && Buffer.from(secret.data, 'base64').toString();
-      },
-    );
+    const settings = readAcmeSettings(cluster.spec.labels, this.#directory, (name) => {
+      const secret = state.row('secret', state.secretByName(name) ?? '');
+      return secret && Buffer.from(secret.data, 'base64').toString();
+    });
     return {
       settings,
       settingsId: createHash('sha256').update(JSON.stringify(settings)).digest('hex').slice(0, 16),

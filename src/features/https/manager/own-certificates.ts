@@ -1,7 +1,7 @@
 /** This file finds the certificates that the label `shoal.http.certificate` names in secrets. */
 
-import type { ReadonlyState, SecretRow } from '../../../control/store/index.js';
 import type { AssignedCertificate } from '../../../control/index.js';
+import type { ReadonlyState, SecretRow } from '../../../control/store/index.js';
 import { readLabel } from '../../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';

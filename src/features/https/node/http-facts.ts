@@ -7,8 +7,8 @@ import {
 } from '../../../tools/health/problems/index.js';
 import { ListenWatch } from '../../../tools/health/problems/node/listen-watch.js';
 import { evaluatePolicy, readPolicy } from '../../policy/index.js';
-import { HttpsManager } from '../manager.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
+import { HttpsManager } from '../manager.js';
 import {
   type HttpRoute,
   isProxy,

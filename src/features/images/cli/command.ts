@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
-import { shortImageName } from '../../../base/image-name.js';
 import { readPlatform } from '../../../cli/compose/build.js';
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
+import { shortImageName } from '../../../model/image-name.js';
 import { formatBuiltImage } from '../../../model/images.js';
 import { choosePlatform, countPlatforms } from '../core/platform.js';
 import { platformOf } from './local-engine.js';

@@ -1,5 +1,4 @@
 import { errorMessage } from '../../../base/error.js';
-import { shortImageName } from '../../../base/image-name.js';
 import { containerOf, type Json, withContainer } from '../../../cli/client/docker-json.js';
 import type { SwarmApi } from '../../../cli/client/swarm-api.js';
 import type { StackBuild } from '../../../cli/compose/build.js';
@@ -9,6 +8,7 @@ import { about, specError } from '../../../cli/error.js';
 import type { PlannedService } from '../../../cli/stack/step.js';
 import { withLabel } from '../../../cli/stack/update.js';
 import { isHostImage } from '../../../model/host-image.js';
+import { shortImageName } from '../../../model/image-name.js';
 import { BUILT_HOST, formatBuiltImage, isBuiltImage, toComponent } from '../../../model/images.js';
 import { choosePlatform, countPlatforms, withoutVariant } from '../core/platform.js';
 import { buildImage, checkPaths, secretArguments } from './build.js';

@@ -1,8 +1,8 @@
 /** This file resolves a tag to its registry's digest, with any engine. */
 import { ApiError, json, type Route } from '../../../api/index.js';
-import { familiarImageName } from '../../../base/image-name.js';
 import { timeoutSignal } from '../../../base/io/timeout-signal.js';
 import { isHostImage } from '../../../model/host-image.js';
+import { familiarImageName } from '../../../model/image-name.js';
 import { isBuiltImage, PIN_MS_MAX } from '../../../model/images.js';
 import { EngineError, type EngineImages, type ImageDistribution } from '../../../runtime/index.js';
 

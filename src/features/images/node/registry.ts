@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { rootCertificates } from 'node:tls';
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
-import { splitRegistry } from '../../../base/image-name.js';
 import { describeError, type FetchedText, fetchText } from '../../../base/io/fetch-text.js';
 import { parseJson } from '../../../base/json.js';
+import { splitRegistry } from '../../../model/image-name.js';
 import { type ImageDistribution, imageParts, type RegistryConfig } from '../../../runtime/index.js';
 import {
   CHAIN_BYTES_MAX,

@@ -1,10 +1,10 @@
-import { NAME_SERVER_ADDRESS, resolverOptions } from '../../../base/resolv-conf.js';
 import {
   isInterfaceSysctl,
   isNetworkSysctl,
   type Sysctls,
   UNPRIVILEGED_SYSCTLS,
 } from '../../../model/network-sysctls.js';
+import { NAME_SERVER_ADDRESS, resolverOptions } from '../../../model/resolv-conf.js';
 import type {
   ContainerSpec,
   HealthConfig,

@@ -1,5 +1,5 @@
-import { SECOND_NAME_SERVER_ADDRESS } from '../../../base/resolv-conf.js';
 import { isNetworkSysctl, type Sysctls } from '../../../model/network-sysctls.js';
+import { SECOND_NAME_SERVER_ADDRESS } from '../../../model/resolv-conf.js';
 import { fileJson, SANDBOX_LABEL, type TaskFile } from './container-json.js';
 
 type Json = Readonly<Record<string, unknown>>;

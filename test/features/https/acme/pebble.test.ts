@@ -91,7 +91,10 @@ class Bed {
   }
 
   status(name: string) {
-    return this.manager.feature(HttpsManager).certificates.list().find((one) => one.name === name);
+    return this.manager
+      .feature(HttpsManager)
+      .certificates.list()
+      .find((one) => one.name === name);
   }
 
   assigned(name: string) {
@@ -201,7 +204,10 @@ t.test(
       };
       await bed.deploy('shop.test,blocked.test,missing.test');
       await fails('shop.test', /no issuer/);
-      await t.rejects(bed.manager.feature(HttpsManager).certificates.request('shop.test'), /no issuer/);
+      await t.rejects(
+        bed.manager.feature(HttpsManager).certificates.request('shop.test'),
+        /no issuer/,
+      );
       await bed.setLabels({ 'shoal.acme.directory': staging.directory });
       await fails('shop.test', /self.signed certificate/);
       await bed.setLabels(staging.labels);

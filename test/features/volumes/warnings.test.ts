@@ -1,7 +1,7 @@
 import t from 'tap';
-import { listWarnings } from '../../../../src/features/volumes/core/warnings.js';
-import type { ServiceSpec } from '../../../../src/model/service-model.js';
-import { serviceSpec } from '../../../control/store/core/commands.js';
+import { listWarnings } from '../../../src/features/volumes/core/warnings.js';
+import type { ServiceSpec } from '../../../src/model/service-model.js';
+import { serviceSpec } from '../../control/store/core/commands.js';
 
 const PINNED = { 'shoal.volumes': 'pinned' };
 const DATA = { type: 'volume', source: 'data', target: '/d' } as const;
