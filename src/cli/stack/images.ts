@@ -12,7 +12,7 @@ import {
 } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import { CliError } from '../error.js';
-import type { PlannedService } from './check.js';
+import type { PlannedService } from './step.js';
 
 /** These modes say when the registry is asked for the digest of an image. */
 export const RESOLVE_MODES = ['always', 'changed', 'never'] as const;

@@ -6,7 +6,7 @@ import {
 } from '../../model/import-pin.js';
 import { type Json, type ServiceJson, withContainer } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
-import type { PlannedService } from './check.js';
+import type { PlannedService } from './step.js';
 import { findFinalFailure } from './wait.js';
 
 /** Label of a job that runs once: the hash of the spec that it was deployed with. */

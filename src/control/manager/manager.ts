@@ -504,7 +504,7 @@ export class Manager {
       ...(encoded !== undefined && { registryAuth: encoded }),
     };
     const before = this.#features.flatMap((feature) => feature.beforeCreate?.(spec) ?? []);
-    const id = await this.#propose(
+    const { id } = await this.#group.propose(
       before.length > 0 ? { kind: 'transaction', commands: [...before, create] } : create,
     );
     return this.#answerFor(id);
