@@ -7,7 +7,12 @@ import { makeProgram } from '../src/cli/program.js';
 
 const root = packageRoot();
 const read = (path: string) => readFileSync(join(root, path), 'utf8');
-const pages = ['.', 'bench', 'docs', 'docs/adr']
+const homes = ['src/features', 'src/tools'].flatMap((parent) =>
+  readdirSync(join(root, parent), { withFileTypes: true })
+    .filter((entry) => entry.isDirectory())
+    .map(({ name }) => join(parent, name)),
+);
+const pages = ['.', 'bench', 'docs', 'docs/adr', ...homes]
   .flatMap((folder) => readdirSync(join(root, folder)).map((name) => join(folder, name)))
   .filter((path) => path.endsWith('.md'))
   .map((path) => {

@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, posix, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
@@ -57,7 +57,7 @@ const isExtension = (path: string) => /^src\/(features|tools)\//.test(path);
 function locationOf(path: string): Location {
   const inside = path.replace(/^src\//, '');
   if (isExtension(path)) {
-    const [, layer = 'root'] = /\/(wire|core)\//.exec(path) ?? [];
+    const [, layer = 'root'] = /\/(wire|core)\//.exec(path.replace('/model/', '/core/')) ?? [];
     return { subsystem: '', layer: layer as Location['layer'] };
   }
   const subsystem = SUBSYSTEMS.find((name) => inside.startsWith(`${name}/`));
@@ -175,6 +175,116 @@ t.test('modules import only allowed layers', async (t) => {
     }
   }
   t.ok(files.length > 5, 'files are found');
+});
+
+const findImports = (isWrong: (from: string, to: string) => boolean) =>
+  files.flatMap((file) =>
+    targetsOf(file).flatMap((to) => (isWrong(file.path, to) ? `${file.path} imports ${to}` : [])),
+  );
+
+/** Returns the folder of the feature or tool that has the file. */
+const homeOf = (path: string) => /^src\/(?:features|tools)\/[^/]+\//.exec(path)?.[0];
+
+/** Managers replay the store's rules as one unit, and one table has all labels. So both may use a feature's model. */
+const usesModel = (from: string, to: string) =>
+  (from.startsWith('src/control/store/core/') || from === 'src/model/labels.ts') &&
+  /^src\/features\/[^/]+\/model\//.test(to);
+
+t.test('no plane imports a feature or a tool', async (t) => {
+  const plane = /^src\/(api|base|control|dataplane|gossip|model|runtime)\//;
+  t.strictSame(
+    findImports((from, to) => plane.test(from) && isExtension(to) && !usesModel(from, to)),
+    [],
+  );
+  t.ok(findImports(usesModel).length > 0, 'imports of features are found');
+});
+
+t.test('only the lists of features import HTTPS, images and volumes', async (t) => {
+  const isList = (path: string) => /^src\/features\/\w+\.ts$/.test(path);
+  const crosses = (from: string, to: string) =>
+    /^src\/features\/(https|images|volumes)\//.test(to) && homeOf(from) !== homeOf(to);
+  t.strictSame(
+    findImports(
+      (from, to) =>
+        crosses(from, to) && !isList(from) && !usesModel(from, to) && !PENDING.test(from),
+    ),
+    [],
+  );
+  t.ok(findImports(crosses).length > 5, 'imports of the lists are found');
+});
+
+/** The health tool still imports the rules of features. */
+const PENDING = /^src\/tools\/health\/problems\//;
+
+t.test('features and tools get views of the node, and never its class', async (t) => {
+  const naming = files.filter(
+    ({ path, text }) => isExtension(path) && /\bActiveSwarm\b/.test(text),
+  );
+  t.strictSame(
+    naming.map(({ path }) => path),
+    [],
+  );
+});
+
+t.test('base knows nothing of swarms', async (t) => {
+  const inBase = files.filter(({ path }) => path.startsWith('src/base/'));
+  t.strictSame(
+    inBase.flatMap(targetsOf).filter((to) => !to.startsWith('src/base/')),
+    [],
+  );
+  for (const { path, text } of inBase) t.notMatch(text, /swarm|overlay|gossip|manager/i, path);
+});
+
+/** The CLI has no layers. These of its modules do no I/O, so the core of a command may use them. */
+const PURE_IN_CLI = ['error', 'comparison', 'client/docker-json', 'terminal/units'].map(
+  (name) => `src/cli/${name}.ts`,
+);
+
+/** An import of types runs no code. */
+const withoutTypes = (text: string) => text.replace(/^(?:import|export) type [^;]*;/gm, '');
+
+/** An `index.ts` is pure if all that it exports is. */
+function isPureModule(path: string): boolean {
+  if (['wire', 'core'].includes(locationOf(path).layer) || PURE_IN_CLI.includes(path)) return true;
+  if (!path.endsWith('index.ts')) return false;
+  const text = withoutTypes(readFileSync(join(root, path), 'utf8'));
+  return targetsOf({ path, text }).every(isPureModule);
+}
+
+t.test('the cores of features and tools import only pure modules', async (t) => {
+  const cores = files.filter(
+    ({ path, location }) => isExtension(path) && location.layer !== 'root',
+  );
+  t.ok(cores.length > 50, 'cores are found');
+  for (const { path, text } of cores)
+    for (const to of targetsOf({ path, text: withoutTypes(text) }))
+      if (!isPureModule(to)) t.fail(`${path} must not import ${to}`);
+});
+
+t.test('a module of a feature or tool that only computes is in core or wire', async (t) => {
+  const isEntry = (path: string) => /\/(\w+-)?(index|node|manager|problems|cli)\.ts$/.test(path);
+  const hasEffects = /\b(await|async|Promise|Date|process|performance|console|setTimeout)\b/;
+  const misplaced = files.filter(
+    (file) =>
+      isExtension(file.path) &&
+      file.location.layer === 'root' &&
+      !isEntry(file.path) &&
+      !hasEffects.test(code(file.text)) &&
+      importsOf(file.text).every((name) => name.startsWith('.') || PURE_PACKAGES.has(name)) &&
+      targetsOf(file).every(isPureModule),
+  );
+  t.strictSame(
+    misplaced.map(({ path }) => path),
+    [],
+  );
+});
+
+t.test('each feature and tool begins with a short README', async (t) => {
+  for (const home of new Set(files.flatMap(({ path }) => homeOf(path) ?? []))) {
+    const path = join(root, home, 'README.md');
+    const lines = existsSync(path) ? readFileSync(path, 'utf8').trimEnd().split('\n') : [];
+    t.ok(lines.length >= 3 && lines.length <= 12, `${home}README.md has 3 to 12 lines`);
+  }
 });
 
 /** Folders of `src/agent`, lowest first. A module imports its own folder and lower levels. */

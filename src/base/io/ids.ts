@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 
 const ID_CHARS = 25;
 
-/** A random id in Docker's format for swarm objects: 128 bits as 25 characters of `[0-9a-z]`. */
+/** A random id in Docker's format: 128 bits as 25 characters of `[0-9a-z]`. */
 export function newId<Id extends string>(): Id {
   let value = 0n;
   for (const byte of randomBytes(16)) value = (value << 8n) | BigInt(byte);

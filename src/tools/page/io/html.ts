@@ -6,7 +6,7 @@ import type { Page } from '../core/page.js';
 const hashOf = (text: string) => `'sha256-${createHash('sha256').update(text).digest('base64')}'`;
 
 /**
- * One self-contained HTML file: the program of `observe/browser`, and the page as JSON.
+ * One self-contained HTML file: the program of `tools/page/browser`, and the page as JSON.
  *
  * @param page `live`: the status page, which requests its content from the agent.
  */

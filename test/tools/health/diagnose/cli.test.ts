@@ -1,7 +1,7 @@
 import t from 'tap';
-import { CaptureFile } from '../../../../src/tools/health/diagnose/cli/capture-file.js';
 import { formatReport } from '../../../../src/tools/health/diagnose/cli/doctor.js';
 import { formatTrace } from '../../../../src/tools/health/diagnose/cli/trace.js';
+import { CaptureFile } from '../../../../src/tools/health/diagnose/core/capture-file.js';
 
 const NAME = '<b>"x"\x1b[2J\r\n\x9b\u202e\0';
 const SHOWN = '<b>"x"\\x1b[2J\\x0d\\x0a\\x9b\\u202e\\x00';

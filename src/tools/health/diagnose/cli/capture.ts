@@ -7,8 +7,8 @@ import { AgentClient } from '../../../../cli/client/agent-client.js';
 import { CliError, EXIT_FAILURE, EXIT_OK } from '../../../../cli/error.js';
 import { clientOf } from '../../../../cli/flags.js';
 import { isReaderGone } from '../../../../cli/standard-streams.js';
+import { CaptureFile } from '../core/capture-file.js';
 import { BATCH_BYTES_MAX, type CaptureBatch, captureBatch } from '../index.js';
-import { CaptureFile } from './capture-file.js';
 import { type CaptureFlags, readCaptureFlags } from './capture-flags.js';
 import {
   fetchNodes,

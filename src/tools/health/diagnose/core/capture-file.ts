@@ -1,6 +1,6 @@
 import { printable } from '../../../../base/printable.js';
 import { pcapng } from '../../../../dataplane/inspect/index.js';
-import type { CaptureBatch } from '../index.js';
+import type { CaptureBatch } from '../wire/capture.js';
 
 /** Time that a packet waits for earlier ones from other nodes. */
 const REORDER_MS = 500;
