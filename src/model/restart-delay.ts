@@ -4,6 +4,8 @@ import type { RestartPolicy, TaskObject } from './service-model.js';
 /** Docker's default. */
 export const RESTART_DELAY_MS = 5_000;
 const DELAY_MS_MAX = 60_000;
+/** A run of this length ends a crash loop. */
+export const RECOVERED_MS = 60_000;
 const BACKOFF_MS = [RESTART_DELAY_MS, 10_000, 20_000, 40_000, DELAY_MS_MAX];
 
 export interface EndedRun {
@@ -26,7 +28,7 @@ export const firstDelayMs = (policy: RestartPolicy | undefined) =>
 export function nextDelayMs(policy: RestartPolicy | undefined, run: EndedRun): number {
   const firstMs = firstDelayMs(policy);
   const hasWindow = (policy?.maxAttempts ?? 0) > 0 && (policy?.windowMs ?? 0) > 0;
-  if (firstMs !== RESTART_DELAY_MS || hasWindow || run.ranMs >= DELAY_MS_MAX) return firstMs;
+  if (firstMs !== RESTART_DELAY_MS || hasWindow || run.ranMs >= RECOVERED_MS) return firstMs;
   // The factor leaves room for the error of `plannedDelayMs`.
   return BACKOFF_MS.find((ms) => ms >= 1.5 * run.delayMs) ?? DELAY_MS_MAX;
 }
@@ -37,14 +39,11 @@ export function plannedDelayMs(task: Pick<TaskObject, 'startsAtMs' | 'createdAtM
 }
 
 /**
- * Returns whether a task replaces one that ended, after more than the default delay. Its node saves its progress late, to
- * spare the disk. A task that claims pinned data never counts.
+ * Returns whether a task began as an attempt of a crash loop: it replaces one that ended, after more than the default
+ * delay. Its node saves its progress late, to spare the disk, until the task has stayed up.
  */
-export function isBackingOff(
-  task: Pick<TaskObject, 'startsAtMs' | 'createdAtMs' | 'claims'>,
-): boolean {
-  return plannedDelayMs(task) > RESTART_DELAY_MS && task.claims === undefined;
-}
+export const isAttempt = (task: Pick<TaskObject, 'startsAtMs' | 'createdAtMs'>) =>
+  plannedDelayMs(task) > RESTART_DELAY_MS;
 
 /** Returns the end of the restart delay for which the task's slot waits, if it does. */
 export function nextAttemptAtMs(

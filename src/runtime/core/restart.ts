@@ -1,5 +1,10 @@
-import { firstDelayMs, plannedDelayMs } from '../../model/restart-delay.js';
-import type { TaskObject } from '../../model/service-model.js';
+import {
+  firstDelayMs,
+  isAttempt,
+  plannedDelayMs,
+  RECOVERED_MS,
+} from '../../model/restart-delay.js';
+import { compareTaskStates, type TaskObject, type TaskStatus } from '../../model/service-model.js';
 import type { RuntimeTask } from './runtime.js';
 
 /** A task is stored at most this long after the leader has chosen its start time. */
@@ -25,6 +30,23 @@ export function mayRestart(
   if (!hasFailed && (isJob || condition === 'on-failure')) return false;
   const counted = windowMs > 0 ? restartsMs.filter((atMs) => atMs > nowMs - windowMs) : restartsMs;
   return maxAttempts === 0 || counted.length < Math.min(maxAttempts, RESTARTS_REMEMBERED_MAX);
+}
+
+export const describeAttempt = (task: TaskObject): RuntimeTask['attempt'] =>
+  isAttempt(task) ? { mayComplete: !mayRestart(task, false, [], 0) } : undefined;
+
+/**
+ * Returns whether a task is the current attempt of a crash loop that goes on.
+ *
+ * @param status The task's status on this node.
+ */
+export function isBackingOff(
+  task: TaskObject,
+  status: TaskStatus | undefined,
+  wallMs: number,
+): boolean {
+  const hasRecovered = status?.state === 'running' && wallMs - status.atMs >= RECOVERED_MS;
+  return isAttempt(task) && !hasRecovered && compareTaskStates(task.desiredState, 'shutdown') < 0;
 }
 
 /**

@@ -115,6 +115,11 @@ export interface RuntimeTask {
   readonly registryAuth?: string;
   /** Identifies the version of the service that the task belongs to. */
   readonly revision?: string;
+  /** Present for an attempt of a crash loop, whose files need not outlive a reboot unless it stays up. */
+  readonly attempt?: {
+    /** The exit code 0 ends the loop, so that end must outlive a power failure. */
+    readonly mayComplete: boolean;
+  };
   /** Present if the task replaces one that crashed. */
   readonly restart?: {
     /** The rest of the restart delay. */

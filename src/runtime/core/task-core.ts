@@ -62,6 +62,8 @@ const CANCEL_MS_MAX = 10_000;
 /** A start in progress has this long to return once the task is to stop. */
 const START_MS_MAX = 10_000;
 const WAITS_FOR_PREDECESSOR = writeReason('awaitsPredecessor');
+/** Owns the data of a task that runs and was never assigned to this agent, such as an attempt that was not saved. */
+const UNKNOWN_OWNER = '?';
 
 /**
  * Decides what happens to all tasks of a node (ADR 18).
@@ -285,6 +287,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       if (entry === undefined) {
         entry = this.#create(task.id, runtime);
         entry.isRevoked = this.#isConfirmed;
+        entry.dataOwner = UNKNOWN_OWNER;
       }
       if (entry.runtime === runtime) this.#adopt(entry, task, nowMs);
     }
@@ -517,10 +520,10 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   }
 
   #waitsForPredecessor(entry: TaskEntry): boolean {
-    const { dataOwner } = entry;
-    if (dataOwner === undefined) return false;
+    const owners = [entry.dataOwner, entry.dataUse && UNKNOWN_OWNER].filter(Boolean);
+    if (owners.length === 0) return false;
     for (const other of this.#entries.values()) {
-      if (other.dataOwner !== dataOwner || !outlivesItsEnd(other)) continue;
+      if (!owners.includes(other.dataOwner) || !outlivesItsEnd(other)) continue;
       this.#predecessors.set(entry, other);
       if (entry.message !== WAITS_FOR_PREDECESSOR)
         this.#out.setState(entry, entry.state, WAITS_FOR_PREDECESSOR);

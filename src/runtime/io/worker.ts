@@ -5,11 +5,11 @@ import { errorMessage } from '../../base/error.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { Logger } from '../../base/logger.js';
 import type { TaskData } from '../../model/data-identity.js';
-import { isBackingOff } from '../../model/restart-delay.js';
+import { isAttempt } from '../../model/restart-delay.js';
 import type { TaskObject, TaskState, TaskStatus } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import { writeReason } from '../../model/task-reasons.js';
-import { restartOf } from '../core/restart.js';
+import { describeAttempt, isBackingOff, restartOf } from '../core/restart.js';
 import type {
   LogRange,
   LogRecord,
@@ -111,7 +111,7 @@ export class TaskWorker {
   /** Callers that wait for the end of a task's restart, which they get with its error. */
   readonly #restarts = new Map<TaskId, ((error?: unknown) => void)[]>();
   #assigned: readonly TaskObject[] = [];
-  #backingOff: ReadonlySet<TaskId> = new Set();
+  #attempts: readonly TaskObject[] = [];
   #reports = 0;
 
   private constructor(config: WorkerConfig, dependencies: WorkerDependencies) {
@@ -144,7 +144,7 @@ export class TaskWorker {
   /** Sets all tasks of this node; see `TaskInput` for `isConfirmed`. */
   assign(tasks: readonly RuntimeAssignment[], isConfirmed: boolean): void {
     this.#assigned = tasks.map(({ task }) => task);
-    this.#backingOff = new Set(this.#assigned.filter(isBackingOff).map(({ id }) => id));
+    this.#attempts = this.#assigned.filter(isAttempt);
     this.#driver.input({ kind: 'assignments', tasks, isConfirmed });
   }
 
@@ -315,6 +315,9 @@ export class TaskWorker {
   #perform({ actions, reports, forgotten }: TaskReady): void {
     for (const action of actions) this.#execute(action);
     this.#publish();
+    const backingOff = this.#attempts
+      .filter((task) => isBackingOff(task, this.#statuses.get(task.id), Date.now()))
+      .map(({ id }) => id);
     const changed = new Map<TaskId, TaskStatus>();
     for (const { id, status } of reports) {
       const { atMs, ...previous } = this.#statuses.get(id) ?? { atMs: 0 };
@@ -328,10 +331,10 @@ export class TaskWorker {
     for (const id of forgotten) this.#statuses.delete(id);
     for (const id of this.#restarts.keys()) if (!this.#core.isRestarting(id)) this.#endRestart(id);
     for (const id of changed.keys())
-      if (this.#backingOff.has(id)) this.#journal.touchAttempt(id);
+      if (backingOff.includes(id)) this.#journal.touchAttempt(id);
       else this.#journal.touch();
     // A crash loop forgets a task with each attempt, which can leave the journal with a later write.
-    if (forgotten.length > 0 && this.#backingOff.size === 0) this.#journal.touch();
+    if (forgotten.length > 0 && backingOff.length === 0) this.#journal.touch();
     if (changed.size === 0) return;
     this.#reports += changed.size;
     this.#deps.report([...changed].map(([taskId, status]) => ({ taskId, status })));
@@ -401,7 +404,12 @@ export class TaskWorker {
         const controller = new AbortController();
         this.#preparing.set(action.action, controller);
         const restart = restartOf(action.task, this.#assigned, Date.now());
-        const task = { ...this.#deps.runtimeTask(action.task), ...(restart && { restart }) };
+        const attempt = describeAttempt(action.task);
+        const task = {
+          ...this.#deps.runtimeTask(action.task),
+          ...(restart && { restart }),
+          ...(attempt && { attempt }),
+        };
         const onPull = (progress?: string) =>
           this.#driver.input({ kind: 'pulling', id: action.id, progress });
         const { containerId, netns } = await runtime.prepare(task, controller.signal, onPull);

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { AssignmentTables } from '../../../src/control/dispatch/core/assignments.js';
-import { differsOnlyInRestarts } from '../../../src/control/dispatch/core/restart-changes.js';
+import { chooseSaveTime } from '../../../src/control/dispatch/core/restart-changes.js';
 import {
   ASSIGNMENTS_NAME,
   AssignmentsFile,
@@ -36,19 +36,28 @@ t.test('only the progress of a crash loop is saved late', async (t) => {
     const attachments = new Map([['own', {}]]) as unknown as AssignmentTables['attachments'];
     const networks = [{ attachmentId: 'own' }] as unknown as AssignedTask['networks'];
     const wired = tablesOf(2, web, attempt('next', { networks }));
-    for (const [what, after, isLate] of [
-      ['an attempt, and a shorter history', tablesOf(2, web, attempt('next')), true],
-      ['an attempt with its address', { ...wired, attachments }, true],
-      ['the address of another endpoint', { ...before, attachments }, false],
-      ['a first restart', tablesOf(2, web, attempt('next', { startsAtMs: 5_000 })), false],
-      ['an attempt on pinned data', tablesOf(2, web, attempt('next', { claims })), false],
-      ['a new task', tablesOf(2, web, old, task('new')), false],
-      ['a stopped task', tablesOf(2, task('web', { desiredState: 'shutdown' }), old), false],
-      ['a revoked task', tablesOf(2, old), false],
-      ['another table', { ...before, secrets: new Map() }, false],
-      ['another era', { ...before, era: before.era + 1 }, false],
+    const toRun = attempt('next', { desiredState: 'running' });
+    for (const [what, after, time] of [
+      ['an attempt, and a shorter history', tablesOf(2, web, attempt('next')), 'never'],
+      ['an attempt with its address', { ...wired, attachments }, 'never'],
+      ['an attempt that is to run', tablesOf(2, web, toRun), 'late'],
+      ['an attempt on pinned data', tablesOf(2, web, attempt('next', { claims })), 'never'],
+      ['the address of another endpoint', { ...before, attachments }, 'now'],
+      ['a first restart', tablesOf(2, web, attempt('next', { startsAtMs: 5_000 })), 'now'],
+      ['a new task', tablesOf(2, web, old, task('new')), 'now'],
+      ['a stopped task', tablesOf(2, task('web', { desiredState: 'shutdown' }), old), 'now'],
+      ['a revoked task', tablesOf(2, old), 'now'],
+      ['another table', { ...before, secrets: new Map() }, 'now'],
+      ['another era', { ...before, era: before.era + 1 }, 'now'],
     ] as const)
-      t.equal(differsOnlyInRestarts(before, after), isLate, what);
+      t.equal(chooseSaveTime(before, after), time, what);
+    for (const [what, after, time] of [
+      ['is stopped', tablesOf(2, { ...toRun, desiredState: 'shutdown' }), 'now'],
+      ['is revoked', tablesOf(2), 'now'],
+      ['gets newer claims', tablesOf(2, { ...toRun, claims }), 'now'],
+      ['runs beside another crash loop', tablesOf(2, toRun, attempt('other')), 'never'],
+    ] as const)
+      t.equal(chooseSaveTime(tablesOf(1, toRun), after), time, `an attempt that stayed up ${what}`);
 
     const file = new AssignmentsFile(t.testdir(), Buffer.alloc(32), silent);
     const path = join(t.testdirName, ASSIGNMENTS_NAME);

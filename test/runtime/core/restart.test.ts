@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { ServiceId } from '../../../src/model/swarm-model.js';
-import { restartOf } from '../../../src/runtime/core/restart.js';
+import { describeAttempt, isBackingOff, restartOf } from '../../../src/runtime/core/restart.js';
 import { type TaskOverrides, taskObject } from '../../support/tasks.js';
 
 const NOW = taskObject().createdAtMs;
@@ -31,4 +31,23 @@ t.test('knows whether the node has run the same spec', async (t) => {
   ];
   for (const [name, other, hasRunHere] of cases)
     t.match(restartOf(taskObject(REPLACEMENT), [taskObject(other)], NOW), { hasRunHere }, name);
+});
+
+t.test('an attempt backs off until it has run for a minute', async (t) => {
+  const attempt = { startsAtMs: NOW + 10_000 };
+  const cases = [
+    ['the first restart', REPLACEMENT, 'failed', 0, false],
+    ['it has just started', attempt, 'running', 59_999, true],
+    ['it has recovered', attempt, 'running', 60_000, false],
+    ['it waits', { ...attempt, desiredState: 'ready' }, 'ready', 60_000, true],
+    ['it has been replaced', { ...attempt, desiredState: 'shutdown' }, 'failed', 0, false],
+  ] as const;
+  for (const [what, overrides, state, forMs, expected] of cases) {
+    const status = { state, atMs: NOW, message: '' };
+    t.equal(isBackingOff(taskObject(overrides), status, NOW + forMs), expected, what);
+  }
+  t.equal(describeAttempt(taskObject(REPLACEMENT)), undefined);
+  t.same(describeAttempt(taskObject(attempt)), { mayComplete: false });
+  const spec = { restart: { condition: 'on-failure' } } as const;
+  t.same(describeAttempt(taskObject({ ...attempt, spec })), { mayComplete: true });
 });

@@ -11,7 +11,8 @@ t.test('gives a new volume the owner and mode of the directory it covers', { ski
   mkdirSync(covered);
   chownSync(covered, 65_534, 7);
   chmodSync(covered, 0o2750);
-  const { volumeFolder } = hostFactsOf(join(dir, 'task'), join(dir, 'volumes'), undefined, {
+  const folder = { path: join(dir, 'task'), diskPath: join(dir, 'task') };
+  const { volumeFolder } = hostFactsOf(folder, join(dir, 'volumes'), undefined, {
     folders: [],
     files: [],
   });

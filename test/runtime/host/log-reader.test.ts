@@ -71,18 +71,18 @@ const seen = ({ stream, atNs, data }: LogRecord) => ({
 
 /** A task's folder with log files written by the test. */
 class Source implements LogSource {
-  readonly folder: { readonly path: string };
+  readonly folder: { readonly logPath: string };
   exit: object | undefined;
   readonly isClosed = false;
   readonly #listeners = new Set<() => void>();
 
   constructor(t: { teardown(work: () => void): unknown }) {
-    this.folder = { path: mkdtempSync(join(tmpdir(), 'shl-log-')) };
-    t.teardown(() => rmSync(this.folder.path, { recursive: true, force: true }));
+    this.folder = { logPath: mkdtempSync(join(tmpdir(), 'shl-log-')) };
+    t.teardown(() => rmSync(this.folder.logPath, { recursive: true, force: true }));
   }
 
   file(number: number): string {
-    return join(this.folder.path, `log.${number}`);
+    return join(this.folder.logPath, `log.${number}`);
   }
 
   write(first: number, files: readonly (readonly Line[])[]): void {
@@ -162,8 +162,8 @@ t.test('property: skips torn and malformed lines only', async (t) => {
     // Truncate the last record, as in a crash of the host.
     const end = files.at(-1)?.at(-1);
     if (end === undefined) return;
-    const names = readdirSync(source.folder.path);
-    const path = join(source.folder.path, names.sort(byNumber).at(-1) ?? '');
+    const names = readdirSync(source.folder.logPath);
+    const path = join(source.folder.logPath, names.sort(byNumber).at(-1) ?? '');
     const size = Buffer.concat((files.at(-1) ?? []).map(encode)).length;
     truncateSync(path, size - 1);
     t.strictSame(await read(source), all.slice(0, -1).map(expected));

@@ -1,9 +1,10 @@
-import { isBackingOff } from '../../../model/restart-delay.js';
+import { isAttempt } from '../../../model/restart-delay.js';
 import { compareTaskStates } from '../../../model/service-model.js';
 import type { AssignedTask } from '../../wire/task-model.js';
 import type { AssignmentTables } from './assignments.js';
 
 const isStopped = (task: AssignedTask) => compareTaskStates(task.desiredState, 'shutdown') >= 0;
+const isToRun = (task: AssignedTask) => task.desiredState !== 'ready' && !isStopped(task);
 
 /** Returns the keys of the rows that were added, replaced or removed. */
 function changedIds<Id>(before: ReadonlyMap<Id, unknown>, after: ReadonlyMap<Id, unknown>): Id[] {
@@ -12,30 +13,29 @@ function changedIds<Id>(before: ReadonlyMap<Id, unknown>, after: ReadonlyMap<Id,
 }
 
 /**
- * Returns whether a change is only the progress of crash loops, and the removal of stopped tasks. An agent that starts
- * from the tables before such a change repeats an attempt at worst.
+ * Returns when new tables must replace the saved ones. Only the attempts of crash loops and the removal of stopped tasks
+ * can wait: `late` while such an attempt is to run, since it may stay up, and else `never`.
+ *
+ * Any change of a task that is saved as one to run is urgent. So the saved tables start no task that the new ones would
+ * not start, nor any with older claims on its data, and an attempt that has stayed up counts as an ordinary task.
  */
-export function differsOnlyInRestarts(before: AssignmentTables, after: AssignmentTables): boolean {
+export function chooseSaveTime(
+  saved: AssignmentTables,
+  after: AssignmentTables,
+): 'now' | 'late' | 'never' {
   const { version: _, tasks, attachments, ...others } = after;
   const names = Object.keys(others) as (keyof typeof others)[];
-  if (names.some((name) => before[name] !== others[name])) return false;
-  const attempts = [...before.tasks.values(), ...tasks.values()].filter(isBackingOff);
-  const ofAttempts = new Set(
-    attempts.flatMap(({ networks }) => networks.map(({ attachmentId }) => attachmentId)),
+  if (names.some((name) => saved[name] !== others[name])) return 'now';
+  const ids = changedIds(saved.tasks, tasks);
+  const old = ids.flatMap((id) => saved.tasks.get(id) ?? []);
+  const current = ids.flatMap((id) => tasks.get(id) ?? []);
+  const attachmentIds = new Set(
+    [...old, ...current].flatMap(({ networks }) => networks.map((one) => one.attachmentId)),
   );
-  return (
-    changedIds(before.attachments, attachments).every((id) => ofAttempts.has(id)) &&
-    changedIds(before.tasks, tasks).every((id) => {
-      const task = tasks.get(id);
-      return task === undefined
-        ? isStopped(before.tasks.get(id) as AssignedTask)
-        : isBackingOff(task);
-    })
-  );
+  const canWait =
+    old.every((task) => isStopped(task) || (isAttempt(task) && !isToRun(task))) &&
+    current.every(isAttempt) &&
+    changedIds(saved.attachments, attachments).every((id) => attachmentIds.has(id));
+  if (!canWait) return 'now';
+  return current.some(isToRun) ? 'late' : 'never';
 }
-
-/** Returns whether no attempt of a crash loop is to run. Two such tables that differ only in restarts start the same tasks. */
-export const isBetweenAttempts = ({ tasks }: AssignmentTables) =>
-  [...tasks.values()].every(
-    (task) => !isBackingOff(task) || isStopped(task) || task.desiredState === 'ready',
-  );

@@ -12,7 +12,7 @@ import { assignedCertificateSchema } from '../../wire/certificate-model.js';
 import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
 import { type AssignedTask, assignedSecretSchema } from '../../wire/task-model.js';
 import { type AssignmentTables, applyAssignmentChange, fullChange } from '../core/assignments.js';
-import { differsOnlyInRestarts, isBetweenAttempts } from '../core/restart-changes.js';
+import { chooseSaveTime } from '../core/restart-changes.js';
 import { parseAssignmentsChange, type TableChange } from '../wire/messages.js';
 import { SecretCipher } from './secret-cipher.js';
 
@@ -60,8 +60,8 @@ export class AssignmentsFile {
   #next: SavedAssignments | undefined;
   #writing: Promise<void> | undefined;
   #failed: SavedAssignments | undefined;
-  #latest: SavedAssignments | undefined;
-  #isSavedBetweenAttempts = false;
+  /** What the file has, or is about to have. */
+  #saved: SavedAssignments | undefined;
   #timer: NodeJS.Timeout | undefined;
 
   /** @param seed The node's private key. */
@@ -99,20 +99,12 @@ export class AssignmentsFile {
 
   /** During a write only the latest of further calls is kept. */
   write(saved: SavedAssignments): void {
-    const before = this.#latest;
-    this.#latest = saved;
+    const before = this.#saved;
     this.#next = saved;
-    if (
-      before !== undefined &&
-      before.manager === saved.manager &&
-      differsOnlyInRestarts(before.tables, saved.tables)
-    )
-      this.#postpone(saved.tables);
-    else this.#begin();
-  }
-
-  #postpone(tables: AssignmentTables): void {
-    if (this.#isSavedBetweenAttempts && isBetweenAttempts(tables)) this.#stopTimer();
+    const isComparable = before !== undefined && before.manager === saved.manager;
+    const time = isComparable ? chooseSaveTime(before.tables, saved.tables) : 'now';
+    if (time === 'now') this.#begin();
+    else if (time === 'never') this.#stopTimer();
     else this.#timer ??= setTimeout(() => this.#begin(), ATTEMPT_MS_MAX);
   }
 
@@ -170,15 +162,15 @@ export class AssignmentsFile {
         encryptedSecrets: this.#encrypt(tables),
         encryptedCertificates: this.#encryptCertificates(tables),
       });
+      this.#saved = this.#next;
       this.#next = undefined;
-      this.#isSavedBetweenAttempts = isBetweenAttempts(tables);
       try {
         await makePrivateFolder(this.#dataDir);
         await writeFileAtomic(this.#path, text);
         this.#failed = undefined;
       } catch (error) {
         this.#failed = { tables, manager };
-        this.#isSavedBetweenAttempts = false;
+        this.#saved = undefined;
         this.#log.warn({ file: this.#path, err: error }, 'saving assignments failed');
       }
     }

@@ -1,8 +1,9 @@
 /** A volume's mark is a file beside its folder `_data`, so it shares the volume's fate and is not among the user's files. */
-import { access, mkdir, opendir, readdir, rm } from 'node:fs/promises';
+import { access, mkdir, open, opendir, readdir, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import * as z from 'zod';
 import { readFileIfAny, syncFolder, writeFileAtomic } from '../../../base/io/durable-files.js';
+import { flushed } from '../../../base/io/slow-disk.js';
 import { parseJson } from '../../../base/json.js';
 import type { DataCopy, DataMark } from '../../../model/data-identity.js';
 import { markSchema } from '../../../model/data-schemas.js';
@@ -47,6 +48,32 @@ async function hasNoData(folder: string): Promise<boolean> {
   return true;
 }
 
+/** A disk writes this much as a whole or not at all. */
+const SECTOR_BYTES = 512;
+
+/**
+ * Writes durably into an existing file of one sector, and pads with spaces. The size stays, so the file system has
+ * nothing else to flush: a new file would cost a crash loop some 100 kB at each start and end.
+ *
+ * @returns False if there is no such file with room for the text.
+ */
+async function overwriteSector(path: string, text: string): Promise<boolean> {
+  const file = await open(path, 'r+').catch(() => undefined);
+  if (file === undefined) return false;
+  try {
+    const { size, nlink } = await file.stat();
+    // Another link may be a backup.
+    if (size > SECTOR_BYTES || size < Buffer.byteLength(text) || nlink > 1) return false;
+    const bytes = Buffer.alloc(size, ' ');
+    bytes.write(text);
+    await file.writeFile(bytes);
+    await flushed(file.datasync());
+    return true;
+  } finally {
+    await file.close();
+  }
+}
+
 export const readStoredMark = ({ mark }: StoredCopy) =>
   typeof mark === 'object' ? mark : undefined;
 
@@ -83,7 +110,9 @@ export class Marks {
   async write(folder: string, mark: StoredMark): Promise<void> {
     // An engine starts no container on a volume whose folder was deleted.
     await mkdir(folder, { recursive: true });
-    await writeFileAtomic(locateMark(folder), `${JSON.stringify({ ...mark, schema: 1 })}\n`);
+    const text = `${JSON.stringify({ ...mark, schema: 1 })}\n`;
+    if (!(await overwriteSector(locateMark(folder), text)))
+      await writeFileAtomic(locateMark(folder), text);
   }
 
   async remove(folder: string): Promise<void> {

@@ -25,6 +25,15 @@ export interface PortableScripts {
   /** Runs the command of `exec`. */
   readonly command: string;
   readonly folder: string;
+  /** Present if `folder` is in memory; see the op `K`. */
+  readonly disk:
+    | {
+        readonly folder: string;
+        readonly afterMs: number;
+        readonly afterBytes: number;
+        readonly savesSuccess: boolean;
+      }
+    | undefined;
   readonly hostname: string;
   readonly namespaces: number;
   readonly cgroups: readonly string[];
@@ -255,6 +264,7 @@ export function portableScriptsOf(records: readonly PlanRecord[]): PortableScrip
   const folder = one('D') ?? '';
   const before = `${FUNCTIONS}folder=${shQuote(folder)}\n`;
   const log = settings.get('L')?.[0];
+  const disk = settings.get('K')?.[0];
   const target = settings.get('X')?.[0];
   const command = commandScript(settings, all, one);
   return {
@@ -262,6 +272,12 @@ export function portableScriptsOf(records: readonly PlanRecord[]): PortableScrip
     run: `${before}${steps[1]?.join('\n')}\n${runScript(command, one('I') !== '0')}`,
     command: `fail() { echo "$1" >&2; exit "$2"; }\n${command}`,
     folder,
+    disk: disk && {
+      folder: `${disk[0]}/${disk[1]}`,
+      afterMs: 1000 * Number(disk[2]),
+      afterBytes: Number(disk[3]),
+      savesSuccess: disk[4] === '1',
+    },
     hostname: one('H') ?? '',
     namespaces: Number(one('N') ?? 0),
     cgroups: all('G'),

@@ -1,4 +1,5 @@
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
+import { RECOVERED_MS } from '../../../model/restart-delay.js';
 import type { ContainerSpec } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { rejected } from '../../core/runtime-error.js';
@@ -30,8 +31,12 @@ const STRING_BYTES_MAX = 131_071;
 const GROUPS_MAX = 64;
 const HOSTNAME_BYTES_MAX = 64;
 const OOM_SCORE_MAX = 1000;
+/** A longer log moves from memory to the disk. */
+const MEMORY_LOG_BYTES_MAX = 65_536;
 
 export interface HostRuntimeFacts extends ViewFacts {
+  /** Present if `folder` is in memory: the parent of the task's folder on disk. */
+  readonly diskParent?: string;
   readonly passwd: string;
   readonly group: string;
   readonly hostname: string;
@@ -74,6 +79,10 @@ export function taskPlanOf(
     ...commandRecords(command),
     ...cgroups.procs.map((path): PlanRecord => ['G', path]),
   ];
+  if (facts.diskParent !== undefined) {
+    const limits = [RECOVERED_MS / 1000, MEMORY_LOG_BYTES_MAX, task.attempt?.mayComplete ? 1 : 0];
+    settings.push(['K', facts.diskParent, task.id, ...limits.map(String)]);
+  }
   if (container.tty === true) settings.push(['T', '24', '80']);
   if (log !== undefined) settings.push(['L', `${log.fileBytesMax}`, `${log.filesMax}`]);
   if (cgroups.oomEvents !== undefined) settings.push(['O', cgroups.oomEvents]);

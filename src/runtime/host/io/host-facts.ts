@@ -17,6 +17,7 @@ import { rejected } from '../../core/runtime-error.js';
 import { cleanPath, isBelow } from '../core/paths.js';
 import type { HostRuntimeFacts } from '../core/task-plan.js';
 import type { HiddenPaths } from '../core/view.js';
+import type { TaskFolder } from './task-folder.js';
 
 const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 
@@ -31,20 +32,21 @@ export function readHostFile(path: string): string {
 
 /** Reads what a task's plan needs to know about this host. */
 export function hostFactsOf(
-  folder: string,
+  { path, diskPath }: Pick<TaskFolder, 'path' | 'diskPath'>,
   volumes: string,
   descriptors: DescriptorLimits | undefined,
   hidden: HiddenPaths,
 ): HostRuntimeFacts {
   return {
-    folder,
+    folder: path,
+    ...(path !== diskPath && { diskParent: dirname(diskPath) }),
     hidden: resolveHidden(hidden),
     rootEntries: new Set(readdirSync('/')),
     passwd: readHostFile('/etc/passwd'),
     group: readHostFile('/etc/group'),
     hostname: hostname(),
     ...(descriptors === undefined ? {} : { descriptors }),
-    volumeFolder: (mount) => makeVolume(volumes, folder, mount),
+    volumeFolder: (mount) => makeVolume(volumes, diskPath, mount),
   };
 }
 
@@ -85,6 +87,7 @@ function makeVolume(volumes: string, task: string, mount: Mount): string {
   // Anonymous volumes are in the task's folder and removed with it.
   const at = mount.target.replaceAll('/', '-');
   const path = name === '' ? join(task, 'volumes', at) : join(volumes, name, '_data');
+  if (name === '') mkdirSync(task, { recursive: true, mode: 0o700 });
   const isNew = mkdirSync(path, { recursive: true }) !== undefined;
   if (isNew && mount.volume?.noCopy !== true) copyOwnership(mount.target, path);
   const subpath = mount.volume?.subpath;

@@ -1,9 +1,8 @@
 import { createHash } from 'node:crypto';
 import { EventEmitter } from 'node:events';
-import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
+import { chmodSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { release } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
 import { errorCode } from '../../../base/error.js';
 import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
@@ -41,7 +40,8 @@ import { HostTask } from './host-task.js';
 import { readLogs } from './log-reader.js';
 import { processesOf, usageOfProcesses } from './process.js';
 import { findShim, type Shim, startSupervisor } from './shim.js';
-import { type Exit, TaskFolder } from './task-folder.js';
+import type { Exit, TaskFolder } from './task-folder.js';
+import { TaskFolders } from './task-folders.js';
 
 export interface HostRuntimeOptions {
   /** Contains the folders `tasks`, `volumes` and `trash`. */
@@ -81,8 +81,7 @@ function withOomScore(task: RuntimeTask): RuntimeTask {
 class HostRuntime implements Runtime {
   readonly kind = 'host';
   readonly #log: Logger;
-  readonly #tasksFolder: string;
-  readonly #trash: string;
+  readonly #folders: TaskFolders;
   readonly #volumes: string;
   readonly #shim: Shim;
   readonly #cgroupParent: string;
@@ -98,8 +97,7 @@ class HostRuntime implements Runtime {
 
   private constructor(options: HostRuntimeOptions, shim: Shim) {
     this.#log = options.log;
-    this.#tasksFolder = join(options.dataDir, 'tasks');
-    this.#trash = join(options.dataDir, 'trash');
+    this.#folders = new TaskFolders(options.dataDir);
     this.#volumes = join(options.dataDir, 'volumes');
     this.#shim = shim;
     this.#cgroupParent = options.cgroupParent ?? 'shoal';
@@ -120,13 +118,8 @@ class HostRuntime implements Runtime {
       options.log.warn({}, 'native task supervisor missing: using the slower portable one');
     }
     const runtime = new HostRuntime(options, shim);
-    for (const folder of [runtime.#tasksFolder, runtime.#trash, runtime.#volumes]) {
-      mkdirSync(folder, { recursive: true, mode: 0o700 });
-    }
-    for (const name of readdirSync(runtime.#trash)) {
-      await rm(join(runtime.#trash, name), { recursive: true, force: true });
-    }
-    await Promise.all(readdirSync(runtime.#tasksFolder).map((name) => runtime.#adopt(name)));
+    mkdirSync(runtime.#volumes, { recursive: true, mode: 0o700 });
+    await Promise.all((await runtime.#folders.open()).map((folder) => runtime.#adopt(folder)));
     return runtime;
   }
 
@@ -161,8 +154,7 @@ class HostRuntime implements Runtime {
       throw failed(`this node already has ${TASKS_MAX} tasks, the maximum`);
     }
     if (!/^[a-z0-9]{1,64}$/.test(task.id)) throw rejected(`invalid task id: ${task.id}`);
-    const folder = new TaskFolder(join(this.#tasksFolder, task.id));
-    folder.reset();
+    const folder = this.#folders.create(task);
     let cgroupFolders: readonly string[] = [];
     try {
       checkBindSources(task);
@@ -172,7 +164,7 @@ class HostRuntime implements Runtime {
           'a terminal needs the native supervisor: build shoal on a host with a C++ compiler',
         );
       }
-      const facts = hostFactsOf(folder.path, this.#volumes, this.#descriptors, this.#hidden());
+      const facts = hostFactsOf(folder, this.#volumes, this.#descriptors, this.#hidden());
       const containerId = createHash('sha256').update(task.id).digest('hex');
       let plan = taskPlanOf(task, containerId, groups, facts);
       const { areCreated, missing } = createCgroups(groups);
@@ -252,14 +244,7 @@ class HostRuntime implements Runtime {
   /** Deletes the control groups and the folder of a task without processes. */
   async #discard(id: TaskId, folder: TaskFolder, cgroups: readonly string[]): Promise<void> {
     await removeCgroups(id, cgroups);
-    // Renamed first, so that a crash never leaves a partly deleted task.
-    const trash = join(this.#trash, `${id}-${process.hrtime.bigint()}`);
-    try {
-      renameSync(folder.path, trash);
-    } catch (error) {
-      if (errorCode(error) !== 'ENOENT') throw error;
-    }
-    await rm(trash, { recursive: true, force: true });
+    await this.#folders.remove(folder);
   }
 
   async list(): Promise<readonly KnownTask[]> {
@@ -318,8 +303,7 @@ class HostRuntime implements Runtime {
     throw taskNotFound(`no such task: ${id}`);
   }
 
-  async #adopt(name: string): Promise<void> {
-    const folder = new TaskFolder(join(this.#tasksFolder, name));
+  async #adopt(folder: TaskFolder): Promise<void> {
     const record = folder.record();
     const supervisor = folder.supervisor();
     if (record !== undefined && supervisor !== undefined) {
@@ -334,7 +318,7 @@ class HostRuntime implements Runtime {
       this.#log.warn({ path: folder.path }, 'saved task is corrupt: replaced');
     folder.send('end');
     await new Promise<void>((resolve) => folder.watch(() => {}, resolve));
-    const id = name as TaskId;
+    const id = basename(folder.path) as TaskId;
     const groups = cgroupPlanOf(this.#cgroups, this.#cgroupParent, id, {});
     await this.#discard(id, folder, groups.folders);
   }

@@ -12,7 +12,7 @@ const NEWLINE = 10;
 const POLL_MS = 500;
 
 export interface LogSource {
-  readonly folder: { readonly path: string };
+  readonly folder: { readonly logPath: string };
   /** Defined when no more output will be written. */
   readonly exit: object | undefined;
   readonly isClosed: boolean;
@@ -37,7 +37,7 @@ export async function* readLogs(
   if (!query.stdout && !query.stderr) return;
   const changes = query.follow ? new Changes(task, signal) : undefined;
   try {
-    const start = await startOf(task.folder.path, query);
+    const start = await startOf(task.folder.logPath, query);
     const untilNs = query.untilMs === undefined ? undefined : nanoseconds(query.untilMs);
     const isLate = ({ atNs }: LogRecord) => untilNs !== undefined && atNs > untilNs;
     for await (const block of recordsFrom(task, start, changes, signal)) {
@@ -139,7 +139,7 @@ async function* recordsFrom(
   changes: Changes | undefined,
   signal: AbortSignal,
 ): AsyncGenerator<readonly LogRecord[]> {
-  const folder = task.folder.path;
+  let folder = task.folder.logPath;
   let { file, offset } = start;
   let handle = await openLog(folder, file);
   const chunk = Buffer.alloc(CHUNK_BYTES);
@@ -163,6 +163,10 @@ async function* recordsFrom(
         }
         yield records;
         rest = text.length - at > LINE_BYTES_MAX ? Buffer.alloc(0) : Buffer.from(text.subarray(at));
+      } else if (folder !== task.folder.logPath) {
+        await handle?.close();
+        folder = task.folder.logPath;
+        handle = await openLog(folder, file);
       } else if (next !== undefined) {
         await handle?.close();
         [file, offset, rest] = [next, 0, Buffer.alloc(0)];
@@ -188,8 +192,16 @@ class Changes {
   constructor(task: LogSource, signal: AbortSignal) {
     const wake = () => this.#wake();
     signal.addEventListener('abort', wake);
-    const stopListening = task.onChange(wake);
-    const stopWatching = watchFolder(task.folder.path, wake);
+    let folder = task.folder.logPath;
+    let stopWatching = watchFolder(folder, wake);
+    const stopListening = task.onChange(() => {
+      if (folder !== task.folder.logPath) {
+        stopWatching();
+        folder = task.folder.logPath;
+        stopWatching = watchFolder(folder, wake);
+      }
+      wake();
+    });
     this.#close = () => {
       signal.removeEventListener('abort', wake);
       stopListening();

@@ -7,7 +7,11 @@ const NEWLINE = 10;
 
 /** Portable counterpart of `native/log-writer.h`. */
 export class LogWriter {
-  readonly #folder: string;
+  /** Counts the bytes of all files, including deleted ones. */
+  written = 0;
+  /** Lines are dropped while there is no room for them. */
+  isFull = false;
+  #folder: string;
   readonly #fileBytesMax: number;
   readonly #filesMax: number;
   #number = 0;
@@ -24,16 +28,22 @@ export class LogWriter {
     this.#nextFile();
   }
 
-  #nextFile(): void {
+  /** Goes on in a folder that has copies of the files. */
+  open(folder: string): void {
+    const fd = openSync(join(folder, `log.${this.#number}`), 'a', 0o600);
     if (this.#fd !== undefined) closeSync(this.#fd);
+    [this.#folder, this.#fd, this.#size] = [folder, fd, fstatSync(fd).size];
+  }
+
+  #nextFile(): void {
     this.#number += 1;
-    this.#fd = openSync(join(this.#folder, `log.${this.#number}`), 'a', 0o600);
-    this.#size = fstatSync(this.#fd).size;
+    this.open(this.#folder);
     const oldest = this.#number - this.#filesMax;
     if (oldest > 0) rmSync(join(this.#folder, `log.${oldest}`), { force: true });
   }
 
   line(stream: string, text: Uint8Array, isWhole: boolean): void {
+    if (this.isFull) return;
     const now = performance.timeOrigin + performance.now();
     const second = new Date(now).toISOString().slice(0, 19);
     const fraction = `${Math.floor((now % 1000) * 1e6)}`.padStart(9, '0');
@@ -47,6 +57,7 @@ export class LogWriter {
     try {
       writeSync(this.#fd, record);
       this.#size += record.length;
+      this.written += record.length;
     } catch {
       // On a full disk lines are lost, but the task continues.
       ftruncateSync(this.#fd, this.#size);

@@ -7,9 +7,11 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import {
   closeSync,
   constants,
+  copyFileSync,
   existsSync,
-  fsyncSync,
+  mkdirSync,
   openSync,
+  readdirSync,
   readFileSync,
   readSync,
   renameSync,
@@ -19,7 +21,7 @@ import {
 } from 'node:fs';
 import { Socket } from 'node:net';
 import { constants as osConstants } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { startTimeOf } from '../../../base/io/process-stat.js';
 import { CLONE_NEWNET } from '../core/linux.js';
 import { type PortableScripts, portableScriptsOf, shQuote } from '../core/portable-script.js';
@@ -92,6 +94,8 @@ class Supervisor {
   #isKilled = false;
   #terminatingUntilMs = 0;
   #oomKills = 0;
+  /** The task's folder on disk, once it has been filled from the one in memory. */
+  #disk: string | undefined;
 
   constructor(scripts: PortableScripts) {
     this.#scripts = scripts;
@@ -121,8 +125,9 @@ class Supervisor {
     });
     const commands = new Socket({ fd: ctl, writable: false });
     // No agent can find a task without its folder.
+    const parent = dirname(this.#scripts.disk?.folder ?? this.#scripts.folder);
     setInterval(() => {
-      if (!existsSync(this.#file('ctl'))) this.#end();
+      if (!existsSync(this.#file('ctl')) || !existsSync(parent)) this.#end();
     }, FOLDER_CHECK_MS);
     let text = '';
     commands.on('data', (chunk) => {
@@ -173,13 +178,31 @@ class Supervisor {
     return `${pid} ${startTimeOf(pid) ?? 0}`;
   }
 
-  #writeFile(name: string, text: string, durably = false): void {
-    const partial = this.#file(`${name}.partial`);
-    const fd = openSync(partial, 'w', 0o600);
-    writeSync(fd, text);
-    if (durably) fsyncSync(fd);
-    closeSync(fd);
-    renameSync(partial, this.#file(name));
+  #writeFile(name: string, text: string, flush = false): void {
+    for (const folder of [this.#disk ?? [], this.#scripts.folder].flat()) {
+      const partial = join(folder, `${name}.partial`);
+      writeFileSync(partial, text, { mode: 0o600, flush });
+      renameSync(partial, join(folder, name));
+    }
+  }
+
+  /** See `save_folder` in `native/supervisor.cc`. */
+  #saveFolder(): void {
+    const { folder, disk } = this.#scripts;
+    if (disk === undefined || this.#disk !== undefined) return;
+    try {
+      if (!existsSync(disk.folder)) mkdirSync(disk.folder, 0o700);
+      for (const name of readdirSync(folder))
+        if (['task.json', 'prepared', 'started'].includes(name) || name.startsWith('log.'))
+          copyFileSync(this.#file(name), join(disk.folder, name));
+      this.#log?.open(disk.folder);
+      this.#disk = disk.folder;
+      writeFileSync(this.#file('saved'), '');
+    } catch {
+      // The disk is full. Further output tries again.
+    }
+    if (this.#log !== undefined) this.#log.isFull = this.#disk === undefined;
+    this.#wake();
   }
 
   #wake(): void {
@@ -256,6 +279,8 @@ class Supervisor {
     });
     for (const { writeFd } of outputs) closeSync(writeFd);
     this.#child = child;
+    const { disk } = this.#scripts;
+    if (disk) setTimeout(() => this.#child === child && this.#saveFolder(), disk.afterMs);
     let message = '';
     const report = child.stdio[3] as Socket;
     // `unshare` keeps the pipe open while the command runs, so success is reported explicitly, by `S`.
@@ -285,7 +310,10 @@ class Supervisor {
     const socket = new Socket({ fd: readFd, writable: false });
     const cutter = new LineCutter((text, isWhole) => this.#log?.line(stream, text, isWhole));
     const ended = new Promise<void>((resolve) => {
-      socket.on('data', (chunk) => cutter.push(chunk));
+      socket.on('data', (chunk) => {
+        if ((this.#log?.written ?? 0) > (this.#scripts.disk?.afterBytes ?? 0)) this.#saveFolder();
+        cutter.push(chunk);
+      });
       socket.on('error', () => socket.destroy());
       socket.on('close', () => {
         cutter.finish();
@@ -330,6 +358,7 @@ class Supervisor {
     this.#oomKills = kills;
     this.#child = undefined;
     this.#first = undefined;
+    if (exitCode === 0 && this.#scripts.disk?.savesSuccess) this.#saveFolder();
     this.#writeFile('exited', `${line}\n${failed?.[2] ?? ''}\n`, exitCode === 0);
     this.#wake();
     if (this.#isEnding || isTerminating) this.#end();

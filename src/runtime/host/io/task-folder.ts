@@ -1,6 +1,7 @@
 import {
   closeSync,
   constants,
+  existsSync,
   mkdirSync,
   openSync,
   readdirSync,
@@ -44,10 +45,30 @@ export function logNumbers(names: readonly string[]): number[] {
 
 /** Files and pipes shared by a task's supervisor and the agent; see `docs/task-folder.md`. */
 export class TaskFolder {
+  /** Is in memory for an attempt of a crash loop, and else the same as `diskPath`. */
   readonly path: string;
+  /** Has the anonymous volumes. An attempt may never need this folder. */
+  readonly diskPath: string;
 
-  constructor(path: string) {
+  constructor(path: string, diskPath = path) {
     this.path = path;
+    this.diskPath = diskPath;
+  }
+
+  get isInMemory(): boolean {
+    return this.path !== this.diskPath;
+  }
+
+  /** The folder of the log files, which a supervisor may move once from memory to the disk. */
+  get logPath(): string {
+    return this.isInMemory && existsSync(this.file('saved')) ? this.diskPath : this.path;
+  }
+
+  /** Deletes the folder in memory. The record goes first, so that a crash never leaves a partly deleted task. */
+  freeMemory(): void {
+    if (!this.isInMemory) return;
+    for (const path of [this.file(RECORD_FILE), this.path])
+      rmSync(path, { recursive: true, force: true });
   }
 
   file(name: string): string {

@@ -1,7 +1,5 @@
 #include "log-writer.h"
 
-#include <fcntl.h>
-
 namespace shoal {
 
 /// Space for "2026-11-27T01:59:00.123456789Z stdout F " and the newline.
@@ -15,23 +13,40 @@ bool LogWriter::open(int folder, uint64_t bytes_max, unsigned files_max) {
   return fd_ >= 0;
 }
 
-void LogWriter::next_file() {
+void LogWriter::open_file() {
   char name[32];
   if (fd_ >= 0) close(fd_);
-  number_++;
   snprintf(name, sizeof(name), "log.%u", number_);
   fd_ = openat(folder_, name, O_CREAT | O_WRONLY | O_APPEND | O_CLOEXEC, 0600);
   // The first file may be from before a reboot.
   off_t end = lseek(fd_, 0, SEEK_END);
   size_ = end < 0 ? 0 : static_cast<uint64_t>(end);
+}
+
+void LogWriter::next_file() {
+  number_++;
+  open_file();
   if (number_ <= files_max_) return;
+  char name[32];
   snprintf(name, sizeof(name), "log.%u", number_ - files_max_);
   unlinkat(folder_, name, 0);
 }
 
+void LogWriter::copy_to(int folder) {
+  if (number_ == 0) return;
+  for (unsigned number = 1; number <= number_; number++) {
+    char name[32];
+    snprintf(name, sizeof(name), "log.%u", number);
+    copy_file(folder_, folder, name);
+  }
+  folder_ = folder;
+  open_file();
+}
+
 void LogWriter::flush() {
   // On a full disk lines are lost, but the task continues. Partly written records are removed.
-  if (used_ > 0 && fd_ >= 0) {
+  if (used_ > 0 && fd_ >= 0 && !is_full) {
+    written += used_;
     if (write_all(fd_, pending_, used_)) size_ += used_;
     else if (ftruncate(fd_, static_cast<off_t>(size_)) != 0) next_file();
   }
@@ -49,7 +64,7 @@ void LogWriter::line(const char* stream, const char* data, size_t size, bool is_
   }
   size_t most = size + FRAME_BYTES_MAX;
   if (used_ + most > sizeof(pending_)) flush();
-  if (bytes_max_ > 0 && size_ + used_ > 0 && size_ + used_ + most > bytes_max_) {
+  if (!is_full && bytes_max_ > 0 && size_ + used_ > 0 && size_ + used_ + most > bytes_max_) {
     flush();
     next_file();
   }

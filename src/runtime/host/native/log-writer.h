@@ -21,8 +21,16 @@ class LogWriter {
   bool open(int folder, uint64_t bytes_max, unsigned files_max);
   void line(const char* stream, const char* data, size_t size, bool is_whole);
   void flush();
+  /// Copies the files to another folder, and goes on there.
+  void copy_to(int folder);
+
+  /// Counts the bytes of all files, including deleted ones.
+  uint64_t written = 0;
+  /// Lines are dropped while there is no room for them.
+  bool is_full = false;
 
  private:
+  void open_file();
   void next_file();
 
   int folder_ = -1;

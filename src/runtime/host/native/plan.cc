@@ -63,6 +63,14 @@ static bool apply_setting(Plan& plan, const Step& step) {
     case 'D':
       plan.folder = first;
       return true;
+    case 'K':
+      if (step.count != 5) return false;
+      plan.disk_parent = first;
+      plan.disk_name = step.argument[1];
+      plan.save_seconds = static_cast<time_t>(number(step, 2));
+      plan.save_bytes = number(step, 3);
+      plan.saves_success = number(step, 4) == 1;
+      return true;
     case 'N':
       plan.namespaces = number(step, 0);
       return true;

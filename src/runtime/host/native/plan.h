@@ -36,6 +36,12 @@ struct Plan {
   size_t size = 0;
 
   const char* folder = nullptr;
+  // Only if `folder` is in memory: the task's folder on disk, which may not exist yet, and when it is filled.
+  const char* disk_parent = nullptr;
+  const char* disk_name = nullptr;
+  time_t save_seconds = 0;
+  uint64_t save_bytes = 0;
+  bool saves_success = false;
   unsigned long namespaces = 0;
   const char* hostname = nullptr;
   bool with_init = true;

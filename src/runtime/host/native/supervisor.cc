@@ -9,6 +9,7 @@
 //   started   `RUN PID START NANOSECONDS`: first process of the run, its start time in ticks, and when the run started
 //   exited    `RUN CODE OOM NANOSECONDS`, then a line with an error message; all processes of the run have exited
 //   log.N     see log-writer.h
+//   saved     empty, only in a folder in memory: the log is now in the folder on disk, which also gets all records
 //
 // Runs count from 1. `go` names its run, so a repeated command has no effect.
 //
@@ -49,6 +50,8 @@ struct Supervisor {
   Cgroups cgroups;
   int agent = -1;
   int folder = -1, oom_events = -1;
+  /// Only for a folder in memory: the parent of the task's folder on disk, and that folder once it has been filled.
+  int disk_parent = -1, disk = -1;
   int ctl = -1, life = -1, signals = -1;
   bool is_ending = false;
   /// Until this second of the monotonic clock, the last SIGTERM applies.
@@ -58,6 +61,8 @@ struct Supervisor {
   unsigned long run = 0;
   Phase phase = Phase::IDLE;
   pid_t first = 0;
+  /// The second of the monotonic clock in which the run began.
+  time_t began = 0;
   /// Pipe for an error message of the first process; closes without one when the command is executed.
   int report = -1;
   char message[600];
@@ -103,28 +108,49 @@ unsigned long long start_time_of(pid_t pid) {
   return at == nullptr ? 0 : strtoull(at + 1, nullptr, 10);
 }
 
-/// Replaces a file of the task's folder atomically.
-static void write_record(const char* name, const char* text) {
+/// Replaces a file atomically.
+static void replace_file(int folder, const char* name, const char* text) {
   char partial[32];
   snprintf(partial, sizeof(partial), "%s.partial", name);
-  int fd = openat(self.folder, partial, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, 0600);
+  int fd = openat(folder, partial, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, 0600);
   if (fd < 0) return;
   bool done = write_text(fd, text);
   close(fd);
-  if (done) renameat(self.folder, partial, self.folder, name);
+  if (done) renameat(folder, partial, folder, name);
+}
+
+static void write_record(const char* name, const char* text) {
+  if (self.disk >= 0) replace_file(self.disk, name, text);
+  replace_file(self.folder, name, text);
 }
 
 static void sync_record(const char* name) {
-  int fd = openat(self.folder, name, O_RDONLY | O_CLOEXEC);
+  int folder = self.disk >= 0 ? self.disk : self.folder;
+  int fd = openat(folder, name, O_RDONLY | O_CLOEXEC);
   if (fd < 0) return;
   fsync(fd);
   close(fd);
-  fsync(self.folder);
+  fsync(folder);
 }
 
 static void wake_agent() {
   // An error is harmless: the pipe is full, so the agent will wake up anyway.
   if (write(self.life, "!", 1) < 0) return;
+}
+
+/// Gives a task whose folder is in memory a folder on disk. The pipes and mount points stay where they are.
+static void save_folder() {
+  if (self.disk_parent < 0 || self.disk >= 0) return;
+  mkdirat(self.disk_parent, self.plan.disk_name, 0700);
+  self.disk = openat(self.disk_parent, self.plan.disk_name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  // A full disk must not make the log fill the memory.
+  self.log.is_full = self.disk < 0;
+  if (self.disk < 0) return;
+  const char* records[] = {"task.json", "prepared", "started"};
+  for (const char* name : records) copy_file(self.folder, self.disk, name);
+  self.log.copy_to(self.disk);
+  replace_file(self.folder, "saved", "");
+  wake_agent();
 }
 
 static void answer_agent(const char* text) {
@@ -222,6 +248,7 @@ static void on_report() {
 }
 
 static void pump(OutputStream& stream) {
+  if (self.log.written > self.plan.save_bytes) save_folder();
   if (stream.fd < 0 || stream.pump(self.log)) return;
   close(stream.fd);
   stream.fd = -1;
@@ -258,6 +285,7 @@ static void finish_run(int code, const char* error) {
   self.oom_kills = kills;
   self.first = 0;
   self.phase = Phase::IDLE;
+  if (code == 0 && self.plan.saves_success) save_folder();
   write_record("exited", text);
   // Before the disk is waited for: other nodes send the task connections until they know.
   wake_agent();
@@ -295,6 +323,7 @@ static void close_streams(const CommandStreams& streams) {
 
 static void start_run(unsigned long run) {
   self.run = run;
+  self.began = monotonic_seconds();
   self.phase = Phase::STARTING;
   self.message_size = 0;
   self.pending_signal = 0;
@@ -369,7 +398,9 @@ static void on_signals() {
 
 /// Without its folder no agent can find the task, so it ends. This happens when a lab's data is deleted.
 static void end_without_folder() {
-  if (self.is_ending || faccessat(self.folder, "ctl", F_OK, 0) == 0) return;
+  struct stat parent;
+  bool is_deleted = fstat(self.disk_parent, &parent) == 0 && parent.st_nlink == 0;
+  if (self.is_ending || (!is_deleted && faccessat(self.folder, "ctl", F_OK, 0) == 0)) return;
   self.is_ending = true;
   kill_first(SIGKILL);
 }
@@ -390,6 +421,8 @@ static void end_without_folder() {
                         {self.signals, POLLIN, 0}};
     if (poll(watched, 5, FOLDER_CHECK_MS) < 0) continue;
     end_without_folder();
+    if (self.first != 0 && monotonic_seconds() - self.began >= self.plan.save_seconds)
+      save_folder();
     if (watched[0].revents != 0) on_report();
     if (watched[2].revents != 0) pump(self.outputs[0]);
     if (watched[3].revents != 0) pump(self.outputs[1]);
@@ -416,6 +449,8 @@ static bool enter_namespaces(Failure& failure) {
     failure.set("%s: %s", plan.folder, strerror(errno));
     return false;
   }
+  if (plan.disk_parent != nullptr)
+    self.disk_parent = open(plan.disk_parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (!make_pipes(failure) || !self.cgroups.open(plan, failure)) return false;
   if (plan.oom_events != nullptr) self.oom_events = open(plan.oom_events, O_RDONLY | O_CLOEXEC);
   if (plan.with_log && !self.log.open(self.folder, plan.log_bytes_max, plan.log_files_max)) {

@@ -14,6 +14,11 @@ export type PlanRecord = readonly [op: PlanOp, ...values: (string | Uint8Array)[
 export type PlanOp =
   /** Folder of the task. */
   | 'D'
+  /**
+   * The folder is in memory. The parent and the name of the task's folder on disk; the seconds of a run, and the bytes of
+   * its log, after which the supervisor fills that folder; `1` if it also does so at the exit code 0.
+   */
+  | 'K'
   /** Flags of unshare(2) for the task's namespaces, decimal. Each run also gets its own PID and mount namespaces. */
   | 'N'
   /** Host name. */

@@ -1,4 +1,14 @@
-import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  linkSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
@@ -95,6 +105,22 @@ t.test(
     t.match(await start(claim), { versions: [{ generation: 2, starts: 5 }] });
   },
 );
+
+t.test('a start is counted within the file of the mark, unless that has no room', async (t) => {
+  const { dir, root, start, claim } = await begin(t);
+  const path = join(root, 'shoal-data.json');
+  const padded = readFileSync(path, 'utf8').padEnd(400);
+  writeFileSync(path, padded);
+  const { ino } = statSync(path);
+  for (const starts of [3, 4]) t.match(await start(claim), { versions: [{ starts }] });
+  t.match(statSync(path), { ino, size: 400 });
+
+  linkSync(path, join(dir, 'backup'));
+  await start(claim);
+  t.match(JSON.parse(readFileSync(join(dir, 'backup'), 'utf8')), { starts: 4 });
+  await start({ ...claim, generation: 1000 });
+  t.match(JSON.parse(readFileSync(path, 'utf8')), { starts: 6, generation: 1000 });
+});
 
 t.test('who may write beside a pinned replica', async (t) => {
   const free = { service: 'x', isPinned: false, claims: undefined };
