@@ -477,6 +477,16 @@ t.test('restarts a task itself while no manager is reachable', async (t) => {
   );
 });
 
+t.test('no data is checked while an attempt that was never saved still runs', async (t) => {
+  const data = { claims: undefined } as NonNullable<RuntimeAssignment['data']>;
+  const next = taskObject({ id: 'next' });
+  const driven = new Driven([running]).assign({ task: next, runtime: 'host', data });
+  const isChecked = () => driven.actions.some(({ kind }) => kind === 'check');
+  t.notOk(isChecked());
+  driven.answer('stop', DONE).step({ kind: 'exited', id: ID, exitCode: 0 });
+  t.ok(isChecked());
+});
+
 t.test('a successor waits until a task that its node has restarted leaves the data', async (t) => {
   const container = { mounts: [{ type: 'volume', source: 'data', target: '/data' }] } as const;
   const status = { state: 'failed', atMs: 0, message: 'started' } as const;

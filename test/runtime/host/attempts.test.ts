@@ -27,7 +27,7 @@ async function startAttempt(
     ...(script.includes('/shl-data') ? [{ type: 'volume', target: '/shl-data' } as const] : []),
   ];
   const task = {
-    ...{ id, name: 'task', labels: {}, network: 'isolated', hosts: [] },
+    ...{ id, name: 'task', labels: {}, network: 'isolated' as const, hosts: [] },
     ...{ secrets: new Map(), configs: new Map(), attempt: { mayComplete } },
     container: { image: 'host', args: ['sh', '-c', script], mounts },
   } as const;

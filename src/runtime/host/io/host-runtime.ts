@@ -4,7 +4,6 @@ import { chmodSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { release } from 'node:os';
 import { basename, join } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
-import { errorCode } from '../../../base/error.js';
 import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
 import { QueueLimits } from '../../../base/io/queue-limits.js';
 import type { Logger } from '../../../base/logger.js';

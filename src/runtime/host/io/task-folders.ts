@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, renameSync, rmdirSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
-import { errnoOf } from '../../../base/io/durable-files.js';
+import { errorCode } from '../../../base/error.js';
 import { makeMemoryFolder } from '../../../base/io/memory-folder.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { TaskFolder } from './task-folder.js';
@@ -54,7 +54,7 @@ export class TaskFolders {
     try {
       renameSync(folder.diskPath, trash);
     } catch (error) {
-      if (errnoOf(error) !== 'ENOENT') throw error;
+      if (errorCode(error) !== 'ENOENT') throw error;
     }
     folder.freeMemory();
     if (folder.isInMemory && this.#listMemory().length === 0 && existsSync(this.#memory))
