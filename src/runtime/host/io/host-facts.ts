@@ -17,7 +17,6 @@ import { rejected } from '../../core/runtime-error.js';
 import { cleanPath, isBelow } from '../core/paths.js';
 import type { HostRuntimeFacts } from '../core/task-plan.js';
 import type { HiddenPaths } from '../core/view.js';
-import type { TaskFolder } from './task-folder.js';
 
 const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 
@@ -32,7 +31,7 @@ export function readHostFile(path: string): string {
 
 /** Reads what a task's plan needs to know about this host. */
 export function hostFactsOf(
-  { path, diskPath }: Pick<TaskFolder, 'path' | 'diskPath'>,
+  { path, diskPath }: { readonly path: string; readonly diskPath: string },
   volumes: string,
   descriptors: DescriptorLimits | undefined,
   hidden: HiddenPaths,
