@@ -44,7 +44,7 @@ const ingress = new Ingress({
     ...silentLogger,
     warn: (fields, message) => process.stderr.write(`${message}: ${JSON.stringify(fields)}\n`),
   },
-  portHolder: () => 'another process',
+  portHolder: () => ({ text: 'another process', program: '' }),
 });
 
 const endpointsOf = (serviceId: string): IngressEndpoint[] =>

@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import { compareNames } from '../base/compare-names.js';
 import { printable } from '../base/printable.js';
+import { readReason } from '../model/task-reasons.js';
 import type { BlobCollection } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
 import { readBytes } from './compose/read-text.js';
@@ -61,7 +62,7 @@ async function create(
     ...(flags.templateDriver !== undefined && { Templating: { Name: flags.templateDriver } }),
   };
   const id = await new SwarmApi(clientOf(flags)).createBlob(kind, spec).catch((error) => {
-    if (!(error instanceof CliError) || !error.message.startsWith('invalid name,')) throw error;
+    if (!(error instanceof CliError) || !readReason('blobName', error.message)) throw error;
     // Docker's text omits the name, whose wrong character may be invisible.
     throw new CliError(
       error.detail,

@@ -77,7 +77,7 @@ function describeFailure(note: string, count: number): string {
   const failure = readReason('taskNote', note);
   const times = count === 1 ? '' : ` ${count} times`;
   if (failure === undefined) return note + times;
-  return `${failure.state}${times}: ${failure.error.replace(/^task: /, '')}`;
+  return `${failure.state}${times}: ${readReason('ofTask', failure.error)?.what ?? failure.error}`;
 }
 
 /**

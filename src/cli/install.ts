@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
 import { errorMessage } from '../base/error.js';
 import { packageRoot } from '../base/io/package-root.js';
+import { findInstallMark } from '../model/older-texts.js';
 import { installCompletion, uninstallCompletion } from './completion/scripts.js';
 import { CliError } from './error.js';
 
@@ -140,7 +141,7 @@ const property = (unit: string, name: string) =>
   systemctl('show', `--property=${name}`, '--value', unit);
 const unitFile = (unit: string) => `/etc/systemd/system/${unit}`;
 const isUnitOurs = (unit: string) =>
-  existsSync(unitFile(unit)) && readFileSync(unitFile(unit), 'utf8').startsWith(HEADER);
+  existsSync(unitFile(unit)) && findInstallMark(readFileSync(unitFile(unit), 'utf8')) === 0;
 const failed = (message: string) =>
   new CliError({ code: 'CLI_TOOL_FAILED', tool: 'systemctl' }, message);
 

@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { currentIdentityOf, identifyNamespace } from '../agent/host/namespaces.js';
-import { portHolder } from '../base/io/port-holder.js';
+import { findPortHolder } from '../base/io/port-holder.js';
 import type { Logger } from '../base/logger.js';
 import {
   type InheritedSockets,
@@ -62,7 +62,7 @@ export class Listeners {
     );
     this.ingress = new Ingress({
       log,
-      portHolder,
+      portHolder: findPortHolder,
       findDetour,
       onFlowFailed: (taskId) => this.#onFlowFailed(taskId),
       seed: randomInt(2 ** 32),

@@ -1,7 +1,7 @@
 /**
  * Docker's API has only text for why a task waits or has failed, so the store holds text too. This module writes those
- * texts and reads them back, from the same tables. Do not reword one: stored tasks and older nodes have the old words,
- * many are Docker's, and all managers must replay the log to the same state.
+ * texts and the store's few others, and reads them back from the same tables. Do not reword one: stored rows and older
+ * nodes have the old words, many are Docker's, and all managers must replay the log to the same state.
  */
 import {
   containsSentence,
@@ -271,13 +271,31 @@ const FRAMES = {
   noNode: { text: 'no suitable node ({obstacles})' },
   noNodeAtAll: { text: 'no suitable node' },
   exit: { text: 'task: non-zero exit ({exitCode}){cause}' },
+  ofTask: { text: 'task: {what}' },
   lastFailure: { text: 'the last task failed: {error}' },
   blocked: { text: '{error}: check {constraints}' },
   taskNote: { text: '{state} ({error})' },
   nodeNote: { text: '{before} → {after}' },
 } as const;
 
-const REASONS = { ...DATA_WAITS, ...CAUSES, ...FRAMES };
+/** The store keeps a refusal with the outcome of its command. These share one code. */
+const STORE_REFUSALS = {
+  blobName: {
+    text: 'invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]',
+  },
+  blobChanged: { text: 'only updates to Labels are allowed' },
+  portTaken: { text: "port '{port}' is already in use by service '{name}' ({id}) as {use}" },
+} as const;
+
+/** The store keeps why an order of a certificate has failed. The other reasons are the issuer's. */
+const ORDER_FAILURES = {
+  noIssuer: { text: 'the swarm has no issuer' },
+  badBinding: { text: 'the secret that shoal.acme.eab names {fault}' },
+  issuerAway: { text: 'the request to the issuer failed: {error}' },
+  notAcme: { text: "the issuer's answer is no ACME {what}" },
+} as const;
+
+const REASONS = { ...DATA_WAITS, ...CAUSES, ...FRAMES, ...STORE_REFUSALS, ...ORDER_FAILURES };
 type Reasons = typeof REASONS;
 type Written = {
   [Code in keyof Reasons]: Reasons[Code] extends { text: string } ? Code : never;

@@ -8,6 +8,7 @@ import { explainRefusal, type LookUp, suggestName } from '../../src/cli/client/a
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { explainUnreachable, OVER_SSH } from '../../src/cli/client/unreachable.js';
 import { explainSystemError } from '../../src/cli/error.js';
+import { readDockerRefusal } from '../../src/model/older-texts.js';
 import type { SwarmErrorDetail } from '../../src/model/swarm-error.js';
 import { FakeBackend } from '../api/fake-backend.js';
 import { fc } from '../support/properties.js';
@@ -150,6 +151,31 @@ t.test("no message keeps a gRPC status or Docker's commands", async (t) => {
   ];
   for (const detail of details)
     t.notMatch(await explain(detail), /rpc|docker |^[A-Z]/, detail.code);
+});
+
+t.test("the code of a refusal is read back from Docker's words", async (t) => {
+  const details: SwarmErrorDetail[] = [
+    { code: 'SWARM_NOT_MANAGER' },
+    { code: 'SWARM_INACTIVE', reason: 'a file is damaged' },
+    { code: 'SWARM_NOT_PART' },
+    { code: 'SWARM_ALREADY_ACTIVE' },
+    { code: 'SWARM_LOCKED' },
+    { code: 'SWARM_NO_QUORUM' },
+    { code: 'SWARM_JOIN_TIMEOUT' },
+    { code: 'SWARM_JOIN_TIMEOUT', reason: 'refused' },
+    { code: 'SWARM_TOKEN_MALFORMED' },
+    { code: 'SWARM_TOKEN_REFUSED' },
+    { code: 'SWARM_AMBIGUOUS_ADDRESS', candidates: [] },
+    { code: 'SWARM_AMBIGUOUS_ADDRESS', candidates: ['10.0.0.1', '10.0.1.1'] },
+    { code: 'SWARM_OUT_OF_SEQUENCE' },
+    { code: 'SWARM_NAME_TAKEN', kind: 'service', name: 'web' },
+    { code: 'SWARM_NODE_NOT_DOWN', nodeId: id('n2') },
+    { code: 'SWARM_IN_USE', kind: 'network', id: id('m'), by: `task ${id('t')}` },
+    { code: 'SWARM_NOT_FOUND', kind: 'secret', ref: 'key' },
+  ];
+  for (const detail of details)
+    t.equal(readDockerRefusal(swarmRefusal(detail, '').message).code, detail.code);
+  t.equal(readDockerRefusal('the image of the task was not found').code, undefined);
 });
 
 t.test('any message of an agent gives a text', async () => {

@@ -54,7 +54,7 @@ export function openIngress(
       ...silentLogger,
       warn: (fields) => warnings.push((fields as { reason?: unknown }).reason),
     },
-    portHolder: () => 'another process',
+    portHolder: () => ({ text: 'another process', program: '' }),
     driver,
     repeat: (run) => {
       const timer = setInterval(run, 20).unref();

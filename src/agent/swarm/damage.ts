@@ -15,10 +15,10 @@ const DAMAGE_CODES = [
 /** Returns `undefined` if the error is not about a damaged file. docs/operate.md has the procedures. */
 export function describeDamage(error: unknown, isManager: boolean): DetectedProblem | undefined {
   if (!(error instanceof AgentError) || !DAMAGE_CODES.includes(error.code)) return undefined;
-  // Raft's errors end with a general remedy.
-  const [cause = ''] = error.message.split('; ');
+  const detail: { path?: string; file?: string; damage?: string } = error.detail;
+  // The messages of raft end with a general remedy, which `damage` lacks.
+  const { path, file = path, damage: cause = error.message } = detail;
   if (!isManager) return createProblem('swarm_state/damaged_worker', { cause });
-  const { path, file = path }: { path?: string; file?: string } = error.detail;
   const isStoreIntact = REPLACEABLE_FILES.some((name) => file?.endsWith(name));
   return createProblem('swarm_state/damaged_manager', { cause, isStoreIntact });
 }

@@ -86,7 +86,11 @@ type Phase =
   /** A manager whose log is encrypted with an unlock key that was not entered yet. */
   | { readonly kind: 'locked' }
   /** Removed from its swarm, or a stored file is damaged. */
-  | { readonly kind: 'error'; readonly problem: DetectedProblem };
+  | {
+      readonly kind: 'error';
+      readonly cause: 'damaged' | 'removed';
+      readonly problem: DetectedProblem;
+    };
 
 /** This node's membership in a swarm: init, join, leave, and restore after a restart, one at a time. */
 export class SwarmNode implements OwnNode {
@@ -213,7 +217,7 @@ export class SwarmNode implements OwnNode {
     const problem = describeDamage(error, state.swarm?.manager === true);
     if (problem === undefined) throw error;
     log.error({ error: formatProblem(problem) }, 'stored state is damaged');
-    this.#phase = { kind: 'error', problem };
+    this.#phase = { kind: 'error', cause: 'damaged', problem };
   }
 
   /** @throws SwarmError SWARM_NOT_LOCKED, SWARM_UNLOCK_KEY_REFUSED */
@@ -432,8 +436,8 @@ export class SwarmNode implements OwnNode {
     return [...(active ? warningsOf(active) : []), ...this.unusedState()].map(formatProblem);
   }
 
-  get failure(): DetectedProblem | undefined {
-    return this.#phase.kind === 'error' ? this.#phase.problem : undefined;
+  get failure() {
+    return this.#phase.kind === 'error' ? this.#phase : undefined;
   }
 
   unusedState(): DetectedProblem[] {
@@ -707,7 +711,7 @@ export class SwarmNode implements OwnNode {
     if (this.active !== swarm) return;
     const problem = createProblem('swarm_state/removed');
     this.#options.log.error(formatProblem(problem));
-    this.#phase = { kind: 'error', problem };
+    this.#phase = { kind: 'error', cause: 'removed', problem };
     await swarm.leave();
     await swarm.session.close();
     await this.#local.close();

@@ -89,7 +89,9 @@ export interface OwnNode {
   describe(): LocalSwarm;
   health(): { readonly ok: boolean; readonly detail: object };
   /** Why the node's state is `error`. */
-  readonly failure: DetectedProblem | undefined;
+  readonly failure:
+    | { readonly cause: 'damaged' | 'removed'; readonly problem: DetectedProblem }
+    | undefined;
   /** Returns a problem for each manager's state in the data folder that is not in use. */
   unusedState(): DetectedProblem[];
 }

@@ -35,9 +35,14 @@ function inodesOf(protocol: 'tcp' | 'udp', port: number): Set<string> {
  * The process that listens on a port of this network namespace, for an error message: `process 812 (dockerd)`, or
  * `another program` if it cannot be found. A UDP port without a process belongs to the kernel, for example to a vxlan device.
  */
-export function portHolder(protocol: 'tcp' | 'udp', port: number): string {
+export const portHolder = (protocol: 'tcp' | 'udp', port: number): string =>
+  findPortHolder(protocol, port).text;
+
+/** `program` is empty if the process cannot be found. */
+export function findPortHolder(protocol: 'tcp' | 'udp', port: number) {
   const inodes = inodesOf(protocol, port);
-  const unknown = protocol === 'udp' ? 'another program or a vxlan device' : 'another program';
+  const text = protocol === 'udp' ? 'another program or a vxlan device' : 'another program';
+  const unknown = { text, program: '' };
   if (inodes.size === 0) return unknown;
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   for (const pid of pids.slice(0, PROCESSES_MAX)) {
@@ -45,7 +50,8 @@ export function portHolder(protocol: 'tcp' | 'udp', port: number): string {
       for (const fd of readdirSync(`/proc/${pid}/fd`)) {
         const match = /^socket:\[(\d+)\]$/.exec(readlinkSync(`/proc/${pid}/fd/${fd}`));
         if (match?.[1] === undefined || !inodes.has(match[1])) continue;
-        return `process ${pid} (${readFileSync(`/proc/${pid}/comm`, 'utf8').trim()})`;
+        const program = readFileSync(`/proc/${pid}/comm`, 'utf8').trim();
+        return { text: `process ${pid} (${program})`, program };
       }
     } catch {
       // The process has ended or belongs to another user.

@@ -1,5 +1,7 @@
 // The API answers in Docker's words, which programs match. This file turns them into those of the `shoal` command.
 import { isSlipOf, nearestWord } from '../../base/nearest-word.js';
+import { type DockerRefusal, readDockerRefusal } from '../../model/older-texts.js';
+import { readReason } from '../../model/task-reasons.js';
 import type { NodeJson, TaskJson } from './docker-json.js';
 
 /** An error response of the server on the socket. */
@@ -17,73 +19,17 @@ export interface Refused {
 /** Asks the same agent for more facts. Resolves to `undefined` if that fails. */
 export type LookUp = <Answer>(path: string) => Promise<Answer | undefined>;
 
-type Advice = (match: RegExpExecArray, lookUp: LookUp) => string | Promise<string>;
-
 /** A message names few objects; each costs a request. */
 const NAMED_IDS_MAX = 8;
 const LISTED_NAMES_MAX = 5;
 const KIND_AND_ID = /\b(node|network|service|task|secret|config) ([0-9a-z]{25})\b/g;
 
-/** The first pattern that matches a message gives its replacement. */
-const ADVICE: readonly (readonly [RegExp, Advice])[] = [
-  // Docker gives a worker the advice for a node without a swarm when it creates a network.
-  [/^This node is not a swarm manager\. (?:Use|Worker)/, (_, lookUp) => whyNoManager(lookUp)],
-  [/^This node is not a swarm manager\. (.*)/s, ([, damage = '']) => damage],
-  [/^This node is not part of a swarm/, () => 'this node is in no swarm'],
-  [
-    /^This node is already part of a swarm/,
-    () => "this node is already part of a swarm: run 'shoal swarm leave' first",
-  ],
-  [/^Swarm is encrypted and needs/, () => "this manager is locked: run 'shoal swarm unlock'"],
-  [/^The swarm does not have a leader/, (_, lookUp) => whyNoLeader(lookUp)],
-  [
-    /^Timeout was reached before node joined\.(?:.{0,200} Reason: (.*))?/s,
-    ([, reason]) =>
-      `this node has not joined yet${reason ? ` (${reason})` : ''}, and keeps trying: see 'shoal status'`,
-  ],
-  [
-    /^(?:invalid join token|A valid join token is necessary)/,
-    () => "the join token is invalid: run 'shoal swarm join-token worker' on a manager",
-  ],
-  [
-    /^could not (?:choose an IP address|find the system's IP).*/s,
-    ([text]) => `${text}: give --advertise-addr`,
-  ],
-  [/^update out of sequence/, () => 'the object was changed at the same time: repeat the command'],
-  [/^name conflicts with an existing object: (.*)/s, ([, rest = '']) => rest],
-  [
-    /^node \S+ is not down and can't be removed/,
-    ([text]) => `${text}: run 'shoal swarm leave' on it, or give --force`,
-  ],
-  [
-    /^network \S+ is in use by service \S+$/,
-    ([text]) => `${text}: remove the service, or take it off the network with --network-rm`,
-  ],
-  [
-    /^network \S+ is in use by task \S+$/,
-    ([text]) => `${text}: stop or detach what uses the network first`,
-  ],
-  [
-    /^(port '\d+' is already in use by service '[^']*') \(\w{25}\)(.*)/s,
-    ([, head, tail]) => `${head}${tail}`,
-  ],
-  [
-    /^(?:ENOSPC|EDQUOT)\b.*/s,
-    ([text]) => `a disk of the agent's host is full (${text}): free some space`,
-  ],
-  [
-    /^(node|network|service|task|secret|config) (\S+) not found(?:$|: see )/,
-    async ([, kind = '', ref = ''], lookUp) =>
-      `${kind} ${ref} not found: ${suggestName(kind, ref, await listNames(kind, lookUp))}`,
-  ],
-];
-
 /** One sentence for the user of the `shoal` command: objects have their names, and the remedy fits this node. */
 export async function explainRefusal(refused: Refused, lookUp: LookUp): Promise<string> {
-  const message = refused.message.replaceAll(/rpc error: code = \w+ desc = /g, '');
-  const missing = explainMissingRoute(refused);
-  if (!refused.isAgent) return missing ?? message;
-  return nameObjects(missing ?? (await advise(message, lookUp)), lookUp);
+  const refusal = readDockerRefusal(refused.message);
+  const missing = explainMissingRoute(refused, refusal);
+  if (!refused.isAgent) return missing ?? refusal.text;
+  return nameObjects(missing ?? (await advise(refusal, lookUp)), lookUp);
 }
 
 /** The remedy for a name that no object has: the nearest name, or the command that lists them. */
@@ -95,17 +41,52 @@ export function suggestName(kind: string, ref: string, known: readonly string[])
   return nearest === undefined ? `see 'shoal ${list}'` : `did you mean ${nearest}?`;
 }
 
-function advise(message: string, lookUp: LookUp): string | Promise<string> {
-  for (const [pattern, advice] of ADVICE) {
-    const match = pattern.exec(message);
-    if (match !== null) return advice(match, lookUp);
+async function advise(refusal: DockerRefusal, lookUp: LookUp): Promise<string> {
+  const { code, text, reason = '', kind = '', ref = '' } = refusal;
+  switch (code) {
+    case 'SWARM_NOT_MANAGER':
+      return whyNoManager(lookUp);
+    case 'SWARM_INACTIVE':
+    case 'SWARM_NAME_TAKEN':
+      return reason;
+    case 'SWARM_NOT_PART':
+      return 'this node is in no swarm';
+    case 'SWARM_ALREADY_ACTIVE':
+      return "this node is already part of a swarm: run 'shoal swarm leave' first";
+    case 'SWARM_LOCKED':
+      return "this manager is locked: run 'shoal swarm unlock'";
+    case 'SWARM_NO_QUORUM':
+      return whyNoLeader(lookUp);
+    case 'SWARM_JOIN_TIMEOUT':
+      return `this node has not joined yet${reason && ` (${reason})`}, and keeps trying: see 'shoal status'`;
+    case 'SWARM_TOKEN_MALFORMED':
+    case 'SWARM_TOKEN_REFUSED':
+      return "the join token is invalid: run 'shoal swarm join-token worker' on a manager";
+    case 'SWARM_AMBIGUOUS_ADDRESS':
+      return `${text}: give --advertise-addr`;
+    case 'SWARM_OUT_OF_SEQUENCE':
+      return 'the object was changed at the same time: repeat the command';
+    case 'SWARM_NODE_NOT_DOWN':
+      return `${text}: run 'shoal swarm leave' on it, or give --force`;
+    case 'SWARM_IN_USE':
+      return kind === 'service'
+        ? `${text}: remove the service, or take it off the network with --network-rm`
+        : `${text}: stop or detach what uses the network first`;
+    case 'SWARM_NOT_FOUND':
+      return `${kind} ${ref} not found: ${suggestName(kind, ref, await listNames(kind, lookUp))}`;
   }
-  return message;
+  const taken = readReason('portTaken', text);
+  if (taken) return text.replace(` (${taken.id})`, '');
+  const isDiskFull = /^(?:ENOSPC|EDQUOT)\b/.test(text);
+  return isDiskFull ? `a disk of the agent's host is full (${text}): free some space` : text;
 }
 
-function explainMissingRoute({ socket, path, status, message, code, isAgent }: Refused) {
+function explainMissingRoute(
+  { socket, path, status, code, isAgent }: Refused,
+  read: DockerRefusal,
+) {
   if (status !== 404 || !path.startsWith('/shoal/')) return undefined;
-  if (code !== undefined && message !== 'page not found') return undefined;
+  if (code !== undefined && read.code !== 'API_NO_ROUTE') return undefined;
   const node = /^\/shoal\/v1\/nodes\/([^/]+)\//.exec(path)?.[1];
   if (node !== undefined) return `node ${node} runs an older version of shoal: upgrade it`;
   return isAgent

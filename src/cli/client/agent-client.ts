@@ -8,6 +8,7 @@ import { createInterface } from 'node:readline';
 import { type Duplex, Readable, type Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { printable } from '../../base/printable.js';
+import { readDockerRefusal } from '../../model/older-texts.js';
 import { CliError } from '../error.js';
 import { explainRefusal, type LookUp, nameObjects } from './advice.js';
 import { type AgentDialer, dialerOf, isAgent } from './dialer.js';
@@ -103,16 +104,16 @@ export class AgentClient {
       message?: unknown;
       code?: unknown;
     };
-    const refusal = typeof code === 'string' ? code : undefined;
     const refused = {
       socket: this.#socketPath,
       path,
       status,
       message: typeof message === 'string' && message !== '' ? message : `HTTP status ${status}`,
-      code: refusal,
+      code: typeof code === 'string' ? code : undefined,
       isAgent: isAgent(response),
     };
     const text = await explainRefusal(refused, this.#lookUp);
+    const refusal = refused.code ?? readDockerRefusal(refused.message).code;
     return new CliError({ code: 'CLI_REFUSED', status, refusal }, text);
   }
 

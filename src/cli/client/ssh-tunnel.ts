@@ -1,6 +1,7 @@
 import { dirname } from 'node:path/posix';
 import type { Duplex, Readable } from 'node:stream';
 import { quoteWord } from '../../base/shell-words.js';
+import { lacksDialStdio } from '../../model/older-texts.js';
 import { CliError } from '../error.js';
 import { SshConnection, type SshExit, type SshSettings } from './ssh.js';
 import { formatDestination, formatSshLine, type SshDestination } from './ssh-words.js';
@@ -51,7 +52,7 @@ export class SshTunnel {
       new CliError({ code: 'CLI_TOOL_FAILED', tool: 'shoal' }, message);
     if (code === EXIT_NOT_FOUND && !stderr.includes('node'))
       return failed(`Shoal is not installed on ${name}: run 'shoal node add ${name}'`);
-    if (/unknown command 'dial-stdio'/.test(stderr))
+    if (lacksDialStdio(stderr))
       return failed(`${name} has a release of Shoal before 0.5, which lacks ssh://: upgrade it`);
     const cause = stderr.trim().split('\n').at(-1)?.slice(0, 300) || `exit code ${code}`;
     const line = formatSshLine(destination, ['shoal', 'status']);

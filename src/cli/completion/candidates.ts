@@ -106,7 +106,7 @@ function expectedValue(command: Command, slot: Argument | Option, typed: string)
     (one) => one === /^[a-z]+/.exec(name)?.[0] || one === slot.name().replace(/-(?:add|rm)$/, ''),
   );
   // The nodes of a lab are not those of this host's swarm.
-  if (!pathOf(command).startsWith('shoal lab ')) {
+  if (pathOf(command).split(' ')[1] !== 'lab') {
     if (name === 'service[.slot]' && typed.includes('.')) return namesOfKind('task');
     if (kind !== undefined) return namesOfKind(kind, name.startsWith(`${kind}=`) ? '=' : '');
     if (slot.name() === 'nodes')

@@ -2,6 +2,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { dirname, join } from 'node:path';
 import { Argument, type Command } from 'commander';
 import { packageRoot } from '../../base/io/package-root.js';
+import { findInstallMark } from '../../model/older-texts.js';
 
 const HEADER = "# Written by 'shoal install'.\n";
 
@@ -14,7 +15,8 @@ const PLACES = {
 
 const readScript = (shell: string) =>
   readFileSync(join(packageRoot(), `packaging/shoal.${shell}`), 'utf8');
-const isOurs = (path: string) => existsSync(path) && readFileSync(path, 'utf8').includes(HEADER);
+const isOurs = (path: string) =>
+  existsSync(path) && findInstallMark(readFileSync(path, 'utf8')) >= 0;
 
 /** Leaves the scripts that others have put there. */
 export function installCompletion(root = '/'): void {

@@ -5,6 +5,15 @@ import { formatPath } from './locations.js';
 import { isTree, type Tree } from './merge.js';
 import { DECIMAL } from './units.js';
 
+/** An issue of zod carries only a message. The error of a union lists the forms that its variants want. */
+const WANTED_FORMS = new Map<string, string>();
+
+function mustBe(form: string): string {
+  const message = `must be ${form}`;
+  WANTED_FORMS.set(message, form);
+  return message;
+}
+
 /**
  * Checks entries up to the first wrong one. zod's own lists and records collect the errors of all entries, which fills
  * the memory for a long wrong list.
@@ -29,12 +38,12 @@ function checkEach<Key extends string | number, Value>(
 
 const listOf = <Value>(schema: z.ZodType<Value>) =>
   z
-    .custom<readonly unknown[]>(Array.isArray, 'must be a list')
+    .custom<readonly unknown[]>(Array.isArray, mustBe('a list'))
     .transform((all, context) => checkEach(all.entries(), schema, context).map(([, one]) => one));
 
 const mapOf = <Value>(schema: z.ZodType<Value>) =>
   z
-    .custom<Tree>(isTree, 'must be a mapping')
+    .custom<Tree>(isTree, mustBe('a mapping'))
     .transform((all, context) =>
       Object.fromEntries(checkEach(Object.entries(all), schema, context)),
     );
@@ -63,13 +72,13 @@ const mapping = z.union([
 const number = z
   .custom<string | number>(
     (one) => typeof one !== 'object' && DECIMAL.test(String(one)),
-    'must be a number',
+    mustBe('a number'),
   )
   .transform(Number);
 const whole = z
   .custom<string | number>(
     (one) => typeof one !== 'object' && /^-?\d+$/.test(String(one)),
-    'must be a whole number',
+    mustBe('a whole number'),
   )
   .transform(Number);
 /** Accepts the spellings of YAML 1.1, in any letter case. */
@@ -77,7 +86,7 @@ const flag = scalar.pipe(
   z.stringbool({
     truthy: ['true', 'yes', 'y', 'on'],
     falsy: ['false', 'no', 'n', 'off'],
-    error: 'must be true or false',
+    error: mustBe('true or false'),
   }),
 );
 /** A mode that is given as text is octal. */
@@ -85,7 +94,7 @@ const fileMode = z.union([
   z.int(),
   z
     .string()
-    .regex(/^(0o)?[0-7]+$/, 'must be an octal number, such as 0440')
+    .regex(/^(0o)?[0-7]+$/, mustBe('an octal number, such as 0440'))
     .transform((one) => Number.parseInt(one.replace('0o', ''), 8)),
 ]);
 
@@ -484,10 +493,10 @@ function closest(arms: readonly (readonly z.core.$ZodIssue[])[], path: readonly 
   const found = arms.map((issues) => deepest(issues, path));
   const longest = found.toSorted((a, b) => b.path.length - a.path.length)[0];
   if (longest !== undefined && longest.path.length > path.length) return longest;
-  const forms = new Set(found.map(({ message }) => /^must be (.*)/.exec(message)?.[1]));
+  const forms = new Set(found.map(({ message }) => WANTED_FORMS.get(message)));
   return {
     path,
-    message: forms.has(undefined) ? 'invalid value' : `must be ${[...forms].join(' or ')}`,
+    message: forms.has(undefined) ? 'invalid value' : mustBe([...forms].join(' or ')),
   };
 }
 
@@ -500,8 +509,7 @@ const TYPE_NAMES: Readonly<Record<string, string>> = {
 
 function messageOf(issue: z.core.$ZodIssue): string {
   if (issue.code === 'unrecognized_keys') return 'unknown key: check its spelling and indentation';
-  if (issue.code === 'invalid_type')
-    return `must be ${TYPE_NAMES[issue.expected] ?? issue.expected}`;
+  if (issue.code === 'invalid_type') return mustBe(TYPE_NAMES[issue.expected] ?? issue.expected);
   const { message } = issue;
   return message.slice(0, 1).toLowerCase() + message.slice(1);
 }

@@ -1,4 +1,5 @@
 import { errorMessage } from '../../base/error.js';
+import { readReason } from '../../model/task-reasons.js';
 import {
   type BlobCollection,
   type BlobJson,
@@ -114,7 +115,7 @@ export async function deployBlob(
 
 /** The content of secrets cannot be read, so the agent's error is the only sign of a difference. */
 function isContentChange(error: unknown): boolean {
-  return error instanceof CliError && /only updates to Labels are allowed/.test(error.message);
+  return error instanceof CliError && readReason('blobChanged', error.message) !== undefined;
 }
 
 function numberOf(name: string, { Spec }: BlobJson): number {

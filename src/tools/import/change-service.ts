@@ -1,5 +1,6 @@
 import type { ServiceJson, ServiceSpecJson } from '../../cli/client/docker-json.js';
 import type { SwarmApi } from '../../cli/client/swarm-api.js';
+import { CliError } from '../../cli/error.js';
 
 const WRITE_ATTEMPTS_MAX = 10;
 
@@ -18,7 +19,12 @@ export async function changeService(
       return;
     } catch (error) {
       // The orchestrator changes the version of a service too.
-      if (attempt === WRITE_ATTEMPTS_MAX || !String(error).includes('out of sequence')) throw error;
+      if (attempt === WRITE_ATTEMPTS_MAX || !isOutOfSequence(error)) throw error;
     }
   }
 }
+
+const isOutOfSequence = (error: unknown) =>
+  error instanceof CliError &&
+  error.detail.code === 'CLI_REFUSED' &&
+  error.detail.refusal === 'SWARM_OUT_OF_SEQUENCE';

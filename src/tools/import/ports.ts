@@ -3,6 +3,7 @@ import { type AgentClient, isNotFound } from '../../cli/client/agent-client.js';
 import type { NodeJson, PortsJson } from '../../cli/client/docker-json.js';
 import { specError } from '../../cli/error.js';
 import { poll, type WaitOptions } from '../../cli/stack/wait.js';
+import { type PortFault } from './core/readiness.js';
 
 interface ServicePort {
   /** `tcp/80`. */
@@ -13,11 +14,11 @@ interface ServicePort {
 /** `shoal status` reports the published ports in this form. */
 interface IngressStatus {
   readonly ports: readonly ServicePort[];
-  readonly problems: readonly (ServicePort & { readonly message: string })[];
+  readonly problems: readonly (ServicePort & PortFault)[];
 }
 
 /** `wait`: the problem may pass. */
-type Judge = (problem: string, hostname: string) => 'accept' | 'wait' | 'refuse';
+type Judge = (problem: PortFault, hostname: string) => 'accept' | 'wait' | 'refuse';
 
 export const ingressPorts = (ports: PortsJson) =>
   ports.filter(({ PublishMode }) => PublishMode !== 'host');
@@ -36,8 +37,9 @@ export async function waitPorts(
     const status = await readIngress(here, ID);
     if (status === undefined) return undefined;
     if (typeof status === 'string') return `${Hostname}: ${status}`;
-    for (const { message } of status.problems.filter(isOwn)) {
-      const verdict = judge(message, Hostname);
+    for (const problem of status.problems.filter(isOwn)) {
+      const { message } = problem;
+      const verdict = judge(problem, Hostname);
       if (verdict === 'refuse') throw specError(Hostname, message);
       if (verdict === 'wait') return `${Hostname}: ${message}`;
     }

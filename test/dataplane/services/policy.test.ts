@@ -18,7 +18,10 @@ function publish(labels: Record<string, string>, obstacle?: NodeObstacle) {
     retainPorts() {},
   };
   const table = new PortTable(1);
-  const ports = new NodePorts(table, { log: silentLogger, portHolder: () => 'nginx' });
+  const ports = new NodePorts(table, {
+    log: silentLogger,
+    portHolder: () => ({ text: 'nginx', program: 'nginx' }),
+  });
   ports.offload = offload as FlowOffload;
   const services = [{ id: 's1', name: 'web', labels, ports: [PORT] }];
   table.setIngressSubnets(['10.0.0.0/24']);

@@ -174,7 +174,7 @@ const REASONS = {
 t.test('without a login, a reason names the cause', async (t) => {
   for (const [text, shown] of Object.entries(REASONS)) t.equal(publicReason(text), shown);
   t.equal(
-    publicNodeError('identity.json is damaged: unexpected "§"'),
+    publicNodeError('identity.json is damaged: unexpected "§"', 'damaged'),
     "a stored file is damaged: 'shoal status' has the details",
   );
 });

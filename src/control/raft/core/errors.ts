@@ -4,7 +4,12 @@ import type { ProposalRefusal, RaftId } from './types.js';
 /** Errors of the log, snapshot and key files. */
 export type RaftStorageErrorDetail =
   /** Not retryable: acknowledged data is damaged. Rejoin the group, or restore a copy. */
-  | { readonly code: 'RAFT_STORAGE_CORRUPT'; readonly file: string; readonly offsetBytes: number }
+  | {
+      readonly code: 'RAFT_STORAGE_CORRUPT';
+      readonly file: string;
+      readonly offsetBytes: number;
+      readonly damage: string;
+    }
   /** A retry does not help: a newer version wrote the file. */
   | { readonly code: 'RAFT_STORAGE_SCHEMA'; readonly file: string; readonly version: number }
   /** The keys are locked: unlock with the operator's key. */
@@ -17,9 +22,10 @@ export type RaftStorageErrorDetail =
 export class RaftStorageError extends AgentError<RaftStorageErrorDetail> {}
 
 export function corrupt(file: string, offsetBytes: number, what: string): RaftStorageError {
+  const damage = `${what} in ${file} at byte ${offsetBytes}`;
   return new RaftStorageError(
-    { code: 'RAFT_STORAGE_CORRUPT', file, offsetBytes },
-    `${what} in ${file} at byte ${offsetBytes}; if the swarm has other managers, remove this one and let it join again, otherwise restore its data folder from a backup`,
+    { code: 'RAFT_STORAGE_CORRUPT', file, offsetBytes, damage },
+    `${damage}; if the swarm has other managers, remove this one and let it join again, otherwise restore its data folder from a backup`,
   );
 }
 
@@ -72,7 +78,7 @@ export type RaftErrorDetail =
   /** Not retryable. */
   | { readonly code: 'RAFT_TOO_LARGE'; readonly sizeBytes: number; readonly sizeBytesMax: number }
   /** Not retryable: the stored snapshot is missing, or too old for the stored log. */
-  | { readonly code: 'RAFT_SNAPSHOT_MISSING' };
+  | { readonly code: 'RAFT_SNAPSHOT_MISSING'; readonly damage?: string };
 
 export class RaftError extends AgentError<RaftErrorDetail> {}
 

@@ -220,11 +220,13 @@ export async function readSnapshot(
 ): Promise<{ readonly meta: SnapshotMeta; readonly data: Uint8Array }> {
   const reader = await storage.openSnapshot();
   try {
-    if (reader === undefined || reader.meta.index < requested.index)
+    if (reader === undefined || reader.meta.index < requested.index) {
+      const damage = `the snapshot at index ${requested.index} is missing`;
       throw new RaftError(
-        { code: 'RAFT_SNAPSHOT_MISSING' },
-        `the snapshot at index ${requested.index} is missing; restore the data folder of this manager from a backup`,
+        { code: 'RAFT_SNAPSHOT_MISSING', damage },
+        `${damage}; restore the data folder of this manager from a backup`,
       );
+    }
     const data = new Uint8Array(reader.sizeBytes);
     for (let at = 0; at < data.length; ) {
       const chunk = await reader.read(at, READ_BYTES_MAX);

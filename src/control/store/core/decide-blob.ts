@@ -1,6 +1,7 @@
 import type { ServiceObject } from '../../../model/service-model.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
 import type { SecretSpec } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import { usesAsCertificate } from './decide-http.js';
 import {
   type CommandOf,
@@ -52,9 +53,7 @@ export function createBlob(state: ReadonlyState, kind: BlobKind, command: Create
 function checkSpec(spec: SecretSpec): void {
   if (spec.name === '') throw invalid('name must be provided');
   if (spec.name.length > NAME_CHARS_MAX || !NAME.test(spec.name))
-    throw invalid(
-      'invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]',
-    );
+    throw invalid(writeReason('blobName'));
   checkSpecSize(spec, 'the labels are too large: use fewer or shorter ones');
 }
 
@@ -80,8 +79,7 @@ function checkCapacity(state: ReadonlyState, kind: BlobKind, chars: number): voi
 export function updateBlob(state: ReadonlyState, kind: BlobKind, command: Update): Decision {
   const row = blobOf(state, kind, command.id);
   const { name = row.spec.name, data = row.data } = command;
-  if (name !== row.spec.name || data !== row.data)
-    throw invalid('only updates to Labels are allowed');
+  if (name !== row.spec.name || data !== row.data) throw invalid(writeReason('blobChanged'));
   checkVersion(row, command.version);
   const spec = { ...row.spec, labels: command.labels };
   checkSpec(spec);

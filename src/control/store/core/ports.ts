@@ -1,5 +1,6 @@
 import { canSharePort } from '../../../model/floating-addresses.js';
 import type { PortConfig, ServiceObject, ServiceSpec } from '../../../model/service-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import { checkFloatingAddresses, floatingAddressesOf } from './floating.js';
 import { exhausted, invalid } from './refuse.js';
 import type { ReadonlyState } from './state.js';
@@ -104,11 +105,9 @@ function checkConflict(
     throw inUse(state, port, other, 'a host-published port');
 }
 
-function inUse(state: ReadonlyState, port: Port, id: string, as: string): Error {
+function inUse(state: ReadonlyState, port: Port, id: string, use: string): Error {
   const name = state.row('service', id)?.spec.name ?? '';
-  return invalid(
-    `port '${port.publishedPort}' is already in use by service '${name}' (${id}) as ${as}`,
-  );
+  return invalid(writeReason('portTaken', { port: port.publishedPort, name, id, use }));
 }
 
 function freePort(

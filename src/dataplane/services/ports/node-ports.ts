@@ -27,7 +27,7 @@ import type { ListenerChanges, PortTable } from './port-table.js';
 export interface NodePortsOptions {
   readonly log: Logger;
   /** Names the process that listens on a port, for error messages: `process 812 (nginx)`. */
-  readonly portHolder: (protocol: PortProtocol, port: number) => string;
+  readonly portHolder: (protocol: PortProtocol, port: number) => { text: string; program: string };
   /** Called when a UDP port has begun to listen on further addresses, with all that it listens on. */
   readonly onUdpOpened?: (port: number, addresses: readonly string[]) => void;
 }
@@ -43,14 +43,18 @@ export interface PortProblem {
   /** Why the port is not open, without the remedy that `message` adds. */
   readonly cause: string;
   readonly message: string;
+  /** The program that has the port: empty if it cannot be found, and absent if the port is not in use. */
+  readonly holder?: string;
 }
+
+type OpenFailure = DetectedProblem & { readonly holder?: string };
 
 interface Entry {
   readonly listener: number;
   port: PublishedPort;
   /** `state` is absent until the proxy has reported on the port. */
   state?: PortState;
-  problem?: DetectedProblem | undefined;
+  problem?: OpenFailure | undefined;
   /** The kernel path was last given this description of the port. */
   service?: FlowService & { readonly backends: Map<string, FlowBackend> };
 }
@@ -141,6 +145,7 @@ export class NodePorts {
           taskId,
           cause: problem.text,
           message: formatProblem(problem),
+          ...(problem.holder !== undefined && { holder: problem.holder }),
         },
       ];
     });
@@ -200,12 +205,15 @@ export class NodePorts {
     else log.warn({ ...fields, reason: formatProblem(problem) }, 'published port not opened');
   }
 
-  #explain({ protocol, port, bind }: PublishedPort, failure: ListenFailure): DetectedProblem {
+  #explain({ protocol, port, bind }: PublishedPort, failure: ListenFailure): OpenFailure {
     const { address, errno } = failure;
     const listener = { protocol, port, address: bind === undefined ? undefined : address };
     if (errno !== 'EADDRINUSE') return createProblem('port_taken/refused', { ...listener, errno });
-    const holder = this.#options.portHolder(protocol, port);
-    return createProblem('port_taken/in_use', { ...listener, holder });
+    const { text, program } = this.#options.portHolder(protocol, port);
+    return {
+      ...createProblem('port_taken/in_use', { ...listener, holder: text }),
+      holder: program,
+    };
   }
 
   #offload(entry: Entry): void {

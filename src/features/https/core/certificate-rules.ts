@@ -1,6 +1,7 @@
 /** These rules judge the certificates of host names. Only managers know them. */
 
 import { formatUtc } from '../../../model/cron.js';
+import { readReason } from '../../../model/task-reasons.js';
 import {
   exactly,
   type Rule,
@@ -20,25 +21,13 @@ const UNREACHED_REMEDIES = {
   silent: 'open port 80 to the internet, and delete the records of hosts that are gone',
 };
 
-/** The patterns match the types of RFC 8555 §6.7 and the errors of Node.js. */
-const FAILURE_REMEDIES: readonly (readonly [RegExp, string])[] = [
-  [
-    /^the swarm has no issuer/,
-    `name one with ${DIRECTORY_FLAG}, or give the services the label shoal.http.certificate=none`,
-  ],
-  [
-    /^externalAccountRequired|shoal\.acme\.eab/,
-    "create a secret with the issuer's KEY_ID:HMAC_KEY, and name it in the swarm's label shoal.acme.eab",
-  ],
+const BINDING_REMEDY =
+  "create a secret with the issuer's KEY_ID:HMAC_KEY, and name it in the swarm's label shoal.acme.eab";
+
+/** The patterns match the types of RFC 8555 §6.7. */
+const ISSUER_REMEDIES: readonly (readonly [RegExp, string])[] = [
+  [/^externalAccountRequired/, BINDING_REMEDY],
   [/^(invalid|unsupported)Contact/, "correct the swarm's label shoal.acme.email"],
-  [
-    /^the request to the issuer failed: .*certificate/,
-    "check the leader's clock, and give the root of the issuer's HTTPS server in the swarm's label shoal.acme.root",
-  ],
-  [
-    /^the request to the issuer failed|no ACME directory$/,
-    "check the swarm's label shoal.acme.directory, and that every manager can reach it",
-  ],
   [/^rateLimited/, 'wait: the leader tries again when the issuer allows it'],
   [/^caa/, "allow the issuer in the domain's CAA records"],
   [
@@ -50,6 +39,19 @@ const FAILURE_REMEDIES: readonly (readonly [RegExp, string])[] = [
     'make all public A and AAAA records of the name lead to port 80 of a node',
   ],
 ];
+
+function adviseOnOrder(reason: string): string {
+  if (readReason('noIssuer', reason))
+    return `name one with ${DIRECTORY_FLAG}, or give the services the label shoal.http.certificate=none`;
+  if (readReason('badBinding', reason)) return BINDING_REMEDY;
+  const away = readReason('issuerAway', reason);
+  // The error is that of Node.js.
+  if (away?.error.includes('certificate'))
+    return "check the leader's clock, and give the root of the issuer's HTTPS server in the swarm's label shoal.acme.root";
+  if (away || readReason('notAcme', reason)?.what === 'directory')
+    return "check the swarm's label shoal.acme.directory, and that every manager can reach it";
+  return ISSUER_REMEDIES.find(([type]) => type.test(reason))?.[1] ?? "read the issuer's reason";
+}
 
 const isServed = ({ notAfterMs = 0 }: CertificateStatus, { atMs }: RuleContext) =>
   notAfterMs > atMs;
@@ -92,9 +94,7 @@ export const refusedOrders: Rule = (context) => {
     const [first] = group;
     if (first === undefined) return [];
     const { reason = first.limit ?? '', isOfIssuer = false } = first.failure ?? {};
-    const [, remedy = "read the issuer's reason"] =
-      FAILURE_REMEDIES.find(([pattern]) => pattern.test(first.failure ? reason : 'rateLimited')) ??
-      [];
+    const remedy = adviseOnOrder(first.failure ? reason : 'rateLimited');
     const conditions = group.map(({ name }) => `certificate ${name}` as const);
     const areServed = group.every((one) => isServed(one, context));
     return [

@@ -9,6 +9,7 @@ import { parseJson } from '../../../base/json.js';
 import { printableJson } from '../../../base/printable.js';
 import { TEXT } from '../../../model/label-values.js';
 import { isLabelName, LABELS } from '../../../model/labels.js';
+import { findQuotedLabelValue, readWarnedTask } from '../../../model/older-texts.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import { publicReason, publicTaskNote } from '../../page/core/disclosure.js';
 
@@ -123,8 +124,8 @@ export function redactText(text: string): string {
     result = `${result.slice(0, start)}${opening.trim()} ${HIDDEN}${end > start ? result.slice(end) : ''}`;
   }
   // A warning about a label quotes its value, which may contain any of the words that follow it.
-  const label = /\blabel shoal\.[\w.-]{1,64}(?:=| names )/.exec(result);
-  return label === null ? result : result.slice(0, label.index + label[0].length) + HIDDEN;
+  const valueAt = findQuotedLabelValue(result);
+  return valueAt === undefined ? result : result.slice(0, valueAt) + HIDDEN;
 }
 
 /** Applies `redactText` to all strings of an answer of Shoal's own routes. */
@@ -138,7 +139,7 @@ export function redactStatus(status: unknown): unknown {
   if (!isFields(status)) return HIDDEN;
   const { serviceProblems, warnings } = status;
   const redactWarning = (text: unknown) => {
-    const [task] = /^task \S+/.exec(String(text)) ?? [];
+    const task = readWarnedTask(String(text));
     return task === undefined ? text : `${task}: ${reduceToKind(text)}`;
   };
   return redactTexts({

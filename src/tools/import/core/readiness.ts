@@ -1,6 +1,7 @@
 // Decides from the tasks and ports of a service whether it can move.
 
 import type { NodeJson, ServiceSpecJson, TaskJson } from '../../../cli/client/docker-json.js';
+import { readOlderPortHolder } from '../../../model/older-texts.js';
 import { isActiveTask } from './inventory.js';
 
 export interface Readiness {
@@ -59,12 +60,17 @@ export function whyCrowded(
     : undefined;
 }
 
+/** Why a published port is not open on a node. */
+export interface PortFault {
+  readonly message: string;
+  /** The program that has the port, or empty if it is unknown. */
+  readonly holder?: string;
+}
+
 /** Whether a port that is not open on a node will be free once Docker has given it up. */
-export function isHeldByDocker(problem: string, isDockerNode: boolean): boolean {
-  return (
-    ['(dockerd)', '(docker-proxy)'].some((name) => problem.includes(name)) ||
-    (isDockerNode && problem.includes('by another program'))
-  );
+export function isHeldByDocker(fault: PortFault, isDockerNode: boolean): boolean {
+  const { holder = readOlderPortHolder(fault.message) } = fault;
+  return holder === 'dockerd' || holder === 'docker-proxy' || (isDockerNode && holder === '');
 }
 
 /** Docker takes the tasks of a node that is down for running for a day, and so they may be. */

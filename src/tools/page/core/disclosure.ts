@@ -22,9 +22,6 @@ import {
 } from '../../../model/task-reasons.js';
 import type { Cell } from './page.js';
 
-/** The sentence to show, then the lower-case phrases that select it. Without phrases, the sentence selects itself. */
-type Cause = readonly [shown: string, ...phrases: string[]];
-
 /** Stands for a value that a user has given. */
 export const HIDDEN_VALUE: Cell = { text: "shown by 'shoal ui'", tone: 'muted' };
 const UNKNOWN = "the reason is shown by 'shoal ui'";
@@ -40,22 +37,6 @@ const STATE_MESSAGES: ReadonlySet<string> = new Set([
   'finished',
   'shutdown',
 ]);
-
-/** Why a node is not active in its swarm. */
-const NODE_CAUSES: readonly Cause[] = [
-  ['a stored file is damaged', 'damaged'],
-  ['the node was removed from its swarm', 'removed'],
-  ['a certificate has expired', 'expired'],
-  ['the disk is full', 'no space left', 'enospc'],
-  ['a port is in use', 'is in use'],
-];
-
-function causeIn(text: string, causes: readonly Cause[]): string | undefined {
-  const lower = text.toLowerCase();
-  return causes.find(([shown, ...phrases]) =>
-    (phrases.length > 0 ? phrases : [shown]).some((phrase) => lower.includes(phrase)),
-  )?.[0];
-}
 
 const publicForm = ({ text = '', shown = text }: Wording) => shown;
 
@@ -96,9 +77,16 @@ export function publicTaskNote(note: string, unknown = UNKNOWN): string {
   return writeReason('taskNote', { state, error: publicReason(error, unknown) });
 }
 
-/** The public form of the error of a node. */
-export function publicNodeError(text: string): string {
-  if (text === '') return '';
-  const cause = causeIn(text, NODE_CAUSES) ?? 'the node is not active in its swarm';
-  return `${cause}: 'shoal status' has the details`;
+const NODE_CAUSES = {
+  damaged: 'a stored file is damaged',
+  removed: 'the node was removed from its swarm',
+  expired: 'a certificate has expired',
+  full: 'the disk is full',
+  other: 'the node is not active in its swarm',
+};
+
+/** The public form of the error of a node. One that still joins has no cause, but may quote TLS or the kernel. */
+export function publicNodeError(text: string, cause?: 'damaged' | 'removed'): string {
+  const quoted = /expired/i.test(text) ? 'expired' : /ENOSPC/.test(text) ? 'full' : 'other';
+  return `${NODE_CAUSES[cause ?? quoted]}: 'shoal status' has the details`;
 }

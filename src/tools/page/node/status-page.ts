@@ -99,7 +99,10 @@ export class StatusPage {
   /** The answer of `/healthz`, which needs no login. */
   health(): { readonly ok: boolean; readonly detail: object } {
     const { state, error } = this.#node.describe();
-    const detail = { state, ...(error !== '' && { error: publicNodeError(error) }) };
+    const detail = {
+      state,
+      ...(error !== '' && { error: publicNodeError(error, this.#node.failure?.cause) }),
+    };
     return { ok: this.#node.health().ok, detail };
   }
 

@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import { canonicalAddress } from '../../../base/ip-address.js';
 import { parseJson } from '../../../base/json.js';
+import { findInstallMark } from '../../../model/older-texts.js';
 
 export interface SetupAddress {
   readonly address: string;
@@ -78,7 +79,7 @@ export function parseFacts(text: string): SetupFacts {
   const has = (key: string) => read(key) !== '';
   const free = (key: string) => (/^\d+$/.test(read(key)) ? Number(read(key)) * 1024 : Infinity);
   const isForeign =
-    (has('unit') && !read('unit').startsWith("# Written by 'shoal install'")) ||
+    (has('unit') && findInstallMark(read('unit')) !== 0) ||
     (has('pid') && read('pid') !== read('service'));
   const isDeb = has('deb') && !['not-installed', 'config-files'].includes(read('deb'));
   const defaults = words('default').filter((_, at, all) => all[at - 1] === 'dev');

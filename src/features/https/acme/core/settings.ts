@@ -1,5 +1,6 @@
 import { readLabel } from '../../../../model/labels.js';
 import type { Labels } from '../../../../model/swarm-model.js';
+import { writeReason } from '../../../../model/task-reasons.js';
 
 export interface AcmeSettings {
   readonly directory: string;
@@ -30,9 +31,11 @@ export function readAcmeSettings(
     /^([\x21-\x7e]{1,256})[:\s]\s{0,8}([\w+/-]{16,1024})={0,2}$/.exec(secret?.trim() ?? '') ?? [];
   const binding = id && key ? { id: id.replace(/:$/, ''), key } : undefined;
   let fault: string | undefined;
-  if (directory === 'none') fault = 'the swarm has no issuer';
+  if (directory === 'none') fault = writeReason('noIssuer');
   else if (secretName !== undefined && binding === undefined)
-    fault = `the secret that shoal.acme.eab names ${secret === undefined ? 'does not exist' : 'does not contain KEY_ID:HMAC_KEY'}`;
+    fault = writeReason('badBinding', {
+      fault: secret === undefined ? 'does not exist' : 'does not contain KEY_ID:HMAC_KEY',
+    });
   return {
     directory,
     rootPem: readLabel('shoal.acme.root', labels),

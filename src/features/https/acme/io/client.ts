@@ -4,6 +4,7 @@ import { AgentError } from '../../../../base/error.js';
 import { describeError, type FetchedText, fetchText } from '../../../../base/io/fetch-text.js';
 import { parseJson } from '../../../../base/json.js';
 import type { AcmeAccount } from '../../../../control/wire/certificate-model.js';
+import { writeReason } from '../../../../model/task-reasons.js';
 import type { AcmeSettings } from '../core/settings.js';
 import {
   type Authorization,
@@ -67,7 +68,7 @@ function refusalOf(reply: FetchedText): AcmeError {
 
 function expect<Value>(schema: z.ZodType<Value>, value: unknown, what: string): Value {
   const parsed = schema.safeParse(value);
-  if (!parsed.success) throw acmeError(`the issuer's answer is no ACME ${what}`);
+  if (!parsed.success) throw acmeError(writeReason('notAcme', { what }));
   return parsed.data;
 }
 
@@ -180,7 +181,7 @@ export class AcmeClient implements Issuer {
     const options = { method, headers, ca: this.#settings.rootPem, signal: this.#signal };
     const reply = await fetchText(url, options, LIMITS, body).catch((error: unknown) => {
       this.#signal.throwIfAborted();
-      throw acmeError(`the request to the issuer failed: ${describeError(error)}`);
+      throw acmeError(writeReason('issuerAway', { error: describeError(error) }));
     });
     const nonce = reply.headers['replay-nonce'];
     if (typeof nonce === 'string' && /^[\w-]{1,1024}$/.test(nonce)) this.#nonce = nonce;

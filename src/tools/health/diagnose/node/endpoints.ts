@@ -14,7 +14,7 @@ export const invalidRequest = (message: string) =>
 export function requireNetwork({ assignments }: SwarmView, reference: string): NetworkObject {
   const network = findNetwork(assignments.networks, reference);
   if (network !== undefined) return network;
-  throw invalidRequest(`network ${reference} not found: see 'shoal network ls'`);
+  throw invalidRequest(`network ${reference} not found`);
 }
 
 /** A service of a stack may go by its short name, as in `shoal policy check`. */
@@ -26,7 +26,7 @@ export function requireService({ assignments }: SwarmView, reference: string): S
   const short = findByShortName(assignments.services, reference);
   if (typeof short === 'string') throw invalidRequest(short);
   if (short !== undefined) return short;
-  throw invalidRequest(`service ${reference} not found: see 'shoal service ls'`);
+  throw invalidRequest(`service ${reference} not found`);
 }
 
 /** `web.2` for a replica, as in DNS. */

@@ -48,5 +48,5 @@ function checkState({ node }: ReportSources): DetectedProblem | undefined {
   if (node.active !== undefined) return undefined;
   const { state, error } = node.describe();
   if (state === 'inactive' || state === 'locked') return createProblem(`swarm_state/${state}`);
-  return node.failure ?? createProblem('swarm_state/pending', { error });
+  return node.failure?.problem ?? createProblem('swarm_state/pending', { error });
 }
