@@ -3,7 +3,6 @@
 import { join } from 'node:path';
 import { type AgentConfig, ConfigError, loadConfig } from '../../../../agent/host/config.js';
 import { lockHolder } from '../../../../agent/host/data-dir.js';
-import { measureDisk } from '../../../../agent/host/disk.js';
 import { Engine } from '../../../../agent/host/engine.js';
 import { ownAddresses } from '../../../../agent/host/interfaces.js';
 import { PreflightError, preflight } from '../../../../agent/host/preflight.js';
@@ -16,6 +15,7 @@ import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
 import { checkApiCertificate, checkIdentity } from '../../problems/node/certificates.js';
 import { diskProblems, engineProblems } from '../index.js';
+import { measureDisk } from './disk.js';
 import { duplicateAddresses, takenPorts } from './host-network.js';
 
 const DATA_PORT_DEFAULT = 4789;

@@ -1,5 +1,4 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { measureDisk } from '../../../../agent/host/disk.js';
 import { findWarnings } from '../../../../agent/swarm/status.js';
 import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { statOf } from '../../../../base/io/process-stat.js';
@@ -7,6 +6,7 @@ import type { PortStats } from '../../../../dataplane/services/index.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
 import { SLOW_FLUSH_MS } from '../../diagnose/index.js';
+import { measureDisk } from '../../diagnose/node/disk.js';
 import { formatSpan, GrowthWatch } from '../index.js';
 import { checkIdentity } from './certificates.js';
 import { checkKernelTables } from './kernel-tables.js';

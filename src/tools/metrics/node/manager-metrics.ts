@@ -1,6 +1,6 @@
-import type { Metrics, Sample } from '../../base/io/metrics.js';
-import type { Manager, ManagerStats } from '../../control/index.js';
-import { levelOf } from '../../model/feature-level.js';
+import type { Metrics, Sample } from '../../../base/io/metrics.js';
+import type { Manager, ManagerStats } from '../../../control/index.js';
+import { levelOf } from '../../../model/feature-level.js';
 
 const NODE_STATES = ['unknown', 'down', 'ready', 'disconnected'] as const;
 

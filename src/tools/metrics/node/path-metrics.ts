@@ -1,5 +1,5 @@
-import type { Metrics } from '../../base/io/metrics.js';
-import { PATH_STATES, type PathStatus } from '../../model/path-status.js';
+import type { Metrics } from '../../../base/io/metrics.js';
+import { PATH_STATES, type PathStatus } from '../../../model/path-status.js';
 
 const PER_PEER: readonly (readonly [string, string, (path: PathStatus) => number | undefined])[] = [
   ['rtt_seconds', 'Round-trip time of probes', ({ rttMs }) => rttMs && rttMs / 1000],

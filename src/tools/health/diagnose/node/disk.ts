@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs';
 import { open, rm, statfs } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { medianOf } from '../../base/quantile.js';
-import type { DiskFacts } from '../../tools/health/diagnose/index.js';
+import { medianOf } from '../../../../base/quantile.js';
+import type { DiskFacts } from '../index.js';
 
 const FLUSHES = 5;
 const MEASURE_MS_MAX = 5000;

@@ -1,8 +1,8 @@
 import { request } from 'node:http';
 import { createServer } from 'node:net';
 import t from 'tap';
-import { MetricsServer } from '../../src/agent/metrics/metrics-server.js';
-import { Metrics } from '../../src/base/io/metrics.js';
+import { Metrics } from '../../../src/base/io/metrics.js';
+import { MetricsServer } from '../../../src/tools/metrics/node/metrics-server.js';
 
 function get(port: number, path: string): Promise<{ status: number; body: string }> {
   return new Promise((resolve, reject) => {

@@ -1,5 +1,5 @@
-import type { Metrics, Sample } from '../../base/io/metrics.js';
-import type { NodeIngress } from '../network/ingress.js';
+import type { NodeIngress } from '../../../agent/network/ingress.js';
+import type { Metrics, Sample } from '../../../base/io/metrics.js';
 
 type Port = ReturnType<NodeIngress['stats']>['ports'][number];
 

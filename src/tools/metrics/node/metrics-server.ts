@@ -1,8 +1,8 @@
 import { createServer, type Server } from 'node:http';
-import { portHolder } from '../../base/io/port-holder.js';
-import type { ListenAddress } from '../../base/ip-address.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import { isLocalRequest, servePage, VIEW_PATH, type ViewSource } from '../../tools/page/index.js';
+import { portHolder } from '../../../base/io/port-holder.js';
+import type { ListenAddress } from '../../../base/ip-address.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import { isLocalRequest, servePage, VIEW_PATH, type ViewSource } from '../../page/index.js';
 
 export interface MetricsServerDependencies {
   readonly contentType: string;

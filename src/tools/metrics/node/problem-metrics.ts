@@ -1,5 +1,5 @@
-import type { Metrics } from '../../base/io/metrics.js';
-import type { ProblemList } from '../../tools/health/problems/index.js';
+import type { Metrics } from '../../../base/io/metrics.js';
+import type { ProblemList } from '../../health/problems/index.js';
 
 /** The labels name no object, so the number of series is bounded by the table of codes. */
 export function addProblemMetrics(metrics: Metrics, list: () => ProblemList | undefined): void {

@@ -1,11 +1,11 @@
 import { uptime } from 'node:os';
-import { json, type Route } from '../../api/index.js';
-import { FULL_VERSION } from '../../base/io/build-info.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { Overview } from '../../tools/health/problems/index.js';
-import type { StaticFacts } from '../host/facts.js';
-import type { LogOutput } from '../host/log.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
+import type { StaticFacts } from '../../../agent/host/facts.js';
+import type { LogOutput } from '../../../agent/host/log.js';
+import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import { json, type Route } from '../../../api/index.js';
+import { FULL_VERSION } from '../../../base/io/build-info.js';
+import { SwarmError } from '../../../model/swarm-error.js';
+import type { Overview } from '../problems/index.js';
 
 export interface InspectSources {
   readonly node: SwarmNode;

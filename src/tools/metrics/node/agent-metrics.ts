@@ -1,10 +1,10 @@
-import { Metrics, type Sample } from '../../base/io/metrics.js';
-import { STATS_FIELDS } from '../../dataplane/io/index.js';
-import type { ProblemList } from '../../tools/health/problems/index.js';
-import type { Overviews } from '../../tools/health/problems/node/overviews.js';
-import type { AgentHooks } from '../swarm/node-feature.js';
-import { vipOutliers } from '../swarm/status.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
+import type { AgentHooks } from '../../../agent/swarm/node-feature.js';
+import { vipOutliers } from '../../../agent/swarm/status.js';
+import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import { Metrics, type Sample } from '../../../base/io/metrics.js';
+import { STATS_FIELDS } from '../../../dataplane/io/index.js';
+import type { ProblemList } from '../../health/problems/index.js';
+import type { Overviews } from '../../health/problems/node/overviews.js';
 import { addIngressMetrics } from './ingress-metrics.js';
 import { addManagerMetrics } from './manager-metrics.js';
 import { addPathMetrics } from './path-metrics.js';
