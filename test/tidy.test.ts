@@ -288,14 +288,7 @@ t.test('each feature and tool begins with a short README', async (t) => {
 });
 
 /** Folders of `src/agent`, lowest first. A module imports its own folder and lower levels. */
-const AGENT_LEVELS = [
-  ['host'],
-  ['network', 'peers'],
-  ['tasks'],
-  ['swarm'],
-  ['api', 'metrics'],
-  [''],
-] as const;
+const AGENT_LEVELS = [['host'], ['network', 'peers'], ['tasks'], ['swarm'], ['api'], ['']] as const;
 
 /** The folder under `src/agent`; empty for the files at its top; undefined outside. */
 function agentFolder(path: string): string | undefined {
@@ -324,7 +317,7 @@ t.test('folders of the agent import only lower levels', async (t) => {
   t.ok(crossings > 5, 'imports between folders are found');
   t.notOk(agentMayImport('network', 'peers'), 'no imports within a level');
   t.notOk(agentMayImport('host', 'api'), 'no imports of higher levels');
-  t.ok(agentMayImport('', 'metrics'));
+  t.ok(agentMayImport('', 'api'));
 });
 
 /** Each cycle is a list of modules in which each imports the next, and the last imports the first. */

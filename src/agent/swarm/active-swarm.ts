@@ -1,31 +1,16 @@
-import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AttachRequest, DetachRequest, LocalAttachment } from '../../api/index.js';
 import { oncePerTick } from '../../base/io/once-per-tick.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
-import { DataClient } from '../../data-process/client.js';
-import { ingressDriverKind } from '../../data-process/ingress-driver.js';
+import type { DataClient } from '../../data-process/client.js';
 import { addNameTotals, hostUpstreams, type NameTotals } from '../../data-process/name-servers.js';
-import type { DataSettings } from '../../data-process/protocol.js';
-import { HostState, removeHostState } from '../../dataplane/host/index.js';
-import { countClients, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
-import { removeKernelPath } from '../../dataplane/kernel/index.js';
-import {
-  deriveIdentityMac,
-  type EndpointRecord,
-  segmentMtuBytes,
-} from '../../dataplane/overlay/index.js';
-import { Gossip } from '../../gossip/index.js';
-import { readCheck } from '../../model/check-labels.js';
-import { readLabel } from '../../model/labels.js';
+import { HostState } from '../../dataplane/host/index.js';
+import { segmentMtuBytes } from '../../dataplane/overlay/index.js';
+import type { Gossip } from '../../gossip/index.js';
 import { NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
 import { SwarmError } from '../../model/swarm-error.js';
-import { isRoutableIpv6 } from '../host/addresses.js';
-import type { AgentConfig } from '../host/config.js';
-import { ARCHITECTURE } from '../host/facts.js';
-import { INGRESS_IFNAME, ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
-import type { Log } from '../host/log.js';
+import { ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
 import { currentIdentityOf } from '../host/namespaces.js';
 import { OwnLinks } from '../host/own-links.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
@@ -33,47 +18,42 @@ import { type Attachment, netnsOf, toTargetPorts, viewAttachment } from '../netw
 import { Attachments } from '../network/attachments.js';
 import { NodeDataplane } from '../network/dataplane.js';
 import { HostClient } from '../network/host-client.js';
-import { listHostModePorts, NodeIngress } from '../network/ingress.js';
+import { NodeIngress } from '../network/ingress.js';
 import { PortLinks } from '../network/port-links.js';
 import { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { ReadTaskLog } from '../peers/local-logs.js';
 import { PeerClient } from '../peers/peer-client.js';
 import { type NodeDocker, PeerServer } from '../peers/peer-server.js';
-import { EgressRuntime } from '../tasks/egress-runtime.js';
 import { EgressTasks } from '../tasks/egress-tasks.js';
-import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.js';
+import type { NodeTasks } from '../tasks/node-tasks.js';
 import type { Runtimes } from '../tasks/runtimes.js';
-import { NodeChecks } from '../tasks/task-checks.js';
-import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.js';
+import type { NodeChecks } from '../tasks/task-checks.js';
+import { RECORD_HEAD_START_MS } from '../tasks/task-interfaces.js';
 import { avoidedByEgress, reservedPorts } from './egress.js';
 import { EncryptionReport } from './encryption-report.js';
 import { Endpoints } from './endpoints.js';
 import { FloodWarnings } from './flood-warnings.js';
 import { GossipSync } from './gossip-sync.js';
 import { InheritedView } from './inherited-view.js';
+import { removeHostNetworking } from './leftovers.js';
 import { LocalRoutes } from './local-routes.js';
 import { areInternal, attachableNetwork, findNetwork, type Underlay } from './networks.js';
 import type { AgentHooks, SwarmHooks } from './node-feature.js';
 import { NodePaths } from './node-paths.js';
+import { openPlanes, type PlaneOptions } from './open-planes.js';
 import { OwnRecords } from './own-records.js';
 import { Subscriptions } from './subscriptions.js';
+import { openChecks, openTasks } from './swarm-tasks.js';
 import type { SwarmParts } from './swarm-view.js';
+import { buildEndpointRecord } from './table-inputs.js';
 import { type RecordStats, TablePublisher } from './table-publisher.js';
 import { Timeline } from './timeline.js';
 
-export interface ActiveSwarmOptions {
-  readonly config: AgentConfig;
-  readonly log: Log;
+export interface ActiveSwarmOptions extends PlaneOptions {
   readonly state: StateFile;
-  readonly saved: SavedSwarm;
-  readonly identity: NodeIdentity;
   /** The manager on this node, if any. */
   readonly manager: () => Manager | undefined;
   readonly session: ManagerSession;
-  /** Initial assignments; updates come from the session. */
-  readonly assignments: Assignments;
-  /** Called on an unrecoverable error; the agent exits. */
-  readonly onFatal: (error: Error) => void;
   /** This node's Docker API, served to managers. */
   readonly docker?: NodeDocker;
   readonly throttle?: Throttle | undefined;
@@ -263,15 +243,7 @@ export class ActiveSwarm implements SwarmParts {
       },
     });
     this.ingress.mayAttach = (network) => this.routes.mayAttachHost(network);
-    this.checks = new NodeChecks({
-      seed: randomInt(2 ** 32),
-      checkOf: (serviceId) => {
-        const service = this.#service(serviceId);
-        return service && readCheck(service.labels, service.ports);
-      },
-      openIn: openTcpClientInNetns,
-      changed: (taskId, isFailing) => this.#onTaskChecked(taskId, isFailing),
-    });
+    this.checks = openChecks(this, log);
     this.paths = new NodePaths({
       self,
       isMetered: config.linkProfile === 'wan',
@@ -323,41 +295,12 @@ export class ActiveSwarm implements SwarmParts {
    * @throws SwarmError SWARM_PORT_TAKEN, after closing everything.
    */
   static async open(options: ActiveSwarmOptions): Promise<ActiveSwarm> {
-    const { config, log, saved, identity, assignments } = options;
-    // The data process would refuse a missing driver with less of a reason.
-    ingressDriverKind(config);
-    const data = await DataClient.open({
-      settings: dataSettingsOf(options),
-      dataDir: config.dataDir,
-      seed: identity.seed,
-      address: saved.dataPathAddress,
-      log,
-    });
-    // Gossip opens last: until it admits the members, each of their dials would cost both sides a handshake.
-    const gossip = await Gossip.open({
-      self: identity.nodeId,
-      bindAddress:
-        saved.advertise.address.includes(':') || ownAddresses().some(isRoutableIpv6)
-          ? '::'
-          : '0.0.0.0',
-      port: config.gossipPort,
-      advertiseAddress: saved.advertise.address,
-      advertisePort: config.gossipPort,
-      profile: config.gossipProfile,
-      keys: assignments.gossipKeys,
-      seed: identity.seed,
-      log: log.child({ part: 'gossip' }),
-    }).catch(async (error) => {
-      await data.close(false);
-      throw error;
-    });
-    const { driver, reason } = data.facts;
-    log.info({ driver, reason }, 'data path opened');
+    const { gossip, data } = await openPlanes(options);
     const swarm = new ActiveSwarm(options, gossip, data);
     swarm.#subscribe();
     await swarm.attachments.restore();
     for (const feature of swarm.features) await feature.beforeTasks?.();
-    swarm.#openTasks();
+    swarm.#tasks = openTasks(swarm, options, (taskId) => swarm.#ownRecords.withdrawTask(taskId));
     swarm.encryption.start();
     void swarm.#markComplete();
     return swarm;
@@ -391,7 +334,6 @@ export class ActiveSwarm implements SwarmParts {
     return this.attachments.detach(request);
   }
 
-  /** Attachments requested through this node's API; not those of tasks and the ingress network. */
   localAttachments(): readonly LocalAttachment[] {
     return this.attachments
       .list()
@@ -476,8 +418,7 @@ export class ActiveSwarm implements SwarmParts {
     await this.data.close(forget);
     if (!forget) return;
     const { config, log } = this.#options;
-    await removeHostState(new HostState(config.dataDir, log), INGRESS_IFNAME);
-    await removeKernelPath();
+    await removeHostNetworking(new HostState(config.dataDir, log));
   }
 
   #subscribe(): void {
@@ -598,7 +539,11 @@ export class ActiveSwarm implements SwarmParts {
   #onAttachmentChanged(attachment: Attachment): void {
     const { saved, state, netns } = attachment;
     if (state === 'up') {
-      const record = this.#recordOf(attachment);
+      const record = buildEndpointRecord(
+        attachment,
+        this.underlay.address,
+        this.#assignments.cluster.dataPathPort,
+      );
       this.#ownRecords.publish(saved.id, { netns, netnsId: saved.netnsId, record });
       if (attachment.assigned?.purpose === 'ingress') this.data.set('overlay', '', 'up');
     }
@@ -610,85 +555,6 @@ export class ActiveSwarm implements SwarmParts {
     if (assigned?.purpose === 'ingress') void this.host.stopAcceptingReplies();
     this.#tables.publish();
     this.#ownRecords.withdraw(saved.networkId, saved.id);
-  }
-
-  #recordOf(attachment: Attachment): EndpointRecord {
-    const { saved, vni, assigned, answersDatagrams, answersDatagrams6 } = attachment;
-    const { service, endpointState, isFailing } = assigned ?? {};
-    return {
-      version: 1,
-      networkId: saved.networkId,
-      vni,
-      mac: saved.mac,
-      identityMac: deriveIdentityMac({ ...saved, service }),
-      addresses: saved.addresses,
-      name: saved.name,
-      aliases: saved.aliases,
-      vtepAddress: this.underlay.address,
-      vtepPort: this.#assignments.cluster.dataPathPort,
-      createdAtMs: saved.createdAtMs,
-      ...(service && { service }),
-      ...(endpointState && { state: endpointState }),
-      ...(isFailing && { isFailing }),
-      ...(service && { outlivesAgent: true }),
-      ...(answersDatagrams && { answersDatagrams }),
-      ...(answersDatagrams6 && { answersDatagrams6 }),
-    };
-  }
-
-  #onTaskChecked(taskId: string, isFailing: boolean): void {
-    const { log } = this.#options;
-    if (isFailing) log.warn({ task: taskId }, 'task is unhealthy: removed from load balancing');
-    else log.info({ task: taskId }, 'task is healthy again');
-    for (const { saved, assigned } of this.attachments.list())
-      if (assigned?.service?.taskId === taskId)
-        this.attachments.setEndpointFailing(saved.id, isFailing);
-  }
-
-  #openTasks(): void {
-    const { config, session, runtimes, log, identity } = this.#options;
-    const { hostname, dataDir } = config;
-    const hooks = this.features.flatMap(({ tasks }) => tasks ?? []);
-    this.#tasks = new NodeTasks(this.#assignments, {
-      dataDir,
-      runtimes: runtimes.all.map((runtime) =>
-        config.outside === 'none'
-          ? runtime
-          : new EgressRuntime(
-              runtime,
-              this.host,
-              this.egressTasks,
-              (id) => this.#overlayCountIfEgress(id),
-              log,
-            ),
-      ),
-      session,
-      sockets: {
-        agent: config.socket,
-        configuredEngine: config.engineSocket,
-        engine: () => runtimes.descriptions.find((one) => one.engineSocket)?.engineSocket,
-      },
-      networks: new TaskInterfaces({
-        attachments: this.attachments,
-        checks: this.checks,
-        hasOthers: () => this.gossip.members().length > 1,
-        acknowledgements: this.acknowledgements,
-        portsOf: (serviceId) => this.#service(serviceId)?.ports ?? [],
-        routedPortOf: (serviceId) =>
-          askTaskHooks(hooks, (one) => one.routedPort?.(this.#service(serviceId)?.labels ?? {})),
-        listeningPorts,
-        countClients,
-        onUnwire: (taskId) => this.#ownRecords.withdrawTask(taskId),
-        drainMs: (serviceId) => readLabel('shoal.drain', this.#service(serviceId)?.labels ?? {}),
-        usable: (networkIds) => this.usable(networkIds),
-      }),
-      publish: (id, published) =>
-        this.ingress.setHostPorts(id, published === undefined ? [] : listHostModePorts(published)),
-      node: { id: identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE },
-      hooks,
-      dataPathAddress: () => this.underlay.address,
-      log,
-    });
   }
 
   /** The overlay works without it. */
@@ -708,15 +574,6 @@ export class ActiveSwarm implements SwarmParts {
       );
   }
 
-  #overlayCountIfEgress(id: string): number | undefined {
-    const task = this.#assignments.tasks.find((one) => one.id === id);
-    if (task === undefined) return undefined;
-    const requested = (task.spec.networks ?? []).map(({ target }) => target as string);
-    if (requested.includes('none')) return undefined;
-    const networkIds = task.networks.map(({ networkId }) => networkId);
-    return this.hasEgress(networkIds) ? networkIds.length : undefined;
-  }
-
   #nameServersOf(attachmentId: string, taskId: string | undefined) {
     const saved =
       this.attachments.list().find((one) => one.saved.id === attachmentId)?.saved ??
@@ -732,23 +589,4 @@ export class ActiveSwarm implements SwarmParts {
       throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'the node is still starting: try again');
     return this.#tasks.logs(...query);
   }
-
-  #service(id: string): Assignments['services'][number] | undefined {
-    return this.#assignments.services.find((service) => service.id === id);
-  }
-}
-
-function dataSettingsOf({ config, identity, assignments }: ActiveSwarmOptions): DataSettings {
-  const { receiveBufferBytes, busyPollMicros, sourcePorts } = config;
-  const udpPort = assignments.cluster.dataPathPort;
-  return {
-    nodeId: identity.nodeId,
-    io: { udpPort, receiveBufferBytes, busyPollMicros, sourcePorts },
-    staticVteps: config.staticVteps.map(({ address }) => ({ address })),
-    dataPathDriver: config.dataPathDriver,
-    relayBytesPerSecond: config.relayBytesPerSecond,
-    outsideSubnet: config.outsideSubnet,
-    ingressDriver: config.ingressDriver,
-    ingressThreads: config.ingressThreads,
-  };
 }

@@ -44,6 +44,10 @@ export async function removeNetworking(
   for (const { target, ifname } of attachments.filter(hasNamespace))
     await deleteLink(netnsOf(target), ifname);
   await deleteLink(undefined, INGRESS_IFNAME);
+  await removeHostNetworking(host);
+}
+
+export async function removeHostNetworking(host: HostState): Promise<void> {
   await removeHostState(host, INGRESS_IFNAME);
   await removeKernelPath();
 }

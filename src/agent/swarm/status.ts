@@ -7,7 +7,6 @@ import { tablesDigest } from '../../dataplane/overlay/index.js';
 import { readEncryption } from '../../model/encryption.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
-import type { ActiveSwarm } from './active-swarm.js';
 import { egressConflict } from './egress.js';
 import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.js';
 import type { SwarmParts, SwarmView } from './swarm-view.js';
@@ -92,7 +91,7 @@ export async function describeHost({
 
 /** `shoal status`: everything needed to inspect a node's data path, and to compare it between nodes. */
 export function describeDataPath(
-  swarm: ActiveSwarm,
+  swarm: SwarmParts,
   warnings: readonly string[],
 ): Record<string, unknown> {
   const { identity, session, manager, assignments, dataplane, underlay, gossip, ingress } = swarm;

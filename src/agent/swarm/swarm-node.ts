@@ -534,7 +534,7 @@ export class SwarmNode implements OwnNode {
   }
 
   async #activate(saved: SavedSwarm, identity: NodeIdentity): Promise<void> {
-    const { config, log, state, onFatal, docker, runtimes } = this.#options;
+    const { config, log, state, docker, runtimes } = this.#options;
     let extraManagers = (): readonly HostPort[] => [];
     const session = await ManagerSession.open({
       identity,
@@ -561,7 +561,6 @@ export class SwarmNode implements OwnNode {
         manager: () => this.#local.manager,
         session,
         assignments,
-        onFatal,
         runtimes: runtimes(),
         features: this.#options.features(),
         throttle: this.#options.throttle,

@@ -2,6 +2,7 @@
 import type { AttachRequest, DetachRequest, LocalAttachment, LocalSwarm } from '../../api/index.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
+import type { NameTotals } from '../../data-process/name-servers.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import type { NodeReport } from '../../tools/health/problems/index.js';
@@ -10,9 +11,11 @@ import type { Attachments } from '../network/attachments.js';
 import type { NodeDataplane } from '../network/dataplane.js';
 import type { HostClient } from '../network/host-client.js';
 import type { NodeIngress } from '../network/ingress.js';
+import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { PeerClient } from '../peers/peer-client.js';
 import type { EgressTasks } from '../tasks/egress-tasks.js';
 import type { NodeTasks } from '../tasks/node-tasks.js';
+import type { NodeChecks } from '../tasks/task-checks.js';
 import type { EncryptionReport } from './encryption-report.js';
 import type { Endpoints } from './endpoints.js';
 import type { FloodWarnings } from './flood-warnings.js';
@@ -48,6 +51,8 @@ export interface SwarmParts {
   readonly encryption: Pick<EncryptionReport, 'obstacles'>;
   readonly routes: LocalRoutes;
   readonly ownLinks: Pick<OwnLinks, 'list'>;
+  readonly acknowledgements: Pick<NodeAcknowledgements, 'stats'>;
+  readonly checks: Pick<NodeChecks, 'stats'>;
   readonly timeline: Timeline;
   readonly features: readonly FeatureReports[];
   /** Resolves when names resolve in the namespace and peers can reach it. */
@@ -57,7 +62,10 @@ export interface SwarmParts {
   usable(networkIds: readonly string[]): Promise<void>;
   /** Resolves when the data process has applied the rows that were set. */
   applyRows(): Promise<void>;
+  /** Attachments requested through this node's API; not those of tasks and the ingress network. */
+  localAttachments(): readonly LocalAttachment[];
   recordStats(): RecordStats;
+  nameStats(): NameTotals;
 }
 
 /** What a feature tells the tools about its part of the swarm on this node. */

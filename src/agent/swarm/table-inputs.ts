@@ -1,3 +1,4 @@
+/** Translates services, attachments and endpoint records into the inputs of tables, names and published ports. */
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { NamedEndpoint, NamedService } from '../../dataplane/names/index.js';
 import {
@@ -11,7 +12,6 @@ import {
 } from '../../dataplane/overlay/index.js';
 import { balanceOfLabels } from '../../dataplane/services/index.js';
 import { readLabel } from '../../model/labels.js';
-/** Translates services, attachments and endpoint records into the inputs of tables, names and published ports. */
 import { NAMESPACE_LABEL, type ServiceEntry } from '../../model/service-model.js';
 import type { Attachment } from '../network/attachment.js';
 import type { BackendRow } from './ingress-backends.js';
@@ -117,4 +117,33 @@ export function networkIdsOf(service: ServiceEntry | undefined): string[] {
       ...virtualIps.map(({ networkId }) => networkId),
     ]),
   ];
+}
+
+/** Returns the record that announces a local endpoint to the other nodes. */
+export function buildEndpointRecord(
+  attachment: Attachment,
+  vtepAddress: string,
+  vtepPort: number,
+): EndpointRecord {
+  const { saved, vni, assigned, answersDatagrams, answersDatagrams6 } = attachment;
+  const { service, endpointState, isFailing } = assigned ?? {};
+  return {
+    version: 1,
+    networkId: saved.networkId,
+    vni,
+    mac: saved.mac,
+    identityMac: deriveIdentityMac({ ...saved, service }),
+    addresses: saved.addresses,
+    name: saved.name,
+    aliases: saved.aliases,
+    vtepAddress,
+    vtepPort,
+    createdAtMs: saved.createdAtMs,
+    ...(service && { service }),
+    ...(endpointState && { state: endpointState }),
+    ...(isFailing && { isFailing }),
+    ...(service && { outlivesAgent: true }),
+    ...(answersDatagrams && { answersDatagrams }),
+    ...(answersDatagrams6 && { answersDatagrams6 }),
+  };
 }

@@ -1,14 +1,14 @@
 import { uptime } from 'node:os';
 import type { StaticFacts } from '../../../agent/host/facts.js';
 import type { LogOutput } from '../../../agent/host/log.js';
-import type { SwarmNode } from '../../../agent/swarm/swarm-node.js';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import { json, type Route } from '../../../api/index.js';
 import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { Overview } from '../problems/index.js';
 
 export interface InspectSources {
-  readonly node: SwarmNode;
+  readonly node: OwnNode;
   readonly facts: StaticFacts;
   readonly output: Pick<LogOutput, 'readRecent'>;
   /** The overview's texts quote no command, path or value of a label. */

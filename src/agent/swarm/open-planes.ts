@@ -1,0 +1,71 @@
+import type { Assignments, NodeIdentity } from '../../control/index.js';
+import { DataClient } from '../../data-process/client.js';
+import { ingressDriverKind } from '../../data-process/ingress-driver.js';
+import type { DataSettings } from '../../data-process/protocol.js';
+import { Gossip } from '../../gossip/index.js';
+import { isRoutableIpv6 } from '../host/addresses.js';
+import type { AgentConfig } from '../host/config.js';
+import { ownAddresses } from '../host/interfaces.js';
+import type { Log } from '../host/log.js';
+import type { SavedSwarm } from '../host/state-file.js';
+
+export interface PlaneOptions {
+  readonly config: AgentConfig;
+  readonly log: Log;
+  readonly saved: SavedSwarm;
+  readonly identity: NodeIdentity;
+  /** Initial assignments; updates come from the session. */
+  readonly assignments: Assignments;
+}
+
+/** Opens the ports of the data path and of gossip. @throws SwarmError SWARM_PORT_TAKEN, after closing both. */
+export async function openPlanes(
+  options: PlaneOptions,
+): Promise<{ gossip: Gossip; data: DataClient }> {
+  const { config, log, saved, identity, assignments } = options;
+  // The data process would refuse a missing driver with less of a reason.
+  ingressDriverKind(config);
+  const data = await DataClient.open({
+    settings: dataSettingsOf(options),
+    dataDir: config.dataDir,
+    seed: identity.seed,
+    address: saved.dataPathAddress,
+    log,
+  });
+  // Gossip opens last: until it admits the members, each of their dials would cost both sides a handshake.
+  const gossip = await Gossip.open({
+    self: identity.nodeId,
+    bindAddress:
+      saved.advertise.address.includes(':') || ownAddresses().some(isRoutableIpv6)
+        ? '::'
+        : '0.0.0.0',
+    port: config.gossipPort,
+    advertiseAddress: saved.advertise.address,
+    advertisePort: config.gossipPort,
+    profile: config.gossipProfile,
+    keys: assignments.gossipKeys,
+    seed: identity.seed,
+    log: log.child({ part: 'gossip' }),
+  }).catch(async (error) => {
+    await data.close(false);
+    throw error;
+  });
+  const { driver, reason } = data.facts;
+  log.info({ driver, reason }, 'data path opened');
+  return { gossip, data };
+}
+
+function dataSettingsOf({ config, identity, assignments }: PlaneOptions): DataSettings {
+  const { receiveBufferBytes, busyPollMicros, sourcePorts } = config;
+  const udpPort = assignments.cluster.dataPathPort;
+  return {
+    nodeId: identity.nodeId,
+    io: { udpPort, receiveBufferBytes, busyPollMicros, sourcePorts },
+    staticVteps: config.staticVteps.map(({ address }) => ({ address })),
+    dataPathDriver: config.dataPathDriver,
+    relayBytesPerSecond: config.relayBytesPerSecond,
+    outsideSubnet: config.outsideSubnet,
+    ingressDriver: config.ingressDriver,
+    ingressThreads: config.ingressThreads,
+  };
+}

@@ -1,0 +1,106 @@
+/** Connects the node's tasks to its swarm: their interfaces, external connectivity, published ports and health checks. */
+import { randomInt } from 'node:crypto';
+import { countClients, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
+import { readCheck } from '../../model/check-labels.js';
+import { readLabel } from '../../model/labels.js';
+import type { AgentConfig } from '../host/config.js';
+import { ARCHITECTURE } from '../host/facts.js';
+import type { Log } from '../host/log.js';
+import type { Attachments } from '../network/attachments.js';
+import { listHostModePorts } from '../network/ingress.js';
+import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
+import { EgressRuntime } from '../tasks/egress-runtime.js';
+import type { EgressTasks } from '../tasks/egress-tasks.js';
+import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.js';
+import type { Runtimes } from '../tasks/runtimes.js';
+import { NodeChecks } from '../tasks/task-checks.js';
+import { TaskInterfaces } from '../tasks/task-interfaces.js';
+import type { SwarmHooks } from './node-feature.js';
+import type { SwarmView } from './swarm-view.js';
+
+interface TaskSwarm
+  extends SwarmView<
+    'gossip' | 'host' | 'identity' | 'ingress' | 'session' | 'underlay' | 'usable'
+  > {
+  readonly attachments: Attachments;
+  readonly acknowledgements: NodeAcknowledgements;
+  readonly checks: NodeChecks;
+  readonly egressTasks: EgressTasks;
+  readonly features: readonly SwarmHooks[];
+  hasEgress(networkIds: readonly string[]): boolean;
+}
+
+const findService = ({ assignments }: SwarmView, id: string) =>
+  assignments.services.find((service) => service.id === id);
+
+export function openChecks(swarm: TaskSwarm, log: Log): NodeChecks {
+  return new NodeChecks({
+    seed: randomInt(2 ** 32),
+    checkOf: (serviceId) => {
+      const service = findService(swarm, serviceId);
+      return service && readCheck(service.labels, service.ports);
+    },
+    openIn: openTcpClientInNetns,
+    changed(taskId, isFailing) {
+      if (isFailing) log.warn({ task: taskId }, 'task is unhealthy: removed from load balancing');
+      else log.info({ task: taskId }, 'task is healthy again');
+      for (const { saved, assigned } of swarm.attachments.list())
+        if (assigned?.service?.taskId === taskId)
+          swarm.attachments.setEndpointFailing(saved.id, isFailing);
+    },
+  });
+}
+
+export function openTasks(
+  swarm: TaskSwarm,
+  { config, runtimes, log }: { config: AgentConfig; runtimes: Runtimes; log: Log },
+  onUnwire: (taskId: string) => void,
+): NodeTasks {
+  const { hostname, dataDir } = config;
+  const hooks = swarm.features.flatMap(({ tasks }) => tasks ?? []);
+  const labelsOf = (serviceId: string) => findService(swarm, serviceId)?.labels ?? {};
+  const countOverlays = (id: string) => countOverlaysIfEgress(swarm, id);
+  return new NodeTasks(swarm.assignments, {
+    dataDir,
+    runtimes: runtimes.all.map((runtime) =>
+      config.outside === 'none'
+        ? runtime
+        : new EgressRuntime(runtime, swarm.host, swarm.egressTasks, countOverlays, log),
+    ),
+    session: swarm.session,
+    sockets: {
+      agent: config.socket,
+      configuredEngine: config.engineSocket,
+      engine: () => runtimes.descriptions.find((one) => one.engineSocket)?.engineSocket,
+    },
+    networks: new TaskInterfaces({
+      attachments: swarm.attachments,
+      checks: swarm.checks,
+      hasOthers: () => swarm.gossip.members().length > 1,
+      acknowledgements: swarm.acknowledgements,
+      portsOf: (serviceId) => findService(swarm, serviceId)?.ports ?? [],
+      routedPortOf: (serviceId) =>
+        askTaskHooks(hooks, (one) => one.routedPort?.(labelsOf(serviceId))),
+      listeningPorts,
+      countClients,
+      onUnwire,
+      drainMs: (serviceId) => readLabel('shoal.drain', labelsOf(serviceId)),
+      usable: (networkIds) => swarm.usable(networkIds),
+    }),
+    publish: (id, published) =>
+      swarm.ingress.setHostPorts(id, published === undefined ? [] : listHostModePorts(published)),
+    node: { id: swarm.identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE },
+    hooks,
+    dataPathAddress: () => swarm.underlay.address,
+    log,
+  });
+}
+
+function countOverlaysIfEgress(swarm: TaskSwarm, id: string): number | undefined {
+  const task = swarm.assignments.tasks.find((one) => one.id === id);
+  if (task === undefined) return undefined;
+  const requested = (task.spec.networks ?? []).map(({ target }) => target as string);
+  if (requested.includes('none')) return undefined;
+  const networkIds = task.networks.map(({ networkId }) => networkId);
+  return swarm.hasEgress(networkIds) ? networkIds.length : undefined;
+}
