@@ -76,6 +76,7 @@ function fileTexts(): { source: string; text: string }[] {
     .filter((path) => path.endsWith('.md') && !path.endsWith('CHANGELOG.md'));
   return [...pages, ...['docs', 'packaging', 'scripts/package'].flatMap(below)]
     .concat(['src/cli', 'src/agent', 'src/tools/health/diagnose'].flatMap(below))
+    .concat(join(root, 'src/model/problem-texts.ts'))
     .map((source) => ({ source, text: readFileSync(source, 'utf8') }));
 }
 

@@ -142,11 +142,12 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     pinImage: async (image) => provided.pinImage?.(image) ?? image,
   });
   const nodes = swarmNodes(node);
+  const gatherFacts = () => overviews.freshFacts();
   const features: readonly AgentHooks[] = NODE_FEATURES.map((feature) =>
-    feature.open({ config, log, node, nodes, engine, throttle }),
+    feature.open({ config, log, node, nodes, engine, throttle, gatherFacts }),
   );
   const provided: FeatureServices = Object.assign({}, ...features.map(({ provides }) => provides));
-  const { imagePeers, prepareService, surveyVolumes } = provided;
+  const { imagePeers, prepareService } = provided;
   const runtimes = await Runtimes.open(
     config,
     facts,
@@ -171,7 +172,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     endpoints: new Set<symbol>(),
   };
   const hostRuntime = runtimes.all.find(({ kind }) => kind === 'host');
-  const overviews = new Overviews({
+  const overviews: Overviews = new Overviews({
     config,
     node,
     nodes,
@@ -179,7 +180,6 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     hostRuntimeError: runtimes.hostError,
     limitProblems,
     features,
-    surveyVolumes,
     labels: () => facts.labels,
   });
   const metrics = createMetrics(node, overviews, features);

@@ -4,7 +4,6 @@ import type { Metrics } from '../../base/io/metrics.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import type { NodeDevices } from '../../model/swarm-model.js';
-import type { SwarmVolumes } from '../../model/volumes.js';
 import type { ImagePeers } from '../../runtime/index.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
@@ -13,6 +12,7 @@ import type { EgressHooks } from '../tasks/egress-tasks.js';
 import type { TaskHooks } from '../tasks/node-tasks.js';
 import type { FeatureReports, OwnNode, SwarmParts } from './swarm-view.js';
 import type { FollowTables } from './table-publisher.js';
+import type { Facts } from '../../tools/health/problems/index.js';
 
 export interface NodeFeature {
   /** Called once when the agent starts, before the node reconnects to its swarm. */
@@ -29,6 +29,8 @@ export interface AgentParts {
   readonly engine: Engine | undefined;
   /** Limits bulk transfers, if the configuration says so. */
   readonly throttle: Throttle | undefined;
+  /** Gathers the facts of the list of problems anew. Only a request may call it. */
+  gatherFacts(): Promise<Facts>;
 }
 
 /** The hooks that last as long as the agent. */
@@ -51,7 +53,6 @@ export interface FeatureServices extends Pick<ApiBackend, 'prepareService'> {
   readonly imagePeers?: ImagePeers;
   /** Adds its registry's digest to an image, if this node can learn it. Never rejects. */
   pinImage?(image: string): Promise<string>;
-  surveyVolumes?(): Promise<SwarmVolumes>;
 }
 
 /** The hooks that last while the node is active in one swarm. */

@@ -5,7 +5,7 @@ import type { DataClient } from '../../data-process/client.js';
 import type { NameTotals } from '../../data-process/name-servers.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
-import type { NodeReport } from '../../tools/health/problems/index.js';
+import type { Facts, NodeReport } from '../../tools/health/problems/index.js';
 import type { OwnLinks } from '../host/own-links.js';
 import type { Attachments } from '../network/attachments.js';
 import type { NodeDataplane } from '../network/dataplane.js';
@@ -74,6 +74,8 @@ export interface FeatureReports {
   warnings?(): readonly DetectedProblem[];
   /** Returns the feature's fields of the node's report. Only a request calls it, so import its code here. */
   report?(): Promise<Partial<NodeReport>>;
+  /** Returns the facts that the feature's rules need beyond the common ones. Only a request calls it too. */
+  facts?(common: Facts): Promise<Partial<Facts>>;
 }
 
 /** The assignments, the node's manager, and the named parts. */

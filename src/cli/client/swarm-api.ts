@@ -1,6 +1,6 @@
 import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
-import type { Overview, ProblemList, RouteStatus } from '../../tools/health/problems/index.js';
+import type { Overview, ProblemList } from '../../tools/health/problems/index.js';
 import { CliError } from '../error.js';
 import { AgentClient, isNotFound } from './agent-client.js';
 import type {
@@ -39,17 +39,14 @@ export class SwarmApi {
     this.#isQuiet = isQuiet;
   }
 
+  /** A feature calls its own routes through it. */
+  get client(): AgentClient {
+    return this.#client;
+  }
+
   /** Returns the problems, nodes, services and ports of the swarm; on a worker, those that it knows. */
   async overview(): Promise<Overview> {
     return (await this.#client.call('GET', '/shoal/v1/overview')) as Overview;
-  }
-
-  /** An agent before 0.5 has no routes. */
-  async routes(): Promise<RouteStatus[]> {
-    const answer = this.#client.call('GET', '/shoal/v1/https/routes');
-    return (await answer.catch((error) =>
-      isNotFound(error) ? [] : Promise.reject(error),
-    )) as RouteStatus[];
   }
 
   async problems(): Promise<ProblemList> {

@@ -1,4 +1,4 @@
-import type { NodeFeature } from '../../agent/swarm/node-feature.js';
+import type { AgentParts, NodeFeature } from '../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../agent/swarm/swarm-view.js';
 import { json, type Route } from '../../api/index.js';
 import type { Metrics } from '../../base/io/metrics.js';
@@ -8,8 +8,8 @@ import { NodeProxies } from './node/node-proxies.js';
 import { ProxyFiles } from './node/proxy-files.js';
 
 export const httpsOnNode: NodeFeature = {
-  open: ({ config, node, log }) => ({
-    routes: certificateRoutes(node),
+  open: ({ config, node, log, gatherFacts }) => ({
+    routes: [...certificateRoutes(node), listingRoute(gatherFacts)],
     addMetrics: (metrics) => addCertificateMetrics(metrics, node),
     join(swarm) {
       const proxies = new NodeProxies({
@@ -29,6 +29,10 @@ export const httpsOnNode: NodeFeature = {
         },
         onAssignments: () => proxies.update(),
         report: async () => (await import('./node/http-facts.js')).reportHttp(proxies, swarm),
+        async facts() {
+          const { gatherCertificates, gatherHttp } = await import('./node/http-facts.js');
+          return { http: gatherHttp(swarm), certificates: gatherCertificates(swarm) };
+        },
         close: (forget) => proxies.close(forget),
       };
     },
@@ -54,6 +58,17 @@ function addCertificateMetrics(metrics: Metrics, node: OwnNode): void {
         ),
     });
 }
+
+/** The answer is never older than the request, because a client may have changed a route just before. */
+const listingRoute = (gatherFacts: AgentParts['gatherFacts']): Route => ({
+  method: 'GET',
+  path: '/shoal/v1/https/routes',
+  readsSwarm: true,
+  async handle() {
+    const { listHttpRoutes } = await import('./core/http-rules.js');
+    return json(listHttpRoutes(await gatherFacts()));
+  },
+});
 
 /** Returns the routes of `shoal https`. */
 function certificateRoutes(node: OwnNode): Route[] {

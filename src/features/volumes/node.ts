@@ -3,21 +3,27 @@ import { describeUse } from './core/data-use.js';
 import { prepareService } from './node/existing-data.js';
 import { openVolumes } from './node/routes.js';
 import { DataGuard } from './storage/data-guard.js';
+import { RecentSurvey } from './node/survey.js';
 
 export const volumesOnNode: NodeFeature = {
   open(agent) {
     const { config, node, log } = agent;
     const { routes, local, survey } = openVolumes(agent);
+    const recent = new RecentSurvey(survey);
     return {
       routes,
       provides: {
-        surveyVolumes: survey,
         prepareService: (spec) => prepareService(node.manager, spec, survey),
       },
       join({ identity }) {
         const self = { id: identity.nodeId, hostname: config.hostname };
         const guard = new DataGuard({ volumes: local, node: self, log });
         return {
+          async facts({ services }) {
+            const { waitsForData } = await import('./core/volume-rules.js');
+            const isNeeded = services.some(({ stored, tasks }) => stored && tasks.some(waitsForData));
+            return isNeeded ? { volumes: await recent.get() } : {};
+          },
           tasks: {
             describeData(task, { services }) {
               const service =

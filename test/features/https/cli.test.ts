@@ -1,6 +1,6 @@
 import t from 'tap';
 import { describeOpenRoutes } from '../../../src/features/https/cli/routes.js';
-import type { RouteStatus } from '../../../src/tools/health/problems/index.js';
+import type { RouteStatus } from '../../../src/features/https/wire/route-status.js';
 
 const route = (host: string, state: RouteStatus['state'], reason?: string): RouteStatus => ({
   host,

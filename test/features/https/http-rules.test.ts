@@ -1,12 +1,5 @@
 import t from 'tap';
-import {
-  type Facts,
-  findProblems,
-  type HttpFacts,
-  listHttpRoutes,
-  type NodeReport,
-  type RouteFacts,
-} from '../../../src/tools/health/problems/index.js';
+import { type Facts, findProblems, type NodeReport } from '../../../src/tools/health/problems/index.js';
 import {
   ago,
   makeFacts,
@@ -15,6 +8,7 @@ import {
   NOW_MS,
   reporting,
 } from '../../tools/health/problems/facts.js';
+import { type HttpFacts, listHttpRoutes, type RouteFacts } from '../../../src/features/https/core/http-rules.js';
 
 const ROUTE: RouteFacts = {
   host: 'shop.example',

@@ -1,8 +1,14 @@
 import type { Command } from 'commander';
-import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
-import type { RouteStatus } from '../../../tools/health/problems/index.js';
+import type { RouteStatus } from '../wire/route-status.js';
+import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
+
+/** An agent before 0.5 has no routes. */
+export async function fetchRoutes(client: AgentClient): Promise<RouteStatus[]> {
+  const answer = client.call('GET', '/shoal/v1/https/routes');
+  return (await answer.catch((error) => (isNotFound(error) ? [] : Promise.reject(error)))) as RouteStatus[];
+}
 
 export const urlOf = ({ scheme, host, path }: RouteStatus) =>
   `${scheme}://${host}${path === '/' ? '' : path}`;
@@ -54,7 +60,7 @@ export function addRoutesCommand(https: Command): void {
     .option(...SOCKET_FLAG)
     .addHelpText('after', HELP)
     .action(async (flags: { readonly json?: boolean; readonly socket?: string }) => {
-      const routes = await new SwarmApi(clientOf(flags)).routes();
+      const routes = await fetchRoutes(clientOf(flags));
       if (flags.json) printJson(routes);
       else console.log(formatRoutes(routes));
     });

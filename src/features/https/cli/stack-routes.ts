@@ -16,7 +16,7 @@ import {
   isProxy,
   listCertificateSecrets,
 } from '../model/http-routes.js';
-import { describeOpenRoutes, describeRoute, urlOf } from './routes.js';
+import { describeOpenRoutes, fetchRoutes, describeRoute, urlOf } from './routes.js';
 
 const labelsOf = (spec: Json) => (spec['Labels'] ?? {}) as Labels;
 
@@ -89,7 +89,7 @@ async function waitForRoutes(api: SwarmApi, stack: Stack, options: WaitOptions):
   const served = await poll(
     { ...options, remedy: "the stack is deployed; see 'shoal status'" },
     async () => {
-      const routes = (await api.routes()).filter(({ service }) => names.has(service));
+      const routes = (await fetchRoutes(api.client)).filter(({ service }) => names.has(service));
       const text = describeOpenRoutes(routes);
       return text === undefined ? { text: '', result: routes } : { text };
     },

@@ -11,6 +11,12 @@ import {
 import { formatSpan, listWords } from '../../../tools/health/problems/core/words.js';
 import { type CertificateStatus, expiryNoticeMs } from './certificate-status.js';
 
+declare module '../../../tools/health/problems/core/facts.js' {
+  interface Facts {
+    readonly certificates?: readonly CertificateStatus[] | undefined;
+  }
+}
+
 /** A new proxy needs this long, and so does an order despite a silent check. */
 const DURATION_MS_MIN = { unresolved: 10_000, foreign: 20_000, silent: 60_000 };
 const DIRECTORY_FLAG = "'shoal swarm update --label-add shoal.acme.directory=URL'";

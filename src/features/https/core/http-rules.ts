@@ -1,11 +1,6 @@
 /** These rules judge whether host names are served. Only managers have their facts. */
 import { groupBy } from '../../../base/collections.js';
-import type {
-  Facts,
-  HttpFacts,
-  RouteFacts,
-  ServiceFacts,
-} from '../../../tools/health/problems/core/facts.js';
+import type { Facts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
 import { keyOfPort } from '../../../tools/health/problems/core/port-rules.js';
 import {
   type Condition,
@@ -15,8 +10,32 @@ import {
   sinceAge,
 } from '../../../tools/health/problems/core/rule.js';
 import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
-import type { RouteStatus } from '../../../tools/health/problems/wire/routes.js';
+import type { RouteStatus } from '../wire/route-status.js';
 import { isProxy, MANAGED_PROXY_NAME } from '../model/http-routes.js';
+
+declare module '../../../tools/health/problems/core/facts.js' {
+  interface Facts {
+    /** Only a manager has these facts, and only in a swarm with routes. */
+    readonly http?: HttpFacts | undefined;
+  }
+}
+
+export interface HttpFacts {
+  readonly routes: readonly RouteFacts[];
+  /** A proxy with the present routes and certificates reports this digest. */
+  readonly digest: readonly string[];
+  /** What keeps the leader from creating the proxy. */
+  readonly obstacle: string | undefined;
+}
+
+export interface RouteFacts extends Omit<RouteStatus, 'scheme' | 'state' | 'reason'> {
+  readonly hasCertificate: boolean;
+  /** The part of a digest with this index covers the name. */
+  readonly digestPart: number;
+  /** The labels alone show that the route cannot work. */
+  readonly fault?: { readonly summary: string; readonly remedy: string } | undefined;
+}
+
 
 const DURATION_MS_MIN = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000, check: 20_000 };
 

@@ -1,10 +1,5 @@
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
-import {
-  type HttpFacts,
-  LISTED_MAX,
-  type NodeReport,
-  type RouteFacts,
-} from '../../../tools/health/problems/index.js';
+import { LISTED_MAX, type NodeReport } from '../../../tools/health/problems/index.js';
 import { ListenWatch } from '../../../tools/health/problems/node/listen-watch.js';
 import { evaluatePolicy, readPolicy } from '../../policy/index.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
@@ -17,6 +12,7 @@ import {
   toRoutedServices,
 } from '../model/http-routes.js';
 import type { NodeProxies } from './node-proxies.js';
+import type { HttpFacts, RouteFacts } from '../core/http-rules.js';
 
 const routedTasks = new WeakMap<NodeProxies, ListenWatch>();
 

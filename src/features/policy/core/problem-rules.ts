@@ -17,6 +17,16 @@ import {
   shellName,
 } from '../../../tools/health/problems/core/words.js';
 import type { RefusedFlow } from '../../../tools/health/problems/wire/node-report.js';
+import type { PolicyFlaw } from './flaws.js';
+
+declare module '../../../tools/health/problems/core/facts.js' {
+  interface Facts {
+    /** These services enforce rules, and have running tasks on these nodes, which are too old for that. */
+    readonly unprotected?: readonly { readonly service: string; readonly nodeIds: readonly string[] }[];
+    /** Only a manager looks for labels of policy that have no effect. */
+    readonly policyFlaws?: readonly PolicyFlaw[];
+  }
+}
 
 /** The services of a stack are created one after the other. */
 const DEPLOYMENT_MS = 30_000;

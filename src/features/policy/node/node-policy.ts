@@ -58,6 +58,11 @@ export class NodePolicy implements SwarmHooks {
     };
   }
 
+  async facts() {
+    const { checkPolicies, findUnprotected } = await import('./flow-report.js');
+    return { unprotected: findUnprotected(this.#swarm), policyFlaws: checkPolicies(this.#swarm) };
+  }
+
   close(forget: boolean): void {
     this.flows.close(forget);
   }

@@ -7,6 +7,14 @@ import { type DataWaitCode, readDataWait } from '../../../model/task-reasons.js'
 import type { Rule, RuleContext, RuleResult } from '../../../tools/health/problems/core/rule.js';
 import { formatSpan } from '../../../tools/health/problems/core/words.js';
 import { listCopies } from './data-copies.js';
+import type { SwarmVolumes } from '../../../model/volumes.js';
+
+declare module '../../../tools/health/problems/core/facts.js' {
+  interface Facts {
+    /** The volumes of all nodes. A manager asks for them while a replica waits for its data. */
+    readonly volumes?: SwarmVolumes | undefined;
+  }
+}
 
 /** A node is not ready for a moment after each election. */
 const DURATION_MS_MIN = 5_000;

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
 import { askAgent, type SwarmNodes } from '../../../api/index.js';
 import type { Manager } from '../../../control/index.js';
@@ -60,4 +61,36 @@ export async function surveyVolumes(
       : answer),
   }));
   return { nodes: listed, pins };
+}
+
+const RECENT_WAIT_MS = 500;
+/** An older list may lack volumes that were created since. */
+const RECENT_AGE_MS_MAX = 30_000;
+
+/** The copies are only evidence in the list of problems, which does not wait long: a later one gets what has arrived. */
+export class RecentSurvey {
+  readonly #survey: () => Promise<SwarmVolumes>;
+  #running: Promise<void> | undefined;
+  #last: { readonly found: SwarmVolumes; readonly atMs: number } | undefined;
+
+  constructor(survey: () => Promise<SwarmVolumes>) {
+    this.#survey = survey;
+  }
+
+  async get(): Promise<SwarmVolumes | undefined> {
+    this.#running ??= this.#refresh().finally(() => {
+      this.#running = undefined;
+    });
+    await Promise.race([this.#running, delay(RECENT_WAIT_MS, undefined, { ref: false })]);
+    const { found, atMs = 0 } = this.#last ?? {};
+    return performance.now() - atMs < RECENT_AGE_MS_MAX ? found : undefined;
+  }
+
+  async #refresh(): Promise<void> {
+    try {
+      this.#last = { found: await this.#survey(), atMs: performance.now() };
+    } catch {
+      // The problem is listed without the copies.
+    }
+  }
 }

@@ -1,15 +1,11 @@
 /** The one list of problems, and the overview of a swarm (ADR 47). `tools/health/problems/node` gathers the facts. */
 
-export { listHttpRoutes } from '../../../features/https/core/http-rules.js';
-export { waitsForData } from '../../../features/volumes/core/volume-rules.js';
 export * from '../../../model/problem-codes.js';
 export { GrowthWatch, PortCounterWatch } from './core/counter-watch.js';
 export type {
   Facts,
-  HttpFacts,
   Labelled,
   NodeFacts,
-  RouteFacts,
   ServiceFacts,
 } from './core/facts.js';
 export {
@@ -32,4 +28,3 @@ export {
 export * from './wire/node-report.js';
 export { readOlderStatus } from './wire/older-status.js';
 export type * from './wire/overview.js';
-export * from './wire/routes.js';

@@ -1,37 +1,20 @@
-import type { CertificateStatus } from '../../../../features/https/core/certificate-status.js';
 import type { LabelScope } from '../../../../model/labels.js';
 import type { ServiceObject, TaskObject } from '../../../../model/service-model.js';
 import type { Labels } from '../../../../model/swarm-model.js';
-import type { SwarmVolumes } from '../../../../model/volumes.js';
 import type { NodeReport } from '../wire/node-report.js';
 import type { NodeOverview, Overview, ServiceOverview } from '../wire/overview.js';
-import type { RouteStatus } from '../wire/routes.js';
 
-/** All that the answering node knows at one moment. Times are Unix times by its clock. */
+/**
+ * All that the answering node knows at one moment. Times are Unix times by its clock. A feature declares further
+ * optional fields beside its rules, and fills them in its hook `facts`.
+ */
 export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'staleMs' | 'sampled'> {
-  /** The volumes of all nodes. A manager asks for them while a replica waits for its data. */
-  readonly volumes?: SwarmVolumes | undefined;
   /** Outside a swarm the list has only the answering node. */
   readonly nodes: readonly NodeFacts[];
   readonly self: NodeFacts;
   readonly services: readonly ServiceFacts[];
   /** The labels of services are not among these. */
   readonly labelled: readonly Labelled[];
-  /** Only a manager has these facts, and only in a swarm with routes. */
-  readonly http?: HttpFacts | undefined;
-  /** These services enforce rules, and have running tasks on these nodes, which are too old for that. */
-  readonly unprotected?: readonly {
-    readonly service: string;
-    readonly nodeIds: readonly string[];
-  }[];
-  /** Only a manager looks for labels of policy that have no effect. */
-  readonly policyFlaws?: readonly {
-    readonly scope: 'service' | 'network' | 'swarm';
-    readonly name: string;
-    readonly text: string;
-    readonly remedy: string;
-    readonly isMistake: boolean;
-  }[];
   /** Only a manager counts the IPv4 addresses of the networks. */
   readonly addressUse?:
     | readonly {
@@ -41,8 +24,6 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
         readonly total: number;
       }[]
     | undefined;
-  /** Only a manager knows the certificates of host names. */
-  readonly certificates?: readonly CertificateStatus[] | undefined;
   /** A network is encrypted, or is being switched to that. */
   readonly hasEncryption?: boolean;
   /** The managers have recorded these failures of tasks, oldest first, by the name of their service. */
@@ -80,22 +61,6 @@ export interface ServiceFacts
   readonly volumesAtRisk?: readonly string[];
   /** Returns the constraints that keep its tasks off the available nodes. Only managers know them. */
   readonly blockingConstraints?: () => readonly string[];
-}
-
-export interface HttpFacts {
-  readonly routes: readonly RouteFacts[];
-  /** A proxy with the present routes and certificates reports this digest. */
-  readonly digest: readonly string[];
-  /** This keeps the leader from creating the proxy. */
-  readonly obstacle: string | undefined;
-}
-
-export interface RouteFacts extends Omit<RouteStatus, 'scheme' | 'state' | 'reason'> {
-  readonly hasCertificate: boolean;
-  /** The part of a digest with this index covers the name. */
-  readonly digestPart: number;
-  /** The labels alone show that the route cannot work. */
-  readonly fault?: { readonly summary: string; readonly remedy: string } | undefined;
 }
 
 export interface Labelled {

@@ -1,6 +1,5 @@
 import { addCounts } from '../../../../base/collections.js';
 import { compareNames } from '../../../../base/compare-names.js';
-import { describeAddresses } from '../../../../features/floating/core/address-rules.js';
 import type { PortCounters, ReportedPath } from '../wire/node-report.js';
 import type {
   NodeOverview,
@@ -15,6 +14,7 @@ import { isCut, isGivenUp } from './path-rules.js';
 import { groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.js';
 import { describeProgress } from './service-rules.js';
 import { byName } from './words.js';
+import { FEATURE_PROBLEMS } from '../../../../features/problems.js';
 
 type Judged = Pick<Overview, 'problems' | 'nodes' | 'scope' | 'node'>;
 
@@ -50,7 +50,6 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
   const byId = new Map(facts.nodes.map((node) => [node.id, node]));
   const taskCounts = new Map<string, number>();
   const notListening = groupNonListeningTasks(facts);
-  const addresses = describeAddresses(facts);
   const services = facts.services.map((service): ServiceOverview => {
     const { id, name, desired, stored, tasks } = service;
     const running = tasks.filter(
@@ -97,7 +96,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
     nodes,
     services: services.sort(byName),
     ports: sumPorts(facts),
-    ...(addresses.length > 0 && { addresses }),
+    ...Object.assign({}, ...FEATURE_PROBLEMS.map((feature) => feature.overview?.(facts))),
   };
 }
 

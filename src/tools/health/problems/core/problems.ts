@@ -1,33 +1,5 @@
 import { compareNames } from '../../../../base/compare-names.js';
 import {
-  conflictingAddresses,
-  loneHolders,
-  splitAddresses,
-  unheldAddresses,
-  unservedAddresses,
-} from '../../../../features/floating/core/address-rules.js';
-import {
-  expiringCertificates,
-  refusedOrders,
-  unreachedNames,
-} from '../../../../features/https/core/certificate-rules.js';
-import {
-  missingProxy,
-  unconfiguredProxies,
-  unservedRoutes,
-} from '../../../../features/https/core/http-rules.js';
-import { failedRuns, lateRuns } from '../../../../features/jobs/core/run-rules.js';
-import {
-  auditedFlows,
-  deniedFlows,
-  ineffectivePolicies,
-  unenforcedPolicies,
-} from '../../../../features/policy/core/problem-rules.js';
-import {
-  unpinnedVolumes,
-  waitingReplicas,
-} from '../../../../features/volumes/core/volume-rules.js';
-import {
   PROBLEM_CODES,
   PROBLEMS,
   type ProblemCode,
@@ -56,7 +28,7 @@ import {
   slowPaths,
 } from './path-rules.js';
 import { failingPorts, wrongTargetPorts } from './port-rules.js';
-import type { Condition, Rule, RuleContext, RuleResult, Since } from './rule.js';
+import type { Condition, Rules, RuleContext, RuleResult, Since } from './rule.js';
 import {
   crashingTasks,
   missingTasks,
@@ -65,9 +37,10 @@ import {
   rolledBackUpdates,
   unhealthyTasks,
 } from './service-rules.js';
+import { FEATURE_PROBLEMS } from '../../../../features/problems.js';
 
 /** A code without a rule here comes only from the notices of nodes. */
-const RULES: Partial<Record<ProblemCode, Rule>> = {
+const RULES: Rules = {
   fault_active: activeFaults,
   no_leader: noLeader,
   no_manager: noManager,
@@ -83,35 +56,17 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   node_silent: silentNodes,
   stale_answer: staleAnswer,
   no_active_node: noActiveNode,
-  run_failed: failedRuns,
-  volume_waiting: waitingReplicas,
   network_filling: fillingNetworks,
-  volume_unpinned: unpinnedVolumes,
-  http_proxy_missing: missingProxy,
-  http_proxy_unconfigured: unconfiguredProxies,
-  route_unserved: unservedRoutes,
   tasks_crashing: crashingTasks,
   tasks_missing: missingTasks,
-  run_late: lateRuns,
   update_paused: pausedUpdates,
   update_rolled_back: rolledBackUpdates,
   tasks_unhealthy: unhealthyTasks,
-  address_conflict: conflictingAddresses,
-  address_unheld: unheldAddresses,
-  address_unserved: unservedAddresses,
-  address_split: splitAddresses,
-  address_no_standby: loneHolders,
   wrong_target_port: wrongTargetPorts,
   port_failing: failingPorts,
-  host_unreached: unreachedNames,
-  order_failed: refusedOrders,
-  host_certificate_expiry: expiringCertificates,
-  policy_unenforced: unenforcedPolicies,
-  policy_ineffective: ineffectivePolicies,
-  policy_audit: auditedFlows,
-  policy_denied: deniedFlows,
   label_ignored: ignoredLabels,
 };
+for (const { rules } of FEATURE_PROBLEMS) Object.assign(RULES, rules);
 
 const PROBLEMS_MAX = 500;
 const EVIDENCE_MAX = 12;

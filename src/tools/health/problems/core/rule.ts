@@ -1,6 +1,6 @@
-import type { Severity } from '../../../../model/problem-codes.js';
+import type { ProblemCode, Severity } from '../../../../model/problem-codes.js';
 import type { Age } from '../wire/node-report.js';
-import type { Problem } from '../wire/overview.js';
+import type { Overview, Problem } from '../wire/overview.js';
 import type { Facts, NodeFacts } from './facts.js';
 
 /**
@@ -47,6 +47,14 @@ export interface RuleContext extends Facts {
 }
 
 export type Rule = (context: RuleContext) => readonly RuleResult[];
+export type Rules = { [Code in ProblemCode]?: Rule };
+
+/** An entry of `features/problems.ts`. Commands load that list too, so it is pure: the hook `facts` of a node gathers. */
+export interface FeatureProblems {
+  readonly rules: Rules;
+  /** Returns the feature's fields of the overview. */
+  overview?(facts: Facts): Partial<Overview>;
+}
 
 export const SWARM = { kind: 'swarm', name: 'swarm' } as const;
 

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { json, type Route } from '../../../../api/index.js';
 import type { PartState } from '../../../faults/index.js';
-import type { NodeReport, Overview, ProblemList } from '../index.js';
+import type { Facts, NodeReport, Overview, ProblemList } from '../index.js';
 import type { Examiner, Question } from './examiner.js';
 import type { ReportSources } from './sources.js';
 
@@ -40,6 +40,10 @@ export class Overviews {
     return (await this.#load()).reporter.report(isBrief);
   }
 
+  async freshFacts(): Promise<Facts> {
+    return (await this.#load()).freshFacts();
+  }
+
   setFaults(parts: readonly PartState[]): void {
     this.#sources.faults = { parts, atMs: performance.now() };
   }
@@ -58,12 +62,6 @@ export class Overviews {
         return this.#answer({ isThorough, chosen: ids && new Set(ids) });
       }),
       get('problems', () => this.#list()),
-      {
-        method: 'GET',
-        path: '/shoal/v1/https/routes',
-        readsSwarm: true,
-        handle: async () => json(await (await this.#load()).routes()),
-      },
       get('node-report', (query) => this.reportNode(query.get('brief') === 'true')),
     ];
   }

@@ -1,6 +1,6 @@
 import type { AgentConfig } from '../../../../agent/host/config.js';
 import type { Engine } from '../../../../agent/host/engine.js';
-import type { AgentHooks, FeatureServices } from '../../../../agent/swarm/node-feature.js';
+import type { AgentHooks } from '../../../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../../../agent/swarm/swarm-view.js';
 import type { SwarmNodes } from '../../../../api/index.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
@@ -15,7 +15,6 @@ export interface ReportSources {
   readonly hostRuntimeError: string | undefined;
   readonly limitProblems: readonly DetectedProblem[];
   readonly features: readonly Pick<AgentHooks, 'warnings'>[];
-  readonly surveyVolumes: FeatureServices['surveyVolumes'];
   /** The labels of the agent change with a reload. */
   labels(): Readonly<Record<string, string>>;
   /** The injector last reported these parts of faults, at this monotonic time. */

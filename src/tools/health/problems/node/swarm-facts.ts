@@ -3,8 +3,6 @@ import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.j
 import { countTasks } from '../../../../api/index.js';
 import { entryOf } from '../../../../base/collections.js';
 import type { NodeEntry } from '../../../../control/index.js';
-import { gatherCertificates, gatherHttp } from '../../../../features/https/node/http-facts.js';
-import { checkPolicies, findUnprotected } from '../../../../features/policy/node/flow-report.js';
 import type { GossipMember } from '../../../../gossip/index.js';
 import { listVolumesAtRisk } from '../../../../model/pins.js';
 import type { TaskObject } from '../../../../model/service-model.js';
@@ -105,7 +103,7 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     ...({ role: 'worker', state: 'down', availability: 'active', answer: 'full' } as const),
     report: own,
   };
-  return {
+  const facts: Facts = {
     scope: manager ? 'swarm' : 'node',
     state: 'active',
     atMs,
@@ -115,15 +113,13 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     nodes,
     services: manager ? storedServices(manager) : localServices(swarm),
     labelled: listLabelled(swarm),
-    http: gatherHttp(swarm),
-    unprotected: findUnprotected(swarm),
-    policyFlaws: checkPolicies(swarm),
     addressUse: manager && listAddressUse(manager),
-    certificates: gatherCertificates(swarm),
     hasEncryption: swarm.assignments.networks.some((one) => one.isSealed || one.encryptionPhase),
     taskFailures: history.taskFailures,
     recordedFromMs: history.recordedFromMs,
   };
+  const added = await Promise.all(swarm.features.flatMap((feature) => feature.facts?.(facts) ?? []));
+  return Object.assign(facts, ...added);
 }
 
 /** Returns the ids of the nodes whose data process answers. It does not wait long for this node's own. */

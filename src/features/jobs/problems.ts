@@ -1,0 +1,6 @@
+import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
+import { failedRuns, lateRuns } from './core/run-rules.js';
+
+export const jobsProblems: FeatureProblems = {
+  rules: { run_failed: failedRuns, run_late: lateRuns,  },
+};
