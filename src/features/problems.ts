@@ -1,9 +1,9 @@
 import type { FeatureProblems } from '../tools/health/problems/core/rule.js';
-import { httpsProblems } from './https/problems.js';
-import { volumesProblems } from './volumes/problems.js';
-import { jobsProblems } from './jobs/problems.js';
 import { floatingProblems } from './floating/problems.js';
+import { httpsProblems } from './https/problems.js';
+import { jobsProblems } from './jobs/problems.js';
 import { policyProblems } from './policy/problems.js';
+import { volumesProblems } from './volumes/problems.js';
 
 /** The features with rules of their own. The rules run in the order of their codes, not of this list. */
 export const FEATURE_PROBLEMS: readonly FeatureProblems[] = [

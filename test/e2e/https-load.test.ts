@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import type { RouteStatus } from '../../src/features/https/wire/route-status.js';
 import type { ProblemList } from '../../src/tools/health/problems/index.js';
 import { CADDY_IMAGE, findCaddies, importCaddyImage, whyNoCaddy } from '../support/caddy.js';
 import { Dockerd, whyNoDockerd } from '../support/dockerd.js';
@@ -9,7 +10,6 @@ import { Pebble, whyNoPebble } from '../support/pebble.js';
 import { appArgv, curl, startLoad } from './support/https.js';
 import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
 import { must, until } from './support/process.js';
-import type { RouteStatus } from '../../src/features/https/wire/route-status.js';
 
 const tooOld = () => (findCaddies()[0]?.keepsWebSockets ? undefined : 'needs Caddy 2.7 or later');
 const skip = whyNoDockerd() ?? whyNoPebble() ?? whyNoCaddy() ?? tooOld() ?? skipUnless();

@@ -5,6 +5,7 @@ import type { Throttle } from '../../base/io/throttle.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import type { NodeDevices } from '../../model/swarm-model.js';
 import type { ImagePeers } from '../../runtime/index.js';
+import type { Facts } from '../../tools/health/problems/index.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
 import type { Log } from '../host/log.js';
@@ -12,7 +13,6 @@ import type { EgressHooks } from '../tasks/egress-tasks.js';
 import type { TaskHooks } from '../tasks/node-tasks.js';
 import type { FeatureReports, OwnNode, SwarmParts } from './swarm-view.js';
 import type { FollowTables } from './table-publisher.js';
-import type { Facts } from '../../tools/health/problems/index.js';
 
 export interface NodeFeature {
   /** Called once when the agent starts, before the node reconnects to its swarm. */

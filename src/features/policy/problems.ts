@@ -1,6 +1,16 @@
 import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { unenforcedPolicies, ineffectivePolicies, auditedFlows, deniedFlows } from './core/problem-rules.js';
+import {
+  auditedFlows,
+  deniedFlows,
+  ineffectivePolicies,
+  unenforcedPolicies,
+} from './core/problem-rules.js';
 
 export const policyProblems: FeatureProblems = {
-  rules: { policy_unenforced: unenforcedPolicies, policy_ineffective: ineffectivePolicies, policy_audit: auditedFlows, policy_denied: deniedFlows,  },
+  rules: {
+    policy_unenforced: unenforcedPolicies,
+    policy_ineffective: ineffectivePolicies,
+    policy_audit: auditedFlows,
+    policy_denied: deniedFlows,
+  },
 };

@@ -2,8 +2,8 @@ import type { NodeFeature } from '../../agent/swarm/node-feature.js';
 import { describeUse } from './core/data-use.js';
 import { prepareService } from './node/existing-data.js';
 import { openVolumes } from './node/routes.js';
-import { DataGuard } from './storage/data-guard.js';
 import { RecentSurvey } from './node/survey.js';
+import { DataGuard } from './storage/data-guard.js';
 
 export const volumesOnNode: NodeFeature = {
   open(agent) {
@@ -21,7 +21,9 @@ export const volumesOnNode: NodeFeature = {
         return {
           async facts({ services }) {
             const { waitsForData } = await import('./core/volume-rules.js');
-            const isNeeded = services.some(({ stored, tasks }) => stored && tasks.some(waitsForData));
+            const isNeeded = services.some(
+              ({ stored, tasks }) => stored && tasks.some(waitsForData),
+            );
             return isNeeded ? { volumes: await recent.get() } : {};
           },
           tasks: {

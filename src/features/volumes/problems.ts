@@ -1,6 +1,6 @@
 import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { waitingReplicas, unpinnedVolumes } from './core/volume-rules.js';
+import { unpinnedVolumes, waitingReplicas } from './core/volume-rules.js';
 
 export const volumesProblems: FeatureProblems = {
-  rules: { volume_waiting: waitingReplicas, volume_unpinned: unpinnedVolumes,  },
+  rules: { volume_waiting: waitingReplicas, volume_unpinned: unpinnedVolumes },
 };

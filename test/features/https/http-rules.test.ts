@@ -1,5 +1,14 @@
 import t from 'tap';
-import { type Facts, findProblems, type NodeReport } from '../../../src/tools/health/problems/index.js';
+import {
+  type HttpFacts,
+  listHttpRoutes,
+  type RouteFacts,
+} from '../../../src/features/https/core/http-rules.js';
+import {
+  type Facts,
+  findProblems,
+  type NodeReport,
+} from '../../../src/tools/health/problems/index.js';
 import {
   ago,
   makeFacts,
@@ -8,7 +17,6 @@ import {
   NOW_MS,
   reporting,
 } from '../../tools/health/problems/facts.js';
-import { type HttpFacts, listHttpRoutes, type RouteFacts } from '../../../src/features/https/core/http-rules.js';
 
 const ROUTE: RouteFacts = {
   host: 'shop.example',

@@ -1,13 +1,15 @@
 import type { Command } from 'commander';
+import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import type { RouteStatus } from '../wire/route-status.js';
-import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 
 /** An agent before 0.5 has no routes. */
 export async function fetchRoutes(client: AgentClient): Promise<RouteStatus[]> {
   const answer = client.call('GET', '/shoal/v1/https/routes');
-  return (await answer.catch((error) => (isNotFound(error) ? [] : Promise.reject(error)))) as RouteStatus[];
+  return (await answer.catch((error) =>
+    isNotFound(error) ? [] : Promise.reject(error),
+  )) as RouteStatus[];
 }
 
 export const urlOf = ({ scheme, host, path }: RouteStatus) =>

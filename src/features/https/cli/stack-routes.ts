@@ -16,7 +16,7 @@ import {
   isProxy,
   listCertificateSecrets,
 } from '../model/http-routes.js';
-import { describeOpenRoutes, fetchRoutes, describeRoute, urlOf } from './routes.js';
+import { describeOpenRoutes, describeRoute, fetchRoutes, urlOf } from './routes.js';
 
 const labelsOf = (spec: Json) => (spec['Labels'] ?? {}) as Labels;
 

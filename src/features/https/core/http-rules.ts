@@ -10,8 +10,8 @@ import {
   sinceAge,
 } from '../../../tools/health/problems/core/rule.js';
 import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
-import type { RouteStatus } from '../wire/route-status.js';
 import { isProxy, MANAGED_PROXY_NAME } from '../model/http-routes.js';
+import type { RouteStatus } from '../wire/route-status.js';
 
 declare module '../../../tools/health/problems/core/facts.js' {
   interface Facts {
@@ -35,7 +35,6 @@ export interface RouteFacts extends Omit<RouteStatus, 'scheme' | 'state' | 'reas
   /** The labels alone show that the route cannot work. */
   readonly fault?: { readonly summary: string; readonly remedy: string } | undefined;
 }
-
 
 const DURATION_MS_MIN = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000, check: 20_000 };
 

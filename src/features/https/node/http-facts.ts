@@ -2,6 +2,7 @@ import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { LISTED_MAX, type NodeReport } from '../../../tools/health/problems/index.js';
 import { ListenWatch } from '../../../tools/health/problems/node/listen-watch.js';
 import { evaluatePolicy, readPolicy } from '../../policy/index.js';
+import type { HttpFacts, RouteFacts } from '../core/http-rules.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
 import { HttpsManager } from '../manager.js';
 import {
@@ -12,7 +13,6 @@ import {
   toRoutedServices,
 } from '../model/http-routes.js';
 import type { NodeProxies } from './node-proxies.js';
-import type { HttpFacts, RouteFacts } from '../core/http-rules.js';
 
 const routedTasks = new WeakMap<NodeProxies, ListenWatch>();
 

@@ -22,7 +22,10 @@ import type { PolicyFlaw } from './flaws.js';
 declare module '../../../tools/health/problems/core/facts.js' {
   interface Facts {
     /** These services enforce rules, and have running tasks on these nodes, which are too old for that. */
-    readonly unprotected?: readonly { readonly service: string; readonly nodeIds: readonly string[] }[];
+    readonly unprotected?: readonly {
+      readonly service: string;
+      readonly nodeIds: readonly string[];
+    }[];
     /** Only a manager looks for labels of policy that have no effect. */
     readonly policyFlaws?: readonly PolicyFlaw[];
   }

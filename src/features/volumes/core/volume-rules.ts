@@ -4,10 +4,10 @@ import type { DataWait } from '../../../model/data-identity.js';
 import { isVolumeName, listData, toMounting } from '../../../model/pins.js';
 import { isTerminal, slotName, type TaskObject } from '../../../model/service-model.js';
 import { type DataWaitCode, readDataWait } from '../../../model/task-reasons.js';
+import type { SwarmVolumes } from '../../../model/volumes.js';
 import type { Rule, RuleContext, RuleResult } from '../../../tools/health/problems/core/rule.js';
 import { formatSpan } from '../../../tools/health/problems/core/words.js';
 import { listCopies } from './data-copies.js';
-import type { SwarmVolumes } from '../../../model/volumes.js';
 
 declare module '../../../tools/health/problems/core/facts.js' {
   interface Facts {

@@ -1,5 +1,6 @@
 import { addCounts } from '../../../../base/collections.js';
 import { compareNames } from '../../../../base/compare-names.js';
+import { FEATURE_PROBLEMS } from '../../../../features/problems.js';
 import type { PortCounters, ReportedPath } from '../wire/node-report.js';
 import type {
   NodeOverview,
@@ -14,7 +15,6 @@ import { isCut, isGivenUp } from './path-rules.js';
 import { groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.js';
 import { describeProgress } from './service-rules.js';
 import { byName } from './words.js';
-import { FEATURE_PROBLEMS } from '../../../../features/problems.js';
 
 type Judged = Pick<Overview, 'problems' | 'nodes' | 'scope' | 'node'>;
 

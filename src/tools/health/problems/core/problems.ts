@@ -1,4 +1,5 @@
 import { compareNames } from '../../../../base/compare-names.js';
+import { FEATURE_PROBLEMS } from '../../../../features/problems.js';
 import {
   PROBLEM_CODES,
   PROBLEMS,
@@ -28,7 +29,7 @@ import {
   slowPaths,
 } from './path-rules.js';
 import { failingPorts, wrongTargetPorts } from './port-rules.js';
-import type { Condition, Rules, RuleContext, RuleResult, Since } from './rule.js';
+import type { Condition, RuleContext, RuleResult, Rules, Since } from './rule.js';
 import {
   crashingTasks,
   missingTasks,
@@ -37,7 +38,6 @@ import {
   rolledBackUpdates,
   unhealthyTasks,
 } from './service-rules.js';
-import { FEATURE_PROBLEMS } from '../../../../features/problems.js';
 
 /** A code without a rule here comes only from the notices of nodes. */
 const RULES: Rules = {

@@ -1,5 +1,12 @@
 import { requestJson } from '../../../../api/index.js';
-import { buildOverview, type Facts, type FirstSeen, findProblems, type NodeFacts, type Overview } from '../index.js';
+import {
+  buildOverview,
+  type Facts,
+  type FirstSeen,
+  findProblems,
+  type NodeFacts,
+  type Overview,
+} from '../index.js';
 import { NodeReporter } from './node-report.js';
 import { NodeSample } from './node-sample.js';
 import type { ReportSources } from './sources.js';
@@ -58,7 +65,14 @@ export class Examiner {
   #gatherAnew({ isBrief = false, isThorough = false, chosen }: Question): Promise<Facts> {
     const { survey } = isBrief ? this.#brief : this.#full;
     const own = this.reporter.report(isBrief);
-    return gatherFacts({ sources: this.#sources, own, survey, sample: this.#sample, isThorough, chosen });
+    return gatherFacts({
+      sources: this.#sources,
+      own,
+      survey,
+      sample: this.#sample,
+      isThorough,
+      chosen,
+    });
   }
 
   #gather(question: Question): Promise<Facts> {
@@ -67,7 +81,9 @@ export class Examiner {
     const forget = () => {
       source.shared = undefined;
     };
-    source.shared ??= this.#gatherAnew(question).finally(() => setTimeout(forget, SHARED_MS).unref());
+    source.shared ??= this.#gatherAnew(question).finally(() =>
+      setTimeout(forget, SHARED_MS).unref(),
+    );
     return source.shared;
   }
 

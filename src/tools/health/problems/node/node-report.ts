@@ -15,11 +15,11 @@ import {
   type ReportedPath,
   reportPort,
 } from '../index.js';
-import { findHostProblems } from './host-notices.js';
-import { checkLink } from './link-notices.js';
+import { findHostProblems } from './host-problems.js';
+import { checkLink } from './link-problems.js';
 import { ListenWatch } from './listen-watch.js';
 import type { ReportSources } from './sources.js';
-import { SwarmProblems } from './swarm-notices.js';
+import { SwarmProblems } from './swarm-problems.js';
 
 /** What a node notices this soon after its start may be older than the node's memory. */
 const STARTING_MS = 15_000;

@@ -118,7 +118,9 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     taskFailures: history.taskFailures,
     recordedFromMs: history.recordedFromMs,
   };
-  const added = await Promise.all(swarm.features.flatMap((feature) => feature.facts?.(facts) ?? []));
+  const added = await Promise.all(
+    swarm.features.flatMap((feature) => feature.facts?.(facts) ?? []),
+  );
   return Object.assign(facts, ...added);
 }
 
