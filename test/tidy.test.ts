@@ -204,17 +204,11 @@ t.test('only the lists of features import HTTPS, images and volumes', async (t) 
   const crosses = (from: string, to: string) =>
     /^src\/features\/(https|images|volumes)\//.test(to) && homeOf(from) !== homeOf(to);
   t.strictSame(
-    findImports(
-      (from, to) =>
-        crosses(from, to) && !isList(from) && !usesModel(from, to) && !PENDING.test(from),
-    ),
+    findImports((from, to) => crosses(from, to) && !isList(from) && !usesModel(from, to)),
     [],
   );
   t.ok(findImports(crosses).length > 5, 'imports of the lists are found');
 });
-
-/** The health tool still imports the rules of features. */
-const PENDING = /^src\/tools\/health\/problems\//;
 
 t.test('features and tools get views of the node, and never its class', async (t) => {
   const naming = files.filter(
@@ -243,10 +237,10 @@ const PURE_IN_CLI = ['error', 'comparison', 'client/docker-json', 'terminal/unit
 /** An import of types runs no code. */
 const withoutTypes = (text: string) => text.replace(/^(?:import|export) type [^;]*;/gm, '');
 
-/** An `index.ts` is pure if all that it exports is. */
+/** An `index.ts` or a `problems.ts` only lists other modules, and is pure if they are. */
 function isPureModule(path: string): boolean {
   if (['wire', 'core'].includes(locationOf(path).layer) || PURE_IN_CLI.includes(path)) return true;
-  if (!path.endsWith('index.ts')) return false;
+  if (!/(index|\/problems)\.ts$/.test(path)) return false;
   const text = withoutTypes(readFileSync(join(root, path), 'utf8'));
   return targetsOf({ path, text }).every(isPureModule);
 }
