@@ -306,7 +306,7 @@ export class Dataplane {
   addPort(id: string, index: number, fd: number, isEntry = false): void {
     this.kernel?.addPort(id, index);
     // The host's own attachment to the ingress network gets only answers.
-    const evaluator = this.kernel?.hasPort(id) ? 'kernel' : isEntry ? 'none' : 'thread';
+    const evaluator = this.kernel?.veths.has(id) ? 'kernel' : isEntry ? 'none' : 'thread';
     this.#command({ kind: 'add-port', index, fd: duplicate(fd), evaluator });
   }
 

@@ -109,7 +109,7 @@ export class Links {
     save(id, link);
     const { netns, name, mac, mtuBytes, addresses } = link;
     const recreate = () => this.#steps.run(() => this.#recreate(id), id);
-    const items: HostItem[] = dataplane.kernel?.portItems(id, recreate) ?? [];
+    const items: HostItem[] = dataplane.kernel?.veths.items(id, recreate) ?? [];
     if (netns === undefined)
       items.push(
         { kind: 'link', name, mac, mtuBytes, recreate },
@@ -185,7 +185,7 @@ export class Links {
     const { kernel } = this.#options.dataplane;
     const request = this.#requestOf(open.link);
     let fd: number | undefined;
-    if (kernel?.hasPort(id)) fd = await kernel.restorePort(id, request);
+    if (kernel?.veths.has(id)) fd = await kernel.veths.restore(id, request);
     else if (!linkNames(request.netns).includes(request.name))
       fd = openTap({ ...request, persist: true });
     if (fd !== undefined) {
@@ -207,8 +207,8 @@ export class Links {
     if (open !== undefined) closeSync(open.fd);
     const report = (error: unknown) =>
       log.debug({ attachment: id, error: errorMessage(error) }, 'interface not deleted');
-    if (dataplane.kernel?.hasPort(id)) {
-      const removed = dataplane.kernel.removePort(id).catch(report);
+    if (dataplane.kernel?.veths.has(id)) {
+      const removed = dataplane.kernel.veths.remove(id).catch(report);
       if (waits) await removed;
       // The path may refer to another namespace by now, with an unrelated link of the same name.
     } else if (hasNamespace(link)) await deleteLink(link.netns, link.name).catch(report);

@@ -267,6 +267,6 @@ export class NodeNetwork {
     if (this.dataplane.driver !== 'kernel') return 'kernel_path_off';
     const own = this.links.findOnHost(INGRESS_IFNAME);
     if (own === undefined || rows.one('ports')?.ingressSubnets === undefined) return 'not_attached';
-    return this.dataplane.kernel?.hasPort(own) ? undefined : 'userspace_link';
+    return this.dataplane.kernel?.veths.has(own) ? undefined : 'userspace_link';
   }
 }

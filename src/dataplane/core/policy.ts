@@ -1,4 +1,5 @@
 /** The data process receives these rows of network policy, and reports these counts. See docs/adr/0049. */
+import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../wire/ipv4.js';
 
 /** Names a sender or receiver, such as `service:shop_api`. The data process only compares it. */
 type IdentityKey = string;
@@ -109,3 +110,10 @@ export const REFUSALS_PER_SECOND = 4096;
 export const REFUSAL_WINDOW = 0x5348;
 /** The programs give a denied frame this destination when they pass it to the packet thread for an answer. */
 export const REFUSAL_MAC = 0x0253_484f_414d;
+
+/** @param protocol An IP protocol, or one of `SESSION_…`. */
+export function nameFlowProtocol(protocol: number): FlowProtocol {
+  if (protocol === PROTOCOL_TCP) return 'tcp';
+  if (protocol === PROTOCOL_UDP) return 'udp';
+  return protocol === PROTOCOL_ICMP || protocol === SESSION_ECHO_REPLY ? 'icmp' : 'other';
+}

@@ -22,14 +22,7 @@ export {
 } from './core/inputs.js';
 export { type AddressFamily, overlayMtuBytes, UNDERLAY_MTU_AMPLE_BYTES } from './core/mtu.js';
 export type { PolicyEvaluator } from './core/policy-stage.js';
-export {
-  emitTooBig,
-  errorBytes4,
-  errorBytes6,
-  maySendTooBig,
-  writeProhibited4,
-  writeProhibited6,
-} from './core/replies.js';
+export { emitTooBig, errorFrameBytes, maySendTooBig, writeProhibited } from './core/replies.js';
 export { type TableRowTypes, type TablesChange, vipRowKey } from './core/table-writer.js';
 export {
   type EndpointIdentity,

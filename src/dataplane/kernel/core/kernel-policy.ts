@@ -2,9 +2,9 @@ import { setOrDelete } from '../../../base/collections.js';
 import {
   ANY_SOURCE,
   type CountedFlow,
-  type FlowProtocol,
   type FlowVerdict,
   type IdentityPolicy,
+  nameFlowProtocol,
   type PolicyRule,
   type PolicyUpdate,
   UNKNOWN_IDENTITY,
@@ -125,7 +125,7 @@ export class KernelPolicy {
         vni,
         source: nameOf(source),
         destination: nameOf(destination),
-        protocol: nameProtocol(protocol),
+        protocol: nameFlowProtocol(protocol),
         port,
         verdict: VERDICTS[verdict] ?? 'denied',
         count: readU64(value, 0),
@@ -223,11 +223,6 @@ export class KernelPolicy {
 }
 
 const idOf = ([table, key]: Entry) => `${table} ${key.toString('latin1')}`;
-
-function nameProtocol(number: number): FlowProtocol {
-  const names = Object.keys(PROTOCOLS) as (keyof typeof PROTOCOLS)[];
-  return names.find((name) => PROTOCOLS[name] === number) ?? 'other';
-}
 
 /** Splits a range of ports into aligned blocks, of which there are at most 30. */
 function findPrefixes(ports: PolicyRule['ports']) {

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { closeSync, openSync } from 'node:fs';
 import { errorMessage } from '../../../base/error.js';
-import type { HostItem, HostState } from '../../host/index.js';
+import type { HostState } from '../../host/index.js';
 import {
   boundPort,
   findLink,
@@ -114,7 +114,8 @@ type CreateServices<Services> = (started: Started, host: KernelHost) => Services
  */
 export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly flows: Services;
-  readonly #veths: Veths;
+  /** New ports are opened with `openPort`. */
+  readonly veths: Veths;
   readonly #started: Started;
   readonly #host: HostState;
   readonly #onBypass: KernelPathOptions['onBypass'];
@@ -147,7 +148,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#started = started;
     this.#host = options.host;
     this.#onBypass = options.onBypass;
-    this.#veths = new Veths(programs, () => this.#settling?.refresh());
+    this.veths = new Veths(programs, () => this.#settling?.refresh());
     this.#underlays = new Underlays(programs, options.host, (index) => this.#checkFilters(index));
     this.#policy = new BpfPolicyMaps(programs);
     this.#adopted = new AdoptedIdentities(programs.maps);
@@ -241,7 +242,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     if (this.#settling === undefined) return;
     const check = async (netlink: Netlink) => {
       const links = await listLinks(netlink);
-      if (this.#veths.hasAll(links) && isComplete()) await this.#settle(netlink);
+      if (this.veths.hasAll(links) && isComplete()) await this.#settle(netlink);
       else this.#settleCheck?.refresh();
     };
     this.#settleCheck = setTimeout(() => {
@@ -285,36 +286,17 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
 
   /** Opens a port with `Veths.open`. After a failure the maps are no longer updated, so new ports must be TAPs. */
   async openPort(id: string, request: VethRequest): Promise<number | undefined> {
-    const fd = await this.#veths.open(id, request);
+    const fd = await this.veths.open(id, request);
     if (fd === undefined || this.#failure === undefined) return fd;
     // This also frees the name of an adopted veth.
     closeSync(fd);
-    await this.#veths.remove(id);
+    await this.veths.remove(id);
     return undefined;
-  }
-
-  /** See `Veths.items`. */
-  portItems(id: string, recreate: () => Promise<boolean>): HostItem[] {
-    return this.#veths.items(id, recreate);
-  }
-
-  /** See `Veths.restore`. */
-  restorePort(id: string, request: VethRequest): Promise<number | undefined> {
-    return this.#veths.restore(id, request);
-  }
-
-  hasPort(id: string): boolean {
-    return this.#veths.get(id) !== undefined;
-  }
-
-  /** Deletes the port's links. */
-  removePort(id: string): Promise<void> {
-    return this.#veths.remove(id);
   }
 
   /** Connects a port of the tables to its veth, if it has one. */
   addPort(id: string, index: number): void {
-    const links = this.#veths.get(id);
+    const links = this.veths.get(id);
     if (links === undefined) return;
     this.#guard(() => {
       this.#tables.setLinks(index, links);
@@ -348,7 +330,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#writeSettings();
     this.#host.release(OWNER);
     for (const stop of this.#stops.splice(0)) stop();
-    await Promise.all([this.#work, this.#veths.removed()]);
+    await Promise.all([this.#work, this.veths.removed()]);
     this.#lastCounters = this.counters();
     this.#lastDrops = this.drops();
     this.flows.close();
@@ -458,7 +440,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     const links = await listLinks(netlink);
     await this.#underlays.settle(netlink, links);
     this.#writeSettings();
-    await this.#veths.removeOrphans(links);
+    await this.veths.removeOrphans(links);
   }
 
   #guard(change: () => void): void {

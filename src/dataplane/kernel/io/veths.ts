@@ -57,6 +57,10 @@ export class Veths {
     this.#programs = programs;
   }
 
+  has(id: string): boolean {
+    return this.#ports.has(id);
+  }
+
   get(id: string): KernelPortLinks | undefined {
     return this.#ports.get(id);
   }

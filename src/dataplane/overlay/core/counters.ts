@@ -135,53 +135,25 @@ export const OVERLAY_TOTALS = [
 
 export type OverlayTotal = (typeof OVERLAY_TOTALS)[number];
 
-/** Segments on one node. */
-export const SEGMENTS_MAX = 4096;
-
 const DROPS_AT = 0;
 const REPLIES_AT = DROPS_AT + OVERLAY_DROPS.length;
 const TOTALS_AT = REPLIES_AT + OVERLAY_REPLIES.length;
-const SEGMENTS_AT = TOTALS_AT + OVERLAY_TOTALS.length;
-/** VNI + 1 (0: the slot is free), tx frames, tx bytes, rx frames, rx bytes. */
-const SEGMENT_WORDS = 5;
 
 /** Length of a counter block, in 8-byte numbers. */
-export const OVERLAY_COUNTERS_LENGTH = SEGMENTS_AT + SEGMENTS_MAX * SEGMENT_WORDS;
+export const OVERLAY_COUNTERS_LENGTH = TOTALS_AT + OVERLAY_TOTALS.length;
 
-const indexes = (names: readonly string[], at: number) =>
-  Object.freeze(Object.fromEntries(names.map((name, i) => [name, at + i])));
+const indexes = <Name extends string>(names: readonly Name[], at: number) =>
+  Object.freeze(Object.fromEntries(names.map((name, i) => [name, at + i])) as Record<Name, number>);
 
 // Index of each counter in the block.
-export const DROP_INDEX = indexes(OVERLAY_DROPS, DROPS_AT) as Readonly<Record<OverlayDrop, number>>;
-export const REPLY_INDEX = indexes(OVERLAY_REPLIES, REPLIES_AT) as Readonly<
-  Record<OverlayReply, number>
->;
-export const TOTAL_INDEX = indexes(OVERLAY_TOTALS, TOTALS_AT) as Readonly<
-  Record<OverlayTotal, number>
->;
-
-const SEGMENT_TX = 1;
-const SEGMENT_RX = 3;
-
-/** Index of the first number of a segment slot, its VNI + 1. */
-export function segmentCountersAt(slot: number): number {
-  assert(slot >= 0 && slot < SEGMENTS_MAX, 'segment slot exists');
-  return SEGMENTS_AT + slot * SEGMENT_WORDS;
-}
-
-export interface SegmentStats {
-  readonly vni: number;
-  readonly txFrames: number;
-  readonly txBytes: number;
-  readonly rxFrames: number;
-  readonly rxBytes: number;
-}
+export const DROP_INDEX = indexes(OVERLAY_DROPS, DROPS_AT);
+export const REPLY_INDEX = indexes(OVERLAY_REPLIES, REPLIES_AT);
+export const TOTAL_INDEX = indexes(OVERLAY_TOTALS, TOTALS_AT);
 
 export interface OverlayStats {
   readonly drops: Readonly<Record<OverlayDrop, number>>;
   readonly replies: Readonly<Record<OverlayReply, number>>;
   readonly totals: Readonly<Record<OverlayTotal, number>>;
-  readonly segments: readonly SegmentStats[];
 }
 
 /** @param isShared In shared memory, so that another thread can read while this one counts. */
@@ -208,20 +180,16 @@ export class CounterWriter {
     this.add(DROP_INDEX[reason], 1);
   }
 
-  /** A frame sent to another VTEP. @param segmentAt `segmentCountersAt` of its segment. */
-  sent(segmentAt: number, bytes: number): void {
+  /** A frame sent to another VTEP. */
+  sent(bytes: number): void {
     this.add(TOTAL_INDEX.txFrames, 1);
     this.add(TOTAL_INDEX.txBytes, bytes);
-    this.add(segmentAt + SEGMENT_TX, 1);
-    this.add(segmentAt + SEGMENT_TX + 1, bytes);
   }
 
   /** A frame received from another VTEP. */
-  received(segmentAt: number, bytes: number): void {
+  received(bytes: number): void {
     this.add(TOTAL_INDEX.rxFrames, 1);
     this.add(TOTAL_INDEX.rxBytes, bytes);
-    this.add(segmentAt + SEGMENT_RX, 1);
-    this.add(segmentAt + SEGMENT_RX + 1, bytes);
   }
 
   /** A frame forwarded between two ports of this node. */
@@ -237,21 +205,5 @@ export function readOverlayStats(counters: Float64Array): OverlayStats {
     Object.fromEntries(
       Object.entries<number>(index).map(([name, at]) => [name, counters[at] ?? 0]),
     ) as Record<Name, number>;
-  const segments: SegmentStats[] = [];
-  for (let slot = 0; slot < SEGMENTS_MAX; slot++) {
-    const at = segmentCountersAt(slot);
-    const vni = (counters[at] ?? 0) - 1;
-    if (vni < 0) continue;
-    const [txFrames = 0, txBytes = 0, rxFrames = 0, rxBytes = 0] = counters.subarray(
-      at + 1,
-      at + 5,
-    );
-    segments.push({ vni, txFrames, txBytes, rxFrames, rxBytes });
-  }
-  return {
-    drops: named(DROP_INDEX),
-    replies: named(REPLY_INDEX),
-    totals: named(TOTAL_INDEX),
-    segments,
-  };
+  return { drops: named(DROP_INDEX), replies: named(REPLY_INDEX), totals: named(TOTAL_INDEX) };
 }

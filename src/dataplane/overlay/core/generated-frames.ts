@@ -35,7 +35,7 @@ export class GeneratedFrames {
     const hash = flows.hash(view, offset, offset + length, etherType);
     writeMac(view, offset, this.#tables.identityMac(segment.slot, high, low));
     batch.emitToVtep(-1, offset, length, location >>> 1, segment.vni, hash, segment.isEncrypted);
-    this.#counters.sent(segment.countersAt, length);
+    this.#counters.sent(length);
   }
 
   /** @returns False if the batch has no room for the frame. */

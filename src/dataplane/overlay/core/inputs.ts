@@ -13,12 +13,12 @@ import { parseAddress } from '../../wire/address.js';
 import { parseMac } from '../../wire/ethernet.js';
 import { IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.js';
 import type { EndpointRecord } from '../wire/endpoint-record.js';
-import { SEGMENTS_MAX } from './counters.js';
 import { ingressSubnets } from './ingress-addresses.js';
 import { type AddressFamily, overlayMtuBytes } from './mtu.js';
 import {
   type EndpointIdentity,
   OWN_ADDRESSES_MAX,
+  SEGMENTS_MAX,
   type SegmentSettings,
   type VtepAddress,
 } from './tables.js';
@@ -90,29 +90,31 @@ export interface OverlayInputs {
   readonly staticVteps: readonly StaticVtep[];
 }
 
-/** Entries left out of the tables, by reason. */
-export interface DeriveStats {
+/** Returns counters of the entries that are left out of the tables, by reason. */
+export const noStats = () => ({
   /** Records of dead or departed nodes. */
-  suspended: number;
+  suspended: 0,
   /** Records of nodes that are not members. */
-  ownerUnknown: number;
+  ownerUnknown: 0,
   /** Endpoints of networks without an endpoint on this node. */
-  networkUnknown: number;
+  networkUnknown: 0,
   /** Records whose VNI is not their network's. */
-  vniMismatch: number;
+  vniMismatch: 0,
   /** Malformed addresses, and addresses outside the network's subnets. */
-  addressInvalid: number;
+  addressInvalid: 0,
   /** Endpoints whose MAC belongs to an older endpoint. */
-  macConflicts: number;
+  macConflicts: 0,
   /** Addresses that belong to an older endpoint. */
-  addressConflicts: number;
+  addressConflicts: 0,
   /** Records of other nodes that contain this node's VTEP address. */
-  vtepClaimed: number;
+  vtepClaimed: 0,
   /** Configured VTEPs in encrypted segments, which they cannot take part in. */
-  staticUnsealed: number;
+  staticUnsealed: 0,
   /** Inputs and entries beyond a limit (`…_MAX`). */
-  refused: number;
-}
+  refused: 0,
+});
+
+export type DeriveStats = ReturnType<typeof noStats>;
 
 /** Subnets that the endpoints' addresses must belong to. */
 function subnetsOf({ id, subnets, spec }: OverlayNetwork): readonly string[] {
@@ -132,21 +134,6 @@ export function segmentMtuBytes(
   const hasIpv6 = subnetsOf(network).some((subnet) => subnet.includes(':'));
   const ceiling = hasIpv6 ? Math.max(fitting, IPV6_MTU_MIN_BYTES) : fitting;
   return Math.min(network.mtuBytes ?? ceiling, ceiling);
-}
-
-export function noStats(): DeriveStats {
-  return {
-    suspended: 0,
-    ownerUnknown: 0,
-    networkUnknown: 0,
-    vniMismatch: 0,
-    addressInvalid: 0,
-    macConflicts: 0,
-    addressConflicts: 0,
-    vtepClaimed: 0,
-    staticUnsealed: 0,
-    refused: 0,
-  };
 }
 
 /** The segments of the networks that this node can carry, by network id. */

@@ -2,17 +2,16 @@ import type { PacketBatch } from '../../core/batch.js';
 import { FlowCounts } from '../../core/flow-counts.js';
 import {
   type AcceptedConnection,
-  type FlowProtocol,
   type FlowVerdict,
+  nameFlowProtocol,
   type PolicyUpdate,
   SESSION_CHECK_MS,
-  SESSION_ECHO_REPLY,
   SESSION_IDLE_MS,
   SESSIONS_MAX,
   UNKNOWN_IDENTITY,
 } from '../../core/policy.js';
 import { MAC_GROUP_BIT_HIGH, macHigh, macLow, macOf } from '../../wire/ethernet.js';
-import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
+import { PROTOCOL_TCP } from '../../wire/ipv4.js';
 import { PORT_INDEXES_MAX } from './diff.js';
 import {
   FRAME_DATAGRAM,
@@ -175,7 +174,7 @@ export class PolicyStage {
     const flowKey = this.#flowKey;
     flowKey.read(batch.view, offset, end, false);
     const client = this.#identifyPeer(segment);
-    const protocol = nameProtocol(flowKey.protocol);
+    const protocol = nameFlowProtocol(flowKey.protocol);
     const verdict = this.#table.decide(vni, client, owner, protocol, flowKey.port);
     if (verdict !== 'denied') return verdict;
     this.#count(vni, client, owner, verdict, 1);
@@ -290,7 +289,7 @@ export class PolicyStage {
       }
     }
     const destination = this.#identifyPort(segment, port);
-    const protocol = nameProtocol(flowKey.protocol);
+    const protocol = nameFlowProtocol(flowKey.protocol);
     const verdict = this.#table.decide(segment.vni, peer, destination, protocol, flowKey.port);
     this.#count(segment.vni, peer, destination, verdict, isOpen && verdict !== 'denied' ? 0 : 1);
     if (verdict === 'denied') return false;
@@ -306,7 +305,7 @@ export class PolicyStage {
     count: number,
   ) {
     const { protocol: number, port } = this.#flowKey;
-    const [source, protocol] = [peer?.identity ?? UNKNOWN_IDENTITY, nameProtocol(number)];
+    const [source, protocol] = [peer?.identity ?? UNKNOWN_IDENTITY, nameFlowProtocol(number)];
     this.counts.add({ vni, source, destination, protocol, port, verdict, count });
   }
 
@@ -343,10 +342,4 @@ export class PolicyStage {
     this.#others ??= new Sessions(this.#seed);
     return this.#others;
   }
-}
-
-function nameProtocol(protocol: number): FlowProtocol {
-  if (protocol === PROTOCOL_TCP) return 'tcp';
-  if (protocol === PROTOCOL_UDP) return 'udp';
-  return protocol === PROTOCOL_ICMP || protocol === SESSION_ECHO_REPLY ? 'icmp' : 'other';
 }

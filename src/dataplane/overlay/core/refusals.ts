@@ -15,13 +15,7 @@ import { swapPorts } from '../../wire/udp.js';
 import { REPLY_INDEX } from './counters.js';
 import { GeneratedFrames } from './generated-frames.js';
 import { FRAME_EXEMPT, PolicyFlowKey } from './policy-flow-key.js';
-import {
-  errorBytes4,
-  errorBytes6,
-  maySendError,
-  writeProhibited4,
-  writeProhibited6,
-} from './replies.js';
+import { errorFrameBytes, maySendError, writeProhibited } from './replies.js';
 import type { SegmentState } from './segments.js';
 import type { VipStage, VtepParts } from './service-stages.js';
 import { type Reset, resetFrameBytes, writeReset } from './tcp-reset.js';
@@ -48,13 +42,12 @@ export class Refusals {
     if (flowKey.read(view, offset, end, false) === FRAME_EXEMPT) return;
     if (flowKey.protocol === SESSION_UNREADABLE || !maySendError(view, offset, end)) return;
     if (!this.#bucket.take(this.#parts.clock.nowMs)) return;
-    const is4 = view.getUint16(offset + ETHERNET_TYPE_OFFSET) === ETHERTYPE_IPV4;
     const isTcp = flowKey.protocol === PROTOCOL_TCP;
     this.#parts.counters.add(isTcp ? REPLY_INDEX.policy_reset : REPLY_INDEX.policy_prohibited, 1);
-    if (isTcp) this.#reset(batch, segment, offset, is4);
+    if (isTcp) this.#reset(batch, segment, offset);
     else {
-      const frame = (is4 ? writeProhibited4 : writeProhibited6)(batch, offset, end);
-      this.#send(batch, segment, frame, (is4 ? errorBytes4 : errorBytes6)(offset, end));
+      const frame = writeProhibited(batch, offset, end);
+      this.#send(batch, segment, frame, errorFrameBytes(batch.view, offset, end));
     }
   }
 
@@ -63,12 +56,12 @@ export class Refusals {
   }
 
   /** RFC 9293 §3.10.7.1 gives the numbers. */
-  #reset(batch: PacketBatch, segment: SegmentState, offset: number, is4: boolean): void {
+  #reset(batch: PacketBatch, segment: SegmentState, offset: number): void {
     const { view } = batch;
     const { transport, end } = this.#flowKey;
     const header = decodeTcpHeader(view, transport, end);
     if (typeof header !== 'number') return;
-    const words = readAddresses(view, offset + ETHERNET_HEADER_BYTES, is4);
+    const words = readAddresses(view, offset);
     const [task, client] = [readMac(view, offset), readMac(view, offset + ETHERNET_SOURCE_OFFSET)];
     const ports = view.getInt32(transport);
     const sequence = view.getInt32(transport + 4);
@@ -104,7 +97,9 @@ export class Refusals {
 }
 
 /** Returns the source and then the destination, as four words each. */
-function readAddresses(view: DataView, ip: number, is4: boolean): Int32Array {
+function readAddresses(view: DataView, offset: number): Int32Array {
+  const is4 = view.getUint16(offset + ETHERNET_TYPE_OFFSET) === ETHERTYPE_IPV4;
+  const ip = offset + ETHERNET_HEADER_BYTES;
   const word = (i: number) =>
     view.getInt32(ip + (is4 ? IPV4_SOURCE_OFFSET : IPV6_SOURCE_OFFSET) + i * 4);
   return is4

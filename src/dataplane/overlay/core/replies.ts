@@ -120,6 +120,10 @@ export function writeAdvertisement(batch: PacketBatch, offset: number, targetMac
 }
 
 const REPLY_TTL = 64;
+const PROHIBITED = -1;
+// Where the quoted packet begins in the frame of an error.
+const QUOTE4_OFFSET = ETHERNET_HEADER_BYTES + IPV4_HEADER_BYTES + ICMP_HEADER_BYTES;
+const QUOTE6_OFFSET = ETHERNET_HEADER_BYTES + IPV6_HEADER_BYTES + ICMPV6_HEADER_BYTES;
 
 /** Returns whether the sender of the frame at `offset` may be notified of a smaller MTU. */
 export function maySendTooBig(view: DataView, offset: number, end: number): boolean {
@@ -145,11 +149,57 @@ export function emitTooBig(
   end: number,
   mtuBytes: number,
 ): boolean {
-  const is4 = batch.view.getUint16(offset + ETHERNET_TYPE_OFFSET) === ETHERTYPE_IPV4;
-  const reply = (is4 ? writeFragmentationNeeded : writePacketTooBig)(batch, offset, end, mtuBytes);
+  const reply = writeError(batch, offset, end, mtuBytes);
   if (reply === -1 || batch.outCount >= OUTPUTS_MAX) return false;
-  batch.emitToPort(-1, reply, (is4 ? errorBytes4 : errorBytes6)(offset, end), port);
+  batch.emitToPort(-1, reply, errorFrameBytes(batch.view, offset, end), port);
   return true;
+}
+
+/** Answers an IP packet with "communication administratively prohibited". */
+export function writeProhibited(batch: PacketBatch, offset: number, end: number): number {
+  return writeError(batch, offset, end, PROHIBITED);
+}
+
+/** Length of the frame with an ICMP error about the IP packet at `offset`. */
+export function errorFrameBytes(view: DataView, offset: number, end: number): number {
+  const packet = end - offset - ETHERNET_HEADER_BYTES;
+  return isIpv4Frame(view, offset)
+    ? QUOTE4_OFFSET + Math.min(packet, ICMP_QUOTE_BYTES_MAX)
+    : QUOTE6_OFFSET + Math.min(packet, ICMPV6_QUOTE_BYTES_MAX);
+}
+
+/**
+ * Writes an ICMP error in the name of the packet's destination, since a VTEP has no address in the overlay.
+ *
+ * @param mtuBytes The MTU to report, or `PROHIBITED`.
+ */
+function writeError(batch: PacketBatch, offset: number, end: number, mtuBytes: number): number {
+  const { view, arena } = batch;
+  const length = errorFrameBytes(view, offset, end);
+  const reply = batch.reserve(length);
+  if (reply === -1) return -1;
+  const is4 = isIpv4Frame(view, offset);
+  const request = offset + ETHERNET_HEADER_BYTES;
+  const ip = reply + ETHERNET_HEADER_BYTES;
+  const quoted = length - (is4 ? QUOTE4_OFFSET : QUOTE6_OFFSET);
+  const sender = readMac(view, offset + ETHERNET_SOURCE_OFFSET);
+  const etherType = is4 ? ETHERTYPE_IPV4 : ETHERTYPE_IPV6;
+  encodeEthernetHeader(view, reply, sender, readMac(view, offset), etherType);
+  arena.copyWithin(reply + length - quoted, request, request + quoted);
+  if (is4) {
+    const from = view.getUint32(request + IPV4_DESTINATION_OFFSET);
+    const to = view.getUint32(request + IPV4_SOURCE_OFFSET);
+    encodeIpv4Header(view, ip, from, to, PROTOCOL_ICMP, REPLY_TTL, ICMP_HEADER_BYTES + quoted);
+    if (mtuBytes === PROHIBITED) encodeProhibited(view, ip + IPV4_HEADER_BYTES, quoted);
+    else encodeFragmentationNeeded(view, ip + IPV4_HEADER_BYTES, mtuBytes, quoted);
+  } else {
+    encodeIpv6Header(view, ip, PROTOCOL_ICMPV6, REPLY_TTL, ICMPV6_HEADER_BYTES + quoted);
+    copyAddress6(batch, ip + IPV6_SOURCE_OFFSET, request + IPV6_DESTINATION_OFFSET);
+    copyAddress6(batch, ip + IPV6_DESTINATION_OFFSET, request + IPV6_SOURCE_OFFSET);
+    if (mtuBytes === PROHIBITED) encodeProhibited6(view, ip, quoted);
+    else encodePacketTooBig(view, ip, mtuBytes, quoted);
+  }
+  return reply;
 }
 
 /** RFC 1122 §3.2.2 has the conditions. */
@@ -162,62 +212,6 @@ function maySendError4(view: DataView, offset: number, end: number): boolean {
   if (!isUnicast4(view.getUint32(ip + IPV4_DESTINATION_OFFSET))) return false;
   if (view.getUint8(ip + IPV4_PROTOCOL_OFFSET) !== PROTOCOL_ICMP) return true;
   return ip + headerBytes < end && !isIcmpError(view.getUint8(ip + headerBytes));
-}
-
-/** Length of the frame with an ICMP error about the IPv4 packet at `offset`. */
-export function errorBytes4(offset: number, end: number): number {
-  return ETHERNET_HEADER_BYTES + IPV4_HEADER_BYTES + ICMP_HEADER_BYTES + quoted4(offset, end);
-}
-
-/** Sent in the name of the packet's destination, since a VTEP has no address in the overlay. */
-function writeFragmentationNeeded(
-  batch: PacketBatch,
-  offset: number,
-  end: number,
-  mtuBytes: number,
-): number {
-  const reply = writeError4(batch, offset, end);
-  if (reply === -1) return -1;
-  const icmp = reply + ETHERNET_HEADER_BYTES + IPV4_HEADER_BYTES;
-  encodeFragmentationNeeded(batch.view, icmp, mtuBytes, quoted4(offset, end));
-  return reply;
-}
-
-/** Answers an IPv4 packet with "communication administratively prohibited". */
-export function writeProhibited4(batch: PacketBatch, offset: number, end: number): number {
-  const reply = writeError4(batch, offset, end);
-  if (reply === -1) return -1;
-  const icmp = reply + ETHERNET_HEADER_BYTES + IPV4_HEADER_BYTES;
-  encodeProhibited(batch.view, icmp, quoted4(offset, end));
-  return reply;
-}
-
-function quoted4(offset: number, end: number): number {
-  return Math.min(end - offset - ETHERNET_HEADER_BYTES, ICMP_QUOTE_BYTES_MAX);
-}
-
-/** Writes an ICMP error without its ICMP header. */
-function writeError4(batch: PacketBatch, offset: number, end: number): number {
-  const { view, arena } = batch;
-  const length = errorBytes4(offset, end);
-  const reply = batch.reserve(length);
-  if (reply === -1) return -1;
-  const request = offset + ETHERNET_HEADER_BYTES;
-  const ip = reply + ETHERNET_HEADER_BYTES;
-  const icmp = ip + IPV4_HEADER_BYTES;
-  const quoted = length - (icmp + ICMP_HEADER_BYTES - reply);
-  swapMacs(view, offset, reply, ETHERTYPE_IPV4);
-  encodeIpv4Header(
-    view,
-    ip,
-    view.getUint32(request + IPV4_DESTINATION_OFFSET),
-    view.getUint32(request + IPV4_SOURCE_OFFSET),
-    PROTOCOL_ICMP,
-    REPLY_TTL,
-    ICMP_HEADER_BYTES + quoted,
-  );
-  arena.copyWithin(icmp + ICMP_HEADER_BYTES, request, request + quoted);
-  return reply;
 }
 
 /** RFC 4443 §2.4 (e) has the conditions. */
@@ -234,51 +228,8 @@ function maySendError6(view: DataView, offset: number, end: number): boolean {
   return icmp < end && !isIcmpv6Error(view.getUint8(icmp));
 }
 
-/** Length of the frame with an ICMPv6 error about the IPv6 packet at `offset`. */
-export function errorBytes6(offset: number, end: number): number {
-  return ETHERNET_HEADER_BYTES + IPV6_HEADER_BYTES + ICMPV6_HEADER_BYTES + quoted6(offset, end);
-}
-
-function writePacketTooBig(
-  batch: PacketBatch,
-  offset: number,
-  end: number,
-  mtuBytes: number,
-): number {
-  const reply = writeError6(batch, offset, end);
-  if (reply === -1) return -1;
-  encodePacketTooBig(batch.view, reply + ETHERNET_HEADER_BYTES, mtuBytes, quoted6(offset, end));
-  return reply;
-}
-
-/** Answers an IPv6 packet with "communication administratively prohibited". */
-export function writeProhibited6(batch: PacketBatch, offset: number, end: number): number {
-  const reply = writeError6(batch, offset, end);
-  if (reply === -1) return -1;
-  encodeProhibited6(batch.view, reply + ETHERNET_HEADER_BYTES, quoted6(offset, end));
-  return reply;
-}
-
-function quoted6(offset: number, end: number): number {
-  return Math.min(end - offset - ETHERNET_HEADER_BYTES, ICMPV6_QUOTE_BYTES_MAX);
-}
-
-/** Writes an ICMPv6 error without its ICMPv6 header. */
-function writeError6(batch: PacketBatch, offset: number, end: number): number {
-  const { view, arena } = batch;
-  const length = errorBytes6(offset, end);
-  const reply = batch.reserve(length);
-  if (reply === -1) return -1;
-  const request = offset + ETHERNET_HEADER_BYTES;
-  const ip = reply + ETHERNET_HEADER_BYTES;
-  const quote = ip + IPV6_HEADER_BYTES + ICMPV6_HEADER_BYTES;
-  const quoted = length - (quote - reply);
-  swapMacs(view, offset, reply, ETHERTYPE_IPV6);
-  encodeIpv6Header(view, ip, PROTOCOL_ICMPV6, REPLY_TTL, ICMPV6_HEADER_BYTES + quoted);
-  copyAddress6(batch, ip + IPV6_SOURCE_OFFSET, request + IPV6_DESTINATION_OFFSET);
-  copyAddress6(batch, ip + IPV6_DESTINATION_OFFSET, request + IPV6_SOURCE_OFFSET);
-  arena.copyWithin(quote, request, request + quoted);
-  return reply;
+function isIpv4Frame(view: DataView, offset: number): boolean {
+  return view.getUint16(offset + ETHERNET_TYPE_OFFSET) === ETHERTYPE_IPV4;
 }
 
 function isToGroup(view: DataView, offset: number): boolean {
@@ -288,11 +239,6 @@ function isToGroup(view: DataView, offset: number): boolean {
 /** Excludes 0.0.0.0/8, multicast, reserved addresses and broadcast. */
 function isUnicast4(address: number): boolean {
   return address >= 0x0100_0000 && address < 0xe000_0000;
-}
-
-function swapMacs(view: DataView, offset: number, reply: number, etherType: number): void {
-  const destination = readMac(view, offset + ETHERNET_SOURCE_OFFSET);
-  encodeEthernetHeader(view, reply, destination, readMac(view, offset), etherType);
 }
 
 function copyAddress6({ arena }: PacketBatch, to: number, from: number): void {

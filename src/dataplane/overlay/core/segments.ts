@@ -1,7 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import { TokenBucket } from '../../core/token-bucket.js';
 import { type Mac, macHigh, macLow, macOf } from '../../wire/ethernet.js';
-import { SEGMENTS_MAX, segmentCountersAt } from './counters.js';
 import {
   type AddressWords,
   type FdbSet,
@@ -18,6 +17,7 @@ import {
   NEIGHBORS_MAX,
   OWN_ADDRESSES_MAX,
   PORTS_MAX,
+  SEGMENTS_MAX,
   VTEPS_MAX,
 } from './tables.js';
 import { ABSENT, WordTable } from './word-table.js';
@@ -33,8 +33,6 @@ export interface SegmentLimits extends FloodLimits {
 export interface SegmentState {
   readonly slot: number;
   readonly vni: number;
-  /** See `segmentCountersAt`. */
-  readonly countersAt: number;
   floodLimiter: FloodLimiter;
   readonly icmpBucket: TokenBucket;
   mtuBytes: number;
@@ -94,7 +92,7 @@ export class SegmentTable {
   }
 
   segmentOf(vni: number): SegmentState | undefined {
-    return this.#slots[this.#slotOfVni.get(vni, 0, 0, 0, 0)];
+    return this.#slots[this.#slotOf(vni)];
   }
 
   /** Location of a MAC: VTEP index * 2, port index * 2 + 1, or `ABSENT`. */
@@ -180,47 +178,44 @@ export class SegmentTable {
     return words[at] === a && words[at + 1] === b && words[at + 2] === c && words[at + 3] === d;
   }
 
-  /**
-   * @param counters Counter block, in which the segments are added and removed.
-   * @returns Number of entries that did not fit.
-   */
-  apply(update: TablesUpdate, counters: Float64Array, nowMs: number): number {
-    this.#removeAll(update, counters);
+  /** @returns Number of entries that did not fit. */
+  apply(update: TablesUpdate, nowMs: number): number {
+    this.#removeAll(update);
     let refused = 0;
     if (update.ownAddresses !== undefined) refused += this.#setOwn(update.ownAddresses);
     for (const vtep of update.vtepsSet) this.#setVtep(vtep);
-    for (const segment of update.segmentsSet)
-      refused += this.#setSegment(segment, counters, nowMs) ? 0 : 1;
+    for (const segment of update.segmentsSet) refused += this.#setSegment(segment, nowMs) ? 0 : 1;
     for (const port of update.portsSet) refused += this.#setPort(port) ? 0 : 1;
     // All first, so that replaced entries leave room in a full table.
-    for (const { vni, mac } of update.fdbSet)
-      this.#removeFdb(this.#slotOfVni.get(vni, 0, 0, 0, 0), mac);
+    for (const { vni, mac } of update.fdbSet) this.#removeFdb(this.#slotOf(vni), mac);
     for (const entry of update.fdbSet) refused += this.#setFdb(entry) ? 0 : 1;
     for (const { vni, address, mac } of update.neighborsSet) {
-      const slot = this.#slotOfVni.get(vni, 0, 0, 0, 0);
+      const slot = this.#slotOf(vni);
       refused += slot !== ABSENT && this.#neighbors.set(slot, ...address, mac) ? 0 : 1;
     }
     for (const { vni, address } of update.sendersSet) {
-      const slot = this.#slotOfVni.get(vni, 0, 0, 0, 0);
+      const slot = this.#slotOf(vni);
       refused += slot !== ABSENT && this.#senders.set(slot, ...address, 0) ? 0 : 1;
     }
     return refused;
   }
 
-  #removeAll(update: TablesUpdate, counters: Float64Array): void {
-    const slotOf = (vni: number) => this.#slotOfVni.get(vni, 0, 0, 0, 0);
-    for (const { vni, mac } of update.fdbRemoved) this.#removeFdb(slotOf(vni), mac);
+  #slotOf(vni: number): number {
+    return this.#slotOfVni.get(vni, 0, 0, 0, 0);
+  }
+
+  #removeAll(update: TablesUpdate): void {
+    for (const { vni, mac } of update.fdbRemoved) this.#removeFdb(this.#slotOf(vni), mac);
     for (const { vni, address } of update.neighborsRemoved)
-      this.#neighbors.delete(slotOf(vni), ...address);
+      this.#neighbors.delete(this.#slotOf(vni), ...address);
     for (const { vni, address } of update.sendersRemoved)
-      this.#senders.delete(slotOf(vni), ...address);
+      this.#senders.delete(this.#slotOf(vni), ...address);
     for (const index of update.portsRemoved) this.#removePort(index);
     for (const vni of update.segmentsRemoved) {
-      const slot = slotOf(vni);
+      const slot = this.#slotOf(vni);
       if (slot === ABSENT) continue;
       this.#slots[slot] = undefined;
       this.#slotOfVni.delete(vni, 0, 0, 0, 0);
-      counters[segmentCountersAt(slot)] = 0;
     }
     for (const index of update.vtepsRemoved) this.#vtepWords.fill(0, index * 4, index * 4 + 4);
   }
@@ -235,11 +230,8 @@ export class SegmentTable {
     this.#vtepWords.set(words, index * 4);
   }
 
-  #setSegment(
-    { vni, mtuBytes, isIngress, isEncrypted, isSwitching, multicastMbit, floodList }: SegmentSet,
-    counters: Float64Array,
-    nowMs: number,
-  ): boolean {
+  #setSegment(head: SegmentSet, nowMs: number): boolean {
+    const { vni, mtuBytes, isIngress, isEncrypted, isSwitching, multicastMbit, floodList } = head;
     const existing = this.segmentOf(vni);
     if (existing !== undefined) {
       existing.mtuBytes = mtuBytes;
@@ -257,13 +249,9 @@ export class SegmentTable {
     while (this.#slots[slot] !== undefined) slot += 1;
     if (slot >= SEGMENTS_MAX || !this.#slotOfVni.set(vni, 0, 0, 0, 0, slot)) return false;
     const { icmpPerSecond, icmpBurst } = this.#limits;
-    const countersAt = segmentCountersAt(slot);
-    counters.fill(0, countersAt, countersAt + 5);
-    counters[countersAt] = vni + 1;
     this.#slots[slot] = {
       slot,
       vni,
-      countersAt,
       floodLimiter: new FloodLimiter(vni, this.#limits, nowMs, multicastMbit),
       icmpBucket: new TokenBucket(icmpPerSecond, icmpBurst, nowMs),
       mtuBytes,
@@ -299,7 +287,7 @@ export class SegmentTable {
   }
 
   #setFdb({ vni, mac, port, vtep, identityMac }: FdbSet): boolean {
-    const slot = this.#slotOfVni.get(vni, 0, 0, 0, 0);
+    const slot = this.#slotOf(vni);
     const value = port === -1 ? vtep * 2 : port * 2 + 1;
     if (slot === ABSENT || !this.#fdb.set(slot, macHigh(mac), macLow(mac), 0, 0, value))
       return false;

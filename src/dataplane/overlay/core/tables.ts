@@ -7,6 +7,8 @@ export const FDB_ENTRIES_MAX = 65_536;
 export const NEIGHBORS_MAX = 131_072;
 /** Remote VTEPs. */
 export const VTEPS_MAX = 8_192;
+/** Segments on one node. */
+export const SEGMENTS_MAX = 4096;
 /** Local ports. */
 export const PORTS_MAX = 4_096;
 /** VTEPs that receive the broadcasts of one segment. */

@@ -21,7 +21,7 @@ import type { CounterWriter, OverlayDrop } from './counters.js';
 import { packetBytes } from './inner.js';
 import type { PolicyStage } from './policy-stage.js';
 import type { SegmentState, SegmentTable } from './segments.js';
-import { type ClientStage, isVipMac, type VipStage } from './service-stages.js';
+import { type ClientStage, isVipMac, type VipStage, type VtepParts } from './service-stages.js';
 import { ABSENT } from './word-table.js';
 
 /** An Ethernet frame may exceed the MTU by its header and a VLAN tag that was removed on the way. */
@@ -53,18 +53,12 @@ export class VtepRx {
   #targetMacLow = -1;
   #targetLocation = ABSENT;
 
-  constructor(
-    tables: SegmentTable,
-    vips: VipStage,
-    clients: ClientStage,
-    policy: PolicyStage,
-    counters: CounterWriter,
-  ) {
-    this.#tables = tables;
+  constructor(parts: VtepParts, vips: VipStage, clients: ClientStage, policy: PolicyStage) {
+    this.#tables = parts.tables;
     this.#vips = vips;
     this.#clients = clients;
     this.#policy = policy;
-    this.#counters = counters;
+    this.#counters = parts.counters;
   }
 
   /** Called after the tables have changed. */
@@ -251,7 +245,7 @@ export class VtepRx {
     }
     if (segment.isIngress && !this.#clients.admit(batch, segment, offset, end)) return;
     batch.emitToPort(row, offset, length, port);
-    this.#counters.received(segment.countersAt, length);
+    this.#counters.received(length);
   }
 
   /** Delivers to every local port but to no VTEP, because the sender has replicated the frame. */
@@ -270,7 +264,7 @@ export class VtepRx {
       if (this.#policy.admitCopy(batch, segment, port, offset, offset + length))
         batch.emitToPort(row, offset, length, port);
     }
-    this.#counters.received(segment.countersAt, length);
+    this.#counters.received(length);
   }
 
   #reject(reason: OverlayDrop): false {

@@ -27,6 +27,7 @@ import {
   VIP_DONE,
   VIP_RETURN,
   type VipStage,
+  type VtepParts,
 } from './service-stages.js';
 import { ABSENT } from './word-table.js';
 
@@ -54,14 +55,8 @@ export class VtepTx {
   #identityHigh = 0;
   #identityLow = 0;
 
-  constructor(
-    tables: SegmentTable,
-    vips: VipStage,
-    clients: ClientStage,
-    policy: PolicyStage,
-    counters: CounterWriter,
-    clock: BatchClock,
-  ) {
+  constructor(parts: VtepParts, vips: VipStage, clients: ClientStage, policy: PolicyStage) {
+    const { tables, counters, clock } = parts;
     this.#tables = tables;
     this.#vips = vips;
     this.#clients = clients;
@@ -186,7 +181,7 @@ export class VtepTx {
       view.setUint16(offset, this.#identityHigh);
       view.setInt32(offset + 2, this.#identityLow);
       batch.emitToVtep(row, offset, length, location >>> 1, segment.vni, hash, segment.isEncrypted);
-      this.#counters.sent(segment.countersAt, length);
+      this.#counters.sent(length);
     } else if (location >>> 1 === port) {
       this.#counters.drop('hairpin');
     } else this.#deliver(batch, row, segment, location >>> 1, offset, end, etherType);
@@ -235,7 +230,7 @@ export class VtepTx {
     for (let i = 0; i < floodList.length; i++) {
       const vtep = floodList[i] as number;
       batch.emitToVtep(row, offset, length, vtep, segment.vni, hash, segment.isEncrypted);
-      counters.sent(segment.countersAt, length);
+      counters.sent(length);
     }
     for (let i = 0; i < ports.length; i++) {
       const target = ports[i] as number;

@@ -48,7 +48,6 @@ export class Vtep<Vips extends VipStage, Clients extends ClientStage> implements
   readonly clients: Clients;
   readonly policy: PolicyStage;
   readonly #tables: SegmentTable;
-  readonly #countersBlock: Float64Array;
   readonly #counters: CounterWriter;
   readonly #clock: BatchClock;
   readonly #tx: VtepTx;
@@ -65,13 +64,12 @@ export class Vtep<Vips extends VipStage, Clients extends ClientStage> implements
     policy.refusals.vips = vips;
     this.policy = policy;
     this.#tables = tables;
-    this.#countersBlock = config.counters;
     this.#counters = counters;
     this.#clock = clock;
     this.vips = vips;
     this.clients = clients;
-    this.#tx = new VtepTx(tables, vips, clients, policy, counters, clock);
-    this.#rx = new VtepRx(tables, vips, clients, policy, counters);
+    this.#tx = new VtepTx(parts, vips, clients, policy);
+    this.#rx = new VtepRx(parts, vips, clients, policy);
   }
 
   /** Changes the tables; called between two batches. */
@@ -80,9 +78,7 @@ export class Vtep<Vips extends VipStage, Clients extends ClientStage> implements
     const { nowMs } = this.#clock;
     this.vips.applyRemovals(update);
     this.policy.removePorts(update.portsRemoved);
-    const refused =
-      this.#tables.apply(update, this.#countersBlock, nowMs) +
-      this.vips.applyAdditions(update, nowMs);
+    const refused = this.#tables.apply(update, nowMs) + this.vips.applyAdditions(update, nowMs);
     this.#counters.add(TOTAL_INDEX.tableRefusals, refused);
     this.#tx.forgetLookups();
     this.#rx.forgetLookups();

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { formatMac } from '../../wire/ethernet.js';
-import type { EndpointRecord, EndpointService } from '../wire/endpoint-record.js';
+import type { EndpointRecord } from '../wire/endpoint-record.js';
 
 /**
  * Returns a locally administered unicast MAC that says for whom a frame is meant. `mac` cannot: it follows from the
@@ -10,7 +10,7 @@ import type { EndpointRecord, EndpointService } from '../wire/endpoint-record.js
  */
 export function deriveIdentityMac(
   endpoint: Pick<EndpointRecord, 'networkId' | 'mac' | 'name'> & {
-    readonly service?: Pick<EndpointService, 'id'> | undefined;
+    readonly service?: { readonly id: string } | undefined;
   },
 ): string {
   const { networkId, mac, name, service } = endpoint;

@@ -19,6 +19,8 @@ const mac = z.string().refine((text) => {
   return formatMac(value) === text && (macHigh(value) & MAC_GROUP_BIT_HIGH) === 0;
 });
 
+type State = 'starting' | 'ready' | 'draining';
+
 const cidr = z.string().max(64).refine(isCanonicalCidr);
 const name = z.string().min(1).max(NAME_CHARACTERS_MAX);
 
@@ -26,30 +28,50 @@ const schema = z.object({
   version: z.literal(1),
   networkId: z.string().min(1).max(64),
   vni: z.int().min(0).max(VNI_MAX),
+  /** `02:42:0a:00:01:05`. */
   mac,
+  /**
+   * The destination MAC that other nodes write into frames for this endpoint; see `deriveIdentityMac`. Absent if its
+   * agent is older than this field, and accepts only `mac`.
+   */
   identityMac: mac.exactOptional(),
+  /** `10.0.1.5/24`, `fd00::5/64`. */
   addresses: z.array(cidr).max(ENDPOINT_ADDRESSES_MAX).readonly(),
   name,
   aliases: z.array(name).max(ENDPOINT_ALIASES_MAX).readonly(),
+  /** Underlay address and UDP port of the node's VTEP. */
   vtepAddress: z.string().max(64).refine(isCanonicalAddress),
   vtepPort: z.int().min(1).max(0xffff),
+  /** Unix milliseconds; in a conflict over an address the older endpoint wins. */
   createdAtMs: z.int().min(0),
+  /** Absent if the endpoint is no service task, or its agent is older than this field. */
   service: z
     .object({
       id: z.string().min(1).max(64),
       name,
       taskId: z.string().min(1).max(64),
+      /** Replica number from 1; 0 for services with one task per node. */
       slot: z.int().min(0),
     })
     .readonly()
     .exactOptional(),
-  // With a state of a newer version, the endpoint stays reachable but gets no new flows.
+  /**
+   * `ready`: running and healthy; `draining`: keeps its flows but gets no new ones. Absent: `ready`,
+   * as for endpoints without health checks. A state of a newer version is read as `draining`.
+   */
   state: name
-    .transform((text) => (text === 'starting' || text === 'ready' ? text : ('draining' as const)))
+    .transform((text): State => (text === 'starting' || text === 'ready' ? text : 'draining'))
     .exactOptional(),
+  /** Its node's active health checks fail: excluded from load balancing while others are healthy. */
   isFailing: z.literal(true).exactOptional(),
+  /** Its node's data path also serves new flows to it while the agent is not running. */
   outlivesAgent: z.literal(true).exactOptional(),
+  /**
+   * Whether UDP datagrams may be forwarded with the client's source address, because the task's
+   * replies are routed back through the ingress network. Absent: no, or the agent is older.
+   */
   answersDatagrams: z.boolean().exactOptional(),
+  /** The same for IPv6 clients; implies `answersDatagrams`. */
   answersDatagrams6: z.boolean().exactOptional(),
 });
 
@@ -58,53 +80,7 @@ const schema = z.object({
  * ignored, so that newer versions can add some. Addresses and MAC are in canonical form and can be
  * compared as strings.
  */
-export interface EndpointRecord {
-  readonly version: 1;
-  readonly networkId: string;
-  readonly vni: number;
-  /** `02:42:0a:00:01:05`. */
-  readonly mac: string;
-  /**
-   * The destination MAC that other nodes write into frames for this endpoint; see `deriveIdentityMac`. Absent if its
-   * agent is older than this field, and accepts only `mac`.
-   */
-  readonly identityMac?: string;
-  /** `10.0.1.5/24`, `fd00::5/64`. */
-  readonly addresses: readonly string[];
-  readonly name: string;
-  readonly aliases: readonly string[];
-  /** Underlay address and UDP port of the node's VTEP. */
-  readonly vtepAddress: string;
-  readonly vtepPort: number;
-  /** Unix milliseconds; in a conflict over an address the older endpoint wins. */
-  readonly createdAtMs: number;
-  /** Absent if the endpoint is no service task, or its agent is older than this field. */
-  readonly service?: EndpointService;
-  /**
-   * `ready`: running and healthy; `draining`: keeps its flows but gets no new ones. Absent: `ready`,
-   * as for endpoints without health checks.
-   */
-  readonly state?: 'starting' | 'ready' | 'draining';
-  /** Its node's active health checks fail: excluded from load balancing while others are healthy. */
-  readonly isFailing?: true;
-  /** Its node's data path also serves new flows to it while the agent is not running. */
-  readonly outlivesAgent?: true;
-  /**
-   * Whether UDP datagrams may be forwarded with the client's source address, because the task's
-   * replies are routed back through the ingress network. Absent: no, or the agent is older.
-   */
-  readonly answersDatagrams?: boolean;
-  /** The same for IPv6 clients; implies `answersDatagrams`. */
-  readonly answersDatagrams6?: boolean;
-}
-
-export interface EndpointService {
-  readonly id: string;
-  readonly name: string;
-  readonly taskId: string;
-  /** Replica number from 1; 0 for services with one task per node. */
-  readonly slot: number;
-}
+export type EndpointRecord = Readonly<z.output<typeof schema>>;
 
 /**
  * State of an endpoint for load balancing, given the gossip state of its node. A task that cannot answer gets no new
@@ -113,7 +89,7 @@ export interface EndpointService {
 export function endpointStateOf(
   { state = 'ready', service, outlivesAgent }: EndpointRecord,
   ownerState: string | undefined,
-): NonNullable<EndpointRecord['state']> {
+): State {
   if (ownerState === 'dead') return 'draining';
   const isPaused = ownerState === 'restarting' && service !== undefined && outlivesAgent !== true;
   return isPaused && state === 'ready' ? 'draining' : state;

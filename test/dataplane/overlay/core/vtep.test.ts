@@ -761,24 +761,21 @@ t.test('applies table changes, also to cached look-ups', async (t) => {
   bench.vtep.apply(third.update);
   t.equal(bench.egress('port-1', frame(M(3), M(1))).counted, 'port_unknown');
   t.equal(bench.ingress('192.0.2.99', 4097, frame(M(1), M(3))).counted, 'vni_unknown');
-  t.strictSame(readOverlayStats(bench.counters).segments, []);
 });
 
-t.test('counts frames and bytes in total and per segment', async (t) => {
+t.test('counts frames and bytes', async (t) => {
   const bench = new Bench();
   const sent = frame(M(3), M(1));
   bench.egress('port-1', sent);
   bench.egress('port-1', frame(M(2), M(1)));
   bench.ingress('192.0.2.98', 4097, frame(BROADCAST, M(3)));
-  const { totals, segments } = readOverlayStats(bench.counters);
+  const { totals } = readOverlayStats(bench.counters);
   t.match(totals, {
     txFrames: 1,
     txBytes: sent.length,
     rxFrames: 1,
+    rxBytes: sent.length,
     localFrames: 1,
     tableRefusals: 0,
   });
-  t.strictSame(segments, [
-    { vni: 4097, txFrames: 1, txBytes: sent.length, rxFrames: 1, rxBytes: sent.length },
-  ]);
 });

@@ -1,11 +1,9 @@
 import { PacketBatch } from '../../../core/batch.js';
 import { CONSTANTS, encode } from '../../../kernel/wire/layout.js';
 import {
-  errorBytes4,
-  errorBytes6,
+  errorFrameBytes,
   resetFrameBytes,
-  writeProhibited4,
-  writeProhibited6,
+  writeProhibited,
   writeReset,
 } from '../../../overlay/index.js';
 import type { FlowKey, FlowPacket } from '../wire/flow-packet.js';
@@ -82,10 +80,10 @@ export class FlowSender {
     return batch.arena.subarray(writeReset(batch, 0, 0, reset)).subarray(0, resetFrameBytes(reset));
   }
 
-  #prohibit({ frame, is4 }: FlowPacket): Buffer {
+  #prohibit({ frame }: FlowPacket): Buffer {
     const batch = this.#emptyBatch();
     const end = frame.copy(batch.arena, 0, 0, QUOTE_BYTES);
-    const at = (is4 ? writeProhibited4 : writeProhibited6)(batch, 0, end);
-    return batch.arena.subarray(at, at + (is4 ? errorBytes4 : errorBytes6)(0, end));
+    const at = writeProhibited(batch, 0, end);
+    return batch.arena.subarray(at, at + errorFrameBytes(batch.view, 0, end));
   }
 }

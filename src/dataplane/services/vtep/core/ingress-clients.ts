@@ -2,12 +2,7 @@ import type { PacketBatch } from '../../../core/batch.js';
 import type { BatchClock } from '../../../overlay/core/batch-clock.js';
 import { type CounterWriter, REPLY_INDEX } from '../../../overlay/core/counters.js';
 import type { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
-import {
-  errorBytes4,
-  errorBytes6,
-  writeProhibited4,
-  writeProhibited6,
-} from '../../../overlay/core/replies.js';
+import { errorFrameBytes, writeProhibited } from '../../../overlay/core/replies.js';
 import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
 import type { ClientStage, VtepParts } from '../../../overlay/core/service-stages.js';
 import { ABSENT } from '../../../overlay/core/word-table.js';
@@ -95,7 +90,7 @@ export class IngressClients implements ClientStage {
     if (paths.learn(batch, segment.slot, offset, end, this.#clock.nowMs) !== 'conflict')
       return true;
     if (paths.isSyn) this.#reset(batch, segment, offset);
-    else if (paths.isDatagram) this.#prohibit(batch, segment, offset, end, etherType);
+    else if (paths.isDatagram) this.#prohibit(batch, segment, offset, end);
     else this.#counters.drop('return_conflict');
     return false;
   }
@@ -118,18 +113,11 @@ export class IngressClients implements ClientStage {
     this.#counters.add(REPLY_INDEX.return_reset, 1);
   }
 
-  #prohibit(
-    batch: PacketBatch,
-    segment: SegmentState,
-    offset: number,
-    end: number,
-    etherType: number,
-  ): undefined {
+  #prohibit(batch: PacketBatch, segment: SegmentState, offset: number, end: number): undefined {
     if (!segment.icmpBucket.take(this.#clock.nowMs)) return this.#counters.drop('return_conflict');
-    const is4 = etherType === ETHERTYPE_IPV4;
-    const frame = (is4 ? writeProhibited4 : writeProhibited6)(batch, offset, end);
+    const frame = writeProhibited(batch, offset, end);
     if (frame === -1) return this.#counters.drop('batch_full');
-    this.#frames.send(batch, segment, frame, (is4 ? errorBytes4 : errorBytes6)(offset, end));
+    this.#frames.send(batch, segment, frame, errorFrameBytes(batch.view, offset, end));
     this.#counters.add(REPLY_INDEX.return_prohibited, 1);
   }
 }
