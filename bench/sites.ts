@@ -63,7 +63,7 @@ async function withSwarm(
         '/shoal/v1/attachments',
         request,
       );
-      return { netns, address: (made as { addresses: [string] }).addresses[0].replace(/\/.*/, '') };
+      return { netns, address: (made.addresses[0] ?? '').replace(/\/.*/, '') };
     });
     await measure(lab, await Promise.all(endpoints));
   } finally {

@@ -22,11 +22,11 @@ export interface StreamEnd {
 export async function attachNode(lab: Lab, name: string, network: string): Promise<StreamEnd> {
   const { socket, netns } = lab.node(name);
   const request = { network, target: { kind: 'host' }, name, aliases: [] };
-  const { addresses } = (await new AgentClient(socket).call(
+  const { addresses } = await new AgentClient(socket).call(
     'POST',
     '/shoal/v1/attachments',
     request,
-  )) as { addresses: string[] };
+  );
   return { netns: netnsPath(netns), address: addresses[0]?.split('/')[0] ?? '' };
 }
 

@@ -27,7 +27,7 @@ const FIRST_TWO = ['node1', 'node2'];
 export async function readTransports(lab: Lab, nodes: readonly string[] = FIRST_TWO) {
   const read = async (node: string) => {
     const status = await new AgentClient(lab.node(node).socket).call('GET', '/shoal/v1/status');
-    const { paths } = status as { paths: PathStatus[] };
+    const { paths = [] } = status;
     return nodes
       .filter((peer) => peer !== node)
       .map((peer) => paths.find(({ hostname }) => hostname === peer)?.transport ?? 'none');

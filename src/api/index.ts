@@ -21,9 +21,11 @@ export { type ApiConfig, type ApiDependencies, ApiServer, type ApiStats } from '
 export { removeStaleSocket } from './io/socket.js';
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
 export { askAgent, requestJson, requestStream, type Upstream } from './io/upstream.js';
+export type { clusterJson } from './wire/cluster-json.js';
 export { ApiError, type ApiErrorDetail, attachRefusal } from './wire/errors.js';
 export { read as readBody } from './wire/fields.js';
 export type { HostContainer } from './wire/host-container-json.js';
+export type { nodeJson } from './wire/node-json.js';
 export type {
   AttachRequest,
   AttachTarget,
@@ -50,5 +52,7 @@ export type {
   TaskLogQuery,
   TaskLogRecord,
 } from './wire/records.js';
+export type { serviceJson } from './wire/service-json.js';
 export { readServiceSpec } from './wire/service-requests.js';
 export { API_VERSION } from './wire/system-json.js';
+export type { taskJson } from './wire/task-json.js';

@@ -11,12 +11,6 @@ interface CertificateFlags {
   readonly socket?: string;
 }
 
-interface Certificate {
-  readonly caPem: string;
-  readonly certPem: string;
-  readonly keyPem: string;
-}
-
 /** Writes the files under the names that the docker CLI expects in `DOCKER_CERT_PATH`. */
 async function issue(flags: CertificateFlags): Promise<void> {
   const days = Number(flags.days);
@@ -24,7 +18,7 @@ async function issue(flags: CertificateFlags): Promise<void> {
     throw usage(`--days must be a positive integer, not '${flags.days}'`);
   const client = clientOf(flags);
   const body = { name: flags.name, days };
-  const made = (await client.call('POST', '/shoal/v1/client-certificate', body)) as Certificate;
+  const made = await client.call('POST', '/shoal/v1/client-certificate', body);
   const folder = resolve(flags.out);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   writeFileSync(join(folder, 'ca.pem'), made.caPem);

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { printable } from '../base/printable.js';
-import { type EncryptionRequest, type EncryptionStatus, listNames } from '../model/encryption.js';
+import { type EncryptionRequest, listNames } from '../model/encryption.js';
 import type { AgentClient } from './client/agent-client.js';
 import { CliError } from './error.js';
 
@@ -14,7 +14,7 @@ export async function changeEncryption(
   client: AgentClient,
   request: EncryptionRequest,
 ): Promise<void> {
-  let status = (await client.call('POST', PATH, request)) as EncryptionStatus;
+  let status = await client.call('POST', PATH, request);
   if (!request.required && request.networks.length === 0) return;
   for (const endMs = performance.now() + WAIT_MS_MAX; status.pending.length > 0; ) {
     if (performance.now() > endMs)
@@ -23,7 +23,7 @@ export async function changeEncryption(
         `the switch is not complete, and goes on; ${status.pending.join('; ')}`,
       );
     await delay(POLL_MS);
-    status = (await client.call('GET', PATH)) as EncryptionStatus;
+    status = await client.call('GET', PATH);
   }
   if (status.missedBy.length > 0)
     console.error(

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { FlowsAnswer, PortItem } from '../api/index.js';
+import type { FlowsAnswer } from '../api/index.js';
 import { formatHostPort } from '../base/host-port.js';
 import { nearestWord } from '../base/nearest-word.js';
 import { printable } from '../base/printable.js';
@@ -38,7 +38,7 @@ export function formatFlows({ total, flows }: FlowsAnswer, namesTasks: boolean):
 
 /** An empty table would not tell a mistyped name from a service without flows. */
 async function checkPublished(client: AgentClient, service: string): Promise<void> {
-  const ports = (await client.call('GET', '/shoal/v1/ports')) as readonly PortItem[];
+  const ports = await client.call('GET', '/shoal/v1/ports');
   if (ports.some(({ serviceId, serviceName }) => [serviceId, serviceName].includes(service)))
     return;
   const nearest = nearestWord(
@@ -71,7 +71,7 @@ async function flows(flags: FlowsFlags): Promise<void> {
   const query = new URLSearchParams({ limit: flags.limit });
   if (flags.service !== undefined) query.set('service', flags.service);
   const client = clientOf(flags);
-  const answer = (await client.call('GET', `/shoal/v1/flows?${query}`)) as FlowsAnswer;
+  const answer = await client.call('GET', `/shoal/v1/flows?${query}`);
   if (flags.json) return printJson(answer);
   if (answer.total === 0 && flags.service) await checkPublished(client, flags.service);
   console.log(formatFlows(answer, process.stdout.isTTY === true));

@@ -45,11 +45,11 @@ const CHANGES: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Returns the API path for the flags. */
-export function historyPathOf(flags: Pick<HistoryFlags, 'limit' | 'object'>): string {
+export function historyPathOf(flags: Pick<HistoryFlags, 'limit' | 'object'>) {
   checkLimit(flags.limit);
   const query = new URLSearchParams({ limit: flags.limit });
   if (flags.object !== undefined) query.set('object', flags.object);
-  return `/shoal/v1/history?${query}`;
+  return `/shoal/v1/history?${query}` as const;
 }
 
 /** Formats the changes with all their fields, latest last. */
@@ -123,8 +123,8 @@ export function summarizeHistory(
   );
 }
 
-const readHistory = async (client: AgentClient, flags: Pick<HistoryFlags, 'limit' | 'object'>) =>
-  (await client.call('GET', historyPathOf(flags))) as readonly HistoryItem[];
+const readHistory = (client: AgentClient, flags: Pick<HistoryFlags, 'limit' | 'object'>) =>
+  client.call('GET', historyPathOf(flags));
 
 async function warnOfUnknown(client: AgentClient, object: string): Promise<void> {
   const all = await readHistory(client, { limit: LIMIT_MAX });

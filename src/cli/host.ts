@@ -46,7 +46,7 @@ export function addHostCommands(program: Command, setExitCode: (code: number) =>
       '\nExits with 1 if something is missing.\n\nExamples:\n  shoal host show\n  shoal host show --all --json',
     )
     .action(async (flags: HostFlags) => {
-      const answer = (await clientOf(flags).call('GET', '/shoal/v1/host')) as HostAnswer;
+      const answer = await clientOf(flags).call('GET', '/shoal/v1/host');
       if (flags.json) printJson(answer);
       else console.log(formatHostFacts(answer, flags.all === true));
       if (answer.items.some(({ state }) => state !== 'present')) setExitCode(1);

@@ -96,7 +96,7 @@ async function create(name: string, flags: CreateFlags): Promise<void> {
 
 async function moveIngress(flags: ListFlags): Promise<void> {
   const moved = await clientOf(flags).call('POST', '/shoal/v1/ingress/move');
-  console.log(`Ingress network moved to ${(moved as { subnets: string[] }).subnets.join(', ')}.`);
+  console.log(`Ingress network moved to ${moved.subnets.join(', ')}.`);
 }
 
 async function list(flags: ListFlags): Promise<void> {

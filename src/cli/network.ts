@@ -57,14 +57,14 @@ async function attach(network: string, flags: AttachFlags): Promise<void> {
     throw usage(`--ifname must be 1 to 15 characters without '/' and ':', not '${flags.ifname}'`);
   }
   const client = clientOf(flags);
-  const made = (await client.call('POST', '/shoal/v1/attachments', {
+  const made = await client.call('POST', '/shoal/v1/attachments', {
     network,
     target,
     aliases: flags.alias ?? [],
     ...(flags.ip === undefined ? {} : { ip: flags.ip }),
     ...(flags.name === undefined ? {} : { name: flags.name }),
     ...(flags.ifname === undefined ? {} : { ifname: flags.ifname }),
-  })) as LocalAttachment;
+  });
   if (flags.json) printJson(made);
   else console.log(describe(made));
 }
@@ -93,7 +93,7 @@ export function detachRequestOf(ref: string, flags: TargetFlags): DetachRequest 
 async function detach(ref: string, flags: AttachFlags): Promise<void> {
   const client = clientOf(flags);
   const body = detachRequestOf(ref, flags);
-  const detached = (await client.call('POST', '/shoal/v1/detach', body)) as LocalAttachment[];
+  const detached = await client.call('POST', '/shoal/v1/detach', body);
   if (flags.json) printJson(detached);
   else for (const a of detached) console.log(`${a.name} is detached from ${a.networkName}`);
 }
@@ -111,7 +111,7 @@ function formatTarget(target: AttachTarget): string {
 
 async function list(flags: AttachFlags): Promise<void> {
   const client = clientOf(flags);
-  const all = (await client.call('GET', '/shoal/v1/attachments')) as LocalAttachment[];
+  const all = await client.call('GET', '/shoal/v1/attachments');
   if (flags.json) return printJson(all);
   console.log(
     formatTable(

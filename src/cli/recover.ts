@@ -53,7 +53,7 @@ export function formatRecovery(report: RecoveryReport): string {
 
 async function recover(flags: RecoverFlags): Promise<void> {
   const client = clientOf(flags, TIMEOUT_MS);
-  const report = (await client.call('GET', '/shoal/v1/recover')) as RecoveryReport;
+  const report = await client.call('GET', '/shoal/v1/recover');
   if (flags.force !== true) {
     if (flags.json) printJson(report);
     else console.log(formatRecovery(report));
@@ -64,9 +64,7 @@ async function recover(flags: RecoverFlags): Promise<void> {
     const message = 'nothing changed: the managers have a leader, so recovery is not needed';
     throw new CliError({ code: 'CLI_REFUSED', status: 409, refusal: undefined }, message);
   }
-  const done = (await client.call('POST', '/shoal/v1/recover', { force: true })) as {
-    readonly nodeId?: string;
-  };
+  const done = await client.call('POST', '/shoal/v1/recover', { force: true });
   if (flags.json) printJson(done);
   else
     console.log(

@@ -1,5 +1,4 @@
 import type { Command } from 'commander';
-import type { ReloadResult } from '../api/index.js';
 import { EXIT_FAILURE } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 
@@ -12,7 +11,7 @@ export function addReloadCommand(program: Command, setExitCode: (code: number) =
     .addHelpText('after', '\nExamples:\n  shoal reload')
     .action(async (flags: { readonly socket?: string }) => {
       const result = await clientOf(flags).call('POST', '/shoal/v1/reload');
-      const { applied, needRestart, errors } = result as ReloadResult;
+      const { applied, needRestart, errors } = result;
       console.log(`Applied: ${applied.join(', ') || 'no changes'}`);
       if (needRestart.length > 0)
         console.log(`Restart the agent to apply: ${needRestart.join(', ')}`);

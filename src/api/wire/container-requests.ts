@@ -23,7 +23,7 @@ import {
   textList,
   trueOrAbsent,
   whole,
-  withoutUndefined,
+  withoutAbsent,
 } from './fields.js';
 
 const MOUNT_TYPES = ['bind', 'volume', 'tmpfs', 'npipe', 'cluster', 'image'] as const;
@@ -59,45 +59,41 @@ const mount = z.object({
 
 function mountOf(body: z.output<typeof mount>): Mount {
   const { BindOptions: bind, VolumeOptions: volume, TmpfsOptions: tmpfs } = body;
-  return withoutUndefined({
+  return withoutAbsent({
     type: body.Type ?? ('bind' as const),
     source: body.Source,
     target: body.Target,
     readOnly: body.ReadOnly,
     consistency: body.Consistency,
     bind:
-      bind == null
-        ? undefined
-        : withoutUndefined({
-            propagation: bind.Propagation,
-            nonRecursive: bind.NonRecursive,
-            createMountpoint: bind.CreateMountpoint,
-            readOnlyNonRecursive: bind.ReadOnlyNonRecursive,
-            readOnlyForceRecursive: bind.ReadOnlyForceRecursive,
-          }),
+      bind &&
+      withoutAbsent({
+        propagation: bind.Propagation,
+        nonRecursive: bind.NonRecursive,
+        createMountpoint: bind.CreateMountpoint,
+        readOnlyNonRecursive: bind.ReadOnlyNonRecursive,
+        readOnlyForceRecursive: bind.ReadOnlyForceRecursive,
+      }),
     volume:
-      volume == null
-        ? undefined
-        : withoutUndefined({
-            noCopy: volume.NoCopy,
-            labels: volume.Labels,
-            subpath: volume.Subpath,
-            driver:
-              volume.DriverConfig == null
-                ? undefined
-                : withoutUndefined({
-                    name: volume.DriverConfig.Name,
-                    options: volume.DriverConfig.Options,
-                  }),
+      volume &&
+      withoutAbsent({
+        noCopy: volume.NoCopy,
+        labels: volume.Labels,
+        subpath: volume.Subpath,
+        driver:
+          volume.DriverConfig &&
+          withoutAbsent({
+            name: volume.DriverConfig.Name,
+            options: volume.DriverConfig.Options,
           }),
+      }),
     tmpfs:
-      tmpfs == null
-        ? undefined
-        : withoutUndefined({
-            sizeBytes: tmpfs.SizeBytes,
-            mode: tmpfs.Mode,
-            options: tmpfs.Options,
-          }),
+      tmpfs &&
+      withoutAbsent({
+        sizeBytes: tmpfs.SizeBytes,
+        mode: tmpfs.Mode,
+        options: tmpfs.Options,
+      }),
   });
 }
 
@@ -169,7 +165,7 @@ function privilegesOf(body: z.output<typeof privileges>): NonNullable<ContainerS
     CredentialSpec: credential ?? null,
     SELinuxContext: body.SELinuxContext ?? null,
     ...(seccomp != null && {
-      Seccomp: withoutUndefined({ Mode: seccomp.Mode ?? 'default', Profile: seccomp.Profile }),
+      Seccomp: withoutAbsent({ Mode: seccomp.Mode ?? 'default', Profile: seccomp.Profile }),
     }),
     ...(appArmor != null && { AppArmor: { Mode: appArmor.Mode ?? 'default' } }),
     NoNewPrivileges: body.NoNewPrivileges,
@@ -226,7 +222,7 @@ export const containerBody = z.object({
 
 export function containerSpecOf(body: z.output<typeof containerBody>): ContainerSpec {
   const { DNSConfig: dns, Healthcheck: test, Privileges, Isolation } = body;
-  return withoutUndefined({
+  return withoutAbsent({
     image: body.Image,
     labels: body.Labels,
     command: body.Command,
@@ -236,7 +232,7 @@ export function containerSpecOf(body: z.output<typeof containerBody>): Container
     dir: body.Dir,
     user: body.User,
     groups: body.Groups,
-    privileges: Privileges == null ? undefined : privilegesOf(Privileges),
+    privileges: Privileges && privilegesOf(Privileges),
     init: body.Init,
     stopSignal: body.StopSignal,
     tty: body.TTY,
@@ -245,25 +241,23 @@ export function containerSpecOf(body: z.output<typeof containerBody>): Container
     mounts: body.Mounts?.map(mountOf),
     stopGracePeriodMs: body.StopGracePeriod,
     health:
-      test == null
-        ? undefined
-        : withoutUndefined({
-            test: test.Test,
-            intervalMs: test.Interval,
-            timeoutMs: test.Timeout,
-            startPeriodMs: test.StartPeriod,
-            startIntervalMs: test.StartInterval,
-            retries: test.Retries,
-          }),
+      test &&
+      withoutAbsent({
+        test: test.Test,
+        intervalMs: test.Interval,
+        timeoutMs: test.Timeout,
+        startPeriodMs: test.StartPeriod,
+        startIntervalMs: test.StartInterval,
+        retries: test.Retries,
+      }),
     hosts: body.Hosts,
     dns:
-      dns == null
-        ? undefined
-        : withoutUndefined({
-            nameservers: dns.Nameservers,
-            search: dns.Search,
-            options: dns.Options,
-          }),
+      dns &&
+      withoutAbsent({
+        nameservers: dns.Nameservers,
+        search: dns.Search,
+        options: dns.Options,
+      }),
     secrets: body.Secrets,
     configs: body.Configs,
     // Added to responses, not stored.

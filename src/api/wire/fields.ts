@@ -69,15 +69,15 @@ export function refuseUnsupported(isRequested: boolean, message: string): void {
 /** Items of each list in a spec. */
 export const SPEC_ITEMS_MAX = 4096;
 
-type Optional<T> = {
-  readonly [K in keyof T as undefined extends T[K] ? K : never]?: Exclude<T[K], undefined>;
-};
-type Required<T> = { readonly [K in keyof T as undefined extends T[K] ? never : K]: T[K] };
+type IsOptional<Value> = undefined extends Value ? true : null extends Value ? true : false;
+type Present<T> = {
+  readonly [K in keyof T as IsOptional<T[K]> extends true ? K : never]?: NonNullable<T[K]>;
+} & { readonly [K in keyof T as IsOptional<T[K]> extends true ? never : K]: T[K] };
 
-export function withoutUndefined<T extends object>(members: T): Required<T> & Optional<T> {
-  return Object.fromEntries(
-    Object.entries(members).filter(([, value]) => value !== undefined),
-  ) as Required<T> & Optional<T>;
+/** Drops the members that are `undefined` or `null`. */
+export function withoutAbsent<T extends object>(members: T): Present<T> {
+  const present = Object.entries(members).filter(([, value]) => value != null);
+  return Object.fromEntries(present) as Present<T>;
 }
 
 export const optionalText = z

@@ -29,14 +29,14 @@ import {
   text,
   textList,
   whole,
-  withoutUndefined,
+  withoutAbsent,
 } from './fields.js';
 
 const networkTarget = z
   .object({ Target: text, Aliases: textList, DriverOpts: nonEmptyMap })
   .transform(
     ({ Target, Aliases, DriverOpts }): NetworkTarget =>
-      withoutUndefined({
+      withoutAbsent({
         target: Target as NetworkId,
         aliases: Aliases,
         driverOptions: DriverOpts,
@@ -73,23 +73,21 @@ function resourcesOf(body: z.output<typeof resourcesBody>): Resources {
   const { Limits: limits, Reservations: reservations, SwapBytes: swapBytes } = body;
   if (swapBytes !== undefined && limits?.MemoryBytes === undefined)
     throw badRequest('memory swap provided, but no memory-limit was set');
-  return withoutUndefined({
+  return withoutAbsent({
     limits:
-      limits == null
-        ? undefined
-        : withoutUndefined({
-            nanoCpus: limits.NanoCPUs,
-            memoryBytes: limits.MemoryBytes,
-            pids: limits.Pids,
-          }),
+      limits &&
+      withoutAbsent({
+        nanoCpus: limits.NanoCPUs,
+        memoryBytes: limits.MemoryBytes,
+        pids: limits.Pids,
+      }),
     reservations:
-      reservations == null
-        ? undefined
-        : withoutUndefined({
-            nanoCpus: reservations.NanoCPUs,
-            memoryBytes: reservations.MemoryBytes,
-            generic: reservations.GenericResources as readonly GenericResource[] | undefined,
-          }),
+      reservations &&
+      withoutAbsent({
+        nanoCpus: reservations.NanoCPUs,
+        memoryBytes: reservations.MemoryBytes,
+        generic: reservations.GenericResources as readonly GenericResource[] | undefined,
+      }),
     swapBytes,
     memorySwappiness: body.MemorySwappiness,
   });
@@ -107,7 +105,7 @@ const restartBody = z
   })
   .transform(
     ({ Condition, Delay, MaxAttempts, Window }): RestartPolicy =>
-      withoutUndefined({
+      withoutAbsent({
         condition: Condition ?? ('any' as const),
         delayMs: Delay,
         maxAttempts: MaxAttempts,
@@ -123,14 +121,12 @@ const placementBody = z
     Platforms: nonEmptyList(
       z
         .object({ Architecture: optionalText, OS: optionalText })
-        .transform(({ Architecture, OS }) =>
-          withoutUndefined({ architecture: Architecture, os: OS }),
-        ),
+        .transform(({ Architecture, OS }) => withoutAbsent({ architecture: Architecture, os: OS })),
     ),
   })
   .transform(({ Constraints, Preferences, MaxReplicas, Platforms }): Placement => {
     const spreadOver = Preferences?.flatMap(({ Spread }) => Spread?.SpreadDescriptor ?? []);
-    return withoutUndefined({
+    return withoutAbsent({
       constraints: Constraints,
       spreadOver: spreadOver?.length === 0 ? undefined : spreadOver,
       maxReplicas: MaxReplicas,
@@ -152,7 +148,7 @@ const updateBody = z
   })
   .transform(
     (body): UpdateConfig =>
-      withoutUndefined({
+      withoutAbsent({
         parallelism: body.Parallelism ?? 0,
         delayMs: body.Delay,
         failureAction: body.FailureAction ?? ('pause' as const),
@@ -178,7 +174,7 @@ const portBody = z
   })
   .transform(
     (body): PortConfig =>
-      withoutUndefined({
+      withoutAbsent({
         name: body.Name,
         protocol: body.Protocol ?? ('tcp' as const),
         targetPort: body.TargetPort ?? 0,
@@ -194,7 +190,7 @@ const endpointBody = z
   })
   .transform(
     ({ Mode, Ports }): EndpointSpec =>
-      withoutUndefined({ mode: Mode ?? ('vip' as const), ports: Ports }),
+      withoutAbsent({ mode: Mode ?? ('vip' as const), ports: Ports }),
   );
 
 const modeBody = z.object({
@@ -255,14 +251,14 @@ function taskSpecOf(
   if (body.Runtime !== undefined && body.Runtime !== 'container')
     throw badRequest('unsupported runtime');
   if (container == null) throw badRequest('mismatched Runtime and *Spec fields');
-  return withoutUndefined({
+  return withoutAbsent({
     container: containerSpecOf(container),
-    resources: resources == null ? undefined : resourcesOf(resources),
-    restart: body.RestartPolicy ?? undefined,
-    placement: body.Placement ?? undefined,
+    resources: resources && resourcesOf(resources),
+    restart: body.RestartPolicy,
+    placement: body.Placement,
     // Old clients send them outside the task template.
     networks: body.Networks ?? networks,
-    logDriver: log == null ? undefined : withoutUndefined({ name: log.Name, options: log.Options }),
+    logDriver: log && withoutAbsent({ name: log.Name, options: log.Options }),
     forceUpdate: body.ForceUpdate,
   });
 }
@@ -271,13 +267,13 @@ function taskSpecOf(
 export function readServiceSpec(body: unknown): ServiceSpec {
   const service = read(serviceBody, body);
   if (service.TaskTemplate == null) throw badRequest('mismatched Runtime and *Spec fields');
-  return withoutUndefined({
+  return withoutAbsent({
     name: service.Name,
     labels: service.Labels,
     task: taskSpecOf(service.TaskTemplate, service.Networks),
     mode: modeOf(service.Mode),
-    update: service.UpdateConfig ?? undefined,
-    rollback: service.RollbackConfig ?? undefined,
-    endpoint: service.EndpointSpec ?? undefined,
+    update: service.UpdateConfig,
+    rollback: service.RollbackConfig,
+    endpoint: service.EndpointSpec,
   });
 }

@@ -13,6 +13,7 @@ import { CliError } from '../error.js';
 import { explainRefusal, type LookUp, nameObjects } from './advice.js';
 import { type AgentDialer, dialerOf, isAgent } from './dialer.js';
 import type { ApiResources } from './docker-json.js';
+import type { RouteAnswer } from './routes.js';
 
 const RESPONSE_BYTES_MAX = 64 << 20;
 /** An error message does not wait longer than this for the names of its objects. */
@@ -23,11 +24,16 @@ interface Answer {
   readonly value: unknown;
 }
 
-/** Whether the agent answered 404. */
-export function isNotFound(error: unknown): boolean {
-  return (
-    error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.status === 404
-  );
+/** Returns the status with which the agent refused a request; 0 for other errors. */
+export function refusalStatus(error: unknown): number {
+  return error instanceof CliError && error.detail.code === 'CLI_REFUSED' ? error.detail.status : 0;
+}
+
+export const isNotFound = (error: unknown) => refusalStatus(error) === 404;
+
+/** A handler for `catch`, which turns status 404 into `undefined`. */
+export function ignoreNotFound(error: unknown): undefined {
+  if (!isNotFound(error)) throw error;
 }
 
 /** Client of the agent's HTTP API. */
@@ -63,14 +69,14 @@ export class AgentClient {
    * @returns The parsed JSON, or the text if it is not JSON; `undefined` for an empty body.
    * @throws CliError CLI_UNREACHABLE, CLI_REFUSED.
    */
-  async call(
-    method: 'GET' | 'POST' | 'DELETE',
-    path: string,
+  async call<Method extends 'GET' | 'POST' | 'DELETE', Path extends string>(
+    method: Method,
+    path: Path,
     body?: unknown,
     headers: OutgoingHttpHeaders = {},
-  ): Promise<unknown> {
+  ): Promise<RouteAnswer<Method, Path>> {
     const answer = await this.#exchange(method, path, body, headers);
-    if (isSuccess(answer.response)) return answer.value;
+    if (isSuccess(answer.response)) return answer.value as RouteAnswer<Method, Path>;
     throw await this.#refused(answer, path);
   }
 

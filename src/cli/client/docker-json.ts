@@ -1,11 +1,35 @@
-// The objects of Docker's API, with the fields that commands read; all others are passed through unchanged. `shoal import`
-// reads them from Docker too, so a field that Docker may omit is optional.
+// The objects of Docker's API. Most are derived from the agent's writers, of which only the types are imported.
+import type { clusterJson, nodeJson, serviceJson, taskJson } from '../../api/index.js';
 
 /** A JSON object of Docker's API. */
 export type Json = { readonly [key: string]: unknown };
 
 type Labels = Readonly<Record<string, string>>;
-type Attachments = readonly { readonly Target: string }[];
+
+/**
+ * What a command may assume of a written value. `shoal import` reads the same objects from Docker, which omits more, so a
+ * field at any depth is optional unless `Sure` has its name.
+ */
+type Received<T, Sure> = T extends string
+  ? string
+  : T extends readonly (infer Item)[]
+    ? readonly Received<Item, Sure>[]
+    : T extends object
+      ? string extends keyof T
+        ? Readonly<T>
+        : { readonly [K in keyof T & Sure]: Received<NonNullable<T[K]>, Sure> } & {
+            readonly [K in Exclude<keyof T, Sure>]?: Received<NonNullable<T[K]>, Sure>;
+          }
+      : T;
+
+/** Merges the alternatives of a union into one object. */
+type Merged<T> = {
+  [K in T extends unknown ? keyof T : never]: T extends { [_ in K]: infer V } ? V : never;
+};
+
+type WrittenService = ReturnType<typeof serviceJson>;
+type WrittenSpec = WrittenService['Spec'];
+type InPort = 'Protocol' | 'TargetPort';
 
 export interface StoredJson {
   readonly ID: string;
@@ -14,130 +38,73 @@ export interface StoredJson {
   readonly UpdatedAt?: string;
 }
 
-interface TlsInfoJson {
-  readonly TrustRoot?: string;
-  readonly CertIssuerSubject?: string;
-  readonly CertIssuerPublicKey?: string;
-}
-
 export interface InfoJson {
   readonly Swarm: {
     readonly LocalNodeState: string;
     readonly NodeID: string;
     readonly NodeAddr: string;
     readonly ControlAvailable: boolean;
-    readonly Cluster?: { readonly TLSInfo?: TlsInfoJson };
+    readonly Cluster?: Pick<SwarmJson, 'TLSInfo'>;
     readonly RemoteManagers?: readonly { readonly NodeID: string; readonly Addr: string }[] | null;
   };
   readonly Warnings?: readonly string[] | null;
 }
 
-export interface SwarmJson extends StoredJson {
-  readonly Spec: {
-    readonly Labels?: Labels;
-    readonly CAConfig?: { readonly ForceRotate?: number };
-    readonly EncryptionConfig?: { readonly AutoLockManagers?: boolean };
-  };
-  readonly TLSInfo?: TlsInfoJson;
-  readonly RootRotationInProgress?: boolean;
-  readonly JoinTokens: { readonly Worker: string; readonly Manager: string };
-}
+export type SwarmJson = StoredJson &
+  Received<ReturnType<typeof clusterJson>, 'Spec' | 'JoinTokens' | 'Worker' | 'Manager'>;
 
-export interface NodeJson extends StoredJson {
-  readonly Spec: {
-    readonly Name?: string;
-    readonly Labels?: Labels;
-    readonly Role: string;
-    readonly Availability: string;
-  };
-  readonly Description: {
-    readonly Hostname?: string;
-    readonly Platform?: PlatformJson;
-    readonly TLSInfo?: TlsInfoJson;
-    readonly Engine?: { readonly EngineVersion?: string; readonly Labels?: Labels };
-  };
-  readonly Status: { readonly State: string; readonly Message?: string; readonly Addr?: string };
-  readonly ManagerStatus?: {
-    readonly Leader?: boolean;
-    readonly Reachability: string;
-    readonly Addr?: string;
-  };
-}
+type InNode =
+  | 'Spec'
+  | 'Role'
+  | 'Availability'
+  | 'Description'
+  | 'Status'
+  | 'State'
+  | 'Reachability';
+export type NodeJson = StoredJson &
+  Received<ReturnType<typeof nodeJson>, InNode | keyof PlatformJson>;
 
-export interface ServiceJson extends StoredJson {
+type InTask =
+  | 'ID'
+  | 'ServiceID'
+  | 'CreatedAt'
+  | 'DesiredState'
+  | 'Spec'
+  | 'Image'
+  | 'Status'
+  | 'State'
+  | 'Timestamp';
+export type TaskJson = Received<ReturnType<typeof taskJson>, InTask | InPort>;
+
+type InTemplate = 'ContainerSpec' | 'Image' | 'SecretName' | 'ConfigName' | keyof PlatformJson;
+type Attachments = Received<NonNullable<WrittenSpec['TaskTemplate']['Networks']>, 'Target'>;
+export type ServiceSpecJson = Received<Omit<WrittenSpec, 'TaskTemplate' | 'Mode'>, InPort> & {
+  readonly Name: string;
+  readonly TaskTemplate: Received<Omit<WrittenSpec['TaskTemplate'], 'Networks'>, InTemplate> & {
+    readonly Networks?: Attachments;
+  };
+  readonly Mode: Received<Merged<WrittenSpec['Mode']>, never>;
+  /** Written by clients before API 1.25. */
+  readonly Networks?: Attachments;
+};
+
+export interface ServiceJson
+  extends StoredJson,
+    Received<Pick<WrittenService, 'JobStatus' | 'UpdateStatus'>, 'Running' | 'FailedRuns'> {
   readonly Spec: ServiceSpecJson;
   readonly PreviousSpec?: ServiceSpecJson;
-  readonly JobStatus?: {
-    readonly JobIteration?: { readonly Index?: number };
-    readonly Schedule?: {
-      readonly NextRun?: string;
-      readonly Running: boolean;
-      readonly FailedRuns: number;
-    };
-  };
+  readonly Endpoint?: { readonly Ports?: PortsJson };
   readonly ServiceStatus?: {
     readonly RunningTasks: number;
     readonly DesiredTasks: number;
     readonly CompletedTasks?: number;
   };
-  readonly Endpoint?: { readonly Ports?: PortsJson };
-  readonly UpdateStatus?: {
-    readonly State?: string;
-    readonly Message?: string;
-    readonly StartedAt?: string;
-    readonly CompletedAt?: string;
-  };
 }
 
-/** `ServiceSpecJson` is a type alias, because an interface would not be assignable to `Json`. */
-export type ServiceSpecJson = {
-  readonly Name: string;
-  readonly Labels?: Labels;
-  readonly TaskTemplate: {
-    readonly ForceUpdate?: number;
-    readonly Runtime?: string;
-    readonly Networks?: Attachments;
-    readonly RestartPolicy?: { readonly Condition?: string };
-    readonly Placement?: {
-      readonly Platforms?: readonly PlatformJson[];
-      readonly Constraints?: readonly string[];
-      readonly MaxReplicas?: number;
-    };
-    readonly ContainerSpec: {
-      readonly Image: string;
-      readonly Labels?: Labels;
-      readonly Healthcheck?: unknown;
-      readonly Mounts?: readonly MountJson[];
-      readonly Secrets?: readonly { readonly SecretName: string }[];
-      readonly Configs?: readonly { readonly ConfigName: string }[];
-    };
-  };
-  readonly Mode: Json & {
-    readonly Replicated?: { readonly Replicas?: number };
-    readonly ReplicatedJob?: { readonly TotalCompletions?: number };
-  };
-  /** Written by clients before API 1.25. */
-  readonly Networks?: Attachments;
-  readonly EndpointSpec?: { readonly Ports?: PortsJson };
-  readonly UpdateConfig?: { readonly Monitor?: number };
-};
-
-export type PortsJson = readonly {
-  readonly Protocol: string;
-  readonly TargetPort: number;
-  readonly PublishedPort?: number;
-  readonly PublishMode?: string;
-}[];
-
-export interface MountJson {
-  readonly Type?: string;
-  readonly Source?: string;
-  readonly ReadOnly?: boolean;
-  readonly VolumeOptions?: {
-    readonly Labels?: Labels;
-    readonly DriverConfig?: { readonly Name?: string; readonly Options?: Labels };
-  };
-}
+export type PortsJson = NonNullable<NonNullable<ServiceSpecJson['EndpointSpec']>['Ports']>;
+export type MountJson = NonNullable<
+  ServiceSpecJson['TaskTemplate']['ContainerSpec']['Mounts']
+>[number];
 
 export interface PlatformJson {
   readonly Architecture: string;
@@ -147,27 +114,6 @@ export interface PlatformJson {
 export interface DistributionJson {
   readonly Descriptor: { readonly digest: string };
   readonly Platforms?: readonly { readonly architecture: string; readonly os: string }[] | null;
-}
-
-export interface TaskJson {
-  readonly ID: string;
-  readonly ServiceID: string;
-  readonly NodeID?: string;
-  readonly Slot?: number;
-  readonly JobIteration?: { readonly Index?: number };
-  readonly DueAt?: string;
-  readonly NextAttemptAt?: string;
-  readonly CreatedAt: string;
-  readonly DesiredState: string;
-  readonly Spec: { readonly ContainerSpec?: { readonly Image: string } };
-  readonly Status: {
-    readonly ContainerStatus?: { readonly ContainerID?: string };
-    readonly State: string;
-    readonly Timestamp: string;
-    readonly Err?: string;
-    readonly PortStatus?: { readonly Ports?: PortsJson };
-    readonly Message?: string;
-  };
 }
 
 export type BlobCollection = 'secrets' | 'configs';

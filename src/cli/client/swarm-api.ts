@@ -2,7 +2,7 @@ import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import type { Overview, ProblemList } from '../../tools/health/problems/index.js';
 import { CliError } from '../error.js';
-import { AgentClient, isNotFound } from './agent-client.js';
+import { AgentClient, ignoreNotFound } from './agent-client.js';
 import type {
   BlobCollection,
   BlobJson,
@@ -11,6 +11,7 @@ import type {
   ServiceJson,
   TaskJson,
 } from './docker-json.js';
+import { type AgentStatus } from './routes.js';
 
 const authHeader = (auth: string | undefined) =>
   auth === undefined ? {} : { 'x-registry-auth': auth };
@@ -45,21 +46,21 @@ export class SwarmApi {
   }
 
   /** Returns the problems, nodes, services and ports of the swarm; on a worker, those that it knows. */
-  async overview(): Promise<Overview> {
-    return (await this.#client.call('GET', '/shoal/v1/overview')) as Overview;
+  overview(): Promise<Overview> {
+    return this.#client.call('GET', '/shoal/v1/overview');
   }
 
-  async problems(): Promise<ProblemList> {
-    return (await this.#client.call('GET', '/shoal/v1/problems')) as ProblemList;
+  problems(): Promise<ProblemList> {
+    return this.#client.call('GET', '/shoal/v1/problems');
   }
 
   /** Returns the node's whole status with `problems` as the first key, which agents before 0.5 do not have. */
-  async status(): Promise<Readonly<Record<string, unknown>>> {
+  async status(): Promise<AgentStatus> {
     const [list, status] = await Promise.all([
-      this.problems().catch((error) => (isNotFound(error) ? undefined : Promise.reject(error))),
+      this.problems().catch(ignoreNotFound),
       this.#client.call('GET', '/shoal/v1/status'),
     ]);
-    return { ...(list && { problems: list.problems }), ...(status as object) };
+    return { ...(list && { problems: list.problems }), ...status };
   }
 
   /** @param stack `undefined`: services of all stacks. */

@@ -74,7 +74,7 @@ async function readNames(
   }
   if (kind === 'node') {
     // Workers answer this too.
-    const nodes = (await client.call('GET', '/shoal/v1/nodes')) as { hostname: string }[];
+    const nodes = await client.call('GET', '/shoal/v1/nodes');
     return nodes.map(({ hostname }) => hostname);
   }
   return (await client.get(`/${kind}s`)).map(({ Spec }) => Spec.Name);

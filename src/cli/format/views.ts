@@ -97,7 +97,10 @@ export const SERVICE_VIEW: ListView<ServiceJson> = {
   columns: {
     ID: ['ID', ({ ID }) => shortId(ID)],
     Name: ['NAME', ({ Spec }) => Spec.Name],
-    Mode: ['MODE', ({ Spec }) => Object.entries(MODES).find(([key]) => Spec.Mode[key])?.[1] ?? ''],
+    Mode: [
+      'MODE',
+      ({ Spec }) => Object.entries(MODES).find(([key]) => key in Spec.Mode)?.[1] ?? '',
+    ],
     Replicas: ['REPLICAS', replicasOf],
     Image: ['IMAGE', ({ Spec }) => shortImage(Spec.TaskTemplate.ContainerSpec.Image)],
     Ports: ['PORTS', portRanges],

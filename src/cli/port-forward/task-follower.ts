@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AgentClient } from '../client/agent-client.js';
+import { type AgentClient, refusalStatus } from '../client/agent-client.js';
 import { CliError } from '../error.js';
 import { type ChosenTask, findRunningTask, isNotRunning } from '../service/running-task.js';
 
@@ -33,7 +33,7 @@ export class TaskFollower {
   async start(): Promise<{ readonly task: ChosenTask; readonly listening: readonly number[] }> {
     const task = await this.#find();
     const answer = await this.#client.call('GET', portsPath(task));
-    return { task, listening: (answer as { listening: number[] }).listening };
+    return { task, listening: answer.listening };
   }
 
   /** @throws CliError with the last reason, if no task accepts in time. */
@@ -86,16 +86,14 @@ export class TaskFollower {
   }
 }
 
-const portsPath = ({ nodeId, id }: ChosenTask) => `/shoal/v1/nodes/${nodeId}/tasks/${id}/ports`;
-
-const statusOf = (error: unknown) =>
-  error instanceof CliError && error.detail.code === 'CLI_REFUSED' ? error.detail.status : 0;
+const portsPath = ({ nodeId, id }: ChosenTask) =>
+  `/shoal/v1/nodes/${nodeId}/tasks/${id}/ports` as const;
 
 /** The task has ended or does not listen on the port, or its node has been removed. */
-const isRefusedByNode = (error: unknown) => [404, 409].includes(statusOf(error));
+const isRefusedByNode = (error: unknown) => [404, 409].includes(refusalStatus(error));
 
 /** The service lacks a task, or an agent cannot be reached. */
 const mayPass = (error: unknown) =>
   isNotRunning(error) ||
-  statusOf(error) === 503 ||
+  refusalStatus(error) === 503 ||
   (error instanceof CliError && error.code === 'CLI_UNREACHABLE');

@@ -145,7 +145,7 @@ async function attachAll(
       name,
       ...(request.ip === undefined ? {} : { ip: request.ip }),
     });
-    attachments.push(made as LocalAttachment);
+    attachments.push(made);
   }
 }
 

@@ -129,10 +129,9 @@ async function list(flags: ListFlags): Promise<void> {
   printServices(client, services, flags);
   if (flags.json || flags.quiet || flags.format) return;
   // The socket may be that of a Docker Engine.
-  const status = await client.call('GET', '/shoal/v1/status').catch(() => ({}));
-  const { serviceProblems = {} } = status as { serviceProblems?: object };
+  const status = await client.call('GET', '/shoal/v1/status').catch(() => undefined);
   const listed = new Set(services.map(({ Spec }) => Spec.Name));
-  const problems = Object.entries(serviceProblems).filter(
+  const problems = Object.entries(status?.serviceProblems ?? {}).filter(
     ([name]) => !flags.filter || listed.has(name),
   );
   if (problems.length > 0) console.error(formatValue(Object.fromEntries(problems)));

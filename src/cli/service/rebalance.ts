@@ -72,8 +72,7 @@ async function rebalance(names: readonly string[], flags: RebalanceFlags): Promi
     serviceIds: names.length === 0 ? undefined : services.map(({ ID }) => ID),
     withVolumes: flags.withVolumes === true,
   };
-  const readPlan = () =>
-    client.call('POST', '/shoal/v1/rebalance/plan', request) as Promise<RebalancePlan>;
+  const readPlan = () => client.call('POST', '/shoal/v1/rebalance/plan', request);
   if (flags.json) return printJson(await readPlan());
   const plan = await (flags.dryRun ? readPlan() : planAfterEarlierMoves(readPlan));
   for (const { service, reason } of plan.skipped)
@@ -141,7 +140,7 @@ async function move(client: AgentClient, planned: PlannedMove): Promise<string |
     const made = await client.call('POST', `/shoal/v1/tasks/${planned.taskId}/move`, {
       nodeId: planned.to.id,
     });
-    successorId = (made as { taskId: string }).taskId;
+    successorId = made.taskId;
   } catch (error) {
     // The swarm has changed since the plan. Other errors would meet every move.
     const isOutdated =

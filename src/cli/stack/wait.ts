@@ -78,9 +78,8 @@ export async function waitConverged(
 
 /** A task's error only counts the nodes. The agent's status names the constraints, unless it is of an older release. */
 async function nameConstraints(api: SwarmApi, service: string): Promise<string> {
-  const status = await api.status().catch(() => ({}));
-  const { serviceProblems = {} } = status as { serviceProblems?: Record<string, string> };
-  const blocked = readReason('blocked', serviceProblems[service]);
+  const status = await api.status().catch(() => undefined);
+  const blocked = readReason('blocked', status?.serviceProblems?.[service]);
   return blocked ? writeReason('blocked', { ...blocked, error: '' }) : '';
 }
 

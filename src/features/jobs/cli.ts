@@ -16,7 +16,7 @@ async function run(name: string, flags: RunFlags): Promise<void> {
   const api = new SwarmApi(client);
   const { ID } = await api.service(name);
   const started = await client.call('POST', `/shoal/v1/services/${ID}/run`);
-  const { iteration } = started as { iteration: number };
+  const { iteration } = started;
   console.log(name);
   if (flags.detach) return;
   const options = {

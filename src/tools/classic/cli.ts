@@ -39,7 +39,7 @@ export async function joinGroup(
 ): Promise<void> {
   const body = { discovery, address: flags.addr ?? '' };
   const answer = await clientOf(flags).call('POST', '/shoal/v1/discovery/join', body);
-  const { address } = answer as { readonly address: string };
+  const { address } = answer;
   console.log(`This node joined ${discovery} as ${address}.`);
 }
 
@@ -54,7 +54,7 @@ export async function leaveGroup(
 async function list(discovery: string, flags: { readonly socket?: string }): Promise<void> {
   const client = clientOf(flags);
   const addresses = await client.call('POST', '/shoal/v1/discovery/list', { discovery });
-  for (const address of addresses as readonly string[]) console.log(address);
+  for (const address of addresses) console.log(address);
 }
 
 /** Serves the classic endpoint for as long as this command runs: the agent closes it with the connection. */

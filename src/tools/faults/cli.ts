@@ -26,7 +26,7 @@ export async function addFaults(
   client: AgentClient,
   faults: readonly FaultRequest[],
 ): Promise<readonly ListedFault[]> {
-  const added = (await client.call('POST', PATH, { faults, user: userName() })) as ListedFault[];
+  const added = await client.call('POST', PATH, { faults, user: userName() });
   for (const text of new Set(added.flatMap(({ warnings = [] }) => warnings)))
     console.error(`warning: ${printable(text)}`);
   return added;
@@ -39,7 +39,7 @@ export async function removeFaults(
 ): Promise<FaultList> {
   const query = new URLSearchParams({ user: userName() });
   for (const id of ids) query.append('id', id);
-  return (await client.call('DELETE', `${PATH}?${query}`)) as FaultList;
+  return client.call('DELETE', `${PATH}?${query}`);
 }
 
 async function add(
@@ -64,7 +64,7 @@ const noAnswerFrom = ({ unreachable }: FaultList) =>
   `no answer from ${printable(unreachable.join(', '))}`;
 
 async function list(flags: Flags): Promise<void> {
-  const listed = (await clientOf(flags).call('GET', PATH)) as FaultList;
+  const listed = await clientOf(flags).call('GET', PATH);
   if (flags.json) return printJson(listed);
   const rows = listed.faults.map(({ id, text, planes, state, leftMs, by }) => [
     id,

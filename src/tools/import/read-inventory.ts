@@ -1,4 +1,4 @@
-import { type AgentClient, isNotFound } from '../../cli/client/agent-client.js';
+import { type AgentClient, ignoreNotFound } from '../../cli/client/agent-client.js';
 import { type Inventory, listServiceNetworks } from './core/inventory.js';
 
 /** @throws CliError CLI_UNREACHABLE, CLI_REFUSED */
@@ -23,8 +23,8 @@ export async function readInventory(client: AgentClient): Promise<Inventory> {
 
 /** Resolves to `undefined` while a manager is too old for pins. */
 export async function readPins(client: AgentClient): Promise<Inventory['pins']> {
-  const answer = (await client.call('GET', '/shoal/v1/pins').catch((error) => {
-    if (!isNotFound(error)) throw error;
-  })) as { readonly isSupported: boolean; readonly pins: Inventory['pins'] } | undefined;
+  const answer = (await client.call('GET', '/shoal/v1/pins').catch(ignoreNotFound)) as
+    | { readonly isSupported: boolean; readonly pins: Inventory['pins'] }
+    | undefined;
   return answer?.isSupported ? answer.pins : undefined;
 }

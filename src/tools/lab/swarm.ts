@@ -23,7 +23,7 @@ export interface NodeAtManager {
 async function swarmOf(node: LabNode, timeoutMs: number): Promise<Partial<InfoJson['Swarm']>> {
   const client = new AgentClient(node.socket, timeoutMs);
   // Outside a swarm, /info would probe the kernel path, which takes 0.2 s.
-  const { state } = (await client.call('GET', '/shoal/v1/status')) as { state?: string };
+  const { state } = await client.call('GET', '/shoal/v1/status');
   if (state === 'inactive') return {};
   return (await client.get('/info')).Swarm;
 }

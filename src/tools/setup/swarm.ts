@@ -139,7 +139,7 @@ async function findSelected(
   }
   const client = new AgentClient(address);
   try {
-    const { role } = (await client.call('GET', '/shoal/v1/status')) as { role?: string };
+    const { role } = await client.call('GET', '/shoal/v1/status');
     if (role === 'manager') return client;
   } catch (error) {
     const isAway = error instanceof CliError && error.code === 'CLI_UNREACHABLE';

@@ -97,8 +97,8 @@ export async function addEndpoint({ lab }: TestLab, node: string, name: string) 
   await outputOf(['ip', 'netns', 'add', netns]);
   const body = { network: 'mesh', target: { kind: 'netns', path: netnsPath(netns) }, aliases: [] };
   const agent = new AgentClient(lab.node(node).socket, WAIT_MS_MAX);
-  const made = (await agent.call('POST', '/shoal/v1/attachments', body)) as { addresses: [string] };
-  return { netns, address: withoutPrefix(made.addresses[0]) };
+  const made = await agent.call('POST', '/shoal/v1/attachments', body);
+  return { netns, address: withoutPrefix(made.addresses[0] ?? '') };
 }
 
 export async function createServices(test: TestLab, isEncrypted: boolean): Promise<void> {

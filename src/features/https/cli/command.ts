@@ -21,8 +21,7 @@ const POLL_MS = 500;
 const SHORT_WAIT_MS = 10_000;
 const RENEWAL_MS_MAX = 120_000;
 
-const list = async (client: AgentClient) =>
-  (await client.call('GET', '/shoal/v1/certificates')) as CertificateStatus[];
+const list = async (client: AgentClient) => await client.call('GET', '/shoal/v1/certificates');
 
 function describeState(status: CertificateStatus, nowMs: number): string {
   const { isDue, notAfterMs, renewAtMs, failure, unreached, nextAttemptMs, limit } = status;
@@ -131,7 +130,7 @@ export function addHttpsCommands(program: Command): void {
     .addHelpText('after', '\nExamples:\n  shoal https rotate')
     .action(async (flags: HttpsFlags) => {
       const answer = await clientOf(flags).call('POST', '/shoal/v1/certificates/rotate');
-      const { names } = answer as { names: string[] };
+      const { names } = answer;
       console.log(`Certificates to replace: ${names.length}. 'shoal https ls' shows the progress.`);
     });
 }

@@ -7,12 +7,7 @@ import { errorMessage } from '../../../base/error.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
-import {
-  type CommittedImage,
-  type ImageOutcome,
-  type MissingBlobs,
-  UPLOAD_PATHS,
-} from '../../../model/images.js';
+import { type CommittedImage, type ImageOutcome, UPLOAD_PATHS } from '../../../model/images.js';
 import { type BlobFile, FILE_CHUNK_BYTES, type SavedImage } from '../io/saved-image.js';
 
 const SILENCE_MS_MAX = 60_000;
@@ -148,7 +143,7 @@ export class ImageSender {
 
   async #findMissing(digests: readonly string[]): Promise<ReadonlyMap<string, number>> {
     const answer = await this.#client.call('POST', UPLOAD_PATHS.missing, { digests });
-    return new Map((answer as MissingBlobs).missing.map(({ digest, offset }) => [digest, offset]));
+    return new Map(answer.missing.map(({ digest, offset }) => [digest, offset]));
   }
 
   async #commit(image: string): Promise<CommittedImage> {

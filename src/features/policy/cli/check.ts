@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { printable } from '../../../base/printable.js';
-import { isNotFound } from '../../../cli/client/agent-client.js';
-import { CliError, EXIT_FAILURE, usage } from '../../../cli/error.js';
+import { isNotFound, refusalStatus } from '../../../cli/client/agent-client.js';
+import { EXIT_FAILURE, usage } from '../../../cli/error.js';
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
 import { printJson } from '../../../cli/output.js';
 import type { CheckAnswer } from '../index.js';
@@ -22,11 +22,9 @@ export function formatCheck({ source, destination, ports, rulings }: CheckAnswer
 }
 
 /** A script must be able to tell a mistyped name from a denial, so it exits with 2. */
-function asUsage(error: unknown): never {
+function asUsage(error: Error): never {
   if (isNotFound(error)) throw usage('this agent has no network policy: upgrade it');
-  const isInvalid =
-    error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.status === 400;
-  throw isInvalid ? usage(error.message) : error;
+  throw refusalStatus(error) === 400 ? usage(error.message) : error;
 }
 
 /** Declares `shoal policy check`. */
@@ -43,8 +41,8 @@ export function addCheckCommand(policy: Command, setExitCode: (code: number) => 
       '\nNo packet is sent. Exits with 1 if the flow passes on no network.\n\nExamples:\n  shoal policy check shop_web shop_db:5432\n  shoal policy check container:debug dns:53/udp\n  shoal policy check shop_api 192.0.2.7:443',
     )
     .action(async (from: string, to: string, flags: CheckFlags) => {
-      const path = `/shoal/v1/policy/check?${new URLSearchParams({ from, to })}`;
-      const answer = (await clientOf(flags).call('GET', path).catch(asUsage)) as CheckAnswer;
+      const path = `/shoal/v1/policy/check?${new URLSearchParams({ from, to })}` as const;
+      const answer = await clientOf(flags).call('GET', path).catch(asUsage);
       if (flags.json) printJson(answer);
       else console.log(formatCheck(answer));
       if (!answer.rulings.some(({ verdict }) => verdict === 'allowed' || verdict === 'audited'))

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { nearestWord } from '../../../base/nearest-word.js';
 import { printable, printableJson } from '../../../base/printable.js';
-import type { AgentClient } from '../../../cli/client/agent-client.js';
+import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError, usage } from '../../../cli/error.js';
 import { parseDurationFlag } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
@@ -70,20 +70,9 @@ async function request(
   body?: unknown,
 ): Promise<SwarmFlows> {
   try {
-    return (await client.call(
-      body ? 'POST' : 'GET',
-      `${SWARM_FLOWS_PATH}?${query}`,
-      body,
-    )) as SwarmFlows;
+    return await client.call(body ? 'POST' : 'GET', `${SWARM_FLOWS_PATH}?${query}`, body);
   } catch (error) {
-    if (
-      !(
-        error instanceof CliError &&
-        error.detail.code === 'CLI_REFUSED' &&
-        error.detail.status === 404
-      )
-    )
-      throw error;
+    if (!(error instanceof CliError && isNotFound(error))) throw error;
     throw new CliError(
       error.detail,
       "this agent is older than 0.5 and counts no flows: upgrade it, or see 'shoal flows --open'",

@@ -113,7 +113,7 @@ export function addVolumeCommands(program: Command): void {
 
 async function survey(client: AgentClient): Promise<SwarmVolumes> {
   try {
-    return (await client.call('GET', '/shoal/v1/volumes')) as SwarmVolumes;
+    return await client.call('GET', '/shoal/v1/volumes');
   } catch (error) {
     throw isNotFound(error) ? refusal('the agent is older than release 0.5: upgrade it') : error;
   }

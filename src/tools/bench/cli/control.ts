@@ -79,10 +79,7 @@ async function measureFailover(
           clients: 1,
           durationMs: WRITE_MS,
         });
-        const { raft } = (await session.client.call(
-          'GET',
-          `/shoal/v1/nodes/${node.id}/status`,
-        )) as { raft?: { leader: string } };
+        const { raft } = await session.client.call('GET', `/shoal/v1/nodes/${node.id}/status`);
         if (raft?.leader === leader) throw benchFailure(`${node.name} saw no new leader`);
         row.values['failover'] = latency?.max;
       }),

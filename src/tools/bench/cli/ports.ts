@@ -1,5 +1,4 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { PortItem } from '../../../api/index.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CLIENTS } from '../core/metrics.js';
 import type { BenchNode } from './nodes.js';
@@ -93,7 +92,7 @@ async function startService(
     if (waiting !== undefined)
       return `a task is ${waiting.State}: ${waiting.Err ?? waiting.Message}`;
     for (const { node } of hosts) {
-      const ports = (await client.call('GET', `/shoal/v1/nodes/${node.id}/ports`)) as PortItem[];
+      const ports = await client.call('GET', `/shoal/v1/nodes/${node.id}/ports`);
       const port = ports.find(({ serviceId }) => serviceId === id);
       if (!port?.openAt.length)
         return `its port is not open on ${node.name}: choose another with --publish`;

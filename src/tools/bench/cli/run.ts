@@ -11,7 +11,7 @@ import { benchControl } from './control.js';
 import { judgeExpectation, parseExpectations } from './expect.js';
 import { benchMesh, meshFits } from './mesh.js';
 import { benchNames } from './names.js';
-import { chooseNodes, type ListedNode } from './nodes.js';
+import { chooseNodes } from './nodes.js';
 import { benchPorts } from './ports.js';
 import { Report } from './report.js';
 import { RESULT_FORMAT, type Result, readResult } from './result.js';
@@ -47,7 +47,7 @@ export async function runSwarmBench(bench: BenchName, flags: BenchFlags): Promis
 async function measure(bench: BenchName, flags: BenchFlags) {
   const settings = readSettings(flags);
   const client = clientOf(flags);
-  const listed = (await client.call('GET', '/shoal/v1/nodes')) as ListedNode[];
+  const listed = await client.call('GET', '/shoal/v1/nodes');
   const { nodes, notes } = chooseNodes(
     bench,
     listed,

@@ -1,28 +1,18 @@
-import { AgentClient } from '../../../cli/client/agent-client.js';
+import { AgentClient, refusalStatus } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
-import { CliError } from '../../../cli/error.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
-import type { PathStatus } from '../../../model/path-status.js';
 import type { RecordedChange } from '../core/recording.js';
-import type { FaultNode, PartState } from '../index.js';
+import type { FaultNode } from '../index.js';
 
 const TIMEOUT_MS = 5_000;
 
-interface NodeStatus {
-  readonly managerReachable?: boolean;
-  readonly members?: readonly { readonly id: string; readonly state: string }[];
-  readonly paths?: readonly PathStatus[];
-}
-
 /** Status 503 is expected of a node that a fault has stopped, so its advice to check the node is left out. */
 function describeSilence(error: Error): string {
-  const isUnavailable =
-    error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.status === 503;
-  return isUnavailable ? 'does not answer' : `does not answer (${error.message})`;
+  return refusalStatus(error) === 503 ? 'does not answer' : `does not answer (${error.message})`;
 }
 
 export async function faultNodes(client: AgentClient): Promise<readonly FaultNode[]> {
-  return (await client.call('GET', '/shoal/v1/faults/nodes')) as FaultNode[];
+  return client.call('GET', '/shoal/v1/faults/nodes');
 }
 
 /** Compares the swarm, as the connected manager sees it, with its state before the faults. */
@@ -69,16 +59,16 @@ export class SwarmWatch {
   }
 
   async #askNode(id: string, faultIds: readonly string[]): Promise<string | undefined> {
-    const path = `/shoal/v1/nodes/${id}`;
-    const parts = (await this.#client.call('POST', `${path}/faults/control`, {
+    const path = `/shoal/v1/nodes/${id}` as const;
+    const parts = await this.#client.call('POST', `${path}/faults/control`, {
       op: 'list',
-    })) as PartState[];
+    });
     if (parts.some(({ fault }) => faultIds.includes(fault.id))) return 'still has the fault';
     const {
       managerReachable,
       members = [],
       paths = [],
-    } = (await this.#client.call('GET', `${path}/status`)) as NodeStatus;
+    } = await this.#client.call('GET', `${path}/status`);
     if (!managerReachable) return 'has no session with a manager';
     const alive = new Set(
       members.filter(({ state }) => state === 'alive').map((member) => member.id),

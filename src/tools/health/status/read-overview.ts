@@ -1,6 +1,7 @@
 import { compareNames } from '../../../base/compare-names.js';
-import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
+import { AgentClient, ignoreNotFound, isNotFound } from '../../../cli/client/agent-client.js';
 import type { ServiceJson } from '../../../cli/client/docker-json.js';
+import type { AgentStatus } from '../../../cli/client/routes.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError } from '../../../cli/error.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
@@ -15,22 +16,6 @@ import {
   SEVERITIES,
   type ServiceOverview,
 } from '../problems/index.js';
-
-/** These fields of `GET /shoal/v1/status` are the same in releases 0.1 and 0.2. */
-interface OlderStatus {
-  readonly state: Overview['state'];
-  readonly error?: string;
-  readonly node?: string;
-  readonly role?: 'manager' | 'worker';
-  readonly raft?: { readonly leader: string };
-  readonly members?: readonly { readonly id: string; readonly state: string }[];
-  readonly serviceProblems?: Readonly<Record<string, string>>;
-}
-
-type Member = Pick<NodeFacts, 'id' | 'role' | 'state' | 'availability' | 'address'> & {
-  readonly hostname: string;
-  readonly isMetered?: boolean;
-};
 
 const NODE_MS_MAX = 2000;
 /** The rules wait before they report what may pass. A command that looks once cannot, so it dates all to this time ago. */
@@ -47,14 +32,14 @@ export async function readOverview(client: AgentClient): Promise<Overview> {
   } catch (error) {
     if (!isNotFound(error)) throw error;
   }
-  const status = (await client.call('GET', '/shoal/v1/status')) as OlderStatus;
+  const status = await client.call('GET', '/shoal/v1/status');
   const { Name: name = '' } = (await client.call('GET', '/info')) as { Name?: string };
   return status.state === 'active'
     ? readOlderSwarm(client, status, name)
     : describeOutside(status, name);
 }
 
-function describeOutside({ state, error }: OlderStatus, name: string): Overview {
+function describeOutside({ state, error }: AgentStatus, name: string): Overview {
   const problem = createProblem({
     code: 'swarm_state',
     severity: state === 'inactive' ? 'note' : 'failure',
@@ -68,7 +53,7 @@ function describeOutside({ state, error }: OlderStatus, name: string): Overview 
 
 async function readOlderSwarm(
   client: AgentClient,
-  status: OlderStatus,
+  status: AgentStatus,
   name: string,
 ): Promise<Overview> {
   const isManager = status.raft !== undefined;
@@ -103,10 +88,8 @@ async function readOlderSwarm(
 }
 
 /** Release 0.1 has no list of nodes for this. */
-async function readOlderNodes(client: AgentClient, status: OlderStatus): Promise<NodeFacts[]> {
-  const members = (await client
-    .call('GET', '/shoal/v1/nodes')
-    .catch((error) => (isNotFound(error) ? [] : Promise.reject(error)))) as readonly Member[];
+async function readOlderNodes(client: AgentClient, status: AgentStatus): Promise<NodeFacts[]> {
+  const members = (await client.call('GET', '/shoal/v1/nodes').catch(ignoreNotFound)) ?? [];
   const { raft } = status;
   const lost = new Set(status.members?.flatMap(({ id, state }) => (state === 'dead' ? id : [])));
   const nodeClient = new AgentClient(client.socketPath, NODE_MS_MAX);
@@ -114,7 +97,10 @@ async function readOlderNodes(client: AgentClient, status: OlderStatus): Promise
   const current = members.map((one) =>
     lost.has(one.id) ? { ...one, state: 'down' as const } : one,
   );
-  const ask = async ({ id, state }: Member): Promise<Pick<NodeFacts, 'answer' | 'report'>> => {
+  const ask = async ({
+    id,
+    state,
+  }: (typeof members)[number]): Promise<Pick<NodeFacts, 'answer' | 'report'>> => {
     if (id === status.node) {
       const report = readOlderStatus(status);
       return {
@@ -170,7 +156,7 @@ function describeOlderService({
 
 function findOlderProblem(
   { name, running, desired }: ServiceOverview,
-  status: OlderStatus,
+  status: AgentStatus,
 ): Problem[] {
   const reason = new Map(Object.entries(status.serviceProblems ?? {})).get(name);
   if (reason === undefined || isOlderPassingProblem(reason)) return [];

@@ -132,7 +132,7 @@ function formatPorts(ports: readonly PortItem[]): string {
 
 async function topServices(_: unknown, command: Command): Promise<void> {
   const flags = command.optsWithGlobals<TopFlags>();
-  const ports = (await clientOf(flags).call('GET', '/shoal/v1/ports')) as readonly PortItem[];
+  const ports = await clientOf(flags).call('GET', '/shoal/v1/ports');
   if (flags.json) printJson(ports);
   else console.log(formatPorts(ports));
 }

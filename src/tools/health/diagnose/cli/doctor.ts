@@ -3,7 +3,7 @@ import { compareNames } from '../../../../base/compare-names.js';
 import { errorCode, toError } from '../../../../base/error.js';
 import { printable } from '../../../../base/printable.js';
 import { parseAgentAddress } from '../../../../cli/client/address.js';
-import { type AgentClient, isNotFound } from '../../../../cli/client/agent-client.js';
+import { type AgentClient, ignoreNotFound } from '../../../../cli/client/agent-client.js';
 import { adviseOnUnreachable } from '../../../../cli/client/unreachable.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js';
 import { clientOf } from '../../../../cli/flags.js';
@@ -117,11 +117,7 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
 /** @returns `undefined` from an agent of an older release. */
 async function readOverview(client: AgentClient, chosen?: readonly SwarmMember[]) {
   const only = chosen === undefined ? '' : `&nodes=${chosen.map(({ id }) => id).join()}`;
-  return (await client
-    .call('GET', `/shoal/v1/overview?thorough=true${only}`)
-    .catch((error) => (isNotFound(error) ? undefined : Promise.reject(error)))) as
-    | Overview
-    | undefined;
+  return client.call('GET', `/shoal/v1/overview?thorough=true${only}`).catch(ignoreNotFound);
 }
 
 function withProblems(report: DoctorReport, overview: Overview | undefined): DoctorReport {

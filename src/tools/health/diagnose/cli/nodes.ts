@@ -19,7 +19,7 @@ export interface SwarmMember {
 export const newRun = () => randomInt(1, 2 ** 32);
 
 export async function fetchNodes(client: AgentClient): Promise<SwarmMember[]> {
-  const nodes = (await client.call('GET', '/shoal/v1/nodes')) as SwarmMember[];
+  const nodes = await client.call('GET', '/shoal/v1/nodes');
   return nodes.sort((a, b) => compareNames(a.hostname, b.hostname));
 }
 

@@ -1,0 +1,94 @@
+/** What the agent's routes answer. All imports are types, so a command loads nothing through this file. */
+import type { RecoveryReport } from '../../agent/swarm/recovery-report.js';
+import type {
+  ClientCertificate,
+  FlowsAnswer,
+  HistoryItem,
+  HostAnswer,
+  LocalAttachment,
+  PortItem,
+  ReloadResult,
+} from '../../api/index.js';
+import type { NodeEntry } from '../../control/index.js';
+import type { CertificateStatus } from '../../features/https/core/certificate-status.js';
+import type { CheckAnswer } from '../../features/policy/core/check.js';
+import type { SwarmFlows } from '../../features/policy/wire/flows.js';
+import type { EncryptionStatus } from '../../model/encryption.js';
+import type { MissingBlobs } from '../../model/images.js';
+import type { PathStatus } from '../../model/path-status.js';
+import type { RebalancePlan } from '../../model/rebalance.js';
+import type { SwarmVolumes } from '../../model/volumes.js';
+import type { FaultList, FaultNode, ListedFault, PartState } from '../../tools/faults/index.js';
+import type { Overview, ProblemList, RouteStatus } from '../../tools/health/problems/index.js';
+
+/** The fields of a node's status that commands read. Releases 0.1 and 0.2 have them too. */
+export interface AgentStatus {
+  readonly state: Overview['state'];
+  readonly error?: string;
+  readonly node?: string;
+  readonly role?: 'manager' | 'worker';
+  readonly managerReachable?: boolean;
+  readonly raft?: { readonly leader: string; readonly readOnly?: boolean };
+  readonly members?: readonly { readonly id: string; readonly state: string }[];
+  readonly paths?: readonly PathStatus[];
+  readonly serviceProblems?: Readonly<Record<string, string>>;
+}
+
+/** The keys are a method and a path below `/shoal/v1/`. */
+interface ShoalAnswers {
+  'GET status': AgentStatus;
+  'GET nodes': (NodeEntry & { readonly isSelf: boolean })[];
+  'GET host': HostAnswer;
+  'GET ports': readonly PortItem[];
+  'GET flows': FlowsAnswer;
+  'GET history': readonly HistoryItem[];
+  'POST reload': ReloadResult;
+  'POST client-certificate': ClientCertificate;
+  'GET recover': RecoveryReport;
+  'POST recover': { readonly nodeId?: string };
+
+  'GET attachments': LocalAttachment[];
+  'POST attachments': LocalAttachment;
+  'POST detach': LocalAttachment[];
+  'POST ingress/move': { readonly subnets: readonly string[] };
+  'GET encryption': EncryptionStatus;
+  'POST encryption': EncryptionStatus;
+
+  'POST rebalance/plan': RebalancePlan;
+  [route: `POST tasks/${string}/move`]: { readonly taskId: string };
+  [route: `GET tasks/${string}/ports`]: { readonly listening: number[] };
+  [route: `POST services/${string}/run`]: { readonly iteration: number };
+
+  'GET https/routes': RouteStatus[];
+  'GET certificates': CertificateStatus[];
+  'POST certificates/rotate': { readonly names: readonly string[] };
+  'POST images/missing': MissingBlobs;
+  'GET volumes': SwarmVolumes;
+  'GET policy/check': CheckAnswer;
+  'GET swarm-flows': SwarmFlows;
+  'POST swarm-flows': SwarmFlows;
+
+  'GET overview': Overview;
+  'GET problems': ProblemList;
+  'GET faults': FaultList;
+  'POST faults': readonly ListedFault[];
+  'DELETE faults': FaultList;
+  'GET faults/nodes': readonly FaultNode[];
+  'POST faults/control': readonly PartState[];
+  'POST discovery/join': { readonly address: string };
+  'POST discovery/list': readonly string[];
+}
+
+/** `nodes/NODE/REST` is `REST` on that node. */
+type RouteName<Path> = Path extends `${infer Bare}?${string}`
+  ? RouteName<Bare>
+  : Path extends `/shoal/v1/nodes/${string}/${infer Rest}`
+    ? Rest
+    : Path extends `/shoal/v1/${infer Rest}`
+      ? Rest
+      : '';
+
+type Lookup<Route> = Route extends keyof ShoalAnswers ? ShoalAnswers[Route] : unknown;
+
+/** The answer to a request; `unknown` for a route that the table lacks. */
+export type RouteAnswer<Method extends string, Path> = Lookup<`${Method} ${RouteName<Path>}`>;
