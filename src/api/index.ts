@@ -2,7 +2,6 @@ export type { Logger } from '../base/logger.js';
 export { type ApiBackend, type ClassicCommands, requireManager } from './core/backend.js';
 export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';
-export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
 export { type Call, json, type Reply, type Route } from './io/call.js';
 export type {
@@ -17,12 +16,12 @@ export { longOperation, watchClose } from './io/long-operation.js';
 export { isLocalPortForward, type TaskPorts } from './io/port-forward.js';
 export { PEER_HEADER, PEER_ROLE_HEADER, type SwarmNodes } from './io/routes/other-nodes.js';
 export { SHOAL_PREFIX } from './io/routes/shoal.js';
-export { type ApiConfig, type ApiDependencies, ApiServer, type ApiStats } from './io/server.js';
+export { ApiServer } from './io/server.js';
 export { removeStaleSocket } from './io/socket.js';
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
 export { askAgent, requestJson, requestStream, type Upstream } from './io/upstream.js';
 export type { clusterJson } from './wire/cluster-json.js';
-export { ApiError, type ApiErrorDetail, attachRefusal } from './wire/errors.js';
+export { ApiError, attachRefusal } from './wire/errors.js';
 export { read as readBody } from './wire/fields.js';
 export type { HostContainer } from './wire/host-container-json.js';
 export type { nodeJson } from './wire/node-json.js';
@@ -36,13 +35,11 @@ export type {
   FlowsQuery,
   Freshness,
   HistoryItem,
-  HistoryQuery,
   HostAnswer,
   HostFacts,
   InitRequest,
   JoinRequest,
   LocalAttachment,
-  LocalState,
   LocalSwarm,
   OverlayEndpoint,
   PortItem,
@@ -53,6 +50,7 @@ export type {
   TaskLogRecord,
 } from './wire/records.js';
 export type { serviceJson } from './wire/service-json.js';
-export { readServiceSpec } from './wire/service-requests.js';
 export { API_VERSION } from './wire/system-json.js';
 export type { taskJson } from './wire/task-json.js';
+export { checkServiceSpec } from './core/service-spec.js';
+export { readServiceSpec } from './wire/service-requests.js';

@@ -43,6 +43,11 @@ export function usage(message: string): CliError {
   return new CliError({ code: 'CLI_USAGE' }, message);
 }
 
+/** A refusal that the command itself has found. @param status The HTTP status that the agent would give it. */
+export function refusedWith(status: number, message: string): CliError {
+  return new CliError({ code: 'CLI_REFUSED', status, refusal: undefined }, message);
+}
+
 /** An error in a compose file or a flag. @param where Path or flag, such as `services.web.ports[0]`. */
 export function specError(where: string, message: string): CliError {
   return new CliError({ code: 'CLI_SPEC', where }, where === '' ? message : `${where}: ${message}`);

@@ -1,6 +1,6 @@
 import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process';
-import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
+import { statOf } from '../base/io/process-stat.js';
 import { CliError } from './error.js';
 
 /** Signals forwarded to the command. */
@@ -21,6 +21,15 @@ export function exitCodeOfSignal(signal: NodeJS.Signals): number {
   return 128 + constants.signals[signal];
 }
 
+/** The error of a command that a signal has stopped. */
+export function interruptedBy(signal: NodeJS.Signals, message: string, options?: ErrorOptions) {
+  return new CliError(
+    { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) },
+    message,
+    options,
+  );
+}
+
 interface Terminal {
   readonly controlled: boolean;
   readonly inForeground: boolean;
@@ -28,14 +37,8 @@ interface Terminal {
 
 /** Process group and terminal of this process: fields 5, 7 and 8 of proc_pid_stat(5). */
 function terminalOfSelf(): Terminal {
-  try {
-    const text = readFileSync('/proc/self/stat', 'utf8');
-    const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
-    const [group, terminal, foreground] = [fields[2], fields[4], fields[5]];
-    return { controlled: terminal !== '0', inForeground: terminal !== '0' && group === foreground };
-  } catch {
-    return { controlled: false, inForeground: false };
-  }
+  const [, , group, , terminal = '0', foreground] = statOf(process.pid);
+  return { controlled: terminal !== '0', inForeground: terminal !== '0' && group === foreground };
 }
 
 /**

@@ -61,9 +61,9 @@ async function attach(network: string, flags: AttachFlags): Promise<void> {
     network,
     target,
     aliases: flags.alias ?? [],
-    ...(flags.ip === undefined ? {} : { ip: flags.ip }),
-    ...(flags.name === undefined ? {} : { name: flags.name }),
-    ...(flags.ifname === undefined ? {} : { ifname: flags.ifname }),
+    ip: flags.ip,
+    name: flags.name,
+    ifname: flags.ifname,
   });
   if (flags.json) printJson(made);
   else console.log(describe(made));

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import type { RecoveryReport } from '../agent/swarm/recovery-report.js';
-import { CliError } from './error.js';
+import { refusedWith } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';
 
@@ -62,7 +62,7 @@ async function recover(flags: RecoverFlags): Promise<void> {
   console.error(formatRecovery(report));
   if (report.hasLeader) {
     const message = 'nothing changed: the managers have a leader, so recovery is not needed';
-    throw new CliError({ code: 'CLI_REFUSED', status: 409, refusal: undefined }, message);
+    throw refusedWith(409, message);
   }
   const done = await client.call('POST', '/shoal/v1/recover', { force: true });
   if (flags.json) printJson(done);

@@ -1,8 +1,9 @@
 import { randomInt } from 'node:crypto';
-import { closeSync, readFileSync } from 'node:fs';
+import { closeSync } from 'node:fs';
 import { currentIdentityOf } from '../agent/host/namespaces.js';
 import { addCounts } from '../base/collections.js';
 import { errorMessage } from '../base/error.js';
+import { readOrEmpty } from '../base/io/read-or-empty.js';
 import type { Logger } from '../base/logger.js';
 import {
   type InheritedSockets,
@@ -43,11 +44,7 @@ function countersOf(stats: NameServerStats): Readonly<Record<string, number>> {
 
 /** The host's own resolvers. */
 export function hostUpstreams(): readonly string[] {
-  try {
-    return parseUpstreams(readFileSync('/etc/resolv.conf', 'utf8'));
-  } catch {
-    return [];
-  }
+  return parseUpstreams(readOrEmpty('/etc/resolv.conf'));
 }
 
 export interface NamespaceNames {

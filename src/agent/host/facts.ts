@@ -5,17 +5,13 @@ import { join } from 'node:path';
 import type { HostFacts } from '../../api/index.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { BUILD_INFO } from '../../base/io/build-info.js';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { OWNER_LABEL } from '../../runtime/index.js';
 import type { AgentConfig } from './config.js';
 import { PreflightError } from './preflight.js';
 
 function operatingSystem(): string {
-  try {
-    const text = readFileSync('/etc/os-release', 'utf8');
-    return /^PRETTY_NAME="?([^"\n]*)"?$/m.exec(text)?.[1] ?? 'Linux';
-  } catch {
-    return 'Linux';
-  }
+  return /^PRETTY_NAME="?([^"\n]*)"?$/m.exec(readOrEmpty('/etc/os-release'))?.[1] ?? 'Linux';
 }
 
 const MACHINE: Readonly<Record<string, string>> = {

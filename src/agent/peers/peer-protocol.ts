@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { readBounded } from '../../base/io/read-bounded.js';
 import { REQUEST_FACTS_MAX } from '../../gossip/index.js';
 
 /** HTTP requests between the nodes of a swarm, sent through tunnels of the gossip layer. */
@@ -45,14 +46,7 @@ export async function readPeerJson<Body>(
   message: AsyncIterable<Buffer>,
   schema: z.ZodType<Body>,
 ): Promise<Body> {
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of message) {
-    bytes += chunk.length;
-    if (bytes > BODY_BYTES_MAX) throw new Error(`body exceeds ${BODY_BYTES_MAX} bytes`);
-    chunks.push(chunk);
-  }
-  return schema.parse(JSON.parse(Buffer.concat(chunks).toString()));
+  return schema.parse(JSON.parse((await readBounded(message, BODY_BYTES_MAX)).toString()));
 }
 
 /** The body is a stream of frames, each an envelope of the data path. Any member may send it. */

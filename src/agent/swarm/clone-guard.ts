@@ -1,5 +1,6 @@
-import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { type ControlAddress, findOtherAgent, type NodeIdentity } from '../../control/index.js';
 import { AGENT_ID_FILE } from '../host/facts.js';
 import { PreflightError } from '../host/preflight.js';
@@ -21,8 +22,8 @@ export class CloneGuard {
     this.#dataDir = dataDir;
     this.#path = join(dataDir, BOOT_FILE);
     const { dev, ino } = statSync(dataDir);
-    this.#boot = `${dev}:${ino} ${textOf('/proc/sys/kernel/random/boot_id')}`;
-    this.#isDue = textOf(this.#path) !== this.#boot;
+    this.#boot = `${dev}:${ino} ${readOrEmpty('/proc/sys/kernel/random/boot_id')}`;
+    this.#isDue = readOrEmpty(this.#path) !== this.#boot;
   }
 
   get isDue(): boolean {
@@ -60,13 +61,5 @@ export class CloneGuard {
     } catch {
       // On a full disk the next agent asks again.
     }
-  }
-}
-
-function textOf(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return '';
   }
 }

@@ -1,6 +1,13 @@
 import type { TaskObject } from '../../model/service-model.js';
+import type {
+  ExecProcess,
+  ExecSpec,
+  ExecStreams,
+  TaskProcess,
+  TaskStats,
+} from '../../model/task-process.js';
 import type { StopRequest } from '../core/parameters.js';
-import type { HostContainer, HostStats, HostTop } from '../wire/host-container-json.js';
+import type { HostContainer } from '../wire/host-container-json.js';
 import type { LogQuery, OverlayEndpoint, TaskLogRecord } from '../wire/records.js';
 import type { TaskPorts } from './port-forward.js';
 import type { Upstream } from './upstream.js';
@@ -32,28 +39,6 @@ export interface RemoteContainer {
   readonly task?: TaskObject;
 }
 
-export interface ExecTerminalSize {
-  readonly rows: number;
-  readonly columns: number;
-}
-
-export interface HostExecSpec {
-  readonly command: readonly string[];
-  readonly env?: readonly string[];
-  readonly dir?: string;
-  readonly user?: string;
-  readonly tty: boolean;
-  readonly size?: ExecTerminalSize;
-  readonly privileged?: boolean;
-}
-
-export interface HostProcess {
-  readonly pid: number;
-  resize(size: ExecTerminalSize): void;
-  /** The exit code, after all output was delivered. */
-  readonly exited: Promise<number>;
-}
-
 /** The host runtime's tasks as containers. */
 export interface HostContainers {
   list(): Promise<readonly HostContainer[]>;
@@ -66,15 +51,12 @@ export interface HostContainers {
   remove(taskId: string): Promise<void>;
   exec(
     taskId: string,
-    spec: HostExecSpec,
-    streams: {
-      readonly stdin?: AsyncIterable<Uint8Array>;
-      output(stream: 'stdout' | 'stderr', data: Uint8Array): Promise<void> | void;
-    },
+    spec: ExecSpec,
+    streams: ExecStreams,
     signal: AbortSignal,
-  ): Promise<HostProcess>;
-  stats(taskId: string): Promise<HostStats>;
-  top(taskId: string): Promise<readonly HostTop[]>;
+  ): Promise<ExecProcess>;
+  stats(taskId: string): Promise<TaskStats>;
+  top(taskId: string): Promise<readonly TaskProcess[]>;
 }
 
 /** A response of the engine. */

@@ -4,17 +4,13 @@ import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import * as z from 'zod';
 import { errorMessage } from '../../base/error.js';
+import type { ExecProcess, ExecSpec, ExecStreams, TerminalSize } from '../../model/task-process.js';
 import { ApiError, badRequest } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
 import { encodeOutput } from '../wire/log-frames.js';
 import { withMemberNames } from '../wire/member-names.js';
 import { type Call, empty, json, type Reply } from './call.js';
-import type {
-  ExecTerminalSize,
-  HostContainers,
-  HostExecSpec,
-  HostProcess,
-} from './container-backend.js';
+import type { HostContainers } from './container-backend.js';
 import { readUpgradeHead } from './http.js';
 
 /** Commands remembered, including those that have exited. */
@@ -39,9 +35,9 @@ const execBody = z.object({
 
 interface Exec {
   readonly container: HostContainer;
-  readonly spec: HostExecSpec;
+  readonly spec: ExecSpec;
   readonly hasInput: boolean;
-  process: HostProcess | undefined;
+  process: ExecProcess | undefined;
   exitCode: number | undefined;
 }
 
@@ -76,7 +72,7 @@ export class HostExecs {
     const { Cmd: command, Env: env, WorkingDir: dir, User: user, Privileged } = parsed.data;
     const [rows, columns] = parsed.data.ConsoleSize ?? [];
     const id = randomBytes(32).toString('hex');
-    const spec: HostExecSpec = {
+    const spec: ExecSpec = {
       command,
       tty: parsed.data.Tty ?? false,
       ...(rows && columns ? { size: { rows, columns } } : {}),
@@ -143,11 +139,7 @@ export class HostExecs {
     socket.end();
   }
 
-  async #run(
-    exec: Exec,
-    streams: Parameters<HostContainers['exec']>[2],
-    signal: AbortSignal,
-  ): Promise<void> {
+  async #run(exec: Exec, streams: ExecStreams, signal: AbortSignal): Promise<void> {
     exec.process = await this.#host.exec(exec.container.taskId, exec.spec, streams, signal);
     exec.exitCode = await exec.process.exited;
   }
@@ -196,7 +188,7 @@ function execJson(id: string, { container, spec, process, exitCode }: Exec) {
   };
 }
 
-const sizeOf = (query: URLSearchParams): ExecTerminalSize => ({
+const sizeOf = (query: URLSearchParams): TerminalSize => ({
   rows: Number(query.get('h') ?? 0),
   columns: Number(query.get('w') ?? 0),
 });

@@ -1,11 +1,11 @@
 import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
+import type { TaskStats } from '../../model/task-process.js';
 import { flagOf, GRACE_MS_MAX, parseStop } from '../core/parameters.js';
 import { ApiError } from '../wire/errors.js';
 import {
   type HostContainer,
-  type HostStats,
   hostInspectJson,
   hostStatsJson,
   hostTopJson,
@@ -159,7 +159,7 @@ export class HostRoutes {
     return {
       kind: 'raw',
       serve: async (_request, response) => {
-        let previous: HostStats | undefined;
+        let previous: TaskStats | undefined;
         response.writeHead(200, { 'Content-Type': 'application/json' });
         for (;;) {
           const stats = await this.#host.stats(container.taskId).catch(() => undefined);

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { type Duplex, Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { readBounded } from '../../base/io/read-bounded.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import {
   ApiError,
@@ -17,6 +18,12 @@ export type Headers = Readonly<Record<string, string>>;
 /** Docker has the same limit. Registry credentials arrive in headers, and can exceed Node's default of 16 KiB. */
 export const HEAD_BYTES_MAX = 1024 * 1024;
 
+/** Time for a client to send a request's head, and the whole request. Responses are not limited. */
+export const HEADERS_TIMEOUT_MS = 30_000;
+export const REQUEST_TIMEOUT_MS = 60_000;
+/** Much longer than the CLI's polling interval (200 ms), so that a close never races with a request. */
+export const KEEP_ALIVE_TIMEOUT_MS = 600_000;
+
 /** The largest body of Docker's API is a config: 1,000 kB in base64. */
 export const BODY_BYTES_MAX = 4 * 1024 * 1024;
 
@@ -28,15 +35,7 @@ const tooLarge = () =>
 
 async function readBytes(request: IncomingMessage): Promise<Buffer> {
   if (Number(request.headers['content-length'] ?? 0) > BODY_BYTES_MAX) throw tooLarge();
-  const chunks: Buffer[] = [];
-  let sizeBytes = 0;
-  for await (const chunk of request.iterator({ destroyOnReturn: false })) {
-    const bytes = chunk as Buffer;
-    sizeBytes += bytes.length;
-    if (sizeBytes > BODY_BYTES_MAX) throw tooLarge();
-    chunks.push(bytes);
-  }
-  return Buffer.concat(chunks, sizeBytes);
+  return readBounded(request.iterator({ destroyOnReturn: false }), BODY_BYTES_MAX, tooLarge);
 }
 
 /**

@@ -21,7 +21,7 @@ import { json, type Route } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
 import { EventStreams } from './events.js';
 import { Gateway } from './gateway.js';
-import { answerRaw, HEAD_BYTES_MAX, internalError, readJson, send, toApiRefusal } from './http.js';
+import { answerRaw, HEAD_BYTES_MAX, internalError, readJson, send, toApiRefusal, HEADERS_TIMEOUT_MS, KEEP_ALIVE_TIMEOUT_MS, REQUEST_TIMEOUT_MS } from './http.js';
 import { LogStreams } from './logs.js';
 import { blobRoutes } from './routes/blobs.js';
 import { classicRoutes } from './routes/classic.js';
@@ -39,14 +39,16 @@ import { openTcp, refuseCrossSite, type TcpListener } from './tcp.js';
 
 /** Open connections on the socket; further ones are dropped. */
 export const CONNECTIONS_MAX = 1024;
-/** Time for a client to send a request's head, and the whole request. Responses are not limited. */
-export const HEADERS_TIMEOUT_MS = 30_000;
-export const REQUEST_TIMEOUT_MS = 60_000;
-/** Much longer than the CLI's polling interval (200 ms), so that a close never races with a request. */
-export const KEEP_ALIVE_TIMEOUT_MS = 600_000;
 export const CLOSE_GRACE_MS = 2_000;
 /** Image names with a registry exceed find-my-way's default of 100. */
 const PARAM_LENGTH_MAX = 4096;
+
+/** Status and message, by the code of Node's error. */
+const CLIENT_ERRORS: Readonly<Record<string, readonly [string, string]>> = {
+  HPE_HEADER_OVERFLOW: ['431 Request Header Fields Too Large', 'the request head is too large'],
+  ERR_HTTP_REQUEST_TIMEOUT: ['408 Request Timeout', 'the request took too long to arrive'],
+};
+const NOT_HTTP = ['400 Bad Request', 'the request is not HTTP'] as const;
 
 export interface ApiConfig {
   readonly socketPath: string;
@@ -218,23 +220,8 @@ export class ApiServer {
     });
     server.on('clientError', (error: NodeJS.ErrnoException, socket) => {
       this.#stats.malformed += 1;
-      if (error.code === 'HPE_HEADER_OVERFLOW') {
-        answerRaw(
-          socket,
-          this.#headers,
-          '431 Request Header Fields Too Large',
-          'the request head is too large',
-        );
-      } else if (error.code === 'ERR_HTTP_REQUEST_TIMEOUT') {
-        answerRaw(
-          socket,
-          this.#headers,
-          '408 Request Timeout',
-          'the request took too long to arrive',
-        );
-      } else {
-        answerRaw(socket, this.#headers, '400 Bad Request', 'the request is not HTTP');
-      }
+      const [status, message] = CLIENT_ERRORS[error.code ?? ''] ?? NOT_HTTP;
+      answerRaw(socket, this.#headers, status, message);
     });
     server.on('upgrade', (request, socket, head) => {
       this.#stats.requests += 1;

@@ -8,6 +8,7 @@ import {
 import type { Duplex } from 'node:stream';
 import type * as z from 'zod';
 import { errorMessage } from '../../base/error.js';
+import { readBounded } from '../../base/io/read-bounded.js';
 import { parseJson } from '../../base/json.js';
 import { compareApiVersions } from '../core/version.js';
 import { ApiError } from '../wire/errors.js';
@@ -116,14 +117,9 @@ export async function requestJson(
   const timeout = AbortSignal.timeout(request.timeoutMs ?? ASK_MS_MAX);
   try {
     const answer = await requestStream(upstream, request, timeout);
-    const chunks: Buffer[] = [];
-    let size = 0;
-    for await (const chunk of answer as AsyncIterable<Buffer>) {
-      size += chunk.length;
-      if (size > ANSWER_BYTES_MAX) throw new Error('the response is too large');
-      chunks.push(chunk);
-    }
-    return { status: answer.statusCode ?? 0, json: parseJson(Buffer.concat(chunks).toString()) };
+    const tooLarge = () => new Error('the response is too large');
+    const body = await readBounded(answer, ANSWER_BYTES_MAX, tooLarge);
+    return { status: answer.statusCode ?? 0, json: parseJson(body.toString()) };
   } catch (error) {
     throw unreachableUpstream(upstream, error);
   }

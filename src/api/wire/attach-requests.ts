@@ -1,6 +1,6 @@
 import * as z from 'zod';
 import { badRequest } from './errors.js';
-import { isAddress, listOf, read, whole } from './fields.js';
+import { isAddress, listOf, read, whole, withoutAbsent } from './fields.js';
 import type { AttachRequest, DetachRequest } from './records.js';
 
 export const ALIASES_MAX = 64;
@@ -35,15 +35,7 @@ export function readAttach(body: unknown): AttachRequest {
   const attach = read(attachBody, body);
   if (attach.egress === true && attach.target.kind !== 'pid')
     throw badRequest('egress needs a process as the target: give its pid');
-  return {
-    network: attach.network,
-    target: attach.target,
-    aliases: attach.aliases,
-    ...(attach.ip == null ? {} : { ip: attach.ip }),
-    ...(attach.name == null ? {} : { name: attach.name }),
-    ...(attach.egress === true && { egress: true }),
-    ...(attach.ifname == null ? {} : { ifname: attach.ifname }),
-  };
+  return withoutAbsent({ ...attach, egress: attach.egress || undefined });
 }
 
 const detachBody = z.object({

@@ -1,5 +1,6 @@
 import { spanText } from '../../base/docker-units.js';
 import type { Health } from '../../model/service-model.js';
+import type { TaskProcess, TaskStats } from '../../model/task-process.js';
 import { formatTimeMs, TIME_ZERO } from './time.js';
 
 /** Ports in publish mode `host` are open on all addresses. */
@@ -119,11 +120,11 @@ function portsJson(ports: NonNullable<HostContainer['ports']>) {
  */
 export function hostStatsJson(
   { id, name }: Pick<HostContainer, 'id' | 'name'>,
-  stats: HostStats | undefined,
-  before: HostStats | undefined,
+  stats: TaskStats | undefined,
+  before: TaskStats | undefined,
   cpuCount: number,
 ) {
-  const cpu = (of: HostStats | undefined) => ({
+  const cpu = (of: TaskStats | undefined) => ({
     cpu_usage: {
       total_usage: Number(of?.cpuNs ?? 0n),
       usage_in_kernelmode: Number(of?.cpuSystemNs ?? 0n),
@@ -161,7 +162,7 @@ export function hostStatsJson(
 const pad = (value: number) => String(value).padStart(2, '0');
 
 /** `GET /containers/{id}/top`, with the columns of `ps -ef`. */
-export function hostTopJson(processes: readonly HostTop[]) {
+export function hostTopJson(processes: readonly TaskProcess[]) {
   return {
     Titles: ['UID', 'PID', 'PPID', 'C', 'STIME', 'TTY', 'TIME', 'CMD'],
     Processes: processes.map((one) => {
@@ -208,25 +209,4 @@ export interface HostContainer {
   readonly startedAtMs?: number;
   /** `finishedAtMs` is absent if the time is unknown: workers do not store it. */
   readonly finishedAtMs?: number;
-}
-
-export interface HostStats {
-  readonly atMs: number;
-  readonly cpuNs?: bigint;
-  readonly cpuSystemNs?: bigint;
-  readonly memoryBytes?: number;
-  readonly memoryMaxBytes?: number;
-  readonly memoryLimitBytes?: number;
-  readonly pids?: number;
-  readonly pidsLimit?: number;
-}
-
-export interface HostTop {
-  readonly pid: number;
-  readonly parentPid: number;
-  readonly uid: number;
-  readonly startedAtMs: number;
-  readonly cpuMs: number;
-  readonly tty: string;
-  readonly command: string;
 }

@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { readOrEmpty } from './read-or-empty.js';
 
 /** Limits the search, which blocks the event loop. */
 const PROCESSES_MAX = 5000;
@@ -14,12 +15,7 @@ function inodesOf(protocol: 'tcp' | 'udp', port: number): Set<string> {
   const wanted = port.toString(16).toUpperCase().padStart(4, '0');
   const inodes = new Set<string>();
   for (const table of TABLES[protocol]) {
-    let text = '';
-    try {
-      text = readFileSync(table, 'utf8');
-    } catch {
-      continue;
-    }
+    const text = readOrEmpty(table);
     for (const line of text.split('\n').slice(1)) {
       const columns = line.trim().split(/\s+/);
       const local = columns[1] ?? '';

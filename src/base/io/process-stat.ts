@@ -1,15 +1,12 @@
 import { readFileSync } from 'node:fs';
+import { readOrEmpty } from './read-or-empty.js';
 
 /** Fields of proc_pid_stat(5) from the third on; none if the process does not exist or is a zombie. */
 export function statOf(pid: number): readonly string[] {
-  try {
-    const text = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // The process name, in parentheses, may contain spaces.
-    const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
-    return fields[0] === 'Z' ? [] : fields;
-  } catch {
-    return [];
-  }
+  const text = readOrEmpty(`/proc/${pid}/stat`);
+  // The process name, in parentheses, may contain spaces.
+  const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
+  return text === '' || fields[0] === 'Z' ? [] : fields;
 }
 
 /** Clock ticks since boot, which identify a process if its pid is reused; `undefined` if it has exited. */

@@ -1,7 +1,9 @@
 // This file reads where the docker CLI would connect, from the files that `docker context` writes.
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+
+import { existsSync, readdirSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { parseJson } from '../../base/json.js';
 import { nearestWord } from '../../base/nearest-word.js';
 import { usage } from '../error.js';
@@ -22,11 +24,7 @@ export const dockerFolder = (env: NodeJS.ProcessEnv): string =>
 
 /** Like the docker CLI, this goes on without a file that it cannot read. */
 function readJson<Value>(path: string): Value | undefined {
-  try {
-    return parseJson(readFileSync(path, 'utf8')) as Value | undefined;
-  } catch {
-    return undefined;
-  }
+  return parseJson(readOrEmpty(path)) as Value | undefined;
 }
 
 export function readCurrentContext(env: NodeJS.ProcessEnv): string | undefined {

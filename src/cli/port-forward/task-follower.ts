@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type AgentClient, refusalStatus } from '../client/agent-client.js';
-import { CliError } from '../error.js';
+import { CliError, refusedWith } from '../error.js';
 import { type ChosenTask, findRunningTask, isNotRunning } from '../service/running-task.js';
 
 /** A connection waits this long for a task that is being replaced, or for an agent that restarts. */
@@ -66,10 +66,7 @@ export class TaskFollower {
         .catch(() => 'unknown');
       misses = found === undefined ? misses + 1 : 0;
     }
-    throw new CliError(
-      { code: 'CLI_REFUSED', status: 404, refusal: undefined },
-      `service ${service} was removed, so its ports are no longer forwarded`,
-    );
+    throw refusedWith(404, `service ${service} was removed, so its ports are no longer forwarded`);
   }
 
   #find(): Promise<ChosenTask> {

@@ -7,7 +7,7 @@ import { AgentError } from '../../base/error.js';
 import { takeOriginalSoftLimit } from '../../base/io/descriptor-limits.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
-import { exitCodeOfSignal, exitOf, forwardSignals, spawnForeground } from '../foreground.js';
+import { exitOf, forwardSignals, interruptedBy, spawnForeground } from '../foreground.js';
 import { makeSandboxFiles, type SandboxFiles, sandboxCommandLine } from './sandbox.js';
 
 export interface RunRequest {
@@ -110,8 +110,7 @@ async function runInSandbox(
 }
 
 function interrupted(signal: NodeJS.Signals): CliError {
-  const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) } as const;
-  return new CliError(detail, `${signal} received before the command started`);
+  return interruptedBy(signal, `${signal} received before the command started`);
 }
 
 async function untilReady(gate: Duplex, exited: Promise<number>): Promise<void> {

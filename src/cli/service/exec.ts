@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 import type { AgentClient } from '../client/agent-client.js';
 import { CliError, usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
-import { exitCodeOfSignal } from '../foreground.js';
+import { exitCodeOfSignal, interruptedBy } from '../foreground.js';
 import { isReaderGone, write } from '../standard-streams.js';
 import { LogDemultiplexer } from './logs.js';
 import { type ChosenTask, findRunningTask } from './running-task.js';
@@ -174,10 +174,9 @@ function relaySignals(session: Session) {
     const relay = async (signal: NodeJS.Signals) => {
       const isInsisting = signal === 'SIGINT' && ++interrupts >= INTERRUPTS_MAX;
       if (!isInsisting && ((await sendSignal(session, signal)) || signal.includes('USR'))) return;
-      const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) } as const;
       reject(
-        new CliError(
-          detail,
+        interruptedBy(
+          signal,
           `${signal} received: the command may still run in ${session.task.name}`,
         ),
       );

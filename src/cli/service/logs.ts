@@ -3,7 +3,7 @@ import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
 import { chooseAddress } from '../client/address.js';
 import { suggestName } from '../client/advice.js';
-import { AgentClient, isNotFound } from '../client/agent-client.js';
+import { AgentClient, ignoreNotFound, isNotFound } from '../client/agent-client.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, usage } from '../error.js';
 import { isReaderGone, write } from '../standard-streams.js';
@@ -86,13 +86,7 @@ export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
     throw usage(`--tail must be a number of lines or 'all', not '${flags.tail}'`);
   const socket = chooseAddress(flags.socket, process.env);
   const api = new SwarmApi(new AgentClient(socket));
-  const isService = await api.service(ref).then(
-    () => true,
-    (error) => {
-      if (isNotFound(error)) return false;
-      throw error;
-    },
-  );
+  const isService = (await api.service(ref).catch(ignoreNotFound)) !== undefined;
   const nodes = await api.nodeNames();
   const services = new Map((await api.allServices()).map(({ ID, Spec }) => [ID, Spec.Name]));
   const slots = new Map<string, string>();

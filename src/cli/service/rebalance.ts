@@ -13,7 +13,7 @@ import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, usage } from '../error.js';
 import { clientOf, SOCKET_FLAG } from '../flags.js';
-import { exitCodeOfSignal } from '../foreground.js';
+import { interruptedBy } from '../foreground.js';
 import { formatTable, printJson } from '../output.js';
 
 const POLL_MS = 200;
@@ -102,10 +102,9 @@ function interruption(): Promise<never> {
   return new Promise((_, reject) => {
     for (const signal of ['SIGINT', 'SIGTERM'] as const)
       process.once(signal, () => {
-        const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) } as const;
         reject(
-          new CliError(
-            detail,
+          interruptedBy(
+            signal,
             'interrupted: the managers complete the current move, and begin no other',
           ),
         );

@@ -13,9 +13,9 @@ import {
   withoutRepeats,
 } from '../compose/load.js';
 import { withLocation } from '../compose/locations.js';
-import { CliError, usage } from '../error.js';
+import { CliError, refusedWith, usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
-import { exitCodeOfSignal } from '../foreground.js';
+import { interruptedBy } from '../foreground.js';
 import { parseFilterFlags } from '../format/filters.js';
 import { addListFlags, type ListFlags, printList } from '../format/list.js';
 import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
@@ -138,8 +138,8 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
     });
   } catch (error) {
     if (!interrupted.signal.aborted) throw withLocation(error, loaded.locations);
-    throw new CliError(
-      { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal('SIGINT') },
+    throw interruptedBy(
+      'SIGINT',
       `interrupted: ${name} is partly deployed; run the command again to continue`,
     );
   } finally {
@@ -148,10 +148,7 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
 }
 
 function nothingFound(name: string): CliError {
-  return new CliError(
-    { code: 'CLI_REFUSED', status: 404, refusal: undefined },
-    `nothing found in stack: ${name}`,
-  );
+  return refusedWith(404, `nothing found in stack: ${name}`);
 }
 
 const labelOf = (stack: string) => `${NAMESPACE_LABEL}=${stack}`;

@@ -1,3 +1,4 @@
+import { parseJson } from '../../base/json.js';
 import { createHash, randomBytes } from 'node:crypto';
 import * as z from 'zod';
 import { assert } from '../../base/assert.js';
@@ -120,7 +121,7 @@ export interface SnapshotFile {
 /** @throws SwarmError `SWARM_INVALID` if the file is no snapshot, incomplete or damaged. */
 export function parseSnapshotFile(bytes: Uint8Array): SnapshotFile {
   const end = bytes.subarray(0, HEAD_BYTES_MAX).indexOf(0x0a);
-  const head = headSchema.safeParse(parsed(bytes.subarray(0, Math.max(0, end)))).data;
+  const head = headSchema.safeParse(parseJson(Buffer.from(bytes.subarray(0, Math.max(0, end))).toString())).data;
   if (head === undefined) throw invalid('not a snapshot file: create one with shoal snapshot save');
   const data = bytes.subarray(end + 1);
   if (data.length !== head.sizeBytes)
@@ -131,7 +132,7 @@ export function parseSnapshotFile(bytes: Uint8Array): SnapshotFile {
 }
 
 /** Summary of a snapshot file without secrets, for display. */
-export function describeSnapshot({ head, data }: SnapshotFile) {
+export function describeSnapshot({ head, data }: SnapshotFile): object {
   const { state, rows } = inspectSnapshot(data);
   return {
     ...head,
@@ -271,13 +272,6 @@ export async function recoverIdentity(
   return identity;
 }
 
-function parsed(bytes: Uint8Array): unknown {
-  try {
-    return JSON.parse(Buffer.from(bytes).toString());
-  } catch {
-    return undefined;
-  }
-}
 
 function invalid(message: string): SwarmError {
   return new SwarmError({ code: 'SWARM_INVALID' }, message);

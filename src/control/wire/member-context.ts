@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { parseJson } from '../../base/json.js';
 import type { NodeId } from '../../model/swarm-model.js';
 import { nodeIdSchema } from '../../model/value-schemas.js';
 
@@ -20,9 +21,5 @@ export function formatMemberContext(context: MemberContext): string {
 
 /** Returns `undefined` if malformed. */
 export function parseMemberContext(text: string): MemberContext | undefined {
-  try {
-    return schema.safeParse(JSON.parse(text)).data;
-  } catch {
-    return undefined;
-  }
+  return schema.safeParse(parseJson(text)).data;
 }

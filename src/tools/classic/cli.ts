@@ -6,7 +6,7 @@ import type { Command } from 'commander';
 import { parseHostPort } from '../../base/host-port.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import { dialerOf } from '../../cli/client/dialer.js';
-import { CliError, usage } from '../../cli/error.js';
+import { CliError, refusedWith, usage } from '../../cli/error.js';
 import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
 
 const TOKEN_BYTES = 16;
@@ -102,8 +102,7 @@ async function manage(discovery: string, flags: ClassicFlags): Promise<void> {
   }
   if (answer.statusCode !== 200) {
     const { message } = JSON.parse(text) as { readonly message: string };
-    const detail = { code: 'CLI_REFUSED', status: answer.statusCode, refusal: undefined } as const;
-    throw new CliError(detail, message);
+    throw refusedWith(answer.statusCode, message);
   }
   throw new CliError(
     { code: 'CLI_UNREACHABLE', socket: socketPath },

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { printable } from '../../base/printable.js';
 import type { AgentClient } from '../../cli/client/agent-client.js';
-import { CliError, usage } from '../../cli/error.js';
+import { refusedWith, usage } from '../../cli/error.js';
 import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
 import { formatTable, printJson } from '../../cli/output.js';
 import type { FaultList, FaultRequest, ListedFault } from './index.js';
@@ -86,12 +86,10 @@ async function remove(
   const ended = await removeFaults(clientOf(flags), ids);
   for (const { id } of ended.faults) console.log(printable(id));
   const missing = ids.filter((id) => !ended.faults.some((fault) => fault.id === id));
-  const refused = (status: number, message: string) =>
-    new CliError({ code: 'CLI_REFUSED', status, refusal: undefined }, message);
   if (ended.unreachable.length > 0)
-    throw refused(503, `${noAnswerFrom(ended)}: any faults there end when their time is over`);
+    throw refusedWith(503, `${noAnswerFrom(ended)}: any faults there end when their time is over`);
   if (missing.length > 0)
-    throw refused(
+    throw refusedWith(
       404,
       `no fault ${printable(missing.join(', '))}: it may have ended, see 'shoal fault ls'`,
     );

@@ -2,8 +2,8 @@ import { join } from 'node:path';
 import type { Command } from 'commander';
 import { packageRoot } from '../../base/io/package-root.js';
 import { quoteWord } from '../../base/shell-words.js';
-import { CliError, usage } from '../../cli/error.js';
-import { exitCodeOfSignal, runForeground } from '../../cli/foreground.js';
+import { usage } from '../../cli/error.js';
+import { interruptedBy, runForeground } from '../../cli/foreground.js';
 import { formatTable, printJson } from '../../cli/output.js';
 import type { LabDriver } from './agent.js';
 import { recordedCommand } from './exec.js';
@@ -73,8 +73,7 @@ async function up(flags: UpFlags): Promise<void> {
     if (receivedSignal === undefined) throw error;
     console.error(`lab: ${receivedSignal} received: removing the lab`);
     await lab.down();
-    const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(receivedSignal) } as const;
-    throw new CliError(detail, 'interrupted: the lab was removed', { cause: error });
+    throw interruptedBy(receivedSignal, 'interrupted: the lab was removed', { cause: error });
   } finally {
     for (const signal of signals) process.off(signal, onSignal);
   }

@@ -1,6 +1,7 @@
 /** Reads what the egress bridge needs to know about the host. */
-import { readFileSync } from 'node:fs';
+
 import { networkInterfaces } from 'node:os';
+import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import { linkNames, listRoutes, withNetlink } from '../../io/index.js';
 import { dockerBridges } from '../core/chains.js';
 import {
@@ -127,17 +128,9 @@ export async function reachedByHost(): Promise<string[]> {
   // The third column of proc(5) is the peer, in the host's byte order. In tcp6 it may be an IPv4-mapped address.
   const peers = ['tcp', 'tcp6', 'udp'].flatMap((name) =>
     Array.from(
-      readIfAny(`/proc/self/net/${name}`).matchAll(/:\w{4} (?:0{16}F{4}0{4})?(\w{8}):\w{4} /g),
+      readOrEmpty(`/proc/self/net/${name}`).matchAll(/:\w{4} (?:0{16}F{4}0{4})?(\w{8}):\w{4} /g),
       ([, hex = '']) => Buffer.from(hex, 'hex').reverse().join('.'),
     ),
   );
   return [...routes, ...new Set(peers)];
-}
-
-function readIfAny(path: string): string {
-  try {
-    return readFileSync(path, 'latin1');
-  } catch {
-    return '';
-  }
 }

@@ -5,7 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { createGzip, gzipSync } from 'node:zlib';
 import { errorMessage } from '../../../base/error.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
-import { CliError } from '../../../cli/error.js';
+import { CliError, refusedWith } from '../../../cli/error.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
 import { type CommittedImage, type ImageOutcome, UPLOAD_PATHS } from '../../../model/images.js';
 import { type BlobFile, FILE_CHUNK_BYTES, type SavedImage } from '../io/saved-image.js';
@@ -32,8 +32,7 @@ export interface SendOptions {
 
 const isLost = (error: unknown) => error instanceof CliError && error.code === 'CLI_UNREACHABLE';
 
-const refusal = (message: string) =>
-  new CliError({ code: 'CLI_REFUSED', status: 409, refusal: undefined }, message);
+const refusal = (message: string) => refusedWith(409, message);
 
 /** Sends images to the manager that a client talks to. */
 export class ImageSender {

@@ -1,8 +1,7 @@
 import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import type { NodeJson } from '../../../cli/client/docker-json.js';
-import { CliError } from '../../../cli/error.js';
-import { exitCodeOfSignal } from '../../../cli/foreground.js';
+import { interruptedBy } from '../../../cli/foreground.js';
 import { LocalEngine } from './local-engine.js';
 import { ImageSender } from './send.js';
 
@@ -41,8 +40,8 @@ export async function withImageSession<Result>(
     return result;
   } catch (error) {
     if (!signal.aborted) throw error;
-    throw new CliError(
-      { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal.reason) },
+    throw interruptedBy(
+      signal.reason,
       'interrupted before any service was changed: run the command again to continue',
     );
   } finally {

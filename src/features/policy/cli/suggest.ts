@@ -7,7 +7,7 @@ import { printable } from '../../../base/printable.js';
 import { Budget } from '../../../cli/compose/budget.js';
 import { isTree } from '../../../cli/compose/merge.js';
 import { readYamlFile } from '../../../cli/compose/yaml-file.js';
-import { CliError, usage } from '../../../cli/error.js';
+import { refusedWith, usage } from '../../../cli/error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../../../cli/flags.js';
 import { formatAge } from '../../../cli/terminal/units.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
@@ -162,8 +162,8 @@ async function suggest(flags: SuggestFlags): Promise<void> {
     throw usage("a compose file belongs to one stack: name it with --stack, see 'docker stack ls'");
   if (stack !== undefined && !stacks.includes(stack)) {
     const nearest = nearestWord(stack, stacks);
-    throw new CliError(
-      { code: 'CLI_REFUSED', status: 404, refusal: undefined },
+    throw refusedWith(
+      404,
       printable(
         `there is no stack ${stack}: ${nearest ? `did you mean ${nearest}?` : "see 'docker stack ls'"}`,
       ),

@@ -1,7 +1,7 @@
 /** These functions find what a user means in the list of all volumes and pins. */
 
 import { compareNames } from '../../../base/compare-names.js';
-import { CliError, usage } from '../../../cli/error.js';
+import { refusedWith, usage } from '../../../cli/error.js';
 import { findNode } from '../../../cli/node-reference.js';
 import { readMark, type VolumeRuntime } from '../../../model/data-identity.js';
 import { isVolumeName } from '../../../model/pins.js';
@@ -25,8 +25,7 @@ export interface Located {
   readonly volume: NodeVolume;
 }
 
-export const refusal = (message: string) =>
-  new CliError({ code: 'CLI_REFUSED', status: 409, refusal: undefined }, message);
+export const refusal = (message: string) => refusedWith(409, message);
 
 export const nameReplica = ({ service, slot }: Pick<ListedPin, 'service' | 'slot'>) =>
   `${service}.${slot}`;

@@ -3,6 +3,7 @@ import { Agent, type IncomingMessage, request } from 'node:http';
 import { pipeline, Readable } from 'node:stream';
 import type { z } from 'zod';
 import { QueueLimits } from '../../../base/io/queue-limits.js';
+import { readBounded } from '../../../base/io/read-bounded.js';
 import { timeoutSignal } from '../../../base/io/timeout-signal.js';
 import { parseJson } from '../../../base/json.js';
 import { minorVersion } from '../wire/api-versions.js';
@@ -207,18 +208,12 @@ async function textOf(
   signal: AbortSignal,
   msMax: number,
 ): Promise<string> {
-  const chunks: Buffer[] = [];
-  let size = 0;
+  const tooLarge = () => new EngineError(0, "the engine's answer is too large");
   try {
-    for await (const chunk of answer as AsyncIterable<Buffer>) {
-      size += chunk.length;
-      if (size > ANSWER_BYTES_MAX) throw new EngineError(0, "the engine's answer is too large");
-      chunks.push(chunk);
-    }
+    return (await readBounded(answer, ANSWER_BYTES_MAX, tooLarge)).toString();
   } catch (error) {
     if (error instanceof EngineError) throw error;
     if (signal.aborted) throw new EngineError(0, `the engine did not answer within ${msMax} ms`);
     throw engineUnreachable(error as Error);
   }
-  return Buffer.concat(chunks).toString();
 }

@@ -4,7 +4,7 @@ import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { printable, printableJson } from '../../../base/printable.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
 import { checkWritable, clientOf } from '../../../cli/flags.js';
-import { exitCodeOfSignal } from '../../../cli/foreground.js';
+import { interruptedBy } from '../../../cli/foreground.js';
 import { formatNumber, pageHtml } from '../../page/index.js';
 import { BENCHES, type BenchName } from '../core/metrics.js';
 import { benchControl } from './control.js';
@@ -57,10 +57,8 @@ async function measure(bench: BenchName, flags: BenchFlags) {
   // A run takes minutes, and its user may want other nodes.
   for (const note of notes) console.error(printable(note));
   const stop = new AbortController();
-  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-    const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) } as const;
-    process.once(signal, () => stop.abort(new CliError(detail, `interrupted by ${signal}`)));
-  }
+  for (const signal of ['SIGINT', 'SIGTERM'] as const)
+    process.once(signal, () => stop.abort(interruptedBy(signal, `interrupted by ${signal}`)));
   const volume = new Volume((bytes) => warnOfVolume(bytes, flags, stop));
   const session = new BenchSession({
     socketPath: client.socketPath,

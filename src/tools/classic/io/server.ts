@@ -7,14 +7,7 @@ import {
 } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { json } from '../../../api/io/call.js';
-import {
-  answerRaw,
-  HEAD_BYTES_MAX,
-  internalError,
-  readJson,
-  send,
-  toApiRefusal,
-} from '../../../api/io/http.js';
+import { answerRaw, HEAD_BYTES_MAX, internalError, readJson, send, toApiRefusal, HEADERS_TIMEOUT_MS, KEEP_ALIVE_TIMEOUT_MS } from '../../../api/io/http.js';
 import { openTcp, type TcpListener } from '../../../api/io/tcp.js';
 import { splice } from '../../../api/io/upstream.js';
 import { badRequest } from '../../../api/wire/errors.js';
@@ -35,10 +28,6 @@ import { Rescheduler } from './rescheduler.js';
 import type { ClassicRoute } from './route.js';
 import { classicSystemRoutes } from './system.js';
 import { volumeRoutes } from './volumes.js';
-
-/** The node's own socket has the same timeout. */
-const HEADERS_TIMEOUT_MS = 30_000;
-const KEEP_ALIVE_TIMEOUT_MS = 600_000;
 
 const VERSION = /^\/v\d+\.\d+(?=\/)/;
 const ATTACH = /^\/containers\/(?<ref>.+)\/(?<verb>attach(?:\/ws)?)$/;

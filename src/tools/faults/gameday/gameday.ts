@@ -4,9 +4,9 @@ import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { printable } from '../../../base/printable.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
-import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
+import { EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
 import { checkWritable, clientOf } from '../../../cli/flags.js';
-import { exitCodeOfSignal } from '../../../cli/foreground.js';
+import { interruptedBy } from '../../../cli/foreground.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { GAMEDAY_SERVICE } from '../../../model/fault-names.js';
 import { pageHtml } from '../../page/index.js';
@@ -76,10 +76,8 @@ export async function runGameday(
   if (flags.check) return print('scenario OK');
 
   const stop = new AbortController();
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-    const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) } as const;
-    process.once(signal, () => stop.abort(new CliError(detail, `interrupted by ${signal}`)));
-  }
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+    process.once(signal, () => stop.abort(interruptedBy(signal, `interrupted by ${signal}`)));
   const startedAt = new Date().toISOString().replace(/\.\d+/, '');
   const longestMs = Math.max(
     ...scenarios.flatMap(({ steps }) => steps.map(({ faults }) => faultsLengthMs(faults))),

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Argument, type Command, Option } from 'commander';
 import type { PortItem } from '../../../api/index.js';
-import { CliError, EXIT_OK } from '../../../cli/error.js';
+import { CliError, EXIT_OK, refusedWith } from '../../../cli/error.js';
 import { clientOf, parseDurationFlag, SOCKET_FLAG } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { FullScreen } from '../../../cli/terminal/full-screen.js';
@@ -94,10 +94,7 @@ async function top(table: TopTableName | undefined, flags: TopFlags): Promise<nu
   const { state, problems } = first.overview;
   if (state !== 'active') {
     const { summary = `this node is ${state}`, remedy = "see 'shoal status'" } = problems[0] ?? {};
-    throw new CliError(
-      { code: 'CLI_REFUSED', status: 503, refusal: undefined },
-      `${summary}: ${remedy}`,
-    );
+    throw refusedWith(503, `${summary}: ${remedy}`);
   }
   const isTerminal = process.stdin.isTTY && process.stdout.isTTY && process.env['TERM'] !== 'dumb';
   if (isTerminal && !flags.once && !flags.json)

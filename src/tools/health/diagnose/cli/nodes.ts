@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import type * as z from 'zod';
 import { compareNames } from '../../../../base/compare-names.js';
 import type { AgentClient } from '../../../../cli/client/agent-client.js';
-import { CliError } from '../../../../cli/error.js';
+import { CliError, refusedWith } from '../../../../cli/error.js';
 import { findNode } from '../../../../cli/node-reference.js';
 
 export const STEP_MS_MAX = 30_000;
@@ -47,8 +47,8 @@ export async function perform<Answer>(
     await client.call('POST', `/shoal/v1/${at}diagnose/${step}`, body),
   );
   if (error === undefined) return data;
-  throw new CliError(
-    { code: 'CLI_REFUSED', status: 502, refusal: undefined },
+  throw refusedWith(
+    502,
     'the answer of the agent is malformed: use the same version of shoal on all nodes',
   );
 }
