@@ -2,6 +2,7 @@ export type { Logger } from '../base/logger.js';
 export { type ApiBackend, type ClassicCommands, requireManager } from './core/backend.js';
 export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';
+export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
 export { type Call, json, type Reply, type Route } from './io/call.js';
 export type {
@@ -50,7 +51,6 @@ export type {
   TaskLogRecord,
 } from './wire/records.js';
 export type { serviceJson } from './wire/service-json.js';
+export { readServiceSpec } from './wire/service-requests.js';
 export { API_VERSION } from './wire/system-json.js';
 export type { taskJson } from './wire/task-json.js';
-export { checkServiceSpec } from './core/service-spec.js';
-export { readServiceSpec } from './wire/service-requests.js';

@@ -53,6 +53,11 @@ export function specError(where: string, message: string): CliError {
   return new CliError({ code: 'CLI_SPEC', where }, where === '' ? message : `${where}: ${message}`);
 }
 
+/** A handler for `catch`, which turns an expected error into `undefined` and rethrows a bug. */
+export function ignoreCliError(error: unknown): undefined {
+  if (!(error instanceof CliError)) throw error;
+}
+
 /** Attributes a refusal of `work` to a key of a compose file. */
 export async function about<Result>(where: string, work: Promise<Result>): Promise<Result> {
   try {

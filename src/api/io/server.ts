@@ -21,7 +21,17 @@ import { json, type Route } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
 import { EventStreams } from './events.js';
 import { Gateway } from './gateway.js';
-import { answerRaw, HEAD_BYTES_MAX, internalError, readJson, send, toApiRefusal, HEADERS_TIMEOUT_MS, KEEP_ALIVE_TIMEOUT_MS, REQUEST_TIMEOUT_MS } from './http.js';
+import {
+  answerRaw,
+  HEAD_BYTES_MAX,
+  HEADERS_TIMEOUT_MS,
+  internalError,
+  KEEP_ALIVE_TIMEOUT_MS,
+  REQUEST_TIMEOUT_MS,
+  readJson,
+  send,
+  toApiRefusal,
+} from './http.js';
 import { LogStreams } from './logs.js';
 import { blobRoutes } from './routes/blobs.js';
 import { classicRoutes } from './routes/classic.js';

@@ -10,18 +10,15 @@ import type {
   ReloadResult,
 } from '../../api/index.js';
 import type { NodeEntry } from '../../control/index.js';
-import type { CertificateStatus } from '../../features/https/core/certificate-status.js';
 import type { CheckAnswer } from '../../features/policy/core/check.js';
 import type { SwarmFlows } from '../../features/policy/wire/flows.js';
 import type { EncryptionStatus } from '../../model/encryption.js';
-import type { MissingBlobs } from '../../model/images.js';
 import type { PathStatus } from '../../model/path-status.js';
 import type { RebalancePlan } from '../../model/rebalance.js';
-import type { SwarmVolumes } from '../../model/volumes.js';
 import type { FaultList, FaultNode, ListedFault, PartState } from '../../tools/faults/index.js';
-import type { Overview, ProblemList, RouteStatus } from '../../tools/health/problems/index.js';
+import type { Overview, ProblemList } from '../../tools/health/problems/index.js';
 
-/** The fields of a node's status that commands read. Releases 0.1 and 0.2 have them too. */
+/** The fields of a node's status that commands read. */
 export interface AgentStatus {
   readonly state: Overview['state'];
   readonly error?: string;
@@ -34,8 +31,8 @@ export interface AgentStatus {
   readonly serviceProblems?: Readonly<Record<string, string>>;
 }
 
-/** The keys are a method and a path below `/shoal/v1/`. */
-interface ShoalAnswers {
+/** The keys are a method and a path below `/shoal/v1/`. HTTPS, images and volumes add theirs with `declare module`. */
+export interface ShoalAnswers {
   'GET status': AgentStatus;
   'GET nodes': (NodeEntry & { readonly isSelf: boolean })[];
   'GET host': HostAnswer;
@@ -59,11 +56,6 @@ interface ShoalAnswers {
   [route: `GET tasks/${string}/ports`]: { readonly listening: number[] };
   [route: `POST services/${string}/run`]: { readonly iteration: number };
 
-  'GET https/routes': RouteStatus[];
-  'GET certificates': CertificateStatus[];
-  'POST certificates/rotate': { readonly names: readonly string[] };
-  'POST images/missing': MissingBlobs;
-  'GET volumes': SwarmVolumes;
   'GET policy/check': CheckAnswer;
   'GET swarm-flows': SwarmFlows;
   'POST swarm-flows': SwarmFlows;

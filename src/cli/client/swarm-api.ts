@@ -1,7 +1,7 @@
 import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import type { Overview, ProblemList } from '../../tools/health/problems/index.js';
-import { CliError } from '../error.js';
+import { ignoreCliError } from '../error.js';
 import { AgentClient, ignoreNotFound } from './agent-client.js';
 import type {
   BlobCollection,
@@ -171,8 +171,6 @@ export class SwarmApi {
 
   /** Best effort; the managers refuse to remove an object that a service uses. */
   async removeIfUnused(kind: BlobCollection | 'networks', id: string): Promise<void> {
-    await this.remove(kind, id).catch((error) => {
-      if (!(error instanceof CliError)) throw error;
-    });
+    await this.remove(kind, id).catch(ignoreCliError);
   }
 }

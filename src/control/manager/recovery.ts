@@ -1,9 +1,9 @@
-import { parseJson } from '../../base/json.js';
 import { createHash, randomBytes } from 'node:crypto';
 import * as z from 'zod';
 import { assert } from '../../base/assert.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { newId } from '../../base/io/ids.js';
+import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { NodeId } from '../../model/swarm-model.js';
@@ -121,7 +121,9 @@ export interface SnapshotFile {
 /** @throws SwarmError `SWARM_INVALID` if the file is no snapshot, incomplete or damaged. */
 export function parseSnapshotFile(bytes: Uint8Array): SnapshotFile {
   const end = bytes.subarray(0, HEAD_BYTES_MAX).indexOf(0x0a);
-  const head = headSchema.safeParse(parseJson(Buffer.from(bytes.subarray(0, Math.max(0, end))).toString())).data;
+  const head = headSchema.safeParse(
+    parseJson(Buffer.from(bytes.subarray(0, Math.max(0, end))).toString()),
+  ).data;
   if (head === undefined) throw invalid('not a snapshot file: create one with shoal snapshot save');
   const data = bytes.subarray(end + 1);
   if (data.length !== head.sizeBytes)
@@ -271,7 +273,6 @@ export async function recoverIdentity(
   assert(identity !== undefined, 'the new certificate is valid');
   return identity;
 }
-
 
 function invalid(message: string): SwarmError {
   return new SwarmError({ code: 'SWARM_INVALID' }, message);

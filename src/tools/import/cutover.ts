@@ -3,7 +3,7 @@ import { errorMessage } from '../../base/error.js';
 import type { AgentClient } from '../../cli/client/agent-client.js';
 import type { TaskJson } from '../../cli/client/docker-json.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
-import { CliError, specError } from '../../cli/error.js';
+import { CliError, ignoreCliError, specError } from '../../cli/error.js';
 import { poll, type WaitOptions, waitConverged } from '../../cli/stack/wait.js';
 import { readDataWait } from '../../model/task-reasons.js';
 import { changeService } from './change-service.js';
@@ -150,9 +150,7 @@ export class Cutover {
       await changeService(this.#docker, name, (spec) => released(spec, pending));
     };
     // After a timeout the last look is the answer.
-    await (this.#isReleased ? settle() : look()).catch((error) => {
-      if (!(error instanceof CliError)) throw error;
-    });
+    await (this.#isReleased ? settle() : look()).catch(ignoreCliError);
     return seen;
   }
 

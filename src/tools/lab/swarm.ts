@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import type { InfoJson, NodeJson } from '../../cli/client/docker-json.js';
-import { CliError } from '../../cli/error.js';
+import { CliError, ignoreCliError } from '../../cli/error.js';
 import { batchesOf, type LabNode } from './state.js';
 
 const CONTROL_PORT = 2377;
@@ -136,14 +136,8 @@ async function promote(
   });
 }
 
-/** State of each node as reported by a manager, by hostname. */
-export async function statesAtManager(manager: LabNode): Promise<ReadonlyMap<string, string>> {
-  const all = await nodesAt(manager);
-  return new Map([...all].map(([name, { state }]) => [name, state]));
-}
-
 /** Status of the nodes as reported by a manager, by hostname. */
-async function nodesAt(manager: LabNode): Promise<ReadonlyMap<string, NodeAtManager>> {
+export async function nodesAt(manager: LabNode): Promise<ReadonlyMap<string, NodeAtManager>> {
   const nodes = await new AgentClient(manager.socket, 5_000).get('/nodes');
   return new Map(
     [...byName(nodes)].map(([name, { Spec, Status, ManagerStatus }]) => [
@@ -161,14 +155,7 @@ async function nodesAt(manager: LabNode): Promise<ReadonlyMap<string, NodeAtMana
 export async function nodesAtManagers(
   nodes: readonly LabNode[],
 ): Promise<ReadonlyMap<string, NodeAtManager>> {
-  const answers = await Promise.all(
-    nodes.map((node) =>
-      nodesAt(node).catch((error: unknown) => {
-        if (error instanceof CliError) return undefined;
-        throw error;
-      }),
-    ),
-  );
+  const answers = await Promise.all(nodes.map((node) => nodesAt(node).catch(ignoreCliError)));
   const known = answers.filter((answer) => answer !== undefined);
   const withLeader = known.find((all) =>
     [...all.values()].some(({ manager }) => manager === 'leader'),

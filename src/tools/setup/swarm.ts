@@ -9,7 +9,7 @@ import {
   parseDestination,
   type SshDestination,
 } from '../../cli/client/ssh-words.js';
-import { CliError, EXIT_OK } from '../../cli/error.js';
+import { CliError, EXIT_OK, ignoreCliError } from '../../cli/error.js';
 import { readLabel } from '../../model/labels.js';
 import { doctor } from '../health/diagnose/cli/doctor.js';
 import { compareReleases } from './core/checks.js';
@@ -161,9 +161,7 @@ async function findManager(rollout: Rollout, worker: Host, hosts: readonly Host[
   const named = hosts.find(isOneOfThem);
   if (named !== undefined) return named;
   for (const host of addresses) {
-    const manager = await rollout
-      .connect({ ...worker.destination, host })
-      .catch((error) => (error instanceof CliError ? undefined : Promise.reject(error)));
+    const manager = await rollout.connect({ ...worker.destination, host }).catch(ignoreCliError);
     if (manager?.agent?.isManager) return manager;
   }
   throw unfinished(

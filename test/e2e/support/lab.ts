@@ -6,7 +6,7 @@ import { builtProgram } from '../../../src/base/io/package-root.js';
 import { AgentClient } from '../../../src/cli/client/agent-client.js';
 import type { PathStatus } from '../../../src/model/path-status.js';
 import { Lab, type LabUpOptions } from '../../../src/tools/lab/lab.js';
-import { statesAtManager } from '../../../src/tools/lab/swarm.js';
+import { nodesAt } from '../../../src/tools/lab/swarm.js';
 import { keepLabLogs } from '../../support/logs.js';
 import { Netns } from './netns.js';
 import { type Finished, hasTool, must, run, type Teardown, until } from './process.js';
@@ -293,10 +293,10 @@ export class TestLab {
   }
 
   /** Node states according to the manager: `ready`, `down`, … */
-  nodeStates(): Promise<ReadonlyMap<string, string>> {
+  async nodeStates(): Promise<ReadonlyMap<string, string>> {
     const [manager] = this.lab.nodes;
     if (manager === undefined) throw new Error('the lab has no nodes');
-    return statesAtManager(manager);
+    return new Map([...(await nodesAt(manager))].map(([name, { state }]) => [name, state]));
   }
 
   /** The gossip member of a node, as listed by another node. */

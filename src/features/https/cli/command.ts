@@ -9,7 +9,16 @@ import { formatTable, printJson } from '../../../cli/output.js';
 import { formatUtc } from '../../../model/cron.js';
 import type { CertificateStatus } from '../core/certificate-status.js';
 import { canonicalHost } from '../model/http-values.js';
+import type { RouteStatus } from '../wire/route-status.js';
 import { addRoutesCommand } from './routes.js';
+
+declare module '../../../cli/client/routes.js' {
+  interface ShoalAnswers {
+    'GET certificates': CertificateStatus[];
+    'POST certificates/rotate': { readonly names: readonly string[] };
+    'GET https/routes': RouteStatus[];
+  }
+}
 
 interface HttpsFlags {
   readonly json?: boolean;
@@ -21,7 +30,7 @@ const POLL_MS = 500;
 const SHORT_WAIT_MS = 10_000;
 const RENEWAL_MS_MAX = 120_000;
 
-const list = async (client: AgentClient) => await client.call('GET', '/shoal/v1/certificates');
+const list = (client: AgentClient) => client.call('GET', '/shoal/v1/certificates');
 
 function describeState(status: CertificateStatus, nowMs: number): string {
   const { isDue, notAfterMs, renewAtMs, failure, unreached, nextAttemptMs, limit } = status;

@@ -1,15 +1,12 @@
 import type { Command } from 'commander';
-import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
+import { type AgentClient, ignoreNotFound } from '../../../cli/client/agent-client.js';
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import type { RouteStatus } from '../wire/route-status.js';
 
 /** An agent before 0.5 has no routes. */
 export async function fetchRoutes(client: AgentClient): Promise<RouteStatus[]> {
-  const answer = client.call('GET', '/shoal/v1/https/routes');
-  return (await answer.catch((error) =>
-    isNotFound(error) ? [] : Promise.reject(error),
-  )) as RouteStatus[];
+  return (await client.call('GET', '/shoal/v1/https/routes').catch(ignoreNotFound)) ?? [];
 }
 
 export const urlOf = ({ scheme, host, path }: RouteStatus) =>

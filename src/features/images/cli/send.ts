@@ -7,8 +7,19 @@ import { errorMessage } from '../../../base/error.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError, refusedWith } from '../../../cli/error.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
-import { type CommittedImage, type ImageOutcome, UPLOAD_PATHS } from '../../../model/images.js';
+import {
+  type CommittedImage,
+  type ImageOutcome,
+  type MissingBlobs,
+  UPLOAD_PATHS,
+} from '../../../model/images.js';
 import { type BlobFile, FILE_CHUNK_BYTES, type SavedImage } from '../io/saved-image.js';
+
+declare module '../../../cli/client/routes.js' {
+  interface ShoalAnswers {
+    'POST images/missing': MissingBlobs;
+  }
+}
 
 const SILENCE_MS_MAX = 60_000;
 /** An upload is resumed after each of these pauses, which together outlast the restart of an agent. */

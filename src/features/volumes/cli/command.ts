@@ -12,6 +12,12 @@ import { type Choice, explainGap, listRows, refusal } from './inventory.js';
 import { moveVolumes } from './move.js';
 import { releasePins, removeVolumes, setPins } from './pins.js';
 
+declare module '../../../cli/client/routes.js' {
+  interface ShoalAnswers {
+    'GET volumes': SwarmVolumes;
+  }
+}
+
 type Action<Operands, Flags> = (
   client: AgentClient,
   all: SwarmVolumes,

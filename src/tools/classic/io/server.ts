@@ -7,7 +7,16 @@ import {
 } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { json } from '../../../api/io/call.js';
-import { answerRaw, HEAD_BYTES_MAX, internalError, readJson, send, toApiRefusal, HEADERS_TIMEOUT_MS, KEEP_ALIVE_TIMEOUT_MS } from '../../../api/io/http.js';
+import {
+  answerRaw,
+  HEAD_BYTES_MAX,
+  HEADERS_TIMEOUT_MS,
+  internalError,
+  KEEP_ALIVE_TIMEOUT_MS,
+  readJson,
+  send,
+  toApiRefusal,
+} from '../../../api/io/http.js';
 import { openTcp, type TcpListener } from '../../../api/io/tcp.js';
 import { splice } from '../../../api/io/upstream.js';
 import { badRequest } from '../../../api/wire/errors.js';

@@ -1,5 +1,5 @@
 import { isOnThisHost } from '../../../cli/client/address.js';
-import { AgentClient } from '../../../cli/client/agent-client.js';
+import { AgentClient, refusalStatus } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError } from '../../../cli/error.js';
 import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../../../model/fault-names.js';
@@ -58,14 +58,7 @@ export class GamedayService {
       EndpointSpec: { Ports: hasTasks ? [{ Protocol: 'tcp', TargetPort: TARGET_PORT }] : [] },
     };
     const id = await api.createService(spec).catch((error) => {
-      if (
-        !(
-          error instanceof CliError &&
-          error.detail.code === 'CLI_REFUSED' &&
-          error.detail.status === 409
-        )
-      )
-        throw error;
+      if (refusalStatus(error) !== 409) throw error;
       throw new CliError(
         error.detail,
         `another game day is running or still ending: wait, or run 'docker service rm ${GAMEDAY_SERVICE}'`,

@@ -3,7 +3,7 @@ import { AgentClient, ignoreNotFound, isNotFound } from '../../../cli/client/age
 import type { ServiceJson } from '../../../cli/client/docker-json.js';
 import type { AgentStatus } from '../../../cli/client/routes.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
-import { CliError } from '../../../cli/error.js';
+import { ignoreCliError } from '../../../cli/error.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
 import { isOlderPassingProblem } from '../../../model/older-texts.js';
 import {
@@ -111,10 +111,7 @@ async function readOlderNodes(client: AgentClient, status: AgentStatus): Promise
     if (raft === undefined || state !== 'ready') return { answer: 'not_asked' };
     const report = await nodeClient
       .call('GET', `/shoal/v1/nodes/${id}/status`)
-      .then(readOlderStatus, (error) => {
-        if (error instanceof CliError) return undefined;
-        throw error;
-      });
+      .then(readOlderStatus, ignoreCliError);
     return { answer: report ? 'older' : 'none', report };
   };
   const asked = await askNodes(current, ask, { self: status.node, skipsMetered: true });
