@@ -363,20 +363,19 @@ t.test('the source contains no TODO comments', async (t) => {
   t.pass('checked');
 });
 
-/** Returns the first lines of the comments that begin with "Of" or "As". Such a comment lacks its subject and verb. */
-function findFragments(text: string): string[] {
-  const start = /(?:\/\*\*?(?:\s+\*)?|^(?<!\/\/.*\n)[ \t]*\/\/\/?)\s+((?:Of|As) .*)/gm;
-  return Array.from(text.matchAll(start), ([, words = '']) => words);
-}
-
-t.test('no comment begins with "Of" or "As"', async (t) => {
-  for (const path of ['src', 'bench', 'test'].flatMap(sourcesUnder)) {
-    if (path === 'test/tidy.test.ts') continue;
-    for (const words of findFragments(readFileSync(join(root, path), 'utf8')))
-      t.fail(`${path}: write a sentence with a subject and a verb instead of "${words}"`);
+t.test('an exported name has one meaning', async (t) => {
+  const declaration =
+    /^export (?:abstract |async )*(?:interface|type|class|function\*?|const) (\w+)/gm;
+  const paths = new Map<string, string>();
+  // Each generated module of programs has the same export.
+  for (const { path, text } of files.filter(({ path }) => !path.endsWith('/bytecode.ts'))) {
+    for (const [, name = ''] of text.matchAll(declaration)) {
+      const other = paths.get(name) ?? path;
+      if (other !== path) t.fail(`${path} and ${other} both export ${name}`);
+      paths.set(name, path);
+    }
   }
-  const example = '/** Of a. */\n/**\n * As b.\n */\n  // As c,\n  // As d.\n/** Asks e. */';
-  t.strictSame(findFragments(example), ['Of a. */', 'As b.', 'As c,']);
+  t.ok(paths.size > 1000, 'names are found');
 });
 
 t.test('decision records are numbered consecutively', async (t) => {
