@@ -10,7 +10,7 @@ import {
   stopAcceptingReplies,
 } from '../dataplane/host/index.js';
 import { removeUnusedKernelPath } from '../dataplane/kernel/index.js';
-import type { NodeObstacle } from '../dataplane/services/index.js';
+import type { KernelObstacle } from '../dataplane/services/index.js';
 import { FloatingRows } from '../features/floating/io/floating-rows.js';
 import type { Dataplane } from './dataplane.js';
 import { Links } from './links.js';
@@ -261,7 +261,7 @@ export class NodeNetwork {
     if (this.dataplane.kernel !== undefined) await removeUnusedKernelPath();
   }
 
-  #findObstacle(): NodeObstacle | undefined {
+  #findObstacle(): KernelObstacle | undefined {
     const { settings, rows } = this.#options;
     if (settings.ingressDriver !== 'auto') return 'ingress_driver';
     if (this.dataplane.driver !== 'kernel') return 'kernel_path_off';

@@ -6,7 +6,7 @@ export {
   type ServicePolicy,
   type VipOutliers,
 } from './model.js';
-export type { NodeObstacle } from './policy.js';
+export type { KernelObstacle } from './policy.js';
 export { IngressTasks } from './ports/ingress-tasks.js';
 export type { NodePorts, PortProblem } from './ports/node-ports.js';
 export type { FlowItem, PortStats } from './ports/port-table.js';

@@ -1,7 +1,7 @@
 /** Describes VIPs and published ports to the kernel path. An address is four words, with IPv4 mapped into IPv6. */
 import type { Ticket } from './balance/backend-set.js';
 import type { Balancer } from './balance/balancer.js';
-import type { NodeObstacle } from './policy.js';
+import type { KernelObstacle } from './policy.js';
 
 export interface FrontendId {
   /** `vni` is 0 for a published port. */
@@ -74,7 +74,7 @@ export interface FlowOffload {
   /** Closes the published ports of an earlier process that are not among these. */
   retainPorts(ids: readonly FrontendId[]): void;
   /** Returns why the kernel path does not take the flows of this published port, if the reason lies in that path. */
-  findObstacle(id: FrontendId): NodeObstacle | undefined;
+  findObstacle(id: FrontendId): KernelObstacle | undefined;
   /** All clients on these links use the proxy, because the links are not Ethernet. */
   readonly proxiedLinks: readonly string[];
   /** Returns the TCP ports of tasks to which the host's firewall has lately dropped the proxy's connections. */

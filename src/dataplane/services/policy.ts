@@ -103,7 +103,7 @@ const NODE_OBSTACLES = {
 } as const;
 
 /** What keeps a port off the kernel path on one node, whatever its labels. */
-export type NodeObstacle = keyof typeof NODE_OBSTACLES;
+export type KernelObstacle = keyof typeof NODE_OBSTACLES;
 
 export type PathChoice =
   | { readonly path: 'kernel' }
@@ -114,7 +114,7 @@ export type PathChoice =
  */
 export function choosePath(
   { mode, clientAddress, access }: Pick<PublishedPort, 'mode' | 'clientAddress' | 'access'>,
-  obstacle?: NodeObstacle,
+  obstacle?: KernelObstacle,
 ): PathChoice {
   const proxy = (reason: string) => ({ path: 'proxy', reason }) as const;
   if (mode === 'host') return proxy('the port is published in host mode');

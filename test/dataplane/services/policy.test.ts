@@ -1,7 +1,7 @@
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import type { FlowOffload, FlowService } from '../../../src/dataplane/services/offload.js';
-import { connectTimeoutMs, type NodeObstacle } from '../../../src/dataplane/services/policy.js';
+import { connectTimeoutMs, type KernelObstacle } from '../../../src/dataplane/services/policy.js';
 import { NodePorts } from '../../../src/dataplane/services/ports/node-ports.js';
 import { PortTable } from '../../../src/dataplane/services/ports/port-table.js';
 import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.js';
@@ -9,7 +9,7 @@ import { derivePublishedPorts } from '../../../src/dataplane/services/ports/publ
 const OPEN = { key: 'tcp/80', serviceId: 's1', openAt: ['::'], omittedCount: 0 };
 const PORT = { protocol: 'tcp', publishedPort: 80, targetPort: 8080 };
 
-function publish(labels: Record<string, string>, obstacle?: NodeObstacle) {
+function publish(labels: Record<string, string>, obstacle?: KernelObstacle) {
   const given: FlowService[] = [];
   const offload: Partial<FlowOffload> = {
     set: (service) => given.push(service),
@@ -54,7 +54,7 @@ t.test('the path that is shown is the one that the kernel is given', async (t) =
 
 t.test('names what keeps a port off the kernel path on this node', async (t) => {
   const { ports } = publish({}, 'no_nftables');
-  const reason = (obstacle?: NodeObstacle) => ports.stats(obstacle).ports[0]?.pathReason;
+  const reason = (obstacle?: KernelObstacle) => ports.stats(obstacle).ports[0]?.pathReason;
   t.equal(reason(), 'the port is not open');
   ports.setState(OPEN);
   t.equal(reason(), 'this node has no nftables');

@@ -19,7 +19,7 @@ import {
   type FrontendId,
   numberOfAddress,
 } from '../offload.js';
-import { choosePath, type NodeObstacle } from '../policy.js';
+import { choosePath, type KernelObstacle } from '../policy.js';
 import { addressWords } from './client-address.js';
 import type { TasksChange } from './ingress-tasks.js';
 import type { ListenerChanges, PortTable } from './port-table.js';
@@ -161,7 +161,7 @@ export class NodePorts {
   /**
    * Returns each port's path, and its counters on the kernel path. @param obstacle Applies to all ports of this node.
    */
-  stats(obstacle?: NodeObstacle) {
+  stats(obstacle?: KernelObstacle) {
     const { offload } = this;
     offload?.deliverEvents();
     const ports = this.#table.stats('kernel').map((counters) => {

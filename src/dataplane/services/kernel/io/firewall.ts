@@ -4,7 +4,7 @@ import { type HostState, hasNftables, itemName } from '../../../host/index.js';
 import { queryNftSet } from '../../../io/index.js';
 import { FIREWALL_FILTER, PORTS_TABLE } from '../../../kernel/io/devices.js';
 import type { Programs } from '../../../kernel/io/programs.js';
-import type { NodeObstacle } from '../../policy.js';
+import type { KernelObstacle } from '../../policy.js';
 import { FAMILIES, type FirewallFamily, firewallRules } from '../core/firewall-rules.js';
 
 /** A SYN that has not left this long after its output hook began was dropped. */
@@ -83,7 +83,7 @@ export class PortsFirewall {
   }
 
   /** @param port Protocol and port, combined as in `readPorts`. */
-  findObstacle(port: number, nowMs: number): NodeObstacle | undefined {
+  findObstacle(port: number, nowMs: number): KernelObstacle | undefined {
     if (this.#state === 'no_nftables') return 'no_nftables';
     if (this.#state === 'failed' && queryNftSet('ip', PORTS_TABLE, 'refused') === undefined)
       return 'no_table';

@@ -8,7 +8,7 @@ import { decode, encode, type Fields, indexKey, MAPS } from '../../../kernel/wir
 import type { TablesUpdate } from '../../../overlay/index.js';
 import { formatAddress } from '../../../wire/address.js';
 import type { FlowOffload, FlowService, FrontendId, KernelFlow } from '../../offload.js';
-import { GONE_GRACE_MS, type NodeObstacle } from '../../policy.js';
+import { GONE_GRACE_MS, type KernelObstacle } from '../../policy.js';
 import { FlowAccounting } from '../core/flow-accounting.js';
 import { FlowSender } from '../core/flow-sender.js';
 import { FlowStore } from '../core/flow-store.js';
@@ -139,7 +139,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     this.#change(id, () => this.#parts.tables.remove(id));
   }
 
-  findObstacle(id: FrontendId): NodeObstacle | undefined {
+  findObstacle(id: FrontendId): KernelObstacle | undefined {
     const { addresses, published } = this.#parts.tables.get(id)?.service ?? {};
     if (addresses?.length === 0) return 'maps_full';
     if (addresses?.every((one) => this.#externalDevices.isProxied(one))) return 'no_ethernet';
