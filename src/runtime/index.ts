@@ -14,33 +14,7 @@ export type {
 export { RuntimeError, type RuntimeErrorDetail, rejected } from './core/runtime-error.js';
 export { type ChecksReady, TaskChecks } from './core/task-checks.js';
 export type { DataCheck, EndpointState, PublishedTask } from './core/task-input.js';
-export type {
-  EngineSocket,
-  ImageDistribution,
-  ImageOrder,
-  ImagePeers,
-  RegistryConfig,
-} from './engine/index.js';
-export {
-  EngineError,
-  EngineImages,
-  EngineRuntime,
-  type EngineRuntimeConfig,
-  imageParts,
-  OWNER_LABEL,
-  requestedOfSandbox,
-  SHORT_ID_CHARS,
-  type ShownAttachment,
-  shownInList,
-  shownInspect,
-  splitCreate,
-  type UserContainer,
-  UserContainers,
-  type UserPort,
-  userNameServers,
-  userPorts,
-  userSysctls,
-} from './engine/index.js';
+export * from './engine/index.js';
 export { type HostRuntimeOptions, openHostRuntime } from './host/index.js';
 export { gracePeriodMs, stopForShutdown } from './io/shutdown.js';
 export { type TaskNetworks, TaskWorker, WORKER_CONFIG } from './io/worker.js';

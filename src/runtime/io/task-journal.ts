@@ -103,14 +103,7 @@ export class TaskJournal {
     const tasks = Object.fromEntries(
       [...this.#statuses].map(([id, { state, atMs, message, error, container, ports }]) => [
         id,
-        {
-          state,
-          atMs,
-          message,
-          ...(error !== undefined && { error }),
-          ...(container && { container }),
-          ...(ports && { ports }),
-        },
+        { state, atMs, message, error, container, ports },
       ]),
     );
     const text = `${JSON.stringify({ schema: 1, tasks })}\n`;

@@ -82,15 +82,9 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     ...(isMetered(node.description.engineLabels) && { isMetered: true }),
     ...(levelOf(node.description) >= DATA_PROCESS_LEVEL && { hasDataProcess: true }),
   };
-  const kept = before !== undefined && isSameEntry(before, entry) ? before : entry;
+  const kept = before !== undefined && same(before, entry) ? before : entry;
   entries.set(node, kept);
   return kept;
-}
-
-function isSameEntry(a: NodeEntry, b: NodeEntry): boolean {
-  return (Object.keys({ ...a, ...b }) as (keyof NodeEntry)[]).every(
-    (field) => a[field] === b[field],
-  );
 }
 
 const serviceEntries = new WeakMap<ServiceObject, ServiceEntry>();
@@ -275,6 +269,11 @@ function same(a: unknown, b: unknown): boolean {
 /** JSON characters of the rows in one part. Fits a frame at three bytes per character. */
 export const PART_CHARS_MAX = 1 << 20;
 
+const putAll = <Row>(table: ReadonlyMap<unknown, Row>) => ({
+  put: [...table.values()],
+  remove: [],
+});
+
 /** All assignments as a change from an empty state. */
 export function fullChange(assignments: AssignmentTables): AssignmentsChange {
   const { era, version, cluster, gossipKeys, networks, nodes, services } = assignments;
@@ -283,29 +282,25 @@ export function fullChange(assignments: AssignmentTables): AssignmentsChange {
     version,
     cluster,
     gossipKeys,
-    networks: { put: [...networks.values()], remove: [] },
-    nodes: { put: [...nodes.values()], remove: [] },
-    services: { put: [...services.values()], remove: [] },
+    networks: putAll(networks),
+    nodes: putAll(nodes),
+    services: putAll(services),
     ...fullOwnChange(assignments),
   };
 }
 
 export function fullOwnChange(own: OwnAssignments): OwnChange {
-  const { attachments, tasks, secrets, configs } = own;
   return {
-    attachments: { put: [...attachments.values()], remove: [] },
-    tasks: { put: [...tasks.values()], remove: [] },
-    secrets: { put: [...secrets.values()], remove: [] },
-    configs: { put: [...configs.values()], remove: [] },
+    attachments: putAll(own.attachments),
+    tasks: putAll(own.tasks),
+    secrets: putAll(own.secrets),
+    configs: putAll(own.configs),
     ...allCertificates(own),
   };
 }
 
-function allCertificates({ certificates }: OwnAssignments): OwnChange {
-  return certificates.size === 0
-    ? {}
-    : { certificates: { put: [...certificates.values()], remove: [] } };
-}
+const allCertificates = ({ certificates }: OwnAssignments): OwnChange =>
+  certificates.size === 0 ? {} : { certificates: putAll(certificates) };
 
 export interface AssignmentsSince {
   readonly version: number;

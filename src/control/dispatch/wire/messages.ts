@@ -271,6 +271,9 @@ const nodeEntrySchema: z.ZodType<NodeEntry> = z.object({
   hasDataProcess: z.boolean().exactOptional(),
 });
 
+const tableSchema = <Row, Id>(row: z.ZodType<Row>, id: z.ZodType<Id>) =>
+  z.object({ put: z.array(row), remove: z.array(id) }).exactOptional();
+
 const changeSchema: z.ZodType<AssignmentsChange> = z.object({
   era: versionSchema.default(0),
   version: versionSchema,
@@ -295,28 +298,14 @@ const changeSchema: z.ZodType<AssignmentsChange> = z.object({
   gossipKeys: z
     .array(z.object({ id: z.int().min(0).max(255), secret: z.base64().length(44) }))
     .exactOptional(),
-  networks: z
-    .object({ put: z.array(networkSchema), remove: z.array(networkIdSchema) })
-    .exactOptional(),
-  nodes: z.object({ put: z.array(nodeEntrySchema), remove: z.array(nodeIdSchema) }).exactOptional(),
-  services: z
-    .object({ put: z.array(serviceEntrySchema), remove: z.array(serviceIdSchema) })
-    .exactOptional(),
-  attachments: z
-    .object({ put: z.array(attachmentSchema), remove: z.array(attachmentIdSchema) })
-    .exactOptional(),
-  tasks: z
-    .object({ put: z.array(assignedTaskSchema), remove: z.array(taskIdSchema) })
-    .exactOptional(),
-  secrets: z
-    .object({ put: z.array(assignedSecretSchema), remove: z.array(secretIdSchema) })
-    .exactOptional(),
-  configs: z
-    .object({ put: z.array(assignedConfigSchema), remove: z.array(configIdSchema) })
-    .exactOptional(),
-  certificates: z
-    .object({ put: z.array(assignedCertificateSchema), remove: z.array(z.string()) })
-    .exactOptional(),
+  networks: tableSchema(networkSchema, networkIdSchema),
+  nodes: tableSchema(nodeEntrySchema, nodeIdSchema),
+  services: tableSchema(serviceEntrySchema, serviceIdSchema),
+  attachments: tableSchema(attachmentSchema, attachmentIdSchema),
+  tasks: tableSchema(assignedTaskSchema, taskIdSchema),
+  secrets: tableSchema(assignedSecretSchema, secretIdSchema),
+  configs: tableSchema(assignedConfigSchema, configIdSchema),
+  certificates: tableSchema(assignedCertificateSchema, z.string()),
 });
 
 const heartbeatFields = {

@@ -30,6 +30,15 @@ export class EngineError extends Error {
   }
 }
 
+/** Returns a handler for `catch` that turns these statuses, which leave nothing to do, into `undefined`. */
+export const ignoreStatuses =
+  (...statuses: readonly number[]) =>
+  (error: unknown): undefined => {
+    if (!(error instanceof EngineError && statuses.includes(error.status))) throw error;
+  };
+
+export const ignoreMissing = ignoreStatuses(404);
+
 /** Path of the engine's socket, or a function that returns it once an engine has been found. */
 export type EngineSocket = string | (() => string | undefined);
 

@@ -1,7 +1,7 @@
 import * as z from 'zod';
 import { parseJson } from '../../../base/json.js';
 import { digestSchema, isLocalTag, localTagOf } from '../../../model/images.js';
-import { EngineClient, EngineError, type EngineSocket } from './engine-client.js';
+import { EngineClient, EngineError, type EngineSocket, ignoreMissing } from './engine-client.js';
 
 /** The classic store copies all layers before it answers a save, and unpacks them before it answers a load. */
 const ARCHIVE_MS_MAX = 3_600_000;
@@ -158,17 +158,10 @@ export class EngineImages {
   }
 
   async #inspect(name: string): Promise<LocalImage | undefined> {
-    try {
-      const path = `/images/${encodeURI(name)}/json`;
-      const { Id: id, Os, Architecture, RootFS } = await this.#client.call(imageJson, { path });
-      return {
-        id,
-        platform: Os ? `${Os}/${Architecture}` : undefined,
-        layers: RootFS?.Layers ?? [],
-      };
-    } catch (error) {
-      if (error instanceof EngineError && error.status === 404) return undefined;
-      throw error;
-    }
+    const path = `/images/${encodeURI(name)}/json`;
+    const image = await this.#client.call(imageJson, { path }).catch(ignoreMissing);
+    if (image === undefined) return undefined;
+    const { Id: id, Os, Architecture, RootFS } = image;
+    return { id, platform: Os ? `${Os}/${Architecture}` : undefined, layers: RootFS?.Layers ?? [] };
   }
 }

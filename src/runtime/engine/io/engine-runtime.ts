@@ -43,7 +43,15 @@ import {
   taskOf,
 } from '../wire/inspect-json.js';
 import { SHORT_ID_CHARS } from '../wire/user-container.js';
-import { EngineClient, EngineError, type EngineSocket, WORK_MS_MAX } from './engine-client.js';
+import {
+  type EngineCall,
+  EngineClient,
+  EngineError,
+  type EngineSocket,
+  ignoreMissing,
+  ignoreStatuses,
+  WORK_MS_MAX,
+} from './engine-client.js';
 import { EngineEvents } from './engine-events.js';
 import { readLog } from './engine-log.js';
 import { type ImagePeers, Images, SANDBOX_IMAGE } from './images.js';
@@ -416,7 +424,7 @@ export class EngineRuntime implements Runtime {
       await this.#client.act({ method: 'POST', path: `/containers/${containerId}/kill`, query });
     } catch (error) {
       // The container has exited (409, from some engines 500) or been removed (404).
-      if (!(error instanceof EngineError && [404, 409, 500].includes(error.status))) throw error;
+      ignoreStatuses(404, 409, 500)(error);
       const state = await this.#inspect(containerId).catch(ignoreMissing);
       if (state?.State.Running === true) throw error;
     }
@@ -426,16 +434,12 @@ export class EngineRuntime implements Runtime {
     const limit = new AbortController();
     const timer = setTimeout(() => limit.abort(), withinMs);
     try {
-      await this.#client.call(waited, {
-        method: 'POST',
-        path: `/containers/${containerId}/wait`,
-        query: { condition: 'not-running' },
+      await this.#wait(containerId, 'not-running', {
         msMax: withinMs + KILL_MS_MAX,
         signal: limit.signal,
       });
       return true;
     } catch (error) {
-      if (error instanceof EngineError && error.status === 404) return true;
       if (limit.signal.aborted) return false;
       throw error;
     } finally {
@@ -452,19 +456,20 @@ export class EngineRuntime implements Runtime {
         msMax: WORK_MS_MAX,
       });
     } catch (error) {
-      if (!(error instanceof EngineError) || ![404, 409].includes(error.status)) throw error;
-      // 409: another removal is in progress.
-      if (error.status === 409) await this.#untilRemoved(containerId);
+      if (!(error instanceof EngineError && error.status === 409)) return ignoreMissing(error);
+      // Another removal is in progress.
+      await this.#wait(containerId, 'removed');
     }
   }
 
-  async #untilRemoved(containerId: string): Promise<void> {
+  async #wait(
+    containerId: string,
+    condition: string,
+    limits?: Pick<EngineCall, 'msMax' | 'signal'>,
+  ) {
+    const path = `/containers/${containerId}/wait`;
     await this.#client
-      .call(waited, {
-        method: 'POST',
-        path: `/containers/${containerId}/wait`,
-        query: { condition: 'removed' },
-      })
+      .call(waited, { method: 'POST', path, query: { condition }, ...limits })
       .catch(ignoreMissing);
   }
 
@@ -571,12 +576,6 @@ export class EngineRuntime implements Runtime {
 }
 
 const sandboxName = (id: TaskId) => `shoal-sandbox.${id}`;
-
-/** Turns the error for a missing container into `undefined`. */
-function ignoreMissing(error: unknown): undefined {
-  if (error instanceof EngineError && error.status === 404) return undefined;
-  throw error;
-}
 
 function failedStart(error: unknown, inspected: Inspected | undefined): Error {
   if (!(error instanceof EngineError)) return error as Error;

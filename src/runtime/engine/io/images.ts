@@ -1,12 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
 import { type Logger, silentLogger } from '../../../base/logger.js';
 import { encodeTar } from '../../../base/tar.js';
 import { BUILT_HOST, localTagOf } from '../../../model/images.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { type PauseArchitecture, pauseProgram } from '../wire/pause-image.js';
-import { type EngineClient, EngineError } from './engine-client.js';
+import { type EngineClient, EngineError, ignoreMissing } from './engine-client.js';
 import { PULL_MS_MAX, Pull } from './pull.js';
 
 /** The tag is the version of the program in the image. */
@@ -50,8 +49,6 @@ interface ImageOptions {
   readonly prefersLocalImages?: boolean;
   readonly imagePeers?: ImagePeers | undefined;
 }
-
-const anything = z.unknown();
 
 /**
  * Makes sure that the engine has a task's image. Tasks of one revision share a pull, and a task that has a local image
@@ -182,13 +179,8 @@ export class Images {
   }
 
   async #has(image: string, signal: AbortSignal): Promise<boolean> {
-    try {
-      await this.#client.call(anything, { path: `/images/${encodeURI(image)}/json`, signal });
-      return true;
-    } catch (error) {
-      if (error instanceof EngineError && error.status === 404) return false;
-      throw error;
-    }
+    const path = `/images/${encodeURI(image)}/json`;
+    return (await this.#client.act({ path, signal }).catch(ignoreMissing)) !== undefined;
   }
 
   /** Tasks of another revision do not share a pull: the tag may have moved since it began. */

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { inspectJson } from '../wire/inspect-json.js';
-import { type EngineClient, EngineError, WORK_MS_MAX } from './engine-client.js';
+import { type EngineClient, EngineError, ignoreMissing, WORK_MS_MAX } from './engine-client.js';
 
 /** Time for the process of a new container to execute its program. */
 const EXEC_POLLS_MAX = 20;
@@ -50,10 +50,7 @@ export async function findSandbox(
 ): Promise<Sandbox | undefined> {
   const inspected = await client
     .call(inspectJson, { path: `/containers/${ref}/json` })
-    .catch((error) => {
-      if (error instanceof EngineError && error.status === 404) return undefined;
-      throw error;
-    });
+    .catch(ignoreMissing);
   const pid = inspected?.State.Pid ?? 0;
   if (pid === 0) return undefined;
   const hostname = [inspected?.Config.Hostname, inspected?.Config.Domainname]

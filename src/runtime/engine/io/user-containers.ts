@@ -15,7 +15,14 @@ import {
   withFiles,
   withoutFilesOf,
 } from '../wire/user-container.js';
-import { EngineClient, EngineError, type EngineSocket, WORK_MS_MAX } from './engine-client.js';
+import {
+  type EngineCall,
+  EngineClient,
+  type EngineSocket,
+  ignoreMissing,
+  ignoreStatuses,
+  WORK_MS_MAX,
+} from './engine-client.js';
 import { type EngineEvent, EngineEvents } from './engine-events.js';
 import { Images, SANDBOX_IMAGE } from './images.js';
 import { NameFiles } from './name-files.js';
@@ -102,29 +109,25 @@ export class UserContainers {
 
   /** @param ref Id or name. */
   async find(ref: string): Promise<UserContainer | undefined> {
-    try {
-      const path = `/containers/${encodeURIComponent(ref)}/json`;
-      const found = await this.#client.call(userInspect, { path });
-      return {
-        id: found.Id,
-        name: found.Name.replace(/^\//, ''),
-        isAlive: found.State.Running || found.State.Status === 'restarting',
-        pid: found.State.Pid,
-        networkMode: found.HostConfig.NetworkMode,
-        sysctls: found.HostConfig.Sysctls ?? {},
-        autoRemove: found.HostConfig.AutoRemove,
-        awaitsSandbox:
-          (found.HostConfig.RestartPolicy?.Name || 'no') !== 'no' &&
-          found.State.Error.includes('cannot join network'),
-        resolvConfPath: found.Mounts?.some((one) => one.Destination === '/etc/resolv.conf')
-          ? ''
-          : found.ResolvConfPath,
-        labels: found.Config.Labels,
-      };
-    } catch (error) {
-      if (error instanceof EngineError && error.status === 404) return undefined;
-      throw error;
-    }
+    const path = `/containers/${encodeURIComponent(ref)}/json`;
+    const found = await this.#client.call(userInspect, { path }).catch(ignoreMissing);
+    if (found === undefined) return undefined;
+    return {
+      id: found.Id,
+      name: found.Name.replace(/^\//, ''),
+      isAlive: found.State.Running || found.State.Status === 'restarting',
+      pid: found.State.Pid,
+      networkMode: found.HostConfig.NetworkMode,
+      sysctls: found.HostConfig.Sysctls ?? {},
+      autoRemove: found.HostConfig.AutoRemove,
+      awaitsSandbox:
+        (found.HostConfig.RestartPolicy?.Name || 'no') !== 'no' &&
+        found.State.Error.includes('cannot join network'),
+      resolvConfPath: found.Mounts?.some((one) => one.Destination === '/etc/resolv.conf')
+        ? ''
+        : found.ResolvConfPath,
+      labels: found.Config.Labels,
+    };
   }
 
   isPodman(): Promise<boolean> {
@@ -286,14 +289,7 @@ export class UserContainers {
   }
 
   /** @param ignored Statuses of requests that have nothing left to do. */
-  async #quietly(
-    call: Parameters<EngineClient['act']>[0],
-    ignored: readonly number[],
-  ): Promise<void> {
-    try {
-      await this.#client.act({ ...call, msMax: WORK_MS_MAX });
-    } catch (error) {
-      if (!(error instanceof EngineError && ignored.includes(error.status))) throw error;
-    }
+  async #quietly(call: EngineCall, ignored: readonly number[]): Promise<void> {
+    await this.#client.act({ ...call, msMax: WORK_MS_MAX }).catch(ignoreStatuses(...ignored));
   }
 }

@@ -5,7 +5,6 @@ import {
   mkdirSync,
   openSync,
   readdirSync,
-  readFileSync,
   readSync,
   renameSync,
   rmSync,
@@ -15,7 +14,9 @@ import {
 import { Socket } from 'node:net';
 import { join } from 'node:path';
 import { errorCode } from '../../../base/error.js';
+import { parseJson } from '../../../base/json.js';
 import type { TaskRecord } from '../core/task-record.js';
+import { readHostFile } from './host-facts.js';
 import type { ProcessId } from './process.js';
 
 export interface Start {
@@ -85,14 +86,6 @@ export class TaskFolder {
     if (names.includes(log)) renameSync(this.file(log), this.file('log.1'));
   }
 
-  #read(name: string): string | undefined {
-    try {
-      return readFileSync(this.file(name), 'utf8');
-    } catch {
-      return undefined;
-    }
-  }
-
   /** Returns `undefined` if the agent or the host crashed during the preparation. */
   record(): TaskRecord | undefined {
     return this.readJson(RECORD_FILE);
@@ -103,11 +96,7 @@ export class TaskFolder {
   }
 
   readJson<T>(name: string): T | undefined {
-    try {
-      return JSON.parse(this.#read(name) ?? '') as T;
-    } catch {
-      return undefined;
-    }
+    return parseJson(readHostFile(this.file(name))) as T | undefined;
   }
 
   /** Atomic but not flushed to the disk: if the host goes down, the task is lost anyway. */
@@ -118,12 +107,12 @@ export class TaskFolder {
   }
 
   supervisor(): ProcessId | undefined {
-    const match = /^(\d+) (\d+)\n/.exec(this.#read('prepared') ?? '');
+    const match = /^(\d+) (\d+)\n/.exec(readHostFile(this.file('prepared')));
     return match === null ? undefined : { pid: Number(match[1]), startTime: match[2] ?? '' };
   }
 
   start(): Start | undefined {
-    const match = /^(\d+) (\d+) (\d+) (\d+)\n/.exec(this.#read('started') ?? '');
+    const match = /^(\d+) (\d+) (\d+) (\d+)\n/.exec(readHostFile(this.file('started')));
     if (match === null) return undefined;
     const [, run, pid, startTime = '', atNs = ''] = match;
     return {
@@ -134,7 +123,7 @@ export class TaskFolder {
   }
 
   exit(): Exit | undefined {
-    const match = /^(\d+) (\d+) (\d+) \d+\n(.*)\n/.exec(this.#read('exited') ?? '');
+    const match = /^(\d+) (\d+) (\d+) \d+\n(.*)\n/.exec(readHostFile(this.file('exited')));
     if (match === null) return undefined;
     const [, run, code, kills, error = ''] = match;
     return {
