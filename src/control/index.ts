@@ -4,16 +4,13 @@
  */
 
 export type { Logger } from '../base/logger.js';
-export { ControlError, type ControlErrorDetail } from './core/control-error.js';
-export type { ClusterFacts, MembershipState, NodeEntry, SessionEnd } from './dispatch/index.js';
+export { ControlError } from './core/control-error.js';
+export type { ClusterFacts, MembershipState, NodeEntry } from './dispatch/index.js';
 export { findOtherAgent, savedDataPathPort, savedTasks } from './dispatch/index.js';
 export {
-  type ApiCertificate,
-  type ApiCertificateRequest,
   identityPath,
   JoinAttempt,
   type Joined,
-  type JoinOptions,
   loadIdentity,
   type NodeIdentity,
   publicKeyOfPeer,
@@ -43,12 +40,7 @@ export {
   openManager,
 } from './manager/manager-open.js';
 export { ManagerSearch } from './manager/manager-search.js';
-export {
-  type Assignments,
-  ManagerSession,
-  type ManagerSessionConfig,
-  type TaskBlob,
-} from './manager/manager-session.js';
+export { type Assignments, ManagerSession } from './manager/manager-session.js';
 export {
   describeSnapshot,
   forceNewGroup,
@@ -64,11 +56,6 @@ export { KeyStore, RaftStorageError } from './raft/index.js';
 export type { StoreChange } from './store/index.js';
 export { blocksOfNode, subnetConflict } from './store/index.js';
 export type { AssignedCertificate } from './wire/certificate-model.js';
-export type {
-  ControlAddress,
-  KeyedAttachment,
-  NodeRegistration,
-  NodeSelfDescription,
-} from './wire/model.js';
+export type { ControlAddress, NodeRegistration } from './wire/model.js';
 export { CLIENT_NAME } from './wire/protocol.js';
 export type { AssignedTask, TaskReport } from './wire/task-model.js';

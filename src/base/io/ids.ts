@@ -1,4 +1,5 @@
-import { randomBytes } from 'node:crypto';
+import { randomBytes, randomInt } from 'node:crypto';
+import { Prng } from '../prng.js';
 
 const ID_CHARS = 25;
 
@@ -8,3 +9,5 @@ export function newId<Id extends string>(): Id {
   for (const byte of randomBytes(16)) value = (value << 8n) | BigInt(byte);
   return value.toString(36).padStart(ID_CHARS, '0') as Id;
 }
+
+export const newPrng = (): Prng => new Prng(randomInt(2 ** 47));

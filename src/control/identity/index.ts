@@ -14,7 +14,6 @@ export {
   finishRotation,
   graceRoots,
   issuingRoot,
-  type RotationProgress,
   rotationDelayMs,
   trustBundle,
 } from './core/ca-state.js';
@@ -31,33 +30,18 @@ export {
   issueNodeCertificate,
   issuerFacts,
   newJoinToken,
-  type PublicTrust,
   publicTrust,
 } from './io/authority.js';
-export {
-  JoinAttempt,
-  type Joined,
-  type JoinOptions,
-  type RenewOptions,
-  renewIdentity,
-} from './io/ca-client.js';
-export {
-  type CaMember,
-  type CaRefusal,
-  CaServer,
-  type CaServerBackend,
-  type CaServerStats,
-} from './io/ca-service.js';
+export { JoinAttempt, type Joined, renewIdentity } from './io/ca-client.js';
+export { CaServer, type CaServerBackend, type CaServerStats } from './io/ca-service.js';
 export {
   adoptTrust,
   IDENTITY_FOLDER,
   type IdentityLoadOptions,
   identityPath,
-  type LockedIdentity,
   loadIdentity,
   makeIdentity,
   type NodeIdentity,
-  type RenewalFacts,
   removeIdentity,
   renewalAtMs,
   renewalReason,
@@ -68,24 +52,11 @@ export {
 } from './io/identity.js';
 export {
   authorizePeer,
-  type PeerAuthorization,
   PeerAuthorizer,
-  type PeerAuthorizerConfig,
-  type PeerRefusal,
   type PeerRule,
   type PeerStats,
   showsNewRoot,
 } from './io/peer-authorizer.js';
-export {
-  type RotationRequest,
-  refuseExternalCas,
-  rotationProgress,
-  startRotation,
-} from './io/rotation.js';
+export { refuseExternalCas, rotationProgress, startRotation } from './io/rotation.js';
 export { createSigningRequest } from './io/x509.js';
-export {
-  type CaState,
-  parseCaState,
-  type RetiredRoot,
-  type RootRotation,
-} from './wire/ca-state.js';
+export { type CaState, parseCaState } from './wire/ca-state.js';

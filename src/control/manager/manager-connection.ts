@@ -1,6 +1,7 @@
 import type { TLSSocket } from 'node:tls';
 import type { NodeId } from '../../model/swarm-model.js';
 import { readPeerCertificate } from '../identity/index.js';
+import { discardStream } from '../transport/channel.js';
 import { connectTls } from '../transport/connect.js';
 import type { ControlAddress } from '../wire/model.js';
 
@@ -34,7 +35,6 @@ export async function connectManager(options: ManagerConnectionOptions): Promise
   });
   if (nodeId === undefined || readPeerCertificate(socket, credentials.caPem)?.nodeId === nodeId)
     return socket;
-  socket.on('error', () => {});
-  socket.destroy();
+  discardStream(socket);
   throw new Error(`the node at ${remote.address} is not manager ${nodeId}`);
 }

@@ -36,6 +36,7 @@ import {
   ONLY_ROW,
   type Transaction,
 } from '../store/index.js';
+import { discardStream } from '../transport/channel.js';
 import { Listener } from '../transport/listener.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
 import type { ControlAddress } from '../wire/model.js';
@@ -249,7 +250,7 @@ export class ManagerGroup {
     const { keyPem, certPem, caPem } = parts.identity;
     let group: ManagerGroup | undefined;
     const accept: SocketHandler = (socket, remoteAddress) => {
-      if (group === undefined) close(socket);
+      if (group === undefined) discardStream(socket);
       else group.#accept(socket, remoteAddress);
     };
     const listener = await Listener.open({
@@ -557,12 +558,12 @@ export class ManagerGroup {
     const { alpnProtocol } = socket;
     if (alpnProtocol === ALPN_CA || alpnProtocol === ALPN_DISPATCH) {
       const handler = alpnProtocol === ALPN_CA ? this.#services?.onCa : this.#services?.onDispatch;
-      if (handler === undefined) close(socket);
+      if (handler === undefined) discardStream(socket);
       else handler(socket, remoteAddress);
       return;
     }
     const peer = this.managerAuthorizer.authorize(socket, remoteAddress, 'manager');
-    if (peer === undefined) close(socket);
+    if (peer === undefined) discardStream(socket);
     else if (alpnProtocol === ALPN_FORWARD) this.#server.accept(socket, peer.nodeId);
     else {
       const member = this.replica.status.members.find(
@@ -591,11 +592,6 @@ export class ManagerGroup {
       throw error;
     }
   }
-}
-
-function close(socket: TLSSocket): void {
-  socket.on('error', () => {});
-  socket.destroy();
 }
 
 function unknownCommand(): SwarmError {

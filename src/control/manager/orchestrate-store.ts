@@ -1,4 +1,3 @@
-import { unreachable } from '../../base/assert.js';
 import type { ServicePins } from '../../model/pins.js';
 import type { ServiceObject, TaskObject } from '../../model/service-model.js';
 import type { Labels, NodeId, NodeObject, ServiceId, TaskId } from '../../model/swarm-model.js';
@@ -104,20 +103,10 @@ export function commandOf(command: OrchestrateCommand): CommandBody {
       return { kind: 'task_status', reports: [{ taskId: id, status }] };
     }
     case 'task_assign': {
-      const { assignedResources, ...rest } = command;
+      const { assignedResources = [], ...rest } = command;
       return assignedResources.length > 0 ? { ...rest, assignedResources } : rest;
     }
-    case 'task_create':
-    case 'task_desired':
-    case 'task_remove':
-    case 'service_status':
-    case 'service_rollback':
-    case 'service_purge':
-    case 'job_due':
-    case 'job_rewind':
-    case 'job_end':
-      return command;
     default:
-      return unreachable(command);
+      return command;
   }
 }

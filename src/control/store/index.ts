@@ -1,14 +1,7 @@
 /** Replicated store of the cluster's objects: a deterministic state machine over the raft log. */
 
 export { addressShortage, countAddresses, isTaskTableFull } from './core/capacity.js';
-export type {
-  ClusterTrust,
-  Command,
-  CommandBody,
-  CommandKind,
-  NodeObservation,
-  Transaction,
-} from './core/command.js';
+export type { Command, CommandBody, Transaction } from './core/command.js';
 export { decide, isCommand } from './core/decide.js';
 export { checkClusterSpec } from './core/decide-cluster.js';
 export {
@@ -22,28 +15,19 @@ export { isKeyStepDue } from './core/decide-keys.js';
 export { findStoredNetwork } from './core/decide-network.js';
 export { isNewStatus } from './core/decide-task.js';
 export { clusterOf } from './core/decision.js';
-export type { HistoryEntry, HistoryObjectKind } from './core/history.js';
+export type { HistoryEntry } from './core/history.js';
 export { checkManagerLevel, clusterLevel, levelObstacles, levelRefusal } from './core/level.js';
 export {
   type ChangeListener,
   type CommandResult,
   encodeBatch,
   inspectSnapshot,
-  type MachineEntry,
-  type SnapshotSummary,
   StoreMachine,
-  type StoreMachineConfig,
-  type StoreMachineStats,
 } from './core/machine.js';
 export { shouldMoveIngress } from './core/move-ingress.js';
 export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';
 export { blocksOfNode, subnetConflict, underlayBlocks } from './core/routes.js';
-export type {
-  ClusterSecrets,
-  RemovedNode,
-  SecretRow,
-  TableName,
-} from './core/rows.js';
+export type { ClusterSecrets, SecretRow, TableName } from './core/rows.js';
 export { checkStoredSpec } from './core/service-spec.js';
 export {
   ONLY_ROW,

@@ -84,3 +84,9 @@ export class Channel {
     this.#config.onClose();
   }
 }
+
+/** Closes a connection that has no listeners yet. Without one, a late error would end the process. */
+export function discardStream(stream: Duplex): void {
+  stream.on('error', () => {});
+  stream.destroy();
+}

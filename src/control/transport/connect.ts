@@ -3,7 +3,7 @@ import { errorCode, errorMessage } from '../../base/error.js';
 import { formatHostPort } from '../../base/host-port.js';
 import type { ControlAddress } from '../wire/model.js';
 import { ALPN_DISPATCH, MANAGER_NAME } from '../wire/protocol.js';
-import { Channel } from './channel.js';
+import { Channel, discardStream } from './channel.js';
 import { verifyManager } from './verify-manager.js';
 
 const KEEPALIVE_MS = 10_000;
@@ -68,8 +68,7 @@ export function connectTls(options: ConnectOptions): Promise<TLSSocket> {
       signal?.removeEventListener('abort', onAbort);
       if (error === undefined) resolve(socket);
       else {
-        socket.on('error', () => {});
-        socket.destroy();
+        discardStream(socket);
         reject(error);
       }
     };

@@ -6,6 +6,7 @@ import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { ControlAddress } from '../wire/model.js';
+import { discardStream } from './channel.js';
 import { keepAlive } from './connect.js';
 
 /** Open connections; further ones are closed. */
@@ -47,9 +48,7 @@ export class Listener {
   /** Called when a handshake ends. By remote address and port: a TLS socket does not expose its TCP socket. */
   readonly #settlers = new Map<string, () => void>();
   #handshakeCount = 0;
-  #failedHandshakes = 0;
-  #overflows = 0;
-  #strangers = 0;
+  readonly #counts = { failedHandshakes: 0, overflows: 0, strangers: 0 };
 
   private constructor(config: ListenerConfig) {
     this.#config = config;
@@ -68,10 +67,10 @@ export class Listener {
     this.#server.on('connection', (socket: Socket) => this.#onConnection(socket));
     this.#server.on('secureConnection', (socket) => this.#onSecure(socket));
     this.#server.on('tlsClientError', (_error, socket) => {
-      this.#failedHandshakes++;
+      this.#counts.failedHandshakes++;
       socket.destroy();
     });
-    this.#server.on('drop', () => this.#overflows++);
+    this.#server.on('drop', () => this.#counts.overflows++);
   }
 
   /** @throws SwarmError `SWARM_PORT_TAKEN`, `SWARM_BAD_ADDRESS`. */
@@ -106,9 +105,7 @@ export class Listener {
     return {
       connections: this.#sockets.size,
       handshakes: this.#handshakeCount,
-      failedHandshakes: this.#failedHandshakes,
-      overflows: this.#overflows,
-      strangers: this.#strangers,
+      ...this.#counts,
     };
   }
 
@@ -132,7 +129,7 @@ export class Listener {
     const fromAddress = this.#handshakes.get(address) ?? 0;
     socket.on('error', () => socket.destroy());
     if (this.#handshakeCount >= HANDSHAKES_MAX || fromAddress >= HANDSHAKES_PER_ADDRESS_MAX) {
-      this.#overflows++;
+      this.#counts.overflows++;
       socket.destroy();
       return;
     }
@@ -165,9 +162,8 @@ export class Listener {
     if (this.#config.protocols.includes(socket.alpnProtocol || ''))
       this.#config.onSocket(socket, remoteAddress);
     else {
-      this.#strangers++;
-      socket.on('error', () => {});
-      socket.destroy();
+      this.#counts.strangers++;
+      discardStream(socket);
     }
   }
 }

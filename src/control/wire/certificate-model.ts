@@ -96,19 +96,14 @@ export interface CertificateRow extends CertificateState {
   readonly requests: number;
 }
 
-/** A certificate as a node that runs the proxy receives it. */
-export interface AssignedCertificate {
+export const assignedCertificateSchema = z.object({
   /** The host name. */
-  readonly id: string;
-  readonly chainPem: string;
-  readonly keyPem: string;
-  /** The certificate comes from a secret that nodes do not save. */
-  readonly isMemoryOnly?: true | undefined;
-}
-
-export const assignedCertificateSchema: z.ZodType<AssignedCertificate> = z.object({
   id: z.string(),
   chainPem: z.string(),
   keyPem: z.string(),
+  /** The certificate comes from a secret that nodes do not save. */
   isMemoryOnly: z.literal(true).optional(),
 });
+
+/** A certificate as a node that runs the proxy receives it. */
+export type AssignedCertificate = Readonly<z.output<typeof assignedCertificateSchema>>;

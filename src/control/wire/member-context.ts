@@ -1,19 +1,16 @@
 import * as z from 'zod';
 import { parseJson } from '../../base/json.js';
-import type { NodeId } from '../../model/swarm-model.js';
+import type { Parsed } from '../../base/parsed.js';
 import { nodeIdSchema } from '../../model/value-schemas.js';
 
-/** Content of a raft member's `context`. */
-export interface MemberContext {
-  readonly nodeId: NodeId;
-  /** `host:port` of the control port when the context was written. */
-  readonly address: string;
-}
-
-const schema: z.ZodType<MemberContext> = z.object({
+const schema = z.object({
   nodeId: nodeIdSchema,
+  /** `host:port` of the control port when the context was written. */
   address: z.string().max(300),
 });
+
+/** Content of a raft member's `context`. */
+export type MemberContext = Parsed<typeof schema>;
 
 export function formatMemberContext(context: MemberContext): string {
   return JSON.stringify({ nodeId: context.nodeId, address: context.address });

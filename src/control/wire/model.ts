@@ -44,57 +44,52 @@ export type NodeSelfDescription = Omit<
   'trustRootPem' | 'certIssuerSubject' | 'certIssuerPublicKey'
 >;
 
-/** Sent by a node when it joins, and at the start of every session. */
-export interface NodeRegistration {
-  readonly description: NodeSelfDescription;
-  /** Used when joining only; later set by `node update`. */
-  readonly availability: NodeAvailability;
-  /** Advertised address; if empty, the address that the manager sees. */
-  readonly address: string;
-  /** Underlay address of the VTEP; if empty, `address`. */
-  readonly dataPathAddress: string;
-  /** Gossip address; if empty, `address`. */
-  readonly gossipAddress: string;
-  readonly gossipPort: number;
-}
-
 const devicesSchema = z.array(z.string().max(DEVICE_NAME_CHARS_MAX)).max(NAMED_DEVICES_MAX);
 const addressSchema = z.string().max(255);
 
-export const registrationSchema: z.ZodType<NodeRegistration> = z.object({
-  description: z.object({
-    hostname: textSchema,
-    os: textSchema,
-    architecture: textSchema,
-    nanoCpus: z.number().min(0),
-    memoryBytes: z.number().min(0),
-    genericResources: z.array(genericResourceSchema).max(LIST_ENTRIES_MAX).exactOptional(),
-    devices: z
-      .object({
-        present: devicesSchema,
-        missing: devicesSchema,
-        units: z.array(devicesSchema).max(NAMED_DEVICES_MAX),
-      })
-      .exactOptional(),
-    engineVersion: textSchema,
-    featureLevel: z.int().min(1).exactOptional(),
-    routes: z.array(z.string().max(64)).max(ROUTES_MAX).exactOptional(),
-    encryption: z
-      .object({
-        step: z.int().min(0).exactOptional(),
-        isUnsupported: z.literal(true).exactOptional(),
-        staticVnis: z.array(z.int()).max(LIST_ENTRIES_MAX).exactOptional(),
-      })
-      .exactOptional(),
-    engineLabels: labelsSchema,
-    plugins: z.array(z.object({ type: textSchema, name: textSchema })).max(LIST_ENTRIES_MAX),
-  }),
+const descriptionSchema: z.ZodType<NodeSelfDescription> = z.object({
+  hostname: textSchema,
+  os: textSchema,
+  architecture: textSchema,
+  nanoCpus: z.number().min(0),
+  memoryBytes: z.number().min(0),
+  genericResources: z.array(genericResourceSchema).max(LIST_ENTRIES_MAX).exactOptional(),
+  devices: z
+    .object({
+      present: devicesSchema,
+      missing: devicesSchema,
+      units: z.array(devicesSchema).max(NAMED_DEVICES_MAX),
+    })
+    .exactOptional(),
+  engineVersion: textSchema,
+  featureLevel: z.int().min(1).exactOptional(),
+  routes: z.array(z.string().max(64)).max(ROUTES_MAX).exactOptional(),
+  encryption: z
+    .object({
+      step: z.int().min(0).exactOptional(),
+      isUnsupported: z.literal(true).exactOptional(),
+      staticVnis: z.array(z.int()).max(LIST_ENTRIES_MAX).exactOptional(),
+    })
+    .exactOptional(),
+  engineLabels: labelsSchema,
+  plugins: z.array(z.object({ type: textSchema, name: textSchema })).max(LIST_ENTRIES_MAX),
+});
+
+export const registrationSchema = z.object({
+  description: descriptionSchema,
+  /** Used when joining only; later set by `node update`. */
   availability: withFallback(availabilitySchema, 'pause'),
+  /** Advertised address; if empty, the address that the manager sees. */
   address: addressSchema,
+  /** Underlay address of the VTEP; if empty, `address`. */
   dataPathAddress: addressSchema,
+  /** Gossip address; if empty, `address`. */
   gossipAddress: addressSchema,
   gossipPort: portSchema,
 });
+
+/** Sent by a node when it joins, and at the start of every session. */
+export type NodeRegistration = Readonly<z.output<typeof registrationSchema>>;
 
 /** Used in assignments, sent by managers: they have validated the contents. */
 export const networkSchema: z.ZodType<NetworkObject> = z.object({

@@ -1,10 +1,9 @@
-import { randomInt } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import type { Duplex } from 'node:stream';
 import type { Connection, PeerId } from '@libp2p/interface';
 import { setOrDelete } from '../../base/collections.js';
+import { newPrng } from '../../base/io/ids.js';
 import type { Logger } from '../../base/logger.js';
-import { Prng } from '../../base/prng.js';
 import type { RecordInput, RecordMember } from '../core/record-core.js';
 import type { DialTarget } from '../core/record-dialer.js';
 import { dialAddress, HANDSHAKE_MS_MAX, type Libp2pNode, upgradeCircuit } from './libp2p-node.js';
@@ -63,7 +62,7 @@ export class Connections {
   readonly counters = { dials: 0, dial_failed: 0, stranger_refused: 0 };
   readonly #node: Libp2pNode;
   readonly #config: ConnectionsConfig;
-  readonly #prng = new Prng(randomInt(2 ** 47));
+  readonly #prng = newPrng();
   /** Peer ids by member, and the reverse. */
   #peers: ReadonlyMap<string, string> = new Map();
   #members: ReadonlyMap<string, string> = new Map();

@@ -1,11 +1,10 @@
-import { randomBytes } from 'node:crypto';
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { lookup as resolveName } from 'node:dns';
 import { once } from 'node:events';
 import { isIP } from 'node:net';
 import { CoreDriver, nowMs } from '../../base/io/driver.js';
+import { newPrng } from '../../base/io/ids.js';
 import { canonicalAddress } from '../../base/ip-address.js';
-import { Prng } from '../../base/prng.js';
 import { PROFILES, type SwimProfile } from '../core/config.js';
 import { FLOOD_LIMITS, FloodGuard } from '../core/flood-guard.js';
 import {
@@ -148,7 +147,7 @@ export class SwimNode {
     this.#cipher = new PacketCipher(config.keys);
     const swim = PROFILES[config.profile]();
     const identity = { id: config.self, endpoint: config.advertise };
-    const prng = new Prng(randomBytes(6).readUIntBE(0, 6));
+    const prng = newPrng();
     this.#core = new SwimMembership(swim, identity, swim.packetBytesMax - ENCRYPTION_BYTES, prng);
     this.#indirect = this.#core.takeReady().indirect;
     this.#driver = new CoreDriver(this.#core, (ready) => this.#perform(ready));

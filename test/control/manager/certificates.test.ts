@@ -7,14 +7,13 @@ import {
 } from '../../../src/control/identity/index.js';
 import {
   createManager,
-  JoinAttempt,
   loadIdentity,
   ManagerSession,
   openManager,
   openVault,
 } from '../../../src/control/index.js';
 import { REGISTRATION, silent, withFolder } from '../support.js';
-import { HOST, until, World } from './managers.js';
+import { HOST, startJoin, until, World } from './managers.js';
 
 const DAY_MS = 86_400_000;
 
@@ -60,7 +59,7 @@ t.test('a swarm restarts after all its certificates have expired', async (t) => 
     t.equal((await loadIdentity(place.dataDir))?.certPem, manager.identity.certPem);
 
     const dataDir = join(dir, 'worker');
-    const joined = await JoinAttempt.start({
+    const joined = await startJoin({
       token: manager.cluster().joinTokens.worker,
       remotes: [{ address: HOST, port: manager.port }],
       node: REGISTRATION,

@@ -294,8 +294,8 @@ export class World {
     return join(this.dir, `${kind}-${++this.#nodes}`);
   }
 
-  join(token: string, more: object = {}): JoinAttempt {
-    return JoinAttempt.start({
+  join(token: string, more: object = {}) {
+    return startJoin({
       token,
       remotes: this.remotes(),
       node: {
@@ -385,4 +385,16 @@ export async function filesBelow(
     }),
   );
   return read.flatMap(({ path, bytes }) => (bytes === undefined ? [] : [{ path, bytes }]));
+}
+
+/** `within` rejects with `SWARM_JOIN_TIMEOUT` after a time, and the join continues. */
+export function startJoin(options: Parameters<typeof JoinAttempt.start>[0]) {
+  const { done } = JoinAttempt.start(options);
+  const within = (timeoutMs: number) =>
+    new Promise<Awaited<typeof done>>((resolve, reject) => {
+      const late = Object.assign(new Error('not joined yet'), { code: 'SWARM_JOIN_TIMEOUT' });
+      const timer = setTimeout(reject, timeoutMs, late);
+      void done.then(resolve, reject).finally(() => clearTimeout(timer));
+    });
+  return { done, within };
 }

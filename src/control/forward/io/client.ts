@@ -1,9 +1,8 @@
-import { randomBytes } from 'node:crypto';
 import type { Duplex } from 'node:stream';
+import { newPrng } from '../../../base/io/ids.js';
 import type { Logger } from '../../../base/logger.js';
-import { Prng } from '../../../base/prng.js';
 import { Backoff } from '../../core/backoff.js';
-import { Channel } from '../../transport/channel.js';
+import { Channel, discardStream } from '../../transport/channel.js';
 import { corkForThisTurn } from '../../transport/cork.js';
 import { encodeControlFrame } from '../../wire/frame.js';
 import type { Refusal } from '../../wire/refusal.js';
@@ -74,11 +73,7 @@ interface Pending {
  */
 export class ForwardClient {
   readonly #config: ForwardClientConfig;
-  readonly #backoff = new Backoff(
-    RETRY_FIRST_MS,
-    RETRY_MAX_MS,
-    new Prng(randomBytes(4).readUInt32LE()),
-  );
+  readonly #backoff = new Backoff(RETRY_FIRST_MS, RETRY_MAX_MS, newPrng());
   readonly #cancel = new AbortController();
   /** Requests to send, oldest first. */
   readonly #waiting = new Map<number, Pending>();
@@ -258,8 +253,7 @@ export class ForwardClient {
 
   #onConnected(stream: Duplex): void {
     if (this.#closed || stream.destroyed) {
-      stream.on('error', () => {});
-      stream.destroy();
+      discardStream(stream);
       this.#flushLater();
       return;
     }

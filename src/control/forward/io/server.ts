@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
 import type { NodeId } from '../../../model/swarm-model.js';
-import { Channel } from '../../transport/channel.js';
+import { Channel, discardStream } from '../../transport/channel.js';
 import { corkForThisTurn } from '../../transport/cork.js';
 import { encodeControlFrame } from '../../wire/frame.js';
 import { UNSUPPORTED_REQUEST } from '../../wire/newer.js';
@@ -55,23 +55,14 @@ type Request = Extract<ForwardRequest, { kind: 'propose' | 'call' }>;
 export class ForwardServer {
   readonly #config: ForwardServerConfig;
   readonly #connections = new Map<NodeId, Connection>();
-  #proposals = 0;
-  #calls = 0;
-  #overflows = 0;
-  #refusedConnections = 0;
+  readonly #counts = { proposals: 0, calls: 0, overflows: 0, refusedConnections: 0 };
 
   constructor(config: ForwardServerConfig) {
     this.#config = config;
   }
 
   stats(): ForwardServerStats {
-    return {
-      connections: this.#connections.size,
-      proposals: this.#proposals,
-      calls: this.#calls,
-      overflows: this.#overflows,
-      refusedConnections: this.#refusedConnections,
-    };
+    return { connections: this.#connections.size, ...this.#counts };
   }
 
   /** @param from The manager named by the connection's certificate. */
@@ -79,9 +70,8 @@ export class ForwardServer {
     // A manager opens a new connection only after it lost the previous one.
     this.#connections.get(from)?.channel.destroy();
     if (this.#connections.size >= CONNECTIONS_MAX && !this.#connections.has(from)) {
-      this.#refusedConnections++;
-      stream.on('error', () => {});
-      stream.destroy();
+      this.#counts.refusedConnections++;
+      discardStream(stream);
       return;
     }
     const channel = new Channel(stream, {
@@ -116,7 +106,7 @@ export class ForwardServer {
       if (request !== undefined)
         this.#send(connection, { kind: 'refused', request, refusal: UNSUPPORTED_REQUEST });
     } else if (message === undefined || isDuplicate(connection, message)) {
-      this.#refusedConnections++;
+      this.#counts.refusedConnections++;
       this.#config.log.warn({ from: connection.from }, 'invalid message from a manager');
       connection.channel.destroy();
     } else if (message.kind === 'ping') this.#send(connection, { kind: 'pong' });
@@ -129,7 +119,7 @@ export class ForwardServer {
   async #execute(connection: Connection, message: Request): Promise<void> {
     const { request } = message;
     if (connection.open.size >= REQUESTS_MAX) {
-      this.#overflows++;
+      this.#counts.overflows++;
       this.#send(connection, { kind: 'busy', request, reason: 'too many requests at once' });
       return;
     }
@@ -148,14 +138,14 @@ export class ForwardServer {
     open: OpenRequest,
   ): Promise<ProposeOutcome | CallOutcome> {
     if (message.kind === 'propose') return this.#propose(message.dedupe, message.command, from);
-    this.#calls++;
+    this.#counts.calls++;
     open.controller = new AbortController();
     const { signal } = open.controller;
     return callMethod(this.#config, message.method, message.params, from, signal);
   }
 
   async #propose(dedupe: string, command: unknown, from: NodeId): Promise<ProposeOutcome> {
-    this.#proposals++;
+    this.#counts.proposals++;
     try {
       return await this.#config.propose(dedupe, command, from);
     } catch (error) {

@@ -1,5 +1,6 @@
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
+import type { Parsed } from '../../../base/parsed.js';
 import type { NodeId } from '../../../model/swarm-model.js';
 import { nodeIdSchema } from '../../../model/value-schemas.js';
 import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
@@ -42,25 +43,6 @@ export type CallOutcome =
   | { readonly kind: 'result'; readonly result: unknown }
   | Exclude<ProposeOutcome, { readonly kind: 'done' }>;
 
-export type ForwardRequest =
-  | {
-      readonly kind: 'propose';
-      readonly request: number;
-      /** Random id of the command. Repetitions with the same id are applied once. */
-      readonly dedupe: string;
-      /** A command of the store; validated by the receiver. */
-      readonly command: unknown;
-    }
-  | {
-      readonly kind: 'call';
-      readonly request: number;
-      readonly method: string;
-      readonly params?: unknown;
-    }
-  /** The sender no longer waits. A proposal may still be committed. */
-  | { readonly kind: 'cancel'; readonly request: number }
-  | { readonly kind: 'ping' };
-
 export type ForwardResponse =
   | ((ProposeOutcome | CallOutcome) & { readonly request: number })
   | { readonly kind: 'pong' };
@@ -69,12 +51,14 @@ const requestSchema = z.int().min(0);
 const nameSchema = z.string().min(1).max(NAME_CHARS_MAX);
 const reasonSchema = z.string().max(REASON_CHARS_MAX);
 
-const requestMessageSchema: z.ZodType<ForwardRequest> = z.discriminatedUnion('kind', [
+const requestMessageSchema = z.discriminatedUnion('kind', [
   z.object({
     kind: z.literal('propose'),
     request: requestSchema,
+    /** Random id of the command. Repetitions with the same id are applied once. */
     dedupe: nameSchema,
-    command: z.looseObject({ kind: nameSchema }),
+    /** A command of the store; validated by the receiver. */
+    command: z.looseObject({ kind: nameSchema }) as z.ZodType<unknown>,
   }),
   z.object({
     kind: z.literal('call'),
@@ -82,9 +66,12 @@ const requestMessageSchema: z.ZodType<ForwardRequest> = z.discriminatedUnion('ki
     method: nameSchema,
     params: z.unknown().optional(),
   }),
+  /** The sender no longer waits. A proposal may still be committed. */
   z.object({ kind: z.literal('cancel'), request: requestSchema }),
   z.object({ kind: z.literal('ping') }),
 ]);
+
+export type ForwardRequest = Parsed<typeof requestMessageSchema>;
 
 const hintSchema: z.ZodType<LeaderHint> = z.object({
   nodeId: nodeIdSchema,
@@ -125,6 +112,5 @@ export function parseForwardResponse(value: unknown): ForwardResponse | undefine
 
 /** The error's message, cut to the length allowed in a response. */
 export function reasonOf(error: unknown): string {
-  const text = errorMessage(error);
-  return text.slice(0, REASON_CHARS_MAX);
+  return errorMessage(error).slice(0, REASON_CHARS_MAX);
 }

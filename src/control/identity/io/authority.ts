@@ -1,5 +1,5 @@
 import { KeyObject, randomBytes, webcrypto, X509Certificate } from 'node:crypto';
-import type { Name } from '@peculiar/x509';
+import type { Extension, JsonGeneralName, Name, PublicKeyType } from '@peculiar/x509';
 import { assert } from '../../../base/assert.js';
 import { spkiOf } from '../../../base/io/ed25519.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
@@ -33,11 +33,7 @@ export async function createAuthority(atMs: number): Promise<Authority> {
       notAfter: wholeSeconds(atMs + CA_LIFE_MS),
       signingAlgorithm: SIGNING,
       extensions: [
-        new x509.BasicConstraintsExtension(true, undefined, true),
-        new x509.KeyUsagesExtension(
-          x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign,
-          true,
-        ),
+        ...caExtensions(x509),
         keyId,
         new x509.AuthorityKeyIdentifierExtension(keyId.keyId),
       ],
@@ -46,6 +42,14 @@ export async function createAuthority(atMs: number): Promise<Authority> {
   );
   const caKeyPem = KeyObject.from(keys.privateKey).export({ format: 'pem', type: 'pkcs8' });
   return { caPem: pemOf(ca), caKeyPem: caKeyPem.toString() };
+}
+
+function caExtensions(x509: X509): Extension[] {
+  const { keyCertSign, cRLSign } = x509.KeyUsageFlags;
+  return [
+    new x509.BasicConstraintsExtension(true, undefined, true),
+    new x509.KeyUsagesExtension(keyCertSign | cRLSign, true),
+  ];
 }
 
 export function initialCaState({ caPem, caKeyPem }: Authority): CaState {
@@ -69,11 +73,7 @@ export async function crossSign(by: Authority, caPem: string): Promise<string> {
       notAfter: new Date(Math.min(issuer.notAfter.getTime(), root.notAfter.getTime())),
       ...(await signerOf(by.caKeyPem)),
       extensions: [
-        new x509.BasicConstraintsExtension(true, undefined, true),
-        new x509.KeyUsagesExtension(
-          x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign,
-          true,
-        ),
+        ...caExtensions(x509),
         new x509.SubjectKeyIdentifierExtension(keyIdOf(x509, root)),
         new x509.AuthorityKeyIdentifierExtension(keyIdOf(x509, issuer)),
       ],
@@ -129,20 +129,39 @@ export async function issueNodeCertificate(
   request: NodeCertificateRequest,
 ): Promise<string> {
   const x509 = await loadX509();
-  const { nodeId, clusterId, role, atMs, lifeMs } = request;
-  const roleName = role === 'manager' ? MANAGER_NAME : WORKER_NAME;
+  const { nodeId, role } = request;
+  const unit = role === 'manager' ? MANAGER_NAME : WORKER_NAME;
+  return issueLeaf(x509, authority, {
+    ...request,
+    unit,
+    name: nodeId,
+    publicKey: new x509.PublicKey(spkiOf(request.publicKey)),
+    uses: [x509.ExtendedKeyUsage.serverAuth, x509.ExtendedKeyUsage.clientAuth],
+    alternativeNames: [unit, nodeId].map((value) => ({ type: 'dns', value })),
+  });
+}
+
+interface Leaf extends Pick<NodeCertificateRequest, 'clusterId' | 'atMs' | 'lifeMs'> {
+  readonly unit: string;
+  readonly name: string;
+  readonly publicKey: PublicKeyType;
+  readonly uses: string[];
+  readonly alternativeNames: JsonGeneralName[] | undefined;
+}
+
+async function issueLeaf(x509: X509, authority: Authority, leaf: Leaf): Promise<string> {
+  const { atMs, publicKey, alternativeNames } = leaf;
   const ca = new x509.X509Certificate(authority.caPem);
-  const publicKey = new x509.PublicKey(spkiOf(request.publicKey));
   const certificate = await x509.X509CertificateGenerator.create(
     {
       issuer: ca.subjectName,
       subject: nameOf(x509, [
-        ['O', clusterId],
-        ['OU', roleName],
-        ['CN', nodeId],
+        ['O', leaf.clusterId],
+        ['OU', leaf.unit],
+        ['CN', leaf.name],
       ]),
       notBefore: wholeSeconds(atMs - BACKDATE_MS),
-      notAfter: wholeSeconds(Math.min(atMs + lifeMs, ca.notAfter.getTime())),
+      notAfter: wholeSeconds(Math.min(atMs + leaf.lifeMs, ca.notAfter.getTime())),
       publicKey,
       ...(await signerOf(authority.caKeyPem)),
       extensions: [
@@ -150,14 +169,8 @@ export async function issueNodeCertificate(
         new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
         await x509.SubjectKeyIdentifierExtension.create(publicKey, false, webcrypto),
         new x509.AuthorityKeyIdentifierExtension(keyIdOf(x509, ca)),
-        new x509.ExtendedKeyUsageExtension([
-          x509.ExtendedKeyUsage.serverAuth,
-          x509.ExtendedKeyUsage.clientAuth,
-        ]),
-        new x509.SubjectAlternativeNameExtension([
-          { type: 'dns', value: roleName },
-          { type: 'dns', value: nodeId },
-        ]),
+        new x509.ExtendedKeyUsageExtension(leaf.uses),
+        ...(alternativeNames ? [new x509.SubjectAlternativeNameExtension(alternativeNames)] : []),
       ],
     },
     webcrypto,
@@ -188,47 +201,27 @@ export interface ApiCertificate extends IssuedNodeCertificate {
  */
 export async function issueApiCertificate(
   state: CaState,
-  { use, clusterId, name, names, addresses, atMs, lifeMs }: ApiCertificateRequest,
+  request: ApiCertificateRequest,
 ): Promise<ApiCertificate> {
   const x509 = await loadX509();
-  const { rootPem, rootKeyPem } = issuingRoot(state);
-  const ca = new x509.X509Certificate(rootPem);
+  const { rootPem: caPem, rootKeyPem: caKeyPem } = issuingRoot(state);
   const keys = await webcrypto.subtle.generateKey(CA_KEY, true, ['sign', 'verify']);
-  const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
-  const certificate = await x509.X509CertificateGenerator.create(
-    {
-      issuer: ca.subjectName,
-      subject: nameOf(x509, [
-        ['O', clusterId],
-        ['OU', use === 'server' ? API_NAME : CLIENT_NAME],
-        ['CN', name],
-      ]),
-      notBefore: wholeSeconds(atMs - BACKDATE_MS),
-      notAfter: wholeSeconds(Math.min(atMs + lifeMs, ca.notAfter.getTime())),
-      publicKey: keys.publicKey,
-      ...(await signerOf(rootKeyPem)),
-      extensions: [
-        new x509.BasicConstraintsExtension(false, undefined, true),
-        new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-        await x509.SubjectKeyIdentifierExtension.create(keys.publicKey, false, webcrypto),
-        new x509.AuthorityKeyIdentifierExtension(keyIdOf(x509, ca)),
-        new x509.ExtendedKeyUsageExtension([use === 'server' ? serverAuth : clientAuth]),
-        ...(use === 'client'
-          ? []
-          : [
-              new x509.SubjectAlternativeNameExtension([
-                ...names.map((value) => ({ type: 'dns' as const, value })),
-                ...addresses.map((value) => ({ type: 'ip' as const, value })),
-              ]),
-            ]),
-      ],
-    },
-    webcrypto,
-  );
-  const keyPem = KeyObject.from(keys.privateKey).export({ format: 'pem', type: 'pkcs8' });
+  const isServer = request.use === 'server';
+  const names = [
+    ...request.names.map((value) => ({ type: 'dns' as const, value })),
+    ...request.addresses.map((value) => ({ type: 'ip' as const, value })),
+  ];
+  const leaf: Leaf = {
+    ...request,
+    unit: isServer ? API_NAME : CLIENT_NAME,
+    publicKey: keys.publicKey,
+    uses: [x509.ExtendedKeyUsage[isServer ? 'serverAuth' : 'clientAuth']],
+    alternativeNames: isServer ? names : undefined,
+  };
+  const certPem = await issueLeaf(x509, { caPem, caKeyPem }, leaf);
   return {
-    certPem: pemOf(certificate) + issuerChain(state, 'worker', atMs),
-    keyPem: keyPem.toString(),
+    certPem: certPem + issuerChain(state, 'worker', request.atMs),
+    keyPem: KeyObject.from(keys.privateKey).export({ format: 'pem', type: 'pkcs8' }).toString(),
     caPem: trustBundle(state),
   };
 }
@@ -250,14 +243,7 @@ export async function issuerFacts(caPem: string): Promise<IssuerFacts> {
 }
 
 /** Docker's `TLSInfo`. During a rotation the issuer is already the new root CA. */
-export interface PublicTrust {
-  readonly rootCaPem: string;
-  readonly certIssuerSubject: string;
-  readonly certIssuerPublicKey: string;
-  readonly rootRotationInProgress: boolean;
-}
-
-export async function publicTrust(state: CaState): Promise<PublicTrust> {
+export async function publicTrust(state: CaState) {
   const { subject, publicKey } = await issuerFacts(issuingRoot(state).rootPem);
   return {
     rootCaPem: state.rootPem,

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { newPrng } from '../../../base/io/ids.js';
 import type { Logger } from '../../../base/logger.js';
-import { Prng } from '../../../base/prng.js';
 import { formatProblem } from '../../../model/problem-texts.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import { Backoff } from '../../core/backoff.js';
@@ -67,33 +67,12 @@ export class JoinAttempt {
       throw new SwarmError({ code: 'SWARM_INVALID' }, 'name at least one manager to join');
     return new JoinAttempt(joinUntilAnswered(options, token));
   }
-
-  /** Waits for `done`, but throws `SWARM_JOIN_TIMEOUT` after `timeoutMs`. The join continues in the background. */
-  async within(timeoutMs: number): Promise<Joined> {
-    const finished = new AbortController();
-    const late = sleep(timeoutMs, undefined, { signal: finished.signal }).then(() => {
-      throw new SwarmError(
-        { code: 'SWARM_JOIN_TIMEOUT' },
-        'timeout was reached before node joined: the attempt to join the swarm will continue in the background',
-      );
-    });
-    late.catch(() => {});
-    try {
-      return await Promise.race([this.done, late]);
-    } finally {
-      finished.abort();
-    }
-  }
 }
 
 async function joinUntilAnswered(options: JoinOptions, token: JoinToken): Promise<Joined> {
   // All attempts use one key: if a response is lost, the managers recognise the node by it.
   const seed = options.seed ?? randomBytes(32);
-  const backoff = new Backoff(
-    RETRY_FIRST_MS,
-    RETRY_MAX_MS,
-    new Prng(randomBytes(4).readUInt32LE()),
-  );
+  const backoff = new Backoff(RETRY_FIRST_MS, RETRY_MAX_MS, newPrng());
   for (let attempt = 0; ; attempt++) {
     const remote = options.remotes[attempt % options.remotes.length] as ControlAddress;
     try {

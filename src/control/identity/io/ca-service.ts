@@ -4,7 +4,7 @@ import type { Logger } from '../../../base/logger.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
 import { digestsOf } from '../../transport/certificates.js';
-import { Channel } from '../../transport/channel.js';
+import { Channel, discardStream } from '../../transport/channel.js';
 import type { ControlAddress, NodeRegistration } from '../../wire/model.js';
 import { joinPem } from '../../wire/pem.js';
 import { refusalOf } from '../../wire/refusal.js';
@@ -112,12 +112,14 @@ export class CaServer {
   readonly #logged = new RecentKeys(LOGGED_MAX);
   readonly #conversations = new Map<string, number>();
   #open = 0;
-  #joins = 0;
-  #renewals = 0;
-  #overflows = 0;
-  #timeouts = 0;
-  #malformed = 0;
-  #abandoned = 0;
+  readonly #counts = {
+    joins: 0,
+    renewals: 0,
+    overflows: 0,
+    timeouts: 0,
+    malformed: 0,
+    abandoned: 0,
+  };
   readonly #refused: Record<CaRefusal, number> = {
     no_certificate: 0,
     foreign_ca: 0,
@@ -140,24 +142,14 @@ export class CaServer {
   }
 
   stats(): CaServerStats {
-    return {
-      conversations: this.#open,
-      joins: this.#joins,
-      renewals: this.#renewals,
-      overflows: this.#overflows,
-      timeouts: this.#timeouts,
-      malformed: this.#malformed,
-      abandoned: this.#abandoned,
-      refused: { ...this.#refused },
-    };
+    return { conversations: this.#open, ...this.#counts, refused: { ...this.#refused } };
   }
 
   serve(socket: TLSSocket, remoteAddress: string): void {
     const fromAddress = this.#conversations.get(remoteAddress) ?? 0;
     if (this.#open >= CONVERSATIONS_MAX || fromAddress >= CONVERSATIONS_PER_ADDRESS_MAX) {
-      this.#overflows++;
-      socket.on('error', () => {});
-      socket.destroy();
+      this.#counts.overflows++;
+      discardStream(socket);
       return;
     }
     this.#open++;
@@ -177,7 +169,7 @@ export class CaServer {
       channel.destroy();
     };
     const timer = setTimeout(() => {
-      this.#timeouts++;
+      this.#counts.timeouts++;
       cut();
     }, this.#conversationMs);
     const channel = new Channel(socket, {
@@ -186,7 +178,7 @@ export class CaServer {
         const request = parseCaRequest(value);
         // One request at a time limits the number of signatures per client.
         if (request === undefined || state === 'busy') {
-          this.#malformed++;
+          this.#counts.malformed++;
           cut();
           return;
         }
@@ -200,7 +192,7 @@ export class CaServer {
       },
       onClose: () => {
         clearTimeout(timer);
-        if (state === 'open' || state === 'busy') this.#abandoned++;
+        if (state === 'open' || state === 'busy') this.#counts.abandoned++;
         state = 'cut';
         onClose();
       },
@@ -256,7 +248,7 @@ export class CaServer {
       remoteAddress,
     );
     const reply = await this.#certificate(nodeId, role, publicKey);
-    this.#joins++;
+    this.#counts.joins++;
     return reply;
   }
 
@@ -288,7 +280,7 @@ export class CaServer {
     if (member === undefined) throw refusedPeer('not_member', nodeId);
     if (member.peerId !== peerIdOf(publicKey)) throw refusedPeer('wrong_key', nodeId);
     const reply = await this.#certificate(nodeId, member.role, publicKey);
-    this.#renewals++;
+    this.#counts.renewals++;
     return reply;
   }
 

@@ -7,6 +7,7 @@ import {
   writeFileAtomic,
 } from '../../../base/io/durable-files.js';
 import { privateKeyOf, rawPublicKeyOf } from '../../../base/io/ed25519.js';
+import { parseJson } from '../../../base/json.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
 import {
   type CertifiedNode,
@@ -148,25 +149,14 @@ export async function loadIdentity(
   return { locked: true, nodeId, clusterId, role, expiresAtMs };
 }
 
-interface StoredIdentity {
-  readonly seed?: Uint8Array;
-  readonly wrappedSeed?: Uint8Array;
-  readonly certPem: string;
-  readonly caPem: string;
-}
-
-function storedIdentity(bytes: Uint8Array): StoredIdentity | undefined {
-  try {
-    const content = JSON.parse(Buffer.from(bytes).toString()) as Record<string, unknown>;
-    const { seed, wrappedSeed, certPem, caPem } = content;
-    if (typeof certPem !== 'string' || typeof caPem !== 'string') return undefined;
-    const trust = { certPem, caPem };
-    if (typeof wrappedSeed === 'string')
-      return { ...trust, wrappedSeed: Buffer.from(wrappedSeed, 'base64') };
-    return typeof seed === 'string' ? { ...trust, seed: Buffer.from(seed, 'base64') } : undefined;
-  } catch {
-    return undefined;
-  }
+function storedIdentity(bytes: Buffer) {
+  const { seed, wrappedSeed, certPem, caPem } = Object(parseJson(bytes.toString()));
+  if (typeof certPem !== 'string' || typeof caPem !== 'string') return undefined;
+  if (typeof wrappedSeed === 'string')
+    return { certPem, caPem, wrappedSeed: Buffer.from(wrappedSeed, 'base64') };
+  return typeof seed === 'string'
+    ? { certPem, caPem, seed: Buffer.from(seed, 'base64') }
+    : undefined;
 }
 
 export async function removeIdentity(dataDir: string): Promise<void> {

@@ -1,49 +1,8 @@
 import * as z from 'zod';
-import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
+import type { Parsed } from '../../../base/parsed.js';
 import { clusterIdSchema, nodeIdSchema } from '../../../model/value-schemas.js';
-import {
-  type ControlAddress,
-  controlAddressSchema,
-  type NodeRegistration,
-  registrationSchema,
-  roleSchema,
-} from '../../wire/model.js';
-import { type Refusal, refusalSchema } from '../../wire/refusal.js';
-
-/** A public key with a proof of possession, in place of a PKCS #10 request. */
-export interface CertificateRequest {
-  /** Ed25519, 32 bytes, base64. */
-  readonly publicKey: string;
-  /** Signature over `requestStatement`, base64. */
-  readonly proof: string;
-}
-
-export type CaRequest =
-  | { readonly kind: 'ca_get' }
-  | {
-      readonly kind: 'join';
-      readonly token: string;
-      readonly request: CertificateRequest;
-      readonly registration: NodeRegistration;
-    }
-  /** Authenticated with the current certificate; the key must be the same. */
-  | { readonly kind: 'renew'; readonly request: CertificateRequest };
-
-export type CaReply =
-  /** All root CAs of the swarm; a joining node trusts the one that its token names. */
-  | { readonly kind: 'ca'; readonly caPem: string; readonly nowMs?: number }
-  | {
-      readonly kind: 'certificate';
-      readonly nodeId: NodeId;
-      readonly clusterId: ClusterId;
-      readonly role: NodeRole;
-      /** The node's certificate and its intermediates. */
-      readonly certPem: string;
-      /** All root CAs to trust from now on. */
-      readonly caPem: string;
-      readonly managers: readonly ControlAddress[];
-    }
-  | { readonly kind: 'refused'; readonly refusal: Refusal };
+import { controlAddressSchema, registrationSchema, roleSchema } from '../../wire/model.js';
+import { refusalSchema } from '../../wire/refusal.js';
 
 /** The text to sign. Bound to one swarm and distinct from other uses of the node's key. */
 export function requestStatement(caDigest: string, publicKey: string): string {
@@ -52,12 +11,15 @@ export function requestStatement(caDigest: string, publicKey: string): string {
 
 const PEM_CHARS_MAX = 16_384;
 const pemSchema = z.string().max(PEM_CHARS_MAX);
-const requestSchema: z.ZodType<CertificateRequest> = z.object({
+/** A public key with a proof of possession, in place of a PKCS #10 request. */
+const requestSchema = z.object({
+  /** Ed25519, 32 bytes, base64. */
   publicKey: z.string().length(44),
+  /** Signature over `requestStatement`, base64. */
   proof: z.string().length(88),
 });
 
-const caRequestSchema: z.ZodType<CaRequest> = z.union([
+const caRequestSchema = z.union([
   z.object({ kind: z.literal('ca_get') }),
   z.object({
     kind: z.literal('join'),
@@ -65,22 +27,30 @@ const caRequestSchema: z.ZodType<CaRequest> = z.union([
     request: requestSchema,
     registration: registrationSchema,
   }),
+  /** Authenticated with the current certificate; the key must be the same. */
   z.object({ kind: z.literal('renew'), request: requestSchema }),
 ]);
 
-const caReplySchema: z.ZodType<CaReply> = z.union([
+const caReplySchema = z.union([
+  /** All root CAs of the swarm; a joining node trusts the one that its token names. */
   z.object({ kind: z.literal('ca'), caPem: pemSchema, nowMs: z.number().exactOptional() }),
   z.object({
     kind: z.literal('certificate'),
     nodeId: nodeIdSchema,
     clusterId: clusterIdSchema,
     role: roleSchema,
+    /** The node's certificate and its intermediates. */
     certPem: pemSchema,
+    /** All root CAs to trust from now on. */
     caPem: pemSchema,
     managers: z.array(controlAddressSchema).max(64),
   }),
   z.object({ kind: z.literal('refused'), refusal: refusalSchema }),
 ]);
+
+export type CertificateRequest = Parsed<typeof requestSchema>;
+export type CaRequest = Parsed<typeof caRequestSchema>;
+export type CaReply = Parsed<typeof caReplySchema>;
 
 /** Returns `undefined` if `value` is no valid request. */
 export function parseCaRequest(value: unknown): CaRequest | undefined {

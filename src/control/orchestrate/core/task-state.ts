@@ -1,3 +1,4 @@
+import { groupBy } from '../../../base/collections.js';
 import {
   compareTaskStates,
   isTerminal,
@@ -17,13 +18,7 @@ export function keyOf(task: TaskObject): SlotKey {
 
 /** Tasks of each slot, oldest first. */
 export function slotRows(draft: Draft): Map<SlotKey, TaskObject[]> {
-  const slots = new Map<SlotKey, TaskObject[]>();
-  for (const task of draft.tasks.values()) {
-    const key = keyOf(task);
-    const rows = slots.get(key);
-    if (rows === undefined) slots.set(key, [task]);
-    else rows.push(task);
-  }
+  const slots = groupBy(draft.tasks.values(), keyOf);
   for (const rows of slots.values())
     if (rows.length > 1)
       rows.sort((a, b) => a.createdAtMs - b.createdAtMs || a.version - b.version);

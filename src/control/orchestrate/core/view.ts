@@ -1,14 +1,6 @@
 import type { ServicePins } from '../../../model/pins.js';
+import type { ServiceObject, TaskObject, TaskStatus } from '../../../model/service-model.js';
 import type {
-  NewTask,
-  ServiceObject,
-  TaskObject,
-  TaskState,
-  TaskStatus,
-  UpdateStatus,
-} from '../../../model/service-model.js';
-import type {
-  GenericResource,
   Labels,
   NetworkId,
   NodeId,
@@ -16,6 +8,7 @@ import type {
   ServiceId,
   TaskId,
 } from '../../../model/swarm-model.js';
+import type { ReconcileCommand } from '../../wire/reconcile-command.js';
 
 /** The committed state, as read by the orchestrator. */
 export interface View {
@@ -48,57 +41,10 @@ export type ViewChange =
   | { readonly table: 'pin'; readonly before?: ServicePins; readonly after?: ServicePins }
   | { readonly table: 'cluster' };
 
-/** Commands to the store. They are idempotent, and have no effect on removed objects. */
+/** The store takes statuses in lists. */
 export type OrchestrateCommand =
-  | { readonly kind: 'task_create'; readonly task: NewTask }
-  | {
-      readonly kind: 'task_assign';
-      readonly id: TaskId;
-      readonly nodeId: NodeId;
-      readonly assignedResources: readonly GenericResource[];
-      readonly status: TaskStatus;
-    }
-  | { readonly kind: 'task_desired'; readonly id: TaskId; readonly desiredState: TaskState }
-  | { readonly kind: 'task_status'; readonly id: TaskId; readonly status: TaskStatus }
-  | { readonly kind: 'task_remove'; readonly id: TaskId }
-  /** Ignored if the spec version has changed. */
-  | {
-      readonly kind: 'service_status';
-      readonly id: ServiceId;
-      readonly specVersion: number;
-      readonly updateStatus: UpdateStatus;
-    }
-  /** Returns to the previous spec; ignored if the spec version has changed. */
-  | {
-      readonly kind: 'service_rollback';
-      readonly id: ServiceId;
-      readonly specVersion: number;
-      readonly updateStatus: UpdateStatus;
-    }
-  /** Ignored if the iteration or the spec version has changed, or the due time has been handled. */
-  | {
-      readonly kind: 'job_due';
-      readonly id: ServiceId;
-      readonly iteration: number;
-      readonly specVersion: number;
-      readonly dueMs: number;
-      readonly isSkipped: boolean;
-      readonly isNext?: true;
-    }
-  | {
-      readonly kind: 'job_rewind';
-      readonly id: ServiceId;
-      readonly iteration: number;
-      readonly specVersion: number;
-      readonly handledMs: number;
-    }
-  | {
-      readonly kind: 'job_end';
-      readonly id: ServiceId;
-      readonly iteration: number;
-      readonly hasFailed: boolean;
-    }
-  | { readonly kind: 'service_purge'; readonly id: ServiceId };
+  | ReconcileCommand
+  | { readonly kind: 'task_status'; readonly id: TaskId; readonly status: TaskStatus };
 
 /** Commands committed in one transaction. */
 export type CommandGroup = readonly OrchestrateCommand[];

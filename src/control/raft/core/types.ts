@@ -9,18 +9,7 @@ import type {
   Term,
 } from '../wire/records.js';
 
-export type {
-  EntryKind,
-  HardState,
-  LogEntry,
-  LogIndex,
-  Member,
-  Membership,
-  RaftId,
-  RaftMessage,
-  SnapshotMeta,
-  Term,
-} from '../wire/records.js';
+export type * from '../wire/records.js';
 
 /** Interface of the consensus core: inputs (`RaftInput`), outputs (`RaftReady`) and stored state (`RaftRestart`). */
 

@@ -1,5 +1,6 @@
 import { randomInt } from 'node:crypto';
 import type { Duplex } from 'node:stream';
+import { setTimeout as pause } from 'node:timers/promises';
 import { toError } from '../../../base/error.js';
 import { nowMs } from '../../../base/io/driver.js';
 import { Prng } from '../../../base/prng.js';
@@ -518,8 +519,4 @@ function isRetryable(error: unknown): boolean {
   if (detail.code === 'RAFT_MEMBERS')
     return detail.reason === 'members_busy' || detail.reason === 'learner_behind';
   return detail.code === 'RAFT_OVERLOADED';
-}
-
-function pause(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
 }

@@ -26,18 +26,6 @@ const KIND_OF: readonly EntryKind[] = ['noop', 'command', 'members'];
 /** Kind, and two varints of maximum length for term and data length. */
 const ENTRY_HEADER_BYTES = 17;
 
-/** @param entries Contiguous, with non-decreasing terms. */
-export function encodeEntries(entries: readonly LogEntry[]): Uint8Array {
-  const writer = new ByteWriter(entriesBytes(entries));
-  writeEntries(writer, entries);
-  return writer.finish();
-}
-
-/** Returns `undefined` if malformed. The `data` of the entries are views of `bytes`. */
-export function decodeEntries(bytes: Uint8Array): LogEntry[] | undefined {
-  return complete(bytes, readEntries);
-}
-
 export function encodeHardState(state: HardState): Uint8Array {
   const writer = new ByteWriter(24);
   writer.varint(state.term);
@@ -47,21 +35,13 @@ export function encodeHardState(state: HardState): Uint8Array {
 }
 
 export function decodeHardState(bytes: Uint8Array): HardState | undefined {
-  return complete(bytes, (reader) => ({
+  const reader = new ByteReader(bytes);
+  const state = {
     term: reader.varint(),
     vote: reader.u48() as RaftId | 0,
     commitIndex: reader.varint(),
-  }));
-}
-
-export function encodeSnapshotMeta(meta: SnapshotMeta): Uint8Array {
-  const writer = new ByteWriter(256);
-  writeSnapshotMeta(writer, meta);
-  return writer.finish();
-}
-
-export function decodeSnapshotMeta(bytes: Uint8Array): SnapshotMeta | undefined {
-  return complete(bytes, readSnapshotMeta);
+  };
+  return reader.done ? state : undefined;
 }
 
 /** Upper bound of what `writeEntries` writes. */
@@ -71,6 +51,7 @@ export function entriesBytes(entries: readonly LogEntry[]): number {
   return sum;
 }
 
+/** @param entries Contiguous, with non-decreasing terms. */
 export function writeEntries(writer: ByteWriter, entries: readonly LogEntry[]): void {
   assert(entries.length <= ENTRIES_MAX, 'at most ENTRIES_MAX entries');
   writer.varint(entries.length);
@@ -93,6 +74,7 @@ export function writeEntries(writer: ByteWriter, entries: readonly LogEntry[]): 
   }
 }
 
+/** The `data` of the entries are views of the reader's bytes. */
 export function readEntries(reader: ByteReader): LogEntry[] {
   const count = reader.varint(ENTRIES_MAX);
   const entries: LogEntry[] = [];
@@ -118,10 +100,4 @@ export function writeSnapshotMeta(writer: ByteWriter, meta: SnapshotMeta): void 
 
 export function readSnapshotMeta(reader: ByteReader): SnapshotMeta {
   return { index: reader.varint(), term: reader.varint(), members: readMembers(reader) };
-}
-
-function complete<T>(bytes: Uint8Array, read: (reader: ByteReader) => T): T | undefined {
-  const reader = new ByteReader(bytes);
-  const value = read(reader);
-  return reader.done ? value : undefined;
 }

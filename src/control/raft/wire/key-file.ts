@@ -1,3 +1,4 @@
+import { parseJson } from '../../../base/json.js';
 import { WAL_ENCRYPTION_OVERHEAD_BYTES } from './wal-frame.js';
 
 /**
@@ -63,12 +64,8 @@ export function decodeKeyFile(text: string): KeyFileRead {
 type Fields = Readonly<Record<string, unknown>>;
 
 function parseObject(text: string): Fields | undefined {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === 'object' && value !== null ? (value as Fields) : undefined;
-  } catch {
-    return undefined;
-  }
+  const value = parseJson(text);
+  return typeof value === 'object' && value !== null ? (value as Fields) : undefined;
 }
 
 function bytesOf(value: unknown): Buffer | undefined {

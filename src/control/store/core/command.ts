@@ -1,19 +1,12 @@
 import type { EncryptionRequest } from '../../../model/encryption.js';
 import type { PinChange } from '../../../model/pins.js';
-import type {
-  NewTask,
-  ServiceSpec,
-  TaskState,
-  TaskStatus,
-  UpdateStatus,
-} from '../../../model/service-model.js';
+import type { ServiceSpec } from '../../../model/service-model.js';
 import type {
   AttachmentId,
   ClusterObject,
   ClusterSpec,
   ConfigId,
   ConfigSpec,
-  GenericResource,
   Labels,
   ManagerInfo,
   NetworkId,
@@ -30,6 +23,7 @@ import type {
 } from '../../../model/swarm-model.js';
 import type { AcmeAccount, CertificateState } from '../../wire/certificate-model.js';
 import type { AttachmentRequest } from '../../wire/model.js';
+import type { ReconcileCommand } from '../../wire/reconcile-command.js';
 import type { TaskReport } from '../../wire/task-model.js';
 import type { ClusterSecrets } from './rows.js';
 
@@ -56,6 +50,20 @@ export type ClusterTrust = Pick<
   ClusterObject,
   'rootCaPem' | 'certIssuerSubject' | 'certIssuerPublicKey' | 'rootRotationInProgress'
 >;
+
+/** `data` is base64. */
+type BlobCommand<Kind extends string, Id, Spec> =
+  | { readonly kind: `${Kind}_create`; readonly id: Id; readonly spec: Spec; readonly data: string }
+  /** Changes labels only: `name` and `data`, if given, must equal the stored ones. */
+  | {
+      readonly kind: `${Kind}_update`;
+      readonly id: Id;
+      readonly version: number;
+      readonly labels: Labels;
+      readonly name?: string;
+      readonly data?: string;
+    }
+  | { readonly kind: `${Kind}_remove`; readonly id: Id };
 
 /**
  * A change of the cluster's state, as data. Random values and the time are chosen by the proposer,
@@ -161,39 +169,8 @@ export type CommandBody =
    * removed.
    */
   | { readonly kind: 'attachment_remove'; readonly id: AttachmentId; readonly nodeId?: NodeId }
-  | {
-      readonly kind: 'secret_create';
-      readonly id: SecretId;
-      readonly spec: SecretSpec;
-      /** Base64. */
-      readonly data: string;
-    }
-  /** Changes labels only: `name` and `data`, if given, must equal the stored ones. */
-  | {
-      readonly kind: 'secret_update';
-      readonly id: SecretId;
-      readonly version: number;
-      readonly labels: Labels;
-      readonly name?: string;
-      readonly data?: string;
-    }
-  | { readonly kind: 'secret_remove'; readonly id: SecretId }
-  | {
-      readonly kind: 'config_create';
-      readonly id: ConfigId;
-      readonly spec: ConfigSpec;
-      /** Base64. */
-      readonly data: string;
-    }
-  | {
-      readonly kind: 'config_update';
-      readonly id: ConfigId;
-      readonly version: number;
-      readonly labels: Labels;
-      readonly name?: string;
-      readonly data?: string;
-    }
-  | { readonly kind: 'config_remove'; readonly id: ConfigId }
+  | BlobCommand<'secret', SecretId, SecretSpec>
+  | BlobCommand<'config', ConfigId, ConfigSpec>
   /** `registryAuth` is the base64 JSON of `X-Registry-Auth`. */
   | {
       readonly kind: 'service_create';
@@ -213,72 +190,15 @@ export type CommandBody =
     }
   /** Marks the service for removal; it is purged when its tasks have ended. */
   | { readonly kind: 'service_remove'; readonly id: ServiceId }
-  /** No effect while the service has tasks, or if it is not marked for removal. */
-  | { readonly kind: 'service_purge'; readonly id: ServiceId }
-  /** Progress of the rolling update to `specVersion`. */
-  | {
-      readonly kind: 'service_status';
-      readonly id: ServiceId;
-      readonly specVersion: number;
-      readonly updateStatus: UpdateStatus;
-    }
-  /** The rolling update to `specVersion` failed: returns to the previous spec. */
-  | {
-      readonly kind: 'service_rollback';
-      readonly id: ServiceId;
-      readonly specVersion: number;
-      readonly updateStatus: UpdateStatus;
-    }
-  /** Starts or skips the run of a scheduled job. No effect unless `dueMs` is later than the job's `handledMs`. */
-  | {
-      readonly kind: 'job_due';
-      readonly id: ServiceId;
-      /** The command has no effect if another run has begun since, or the spec has changed. */
-      readonly iteration: number;
-      readonly specVersion: number;
-      readonly dueMs: number;
-      readonly isSkipped: boolean;
-      /** No due time lies between `handledMs` and this one. */
-      readonly isNext?: true;
-    }
-  /** Sets a job's `handledMs` back, after the clock has gone back. It has the conditions of `job_due`. */
-  | {
-      readonly kind: 'job_rewind';
-      readonly id: ServiceId;
-      readonly iteration: number;
-      readonly specVersion: number;
-      readonly handledMs: number;
-    }
+  | ReconcileCommand
   /** Starts a run of a scheduled job outside its schedule. */
   | { readonly kind: 'job_run'; readonly id: ServiceId }
-  /** Records that a run of a scheduled job has ended. */
-  | {
-      readonly kind: 'job_end';
-      readonly id: ServiceId;
-      readonly iteration: number;
-      readonly hasFailed: boolean;
-    }
-  /**
-   * No effect if the service's spec version has changed since. The task is already assigned if it has a
-   * node and its state is `assigned`.
-   */
-  | { readonly kind: 'task_create'; readonly task: NewTask }
-  /** Assigns the task to a node; this is final. */
-  | {
-      readonly kind: 'task_assign';
-      readonly id: TaskId;
-      readonly nodeId: NodeId;
-      readonly status: TaskStatus;
-      readonly assignedResources?: readonly GenericResource[];
-    }
-  | { readonly kind: 'task_desired'; readonly id: TaskId; readonly desiredState: TaskState }
   /** With `nodeId`, that node reports its own tasks; without it, the leader sets their status. */
   | {
       readonly kind: 'task_status';
       readonly nodeId?: NodeId;
       readonly reports: readonly TaskReport[];
     }
-  | { readonly kind: 'task_remove'; readonly id: TaskId }
   | ({ readonly kind: 'volume_pin' } & PinChange)
   | { readonly kind: 'acme_account'; readonly revision: number; readonly account: AcmeAccount }
   /** Replaces the row of a host name, or removes it if `state` is absent. */
@@ -299,8 +219,6 @@ export type CommandBody =
       /** The asking manager has checked that `from` is up to date with this version of its service. */
       readonly specVersion: number;
     };
-
-export type CommandKind = CommandBody['kind'] | 'transaction';
 
 /** Atomic: all commands are applied, or none and the first refusal is returned. */
 export interface Transaction {

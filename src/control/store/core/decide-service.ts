@@ -31,7 +31,6 @@ import { ingressOf } from './task-attachments.js';
 
 /** Limit of the registry credentials, in base64 characters. */
 const REGISTRY_AUTH_CHARS_MAX = 65_536;
-const EMPTY: Decision = { id: '', changes: [] };
 
 export function createService(
   state: ReadonlyState,
@@ -256,7 +255,7 @@ export function removeService(
 /** Deletes the row of a removed service without tasks. */
 export function purgeService(state: ReadonlyState, { id }: CommandOf<'service_purge'>): Decision {
   const row = state.row('service', id);
-  if (row?.pendingDelete !== true || state.tasksOfService(id).size > 0) return { ...EMPTY, id };
+  if (row?.pendingDelete !== true || state.tasksOfService(id).size > 0) return { id, changes: [] };
   return { id, changes: [change(state, 'service', id, undefined)] };
 }
 
@@ -269,7 +268,7 @@ export function setUpdateStatus(
   const row = state.row('service', id);
   const isStale = row === undefined || row.specVersion !== specVersion;
   if (isStale || JSON.stringify(row.updateStatus) === JSON.stringify(updateStatus))
-    return { ...EMPTY, id };
+    return { id, changes: [] };
   return serviceDecision(state, { ...touched(state, row, atMs), updateStatus });
 }
 
@@ -284,7 +283,8 @@ export function rollBackService(
 ): Decision {
   const { id, specVersion, updateStatus, atMs } = command;
   const row = state.row('service', id);
-  if (row?.previousSpec === undefined || row.specVersion !== specVersion) return { ...EMPTY, id };
+  if (row?.previousSpec === undefined || row.specVersion !== specVersion)
+    return { id, changes: [] };
   try {
     return restorePreviousSpec(state, row, row.previousSpec, command);
   } catch (error) {

@@ -45,10 +45,10 @@ const NONE: ReadonlySet<never> = new Set();
  * Secondary indexes, derived from the rows. Decisions must not depend on the iteration order of an
  * index: it depends on past changes, and is lost when a snapshot is restored.
  */
-export class Indexes {
-  readonly secrets = new Map<string, SecretId>();
-  readonly configs = new Map<string, ConfigId>();
-  readonly services = new Map<string, ServiceId>();
+export abstract class Indexes {
+  readonly #secrets = new Map<string, SecretId>();
+  readonly #configs = new Map<string, ConfigId>();
+  readonly #services = new Map<string, ServiceId>();
   replicas = 0;
   readonly #nodesByPeerId = new Map<string, NodeId>();
   readonly #addresses = new Map<NetworkId, Map<string, AddressUser>>();
@@ -75,6 +75,18 @@ export class Indexes {
     return this.#nodesByPeerId.get(peerId);
   }
 
+  secretByName(name: string): SecretId | undefined {
+    return this.#secrets.get(name);
+  }
+
+  configByName(name: string): ConfigId | undefined {
+    return this.#configs.get(name);
+  }
+
+  serviceByName(name: string): ServiceId | undefined {
+    return this.#services.get(name);
+  }
+
   tasksOfService(service: ServiceId): ReadonlySet<TaskId> {
     return this.#tasksByService.get(service) ?? NONE;
   }
@@ -88,11 +100,11 @@ export class Indexes {
     return { ingress: this.#ingressPorts.get(key) ?? NONE, host: this.#hostPorts.get(key) ?? NONE };
   }
 
-  clear(): void {
+  protected clearIndexes(): void {
     for (const index of [
-      this.secrets,
-      this.configs,
-      this.services,
+      this.#secrets,
+      this.#configs,
+      this.#services,
       this.#nodesByPeerId,
       this.#addresses,
       this.#attachmentsByNode,
@@ -107,11 +119,11 @@ export class Indexes {
   }
 
   /** @param present Whether the row is added or removed. */
-  put(table: TableName, row: StoreRows[TableName], present: boolean): void {
+  protected index(table: TableName, row: StoreRows[TableName], present: boolean): void {
     if (table === 'attachment') this.#putAttachment(row as KeyedAttachment, present);
     if (table === 'task') this.#putTask(row as TaskObject, present);
-    if (table === 'secret') setName(this.secrets, row as StoreRows['secret'], present);
-    if (table === 'config') setName(this.configs, row as StoreRows['config'], present);
+    if (table === 'secret') setName(this.#secrets, row as StoreRows['secret'], present);
+    if (table === 'config') setName(this.#configs, row as StoreRows['config'], present);
     if (table === 'service') this.#putService(row as ServiceObject, present);
     if (table === 'node') {
       const node = row as NodeObject;
@@ -129,7 +141,7 @@ export class Indexes {
     for (const { networkId, address } of row.endpoint.virtualIps)
       if (address !== undefined) this.#putAddress(networkId, address, row.id, present);
     if (row.pendingDelete === true) return;
-    setName(this.services, row, present);
+    setName(this.#services, row, present);
     this.replicas += countReplicas(row.spec) * (present ? 1 : -1);
     for (const { publishMode, protocol, publishedPort } of row.endpoint.ports) {
       if (publishedPort === 0) continue;

@@ -1,3 +1,4 @@
+import { entryOf } from '../../../base/collections.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
 import { ControlError } from '../../core/control-error.js';
 import { errorOf, refusalOf } from '../../wire/refusal.js';
@@ -236,11 +237,8 @@ function partsOf(data: Uint8Array): SnapshotParts {
     );
   }
   const tables = new Map<string, [string, unknown][]>();
-  for (const [name, key, value] of decoded.lines) {
-    const rows = tables.get(name);
-    if (rows === undefined) tables.set(name, [[key, value]]);
-    else rows.push([key, value]);
-  }
+  for (const [name, key, value] of decoded.lines)
+    entryOf(tables, name, (): [string, unknown][] => []).push([key, value]);
   const unknown = [...tables.keys()].find((name) => !LINE_NAMES.has(name));
   if (unknown !== undefined)
     throw new ControlError(

@@ -65,11 +65,10 @@ export interface ReadonlyState {
  * Tables and their indexes, changed only by `commit`. Rows are immutable, so `revert` can restore
  * them from the changes.
  */
-export class State implements ReadonlyState {
+export class State extends Indexes implements ReadonlyState {
   readonly #tables = Object.fromEntries(
     TABLE_NAMES.map((name) => [name, new Map()]),
   ) as unknown as Tables;
-  readonly #indexes = new Indexes();
   #version = 0;
 
   static restore(snapshot: StateSnapshot): State {
@@ -80,7 +79,7 @@ export class State implements ReadonlyState {
 
   /** Replaces the contents in place: existing references to this state stay valid. */
   replace(snapshot: StateSnapshot): void {
-    this.#indexes.clear();
+    this.clearIndexes();
     for (const table of TABLE_NAMES) {
       this.#tables[table].clear();
       for (const [key, after] of snapshot.rows[table] ?? [])
@@ -103,50 +102,6 @@ export class State implements ReadonlyState {
 
   size(table: TableName): number {
     return this.#tables[table].size;
-  }
-
-  get replicas(): number {
-    return this.#indexes.replicas;
-  }
-
-  addressesOn(network: NetworkId): ReadonlyMap<string, AddressUser> {
-    return this.#indexes.addressesOn(network);
-  }
-
-  attachmentsOf(node: NodeId): ReadonlySet<AttachmentId> {
-    return this.#indexes.attachmentsOf(node);
-  }
-
-  attachmentByKey(node: NodeId, key: string): AttachmentId | undefined {
-    return this.#indexes.attachmentByKey(node, key);
-  }
-
-  nodeByPeerId(peerId: string): NodeId | undefined {
-    return this.#indexes.nodeByPeerId(peerId);
-  }
-
-  secretByName(name: string): SecretId | undefined {
-    return this.#indexes.secrets.get(name);
-  }
-
-  configByName(name: string): ConfigId | undefined {
-    return this.#indexes.configs.get(name);
-  }
-
-  serviceByName(name: string): ServiceId | undefined {
-    return this.#indexes.services.get(name);
-  }
-
-  publishersOf(protocol: PortConfig['protocol'], port: number): Publishers {
-    return this.#indexes.publishersOf(protocol, port);
-  }
-
-  tasksOfService(service: ServiceId): ReadonlySet<TaskId> {
-    return this.#indexes.tasksOfService(service);
-  }
-
-  tasksOnNode(node: NodeId): ReadonlySet<TaskId> {
-    return this.#indexes.tasksOnNode(node);
   }
 
   /** Applies the changes of one command and increments the version if there are any. */
@@ -172,9 +127,9 @@ export class State implements ReadonlyState {
     const from: StoreRows[TableName] | undefined = isCommit ? change.before : change.after;
     const to: StoreRows[TableName] | undefined = isCommit ? change.after : change.before;
     assert(table.get(change.key) === from, `stale change of ${change.table}`);
-    if (from !== undefined) this.#indexes.put(change.table, from, false);
+    if (from !== undefined) this.index(change.table, from, false);
     if (to === undefined) table.delete(change.key);
     else table.set(change.key, to);
-    if (to !== undefined) this.#indexes.put(change.table, to, true);
+    if (to !== undefined) this.index(change.table, to, true);
   }
 }

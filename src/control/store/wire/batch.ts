@@ -1,3 +1,5 @@
+import { decodeJson } from '../../wire/frame.js';
+
 /**
  * A log entry: a format byte, then JSON, `[[dedupe, command], …]`.
  *
@@ -6,7 +8,6 @@
 export const BATCH_FORMAT = 1;
 
 const encoder = new TextEncoder();
-const decoder = new TextDecoder('utf-8', { fatal: true });
 
 export interface BatchItem<Command> {
   /**
@@ -34,12 +35,7 @@ export function decodeItems(entry: Uint8Array): readonly BatchItem<object>[] | B
   const format = entry[0];
   if (format === undefined) return 'malformed';
   if (format !== BATCH_FORMAT) return 'format';
-  let value: unknown;
-  try {
-    value = JSON.parse(decoder.decode(entry.subarray(1)));
-  } catch {
-    return 'malformed';
-  }
+  const value = decodeJson(entry.subarray(1));
   if (!Array.isArray(value)) return 'malformed';
   const items: BatchItem<object>[] = [];
   for (const item of value as unknown[]) {

@@ -1,4 +1,5 @@
 import { SUPPORTED_LEVEL } from '../../../model/feature-level.js';
+import { decodeJson } from '../../wire/frame.js';
 
 /**
  * A snapshot of the store: JSON lines, each ended by a line feed.
@@ -22,7 +23,6 @@ const LF = 0x0a;
 const CHUNK_CHARS = 65_536;
 
 const encoder = new TextEncoder();
-const decoder = new TextDecoder('utf-8', { fatal: true });
 
 export type SnapshotLine = readonly [name: string, key: string, value: unknown];
 
@@ -60,7 +60,7 @@ export function decodeSnapshot(bytes: Uint8Array): DecodedSnapshot | SnapshotFau
   let offset = 0;
   while (offset < bytes.length) {
     const end = bytes.indexOf(LF, offset);
-    const value = end === -1 ? undefined : parse(bytes.subarray(offset, end));
+    const value = end === -1 ? undefined : decodeJson(bytes.subarray(offset, end));
     if (head === undefined) {
       head = headOf(value);
       if (head === undefined) return { fault: 'damaged', offsetBytes: offset };
@@ -75,14 +75,6 @@ export function decodeSnapshot(bytes: Uint8Array): DecodedSnapshot | SnapshotFau
     offset = end + 1;
   }
   return { fault: 'damaged', offsetBytes: offset };
-}
-
-function parse(line: Uint8Array): unknown {
-  try {
-    return JSON.parse(decoder.decode(line)) as unknown;
-  } catch {
-    return undefined;
-  }
 }
 
 function headOf(value: unknown): { schema: number; version: number } | undefined {

@@ -1,13 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
-import {
-  decodeEntries,
-  decodeHardState,
-  decodeSnapshotMeta,
-  encodeEntries,
-  encodeHardState,
-  encodeSnapshotMeta,
-} from '../../../../src/control/raft/wire/entry.js';
+import { decodeHardState, encodeHardState } from '../../../../src/control/raft/wire/entry.js';
 import {
   CONTEXT_BYTES_MAX,
   decodeMembers,
@@ -24,6 +17,7 @@ import {
   runs,
   snapshotMetaArb,
 } from './arbitrary.js';
+import { decodeEntries, decodeSnapshotMeta, encodeEntries, encodeSnapshotMeta } from './codecs.js';
 
 t.test('the encoding of entries is stable', async (t) => {
   const entries = [

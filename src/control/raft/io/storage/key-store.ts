@@ -1,9 +1,9 @@
 import { hkdfSync, randomBytes } from 'node:crypto';
-import { readdir, rm } from 'node:fs/promises';
-import { basename, dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import {
   makePrivateFolder,
   readFileIfAny,
+  removeTemporaries,
   writeFileAtomic,
 } from '../../../../base/io/durable-files.js';
 import { corrupt, diskFull, locked, newerSchema, wrongKey } from '../../core/errors.js';
@@ -82,6 +82,7 @@ export class KeyStore implements KeySource {
    */
   static async open(path: string, unlockKey?: string): Promise<KeyStore> {
     await makePrivateFolder(dirname(path));
+    // A copy left by a crash may have keys in plain text that are encrypted now.
     await removeTemporaries(path);
     const bytes = await readFileIfAny(path);
     if (bytes === undefined) {
@@ -271,14 +272,6 @@ function encryptKeys(keys: DecryptedKeys, lock: Lock | undefined): KeyFile {
     dataKeys: encryptAll('data', keys.dataKeys),
     nodeKeys: encryptAll('node', keys.nodeKeys),
   };
-}
-
-/** Removes copies left by a crash: they may contain keys in plain text that are encrypted now. */
-async function removeTemporaries(path: string): Promise<void> {
-  const prefix = `${basename(path)}.`;
-  for (const name of await readdir(dirname(path)))
-    if (name.startsWith(prefix) && name.endsWith('.tmp'))
-      await rm(join(dirname(path), name), { force: true });
 }
 
 async function replace(path: string, file: KeyFile): Promise<void> {

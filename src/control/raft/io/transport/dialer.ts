@@ -1,6 +1,7 @@
 import type { Duplex } from 'node:stream';
 import type { Prng } from '../../../../base/prng.js';
 import { Backoff } from '../../../core/backoff.js';
+import { discardStream } from '../../../transport/channel.js';
 
 const RETRY_MS_FIRST = 50;
 const RETRY_MS_MAX = 1_000;
@@ -55,10 +56,7 @@ export class RaftDialer {
     void this.#config.dial(attempt.signal).then(
       (stream) => {
         if (this.#attempt === attempt) settle(() => this.#config.onStream(stream));
-        else {
-          stream.on('error', () => {});
-          stream.destroy();
-        }
+        else discardStream(stream);
       },
       (error: unknown) => settle(() => this.#onFailed(error)),
     );

@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { ByteReader, ByteWriter } from '../../../../base/bytes.js';
-import { FRAME_HEADER_BYTES } from '../../../../base/frames.js';
+import { encodeFrame, FRAME_HEADER_BYTES } from '../../../../base/frames.js';
 import type { RaftId, RaftMessage, SnapshotMeta, Term } from '../../core/types.js';
 import { readSnapshotMeta, writeSnapshotMeta } from '../../wire/entry.js';
 import { encodeMessages, MESSAGES_MAX, messageBytes } from '../../wire/message.js';
@@ -176,10 +176,7 @@ export function encodeFrames(messages: readonly RaftMessage[]): Uint8Array[] {
     const body = encodeMessages(
       at === 0 && end === messages.length ? messages : messages.slice(at, end),
     );
-    const frame = Buffer.allocUnsafe(FRAME_HEADER_BYTES + body.length);
-    frame.writeUInt32BE(body.length);
-    frame.set(body, FRAME_HEADER_BYTES);
-    frames.push(frame);
+    frames.push(encodeFrame(body));
     at = end;
   }
   return frames;

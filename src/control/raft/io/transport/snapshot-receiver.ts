@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 import type { Logger } from '../../../../base/logger.js';
+import { discardStream } from '../../../transport/channel.js';
 import type { RaftId, SnapshotMeta, Term } from '../../core/types.js';
 import type { SnapshotWriter } from '../storage/storage.js';
 import { encodeSnapshotFrame, SNAPSHOT_BYTES_MAX, type SnapshotFrame } from './frames.js';
@@ -41,37 +42,28 @@ export class SnapshotReceiver {
     | { readonly stream: SnapshotStream; readonly term: Term; readonly done: Promise<void> }
     | undefined;
   #stopped = false;
-  #received = 0;
-  #failed = 0;
-  #receivedBytes = 0;
-  #resumedBytes = 0;
+  readonly #counts = { received: 0, failed: 0, receivedBytes: 0, resumedBytes: 0 };
 
   constructor(config: SnapshotReceiverConfig) {
     this.#config = config;
   }
 
   stats(): SnapshotReceiverStats {
-    return {
-      received: this.#received,
-      failed: this.#failed,
-      receivedBytes: this.#receivedBytes,
-      resumedBytes: this.#resumedBytes,
-    };
+    return { ...this.#counts };
   }
 
   /** @param from Id in the peer's certificate. */
   accept(duplex: Duplex, from?: RaftId): void {
     if (this.#stopped || this.#streams.size >= STREAMS_MAX) {
-      this.#failed++;
-      duplex.on('error', () => {});
-      duplex.destroy();
+      this.#counts.failed++;
+      discardStream(duplex);
       return;
     }
     const stream = new SnapshotStream(duplex);
     this.#streams.add(stream);
     this.#serve(stream, from)
       .catch((error: unknown) => {
-        this.#failed++;
+        this.#counts.failed++;
         this.#config.log.warn({ from, err: error }, 'snapshot not received');
         stream.end();
       })
@@ -142,7 +134,7 @@ export class SnapshotReceiver {
   async #receive(stream: SnapshotStream, { meta, sizeBytes, digest }: Offer): Promise<void> {
     const writer = await this.#config.open(meta, sizeBytes, digest);
     let offsetBytes = writer.offsetBytes;
-    this.#resumedBytes += offsetBytes;
+    this.#counts.resumedBytes += offsetBytes;
     try {
       await stream.write(encodeSnapshotFrame({ kind: 'accept', offsetBytes }));
       while (offsetBytes < sizeBytes) {
@@ -153,11 +145,11 @@ export class SnapshotReceiver {
         }
         await this.#onDisk(stream, writer.write(chunk.data));
         offsetBytes += chunk.data.length;
-        this.#receivedBytes += chunk.data.length;
+        this.#counts.receivedBytes += chunk.data.length;
         await stream.write(encodeSnapshotFrame({ kind: 'ack', offsetBytes }));
       }
       await this.#onDisk(stream, writer.finish());
-      this.#received++;
+      this.#counts.received++;
     } catch (error) {
       await writer.abandon();
       throw error;

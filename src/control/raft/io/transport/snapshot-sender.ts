@@ -1,6 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { nowMs } from '../../../../base/io/driver.js';
 import type { Logger } from '../../../../base/logger.js';
+import { discardStream } from '../../../transport/channel.js';
 import type { Member, RaftId, Term } from '../../core/types.js';
 import type { SnapshotReader } from '../storage/storage.js';
 import { CHUNK_BYTES_MAX, encodeHello, encodeSnapshotFrame } from './frames.js';
@@ -40,16 +41,14 @@ export class SnapshotSender {
   readonly #running = new Map<RaftId, Transmission>();
   readonly #retries = new Set<NodeJS.Timeout>();
   #stopped = false;
-  #sent = 0;
-  #failed = 0;
-  #sentBytes = 0;
+  readonly #counts = { sent: 0, failed: 0, sentBytes: 0 };
 
   constructor(config: SnapshotSenderConfig) {
     this.#config = config;
   }
 
   stats(): SnapshotSenderStats {
-    return { sent: this.#sent, failed: this.#failed, sentBytes: this.#sentBytes };
+    return { ...this.#counts };
   }
 
   /** Reports the result once, through `onSent`. @param term Term in which this member leads. */
@@ -61,12 +60,12 @@ export class SnapshotSender {
     this.#transmit(member, term, transmission).then(
       () => {
         this.#running.delete(member.id);
-        this.#sent++;
+        this.#counts.sent++;
         log.info({ to: member.id }, 'snapshot sent');
         onSent(member.id, true);
       },
       (error: unknown) => {
-        this.#failed++;
+        this.#counts.failed++;
         log.warn({ to: member.id, err: error }, 'snapshot not sent, will retry');
         const timer = setTimeout(() => {
           this.#retries.delete(timer);
@@ -117,8 +116,7 @@ export class SnapshotSender {
     try {
       const stream = await this.#config.dial(member, abort.signal);
       if (!abort.signal.aborted) return stream;
-      stream.on('error', () => {});
-      stream.destroy();
+      discardStream(stream);
       throw new SnapshotStreamEnd('closed');
     } finally {
       clearTimeout(timer);
@@ -152,7 +150,7 @@ export class SnapshotSender {
         await stream.write(encodeSnapshotFrame({ kind: 'chunk', offsetBytes: sent, data }));
         if (stream.ended) break;
         sent += data.length;
-        this.#sentBytes += data.length;
+        this.#counts.sentBytes += data.length;
         const aheadMs = ((sent - from) / BYTES_PER_SECOND_MAX) * 1_000 - (nowMs() - startMs);
         if (aheadMs >= 1) await new Promise((resolve) => setTimeout(resolve, aheadMs));
       }

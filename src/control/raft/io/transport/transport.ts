@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 import type { Prng } from '../../../../base/prng.js';
+import { discardStream } from '../../../transport/channel.js';
 import type { Member, Membership, RaftId, RaftMessage } from '../../core/types.js';
 import { decodeMessages, isNewerBatch } from '../../wire/message.js';
 import { type ConnectionEnd, FRAME_MS_MAX, RaftConnection } from './connection.js';
@@ -114,8 +115,7 @@ export class RaftTransport {
   accept(stream: Duplex, from?: RaftId): void {
     if (this.#stopped || this.#unidentified.size >= UNIDENTIFIED_MAX) {
       this.#count('too_many_connections');
-      stream.on('error', () => {});
-      stream.destroy();
+      discardStream(stream);
       return;
     }
     let peer: RaftPeer | undefined;

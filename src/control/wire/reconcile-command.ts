@@ -1,0 +1,63 @@
+import type { NewTask, TaskState, TaskStatus, UpdateStatus } from '../../model/service-model.js';
+import type { GenericResource, NodeId, ServiceId, TaskId } from '../../model/swarm-model.js';
+
+/** The orchestrator's commands to the store. They are idempotent, and have no effect on removed objects. */
+export type ReconcileCommand =
+  /** No effect while the service has tasks, or if it is not marked for removal. */
+  | { readonly kind: 'service_purge'; readonly id: ServiceId }
+  /** Progress of the rolling update to `specVersion`. */
+  | {
+      readonly kind: 'service_status';
+      readonly id: ServiceId;
+      readonly specVersion: number;
+      readonly updateStatus: UpdateStatus;
+    }
+  /** The rolling update to `specVersion` failed: returns to the previous spec. */
+  | {
+      readonly kind: 'service_rollback';
+      readonly id: ServiceId;
+      readonly specVersion: number;
+      readonly updateStatus: UpdateStatus;
+    }
+  /** Starts or skips the run of a scheduled job. No effect unless `dueMs` is later than the job's `handledMs`. */
+  | {
+      readonly kind: 'job_due';
+      readonly id: ServiceId;
+      /** The command has no effect if another run has begun since, or the spec has changed. */
+      readonly iteration: number;
+      readonly specVersion: number;
+      readonly dueMs: number;
+      readonly isSkipped: boolean;
+      /** No due time lies between `handledMs` and this one. */
+      readonly isNext?: true;
+    }
+  /** Sets a job's `handledMs` back, after the clock has gone back. It has the conditions of `job_due`. */
+  | {
+      readonly kind: 'job_rewind';
+      readonly id: ServiceId;
+      readonly iteration: number;
+      readonly specVersion: number;
+      readonly handledMs: number;
+    }
+  /** Records that a run of a scheduled job has ended. */
+  | {
+      readonly kind: 'job_end';
+      readonly id: ServiceId;
+      readonly iteration: number;
+      readonly hasFailed: boolean;
+    }
+  /**
+   * No effect if the service's spec version has changed since. The task is already assigned if it has a
+   * node and its state is `assigned`.
+   */
+  | { readonly kind: 'task_create'; readonly task: NewTask }
+  /** Assigns the task to a node; this is final. */
+  | {
+      readonly kind: 'task_assign';
+      readonly id: TaskId;
+      readonly nodeId: NodeId;
+      readonly status: TaskStatus;
+      readonly assignedResources?: readonly GenericResource[];
+    }
+  | { readonly kind: 'task_desired'; readonly id: TaskId; readonly desiredState: TaskState }
+  | { readonly kind: 'task_remove'; readonly id: TaskId };
