@@ -75,8 +75,8 @@ function fileTexts(): { source: string; text: string }[] {
     .flatMap((folder) => readdirSync(join(root, folder)).map((name) => join(root, folder, name)))
     .filter((path) => path.endsWith('.md') && !path.endsWith('CHANGELOG.md'));
   return [...pages, ...['docs', 'packaging', 'scripts/package'].flatMap(below)]
-    .concat(['src/cli', 'src/agent', 'src/tools/health/diagnose'].flatMap(below))
     .concat(join(root, 'src/model/problem-texts.ts'))
+    .concat(['src/cli', 'src/agent', 'src/features', 'src/tools'].flatMap(below))
     .map((source) => ({ source, text: readFileSync(source, 'utf8') }));
 }
 

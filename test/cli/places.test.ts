@@ -100,21 +100,23 @@ t.test('on macOS', async (t) => {
   for (const line of ['agent --validate', 'lab status', 'run id'])
     t.match(run(link, ...line.split(' ')), { status: 2, stderr: /^shoal: '[a-z ]+' needs Linux/ });
 
-  // Commands load some modules only when they run, so this loads all that `src/cli` names.
-  const cli = join(root, 'dist/src/cli');
-  const own = readdirSync(join(root, 'src/cli'), { recursive: true, encoding: 'utf8' })
-    .filter((name) => name.endsWith('.ts') && !/^lab\/|^install|shoal-hello/.test(name))
-    .map((name) => join(cli, name.replace(/ts$/, 'js')));
+  // Commands load some modules only when they run, so this loads all that the commands' folders name.
+  const built = join(root, 'dist/src');
+  const isCommand = /(^|\/)cli[/.]|^tools\/(setup|import|faults\/gameday|health\/(status|top|report))\//;
+  const own = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.ts') && isCommand.test(name))
+    .filter((name) => !/^cli\/install|shoal-hello/.test(name))
+    .map((name) => join(built, name.replace(/ts$/, 'js')));
   const lazy = own.flatMap((path) =>
     Array.from(readFileSync(path, 'utf8').matchAll(/import\('(\.[^']+)'\)/g), ([, name = '']) =>
       join(dirname(path), name),
     ),
   );
   // Only a node loads these, when its agent does not answer.
-  const linuxOnly = ['../agent/diagnose/host-checks.js', '../agent/host/data-dir.js'];
-  const modules = [...own, ...lazy].filter((path) => !linuxOnly.includes(relative(cli, path)));
+  const linuxOnly = ['tools/health/diagnose/node/host-checks.js', 'agent/host/data-dir.js'];
+  const modules = [...own, ...lazy].filter((path) => !linuxOnly.includes(relative(built, path)));
   const script = 'for (const path of process.argv.slice(1)) await import(path)';
   const load = (paths: string[]) => run('node', '--input-type=module', '-e', script, ...paths);
   t.match(load(modules), { status: 0, stderr: /^$/ }, `${modules.length} modules load`);
-  t.match(load([join(cli, '../dataplane/io/sys.js')]), { status: 99 }, 'native code is noticed');
+  t.match(load([join(built, 'dataplane/io/sys.js')]), { status: 99 }, 'native code is noticed');
 });
