@@ -119,6 +119,12 @@ function mayImport(from: Location, to: Location): boolean {
   return LAYERS.indexOf(to.layer) <= LAYERS.indexOf(from.layer) || (shared && to.layer === 'core');
 }
 
+/** A feature or tool reaches a plane's I/O only through its `index.ts`. The classic endpoint shares the API's server. */
+const extensionMayImport = (path: string, to: Location) =>
+  to.layer !== 'io' ||
+  isShared(to) ||
+  (path.startsWith('src/tools/classic/') && to.subsystem === 'api');
+
 function sourcesUnder(folder: string): string[] {
   return readdirSync(join(root, folder), { recursive: true })
     .map((name) => posix.join(folder, String(name).replaceAll('\\', '/')))
@@ -170,8 +176,12 @@ t.test('modules import only allowed layers', async (t) => {
         t.fail(`${path} imports ${specifier}, outside src`);
         continue;
       }
-      if (isExtension(path) || isExtension(target)) continue;
-      if (!mayImport(location, locationOf(target))) t.fail(`${path} must not import ${target}`);
+      // The tests below say who may import a feature or tool.
+      if (isExtension(target)) continue;
+      const isAllowed = isExtension(path)
+        ? extensionMayImport(path, locationOf(target))
+        : mayImport(location, locationOf(target));
+      if (!isAllowed) t.fail(`${path} must not import ${target}`);
     }
   }
   t.ok(files.length > 5, 'files are found');

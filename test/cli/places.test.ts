@@ -102,7 +102,8 @@ t.test('on macOS', async (t) => {
 
   // Commands load some modules only when they run, so this loads all that the commands' folders name.
   const built = join(root, 'dist/src');
-  const isCommand = /(^|\/)cli[/.]|^tools\/(setup|import|faults\/gameday|health\/(status|top|report))\//;
+  const isCommand =
+    /(^|\/)cli[/.]|^tools\/(setup|import|faults\/gameday|health\/(status|top|report))\//;
   const own = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.ts') && isCommand.test(name))
     .filter((name) => !/^cli\/install|shoal-hello/.test(name))
