@@ -1,5 +1,10 @@
 import t from 'tap';
 import { derivePublishedPorts } from '../../../src/dataplane/services/index.js';
+import {
+  decodeAnswer,
+  encodeAnnouncement,
+  encodeProbe,
+} from '../../../src/dataplane/wire/neighbor-frames.js';
 import type { CandidateInputs } from '../../../src/features/floating/core/candidate.js';
 import { AddressElection } from '../../../src/features/floating/core/election.js';
 import { findSite } from '../../../src/features/floating/core/sites.js';
@@ -8,11 +13,6 @@ import {
   decodeFloatingMessage,
   encodeFloatingMessage,
 } from '../../../src/features/floating/wire/messages.js';
-import {
-  decodeAnswer,
-  encodeAnnouncement,
-  encodeProbe,
-} from '../../../src/features/floating/wire/neighbor-frames.js';
 import { FLOATING_ADDRESSES } from '../../../src/model/floating-addresses.js';
 import { labelRefusal } from '../../../src/model/label-problems.js';
 import { fuzzRuns } from '../../support/fuzz.js';

@@ -9,6 +9,13 @@ import {
   parseMac,
   readMac,
 } from '../../../dataplane/wire/ethernet.js';
+import {
+  answerFilter,
+  BROADCAST_MAC,
+  decodeAnswer,
+  encodeAnnouncement,
+  encodeProbe,
+} from '../../../dataplane/wire/neighbor-frames.js';
 import type { ElectionInput } from '../core/election.js';
 import type { HostLink } from '../core/sites.js';
 import {
@@ -19,13 +26,6 @@ import {
   encodeFloatingMessage,
   floatingMessageBytes,
 } from '../wire/messages.js';
-import {
-  answerFilter,
-  BROADCAST_MAC,
-  decodeAnswer,
-  encodeAnnouncement,
-  encodeProbe,
-} from '../wire/neighbor-frames.js';
 
 const TAG_BYTES = 16;
 const BUFFER_BYTES = 256 << 10;

@@ -14,6 +14,7 @@ import {
   PROTOCOL_TCP,
   pseudoHeaderSum4,
 } from '../../../dataplane/wire/ipv4.js';
+import { BPF, type Instruction, requireValue } from '../../../dataplane/wire/socket-filters.js';
 import {
   TCP_ACK,
   TCP_CHECKSUM_OFFSET,
@@ -23,7 +24,6 @@ import {
   TCP_RST,
   TCP_SYN,
 } from '../../../dataplane/wire/tcp.js';
-import { BPF, type Instruction, requireValue } from './socket-filters.js';
 
 /** The port of probes lies below the ports that the proxy's connections get. */
 const PROBE_PORT = 1023;

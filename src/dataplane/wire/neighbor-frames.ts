@@ -1,5 +1,5 @@
 /** Builds and reads the ARP and neighbour discovery frames that probe and announce an address. */
-import { ADDRESS_BYTES, formatAddress, parseAddress } from '../../../dataplane/wire/address.js';
+import { ADDRESS_BYTES, formatAddress, parseAddress } from './address.js';
 import {
   ARP_BYTES,
   ARP_REQUEST,
@@ -7,7 +7,7 @@ import {
   ARP_SENDER_MAC_OFFSET,
   decodeArp,
   encodeArp,
-} from '../../../dataplane/wire/arp.js';
+} from './arp.js';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -17,8 +17,8 @@ import {
   encodeEthernetHeader,
   macOf,
   readMac,
-} from '../../../dataplane/wire/ethernet.js';
-import { completeIcmpv6Checksum } from '../../../dataplane/wire/icmpv6.js';
+} from './ethernet.js';
+import { completeIcmpv6Checksum } from './icmpv6.js';
 import {
   decodeIpv6Header,
   encodeIpv6Header,
@@ -27,7 +27,7 @@ import {
   IPV6_NEXT_HEADER_OFFSET,
   IPV6_SOURCE_OFFSET,
   PROTOCOL_ICMPV6,
-} from '../../../dataplane/wire/ipv6.js';
+} from './ipv6.js';
 import {
   decodeNdp,
   encodeNeighborAdvertisement,
@@ -38,7 +38,7 @@ import {
   NEIGHBOR_ADVERTISEMENT,
   NEIGHBOR_ADVERTISEMENT_BYTES,
   NEIGHBOR_SOLICITATION,
-} from '../../../dataplane/wire/ndp.js';
+} from './ndp.js';
 import { BPF, DROP, type Instruction, requireValue } from './socket-filters.js';
 
 export const BROADCAST_MAC = 2 ** 48 - 1;
