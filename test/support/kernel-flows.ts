@@ -1,6 +1,6 @@
 import { closeSync } from 'node:fs';
 import type { Test } from 'tap';
-import { openUdpSocket } from '../../src/dataplane/io/sys.js';
+import { openUdpSocket } from '../../src/dataplane/io/sockets.js';
 import { runProgram } from '../../src/dataplane/kernel/io/bpf.js';
 import { Programs } from '../../src/dataplane/kernel/io/programs.js';
 import { CONSTANTS, encode, indexKey, MAPS } from '../../src/dataplane/kernel/wire/layout.js';

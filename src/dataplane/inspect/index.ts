@@ -1,6 +1,8 @@
 /** Packet formats of `shoal doctor`, `shoal trace` and `shoal capture`. */
+
+export { formatMac, parseMac } from '../wire/ethernet.js';
 export { PROTOCOL_TCP, PROTOCOL_UDP } from '../wire/ipv4.js';
-export { ARP_FILTER, decodeAddressOwner, encodeAddressProbe } from './wire/address-probe.js';
+export { ARP_FILTER, decodeAnswer, encodeProbe } from '../wire/neighbor-frames.js';
 export {
   decodeOverlayProbe,
   encodeOverlayProbe,

@@ -1,12 +1,11 @@
 /** Finds the chain that drops a packet with nftables' tracing, which also covers iptables-nft, ufw and firewalld. */
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { decodeAttributes, readNetlinkText } from './netlink/message.js';
+import { decodeAttributes, NFGENMSG_BYTES, readNetlinkText } from './netlink/message.js';
 import { NETLINK_NETFILTER, Netlink } from './netlink/socket.js';
 
 // linux/netfilter/nfnetlink.h and nf_tables.h
 const NFNLGRP_NFTRACE = 9;
-const NFGENMSG_BYTES = 4;
 const TRACE = {
   TABLE: 1,
   CHAIN: 2,

@@ -72,8 +72,9 @@ export {
   type NetlinkMessage,
   NLM_F_DUMP,
   netlinkText,
+  RTM,
 } from './netlink/message.js';
-export { queryNftSet } from './netlink/nft-sets.js';
+export { queryNft, queryNftSet } from './netlink/nft-sets.js';
 export { findRoute, isLocalAddress } from './netlink/route-lookup.js';
 export {
   addRule,
@@ -93,13 +94,9 @@ export {
 } from './netlink/routes.js';
 export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
 export {
-  type ClientCounts,
-  countClients,
   freeLinkName,
   inNetnsOrHere,
   linkNames,
-  listClients,
-  listeningPorts,
   netnsIdentity,
   netnsPathOf,
   netnsPathOfPid,
@@ -112,24 +109,20 @@ export { openPacketIo } from './open.js';
 export { addOutboundRoutes } from './outbound-routes.js';
 export { portTaken } from './portable-sys.js';
 export { InheritedSockets, listeningSockets, probeTransparentSockets } from './process-sockets.js';
-export { openTcpSocketWithMss, openTcpSocketWithSequence, RawSocket } from './raw-socket.js';
+export { RawSocket } from './raw-socket.js';
 export { applyReplayMarks, readReplayMarks, type WindowedKey } from './replay-marks.js';
 export { preferNewerListener } from './reuse-port.js';
+export {
+  type ClientCounts,
+  countClients,
+  listClients,
+  listeningPorts,
+  listTcpConnections,
+  type TcpConnections,
+} from './socket-table.js';
+export * from './sockets.js';
 export { StaleDnat } from './stale-dnat.js';
 export { readStats, STATS_FIELDS } from './stats.js';
 export { catchStrayReplies } from './stray-replies.js';
-export {
-  boundPort,
-  calls,
-  check,
-  encodeSocketAddress,
-  int32,
-  isErrno,
-  openFreeSocket,
-  openTcpSocketAs,
-  SysError,
-  sendUnixDatagram,
-  signalEventfd,
-} from './sys.js';
+export { calls, check, configured, int32, isErrno, SysError, signalEventfd } from './sys.js';
 export { openPlainTap, openTap, VNET_HEADER_BYTES } from './tap.js';
-export { listTcpConnections, type TcpConnections } from './tcp-connections.js';

@@ -1,17 +1,7 @@
 import { closeSync, readFileSync, statfsSync, statSync } from 'node:fs';
 import { AssertionFailed, assert } from '../../base/assert.js';
-import type { AcceptedConnection } from '../core/policy.js';
-import {
-  calls,
-  check,
-  isErrno,
-  O_CLOEXEC,
-  O_RDONLY,
-  openTcpListener,
-  openTcpSocket,
-  openUdpSocket,
-  SysError,
-} from './sys.js';
+import { openTcpListener, openTcpSocket, openUdpSocket } from './sockets.js';
+import { calls, check, isErrno, O_CLOEXEC, O_RDONLY, SysError } from './sys.js';
 
 const CLONE_NEWNET = 0x4000_0000;
 /** `statfs` type of namespace files, `NSFS_MAGIC` in linux/magic.h. */
@@ -64,7 +54,7 @@ export function openNetns(path: string): number {
   try {
     return check(calls().open(path, O_RDONLY | O_CLOEXEC), `open ${path}`);
   } catch (error) {
-    if (isErrno(error, 'ENOENT') || isErrno(error, 'ESRCH')) throw notFound(path);
+    if (isErrno(error, 'ENOENT', 'ESRCH')) throw notFound(path);
     throw error;
   }
 }
@@ -143,99 +133,6 @@ export function linkNames(path: string | undefined): readonly string[] {
   const text = inNetnsOrHere(path, () => readFileSync('/proc/thread-self/net/dev', 'utf8'));
   return [...text.matchAll(/^ *([^\s:|]+):/gm)].map((match) => match[1] ?? '');
 }
-
-/** `st` in /proc/net: TCP_LISTEN; for unconnected UDP sockets TCP_CLOSE. */
-const LISTENING = { tcp: '0A', udp: '07' } as const;
-const TIME_WAIT = '06';
-/** This matches the local address and port of a socket, and its state. */
-const SOCKET_LINE = /^ *\d+: ([0-9A-F]{8,32}):([0-9A-F]{4}) \S+ ([0-9A-F]{2}) /gm;
-
-/**
- * Ports on which programs in a namespace listen, except on loopback addresses.
- *
- * @throws SysError NETNS_NOT_FOUND, NETNS_INVALID.
- */
-export function listeningPorts(
-  path: string,
-  protocol: 'tcp' | 'udp',
-  withLoopback = false,
-): ReadonlySet<number> {
-  return listeningPortsIn(readSocketTable(path, protocol), LISTENING[protocol], withLoopback);
-}
-
-export interface ClientCounts {
-  readonly open: number;
-  /** These connections are in TIME_WAIT. */
-  readonly closed: number;
-}
-
-/** Counts the TCP connections to the ports of `listeningPorts`, and throws its errors. */
-export function countClients(path: string): ClientCounts {
-  return countClientsIn(readSocketTable(path, 'tcp'));
-}
-
-/** @param table Contents of `/proc/net/tcp`. */
-export function countClientsIn(table: string): ClientCounts {
-  const ports = listeningPortsIn(table, LISTENING.tcp);
-  const counts = { open: 0, closed: 0 };
-  for (const [, address = '', port = '', st] of table.matchAll(SOCKET_LINE))
-    if (st !== LISTENING.tcp && !isLoopback(address) && ports.has(Number.parseInt(port, 16)))
-      counts[st === TIME_WAIT ? 'closed' : 'open'] += 1;
-  return counts;
-}
-
-const CONNECTION_LINE = /^ *\d+: (\w+):(\w{4}) (\w+):(\w{4}) (?!0A|06)/gm;
-
-/** Lists the TCP connections to the ports of `listeningPorts`, and throws its errors. */
-export function listClients(path: string | undefined): AcceptedConnection[] {
-  return listClientsIn(readSocketTable(path, 'tcp'));
-}
-
-/** @param table Contents of `/proc/net/tcp`. */
-export function listClientsIn(table: string): AcceptedConnection[] {
-  const ports = listeningPortsIn(table, LISTENING.tcp);
-  return Array.from(
-    table.matchAll(CONNECTION_LINE),
-    ([, own = '', port = '', peer = '', from = '']) => ({
-      words: [...readWords(own), ...readWords(peer)],
-      port: Number.parseInt(port, 16),
-      peerPort: Number.parseInt(from, 16),
-    }),
-  ).filter(({ port }) => ports.has(port));
-}
-
-/** The kernel prints each word in host byte order, which is little-endian on x64 and arm64. */
-function readWords(address: string): number[] {
-  const bytes = Buffer.from(address, 'hex');
-  const words = Array.from({ length: bytes.length / 4 }, (_, i) => bytes.readInt32LE(i * 4));
-  return words.length === 1 ? [0, 0, 0xffff, ...words] : words;
-}
-
-function readSocketTable(path: string | undefined, protocol: 'tcp' | 'udp'): string {
-  const read = (name: string) => readFileSync(`/proc/thread-self/net/${name}`, 'latin1');
-  return inNetnsOrHere(path, () => read(protocol) + read(`${protocol}6`));
-}
-
-/** @param table Contents of `/proc/net/tcp` or similar, proc(5). */
-export function listeningPortsIn(
-  table: string,
-  state: string,
-  withLoopback = false,
-): ReadonlySet<number> {
-  const ports = new Set<number>();
-  for (const [, address = '', port = '', st] of table.matchAll(SOCKET_LINE))
-    if (st === state && (!isLoopback(address) || (withLoopback && isLocalhost(address))))
-      ports.add(Number.parseInt(port, 16));
-  return ports;
-}
-
-/** The kernel prints each word of the address in host byte order. */
-function isLoopback(address: string): boolean {
-  return /^(?:[0-9A-F]{6}7F|7F[0-9A-F]{6}|0{24}(?:01000000|00000001))$/.test(address);
-}
-
-/** Only 127.0.0.1 and ::1 count: the namespace's resolver listens on another loopback address. */
-const isLocalhost = (address: string) => /^(?:0100007F|0{24}01000000)$/.test(address);
 
 /** Highest number tried. */
 const LINKS_MAX = 4096;

@@ -25,10 +25,10 @@ import {
   FAILED,
   openVxlanSocket,
   readFrame,
-  socketDrops,
   WOULD_BLOCK,
   writeFrame,
 } from './portable-sys.js';
+import { socketDrops } from './sockets.js';
 import { StatsCounter } from './stats.js';
 import { VNET_HEADER_BYTES } from './tap.js';
 

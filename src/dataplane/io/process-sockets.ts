@@ -3,59 +3,42 @@ import { closeSync, fstatSync, readdirSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import ipaddr from 'ipaddr.js';
 import { withoutZone } from '../../base/ip-address.js';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../wire/ipv4.js';
+import { AF, readSocketOption, trySocketOption } from './sockets.js';
 import { calls, int32 } from './sys.js';
 
-const SOL_SOCKET = 1;
-const SO_ACCEPTCONN = 30;
-const SO_PROTOCOL = 38;
-const SO_DOMAIN = 39;
-const AF_INET = 2;
-const AF_INET6 = 10;
-const IPPROTO_IP = 0;
-const IP_TRANSPARENT = 19;
-const TCP_KEEPIDLE = 4;
-const IPPROTO_TCP = 6;
-const IPPROTO_UDP = 17;
 /** Opens the network namespace of a socket; linux/sockios.h. */
 const SIOCGSKNS = 0x894c;
 const SOCKADDR_IN6_BYTES = 28;
 
 type Protocol = 'tcp' | 'udp';
 
-const optionValue = int32(0);
-const optionBytes = int32(4);
-
 /** -1 if `fd` is no socket. */
-function optionOf(fd: number, name: number, level = SOL_SOCKET): number {
-  const result = calls().getsockopt(fd, level, name, optionValue, optionBytes);
-  return result === 0 ? (optionValue[0] as number) : -1;
-}
+const optionOf = (fd: number, name: Parameters<typeof readSocketOption>[1]) =>
+  readSocketOption(fd, name, int32(-1))[0] as number;
+
+const listDescriptors = () => readdirSync('/proc/self/fd').map(Number);
 
 /** Descriptors of this process's TCP listeners and unconnected UDP sockets. */
 export function listeningSockets(): number[] {
   const peer = Buffer.alloc(SOCKADDR_IN6_BYTES);
-  return readdirSync('/proc/self/fd')
-    .map(Number)
-    .filter((fd) => {
-      const protocol = optionOf(fd, SO_PROTOCOL);
-      if (protocol === IPPROTO_TCP) return optionOf(fd, SO_ACCEPTCONN) === 1;
-      return protocol === IPPROTO_UDP && calls().getpeername(fd, peer, int32(peer.length)) !== 0;
-    });
+  return listDescriptors().filter((fd) => {
+    const protocol = optionOf(fd, 'SO_PROTOCOL');
+    if (protocol === PROTOCOL_TCP) return optionOf(fd, 'SO_ACCEPTCONN') === 1;
+    return protocol === PROTOCOL_UDP && calls().getpeername(fd, peer, int32(peer.length)) !== 0;
+  });
 }
 
 /** Has each idle TCP connection from a foreign address send a keep-alive probe. Calls must not overlap. */
 export async function probeTransparentSockets(): Promise<void> {
-  const setIdle = (fd: number, seconds: number) =>
-    calls().setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, int32(seconds), 4);
-  const sockets = readdirSync('/proc/self/fd')
-    .map(Number)
-    .filter((fd) => optionOf(fd, IP_TRANSPARENT, IPPROTO_IP) === 1)
-    .map((fd) => [fd, optionOf(fd, TCP_KEEPIDLE, IPPROTO_TCP)] as const);
-  for (const [fd] of sockets) setIdle(fd, 1);
+  const sockets = listDescriptors()
+    .filter((fd) => optionOf(fd, 'IP_TRANSPARENT') === 1)
+    .map((fd) => [fd, optionOf(fd, 'TCP_KEEPIDLE')] as const);
+  for (const [fd] of sockets) trySocketOption(fd, 'TCP_KEEPIDLE', 1);
   await delay(1500);
   // The descriptor may be another socket's by now.
   for (const [fd, seconds] of sockets)
-    if (optionOf(fd, TCP_KEEPIDLE, IPPROTO_TCP) === 1) setIdle(fd, seconds);
+    if (optionOf(fd, 'TCP_KEEPIDLE') === 1) trySocketOption(fd, 'TCP_KEEPIDLE', seconds);
 }
 
 /** IPv4 and mapped addresses are the same, and so are the wildcards of both families. */
@@ -65,16 +48,16 @@ function keyOf(netnsId: string, protocol: Protocol, address: string, port: numbe
 }
 
 function describe(fd: number): string | undefined {
-  const family = optionOf(fd, SO_DOMAIN);
-  if (family !== AF_INET && family !== AF_INET6) return undefined;
+  const family = optionOf(fd, 'SO_DOMAIN');
+  if (family !== AF.INET && family !== AF.INET6) return undefined;
   const netns = calls().ioctlValue(fd, SIOCGSKNS, 0);
   if (netns === -1) return undefined;
   const { dev, ino } = fstatSync(netns, { bigint: true });
   closeSync(netns);
   const own = Buffer.alloc(SOCKADDR_IN6_BYTES);
   calls().getsockname(fd, own, int32(own.length));
-  const bytes = family === AF_INET ? own.subarray(4, 8) : own.subarray(8, 24);
-  const protocol = optionOf(fd, SO_PROTOCOL) === IPPROTO_TCP ? 'tcp' : 'udp';
+  const bytes = family === AF.INET ? own.subarray(4, 8) : own.subarray(8, 24);
+  const protocol = optionOf(fd, 'SO_PROTOCOL') === PROTOCOL_TCP ? 'tcp' : 'udp';
   const address = ipaddr.fromByteArray([...bytes]).toString();
   return keyOf(`${dev}:${ino}`, protocol, address, own.readUInt16BE(2));
 }
@@ -101,7 +84,7 @@ export class InheritedSockets {
     const key = keyOf(netnsId, protocol, address, port);
     const fd = this.#fds.get(key);
     this.#fds.delete(key);
-    return fd === undefined ? undefined : { fd, isIpv6: optionOf(fd, SO_DOMAIN) === AF_INET6 };
+    return fd === undefined ? undefined : { fd, isIpv6: optionOf(fd, 'SO_DOMAIN') === AF.INET6 };
   }
 
   /** Closes those that were not taken. */

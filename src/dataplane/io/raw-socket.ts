@@ -1,39 +1,23 @@
-import { close, closeSync } from 'node:fs';
+import { close } from 'node:fs';
 import koffi from 'koffi';
+import type { Instruction } from '../wire/socket-filters.js';
 import {
-  calls,
-  check,
-  encodeIfreq,
-  IFNAMSIZ,
-  int32,
-  O_CLOEXEC,
-  O_NONBLOCK,
-  openTcpSocket,
-} from './sys.js';
+  AF,
+  attachFilter,
+  encodeLinkLayerAddress,
+  findLinkIndex,
+  openSocket,
+  readSocketOption,
+  SOCK,
+  setSocketOption,
+  trySocketOption,
+} from './sockets.js';
+import { calls, check, configured, int32 } from './sys.js';
 
-const AF_INET = 2;
-const AF_INET6 = 10;
-const AF_PACKET = 17;
-const SOCK_DGRAM = 2;
-const SOCK_RAW = 3;
-const SOL_SOCKET = 1;
-const SO_ATTACH_FILTER = 26;
-const SO_SNDBUFFORCE = 32;
-const SO_RCVBUFFORCE = 33;
-const SOL_TCP = 6;
-const TCP_MAXSEG = 2;
-const TCP_REPAIR = 19;
-const TCP_REPAIR_QUEUE = 20;
-const TCP_QUEUE_SEQ = 21;
-const TCP_SEND_QUEUE = 2;
-const SOL_PACKET = 263;
-const PACKET_STATISTICS = 6;
-const PACKET_VNET_HDR = 15;
 const PACKET_OUTGOING = 4;
 const ETH_P_ALL = 3;
 const MSG_TRUNC = 0x20;
 const SIOCGSTAMP = 0x8906;
-const SIOCGIFINDEX = 0x8933;
 const SOCKADDR_LL_BYTES = 20;
 const SOCKADDR_LL_TYPE_OFFSET = 10;
 
@@ -42,8 +26,7 @@ const PACKET_BYTES_MAX = 65_536 + 64;
 const DRAIN_PACKETS_MAX = 20_000;
 const PACKETS_PER_TURN = 256;
 
-/** Classic BPF: code, jump if true, jump if false, operand. */
-type Filter = readonly (readonly [number, number, number, number])[];
+type Filter = readonly Instruction[];
 
 export interface RawPacket {
   readonly bytes: Buffer;
@@ -76,50 +59,32 @@ export class RawSocket {
 
   /** packet(7): sees packets before tc and the firewall when they arrive, and after both when they leave. */
   static onLink({ link, header, filter, etherType, bufferBytes }: LinkOptions): RawSocket {
-    const c = calls();
-    const type = header === 'ip' ? SOCK_DGRAM : SOCK_RAW;
     // Protocol 0 receives nothing until `bind`, so no packet bypasses the filter.
-    return new RawSocket([AF_PACKET, type, 0], filter, bufferBytes, (fd) => {
-      if (header === 'virtio')
-        check(c.setsockopt(fd, SOL_PACKET, PACKET_VNET_HDR, int32(1), 4), 'PACKET_VNET_HDR');
-      const address = Buffer.alloc(SOCKADDR_LL_BYTES);
-      address.writeUInt16LE(AF_PACKET, 0);
-      address.writeUInt16BE(etherType ?? ETH_P_ALL, 2);
-      if (link !== undefined) {
-        const ifreq = encodeIfreq(link);
-        check(c.ioctlPointer(fd, SIOCGIFINDEX, ifreq), `SIOCGIFINDEX ${link}`);
-        ifreq.copy(address, 4, IFNAMSIZ, IFNAMSIZ + 4);
-      }
-      check(c.bind(fd, address, address.length), 'bind');
+    const fd = openSocket(AF.PACKET, header === 'ip' ? SOCK.DGRAM : SOCK.RAW, 0);
+    return new RawSocket(fd, filter, bufferBytes, () => {
+      if (header === 'virtio') setSocketOption(fd, 'PACKET_VNET_HDR');
+      const index = link === undefined ? 0 : findLinkIndex(fd, link);
+      const address = encodeLinkLayerAddress(index, etherType ?? ETH_P_ALL);
+      check(calls().bind(fd, address, address.length), 'bind');
     });
   }
 
   /** raw(7): sees the packets that the firewall has admitted; those of IPv6 without their IP header. */
   static behindFirewall(isIpv6: boolean, protocol: number, filter: Filter): RawSocket {
-    return new RawSocket([isIpv6 ? AF_INET6 : AF_INET, SOCK_RAW, protocol], filter);
+    return new RawSocket(openSocket(isIpv6 ? AF.INET6 : AF.INET, SOCK.RAW, protocol), filter);
   }
 
-  private constructor(
-    [family, type, protocol]: readonly [number, number, number],
-    filter: Filter | undefined,
-    bufferBytes = 16 << 20,
-    prepare?: (fd: number) => void,
-  ) {
-    const c = calls();
-    const fd = check(c.socket(family, type | O_NONBLOCK | O_CLOEXEC, protocol), 'raw socket');
+  private constructor(fd: number, filter?: Filter, bufferBytes = 16 << 20, prepare?: () => void) {
     this.#fd = fd;
-    try {
+    configured(fd, () => {
       if (filter !== undefined) attachFilter(fd, filter);
       // Refused in a user namespace, where the default sizes stay.
-      for (const option of [SO_RCVBUFFORCE, SO_SNDBUFFORCE])
-        c.setsockopt(fd, SOL_SOCKET, option, int32(bufferBytes), 4);
+      trySocketOption(fd, 'SO_RCVBUFFORCE', bufferBytes);
+      trySocketOption(fd, 'SO_SNDBUFFORCE', bufferBytes);
       // The first request turns time stamps on.
       this.#lastTimeUs();
-      prepare?.(fd);
-    } catch (error) {
-      closeSync(fd);
-      throw error;
-    }
+      prepare?.();
+    });
   }
 
   /** @returns `undefined` if no packet is queued, or the link is gone. */
@@ -132,7 +97,7 @@ export class RawSocket {
     return {
       bytes: Buffer.from(scratch.subarray(0, Math.min(length, room))),
       length,
-      isOutgoing: from[0] === AF_PACKET && from[SOCKADDR_LL_TYPE_OFFSET] === PACKET_OUTGOING,
+      isOutgoing: from[0] === AF.PACKET && from[SOCKADDR_LL_TYPE_OFFSET] === PACKET_OUTGOING,
       atUs: this.#lastTimeUs(),
     };
   }
@@ -168,9 +133,7 @@ export class RawSocket {
 
   /** Packets that found the queue full, since the last call. */
   takeDrops(): number {
-    const stats = new Uint32Array(2);
-    calls().getsockopt(this.#fd, SOL_PACKET, PACKET_STATISTICS, stats, int32(stats.byteLength));
-    return stats[1] ?? 0;
+    return readSocketOption(this.#fd, 'PACKET_STATISTICS', new Uint32Array(2))[1] ?? 0;
   }
 
   close(): void {
@@ -185,45 +148,5 @@ export class RawSocket {
     const time = new BigInt64Array(2);
     calls().ioctlPointer(this.#fd, SIOCGSTAMP, time);
     return Number(time[0]) * 1e6 + Number(time[1]);
-  }
-}
-
-export function attachFilter(fd: number, filter: Filter, option = SO_ATTACH_FILTER): void {
-  // `struct sock_fprog`, followed by the instructions that it points to. x64 and arm64 are little-endian.
-  const head = 16;
-  const program = Buffer.from(new ArrayBuffer(head + 8 * filter.length));
-  program.writeUInt16LE(filter.length, 0);
-  program.writeBigUInt64LE(koffi.address(program) + BigInt(head), 8);
-  for (const [index, [code, ifTrue, ifFalse, operand]] of filter.entries()) {
-    const at = head + 8 * index;
-    program.writeUInt16LE(code, at);
-    program.set([ifTrue, ifFalse], at + 2);
-    program.writeUInt32LE(operand, at + 4);
-  }
-  check(calls().setsockopt(fd, SOL_SOCKET, option, program, head), 'packet filter');
-}
-
-/** Opens a TCP socket whose SYN announces this maximum segment size. */
-export function openTcpSocketWithMss(address: string, mssBytes: number): number {
-  const fd = openTcpSocket(address);
-  // Fails only for a size outside 88 to 32,767.
-  calls().setsockopt(fd, SOL_TCP, TCP_MAXSEG, int32(mssBytes), 4);
-  return fd;
-}
-
-/** Opens a TCP socket whose SYN has this sequence number, which `connect` keeps unless it is 0. Needs CAP_NET_ADMIN. */
-export function openTcpSocketWithSequence(address: string, sequence: number): number {
-  const fd = openTcpSocket(address);
-  const set = (option: number, value: number) =>
-    check(calls().setsockopt(fd, SOL_TCP, option, int32(value), 4), 'setsockopt TCP_REPAIR');
-  try {
-    set(TCP_REPAIR, 1);
-    set(TCP_REPAIR_QUEUE, TCP_SEND_QUEUE);
-    set(TCP_QUEUE_SEQ, sequence);
-    set(TCP_REPAIR, 0);
-    return fd;
-  } catch (error) {
-    closeSync(fd);
-    throw error;
   }
 }

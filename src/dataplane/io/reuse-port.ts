@@ -1,13 +1,8 @@
 import { closeSync, fchownSync } from 'node:fs';
+import { BPF } from '../wire/socket-filters.js';
 import { inNetns } from './netns.js';
-import { attachFilter } from './raw-socket.js';
-import { calls, check, encodeSocketAddress, int32, isErrno, openTcpSocket } from './sys.js';
-
-const SOL_SOCKET = 1;
-const SO_REUSEADDR = 2;
-const SO_REUSEPORT = 15;
-const SO_ATTACH_REUSEPORT_CBPF = 51;
-const BPF_RET_K = 0x06;
+import { attachFilter, bindSocket, openTcpSocket, setSocketOption } from './sockets.js';
+import { calls, check, isErrno } from './sys.js';
 
 /**
  * Gives all new connections to a port to the second of its wildcard listeners, whenever it has two (SO_REUSEPORT in
@@ -17,17 +12,15 @@ const BPF_RET_K = 0x06;
  * @throws SysError
  */
 export function preferNewerListener(netns: string, port: number, uid: number): void {
-  const c = calls();
   const { fd, address } = inNetns(netns, openWildcard);
   try {
     fchownSync(fd, uid, -1);
-    for (const option of [SO_REUSEADDR, SO_REUSEPORT])
-      check(c.setsockopt(fd, SOL_SOCKET, option, int32(1), 4), 'setsockopt');
-    const target = encodeSocketAddress(address, port);
-    check(c.bind(fd, target, target.length), `bind port ${port}`);
+    setSocketOption(fd, 'SO_REUSEADDR');
+    setSocketOption(fd, 'SO_REUSEPORT');
+    bindSocket(fd, address, port);
     // Only a listener can set the group's program, so this socket is one for a moment.
-    check(c.listen(fd, 64), 'listen');
-    attachFilter(fd, [[BPF_RET_K, 0, 0, 1]], SO_ATTACH_REUSEPORT_CBPF);
+    check(calls().listen(fd, 64), 'listen');
+    attachFilter(fd, [[BPF.RETURN, 0, 0, 1]], 'SO_ATTACH_REUSEPORT_CBPF');
   } finally {
     closeSync(fd);
   }

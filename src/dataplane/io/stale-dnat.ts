@@ -6,10 +6,10 @@
 import { readFileSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
 import { deleteEntry, listUdpDnat } from './netlink/conntrack.js';
-import { AF_INET, AF_INET6 } from './netlink/message.js';
 import { isLocalAddress } from './netlink/route-lookup.js';
 import { NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
 import { inNetnsOrHere } from './netns.js';
+import { AF } from './sockets.js';
 
 const ANY_ADDRESS = '::';
 
@@ -51,7 +51,7 @@ export class StaleDnat {
       };
       const table = new Netlink(this.#netns, NETLINK_NETFILTER);
       try {
-        for (const family of [AF_INET, AF_INET6])
+        for (const family of [AF.INET, AF.INET6])
           for (const entry of await listUdpDnat(table, family))
             if (isOpenAt(entry.address, opened.get(entry.port))) await deleteEntry(table, entry);
       } finally {

@@ -1,9 +1,9 @@
-import { closeSync } from 'node:fs';
 import { assert } from '../../base/assert.js';
 import { inNetnsOrHere } from './netns.js';
 import {
   calls,
   check,
+  configured,
   encodeIfreq,
   IFNAMSIZ,
   int32,
@@ -81,17 +81,13 @@ function openDevice(
 ): number {
   const c = calls();
   const path = '/dev/net/tun';
-  const fd = check(c.open(path, O_RDWR | O_NONBLOCK | O_CLOEXEC), `open ${path}`);
-  try {
+  const opened = check(c.open(path, O_RDWR | O_NONBLOCK | O_CLOEXEC), `open ${path}`);
+  return configured(opened, (fd) => {
     if (index !== undefined)
       check(c.ioctlPointer(fd, TUNSETIFINDEX, int32(index)), 'TUNSETIFINDEX');
     check(c.ioctlPointer(fd, TUNSETIFF, encodeIfreq(name, flags | IFF_NO_PI)), `TUNSETIFF ${name}`);
     configure(fd);
-  } catch (error) {
-    closeSync(fd);
-    throw error;
-  }
-  return fd;
+  });
 }
 
 /** Creates a TAP, or a TUN for `ip`, without offloads or virtio-net headers. It ends with the descriptor. */

@@ -39,7 +39,7 @@ import {
   NEIGHBOR_ADVERTISEMENT_BYTES,
   NEIGHBOR_SOLICITATION,
 } from './ndp.js';
-import { BPF, DROP, type Instruction, requireValue } from './socket-filters.js';
+import { BPF, DROP, type Instruction, matchAny, requireValue } from './socket-filters.js';
 
 export const BROADCAST_MAC = 2 ** 48 - 1;
 
@@ -110,6 +110,8 @@ export function decodeAnswer(frame: Uint8Array): { address: string; mac: number 
   const address = formatAddress(frame, NDP + NDP_TARGET_OFFSET);
   return { address, mac: readMac(view, ETHERNET_SOURCE_OFFSET) };
 }
+
+export const ARP_FILTER = matchAny([ETHERNET_TYPE_OFFSET], 2, ETHERTYPE_ARP);
 
 const ANSWER_BYTES_MAX = 128;
 

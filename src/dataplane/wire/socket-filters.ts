@@ -1,14 +1,21 @@
-/** Opcodes of classic BPF. */
+/** Opcodes of classic BPF, in which socket filters are written. */
 export const BPF = {
   LOAD_WORD: 0x20,
   LOAD_HALF: 0x28,
   LOAD_BYTE: 0x30,
+  /** Loads the word at the operand's offset after X. */
+  LOAD_WORD_INDEXED: 0x40,
+  LOAD_X: 0x01,
+  LOAD_X_IPV4_HEADER_BYTES: 0xb1,
+  AND: 0x54,
   JUMP_IF_EQUAL: 0x15,
   RETURN: 0x06,
 };
 
 export type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, operand: number];
 
+const ALL = 0xffff_ffff;
+export const ACCEPT: Instruction = [BPF.RETURN, 0, 0, ALL];
 export const DROP: Instruction = [BPF.RETURN, 0, 0, 0];
 
 /** Drops the frames that have another value at this offset. */
@@ -17,3 +24,22 @@ export const requireValue = (load: number, at: number, value: number): Instructi
   [BPF.JUMP_IF_EQUAL, 1, 0, value],
   DROP,
 ];
+
+/** A filter for packets that have a big-endian value at any of the offsets. */
+export function matchAny(
+  offsets: readonly number[],
+  bytes: 2 | 4,
+  value: number,
+  mask = ALL,
+): readonly Instruction[] {
+  // Ascending, because a load beyond the end rejects the packet.
+  const tests = [...new Set(offsets)]
+    .sort((a, b) => a - b)
+    .flatMap((offset): Instruction[] => [
+      [bytes === 2 ? BPF.LOAD_HALF : BPF.LOAD_WORD, 0, 0, offset],
+      [BPF.AND, 0, 0, mask],
+      [BPF.JUMP_IF_EQUAL, 0, 1, value],
+      ACCEPT,
+    ]);
+  return [...tests, DROP];
+}

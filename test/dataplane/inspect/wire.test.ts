@@ -1,12 +1,12 @@
 import t from 'tap';
 import {
-  decodeAddressOwner,
+  decodeAnswer,
   decodeOverlayProbe,
   decodePortProbe,
   decodeSegment,
-  encodeAddressProbe,
   encodeOverlayProbe,
   encodePortProbe,
+  encodeProbe,
   OVERLAY_PROBES,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
@@ -60,14 +60,14 @@ t.test('a segment is recognized by its sequence number and tunnel', async (t) =>
 });
 
 t.test("another host's address probe claims nothing", async (t) => {
-  t.equal(decodeAddressOwner(encodeAddressProbe(to.mac, from.address), from.address), undefined);
+  t.equal(decodeAnswer(encodeProbe(2, from.address))?.address, '0.0.0.0');
 });
 
 t.test('damaged and truncated packets never throw', async (t) => {
   const samples = fc.constantFrom(
     TUNNELLED_SYN,
     datagram(7, 1),
-    encodeAddressProbe(from.mac, from.address),
+    Buffer.from(encodeProbe(1, from.address)),
     encodeOverlayProbe({ run: 7, sender: 0, kind: 'small', from, to, mtuBytes: 1450 }),
   );
   const property = fc.property(
@@ -81,7 +81,7 @@ t.test('damaged and truncated packets never throw', async (t) => {
         for (const vxlanPort of [undefined, 4789]) decodeSegment(bytes, 61_000, vxlanPort);
         for (const protocol of [PROTOCOL_TCP, PROTOCOL_UDP]) decodePortProbe(protocol, bytes, 7);
         decodeOverlayProbe(bytes, 7);
-        decodeAddressOwner(bytes, from.address);
+        decodeAnswer(bytes);
       }
     },
   );

@@ -3,7 +3,7 @@ import {
   countClientsIn,
   listClientsIn,
   listeningPortsIn,
-} from '../../../src/dataplane/io/netns.js';
+} from '../../../src/dataplane/io/socket-table.js';
 
 t.test('reads listening ports from /proc/net, except on loopback', async (t) => {
   const table = [

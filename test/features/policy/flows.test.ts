@@ -2,7 +2,7 @@ import { appendFileSync, existsSync, readFileSync, statSync, writeFileSync } fro
 import { join } from 'node:path';
 import t from 'tap';
 import type { Logger } from '../../../src/base/logger.js';
-import { parseTcpConnections } from '../../../src/dataplane/io/tcp-connections.js';
+import { parseTcpConnections } from '../../../src/dataplane/io/socket-table.js';
 import { formatSwarmFlows } from '../../../src/features/policy/cli/flows.js';
 import {
   describeGaps,

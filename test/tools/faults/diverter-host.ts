@@ -6,14 +6,14 @@ import { writeFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import { openPlainTap } from '../../../src/dataplane/io/index.js';
-import { errnoError } from '../../../src/dataplane/io/sys.js';
+import { calls, errnoError } from '../../../src/dataplane/io/sys.js';
 import { Diverter, removeDiverterFilters } from '../../../src/tools/faults/io/diverter.js';
 import {
   askBySideChannel,
   serveSideChannel,
   sideChannelKeys,
 } from '../../../src/tools/faults/io/side-channel.js';
-import { libc, onReadable } from '../../../src/tools/faults/io/sys.js';
+import { onReadable } from '../../../src/tools/faults/io/sys.js';
 import { readDestination } from '../../../src/tools/faults/wire/packet.js';
 import { parseFault } from '../../../src/tools/faults/wire/syntax.js';
 import { until } from '../../e2e/support/process.js';
@@ -29,7 +29,7 @@ for (const [i, framing] of (['ethernet', 'ip'] as const).entries()) {
   const input = `link set lo up\nlink set u${i} arp off up\naddr add 10.${i}.0.1/24 dev u${i}\naddr add fd0${i}::1/64 dev u${i} nodad\n`;
   execFileSync('ip', ['-batch', '-'], { input });
   onReadable(fd, () => {
-    const frame = buffer.subarray(0, libc.read(fd, buffer, buffer.length));
+    const frame = buffer.subarray(0, calls().read(fd, buffer, buffer.length));
     seen.push(readDestination(frame, framing === 'ip' ? 0 : 14)?.port ?? 0);
   });
 }

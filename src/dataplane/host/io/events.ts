@@ -8,26 +8,27 @@ import {
   NETLINK_NETFILTER,
   Netlink,
   type NetlinkMessage,
+  RTM,
 } from '../../io/index.js';
 import { legacyLayout } from './iptables.js';
 
 // Turns the kernel's notifications into events for `HostState`. The numbers are those of linux/rtnetlink.h.
 /** RTNLGRP_LINK, NEIGH, TC; IFADDR, ROUTE, RULE and NETCONF of both families. */
 const GROUPS = [1, 3, 4, 5, 7, 8, 9, 11, 19, 24, 25];
-const RTM = {
-  NEWLINK: 16,
-  DELLINK: 17,
-  NEWADDR: 20,
-  DELADDR: 21,
-  DELROUTE: 25,
-  DELNEIGH: 29,
-  NEWRULE: 32,
-  DELRULE: 33,
-  DELQDISC: 37,
-  NEWTFILTER: 44,
-  DELTFILTER: 45,
-  NEWNETCONF: 80,
-};
+const TYPES = [
+  RTM.NEWLINK,
+  RTM.DELLINK,
+  RTM.NEWADDR,
+  RTM.DELADDR,
+  RTM.DELROUTE,
+  RTM.DELNEIGH,
+  RTM.NEWRULE,
+  RTM.DELRULE,
+  RTM.DELQDISC,
+  RTM.NEWTFILTER,
+  RTM.DELTFILTER,
+  RTM.NEWNETCONF,
+];
 const RTMSG_BYTES = 12;
 const RTA_OIF = 4;
 const NDMSG_STATE_OFFSET = 8;
@@ -87,7 +88,7 @@ function isExpiredNeighbor({ type, body }: NetlinkMessage): boolean {
 export function watchHost(report: (event: HostEvent) => void): () => void {
   const routing = new Netlink();
   // The kernel drops the other types, so that a busy ARP cache or a BGP daemon does not wake the process.
-  routing.acceptOnly(Object.values(RTM));
+  routing.acceptOnly(TYPES);
   routing.subscribe(
     GROUPS,
     (message) =>

@@ -1,19 +1,21 @@
 /** Reads and writes iptables. Listing a table that does not exist would create it, so its existence is asked first. */
 import { closeSync, existsSync, openSync, readSync } from 'node:fs';
 import { entryOf } from '../../../base/collections.js';
-import { calls, int32, NOT_INSTALLED, runCommand, SysError } from '../../io/index.js';
+import {
+  AF,
+  calls,
+  NOT_INSTALLED,
+  readSocketOption,
+  runCommand,
+  SysError,
+} from '../../io/index.js';
 import { chainScript } from '../core/chains.js';
 import type { ChainItem } from '../core/items.js';
 import { hasNftChain } from './nftables.js';
 
-const AF_INET = 2;
-const AF_INET6 = 10;
 const SOCK_RAW_CLOEXEC = 3 | 0o2000000;
 const IPPROTO_RAW = 255;
-const SOL_IP = 0;
-const SOL_IPV6 = 41;
-/** `IPT_SO_GET_INFO` and the size of `struct ipt_getinfo`; the same for IPv6. */
-const GET_INFO = 64;
+/** The size of `struct ipt_getinfo`; the same for IPv6. */
 const INFO_BYTES = 84;
 
 type Backend = 'nft' | 'legacy';
@@ -104,8 +106,8 @@ export function legacyLayout(): string {
     legacyTables(isV6).map((table) => {
       const info = Buffer.alloc(INFO_BYTES);
       info.write(table);
-      const fd = calls().socket(isV6 ? AF_INET6 : AF_INET, SOCK_RAW_CLOEXEC, IPPROTO_RAW);
-      calls().getsockopt(fd, isV6 ? SOL_IPV6 : SOL_IP, GET_INFO, info, int32(INFO_BYTES));
+      const fd = calls().socket(isV6 ? AF.INET6 : AF.INET, SOCK_RAW_CLOEXEC, IPPROTO_RAW);
+      readSocketOption(fd, isV6 ? 'IP6T_SO_GET_INFO' : 'IPT_SO_GET_INFO', info);
       if (fd >= 0) closeSync(fd);
       return info.toString('latin1');
     }),

@@ -2,21 +2,15 @@
 import { createHash } from 'node:crypto';
 import {
   attribute,
-  decodeAttributes,
-  NETLINK_NETFILTER,
-  Netlink,
   NLM_F_DUMP,
   netlinkText,
+  queryNft,
   runCommand,
   runNft,
 } from '../../io/index.js';
 import type { TableItem } from '../core/items.js';
 
 const GET = { TABLE: 0x0a01, CHAIN: 0x0a04, RULE: 0x0a07 };
-const FAMILIES = { inet: 1, ip: 2, arp: 3, netdev: 5, bridge: 7, ip6: 10 };
-const NFGENMSG_BYTES = 4;
-/** The first attribute of tables, chains and rules is the name of the table. */
-const NFTA_TABLE = 1;
 const NFTA_CHAIN_NAME = 3;
 /** Flags of tables; name, hook and policy of chains; chain and expressions of rules. Handles and use counts vary. */
 const COMPARED = [
@@ -28,27 +22,12 @@ const COMPARED = [
 type Family = TableItem['family'];
 
 /** Returns the objects of a table; none if it does not exist, or if nftables is not available. */
-function query(type: number, family: Family, table: string, chain?: string) {
-  const parts = [Buffer.of(FAMILIES[family], 0, 0, 0), attribute(NFTA_TABLE, netlinkText(table))];
-  if (chain !== undefined) parts.push(attribute(NFTA_CHAIN_NAME, netlinkText(chain)));
-  const flags = type === GET.TABLE || chain !== undefined ? 0 : NLM_F_DUMP;
-  let netlink: Netlink | undefined;
-  try {
-    netlink = new Netlink(undefined, NETLINK_NETFILTER);
-    // A dump of chains has those of all tables.
-    return netlink
-      .query({ what: 'list nftables', type, flags, parts })
-      .map((body) => decodeAttributes(body, NFGENMSG_BYTES))
-      .filter((values) => values.get(NFTA_TABLE)?.equals(netlinkText(table)));
-  } catch {
-    return [];
-  } finally {
-    netlink?.close();
-  }
-}
+const query = (type: number, family: Family, table: string) =>
+  queryNft(type, type === GET.TABLE ? 0 : NLM_F_DUMP, family, table) ?? [];
 
 export function hasNftChain(family: Family, table: string, chain: string): boolean {
-  return query(GET.CHAIN, family, table, chain).length > 0;
+  const name = attribute(NFTA_CHAIN_NAME, netlinkText(chain));
+  return Boolean(queryNft(GET.CHAIN, 0, family, table, name)?.length);
 }
 
 /**

@@ -15,13 +15,13 @@ import {
   PROTOCOL_TCP,
   pseudoHeaderSum4,
 } from '../../wire/ipv4.js';
+import { matchAny } from '../../wire/socket-filters.js';
 import {
   TCP_ACK,
   TCP_CHECKSUM_OFFSET,
   TCP_DATA_OFFSET_OFFSET,
   TCP_HEADER_BYTES,
 } from '../../wire/tcp.js';
-import { matchAny } from './filter.js';
 import { addressBytes, viewOf } from './packets.js';
 
 /**

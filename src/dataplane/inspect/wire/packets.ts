@@ -8,10 +8,10 @@ import {
   PROTOCOL_UDP,
 } from '../../wire/ipv4.js';
 import { IPV6_HEADER_BYTES, IPV6_NEXT_HEADER_OFFSET, IPV6_SOURCE_OFFSET } from '../../wire/ipv6.js';
+import { matchAny } from '../../wire/socket-filters.js';
 import { TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_RST, TCP_SYN } from '../../wire/tcp.js';
 import { UDP_HEADER_BYTES } from '../../wire/udp.js';
 import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
-import { matchAny } from './filter.js';
 
 export const IP_HEADERS_BYTES = [IPV4_HEADER_BYTES, IPV6_HEADER_BYTES] as const;
 const SEQUENCE_OFFSET = 4;

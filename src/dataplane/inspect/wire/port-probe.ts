@@ -4,9 +4,9 @@
  * continue with the id of the run.
  */
 import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
+import { matchAny } from '../../wire/socket-filters.js';
 import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_SYN } from '../../wire/tcp.js';
 import { UDP_HEADER_BYTES } from '../../wire/udp.js';
-import { matchAny } from './filter.js';
 import { IP_HEADERS_BYTES } from './packets.js';
 
 const MARK = 0x0204_0300;

@@ -1,9 +1,8 @@
 import ipaddr from 'ipaddr.js';
 import { canonicalAddress } from '../../../base/ip-address.js';
+import { AF } from '../sockets.js';
 import { findLink, type Link } from './links.js';
 import {
-  AF_INET,
-  AF_INET6,
   attribute,
   decodeAttributes,
   type NetlinkMessage,
@@ -11,15 +10,13 @@ import {
   NLM_F_DUMP,
   NLM_F_EXCL,
   NLM_F_REPLACE,
+  RTM,
   u8,
   u32,
 } from './message.js';
 import type { Netlink, NetlinkRequest } from './socket.js';
 
 // linux/if_addr.h
-const RTM_NEWADDR = 20;
-const RTM_DELADDR = 21;
-const RTM_GETADDR = 22;
 const IFADDRMSG_BYTES = 8;
 const IFA_ADDRESS = 1;
 const IFA_LOCAL = 2;
@@ -32,7 +29,7 @@ const FLOATING_METRIC = 9474;
 /** An address literal as netlink takes it. */
 export function encodeAddress(address: string): { family: number; bytes: Buffer } {
   const bytes = Buffer.from(ipaddr.parse(address).toByteArray());
-  return { family: bytes.length === 4 ? AF_INET : AF_INET6, bytes };
+  return { family: bytes.length === 4 ? AF.INET : AF.INET6, bytes };
 }
 
 /**
@@ -42,7 +39,7 @@ export function encodeAddress(address: string): { family: number; bytes: Buffer 
 export async function setAddress(netlink: Netlink, index: number, cidr: string): Promise<void> {
   await netlink.request({
     what: `add address ${cidr}`,
-    type: RTM_NEWADDR,
+    type: RTM.NEWADDR,
     flags: NLM_F_CREATE | NLM_F_REPLACE,
     parts: encodeLinkAddress(index, cidr),
   });
@@ -63,7 +60,7 @@ export async function setFloatingAddress(
 ): Promise<void> {
   await netlink.request({
     what: `add address ${address}`,
-    type: RTM_NEWADDR,
+    type: RTM.NEWADDR,
     flags: NLM_F_CREATE | (isRenewal ? NLM_F_REPLACE : NLM_F_EXCL),
     parts: [
       ...encodeLinkAddress(index, address),
@@ -78,20 +75,20 @@ export function isAboutFloatingAddress({
   type,
   body,
 }: Pick<NetlinkMessage, 'type' | 'body'>): boolean {
-  if (type !== RTM_NEWADDR && type !== RTM_DELADDR) return false;
+  if (type !== RTM.NEWADDR && type !== RTM.DELADDR) return false;
   const metric = decodeAttributes(body, IFADDRMSG_BYTES).get(IFA_RT_PRIORITY)?.readUInt32LE();
-  return metric === FLOATING_METRIC && body[1] === (body[0] === AF_INET ? 32 : 128);
+  return metric === FLOATING_METRIC && body[1] === (body[0] === AF.INET ? 32 : 128);
 }
 
 export async function removeAddress(netlink: Netlink, index: number, cidr: string): Promise<void> {
   const parts = encodeLinkAddress(index, cidr);
-  await netlink.request({ what: `delete address ${cidr}`, type: RTM_DELADDR, parts });
+  await netlink.request({ what: `delete address ${cidr}`, type: RTM.DELADDR, parts });
 }
 
 function encodeLinkAddress(index: number, cidr: string): Buffer[] {
   const [address = '', prefix] = cidr.split('/');
   const { family, bytes } = encodeAddress(address);
-  const flags = family === AF_INET6 ? IFA_F_NODAD : 0;
+  const flags = family === AF.INET6 ? IFA_F_NODAD : 0;
   return [
     u8(family, Number(prefix ?? bytes.length * 8), flags, 0),
     u32(index),
@@ -106,7 +103,7 @@ export function decodeAddress(bytes: Buffer): string {
 
 const dumpRequest = (index: number): NetlinkRequest => ({
   what: 'list addresses',
-  type: RTM_GETADDR,
+  type: RTM.GETADDR,
   flags: NLM_F_DUMP,
   parts: [u32(0, index)],
 });
@@ -116,7 +113,7 @@ function decodeDump(bodies: readonly Buffer[]) {
     const values = decodeAttributes(body, IFADDRMSG_BYTES);
     const bytes = values.get(IFA_LOCAL) ?? values.get(IFA_ADDRESS);
     if (bytes === undefined) return [];
-    const isFloating = isAboutFloatingAddress({ type: RTM_NEWADDR, body });
+    const isFloating = isAboutFloatingAddress({ type: RTM.NEWADDR, body });
     return { index: body.readUInt32LE(4), bytes, prefix: body[1] as number, isFloating };
   });
 }

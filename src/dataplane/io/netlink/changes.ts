@@ -1,7 +1,8 @@
+import { AF } from '../sockets.js';
 import { isErrno } from '../sys.js';
 import { isAboutFloatingAddress } from './addresses.js';
 import { decodeLinkName } from './links.js';
-import { AF_INET6, decodeAttributes, type NetlinkMessage, u32 } from './message.js';
+import { decodeAttributes, type NetlinkMessage, RTM, u32 } from './message.js';
 import { Netlink } from './socket.js';
 
 // linux/rtnetlink.h
@@ -11,14 +12,6 @@ const GROUPS = [1, 4, 5, 7, 8, 11, 19];
 const ADDRESS_GROUPS = [5, 9];
 const RTNLGRP_LINK = 1;
 const RT_SCOPE_LINK = 253;
-const RTM = {
-  NEWLINK: 16,
-  DELLINK: 17,
-  NEWQDISC: 36,
-  DELQDISC: 37,
-  NEWTFILTER: 44,
-  DELTFILTER: 45,
-};
 
 // linux/xfrm.h
 const NETLINK_XFRM = 6;
@@ -36,7 +29,7 @@ function changeOf({ type, body }: NetlinkMessage): NetworkChange | undefined {
   if (type === RTM.NEWLINK || type === RTM.DELLINK) return { kind: 'link', index };
   if (type === RTM.DELQDISC || type === RTM.NEWTFILTER || type === RTM.DELTFILTER)
     return { kind: 'filters', index };
-  return type < RTM.NEWQDISC ? { kind: 'routes', isIpv6: body[0] === AF_INET6 } : undefined;
+  return type < RTM.NEWQDISC ? { kind: 'routes', isIpv6: body[0] === AF.INET6 } : undefined;
 }
 
 /** Reports changes in the caller's namespace; some may be lost in a burst. @returns A function that stops it. */

@@ -1,13 +1,21 @@
 /** The kernel's table of tracked connections; linux/netfilter/nfnetlink_conntrack.h. */
 import ipaddr from 'ipaddr.js';
+import { PROTOCOL_UDP } from '../../wire/ipv4.js';
+import { AF } from '../sockets.js';
 import { decodeAddress } from './addresses.js';
-import { AF_INET, AF_INET6, attribute, decodeAttributes, NLM_F_DUMP, u8, u32 } from './message.js';
+import {
+  attribute,
+  decodeAttributes,
+  NFGENMSG_BYTES,
+  NLA_F_NESTED,
+  NLM_F_DUMP,
+  u8,
+  u32,
+} from './message.js';
 import { ignoring, NETLINK_NETFILTER, Netlink } from './socket.js';
 
 const IPCTNL_MSG_CT_GET = 0x0101;
 const IPCTNL_MSG_CT_DELETE = 0x0102;
-const NFGENMSG_BYTES = 4;
-const NESTED = 0x8000;
 const CTA = { TUPLE_ORIG: 1, STATUS: 3, ID: 12, ZONE: 18, FILTER: 25, STATUS_MASK: 26 };
 const CTA_TUPLE = { IP: 1, PROTO: 2 };
 const CTA_IP = { V4_SRC: 1, V4_DST: 2, V6_SRC: 3, V6_DST: 4 };
@@ -17,7 +25,6 @@ const CTA_FILTER_F_PROTO_NUM = 1 << 3;
 const IPS_SEEN_REPLY = 1 << 1;
 const IPS_SRC_NAT = 1 << 4;
 const IPS_DST_NAT = 1 << 5;
-const IPPROTO_UDP = 17;
 
 /** A UDP flow whose destination the host translates. */
 export interface DnatEntry {
@@ -28,22 +35,25 @@ export interface DnatEntry {
   readonly identity: readonly Buffer[];
 }
 
+function listEntries(netlink: Netlink, parts: readonly Buffer[]): Promise<Buffer[]> {
+  const what = 'list conntrack entries (module nf_conntrack_netlink)';
+  return netlink.request({ what, type: IPCTNL_MSG_CT_GET, flags: NLM_F_DUMP, parts });
+}
+
 export async function listUdpDnat(netlink: Netlink, family: number): Promise<DnatEntry[]> {
   const header = u8(family, 0, 0, 0);
   const isTranslated = u8(0, 0, 0, IPS_DST_NAT);
-  const udp = attribute(CTA_TUPLE.PROTO | NESTED, attribute(CTA_PROTO.NUM, u8(IPPROTO_UDP)));
-  const bodies = await netlink.request({
-    what: 'list conntrack entries (module nf_conntrack_netlink)',
-    type: IPCTNL_MSG_CT_GET,
-    flags: NLM_F_DUMP,
-    parts: [
-      header,
-      attribute(CTA.STATUS, isTranslated),
-      attribute(CTA.STATUS_MASK, isTranslated),
-      attribute(CTA.TUPLE_ORIG | NESTED, udp),
-      attribute(CTA.FILTER | NESTED, attribute(CTA_FILTER_ORIG_FLAGS, u32(CTA_FILTER_F_PROTO_NUM))),
-    ],
-  });
+  const udp = attribute(CTA_TUPLE.PROTO | NLA_F_NESTED, attribute(CTA_PROTO.NUM, u8(PROTOCOL_UDP)));
+  const bodies = await listEntries(netlink, [
+    header,
+    attribute(CTA.STATUS, isTranslated),
+    attribute(CTA.STATUS_MASK, isTranslated),
+    attribute(CTA.TUPLE_ORIG | NLA_F_NESTED, udp),
+    attribute(
+      CTA.FILTER | NLA_F_NESTED,
+      attribute(CTA_FILTER_ORIG_FLAGS, u32(CTA_FILTER_F_PROTO_NUM)),
+    ),
+  ]);
   // Older kernels ignore these filters.
   return bodies.flatMap((body) => decodeUdpDnat(header, body) ?? []);
 }
@@ -59,7 +69,7 @@ function decodeUdpDnat(header: Buffer, body: Buffer): DnatEntry | undefined {
   const transport = decodeAttributes(tuple.get(CTA_TUPLE.PROTO));
   const address = addresses.get(CTA_IP.V4_DST) ?? addresses.get(CTA_IP.V6_DST);
   const port = transport.get(CTA_PROTO.DST_PORT)?.readUInt16BE();
-  if (transport.get(CTA_PROTO.NUM)?.[0] !== IPPROTO_UDP || !address || !port) return undefined;
+  if (transport.get(CTA_PROTO.NUM)?.[0] !== PROTOCOL_UDP || !address || !port) return undefined;
   return { address: decodeAddress(address), port, identity: identityOf(header, original, entry) };
 }
 
@@ -68,7 +78,7 @@ function identityOf(header: Buffer, original: Buffer, entry: Map<number, Buffer>
     const value = entry.get(type);
     return value === undefined ? [] : attribute(type, value);
   });
-  return [header, attribute(CTA.TUPLE_ORIG | NESTED, original), ...more];
+  return [header, attribute(CTA.TUPLE_ORIG | NLA_F_NESTED, original), ...more];
 }
 
 /**
@@ -77,16 +87,15 @@ function identityOf(header: Buffer, original: Buffer, entry: Map<number, Buffer>
  */
 export async function forgetUntranslated(subnet: string): Promise<void> {
   const range = ipaddr.parseCIDR(subnet);
-  const header = u8(subnet.includes(':') ? AF_INET6 : AF_INET, 0, 0, 0);
+  const header = u8(subnet.includes(':') ? AF.INET6 : AF.INET, 0, 0, 0);
   const mask = IPS_SEEN_REPLY | IPS_SRC_NAT;
   const netlink = new Netlink(undefined, NETLINK_NETFILTER);
   try {
-    const bodies = await netlink.request({
-      what: 'list conntrack entries (module nf_conntrack_netlink)',
-      type: IPCTNL_MSG_CT_GET,
-      flags: NLM_F_DUMP,
-      parts: [header, attribute(CTA.STATUS, u32(0)), attribute(CTA.STATUS_MASK, u8(0, 0, 0, mask))],
-    });
+    const bodies = await listEntries(netlink, [
+      header,
+      attribute(CTA.STATUS, u32(0)),
+      attribute(CTA.STATUS_MASK, u8(0, 0, 0, mask)),
+    ]);
     for (const entry of bodies.map((body) => decodeAttributes(body, NFGENMSG_BYTES))) {
       const original = entry.get(CTA.TUPLE_ORIG);
       const addresses = decodeAttributes(decodeAttributes(original).get(CTA_TUPLE.IP));

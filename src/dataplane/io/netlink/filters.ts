@@ -7,20 +7,13 @@ import {
   NLM_F_ECHO,
   NLM_F_EXCL,
   netlinkText,
+  RTM,
   readNetlinkText,
   u32,
 } from './message.js';
 import { ignoring, type Netlink } from './socket.js';
 
 // linux/rtnetlink.h, linux/pkt_sched.h and linux/pkt_cls.h
-const RTM_NEWQDISC = 36;
-const RTM_DELQDISC = 37;
-const RTM_GETQDISC = 38;
-const RTM_NEWTFILTER = 44;
-const RTM_DELTFILTER = 45;
-const RTM_GETTFILTER = 46;
-const RTM_NEWCHAIN = 100;
-const RTM_GETCHAIN = 102;
 const TCMSG_BYTES = 20;
 const TCMSG_INFO_OFFSET = 16;
 const TCA_KIND = 1;
@@ -82,7 +75,7 @@ export function decodeFilterQdisc(body: Buffer | undefined): FilterQdisc | undef
 
 async function findQdisc(netlink: Netlink, index: number): Promise<FilterQdisc | undefined> {
   // Without the flag the kernel answers only to the multicast group.
-  const request = { what: 'find a qdisc', type: RTM_GETQDISC, flags: NLM_F_ECHO };
+  const request = { what: 'find a qdisc', type: RTM.GETQDISC, flags: NLM_F_ECHO };
   const [body] = await netlink.request({ ...request, parts: [qdiscOf(index)] }).catch(absent);
   return decodeFilterQdisc(body);
 }
@@ -107,7 +100,7 @@ export async function setFilter(
   const qdisc = netlink
     .request({
       what: `add the qdisc ${kind} (module sch_ingress)`,
-      type: RTM_NEWQDISC,
+      type: RTM.NEWQDISC,
       flags: NLM_F_CREATE | NLM_F_EXCL,
       parts: [qdiscOf(index), attribute(TCA_KIND, netlinkText(kind))],
     })
@@ -124,7 +117,7 @@ export async function setFilter(
   const add = (name: readonly Buffer[]) =>
     netlink.request({
       what: 'add a tc filter (module cls_bpf)',
-      type: RTM_NEWTFILTER,
+      type: RTM.NEWTFILTER,
       flags: NLM_F_CREATE,
       parts: [...name, options],
     });
@@ -143,7 +136,7 @@ export async function setFilter(
     await netlink
       .request({
         what: 'mark a qdisc',
-        type: RTM_NEWCHAIN,
+        type: RTM.NEWCHAIN,
         flags: NLM_F_CREATE,
         parts: markOf(index),
       })
@@ -159,7 +152,7 @@ export async function filterProgramId(
   hook?: Hook,
 ): Promise<number | undefined> {
   const parts = filterOf(index, rank, hook);
-  const request = { what: 'find a tc filter', type: RTM_GETTFILTER, parts };
+  const request = { what: 'find a tc filter', type: RTM.GETTFILTER, parts };
   const [body] = await netlink.request(request).catch(absent);
   return decodeAttributes(decodeAttributes(body, TCMSG_BYTES).get(TCA_OPTIONS))
     .get(TCA_BPF.ID)
@@ -169,7 +162,7 @@ export async function filterProgramId(
 async function listInfos(netlink: Netlink, index: number, hook: Hook): Promise<number[]> {
   const bodies = await netlink.request({
     what: 'list tc filters',
-    type: RTM_GETTFILTER,
+    type: RTM.GETTFILTER,
     flags: NLM_F_DUMP,
     parts: [u32(0, index, 0, CLSACT[hook], 0)],
   });
@@ -184,7 +177,7 @@ export async function hasForeignFilters(netlink: Netlink, index: number): Promis
 
 /** @returns Whether it existed. */
 function deleteFilter(netlink: Netlink, parts: readonly Buffer[]): Promise<boolean> {
-  return netlink.request({ what: 'delete a tc filter', type: RTM_DELTFILTER, parts }).then(
+  return netlink.request({ what: 'delete a tc filter', type: RTM.DELTFILTER, parts }).then(
     () => true,
     (error) => absent(error).length > 0,
   );
@@ -201,12 +194,12 @@ export async function removeFilter(
   if (rank === ANCHOR.rank) await deleteFilter(netlink, anchorOf(index, hook));
   if (!(await deleteFilter(netlink, filterOf(index, rank, hook)))) return;
   const marks = await netlink
-    .request({ what: 'find a tc chain', type: RTM_GETCHAIN, parts: markOf(index) })
+    .request({ what: 'find a tc chain', type: RTM.GETCHAIN, parts: markOf(index) })
     .catch(absent);
   if (marks.length === 0) return;
   for (const other of ['ingress', 'egress'] as const)
     if ((await listInfos(netlink, index, other)).length > 0) return;
   await netlink
-    .request({ what: 'delete a qdisc', type: RTM_DELQDISC, parts: [qdiscOf(index)] })
+    .request({ what: 'delete a qdisc', type: RTM.DELQDISC, parts: [qdiscOf(index)] })
     .catch(absent);
 }

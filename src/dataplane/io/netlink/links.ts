@@ -1,8 +1,7 @@
 import { closeSync } from 'node:fs';
 import { openNetns } from '../netns.js';
+import { AF } from '../sockets.js';
 import {
-  AF_INET,
-  AF_INET6,
   attribute,
   be16,
   decodeAttributes,
@@ -11,6 +10,7 @@ import {
   NLM_F_DUMP,
   NLM_F_EXCL,
   netlinkText,
+  RTM,
   readNetlinkText,
   u8,
   u32,
@@ -18,11 +18,6 @@ import {
 import { ignoring, type Netlink, type NetlinkRequest } from './socket.js';
 
 // linux/rtnetlink.h and linux/if_link.h
-const RTM_NEWLINK = 16;
-const RTM_DELLINK = 17;
-const RTM_GETLINK = 18;
-const RTM_SETLINK = 19;
-const RTM_NEWLINKPROP = 108;
 const IFINFOMSG_BYTES = 16;
 const IFLA = {
   ADDRESS: 1,
@@ -151,7 +146,7 @@ function decodeLink(body: Buffer): Link {
 
 function linkRequest(link: string | number): NetlinkRequest {
   const parts = typeof link === 'number' ? [header(link)] : encodeSettings({ name: link });
-  return { what: `find link ${link}`, type: RTM_GETLINK, parts };
+  return { what: `find link ${link}`, type: RTM.GETLINK, parts };
 }
 
 /** @param link Name or index. @throws SysError `ENODEV` */
@@ -174,36 +169,32 @@ export function queryLink(netlink: Netlink, link: string | number): Link | undef
 }
 
 export async function listLinks(netlink: Netlink): Promise<Link[]> {
-  const request = { what: 'list links', type: RTM_GETLINK, flags: NLM_F_DUMP, parts: [header()] };
+  const request = { what: 'list links', type: RTM.GETLINK, flags: NLM_F_DUMP, parts: [header()] };
   return (await netlink.request(request)).map(decodeLink);
 }
 
-export async function setLink(netlink: Netlink, settings: LinkSettings): Promise<void> {
-  const parts = encodeSettings(settings);
-  await netlink.request({ what: `configure link ${settings.name}`, type: RTM_SETLINK, parts });
+/** @param more Further attributes. */
+export async function setLink(
+  netlink: Netlink,
+  settings: LinkSettings,
+  ...more: Buffer[]
+): Promise<void> {
+  const parts = [...encodeSettings(settings), ...more];
+  await netlink.request({ what: `configure link ${settings.name}`, type: RTM.SETLINK, parts });
 }
 
 /** The link gets no IPv6 link-local address when it comes up. */
 export async function omitLinkLocal(netlink: Netlink, name: string): Promise<void> {
   const mode = attribute(IFLA_INET6_ADDR_GEN_MODE, u8(IN6_ADDR_GEN_MODE_NONE));
-  const parts = [...encodeSettings({ name }), attribute(IFLA.AF_SPEC, attribute(AF_INET6, mode))];
+  const settings = attribute(IFLA.AF_SPEC, attribute(AF.INET6, mode));
   // EAFNOSUPPORT: the kernel or the link has no IPv6.
-  await netlink
-    .request({ what: `configure link ${name}`, type: RTM_SETLINK, parts })
-    .catch(ignoring('EAFNOSUPPORT'));
+  await setLink(netlink, { name }, settings).catch(ignoring('EAFNOSUPPORT'));
 }
 
 /** Sets the link's `rp_filter` to loose mode, which takes precedence over a strict `all.rp_filter`. */
-export async function loosenReversePathFilter(netlink: Netlink, name: string): Promise<void> {
-  const settings = attribute(
-    IFLA_INET_CONF,
-    attribute(IPV4_DEVCONF_RP_FILTER, u32(RP_FILTER_LOOSE)),
-  );
-  const parts = [
-    ...encodeSettings({ name }),
-    attribute(IFLA.AF_SPEC, attribute(AF_INET, settings)),
-  ];
-  await netlink.request({ what: `configure link ${name}`, type: RTM_SETLINK, parts });
+export function loosenReversePathFilter(netlink: Netlink, name: string): Promise<void> {
+  const mode = attribute(IFLA_INET_CONF, attribute(IPV4_DEVCONF_RP_FILTER, u32(RP_FILTER_LOOSE)));
+  return setLink(netlink, { name }, attribute(IFLA.AF_SPEC, attribute(AF.INET, mode)));
 }
 
 /** Gives a link a second name. Does nothing before Linux 5.5, which has none, or if the name is taken. */
@@ -219,7 +210,7 @@ export async function addAlternativeName(
   await netlink
     .request({
       what: `add link name ${name}`,
-      type: RTM_NEWLINKPROP,
+      type: RTM.NEWLINKPROP,
       parts: [header(index), names],
     })
     .catch(ignoring('EOPNOTSUPP', 'ENOTSUP', 'EEXIST'));
@@ -228,7 +219,7 @@ export async function addAlternativeName(
 /** Deletes a link, if it exists. */
 export async function removeLink(netlink: Netlink, name: string): Promise<void> {
   await netlink
-    .request({ what: `delete link ${name}`, type: RTM_DELLINK, parts: encodeSettings({ name }) })
+    .request({ what: `delete link ${name}`, type: RTM.DELLINK, parts: encodeSettings({ name }) })
     .catch(ignoring('ENODEV'));
 }
 
@@ -242,7 +233,7 @@ export async function removeLinks(netlink: Netlink, names: readonly string[]): P
   );
   const parts = [header(), attribute(IFLA.GROUP, u32(REMOVAL_GROUP))];
   await netlink
-    .request({ what: 'delete links', type: RTM_DELLINK, parts })
+    .request({ what: 'delete links', type: RTM.DELLINK, parts })
     .catch(ignoring('ENODEV'));
 }
 
@@ -256,7 +247,7 @@ async function addLink(
   const info = [attribute(IFLA_INFO_KIND, netlinkText(kind)), attribute(IFLA_INFO_DATA, ...data)];
   await netlink.request({
     what: `create ${kind} link ${name}`,
-    type: RTM_NEWLINK,
+    type: RTM.NEWLINK,
     flags: NLM_F_CREATE | NLM_F_EXCL,
     parts: [...head, attribute(IFLA.LINKINFO, ...info)],
   });
@@ -270,7 +261,7 @@ export function addBridge(netlink: Netlink, settings: LinkSettings): Promise<voi
 export async function isolatePort(netlink: Netlink, name: string): Promise<void> {
   const data = attribute(IFLA_INFO_SLAVE_DATA, attribute(IFLA_BRPORT_ISOLATED, u8(1)));
   const parts = [...encodeSettings({ name }), attribute(IFLA.LINKINFO, data)];
-  await netlink.request({ what: `isolate link ${name}`, type: RTM_NEWLINK, parts });
+  await netlink.request({ what: `isolate link ${name}`, type: RTM.NEWLINK, parts });
 }
 
 /** @param peerNetns Namespace file; `undefined`: that of the socket. */

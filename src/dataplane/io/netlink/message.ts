@@ -16,8 +16,38 @@ export const NLM_F_EXCL = 0x200;
 export const NLM_F_DUMP = 0x300;
 export const NLM_F_CREATE = 0x400;
 
-export const AF_INET = 2;
-export const AF_INET6 = 10;
+/** The message types of linux/rtnetlink.h. */
+export const RTM = {
+  NEWLINK: 16,
+  DELLINK: 17,
+  GETLINK: 18,
+  SETLINK: 19,
+  NEWADDR: 20,
+  DELADDR: 21,
+  GETADDR: 22,
+  NEWROUTE: 24,
+  DELROUTE: 25,
+  GETROUTE: 26,
+  NEWNEIGH: 28,
+  DELNEIGH: 29,
+  GETNEIGH: 30,
+  NEWRULE: 32,
+  DELRULE: 33,
+  GETRULE: 34,
+  NEWQDISC: 36,
+  DELQDISC: 37,
+  GETQDISC: 38,
+  NEWTFILTER: 44,
+  DELTFILTER: 45,
+  GETTFILTER: 46,
+  NEWNETCONF: 80,
+  NEWCHAIN: 100,
+  GETCHAIN: 102,
+  NEWLINKPROP: 108,
+};
+
+/** The size of `struct nfgenmsg`, with which all messages of netfilter begin. */
+export const NFGENMSG_BYTES = 4;
 
 export interface NetlinkMessage {
   readonly type: number;

@@ -2,6 +2,7 @@ import {
   attribute,
   decodeAttributeList,
   decodeAttributes,
+  NFGENMSG_BYTES,
   NLM_F_DUMP,
   netlinkText,
 } from './message.js';
@@ -9,9 +10,10 @@ import { NETLINK_NETFILTER, Netlink } from './socket.js';
 
 // linux/netfilter/nf_tables.h
 const NFT_MSG_GETSETELEM = 0x0a0d;
-const NFPROTO = { inet: 1, ip: 2, ip6: 10 };
-const NFGENMSG_BYTES = 4;
-const LIST = { TABLE: 1, SET: 2, ELEMENTS: 3 };
+const NFPROTO = { inet: 1, ip: 2, arp: 3, netdev: 5, bridge: 7, ip6: 10 };
+/** The first attribute of all objects is the name of their table. */
+const NFTA_TABLE = 1;
+const LIST = { SET: 2, ELEMENTS: 3 };
 const ELEMENT = { KEY: 1, EXPIRATION: 5 };
 const NFTA_DATA_VALUE = 1;
 
@@ -22,35 +24,50 @@ export interface NftElement {
   readonly expiresMs: number;
 }
 
+/**
+ * Returns the attributes of a table's objects in the caller's namespace; `undefined` if the table or the named object does
+ * not exist, or if nftables is not available.
+ *
+ * @param names Attributes that name a chain or a set.
+ */
+export function queryNft(
+  type: number,
+  flags: number,
+  family: keyof typeof NFPROTO,
+  table: string,
+  ...names: Buffer[]
+): Map<number, Buffer>[] | undefined {
+  const name = netlinkText(table);
+  const parts = [Buffer.of(NFPROTO[family], 0, 0, 0), attribute(NFTA_TABLE, name), ...names];
+  let netlink: Netlink | undefined;
+  try {
+    netlink = new Netlink(undefined, NETLINK_NETFILTER);
+    // A dump of chains has those of all tables.
+    return netlink
+      .query({ what: 'list nftables', type, flags, parts })
+      .map((body) => decodeAttributes(body, NFGENMSG_BYTES))
+      .filter((values) => values.get(NFTA_TABLE)?.equals(name));
+  } catch {
+    return undefined;
+  } finally {
+    netlink?.close();
+  }
+}
+
 /** The elements of a set in the caller's namespace; `undefined` without the set, or without nftables. */
 export function queryNftSet(
   family: keyof typeof NFPROTO,
   table: string,
   set: string,
 ): NftElement[] | undefined {
-  let netlink: Netlink | undefined;
-  try {
-    netlink = new Netlink(undefined, NETLINK_NETFILTER);
-    const parts = [
-      Buffer.of(NFPROTO[family], 0, 0, 0),
-      attribute(LIST.TABLE, netlinkText(table)),
-      attribute(LIST.SET, netlinkText(set)),
-    ];
-    return netlink
-      .query({ what: 'list an nftables set', type: NFT_MSG_GETSETELEM, flags: NLM_F_DUMP, parts })
-      .flatMap((body) =>
-        decodeAttributeList(decodeAttributes(body, NFGENMSG_BYTES).get(LIST.ELEMENTS)),
-      )
-      .map(([, element]) => {
-        const values = decodeAttributes(element);
-        return {
-          key: decodeAttributes(values.get(ELEMENT.KEY)).get(NFTA_DATA_VALUE) as Buffer,
-          expiresMs: Number(values.get(ELEMENT.EXPIRATION)?.readBigUInt64BE() ?? 0),
-        };
-      });
-  } catch {
-    return undefined;
-  } finally {
-    netlink?.close();
-  }
+  const name = attribute(LIST.SET, netlinkText(set));
+  return queryNft(NFT_MSG_GETSETELEM, NLM_F_DUMP, family, table, name)
+    ?.flatMap((list) => decodeAttributeList(list.get(LIST.ELEMENTS)))
+    .map(([, element]) => {
+      const values = decodeAttributes(element);
+      return {
+        key: decodeAttributes(values.get(ELEMENT.KEY)).get(NFTA_DATA_VALUE) as Buffer,
+        expiresMs: Number(values.get(ELEMENT.EXPIRATION)?.readBigUInt64BE() ?? 0),
+      };
+    });
 }

@@ -1,9 +1,8 @@
 import { encodeAddress } from './addresses.js';
-import { attribute, decodeAttributes, u8, u32 } from './message.js';
+import { attribute, decodeAttributes, RTM, u8, u32 } from './message.js';
 import { ignoring, type Netlink } from './socket.js';
 
 // linux/rtnetlink.h
-const RTM_GETROUTE = 26;
 const RTMSG_BYTES = 12;
 const RTMSG_TYPE_OFFSET = 7;
 const RTN_UNICAST = 1;
@@ -45,7 +44,7 @@ function queryRoute(
   const parts = [u8(family, bits, source ? bits : 0, 0), u32(0, flags), attribute(RTA.DST, bytes)];
   if (source) parts.push(attribute(RTA.SRC, encodeAddress(source).bytes));
   try {
-    return netlink.query({ what: `find a route to ${address}`, type: RTM_GETROUTE, parts })[0];
+    return netlink.query({ what: `find a route to ${address}`, type: RTM.GETROUTE, parts })[0];
   } catch (error) {
     // EINVAL and EACCES: blackhole and prohibit routes. ENOTSUP: no IPv6.
     return ignoring(

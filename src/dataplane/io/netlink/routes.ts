@@ -1,7 +1,6 @@
+import { AF } from '../sockets.js';
 import { decodeAddress, encodeAddress } from './addresses.js';
 import {
-  AF_INET,
-  AF_INET6,
   attribute,
   decodeAttributes,
   NLM_F_CREATE,
@@ -9,6 +8,7 @@ import {
   NLM_F_EXCL,
   NLM_F_REPLACE,
   netlinkText,
+  RTM,
   readNetlinkText,
   u8,
   u32,
@@ -16,17 +16,6 @@ import {
 import { ignoring, type Netlink } from './socket.js';
 
 // linux/rtnetlink.h, linux/fib_rules.h and linux/neighbour.h
-const RTM = {
-  NEWROUTE: 24,
-  DELROUTE: 25,
-  GETROUTE: 26,
-  NEWNEIGH: 28,
-  DELNEIGH: 29,
-  GETNEIGH: 30,
-  NEWRULE: 32,
-  DELRULE: 33,
-  GETRULE: 34,
-};
 /** The size of `struct rtmsg`, `struct fib_rule_hdr` and `struct ndmsg`. */
 const HEADER_BYTES = 12;
 const RTA = { DST: 1, OIF: 4, GATEWAY: 5, PRIORITY: 6, PREFSRC: 7, TABLE: 15 };
@@ -129,7 +118,7 @@ function encodeRule(rule: RoutingRule): Buffer[] {
   const [to, toBits = 0] = rule.to?.split('/') ?? [];
   const action = rule.table === undefined ? FR_ACT.BLACKHOLE : FR_ACT.TO_TBL;
   return [
-    u8(rule.isV6 ? AF_INET6 : AF_INET, Number(toBits), sourceBits, 0, 0, 0, 0, action),
+    u8(rule.isV6 ? AF.INET6 : AF.INET, Number(toBits), sourceBits, 0, 0, 0, 0, action),
     u32(0),
     attribute(FRA.PRIORITY, u32(rule.priority)),
     ...optional(FRA.TABLE, rule.table, u32),
@@ -177,7 +166,7 @@ export async function listRoutes(
   isSelected: (link: number | undefined, table: number | undefined) => boolean,
   filter: readonly Buffer[] = [],
 ): Promise<string[]> {
-  const parts = [u32(isV6 ? AF_INET6 : AF_INET, 0, 0), ...filter];
+  const parts = [u32(isV6 ? AF.INET6 : AF.INET, 0, 0), ...filter];
   const bodies = await netlink
     .request({ what: 'list routes', type: RTM.GETROUTE, flags: NLM_F_DUMP, parts })
     // The table does not exist.
@@ -217,10 +206,10 @@ export async function listRules(netlink: Netlink): Promise<RoutingRule[]> {
   return bodies.flatMap((body) => {
     const values = decodeAttributes(body, HEADER_BYTES);
     const [family, toBits, , , , , , action] = body;
-    if (family !== AF_INET && family !== AF_INET6) return [];
+    if (family !== AF.INET && family !== AF.INET6) return [];
     const to = values.get(FRA.DST);
     return {
-      isV6: family === AF_INET6,
+      isV6: family === AF.INET6,
       priority: values.get(FRA.PRIORITY)?.readUInt32LE() ?? 0,
       inputLink: readNetlinkText(values.get(FRA.IIFNAME)),
       isUnmarked: values.has(FRA.FWMASK) && !values.has(FRA.FWMARK),

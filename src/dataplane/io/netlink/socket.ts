@@ -1,19 +1,18 @@
 import { closeSync } from 'node:fs';
 import koffi from 'koffi';
 import { assert } from '../../../base/assert.js';
+import { ACCEPT, BPF, DROP } from '../../wire/socket-filters.js';
 import { inNetnsOrHere } from '../netns.js';
-import { attachFilter } from '../raw-socket.js';
 import {
-  calls,
-  check,
-  encodeIfreq,
-  errnoError,
-  IFNAMSIZ,
-  int32,
-  isErrno,
-  O_CLOEXEC,
-  O_NONBLOCK,
-} from '../sys.js';
+  AF,
+  attachFilter,
+  findLinkIndex,
+  openSocket,
+  SOCK,
+  socketDrops,
+  trySocketOption,
+} from '../sockets.js';
+import { calls, check, errnoError, isErrno } from '../sys.js';
 import {
   decodeAttributes,
   decodeNetlinkMessages,
@@ -24,29 +23,14 @@ import {
   u32,
 } from './message.js';
 
-const AF_NETLINK = 16;
-const SOCK_RAW = 3;
 const NETLINK_ROUTE = 0;
 export const NETLINK_NETFILTER = 12;
-const SOL_NETLINK = 270;
-/** Errors do not repeat the request, and carry the kernel's explanation. */
-const ACK_OPTIONS = { NETLINK_CAP_ACK: 10, NETLINK_EXT_ACK: 11 };
-const NETLINK_NO_ENOBUFS = 5;
-const NETLINK_GET_STRICT_CHK = 12;
-const SOL_SOCKET = 1;
-const SO_RCVBUFFORCE = 33;
-const SO_MEMINFO = 55;
-/** The offset of `SK_MEMINFO_DROPS`, the last number that is read. */
-const DROPS_OFFSET = 32;
-/** `ldb [4]`, `jeq` and `ret` of classic BPF. The fifth byte of a message is the low one of its type. */
-const BPF = { LOAD_BYTE: 0x30, JUMP_IF_EQUAL: 0x15, RETURN: 0x06 };
 const NOTIFICATIONS_PER_TURN = 256;
 const NLM_F_REQUEST_ACK = 0x05;
 const NLMSG_ERROR = 2;
 const NLMSG_DONE = 3;
 const NLMSGERR_BYTES = 20;
 const NLMSGERR_ATTR_MSG = 1;
-const SIOCGIFINDEX = 0x8933;
 /** Their replies must fit the socket's receive buffer. */
 const BATCH_REQUESTS_MAX = 16;
 
@@ -80,12 +64,10 @@ export class Netlink {
    * @throws SysError NETNS_NOT_FOUND, NETNS_INVALID, SYS_CALL_FAILED.
    */
   constructor(netns?: string, protocol = NETLINK_ROUTE) {
-    const c = calls();
-    this.#fd = inNetnsOrHere(netns, () =>
-      check(c.socket(AF_NETLINK, SOCK_RAW | O_NONBLOCK | O_CLOEXEC, protocol), 'netlink socket'),
-    );
-    for (const option of Object.values(ACK_OPTIONS))
-      c.setsockopt(this.#fd, SOL_NETLINK, option, int32(1), 4);
+    this.#fd = inNetnsOrHere(netns, () => openSocket(AF.NETLINK, SOCK.RAW, protocol));
+    // Errors do not repeat the request, and carry the kernel's explanation.
+    trySocketOption(this.#fd, 'NETLINK_CAP_ACK');
+    trySocketOption(this.#fd, 'NETLINK_EXT_ACK');
   }
 
   /**
@@ -110,9 +92,7 @@ export class Netlink {
    * @throws SysError `ENODEV`
    */
   indexOf(name: string): number {
-    const ifreq = encodeIfreq(name);
-    check(calls().ioctlPointer(this.#fd, SIOCGIFINDEX, ifreq), `find link ${name}`);
-    return ifreq.readInt32LE(IFNAMSIZ);
+    return findLinkIndex(this.#fd, name);
   }
 
   /** Makes a request on this thread, which suits look-ups. */
@@ -124,21 +104,22 @@ export class Netlink {
 
   /** Makes the kernel apply the filters in requests for dumps. Before Linux 4.20 it sends everything. */
   filterDumps(): void {
-    calls().setsockopt(this.#fd, SOL_NETLINK, NETLINK_GET_STRICT_CHK, int32(1), 4);
+    trySocketOption(this.#fd, 'NETLINK_GET_STRICT_CHK');
   }
 
   /** Makes room for a burst of notifications. Without CAP_NET_ADMIN the default stays. */
   setReceiveBuffer(bytes: number): void {
-    calls().setsockopt(this.#fd, SOL_SOCKET, SO_RCVBUFFORCE, int32(bytes), 4);
+    trySocketOption(this.#fd, 'SO_RCVBUFFORCE', bytes);
   }
 
   /** Makes the kernel drop the notifications of other types. */
   acceptOnly(types: readonly number[]): void {
     attachFilter(this.#fd, [
+      // The fifth byte of a message is the low one of its type.
       [BPF.LOAD_BYTE, 0, 0, 4],
       ...types.map((type, i) => [BPF.JUMP_IF_EQUAL, types.length - i, 0, type] as const),
-      [BPF.RETURN, 0, 0, 0],
-      [BPF.RETURN, 0, 0, received.length],
+      DROP,
+      ACCEPT,
     ]);
   }
 
@@ -154,14 +135,11 @@ export class Netlink {
   ): void {
     const c = calls();
     // The error would end the polling.
-    c.setsockopt(this.#fd, SOL_NETLINK, NETLINK_NO_ENOBUFS, int32(1), 4);
-    const address = u32(
-      AF_NETLINK,
-      0,
-      groups.reduce((mask, group) => mask | (1 << (group - 1)), 0),
-    );
+    trySocketOption(this.#fd, 'NETLINK_NO_ENOBUFS');
+    const mask = groups.reduce((bits, group) => bits | (1 << (group - 1)), 0);
+    const address = u32(AF.NETLINK, 0, mask);
     check(c.bind(this.#fd, address, address.length), 'netlink bind');
-    const memory = Buffer.alloc(DROPS_OFFSET + 4);
+    let drops = 0;
     this.#poll = koffi.node.poll(this.#fd, { readable: true }, () => {
       for (let i = 0; i < NOTIFICATIONS_PER_TURN; i++) {
         const length = c.recv(this.#fd, received, received.length, 0);
@@ -169,9 +147,9 @@ export class Netlink {
         decodeNetlinkMessages(Buffer.from(received.subarray(0, length))).forEach(onMessage);
       }
       if (onLoss === undefined) return;
-      const drops = memory.readUInt32LE(DROPS_OFFSET);
-      c.getsockopt(this.#fd, SOL_SOCKET, SO_MEMINFO, memory, int32(memory.length));
-      if (memory.readUInt32LE(DROPS_OFFSET) !== drops) onLoss();
+      const before = drops;
+      drops = socketDrops(this.#fd);
+      if (drops !== before) onLoss();
     });
   }
 
@@ -248,7 +226,7 @@ export async function withNetlink<Result>(
 /** Returns a handler for `catch` that turns the named errors into an empty list of replies. */
 export function ignoring(...errnos: readonly string[]): (error: unknown) => Buffer[] {
   return (error) => {
-    if (errnos.some((errno) => isErrno(error, errno))) return [];
+    if (isErrno(error, ...errnos)) return [];
     throw error;
   };
 }

@@ -5,6 +5,7 @@ import {
   chooseSource,
   type NativePacketIo,
   NO_SOURCE,
+  SOCK,
   type VtepSource,
 } from '../../io/index.js';
 import type { Hop } from '../core/carrier.js';
@@ -12,13 +13,7 @@ import type { EnvelopeOffload } from '../core/path-handler.js';
 import type { UdpEndpoint } from '../wire/messages.js';
 import type { RingCipher } from './cipher.js';
 import { PortRewriter } from './port-rewriter.js';
-import {
-  familyOf,
-  openEnvelopeSocket,
-  SOCK_RAW,
-  type SocketFamily,
-  setSendOptions,
-} from './sockets.js';
+import { familyOf, openEnvelopeSocket, type SocketFamily, setSendOptions } from './sockets.js';
 
 /** A choice of the socket holds for this long. The carrier makes new hops at least every second while frames flow. */
 const CHOICE_MS = 1000;
@@ -101,7 +96,7 @@ export class DriverHops implements EnvelopeOffload {
   }
 
   #addRaw(family: SocketFamily): number {
-    const fd = openEnvelopeSocket(family, SOCK_RAW);
+    const fd = openEnvelopeSocket(family, SOCK.RAW);
     if (fd === -1) return -1;
     const sender = this.#io.addSender(fd, this.#dataPort);
     closeSync(fd);

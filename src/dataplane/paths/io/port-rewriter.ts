@@ -4,16 +4,15 @@ import {
   calls,
   encodeSocketAddress,
   findRoute,
-  int32,
   Netlink,
+  readSocketOption,
+  SOCK,
 } from '../../io/index.js';
 import { attachEgress, BpfMap, createMap, linkProgram, loadProgram } from '../../kernel/index.js';
 import { BYTECODE } from '../wire/bytecode.js';
 import type { UdpEndpoint } from '../wire/messages.js';
-import { familyOf, openEnvelopeSocket, SOCK_DGRAM, type SocketFamily } from './sockets.js';
+import { familyOf, openEnvelopeSocket, type SocketFamily } from './sockets.js';
 
-const SOL_SOCKET = 1;
-const SO_COOKIE = 57;
 /** `struct sender` of bpf/source-port.c, for each family. */
 const SENDERS = { type: 'hash', keyBytes: 8, valueBytes: 8, entriesMax: 2 } as const;
 const TESTS_OFFSET = 4;
@@ -97,11 +96,11 @@ export class PortRewriter {
   #socket(family: SocketFamily, map: BpfMap) {
     const known = this.#sockets.get(family);
     if (known !== undefined) return known;
-    const fd = openEnvelopeSocket(family, SOCK_DGRAM, family.any);
+    const fd = openEnvelopeSocket(family, SOCK.DGRAM, family.any);
     if (fd === -1) return undefined;
     const socket = { fd: this.#own(fd), cookie: Buffer.alloc(SENDERS.keyBytes) };
     this.#sockets.set(family, socket);
-    calls().getsockopt(fd, SOL_SOCKET, SO_COOKIE, socket.cookie, int32(SENDERS.keyBytes));
+    readSocketOption(fd, 'SO_COOKIE', socket.cookie);
     const sender = Buffer.alloc(SENDERS.valueBytes);
     sender.writeUInt16BE(boundPort(fd), 0);
     sender.writeUInt16BE(this.#dataPort, 2);

@@ -1,32 +1,29 @@
 import { closeSync } from 'node:fs';
-import koffi from 'koffi';
 import { entryOf } from '../../../base/collections.js';
 import {
+  AF,
+  attachFilter,
+  bindSocket,
   calls,
   chooseSource,
+  configured,
   encodeSocketAddress,
-  int32,
   NO_SOURCE,
+  openSocket,
+  SOCK,
+  trySocketOption,
   type VtepSource,
 } from '../../io/index.js';
 import { PROTOCOL_UDP } from '../../wire/ipv4.js';
+import { DROP } from '../../wire/socket-filters.js';
 import { UDP_CHECKSUM_OFFSET, UDP_HEADER_BYTES } from '../../wire/udp.js';
 import type { UdpEndpoint } from '../wire/messages.js';
 
-export const SOCK_DGRAM = 2;
-export const SOCK_RAW = 3;
-const SOCK_NONBLOCK_CLOEXEC = 0o4000 | 0o2000000;
-const SOL_SOCKET = 1;
-const SO_NO_CHECK = 11;
-const SO_ATTACH_FILTER = 26;
-const SO_SNDBUFFORCE = 32;
-const IPV4 = { index: 0, domain: 2, level: 0, mtuDiscover: 10, any: '0.0.0.0' };
-const IPV6 = { index: 1, domain: 10, level: 41, mtuDiscover: 23, any: '::' };
-const IPV6_CHECKSUM = 7;
+const IPV4 = { index: 0, domain: AF.INET as number, any: '0.0.0.0' };
+const IPV6 = { index: 1, domain: AF.INET6, any: '::' };
 /** Sets DF, never fragments, and ignores the path MTU that the kernel has learned: ip(7). */
 const PMTUDISC_PROBE = 3;
 const SEND_BUFFER_BYTES = 4 << 20;
-const BPF_RET_K = 6;
 const ADDRESSES_MAX = 4096;
 const UDP_BYTES_MAX = 0xffff;
 
@@ -62,7 +59,7 @@ export class EnvelopeSockets {
   send(envelope: Buffer, { address, port }: UdpEndpoint, isFromDataPort: boolean): boolean {
     const fd = this.#socket(
       familyOf(address),
-      isFromDataPort ? SOCK_RAW : SOCK_DGRAM,
+      isFromDataPort ? SOCK.RAW : SOCK.DGRAM,
       isFromDataPort ? undefined : chooseSource(this.#source, address),
     );
     const udpBytes = UDP_HEADER_BYTES + envelope.length;
@@ -99,35 +96,23 @@ export class EnvelopeSockets {
 
 /** Opens a socket that only sends. @param source It is bound to this address. @returns -1 on failure. */
 export function openEnvelopeSocket(family: SocketFamily, type: number, source?: string): number {
-  const c = calls();
-  const fd: number = c.socket(family.domain, type | SOCK_NONBLOCK_CLOEXEC, PROTOCOL_UDP);
-  if (fd === -1) return fd;
-  const local = source === undefined ? undefined : encodeSocketAddress(source, 0);
-  if (local !== undefined && c.bind(fd, local, local.length) !== 0) {
-    closeSync(fd);
+  try {
+    return configured(openSocket(family.domain, type, PROTOCOL_UDP), (fd) => {
+      if (source !== undefined) bindSocket(fd, source, 0);
+      setSendOptions(fd, family);
+      if (family === IPV6 && type === SOCK.RAW)
+        trySocketOption(fd, 'IPV6_CHECKSUM', UDP_CHECKSUM_OFFSET);
+      // A raw socket would queue a copy of every UDP datagram of the host.
+      attachFilter(fd, [DROP]);
+    });
+  } catch {
     return -1;
   }
-  setSendOptions(fd, family);
-  if (family === IPV6 && type === SOCK_RAW)
-    c.setsockopt(fd, family.level, IPV6_CHECKSUM, int32(UDP_CHECKSUM_OFFSET), 4);
-  dropInput(fd);
-  return fd;
 }
 
 export function setSendOptions(fd: number, family: SocketFamily): void {
-  const c = calls();
-  c.setsockopt(fd, family.level, family.mtuDiscover, int32(PMTUDISC_PROBE), 4);
-  c.setsockopt(fd, SOL_SOCKET, SO_SNDBUFFORCE, int32(SEND_BUFFER_BYTES), 4);
+  trySocketOption(fd, family === IPV6 ? 'IPV6_MTU_DISCOVER' : 'IP_MTU_DISCOVER', PMTUDISC_PROBE);
+  trySocketOption(fd, 'SO_SNDBUFFORCE', SEND_BUFFER_BYTES);
   // A socket that the portable driver has opened sends no checksums, which segmentation offload needs.
-  c.setsockopt(fd, SOL_SOCKET, SO_NO_CHECK, int32(0), 4);
-}
-
-/** A raw socket would queue a copy of every UDP datagram of the host. */
-function dropInput(fd: number): void {
-  const instruction = koffi.alloc('uint64_t', 1);
-  koffi.encode(instruction, 'uint64_t', BPF_RET_K);
-  // `struct sock_fprog` on x64 and arm64.
-  const program = BigUint64Array.of(1n, koffi.address(instruction));
-  calls().setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, program, program.byteLength);
-  koffi.free(instruction);
+  trySocketOption(fd, 'SO_NO_CHECK', 0);
 }

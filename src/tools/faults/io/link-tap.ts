@@ -1,5 +1,8 @@
 import { close, closeSync } from 'node:fs';
 import {
+  AF,
+  calls,
+  encodeLinkLayerAddress,
   getLink,
   inNetnsOrHere,
   isErrno,
@@ -8,8 +11,10 @@ import {
   omitLinkLocal,
   openPlainTap,
   removeFilter,
+  SOCK,
   setFilter,
   setLink,
+  setSocketOption,
   withNetlink,
 } from '../../../dataplane/io/index.js';
 import {
@@ -22,13 +27,12 @@ import {
 import { BYTECODE } from '../wire/bytecode.js';
 import { DELAY_MS_MAX } from '../wire/messages.js';
 import { DIVERT_MAPS, type DivertedLink, encodeLink } from '../wire/packet.js';
-import { AF, libc, onReadable, openExemptSocket, SOCK, SOL_SOCKET, setOption } from './sys.js';
+import { onReadable, openExemptSocket } from './sys.js';
 
 /** Without `renew` for this long, the kernel stops diverting. */
 const LEASE_NS = 3_000_000_000n;
 const PACKETS_PER_TURN = 256;
 const TAP_QUEUE_PACKETS = 16_384;
-const SO_SNDBUFFORCE = 32;
 const SEND_BUFFER_BYTES = 8 << 20;
 const ETHERNET_HEADER_BYTES = 14;
 const ETHERTYPE = { ipv4: 0x0800, ipv6: 0x86dd };
@@ -71,8 +75,8 @@ export class LinkTap {
     const headerBytes = link.framing === 'ethernet' ? ETHERNET_HEADER_BYTES : 0;
     this.#link = { tapIndex: 0, headerBytes, scopeNumber };
     this.#addresses = {
-      ipv4: linkAddress(link.index, ETHERTYPE.ipv4),
-      ipv6: linkAddress(link.index, ETHERTYPE.ipv6),
+      ipv4: encodeLinkLayerAddress(link.index, ETHERTYPE.ipv4),
+      ipv6: encodeLinkLayerAddress(link.index, ETHERTYPE.ipv6),
     };
   }
 
@@ -100,7 +104,7 @@ export class LinkTap {
     const isIpv4 = frame.readUInt8(this.headerBytes) >> 4 === 4;
     const to = isIpv4 ? this.#addresses.ipv4 : this.#addresses.ipv6;
     if (this.#socket !== undefined)
-      libc.sendto(this.#socket, frame, frame.length, 0, to, to.length);
+      calls().sendto(this.#socket, frame, frame.length, 0, to, to.length);
   }
 
   /** Stops diverting. Packets that wait in the shaper can still be sent. */
@@ -130,7 +134,7 @@ export class LinkTap {
     const fd = inNetnsOrHere(netns, () => openPlainTap(name, framing));
     this.#fds.push(fd);
     this.#socket = inNetnsOrHere(netns, () => openExemptSocket(AF.PACKET, SOCK.RAW, 0));
-    setOption(this.#socket, SOL_SOCKET, SO_SNDBUFFORCE, SEND_BUFFER_BYTES);
+    setSocketOption(this.#socket, 'SO_SNDBUFFORCE', SEND_BUFFER_BYTES);
     await omitLinkLocal(netlink, name);
     await setLink(netlink, { name, transmitQueueLength: TAP_QUEUE_PACKETS, isUp: true });
     this.#link = { ...this.#link, tapIndex: (await getLink(netlink, name)).index };
@@ -162,19 +166,10 @@ export class LinkTap {
   #read(fd: number): void {
     const frames: Buffer[] = [];
     while (frames.length < PACKETS_PER_TURN) {
-      const length = libc.read(fd, received, received.length);
+      const length = calls().read(fd, received, received.length);
       if (length <= 0) break;
       frames.push(Buffer.from(received.subarray(0, length)));
     }
     this.#options.onFrames(frames, this);
   }
-}
-
-/** `struct sockaddr_ll`, packet(7). */
-function linkAddress(index: number, ethertype: number): Buffer {
-  const address = Buffer.alloc(20);
-  address.writeUInt16LE(AF.PACKET);
-  address.writeUInt16BE(ethertype, 2);
-  address.writeUInt32LE(index, 4);
-  return address;
 }

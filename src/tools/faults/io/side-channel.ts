@@ -7,23 +7,28 @@
 import { createSecretKey, hkdfSync, type KeyObject, randomFillSync, randomUUID } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { on } from 'node:events';
-import koffi from 'koffi';
 import * as z from 'zod';
 import { AEAD_TAG_BYTES, decryptAead, encryptAead } from '../../../base/io/aead.js';
 import { parseJson } from '../../../base/json.js';
-import { calls, check, isErrno } from '../../../dataplane/io/index.js';
+import {
+  AF,
+  attachFilter,
+  calls,
+  int32,
+  isErrno,
+  SOCK,
+  setSocketOption,
+} from '../../../dataplane/io/index.js';
+import { PROTOCOL_UDP } from '../../../dataplane/wire/ipv4.js';
+import { ACCEPT, BPF, requireValue } from '../../../dataplane/wire/socket-filters.js';
+import { UDP_CHECKSUM_OFFSET, UDP_HEADER_BYTES } from '../../../dataplane/wire/udp.js';
 import { type Control, controlSchema, type PartState, partStatesSchema } from '../wire/messages.js';
-import { AF, libc, onReadable, openExemptSocket, SOCK, SOL_SOCKET, setOption } from './sys.js';
+import { onReadable, openExemptSocket } from './sys.js';
 
 /** `shf?` and `shf!`. */
 const MAGIC = { request: 0x7368_663f, answer: 0x7368_6621 };
 const SHAPE = { headerBytes: 16, authenticatedBytes: 4 };
 const RETRY_MS = 150;
-const UDP_HEADER_BYTES = 8;
-const UDP_CHECKSUM_OFFSET = 6;
-const IPPROTO = { UDP: 17, IPV6: 41 };
-const IPV6_CHECKSUM = 7;
-const SO_ATTACH_FILTER = 26;
 const DATAGRAM_BYTES_MAX = 65_000;
 
 const requestSchema = z.object({ token: z.uuid(), control: controlSchema });
@@ -96,13 +101,13 @@ export function serveSideChannel(
     const fd = openRawSocket(family);
     if (fd === undefined) continue;
     onReadable(fd, () => {
-      const length = libc.recvfrom(
+      const length = calls().recvfrom(
         fd,
         received,
         received.length,
         0,
         sender,
-        Int32Array.of(sender.length),
+        int32(sender.length),
       );
       // Raw sockets deliver the header of IPv4, but not that of IPv6.
       const udp = received.subarray(
@@ -123,7 +128,7 @@ export function serveSideChannel(
         payload,
       ]);
       answer.writeUInt16BE(answer.length, 4);
-      libc.sendto(fd, answer, answer.length, 0, sender, sender.length);
+      calls().sendto(fd, answer, answer.length, 0, sender, sender.length);
     });
   }
 }
@@ -132,32 +137,16 @@ export function serveSideChannel(
 function openRawSocket(family: number): number | undefined {
   let fd: number;
   try {
-    fd = openExemptSocket(family, SOCK.RAW, IPPROTO.UDP);
+    fd = openExemptSocket(family, SOCK.RAW, PROTOCOL_UDP);
   } catch (error) {
     if (isErrno(error, 'EAFNOSUPPORT')) return undefined;
     throw error;
   }
-  if (family === AF.INET6) setOption(fd, IPPROTO.IPV6, IPV6_CHECKSUM, UDP_CHECKSUM_OFFSET);
-  // `struct sock_filter`: opcode and jumps, operand.
-  const instructions = [
-    [family === AF.INET ? 0xb1 : 0x01, 0], // x = length of the IP header
-    [0x40, UDP_HEADER_BYTES], // a = the word at x + 8
-    [0x0100_0015, MAGIC.request], // skip one instruction unless equal
-    [0x06, 0xffff], // accept
-    [0x06, 0], // drop
-  ];
-  const code = Buffer.from(Uint32Array.from(instructions.flat()).buffer);
-  const program = BigUint64Array.of(BigInt(instructions.length), koffi.address(code));
-  // `code` is attached because the garbage collector does not see the pointer.
-  check(
-    calls().setsockopt(
-      fd,
-      SOL_SOCKET,
-      SO_ATTACH_FILTER,
-      Object.assign(program, { code }),
-      program.byteLength,
-    ),
-    'SO_ATTACH_FILTER',
-  );
+  if (family === AF.INET6) setSocketOption(fd, 'IPV6_CHECKSUM', UDP_CHECKSUM_OFFSET);
+  attachFilter(fd, [
+    [family === AF.INET ? BPF.LOAD_X_IPV4_HEADER_BYTES : BPF.LOAD_X, 0, 0, 0],
+    ...requireValue(BPF.LOAD_WORD_INDEXED, UDP_HEADER_BYTES, MAGIC.request),
+    ACCEPT,
+  ]);
   return fd;
 }

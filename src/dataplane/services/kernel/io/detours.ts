@@ -10,8 +10,7 @@ export const findDetour: FindDetour = (mapId, client, client_port, server_port) 
   try {
     fd = openMap(mapId);
   } catch (error) {
-    if (isErrno(error, 'ENOENT') || isErrno(error, 'EPERM') || isErrno(error, 'EMFILE'))
-      return undefined;
+    if (isErrno(error, 'ENOENT', 'EPERM', 'EMFILE')) return undefined;
     throw error;
   }
   try {

@@ -8,8 +8,10 @@ import { portHolder } from '../../../../base/io/port-holder.js';
 import { parseJson } from '../../../../base/json.js';
 import {
   ARP_FILTER,
-  decodeAddressOwner,
-  encodeAddressProbe,
+  decodeAnswer,
+  encodeProbe,
+  formatMac,
+  parseMac,
 } from '../../../../dataplane/inspect/index.js';
 import {
   findRoute,
@@ -97,11 +99,12 @@ async function otherOwners(address: string): Promise<string[]> {
   const socket = RawSocket.onLink({ link: link.name, header: 'ethernet', filter: ARP_FILTER });
   try {
     for (let probe = 0; probe < ARP_PROBES; probe++) {
-      socket.send(encodeAddressProbe(link.mac, address));
+      socket.send(encodeProbe(parseMac(link.mac) ?? 0, address));
       await delay(ARP_INTERVAL_MS);
     }
+    const answers = socket.drain().map(({ bytes }) => decodeAnswer(bytes));
     const owners = new Set(
-      socket.drain().flatMap(({ bytes }) => decodeAddressOwner(bytes, address) ?? []),
+      answers.flatMap((one) => (one?.address === address ? formatMac(one.mac) : [])),
     );
     owners.delete(link.mac);
     // Linux answers for all its addresses on all its links.

@@ -1,0 +1,138 @@
+/** Reads the sockets of a namespace from `/proc/net/tcp` and its kin, proc(5). Each `table` is the text of such a file. */
+import { readFileSync } from 'node:fs';
+import { errorCode } from '../../base/error.js';
+import { canonicalAddress } from '../../base/ip-address.js';
+import type { AcceptedConnection } from '../core/policy.js';
+import { inNetnsOrHere } from './netns.js';
+
+/** `st` of listening sockets: TCP_LISTEN; for unconnected UDP sockets TCP_CLOSE. */
+const LISTENING = { tcp: '0A', udp: '07' } as const;
+const ESTABLISHED = '01';
+const TIME_WAIT = '06';
+/** Matches the local address and port of a socket, those of its peer, and its state. */
+const SOCKET_LINE = /^ *\d+: (\w{8,32}):(\w{4}) (\w{8,32}):(\w{4}) (\w{2}) /gm;
+
+function parseSockets(table: string) {
+  return Array.from(
+    table.matchAll(SOCKET_LINE),
+    ([, own = '', port = '', peer = '', from = '', state]) => ({
+      own,
+      port: Number.parseInt(port, 16),
+      peer,
+      peerPort: Number.parseInt(from, 16),
+      state,
+    }),
+  );
+}
+
+/** @throws SysError NETNS_NOT_FOUND, NETNS_INVALID, as do all functions here that take a namespace. */
+function readTable(netns: string | undefined, protocol: 'tcp' | 'udp'): string {
+  const read = (name: string) => {
+    try {
+      return readFileSync(`/proc/thread-self/net/${name}`, 'latin1');
+    } catch (error) {
+      // A kernel without IPv6 lacks the second file.
+      if (errorCode(error) === 'ENOENT') return '';
+      throw error;
+    }
+  };
+  return inNetnsOrHere(netns, () => read(protocol) + read(`${protocol}6`));
+}
+
+/** Ports on which programs in a namespace listen, except on loopback addresses. */
+export function listeningPorts(netns: string, protocol: 'tcp' | 'udp', withLoopback = false) {
+  return listeningPortsIn(readTable(netns, protocol), LISTENING[protocol], withLoopback);
+}
+
+export function listeningPortsIn(
+  table: string,
+  wanted: string,
+  withLoopback = false,
+): ReadonlySet<number> {
+  const ports = new Set<number>();
+  for (const [, own = '', port = '', , , state] of table.matchAll(SOCKET_LINE))
+    if (state === wanted && (!isLoopback(own) || (withLoopback && isLocalhost(own))))
+      ports.add(Number.parseInt(port, 16));
+  return ports;
+}
+
+/** Returns the TCP connections to the ports of `listeningPorts`, including those in TIME_WAIT. */
+function parseClients(table: string) {
+  const ports = listeningPortsIn(table, LISTENING.tcp);
+  return parseSockets(table).filter(
+    ({ state, port }) => state !== LISTENING.tcp && ports.has(port),
+  );
+}
+
+export interface ClientCounts {
+  readonly open: number;
+  /** These connections are in TIME_WAIT. */
+  readonly closed: number;
+}
+
+export const countClients = (netns: string) => countClientsIn(readTable(netns, 'tcp'));
+
+export function countClientsIn(table: string): ClientCounts {
+  const clients = parseClients(table).filter(({ own }) => !isLoopback(own));
+  const closed = clients.filter(({ state }) => state === TIME_WAIT).length;
+  return { open: clients.length - closed, closed };
+}
+
+export const listClients = (netns: string | undefined) => listClientsIn(readTable(netns, 'tcp'));
+
+export function listClientsIn(table: string): AcceptedConnection[] {
+  return parseClients(table)
+    .filter(({ state }) => state !== TIME_WAIT)
+    .map(({ own, peer, port, peerPort }) => ({
+      words: [own, peer].flatMap(readWords),
+      port,
+      peerPort,
+    }));
+}
+
+/** These established connections have the same addresses and the same local port. */
+export interface TcpConnections {
+  readonly local: string;
+  readonly remote: string;
+  readonly port: number;
+  readonly count: number;
+}
+
+/** Lists the connections at the ports on which a namespace listens. */
+export const listTcpConnections = (netns: string | undefined) =>
+  parseTcpConnections(readTable(netns, 'tcp'));
+
+export function parseTcpConnections(table: string): TcpConnections[] {
+  const sockets = parseSockets(table);
+  const listening = new Set(
+    sockets.flatMap(({ state, port }) => (state === LISTENING.tcp ? port : [])),
+  );
+  const counts = new Map<string, number>();
+  for (const { own, peer, port, state } of sockets) {
+    const key = `${own} ${peer} ${port}`;
+    if (state === ESTABLISHED && listening.has(port)) counts.set(key, (counts.get(key) ?? 0) + 1);
+  }
+  return Array.from(counts, ([key, count]) => {
+    const [own = '', peer = '', port] = key.split(' ');
+    return { local: readAddress(own), remote: readAddress(peer), port: Number(port), count };
+  });
+}
+
+/** The kernel prints each word of an address in host byte order, which is little-endian on x64 and arm64. */
+function readWords(hex: string): number[] {
+  const bytes = Buffer.from(hex, 'hex');
+  const words = Array.from({ length: bytes.length / 4 }, (_, i) => bytes.readInt32LE(i * 4));
+  return words.length === 1 ? [0, 0, 0xffff, ...words] : words;
+}
+
+function readAddress(hex: string): string {
+  const bytes = Buffer.from(hex, 'hex').swap32();
+  if (bytes.length === 4) return bytes.join('.');
+  return canonicalAddress(bytes.toString('hex').replace(/(.{4})(?!$)/g, '$1:')) ?? '';
+}
+
+const isLoopback = (hex: string) =>
+  /^(?:[0-9A-F]{6}7F|7F[0-9A-F]{6}|0{24}(?:01000000|00000001))$/.test(hex);
+
+/** Only 127.0.0.1 and ::1 count: the namespace's resolver listens on another loopback address. */
+const isLocalhost = (hex: string) => /^(?:0100007F|0{24}01000000)$/.test(hex);
