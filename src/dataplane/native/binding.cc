@@ -143,9 +143,7 @@ napi_value open(napi_env env, napi_callback_info info) {
 /** close(handle): closes all descriptors without waiting for garbage collection. */
 napi_value close_driver(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
-  void* data = nullptr;
-  if (napi_get_value_external(env, args.values[0], &data) == napi_ok && data != nullptr)
-    static_cast<Handle*>(data)->driver.reset();
+  if (Handle* handle = handle_of(env, args.values[0])) handle->driver.reset();
   return nullptr;
 }
 
@@ -229,11 +227,9 @@ DRIVER_FUNCTION(perform_ingress) {
 }
 
 DRIVER_FUNCTION(finish_output) {
-  void* to = nullptr;
-  size_t capacity = 0;
-  napi_get_typedarray_info(env, args.values[2], nullptr, &capacity, &to, nullptr, nullptr);
+  const Bytes to(env, args.values[2]);
   const int output = integer32(env, args.values[1]);
-  return integer_value(env, driver->finish_output(output, static_cast<uint8_t*>(to), capacity));
+  return integer_value(env, driver->finish_output(output, to.data, to.length));
 }
 
 #undef DRIVER_FUNCTION
@@ -255,15 +251,12 @@ napi_value array_from(napi_env env, const std::vector<std::vector<uint8_t>>& ite
 /** For tests. segment(vnetHeaderAndFrame, vni): the datagrams. */
 napi_value segment(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
-  void* data = nullptr;
-  size_t length = 0;
-  napi_get_buffer_info(env, args.values[0], &data, &length);
+  const auto [data, length] = Bytes(env, args.values[0]);
   std::vector<std::vector<uint8_t>> datagrams;
   if (length < VNET_BYTES) return array_from(env, datagrams);
   VnetHeader vnet;
   memcpy(&vnet, data, sizeof vnet);
-  std::vector<uint8_t> frame(static_cast<uint8_t*>(data) + VNET_BYTES,
-                             static_cast<uint8_t*>(data) + length);
+  std::vector<uint8_t> frame(data + VNET_BYTES, data + length);
   const Offload offload{vnet.flags, vnet.gso_type, vnet.gso_size, vnet.checksum_start,
                         vnet.checksum_offset};
   const uint32_t vni = static_cast<uint32_t>(integer(env, args.values[1]));
@@ -320,12 +313,9 @@ napi_value coalesce(napi_env env, napi_callback_info info) {
   std::vector<std::vector<uint8_t>> datagrams(count);
   for (uint32_t i = 0; i < count; ++i) {
     napi_value item;
-    void* data = nullptr;
-    size_t length = 0;
     napi_get_element(env, args.values[0], i, &item);
-    napi_get_buffer_info(env, item, &data, &length);
+    const auto [bytes, length] = Bytes(env, item);
     if (length <= VXLAN_BYTES) continue;
-    const uint8_t* bytes = static_cast<uint8_t*>(data);
     datagrams[i].assign(bytes + VXLAN_BYTES, bytes + length);
     const std::vector<uint8_t>& frame = datagrams[i];
     const uint32_t frame_length = static_cast<uint32_t>(frame.size());
@@ -341,10 +331,8 @@ napi_value coalesce(napi_env env, napi_callback_info info) {
 /** For tests. checksum(bytes): the sum folded to 16 bits, in memory order. */
 napi_value checksum(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
-  void* data = nullptr;
-  size_t length = 0;
-  napi_get_buffer_info(env, args.values[0], &data, &length);
-  return integer_value(env, fold(sum_bytes(static_cast<uint8_t*>(data), length)));
+  const auto [data, length] = Bytes(env, args.values[0]);
+  return integer_value(env, fold(sum_bytes(data, length)));
 }
 
 }  // namespace
@@ -352,10 +340,7 @@ napi_value checksum(napi_env env, napi_callback_info info) {
 
 NAPI_MODULE_INIT() {
   using namespace shoal;
-  const struct {
-    const char* name;
-    napi_callback call;
-  } functions[] = {
+  const Function functions[] = {
       {"open", open},
       {"close", close_driver},
       {"wakeFd", wake_fd},
@@ -377,11 +362,7 @@ NAPI_MODULE_INIT() {
       {"coalesce", coalesce},
       {"checksum", checksum},
   };
-  for (const auto& entry : functions) {
-    napi_value function;
-    napi_create_function(env, entry.name, NAPI_AUTO_LENGTH, entry.call, nullptr, &function);
-    napi_set_named_property(env, exports, entry.name, function);
-  }
+  export_functions(env, exports, functions);
   export_keys(env, exports);
   export_proxy(env, exports);
   return exports;

@@ -109,10 +109,7 @@ napi_value decrypt(napi_env env, Encryption* keys, const napi_value* args) {
 }  // namespace
 
 void export_keys(napi_env env, napi_value exports) {
-  const struct {
-    const char* name;
-    napi_callback call;
-  } functions[] = {
+  const Function functions[] = {
       {"canEncrypt", can_encrypt},
       {"hasVectorCipher", has_vector_cipher},
       {"openKeys", open_keys},
@@ -124,11 +121,7 @@ void export_keys(napi_env env, napi_value exports) {
       {"encrypt", with_keys<encrypt>},
       {"decrypt", with_keys<decrypt>},
   };
-  for (const auto& entry : functions) {
-    napi_value function;
-    napi_create_function(env, entry.name, NAPI_AUTO_LENGTH, entry.call, nullptr, &function);
-    napi_set_named_property(env, exports, entry.name, function);
-  }
+  export_functions(env, exports, functions);
 }
 
 }  // namespace shoal

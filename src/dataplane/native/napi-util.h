@@ -59,6 +59,20 @@ inline napi_value property(napi_env env, napi_value object, const char* name) {
   return value;
 }
 
+struct Function {
+  const char* name;
+  napi_callback call;
+};
+
+template <size_t COUNT>
+void export_functions(napi_env env, napi_value exports, const Function (&functions)[COUNT]) {
+  for (const auto& [name, call] : functions) {
+    napi_value function;
+    napi_create_function(env, name, NAPI_AUTO_LENGTH, call, nullptr, &function);
+    napi_set_named_property(env, exports, name, function);
+  }
+}
+
 /** These add the functions of keys-binding.cc and proxy-binding.cc to the module, which binding.cc defines. */
 void export_keys(napi_env env, napi_value exports);
 void export_proxy(napi_env env, napi_value exports);

@@ -258,10 +258,7 @@ PROXY_FUNCTION(proxy_flow_count) { return integer_value(env, proxy->flow_count()
 }  // namespace
 
 void export_proxy(napi_env env, napi_value exports) {
-  const struct {
-    const char* name;
-    napi_callback call;
-  } functions[] = {
+  const Function functions[] = {
       {"proxyOpen", proxy_open},
       {"proxyStop", proxy_stop},
       {"proxyListen", proxy_listen},
@@ -278,11 +275,7 @@ void export_proxy(napi_env env, napi_value exports) {
       {"proxyReadEvents", proxy_read_events},
       {"proxyFlowCount", proxy_flow_count},
   };
-  for (const auto& entry : functions) {
-    napi_value function;
-    napi_create_function(env, entry.name, NAPI_AUTO_LENGTH, entry.call, nullptr, &function);
-    napi_set_named_property(env, exports, entry.name, function);
-  }
+  export_functions(env, exports, functions);
 }
 
 }  // namespace shoal

@@ -33,7 +33,7 @@ void ProxyThread::connect_to(Flow* flow, int32_t id, int32_t connect_millis, Sou
   flow->started_nanos = now_nanos_;
   flow->connect_by_nanos = now_nanos_ + connect_millis * 1'000'000LL;
   queue_connecting(flow);
-  if (!watch(fd, tag_of(*flow, BACKEND), ALL_EVENTS, EPOLL_CTL_ADD)) reset(flow, FlowEnd::LIMIT);
+  if (!watch(epoll_, fd, tag_of(*flow, BACKEND), ALL_EVENTS)) reset(flow, FlowEnd::LIMIT);
 }
 
 void ProxyThread::on_connecting(Flow* flow, uint32_t events) {
@@ -50,7 +50,7 @@ void ProxyThread::on_connecting(Flow* flow, uint32_t events) {
   const uint32_t generation = flow->generation;
   on_connected(flow);
   // The backend may have sent data already.
-  if (flow_at(flow->slot, generation) != nullptr && (events & EPOLLIN))
+  if (pool_.find(flow->slot, generation) != nullptr && (events & EPOLLIN))
     on_relaying(flow, BACKEND, events);
 }
 
@@ -102,7 +102,7 @@ void ProxyThread::on_connected(Flow* flow) {
   if (!relay(flow, UP)) return;
   if (flow->directions[UP].bytes == 0 && !flow->directions[UP].is_target_closed)
     send_ack(flow->sides[BACKEND].fd);
-  if (!watch(flow->sides[CLIENT].fd, tag_of(*flow, CLIENT),
+  if (!watch(epoll_, flow->sides[CLIENT].fd, tag_of(*flow, CLIENT),
              flow->sides[CLIENT].is_watching_writable ? ALL_EVENTS : ALL_EVENTS & ~EPOLLOUT,
              EPOLL_CTL_ADD))
     reset(flow, FlowEnd::LIMIT);
@@ -136,12 +136,12 @@ void ProxyThread::queue_proxy_header(Flow* flow) {
 }
 
 void ProxyThread::queue_connecting(Flow* flow) {
-  connecting_.append(flow, slots());
+  connecting_.append(flow, pool_);
   expire_nanos_ = std::min(expire_nanos_, flow->connect_by_nanos);
 }
 
 void ProxyThread::unqueue_connecting(Flow* flow) {
-  connecting_.remove(flow, slots());
+  connecting_.remove(flow, pool_);
   if (connecting_.first() < 0) expire_nanos_ = INT64_MAX;
 }
 

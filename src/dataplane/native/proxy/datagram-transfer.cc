@@ -125,7 +125,7 @@ void DatagramRelay::forward_batch(DatagramFlow* flow, DatagramPort* port) {
     reconnect(flow);
   }
   // The flow ended if this host had no descriptor for it.
-  if (flow_at(flow->slot, generation) == nullptr) {
+  if (pool_.find(flow->slot, generation) == nullptr) {
     drop(DatagramDrop::FLOWS, static_cast<uint64_t>(count));
     return;
   }

@@ -2,7 +2,6 @@
 #include "datagrams.h"
 
 #include <sys/epoll.h>
-#include <sys/eventfd.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -28,13 +27,6 @@ constexpr int64_t EXPIRE_NANOS = 20'000'000;
 constexpr int64_t FULL_IDLE_DIVISOR = 4;
 /** Minimum interval of searches for idle flows of one client. */
 constexpr int64_t EVICTION_INTERVAL_NANOS = 100'000'000;
-
-bool watch(int epoll, int fd, uint64_t tag) {
-  epoll_event event;
-  event.events = EPOLLIN;
-  event.data.u64 = tag;
-  return epoll_ctl(epoll, EPOLL_CTL_ADD, fd, &event) == 0;
-}
 
 /** epoll would go on reporting a socket that another process has inherited. */
 void close_watched(int epoll, int fd) {
@@ -73,16 +65,14 @@ DatagramRelay::DatagramRelay(Proxy* proxy, int index, int flows_max, int64_t idl
       events_(index) {}
 
 DatagramRelay::~DatagramRelay() {
-  for (int fd : {epoll_, wake_fd_})
-    if (fd >= 0) close(fd);
+  if (epoll_ >= 0) close(epoll_);
 }
 
 // --- Called by the main thread ---
 
 bool DatagramRelay::open() {
   epoll_ = epoll_create1(EPOLL_CLOEXEC);
-  wake_fd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-  if (epoll_ < 0 || wake_fd_ < 0 || !watch(epoll_, wake_fd_, WAKE_BIT)) return false;
+  if (epoll_ < 0 || !mailbox_.open(epoll_, WAKE_BIT, EPOLLIN)) return false;
   up_ = std::make_unique<Batch>();
   down_ = std::make_unique<Batch>();
   down_->arm(0, false);
@@ -118,7 +108,7 @@ std::vector<int32_t> DatagramRelay::listen(int number, uint16_t port,
     }
     results.push_back(std::min(fd, 0));
   }
-  post(std::move(command));
+  mailbox_.post(std::move(command));
   notify();
   return results;
 }
@@ -135,7 +125,7 @@ std::vector<int32_t> DatagramRelay::unlisten(int number) {
 void DatagramRelay::post_and_wait(Command command) {
   std::promise<void> done;
   command.done = &done;
-  post(std::move(command));
+  mailbox_.post(std::move(command));
   notify();
   done.get_future().wait();
 }
@@ -146,26 +136,15 @@ BackendQueue* DatagramRelay::backend_queue_of(int number) {
 }
 
 void DatagramRelay::assign_backend(int32_t slot, uint32_t generation, int32_t backend) {
-  post({Command::ASSIGN, slot, generation, backend});
+  mailbox_.post({Command::ASSIGN, slot, generation, backend});
 }
 
-void DatagramRelay::move_flows(int32_t backend) { post({Command::MOVE, 0, 0, backend}); }
-
-void DatagramRelay::post(Command command) {
-  std::lock_guard<std::mutex> lock(commands_mutex_);
-  commands_.push_back(std::move(command));
-}
-
-void DatagramRelay::notify() {
-  if (wake_fd_ < 0 || is_notified_.exchange(true)) return;
-  const uint64_t one = 1;
-  if (write(wake_fd_, &one, sizeof one) < 0) is_notified_.store(false);
-}
+void DatagramRelay::move_flows(int32_t backend) { mailbox_.post({Command::MOVE, 0, 0, backend}); }
 
 void DatagramRelay::stop() {
   if (!thread_.joinable()) return;
   while (!open_ports_.empty()) unlisten(open_ports_.begin()->first);
-  post({Command::STOP});
+  mailbox_.post({Command::STOP});
   notify();
   thread_.join();
 }
@@ -182,14 +161,12 @@ void DatagramRelay::run() {
       const uint64_t tag = events[i].data.u64;
       const int32_t number = static_cast<int32_t>(tag & NUMBER_MASK);
       if (tag & WAKE_BIT) {
-        uint64_t ignored;
-        while (read(wake_fd_, &ignored, sizeof ignored) > 0) {
-        }
+        mailbox_.on_readable();
       } else if (tag & PORT_BIT) {
         const auto port = ports_.find(number);
         if (port != ports_.end()) receive(port->second.get(), static_cast<int>(tag >> 32));
       } else {
-        DatagramFlow* flow = flow_at(number, static_cast<uint32_t>(tag >> 32));
+        DatagramFlow* flow = pool_.find(number, static_cast<uint32_t>(tag >> 32));
         if (flow == nullptr || flow->state != DatagramState::OPEN) continue;
         if (!(tag & SECOND_PORT_BIT)) receive_replies(flow);
         else if (flow->second_port.relay(client_of(*flow), up_->bytes.get(), DATAGRAM_BYTES_MAX))
@@ -197,7 +174,8 @@ void DatagramRelay::run() {
       }
     }
     send_replies();
-    if (is_notified_.load(std::memory_order_acquire)) run_commands();
+    if (mailbox_.is_notified())
+      for (Command& command : mailbox_.take()) execute(command);
     expire();
     confirm_due();
     if (events_.publish(now_nanos_)) proxy_->wake();
@@ -211,18 +189,7 @@ int DatagramRelay::timeout_millis() const {
                                  now_nanos_ + EXPIRE_NANOS));
   }
   if (!unconfirmed_.empty()) due = std::min(due, unconfirmed_.front().by_nanos);
-  if (due == INT64_MAX) return -1;
-  return static_cast<int>(std::clamp<int64_t>((due - now_nanos_ + 999'999) / 1'000'000, 0, 60'000));
-}
-
-void DatagramRelay::run_commands() {
-  is_notified_.store(false);
-  std::vector<Command> commands;
-  {
-    std::lock_guard<std::mutex> lock(commands_mutex_);
-    commands.swap(commands_);
-  }
-  for (Command& command : commands) execute(command);
+  return millis_until(due, now_nanos_);
 }
 
 void DatagramRelay::execute(Command& command) {
@@ -242,7 +209,7 @@ void DatagramRelay::execute(Command& command) {
       command.done->set_value();
       return;
     case Command::ASSIGN: {
-      DatagramFlow* flow = flow_at(command.number, command.generation);
+      DatagramFlow* flow = pool_.find(command.number, command.generation);
       if (flow == nullptr || flow->state != DatagramState::NEEDS_BACKEND) {
         if (command.backend != 0) events_.add(EventKind::RELEASED, 0, command.backend, 0, 0);
         return;
@@ -314,10 +281,7 @@ DatagramFlow* DatagramRelay::find(DatagramPort* port, const DatagramKey& key) {
   if (found != flows_.end()) return at(found->second);
   DatagramFlow* flow = new_flow(key);
   if (flow != nullptr) {
-    Event* event = report(EventKind::ACCEPTED, *flow);
-    const Endpoint client = client_of(*flow);
-    event->client_port = client.port();
-    client.write_address(event->client);
+    report(EventKind::ACCEPTED, *flow)->set_client(client_of(*flow));
     return flow;
   }
   if (events_.is_full()) return nullptr;
@@ -332,26 +296,14 @@ DatagramFlow* DatagramRelay::new_flow(const DatagramKey& key) {
     evict_idle_of(key.peer);
     if (!shares_.acquire(key.peer)) return nullptr;
   }
-  if (flow_count_.load(std::memory_order_relaxed) >= flows_max_ && !evict_idle()) {
+  if (pool_.size() >= flows_max_ && !evict_idle()) {
     shares_.release(key.peer);
     return nullptr;
   }
-  if (free_slots_.empty()) {
-    const int32_t first = static_cast<int32_t>(chunks_.size()) * CHUNK;
-    chunks_.push_back(std::make_unique<std::array<DatagramFlow, CHUNK>>());
-    for (int i = CHUNK - 1; i >= 0; --i) free_slots_.push_back(first + i);
-  }
-  const int32_t slot = free_slots_.back();
-  free_slots_.pop_back();
-  DatagramFlow* flow = at(slot);
-  const uint32_t generation = flow->generation + 1;
-  *flow = DatagramFlow();
-  flow->slot = slot;
-  flow->generation = generation;
+  DatagramFlow* flow = pool_.add();
   flow->state = DatagramState::IDLE;
   flow->key = key;
-  flows_[key] = slot;
-  flow_count_.fetch_add(1, std::memory_order_relaxed);
+  flows_[key] = flow->slot;
   touch(flow);
   return flow;
 }
@@ -383,12 +335,6 @@ void DatagramRelay::evict_idle_of(const Endpoint& client) {
   }
 }
 
-DatagramFlow* DatagramRelay::flow_at(int32_t slot, uint32_t generation) {
-  if (slot < 0 || static_cast<size_t>(slot) >= chunks_.size() * CHUNK) return nullptr;
-  DatagramFlow* flow = at(slot);
-  return flow->state != DatagramState::FREE && flow->generation == generation ? flow : nullptr;
-}
-
 void DatagramRelay::select_backend(DatagramFlow* flow, DatagramPort* port) {
   bool is_low = false;
   int32_t ignored = 0;
@@ -404,10 +350,8 @@ void DatagramRelay::select_backend(DatagramFlow* flow, DatagramPort* port) {
 void DatagramRelay::request_backend(DatagramFlow* flow) {
   flow->state = DatagramState::NEEDS_BACKEND;
   Event* event = report(EventKind::NEEDS_BACKEND, *flow);
-  const Endpoint client = client_of(*flow);
-  event->client_port = client.port();
+  event->set_client(client_of(*flow));
   event->detail = flow->has_failed ? 1 : 0;
-  client.write_address(event->client);
   events_.request_delivery();
 }
 
@@ -529,7 +473,7 @@ void DatagramRelay::confirm_due() {
   while (!unconfirmed_.empty() && unconfirmed_.front().by_nanos <= now_nanos_) {
     const Unconfirmed due = unconfirmed_.front();
     unconfirmed_.pop_front();
-    DatagramFlow* flow = flow_at(due.slot, due.generation);
+    DatagramFlow* flow = pool_.find(due.slot, due.generation);
     if (flow == nullptr || flow->confirm_at_nanos != due.by_nanos) continue;
     // Some kernels do not report a port as unreachable.
     if (should_use_ipv4(*flow)) {
@@ -560,13 +504,10 @@ void DatagramRelay::finish(DatagramFlow* flow, FlowEnd end) {
   confirm(flow);
   drop_queued(flow, end == FlowEnd::LIMIT ? DatagramDrop::FLOWS : DatagramDrop::NO_BACKEND);
   close_upstream(flow);
-  flow->backend = 0;
-  flow->state = DatagramState::FREE;
-  lru_.remove(flow, slots());
+  lru_.remove(flow, pool_);
   flows_.erase(flow->key);
   shares_.release(flow->key.peer);
-  free_slots_.push_back(flow->slot);
-  flow_count_.fetch_sub(1, std::memory_order_relaxed);
+  pool_.remove(flow);
 }
 
 void DatagramRelay::expire() {
@@ -582,8 +523,8 @@ void DatagramRelay::expire() {
 void DatagramRelay::touch(DatagramFlow* flow) {
   flow->last_active_nanos = now_nanos_;
   if (lru_.last() == flow->slot) return;
-  lru_.remove(flow, slots());
-  lru_.append(flow, slots());
+  lru_.remove(flow, pool_);
+  lru_.append(flow, pool_);
 }
 
 Event* DatagramRelay::report(EventKind kind, const DatagramFlow& flow) {

@@ -14,6 +14,7 @@
 #include <unordered_set>
 #include <vector>
 
+#include "event-loop.h"
 #include "events.h"
 #include "flow-tables.h"
 #include "second-port.h"
@@ -158,10 +159,10 @@ class DatagramRelay {
   void assign_backend(int32_t slot, uint32_t generation, int32_t backend);
   /** Has the flows of a backend select another one with their next datagram. */
   void move_flows(int32_t backend);
-  void notify();
+  void notify() { mailbox_.notify(); }
   void stop();
   uint32_t read_events(Event* to, uint32_t count_max) { return events_.read(to, count_max); }
-  int flow_count() const { return flow_count_.load(std::memory_order_relaxed); }
+  int flow_count() const { return pool_.size(); }
   uint64_t drops(size_t reason) const { return drops_[reason].load(std::memory_order_relaxed); }
 
  private:
@@ -194,12 +195,10 @@ class DatagramRelay {
   };
 
   bool open();
-  void post(Command command);
   /** Returns after the thread has executed the command; one iteration of its loop is short. */
   void post_and_wait(Command command);
   void run();
   int timeout_millis() const;
-  void run_commands();
   void execute(Command& command);
   void add_sockets(DatagramPort* port, const std::vector<ListenSocket>& sockets);
   void close_sockets(int number, const std::vector<ListenSocket>& sockets);
@@ -210,11 +209,7 @@ class DatagramRelay {
   bool is_long_idle(const DatagramFlow& flow) const;
   bool evict_idle();
   void evict_idle_of(const Endpoint& client);
-  DatagramFlow* flow_at(int32_t slot, uint32_t generation);
-  DatagramFlow* at(int32_t slot) const { return &(*chunks_[slot / CHUNK])[slot % CHUNK]; }
-  auto slots() const {
-    return [this](int32_t slot) { return at(slot); };
-  }
+  DatagramFlow* at(int32_t slot) const { return pool_.at(slot); }
   void select_backend(DatagramFlow* flow, DatagramPort* port);
   void request_backend(DatagramFlow* flow);
   void connect_to(DatagramFlow* flow, int32_t backend);
@@ -259,14 +254,11 @@ class DatagramRelay {
     drops_[static_cast<size_t>(reason)].fetch_add(count, std::memory_order_relaxed);
   }
 
-  static constexpr int CHUNK = 256;
-
   Proxy* proxy_;
   const int flows_max_;
   ClientShares shares_;
   const int64_t idle_nanos_;
   int epoll_ = -1;
-  int wake_fd_ = -1;
   std::thread thread_;
   bool is_stopping_ = false;
   int64_t now_nanos_ = 0;
@@ -275,8 +267,7 @@ class DatagramRelay {
   /** Used by the main thread only. */
   std::unordered_map<int, OpenPort> open_ports_;
   std::unordered_map<int, std::shared_ptr<DatagramPort>> ports_;
-  std::vector<std::unique_ptr<std::array<DatagramFlow, CHUNK>>> chunks_;
-  std::vector<int32_t> free_slots_;
+  FlowPool<DatagramFlow, 256> pool_;
   std::unordered_map<DatagramKey, int32_t, DatagramKeyHash> flows_;
   /** All flows, the least recently active first. */
   SlotList lru_;
@@ -289,7 +280,6 @@ class DatagramRelay {
   };
   /** Flows with copies of sent datagrams, the oldest first. */
   std::deque<Unconfirmed> unconfirmed_;
-  std::atomic<int> flow_count_{0};
   std::array<std::atomic<uint64_t>, DATAGRAM_DROPS> drops_{};
 
   std::unique_ptr<Batch> up_;
@@ -300,9 +290,7 @@ class DatagramRelay {
   int reply_fd_ = -1;
 
   EventQueue events_;
-  std::mutex commands_mutex_;
-  std::vector<Command> commands_;
-  std::atomic<bool> is_notified_{false};
+  Mailbox<Command> mailbox_;
 };
 
 }  // namespace shoal

@@ -7,6 +7,8 @@
 #include <mutex>
 #include <vector>
 
+#include "sockets.h"
+
 namespace shoal {
 
 /** core/proxy-binding.ts has the same numbers and describes the events. */
@@ -55,6 +57,11 @@ struct Event {
     double numbers[4];
     uint8_t client[16];
   };
+
+  void set_client(const Endpoint& endpoint) {
+    client_port = endpoint.port();
+    endpoint.write_address(client);
+  }
 };
 static_assert(sizeof(Event) == 64, "JavaScript reads events of 64 bytes");
 

@@ -7,6 +7,8 @@
 #include <atomic>
 #include <cstdint>
 #include <cstring>
+#include <memory>
+#include <vector>
 
 #include "../clock.h"
 #include "sockets.h"
@@ -14,8 +16,59 @@
 namespace shoal {
 
 /**
+ * The flows of one thread. A flow keeps its address, and a slot gets a new generation with each flow, so that late
+ * events and commands find no successor.
+ */
+template <typename Flow, int32_t CHUNK>
+class FlowPool {
+ public:
+  Flow* at(int32_t slot) const { return &chunks_[slot / CHUNK][slot % CHUNK]; }
+  int32_t slot_count() const { return static_cast<int32_t>(chunks_.size()) * CHUNK; }
+  /** Counts the flows; any thread may call it. */
+  int size() const { return size_.load(std::memory_order_relaxed); }
+
+  /** @returns Null if the flow has ended. */
+  Flow* find(int32_t slot, uint32_t generation) const {
+    if (slot < 0 || slot >= slot_count()) return nullptr;
+    Flow* flow = at(slot);
+    return flow->state != State::FREE && flow->generation == generation ? flow : nullptr;
+  }
+
+  /** The caller sets the state. */
+  Flow* add() {
+    if (free_slots_.empty()) {
+      chunks_.push_back(std::make_unique<Flow[]>(CHUNK));
+      for (int32_t i = 1; i <= CHUNK; ++i) free_slots_.push_back(slot_count() - i);
+    }
+    const int32_t slot = free_slots_.back();
+    free_slots_.pop_back();
+    Flow* flow = at(slot);
+    const uint32_t generation = flow->generation + 1;
+    *flow = Flow();
+    flow->slot = slot;
+    flow->generation = generation;
+    size_.fetch_add(1, std::memory_order_relaxed);
+    return flow;
+  }
+
+  void remove(Flow* flow) {
+    flow->state = State::FREE;
+    flow->backend = 0;
+    free_slots_.push_back(flow->slot);
+    size_.fetch_sub(1, std::memory_order_relaxed);
+  }
+
+ private:
+  using State = decltype(Flow::state);
+
+  std::vector<std::unique_ptr<Flow[]>> chunks_;
+  std::vector<int32_t> free_slots_;
+  std::atomic<int> size_{0};
+};
+
+/**
  * A list of flows in order of insertion, linked by their `before` and `after` (slots; -1: none). A flow is in at most
- * one list. The parameter `at` returns the flow of a slot.
+ * one list.
  */
 class SlotList {
  public:
@@ -28,20 +81,20 @@ class SlotList {
     return flow.before >= 0 || first_ == flow.slot;
   }
 
-  template <typename Flow, typename At>
-  void append(Flow* flow, At at) {
+  template <typename Flow, typename Pool>
+  void append(Flow* flow, const Pool& pool) {
     flow->before = last_;
     flow->after = -1;
-    (last_ >= 0 ? at(last_)->after : first_) = flow->slot;
+    (last_ >= 0 ? pool.at(last_)->after : first_) = flow->slot;
     last_ = flow->slot;
   }
 
   /** Does nothing if the flow is not in the list. */
-  template <typename Flow, typename At>
-  void remove(Flow* flow, At at) {
+  template <typename Flow, typename Pool>
+  void remove(Flow* flow, const Pool& pool) {
     if (!has(*flow)) return;
-    (flow->before >= 0 ? at(flow->before)->after : first_) = flow->after;
-    (flow->after >= 0 ? at(flow->after)->before : last_) = flow->before;
+    (flow->before >= 0 ? pool.at(flow->before)->after : first_) = flow->after;
+    (flow->after >= 0 ? pool.at(flow->after)->before : last_) = flow->before;
     flow->before = flow->after = -1;
   }
 

@@ -12,14 +12,13 @@
 #include <vector>
 
 #include "datagrams.h"
+#include "event-loop.h"
 #include "events.h"
 #include "flow-tables.h"
 #include "flow.h"
 #include "sockets.h"
 
 namespace shoal {
-
-constexpr int FLOWS_PER_CHUNK = 1024;
 
 struct ProxyConfig {
   int threads = 1;
@@ -65,9 +64,9 @@ class ProxyThread {
   void reset_flows(int32_t backend);
   /** Takes over an accepted connection. */
   void adopt(int fd, int32_t listener, const Endpoint& client);
-  void notify();
+  void notify() { mailbox_.notify(); }
   uint32_t read_events(Event* to, uint32_t count_max) { return events_.read(to, count_max); }
-  int flow_count() const { return flow_count_.load(std::memory_order_relaxed); }
+  int flow_count() const { return pool_.size(); }
 
  private:
   struct Command {
@@ -85,7 +84,6 @@ class ProxyThread {
   void resume_flows();
   int timeout_millis(int64_t now_nanos) const;
   void on_event(uint64_t tag, uint32_t events);
-  void run_commands();
   void execute(const Command& command);
   void publish();
 
@@ -93,12 +91,7 @@ class ProxyThread {
   void reject_one(int listener_fd, int number);
   void report_rejected(int number);
   void start_flow(int fd, int32_t listener, const Endpoint& client, Listener* from);
-  Flow* new_flow();
-  Flow* at(int32_t slot) const { return &chunks_[slot / FLOWS_PER_CHUNK][slot % FLOWS_PER_CHUNK]; }
-  auto slots() const {
-    return [this](int32_t slot) { return at(slot); };
-  }
-  Flow* flow_at(int32_t slot, uint32_t generation);
+  Flow* at(int32_t slot) const { return pool_.at(slot); }
   void request_backend(Flow* flow);
   void connect_to(Flow* flow, int32_t backend, int32_t connect_millis, Source source);
   static Source first_source(const Flow& flow) {
@@ -136,13 +129,11 @@ class ProxyThread {
 
   void queue_connecting(Flow* flow);
   void unqueue_connecting(Flow* flow);
-  bool watch(int fd, uint64_t tag, uint32_t events, int operation);
   uint64_t tag_of(const Flow& flow, int side) const;
   Event* report(EventKind kind, const Flow& flow);
 
   Proxy* proxy_;
   int epoll_ = -1;
-  int wake_fd_ = -1;
   /** Closed for a moment when no descriptor is left, to accept a connection and reset it. */
   int spare_fd_ = -1;
   std::thread thread_;
@@ -150,9 +141,7 @@ class ProxyThread {
   /** Read once per loop iteration. */
   int64_t now_nanos_ = 0;
 
-  std::vector<std::unique_ptr<Flow[]>> chunks_;
-  std::vector<int32_t> free_slots_;
-  std::atomic<int> flow_count_{0};
+  FlowPool<Flow, 1024> pool_;
   SlotList connecting_;
   /** Flows whose client has sent a request, the oldest first. */
   SlotList awaiting_response_;
@@ -164,10 +153,7 @@ class ProxyThread {
   std::unique_ptr<uint8_t[]> buffer_;
 
   EventQueue events_;
-
-  std::mutex commands_mutex_;
-  std::vector<Command> commands_;
-  std::atomic<bool> is_notified_{false};
+  Mailbox<Command> mailbox_;
 };
 
 class Proxy {

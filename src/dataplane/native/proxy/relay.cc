@@ -220,21 +220,21 @@ void ProxyThread::release_pipe(Direction* direction) {
 void ProxyThread::watch_writable(Flow* flow, int side) {
   if (flow->sides[side].is_watching_writable) return;
   flow->sides[side].is_watching_writable = true;
-  watch(flow->sides[side].fd, tag_of(*flow, side), EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
-        EPOLL_CTL_MOD);
+  watch(epoll_, flow->sides[side].fd, tag_of(*flow, side),
+        EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET, EPOLL_CTL_MOD);
 }
 
 void ProxyThread::on_request(Flow* flow) {
   if (flow->has_response || flow->has_timed_out || awaiting_response_.has(*flow)) return;
   flow->request_nanos = now_nanos_;
-  awaiting_response_.append(flow, slots());
+  awaiting_response_.append(flow, pool_);
 }
 
 void ProxyThread::on_response(Flow* flow) {
   if (flow->has_response) return;
   flow->has_response = true;
   const bool was_asked = awaiting_response_.has(*flow);
-  awaiting_response_.remove(flow, slots());
+  awaiting_response_.remove(flow, pool_);
   // Already reported as not responding.
   if (flow->has_timed_out) return;
   Event* event = report(EventKind::RESPONDED, *flow);
@@ -245,7 +245,7 @@ void ProxyThread::expire_responses() {
   while (awaiting_response_.first() >= 0) {
     Flow* flow = at(awaiting_response_.first());
     if (now_nanos_ - flow->request_nanos < proxy_->config().response_timeout_nanos) return;
-    awaiting_response_.remove(flow, slots());
+    awaiting_response_.remove(flow, pool_);
     flow->has_timed_out = true;
     report(EventKind::NO_RESPONSE, *flow);
   }

@@ -1,7 +1,6 @@
 // A thread of the proxy: event loop, commands, start and end of flows.
 #include <fcntl.h>
 #include <sys/epoll.h>
-#include <sys/eventfd.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -36,17 +35,15 @@ ProxyThread::~ProxyThread() {
     close(pipe.first);
     close(pipe.second);
   }
-  for (int fd : {epoll_, wake_fd_, spare_fd_})
+  for (int fd : {epoll_, spare_fd_})
     if (fd >= 0) close(fd);
 }
 
 bool ProxyThread::open() {
   epoll_ = epoll_create1(EPOLL_CLOEXEC);
-  wake_fd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
   spare_fd_ = open_spare();
   buffer_ = std::make_unique<uint8_t[]>(COPY_BYTES);
-  return epoll_ >= 0 && wake_fd_ >= 0 &&
-         watch(wake_fd_, WAKE_BIT, EPOLLIN | EPOLLET, EPOLL_CTL_ADD);
+  return epoll_ >= 0 && mailbox_.open(epoll_, WAKE_BIT, EPOLLIN | EPOLLET);
 }
 
 void ProxyThread::start() {
@@ -55,19 +52,9 @@ void ProxyThread::start() {
 
 void ProxyThread::stop() {
   if (!thread_.joinable()) return;
-  {
-    std::lock_guard<std::mutex> lock(commands_mutex_);
-    commands_.push_back({Command::STOP, 0, 0, 0, 0, -1, Endpoint()});
-  }
+  mailbox_.post({Command::STOP, 0, 0, 0, 0, -1, Endpoint()});
   notify();
   thread_.join();
-}
-
-bool ProxyThread::watch(int fd, uint64_t tag, uint32_t events, int operation) {
-  epoll_event event;
-  event.events = events;
-  event.data.u64 = tag;
-  return epoll_ctl(epoll_, operation, fd, &event) == 0;
 }
 
 uint64_t ProxyThread::tag_of(const Flow& flow, int side) const {
@@ -80,31 +67,22 @@ uint64_t ProxyThread::tag_of(const Flow& flow, int side) const {
 bool ProxyThread::watch_listener(int number, int fd) {
   const uint64_t tag =
       static_cast<uint64_t>(fd) << 32 | LISTENER_BIT | static_cast<uint32_t>(number);
-  return watch(fd, tag, EPOLLIN | EPOLLEXCLUSIVE, EPOLL_CTL_ADD);
+  return watch(epoll_, fd, tag, EPOLLIN | EPOLLEXCLUSIVE);
 }
 
 void ProxyThread::unwatch_listener(int fd) { epoll_ctl(epoll_, EPOLL_CTL_DEL, fd, nullptr); }
 
 void ProxyThread::assign_backend(int32_t slot, uint32_t generation, int32_t backend,
                                  int32_t connect_millis) {
-  std::lock_guard<std::mutex> lock(commands_mutex_);
-  commands_.push_back({Command::ASSIGN, slot, generation, backend, connect_millis, -1, Endpoint()});
+  mailbox_.post({Command::ASSIGN, slot, generation, backend, connect_millis, -1, Endpoint()});
 }
 
 void ProxyThread::reset_flows(int32_t backend) {
-  std::lock_guard<std::mutex> lock(commands_mutex_);
-  commands_.push_back({Command::RESET, 0, 0, backend, 0, -1, Endpoint()});
+  mailbox_.post({Command::RESET, 0, 0, backend, 0, -1, Endpoint()});
 }
 
 void ProxyThread::adopt(int fd, int32_t listener, const Endpoint& client) {
-  std::lock_guard<std::mutex> lock(commands_mutex_);
-  commands_.push_back({Command::ADOPT, listener, 0, 0, 0, fd, client});
-}
-
-void ProxyThread::notify() {
-  if (is_notified_.exchange(true)) return;
-  const uint64_t one = 1;
-  if (write(wake_fd_, &one, sizeof one) < 0) is_notified_.store(false);
+  mailbox_.post({Command::ADOPT, listener, 0, 0, 0, fd, client});
 }
 
 // --- Event loop ---
@@ -122,16 +100,16 @@ void ProxyThread::run() {
       busy_until_nanos = now_nanos_ + proxy_->config().busy_poll_nanos;
     for (int i = 0; i < count; ++i) on_event(events[i].data.u64, events[i].events);
     resume_flows();
-    if (is_notified_.load(std::memory_order_acquire)) run_commands();
+    if (mailbox_.is_notified())
+      for (const Command& command : mailbox_.take()) execute(command);
     expire_connecting(now_nanos_);
     expire_responses();
     publish();
   }
   // Connections accepted by another thread may still be waiting in the commands.
-  run_commands();
-  for (auto& chunk : chunks_)
-    for (int i = 0; i < FLOWS_PER_CHUNK; ++i)
-      if (chunk[i].state != FlowState::FREE) reset(&chunk[i], FlowEnd::BACKEND_GONE);
+  for (const Command& command : mailbox_.take()) execute(command);
+  for (int32_t slot = 0; slot < pool_.slot_count(); ++slot)
+    if (at(slot)->state != FlowState::FREE) reset(at(slot), FlowEnd::BACKEND_GONE);
   publish();
 }
 
@@ -141,7 +119,7 @@ void ProxyThread::resume_flows() {
   std::vector<std::pair<int32_t, uint32_t>> unfinished;
   unfinished.swap(unfinished_);
   for (const auto& [slot, generation] : unfinished) {
-    Flow* flow = flow_at(slot, generation);
+    Flow* flow = pool_.find(slot, generation);
     if (flow != nullptr) on_relaying(flow, CLIENT, 0);
   }
 }
@@ -152,43 +130,27 @@ int ProxyThread::timeout_millis(int64_t now_nanos) const {
   if (awaiting_response_.first() >= 0)
     due = std::min(due, at(awaiting_response_.first())->request_nanos +
                             proxy_->config().response_timeout_nanos);
-  if (due == INT64_MAX) return -1;
-  return static_cast<int>(std::clamp<int64_t>((due - now_nanos + 999'999) / 1'000'000, 0, 60'000));
+  return millis_until(due, now_nanos);
 }
 
 void ProxyThread::on_event(uint64_t tag, uint32_t events) {
-  if (tag & WAKE_BIT) {
-    uint64_t ignored;
-    while (read(wake_fd_, &ignored, sizeof ignored) > 0) {
-    }
-    return;
-  }
+  if (tag & WAKE_BIT) return mailbox_.on_readable();
   const int32_t number = static_cast<int32_t>(tag & SLOT_MASK);
   if (tag & LISTENER_BIT) {
     accept_from(number, static_cast<int>(tag >> 32));
     return;
   }
-  Flow* flow = flow_at(number, static_cast<uint32_t>(tag >> 32));
+  Flow* flow = pool_.find(number, static_cast<uint32_t>(tag >> 32));
   if (flow == nullptr) return;
   const int side = tag & SIDE_BIT ? BACKEND : CLIENT;
   if (flow->state == FlowState::RELAYING) on_relaying(flow, side, events);
   else if (flow->state == FlowState::CONNECTING && side == BACKEND) on_connecting(flow, events);
 }
 
-void ProxyThread::run_commands() {
-  is_notified_.store(false);
-  std::vector<Command> commands;
-  {
-    std::lock_guard<std::mutex> lock(commands_mutex_);
-    commands.swap(commands_);
-  }
-  for (const Command& command : commands) execute(command);
-}
-
 void ProxyThread::execute(const Command& command) {
   switch (command.kind) {
     case Command::ASSIGN: {
-      Flow* flow = flow_at(command.slot, command.generation);
+      Flow* flow = pool_.find(command.slot, command.generation);
       if (flow == nullptr || flow->state != FlowState::NEEDS_BACKEND) return;
       if (command.backend != 0)
         connect_to(flow, command.backend, command.connect_millis, first_source(*flow));
@@ -196,13 +158,12 @@ void ProxyThread::execute(const Command& command) {
       return;
     }
     case Command::RESET:
-      for (auto& chunk : chunks_)
-        for (int i = 0; i < FLOWS_PER_CHUNK; ++i) {
-          Flow& flow = chunk[i];
-          if (flow.backend != command.backend) continue;
-          if (flow.state == FlowState::RELAYING) reset(&flow, FlowEnd::BACKEND_GONE);
-          if (flow.state == FlowState::CONNECTING) on_refused(&flow);
-        }
+      for (int32_t slot = 0; slot < pool_.slot_count(); ++slot) {
+        Flow* flow = at(slot);
+        if (flow->backend != command.backend) continue;
+        if (flow->state == FlowState::RELAYING) reset(flow, FlowEnd::BACKEND_GONE);
+        if (flow->state == FlowState::CONNECTING) on_refused(flow);
+      }
       return;
     case Command::ADOPT: {
       std::shared_lock<std::shared_mutex> lock(proxy_->listeners_mutex());
@@ -273,18 +234,17 @@ void ProxyThread::report_rejected(int number) {
 }
 
 void ProxyThread::start_flow(int fd, int32_t number, const Endpoint& client, Listener* listener) {
-  Flow* flow = proxy_->admit(client) ? new_flow() : nullptr;
-  if (flow == nullptr) {
+  if (!proxy_->admit(client)) {
     close_with_reset(fd);
     report_rejected(number);
     return;
   }
+  Flow* flow = pool_.add();
+  flow->state = FlowState::NEEDS_BACKEND;
   flow->listener = number;
   flow->client = client;
   flow->sides[CLIENT].fd = fd;
-  Event* event = report(EventKind::ACCEPTED, *flow);
-  event->client_port = client.port();
-  client.write_address(event->client);
+  report(EventKind::ACCEPTED, *flow)->set_client(client);
   bool is_low = false;
   int32_t connect_millis = 0;
   const int32_t backend =
@@ -297,40 +257,12 @@ void ProxyThread::start_flow(int fd, int32_t number, const Endpoint& client, Lis
   else connect_to(flow, backend, connect_millis, first_source(*flow));
 }
 
-Flow* ProxyThread::new_flow() {
-  if (free_slots_.empty()) {
-    const int32_t first = static_cast<int32_t>(chunks_.size()) * FLOWS_PER_CHUNK;
-    chunks_.push_back(std::make_unique<Flow[]>(FLOWS_PER_CHUNK));
-    for (int i = FLOWS_PER_CHUNK - 1; i >= 0; --i) {
-      chunks_.back()[i].slot = first + i;
-      free_slots_.push_back(first + i);
-    }
-  }
-  const int32_t slot = free_slots_.back();
-  free_slots_.pop_back();
-  Flow* flow = at(slot);
-  const uint32_t generation = flow->generation + 1;
-  *flow = Flow();
-  flow->slot = slot;
-  flow->generation = generation;
-  flow->state = FlowState::NEEDS_BACKEND;
-  flow_count_.fetch_add(1, std::memory_order_relaxed);
-  return flow;
-}
-
-Flow* ProxyThread::flow_at(int32_t slot, uint32_t generation) {
-  if (slot < 0 || static_cast<size_t>(slot) >= chunks_.size() * FLOWS_PER_CHUNK) return nullptr;
-  Flow* flow = at(slot);
-  return flow->state != FlowState::FREE && flow->generation == generation ? flow : nullptr;
-}
-
 void ProxyThread::request_backend(Flow* flow) {
   flow->state = FlowState::NEEDS_BACKEND;
   flow->backend = 0;
   Event* event = report(EventKind::NEEDS_BACKEND, *flow);
-  event->client_port = flow->client.port();
+  event->set_client(flow->client);
   event->detail = flow->has_failed ? 1 : 0;
-  flow->client.write_address(event->client);
   events_.request_delivery();
 }
 
@@ -366,7 +298,7 @@ bool ProxyThread::finish_if_done(Flow* flow) {
 }
 
 void ProxyThread::finish(Flow* flow, FlowEnd end) {
-  awaiting_response_.remove(flow, slots());
+  awaiting_response_.remove(flow, pool_);
   // Released before the event is sent, so its reader can start another flow at once.
   proxy_->release(flow->client);
   Event* event = report(EventKind::ENDED, *flow);
@@ -378,10 +310,7 @@ void ProxyThread::finish(Flow* flow, FlowEnd end) {
     direction.pending = nullptr;
     release_pipe(&direction);
   }
-  flow->state = FlowState::FREE;
-  flow->backend = 0;
-  free_slots_.push_back(flow->slot);
-  flow_count_.fetch_sub(1, std::memory_order_relaxed);
+  pool_.remove(flow);
 }
 
 }  // namespace shoal
