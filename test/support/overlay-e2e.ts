@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { openTap } from '../../src/dataplane/io/tap.js';
-import { type OverlayInputs } from '../../src/dataplane/overlay/core/inputs.js';
+import type { OverlayInputs } from '../../src/dataplane/overlay/core/inputs.js';
 import { deriveTables } from './derive-tables.js';
 import { diffTables, NOTHING_PUBLISHED } from './diff-tables.js';
 import { DriverWorker, makeNetns, makeUnderlay, UDP_PORT } from './driver-lab.js';

@@ -4,7 +4,7 @@ import {
   type OverlayStats,
   readOverlayStats,
 } from '../../src/dataplane/overlay/core/counters.js';
-import { type OverlayInputs } from '../../src/dataplane/overlay/core/inputs.js';
+import type { OverlayInputs } from '../../src/dataplane/overlay/core/inputs.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.js';
 import { DEFAULT_BALANCE } from '../../src/dataplane/services/balance/config.js';
 import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';

@@ -7,7 +7,7 @@ import {
   type UnderlayRoute,
 } from '../../../src/dataplane/kernel/core/kernel-tables.js';
 import { CONSTANTS, decode } from '../../../src/dataplane/kernel/wire/layout.js';
-import { type OverlayInputs } from '../../../src/dataplane/overlay/core/inputs.js';
+import type { OverlayInputs } from '../../../src/dataplane/overlay/core/inputs.js';
 import { deriveTables } from '../../support/derive-tables.js';
 import { diffTables, NOTHING_PUBLISHED } from '../../support/diff-tables.js';
 import { fuzzRuns } from '../../support/fuzz.js';

@@ -2,14 +2,14 @@ import assert from 'node:assert/strict';
 import t from 'tap';
 import { compareText, setOrDelete } from '../../../../src/base/collections.js';
 import { Prng } from '../../../../src/base/prng.js';
-import { type TablesUpdate } from '../../../../src/dataplane/overlay/core/diff.js';
+import type { TablesUpdate } from '../../../../src/dataplane/overlay/core/diff.js';
 import { IncrementalTables } from '../../../../src/dataplane/overlay/core/incremental-tables.js';
-import {
-  type LocalPort,
-  type OverlayInputs,
-  type OverlayNetwork,
-  type OverlayService,
-  type OwnerState,
+import type {
+  LocalPort,
+  OverlayInputs,
+  OverlayNetwork,
+  OverlayService,
+  OwnerState,
 } from '../../../../src/dataplane/overlay/core/inputs.js';
 import { TableWriter } from '../../../../src/dataplane/overlay/core/table-writer.js';
 import {

@@ -5,7 +5,7 @@ import {
   newOverlayCounters,
   readOverlayStats,
 } from '../../../../src/dataplane/overlay/core/counters.js';
-import { type OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
+import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
 import type { Tables } from '../../../../src/dataplane/overlay/core/tables.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../../../src/dataplane/overlay/core/vtep.js';
 import { ServiceVtep } from '../../../../src/dataplane/services/vtep/index.js';

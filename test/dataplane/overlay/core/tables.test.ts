@@ -1,6 +1,6 @@
 import t from 'tap';
 import { ingressAddress6 } from '../../../../src/dataplane/overlay/core/ingress-addresses.js';
-import { type OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
+import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
 import { overlayMtuBytes } from '../../../../src/dataplane/overlay/core/mtu.js';
 import { NO_TABLES, tablesDigest } from '../../../../src/dataplane/overlay/core/tables.js';
 import { parseMac } from '../../../../src/dataplane/wire/ethernet.js';

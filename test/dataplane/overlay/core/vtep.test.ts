@@ -16,7 +16,7 @@ import {
   OVERLAY_DROPS,
   readOverlayStats,
 } from '../../../../src/dataplane/overlay/core/counters.js';
-import { type OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
+import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../../../src/dataplane/overlay/core/vtep.js';
 import { ServiceVtep } from '../../../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../../../src/dataplane/wire/address.js';
