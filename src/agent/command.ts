@@ -2,129 +2,73 @@ import type { Command } from 'commander';
 import { FAULT_RESTART_VARIABLE } from '../model/fault-names.js';
 import { CONFIG_FILE_DEFAULT, loadConfig } from './host/config.js';
 
+/** The help of each flag that takes one value or none. */
+const FLAGS = {
+  '--config <file>': `JSON file with these flags as keys (default: ${CONFIG_FILE_DEFAULT} if it exists)`,
+  '--validate': 'check the configuration and exit',
+  '--replace':
+    'take over from the agent that uses the data directory, as after an upgrade; restarts its systemd service if it has one',
+  '--data-dir <dir>': 'directory for certificates and state (default: /var/lib/shoal)',
+  '--socket <path>':
+    'unix socket of the Docker Engine API, as a path or unix:// URL (default: /run/shoal/docker.sock)',
+  '--socket-group <group>':
+    'name or id of the group that may use the socket, which gives root access (default: docker if it exists)',
+  '--engine-socket <path>':
+    'API socket of the container engine, as a path or unix:// URL, or none (default: detect Docker or Podman)',
+  '--allow-faults': "let managers disrupt this node with 'shoal fault' and 'shoal gameday'",
+  '--hostname <name>': "name of this node (default: the host's name)",
+  '--log-level <level>': 'trace, debug, info, warn, error or silent (default: info)',
+  '--log-file <file>': 'append the log to a file instead of standard output',
+  '--outside <mode>':
+    "external connectivity of tasks by NAT to the node's address: auto or none (default: auto)",
+  '--outside-subnet <cidr>':
+    'IPv4 subnet of the bridge through which tasks reach the outside (default: an unused /21)',
+  '--data-path-driver <driver>': 'packet driver: auto, kernel, native or portable (default: auto)',
+  '--ingress-driver <driver>':
+    'driver of published ports: auto uses the kernel path where it can; native or portable sends all clients through that proxy (default: auto)',
+  '--ingress-threads <n>':
+    'threads of the native proxy driver (default: half the CPUs, at least 2 and at most 4)',
+  '--ingress-bind <list>':
+    'addresses, CIDRs or interfaces on which published ports listen, unless a service has the label shoal.bind (default: all)',
+  '--metrics-address <host:port>':
+    'listen address of /metrics, /healthz and the status page, or none (default: 127.0.0.1:9477)',
+  '--tls-address <host:port>':
+    'listen address of the Docker API with mutual TLS, usually port 2376, or none (default: none)',
+  '--tls-cert <file>': "server certificate for --tls-address (default: issued by the swarm's CA)",
+  '--tls-key <file>': 'private key of --tls-cert',
+  '--tls-ca <file>': 'CA that issues client certificates',
+  '--tcp-address <host:port>':
+    'listen address of the Docker API without TLS, loopback only (default: none)',
+  '--tcp-insecure':
+    'allow --tcp-address on any interface: gives every client root access to this host',
+  '--classic-address <host:port>':
+    'listen address of the classic Swarm API with mutual TLS, usually port 3376, or none (default: none)',
+  '--classic-plain': 'serve --classic-address without TLS, loopback only',
+  '--classic-strategy <strategy>':
+    'placement of containers: spread, binpack or random (default: spread)',
+  '--classic-discovery <token://…>': 'show only the nodes of this discovery group (default: all)',
+  '--gossip-port <port>': 'UDP and TCP port of gossip (default: 7946)',
+  '--gossip-profile <profile>': 'timing of failure detection: lan, wan or local (default: lan)',
+  '--link-profile <profile>':
+    'lan, or wan for a worker on a metered link: little idle traffic, slow failure detection (default: lan)',
+  '--transfer-bytes-per-second <n>':
+    'limit of logs, exec, copies and images between nodes, together with pulls through --pull-proxy-port (default: none)',
+  '--pull-proxy-port <port>':
+    "port of an HTTPS proxy on 127.0.0.1 that limits the container engine's image pulls (default: none)",
+  '--busy-poll-micros <n>':
+    'busy-poll time after the last packet (default: 50); the native driver extends it up to 5 times if packets keep arriving shortly after',
+  '--relay-limit-mbit <n>':
+    'Mbit/s relayed between other nodes; 0: none (default: 100, 0 with --link-profile wan)',
+  '--source-ports <n>': 'outer UDP source ports over which flows are distributed (default: 4)',
+  '--receive-buffer-bytes <n>': 'receive buffer of the VXLAN socket (default: 16777216)',
+};
+
 const repeated = (text: string, all: string[] = []) => [...all, text];
 
 /** Declares the agent's flags. The config file uses the same names as keys. */
 export function addAgentFlags(command: Command): Command {
+  for (const [flag, help] of Object.entries(FLAGS)) command.option(flag, help);
   return command
-    .option(
-      '--config <file>',
-      `JSON file with these flags as keys (default: ${CONFIG_FILE_DEFAULT} if it exists)`,
-    )
-    .option('--validate', 'check the configuration and exit')
-    .option(
-      '--replace',
-      'take over from the agent that uses the data directory, as after an upgrade; restarts its systemd service if it has one',
-    )
-    .option('--data-dir <dir>', 'directory for certificates and state (default: /var/lib/shoal)')
-    .option(
-      '--socket <path>',
-      'unix socket of the Docker Engine API, as a path or unix:// URL (default: /run/shoal/docker.sock)',
-    )
-    .option(
-      '--socket-group <group>',
-      'name or id of the group that may use the socket, which gives root access (default: docker if it exists)',
-    )
-    .option(
-      '--engine-socket <path>',
-      'API socket of the container engine, as a path or unix:// URL, or none (default: detect Docker or Podman)',
-    )
-    .option(
-      '--allow-faults',
-      "let managers disrupt this node with 'shoal fault' and 'shoal gameday'",
-    )
-    .option('--hostname <name>', "name of this node (default: the host's name)")
-    .option('--log-level <level>', 'trace, debug, info, warn, error or silent (default: info)')
-    .option('--log-file <file>', 'append the log to a file instead of standard output')
-    .option(
-      '--outside <mode>',
-      "external connectivity of tasks by NAT to the node's address: auto or none (default: auto)",
-    )
-    .option(
-      '--outside-subnet <cidr>',
-      'IPv4 subnet of the bridge through which tasks reach the outside (default: an unused /21)',
-    )
-    .option(
-      '--data-path-driver <driver>',
-      'packet driver: auto, kernel, native or portable (default: auto)',
-    )
-    .option(
-      '--ingress-driver <driver>',
-      'driver of published ports: auto uses the kernel path where it can; native or portable sends all clients through that proxy (default: auto)',
-    )
-    .option(
-      '--ingress-threads <n>',
-      'threads of the native proxy driver (default: half the CPUs, at least 2 and at most 4)',
-    )
-    .option(
-      '--ingress-bind <list>',
-      'addresses, CIDRs or interfaces on which published ports listen, unless a service has the label shoal.bind (default: all)',
-    )
-    .option(
-      '--metrics-address <host:port>',
-      'listen address of /metrics, /healthz and the status page, or none (default: 127.0.0.1:9477)',
-    )
-    .option(
-      '--tls-address <host:port>',
-      'listen address of the Docker API with mutual TLS, usually port 2376, or none (default: none)',
-    )
-    .option(
-      '--tls-cert <file>',
-      "server certificate for --tls-address (default: issued by the swarm's CA)",
-    )
-    .option('--tls-key <file>', 'private key of --tls-cert')
-    .option('--tls-ca <file>', 'CA that issues client certificates')
-    .option(
-      '--tcp-address <host:port>',
-      'listen address of the Docker API without TLS, loopback only (default: none)',
-    )
-    .option(
-      '--tcp-insecure',
-      'allow --tcp-address on any interface: gives every client root access to this host',
-    )
-    .option(
-      '--classic-address <host:port>',
-      'listen address of the classic Swarm API with mutual TLS, usually port 3376, or none (default: none)',
-    )
-    .option('--classic-plain', 'serve --classic-address without TLS, loopback only')
-    .option(
-      '--classic-strategy <strategy>',
-      'placement of containers: spread, binpack or random (default: spread)',
-    )
-    .option(
-      '--classic-discovery <token://…>',
-      'show only the nodes of this discovery group (default: all)',
-    )
-    .option('--gossip-port <port>', 'UDP and TCP port of gossip (default: 7946)')
-    .option(
-      '--gossip-profile <profile>',
-      'timing of failure detection: lan, wan or local (default: lan)',
-    )
-    .option(
-      '--link-profile <profile>',
-      'lan, or wan for a worker on a metered link: little idle traffic, slow failure detection (default: lan)',
-    )
-    .option(
-      '--transfer-bytes-per-second <n>',
-      'limit of logs, exec, copies and images between nodes, together with pulls through --pull-proxy-port (default: none)',
-    )
-    .option(
-      '--pull-proxy-port <port>',
-      "port of an HTTPS proxy on 127.0.0.1 that limits the container engine's image pulls (default: none)",
-    )
-    .option(
-      '--busy-poll-micros <n>',
-      'busy-poll time after the last packet (default: 50); the native driver extends it up to 5 times if packets keep arriving shortly after',
-    )
-    .option(
-      '--relay-limit-mbit <n>',
-      'Mbit/s relayed between other nodes; 0: none (default: 100, 0 with --link-profile wan)',
-    )
-    .option(
-      '--source-ports <n>',
-      'outer UDP source ports over which flows are distributed (default: 4)',
-    )
-    .option('--receive-buffer-bytes <n>', 'receive buffer of the VXLAN socket (default: 16777216)')
     .option('--label <key=value>', 'engine label, repeatable', repeated)
     .option(
       '--generic-resource <kind=value>',

@@ -4,7 +4,7 @@ export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';
 export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
-export { type Call, json, type Reply, type Route } from './io/call.js';
+export { type Call, json, type Reply, type Route, readingRoute } from './io/call.js';
 export type {
   ContainerBackend,
   ContainerNetworks,
@@ -22,7 +22,7 @@ export { removeStaleSocket } from './io/socket.js';
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
 export { askAgent, requestJson, requestStream, type Upstream } from './io/upstream.js';
 export type { clusterJson } from './wire/cluster-json.js';
-export { ApiError, attachRefusal } from './wire/errors.js';
+export { ApiError, attachRefusal, conflict } from './wire/errors.js';
 export { read as readBody } from './wire/fields.js';
 export type { HostContainer } from './wire/host-container-json.js';
 export type { nodeJson } from './wire/node-json.js';

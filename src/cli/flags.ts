@@ -11,6 +11,11 @@ export const SOCKET_FLAG = [
   'unix socket or URL of the agent (default: $SHOAL_SOCKET, $SHOAL_HOST, $DOCKER_HOST or /run/shoal/docker.sock)',
 ] as const;
 
+/** The flags of a command that has `SOCKET_FLAG` and these switches. */
+export type SocketFlags<Switch extends string = never> = { readonly socket?: string } & {
+  readonly [Name in Switch]?: boolean;
+};
+
 /** Client of the agent selected by `--socket` or the environment. */
 export function clientOf(
   flags: { readonly socket?: string | undefined },

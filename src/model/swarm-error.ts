@@ -96,6 +96,15 @@ export type ObjectKind =
 
 export class SwarmError extends AgentError<SwarmErrorDetail> {}
 
+export const invalidRequest = (message: string) =>
+  new SwarmError({ code: 'SWARM_INVALID' }, message);
+
+export const notManager = () =>
+  new SwarmError({ code: 'SWARM_NOT_MANAGER' }, 'this node is a worker: ask a manager');
+
+export const networkNotFound = (ref: string) =>
+  new SwarmError({ code: 'SWARM_NOT_FOUND', kind: 'network', ref }, `network ${ref} not found`);
+
 export function managerStarting(): SwarmError {
   return new SwarmError(
     { code: 'SWARM_STARTING' },

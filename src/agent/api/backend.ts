@@ -1,7 +1,6 @@
 import { readFile, stat } from 'node:fs/promises';
 import type {
   ApiBackend,
-  ClassicCommands,
   HostFacts,
   LocalAttachment,
   LocalSwarm,
@@ -13,7 +12,7 @@ import { errorMessage } from '../../base/error.js';
 import { describeSnapshot, parseSnapshotFile, saveSnapshotFile } from '../../control/index.js';
 import { type DriverInfo, dataPathDriverName } from '../../data-process/driver-info.js';
 import { formatProblem } from '../../model/problem-texts.js';
-import { SwarmError } from '../../model/swarm-error.js';
+import { invalidRequest } from '../../model/swarm-error.js';
 import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
 import type { StaticFacts } from '../host/facts.js';
 import { portItems } from '../network/ingress.js';
@@ -26,7 +25,8 @@ import { listFlows } from './flows.js';
 import { assignedAttachments } from './local-tasks.js';
 import { eventOf } from './swarm-events.js';
 
-export interface BackendOptions {
+export interface BackendOptions
+  extends Required<Pick<ApiBackend, 'classic' | 'reload' | 'status' | 'metrics'>> {
   readonly facts: StaticFacts;
   /** Driver to report while the node is not in a swarm. */
   readonly plannedDriver: () => DriverInfo;
@@ -34,18 +34,14 @@ export interface BackendOptions {
   /** Printed by `docker info`. */
   readonly warnings: readonly string[];
   readonly node: SwarmNode;
-  readonly classic: ClassicCommands;
-  readonly reload: ApiBackend['reload'];
   readonly prepareService: ApiBackend['prepareService'];
-  status(): unknown;
-  metrics(): Promise<string>;
 }
 
 /** Connects the API to this node. */
 export function createBackend(
   options: BackendOptions,
 ): ApiBackend & { emit(event: Omit<SwarmEvent, 'atMs'>): void } {
-  const { node } = options;
+  const { node, classic, reload, status, metrics } = options;
   const listeners = new Set<(event: SwarmEvent) => void>();
   const emit = (event: Omit<SwarmEvent, 'atMs'>) => {
     for (const listener of listeners) listener({ ...event, atMs: Date.now() });
@@ -74,6 +70,10 @@ export function createBackend(
 
   return {
     emit,
+    classic,
+    reload,
+    status,
+    metrics,
     ...(options.prepareService && { prepareService: options.prepareService }),
     get manager() {
       return node.active?.manager;
@@ -137,16 +137,12 @@ export function createBackend(
     clientCertificate: async ({ name, lifeMs }) =>
       node.manager.apiCertificate({ use: 'client', name, names: [], addresses: [], lifeMs }),
 
-    classic: options.classic,
     flows: (query) => listFlows(active(), query),
     publishedPorts: async () => {
       await active().data.refresh();
       return portItems(active().ingress.stats().ports);
     },
     hostState: () => describeHost(active()),
-    reload: options.reload,
-    status: () => options.status(),
-    metrics: () => options.metrics(),
     onEvent(listener) {
       listeners.add(listener);
       return () => listeners.delete(listener);
@@ -175,9 +171,9 @@ function logsOf(
 }
 
 function driverOf({ node, plannedDriver }: BackendOptions): HostFacts['dataPathDriver'] {
-  const dataplane = node.active?.dataplane;
-  if (dataplane === undefined) return plannedDriver();
-  return { name: dataPathDriverName(dataplane.driver), reason: dataplane.reason };
+  const facts = node.active?.data.facts;
+  if (facts === undefined) return plannedDriver();
+  return { name: dataPathDriverName(facts.driver), reason: facts.reason };
 }
 
 /** Time that a read waits for the node to return to its swarm. */
@@ -196,7 +192,7 @@ async function receiveSnapshot(upload: AsyncIterable<Uint8Array>): Promise<Uint8
     if (size <= SNAPSHOT_BYTES_MAX) chunks.push(chunk);
   }
   if (size <= SNAPSHOT_BYTES_MAX) return Buffer.concat(chunks);
-  throw new SwarmError({ code: 'SWARM_INVALID' }, 'the file is too large for a snapshot');
+  throw invalidRequest('the file is too large for a snapshot');
 }
 
 async function readSnapshotFile(path: string): Promise<Uint8Array> {
@@ -204,10 +200,7 @@ async function readSnapshotFile(path: string): Promise<Uint8Array> {
     const { size } = await stat(path);
     if (size <= SNAPSHOT_BYTES_MAX) return await readFile(path);
   } catch (error) {
-    throw new SwarmError(
-      { code: 'SWARM_INVALID' },
-      `${path} cannot be read: ${errorMessage(error)}`,
-    );
+    throw invalidRequest(`${path} cannot be read: ${errorMessage(error)}`);
   }
-  throw new SwarmError({ code: 'SWARM_INVALID' }, `${path} is too large for a snapshot`);
+  throw invalidRequest(`${path} is too large for a snapshot`);
 }

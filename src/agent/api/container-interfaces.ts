@@ -4,6 +4,7 @@ import { createServer } from 'node:net';
 import { type ApiBackend, ApiError, attachRefusal, type LocalAttachment } from '../../api/index.js';
 import { errorMessage } from '../../base/error.js';
 import { withoutPrefix } from '../../base/ip-address.js';
+import type { Assignments, Manager } from '../../control/index.js';
 import { parseUpstreams, usableUpstreams } from '../../dataplane/names/index.js';
 import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../model/network-sysctls.js';
 import {
@@ -22,11 +23,20 @@ import {
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
 import { setNamespaceSysctls } from '../host/namespace-sysctls.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
+import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import type { ContainerRecord, ContainerRecords, RequestedNetwork } from './container-records.js';
 
+/** The parts of a swarm that the networks of containers use. */
+export interface ContainerSwarm extends Pick<ActiveSwarm, 'localAttachments' | 'hasEgress'> {
+  readonly manager: Pick<Manager, 'networks' | 'task'> | undefined;
+  readonly assignments: Pick<Assignments, 'networks' | 'tasks'>;
+  readonly attachments: Pick<ActiveSwarm['attachments'], 'list'>;
+  readonly ingress: Pick<ActiveSwarm['ingress'], 'setHostPorts'>;
+  readonly host: Pick<ActiveSwarm['host'], 'joinEgress'>;
+}
+
 export interface ContainerInterfacesOptions {
-  readonly node: SwarmNode;
+  readonly node: { readonly active: ContainerSwarm | undefined };
   readonly backend: Pick<ApiBackend, 'attach' | 'detach'>;
   readonly engine: UserContainers;
   readonly records: ContainerRecords;

@@ -1,15 +1,16 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import {
-  type ApiBackend,
   ApiError,
   type ContainerNetworks,
   type ContainerPlan,
+  conflict,
   type EngineAnswer,
   type OverlayEndpoint,
 } from '../../api/index.js';
+import { attempt } from '../../base/attempt.js';
 import { errorMessage } from '../../base/error.js';
-import { SwarmError } from '../../model/swarm-error.js';
+import { networkNotFound } from '../../model/swarm-error.js';
 import {
   type EngineSocket,
   requestedOfSandbox,
@@ -23,10 +24,8 @@ import {
   userPorts,
 } from '../../runtime/index.js';
 import { NAMES_FOLDER } from '../host/locations.js';
-import type { Log } from '../host/log.js';
 import { findNetwork } from '../swarm/networks.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
-import { ContainerInterfaces } from './container-interfaces.js';
+import { ContainerInterfaces, type ContainerInterfacesOptions } from './container-interfaces.js';
 import {
   CONTAINERS_MAX,
   type ContainerRecord,
@@ -43,13 +42,11 @@ const RELEVANT_EVENTS = /^(?:start|die|destroy|remove|rename)$/;
 const SHARED_NAMESPACE = /^(?:host$|container:)/;
 const RETRY_MS = 30_000;
 
-export interface EngineNetworksOptions {
+export interface EngineNetworksOptions
+  extends Omit<ContainerInterfacesOptions, 'engine' | 'records'> {
   readonly socketPath: EngineSocket;
   readonly owner: string;
   readonly dataDir: string;
-  readonly node: SwarmNode;
-  readonly backend: Pick<ApiBackend, 'attach' | 'detach'>;
-  readonly log: Log;
 }
 
 /**
@@ -72,9 +69,9 @@ export class EngineNetworks implements ContainerNetworks {
   #isClosed = false;
 
   constructor(options: EngineNetworksOptions) {
-    const { socketPath, owner, dataDir, node, backend, log } = options;
+    const { socketPath, owner, dataDir, log } = options;
     this.#options = options;
-    this.#records = ContainerRecords.load(join(dataDir, 'containers.json'), () =>
+    this.#records = new ContainerRecords(join(dataDir, 'containers.json'), () =>
       log.error('containers.json is corrupt: containers lose their overlay networks'),
     );
     this.#engine = new UserContainers(
@@ -87,14 +84,8 @@ export class EngineNetworks implements ContainerNetworks {
         },
       },
     );
-    const engine = this.#engine;
-    this.#interfaces = new ContainerInterfaces({
-      node,
-      backend,
-      engine,
-      records: this.#records,
-      log,
-    });
+    const parts = { engine: this.#engine, records: this.#records };
+    this.#interfaces = new ContainerInterfaces({ ...options, ...parts });
   }
 
   /** Starts to follow the engine's events. */
@@ -111,13 +102,9 @@ export class EngineNetworks implements ContainerNetworks {
   overlay(ref: string): { readonly id: string; readonly name: string } | undefined {
     const { active } = this.#options.node;
     const networks = active?.manager?.networks() ?? active?.assignments.networks ?? [];
-    try {
-      const found = findNetwork(networks, ref);
-      return found && { id: found.id, name: found.spec.name };
-    } catch {
-      // Ambiguous among overlays; it may still name one of the engine's networks.
-      return undefined;
-    }
+    // A reference that is ambiguous among overlays may still name one of the engine's networks.
+    const found = attempt(() => findNetwork(networks, ref));
+    return found && { id: found.id, name: found.spec.name };
   }
 
   plan(body: unknown, asked: ReadonlyMap<string, OverlayEndpoint>): ContainerPlan | undefined {
@@ -128,8 +115,7 @@ export class EngineNetworks implements ContainerNetworks {
     }
     if (overlays.size === 0) return undefined;
     if (this.#records.size >= CONTAINERS_MAX)
-      throw new ApiError(
-        { code: 'API_CONFLICT' },
+      throw conflict(
         `this node has the maximum of ${CONTAINERS_MAX} containers on overlay networks: remove one first`,
       );
     const token = randomBytes(8).toString('hex');
@@ -191,11 +177,7 @@ export class EngineNetworks implements ContainerNetworks {
   async connect(ref: string, networkId: string, endpoint: OverlayEndpoint): Promise<void> {
     const container = await this.#mustFind(ref);
     const network = this.overlay(networkId);
-    if (network === undefined)
-      throw new SwarmError(
-        { code: 'SWARM_NOT_FOUND', kind: 'network', ref: networkId },
-        `network ${networkId} not found`,
-      );
+    if (network === undefined) throw networkNotFound(networkId);
     await this.#queue(container.id, async () => {
       const before = this.#records.get(container.id);
       if (before?.sandbox === undefined && SHARED_NAMESPACE.test(container.networkMode))

@@ -54,28 +54,23 @@ const schema = z.object({ schema: z.literal(1), containers: z.array(containerRec
 /** Overlay networks and ports of user containers, which the engine does not know. */
 export class ContainerRecords {
   readonly #path: string;
-  readonly #records: Map<string, ContainerRecord>;
-
-  private constructor(path: string, records: Map<string, ContainerRecord>) {
-    this.#path = path;
-    this.#records = records;
-  }
+  readonly #records = new Map<string, ContainerRecord>();
 
   /** @param onDamage Called if the file is corrupt. It gets the suffix `.damaged` then: containers lose their overlays. */
-  static load(path: string, onDamage: () => void): ContainerRecords {
+  constructor(path: string, onDamage: () => void) {
+    this.#path = path;
     let text = '';
     try {
       text = readFileSync(path, 'utf8');
     } catch (error) {
-      if (errorCode(error) === 'ENOENT') return new ContainerRecords(path, new Map());
+      if (errorCode(error) === 'ENOENT') return;
     }
     const parsed = schema.safeParse(parseJson(text));
     if (!parsed.success) {
       renameSync(path, `${path}.damaged`);
       onDamage();
     }
-    const records = parsed.data?.containers ?? [];
-    return new ContainerRecords(path, new Map(records.map((one) => [one.id, one])));
+    for (const record of parsed.data?.containers ?? []) this.#records.set(record.id, record);
   }
 
   get size(): number {

@@ -1,12 +1,20 @@
 import type { HostContainer, LocalAttachment } from '../../api/index.js';
+import type { Assignments, Manager } from '../../control/index.js';
 import type { TaskObject } from '../../model/service-model.js';
 import { viewAttachment } from '../network/attachment.js';
 import type { OwnNode } from '../swarm/swarm-view.js';
 
-type Node = Pick<OwnNode, 'active'>;
+/** The parts of a swarm that know this node's tasks. */
+export interface TaskSources {
+  readonly manager: Pick<Manager, 'task'> | undefined;
+  readonly assignments: Pick<Assignments, 'tasks'>;
+}
 
 /** A task of this node: from the store on managers, else as it was assigned. */
-export function localTask({ active }: Node, id: string): TaskObject | undefined {
+export function localTask(
+  { active }: { readonly active: TaskSources | undefined },
+  id: string,
+): TaskObject | undefined {
   return active?.manager?.task(id) ?? active?.assignments.tasks.find((task) => task.id === id);
 }
 
@@ -22,7 +30,7 @@ export function listHostPorts(task: TaskObject | undefined): NonNullable<HostCon
 }
 
 /** Attachments that the managers created, with their containers as far as they are known. */
-export function assignedAttachments(node: Node): readonly LocalAttachment[] {
+export function assignedAttachments(node: OwnNode): readonly LocalAttachment[] {
   const attachments = node.active?.attachments.list() ?? [];
   return attachments.flatMap((attachment) => {
     const { assigned } = attachment;

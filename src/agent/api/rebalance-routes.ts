@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import { json, type Route, readBody } from '../../api/index.js';
+import { json, type Route, readBody, readingRoute } from '../../api/index.js';
 import type { OwnNode } from '../swarm/swarm-view.js';
 
 const id = z.string().max(64);
@@ -12,23 +12,13 @@ const moveRequest = z.object({ nodeId: id });
 /** The routes of `shoal service rebalance`. The client asks for a plan, and then for each of its moves. */
 export function rebalanceRoutes(node: OwnNode): Route[] {
   return [
-    {
-      method: 'POST',
-      path: '/shoal/v1/rebalance/plan',
-      readsSwarm: true,
-      async handle(call) {
-        const request = readBody(planRequest, await call.body());
-        return json(await node.manager.planRebalance(request));
-      },
-    },
-    {
-      method: 'POST',
-      path: '/shoal/v1/tasks/:id/move',
-      readsSwarm: true,
-      async handle(call) {
-        const { nodeId } = readBody(moveRequest, await call.body());
-        return json({ taskId: await node.manager.moveTask(call.param('id'), nodeId) }, 201);
-      },
-    },
+    readingRoute('POST', '/shoal/v1/rebalance/plan', async (call) => {
+      const request = readBody(planRequest, await call.body());
+      return json(await node.manager.planRebalance(request));
+    }),
+    readingRoute('POST', '/shoal/v1/tasks/:id/move', async (call) => {
+      const { nodeId } = readBody(moveRequest, await call.body());
+      return json({ taskId: await node.manager.moveTask(call.param('id'), nodeId) }, 201);
+    }),
   ];
 }

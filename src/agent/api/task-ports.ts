@@ -1,6 +1,6 @@
 import { Socket } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { ApiError, json, type Route, resolveReference, type TaskPorts } from '../../api/index.js';
+import { conflict, json, type Route, resolveReference, type TaskPorts } from '../../api/index.js';
 import {
   inNetnsOrHere,
   listeningPorts,
@@ -16,8 +16,6 @@ import { localTask } from './local-tasks.js';
 
 /** A connection inside a namespace is answered at once, unless the listener's queue is full. */
 const CONNECT_MS_MAX = 5_000;
-
-const conflict = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
 
 /** Connects to ports from inside the tasks' network namespaces, so neither policies nor published ports matter. */
 export function taskPorts(node: OwnNode): TaskPorts {

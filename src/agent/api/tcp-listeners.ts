@@ -72,19 +72,15 @@ function useFiles(
   files: NonNullable<ApiTls['files']>,
   listener: Pick<TcpListener, 'useTls'>,
 ): void {
+  const read = (path: string) => readFileSync(path, 'utf8');
   try {
-    listener.useTls(materialOf(files));
+    listener.useTls({ certPem: read(files.cert), keyPem: read(files.key), caPem: read(files.ca) });
   } catch (error) {
     throw new ConfigError(
       { code: 'CONFIG_INVALID', key: 'tls-cert' },
       `invalid certificate files of the API: ${errorMessage(error)}`,
     );
   }
-}
-
-function materialOf(files: { cert: string; key: string; ca: string }): TlsMaterial {
-  const read = (path: string) => readFileSync(path, 'utf8');
-  return { certPem: read(files.cert), keyPem: read(files.key), caPem: read(files.ca) };
 }
 
 /** Issues server certificates from the swarm's CA, which only a manager can do. */

@@ -102,15 +102,7 @@ export function parseRemote(text: string): HostPort {
 }
 
 /** Addresses of this node in its swarm. */
-export interface NodeAddresses {
-  readonly listen: HostPort;
-  readonly advertise: HostPort;
-  readonly dataPathAddress: string;
-  /** The advertised address is not one of this host's, such as a NAT address. It is never updated automatically. */
-  readonly advertiseGiven?: boolean | undefined;
-  /** Interfaces that led to other networks when the address was chosen: theirs never replaces it. */
-  readonly otherInterfaces?: string[] | undefined;
-}
+export type NodeAddresses = Readonly<Omit<SavedSwarm, 'managers' | 'manager'>>;
 
 /** The address options of `swarm init` and `swarm join`; empty: choose automatically. */
 export interface AddressOptions {

@@ -12,7 +12,6 @@ import { proxyThreads } from '../../dataplane/services/proxy/index.js';
 import { isEgressSubnet, SUBNET_WANTED } from '../../model/egress-subnet.js';
 import { labelRefusal } from '../../model/label-problems.js';
 import { LINK_PROFILES } from '../../model/labels.js';
-import type { LinkProfile } from '../../model/link-profile.js';
 import type { GenericResource } from '../../model/swarm-model.js';
 import {
   CLASSIC_STRATEGIES,
@@ -149,46 +148,9 @@ export interface TransferLimit {
   readonly pullProxyPort: number | undefined;
 }
 
-export interface AgentConfig {
-  /** The settings from which the other fields are derived. */
-  readonly keys: Parsed;
-  /** The default one need not exist. */
-  readonly configFile: string;
+export interface AgentConfig extends Readonly<ReturnType<typeof fromKeys>> {
   /** One sentence for each value that is taken only because release 0.2 took it. */
   readonly warnings: readonly string[];
-  readonly dataDir: string;
-  readonly socket: string;
-  readonly socketGroup: string | undefined;
-  readonly hostname: string;
-  readonly logLevel: Parsed['log-level'];
-  readonly logFile: string | undefined;
-  readonly engineSocket: string | undefined;
-  readonly outside: Parsed['outside'];
-  readonly outsideSubnet: string | undefined;
-  readonly dataPathDriver: Parsed['data-path-driver'];
-  readonly ingressDriver: Parsed['ingress-driver'];
-  readonly ingressThreads: number;
-  readonly ingressBind: BindTo | undefined;
-  readonly metricsAddress: ListenAddress | undefined;
-  readonly tls: ApiTls | undefined;
-  /** This address has no TLS, so it gives every client root access to this host. */
-  readonly tcpAddress: ListenAddress | undefined;
-  /** Allows unencrypted APIs on interfaces other than loopback. */
-  readonly tcpInsecure: boolean;
-  readonly classic: ClassicConfig | undefined;
-  readonly gossipPort: number;
-  readonly gossipProfile: Parsed['gossip-profile'];
-  readonly linkProfile: LinkProfile;
-  /** Limit of logs, exec, copies and image pulls together. */
-  readonly transfers: TransferLimit | undefined;
-  readonly relayBytesPerSecond: number;
-  readonly busyPollMicros: number;
-  readonly sourcePorts: number;
-  readonly receiveBufferBytes: number;
-  readonly labels: Readonly<Record<string, string>>;
-  readonly genericResources: readonly GenericResource[];
-  readonly cdiFolders: readonly string[];
-  readonly staticVteps: Parsed['static-vteps'];
 }
 
 function invalid(key: string, message: string): ConfigError {
@@ -349,9 +311,11 @@ function describeProblem(issue: z.core.$ZodIssue, settings: object): string {
 
 const shorten = (text: string) => (text.length > 120 ? `${text.slice(0, 120)}…` : text);
 
-function fromKeys(keys: Parsed, configFile: string): Omit<AgentConfig, 'warnings'> {
+function fromKeys(keys: Parsed, configFile: string) {
   return {
+    /** The settings from which the other fields are derived. */
     keys,
+    /** The default one need not exist. */
     configFile,
     dataDir: keys['data-dir'],
     socket: keys.socket,
@@ -368,12 +332,15 @@ function fromKeys(keys: Parsed, configFile: string): Omit<AgentConfig, 'warnings
     ingressBind: bindOf(keys['ingress-bind']),
     metricsAddress: parseListenAddress('metrics-address', keys['metrics-address']),
     tls: tlsOf(keys),
+    /** This address has no TLS, so it gives every client root access to this host. */
     tcpAddress: tcpOf(keys),
+    /** Allows unencrypted APIs on interfaces other than loopback. */
     tcpInsecure: keys['tcp-insecure'],
     classic: classicOf(keys),
     gossipPort: keys['gossip-port'],
     gossipProfile: keys['gossip-profile'],
     linkProfile: keys['link-profile'],
+    /** Limit of logs, exec, copies and image pulls together. */
     transfers: transfersOf(keys),
     relayBytesPerSecond:
       ((keys['relay-limit-mbit'] ?? (keys['link-profile'] === 'wan' ? 0 : 100)) * 1e6) / 8,

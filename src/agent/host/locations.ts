@@ -2,6 +2,7 @@
 
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { attempt } from '../../base/attempt.js';
 import { errorMessage } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
@@ -49,12 +50,8 @@ export function locateAgent({
 
 /** The valid locations in a file, which need not be valid JSON. `undefined` if it cannot be read. */
 function readLocations(path: string): Locations | undefined {
-  let bytes: Buffer;
-  try {
-    bytes = readFileSync(path);
-  } catch {
-    return undefined;
-  }
+  const bytes = attempt(() => readFileSync(path));
+  if (bytes === undefined) return undefined;
   const decoded = decodeText(bytes);
   const text = 'text' in decoded ? decoded.text : bytes.toString();
   const lines = text.split('\n').filter((line) => !/^\s*(\/\/|#)/.test(line));
@@ -68,11 +65,7 @@ function readLocations(path: string): Locations | undefined {
 }
 
 function isValid(key: string, value: unknown): boolean {
-  try {
-    return parseConfig({ [key]: value }, {}).warnings.length === 0;
-  } catch {
-    return false;
-  }
+  return attempt(() => parseConfig({ [key]: value }, {}))?.warnings.length === 0;
 }
 
 /** The folder of the containers' `hosts` and `resolv.conf`, in the data folder. */

@@ -1,3 +1,4 @@
+import { attempt } from '../../base/attempt.js';
 import { netnsIdentity } from '../../dataplane/io/index.js';
 
 /** `device:inode` of the namespace that is at this path now. */
@@ -7,9 +8,5 @@ export function identifyNamespace(netns: string | undefined): string {
 
 /** `undefined` if the namespace was deleted. */
 export function currentIdentityOf(netns: string | undefined): string | undefined {
-  try {
-    return identifyNamespace(netns);
-  } catch {
-    return undefined;
-  }
+  return attempt(() => identifyNamespace(netns));
 }

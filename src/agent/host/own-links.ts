@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
+import { attempt } from '../../base/attempt.js';
 import { isShoalLink } from '../../dataplane/host/index.js';
 import {
   findLinkOfAddress,
@@ -33,11 +34,8 @@ export class OwnLinks {
       if (isShoalLink(name)) return;
       this.#timer ??= setTimeout(() => {
         this.#timer = undefined;
-        try {
-          onChange();
-        } catch {
-          // A host that is out of descriptors cannot read its links, which must not end the agent.
-        }
+        // A host that is out of descriptors cannot read its links, which must not end the agent.
+        attempt(onChange);
       }, SETTLE_MS).unref();
     });
   }

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ReloadResult } from '../../api/index.js';
 import { AgentError, errorMessage } from '../../base/error.js';
-import { SwarmError } from '../../model/swarm-error.js';
+import { invalidRequest } from '../../model/swarm-error.js';
 import type { AgentConfig } from './config.js';
 import type { Log } from './log.js';
 
@@ -60,7 +60,7 @@ export class Reloader {
       return this.#load();
     } catch (error) {
       if (!(error instanceof AgentError)) throw error;
-      throw new SwarmError({ code: 'SWARM_INVALID' }, `nothing was reloaded: ${error.message}`);
+      throw invalidRequest(`nothing was reloaded: ${error.message}`);
     }
   }
 

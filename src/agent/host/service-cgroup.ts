@@ -1,6 +1,7 @@
 /** systemd warns of every process that is in a service's control group when the service starts. */
 import { mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { attempt } from '../../base/attempt.js';
 
 const ROOT = '/sys/fs/cgroup';
 /** This cgroup is a sibling of `shoal`, which holds the tasks' cgroups and may not contain processes itself. */
@@ -13,6 +14,7 @@ const DETACHED = join(ROOT, 'shoal-detached');
 export function detachFromService(): void {
   const own = /^0::(.*\/shoal\.service)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1];
   if (own === undefined) return;
+  // A process may have exited, or the hierarchy be another. Only warnings in the journal depend on the result.
   attempt(() => {
     const others = readFileSync(join(ROOT, own, 'cgroup.procs'), 'utf8')
       .split('\n')
@@ -25,12 +27,4 @@ export function detachFromService(): void {
 /** Does nothing while the group has processes. */
 export function removeDetachedGroup(): void {
   attempt(() => rmdirSync(DETACHED));
-}
-
-function attempt(work: () => void): void {
-  try {
-    work();
-  } catch {
-    // A process has exited, or the hierarchy is another. Only warnings in the journal depend on the result.
-  }
 }

@@ -46,8 +46,9 @@ const schema = z.object({
       /** Known managers; includes this node if it is one. */
       managers: z.array(hostPort),
       manager: z.boolean(),
-      /** `NodeAddresses` explains these two fields. */
+      /** The advertised address is not one of this host's, such as a NAT address. It is never updated automatically. */
       advertiseGiven: z.boolean().optional(),
+      /** Interfaces that led to other networks when the address was chosen: theirs never replaces it. */
       otherInterfaces: z.array(z.string()).optional(),
     })
     .optional(),

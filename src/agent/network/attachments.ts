@@ -12,10 +12,11 @@ import { AgentError, errorMessage } from '../../base/error.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { QueueLimits } from '../../base/io/queue-limits.js';
 import { untilAborted } from '../../base/io/until-aborted.js';
+import type { ManagerSession } from '../../control/index.js';
 import { configureInterface } from '../../data-process/configure-interface.js';
 import { freeLinkName, type TargetPorts } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
-import { SwarmError } from '../../model/swarm-error.js';
+import { invalidRequest, networkNotFound, SwarmError } from '../../model/swarm-error.js';
 import type { AttachmentId, AttachmentObject, NetworkId } from '../../model/swarm-model.js';
 import { writeReason } from '../../model/task-reasons.js';
 import type { Log } from '../host/log.js';
@@ -59,15 +60,8 @@ export interface AttachmentDependencies {
   network(reference: string): AttachableNetwork | undefined;
   /** Returns the same MTU as `network`, but never throws. */
   mtuBytes(id: string): number | undefined;
-  /** Allocates an address from the managers. Idempotent for the same `key`. */
-  allocate(request: {
-    readonly network: NetworkId;
-    readonly addresses: readonly string[];
-    readonly name: string;
-    readonly aliases: readonly string[];
-    readonly key: string;
-  }): Promise<AttachmentObject>;
-  release(id: AttachmentId): Promise<void>;
+  /** The managers allocate and release the addresses. */
+  readonly session: Pick<ManagerSession, 'attach' | 'detach'>;
   /** Called before the interface is configured; `list()` already contains the attachment. */
   addPort(attachment: Attachment): Promise<void>;
   /** Called when the interface is up, and when fields of the endpoint record change. */
@@ -159,7 +153,7 @@ export class Attachments {
       if (existing !== undefined) return existing;
       this.#refuseIfClosed();
       const network = this.#deps.network(object.networkId);
-      if (network === undefined) throw invalid(`unknown network ${object.networkId}`);
+      if (network === undefined) throw invalidRequest(`unknown network ${object.networkId}`);
       const netns = netnsOf(target);
       const saved: SavedAttachment = {
         ...savedOf(object, network, target),
@@ -309,11 +303,11 @@ export class Attachments {
       (a) => a.saved.netnsId === netnsId && a.saved.networkId === network.id,
     );
     if (existing !== undefined) {
-      throw invalid(
+      throw invalidRequest(
         `that namespace is already attached to ${network.name} (as ${existing.saved.ifname})`,
       );
     }
-    const object = await this.#deps.allocate({
+    const object = await this.#deps.session.attach({
       network: network.id,
       addresses: request.ip === undefined ? [] : [request.ip],
       name,
@@ -339,12 +333,7 @@ export class Attachments {
 
   #attachableNetwork(reference: string): AttachableNetwork {
     const network = this.#deps.network(reference);
-    if (network === undefined) {
-      throw new SwarmError(
-        { code: 'SWARM_NOT_FOUND', kind: 'network', ref: reference },
-        `network ${reference} not found`,
-      );
-    }
+    if (network === undefined) throw networkNotFound(reference);
     if (!network.attachable) {
       throw new SwarmError(
         { code: 'SWARM_NOT_ATTACHABLE', network: network.name },
@@ -357,9 +346,9 @@ export class Attachments {
   async #restoreOne(saved: SavedAttachment): Promise<void> {
     const network = this.#deps.network(saved.networkId);
     try {
-      if (network === undefined) throw invalid('its network no longer exists');
+      if (network === undefined) throw invalidRequest('its network no longer exists');
       if (identifyNamespace(netnsOf(saved.target)) !== saved.netnsId)
-        throw invalid('its namespace no longer exists');
+        throw invalidRequest('its namespace no longer exists');
       await this.#open(saved, network);
     } catch (error) {
       const detail = { attachment: saved.id, error: errorMessage(error) };
@@ -432,7 +421,7 @@ export class Attachments {
   async #sendRelease(id: AttachmentId): Promise<void> {
     this.#unreleased.delete(id);
     try {
-      await this.#deps.release(id);
+      await this.#deps.session.detach(id);
     } catch (error) {
       const isReleased = error instanceof SwarmError && error.code === 'SWARM_NOT_FOUND';
       if (!isReleased) this.#unreleased.add(id);
@@ -492,17 +481,13 @@ function defaultName(target: AttachTarget, hostname: string): string {
 
 function refuseLongNames(name: string, aliases: readonly string[]): void {
   if (aliases.length > ALIASES_MAX)
-    throw invalid(`too many aliases: ${aliases.length}, at most ${ALIASES_MAX} are allowed`);
+    throw invalidRequest(`too many aliases: ${aliases.length}, at most ${ALIASES_MAX} are allowed`);
   if (Buffer.byteLength([name, ...aliases].join('')) > NAME_BYTES_MAX)
-    throw invalid(`name and aliases are longer than ${NAME_BYTES_MAX} bytes together`);
-}
-
-function invalid(message: string): SwarmError {
-  return new SwarmError({ code: 'SWARM_INVALID' }, message);
+    throw invalidRequest(`name and aliases are longer than ${NAME_BYTES_MAX} bytes together`);
 }
 
 /** Turns errors of system calls into `SWARM_INVALID`, so that the API answers 400 instead of 500. */
 function asRefusal(error: unknown): unknown {
   if (error instanceof SwarmError || !(error instanceof AgentError)) return error;
-  return invalid(error.message);
+  return invalidRequest(error.message);
 }

@@ -13,21 +13,6 @@ export class NodeDataplane {
     this.#data = data;
   }
 
-  /** Returns the driver that carries traffic between known endpoints at present. */
-  get driver() {
-    return this.#data.facts.driver;
-  }
-
-  /** Explains why that driver is used. */
-  get reason(): string {
-    return this.#data.facts.reason;
-  }
-
-  /** Whether the driver supports encrypted networks. */
-  get canEncrypt(): boolean {
-    return this.#data.facts.canEncrypt;
-  }
-
   /** Returns the counters that the last `DataClient.refresh` fetched. */
   get counters() {
     return this.#data.counters.counters;

@@ -16,6 +16,7 @@ import {
   type Settled,
 } from '../../gossip/index.js';
 import type { Log } from '../host/log.js';
+import type { PeerClient } from './peer-client.js';
 
 /** Interval of flow counts while a drain is waiting. */
 const FLOWS_POLL_MS = 10;
@@ -86,11 +87,7 @@ export interface AcknowledgementDependencies {
   /** Connections from this node to each of the tasks. */
   flowsTo(taskIds: readonly string[]): Promise<readonly number[]>;
   /** Resolves to those of the facts that hold on a node that takes no rounds. */
-  request(
-    nodeId: string,
-    facts: readonly string[],
-    signal: AbortSignal,
-  ): Promise<readonly string[]>;
+  readonly request: PeerClient['confirm'];
   readonly log: Log;
 }
 

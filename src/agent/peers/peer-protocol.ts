@@ -26,9 +26,9 @@ export const logsRequest = z.object({
   stdout: z.boolean(),
   stderr: z.boolean(),
   follow: z.boolean(),
-  tail: z.number().int().nonnegative().optional(),
-  sinceMs: z.number().optional(),
-  untilMs: z.number().optional(),
+  tail: z.number().int().nonnegative().exactOptional(),
+  sinceMs: z.number().exactOptional(),
+  untilMs: z.number().exactOptional(),
 });
 
 /** A request contains the facts to confirm, the response those that hold. */

@@ -13,8 +13,8 @@ import type { HostPort } from '../../base/host-port.js';
 import { abortWith } from '../../base/io/abort-with.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import type { Gossip } from '../../gossip/index.js';
-import type { LogRange } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
+import type { NodeAcknowledgements } from './acknowledgements.js';
 import { readEnvelopes } from './envelope-streams.js';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
 import { encodeLogFrame, type LogFrame } from './log-frames.js';
@@ -46,12 +46,8 @@ export interface PeerServerOptions {
   /** Limits transfers for managers. */
   readonly throttle?: Throttle | undefined;
   readonly docker?: NodeDocker;
-  /** Answers another node's request for confirmation: see `NodeAcknowledgements.confirm`. */
-  confirm(
-    nodeId: string,
-    facts: readonly string[],
-    signal: AbortSignal,
-  ): Promise<readonly string[]>;
+  /** Answers another node's request for confirmation. */
+  readonly confirm: NodeAcknowledgements['confirm'];
   /** Receives the data path's envelopes, which are authenticated later. */
   readonly onEnvelopes?: (envelopes: readonly Uint8Array[]) => void;
   readonly log: Log;
@@ -158,13 +154,7 @@ export class PeerServer {
   }
 
   async #serveLogs(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { tasks, tail, sinceMs, untilMs, ...rest } = await readPeerJson(request, logsRequest);
-    const query: LogRange = {
-      ...rest,
-      ...(tail !== undefined && { tail }),
-      ...(sinceMs !== undefined && { sinceMs }),
-      ...(untilMs !== undefined && { untilMs }),
-    };
+    const { tasks, ...query } = await readPeerJson(request, logsRequest);
     const signal = this.#closedSignal(response);
     response.writeHead(200, { 'Content-Type': 'application/octet-stream' });
     response.flushHeaders();

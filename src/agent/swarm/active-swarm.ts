@@ -55,7 +55,7 @@ export interface ActiveSwarmOptions extends PlaneOptions {
   readonly manager: () => Manager | undefined;
   readonly session: ManagerSession;
   /** This node's Docker API, served to managers. */
-  readonly docker?: NodeDocker;
+  readonly docker: NodeDocker;
   readonly throttle?: Throttle | undefined;
   readonly runtimes: Runtimes;
   readonly features: readonly AgentHooks[];
@@ -131,7 +131,7 @@ export class ActiveSwarm implements SwarmParts {
     this.encryption = new EncryptionReport({
       session,
       log,
-      canEncrypt: dataplane.canEncrypt,
+      canEncrypt: data.facts.canEncrypt,
       staticVteps: config.staticVteps,
       cluster: () => this.#assignments.cluster,
       apply: async () => {
@@ -143,7 +143,7 @@ export class ActiveSwarm implements SwarmParts {
     });
     this.floods = new FloodWarnings(log);
     gossip.setPing((...ping) => data.call('ping', ...ping).catch(() => false));
-    this.timeline = new Timeline(dataplane.driver === 'kernel');
+    this.timeline = new Timeline(data.facts.driver === 'kernel');
     data.events.restarted = () => {
       this.timeline.onCrash();
       void this.#repeatCalls();
@@ -168,7 +168,7 @@ export class ActiveSwarm implements SwarmParts {
         this.#assignments.nodes.some((node) => node.id === id && node.role === 'manager'),
       managers: () => this.#assignments.cluster.managers,
       readLog,
-      ...(docker !== undefined && { docker }),
+      docker,
       onEnvelopes: (envelopes) =>
         data.notify(
           'receiveEnvelopes',
@@ -202,14 +202,13 @@ export class ActiveSwarm implements SwarmParts {
       host,
       network: (reference) => {
         const network = findNetwork(this.#assignments.networks, reference);
-        return network && attachableNetwork(network, this.underlay, dataplane.canEncrypt);
+        return network && attachableNetwork(network, this.underlay, data.facts.canEncrypt);
       },
       mtuBytes: (id) => {
         const network = findNetwork(this.#assignments.networks, id);
         return network && segmentMtuBytes(network, this.underlay.mtuBytes, this.underlay.family);
       },
-      allocate: (request) => session.attach(request),
-      release: (id) => session.detach(id),
+      session,
       addPort: (attachment) => this.#addPort(attachment),
       changed: (attachment) => this.#onAttachmentChanged(attachment),
       removePort: (attachment) => this.#removePort(attachment),

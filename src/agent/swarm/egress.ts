@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import type { Assignments } from '../../control/index.js';
 import { EGRESS_BRIDGE, type EgressBridge } from '../../dataplane/host/index.js';
 import { findOverlap } from '../../model/egress-subnet.js';
@@ -46,11 +46,5 @@ function usedBySwarm({ cluster, networks, nodes }: Assignments): string[] {
 }
 
 function nameServers(): string[] {
-  try {
-    return (
-      readFileSync('/etc/resolv.conf', 'utf8').match(/(?<=^nameserver[ \t]{1,8})[\d.]+/gm) ?? []
-    );
-  } catch {
-    return [];
-  }
+  return readOrEmpty('/etc/resolv.conf').match(/(?<=^nameserver[ \t]{1,8})[\d.]+/gm) ?? [];
 }

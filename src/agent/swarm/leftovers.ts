@@ -1,3 +1,4 @@
+import { attempt } from '../../base/attempt.js';
 import { type HostState, removeHostState } from '../../dataplane/host/index.js';
 import { deleteLink } from '../../dataplane/io/index.js';
 import { removeKernelPath } from '../../dataplane/kernel/index.js';
@@ -54,9 +55,5 @@ export async function removeHostNetworking(host: HostState): Promise<void> {
 
 /** Returns whether the attachment's namespace still exists. Its path or pid may belong to another one by now. */
 function hasNamespace({ target, netnsId }: SavedAttachment): boolean {
-  try {
-    return identifyNamespace(netnsOf(target)) === netnsId;
-  } catch {
-    return false;
-  }
+  return attempt(() => identifyNamespace(netnsOf(target))) === netnsId;
 }

@@ -37,18 +37,12 @@ import { SwarmError } from '../../model/swarm-error.js';
 import type { Log } from '../host/log.js';
 import { STATE_FILE } from '../host/state-file.js';
 
-export interface LocalManagerOptions extends Pick<ManagerOptions, 'pinImage'> {
-  readonly dataDir: string;
+export interface LocalManagerOptions
+  extends Pick<ManagerOptions, 'dataDir' | 'onFatal' | 'addressHint' | 'pinImage'> {
   readonly log: Log;
-  readonly onFatal: (error: Error) => void;
-  /** A node's address as known from gossip. */
-  readonly addressHint: (nodeId: string) => string | undefined;
 }
 
-export interface ManagerAddresses {
-  readonly listen: HostPort;
-  readonly advertise: HostPort;
-}
+type ManagerAddresses = Pick<ManagerOptions, 'listen' | 'advertise'>;
 
 /** The manager on this node, if any, and the keys that encrypt its log. */
 export class LocalManager {
@@ -262,16 +256,7 @@ export class LocalManager {
   }
 
   #managerOptions({ listen, advertise }: ManagerAddresses): ManagerOptions {
-    const { dataDir, log, onFatal, addressHint, pinImage } = this.#options;
-    return {
-      dataDir,
-      listen,
-      advertise,
-      log: log.child({ part: 'control' }),
-      onFatal,
-      addressHint,
-      pinImage,
-      features: MANAGER_FEATURES,
-    };
+    const log = this.#options.log.child({ part: 'control' });
+    return { ...this.#options, listen, advertise, log, features: MANAGER_FEATURES };
   }
 }

@@ -1,7 +1,7 @@
 import type { Assignments } from '../../control/index.js';
 import { type AddressFamily, segmentMtuBytes } from '../../dataplane/overlay/index.js';
 import { sendsEncrypted } from '../../model/encryption.js';
-import { SwarmError } from '../../model/swarm-error.js';
+import { invalidRequest, SwarmError } from '../../model/swarm-error.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
 import type { AttachableNetwork } from '../network/attachments.js';
 
@@ -43,8 +43,7 @@ export function attachableNetwork(
 ): AttachableNetwork {
   const mtuBytes = segmentMtuBytes(network, underlay.mtuBytes, underlay.family);
   if (mtuBytes === undefined) {
-    throw new SwarmError(
-      { code: 'SWARM_INVALID' },
+    throw invalidRequest(
       `the underlay's MTU of ${underlay.mtuBytes} bytes is too small for an overlay: raise it`,
     );
   }

@@ -4,17 +4,14 @@ import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { RUNTIME_PLUGIN } from '../../model/host-image.js';
 import { LINK_PROFILE_LABEL } from '../../model/link-profile.js';
 import type { NodeAvailability, NodeDevices, NodeEncryption } from '../../model/swarm-model.js';
-import type { Runtime, RuntimeDescription } from '../../runtime/index.js';
 import type { NodeAddresses } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
 import type { StaticFacts } from '../host/facts.js';
+import type { Runtimes } from '../tasks/runtimes.js';
 
 const NANO = 1e9;
 
-interface NodeRuntimes {
-  readonly kinds: readonly Runtime['kind'][];
-  readonly descriptions: readonly Pick<RuntimeDescription, 'plugins' | 'labels'>[];
-}
+type NodeRuntimes = Pick<Runtimes, 'kinds' | 'descriptions'>;
 
 /** The description that this node sends to the managers. */
 export function registrationOf(

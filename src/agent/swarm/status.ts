@@ -112,8 +112,8 @@ export function describeDataPath(
       ...(manager && { heldBackBy: manager.levelObstacles() }),
     },
     dataPath: {
-      driver: dataplane.driver,
-      reason: dataplane.reason,
+      driver: swarm.data.facts.driver,
+      reason: swarm.data.facts.reason,
       address: formatHostPort({
         address: underlay.address,
         port: assignments.cluster.dataPathPort,

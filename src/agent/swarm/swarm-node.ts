@@ -2,6 +2,7 @@ import type { InitRequest, JoinRequest, LocalSwarm } from '../../api/index.js';
 import { formatHostPort, type HostPort } from '../../base/host-port.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import type { Throttle } from '../../base/io/throttle.js';
+import { waitAtMost } from '../../base/io/wait-at-most.js';
 import {
   foldersSetAside,
   hasStore,
@@ -17,12 +18,16 @@ import { HostState } from '../../dataplane/host/index.js';
 import { removeFeatureFiles } from '../../features/node.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { createProblem, formatProblem } from '../../model/problem-texts.js';
-import { managerStarting, SwarmError } from '../../model/swarm-error.js';
+import {
+  invalidRequest,
+  managerStarting,
+  notManager,
+  SwarmError,
+} from '../../model/swarm-error.js';
 import type { NodeAvailability } from '../../model/swarm-model.js';
 import { discoveryLabel } from '../../tools/classic/index.js';
 import { watchNodeAddresses } from '../host/address-watch.js';
 import {
-  type AddressOptions,
   lacksAddress,
   localAddressOf,
   type NodeAddresses,
@@ -65,7 +70,7 @@ export interface SwarmNodeOptions {
   readonly log: Log;
   readonly onFatal: (error: Error) => void;
   /** This node's Docker API, served to managers. */
-  readonly docker?: NodeDocker;
+  readonly docker: NodeDocker;
   readonly throttle?: Throttle | undefined;
   readonly pinImage?: (image: string) => Promise<string>;
   /** The runtimes and the features are opened after the node, and before its first operation. */
@@ -165,11 +170,9 @@ export class SwarmNode implements OwnNode {
 
   get manager(): Manager {
     if (this.#isManagerStarting) throw managerStarting();
-    const active = this.requireActive();
-    if (active.manager === undefined) {
-      throw new SwarmError({ code: 'SWARM_NOT_MANAGER' }, 'this node is a worker: ask a manager');
-    }
-    return active.manager;
+    const { manager } = this.requireActive();
+    if (manager === undefined) throw notManager();
+    return manager;
   }
 
   /** The manager is starting after a restart of the agent, and during a promotion. */
@@ -180,13 +183,7 @@ export class SwarmNode implements OwnNode {
 
   /** Resolves when the node has reconnected to its swarm after a restart, or after `timeoutMs`. */
   async returned(timeoutMs: number): Promise<void> {
-    if (this.#phase.kind !== 'returning') return;
-    let timer: NodeJS.Timeout | undefined;
-    const timeout = new Promise<void>((resolve) => {
-      timer = setTimeout(resolve, timeoutMs);
-    });
-    await Promise.race([this.#lastOperation, timeout]);
-    clearTimeout(timer);
+    if (this.#phase.kind === 'returning') await waitAtMost(timeoutMs, this.#lastOperation);
   }
 
   /** Reconnects to the swarm that this node was in when the agent stopped. */
@@ -287,7 +284,7 @@ export class SwarmNode implements OwnNode {
         return this.#forceNew();
       if (request.forceNewCluster && this.#phase.kind === 'locked') throw lockedError();
       this.#refuseIfMember();
-      const addresses = this.#resolve(request);
+      const addresses = resolveAddresses(request, hostAddresses());
       if (request.forceNewCluster && hasStore(this.#options.config.dataDir))
         return this.#restore(await this.#local.salvage(), addresses);
       await this.#local.forget();
@@ -327,36 +324,22 @@ export class SwarmNode implements OwnNode {
       );
     }
     const remotes = request.remoteAddresses.map(parseRemote);
-    const addresses = this.#resolve(request);
+    const addresses = resolveAddresses(request, hostAddresses());
     const cancel = new AbortController();
     this.#phase = { kind: 'pending', cancel, remotes };
     this.#joinReason = `connecting to ${remotes.map(formatHostPort).join(', ')}`;
     const attempt = this.#queue(() => this.#join(request, remotes, addresses, cancel));
-    let timer: NodeJS.Timeout | undefined;
-    const timeout = new Promise<never>((_, reject) => {
-      timer = setTimeout(
-        () =>
-          reject(
-            new SwarmError(
-              {
-                code: 'SWARM_JOIN_TIMEOUT',
-                reason: this.#joinReason + ingressHint(addresses.advertise.address, remotes),
-              },
-              'no manager answered in time: still trying in the background',
-            ),
-          ),
-        JOIN_WAIT_MS,
-      );
-    });
     // After the timeout the caller no longer sees the result.
     attempt.catch((error: Error) =>
       this.#options.log.warn({ error: error.message }, 'joining the swarm failed'),
     );
-    try {
-      await Promise.race([attempt, timeout]);
-    } finally {
-      clearTimeout(timer);
-    }
+    const hasJoined = attempt.then(() => true);
+    if (await waitAtMost(JOIN_WAIT_MS, hasJoined)) return;
+    const reason = this.#joinReason + ingressHint(addresses.advertise.address, remotes);
+    throw new SwarmError(
+      { code: 'SWARM_JOIN_TIMEOUT', reason },
+      'no manager answered in time: still trying in the background',
+    );
   }
 
   async leave(force: boolean): Promise<void> {
@@ -468,10 +451,6 @@ export class SwarmNode implements OwnNode {
     );
   }
 
-  #resolve(request: AddressOptions): NodeAddresses {
-    return resolveAddresses(request, hostAddresses());
-  }
-
   #registration(addresses: NodeAddresses, availability: NodeAvailability): NodeRegistration {
     const { config, facts, runtimes } = this.#options;
     const groups = Object.entries(this.#options.state.discovery).map(([token, address]) => [
@@ -564,7 +543,7 @@ export class SwarmNode implements OwnNode {
         runtimes: runtimes(),
         features: this.#options.features(),
         throttle: this.#options.throttle,
-        ...(docker === undefined ? {} : { docker }),
+        docker,
       });
       this.#phase = { kind: 'active', swarm };
       // The registrations so far could not include what the swarm found while it opened.
@@ -639,8 +618,7 @@ export class SwarmNode implements OwnNode {
     const { state } = this.#options;
     const saved = state.swarm;
     if (saved === undefined || !saved.manager)
-      throw new SwarmError(
-        { code: 'SWARM_INVALID' },
+      throw invalidRequest(
         'this node is not a manager: --force-new-cluster needs the state of a manager',
       );
     if (this.#phase.kind === 'locked') throw lockedError();
@@ -665,10 +643,8 @@ export class SwarmNode implements OwnNode {
     return this.#queue(async () => {
       const { state } = this.#options;
       parseSnapshotFile(bytes);
-      const addresses: NodeAddresses =
-        state.swarm ??
-        this.#resolve({ listenAddress: '', advertiseAddress: '', dataPathAddress: '' });
-      return this.#restore(bytes, addresses);
+      const automatic = { listenAddress: '', advertiseAddress: '', dataPathAddress: '' };
+      return this.#restore(bytes, state.swarm ?? resolveAddresses(automatic, hostAddresses()));
     });
   }
 

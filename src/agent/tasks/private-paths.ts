@@ -1,5 +1,6 @@
 import { mkdirSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { attempt } from '../../base/attempt.js';
 import { type AgentConfig, CONFIG_FILE_DEFAULT } from '../host/config.js';
 import { SERVICE_FOLDER } from '../host/locations.js';
 
@@ -10,13 +11,9 @@ import { SERVICE_FOLDER } from '../host/locations.js';
  * host's daemons meet.
  */
 export function privatePaths(config: AgentConfig) {
-  try {
-    // Only a folder that exists can be hidden, and the agent may fill this one later: with the proxies' sockets
-    // and the secrets of containers, wherever its own socket is.
-    mkdirSync(SERVICE_FOLDER, { recursive: true, mode: 0o755 });
-  } catch {
-    // If the folder cannot be made, the agent cannot put anything there either.
-  }
+  // Only a folder that exists can be hidden, and the agent may fill this one later: with the proxies' sockets
+  // and the secrets of containers, wherever its own socket is. If it cannot be made, it cannot be filled either.
+  attempt(() => mkdirSync(SERVICE_FOLDER, { recursive: true, mode: 0o755 }));
   const files = [config.socket, config.configFile, config.keys['tls-key']];
   return {
     folders: [config.dataDir, SERVICE_FOLDER, dirname(CONFIG_FILE_DEFAULT)],

@@ -12,6 +12,7 @@ import {
 import type { LogRange, LogRecord } from '../../runtime/index.js';
 import { taskWaitMs } from '../peers/local-logs.js';
 import { type LogBlock, LogMerge, type NodeLogItem } from '../peers/log-merge.js';
+import type { PeerClient } from '../peers/peer-client.js';
 import { LOG_TASKS_MAX } from '../peers/peer-protocol.js';
 
 /** Delay before reading again from a node that failed, while its tasks are followed. */
@@ -24,13 +25,7 @@ export interface TaskLogSources {
   tasks(of: Pick<TaskLogQuery, 'serviceId' | 'taskId'>): readonly TaskObject[];
   /** Calls `listener` when tasks may have changed. @returns Unsubscribes. */
   onTasks(listener: () => void): () => void;
-  /** Reads the logs of tasks on another node: see `PeerClient.logs`. */
-  logs(
-    nodeId: string,
-    tasks: readonly string[],
-    query: LogRange,
-    signal: AbortSignal,
-  ): AsyncIterable<LogBlock>;
+  readonly logs: PeerClient['logs'];
 }
 
 /** State of reading the log of one task. */

@@ -35,25 +35,11 @@ export function expandBlobs(
 ): { readonly secrets: Map<SecretId, Uint8Array>; readonly configs: Map<ConfigId, Uint8Array> } {
   const context = templateContext(task, node);
   const { secrets = [], configs = [], env = [] } = container;
+  const secretFiles = secrets.map((s) => [s.file?.name, blobs.secrets.get(s.secretId)] as const);
+  const configFiles = configs.map((c) => [c.file?.name, blobs.configs.get(c.configId)] as const);
   const functions: TemplateFunctions = new Map([
-    [
-      'secret',
-      (name) =>
-        textNamed(
-          'secret',
-          name,
-          secrets.map((s) => [s.file?.name, blobs.secrets.get(s.secretId)]),
-        ),
-    ],
-    [
-      'config',
-      (name) =>
-        textNamed(
-          'config',
-          name,
-          configs.map((c) => [c.file?.name, blobs.configs.get(c.configId)]),
-        ),
-    ],
+    ['secret', (name) => textNamed('secret', name, secretFiles)],
+    ['config', (name) => textNamed('config', name, configFiles)],
     ['env', (name) => env.find((e) => e.startsWith(`${name}=`))?.slice(name.length + 1) ?? ''],
   ]);
   const expand = (kind: string, name: string, blob: Blob | undefined): Uint8Array => {

@@ -69,5 +69,10 @@ export interface Route {
 export const readingSwarm = (routes: readonly Route[]): Route[] =>
   routes.map((route) => ({ ...route, readsSwarm: true }));
 
+/** Declares one route that reads the swarm's objects. */
+export function readingRoute(method: Method, path: string, handle: Route['handle']): Route {
+  return { method, path, readsSwarm: true, handle };
+}
+
 export const json = (value: unknown, status = 200): Answer => ({ kind: 'json', status, value });
 export const empty = (status = 200): Answer => ({ kind: 'empty', status });

@@ -2,16 +2,10 @@ import type { Command } from 'commander';
 import { canonicalAddress } from '../../base/ip-address.js';
 import { printable } from '../../base/printable.js';
 import { usage } from '../../cli/error.js';
-import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../cli/flags.js';
 import { formatTable, printJson } from '../../cli/output.js';
 import { type AddressOverview, listWords } from '../../tools/health/problems/index.js';
 import { readOverview } from '../../tools/health/status/read-overview.js';
-
-interface AddressFlags {
-  readonly quiet?: boolean;
-  readonly json?: boolean;
-  readonly socket?: string;
-}
 
 export function formatAddresses(addresses: readonly AddressOverview[]): string {
   return formatTable(
@@ -64,7 +58,7 @@ export function addAddressCommands(program: Command): void {
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
     .addHelpText('after', HELP)
-    .action(async (wanted: string | undefined, flags: AddressFlags) => {
+    .action(async (wanted: string | undefined, flags: SocketFlags<'quiet' | 'json'>) => {
       const { addresses: all = [], state, problems } = await readOverview(clientOf(flags));
       if (state !== 'active')
         throw usage(

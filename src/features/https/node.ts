@@ -1,6 +1,6 @@
 import type { AgentParts, NodeFeature } from '../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../agent/swarm/swarm-view.js';
-import { json, type Route } from '../../api/index.js';
+import { json, type Route, readingRoute } from '../../api/index.js';
 import type { Metrics } from '../../base/io/metrics.js';
 import { HttpsManager } from './manager.js';
 import { readRoutedPort } from './model/http-routes.js';
@@ -60,40 +60,23 @@ function addCertificateMetrics(metrics: Metrics, node: OwnNode): void {
 }
 
 /** The answer is never older than the request, because a client may have changed a route just before. */
-const listingRoute = (gatherFacts: AgentParts['gatherFacts']): Route => ({
-  method: 'GET',
-  path: '/shoal/v1/https/routes',
-  readsSwarm: true,
-  async handle() {
+const listingRoute = (gatherFacts: AgentParts['gatherFacts']): Route =>
+  readingRoute('GET', '/shoal/v1/https/routes', async () => {
     const { listHttpRoutes } = await import('./core/http-rules.js');
     return json(listHttpRoutes(await gatherFacts()));
-  },
-});
+  });
 
 /** Returns the routes of `shoal https`. */
 function certificateRoutes(node: OwnNode): Route[] {
   const certificates = () => node.manager.feature(HttpsManager).certificates;
   return [
-    {
-      method: 'GET',
-      path: '/shoal/v1/certificates',
-      readsSwarm: true,
-      handle: () => json(certificates().list()),
-    },
-    {
-      method: 'POST',
-      path: '/shoal/v1/certificates/rotate',
-      readsSwarm: true,
-      handle: async () => json({ names: await certificates().rotate() }, 202),
-    },
-    {
-      method: 'POST',
-      path: '/shoal/v1/certificates/:name/renew',
-      readsSwarm: true,
-      handle: async (call) => {
-        await certificates().request(call.param('name'));
-        return json({}, 202);
-      },
-    },
+    readingRoute('GET', '/shoal/v1/certificates', () => json(certificates().list())),
+    readingRoute('POST', '/shoal/v1/certificates/rotate', async () =>
+      json({ names: await certificates().rotate() }, 202),
+    ),
+    readingRoute('POST', '/shoal/v1/certificates/:name/renew', async (call) => {
+      await certificates().request(call.param('name'));
+      return json({}, 202);
+    }),
   ];
 }

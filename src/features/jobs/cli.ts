@@ -2,16 +2,10 @@ import type { Command } from 'commander';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { resolveCommand } from '../../cli/command-tree.js';
 import { specError } from '../../cli/error.js';
-import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../cli/flags.js';
 import { allComplete, lastError, poll } from '../../cli/stack/wait.js';
 
-interface RunFlags {
-  readonly socket?: string;
-  readonly detach?: boolean;
-  readonly quiet?: boolean;
-}
-
-async function run(name: string, flags: RunFlags): Promise<void> {
+async function run(name: string, flags: SocketFlags<'detach' | 'quiet'>): Promise<void> {
   const client = clientOf(flags);
   const api = new SwarmApi(client);
   const { ID } = await api.service(name);

@@ -3,8 +3,16 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
+import type { ContainerSwarm } from '../../../src/agent/api/container-interfaces.js';
 import { EngineNetworks } from '../../../src/agent/api/container-networks.js';
 import { openLog } from '../../../src/agent/host/log.js';
+import type { Attachment } from '../../../src/agent/network/attachment.js';
+import { taskObject } from '../../support/tasks.js';
+
+const unused = () => {
+  throw new Error('the test does not expect this call');
+};
+const backend = { attach: unused, detach: unused };
 
 t.test('saves the new name of a container that was renamed while it was stopped', async (t) => {
   // Paths of unix sockets are limited to 107 bytes, which those of `t.testdir` exceed.
@@ -35,8 +43,8 @@ t.test('saves the new name of a container that was renamed while it was stopped'
     socketPath,
     owner: 'agent',
     dataDir: dir,
-    node: { active: undefined } as never,
-    backend: {} as never,
+    node: { active: undefined },
+    backend,
     log: openLog({ logLevel: 'silent', logFile: undefined, hostname: 'a' }),
   });
   t.teardown(() => {
@@ -52,33 +60,53 @@ t.test('saves the new name of a container that was renamed while it was stopped'
   t.equal(savedName(), 'after');
 });
 
-const TASK = {
-  id: 'task1',
-  spec: { container: {} },
-  status: { state: 'running' },
+const TASK = taskObject({
   ports: [
     { protocol: 'tcp', targetPort: 80, publishedPort: 8080, publishMode: 'host' },
     { protocol: 'tcp', targetPort: 81, publishedPort: 8081, publishMode: 'ingress' },
     { protocol: 'tcp', targetPort: 82, publishMode: 'host' },
   ],
-};
+});
 
 t.test("shows a task's first network instead of its hidden sandbox", async (t) => {
-  const saved = {
-    id: 'a1',
-    networkId: 'n1',
-    networkName: 'mesh',
-    aliases: [],
-    addresses: [],
-    mac: '',
+  const attachment: Attachment = {
+    saved: {
+      id: 'a1',
+      networkId: 'n1',
+      networkName: 'mesh',
+      target: { kind: 'host' },
+      netnsId: '',
+      ifname: 'eth0',
+      name: 'web.1',
+      aliases: [],
+      addresses: [],
+      mac: '',
+      createdAtMs: 0,
+    },
+    vni: 1,
+    mtuBytes: 1450,
+    netns: undefined,
+    state: 'up',
+    assigned: {
+      purpose: 'task',
+      service: { id: TASK.serviceId, name: 'web', taskId: TASK.id, slot: 1 },
+    },
   };
-  const attachments = { list: () => [{ saved, assigned: { service: { taskId: 'task1' } } }] };
+  const active: ContainerSwarm = {
+    manager: undefined,
+    assignments: { networks: [], tasks: [TASK] },
+    attachments: { list: () => [attachment] },
+    ingress: { setHostPorts: unused },
+    host: { joinEgress: unused },
+    localAttachments: unused,
+    hasEgress: unused,
+  };
   const networks = new EngineNetworks({
     socketPath: '/nonexistent',
     owner: 'agent',
     dataDir: t.testdir(),
-    node: { active: { attachments, assignments: { tasks: [TASK] } } } as never,
-    backend: {} as never,
+    node: { active },
+    backend,
     log: openLog({ logLevel: 'silent', logFile: undefined, hostname: 'a' }),
   });
   const shown = async (task: string, NetworkMode: string) => {
@@ -90,8 +118,8 @@ t.test("shows a task's first network instead of its hidden sandbox", async (t) =
       (one) => (one as typeof container | undefined)?.HostConfig.NetworkMode,
     );
   };
-  t.same(await shown('task1', 'container:0123'), ['mesh', 'mesh']);
-  const Labels = { 'com.docker.shoal.task': 'task1' };
+  t.same(await shown(TASK.id, 'container:0123'), ['mesh', 'mesh']);
+  const Labels = { 'com.docker.shoal.task': TASK.id };
   const [listed] = await networks.addToList([
     { Labels, HostConfig: { NetworkMode: 'container:0' } },
   ]);

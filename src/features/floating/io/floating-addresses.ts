@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { attempt } from '../../../base/attempt.js';
 import { groupBy } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
 import { CoreDriver, nowMs } from '../../../base/io/driver.js';
@@ -234,7 +235,7 @@ export class FloatingAddresses {
     );
     const links = found.flatMap((link) => (link && !isShoalLink(link.name) ? link : []));
     this.#present = all.filter(({ isFloating }) => isFloating);
-    this.#parkingIndex = this.#findIndex(this.#options.parkingLink);
+    this.#parkingIndex = attempt(() => this.#netlink.indexOf(this.#options.parkingLink));
     if (this.#present.length > 0)
       this.#ownMacs ??= new Set((await listLinks(this.#netlink)).map((l) => parseMac(l.mac ?? '')));
     for (const [address, { atMs }] of this.#errors)
@@ -275,14 +276,6 @@ export class FloatingAddresses {
       this.#present.some((one) => one.address === address && one.index === index);
     if (isOn(link?.index)) return 'held';
     return isOn(this.#parkingIndex) ? 'parked' : 'none';
-  }
-
-  #findIndex(name: string): number | undefined {
-    try {
-      return this.#netlink.indexOf(name);
-    } catch {
-      return undefined;
-    }
   }
 
   #openPorts(addresses: readonly WantedAddress[]): void {

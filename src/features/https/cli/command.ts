@@ -4,7 +4,7 @@ import { nearestWord } from '../../../base/nearest-word.js';
 import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { CliError, usage } from '../../../cli/error.js';
-import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { formatUtc } from '../../../model/cron.js';
 import type { CertificateStatus } from '../core/certificate-status.js';
@@ -20,11 +20,7 @@ declare module '../../../cli/client/routes.js' {
   }
 }
 
-interface HttpsFlags {
-  readonly json?: boolean;
-  readonly detach?: boolean;
-  readonly socket?: string;
-}
+type HttpsFlags = SocketFlags<'json' | 'detach'>;
 
 const POLL_MS = 500;
 const SHORT_WAIT_MS = 10_000;

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { type AgentClient, ignoreNotFound } from '../../../cli/client/agent-client.js';
-import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import type { RouteStatus } from '../wire/route-status.js';
 
@@ -58,7 +58,7 @@ export function addRoutesCommand(https: Command): void {
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
     .addHelpText('after', HELP)
-    .action(async (flags: { readonly json?: boolean; readonly socket?: string }) => {
+    .action(async (flags: SocketFlags<'json'>) => {
       const routes = await fetchRoutes(clientOf(flags));
       if (flags.json) printJson(routes);
       else console.log(formatRoutes(routes));

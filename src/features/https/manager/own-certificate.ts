@@ -2,6 +2,7 @@
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
+import { attempt } from '../../../base/attempt.js';
 import { errorMessage } from '../../../base/error.js';
 
 const BLOCKS_MAX = 32;
@@ -42,14 +43,6 @@ export function readOwnCertificate(files: readonly Buffer[]): OwnCertificate | s
 /** A wildcard stands for one label (RFC 9525 §6.3). */
 export function coversHost({ names }: OwnCertificate, host: string): boolean {
   return names.includes(host) || names.includes(host.replace(/^[^.]+\./, '*.'));
-}
-
-function attempt<Result>(work: () => Result): Result | undefined {
-  try {
-    return work();
-  } catch {
-    return undefined;
-  }
 }
 
 function splitBlocks(file: Buffer): { readonly der: Buffer; readonly isEncrypted: boolean }[] {

@@ -4,7 +4,7 @@ import type { AssignedCertificate } from '../../../control/index.js';
 import type { ReadonlyState, SecretRow } from '../../../control/store/index.js';
 import { readLabel } from '../../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import { SwarmError } from '../../../model/swarm-error.js';
+import { invalidRequest } from '../../../model/swarm-error.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import {
   deriveSites,
@@ -113,9 +113,6 @@ export function checkOwnCertificate(
       typeof result === 'string'
         ? result
         : `the certificate expired on ${new Date(result.notAfterMs).toISOString().slice(0, 10)}: get a new one`;
-    throw new SwarmError(
-      { code: 'SWARM_INVALID' },
-      `label shoal.http.certificate=${names.join()} is not valid: ${fault}`,
-    );
+    throw invalidRequest(`label shoal.http.certificate=${names.join()} is not valid: ${fault}`);
   }
 }

@@ -1,4 +1,6 @@
 /** This file has the syntax of the labels `shoal.http.*`. Rules of the store read them, so it must not change. */
+
+import { attempt } from '../../../base/attempt.js';
 import type { Syntax } from '../../../model/label-values.js';
 
 const SERVICE_HOSTS_MAX = 256;
@@ -23,11 +25,7 @@ export function canonicalHost(text: string): string | undefined {
 function toAscii(name: string): string | undefined {
   if (name.length > 4 * HOST_CHARS_MAX || /[^\w.\u00a0-\uffff-]/.test(name)) return undefined;
   if (/^[\w.-]*$/.test(name)) return name.toLowerCase();
-  try {
-    return new URL(`http://${name}`).hostname;
-  } catch {
-    return undefined;
-  }
+  return attempt(() => new URL(`http://${name}`).hostname);
 }
 
 function findHostFault(item: string): string | undefined {

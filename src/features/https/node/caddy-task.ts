@@ -1,9 +1,8 @@
-import { writeFileSync } from 'node:fs';
+import { setNamespaceSysctls } from '../../../agent/host/namespace-sysctls.js';
 import type { Attachments } from '../../../agent/network/attachments.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Assignments } from '../../../control/index.js';
-import { inNetnsOrHere } from '../../../dataplane/io/index.js';
 import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
 import {
   buildCaddyConfig,
@@ -18,11 +17,11 @@ import { type ProxyFiles, RUN_FOLDER } from './proxy-files.js';
 
 const SYSCTLS = {
   // The task is on the networks of all routes, and must not be a router between them.
-  'ipv4/conf/all/forwarding': 0,
-  'ipv4/conf/default/forwarding': 0,
-  'ipv6/conf/all/forwarding': 0,
+  'net.ipv4.conf.all.forwarding': '0',
+  'net.ipv4.conf.default.forwarding': '0',
+  'net.ipv6.conf.all.forwarding': '0',
   // A reload replaces Caddy's listeners. From Linux 5.14 on, this passes their waiting connections to the new ones.
-  'ipv4/tcp_migrate_req': 1,
+  'net.ipv4.tcp_migrate_req': '1',
 };
 
 export interface CaddyTaskDependencies {
@@ -70,12 +69,7 @@ export class CaddyTask {
     this.#task = task;
     this.#netns = netns;
     this.#deps = dependencies;
-    for (const [name, value] of Object.entries(SYSCTLS))
-      try {
-        inNetnsOrHere(netns, () => writeFileSync(`/proc/sys/net/${name}`, String(value)));
-      } catch {
-        // The kernel lacks the setting, or the task has ended.
-      }
+    setNamespaceSysctls(netns, SYSCTLS);
   }
 
   get status(): CaddyStatus {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { readPlatform } from '../../../cli/compose/build.js';
-import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { shortImageName } from '../../../model/image-name.js';
 import { formatBuiltImage } from '../../../model/images.js';
 import { choosePlatform, countPlatforms } from '../core/platform.js';
@@ -8,11 +8,7 @@ import { platformOf } from './local-engine.js';
 import { withSavedImage } from './saved.js';
 import { withImageSession } from './session.js';
 
-interface PushFlags {
-  readonly socket?: string;
-  readonly platform?: string;
-  readonly quiet?: boolean;
-}
+type PushFlags = SocketFlags<'quiet'> & { readonly platform?: string };
 
 function push(name: string, flags: PushFlags): Promise<void> {
   return withImageSession(clientOf(flags), flags.quiet === true, async (session) => {

@@ -10,6 +10,7 @@ import {
   readBody,
 } from '../../../api/index.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
+import { waitAtMost } from '../../../base/io/wait-at-most.js';
 import { WorkSlots } from '../../../base/io/work-slots.js';
 import { levelOf } from '../../../model/feature-level.js';
 import {
@@ -20,7 +21,7 @@ import {
   type MissingBlobs,
   parseBuiltImage,
 } from '../../../model/images.js';
-import { SwarmError } from '../../../model/swarm-error.js';
+import { notManager } from '../../../model/swarm-error.js';
 import type { EngineImages, ImageOrder } from '../../../runtime/index.js';
 import * as wire from '../wire/protocol.js';
 import { answerGrant, answerKept, answerSources, ImageAuthority } from './authority.js';
@@ -30,7 +31,7 @@ import { LocalImages } from './local-images.js';
 import { ManifestStore } from './manifest-store.js';
 import { ImageReplicator } from './replicator.js';
 import { ImageServer, LATER } from './server.js';
-import { decodeBlob, hold, type ImageSwarm, watchPauses } from './swarm.js';
+import { decodeBlob, type ImageSwarm, watchPauses } from './swarm.js';
 
 /** A node receives this many blobs from other nodes at a time. */
 const DOWNLOADS_MAX = 2;
@@ -178,7 +179,7 @@ export class ImageExchange {
       () => json({}),
       ({ message }: Error) => json({ message }, 503),
     );
-    return (await hold(done, this.#parts.swarm.times)) ?? LATER;
+    return (await waitAtMost(this.#parts.swarm.times.holdMs, done)) ?? LATER;
   }
 
   #keep(image: string): Promise<void> {
@@ -211,7 +212,7 @@ export class ImageExchange {
     swarm.self();
     const state = swarm.state();
     if (state !== undefined) return state;
-    throw new SwarmError({ code: 'SWARM_NOT_MANAGER' }, 'this node is a worker: ask a manager');
+    throw notManager();
   }
 
   #requireUploads() {

@@ -1,12 +1,13 @@
 import * as fs from 'node:fs/promises';
 import { join } from 'node:path';
 import { compareText } from '../../../base/collections.js';
+import { waitAtMost } from '../../../base/io/wait-at-most.js';
 import { digestHex } from '../../../model/images.js';
 import type { EngineImages } from '../../../runtime/index.js';
 import { digestOfText, followChain, type ManifestChain, pinOf } from '../wire/manifests.js';
 import { PEER_PATHS, type Pulled, type PulledAnswer, pulledAnswer } from '../wire/protocol.js';
 import { fetchChain } from './registry.js';
-import { askUntilDone, hold, type ImageSwarm, PeerError } from './swarm.js';
+import { askUntilDone, type ImageSwarm, PeerError } from './swarm.js';
 
 /** A node keeps the manifests of this many images, besides those that its tasks or the services name. */
 const UNUSED_MAX = 256;
@@ -71,7 +72,7 @@ export class ManifestStore {
   /** Waits a short time for manifests that are on their way. */
   async settle(image: string): Promise<void> {
     const pending = this.#pending.get(pinOf(image));
-    if (pending !== undefined) await hold(pending, this.#swarm.times);
+    if (pending !== undefined) await waitAtMost(this.#swarm.times.holdMs, pending);
   }
 
   /** Answers a node that has pulled an image, on a manager. Returns `undefined` while it is another node's turn. */
@@ -90,7 +91,7 @@ export class ManifestStore {
       if (turns.running !== running) continue;
       if (running === undefined)
         return { manifests: [], isYourTurn: turns.count < TURNS_MAX && this.#begin(turns, nodeId) };
-      await hold(running.ended, this.#swarm.times);
+      await waitAtMost(this.#swarm.times.holdMs, running.ended);
       if (turns.running === running) return undefined;
     }
   }

@@ -4,6 +4,7 @@ import { constants, createGzip } from 'node:zlib';
 import type * as z from 'zod';
 import { ApiError, json, type Reply } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
+import { waitAtMost } from '../../../base/io/wait-at-most.js';
 import { isBuiltImage } from '../../../model/images.js';
 import {
   BYTES_HEADER,
@@ -14,7 +15,6 @@ import {
   STATUS_LATER,
 } from '../wire/protocol.js';
 import type { FetchParts } from './fetch.js';
-import { hold } from './swarm.js';
 
 /** A node sends this many blobs at a time. Further nodes wait, and then find more sources. */
 const SENDS_MAX = 4;
@@ -110,7 +110,8 @@ export class ImageServer {
   }
 
   #save(id: string): Promise<string | undefined> {
-    return hold(this.#parts.local.save(id), this.#parts.swarm.times).catch(unavailable);
+    const { local, swarm } = this.#parts;
+    return waitAtMost(swarm.times.holdMs, local.save(id)).catch(unavailable);
   }
 
   /** A manager can read every image through the node's engine anyway. */

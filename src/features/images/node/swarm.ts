@@ -165,12 +165,3 @@ export async function* decodeBlob(
     source.destroy();
   }
 }
-
-/** Resolves to `undefined` if the work takes longer than a request may be held. The work goes on. */
-export async function hold<Result>(work: Promise<Result>, { holdMs }: Times) {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<undefined>((resolve) => {
-    timer = setTimeout(() => resolve(undefined), holdMs);
-  });
-  return Promise.race([work, late]).finally(() => clearTimeout(timer));
-}

@@ -2,14 +2,9 @@ import type { Command } from 'commander';
 import { printable } from '../../../base/printable.js';
 import { isNotFound, refusalStatus } from '../../../cli/client/agent-client.js';
 import { EXIT_FAILURE, usage } from '../../../cli/error.js';
-import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { printJson } from '../../../cli/output.js';
 import type { CheckAnswer } from '../index.js';
-
-interface CheckFlags {
-  readonly json?: boolean;
-  readonly socket?: string;
-}
 
 export function formatCheck({ source, destination, ports, rulings }: CheckAnswer): string {
   const show = (key: string) => key.replace(/^service:/, '');
@@ -40,7 +35,7 @@ export function addCheckCommand(policy: Command, setExitCode: (code: number) => 
       'after',
       '\nNo packet is sent. Exits with 1 if the flow passes on no network.\n\nExamples:\n  shoal policy check shop_web shop_db:5432\n  shoal policy check container:debug dns:53/udp\n  shoal policy check shop_api 192.0.2.7:443',
     )
-    .action(async (from: string, to: string, flags: CheckFlags) => {
+    .action(async (from: string, to: string, flags: SocketFlags<'json'>) => {
       const path = `/shoal/v1/policy/check?${new URLSearchParams({ from, to })}` as const;
       const answer = await clientOf(flags).call('GET', path).catch(asUsage);
       if (flags.json) printJson(answer);

@@ -1,6 +1,8 @@
 import { setImmediate } from 'node:timers/promises';
 import { currentIdentityOf } from '../../../agent/host/namespaces.js';
+import type { OwnEndpoint } from '../../../agent/swarm/own-records.js';
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
+import { attempt } from '../../../base/attempt.js';
 import { entryOf, groupBy } from '../../../base/collections.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
 import { listTcpConnections, type TcpConnections } from '../../../dataplane/io/index.js';
@@ -72,17 +74,8 @@ export async function listOpenEdges({
   return [...edges.values()].slice(0, EDGES_MAX);
 }
 
-function readIncoming({
-  netns,
-  netnsId,
-}: {
-  netns?: string | undefined;
-  netnsId: string;
-}): TcpConnections[] {
-  try {
-    return currentIdentityOf(netns) === netnsId ? listTcpConnections(netns) : [];
-  } catch {
-    // The task has just ended.
-    return [];
-  }
+/** Returns none if the task has just ended. */
+function readIncoming({ netns, netnsId }: OwnEndpoint): TcpConnections[] {
+  if (currentIdentityOf(netns) !== netnsId) return [];
+  return attempt(() => listTcpConnections(netns)) ?? [];
 }

@@ -1,5 +1,5 @@
 /** A replica without a pin may have data already: from a deployment without the label, or from an import. */
-import { ApiError } from '../../../api/index.js';
+import { conflict } from '../../../api/index.js';
 import { compareText, groupBy } from '../../../base/collections.js';
 import type { Manager } from '../../../control/index.js';
 import { levelOf } from '../../../model/feature-level.js';
@@ -71,14 +71,12 @@ export async function prepareService(
       ),
     );
     if (holders.length > slots.length)
-      throw new ApiError(
-        { code: 'API_CONFLICT' },
+      throw conflict(
         `${names.join(', ')} of service ${name} has data on the nodes ${listNames(holders)}: choose one with 'shoal volume pin ${name}.${slot} NODE', and repeat the command`,
       );
     // The pins are set before the update, so the stored spec must allow them.
     if (holders.length > 0 && service && !isPinned(service.spec, { service: name, pins: [] }))
-      throw new ApiError(
-        { code: 'API_CONFLICT' },
+      throw conflict(
         `${names.join(', ')} of service ${name} has data on ${listNames(holders)}: make this change with 0 replicas, and then scale the service up`,
       );
     for (const [at, { id }] of holders.entries())

@@ -1,5 +1,5 @@
 /** A change of a pin names the copies on which the replica goes on, and marks those that it leaves as superseded. */
-import { ApiError } from '../../../api/index.js';
+import { conflict } from '../../../api/index.js';
 import type { Manager } from '../../../control/index.js';
 import { type DataMark, IDENTITY_LEVEL, toVersion } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
@@ -28,8 +28,6 @@ export type AskMark = (
 type Request = PinChange & { readonly only?: string };
 
 type Store = Pick<Manager, 'cluster' | 'services' | 'node' | 'pins' | 'pinsOf' | 'changePins'>;
-
-const refuse = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
 
 export class Handover {
   readonly #ask: AskMark;
@@ -124,7 +122,7 @@ export class Handover {
     if (!source.exists) return undefined;
     const target = await this.#ask(to, volume, { copyOf: source.mark });
     if (!target.exists)
-      throw refuse(
+      throw conflict(
         `the copy of volume ${volume.name} has been removed, as by a prune: repeat the command`,
       );
     return {

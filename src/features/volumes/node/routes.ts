@@ -4,13 +4,15 @@ import * as z from 'zod';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import {
-  ApiError,
   askAgent,
+  type Call,
+  conflict,
   json,
   longOperation,
   type Reply,
   type Route,
   readBody,
+  readingRoute,
   watchClose,
 } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
@@ -78,7 +80,7 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
     const answer = await askAgent(nodes.upstream(nodeId), request, markAnswer);
     if (answer !== 'silent') return answer === 'older' ? { exists: true } : answer;
     const message = `volume ${volume.name} cannot be marked, because a node or its engine does not answer: repeat the command`;
-    throw new ApiError({ code: 'API_CONFLICT' }, message);
+    throw conflict(message);
   });
   const supersede = async () => {
     const manager = node.active?.manager;
@@ -89,61 +91,44 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
   const ofVolume = (
     method: Route['method'],
     suffix: string,
-    handle: (id: VolumeId, query: URLSearchParams) => Reply,
+    handle: (id: VolumeId, call: Call) => Reply | Promise<Reply>,
   ): Route => ({
     method,
     path: `${NODE_VOLUMES_PATH}/:runtime/:name${suffix}`,
     peers: 'managers',
-    handle: ({ param, query }) =>
-      handle(readBody(volumeId, { runtime: param('runtime'), name: param('name') }), query),
+    handle: (call) =>
+      handle(
+        readBody(volumeId, { runtime: call.param('runtime'), name: call.param('name') }),
+        call,
+      ),
   });
   const routes: Route[] = [
-    {
-      method: 'GET',
-      path: '/shoal/v1/volumes',
-      readsSwarm: true,
-      handle: async () => json(await survey()),
-    },
-    {
-      method: 'GET',
-      path: '/shoal/v1/pins',
-      readsSwarm: true,
-      handle: () =>
-        json({
-          isSupported: levelOf(node.manager.cluster()) >= PINS_LEVEL,
-          pins: surveyPins(node.manager),
-        }),
-    },
-    {
-      method: 'POST',
-      path: '/shoal/v1/pins',
-      readsSwarm: true,
-      async handle(call) {
-        const changes = readBody(pinChanges, await call.body()) as PinChange[];
-        await handover.changePins(node.manager, changes);
-        return json({});
-      },
-    },
+    readingRoute('GET', '/shoal/v1/volumes', async () => json(await survey())),
+    readingRoute('GET', '/shoal/v1/pins', () =>
+      json({
+        isSupported: levelOf(node.manager.cluster()) >= PINS_LEVEL,
+        pins: surveyPins(node.manager),
+      }),
+    ),
+    readingRoute('POST', '/shoal/v1/pins', async (call) => {
+      const changes = readBody(pinChanges, await call.body()) as PinChange[];
+      await handover.changePins(node.manager, changes);
+      return json({});
+    }),
     {
       method: 'GET',
       path: NODE_VOLUMES_PATH,
       peers: 'managers',
       handle: async () => json(await list()),
     },
-    {
-      method: 'POST',
-      path: `${NODE_VOLUMES_PATH}/:runtime/:name/mark`,
-      peers: 'managers',
-      async handle(call) {
-        const id = readBody(volumeId, { runtime: call.param('runtime'), name: call.param('name') });
-        return json(await local.mark(id, readBody(markRequest, await call.body())));
-      },
-    },
-    ofVolume('POST', '/summary', (id, query) => {
+    ofVolume('POST', '/mark', async (id, call) =>
+      json(await local.mark(id, readBody(markRequest, await call.body()))),
+    ),
+    ofVolume('POST', '/summary', (id, { query }) => {
       const { format } = readBody(digestFormat, Object.fromEntries(query));
       return longOperation((signal) => local.summarize(id, signal, format));
     }),
-    ofVolume('GET', '/archive', (id, query) => {
+    ofVolume('GET', '/archive', (id, { query }) => {
       const expected = readBody(summary, Object.fromEntries(query));
       return {
         kind: 'raw',
@@ -162,7 +147,7 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
         },
       };
     }),
-    ofVolume('POST', '/archive', (id, query) => {
+    ofVolume('POST', '/archive', (id, { query }) => {
       const options = {
         labels: readBody(labels, parseJson(query.get('labels') ?? '{}')),
         replace: query.get('replace') === 'true',

@@ -1,7 +1,7 @@
 import { mkdir, rename, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
-import { ApiError } from '../../../api/index.js';
+import { ApiError, conflict } from '../../../api/index.js';
 import { errorCode, errorMessage } from '../../../base/error.js';
 import { syncFolder } from '../../../base/io/durable-files.js';
 import { newId } from '../../../base/io/ids.js';
@@ -46,8 +46,6 @@ export interface ImportOptions {
 
 /** A name of a file has at most 255 bytes, and the names of the incoming and the kept volume are longer than this one. */
 const NAME_CHARS_MAX = 224;
-
-const conflict = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
 
 /** Lists, reads and writes this node's volumes. Only `remove` deletes data of a user. */
 export class LocalVolumes {

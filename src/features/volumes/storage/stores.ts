@@ -6,7 +6,7 @@ import { mkdir, opendir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import * as z from 'zod';
-import { ApiError, requestJson, type Upstream } from '../../../api/index.js';
+import { conflict, requestJson, type Upstream } from '../../../api/index.js';
 import { errorCode } from '../../../base/error.js';
 import type { VolumeRuntime } from '../../../model/data-identity.js';
 import { isVolumeName } from '../../../model/pins.js';
@@ -120,7 +120,7 @@ export function openEngineStore(engine: Upstream): VolumeStore {
     const { status, json } = await requestJson(engine, request);
     if (status < 400) return json;
     const { message = `status ${status}` } = (json ?? {}) as { readonly message?: string };
-    throw new ApiError({ code: 'API_CONFLICT' }, `the container engine refuses: ${message}`);
+    throw conflict(`the container engine refuses: ${message}`);
   };
   const readContainers = async () => {
     const all = containersJson.parse(await call({ path: '/containers/json?all=1' }));
@@ -165,7 +165,7 @@ export async function isEmptyFolder(path: string): Promise<boolean> {
   const folder = await opendir(path).catch((error) => {
     if (errorCode(error) !== 'ENOENT') throw error;
     const message = `the agent cannot see the folder ${path}: run it on the engine's host`;
-    throw new ApiError({ code: 'API_CONFLICT' }, message);
+    throw conflict(message);
   });
   try {
     return (await folder.read()) === null;

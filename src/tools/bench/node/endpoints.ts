@@ -44,7 +44,7 @@ export class BenchEndpoints {
       ended.aborted ? remove() : ended.addEventListener('abort', remove);
     this.#endpoints.set(name, { key, netns: network === undefined ? 'same' : netnsPathOfPid(pid) });
     onEnd(() => this.#endpoints.delete(name));
-    const facts = { program: this.#program, driver: swarm.dataplane.driver };
+    const facts = { program: this.#program, driver: swarm.data.facts.driver };
     if (network === undefined) return { ...facts, address: swarm.underlay.address };
 
     const endMs = performance.now() + NETWORK_WAIT_MS;

@@ -1,7 +1,7 @@
 import { ConfigError, refuseInsecure } from '../../../agent/host/config.js';
 import type { ClassicCommands } from '../../../api/index.js';
 import { formatHostPort } from '../../../base/host-port.js';
-import { SwarmError } from '../../../model/swarm-error.js';
+import { invalidRequest, SwarmError } from '../../../model/swarm-error.js';
 import { CLASSIC_STRATEGIES, discoveryLabel, parseDiscovery } from '../index.js';
 import { type ClassicOptions, ENGINE_PORT, openClassic } from './classic-endpoint.js';
 
@@ -20,7 +20,9 @@ export function classicCommands(options: ClassicOptions): ClassicCommands {
       void options.node.manager;
       const chosen = CLASSIC_STRATEGIES.find((one) => one === strategy);
       if (chosen === undefined)
-        throw invalid(`unknown strategy '${strategy}': use ${CLASSIC_STRATEGIES.join(', ')}`);
+        throw invalidRequest(
+          `unknown strategy '${strategy}': use ${CLASSIC_STRATEGIES.join(', ')}`,
+        );
       const address = { host, port };
       try {
         if (plain) refuseInsecure('tcp', address, options.config.tcpInsecure, 'omit --no-tls');
@@ -31,7 +33,7 @@ export function classicCommands(options: ClassicOptions): ClassicCommands {
           ...(discovery === '' ? {} : { discovery: tokenOf(discovery) }),
         });
       } catch (error) {
-        throw error instanceof ConfigError ? invalid(error.message) : error;
+        throw error instanceof ConfigError ? invalidRequest(error.message) : error;
       }
     },
   };
@@ -50,7 +52,7 @@ class DiscoveryGroups {
     const { node, state } = this.#options;
     const { active } = node;
     if (active === undefined)
-      throw invalid(
+      throw invalidRequest(
         'this node is not part of a swarm, which discovery needs: join the swarm first (docker swarm join --token …), then the group',
       );
     const groups = state.discovery;
@@ -85,8 +87,6 @@ class DiscoveryGroups {
 /** @throws SwarmError SWARM_INVALID */
 function tokenOf(text: string): string {
   const parsed = parseDiscovery(text);
-  if (typeof parsed === 'string') throw invalid(parsed);
+  if (typeof parsed === 'string') throw invalidRequest(parsed);
   return parsed.token;
 }
-
-const invalid = (message: string) => new SwarmError({ code: 'SWARM_INVALID' }, message);

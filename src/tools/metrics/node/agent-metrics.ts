@@ -53,7 +53,7 @@ export function createMetrics(
   gauge(
     'shoal_data_path_driver',
     'Packet driver in use, as a label.',
-    ({ dataplane: { driver } }) => [{ labels: { driver }, value: 1 }],
+    ({ data }) => [{ labels: { driver: data.facts.driver }, value: 1 }],
     'driver',
   );
   for (const field of STATS_FIELDS) {

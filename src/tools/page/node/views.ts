@@ -125,7 +125,7 @@ async function problemsWithLogs(sources: Sources): Promise<Block[]> {
 
 async function overviewView(sources: Sources): Promise<Block[]> {
   const { nodes, services, scope } = sources.overview;
-  const { assignments, dataplane } = sources.swarm;
+  const { assignments, data } = sources.swarm;
   const lasting = services.filter(({ completed }) => completed === undefined);
   const sum = (key: 'running' | 'desired') => lasting.reduce((all, one) => all + one[key], 0);
   return [
@@ -141,7 +141,7 @@ async function overviewView(sources: Sources): Promise<Block[]> {
         shareCell(sum('running'), sum('desired')),
       ],
       ['Networks', numberCell(assignments.networks.length)],
-      ['Packet driver', dataplane.driver],
+      ['Packet driver', data.facts.driver],
     ]),
     mapBlock(sources),
     heading('Ports'),

@@ -5,11 +5,8 @@ import { withoutPrefix } from '../../../../base/ip-address.js';
 import { decodeEndpointRecord, type EndpointRecord } from '../../../../dataplane/overlay/index.js';
 import { findByShortName } from '../../../../features/policy/index.js';
 import type { ServiceEntry } from '../../../../model/service-model.js';
-import { SwarmError } from '../../../../model/swarm-error.js';
+import { invalidRequest } from '../../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../../model/swarm-model.js';
-
-export const invalidRequest = (message: string) =>
-  new SwarmError({ code: 'SWARM_INVALID' }, message);
 
 export function requireNetwork({ assignments }: SwarmView, reference: string): NetworkObject {
   const network = findNetwork(assignments.networks, reference);

@@ -2,7 +2,7 @@ import { json, type Reply } from '../../../../api/index.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
 import type { Assignments } from '../../../../control/index.js';
 import { type CheckedSwarm, checkFlow } from '../../../../features/policy/index.js';
-import { invalidRequest } from './endpoints.js';
+import { invalidRequest } from '../../../../model/swarm-error.js';
 
 /** Returns the labels and networks as this node knows them. */
 export function checkedSwarmOf({ cluster, networks, nodes, services }: Assignments): CheckedSwarm {

@@ -5,7 +5,7 @@ import { json, type Reply } from '../../../../api/index.js';
 import { AgentError } from '../../../../base/error.js';
 import { parseJson } from '../../../../base/json.js';
 import { createProblem } from '../../../../model/problem-texts.js';
-import { SwarmError } from '../../../../model/swarm-error.js';
+import { invalidRequest, SwarmError } from '../../../../model/swarm-error.js';
 import type { Overviews } from '../../problems/node/overviews.js';
 import {
   captureRequest,
@@ -19,7 +19,6 @@ import {
   watchRequest,
 } from '../index.js';
 import { Capture } from './capture.js';
-import { invalidRequest } from './endpoints.js';
 import { examineDockerUser } from './firewall.js';
 import { runChecks } from './host-checks.js';
 import { type ExaminedParts, examineNode } from './node-checks.js';

@@ -25,13 +25,13 @@ import {
 import { portKeyOf } from '../../../../model/floating-addresses.js';
 import { readLabel } from '../../../../model/labels.js';
 import type { ServiceEntry } from '../../../../model/service-model.js';
+import { invalidRequest } from '../../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../../model/swarm-model.js';
 import type { Traced, TraceRequest } from '../index.js';
 import { CONNECT_MS_MAX, connectFrom } from './connect.js';
 import {
   endpointName,
   endpointsOn,
-  invalidRequest,
   localEndpoints,
   requireNetwork,
   requireService,

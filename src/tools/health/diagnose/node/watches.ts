@@ -1,4 +1,4 @@
-import { invalidRequest } from './endpoints.js';
+import { invalidRequest } from '../../../../model/swarm-error.js';
 
 const WATCHES_MAX = 16;
 /** Ends the watch of a command that was killed. Longer than the timeouts of the steps in between. */
