@@ -108,7 +108,6 @@ export const nonEmptyList = <T extends z.ZodType>(item: T) =>
     .max(SPEC_ITEMS_MAX, `at most ${SPEC_ITEMS_MAX} entries`)
     .nullish()
     .transform((value) => (value == null || value.length === 0 ? undefined : value));
-export const textList = nonEmptyList(z.string());
 export const nonEmptyMap = labels.transform((value) =>
   Object.keys(value).length === 0 ? undefined : value,
 );

@@ -1,7 +1,7 @@
 import { RUNTIME_PLUGIN } from '../../model/host-image.js';
 import type { NodeView } from '../../model/swarm-model.js';
 import { list } from './go-json.js';
-import { genericResourceJson } from './service-json.js';
+import { genericResourceJson } from './spec-parts.js';
 import { formatTimeMs } from './time.js';
 
 /** `GET /nodes/{id}`. Omits the empty fields that Go omits. */

@@ -1,7 +1,7 @@
 import { localSwarmJson, swarmWarnings } from './cluster-json.js';
 import { list } from './go-json.js';
 import type { HostFacts, LocalSwarm, SwarmEvent } from './records.js';
-import { genericResourceJson } from './service-json.js';
+import { genericResourceJson } from './spec-parts.js';
 import { formatTimeMs, formatTimeNs } from './time.js';
 
 export const API_VERSION = '1.45';

@@ -3,7 +3,8 @@ import type { TaskObject, TaskStatus } from '../../model/service-model.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
 import { goFlag, goText, list, map, number, sorted } from './go-json.js';
 import { byFamily, VNI_OPTION } from './network-json.js';
-import { genericResourceJson, portJson, taskSpecJson } from './service-json.js';
+import { taskSpecJson } from './service-json.js';
+import { genericResourceJson, portsCodec } from './spec-parts.js';
 import { formatTimeMs } from './time.js';
 
 /** A task's copy of a network, whose format is not that of `GET /networks`. */
@@ -57,7 +58,7 @@ const statusJson = (status: TaskStatus) => ({
     PID: status.container.pid,
     ExitCode: status.container.exitCode ?? 0,
   },
-  PortStatus: { Ports: list(status.ports)?.map(portJson) },
+  PortStatus: { Ports: portsCodec.write(status.ports) },
 });
 
 /** Slots of jobs start at 0, those of other services at 1. */
