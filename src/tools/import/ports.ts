@@ -3,7 +3,7 @@ import { type AgentClient, isNotFound } from '../../cli/client/agent-client.js';
 import type { NodeJson, PortsJson } from '../../cli/client/docker-json.js';
 import { specError } from '../../cli/error.js';
 import { poll, type WaitOptions } from '../../cli/stack/wait.js';
-import { type PortFault } from './core/readiness.js';
+import type { PortFault } from './core/readiness.js';
 
 interface ServicePort {
   /** `tcp/80`. */
