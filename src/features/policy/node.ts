@@ -15,7 +15,7 @@ export const policyOnNode: NodeFeature = {
       addMetrics(metrics) {
         metrics.add({
           name: 'shoal_policy_flows_total',
-          help: 'New flows that this node has judged, by their ends and verdict. Beyond 512 series both ends are "(other)".',
+          help: 'New flows that this node has evaluated, by their ends and verdict. Beyond 512 series both ends are "(other)".',
           kind: 'counter',
           labelNames: ['source', 'destination', 'verdict'],
           read: () => flows()?.totals.list() ?? [],

@@ -19,7 +19,7 @@ INLINE bool must_free_metadata(Skb skb) {
   if (!config || skb->ifindex == config->device) return true;
   // The helper below is slow, and the flag is newer than the kernel's fix.
   if (config->flags & SETTING_DECAP_GSO) return false;
-  // It fails with EINVAL without metadata, and with EPROTO for that of an IPv6 tunnel.
+  // The helper fails with EINVAL without metadata, and with EPROTO for that of an IPv6 tunnel.
   struct bpf_tunnel_key key;
   return bpf_skb_get_tunnel_key(skb, &key, TUNNEL_KEY_BYTES, 0) != -EINVAL;
 }

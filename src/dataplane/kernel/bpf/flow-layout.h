@@ -220,7 +220,7 @@ struct upcall_header {
 // `skb->priority` of a first packet on its way through the host's firewall.
 /** `from_outside` offers it: "SHOA". */
 #define FIREWALL_TAG 0x53484f41
-/** It has passed the prerouting hook. nftables adds a hash of its destination, which is less than the count. */
+/** The packet has passed the prerouting hook. nftables adds a hash of its destination, which is less than the count. */
 #define FIREWALL_HASH 0x54000000
 #define FIREWALL_HASH_COUNT 0x1000000
 /** The firewall has accepted it, and this is its copy for `from_firewall`. */

@@ -104,7 +104,7 @@ INLINE void* linear(Skb skb, __u64 offset, __u32 bytes) {
 /** Copies bytes of the packet; false past its end. */
 #define LOAD(skb, offset, to) (bpf_skb_load_bytes(skb, offset, to, sizeof *(to)) == 0)
 
-/** This is a faster `LOAD`. Used everywhere, it would take the verifier of Linux 6.12 ten times as long. */
+/** A faster `LOAD`. Used everywhere, it would take the verifier of Linux 6.12 ten times as long. */
 #define LOAD_HOT(skb, offset, to)                             \
   ({                                                          \
     typeof(*(to))* from_ = linear(skb, offset, sizeof *(to)); \

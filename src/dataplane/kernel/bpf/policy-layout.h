@@ -5,7 +5,7 @@
 
 /** Written by the data process alone. */
 struct policy_setup {
-  /** It rises after each change of identities, policies or rules, so that open flows are evaluated again. */
+  /** The generation rises after each change of identities, policies or rules, so that open flows are evaluated again. */
   __u32 generation;
   /** An identity or a policy could not be written, so nothing can be allowed. */
   __u32 is_incomplete;
@@ -45,7 +45,7 @@ struct rule {
   __u32 prefix_bits;
   __u32 vni;
   __u64 destination;
-  /** This is an identity, a group, or 0 for any sender. */
+  /** An identity, a group, or 0 for any sender. */
   __u64 source;
   __be16 protocol;
   __be16 port;
@@ -69,7 +69,7 @@ struct count_key {
 struct session_key {
   __u32 veth;
   struct mac peer;
-  /** This is an IP protocol, or one of the two below. */
+  /** An IP protocol, or one of the two below. */
   __u16 protocol;
   __be16 port;
   __be16 peer_port;
