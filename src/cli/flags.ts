@@ -1,7 +1,9 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname } from 'node:path';
+import type { Command } from 'commander';
 import { parseDurationMs } from '../base/duration.js';
+import { splitPair } from '../base/split-pair.js';
 import { chooseAddress } from './client/address.js';
 import { AgentClient } from './client/agent-client.js';
 import { usage } from './error.js';
@@ -29,22 +31,53 @@ export function collect(value: string, all: readonly string[] = []): readonly st
   return [...all, value];
 }
 
-/** Turns the values of a repeatable `key=value` option into an object. */
-export function mappingOf(values: readonly string[] | undefined): Record<string, string> {
-  return Object.fromEntries(
-    (values ?? []).map((one) => {
-      const at = one.indexOf('=');
-      return at < 0 ? [one, ''] : [one.slice(0, at), one.slice(at + 1)];
-    }),
-  );
+/** The arguments of commander's `option`. */
+type Flag = readonly [flags: string, description: string, more?: typeof collect | string];
+
+export const repeatable = <Flags extends string>(flags: Flags, description: string) =>
+  [flags, `${description}; repeatable`, collect] as const;
+
+export function addOptions(command: Command, table: readonly Flag[]): Command {
+  for (const [flags, description, more] of table)
+    if (typeof more === 'function') command.option(flags, description, more);
+    else command.option(flags, description, more);
+  return command;
 }
 
-export const LABEL_ADD_FLAG = [
-  '--label-add <key=value>',
-  'add or update a label; repeatable',
-  collect,
-] as const;
-export const LABEL_RM_FLAG = ['--label-rm <key>', 'remove a label; repeatable', collect] as const;
+/** The key under which commander stores a flag: `dnsSearch` for `--dns-search <domain>`, `trunc` for `--no-trunc`. */
+type KeyOf<Text> = Text extends `${infer Names} <${string}`
+  ? KeyOf<Names>
+  : Text extends `${string}--${infer Long}`
+    ? KeyOf<Long extends `no-${infer Name}` ? Name : Long>
+    : Text extends `${infer Word}-${infer Rest}`
+      ? KeyOf<`${Word}${Capitalize<Rest>}`>
+      : Text & string;
+
+/** What commander passes to an action for a table of flags. Only a flag with a default is always set. */
+export type FlagValues<Table extends readonly Flag[]> = {
+  readonly [One in Table[number] as KeyOf<One[0]>]?: One extends ReturnType<typeof repeatable>
+    ? readonly string[]
+    : One[0] extends `${string}>`
+      ? string
+      : boolean;
+} & Readonly<Record<KeyOf<Extract<Table[number], readonly [string, string, string]>[0]>, string>>;
+
+/** Turns the values of a repeatable `key=value` option into an object. */
+export function mappingOf(values: readonly string[] | undefined): Record<string, string> {
+  return Object.fromEntries((values ?? []).map((one) => splitPair(one, '')));
+}
+
+export const LABEL_ADD_FLAG = repeatable('--label-add <key=value>', 'add or update a label');
+export const LABEL_RM_FLAG = repeatable('--label-rm <key>', 'remove a label');
+
+export function labelsAfter(
+  before: object | undefined,
+  add: readonly string[] | undefined,
+  remove: readonly string[] | undefined,
+): Record<string, string> {
+  const kept = Object.entries(before ?? {}).filter(([key]) => !remove?.includes(key));
+  return { ...Object.fromEntries(kept), ...mappingOf(add) };
+}
 
 /** Throws a usage error unless `limit` is valid for the API. */
 export function checkLimit(limit: string): void {

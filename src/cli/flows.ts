@@ -6,15 +6,12 @@ import { printable } from '../base/printable.js';
 import { type SwarmFlowsFlags, showSwarmFlows } from '../features/policy/cli/flows.js';
 import type { AgentClient } from './client/agent-client.js';
 import { usage } from './error.js';
-import { checkLimit, clientOf, SOCKET_FLAG } from './flags.js';
+import { checkLimit, clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 import { formatAge, formatBytes } from './terminal/units.js';
 
-interface FlowsFlags extends SwarmFlowsFlags {
+interface FlowsFlags extends SwarmFlowsFlags, SocketFlags<'open' | 'swarm'> {
   readonly limit: string;
-  readonly open?: boolean;
-  readonly swarm?: boolean;
-  readonly socket?: string;
 }
 
 /** Returns the open flows as a table, followed by the number of flows not shown. Programs expect the ids of tasks. */

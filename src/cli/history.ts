@@ -4,16 +4,13 @@ import { nearestWord } from '../base/nearest-word.js';
 import { printable } from '../base/printable.js';
 import { readReason } from '../model/task-reasons.js';
 import type { AgentClient } from './client/agent-client.js';
-import { checkLimit, clientOf, SOCKET_FLAG } from './flags.js';
+import { checkLimit, clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 import { describeTerminal, paint } from './terminal/lines.js';
 
-interface HistoryFlags {
+interface HistoryFlags extends SocketFlags<'all' | 'json'> {
   readonly limit: string;
   readonly object?: string;
-  readonly all?: boolean;
-  readonly json?: boolean;
-  readonly socket?: string;
 }
 
 /** The managers keep no more changes than this. */

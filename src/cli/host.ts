@@ -1,13 +1,9 @@
 import type { Command } from 'commander';
 import type { HostAnswer } from '../api/index.js';
-import { clientOf, SOCKET_FLAG } from './flags.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 
-interface HostFlags {
-  readonly all?: boolean;
-  readonly json?: boolean;
-  readonly socket?: string;
-}
+type HostFlags = SocketFlags<'all' | 'json'>;
 
 /** @param showsAll Also lists the items of single tasks that are in place. */
 export function formatHostFacts({ items, notes }: HostAnswer, showsAll: boolean): string {

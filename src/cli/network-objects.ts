@@ -6,7 +6,14 @@ import { isNotFound } from './client/agent-client.js';
 import { query, SwarmApi } from './client/swarm-api.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
-import { clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
+import {
+  addOptions,
+  clientOf,
+  type FlagValues,
+  mappingOf,
+  repeatable,
+  SOCKET_FLAG,
+} from './flags.js';
 import { FilterOption, parseFilterFlags } from './format/filters.js';
 import { networkType } from './format/go-types.js';
 import { addInspectFlags, type InspectFlags, printInspected } from './format/inspect.js';
@@ -14,36 +21,38 @@ import { addListFlags, type ListFlags, printList } from './format/list.js';
 import { viewNetworks } from './format/views.js';
 import { askUser } from './prompt.js';
 
-interface CreateFlags {
-  readonly socket?: string;
-  readonly driver: string;
-  readonly scope?: string;
-  readonly attachable?: boolean;
-  readonly ingress?: boolean;
-  readonly internal?: boolean;
-  readonly ipv4?: boolean;
-  readonly ipv6?: boolean;
-  readonly configOnly?: boolean;
-  readonly configFrom?: string;
-  readonly ipamDriver?: string;
-  readonly ipamOpt?: readonly string[];
-  readonly subnet?: readonly string[];
-  readonly gateway?: readonly string[];
-  readonly ipRange?: readonly string[];
-  readonly auxAddress?: readonly string[];
-  readonly label?: readonly string[];
-  readonly opt?: readonly string[];
-}
+const NETWORK_FLAGS = [
+  ['-d, --driver <name>', 'network driver', 'overlay'],
+  ['--attachable', 'allow containers and processes outside services to attach'],
+  ['--ingress', 'the network of published ports; remove the present one first'],
+  ['--internal', 'no external connectivity'],
+  ['--ipv4', 'enable IPv4, which every network has'],
+  ['--ipv6', 'enable IPv6'],
+  repeatable('--subnet <cidr>', 'subnet'),
+  repeatable('--gateway <address>', 'gateway of the subnet'),
+  repeatable('--ip-range <cidr>', 'range of the subnet from which addresses are allocated'),
+  repeatable('--aux-address <name=address>', 'address that is not allocated'),
+  ['--ipam-driver <name>', 'driver that allocates addresses'],
+  repeatable('--ipam-opt <key=value>', 'option of that driver'),
+  repeatable('--label <key=value>', 'label'),
+  repeatable('-o, --opt <key=value>', 'driver option'),
+  ['--scope <scope>', 'scope: swarm or local'],
+  ['--config-only', 'only hold settings for other networks of the container engine'],
+  ['--config-from <network>', 'copy the settings of such a network'],
+  SOCKET_FLAG,
+] as const;
+type CreateFlags = FlagValues<typeof NETWORK_FLAGS>;
 
-interface ConnectFlags {
-  readonly socket?: string;
-  readonly alias?: readonly string[];
-  readonly driverOpt?: readonly string[];
-  readonly ip?: string;
-  readonly ip6?: string;
-  readonly link?: readonly string[];
-  readonly linkLocalIp?: readonly string[];
-}
+const CONNECT_FLAGS = [
+  repeatable('--alias <name>', 'additional DNS name'),
+  repeatable('--driver-opt <key=value>', 'driver option'),
+  ['--ip <address>', 'IPv4 address to request'],
+  ['--ip6 <address>', 'IPv6 address to request'],
+  repeatable('--link <container>', 'link to another container'),
+  repeatable('--link-local-ip <address>', 'link-local address'),
+  SOCKET_FLAG,
+] as const;
+type ConnectFlags = FlagValues<typeof CONNECT_FLAGS>;
 
 type ForceFlags = ListFlags & { readonly force?: boolean };
 
@@ -157,32 +166,9 @@ async function disconnect(network: string, container: string, flags: ForceFlags)
 
 /** Declares the commands that `docker network` has too, and `move-ingress`. */
 export function addNetworkObjectCommands(network: Command): void {
-  network
-    .command('create')
+  addOptions(network.command('create'), NETWORK_FLAGS)
     .argument('<name>')
     .description('Create a network')
-    .option('-d, --driver <name>', 'network driver', 'overlay')
-    .option('--attachable', 'allow containers and processes outside services to attach')
-    .option('--ingress', 'the network of published ports; remove the present one first')
-    .option('--internal', 'no external connectivity')
-    .option('--ipv4', 'enable IPv4, which every network has')
-    .option('--ipv6', 'enable IPv6')
-    .option('--subnet <cidr>', 'subnet; repeatable', collect)
-    .option('--gateway <address>', 'gateway of the subnet; repeatable', collect)
-    .option(
-      '--ip-range <cidr>',
-      'range of the subnet from which addresses are allocated; repeatable',
-      collect,
-    )
-    .option('--aux-address <name=address>', 'address that is not allocated; repeatable', collect)
-    .option('--ipam-driver <name>', 'driver that allocates addresses')
-    .option('--ipam-opt <key=value>', 'option of that driver; repeatable', collect)
-    .option('--label <key=value>', 'label; repeatable', collect)
-    .option('-o, --opt <key=value>', 'driver option; repeatable', collect)
-    .option('--scope <scope>', 'scope: swarm or local')
-    .option('--config-only', 'only hold settings for other networks of the container engine')
-    .option('--config-from <network>', 'copy the settings of such a network')
-    .option(...SOCKET_FLAG)
     .addHelpText('after', '\nExamples:\n  shoal network create --attachable mesh')
     .action(create);
   addListFlags(network.command('ls').alias('list'), 'network')
@@ -209,18 +195,10 @@ export function addNetworkObjectCommands(network: Command): void {
     .option('-f, --force', 'do not ask for confirmation')
     .option(...SOCKET_FLAG)
     .action(prune);
-  network
-    .command('connect')
+  addOptions(network.command('connect'), CONNECT_FLAGS)
     .argument('<network>')
     .argument('<container>')
     .description("Connect a container of this host's engine to a network")
-    .option('--alias <name>', 'additional DNS name; repeatable', collect)
-    .option('--driver-opt <key=value>', 'driver option; repeatable', collect)
-    .option('--ip <address>', 'IPv4 address to request')
-    .option('--ip6 <address>', 'IPv6 address to request')
-    .option('--link <container>', 'link to another container; repeatable', collect)
-    .option('--link-local-ip <address>', 'link-local address; repeatable', collect)
-    .option(...SOCKET_FLAG)
     .action(connect);
   network
     .command('disconnect')

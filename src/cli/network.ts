@@ -2,7 +2,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../api/index.js';
 import { usage } from './error.js';
-import { checkIp, checkName, clientOf, collect, SOCKET_FLAG } from './flags.js';
+import { checkIp, checkName, clientOf, collect, SOCKET_FLAG, type SocketFlags } from './flags.js';
 import { addNetworkObjectCommands } from './network-objects.js';
 import { formatTable, printJson } from './output.js';
 
@@ -39,13 +39,11 @@ export function targetOf(flags: TargetFlags): AttachTarget {
   return { kind: 'host' };
 }
 
-interface AttachFlags extends TargetFlags {
+interface AttachFlags extends TargetFlags, SocketFlags<'json'> {
   readonly ip?: string;
   readonly name?: string;
   readonly alias?: readonly string[];
   readonly ifname?: string;
-  readonly json?: boolean;
-  readonly socket?: string;
 }
 
 async function attach(network: string, flags: AttachFlags): Promise<void> {

@@ -6,7 +6,14 @@ import type { NodeJson } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
-import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, mappingOf, SOCKET_FLAG } from './flags.js';
+import {
+  clientOf,
+  LABEL_ADD_FLAG,
+  LABEL_RM_FLAG,
+  labelsAfter,
+  SOCKET_FLAG,
+  type SocketFlags,
+} from './flags.js';
 import { parseFilterFlags } from './format/filters.js';
 import { nodeType } from './format/go-types.js';
 import {
@@ -20,9 +27,7 @@ import { prettyNode } from './format/pretty.js';
 import { addTaskListFlags, printTasks, taskFilters } from './format/swarm-lists.js';
 import { viewNodes } from './format/views.js';
 
-interface NodeFlags {
-  readonly socket?: string;
-  readonly force?: boolean;
+interface NodeFlags extends SocketFlags<'force'> {
   readonly availability?: string;
   readonly role?: string;
   readonly labelAdd?: readonly string[];
@@ -31,13 +36,8 @@ interface NodeFlags {
 
 /** @param ref Id, unique id prefix, hostname, or `self`. */
 async function nodeOf(client: AgentClient, ref: string): Promise<NodeJson> {
-  const id = ref === 'self' ? await selfId(client) : ref;
+  const id = ref === 'self' ? (await client.get('/info')).Swarm.NodeID : ref;
   return await client.get(`/nodes/${encodeURIComponent(id)}`);
-}
-
-async function selfId(client: AgentClient): Promise<string> {
-  const info = await client.get('/info');
-  return info.Swarm.NodeID;
 }
 
 async function list(flags: ListFlags): Promise<void> {
@@ -83,15 +83,12 @@ async function update(ref: string, flags: NodeFlags): Promise<void> {
   const { availability, role, labelAdd, labelRm } = flags;
   if ([availability, role, labelAdd, labelRm].every((one) => one === undefined))
     throw usage('nothing to update: give --availability, --role, --label-add or --label-rm');
-  await change([ref], flags, (spec) => {
-    const kept = Object.entries(spec.Labels ?? {}).filter(([key]) => !labelRm?.includes(key));
-    return {
-      ...spec,
-      ...(availability !== undefined && { Availability: availability }),
-      ...(role !== undefined && { Role: role }),
-      Labels: { ...Object.fromEntries(kept), ...mappingOf(labelAdd) },
-    };
-  });
+  await change([ref], flags, (spec) => ({
+    ...spec,
+    ...(availability !== undefined && { Availability: availability }),
+    ...(role !== undefined && { Role: role }),
+    Labels: labelsAfter(spec.Labels, labelAdd, labelRm),
+  }));
 }
 
 async function remove(refs: readonly string[], flags: NodeFlags): Promise<void> {

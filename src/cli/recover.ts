@@ -1,17 +1,13 @@
 import type { Command } from 'commander';
 import type { RecoveryReport } from '../agent/swarm/recovery-report.js';
 import { refusedWith } from './error.js';
-import { clientOf, SOCKET_FLAG } from './flags.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 
 /** Recovery restarts the manager before it answers. */
 const TIMEOUT_MS = 120_000;
 
-interface RecoverFlags {
-  readonly force?: boolean;
-  readonly json?: boolean;
-  readonly socket?: string;
-}
+type RecoverFlags = SocketFlags<'force' | 'json'>;
 
 interface Survivor {
   readonly nodeId?: string;

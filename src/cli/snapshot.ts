@@ -14,18 +14,14 @@ import type { Command } from 'commander';
 import { isOnThisHost } from './client/address.js';
 import type { AgentClient } from './client/agent-client.js';
 import { CliError, usage } from './error.js';
-import { clientOf, SOCKET_FLAG } from './flags.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 
 /** A restore restarts the manager before it answers. */
 const TIMEOUT_MS = 120_000;
 const PROGRESS_BYTES = 1 << 20;
 
-interface SnapshotFlags {
-  readonly force?: boolean;
-  readonly json?: boolean;
-  readonly socket?: string;
-}
+type SnapshotFlags = SocketFlags<'force' | 'json'>;
 
 /** Contents of a snapshot file, as reported by the agent. */
 export interface SnapshotInfo {

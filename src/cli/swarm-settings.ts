@@ -5,8 +5,8 @@ import type { Json, SwarmJson } from './client/docker-json.js';
 import { readText } from './compose/read-text.js';
 import { parseDuration } from './compose/units.js';
 import { usage } from './error.js';
-import { clientOf, SOCKET_FLAG } from './flags.js';
-import { poll } from './stack/wait.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
+import { poll, waitingFor } from './stack/wait.js';
 
 const PEM_BYTES_MAX = 1 << 20;
 const ROTATION_MS_MAX = 300_000;
@@ -91,13 +91,9 @@ export async function changeSwarm(
   await client.call('POST', path, change(Spec));
 }
 
-interface CaFlags extends SettingFlags {
-  readonly socket?: string;
-  readonly rotate?: boolean;
+interface CaFlags extends SettingFlags, SocketFlags<'rotate' | 'detach' | 'quiet'> {
   readonly caCert?: string;
   readonly caKey?: string;
-  readonly detach?: boolean;
-  readonly quiet?: boolean;
 }
 
 async function rotateCa(client: AgentClient, flags: CaFlags): Promise<void> {
@@ -115,9 +111,7 @@ async function rotateCa(client: AgentClient, flags: CaFlags): Promise<void> {
   });
   if (flags.detach) return;
   const waiting = {
-    timeoutMs: ROTATION_MS_MAX,
-    signal: new AbortController().signal,
-    print: (line: string) => flags.quiet || console.error(line),
+    ...waitingFor(ROTATION_MS_MAX, flags.quiet),
     remedy: "the rotation goes on until each node is up or removed: see 'shoal node ls'",
   };
   await poll(waiting, async () =>

@@ -8,8 +8,9 @@ import {
   collect,
   LABEL_ADD_FLAG,
   LABEL_RM_FLAG,
-  mappingOf,
+  labelsAfter,
   SOCKET_FLAG,
+  type SocketFlags,
 } from './flags.js';
 import { askUser } from './prompt.js';
 import {
@@ -23,8 +24,7 @@ import {
 
 const CONTROL_PORT = 2377;
 
-interface SwarmFlags extends SettingFlags {
-  readonly socket?: string;
+interface SwarmFlags extends SettingFlags, SocketFlags<'force' | 'rotate' | 'quiet'> {
   readonly advertiseAddr?: string;
   readonly listenAddr: string;
   readonly dataPathAddr?: string;
@@ -34,9 +34,6 @@ interface SwarmFlags extends SettingFlags {
   readonly availability: string;
   readonly forceNewCluster?: boolean;
   readonly token?: string;
-  readonly force?: boolean;
-  readonly rotate?: boolean;
-  readonly quiet?: boolean;
   readonly addr?: string;
   readonly labelAdd?: readonly string[];
   readonly labelRm?: readonly string[];
@@ -150,8 +147,7 @@ async function updateSpec(client: AgentClient, flags: SwarmFlags): Promise<boole
   let wasLocking = false;
   await changeSwarm(client, (spec) => {
     wasLocking = spec.EncryptionConfig?.AutoLockManagers === true;
-    const kept = Object.entries(spec.Labels ?? {}).filter(([key]) => !flags.labelRm?.includes(key));
-    const Labels = { ...Object.fromEntries(kept), ...mappingOf(flags.labelAdd) };
+    const Labels = labelsAfter(spec.Labels, flags.labelAdd, flags.labelRm);
     return withSettings({ ...spec, Labels }, flags);
   });
   return flags.autolock === true && !wasLocking;

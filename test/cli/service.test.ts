@@ -2,14 +2,10 @@ import { pipeline } from 'node:stream/promises';
 import t from 'tap';
 import type { Json } from '../../src/cli/client/docker-json.js';
 import { CliError } from '../../src/cli/error.js';
+import type { ServiceFlags, UpdateFlags } from '../../src/cli/service/flags.js';
 import { LogDemultiplexer, splitDetails } from '../../src/cli/service/logs.js';
-import { type ServiceFlags, serviceSpec } from '../../src/cli/service/spec.js';
-import {
-  isSame,
-  removalWarnings,
-  type UpdateFlags,
-  updatedSpec,
-} from '../../src/cli/service/update.js';
+import { serviceSpec } from '../../src/cli/service/spec.js';
+import { isSame, removalWarnings, updatedSpec } from '../../src/cli/service/update.js';
 import { parseFields } from '../../src/cli/service/values.js';
 import { fc } from '../support/properties.js';
 

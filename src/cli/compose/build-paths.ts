@@ -19,21 +19,23 @@ export function absoluteBuild(build: unknown, toAbsolute: (path: unknown) => unk
   return {
     ...build,
     ...(context !== undefined && { context: absoluteContext(context) }),
-    ...(contexts !== undefined && { additional_contexts: mapValues(contexts, absoluteContext) }),
-    ...(ssh !== undefined && { ssh: mapValues(ssh, absoluteKeys) }),
+    ...(contexts !== undefined && {
+      additional_contexts: mapTree(asMapping(contexts), absoluteContext),
+    }),
+    ...(ssh !== undefined && { ssh: mapTree(asMapping(ssh), absoluteKeys) }),
   };
 }
 
-function mapValues(listOrMapping: unknown, change: (value: unknown) => unknown): unknown {
-  const mapping = asMapping(listOrMapping);
-  if (!isTree(mapping)) return mapping;
-  return Object.fromEntries(Object.entries(mapping).map(([key, value]) => [key, change(value)]));
+/** Changes each value of a mapping, and keeps anything else. */
+export function mapTree(tree: unknown, change: (value: unknown) => unknown): unknown {
+  if (!isTree(tree)) return tree;
+  return Object.fromEntries(Object.entries(tree).map(([key, value]) => [key, change(value)]));
 }
 
 /** The default applies after merging: in an override it would replace the context of the earlier file. */
 export function withDefaultContexts(tree: Tree, folder: string): Tree {
   if (!isTree(tree['services'])) return tree;
-  const services = mapValues(tree['services'], (service) =>
+  const services = mapTree(tree['services'], (service) =>
     isTree(service) && isTree(service['build'])
       ? { ...service, build: { context: folder, ...service['build'] } }
       : service,

@@ -5,9 +5,8 @@ import type { Budget } from './budget.js';
 import { isFolder, SERVICE_PREFIX } from './build-paths.js';
 import type { Variables } from './interpolate.js';
 import { type ComposeBuild, type ComposeFile, type ComposeService, checkBuild } from './model.js';
-import { labelsOf } from './names.js';
+import { type ConvertContext, labelsOf } from './names.js';
 import { resolveIn } from './resolve-path.js';
-import type { ConvertContext } from './service.js';
 import { parseBytes } from './units.js';
 
 const NO_ATTESTATIONS = 'the swarm gets only the layers and the configuration of an image';

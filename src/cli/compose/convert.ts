@@ -6,8 +6,8 @@ import { Budget } from './budget.js';
 import { convertBuilds, type StackBuild } from './build.js';
 import { warnIgnored } from './ignored.js';
 import type { ComposeBlob, ComposeFile, ComposeNetwork } from './model.js';
-import { labelsOf, nameInSwarm, stackLabels } from './names.js';
-import { type ConvertContext, convertNetworks, ServiceConverter } from './service.js';
+import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.js';
+import { convertNetworks, ServiceConverter } from './service.js';
 
 /** A compose file as requests to Docker's API. */
 export interface Stack {
@@ -73,7 +73,7 @@ export function convertStack(file: ComposeFile, context: ConvertContext): Stack 
     name: context.stack,
     networks: [...used].toSorted().map((name) => convertNetwork(name, file, context)),
     secrets: blobsOf(secretsOfSwarm(file, builds), 'secrets', context),
-    configs: blobsOf(file.configs, 'configs', context),
+    configs: blobsOf(Object.entries(file.configs), 'configs', context),
     services: inOrder(file.services).map((name) => ({
       name: `${context.stack}_${name}`,
       where: `services.${name}`,
@@ -106,9 +106,7 @@ function secretsOfSwarm(file: ComposeFile, builds: ReadonlyMap<string, StackBuil
   for (const { secrets = [] } of Object.values(file.services))
     for (const one of secrets)
       local.delete(`secrets.${typeof one === 'string' ? one : one.source}`);
-  return Object.fromEntries(
-    Object.entries(file.secrets).filter(([key]) => !local.has(`secrets.${key}`)),
-  );
+  return Object.entries(file.secrets).filter(([key]) => !local.has(`secrets.${key}`));
 }
 
 /** Topological order; otherwise the order of the file. */
@@ -196,11 +194,11 @@ function convertNetwork(key: string, file: ComposeFile, context: ConvertContext)
 }
 
 function blobsOf(
-  blobs: Readonly<Record<string, ComposeBlob>>,
+  blobs: readonly (readonly [key: string, blob: ComposeBlob])[],
   kind: 'secrets' | 'configs',
   context: ConvertContext,
 ): readonly StackBlob[] {
-  return Object.entries(blobs).map(([key, blob]) => {
+  return blobs.map(([key, blob]) => {
     const where = `${kind}.${key}`;
     const name = nameInSwarm(context.stack, key, blob);
     const labels = stackLabels(context.stack, blob?.labels);
@@ -208,13 +206,7 @@ function blobsOf(
     if (blob?.driver !== undefined)
       throw specError(where, 'secret drivers are not supported: use file or environment');
     const content = sourceOf(blob, where);
-    return {
-      name,
-      where,
-      external: false,
-      labels,
-      content,
-      ...(blob?.template_driver !== undefined && { templating: blob.template_driver }),
-    };
+    const templating = blob?.template_driver !== undefined && { templating: blob.template_driver };
+    return { name, where, external: false, labels, content, ...templating };
   });
 }

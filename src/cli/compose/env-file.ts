@@ -1,4 +1,5 @@
 import { resolve } from 'node:path';
+import { splitPair } from '../../base/split-pair.js';
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
 import {
@@ -132,9 +133,9 @@ function parseRaw(source: string, path: string, outer: Variables): ReadonlyMap<s
   for (const [at, line] of source.split(/\r\n?|\n/).entries()) {
     const text = line.trimStart();
     if (text === '' || text.startsWith('#')) continue;
-    const separator = text.indexOf('=');
-    const name = separator < 0 ? text.trimEnd() : text.slice(0, separator);
-    const value = separator < 0 ? outer(name) : text.slice(separator + 1);
+    const [key, given] = splitPair(text, undefined);
+    const name = given === undefined ? key.trimEnd() : key;
+    const value = given ?? outer(name);
     if (name === '' || /\s/.test(name))
       throw specError(`${path}:${at + 1}`, `'${name}' is not a variable name`);
     if (value !== undefined) values.set(name, value);

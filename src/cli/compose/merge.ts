@@ -1,3 +1,4 @@
+import { splitPair } from '../../base/split-pair.js';
 import type { Budget } from './budget.js';
 import type { Locator } from './locations.js';
 
@@ -71,13 +72,7 @@ const textOf = (value: unknown) =>
 
 export function asMapping(value: unknown): unknown {
   if (!Array.isArray(value)) return value;
-  return Object.fromEntries(
-    value.map((one) => {
-      const text = textOf(one);
-      const at = text.indexOf('=');
-      return at < 0 ? [text, null] : [text.slice(0, at), text.slice(at + 1)];
-    }),
-  );
+  return Object.fromEntries(value.map((one) => splitPair(textOf(one), null)));
 }
 
 /** Converts the short form of a mapping; in that of `depends_on` the condition is `service_started`. */

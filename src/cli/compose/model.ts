@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { splitPair } from '../../base/split-pair.js';
 import { specError } from '../error.js';
 import { IGNORED_KEYS } from './ignored-keys.js';
 import { formatPath } from './locations.js';
@@ -60,14 +61,7 @@ const textOrList = z.union([scalar.transform((one) => [one]), list]);
 /** `KEY: value` or `KEY=value`; `null` without a value. */
 const mapping = z.union([
   mapOf(scalar.nullable()),
-  list.transform((lines) =>
-    Object.fromEntries(
-      lines.map((line) => {
-        const at = line.indexOf('=');
-        return at < 0 ? [line, null] : [line.slice(0, at), line.slice(at + 1)];
-      }),
-    ),
-  ),
+  list.transform((lines) => Object.fromEntries(lines.map((line) => splitPair(line, null)))),
 ]);
 const number = z
   .custom<string | number>(
@@ -437,6 +431,7 @@ export type ComposeBuild = z.output<typeof buildSchema>;
 export type ComposeNetwork = z.output<typeof composeNetworkSchema>;
 export type ComposeBlob = z.output<typeof blobSchema>;
 export type ComposeVolume = z.output<typeof volumeSchema>;
+export type ComposeFileReference = Exclude<z.output<typeof fileReferenceSchema>, string>;
 export type ComposePort = z.output<typeof portSchema>;
 export type ComposeDeviceRequest = z.output<typeof deviceRequestsSchema>[number];
 export type ComposeUpdate = z.output<typeof updateSchema>;

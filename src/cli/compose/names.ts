@@ -4,6 +4,16 @@ import { NAMESPACE_LABEL } from '../../model/service-model.js';
 /** Label with the image name from the compose file, before it is resolved to a digest. */
 export const IMAGE_LABEL = 'com.docker.stack.image';
 
+export interface ConvertContext {
+  readonly stack: string;
+  /** Base of relative paths. */
+  readonly folder: string;
+  readonly home: string;
+  /** Services that have both `image` and `build` are built too. */
+  readonly buildsAll?: boolean;
+  readonly warn: (message: string) => void;
+}
+
 /** A top-level network, volume, secret or config. */
 interface Definition {
   readonly name?: string | undefined;

@@ -59,15 +59,8 @@ export function convertPorts(
     warn(
       `${where}: port ${widened.json.PublishedPort ?? widened.json.TargetPort} is published on all addresses, although one entry names a single address: remove the other entry, or use 'ports: !override'`,
     );
-  return {
-    ports: all.map(({ json }) => json),
-    bind:
-      label ??
-      commonAddresses(
-        all.map(({ addresses }) => addresses),
-        where,
-      ),
-  };
+  const sets = all.map(({ addresses }) => addresses);
+  return { ports: all.map(({ json }) => json), bind: label ?? commonAddresses(sets, where) };
 }
 
 /** The spellings of "all addresses" that include a single address; the empty one is that of an entry without any. */

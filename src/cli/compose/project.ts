@@ -1,6 +1,7 @@
 import { dirname } from 'node:path';
+import { entryOf } from '../../base/collections.js';
 import { specError } from '../error.js';
-import { absoluteBuild, withDefaultContexts } from './build-paths.js';
+import { absoluteBuild, mapTree, withDefaultContexts } from './build-paths.js';
 import { type EnvFileReading, readVariables } from './env-file.js';
 import { interpolate, interpolateTree, metered, type Variables } from './interpolate.js';
 import { type Locator, located } from './locations.js';
@@ -79,11 +80,7 @@ export class Project {
   }
 
   #parse(path: string): Layer {
-    const known = this.#parsed.get(path);
-    if (known !== undefined) return known;
-    const file = readYamlFile(path, this.#options);
-    this.#parsed.set(path, file);
-    return file;
+    return entryOf(this.#parsed, path, () => readYamlFile(path, this.#options));
   }
 
   #read(path: string, folder: string): Layer {
@@ -178,29 +175,15 @@ function absolute(tree: Tree, resolvePath: (relative: string) => string): Tree {
     typeof path === 'string' && !path.startsWith('/') && !path.startsWith('~')
       ? resolvePath(path)
       : path;
-  const absoluteBlobs = (blobs: unknown) =>
-    isTree(blobs)
-      ? Object.fromEntries(
-          Object.entries(blobs).map(([key, blob]) => [
-            key,
-            isTree(blob) && blob['file'] !== undefined
-              ? { ...blob, file: toAbsolute(blob['file']) }
-              : blob,
-          ]),
-        )
-      : blobs;
+  const absoluteBlob = (blob: unknown) =>
+    isTree(blob) && blob['file'] !== undefined ? { ...blob, file: toAbsolute(blob['file']) } : blob;
   const { services, secrets, configs } = tree;
   return {
     ...tree,
-    ...(secrets !== undefined && { secrets: absoluteBlobs(secrets) }),
-    ...(configs !== undefined && { configs: absoluteBlobs(configs) }),
+    ...(secrets !== undefined && { secrets: mapTree(secrets, absoluteBlob) }),
+    ...(configs !== undefined && { configs: mapTree(configs, absoluteBlob) }),
     ...(isTree(services) && {
-      services: Object.fromEntries(
-        Object.entries(services).map(([name, service]) => [
-          name,
-          isTree(service) ? absoluteService(service, toAbsolute) : service,
-        ]),
-      ),
+      services: mapTree(services, (one) => (isTree(one) ? absoluteService(one, toAbsolute) : one)),
     }),
   };
 }

@@ -1,6 +1,7 @@
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import type { ComposeService } from './model.js';
+import { fieldsIfAny } from './spec-parts.js';
 import { DECIMAL, parseBytes } from './units.js';
 
 type Amount = string | number | null | undefined;
@@ -41,13 +42,13 @@ export function convertResources(
       DiscreteResourceSpec: { Kind: kind, Value: value },
     }),
   );
-  const resources = present({
-    Limits: present({
+  const resources = fieldsIfAny({
+    Limits: fieldsIfAny({
       NanoCPUs: either('limits.cpus', limits?.cpus, 'cpus', parseCpus),
       MemoryBytes: memoryBytes,
       Pids: either('limits.pids', limits?.pids, 'pids_limit', Number),
     }),
-    Reservations: present({
+    Reservations: fieldsIfAny({
       NanoCPUs: read('deploy.resources.reservations.cpus', reservations?.cpus, parseCpus),
       MemoryBytes: either(
         'reservations.memory',
@@ -61,12 +62,6 @@ export function convertResources(
     MemorySwappiness: service.mem_swappiness,
   });
   return resources ?? {};
-}
-
-/** The fields that have a value; `undefined` if none has. */
-function present(fields: Json): Json | undefined {
-  const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
-  return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }
 
 /** `memswap_limit` counts memory and swap, the API only swap; -1 is unlimited in both. */

@@ -5,27 +5,17 @@ import { specError } from '../error.js';
 import type { Budget } from './budget.js';
 import { convertDevices } from './devices.js';
 import type { ComposeFile, ComposeService, ComposeUpdate } from './model.js';
-import { IMAGE_LABEL, labelsOf, nameInSwarm, stackLabels } from './names.js';
+import { type ConvertContext, IMAGE_LABEL, labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { BIND_LABEL, convertPorts, type PublishedPorts } from './ports.js';
 import { convertResources } from './resources.js';
 import { convertSecurity } from './security.js';
+import { convertFileReference, convertMode, fieldsIfAny } from './spec-parts.js';
 import { parseBytes, parseDuration } from './units.js';
 import { checkTargets, convertTmpfs, convertVolume } from './volumes.js';
 import { splitWords } from './words.js';
 
-const FILE_MODE = 0o444;
 const HEALTH_KINDS = ['CMD', 'CMD-SHELL', 'NONE'];
 const SHARED_MEMORY = '/dev/shm';
-
-export interface ConvertContext {
-  readonly stack: string;
-  /** Base of relative paths. */
-  readonly folder: string;
-  readonly home: string;
-  /** Services that have both `image` and `build` are built too. */
-  readonly buildsAll?: boolean;
-  readonly warn: (message: string) => void;
-}
 
 interface ServiceContext extends ConvertContext {
   readonly budget: Budget;
@@ -65,7 +55,7 @@ export class ServiceConverter {
   }
 
   convert(): Json {
-    const { deploy, scale } = this.#service;
+    const { deploy, scale, logging } = this.#service;
     const image = this.#service.image || this.#context.builtImage;
     if (image === undefined) throw specError(this.#at(''), 'image or build is required');
     const placement = deploy?.placement;
@@ -97,10 +87,12 @@ export class ServiceConverter {
           }),
         },
         Networks: this.#networks(),
-        ...this.#logDriver(),
+        ...(logging && {
+          LogDriver: { Name: logging.driver ?? '', Options: labelsOf(logging.options) },
+        }),
         ForceUpdate: 0,
       },
-      Mode: this.#mode(mode, deploy?.replicas ?? scale),
+      Mode: convertMode(mode, deploy?.replicas ?? scale, this.#at('deploy.mode')),
       ...(update && { UpdateConfig: update }),
       ...(rollback && { RollbackConfig: rollback }),
       EndpointSpec: {
@@ -155,11 +147,11 @@ export class ServiceConverter {
     const grace = this.#duration('stop_grace_period', service.stop_grace_period);
     const health = this.#health();
     const hosts = (service.extra_hosts ?? []).map((one, at) => this.#host(one, at));
-    const dns = {
-      ...(service.dns !== undefined && { Nameservers: service.dns }),
-      ...(service.dns_search !== undefined && { Search: service.dns_search }),
-      ...(service.dns_opt !== undefined && { Options: service.dns_opt }),
-    };
+    const dns = fieldsIfAny({
+      Nameservers: service.dns,
+      Search: service.dns_search,
+      Options: service.dns_opt,
+    });
     const ulimits = Object.entries(service.ulimits ?? {}).map(([name, limit]) => ({
       Name: name,
       Soft: typeof limit === 'number' ? limit : limit.soft,
@@ -187,7 +179,7 @@ export class ServiceConverter {
       ...(grace !== undefined && { StopGracePeriod: grace }),
       ...(health && { Healthcheck: health }),
       ...(hosts.length > 0 && { Hosts: hosts }),
-      ...(Object.keys(dns).length > 0 && { DNSConfig: dns }),
+      ...(dns && { DNSConfig: dns }),
       ...this.#references('secrets'),
       ...this.#references('configs'),
       ...(service.isolation !== undefined && { Isolation: service.isolation }),
@@ -251,39 +243,32 @@ export class ServiceConverter {
         this.#at('healthcheck.test'),
         'a list must start with CMD, CMD-SHELL or NONE: put CMD before the program',
       );
-    const times = {
-      Interval: this.#duration('healthcheck.interval', healthcheck.interval),
-      Timeout: this.#duration('healthcheck.timeout', healthcheck.timeout),
-      StartPeriod: this.#duration('healthcheck.start_period', healthcheck.start_period),
-      StartInterval: this.#duration('healthcheck.start_interval', healthcheck.start_interval),
-    };
     return {
-      ...(test !== undefined && { Test: typeof test === 'string' ? ['CMD-SHELL', test] : test }),
-      ...Object.fromEntries(Object.entries(times).filter(([, value]) => value !== undefined)),
-      ...(healthcheck.retries !== undefined && { Retries: healthcheck.retries }),
+      ...fieldsIfAny({
+        Test: typeof test === 'string' ? ['CMD-SHELL', test] : test,
+        Interval: this.#duration('healthcheck.interval', healthcheck.interval),
+        Timeout: this.#duration('healthcheck.timeout', healthcheck.timeout),
+        StartPeriod: this.#duration('healthcheck.start_period', healthcheck.start_period),
+        StartInterval: this.#duration('healthcheck.start_interval', healthcheck.start_interval),
+        Retries: healthcheck.retries,
+      }),
     };
   }
 
   #references(kind: 'secrets' | 'configs'): Json {
     const references = this.#service[kind];
     if (references === undefined) return {};
-    const [label, nameKey] =
-      kind === 'secrets' ? ['Secrets', 'SecretName'] : ['Configs', 'ConfigName'];
+    const [noun, label, nameKey] =
+      kind === 'secrets'
+        ? (['secret', 'Secrets', 'SecretName'] as const)
+        : (['config', 'Configs', 'ConfigName'] as const);
     const all = references.map((reference, at) => {
       const long = typeof reference === 'string' ? { source: reference } : reference;
       const where = this.#at(`${kind}[${at}]`);
       if (!Object.hasOwn(this.#file[kind], long.source))
-        throw specError(where, `no ${kind.slice(0, -1)} '${long.source}' is defined`);
+        throw specError(where, `no ${noun} '${long.source}' is defined`);
       const blob = this.#file[kind][long.source];
-      return {
-        File: {
-          Name: long.target ?? (kind === 'secrets' ? long.source : `/${long.source}`),
-          UID: long.uid ?? '0',
-          GID: long.gid ?? '0',
-          Mode: long.mode ?? FILE_MODE,
-        },
-        [nameKey]: nameInSwarm(this.#context.stack, long.source, blob),
-      };
+      return convertFileReference(noun, nameInSwarm(this.#context.stack, long.source, blob), long);
     });
     const byName = (one: Json) => String(one[nameKey]);
     return { [label]: all.toSorted((a, b) => (byName(a) < byName(b) ? -1 : 1)) };
@@ -361,45 +346,16 @@ export class ServiceConverter {
       .toSorted((a, b) => (a.Target < b.Target ? -1 : 1));
   }
 
-  #logDriver(): Json {
-    const { logging } = this.#service;
-    if (logging === undefined) return {};
-    return { LogDriver: { Name: logging.driver ?? '', Options: labelsOf(logging.options) } };
-  }
-
-  #mode(mode: string, replicas: number | undefined): Json {
-    const where = this.#at('deploy.mode');
-    if (replicas !== undefined && mode.startsWith('global'))
-      throw specError(where, `replicas cannot be used with mode ${mode}`);
-    switch (mode) {
-      case 'replicated':
-        return { Replicated: { Replicas: replicas ?? 1 } };
-      case 'global':
-        return { Global: {} };
-      case 'replicated-job':
-        return { ReplicatedJob: { MaxConcurrent: replicas ?? 1, TotalCompletions: replicas ?? 1 } };
-      case 'global-job':
-        return { GlobalJob: {} };
-      default:
-        throw specError(
-          where,
-          `invalid mode '${mode}': use replicated, global, replicated-job or global-job`,
-        );
-    }
-  }
-
   #update(config: ComposeUpdate | undefined, key: string): Json | undefined {
     if (config === undefined) return undefined;
-    const delay = this.#duration(`deploy.${key}.delay`, config.delay);
-    const monitor = this.#duration(`deploy.${key}.monitor`, config.monitor);
-    return {
+    return fieldsIfAny({
       Parallelism: config.parallelism ?? 1,
-      ...(delay !== undefined && { Delay: delay }),
-      ...(config.failure_action !== undefined && { FailureAction: config.failure_action }),
-      ...(monitor !== undefined && { Monitor: monitor }),
+      Delay: this.#duration(`deploy.${key}.delay`, config.delay),
+      FailureAction: config.failure_action,
+      Monitor: this.#duration(`deploy.${key}.monitor`, config.monitor),
       MaxFailureRatio: config.max_failure_ratio ?? 0,
-      ...(config.order !== undefined && { Order: config.order }),
-    };
+      Order: config.order,
+    });
   }
 
   #published(): PublishedPorts | undefined {

@@ -1,16 +1,14 @@
+import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import { mountPointOf } from './merge.js';
 import type { ComposeFile, ComposeVolume } from './model.js';
-import { labelsOf, nameInSwarm, stackLabels } from './names.js';
+import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { resolveIn } from './resolve-path.js';
+import { fieldsIfAny } from './spec-parts.js';
 import { parseBytes } from './units.js';
 
-export interface VolumeContext {
-  readonly stack: string;
+interface VolumeContext extends ConvertContext {
   readonly definitions: ComposeFile['volumes'];
-  readonly folder: string;
-  readonly home: string;
-  readonly warn: (message: string) => void;
   /** Host tasks may open any device. */
   readonly isContainer: boolean;
   /** The service has the key `devices`, or is privileged. */
@@ -31,14 +29,9 @@ const RECURSION = {
 } as const;
 const NO_RELABELLING = 'services cannot relabel files for SELinux: use chcon on each node';
 
-type MountJson = Readonly<Record<string, unknown>>;
 type LongVolume = Exclude<ComposeVolume, string>;
 
-export function convertVolume(
-  volume: ComposeVolume,
-  context: VolumeContext,
-  where: string,
-): MountJson {
+export function convertVolume(volume: ComposeVolume, context: VolumeContext, where: string): Json {
   const long = typeof volume === 'string' ? parseShort(volume, context, where) : volume;
   for (const key of ['bind', 'volume', 'tmpfs', 'image'] as const)
     if (key !== long.type && long[key] !== undefined)
@@ -57,7 +50,7 @@ export function convertVolume(
 
 /** Refuses the targets that a node would refuse only when the task starts. */
 export function checkTargets(
-  mounts: readonly MountJson[],
+  mounts: readonly Json[],
   isContainer: boolean,
   whereOf: (at: number) => string,
 ): void {
@@ -104,7 +97,7 @@ function parseShort(text: string, { warn }: VolumeContext, where: string): LongV
   return volume;
 }
 
-function common({ target, read_only: readOnly, consistency }: LongVolume): MountJson {
+function common({ target, read_only: readOnly, consistency }: LongVolume): Json {
   return {
     Target: target,
     ...(readOnly === true && { ReadOnly: true }),
@@ -116,7 +109,7 @@ function bindMount(
   volume: LongVolume,
   { folder, home, warn, isContainer, hasDevices }: VolumeContext,
   where: string,
-): MountJson {
+): Json {
   const { source, bind } = volume;
   if (source === undefined) throw specError(where, 'a bind mount requires a source');
   const path = source.startsWith('~') ? `${home}${source.slice(1)}` : resolveIn(folder, source);
@@ -138,28 +131,21 @@ function bindMount(
   };
 }
 
-function volumeMount(volume: LongVolume, context: VolumeContext, where: string): MountJson {
+function volumeMount(volume: LongVolume, context: VolumeContext, where: string): Json {
   const { source, volume: options } = volume;
-  const given = {
-    ...(options?.nocopy === true && { NoCopy: true }),
-    ...(options?.subpath !== undefined && { Subpath: options.subpath }),
-    ...(options?.labels !== undefined && { Labels: labelsOf(options.labels) }),
-  };
+  const given = fieldsIfAny({
+    NoCopy: options?.nocopy || undefined,
+    Subpath: options?.subpath,
+    Labels: options?.labels && labelsOf(options.labels),
+  });
   const mount = { Type: 'volume', ...common(volume) };
-  if (source === undefined)
-    return { ...mount, ...(Object.keys(given).length > 0 && { VolumeOptions: given }) };
+  if (source === undefined) return { ...mount, ...(given && { VolumeOptions: given }) };
   if (!Object.hasOwn(context.definitions, source))
     throw specError(where, `no volume '${source}' is defined`);
   const definition = context.definitions[source];
   const { external, labels, driver, driver_opts: driverOptions } = definition ?? {};
   const name = nameInSwarm(context.stack, source, definition);
-  if (external) {
-    return {
-      ...mount,
-      Source: name,
-      ...(Object.keys(given).length > 0 && { VolumeOptions: given }),
-    };
-  }
+  if (external) return { ...mount, Source: name, ...(given && { VolumeOptions: given }) };
   const hasDriver = driver !== undefined || driverOptions !== undefined;
   return {
     ...mount,
@@ -172,22 +158,16 @@ function volumeMount(volume: LongVolume, context: VolumeContext, where: string):
   };
 }
 
-function tmpfsMount(volume: LongVolume, where: string): MountJson {
+function tmpfsMount(volume: LongVolume, where: string): Json {
   if (volume.source !== undefined) throw specError(where, 'a tmpfs mount cannot have a source');
   const { size, mode } = volume.tmpfs ?? {};
-  const options = {
-    ...(size !== undefined && { SizeBytes: parseBytes(size, where) }),
-    ...(mode !== undefined && { Mode: mode }),
-  };
-  return {
-    Type: 'tmpfs',
-    ...common(volume),
-    ...(Object.keys(options).length > 0 && { TmpfsOptions: options }),
-  };
+  const SizeBytes = size === undefined ? undefined : parseBytes(size, where);
+  const options = fieldsIfAny({ SizeBytes, Mode: mode });
+  return { Type: 'tmpfs', ...common(volume), ...(options && { TmpfsOptions: options }) };
 }
 
 /** Converts an entry of a service's `tmpfs`: `PATH[:OPTION,…]`, with options as in mount(8). */
-export function convertTmpfs(entry: string, where: string): MountJson {
+export function convertTmpfs(entry: string, where: string): Json {
   const [target = '', list = ''] = entry.split(/:(.*)/s);
   const options: { SizeBytes?: number; Mode?: number; Options?: string[][] } = {};
   const flags: string[][] = [];

@@ -1,18 +1,29 @@
 import type { Command } from 'commander';
+import { splitPair } from '../../base/split-pair.js';
 import { usage } from '../error.js';
-import { checkIp, checkName, clientOf, collect, SOCKET_FLAG } from '../flags.js';
+import {
+  addOptions,
+  checkIp,
+  checkName,
+  clientOf,
+  type FlagValues,
+  repeatable,
+  SOCKET_FLAG,
+} from '../flags.js';
 import { type RunRequest, runOnNetworks } from './run.js';
 
-export interface RunFlags {
-  readonly network?: readonly string[];
-  readonly ip?: string;
-  readonly name?: string;
-  readonly alias?: readonly string[];
-  readonly hostname?: string;
-  readonly env?: readonly string[];
-  readonly workdir?: string;
-  readonly socket?: string;
-}
+const RUN_FLAGS = [
+  repeatable('--network <network>', 'network to attach to'),
+  ['--ip <address>', 'IP address to request (default: allocated)'],
+  ['--name <name>', 'DNS name on the networks (default: the hostname)'],
+  repeatable('--alias <name>', 'additional DNS name'),
+  ['--hostname <name>', 'hostname of the command (default: --name, or random)'],
+  repeatable('-e, --env <key=value>', 'environment variable'),
+  ['-w, --workdir <dir>', 'working directory'],
+  ['--rm', 'ignored: everything is always removed when the command exits'],
+  SOCKET_FLAG,
+] as const;
+type RunFlags = FlagValues<typeof RUN_FLAGS>;
 
 /** `K=V` sets a variable and `K` alone copies it from this process, as in docker. */
 export function parseEnv(
@@ -21,11 +32,10 @@ export function parseEnv(
 ): Readonly<Record<string, string>> {
   const env: Record<string, string> = {};
   for (const text of texts) {
-    const at = text.indexOf('=');
-    const key = at === -1 ? text : text.slice(0, at);
+    const [key, given] = splitPair(text, undefined);
     if (key === '' || key.includes('\0'))
       throw usage(`--env must be KEY=VALUE or KEY, not '${text}'`);
-    const value = at === -1 ? own[key] : text.slice(at + 1);
+    const value = given ?? own[key];
     if (value !== undefined) env[key] = value;
   }
   return env;
@@ -66,19 +76,9 @@ export function runRequestOf(
 
 /** Declares `shoal run`. */
 export function addRunCommand(program: Command, setExitCode: (code: number) => void): void {
-  program
-    .command('run')
+  addOptions(program.command('run'), RUN_FLAGS)
     .description('Run a command of this host on overlay networks')
     .argument('<command...>', "command and arguments, after '--'")
-    .option('--network <network>', 'network to attach to; repeatable', collect)
-    .option('--ip <address>', 'IP address to request (default: allocated)')
-    .option('--name <name>', 'DNS name on the networks (default: the hostname)')
-    .option('--alias <name>', 'additional DNS name; repeatable', collect)
-    .option('--hostname <name>', 'hostname of the command (default: --name, or random)')
-    .option('-e, --env <key=value>', 'environment variable; repeatable', collect)
-    .option('-w, --workdir <dir>', 'working directory')
-    .option('--rm', 'ignored: everything is always removed when the command exits')
-    .option(...SOCKET_FLAG)
     .passThroughOptions()
     .addHelpText(
       'after',
@@ -96,9 +96,6 @@ Examples:
     )
     .action(async (command: readonly string[], flags: RunFlags) => {
       const request = runRequestOf(command, flags, process.env);
-      const client = clientOf(flags);
-      setExitCode(
-        await runOnNetworks(client, request, (text) => console.error(`shoal: warning: ${text}`)),
-      );
+      setExitCode(await runOnNetworks(clientOf(flags), request));
     });
 }

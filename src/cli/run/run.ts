@@ -5,7 +5,7 @@ import type { Duplex } from 'node:stream';
 import type { LocalAttachment } from '../../api/index.js';
 import { AgentError } from '../../base/error.js';
 import { takeOriginalSoftLimit } from '../../base/io/descriptor-limits.js';
-import type { AgentClient } from '../client/agent-client.js';
+import { type AgentClient, isNotFound } from '../client/agent-client.js';
 import { CliError } from '../error.js';
 import { exitOf, forwardSignals, interruptedBy, spawnForeground } from '../foreground.js';
 import { makeSandboxFiles, type SandboxFiles, sandboxCommandLine } from './sandbox.js';
@@ -36,19 +36,14 @@ function failed(message: string): CliError {
  * Runs a command on overlay networks, in its own network, mount, UTS and IPC namespaces. It starts when its addresses
  * and DNS names work; the namespaces are removed when it exits.
  *
- * @param warn Receives errors that occur after the command has exited.
  * @returns The exit code as in `docker run`: that of the command, 128 + n after signal n, 127 if not found, 126 if not
  *   executable.
  * @throws CliError CLI_RUN_FAILED (exit 125), CLI_INTERRUPTED.
  */
-export async function runOnNetworks(
-  client: AgentClient,
-  request: RunRequest,
-  warn: (message: string) => void,
-): Promise<number> {
+export async function runOnNetworks(client: AgentClient, request: RunRequest): Promise<number> {
   const files = makeSandboxFiles();
   try {
-    return await runInSandbox(client, request, files, warn);
+    return await runInSandbox(client, request, files);
   } finally {
     files.close();
   }
@@ -58,7 +53,6 @@ async function runInSandbox(
   client: AgentClient,
   request: RunRequest,
   files: SandboxFiles,
-  warn: (message: string) => void,
 ): Promise<number> {
   const name = request.name ?? request.hostname ?? randomBytes(6).toString('hex');
   const hostname = request.hostname ?? name;
@@ -105,7 +99,7 @@ async function runInSandbox(
     throw error instanceof AgentError ? failed(error.message) : error;
   } finally {
     signals.stop();
-    await detachAll(client, attachments, warn);
+    await detachAll(client, attachments);
   }
 }
 
@@ -120,11 +114,8 @@ async function untilReady(gate: Duplex, exited: Promise<number>): Promise<void> 
   );
   const early = exited.then(() => false);
   if (await Promise.race([ready, early])) return;
-  throw failed(
-    process.getuid?.() === 0
-      ? 'cannot create the namespaces of the command'
-      : 'cannot create the namespaces of the command: run as root',
-  );
+  const remedy = process.getuid?.() === 0 ? '' : ': run as root';
+  throw failed(`cannot create the namespaces of the command${remedy}`);
 }
 
 async function attachAll(
@@ -152,7 +143,6 @@ async function attachAll(
 async function detachAll(
   client: AgentClient,
   attachments: readonly LocalAttachment[],
-  warn: (message: string) => void,
 ): Promise<void> {
   for (const { id, networkName } of attachments) {
     try {
@@ -160,8 +150,8 @@ async function detachAll(
     } catch (error) {
       if (!(error instanceof CliError)) throw error;
       // The agent has already detached it.
-      if (error.detail.code === 'CLI_REFUSED' && error.detail.status === 404) continue;
-      warn(`cannot detach from ${networkName}: ${error.message}`);
+      if (isNotFound(error)) continue;
+      console.error(`shoal: warning: cannot detach from ${networkName}: ${error.message}`);
     }
   }
 }

@@ -4,7 +4,7 @@ import { query, SwarmApi } from '../client/swarm-api.js';
 import { splitWords } from '../compose/words.js';
 import { forEachArgument } from '../each.js';
 import { usage } from '../error.js';
-import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
+import { addOptions, clientOf, repeatable, SOCKET_FLAG, type SocketFlags } from '../flags.js';
 import { parseFilterFlags } from '../format/filters.js';
 import { serviceType } from '../format/go-types.js';
 import {
@@ -17,24 +17,26 @@ import { addListFlags, type ListFlags } from '../format/list.js';
 import { prettyService } from '../format/pretty.js';
 import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
 import { formatValue } from '../output.js';
-import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
+import { registryAuthOf } from '../registry-auth.js';
 import { withBlobIds } from '../stack/blobs.js';
-import { type WaitOptions, waitConverged } from '../stack/wait.js';
+import { waitConverged, waitingFor } from '../stack/wait.js';
 import { addExecCommand } from './exec.js';
-import { followLogs } from './logs.js';
+import {
+  CREATE_FLAGS,
+  listFlagOf,
+  type ServiceFlags,
+  UPDATE_FLAGS,
+  UPDATE_LISTS,
+  type UpdateFlags,
+} from './flags.js';
+import { followLogs, LOG_FLAGS } from './logs.js';
 import { addRebalanceCommand } from './rebalance.js';
-import { type ServiceFlags, serviceSpec } from './spec.js';
-import { isSame, removalWarnings, scaledMode, type UpdateFlags, updatedSpec } from './update.js';
+import { serviceSpec } from './spec.js';
+import { isSame, removalWarnings, scaledMode, updatedSpec } from './update.js';
 
 const CONVERGE_SECONDS = 300;
 
-interface CommonFlags {
-  readonly socket?: string;
-  readonly quiet?: boolean;
-  readonly detach?: boolean;
-  readonly rollback?: boolean;
-  readonly withRegistryAuth?: boolean;
-}
+type CommonFlags = SocketFlags<'quiet' | 'detach' | 'rollback' | 'withRegistryAuth'>;
 
 /** Adds the ids of the secrets and configs that the spec references by name. */
 function withIds(api: SwarmApi, spec: Json): Promise<Json> {
@@ -63,13 +65,7 @@ function authOf(spec: Json, { withRegistryAuth }: CommonFlags): string | undefin
 
 async function converge(api: SwarmApi, id: string, flags: CommonFlags): Promise<void> {
   if (flags.detach) return;
-  const options: WaitOptions = {
-    timeoutMs: CONVERGE_SECONDS * 1000,
-    signal: new AbortController().signal,
-    print: (line) => {
-      if (!flags.quiet) console.error(line);
-    },
-  };
+  const options = waitingFor(CONVERGE_SECONDS * 1000, flags.quiet);
   await waitConverged(api, id, options, flags.rollback ? 'rollback' : 'update');
 }
 
@@ -165,10 +161,6 @@ function inspect(names: readonly string[], flags: InspectFlags): Promise<void> {
   });
 }
 
-async function rollback(name: string, flags: CommonFlags): Promise<void> {
-  await update(name, { ...flags, rollback: true });
-}
-
 function remove(names: readonly string[], flags: CommonFlags): Promise<void> {
   const api = new SwarmApi(clientOf(flags));
   return forEachArgument(names, async (name) => {
@@ -176,107 +168,6 @@ function remove(names: readonly string[], flags: CommonFlags): Promise<void> {
     console.log(name);
   });
 }
-
-type Flag = readonly [flags: string, description: string];
-
-const FAILURE_ACTIONS = { update: 'pause, continue or rollback', rollback: 'pause or continue' };
-
-/** Flags with a single value, accepted by `create` and `update`. */
-const SHARED: readonly Flag[] = [
-  ['--replicas <n>', 'number of tasks'],
-  ['--endpoint-mode <mode>', 'endpoint mode: vip or dnsrr'],
-  ['--limit-cpu <n>', 'CPU limit of each task, such as 0.5'],
-  ['--limit-memory <bytes>', 'memory limit of each task, such as 50M'],
-  ['--limit-pids <n>', 'limit of processes of each task'],
-  ['--reserve-cpu <n>', 'CPUs reserved for each task'],
-  ['--reserve-memory <bytes>', 'memory reserved for each task'],
-  ['--replicas-max-per-node <n>', 'maximum number of tasks per node (default: unlimited)'],
-  ['--restart-condition <when>', 'restart tasks: none, on-failure or any'],
-  ['--restart-delay <duration>', 'delay between restart attempts'],
-  ['--restart-max-attempts <n>', 'maximum number of restarts'],
-  ['--restart-window <duration>', 'window in which restarts are counted'],
-  ...(['update', 'rollback'] as const).flatMap((kind): Flag[] => [
-    [`--${kind}-parallelism <n>`, `tasks per ${kind} step (0: all at once)`],
-    [`--${kind}-delay <duration>`, `delay between ${kind} steps`],
-    [`--${kind}-monitor <duration>`, `time to monitor each task for failure after its ${kind}`],
-    [`--${kind}-order <order>`, `${kind} order: stop-first or start-first`],
-    [`--${kind}-failure-action <action>`, `action on failure: ${FAILURE_ACTIONS[kind]}`],
-    [`--${kind}-max-failure-ratio <ratio>`, `failure rate to tolerate during ${kind}`],
-  ]),
-  ['--health-cmd <command>', 'command that checks the health of a task'],
-  ['--health-interval <duration>', 'time between health checks'],
-  ['--health-timeout <duration>', 'timeout of a health check'],
-  ['--health-retries <n>', 'consecutive failures that make a task unhealthy'],
-  ['--health-start-period <duration>', 'start-up time in which failures are not counted'],
-  ['--health-start-interval <duration>', 'time between health checks in the start period'],
-  ['--no-healthcheck', 'disable health checks, including that of the image'],
-  ['--hostname <name>', 'hostname of the tasks'],
-  ['-u, --user <user>', 'user, or user:group, as names or ids'],
-  ['-w, --workdir <path>', 'working directory of the tasks'],
-  ['--entrypoint <command>', 'overwrite the entrypoint of the image'],
-  ['--stop-signal <signal>', 'signal that stops the tasks'],
-  ['--stop-grace-period <duration>', 'time to wait before killing a task'],
-  ['--max-concurrent <n>', 'number of job tasks to run concurrently'],
-  ['--log-driver <name>', 'log driver'],
-  ['--oom-score-adj <n>', 'preference of the kernel for killing a task, from -1000 to 1000'],
-  ['--isolation <mode>', 'isolation of containers, which has no effect on Linux'],
-  ['--no-resolve-image', 'do not pin the image to a digest, which this command never does'],
-  REGISTRY_AUTH_FLAG,
-  ['--init', 'run an init process in each task'],
-  ['-t, --tty', 'allocate a pseudo-terminal'],
-  ['--read-only', 'mount the root filesystem read-only'],
-];
-
-const SHARED_LISTS: readonly Flag[] = [
-  ['--cap-add <capability>', 'capability to add'],
-  ['--cap-drop <capability>', 'capability to drop'],
-  ['--log-opt <key=value>', 'option of --log-driver'],
-];
-
-const CREATE_LISTS: readonly Flag[] = [
-  ['-l, --label <key=value>', 'service label'],
-  ['--container-label <key=value>', 'container label'],
-  ['-e, --env <key=value>', 'environment variable'],
-  ['--env-file <path>', 'file with environment variables'],
-  ['--mount <mount>', 'mount, such as type=bind,source=/a,target=/b,readonly'],
-  ['--network <network>', 'network: NAME, or name=NAME,alias=ALIAS'],
-  ['-p, --publish <port>', 'port to publish: 8080:80, or published=8080,target=80,mode=host'],
-  ['--secret <secret>', 'secret to mount: NAME, or source=NAME,target=FILE,mode=0400'],
-  ['--config <config>', 'config to mount: NAME, or source=NAME,target=/PATH'],
-  ['--constraint <expression>', 'placement constraint, such as node.labels.zone==a'],
-  ['--placement-pref <preference>', 'placement preference, such as spread=node.labels.zone'],
-  ['--host <name:address>', 'entry for /etc/hosts'],
-  ['--dns <address>', 'DNS server'],
-  ['--dns-search <domain>', 'DNS search domain'],
-  ['--dns-option <option>', 'DNS option'],
-  ['--group <group>', 'supplementary group'],
-  ['--sysctl <key=value>', 'sysctl of the container'],
-  ['--ulimit <name=soft:hard>', 'ulimit, such as nofile=1024:2048'],
-  ['--generic-resource <kind=count>', 'resource to reserve, such as gpu=1'],
-  ...SHARED_LISTS,
-];
-
-/** Lists that `service update` changes with `--NAME-add` and `--NAME-rm`. */
-const UPDATE_LISTS: readonly Flag[] = [
-  ['env', 'an environment variable'],
-  ['label', 'a service label'],
-  ['container-label', 'a container label'],
-  ['publish', 'a published port'],
-  ['mount', 'a mount'],
-  ['network', 'a network'],
-  ['constraint', 'a constraint'],
-  ['secret', 'a secret'],
-  ['config', 'a config'],
-  ['placement-pref', 'a placement preference'],
-  ['host', 'an entry of /etc/hosts'],
-  ['dns', 'a DNS server'],
-  ['dns-search', 'a DNS search domain'],
-  ['dns-option', 'a DNS option'],
-  ['group', 'a supplementary group'],
-  ['sysctl', 'a sysctl'],
-  ['ulimit', 'a ulimit'],
-  ['generic-resource', 'a reserved resource'],
-];
 
 /** Declares `shoal service …`. */
 export function addServiceCommands(program: Command, setExitCode: (code: number) => void): void {
@@ -286,16 +177,8 @@ export function addServiceCommands(program: Command, setExitCode: (code: number)
     .argument('<image>', "image, or 'host' to run a command of the host without a container")
     .argument('[command...]', 'command and arguments')
     .passThroughOptions()
-    .description('Create a service')
-    .option('--name <name>', 'service name')
-    .option(
-      '--mode <mode>',
-      'service mode: replicated, global, replicated-job or global-job',
-      'replicated',
-    );
-  for (const [flags, text] of SHARED) make.option(flags, text);
-  for (const [flags, text] of CREATE_LISTS) make.option(flags, `${text}; repeatable`, collect);
-  addWaiting(make)
+    .description('Create a service');
+  addWaiting(addOptions(make, CREATE_FLAGS))
     .addHelpText(
       'after',
       `
@@ -305,20 +188,12 @@ Examples:
     )
     .action(create);
 
-  const change = service
-    .command('update')
-    .argument('<service>')
-    .description('Update a service')
-    .option('--image <image>', 'new image')
-    .option('--args <text>', 'new arguments of the command')
-    .option('--force', 'replace all tasks even if nothing changes')
-    .option('--rollback', 'roll back to the previous specification');
-  for (const [flags, text] of SHARED) change.option(flags, text);
-  for (const [flags, text] of SHARED_LISTS) change.option(flags, `${text}; repeatable`, collect);
-  for (const [name, item] of UPDATE_LISTS) {
-    change.option(`--${name}-add <value>`, `add or update ${item}; repeatable`, collect);
-    change.option(`--${name}-rm <name>`, `remove ${item}; repeatable`, collect);
-  }
+  const change = service.command('update').argument('<service>').description('Update a service');
+  addOptions(change, UPDATE_FLAGS);
+  for (const [list, item] of Object.entries(UPDATE_LISTS))
+    change
+      .option(...repeatable(`${listFlagOf(list)}-add <value>`, `add or update ${item}`))
+      .option(...repeatable(`${listFlagOf(list)}-rm <name>`, `remove ${item}`));
   addWaiting(change).action(update);
 
   addWaiting(
@@ -329,7 +204,7 @@ Examples:
   ).action(scale);
   addWaiting(
     service.command('rollback').argument('<service>').description("Revert a service's last update"),
-  ).action(rollback);
+  ).action((name, flags) => update(name, { ...flags, rollback: true }));
   addListFlags(service.command('ls').alias('list'), 'service')
     .description('List services')
     .addHelpText(
@@ -352,20 +227,9 @@ Examples:
     .description('Remove services')
     .option(...SOCKET_FLAG)
     .action(remove);
-  service
-    .command('logs')
+  addOptions(service.command('logs'), LOG_FLAGS)
     .argument('<service|task>')
     .description('Fetch the logs of a service or task')
-    .option('-f, --follow', 'follow the log output')
-    .option('-n, --tail <lines>', 'number of lines from the end of the logs of each task', 'all')
-    .option('--since <when>', 'show lines since a timestamp or a relative time, such as 10m')
-    .option('-t, --timestamps', 'show timestamps')
-    .option('--raw', 'do not prefix lines with the task name')
-    .option('--details', 'show the details that the log driver adds')
-    .option('--no-resolve', 'show the ids of services and nodes instead of their names')
-    .option('--no-task-ids', 'leave out the ids of tasks')
-    .option('--no-trunc', 'do not truncate the ids of tasks')
-    .option(...SOCKET_FLAG)
     .action(followLogs);
   addExecCommand(service, setExitCode);
   addRebalanceCommand(service);

@@ -4,11 +4,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { AgentClient } from '../client/agent-client.js';
 import { CliError, usage } from '../error.js';
-import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
+import { addOptions, clientOf, type FlagValues, repeatable, SOCKET_FLAG } from '../flags.js';
 import { exitCodeOfSignal, interruptedBy } from '../foreground.js';
 import { isReaderGone, write } from '../standard-streams.js';
 import { LogDemultiplexer } from './logs.js';
 import { type ChosenTask, findRunningTask } from './running-task.js';
+import { parseEnvironment } from './values.js';
 
 const FORWARDED = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
 /** A user who interrupts this often wants to leave a command that ignores it. */
@@ -17,19 +18,19 @@ const INTERRUPTS_MAX = 3;
 const EXIT_CODE_MS_MAX = 5_000;
 const EXIT_CODE_POLL_MS = 50;
 
-interface ExecFlags {
-  readonly interactive?: boolean;
-  readonly tty?: boolean;
-  readonly env?: readonly string[];
-  readonly user?: string;
-  readonly workdir?: string;
-  readonly socket?: string;
-}
+const EXEC_FLAGS = [
+  ['-i, --interactive', 'pass standard input to the command'],
+  ['-t, --tty', 'allocate a pseudo-terminal'],
+  repeatable('-e, --env <key=value>', 'environment variable; KEY alone passes its value here'),
+  ['-u, --user <user>', "user, or user:group (default: the task's)"],
+  ['-w, --workdir <path>', "working directory (default: the task's)"],
+  SOCKET_FLAG,
+] as const;
+type ExecFlags = FlagValues<typeof EXEC_FLAGS>;
 
 /** Declares `shoal service exec`. */
 export function addExecCommand(service: Command, setExitCode: (code: number) => void): void {
-  service
-    .command('exec')
+  addOptions(service.command('exec'), EXEC_FLAGS)
     .description('Run a command in a task, on whichever node it runs')
     .argument(
       '<service[.slot]>',
@@ -37,16 +38,6 @@ export function addExecCommand(service: Command, setExitCode: (code: number) => 
     )
     .argument('<command...>', 'command and arguments')
     .passThroughOptions()
-    .option('-i, --interactive', 'pass standard input to the command')
-    .option('-t, --tty', 'allocate a pseudo-terminal')
-    .option(
-      '-e, --env <key=value>',
-      'environment variable; KEY alone passes its value here; repeatable',
-      collect,
-    )
-    .option('-u, --user <user>', "user, or user:group (default: the task's)")
-    .option('-w, --workdir <path>', "working directory (default: the task's)")
-    .option(...SOCKET_FLAG)
     .addHelpText(
       'after',
       `
@@ -94,13 +85,9 @@ async function create(
   command: readonly string[],
   { interactive = false, tty = false, env = [], user = '', workdir = '' }: ExecFlags,
 ): Promise<string> {
-  const withValue = (entry: string) => {
-    if (entry.includes('=')) return [entry];
-    return Object.hasOwn(process.env, entry) ? [`${entry}=${process.env[entry]}`] : [];
-  };
   const made = await client.call('POST', `/containers/${containerId}/exec`, {
     Cmd: command,
-    Env: env.flatMap(withValue),
+    Env: parseEnvironment(env, []),
     User: user,
     WorkingDir: workdir,
     Tty: tty,
@@ -174,12 +161,8 @@ function relaySignals(session: Session) {
     const relay = async (signal: NodeJS.Signals) => {
       const isInsisting = signal === 'SIGINT' && ++interrupts >= INTERRUPTS_MAX;
       if (!isInsisting && ((await sendSignal(session, signal)) || signal.includes('USR'))) return;
-      reject(
-        interruptedBy(
-          signal,
-          `${signal} received: the command may still run in ${session.task.name}`,
-        ),
-      );
+      const message = `${signal} received: the command may still run in ${session.task.name}`;
+      reject(interruptedBy(signal, message));
     };
     for (const signal of FORWARDED) process.on(signal, relay);
     stop = () => {

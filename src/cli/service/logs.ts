@@ -1,11 +1,11 @@
 import { Writable } from 'node:stream';
 import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
-import { chooseAddress } from '../client/address.js';
 import { suggestName } from '../client/advice.js';
-import { AgentClient, ignoreNotFound, isNotFound } from '../client/agent-client.js';
+import { ignoreNotFound, isNotFound } from '../client/agent-client.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, usage } from '../error.js';
+import { clientOf, type FlagValues, SOCKET_FLAG } from '../flags.js';
 import { isReaderGone, write } from '../standard-streams.js';
 
 const HEADER_BYTES = 8;
@@ -14,18 +14,18 @@ const FRAME_BYTES_MAX = 4 << 20;
 const FOLLOW_MS = 2 ** 31 - 1;
 const READ_MS = 60_000;
 
-interface LogFlags {
-  readonly follow?: boolean;
-  readonly tail: string;
-  readonly since?: string;
-  readonly timestamps?: boolean;
-  readonly raw?: boolean;
-  readonly details?: boolean;
-  readonly resolve?: boolean;
-  readonly taskIds?: boolean;
-  readonly trunc?: boolean;
-  readonly socket?: string;
-}
+export const LOG_FLAGS = [
+  ['-f, --follow', 'follow the log output'],
+  ['-n, --tail <lines>', 'number of lines from the end of the logs of each task', 'all'],
+  ['--since <when>', 'show lines since a timestamp or a relative time, such as 10m'],
+  ['-t, --timestamps', 'show timestamps'],
+  ['--raw', 'do not prefix lines with the task name'],
+  ['--details', 'show the details that the log driver adds'],
+  ['--no-resolve', 'show the ids of services and nodes instead of their names'],
+  ['--no-task-ids', 'leave out the ids of tasks'],
+  ['--no-trunc', 'do not truncate the ids of tasks'],
+  SOCKET_FLAG,
+] as const;
 
 type LineHandler = (stream: 'stdout' | 'stderr', line: Buffer) => unknown;
 
@@ -81,11 +81,10 @@ export function splitDetails(
 }
 
 /** `service logs`: prints log lines, each prefixed with the name and node of its task. */
-export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
+export async function followLogs(ref: string, flags: FlagValues<typeof LOG_FLAGS>): Promise<void> {
   if (flags.tail !== 'all' && !/^\d{1,9}$/.test(flags.tail))
     throw usage(`--tail must be a number of lines or 'all', not '${flags.tail}'`);
-  const socket = chooseAddress(flags.socket, process.env);
-  const api = new SwarmApi(new AgentClient(socket));
+  const api = new SwarmApi(clientOf(flags));
   const isService = (await api.service(ref).catch(ignoreNotFound)) !== undefined;
   const nodes = await api.nodeNames();
   const services = new Map((await api.allServices()).map(({ ID, Spec }) => [ID, Spec.Name]));
@@ -122,7 +121,7 @@ export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
       : '';
     return write(process[stream], `${name} | ${extra}${line.endsWith('\n') ? line : `${line}\n`}`);
   });
-  const reader = new AgentClient(socket, flags.follow ? FOLLOW_MS : READ_MS);
+  const reader = clientOf(flags, flags.follow ? FOLLOW_MS : READ_MS);
   const path = `/${isService ? 'services' : 'tasks'}/${encodeURIComponent(ref)}/logs?${query}`;
   await reader
     .download(path, sink, () => {})

@@ -12,7 +12,7 @@ import type { AgentClient } from '../client/agent-client.js';
 import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, usage } from '../error.js';
-import { clientOf, SOCKET_FLAG } from '../flags.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from '../flags.js';
 import { interruptedBy } from '../foreground.js';
 import { formatTable, printJson } from '../output.js';
 
@@ -30,12 +30,7 @@ const WHY_SKIPPED: Readonly<Record<SkipReason, string>> = {
   mode: 'only the tasks of replicated services can move',
 };
 
-interface RebalanceFlags {
-  readonly dryRun?: boolean;
-  readonly withVolumes?: boolean;
-  readonly json?: boolean;
-  readonly socket?: string;
-}
+type RebalanceFlags = SocketFlags<'dryRun' | 'withVolumes' | 'json'>;
 
 /** Declares `shoal service rebalance`. */
 export function addRebalanceCommand(service: Command): void {
@@ -99,16 +94,10 @@ async function planAfterEarlierMoves(readPlan: () => Promise<RebalancePlan>) {
 }
 
 function interruption(): Promise<never> {
+  const message = 'interrupted: the managers complete the current move, and begin no other';
   return new Promise((_, reject) => {
     for (const signal of ['SIGINT', 'SIGTERM'] as const)
-      process.once(signal, () => {
-        reject(
-          interruptedBy(
-            signal,
-            'interrupted: the managers complete the current move, and begin no other',
-          ),
-        );
-      });
+      process.once(signal, () => reject(interruptedBy(signal, message)));
   });
 }
 

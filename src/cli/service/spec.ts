@@ -1,7 +1,8 @@
 import type { Json } from '../client/docker-json.js';
+import { convertMode, fieldsIfAny } from '../compose/spec-parts.js';
 import { parseBytes, parseDuration } from '../compose/units.js';
-import { specError } from '../error.js';
 import { mappingOf } from '../flags.js';
+import type { ServiceFlags } from './flags.js';
 import {
   fileOf,
   genericResourceOf,
@@ -16,83 +17,8 @@ import {
   ulimitOf,
 } from './values.js';
 
-/** The flags of `service create`, as parsed by commander. */
-export interface ServiceFlags {
-  readonly name?: string;
-  readonly mode: string;
-  readonly replicas?: string;
-  readonly maxConcurrent?: string;
-  readonly label?: readonly string[];
-  readonly containerLabel?: readonly string[];
-  readonly env?: readonly string[];
-  readonly envFile?: readonly string[];
-  readonly mount?: readonly string[];
-  readonly network?: readonly string[];
-  readonly publish?: readonly string[];
-  readonly endpointMode?: string;
-  readonly secret?: readonly string[];
-  readonly config?: readonly string[];
-  readonly constraint?: readonly string[];
-  readonly placementPref?: readonly string[];
-  readonly replicasMaxPerNode?: string;
-  readonly limitCpu?: string;
-  readonly limitMemory?: string;
-  readonly limitPids?: string;
-  readonly reserveCpu?: string;
-  readonly reserveMemory?: string;
-  readonly restartCondition?: string;
-  readonly restartDelay?: string;
-  readonly restartMaxAttempts?: string;
-  readonly restartWindow?: string;
-  readonly updateParallelism?: string;
-  readonly updateDelay?: string;
-  readonly updateMonitor?: string;
-  readonly updateOrder?: string;
-  readonly updateFailureAction?: string;
-  readonly updateMaxFailureRatio?: string;
-  readonly rollbackParallelism?: string;
-  readonly rollbackDelay?: string;
-  readonly rollbackMonitor?: string;
-  readonly rollbackOrder?: string;
-  readonly rollbackFailureAction?: string;
-  readonly rollbackMaxFailureRatio?: string;
-  readonly healthCmd?: string;
-  readonly healthInterval?: string;
-  readonly healthTimeout?: string;
-  readonly healthRetries?: string;
-  readonly healthStartPeriod?: string;
-  readonly healthStartInterval?: string;
-  readonly healthcheck?: boolean;
-  readonly hostname?: string;
-  readonly host?: readonly string[];
-  readonly dns?: readonly string[];
-  readonly dnsSearch?: readonly string[];
-  readonly dnsOption?: readonly string[];
-  readonly user?: string;
-  readonly group?: readonly string[];
-  readonly workdir?: string;
-  readonly entrypoint?: string;
-  readonly stopSignal?: string;
-  readonly stopGracePeriod?: string;
-  readonly capAdd?: readonly string[];
-  readonly capDrop?: readonly string[];
-  readonly sysctl?: readonly string[];
-  readonly ulimit?: readonly string[];
-  readonly init?: boolean;
-  readonly tty?: boolean;
-  readonly readOnly?: boolean;
-  readonly genericResource?: readonly string[];
-  readonly oomScoreAdj?: string;
-  readonly isolation?: string;
-  readonly logDriver?: string;
-  readonly logOpt?: readonly string[];
-}
-
-/** Drops undefined fields; `undefined` if none is left. */
-function defined(object: Json): Json | undefined {
-  const entries = Object.entries(object).filter(([, value]) => value !== undefined);
-  return entries.length === 0 ? undefined : Object.fromEntries(entries);
-}
+/** `service update` has some of these flags. */
+type SpecFlags = Omit<ServiceFlags, 'mode'>;
 
 function duration(value: string | undefined, flag: string): number | undefined {
   return value === undefined ? undefined : parseDuration(value, `--${flag}`);
@@ -102,52 +28,39 @@ function count(value: string | undefined, flag: string): number | undefined {
   return value === undefined ? undefined : numberOf(value, flag);
 }
 
-function listOf<Value, Result>(
-  values: readonly Value[] | undefined,
-  convert: (value: Value) => Result,
-): readonly Result[] | undefined {
-  return values?.map(convert);
-}
-
 /** The service spec of Docker's API, without the ids of secrets and configs. */
 export function serviceSpec(image: string, args: readonly string[], flags: ServiceFlags): Json {
   return {
-    ...defined({ Name: flags.name }),
+    ...fieldsIfAny({ Name: flags.name }),
     Labels: mappingOf(flags.label),
-    TaskTemplate: defined({
+    TaskTemplate: fieldsIfAny({
       ContainerSpec: containerSpec(image, args, flags),
       Resources: resourcesOf(flags),
       RestartPolicy: convertRestart(flags),
-      Placement: defined({
+      Placement: fieldsIfAny({
         Constraints: flags.constraint,
-        Preferences: listOf(flags.placementPref, preferenceOf),
+        Preferences: flags.placementPref?.map(preferenceOf),
         MaxReplicas: count(flags.replicasMaxPerNode, 'replicas-max-per-node'),
       }),
-      Networks: listOf(flags.network, parseNetworkFlag),
+      Networks: flags.network?.map(parseNetworkFlag),
       LogDriver: logDriverOf(flags),
     }),
     Mode: modeOf(flags),
-    ...defined({
-      UpdateConfig: updateOf(flags, 'update'),
-      RollbackConfig: updateOf(flags, 'rollback'),
-    }),
-    ...defined({
-      EndpointSpec: defined({
+    ...fieldsIfAny({
+      UpdateConfig: withParallelism(updateOf(flags, 'update')),
+      RollbackConfig: withParallelism(updateOf(flags, 'rollback')),
+      EndpointSpec: fieldsIfAny({
         Mode: flags.endpointMode,
-        Ports: flags.publish?.flatMap((value) => publishOf(value)),
+        Ports: flags.publish?.flatMap(publishOf),
       }),
     }),
   };
 }
 
 /** `TaskTemplate.ContainerSpec`. */
-export function containerSpec(
-  image: string,
-  args: readonly string[],
-  flags: Omit<ServiceFlags, 'mode'>,
-): Json {
+export function containerSpec(image: string, args: readonly string[], flags: SpecFlags): Json {
   const env = parseEnvironment(flags.env ?? [], flags.envFile ?? []);
-  return defined({
+  return fieldsIfAny({
     Image: image,
     Labels: flags.containerLabel && mappingOf(flags.containerLabel),
     Command: flags.entrypoint === undefined ? undefined : [flags.entrypoint],
@@ -161,35 +74,35 @@ export function containerSpec(
     StopSignal: flags.stopSignal,
     TTY: flags.tty,
     ReadOnly: flags.readOnly,
-    Mounts: listOf(flags.mount, mountOf),
+    Mounts: flags.mount?.map(mountOf),
     StopGracePeriod: duration(flags.stopGracePeriod, 'stop-grace-period'),
     Healthcheck: healthOf(flags),
-    Hosts: listOf(flags.host, parseExtraHost),
-    DNSConfig: defined({
+    Hosts: flags.host?.map(parseExtraHost),
+    DNSConfig: fieldsIfAny({
       Nameservers: flags.dns,
       Search: flags.dnsSearch,
       Options: flags.dnsOption,
     }),
-    Secrets: listOf(flags.secret, (value) => fileOf(value, 'secret')),
-    Configs: listOf(flags.config, (value) => fileOf(value, 'config')),
+    Secrets: flags.secret?.map((value) => fileOf(value, 'secret')),
+    Configs: flags.config?.map((value) => fileOf(value, 'config')),
     Sysctls: flags.sysctl && mappingOf(flags.sysctl),
     CapabilityAdd: flags.capAdd,
     CapabilityDrop: flags.capDrop,
-    Ulimits: listOf(flags.ulimit, ulimitOf),
+    Ulimits: flags.ulimit?.map(ulimitOf),
     OomScoreAdj: flags.oomScoreAdj === undefined ? undefined : oomScoreOf(flags.oomScoreAdj),
     Isolation: flags.isolation,
   }) as Json;
 }
 
-export function logDriverOf({ logDriver, logOpt }: Omit<ServiceFlags, 'mode'>): Json | undefined {
+export function logDriverOf({ logDriver, logOpt }: SpecFlags): Json | undefined {
   if (logDriver !== undefined) return { Name: logDriver, Options: mappingOf(logOpt) };
   if (logOpt !== undefined) console.error('warning: --log-opt is ignored without --log-driver');
   return undefined;
 }
 
-function healthOf(flags: Omit<ServiceFlags, 'mode'>): Json | undefined {
+function healthOf(flags: SpecFlags): Json | undefined {
   if (flags.healthcheck === false) return { Test: ['NONE'] };
-  return defined({
+  return fieldsIfAny({
     Test: flags.healthCmd === undefined ? undefined : ['CMD-SHELL', flags.healthCmd],
     Interval: duration(flags.healthInterval, 'health-interval'),
     Timeout: duration(flags.healthTimeout, 'health-timeout'),
@@ -206,21 +119,21 @@ function amounts(cpu: string | undefined, memory: string | undefined, flag: stri
   };
 }
 
-export function resourcesOf(flags: Omit<ServiceFlags, 'mode'>): Json | undefined {
-  return defined({
-    Limits: defined({
+export function resourcesOf(flags: SpecFlags): Json | undefined {
+  return fieldsIfAny({
+    Limits: fieldsIfAny({
       ...amounts(flags.limitCpu, flags.limitMemory, 'limit'),
       Pids: count(flags.limitPids, 'limit-pids'),
     }),
-    Reservations: defined({
+    Reservations: fieldsIfAny({
       ...amounts(flags.reserveCpu, flags.reserveMemory, 'reserve'),
-      GenericResources: listOf(flags.genericResource, genericResourceOf),
+      GenericResources: flags.genericResource?.map(genericResourceOf),
     }),
   });
 }
 
-export function convertRestart(flags: Omit<ServiceFlags, 'mode'>): Json | undefined {
-  return defined({
+export function convertRestart(flags: SpecFlags): Json | undefined {
+  return fieldsIfAny({
     Condition: flags.restartCondition,
     Delay: duration(flags.restartDelay, 'restart-delay'),
     MaxAttempts: count(flags.restartMaxAttempts, 'restart-max-attempts'),
@@ -228,44 +141,23 @@ export function convertRestart(flags: Omit<ServiceFlags, 'mode'>): Json | undefi
   });
 }
 
-export function updateOf(
-  flags: Omit<ServiceFlags, 'mode'>,
-  kind: 'update' | 'rollback',
-): Json | undefined {
-  const given = {
+/** The default parallelism applies only to new services. */
+const withParallelism = (config: Json | undefined) => config && { Parallelism: 1, ...config };
+
+export function updateOf(flags: SpecFlags, kind: 'update' | 'rollback'): Json | undefined {
+  return fieldsIfAny({
     Parallelism: count(flags[`${kind}Parallelism`], `${kind}-parallelism`),
     Delay: duration(flags[`${kind}Delay`], `${kind}-delay`),
     FailureAction: flags[`${kind}FailureAction`],
     Monitor: duration(flags[`${kind}Monitor`], `${kind}-monitor`),
     MaxFailureRatio: count(flags[`${kind}MaxFailureRatio`], `${kind}-max-failure-ratio`),
     Order: flags[`${kind}Order`],
-  };
-  const one = defined(given);
-  return one && { Parallelism: 1, ...one };
+  });
 }
 
 function modeOf({ mode, replicas, maxConcurrent }: ServiceFlags): Json {
-  const number = count(replicas, 'replicas') ?? 1;
-  if (replicas !== undefined && mode.startsWith('global'))
-    throw specError('--replicas', `replicas cannot be used with mode ${mode}`);
-  switch (mode) {
-    case 'replicated':
-      return { Replicated: { Replicas: number } };
-    case 'global':
-      return { Global: {} };
-    case 'replicated-job':
-      return {
-        ReplicatedJob: {
-          MaxConcurrent: count(maxConcurrent, 'max-concurrent') ?? number,
-          TotalCompletions: number,
-        },
-      };
-    case 'global-job':
-      return { GlobalJob: {} };
-    default:
-      throw specError(
-        '--mode',
-        `invalid mode '${mode}': use replicated, global, replicated-job or global-job`,
-      );
-  }
+  const converted = convertMode(mode, count(replicas, 'replicas'), '--mode', '--replicas');
+  const job = converted['ReplicatedJob'];
+  if (!job || maxConcurrent === undefined) return converted;
+  return { ReplicatedJob: { ...job, MaxConcurrent: numberOf(maxConcurrent, 'max-concurrent') } };
 }

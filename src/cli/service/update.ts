@@ -1,15 +1,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Json } from '../client/docker-json.js';
+import { isTree } from '../compose/merge.js';
 import { usage } from '../error.js';
-import { mappingOf } from '../flags.js';
-import {
-  containerSpec,
-  convertRestart,
-  logDriverOf,
-  resourcesOf,
-  type ServiceFlags,
-  updateOf,
-} from './spec.js';
+import { labelsAfter, mappingOf } from '../flags.js';
+import { type ListName, listFlagOf, UPDATE_LISTS, type UpdateFlags } from './flags.js';
+import { containerSpec, convertRestart, logDriverOf, resourcesOf, updateOf } from './spec.js';
 import {
   fileOf,
   genericResourceOf,
@@ -21,23 +16,6 @@ import {
   publishOf,
   ulimitOf,
 } from './values.js';
-
-/** `service update` changes each of these lists with `--NAME-add` and `--NAME-rm`. */
-const LISTS = [
-  ...(['env', 'label', 'containerLabel', 'publish', 'mount', 'network', 'constraint'] as const),
-  ...(['secret', 'config', 'placementPref', 'host', 'dns', 'dnsSearch', 'dnsOption'] as const),
-  ...(['group', 'sysctl', 'ulimit', 'genericResource'] as const),
-];
-type ListName = (typeof LISTS)[number];
-
-export interface UpdateFlags
-  extends Omit<ServiceFlags, 'mode'>,
-    Partial<Record<`${ListName}${'Add' | 'Rm'}`, readonly string[]>> {
-  readonly image?: string;
-  readonly args?: string;
-  readonly force?: boolean;
-  readonly rollback?: boolean;
-}
 
 const touches = (flags: UpdateFlags, ...names: readonly ListName[]) =>
   names.some((name) => (flags[`${name}Add`] ?? flags[`${name}Rm`]) !== undefined);
@@ -57,13 +35,25 @@ function changed<Item>(
   return [...before.filter((item) => !dropped.has(keyOf(item))), ...add];
 }
 
-function labelsAfter(
-  before: Json | undefined,
-  add: readonly string[] | undefined,
-  remove: readonly string[] | undefined,
-): Json {
-  const kept = Object.entries(before ?? {}).filter(([key]) => !remove?.includes(key));
-  return { ...Object.fromEntries(kept), ...mappingOf(add) };
+const byField = (field: string) => (item: Json) => String(item[field]);
+
+/** For each list of objects: how a value of `--NAME-add` becomes an item, and the key by which `--NAME-rm` finds it. */
+const OBJECT_LISTS = {
+  network: [parseNetworkFlag, byField('Target')],
+  mount: [mountOf, byField('Target')],
+  secret: [(value) => fileOf(value, 'secret'), byField('SecretName')],
+  config: [(value) => fileOf(value, 'config'), byField('ConfigName')],
+  ulimit: [ulimitOf, byField('Name')],
+  placementPref: [preferenceOf, (one) => `spread=${objectAt(one, 'Spread')?.['SpreadDescriptor']}`],
+  genericResource: [
+    genericResourceOf,
+    (one) => `${objectAt(one, 'DiscreteResourceSpec')?.['Kind']}`,
+  ],
+} satisfies Record<string, [(value: string) => Json, (item: Json) => string]>;
+
+function listAfter(before: readonly Json[], name: keyof typeof OBJECT_LISTS, flags: UpdateFlags) {
+  const [parse, keyOf] = OBJECT_LISTS[name];
+  return changed(before, flags[`${name}Rm`], (flags[`${name}Add`] ?? []).map(parse), keyOf);
 }
 
 const portKey = (port: Json) => `${port['TargetPort']}/${port['Protocol'] ?? 'tcp'}`;
@@ -81,14 +71,9 @@ function merge(before: Json | undefined, after: Json | undefined): Json | undefi
   const merged: Record<string, unknown> = { ...before };
   for (const [key, value] of Object.entries(after)) {
     const inner = merged[key];
-    const isNested = isObject(value) && isObject(inner);
-    merged[key] = isNested ? merge(inner as Json, value as Json) : value;
+    merged[key] = isTree(value) && isTree(inner) ? merge(inner, value) : value;
   }
   return merged;
-}
-
-function isObject(value: unknown): boolean {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 /** Applies the flags to the current spec. */
@@ -116,16 +101,11 @@ export function updatedSpec(
       LogDriver: logDriverOf(flags) ?? template['LogDriver'],
       RestartPolicy: merge(objectAt(template, 'RestartPolicy'), convertRestart(flags)),
       Placement: placementAfter(objectAt(template, 'Placement'), flags),
-      Networks: changed(
-        listAt(template, 'Networks'),
-        flags.networkRm,
-        (flags.networkAdd ?? []).map(parseNetworkFlag),
-        ({ Target }) => String(Target),
-      ),
+      Networks: listAfter(listAt(template, 'Networks'), 'network', flags),
       ForceUpdate: force,
     },
-    UpdateConfig: merge(objectAt(spec, 'UpdateConfig'), updateChanges(flags, 'update')),
-    RollbackConfig: merge(objectAt(spec, 'RollbackConfig'), updateChanges(flags, 'rollback')),
+    UpdateConfig: merge(objectAt(spec, 'UpdateConfig'), updateOf(flags, 'update')),
+    RollbackConfig: merge(objectAt(spec, 'RollbackConfig'), updateOf(flags, 'rollback')),
     EndpointSpec: {
       ...endpoint,
       ...(flags.endpointMode !== undefined && { Mode: flags.endpointMode }),
@@ -134,14 +114,6 @@ export function updatedSpec(
     Mode: modeAfter(spec, flags),
   };
   return JSON.parse(JSON.stringify(after)) as Json;
-}
-
-/** `updateOf` without its default parallelism, which applies only to new services. */
-function updateChanges(flags: UpdateFlags, kind: 'update' | 'rollback'): Json | undefined {
-  const given = updateOf(flags, kind);
-  if (given === undefined || flags[`${kind}Parallelism`] !== undefined) return given;
-  const { Parallelism: _, ...rest } = given;
-  return rest;
 }
 
 /** @throws CliError CLI_USAGE for global services. */
@@ -169,11 +141,10 @@ function modeAfter(spec: Json, { replicas, maxConcurrent }: UpdateFlags): Json |
 function resourcesAfter(before: Json | undefined, flags: UpdateFlags): Json | undefined {
   const resources = merge(before, resourcesOf(flags));
   if (!touches(flags, 'genericResource')) return resources;
-  const GenericResources = changed(
+  const GenericResources = listAfter(
     listAt(objectAt(resources, 'Reservations'), 'GenericResources'),
-    flags.genericResourceRm,
-    (flags.genericResourceAdd ?? []).map(genericResourceOf),
-    (one) => String(objectAt(one, 'DiscreteResourceSpec')?.['Kind']),
+    'genericResource',
+    flags,
   );
   return merge(resources, { Reservations: { GenericResources } });
 }
@@ -230,12 +201,7 @@ function containerListsAfter(container: Json, flags: UpdateFlags): Json {
       ),
     }),
     ...(touches(flags, 'ulimit') && {
-      Ulimits: changed(
-        listAt(container, 'Ulimits'),
-        flags.ulimitRm,
-        (flags.ulimitAdd ?? []).map(ulimitOf),
-        ({ Name }) => String(Name),
-      ),
+      Ulimits: listAfter(listAt(container, 'Ulimits'), 'ulimit', flags),
     }),
   };
 }
@@ -252,12 +218,7 @@ function placementAfter(placement: Json | undefined, flags: UpdateFlags): Json {
     ...placement,
     Constraints: constraints,
     ...(touches(flags, 'placementPref') && {
-      Preferences: changed(
-        listAt(placement, 'Preferences'),
-        flags.placementPrefRm,
-        (flags.placementPrefAdd ?? []).map(preferenceOf),
-        (one) => `spread=${objectAt(one, 'Spread')?.['SpreadDescriptor']}`,
-      ),
+      Preferences: listAfter(listAt(placement, 'Preferences'), 'placementPref', flags),
     }),
     ...(most !== undefined && { MaxReplicas: Number(most) }),
   };
@@ -269,9 +230,7 @@ function containerAfter(
   args: readonly string[] | undefined,
 ): Json {
   const own = containerSpec(flags.image ?? String(container['Image'] ?? ''), [], flags);
-  const nameOfFile = (key: string) => (one: Json) => String(one[key]);
   return {
-    ...container,
     ...merge(container, own),
     ...containerListsAfter(container, flags),
     ...(args !== undefined && { Args: args }),
@@ -286,37 +245,21 @@ function containerAfter(
       flags.envAdd ?? [],
       (one) => one.split('=')[0] ?? '',
     ),
-    Mounts: changed(
-      listAt(container, 'Mounts'),
-      flags.mountRm,
-      (flags.mountAdd ?? []).map(mountOf),
-      ({ Target }) => String(Target),
-    ),
-    Secrets: changed(
-      listAt(container, 'Secrets'),
-      flags.secretRm,
-      (flags.secretAdd ?? []).map((one) => fileOf(one, 'secret')),
-      nameOfFile('SecretName'),
-    ),
-    Configs: changed(
-      listAt(container, 'Configs'),
-      flags.configRm,
-      (flags.configAdd ?? []).map((one) => fileOf(one, 'config')),
-      nameOfFile('ConfigName'),
-    ),
+    Mounts: listAfter(listAt(container, 'Mounts'), 'mount', flags),
+    Secrets: listAfter(listAt(container, 'Secrets'), 'secret', flags),
+    Configs: listAfter(listAt(container, 'Configs'), 'config', flags),
   };
 }
 
 /** Returns a sentence for each value of a `--…-rm` flag that matches nothing in the spec. */
 export function removalWarnings(spec: Json, flags: UpdateFlags): string[] {
-  return LISTS.flatMap((list) => {
+  return (Object.keys(UPDATE_LISTS) as ListName[]).flatMap((list) => {
     const without = (values: readonly string[]) =>
       updatedSpec(spec, { [`${list}Rm`]: values }, undefined);
-    const flag = `--${list.replace(/[A-Z]/g, '-$&').toLowerCase()}-rm`;
     const remedy = list === 'publish' ? describePorts(spec) : "see 'shoal service inspect'";
     return (flags[`${list}Rm`] ?? [])
       .filter((value) => isSame(without([]), without([value])))
-      .map((value) => `${flag} ${value} removes nothing: ${remedy}`);
+      .map((value) => `${listFlagOf(list)}-rm ${value} removes nothing: ${remedy}`);
   });
 }
 

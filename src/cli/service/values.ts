@@ -1,7 +1,9 @@
 import { errorMessage } from '../../base/error.js';
+import { splitPair } from '../../base/split-pair.js';
 import type { Json } from '../client/docker-json.js';
 import { readRawEnvFile } from '../compose/env-file.js';
 import { convertPort, type PortJson } from '../compose/ports.js';
+import { convertFileReference } from '../compose/spec-parts.js';
 import { parseBytes } from '../compose/units.js';
 import { specError } from '../error.js';
 import { mappingOf } from '../flags.js';
@@ -99,8 +101,6 @@ export function mountOf(value: string): Json {
   };
 }
 
-const FILE_MODE = 0o444;
-
 /** `NAME` or `source=NAME,target=FILE,uid=0,gid=0,mode=0400`; the id is added later. */
 export function fileOf(value: string, kind: 'secret' | 'config'): Json {
   const where = `--${kind}`;
@@ -108,16 +108,9 @@ export function fileOf(value: string, kind: 'secret' | 'config'): Json {
   checkKeys(fields, ['source', 'src', 'target', 'uid', 'gid', 'mode'], where);
   const source = fields.get('source') ?? fields.get('src');
   if (source === undefined) throw specError(where, `source is missing in '${value}'`);
-  const { target, uid = '0', gid = '0', mode } = Object.fromEntries(fields);
-  return {
-    File: {
-      Name: target ?? (kind === 'secret' ? source : `/${source}`),
-      UID: uid,
-      GID: gid,
-      Mode: mode === undefined ? FILE_MODE : Number.parseInt(mode, 8),
-    },
-    [kind === 'secret' ? 'SecretName' : 'ConfigName']: source,
-  };
+  const { target, uid, gid, mode: octal } = Object.fromEntries(fields);
+  const mode = octal === undefined ? undefined : Number.parseInt(octal, 8);
+  return convertFileReference(kind, source, { source, target, uid, gid, mode });
 }
 
 /** Variables of `files`, then `values`. `KEY` without a value is copied from this process, if set. */
@@ -135,8 +128,7 @@ export function parseEnvironment(
   });
   return [...fromFiles, ...values].flatMap((one) => {
     if (one.includes('=')) return [one];
-    const inherited = process.env[one];
-    return inherited === undefined ? [] : [`${one}=${inherited}`];
+    return Object.hasOwn(process.env, one) ? [`${one}=${process.env[one]}`] : [];
   });
 }
 
@@ -189,10 +181,10 @@ export function parseFields(text: string, where: string): CsvFields {
 
 function parseEntries(text: string, where: string): readonly (readonly [string, string])[] {
   return splitCsv(text, where).map((field) => {
-    const at = field.indexOf('=');
-    const key = (at < 0 ? field : field.slice(0, at)).trim().toLowerCase();
+    const [name, value] = splitPair(field, 'true');
+    const key = name.trim().toLowerCase();
     if (key === '') throw specError(where, `'${text}' has an empty field`);
-    return [key, at < 0 ? 'true' : field.slice(at + 1)];
+    return [key, value];
   });
 }
 

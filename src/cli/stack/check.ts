@@ -1,3 +1,4 @@
+import { entryOf } from '../../base/collections.js';
 import { canSharePort } from '../../model/floating-addresses.js';
 import { IMPORT_PENDING_LABEL } from '../../model/import-pin.js';
 import { labelRefusal } from '../../model/label-problems.js';
@@ -162,11 +163,7 @@ class PortTable {
   }
 
   add(uses: readonly PortUse[]): void {
-    for (const use of uses) {
-      const known = this.#uses.get(use.port) ?? [];
-      known.push(use);
-      this.#uses.set(use.port, known);
-    }
+    for (const use of uses) entryOf(this.#uses, use.port, () => []).push(use);
   }
 
   /** Services that share a port have it in the same mode, so the first use of a port tells the mode of all. */

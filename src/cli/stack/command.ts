@@ -1,4 +1,5 @@
 import { type Command, Option } from 'commander';
+import { groupBy } from '../../base/collections.js';
 import { compareNames } from '../../base/compare-names.js';
 import { printable } from '../../base/printable.js';
 import { loadDeploySteps } from '../../features/cli.js';
@@ -14,7 +15,7 @@ import {
 } from '../compose/load.js';
 import { withLocation } from '../compose/locations.js';
 import { CliError, refusedWith, usage } from '../error.js';
-import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
+import { clientOf, collect, SOCKET_FLAG, type SocketFlags } from '../flags.js';
 import { interruptedBy } from '../foreground.js';
 import { parseFilterFlags } from '../format/filters.js';
 import { addListFlags, type ListFlags, printList } from '../format/list.js';
@@ -26,7 +27,7 @@ import { planStack } from './check.js';
 import { deployStack } from './deploy.js';
 import { type ImageOptions, RESOLVE_MODES } from './images.js';
 import type { DeployStep } from './step.js';
-import { poll } from './wait.js';
+import { poll, waitingFor } from './wait.js';
 
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 const WAIT_SECONDS = 300;
@@ -39,24 +40,16 @@ interface FileFlags {
   readonly build?: boolean;
 }
 
-interface StackFlags extends FileFlags {
-  readonly socket?: string;
-  readonly detach?: boolean;
-  readonly prune?: boolean;
-  readonly pushImages?: boolean;
-  readonly wait?: boolean;
+interface StackFlags
+  extends FileFlags,
+    SocketFlags<'detach' | 'prune' | 'pushImages' | 'wait' | 'quiet'> {
   readonly 'detach=false'?: boolean;
   readonly withRegistryAuth?: boolean;
   readonly resolveImage: ImageOptions['resolveImage'];
   readonly waitTimeout: string;
-  readonly quiet?: boolean;
 }
 
 const warn = (message: string) => console.error(`warning: ${printable(message)}`);
-
-function apiOf(flags: { readonly socket?: string }): SwarmApi {
-  return new SwarmApi(clientOf(flags));
-}
 
 function load(flags: FileFlags, stack?: string): LoadedCompose {
   if (flags.composeFile === undefined)
@@ -118,7 +111,7 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
   const onSignal = () => interrupted.abort();
   process.once('SIGINT', onSignal);
   try {
-    await deployStack(apiOf(flags), stack, {
+    await deployStack(new SwarmApi(clientOf(flags)), stack, {
       steps,
       variablesOf: loaded.variablesOf,
       prune: flags.prune === true,
@@ -127,13 +120,7 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
       authOf: (image) =>
         flags.withRegistryAuth ? registryAuthOf(image, process.env, warnOnce) : undefined,
       warn,
-      waiting: {
-        timeoutMs,
-        signal: interrupted.signal,
-        print: (line) => {
-          if (!flags.quiet) console.error(line);
-        },
-      },
+      waiting: { ...waitingFor(timeoutMs, flags.quiet), signal: interrupted.signal },
       print: (line) => console.log(line),
     });
   } catch (error) {
@@ -155,14 +142,10 @@ const labelOf = (stack: string) => `${NAMESPACE_LABEL}=${stack}`;
 
 async function list(flags: ListFlags): Promise<void> {
   const client = clientOf(flags);
-  const counts = new Map<string, number>();
-  for (const { Spec } of await new SwarmApi(client).services(undefined)) {
-    const name = Spec.Labels?.[NAMESPACE_LABEL] ?? '';
-    counts.set(name, (counts.get(name) ?? 0) + 1);
-  }
-  const stacks = [...counts]
+  const all = await new SwarmApi(client).services(undefined);
+  const stacks = [...groupBy(all, ({ Spec }) => Spec.Labels?.[NAMESPACE_LABEL] ?? '')]
     .sort(([a], [b]) => compareNames(a, b))
-    .map(([Name, Services]) => ({ Name, Services }));
+    .map(([Name, { length }]) => ({ Name, Services: length }));
   printList(client, STACK_VIEW, stacks, flags);
 }
 
@@ -184,12 +167,7 @@ async function ps(name: string, flags: ListFlags): Promise<void> {
 }
 
 async function waitForRemoval(api: SwarmApi, name: string): Promise<void> {
-  const waiting = {
-    timeoutMs: WAIT_SECONDS * 1000,
-    signal: new AbortController().signal,
-    print: console.error,
-    remedy: `see 'shoal stack ps ${name}'`,
-  };
+  const waiting = { ...waitingFor(WAIT_SECONDS * 1000), remedy: `see 'shoal stack ps ${name}'` };
   await poll(waiting, async () => {
     const tasks = await api.tasks({ label: [labelOf(name)] });
     const { length } = tasks.filter(({ Status }) => !isTerminal(Status.State as TaskState));
@@ -198,7 +176,7 @@ async function waitForRemoval(api: SwarmApi, name: string): Promise<void> {
 }
 
 async function remove(names: readonly string[], flags: StackFlags): Promise<void> {
-  const api = apiOf(flags);
+  const api = new SwarmApi(clientOf(flags));
   for (const name of names) {
     const parts = {
       services: (await api.services(name)).map(({ ID, Spec }) => [ID, Spec.Name] as const),

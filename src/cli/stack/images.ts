@@ -1,8 +1,10 @@
+import { entryOf } from '../../base/collections.js';
 import { timeoutSignal } from '../../base/io/timeout-signal.js';
 import { WorkSlots } from '../../base/io/work-slots.js';
 import { isHostImage } from '../../model/host-image.js';
 import { familiarImageName, splitRegistry } from '../../model/image-name.js';
 import { isBuiltImage, PIN_MS_MAX } from '../../model/images.js';
+import { refusalStatus } from '../client/agent-client.js';
 import {
   containerOf,
   type DistributionJson,
@@ -61,12 +63,8 @@ export class ImageResolver {
     // The first digest for a tag that a service already has would replace its tasks, although nothing has changed.
     const mode = this.#options.resolveImage ?? (kept === undefined ? 'changed' : 'always');
     if (mode === 'always' || (mode === 'changed' && !isSame)) {
-      if (!this.#answers.has(image))
-        this.#answers.set(
-          image,
-          this.#slots.run(() => this.#lookUp(image, auth)),
-        );
-      const { Descriptor, Platforms } = (await this.#answers.get(image)) ?? {};
+      const lookUp = () => this.#slots.run(() => this.#lookUp(image, auth));
+      const { Descriptor, Platforms } = (await entryOf(this.#answers, image, lookUp)) ?? {};
       // Nodes report 32-bit ARM as `armv7l` and the like, which `arm` would not match.
       const platforms = Platforms?.map(({ architecture, os }) => ({
         Architecture: architecture === 'arm' ? '' : architecture,
@@ -91,7 +89,7 @@ export class ImageResolver {
       this.#signal.throwIfAborted();
       if (limit?.aborted) this.#silent.add(registry);
       else if (!(error instanceof CliError)) throw error;
-      else if (isDefault && lacksEngine(error)) return undefined;
+      else if (isDefault && refusalStatus(error) === STATUS_NO_ENGINE) return undefined;
       else reason = error.message;
     }
     const remedy = isDefault ? '; if a registry has it, deploy with --resolve-image always' : '';
@@ -99,9 +97,6 @@ export class ImageResolver {
     return undefined;
   }
 }
-
-const lacksEngine = ({ detail }: CliError) =>
-  detail.code === 'CLI_REFUSED' && detail.status === STATUS_NO_ENGINE;
 
 function pinned(spec: Json, Image: string, platforms: readonly PlatformJson[] | undefined): Json {
   const { Placement } = spec['TaskTemplate'] as { readonly Placement?: Json };

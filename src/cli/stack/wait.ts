@@ -20,6 +20,13 @@ export interface WaitOptions {
   readonly remedy?: string;
 }
 
+/** Returns the options of a wait that prints its progress on standard error, and that only its timeout ends. */
+export const waitingFor = (timeoutMs: number, isQuiet = false): WaitOptions => ({
+  timeoutMs,
+  signal: new AbortController().signal,
+  print: isQuiet ? () => {} : console.error,
+});
+
 /** Calls `look` until it has a result, printing each change of its text. @throws CliError after the timeout. */
 export async function poll<Result>(
   { timeoutMs, signal, print, remedy = "see 'shoal service ps'" }: WaitOptions,
@@ -181,10 +188,8 @@ function scaleOf({ Spec }: ServiceJson): number | undefined {
 
 /** The error of the newest task that has one. */
 function findLastError(tasks: readonly TaskJson[]): string | undefined {
-  const [last] = tasks
-    .filter(({ Status }) => Status.Err)
-    .toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt));
-  return last?.Status.Err;
+  const newestFirst = tasks.toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt));
+  return newestFirst.find(({ Status }) => Status.Err)?.Status.Err;
 }
 
 /** The newest error, as the end of a message. */

@@ -3,7 +3,7 @@ import { type Command, Option } from 'commander';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError, EXIT_FAILURE, usage } from '../../../cli/error.js';
-import { clientOf, parseDurationFlag, SOCKET_FLAG } from '../../../cli/flags.js';
+import { clientOf, parseDurationFlag, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { formatValue, printJson } from '../../../cli/output.js';
 import { describeTerminal, paint } from '../../../cli/terminal/lines.js';
 import {
@@ -17,15 +17,9 @@ import { layOutStatus } from './screen.js';
 import { describeService, isSettled } from './tables.js';
 import { annotateStatus } from './tree.js';
 
-interface StatusFlags {
-  readonly all?: boolean;
-  readonly brief?: boolean;
-  readonly json?: boolean;
-  readonly check?: boolean;
-  readonly wait?: boolean;
+interface StatusFlags extends SocketFlags<'all' | 'brief' | 'json' | 'check' | 'wait'> {
   readonly timeout?: string;
   readonly ignoreWarnings?: boolean;
-  readonly socket?: string;
 }
 
 /** An agent answers within a few seconds even without a quorum, so one that takes longer is frozen. */

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Argument, type Command, Option } from 'commander';
 import type { PortItem } from '../../../api/index.js';
 import { CliError, EXIT_OK, refusedWith } from '../../../cli/error.js';
-import { clientOf, parseDurationFlag, SOCKET_FLAG } from '../../../cli/flags.js';
+import { clientOf, parseDurationFlag, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { FullScreen } from '../../../cli/terminal/full-screen.js';
 import { describeTerminal, paint } from '../../../cli/terminal/lines.js';
@@ -18,12 +18,9 @@ import {
   TopView,
 } from './view.js';
 
-interface TopFlags {
+interface TopFlags extends SocketFlags<'once' | 'json'> {
   readonly interval: string;
   readonly sort: Sort;
-  readonly once?: boolean;
-  readonly json?: boolean;
-  readonly socket?: string;
 }
 
 const OVERVIEW_MS_MAX = 15_000;
