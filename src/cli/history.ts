@@ -4,14 +4,18 @@ import { nearestWord } from '../base/nearest-word.js';
 import { printable } from '../base/printable.js';
 import { readReason } from '../model/task-reasons.js';
 import type { AgentClient } from './client/agent-client.js';
-import { checkLimit, clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
+import { addOptions, checkLimit, clientOf, type FlagValues, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';
 import { describeTerminal, paint } from './terminal/lines.js';
 
-interface HistoryFlags extends SocketFlags<'all' | 'json'> {
-  readonly limit: string;
-  readonly object?: string;
-}
+const HISTORY_FLAGS = [
+  ['--limit <n>', 'maximum number of changes, up to 10000', '100'],
+  ['--object <ref>', 'show only this kind of object, id or name; a service with its tasks'],
+  ['--all', "also show attachments, ids, the store's commands and whole errors, as in a pipe"],
+  ['--json', 'print all of it as JSON'],
+  SOCKET_FLAG,
+] as const;
+type HistoryFlags = FlagValues<typeof HISTORY_FLAGS>;
 
 /** The managers keep no more changes than this. */
 const LIMIT_MAX = '10000';
@@ -153,17 +157,8 @@ async function history(flags: HistoryFlags): Promise<void> {
 
 /** Declares `shoal history`. */
 export function addHistoryCommand(program: Command): void {
-  program
-    .command('history')
+  addOptions(program.command('history'), HISTORY_FLAGS)
     .description('Show the latest changes of the swarm (on a manager)')
-    .option('--limit <n>', 'maximum number of changes, up to 10000', '100')
-    .option('--object <ref>', 'show only this kind of object, id or name; a service with its tasks')
-    .option(
-      '--all',
-      "also show attachments, ids, the store's commands and whole errors, as in a pipe",
-    )
-    .option('--json', 'print all of it as JSON')
-    .option(...SOCKET_FLAG)
     .addHelpText(
       'after',
       `

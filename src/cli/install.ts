@@ -7,18 +7,20 @@ import { packageRoot } from '../base/io/package-root.js';
 import { findInstallMark } from '../model/older-texts.js';
 import { installCompletion, uninstallCompletion } from './completion/scripts.js';
 import { CliError } from './error.js';
+import { addOptions, type FlagValues } from './flags.js';
 
 const UNIT = 'shoal.service';
 const UNITS = [UNIT, 'shoal-shutdown.service'];
 const HEADER = "# Written by 'shoal install'. Make changes with 'systemctl edit shoal'.\n";
 const SYSTEM_PATH = ['/usr/local/sbin', '/usr/local/bin', '/usr/sbin', '/usr/bin', '/sbin', '/bin'];
 
-interface AgentFlags {
-  readonly config?: string;
-  readonly dataDir?: string;
-  readonly socket?: string;
-  readonly engineSocket?: string;
-}
+const AGENT_FLAGS = [
+  ['--config <file>', 'as given to the agent'],
+  ['--data-dir <dir>', 'as given to the agent'],
+  ['--socket <path>', 'as given to the agent'],
+  ['--engine-socket <path>', 'as given to the agent'],
+] as const;
+type AgentFlags = FlagValues<typeof AGENT_FLAGS>;
 
 /** Declares `shoal install`, `shoal uninstall` and `shoal shutdown`. */
 export function addInstallCommands(program: Command): void {
@@ -27,24 +29,16 @@ export function addInstallCommands(program: Command): void {
     .description("Run this host's agent as a systemd service, now and at every boot")
     .addHelpText('after', '\nExamples:\n  npm install -g ./shoal-*.tgz && shoal install')
     .action(install);
-  withAgentFlags(program.command('uninstall'))
+  addOptions(program.command('uninstall'), AGENT_FLAGS)
     .description(
       "Stop this host's agent and its tasks; remove its service, interfaces and rules; keep its data",
     )
     .addHelpText('after', '\nExamples:\n  shoal uninstall && npm uninstall -g shoal')
     .action(uninstall);
-  withAgentFlags(program.command('shutdown'))
+  addOptions(program.command('shutdown'), AGENT_FLAGS)
     .description("Stop this host's agent, tasks and proxy before the host goes down")
     .addHelpText('after', '\nUnder systemd this is automatic.\n\nExamples:\n  shoal shutdown')
     .action(shutdown);
-}
-
-function withAgentFlags(command: Command): Command {
-  return command
-    .option('--config <file>', 'as given to the agent')
-    .option('--data-dir <dir>', 'as given to the agent')
-    .option('--socket <path>', 'as given to the agent')
-    .option('--engine-socket <path>', 'as given to the agent');
 }
 
 async function install(): Promise<void> {

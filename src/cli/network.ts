@@ -2,17 +2,26 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../api/index.js';
 import { usage } from './error.js';
-import { checkIp, checkName, clientOf, collect, SOCKET_FLAG, type SocketFlags } from './flags.js';
+import {
+  addOptions,
+  checkIp,
+  checkName,
+  clientOf,
+  type FlagValues,
+  repeatable,
+  SOCKET_FLAG,
+} from './flags.js';
 import { addNetworkObjectCommands } from './network-objects.js';
 import { formatTable, printJson } from './output.js';
 
 const IFNAME_PATTERN = /^[^\s/:]{1,15}$/;
 
-export interface TargetFlags {
-  readonly netns?: string;
-  readonly pid?: string;
-  readonly host?: boolean;
-}
+const TARGET_FLAGS = [
+  ['--netns <path>', "network namespace: a path, or a name of 'ip netns'"],
+  ['--pid <n>', 'network namespace of the process with this id'],
+  ['--host', 'network namespace of this host'],
+] as const;
+type TargetFlags = FlagValues<typeof TARGET_FLAGS>;
 
 /**
  * The namespace selected by exactly one of the flags. A value without a slash is a name of `ip netns`; a relative path
@@ -39,12 +48,16 @@ export function targetOf(flags: TargetFlags): AttachTarget {
   return { kind: 'host' };
 }
 
-interface AttachFlags extends TargetFlags, SocketFlags<'json'> {
-  readonly ip?: string;
-  readonly name?: string;
-  readonly alias?: readonly string[];
-  readonly ifname?: string;
-}
+const ATTACH_FLAGS = [
+  ...TARGET_FLAGS,
+  ['--ip <address>', 'IP address to request (default: allocated)'],
+  ['--name <name>', 'DNS name on the network'],
+  repeatable('--alias <name>', 'additional DNS name'),
+  ['--ifname <name>', 'interface name in the namespace (default: the first free ethN)'],
+  ['--json', 'print JSON'],
+  SOCKET_FLAG,
+] as const;
+type AttachFlags = FlagValues<typeof ATTACH_FLAGS>;
 
 async function attach(network: string, flags: AttachFlags): Promise<void> {
   const target = targetOf(flags);
@@ -89,9 +102,11 @@ export function detachRequestOf(ref: string, flags: TargetFlags): DetachRequest 
 }
 
 async function detach(ref: string, flags: AttachFlags): Promise<void> {
-  const client = clientOf(flags);
-  const body = detachRequestOf(ref, flags);
-  const detached = await client.call('POST', '/shoal/v1/detach', body);
+  const detached = await clientOf(flags).call(
+    'POST',
+    '/shoal/v1/detach',
+    detachRequestOf(ref, flags),
+  );
   if (flags.json) printJson(detached);
   else for (const a of detached) console.log(`${a.name} is detached from ${a.networkName}`);
 }
@@ -129,27 +144,14 @@ async function list(flags: AttachFlags): Promise<void> {
   );
 }
 
-function addTargetFlags(command: Command): Command {
-  return command
-    .option('--netns <path>', "network namespace: a path, or a name of 'ip netns'")
-    .option('--pid <n>', 'network namespace of the process with this id')
-    .option('--host', 'network namespace of this host');
-}
-
 /** Declares `shoal network …`. */
 export function addNetworkCommands(program: Command): void {
   const network = program
     .command('network')
     .description('Manage networks and attachments of this host');
-  addTargetFlags(network.command('attach'))
+  addOptions(network.command('attach'), ATTACH_FLAGS)
     .argument('<network>', 'name or id of an attachable overlay network')
     .description('Attach a network namespace to a network')
-    .option('--ip <address>', 'IP address to request (default: allocated)')
-    .option('--name <name>', 'DNS name on the network')
-    .option('--alias <name>', 'additional DNS name; repeatable', collect)
-    .option('--ifname <name>', 'interface name in the namespace (default: the first free ethN)')
-    .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .addHelpText(
       'after',
       `
@@ -159,7 +161,7 @@ Examples:
   shoal network attach mesh --host`,
     )
     .action(attach);
-  addTargetFlags(network.command('detach'))
+  addOptions(network.command('detach'), TARGET_FLAGS)
     .argument(
       '<network|id>',
       'name or id of the network, with a namespace flag; or the id of an attachment',

@@ -9,18 +9,8 @@ const TIMEOUT_MS = 120_000;
 
 type RecoverFlags = SocketFlags<'force' | 'json'>;
 
-interface Survivor {
-  readonly nodeId?: string;
-  readonly address?: string;
-  readonly role?: string;
-  readonly term?: number;
-  readonly lastIndex?: number;
-  readonly commitIndex?: number;
-  readonly appliedIndex?: number;
-  readonly version?: number;
-  /** Error of the request, if it failed. */
-  readonly unreachable?: string;
-}
+/** A manager whose request failed has the error in `unreachable`, and no state. */
+type Survivor = Partial<RecoveryReport['self']> & { readonly unreachable?: string };
 
 /** Raft state of each manager as a table, with quorum and advice. */
 export function formatRecovery(report: RecoveryReport): string {
@@ -29,7 +19,7 @@ export function formatRecovery(report: RecoveryReport): string {
   const others = report.others as readonly Survivor[];
   const rows = [self as Survivor, ...others].map((one, i) => [
     `${one.nodeId ?? '-'}${i === 0 ? ' *' : ''}`,
-    one.address ?? members.get(one.nodeId as typeof self.nodeId) ?? '-',
+    one.address ?? members.get(one.nodeId) ?? '-',
     one.role ?? '-',
     ...[one.term, one.lastIndex, one.commitIndex, one.appliedIndex, one.version].map((number) =>
       number === undefined ? '-' : String(number),
@@ -50,16 +40,14 @@ export function formatRecovery(report: RecoveryReport): string {
 async function recover(flags: RecoverFlags): Promise<void> {
   const client = clientOf(flags, TIMEOUT_MS);
   const report = await client.call('GET', '/shoal/v1/recover');
-  if (flags.force !== true) {
-    if (flags.json) printJson(report);
-    else console.log(formatRecovery(report));
-    return;
-  }
+  if (flags.force !== true)
+    return flags.json ? printJson(report) : console.log(formatRecovery(report));
   console.error(formatRecovery(report));
-  if (report.hasLeader) {
-    const message = 'nothing changed: the managers have a leader, so recovery is not needed';
-    throw refusedWith(409, message);
-  }
+  if (report.hasLeader)
+    throw refusedWith(
+      409,
+      'nothing changed: the managers have a leader, so recovery is not needed',
+    );
   const done = await client.call('POST', '/shoal/v1/recover', { force: true });
   if (flags.json) printJson(done);
   else

@@ -151,14 +151,8 @@ async function restore(file: string, flags: SnapshotFlags): Promise<void> {
   const client = clientOf(flags, TIMEOUT_MS);
   const described = await inspectAt(client, file);
   console.error(explainRestore(described));
-  if (flags.force !== true)
-    throw new CliError(
-      { code: 'CLI_USAGE' },
-      'nothing changed: use --force to restore the snapshot',
-    );
-  const done = (await send(client, 'restore', file)) as {
-    readonly nodeId?: string;
-  };
+  if (flags.force !== true) throw usage('nothing changed: use --force to restore the snapshot');
+  const done = (await send(client, 'restore', file)) as { readonly nodeId?: string };
   if (flags.json) printJson(done);
   else
     console.log(

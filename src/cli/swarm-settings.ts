@@ -5,7 +5,7 @@ import type { Json, SwarmJson } from './client/docker-json.js';
 import { readText } from './compose/read-text.js';
 import { parseDuration } from './compose/units.js';
 import { usage } from './error.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
+import { addOptions, clientOf, type FlagValues, SOCKET_FLAG } from './flags.js';
 import { poll, waitingFor } from './stack/wait.js';
 
 const PEM_BYTES_MAX = 1 << 20;
@@ -50,19 +50,15 @@ const SETTINGS = [
   },
 ] as const;
 
-export type SettingFlags = { readonly [Key in (typeof SETTINGS)[number]['key']]?: string } & {
-  readonly autolock?: boolean;
-};
-
-/** Adds the flags that `swarm init` and `swarm update` share. */
-export function addSettingFlags(command: Command): Command {
-  command.option(
+/** The flags that `swarm init` and `swarm update` share. */
+export const SETTING_FLAGS = [
+  [
     '--autolock',
     "encrypt the managers' state with an unlock key, required after each restart; --autolock=false ends that",
-  );
-  for (const { flag } of SETTINGS) command.option(flag[0], flag[1]);
-  return command;
-}
+  ],
+  ...SETTINGS.map(({ flag }) => flag),
+] as const;
+type SettingFlags = FlagValues<typeof SETTING_FLAGS>;
 
 export const hasSettings = (flags: SettingFlags) =>
   flags.autolock !== undefined || SETTINGS.some(({ key }) => flags[key] !== undefined);
@@ -91,10 +87,16 @@ export async function changeSwarm(
   await client.call('POST', path, change(Spec));
 }
 
-interface CaFlags extends SettingFlags, SocketFlags<'rotate' | 'detach' | 'quiet'> {
-  readonly caCert?: string;
-  readonly caKey?: string;
-}
+const CA_FLAGS = [
+  ['--rotate', 'replace the root CA, all node certificates and the join tokens'],
+  ['--ca-cert <file>', 'new root certificate as PEM (default: a generated one)'],
+  ['--ca-key <file>', 'private key of --ca-cert'],
+  SETTINGS[2].flag,
+  ['-d, --detach', 'do not wait for the nodes to renew their certificates'],
+  ['-q, --quiet', 'print nothing during and after a rotation'],
+  SOCKET_FLAG,
+] as const;
+type CaFlags = FlagValues<typeof CA_FLAGS>;
 
 async function rotateCa(client: AgentClient, flags: CaFlags): Promise<void> {
   if ((flags.caCert === undefined) !== (flags.caKey === undefined))
@@ -131,15 +133,7 @@ async function ca(flags: CaFlags): Promise<void> {
 }
 
 export function addCaCommand(swarm: Command): void {
-  swarm
-    .command('ca')
+  addOptions(swarm.command('ca'), CA_FLAGS)
     .description("Print or replace the swarm's root certificate")
-    .option('--rotate', 'replace the root CA, all node certificates and the join tokens')
-    .option('--ca-cert <file>', 'new root certificate as PEM (default: a generated one)')
-    .option('--ca-key <file>', 'private key of --ca-cert')
-    .option(...SETTINGS[2].flag)
-    .option('-d, --detach', 'do not wait for the nodes to renew their certificates')
-    .option('-q, --quiet', 'print nothing during and after a rotation')
-    .option(...SOCKET_FLAG)
     .action(ca);
 }

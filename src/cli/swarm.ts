@@ -4,49 +4,76 @@ import type { AgentClient } from './client/agent-client.js';
 import { changeEncryption } from './encryption.js';
 import { specError, usage } from './error.js';
 import {
+  addOptions,
   clientOf,
-  collect,
+  type FlagValues,
   LABEL_ADD_FLAG,
   LABEL_RM_FLAG,
   labelsAfter,
+  repeatable,
   SOCKET_FLAG,
   type SocketFlags,
 } from './flags.js';
 import { askUser } from './prompt.js';
 import {
   addCaCommand,
-  addSettingFlags,
   changeSwarm,
   hasSettings,
-  type SettingFlags,
+  SETTING_FLAGS,
   withSettings,
 } from './swarm-settings.js';
 
 const CONTROL_PORT = 2377;
 
-interface SwarmFlags extends SettingFlags, SocketFlags<'force' | 'rotate' | 'quiet'> {
-  readonly advertiseAddr?: string;
-  readonly listenAddr: string;
-  readonly dataPathAddr?: string;
-  readonly dataPathPort?: string;
-  readonly defaultAddrPool?: readonly string[];
-  readonly defaultAddrPoolMaskLength: string;
-  readonly availability: string;
-  readonly forceNewCluster?: boolean;
-  readonly token?: string;
-  readonly addr?: string;
-  readonly labelAdd?: readonly string[];
-  readonly labelRm?: readonly string[];
-  readonly requireEncryption?: boolean;
-  readonly encryptNetwork?: readonly string[];
-}
+const ADDRESS_FLAGS = [
+  ['--advertise-addr <address>', 'address or interface that other nodes use to reach this node'],
+  ['--listen-addr <address>', 'listen address of the control plane', `0.0.0.0:${CONTROL_PORT}`],
+  [
+    '--data-path-addr <address>',
+    'address or interface for overlay traffic (default: the advertised address)',
+  ],
+  ['--availability <state>', 'availability of this node: active, pause or drain', 'active'],
+] as const;
+
+const INIT_FLAGS = [
+  ...ADDRESS_FLAGS,
+  ...SETTING_FLAGS,
+  ['--data-path-port <port>', 'UDP port of overlay traffic (default: 4789)'],
+  repeatable('--default-addr-pool <cidr>', 'address pool for subnets of networks'),
+  ['--default-addr-pool-mask-length <bits>', 'prefix length of subnets from the pool', '24'],
+  ['--force-new-cluster', "form a new swarm from this manager's state, without the other managers"],
+  SOCKET_FLAG,
+] as const;
+
+const JOIN_FLAGS = [
+  ...ADDRESS_FLAGS,
+  [
+    '--addr <address:port>',
+    "address of this node's engine in the node group (only with token://TOKEN)",
+  ],
+  ['--token <token>', "join token, printed by 'shoal swarm join-token'"],
+  SOCKET_FLAG,
+] as const;
+
+const SWARM_UPDATE_FLAGS = [
+  ...SETTING_FLAGS,
+  ['--require-encryption', 'encrypt all present and future networks, also the ingress'],
+  ['--no-require-encryption', 'allow new networks without encryption again'],
+  repeatable('--encrypt-network <network>', 'switch a network to encryption'),
+  LABEL_ADD_FLAG,
+  LABEL_RM_FLAG,
+  SOCKET_FLAG,
+] as const;
+
+type UpdateFlags = FlagValues<typeof SWARM_UPDATE_FLAGS>;
+type SwarmFlags = SocketFlags<'force' | 'rotate' | 'quiet'>;
 
 function numberOf(flag: string, text: string): number {
   if (/^\d{1,5}$/.test(text)) return Number(text);
   throw usage(`${flag} must be a number, not '${text}'`);
 }
 
-async function init(flags: SwarmFlags): Promise<void> {
+async function init(flags: FlagValues<typeof INIT_FLAGS>): Promise<void> {
   const client = clientOf(flags);
   const id = await client.call('POST', '/swarm/init', {
     ListenAddr: flags.listenAddr,
@@ -83,7 +110,7 @@ async function ownAddress(client: AgentClient): Promise<string> {
   return own?.Addr ?? `${NodeAddr}:${CONTROL_PORT}`;
 }
 
-async function join(address: string, flags: SwarmFlags): Promise<void> {
+async function join(address: string, flags: FlagValues<typeof JOIN_FLAGS>): Promise<void> {
   if (isDiscovery(address)) return joinGroup(address, flags);
   if (flags.token === undefined)
     throw usage("--token is required: get it with 'shoal swarm join-token' on a manager");
@@ -123,7 +150,7 @@ async function joinToken(role: string, flags: SwarmFlags): Promise<void> {
   console.log(role === 'worker' ? JoinTokens.Worker : JoinTokens.Manager);
 }
 
-async function update(flags: SwarmFlags): Promise<void> {
+async function update(flags: UpdateFlags): Promise<void> {
   const { labelAdd, labelRm, requireEncryption: required, encryptNetwork: networks = [] } = flags;
   const hasLabels = labelAdd !== undefined || labelRm !== undefined;
   const hasEncryption = required !== undefined || networks.length > 0;
@@ -143,7 +170,7 @@ async function update(flags: SwarmFlags): Promise<void> {
 }
 
 /** Returns whether the change has switched autolock on. */
-async function updateSpec(client: AgentClient, flags: SwarmFlags): Promise<boolean> {
+async function updateSpec(client: AgentClient, flags: UpdateFlags): Promise<boolean> {
   let wasLocking = false;
   await changeSwarm(client, (spec) => {
     wasLocking = spec.EncryptionConfig?.AutoLockManagers === true;
@@ -179,62 +206,18 @@ async function unlock(given: string | undefined, flags: SwarmFlags): Promise<voi
   await clientOf(flags).call('POST', '/swarm/unlock', { UnlockKey: key });
 }
 
-function addAddressFlags(command: Command): Command {
-  return command
-    .option(
-      '--advertise-addr <address>',
-      'address or interface that other nodes use to reach this node',
-    )
-    .option(
-      '--listen-addr <address>',
-      'listen address of the control plane',
-      `0.0.0.0:${CONTROL_PORT}`,
-    )
-    .option(
-      '--data-path-addr <address>',
-      'address or interface for overlay traffic (default: the advertised address)',
-    )
-    .option(
-      '--availability <state>',
-      'availability of this node: active, pause or drain',
-      'active',
-    );
-}
-
 /** Declares `shoal swarm …`. */
 export function addSwarmCommands(program: Command): void {
   const swarm = program.command('swarm').description('Manage the swarm');
-  addSettingFlags(addAddressFlags(swarm.command('init')))
+  addOptions(swarm.command('init'), INIT_FLAGS)
     .description('Initialize a swarm with this node as its first manager')
-    .option('--data-path-port <port>', 'UDP port of overlay traffic (default: 4789)')
-    .option(
-      '--default-addr-pool <cidr>',
-      'address pool for subnets of networks; repeatable',
-      collect,
-    )
-    .option(
-      '--default-addr-pool-mask-length <bits>',
-      'prefix length of subnets from the pool',
-      '24',
-    )
-    .option(
-      '--force-new-cluster',
-      "form a new swarm from this manager's state, without the other managers",
-    )
-    .option(...SOCKET_FLAG)
     .action(init);
-  addAddressFlags(swarm.command('join'))
+  addOptions(swarm.command('join'), JOIN_FLAGS)
     .argument(
       '<address>',
       'address of a manager (default port: 2377), or token://TOKEN to join a node group',
     )
     .description('Join a swarm as a worker or manager, or join a node group')
-    .option(
-      '--addr <address:port>',
-      "address of this node's engine in the node group (only with token://TOKEN)",
-    )
-    .option('--token <token>', "join token, printed by 'shoal swarm join-token'")
-    .option(...SOCKET_FLAG)
     .action(join);
   swarm
     .command('leave')
@@ -251,16 +234,10 @@ export function addSwarmCommands(program: Command): void {
     .option('-q, --quiet', 'print only the token')
     .option(...SOCKET_FLAG)
     .action(joinToken);
-  addSettingFlags(swarm.command('update'))
+  addOptions(swarm.command('update'), SWARM_UPDATE_FLAGS)
     .description(
       "Change the swarm's settings, its labels (defaults for services and secrets) or its encryption",
     )
-    .option('--require-encryption', 'encrypt all present and future networks, also the ingress')
-    .option('--no-require-encryption', 'allow new networks without encryption again')
-    .option('--encrypt-network <network>', 'switch a network to encryption; repeatable', collect)
-    .option(...LABEL_ADD_FLAG)
-    .option(...LABEL_RM_FLAG)
-    .option(...SOCKET_FLAG)
     .action(update);
   swarm
     .command('unlock-key')

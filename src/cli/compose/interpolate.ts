@@ -41,7 +41,7 @@ export function interpolate(
   where: string,
   warn: (message: string) => void,
 ): string {
-  return interpolateUntil(text, { variables, where, warn }, 0, false).value;
+  return interpolateUntil(text, { variables, where, warn }, 0).value;
 }
 
 interface Context {
@@ -51,18 +51,13 @@ interface Context {
 }
 
 /** Interpolates up to the end of the text, or, if nested, to the closing brace. */
-function interpolateUntil(
-  text: string,
-  context: Context,
-  depth: number,
-  nested: boolean,
-): Interpolated {
+function interpolateUntil(text: string, context: Context, depth: number): Interpolated {
   if (depth > NESTING_MAX)
     throw specError(context.where, `variables are nested more than ${NESTING_MAX} levels deep`);
   let value = '';
   let rest = text;
   for (;;) {
-    const at = rest.search(nested ? /[$}]/ : /\$/);
+    const at = rest.search(depth > 0 ? /[$}]/ : /\$/);
     if (at < 0) return { value: value + rest, rest: '' };
     value += rest.slice(0, at);
     rest = rest.slice(at);
@@ -129,7 +124,7 @@ function braced(text: string, context: Context, depth: number): Interpolated {
 function alternativeOf(text: string, context: Context, depth: number): Interpolated {
   const [value = ''] = text.split('}', 1);
   if (hasLiteralDollars(value)) return { value, rest: text.slice(value.length) };
-  return interpolateUntil(text, context, depth + 1, true);
+  return interpolateUntil(text, context, depth + 1);
 }
 
 /** Interpolates all strings in a YAML tree except keys. */

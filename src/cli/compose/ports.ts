@@ -1,4 +1,5 @@
 import { isIP } from 'node:net';
+import { entryOf } from '../../base/collections.js';
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
 import type { ComposePort } from './model.js';
@@ -43,8 +44,7 @@ export function convertPorts(
     for (const json of convertPort(port, `${where}[${at}]`, (address) => own.push(address))) {
       const key = JSON.stringify(json);
       budget.spend(where, 1, key.length + (own[0]?.length ?? 0));
-      const { addresses } = found.get(key) ?? { addresses: new Set<string>() };
-      found.set(key, { json, addresses });
+      const { addresses } = entryOf(found, key, () => ({ json, addresses: new Set<string>() }));
       const [address = ''] = own;
       // An override that names an address narrows the entry of an earlier file.
       for (const wider of wildcardsOver(address)) addresses.delete(wider);
@@ -94,7 +94,11 @@ export function convertPort(
   where: string,
   onAddress: (address: string) => void,
 ): readonly PortJson[] {
-  if (typeof port !== 'string') return convertLong(port, where, onAddress);
+  if (typeof port !== 'string') {
+    if (port.host_ip !== undefined) onAddress(port.host_ip);
+    const published = parsePublished(port.published ?? '', where);
+    return pair(parseRange(String(port.target), where), published, port, where);
+  }
   const [numbers = '', protocol = '', ...more] = port.split('/');
   if (more.length > 0) throw specError(where, `invalid port '${port}'`);
   // An IPv6 address may lack its brackets, so the parts are taken from the end.
@@ -105,7 +109,7 @@ export function convertPort(
   if (address !== '' && isIP(address) === 0)
     throw specError(where, `invalid port '${port}': '${address}' is not an IP address`);
   if (address !== '') onAddress(address);
-  return pair(target, published, { protocol, mode: 'ingress' }, where);
+  return pair(target, published, { protocol }, where);
 }
 
 interface PortRange {
@@ -132,31 +136,19 @@ function parseRange(text: string, where: string): PortRange {
 function pair(
   target: PortRange,
   published: PortRange | undefined,
-  rest: { readonly protocol: string; readonly mode: string; readonly name?: string },
+  rest: Pick<Exclude<ComposePort, string>, 'protocol' | 'mode' | 'name'>,
   where: string,
 ): readonly PortJson[] {
   // `8000-8002:80` publishes one port three times, as in docker.
   const isFannedOut = target.count === 1 && published !== undefined;
   if (published !== undefined && published.count !== target.count && !isFannedOut)
     throw specError(where, 'both port ranges must have the same length');
-  const protocol = rest.protocol.toLowerCase() || 'tcp';
+  const protocol = rest.protocol?.toLowerCase() || 'tcp';
   return Array.from({ length: published?.count ?? target.count }, (_, at) => ({
     ...(rest.name !== undefined && { Name: rest.name }),
     Protocol: protocol,
     TargetPort: target.first + (isFannedOut ? 0 : at),
     ...(published !== undefined && { PublishedPort: published.first + at }),
-    PublishMode: rest.mode,
+    PublishMode: rest.mode ?? 'ingress',
   }));
-}
-
-function convertLong(
-  port: Exclude<ComposePort, string>,
-  where: string,
-  onAddress: (address: string) => void,
-): readonly PortJson[] {
-  const { target, published, protocol = '', mode = 'ingress', name, host_ip: address } = port;
-  if (address !== undefined) onAddress(address);
-  const rest = { protocol, mode, ...(name !== undefined && { name }) };
-  const range = parsePublished(published ?? '', where);
-  return pair(parseRange(String(target), where), range, rest, where);
 }

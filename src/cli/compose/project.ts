@@ -84,20 +84,17 @@ export class Project {
   }
 
   #read(path: string, folder: string): Layer {
-    const key = `${path}\0${folder}`;
-    const known = this.#files.get(key);
-    if (known !== undefined) return known;
-    const { budget, warn, skipInterpolation } = this.#options;
-    const name = nameOfFile(path);
-    const variables = metered(this.#options.variables, budget, name);
-    const raw = this.#parse(path);
-    const tree = skipInterpolation
-      ? raw.tree
-      : located(raw.locations, () => interpolateTree(raw.tree, variables, warn) as Tree);
-    const resolvePath = (relative: string) => budget.spendOn(name, resolveIn(folder, relative));
-    const file = { ...raw, tree: absolute(tree, resolvePath) };
-    this.#files.set(key, file);
-    return file;
+    return entryOf(this.#files, `${path}\0${folder}`, () => {
+      const { budget, warn, skipInterpolation } = this.#options;
+      const name = nameOfFile(path);
+      const variables = metered(this.#options.variables, budget, name);
+      const raw = this.#parse(path);
+      const tree = skipInterpolation
+        ? raw.tree
+        : located(raw.locations, () => interpolateTree(raw.tree, variables, warn) as Tree);
+      const resolvePath = (relative: string) => budget.spendOn(name, resolveIn(folder, relative));
+      return { ...raw, tree: absolute(tree, resolvePath) };
+    });
   }
 
   #includes(include: unknown): readonly Layer[] {

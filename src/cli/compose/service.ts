@@ -60,7 +60,9 @@ export class ServiceConverter {
     if (image === undefined) throw specError(this.#at(''), 'image or build is required');
     const placement = deploy?.placement;
     const published = this.#published();
-    const spread = placement?.preferences ?? [];
+    const spread = placement?.preferences?.map((one) => ({
+      Spread: { SpreadDescriptor: one.spread },
+    }));
     const mode = deploy?.mode ?? 'replicated';
     const update = this.#update(this.#updateConfig(mode), 'update_config');
     if (scale !== undefined && scale !== (deploy?.replicas ?? scale))
@@ -78,12 +80,10 @@ export class ServiceConverter {
         Resources: convertResources(this.#service, this.#at(''), this.#context.warn),
         ...this.#restart(),
         Placement: {
-          ...(placement?.constraints !== undefined && { Constraints: placement.constraints }),
-          ...(spread.length > 0 && {
-            Preferences: spread.map((one) => ({ Spread: { SpreadDescriptor: one.spread } })),
-          }),
-          ...(placement?.max_replicas_per_node !== undefined && {
-            MaxReplicas: placement.max_replicas_per_node,
+          ...fieldsIfAny({
+            Constraints: placement?.constraints,
+            Preferences: spread?.length ? spread : undefined,
+            MaxReplicas: placement?.max_replicas_per_node,
           }),
         },
         Networks: this.#networks(),
@@ -294,13 +294,13 @@ export class ServiceConverter {
     const policy = deploy?.restart_policy;
     if (policy === undefined) return restart ? this.#shortRestart(restart) : undefined;
     if (restart) this.#ignore('restart', 'deploy.restart_policy applies');
-    const delay = this.#duration('deploy.restart_policy.delay', policy.delay);
-    const window = this.#duration('deploy.restart_policy.window', policy.window);
     return {
-      ...(policy.condition !== undefined && { Condition: policy.condition }),
-      ...(delay !== undefined && { Delay: delay }),
-      ...(policy.max_attempts !== undefined && { MaxAttempts: policy.max_attempts }),
-      ...(window !== undefined && { Window: window }),
+      ...fieldsIfAny({
+        Condition: policy.condition,
+        Delay: this.#duration('deploy.restart_policy.delay', policy.delay),
+        MaxAttempts: policy.max_attempts,
+        Window: this.#duration('deploy.restart_policy.window', policy.window),
+      }),
     };
   }
 

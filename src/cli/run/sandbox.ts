@@ -43,31 +43,25 @@ if [ -n "$workdir" ]; then cd -- "$workdir" || exit 126; fi
 exec "$@"
 `;
 
-/** Files mounted over those of the host. */
-export interface SandboxFiles {
-  readonly resolvConf: string;
-  readonly hosts: string;
-  /** Unlinks the files once they are mounted, so that a killed process leaves none behind. */
-  unlink(): void;
-  /** Rewrites `/etc/hosts` in place, because the file is mounted; works after `unlink`. */
-  writeHosts(hostname: string, addresses: readonly string[]): void;
-  close(): void;
-}
-
 const HOST_RESOLV_CONF = '/etc/resolv.conf';
 
-export function makeSandboxFiles(): SandboxFiles {
+export type SandboxFiles = ReturnType<typeof makeSandboxFiles>;
+
+/** Makes the files that are mounted over those of the host. */
+export function makeSandboxFiles() {
   const folder = mkdtempSync(join(tmpdir(), 'shoal-run-'));
   const resolvConf = join(folder, 'resolv.conf');
   const hosts = join(folder, 'hosts');
   const hostConf = existsSync(HOST_RESOLV_CONF) ? readFileSync(HOST_RESOLV_CONF, 'utf8') : '';
   writeFileSync(resolvConf, overlayResolvConf(hostConf), { mode: 0o644 });
   const fd = openSync(hosts, 'w', 0o644);
+  /** Rewrites `/etc/hosts` in place, because the file is mounted; works after `unlink`. */
   const writeHosts = (hostname: string, addresses: readonly string[]) => {
     ftruncateSync(fd);
     writeSync(fd, formatHosts(hostname, addresses), 0);
   };
   writeHosts('localhost', []);
+  /** Unlinks the files once they are mounted, so that a killed process leaves none behind. */
   const unlink = () => rmSync(folder, { recursive: true, force: true });
   const close = () => {
     unlink();
@@ -102,15 +96,8 @@ export function sandboxCommandLine(
 ): readonly string[] {
   const namespaces = ['--net', '--mount', '--uts', '--ipc', '--propagation', 'private'];
   const gate = ['/bin/sh', '-c', GATE_SCRIPT, 'shoal', hostname, files.resolvConf, files.hosts];
-  const whole = [
-    'unshare',
-    ...namespaces,
-    '--',
-    ...gate,
-    workdir ?? '',
-    `${descriptors ?? ''}`,
-    ...command,
-  ];
+  const args = [workdir ?? '', `${descriptors ?? ''}`, ...command];
+  const whole = ['unshare', ...namespaces, '--', ...gate, ...args];
   return hasParentDeathSignal() ? ['setpriv', '--pdeathsig', 'KILL', '--', ...whole] : whole;
 }
 

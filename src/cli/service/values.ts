@@ -1,7 +1,7 @@
-import { errorMessage } from '../../base/error.js';
 import { splitPair } from '../../base/split-pair.js';
 import type { Json } from '../client/docker-json.js';
 import { readRawEnvFile } from '../compose/env-file.js';
+import { aboutKey } from '../compose/locations.js';
 import { convertPort, type PortJson } from '../compose/ports.js';
 import { convertFileReference } from '../compose/spec-parts.js';
 import { parseBytes } from '../compose/units.js';
@@ -119,12 +119,8 @@ export function parseEnvironment(
   files: readonly string[],
 ): readonly string[] {
   const fromFiles = files.flatMap((path) => {
-    try {
-      const variables = readRawEnvFile({ path, required: true }, (name) => process.env[name]);
-      return [...variables].map(([name, value]) => `${name}=${value}`);
-    } catch (error) {
-      throw specError('--env-file', errorMessage(error));
-    }
+    const read = () => readRawEnvFile({ path, required: true }, (name) => process.env[name]);
+    return [...aboutKey('--env-file', read)].map(([name, value]) => `${name}=${value}`);
   });
   return [...fromFiles, ...values].flatMap((one) => {
     if (one.includes('=')) return [one];

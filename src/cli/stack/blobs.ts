@@ -94,22 +94,19 @@ export async function deployBlob(
   });
   if (latest === undefined) {
     print(`Creating ${NAMES[kind].singular} ${blob.name}`);
-    const id = await api.createBlob(kind, specOf(blob.name, blob.labels));
-    return { id, name: blob.name };
+    return { id: await api.createBlob(kind, specOf(blob.name, blob.labels)), name: blob.name };
   }
   const { Name: name } = latest.Spec;
   if (blob.external) return { id: latest.ID, name };
-  const labels =
-    name === blob.name ? blob.labels : { ...blob.labels, [VERSION_OF_LABEL]: blob.name };
+  const marked = { ...blob.labels, [VERSION_OF_LABEL]: blob.name };
   try {
-    await api.updateBlob(kind, latest, specOf(name, labels));
+    await api.updateBlob(kind, latest, specOf(name, name === blob.name ? blob.labels : marked));
     if (latest.Spec.Templating?.Name === blob.templating) return { id: latest.ID, name };
   } catch (error) {
     if (!isContentChange(error)) throw error;
   }
   const next = `${blob.name}-${numberOf(blob.name, latest) + 1}`;
   print(`Creating ${NAMES[kind].singular} ${next}, a new version of ${blob.name}`);
-  const marked = { ...blob.labels, [VERSION_OF_LABEL]: blob.name };
   return { id: await api.createBlob(kind, specOf(next, marked)), name: next };
 }
 

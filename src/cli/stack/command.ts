@@ -15,7 +15,14 @@ import {
 } from '../compose/load.js';
 import { withLocation } from '../compose/locations.js';
 import { CliError, refusedWith, usage } from '../error.js';
-import { clientOf, collect, SOCKET_FLAG, type SocketFlags } from '../flags.js';
+import {
+  addOptions,
+  clientOf,
+  type FlagValues,
+  repeatable,
+  SOCKET_FLAG,
+  type SocketFlags,
+} from '../flags.js';
 import { interruptedBy } from '../foreground.js';
 import { parseFilterFlags } from '../format/filters.js';
 import { addListFlags, type ListFlags, printList } from '../format/list.js';
@@ -32,13 +39,16 @@ import { poll, waitingFor } from './wait.js';
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 const WAIT_SECONDS = 300;
 
-interface FileFlags {
-  readonly composeFile?: readonly string[];
-  readonly envFile?: readonly string[];
-  readonly profile?: readonly string[];
-  readonly skipInterpolation?: boolean;
-  readonly build?: boolean;
-}
+const FILE_FLAGS = [
+  repeatable('-c, --compose-file <path>', "compose file, or '-' for standard input"),
+  repeatable(
+    '--env-file <path>',
+    "file with variables, instead of '.env' next to the compose file",
+  ),
+  repeatable('--profile <name>', 'profile to enable'),
+  ['--build', "apply 'build' also in services that have an image"],
+] as const;
+type FileFlags = FlagValues<typeof FILE_FLAGS> & { readonly skipInterpolation?: boolean };
 
 interface StackFlags
   extends FileFlags,
@@ -210,26 +220,10 @@ function warnAsDeployment(loaded: LoadedCompose): void {
   }
 }
 
-function addFileFlags(command: Command): Command {
-  return command
-    .option(
-      '-c, --compose-file <path>',
-      "compose file, or '-' for standard input; repeatable",
-      collect,
-    )
-    .option(
-      '--env-file <path>',
-      "file with variables, instead of '.env' next to the compose file; repeatable",
-      collect,
-    )
-    .option('--profile <name>', 'profile to enable; repeatable', collect)
-    .option('--build', "apply 'build' also in services that have an image");
-}
-
 /** Declares `shoal stack …`. */
 export function addStackCommands(program: Command): void {
   const stack = program.command('stack').description('Manage stacks defined by compose files');
-  addFileFlags(stack.command('deploy'))
+  addOptions(stack.command('deploy'), FILE_FLAGS)
     .alias('up')
     .argument('<stack>', 'name of the stack')
     .description('Deploy a new stack or update an existing stack')
@@ -279,7 +273,7 @@ Examples:
     .option('-d, --detach', 'do not wait for the tasks to end (default); --detach=false waits')
     .option(...SOCKET_FLAG)
     .action(remove);
-  addFileFlags(stack.command('config'))
+  addOptions(stack.command('config'), FILE_FLAGS)
     .description('Print the final compose file after merging, interpolation and validation')
     .option('--skip-interpolation', 'do not interpolate variables')
     .action(showConfig);

@@ -77,18 +77,11 @@ export async function deployStack(
     for (const [kind, id] of created) await api.removeIfUnused(kind, id);
     throw error;
   }
-  if (options.wait) await waitForStack(api, stack, waiting);
+  if (options.wait)
+    for (const { name, where, runsOnce } of stack.services)
+      await about(where, waitConverged(api, name, waiting, runsOnce ? 'completion' : 'update'));
   await removeOldBlobs(api, stack.name, ids, steps);
   if (options.wait) for (const step of steps) await step.wait?.(api, stack, waiting);
-}
-
-async function waitForStack(
-  api: SwarmApi,
-  { services }: Stack,
-  options: WaitOptions,
-): Promise<void> {
-  for (const { name, where, runsOnce } of services)
-    await about(where, waitConverged(api, name, options, runsOnce ? 'completion' : 'update'));
 }
 
 /** Yields each service once its dependencies are ready; a service that waits delays no other. */

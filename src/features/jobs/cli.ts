@@ -3,7 +3,7 @@ import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { resolveCommand } from '../../cli/command-tree.js';
 import { specError } from '../../cli/error.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../cli/flags.js';
-import { allComplete, lastError, poll } from '../../cli/stack/wait.js';
+import { allComplete, lastError, poll, waitingFor } from '../../cli/stack/wait.js';
 
 async function run(name: string, flags: SocketFlags<'detach' | 'quiet'>): Promise<void> {
   const client = clientOf(flags);
@@ -13,12 +13,7 @@ async function run(name: string, flags: SocketFlags<'detach' | 'quiet'>): Promis
   const { iteration } = started;
   console.log(name);
   if (flags.detach) return;
-  const options = {
-    timeoutMs: Infinity,
-    signal: new AbortController().signal,
-    print: (line: string) => void (flags.quiet || console.error(line)),
-  };
-  await poll(options, async () => {
+  await poll(waitingFor(Infinity, flags.quiet), async () => {
     // The service is read first, so that the tasks of a run that has ended are final.
     const service = await api.service(ID);
     const { JobIteration, Schedule } = service.JobStatus ?? {};

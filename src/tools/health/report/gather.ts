@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
 import { printable, printableJson } from '../../../base/printable.js';
-import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
+import { AgentClient, isNotFound, refusalStatus } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
 import { paint } from '../../../cli/terminal/lines.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
@@ -171,8 +171,7 @@ class Gatherer {
 
   #explain(error: CliError): string {
     if (this.#deadline.aborted) return 'the time limit has passed: raise --timeout';
-    const isRefused = error.detail.code === 'CLI_REFUSED' && error.detail.status === 403;
-    return isNotFound(error) || isRefused
+    return isNotFound(error) || refusalStatus(error) === 403
       ? 'the agent is too old to give it'
       : redactText(error.message);
   }

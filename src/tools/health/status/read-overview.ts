@@ -97,10 +97,8 @@ async function readOlderNodes(client: AgentClient, status: AgentStatus): Promise
   const current = members.map((one) =>
     lost.has(one.id) ? { ...one, state: 'down' as const } : one,
   );
-  const ask = async ({
-    id,
-    state,
-  }: (typeof members)[number]): Promise<Pick<NodeFacts, 'answer' | 'report'>> => {
+  type Answered = Pick<NodeFacts, 'answer' | 'report'>;
+  const ask = async ({ id, state }: (typeof members)[number]): Promise<Answered> => {
     if (id === status.node) {
       const report = readOlderStatus(status);
       return {
@@ -126,13 +124,8 @@ async function readOlderNodes(client: AgentClient, status: AgentStatus): Promise
   }));
 }
 
-function describeOlderService({
-  ID,
-  Spec,
-  ServiceStatus,
-  UpdateStatus,
-  JobStatus,
-}: ServiceJson): ServiceOverview {
+function describeOlderService(service: ServiceJson): ServiceOverview {
+  const { ID, Spec, ServiceStatus, UpdateStatus, JobStatus } = service;
   const update = UpdateStatus?.State as ServiceOverview['update'];
   const completed = ServiceStatus?.CompletedTasks ?? 0;
   const total =

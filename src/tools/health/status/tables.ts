@@ -1,5 +1,6 @@
 /** The tables of `shoal status`. Each lists its worst rows first, and can stand as one line. */
 
+import { groupBy } from '../../../base/collections.js';
 import {
   alignColumns,
   type Color,
@@ -111,14 +112,9 @@ export function layOutTable(table: StatusTable, columns: number, linesMax: numbe
 }
 
 function countConditions(rows: readonly Row[]): Span[] {
-  const counts = new Map<string, { count: number; tone: Color | undefined }>();
-  for (const { condition, tone } of rows) {
-    const { count = 0, tone: before } = counts.get(condition) ?? {};
-    counts.set(condition, { count: count + 1, tone: worse(before, tone) });
-  }
-  return [...counts].flatMap(([condition, { count, tone }], at) => [
+  return [...groupBy(rows, (row) => row.condition)].flatMap(([condition, group], at) => [
     at === 0 ? '' : ', ',
-    toned(`${count} ${condition}`, tone),
+    toned(`${group.length} ${condition}`, group.map((row) => row.tone).reduce(worse, undefined)),
   ]);
 }
 

@@ -1,5 +1,5 @@
 import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { CliError } from '../../../cli/error.js';
+import { ignoreCliError } from '../../../cli/error.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
 import { type NodeUsage, nodeUsage } from '../../../model/usage.js';
 import type { Overview } from '../problems/index.js';
@@ -17,13 +17,9 @@ export async function takeSample(client: AgentClient, nodeClient: AgentClient): 
   const asked = overview.nodes.filter(({ answer }) => answer === 'full');
   const usages = new Map<string, NodeUsage>();
   await askNodes(asked, async ({ id }) => {
-    try {
-      const answer = await nodeClient.call('GET', `/shoal/v1/nodes/${id}/usage`);
-      const usage = nodeUsage.safeParse(answer).data;
-      if (usage !== undefined) usages.set(id, usage);
-    } catch (error) {
-      if (!(error instanceof CliError)) throw error;
-    }
+    const path = `/shoal/v1/nodes/${id}/usage` as const;
+    const { data } = nodeUsage.safeParse(await nodeClient.call('GET', path).catch(ignoreCliError));
+    if (data !== undefined) usages.set(id, data);
   });
   return { overview, usages };
 }
