@@ -13,18 +13,10 @@ export function addManagerMetrics(metrics: Metrics, manager: () => Manager | und
     const current = manager();
     return current && { manager: current, ...current.stats() };
   });
-  gauge(
-    'swarm_manager_nodes',
-    'Nodes by state.',
-    ({ manager }) => {
-      const nodes = manager.nodes();
-      return NODE_STATES.map((state) => ({
-        labels: { state },
-        value: nodes.filter((node) => node.state === state).length,
-      }));
-    },
-    'state',
-  );
+  gauge('swarm_manager_nodes{state}', 'Nodes by state.', ({ manager }) => {
+    const nodes = manager.nodes();
+    return NODE_STATES.map((state) => [state, nodes.filter((node) => node.state === state).length]);
+  });
   gauge('swarm_manager_leader', '1 while this manager is the leader.', ({ raft }) =>
     raft.role === 'leader' ? 1 : 0,
   );
@@ -53,36 +45,32 @@ export function addManagerMetrics(metrics: Metrics, manager: () => Manager | und
   );
   gauge('shoal_raft_term', 'Current raft term.', ({ raft }) => raft.term);
   gauge(
-    'shoal_raft_index',
+    'shoal_raft_index{of}',
     'Indexes in the raft log.',
     ({ raft: { lastIndex, commitIndex, appliedIndex } }) =>
-      byField('of', { last: lastIndex, commit: commitIndex, applied: appliedIndex }),
-    'of',
+      byField({ last: lastIndex, commit: commitIndex, applied: appliedIndex }),
   );
   gauge(
-    'shoal_raft_members',
+    'shoal_raft_members{kind}',
     'Members of the raft group, by kind.',
     ({ raft: { members } }) => {
       const voters = members.filter(({ voter }) => voter).length;
-      return byField('kind', { voter: voters, learner: members.length - voters });
+      return byField({ voter: voters, learner: members.length - voters });
     },
-    'kind',
   );
   gauge('shoal_raft_read_only', '1 while the disk is full and writes are paused.', ({ raft }) =>
     raft.readOnly ? 1 : 0,
   );
   gauge(
-    'shoal_raft_waiting',
+    'shoal_raft_waiting{what}',
     'Proposals and reads in progress.',
-    ({ raft: { proposals, reads } }) => byField('what', { proposals, reads }),
-    'what',
+    ({ raft: { proposals, reads } }) => byField({ proposals, reads }),
   );
   gauge(
-    'shoal_raft_log',
+    'shoal_raft_log{what}',
     'Raft log on disk: segments, bytes, duration of flushes in milliseconds.',
     ({ raft: { storage } }) =>
-      byField('what', Object.fromEntries(STORAGE.map((field) => [field, storage[field]]))),
-    'what',
+      byField(Object.fromEntries(STORAGE.map((field) => [field, storage[field]]))),
   );
   counter(
     'shoal_raft_flushes_total',
@@ -90,11 +78,10 @@ export function addManagerMetrics(metrics: Metrics, manager: () => Manager | und
     ({ raft }) => raft.storage.flushes,
   );
   counter(
-    'shoal_raft_drops_total',
+    'shoal_raft_drops_total{reason}',
     'Messages between managers dropped, by reason.',
     // The usual reason starts at 0, so that the metric exists before the first drop.
-    ({ raft }) => byField('reason', { unconnected: 0, ...raft.dropped }),
-    'reason',
+    ({ raft }) => byField({ unconnected: 0, ...raft.dropped }),
   );
   counter(
     'shoal_raft_stalls_total',
@@ -102,32 +89,25 @@ export function addManagerMetrics(metrics: Metrics, manager: () => Manager | und
     ({ raft }) => raft.stalls,
   );
   gauge(
-    'shoal_dispatch_sessions',
+    'shoal_dispatch_sessions{kind}',
     'Sessions of agents with this manager.',
     ({ dispatcher }) =>
-      byField('kind', {
-        open: dispatcher.sessions,
-        provisional: dispatcher.provisionalSessions,
-      }),
-    'kind',
+      byField({ open: dispatcher.sessions, provisional: dispatcher.provisionalSessions }),
   );
   counter(
-    'shoal_control_peers_total',
+    'shoal_control_peers_total{verdict}',
     'Connections of managers, by result of their authorization.',
-    ({ peers }) => byField('verdict', peers),
-    'verdict',
+    ({ peers }) => byField(peers),
   );
   counter(
-    'shoal_control_refused_total',
+    'shoal_control_refused_total{reason}',
     'Certificate requests refused, by reason.',
-    ({ ca }) => byField('reason', ca.refused),
-    'reason',
+    ({ ca }) => byField(ca.refused),
   );
   counter(
-    'shoal_control_port_total',
+    'shoal_control_port_total{reason}',
     'Connections to the control port dropped, by reason.',
     ({ listener: { failedHandshakes, overflows, strangers } }) =>
-      byField('reason', { failedHandshakes, overflows, strangers }),
-    'reason',
+      byField({ failedHandshakes, overflows, strangers }),
   );
 }
