@@ -1,12 +1,9 @@
 import { randomBytes } from 'node:crypto';
-import { once } from 'node:events';
-import { request } from 'node:http';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { parseHostPort } from '../../base/host-port.js';
 import type { ListenAddress } from '../../base/ip-address.js';
-import { dialerOf } from '../../cli/client/dialer.js';
-import { CliError, refusedWith, usage } from '../../cli/error.js';
+import { CliError, usage } from '../../cli/error.js';
 import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
 
 const TOKEN_BYTES = 16;
@@ -38,8 +35,7 @@ export async function joinGroup(
   flags: { readonly socket?: string; readonly addr?: string },
 ): Promise<void> {
   const body = { discovery, address: flags.addr ?? '' };
-  const answer = await clientOf(flags).call('POST', '/shoal/v1/discovery/join', body);
-  const { address } = answer;
+  const { address } = await clientOf(flags).call('POST', '/shoal/v1/discovery/join', body);
   console.log(`This node joined ${discovery} as ${address}.`);
 }
 
@@ -64,7 +60,7 @@ async function manage(discovery: string, flags: ClassicFlags): Promise<void> {
   const given = Object.values(files).filter((file) => file !== undefined);
   if (given.length !== 0 && given.length !== 3)
     throw usage('give --tlscacert, --tlscert and --tlskey together, or none of them');
-  const body = JSON.stringify({
+  const body = {
     host,
     port,
     discovery,
@@ -75,39 +71,15 @@ async function manage(discovery: string, flags: ClassicFlags): Promise<void> {
       : {
           files: Object.fromEntries(Object.entries(files).map(([k, v]) => [k, resolve(v ?? '')])),
         }),
+  };
+  const client = clientOf(flags);
+  await new Promise<void>((onClose, reject) => {
+    client.hold('/shoal/v1/manage', body, onClose).then((answer) => {
+      console.log(`Listening for HTTP addr=${host}:${(answer as ListenAddress).port} proto=tcp`);
+    }, reject);
   });
-  const socketPath = clientOf(flags).socketPath;
-  const pending = request({
-    method: 'POST',
-    path: '/shoal/v1/manage',
-    createConnection: () => dialerOf(socketPath).connect(),
-    headers: { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) },
-  });
-  pending.end(body);
-  const [answer] = await once(pending, 'response').catch((error: Error) => {
-    const message = `cannot reach the agent on ${socketPath}: ${error.message}`;
-    throw new CliError({ code: 'CLI_UNREACHABLE', socket: socketPath }, message);
-  });
-  answer.setEncoding('utf8');
-  let text = '';
-  let isPrinted = false;
-  for await (const chunk of answer) {
-    if (isPrinted) continue;
-    text += chunk;
-    if (answer.statusCode === 200 && text.includes('\n')) {
-      isPrinted = true;
-      const { port: open } = JSON.parse(text) as { readonly port: number };
-      console.log(`Listening for HTTP addr=${host}:${open} proto=tcp`);
-    }
-  }
-  if (answer.statusCode !== 200) {
-    const { message } = JSON.parse(text) as { readonly message: string };
-    throw refusedWith(answer.statusCode, message);
-  }
-  throw new CliError(
-    { code: 'CLI_UNREACHABLE', socket: socketPath },
-    'the agent closed the connection',
-  );
+  const socket = client.socketPath;
+  throw new CliError({ code: 'CLI_UNREACHABLE', socket }, 'the agent closed the connection');
 }
 
 /** `tcp://0.0.0.0:3376`, `:3376`. */

@@ -66,20 +66,25 @@ export function parseCreate(body: unknown): CreateRequest | string {
 
 /** Adds a preference for a node. It is not recorded in the container's labels. */
 export function preferringNode(request: CreateRequest, node: string): CreateRequest {
-  return withExpression(request, 'constraints', `node==~${node}`);
+  return withExpression(request, 'constraints', parseConstraint(`node==~${node}`));
 }
 
 /** Restricts the request to nodes that have the image. */
 export function onlyWithImage(request: CreateRequest): CreateRequest {
-  return withExpression(request, 'affinities', `image==${request.requirements.image}`);
+  const image = parseConstraint(`image==${request.requirements.image}`);
+  return withExpression(request, 'affinities', image);
+}
+
+export function onlyOnNode(request: CreateRequest, nodeId: string): CreateRequest {
+  const here = { key: 'node', isEqual: true, isSoft: false, value: nodeId };
+  return withExpression(request, 'constraints', here);
 }
 
 function withExpression(
   request: CreateRequest,
   kind: 'affinities' | 'constraints',
-  text: string,
+  parsed: Constraint | string,
 ): CreateRequest {
-  const parsed = parseConstraint(text);
   if (typeof parsed === 'string') return request;
   return {
     ...request,
@@ -145,10 +150,7 @@ function dependenciesOf(hostConfig: JsonValue): Requirements['dependencies'] {
 }
 
 /** Separates scheduling expressions, such as `constraint:node==node1`, from the environment. */
-function split(env: readonly string[]): {
-  readonly env: readonly string[];
-  readonly expressions: Readonly<Record<Kind, readonly string[]>>;
-} {
+function split(env: readonly string[]) {
   const expressions: Record<Kind, string[]> = { affinity: [], constraint: [], reschedule: [] };
   const rest: string[] = [];
   for (const one of env) {

@@ -1,5 +1,5 @@
 import { type Constraint, matchesAnyValue, parseConstraint } from '../../../model/constraint.js';
-import type { ContainerClaims, PortClaim } from '../wire/claims.js';
+import { type ContainerClaims, isEverywhere, type PortClaim } from '../wire/claims.js';
 import type { ClassicContainer, ClassicNode } from './node.js';
 import { findContainer } from './references.js';
 
@@ -109,8 +109,6 @@ function byPort(nodes: readonly ClassicNode[], requirements: Requirements): Outc
   }
   return left;
 }
-
-const isEverywhere = (ip: string) => ip === '' || ip === '0.0.0.0' || ip === '::';
 
 function publishes({ ports }: ClassicContainer, wanted: PortClaim): boolean {
   return ports.some(

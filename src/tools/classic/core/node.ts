@@ -35,10 +35,7 @@ export interface ClassicNode {
 }
 
 /** CPUs and memory that the node's containers reserve. */
-export function reservedOf({ containers }: Pick<ClassicNode, 'containers'>): {
-  readonly cpus: number;
-  readonly memoryBytes: number;
-} {
+export function reservedOf({ containers }: Pick<ClassicNode, 'containers'>) {
   let cpus = 0;
   let memoryBytes = 0;
   for (const container of containers) {

@@ -10,13 +10,6 @@ const SCORE_UNRESERVED = 100;
 /** Score of a fully reserved node. */
 const SCORE_FULL = 100;
 
-interface Ranked<Node> {
-  readonly node: Node;
-  readonly weight: number;
-  /** Random tie-breaker. */
-  readonly lot: number;
-}
-
 /**
  * Chooses the node for a new container: filters nodes, then applies the strategy. Preferences count only
  * if some node satisfies them.
@@ -30,38 +23,27 @@ export function chooseNode<Node extends ClassicNode>(
   prng: Prng,
 ): Node | string {
   if (nodes.length === 0) return 'No nodes available in the cluster';
-  const preferred = chooseAmong(
-    filterNodes(nodes, requirements, true),
-    requirements,
-    strategy,
-    prng,
-  );
-  if (typeof preferred !== 'string') return preferred;
-  return chooseAmong(filterNodes(nodes, requirements, false), requirements, strategy, prng);
-}
-
-function chooseAmong<Node extends ClassicNode>(
-  nodes: readonly Node[] | string,
-  requirements: Requirements,
-  strategy: ClassicStrategy,
-  prng: Prng,
-): Node | string {
-  if (typeof nodes === 'string') return nodes;
-  // `nodes` is not empty: the filters return an error message instead.
-  if (strategy === 'random') return nodes[prng.nextBelow(nodes.length)] as Node;
-  const ranked: Ranked<Node>[] = [];
-  for (const node of nodes) {
-    const weight = weightOf(node, requirements);
-    if (weight !== undefined) ranked.push({ node, weight, lot: prng.nextFloat() });
-  }
-  const direction = strategy === 'binpack' ? -1 : 1;
-  const [best] = ranked.sort(
-    (a, b) =>
-      direction * (a.weight - b.weight) ||
-      direction * (a.node.containers.length - b.node.containers.length) ||
-      a.lot - b.lot,
-  );
-  return best?.node ?? 'no resources available to schedule container';
+  const choose = (isSoft: boolean): Node | string => {
+    const left = filterNodes(nodes, requirements, isSoft);
+    if (typeof left === 'string') return left;
+    // `left` is not empty: the filters return an error message instead.
+    if (strategy === 'random') return left[prng.nextBelow(left.length)] as Node;
+    const ranked = left.flatMap((node) => {
+      const weight = weightOf(node, requirements);
+      // The lot breaks ties.
+      return weight === undefined ? [] : { node, weight, lot: prng.nextFloat() };
+    });
+    const direction = strategy === 'binpack' ? -1 : 1;
+    const [best] = ranked.sort(
+      (a, b) =>
+        direction * (a.weight - b.weight) ||
+        direction * (a.node.containers.length - b.node.containers.length) ||
+        a.lot - b.lot,
+    );
+    return best?.node ?? 'no resources available to schedule container';
+  };
+  const preferred = choose(true);
+  return typeof preferred === 'string' ? choose(false) : preferred;
 }
 
 /** How full the node would be; `undefined` if the container does not fit. */

@@ -27,7 +27,6 @@ const REFRESH_MS = 30_000;
 
 /** A node with the answers of its engine. */
 export interface ClassicNodeState extends ClassicNode {
-  readonly origin: ListOrigin;
   /** Entries of the engine's container list, stopped containers included. */
   readonly list: readonly JsonValue[];
   /** The managers consider the node failed. A timed-out request is not enough. */
@@ -73,23 +72,23 @@ export interface NodeAnswer {
 
 /** The engines of all nodes. Caches each node's last state, which is shown while it is unreachable. */
 export class ClassicCluster {
-  readonly #backend: ClassicBackend;
+  readonly backend: ClassicBackend;
   readonly #cache = new Map<string, CachedNode>();
 
   constructor(backend: ClassicBackend) {
-    this.#backend = backend;
-  }
-
-  get self(): string {
-    return this.#backend.self;
+    this.backend = backend;
   }
 
   upstream(id: string): Upstream {
-    return this.#backend.upstream(id);
+    return this.backend.upstream(id);
+  }
+
+  request(id: string, request: Parameters<typeof requestJson>[1]) {
+    return requestJson(this.upstream(id), request);
   }
 
   members(): readonly ClassicMember[] {
-    const members = this.#backend.members();
+    const members = this.backend.members();
     const ids = new Set(members.map(({ id }) => id));
     for (const id of this.#cache.keys()) if (!ids.has(id)) this.#cache.delete(id);
     return members;
@@ -143,20 +142,20 @@ export class ClassicCluster {
       ({ problem, name }) => problem === undefined && (only === undefined || only === name),
     );
     const asked = await askNodes(reachable, ({ id }) =>
-      requestJson(this.upstream(id), { ...request, timeoutMs }).catch(() => undefined),
+      this.request(id, { ...request, timeoutMs }).catch(() => undefined),
     );
     return asked.flatMap(({ node, answer }) =>
-      answer === undefined ? [] : { origin: originOf(node, EMPTY.engine), ...answer },
+      answer === undefined ? [] : { origin: node, ...answer },
     );
   }
 
   async #refreshNode(member: ClassicMember): Promise<ClassicNodeState> {
     const cached = this.#cache.get(member.id) ?? EMPTY;
-    if (member.problem !== undefined) return stateOf(member, cached, member.problem);
+    if (member.problem !== undefined) return stateOf(member, cached);
     try {
       const now = await this.#query(member, cached);
       this.#cache.set(member.id, now);
-      return stateOf(member, now, undefined);
+      return stateOf(member, now);
     } catch (error) {
       return stateOf(member, cached, errorMessage(error));
     }
@@ -257,20 +256,9 @@ function imageOf(one: unknown): ClassicImage {
   return { id: asText(image['Id']), tags: asTexts(image['RepoTags']) };
 }
 
-function stateOf(
-  member: ClassicMember,
-  cached: CachedNode,
-  problem: string | undefined,
-): ClassicNodeState {
-  const { id, name, address, cpus, memoryBytes, isActive } = member;
+function stateOf(member: ClassicMember, cached: CachedNode, problem?: string): ClassicNodeState {
   return {
-    id,
-    name,
-    address,
-    cpus,
-    memoryBytes,
-    isActive,
-    labels: { ...member.labels, ...cached.engine.labels },
+    ...originOf(member, cached.engine),
     ...(problem === undefined ? {} : { problem }),
     hasEngine: cached.engine.hasEngine,
     containers: cached.containers,
@@ -280,11 +268,9 @@ function stateOf(
     bodies: new Map(
       [...cached.inspected].flatMap(([id, { body }]) => (body === undefined ? [] : [[id, body]])),
     ),
-    origin: originOf(member, cached.engine),
   };
 }
 
-function originOf(member: ClassicMember, { labels }: Engine): ListOrigin {
-  const { id, name, ip, address, cpus, memoryBytes } = member;
-  return { id, name, ip, address, cpus, memoryBytes, labels: { ...member.labels, ...labels } };
+function originOf(member: ClassicMember, { labels }: Engine): ClassicMember {
+  return { ...member, labels: { ...member.labels, ...labels } };
 }

@@ -1,7 +1,6 @@
 import { type Filters, parseFilters } from '../../../api/core/filters.js';
 import { flagOf } from '../../../api/core/parameters.js';
 import { json, type Reply } from '../../../api/io/call.js';
-import { requestJson } from '../../../api/io/upstream.js';
 import { asNumber, asObject, asText, type JsonValue } from '../../../api/wire/json-values.js';
 import { splitNodeName } from '../core/references.js';
 import { byCreation, clusterContainer, clusterInspect, lostContainer } from '../wire/lists.js';
@@ -13,6 +12,7 @@ import type { Rescheduler } from './rescheduler.js';
 import {
   type ClassicCall,
   type ClassicRoute,
+  classicRoute,
   forwardTo,
   pruneRoute,
   requireSuccess,
@@ -29,20 +29,13 @@ const ENGINE_FILTERS = [
 /** Requests that may change a container's state or name. */
 const CHANGES = new Set(['start', 'stop', 'restart', 'kill', 'pause', 'unpause', 'rename']);
 
-export interface ContainerParts {
-  readonly cluster: ClassicCluster;
-  readonly placer: ClassicPlacer;
-  readonly locations: ContainerLocations;
-  readonly rescheduler: Rescheduler;
-}
-
 /** `/containers`, `/exec` and `/commit` of the cluster. */
-export function containerRoutes({
-  cluster,
-  placer,
-  locations,
-  rescheduler,
-}: ContainerParts): ClassicRoute[] {
+export function containerRoutes(
+  cluster: ClassicCluster,
+  placer: ClassicPlacer,
+  locations: ContainerLocations,
+  rescheduler: Rescheduler,
+): ClassicRoute[] {
   /** Forwards the request to the container's node. */
   const forwardToNode = async (call: ClassicCall): Promise<Reply> => {
     const { nodeId, id } = await locations.ofContainer(call.ref);
@@ -58,15 +51,13 @@ export function containerRoutes({
     };
   };
   return [
-    {
-      methods: ['GET'],
-      path: /^\/containers\/(?:json|ps)$/,
-      handle: async ({ query }) => json(await listContainers(cluster, query)),
-    },
-    {
-      methods: ['POST'],
-      path: /^\/containers\/create$/,
-      handle: async ({ body, query, request, disconnected }) => {
+    classicRoute('GET', /^\/containers\/(?:json|ps)$/, async ({ query }) =>
+      json(await listContainers(cluster, query)),
+    ),
+    classicRoute(
+      'POST',
+      /^\/containers\/create$/,
+      async ({ body, query, request, disconnected }) => {
         const headers = pullHeadersOf(request);
         const made = await placer.create(await body(), query, headers, disconnected);
         const id = asText(asObject(made.json)['Id']);
@@ -74,77 +65,50 @@ export function containerRoutes({
         if (made.hasPolicy) rescheduler.refreshSoon();
         return json(made.json, made.status);
       },
-    },
+    ),
     pruneRoute(cluster, 'containers', 'ContainersDeleted'),
-    {
-      methods: ['GET'],
-      path: /^\/containers\/(?<ref>.+)\/json$/,
-      handle: async ({ ref, query }) => {
-        const { nodeId, id } = await locations.ofContainer(ref);
-        const path = withQuery(`/containers/${id}/json`, query);
-        const answer = await requestJson(cluster.upstream(nodeId), { path });
-        const origin = cluster.origin(nodeId);
-        if (answer.status !== 200 || origin === undefined) return json(answer.json, answer.status);
-        return json(clusterInspect(answer.json, origin));
-      },
-    },
-    {
-      methods: ['POST'],
-      path: /^\/containers\/(?<ref>.+)\/exec$/,
-      handle: async ({ ref, body }) => {
-        const { nodeId, id } = await locations.ofContainer(ref);
-        const answer = await requestJson(cluster.upstream(nodeId), {
-          method: 'POST',
-          path: `/containers/${id}/exec`,
-          json: await body(),
-        });
-        const exec = asText(asObject(answer.json)['Id']);
-        if (exec !== '') locations.remember(exec, nodeId);
-        return json(answer.json, answer.status);
-      },
-    },
-    {
-      methods: ['POST'],
-      path: /^\/containers\/(?<ref>.+)\/(?<verb>rename)$/,
-      handle: async (call) => {
-        const name = splitNodeName(call.query.get('name') ?? '', cluster.members()).name;
-        placer.requireFreeName(name, await cluster.refresh());
-        return forwardToNode(call);
-      },
-    },
-    {
-      methods: ['POST'],
-      path: /^\/containers\/(?<ref>.+)\/(?<verb>update)$/,
-      handle: async (call) => {
-        const { nodeId, id } = await locations.ofContainer(call.ref);
-        cluster.forgetClaims(nodeId, id);
-        return forwardTo(cluster.upstream(nodeId), call, `/containers/${id}/update`);
-      },
-    },
-    { methods: ['DELETE'], path: /^\/containers\/(?<ref>.+)$/, handle: forwardToNode },
-    {
-      methods: ['GET', 'HEAD', 'POST', 'PUT'],
-      path: /^\/containers\/(?<ref>.+)\/(?<verb>[a-z]+(?:\/ws)?)$/,
-      handle: forwardToNode,
-    },
-    {
-      methods: ['GET', 'POST'],
-      path: /^\/exec\/(?<ref>[^/]+)\/(?<verb>[a-z]+)$/,
-      handle: async (call) => {
-        const nodeId = locations.ofExec(call.ref);
-        if (nodeId === undefined) return undefined;
-        return forwardTo(cluster.upstream(nodeId), call, `/exec/${call.ref}/${call.verb}`);
-      },
-    },
-    {
-      methods: ['POST'],
-      path: /^\/commit$/,
-      handle: async (call) => {
-        const { nodeId, id } = await locations.ofContainer(call.query.get('container') ?? '');
-        call.query.set('container', id);
-        return forwardTo(cluster.upstream(nodeId), call, '/commit');
-      },
-    },
+    classicRoute('GET', /^\/containers\/(?<ref>.+)\/json$/, async ({ ref, query }) => {
+      const { nodeId, id } = await locations.ofContainer(ref);
+      const path = withQuery(`/containers/${id}/json`, query);
+      const answer = await cluster.request(nodeId, { path });
+      const origin = cluster.origin(nodeId);
+      if (answer.status !== 200 || origin === undefined) return json(answer.json, answer.status);
+      return json(clusterInspect(answer.json, origin));
+    }),
+    classicRoute('POST', /^\/containers\/(?<ref>.+)\/exec$/, async ({ ref, body }) => {
+      const { nodeId, id } = await locations.ofContainer(ref);
+      const path = `/containers/${id}/exec`;
+      const answer = await cluster.request(nodeId, { method: 'POST', path, json: await body() });
+      const exec = asText(asObject(answer.json)['Id']);
+      if (exec !== '') locations.remember(exec, nodeId);
+      return json(answer.json, answer.status);
+    }),
+    classicRoute('POST', /^\/containers\/(?<ref>.+)\/(?<verb>rename)$/, async (call) => {
+      const name = splitNodeName(call.query.get('name') ?? '', cluster.members()).name;
+      placer.requireFreeName(name, await cluster.refresh());
+      return forwardToNode(call);
+    }),
+    classicRoute('POST', /^\/containers\/(?<ref>.+)\/(?<verb>update)$/, async (call) => {
+      const { nodeId, id } = await locations.ofContainer(call.ref);
+      cluster.forgetClaims(nodeId, id);
+      return forwardTo(cluster.upstream(nodeId), call, `/containers/${id}/update`);
+    }),
+    classicRoute('DELETE', /^\/containers\/(?<ref>.+)$/, forwardToNode),
+    classicRoute(
+      'GET HEAD POST PUT',
+      /^\/containers\/(?<ref>.+)\/(?<verb>[a-z]+(?:\/ws)?)$/,
+      forwardToNode,
+    ),
+    classicRoute('GET POST', /^\/exec\/(?<ref>[^/]+)\/(?<verb>[a-z]+)$/, async (call) => {
+      const nodeId = locations.ofExec(call.ref);
+      if (nodeId === undefined) return undefined;
+      return forwardTo(cluster.upstream(nodeId), call, `/exec/${call.ref}/${call.verb}`);
+    }),
+    classicRoute('POST', /^\/commit$/, async (call) => {
+      const { nodeId, id } = await locations.ofContainer(call.query.get('container') ?? '');
+      call.query.set('container', id);
+      return forwardTo(cluster.upstream(nodeId), call, '/commit');
+    }),
   ];
 }
 
@@ -221,12 +185,7 @@ function nameMatcher(text: string): (name: string) => boolean {
   };
 }
 
-const filtersText = (filters: readonly (readonly [string, readonly string[]])[]) =>
-  JSON.stringify(
-    Object.fromEntries(
-      filters.map(([key, values]) => [
-        key,
-        Object.fromEntries(values.map((value) => [value, true])),
-      ]),
-    ),
-  );
+function filtersText(filters: readonly (readonly [string, readonly string[]])[]): string {
+  const asSet = (values: readonly string[]) => Object.fromEntries(values.map((one) => [one, true]));
+  return JSON.stringify(Object.fromEntries(filters.map(([key, values]) => [key, asSet(values)])));
+}

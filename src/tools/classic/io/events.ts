@@ -30,11 +30,10 @@ export function followCluster(
     if (response.writableLength > EVENT_BACKLOG_BYTES_MAX) response.destroy();
   };
   const connect = () => {
-    for (const { problem, labels: _, ...member } of membersOf(cluster)) {
-      if (problem !== undefined || streams.has(member.id)) continue;
-      const origin: ListOrigin = { ...member, labels: {} };
-      const isSelf = member.id === cluster.self;
-      const done = follow(cluster, origin, isSelf, path, write, signal).finally(() => {
+    for (const member of membersOf(cluster)) {
+      if (member.problem !== undefined || streams.has(member.id)) continue;
+      const isSelf = member.id === cluster.backend.self;
+      const done = follow(cluster, member, isSelf, path, write, signal).finally(() => {
         // With `until`, each node is queried once.
         if (!isBounded) streams.delete(member.id);
       });

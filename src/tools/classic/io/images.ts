@@ -1,4 +1,3 @@
-import type { ServerResponse } from 'node:http';
 import { parseFilters } from '../../../api/core/filters.js';
 import { json, type Reply } from '../../../api/io/call.js';
 import { ApiError } from '../../../api/wire/errors.js';
@@ -10,6 +9,7 @@ import type { ClassicCluster, ClassicNodeState } from './cluster.js';
 import { type PullHeaders, pull, pullHeadersOf } from './pull.js';
 import {
   type ClassicRoute,
+  classicRoute,
   forwardTo,
   PRUNE_MS_MAX,
   pruneRoute,
@@ -22,82 +22,59 @@ const LIST_FILTERS = ['before', 'dangling', 'label', 'reference', 'since', 'unti
 /** `/images` of the cluster. Each engine has its own images. */
 export function classicImageRoutes(cluster: ClassicCluster): ClassicRoute[] {
   return [
-    {
-      methods: ['GET'],
-      path: /^\/images\/json$/,
-      handle: async ({ query }) => json(await listImages(cluster, query)),
-    },
-    {
-      methods: ['POST'],
-      path: /^\/images\/create$/,
-      handle: async ({ query, request }) => {
-        const image = imageOf(query);
-        if (image === '') throw oneEngineOnly('import');
-        return pullEverywhere(cluster, image, pullHeadersOf(request));
-      },
-    },
-    {
-      methods: ['POST'],
-      path: /^\/images\/load$/,
-      handle: async () => {
-        throw oneEngineOnly('load');
-      },
-    },
+    classicRoute('GET', /^\/images\/json$/, async ({ query }) =>
+      json(await listImages(cluster, query)),
+    ),
+    classicRoute('POST', /^\/images\/create$/, async ({ query, request }) => {
+      const image = imageOf(query);
+      if (image === '') throw oneEngineOnly('import');
+      return pullEverywhere(cluster, image, pullHeadersOf(request));
+    }),
+    classicRoute('POST', /^\/images\/load$/, async () => {
+      throw oneEngineOnly('load');
+    }),
     pruneRoute(cluster, 'images', 'ImagesDeleted'),
-    {
-      methods: ['GET'],
-      path: /^\/images\/get$/,
-      handle: async (call) => {
-        const names = call.query.getAll('names');
-        const nodes = (await cluster.refresh()).filter(
-          (node) => node.problem === undefined && names.every((name) => hasImage(node, name)),
+    classicRoute('GET', /^\/images\/get$/, async (call) => {
+      const names = call.query.getAll('names');
+      const node = (await cluster.refresh()).find(
+        (node) => node.problem === undefined && names.every((name) => hasImage(node, name)),
+      );
+      if (node === undefined)
+        throw new ApiError(
+          { code: 'API_NOT_FOUND' },
+          `Unable to find a healthy engine containing all images: ${names.join(', ')}`,
         );
-        const [node] = nodes;
-        if (node === undefined)
-          throw new ApiError(
-            { code: 'API_NOT_FOUND' },
-            `Unable to find a healthy engine containing all images: ${names.join(', ')}`,
-          );
-        return forwardTo(cluster.upstream(node.id), call, '/images/get');
-      },
-    },
-    {
-      methods: ['POST'],
-      path: /^\/images\/(?<ref>.+)\/(?<verb>tag)$/,
-      handle: async ({ ref, query }) => {
-        const outgoing = { method: 'POST', path: withQuery(`/images/${ref}/tag`, query) };
-        const answers = await cluster.requestAll(outgoing);
-        requireSuccess(answers);
-        return json(null, 201);
-      },
-    },
-    {
-      methods: ['GET', 'POST'],
-      path: /^\/images\/(?<ref>.+)\/(?<verb>json|history|get|push)$/,
-      handle: async (call) => {
+      return forwardTo(cluster.upstream(node.id), call, '/images/get');
+    }),
+    classicRoute('POST', /^\/images\/(?<ref>.+)\/(?<verb>tag)$/, async ({ ref, query }) => {
+      const outgoing = { method: 'POST', path: withQuery(`/images/${ref}/tag`, query) };
+      const answers = await cluster.requestAll(outgoing);
+      requireSuccess(answers);
+      return json(null, 201);
+    }),
+    classicRoute(
+      'GET POST',
+      /^\/images\/(?<ref>.+)\/(?<verb>json|history|get|push)$/,
+      async (call) => {
         const nodes = await cluster.refresh();
         const node = nodes.find((one) => one.problem === undefined && hasImage(one, call.ref));
         if (node === undefined)
           throw new ApiError({ code: 'API_NOT_FOUND' }, `No such image: ${call.ref}`);
         return forwardTo(cluster.upstream(node.id), call, `/images/${call.ref}/${call.verb}`);
       },
-    },
-    {
-      methods: ['DELETE'],
-      path: /^\/images\/(?<ref>.+)$/,
-      handle: async ({ ref, query }) => {
-        const outgoing = { method: 'DELETE', path: withQuery(`/images/${ref}`, query) };
-        const answers = await cluster.requestAll(outgoing, PRUNE_MS_MAX);
-        // Nodes without the image do not count as failures, unless all lack it.
-        const failed = answers.filter(({ status }) => status >= 400 && status !== 404);
-        if (failed.length > 0) requireSuccess(failed);
-        requireSuccess(answers);
-        const removed = answers.flatMap(({ status, json: list }) =>
-          status === 200 ? asList(list) : [],
-        );
-        return json([...new Map(removed.map((one) => [JSON.stringify(one), one])).values()]);
-      },
-    },
+    ),
+    classicRoute('DELETE', /^\/images\/(?<ref>.+)$/, async ({ ref, query }) => {
+      const outgoing = { method: 'DELETE', path: withQuery(`/images/${ref}`, query) };
+      const answers = await cluster.requestAll(outgoing, PRUNE_MS_MAX);
+      // Nodes without the image do not count as failures, unless all lack it.
+      const failed = answers.filter(({ status }) => status >= 400 && status !== 404);
+      if (failed.length > 0) requireSuccess(failed);
+      requireSuccess(answers);
+      const removed = answers.flatMap(({ status, json: list }) =>
+        status === 200 ? asList(list) : [],
+      );
+      return json([...new Map(removed.map((one) => [JSON.stringify(one), one])).values()]);
+    }),
   ];
 }
 
@@ -143,27 +120,21 @@ function pullEverywhere(cluster: ClassicCluster, image: string, headers: PullHea
       const signal = AbortSignal.any([disconnected.signal, closing]);
       response.once('close', () => disconnected.abort());
       response.writeHead(200, { 'Content-Type': 'application/json' });
+      const write = (line: object) =>
+        response.writable && response.write(`${JSON.stringify(line)}\n`);
       const one = async ({ id, name }: (typeof nodes)[number]) => {
-        report(response, name, `Pulling ${image}...`);
-        let failure: string | undefined;
-        try {
-          failure = await pull(cluster.upstream(id), image, headers, signal);
-        } catch (error) {
-          failure = errorMessage(error);
-        }
-        report(response, name, `Pulling ${image}... : ${failure ?? 'downloaded'}`);
+        write({ status: `Pulling ${image}...`, id: name });
+        const failure = await pull(cluster.upstream(id), image, headers, signal).catch(
+          errorMessage,
+        );
+        write({ status: `Pulling ${image}... : ${failure ?? 'downloaded'}`, id: name });
         return failure;
       };
       void Promise.all(nodes.map(one)).then((failures) => {
         const [error] = failures.filter((failure) => failure !== undefined);
-        if (error !== undefined && response.writable)
-          response.write(`${JSON.stringify({ error, errorDetail: { message: error } })}\n`);
+        if (error !== undefined) write({ error, errorDetail: { message: error } });
         response.end();
       });
     },
   };
-}
-
-function report(response: ServerResponse, id: string, status: string): void {
-  if (response.writable) response.write(`${JSON.stringify({ status, id })}\n`);
 }

@@ -1,5 +1,4 @@
 import { json, type Reply } from '../../../api/io/call.js';
-import { requestJson } from '../../../api/io/upstream.js';
 import { isOverlayRequest } from '../../../api/wire/engine-json.js';
 import { asList, asObject, asText, type JsonValue } from '../../../api/wire/json-values.js';
 import { splitNodeName } from '../core/references.js';
@@ -10,25 +9,24 @@ import type { ClassicPlacer } from './placer.js';
 import {
   type ClassicCall,
   type ClassicRoute,
+  classicRoute,
   forwardTo,
   PRUNE_MS_MAX,
   requireSuccess,
   withQuery,
 } from './route.js';
 
-export interface NetworkParts {
-  readonly cluster: ClassicCluster;
-  readonly placer: ClassicPlacer;
-  readonly locations: ContainerLocations;
-}
-
 /** `/networks` of the cluster. Engines' own networks are named `node/name`. */
-export function classicNetworkRoutes({ cluster, placer, locations }: NetworkParts): ClassicRoute[] {
+export function classicNetworkRoutes(
+  cluster: ClassicCluster,
+  placer: ClassicPlacer,
+  locations: ContainerLocations,
+): ClassicRoute[] {
   const all = async (query: URLSearchParams) => {
     const answers = await cluster.requestAll({ path: withQuery('/networks', query) });
     requireSuccess(answers);
     const ofSwarm = answers
-      .filter(({ origin }) => origin.id === cluster.self)
+      .filter(({ origin }) => origin.id === cluster.backend.self)
       .flatMap(({ json: list }) => asList(list).map(asObject))
       .filter(({ Scope }) => Scope !== 'local');
     const local = answers.flatMap(({ origin, json: list }) =>
@@ -51,65 +49,53 @@ export function classicNetworkRoutes({ cluster, placer, locations }: NetworkPart
     return forwardTo(cluster.upstream(found.nodeId), call, `/networks/${found.network['Id']}`);
   };
   return [
-    {
-      methods: ['GET'],
-      path: /^\/networks$/,
-      handle: async ({ query }) => {
-        const { ofSwarm, local } = await all(query);
-        return json([...ofSwarm, ...local.map(({ network }) => network)]);
-      },
-    },
-    {
-      methods: ['POST'],
-      path: /^\/networks\/create$/,
-      handle: async ({ body }) => {
-        const wanted = asObject(await body());
-        if (isOverlayRequest(wanted) || asText(wanted['Driver']) === '') {
-          // The classic Swarm had no `--attachable`: containers could join all networks.
-          const overlay = { ...wanted, Driver: 'overlay', Attachable: true };
-          return createOn(cluster, cluster.self, overlay);
-        }
-        const { node, name } = splitNodeName(asText(wanted['Name']), cluster.members());
-        const member = cluster.members().find((one) => one.name === node);
-        const { id } = member ?? (await placer.anyNode());
-        return createOn(cluster, id, { ...wanted, Name: name });
-      },
-    },
-    {
-      methods: ['POST'],
-      path: /^\/networks\/prune$/,
-      handle: async ({ query }) => {
-        const path = withQuery('/networks/prune', query);
-        const answers = await cluster.requestAll({ method: 'POST', path }, PRUNE_MS_MAX);
-        requireSuccess(answers);
-        const deleted = answers.flatMap(({ json: one }) =>
-          asList(asObject(one)['NetworksDeleted']).map(String),
-        );
-        return json({ NetworksDeleted: deleted.length === 0 ? null : [...new Set(deleted)] });
-      },
-    },
-    {
-      methods: ['POST'],
-      path: /^\/networks\/(?<ref>.+)\/(?<verb>connect|disconnect)$/,
-      handle: async ({ ref, verb, body }) => {
+    classicRoute('GET', /^\/networks$/, async ({ query }) => {
+      const { ofSwarm, local } = await all(query);
+      return json([...ofSwarm, ...local.map(({ network }) => network)]);
+    }),
+    classicRoute('POST', /^\/networks\/create$/, async ({ body }) => {
+      const wanted = asObject(await body());
+      if (isOverlayRequest(wanted) || asText(wanted['Driver']) === '') {
+        // The classic Swarm had no `--attachable`: containers could join all networks.
+        const overlay = { ...wanted, Driver: 'overlay', Attachable: true };
+        return createOn(cluster, cluster.backend.self, overlay);
+      }
+      const { node, name } = splitNodeName(asText(wanted['Name']), cluster.members());
+      const member = cluster.members().find((one) => one.name === node);
+      const { id } = member ?? (await placer.anyNode());
+      return createOn(cluster, id, { ...wanted, Name: name });
+    }),
+    classicRoute('POST', /^\/networks\/prune$/, async ({ query }) => {
+      const path = withQuery('/networks/prune', query);
+      const answers = await cluster.requestAll({ method: 'POST', path }, PRUNE_MS_MAX);
+      requireSuccess(answers);
+      const deleted = answers.flatMap(({ json: one }) =>
+        asList(asObject(one)['NetworksDeleted']).map(String),
+      );
+      return json({ NetworksDeleted: deleted.length === 0 ? null : [...new Set(deleted)] });
+    }),
+    classicRoute(
+      'POST',
+      /^\/networks\/(?<ref>.+)\/(?<verb>connect|disconnect)$/,
+      async ({ ref, verb, body }) => {
         const wanted = asObject(await body());
         const { nodeId, id } = await locations.ofContainer(asText(wanted['Container']));
         const { name } = splitNodeName(ref, cluster.members());
-        const answer = await requestJson(cluster.upstream(nodeId), {
+        const answer = await cluster.request(nodeId, {
           method: 'POST',
           path: `/networks/${name}/${verb}`,
           json: { ...wanted, Container: id },
         });
         return json(answer.json ?? null, answer.status);
       },
-    },
-    { methods: ['GET', 'DELETE'], path: /^\/networks\/(?<ref>.+)$/, handle: forwardToOwner },
+    ),
+    classicRoute('GET DELETE', /^\/networks\/(?<ref>.+)$/, forwardToOwner),
   ];
 }
 
 async function createOn(cluster: ClassicCluster, id: string, body: JsonValue): Promise<Reply> {
   const outgoing = { method: 'POST', path: '/networks/create', json: body };
-  const answer = await requestJson(cluster.upstream(id), outgoing);
+  const answer = await cluster.request(id, outgoing);
   return json(answer.json, answer.status);
 }
 

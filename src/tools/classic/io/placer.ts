@@ -1,10 +1,10 @@
-import { requestJson } from '../../../api/io/upstream.js';
 import { ApiError } from '../../../api/wire/errors.js';
 import { asList, asObject, asText, asTextMap } from '../../../api/wire/json-values.js';
 import type { Prng } from '../../../base/prng.js';
 import {
   type CreateRequest,
   localBody,
+  onlyOnNode,
   onlyWithImage,
   parseCreate,
   preferringNode,
@@ -101,12 +101,12 @@ export class ClassicPlacer {
     query: URLSearchParams,
     replaced: string | undefined,
   ): Promise<Created> {
-    const { node, nodes, pending } = await this.#inOrder(() =>
-      this.#place(request, query, replaced),
-    );
+    const placement = this.#lastPlacement.then(() => this.#place(request, query, replaced));
+    this.#lastPlacement = placement.catch(() => undefined);
+    const { node, nodes, pending } = await placement;
     try {
       const localName = (ref: string) => splitNodeName(ref, nodes).name;
-      const answer = await requestJson(this.#cluster.upstream(node.id), {
+      const answer = await this.#cluster.request(node.id, {
         method: 'POST',
         path: withQuery('/containers/create', query),
         json: localBody(request.body, localName),
@@ -124,7 +124,7 @@ export class ClassicPlacer {
       ...node,
       containers: [
         ...node.containers.filter(({ id }) => id !== replaced),
-        ...this.#pendingOn(node.id),
+        ...[...this.#pending].flatMap((one) => (one.nodeId === node.id ? one.container : [])),
       ],
     }));
     const name = query.get('name') ?? '';
@@ -142,10 +142,6 @@ export class ClassicPlacer {
     const chosen = chooseNode(nodes, requirements, this.#strategy, this.#prng);
     if (typeof chosen === 'string') throw refused(chosen);
     return chosen;
-  }
-
-  *#pendingOn(nodeId: string): Iterable<ClassicContainer> {
-    for (const one of this.#pending) if (one.nodeId === nodeId) yield one.container;
   }
 
   /** Prefers the node of the container's network, if only one engine has it. */
@@ -168,12 +164,6 @@ export class ClassicPlacer {
     );
     return owner === undefined ? request : preferringNode(request, owner.origin.name);
   }
-
-  #inOrder<Result>(place: () => Promise<Result>): Promise<Result> {
-    const placement = this.#lastPlacement.then(place);
-    this.#lastPlacement = placement.catch(() => undefined);
-    return placement;
-  }
 }
 
 const HOST_IMAGE_TEXT =
@@ -191,17 +181,6 @@ const NO_REQUIREMENTS: Requirements = {
 };
 
 const refused = (message: string) => new ApiError({ code: 'API_REFUSED' }, message);
-
-function onlyOnNode(request: CreateRequest, nodeId: string): CreateRequest {
-  const here = { key: 'node', isEqual: true, isSoft: false, value: nodeId };
-  return {
-    ...request,
-    requirements: {
-      ...request.requirements,
-      constraints: [...request.requirements.constraints, here],
-    },
-  };
-}
 
 function isOverlay(networks: unknown, ref: string): boolean {
   return asList(networks).some((one) => {

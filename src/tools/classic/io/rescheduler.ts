@@ -1,5 +1,4 @@
-import { requestJson } from '../../../api/io/upstream.js';
-import { asObject, asText, asTextMap, type JsonValue } from '../../../api/wire/json-values.js';
+import { asObject, asText, asTextMap } from '../../../api/wire/json-values.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
 import type { LocatedContainer } from '../core/references.js';
@@ -23,10 +22,8 @@ const ALERT_AFTER_MS = 5_000;
 export class Rescheduler {
   readonly #cluster: ClassicCluster;
   readonly #placer: ClassicPlacer;
-  readonly #isFirst: () => boolean;
   readonly #log: Logger;
   readonly #closing: AbortSignal;
-  readonly #timer: NodeJS.Timeout;
   #lastRefreshMs = Number.NEGATIVE_INFINITY;
   /** Time of failure, by node id. */
   readonly #failedSinceMs = new Map<string, number>();
@@ -35,21 +32,13 @@ export class Rescheduler {
   /** Ids of containers whose failure to move was logged. */
   readonly #logged = new Set<string>();
 
-  constructor(
-    cluster: ClassicCluster,
-    placer: ClassicPlacer,
-    isFirst: () => boolean,
-    log: Logger,
-    closing: AbortSignal,
-  ) {
+  constructor(cluster: ClassicCluster, placer: ClassicPlacer, log: Logger, closing: AbortSignal) {
     this.#cluster = cluster;
     this.#placer = placer;
-    this.#isFirst = isFirst;
     this.#log = log;
     this.#closing = closing;
-    this.#timer = setInterval(() => void this.#tick(), CHECK_INTERVAL_MS);
-    this.#timer.unref();
-    closing.addEventListener('abort', () => clearInterval(this.#timer), { once: true });
+    const timer = setInterval(() => void this.#tick(), CHECK_INTERVAL_MS).unref();
+    closing.addEventListener('abort', () => clearInterval(timer), { once: true });
   }
 
   /** Called after a container with a policy was created or changed: reads it before its node may fail. */
@@ -97,14 +86,14 @@ export class Rescheduler {
   }
 
   async #act(nodes: readonly ClassicNodeState[], nowMs: number): Promise<void> {
-    const delayMs = this.#isFirst() ? 0 : SECONDARY_DELAY_MS;
+    const delayMs = this.#cluster.backend.isFirst() ? 0 : SECONDARY_DELAY_MS;
     const { move, remove } = rescheduleOf(
       nodes,
       ({ id, hasFailed }) => hasFailed && nowMs - (this.#failedSinceMs.get(id) ?? nowMs) >= delayMs,
     );
     for (const one of move) await this.#move(one);
     for (const { node, container } of remove) {
-      await requestJson(this.#cluster.upstream(node.id), {
+      await this.#cluster.request(node.id, {
         method: 'DELETE',
         path: `/containers/${container.id}?force=1`,
       });
@@ -116,9 +105,10 @@ export class Rescheduler {
     const { id } = container;
     const body = node.bodies.get(id);
     if (body === undefined) return;
+    const Labels = { ...asTextMap(body['Labels']), [FORMER_LABEL]: replacementLabel(container) };
     try {
       const made = await this.#placer.create(
-        withLabel(body, FORMER_LABEL, replacementLabel(container)),
+        { ...body, Labels },
         new URLSearchParams(container.names[0] === undefined ? {} : { name: container.names[0] }),
         {},
         this.#closing,
@@ -134,10 +124,7 @@ export class Rescheduler {
       );
       if (container.state !== 'running') return;
       const path = `/containers/${replacement}/start`;
-      const started = await requestJson(this.#cluster.upstream(made.nodeId), {
-        method: 'POST',
-        path,
-      });
+      const started = await this.#cluster.request(made.nodeId, { method: 'POST', path });
       if (started.status >= 400) throw new Error(asText(asObject(started.json)['message']));
     } catch (error) {
       if (this.#logged.has(id)) return;
@@ -145,8 +132,4 @@ export class Rescheduler {
       this.#log.error({ error: errorMessage(error) }, `Failed to reschedule container ${id}`);
     }
   }
-}
-
-function withLabel(body: JsonValue, name: string, value: string): JsonValue {
-  return { ...body, Labels: { ...asTextMap(body['Labels']), [name]: value } };
 }

@@ -1,8 +1,8 @@
-import type { IncomingMessage } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import { json, type Reply } from '../../../api/io/call.js';
 import { forward, type Upstream } from '../../../api/io/upstream.js';
 import { ApiError, badRequest } from '../../../api/wire/errors.js';
-import { asNumber, asObject, asText, type JsonValue } from '../../../api/wire/json-values.js';
+import { asList, asNumber, asObject, asText } from '../../../api/wire/json-values.js';
 import type { ClassicCluster, NodeAnswer } from './cluster.js';
 
 /** A request to the cluster, as passed to a route. */
@@ -29,6 +29,11 @@ export interface ClassicRoute {
   handle(call: ClassicCall): Promise<Reply | undefined>;
 }
 
+/** @param methods Separated by spaces. */
+export function classicRoute(methods: string, path: RegExp, handle: ClassicRoute['handle']) {
+  return { methods: methods.split(' '), path, handle };
+}
+
 export function withQuery(path: string, query: URLSearchParams): string {
   const text = query.toString();
   return text === '' ? path : `${path}?${text}`;
@@ -38,27 +43,14 @@ export function withQuery(path: string, query: URLSearchParams): string {
 export const PRUNE_MS_MAX = 120_000;
 
 /** Forwards the client's request to a node, with another path. */
-export function forwardTo(
-  upstream: Upstream,
-  call: ClassicCall,
-  path: string,
-): Extract<Reply, { readonly kind: 'raw' }> {
+export function forwardTo(upstream: Upstream, call: ClassicCall, path: string) {
   return {
-    kind: 'raw',
-    serve: async (request, response) => {
+    kind: 'raw' as const,
+    serve: async (request: IncomingMessage, response: ServerResponse) => {
       request.url = call.version + withQuery(path, call.query);
       await forward(upstream, request, response);
     },
   };
-}
-
-/** Combines the nodes' answers to a prune. @throws ApiError if all nodes refuse. */
-function summed(answers: readonly NodeAnswer[], key: string): JsonValue {
-  requireSuccess(answers);
-  const good = answers.filter(({ status }) => status < 400).map(({ json: one }) => asObject(one));
-  const deleted = good.flatMap((one) => (Array.isArray(one[key]) ? (one[key] as unknown[]) : []));
-  const space = good.reduce((sum, one) => sum + asNumber(one['SpaceReclaimed']), 0);
-  return { [key]: deleted.length === 0 ? null : deleted, SpaceReclaimed: space };
 }
 
 /** @throws ApiError with the first node's message, if no node succeeded. */
@@ -73,19 +65,18 @@ export function requireSuccess(answers: readonly NodeAnswer[]): void {
 }
 
 /**
- * `POST /{objects}/prune` on all nodes.
+ * `POST /{objects}/prune` on all nodes, with the sum of their answers. It fails only if all nodes refuse.
  *
  * @param key Field of the answer with the deleted objects.
  */
-export const pruneRoute = (
-  cluster: ClassicCluster,
-  objects: string,
-  key: string,
-): ClassicRoute => ({
-  methods: ['POST'],
-  path: new RegExp(`^/${objects}/prune$`),
-  handle: async ({ query }) => {
+export function pruneRoute(cluster: ClassicCluster, objects: string, key: string): ClassicRoute {
+  return classicRoute('POST', new RegExp(`^/${objects}/prune$`), async ({ query }) => {
     const path = withQuery(`/${objects}/prune`, query);
-    return json(summed(await cluster.requestAll({ method: 'POST', path }, PRUNE_MS_MAX), key));
-  },
-});
+    const answers = await cluster.requestAll({ method: 'POST', path }, PRUNE_MS_MAX);
+    requireSuccess(answers);
+    const good = answers.filter(({ status }) => status < 400).map((one) => asObject(one.json));
+    const deleted = good.flatMap((one) => asList(one[key]));
+    const space = good.reduce((sum, one) => sum + asNumber(one['SpaceReclaimed']), 0);
+    return json({ [key]: deleted.length === 0 ? null : deleted, SpaceReclaimed: space });
+  });
+}

@@ -78,15 +78,13 @@ export class ClassicServer {
     const placer = new ClassicPlacer(cluster, strategy, prng);
     this.#cluster = cluster;
     this.#locations = locations;
-    const isFirst = () => backend.isFirst();
-    const closing = this.#closing.signal;
-    const rescheduler = new Rescheduler(cluster, placer, isFirst, log, closing);
+    const rescheduler = new Rescheduler(cluster, placer, log, this.#closing.signal);
     this.#routes = [
-      ...classicSystemRoutes(cluster, backend, strategy),
-      ...containerRoutes({ cluster, placer, locations, rescheduler }),
+      ...classicSystemRoutes(cluster, strategy),
+      ...containerRoutes(cluster, placer, locations, rescheduler),
       ...classicImageRoutes(cluster),
       ...volumeRoutes(cluster),
-      ...classicNetworkRoutes({ cluster, placer, locations }),
+      ...classicNetworkRoutes(cluster, placer, locations),
     ];
     this.#server = createServer({
       maxHeaderSize: HEAD_BYTES_MAX,
@@ -112,12 +110,8 @@ export class ClassicServer {
     options: ClassicServerOptions,
   ): Promise<ClassicServer> {
     const classic = new ClassicServer(options);
-    await classic.#listen(address, security);
+    classic.#listener = await openTcp(classic.#server, address, security, options.log);
     return classic;
-  }
-
-  async #listen(address: ListenAddress, security: 'tls' | 'none'): Promise<void> {
-    this.#listener = await openTcp(this.#server, address, security, this.#log);
   }
 
   get port(): number {

@@ -5,7 +5,7 @@ import { asList, asObject, asText } from '../../../api/wire/json-values.js';
 import { splitNodeName } from '../core/references.js';
 import { clusterVolumes } from '../wire/lists.js';
 import type { ClassicCluster } from './cluster.js';
-import { type ClassicRoute, pruneRoute, requireSuccess, withQuery } from './route.js';
+import { type ClassicRoute, classicRoute, pruneRoute, requireSuccess, withQuery } from './route.js';
 
 /** `/volumes` of the cluster. Local volumes are named `node/name`. */
 export function volumeRoutes(cluster: ClassicCluster): ClassicRoute[] {
@@ -17,61 +17,46 @@ export function volumeRoutes(cluster: ClassicCluster): ClassicRoute[] {
     return good.map(({ origin, json: value }) => ({ origin, value }));
   };
   return [
-    {
-      methods: ['GET'],
-      path: /^\/volumes$/,
-      handle: async ({ query }) =>
-        json({ Volumes: clusterVolumes(await list(query)), Warnings: null }),
-    },
-    {
-      methods: ['POST'],
-      path: /^\/volumes\/create$/,
-      handle: async ({ body }) => {
-        const wanted = asObject(await body());
-        // Generated here, so that the volume has the same name on all nodes.
-        const { node, name } = splitName(asText(wanted['Name']) || randomBytes(32).toString('hex'));
-        const outgoing = {
-          method: 'POST',
-          path: '/volumes/create',
-          json: { ...wanted, Name: name },
-        };
-        const answers = await cluster.requestAll(outgoing, undefined, node);
-        const withEngine = answers.filter(({ status }) => status !== 501);
-        requireSuccess(withEngine.length > 0 ? withEngine : answers);
-        const made = withEngine.find(({ status }) => status < 400);
-        return json(made?.json ?? null, 201);
-      },
-    },
+    classicRoute('GET', /^\/volumes$/, async ({ query }) =>
+      json({ Volumes: clusterVolumes(await list(query)), Warnings: null }),
+    ),
+    classicRoute('POST', /^\/volumes\/create$/, async ({ body }) => {
+      const wanted = asObject(await body());
+      // Generated here, so that the volume has the same name on all nodes.
+      const { node, name } = splitName(asText(wanted['Name']) || randomBytes(32).toString('hex'));
+      const outgoing = {
+        method: 'POST',
+        path: '/volumes/create',
+        json: { ...wanted, Name: name },
+      };
+      const answers = await cluster.requestAll(outgoing, undefined, node);
+      const withEngine = answers.filter(({ status }) => status !== 501);
+      requireSuccess(withEngine.length > 0 ? withEngine : answers);
+      const made = withEngine.find(({ status }) => status < 400);
+      return json(made?.json ?? null, 201);
+    }),
     pruneRoute(cluster, 'volumes', 'VolumesDeleted'),
-    {
-      methods: ['GET'],
-      path: /^\/volumes\/(?<ref>.+)$/,
-      handle: async ({ ref }) => {
-        const { node, name } = splitName(ref);
-        for (const { origin, value } of await list(new URLSearchParams())) {
-          if (node !== undefined && origin.name !== node) continue;
-          const found = asList(asObject(value)['Volumes']).find(
-            (one) => asObject(one)['Name'] === name,
-          );
-          if (found !== undefined) return json(found);
-        }
-        throw noVolume(ref);
-      },
-    },
-    {
-      methods: ['DELETE'],
-      path: /^\/volumes\/(?<ref>.+)$/,
-      handle: async ({ ref, query }) => {
-        const { node, name } = splitName(ref);
-        const outgoing = { method: 'DELETE', path: withQuery(`/volumes/${name}`, query) };
-        const answers = await cluster.requestAll(outgoing, undefined, node);
-        const owners = answers.filter(({ status }) => status !== 404 && status !== 501);
-        if (owners.length === 0) throw noVolume(ref);
-        const failed = owners.filter(({ status }) => status >= 400);
-        if (failed.length > 0) requireSuccess(failed);
-        return { kind: 'empty', status: 204 };
-      },
-    },
+    classicRoute('GET', /^\/volumes\/(?<ref>.+)$/, async ({ ref }) => {
+      const { node, name } = splitName(ref);
+      for (const { origin, value } of await list(new URLSearchParams())) {
+        if (node !== undefined && origin.name !== node) continue;
+        const found = asList(asObject(value)['Volumes']).find(
+          (one) => asObject(one)['Name'] === name,
+        );
+        if (found !== undefined) return json(found);
+      }
+      throw noVolume(ref);
+    }),
+    classicRoute('DELETE', /^\/volumes\/(?<ref>.+)$/, async ({ ref, query }) => {
+      const { node, name } = splitName(ref);
+      const outgoing = { method: 'DELETE', path: withQuery(`/volumes/${name}`, query) };
+      const answers = await cluster.requestAll(outgoing, undefined, node);
+      const owners = answers.filter(({ status }) => status !== 404 && status !== 501);
+      if (owners.length === 0) throw noVolume(ref);
+      const failed = owners.filter(({ status }) => status >= 400);
+      if (failed.length > 0) requireSuccess(failed);
+      return { kind: 'empty', status: 204 };
+    }),
   ];
 }
 

@@ -71,8 +71,13 @@ export async function openClassic(
     await server.close();
     throw error;
   }
-  const memberLog = new MemberLog(log);
-  const updateMembers = () => memberLog.update(membersOf(node, discovery));
+  let members: Members = new Map();
+  const updateMembers = () => {
+    const before = members;
+    const list = (node.active?.manager?.nodes() ?? []).flatMap((one) => memberOf(one, discovery));
+    members = new Map(list.map((member) => [member.id, member]));
+    logChanges(log, before, members);
+  };
   let isClosed = false;
   node.onManager((manager) =>
     manager.onChange((changes) => {
@@ -142,11 +147,6 @@ function localUpstream({ socket }: AgentConfig): Upstream {
   };
 }
 
-function membersOf(node: OwnNode, discovery: string | undefined): readonly ClassicMember[] {
-  const nodes = node.active?.manager?.nodes() ?? [];
-  return nodes.flatMap((one) => memberOf(one, discovery));
-}
-
 /** @returns An empty list if the node is not in the discovery group. */
 function memberOf(node: NodeView, discovery: string | undefined): ClassicMember[] {
   const { id, description, spec, state, stateMessage, address: ip } = node;
@@ -172,29 +172,19 @@ function memberOf(node: NodeView, discovery: string | undefined): ClassicMember[
   ];
 }
 
+type Members = ReadonlyMap<string, ClassicMember>;
+
 /** Logs membership changes with the messages of the classic Swarm. */
-class MemberLog {
-  readonly #log: Log;
-  #members = new Map<string, ClassicMember>();
-
-  constructor(log: Log) {
-    this.#log = log;
+function logChanges(log: Log, earlier: Members, members: Members): void {
+  for (const [id, { name, address, problem }] of members) {
+    const before = earlier.get(id);
+    const wasHealthy = before !== undefined && before.problem === undefined;
+    if (before === undefined) log.info({ id, name }, `Registered Engine ${name} at ${address}`);
+    if (problem !== undefined && wasHealthy)
+      log.error({ id, name }, `Flagging engine as dead. ${problem}`);
+    if (problem === undefined && before?.problem !== undefined)
+      log.info({ id, name }, `Engine ${name} came back to life`);
   }
-
-  update(list: readonly ClassicMember[]): void {
-    const members = new Map(list.map((member) => [member.id, member]));
-    for (const [id, { name, address, problem }] of members) {
-      const before = this.#members.get(id);
-      const wasHealthy = before !== undefined && before.problem === undefined;
-      if (before === undefined)
-        this.#log.info({ id, name }, `Registered Engine ${name} at ${address}`);
-      if (problem !== undefined && wasHealthy)
-        this.#log.error({ id, name }, `Flagging engine as dead. ${problem}`);
-      if (problem === undefined && before?.problem !== undefined)
-        this.#log.info({ id, name }, `Engine ${name} came back to life`);
-    }
-    for (const [id, { name }] of this.#members)
-      if (!members.has(id)) this.#log.info({ id, name }, `Removed Engine ${name}`);
-    this.#members = members;
-  }
+  for (const [id, { name }] of earlier)
+    if (!members.has(id)) log.info({ id, name }, `Removed Engine ${name}`);
 }

@@ -34,6 +34,8 @@ export function claimsOf(config: JsonValue, hostConfig: JsonValue): ContainerCla
   };
 }
 
+export const isEverywhere = (ip: unknown) => ip === '' || ip === '0.0.0.0' || ip === '::';
+
 export const isOnHostNetwork = (hostConfig: JsonValue): boolean =>
   hostConfig['NetworkMode'] === 'host';
 

@@ -1,16 +1,10 @@
 /** The query of `POST /images/create`: name and tag apart, or a name with its digest. */
 export function pullQuery(image: string): string {
-  const query = new URLSearchParams();
+  const query = (fields: Record<string, string>) => new URLSearchParams(fields).toString();
+  if (image.includes('@')) return query({ fromImage: image });
   const colon = image.lastIndexOf(':');
-  if (image.includes('@')) query.set('fromImage', image);
-  else if (colon > image.lastIndexOf('/')) {
-    query.set('fromImage', image.slice(0, colon));
-    query.set('tag', image.slice(colon + 1));
-  } else {
-    query.set('fromImage', image);
-    query.set('tag', 'latest');
-  }
-  return query.toString();
+  if (colon <= image.lastIndexOf('/')) return query({ fromImage: image, tag: 'latest' });
+  return query({ fromImage: image.slice(0, colon), tag: image.slice(colon + 1) });
 }
 
 /** Whether `ref` is a tag, the id, or a prefix of the id of this image. */

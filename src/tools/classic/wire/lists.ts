@@ -6,7 +6,9 @@ import {
   asTexts,
   type JsonValue,
 } from '../../../api/wire/json-values.js';
+import { groupBy } from '../../../base/collections.js';
 import { parseJson } from '../../../base/json.js';
+import { isEverywhere } from './claims.js';
 
 /** A node, as shown in answers about its containers. */
 export interface ListOrigin {
@@ -30,7 +32,7 @@ export function clusterContainer(one: unknown, { name, ip }: ListOrigin): JsonVa
     Names: asTexts(container['Names']).map((own) => `/${name}${own}`),
     Ports: asList(container['Ports']).map((port) => {
       const { IP, ...rest } = asObject(port);
-      return IP === undefined ? rest : { ...rest, IP: isUnspecified(IP) ? ip : IP };
+      return IP === undefined ? rest : { ...rest, IP: isEverywhere(IP) ? ip : IP };
     }),
   };
 }
@@ -39,8 +41,6 @@ export function clusterContainer(one: unknown, { name, ip }: ListOrigin): JsonVa
 export function lostContainer(container: JsonValue): JsonValue {
   return { ...container, Status: 'Host Down' };
 }
-
-const isUnspecified = (ip: unknown) => ip === '' || ip === '0.0.0.0' || ip === '::';
 
 /** `GET /containers/{id}/json` with the classic Swarm's `Node` section. */
 export function clusterInspect(inspected: unknown, origin: ListOrigin): JsonValue {
@@ -52,7 +52,7 @@ export function clusterInspect(inspected: unknown, origin: ListOrigin): JsonValu
     Array.isArray(bindings)
       ? bindings.map((one) => {
           const binding = asObject(one);
-          return isUnspecified(binding['HostIp']) ? { ...binding, HostIp: ip } : binding;
+          return isEverywhere(binding['HostIp']) ? { ...binding, HostIp: ip } : binding;
         })
       : bindings,
   ]);
@@ -80,23 +80,13 @@ export function byCreation(a: JsonValue, b: JsonValue): number {
 
 /** Lists each image once, with its tags on all nodes. */
 export function mergeImages(lists: readonly unknown[]): JsonValue[] {
-  const merged = new Map<string, JsonValue>();
-  for (const one of lists.flatMap(asList)) {
-    const image = asObject(one);
-    const id = asText(image['Id']);
-    const other = merged.get(id);
-    merged.set(
-      id,
-      other === undefined
-        ? image
-        : {
-            ...other,
-            RepoTags: unique(other['RepoTags'], image['RepoTags']),
-            RepoDigests: unique(other['RepoDigests'], image['RepoDigests']),
-          },
-    );
-  }
-  return [...merged.values()].sort(byCreation);
+  const byId = groupBy(lists.flatMap(asList).map(asObject), (image) => asText(image['Id']));
+  const merge = (first: JsonValue, other: JsonValue) => ({
+    ...first,
+    RepoTags: unique(first['RepoTags'], other['RepoTags']),
+    RepoDigests: unique(first['RepoDigests'], other['RepoDigests']),
+  });
+  return [...byId.values()].map((copies) => copies.reduce(merge)).sort(byCreation);
 }
 
 const unique = (a: unknown, b: unknown) => [...new Set([...asTexts(a), ...asTexts(b)])];
@@ -108,15 +98,13 @@ export function clusterVolumes(
   const volumes = answers.flatMap(({ origin, value }) =>
     asList(asObject(value)['Volumes']).map((one) => {
       const volume = asObject(one);
-      return isLocalVolume(volume)
+      return volume['Driver'] === 'local'
         ? { ...volume, Name: `${origin.name}/${asText(volume['Name'])}` }
         : volume;
     }),
   );
   return [...new Map(volumes.map((one) => [asText(asObject(one)['Name']), one])).values()];
 }
-
-const isLocalVolume = (volume: JsonValue) => volume['Driver'] === 'local';
 
 /** An engine's own networks, without the swarm's. */
 export function classicLocalNetworks(value: unknown, { name }: ListOrigin): JsonValue[] {
