@@ -4,7 +4,7 @@ import type { AgentClient } from '../../cli/client/agent-client.js';
 import { refusedWith, usage } from '../../cli/error.js';
 import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
 import { formatTable, printJson } from '../../cli/output.js';
-import type { FaultList, FaultRequest, ListedFault } from './index.js';
+import type { FaultList, FaultRequest, ListedFault } from './wire/messages.js';
 
 const PATH = '/shoal/v1/faults';
 

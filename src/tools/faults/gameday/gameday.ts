@@ -11,7 +11,7 @@ import { formatTable, printJson } from '../../../cli/output.js';
 import { GAMEDAY_SERVICE } from '../../../model/fault-names.js';
 import { pageHtml } from '../../page/index.js';
 import { removeFaults } from '../cli.js';
-import type { FaultNode } from '../index.js';
+import type { FaultNode } from '../core/selectors.js';
 import { pageMarkdown } from './markdown.js';
 import { failureReasons, hasPassed, reportJson, reportPage } from './report.js';
 import {
@@ -94,14 +94,8 @@ export async function runGameday(
       const progress = (text: string) => console.error(printable(`${scenario.name}: ${text}`));
       const serviceId =
         watched.get(scenario) ?? (scenario.load.url === undefined ? service.id : undefined);
-      const outcome = await new ScenarioRun(scenario, serviceId, {
-        client,
-        service,
-        nodes,
-        stop,
-        faultIds,
-        progress,
-      }).run();
+      const context = { client, service, nodes, stop, faultIds, progress };
+      const outcome = await new ScenarioRun(scenario, serviceId, context).run();
       outcomes.push(outcome);
       if (outcome.stoppedBy !== undefined) break;
     }

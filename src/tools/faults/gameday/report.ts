@@ -15,7 +15,7 @@ import {
   type RequestSample,
   successPercent,
 } from '../core/recording.js';
-import type { FaultNode } from '../index.js';
+import type { FaultNode } from '../core/selectors.js';
 import type { ScenarioOutcome } from './scenario-run.js';
 
 const POINTS_MAX = 600;

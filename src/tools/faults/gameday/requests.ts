@@ -1,7 +1,7 @@
 import { get as httpGet } from 'node:http';
 import { get as httpsGet } from 'node:https';
 import { formatHost } from '../../../base/host-port.js';
-import type { FaultNode } from '../index.js';
+import type { FaultNode } from '../core/selectors.js';
 import { NODE_VARIABLE } from './scenario.js';
 
 export interface RequestTarget {

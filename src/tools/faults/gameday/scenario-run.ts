@@ -14,6 +14,7 @@ import {
   type Measurements,
   measureAssertion,
 } from '../core/assertions.js';
+import { planFault } from '../core/plan.js';
 import type {
   RecordedChange,
   RecordedWait,
@@ -22,13 +23,9 @@ import type {
   StepRecord,
   Window,
 } from '../core/recording.js';
-import {
-  type FaultNode,
-  type ListedFault,
-  parseFault,
-  planFault,
-  selectFaultNodes,
-} from '../plan-index.js';
+import { type FaultNode, selectFaultNodes } from '../core/selectors.js';
+import type { ListedFault } from '../wire/messages.js';
+import { parseFault } from '../wire/syntax.js';
 import { type Check, untilHealed } from './healing.js';
 import { findHolder, HOLDER_VARIABLE } from './holder.js';
 import { type RequestTarget, requestTargets, sendAtRate, sendRequest } from './requests.js';

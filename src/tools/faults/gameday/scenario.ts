@@ -9,13 +9,8 @@ import { formatPath, located } from '../../../cli/compose/locations.js';
 import { nameOfFile, readYamlFile } from '../../../cli/compose/yaml-file.js';
 import { specError, usage } from '../../../cli/error.js';
 import { type Assertion, parseAssertion } from '../core/assertions.js';
-import {
-  durationOf,
-  FAULTS_MAX,
-  type FaultRequest,
-  faultRequestSchema,
-  parseFault,
-} from '../plan-index.js';
+import { FAULTS_MAX, type FaultRequest, faultRequestSchema } from '../wire/messages.js';
+import { durationOf, parseFault } from '../wire/syntax.js';
 
 const SHIPPED_FOLDER = join(packageRoot(), 'packaging/gameday');
 /** `--short` uses these durations. */

@@ -2,7 +2,7 @@ import { AgentClient, refusalStatus } from '../../../cli/client/agent-client.js'
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
 import type { RecordedChange } from '../core/recording.js';
-import type { FaultNode } from '../index.js';
+import type { FaultNode } from '../core/selectors.js';
 
 const TIMEOUT_MS = 5_000;
 

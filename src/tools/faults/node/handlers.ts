@@ -8,14 +8,9 @@ import {
   type SwarmNodes,
 } from '../../../api/index.js';
 import { SwarmError } from '../../../model/swarm-error.js';
-import {
-  addRequestSchema,
-  controlSchema,
-  FAULTS_MAX,
-  type FaultNode,
-  invalidFault,
-  partSchema,
-} from '../index.js';
+import type { FaultNode } from '../core/selectors.js';
+import { addRequestSchema, controlSchema, FAULTS_MAX, partSchema } from '../wire/messages.js';
+import { invalidFault } from '../wire/syntax.js';
 import { NodeFaults, type NodeFaultsOptions } from './node-faults.js';
 import { listParties } from './service-faults.js';
 import { SwarmFaults } from './swarm-faults.js';
@@ -41,20 +36,18 @@ export function openHandlers(options: HandlerOptions): Handlers {
     return node.active;
   };
   const swarm = () => new SwarmFaults(active(), local, nodes);
-  const faultNodes = () =>
+  const faultNodes = (): FaultNode[] =>
     requireManager(backend)
       .nodes()
-      .map(
-        ({ id, description, spec, manager, state, address }): FaultNode => ({
-          id,
-          name: description.hostname,
-          address,
-          role: manager === undefined ? 'worker' : manager.leader ? 'leader' : 'follower',
-          isReady: state === 'ready' && manager?.reachability !== 'unreachable',
-          isSelf: id === active().identity.nodeId,
-          labels: { ...description.engineLabels, ...spec.labels },
-        }),
-      );
+      .map(({ id, description, spec, manager, state, address }) => ({
+        id,
+        name: description.hostname,
+        address,
+        role: manager === undefined ? 'worker' : manager.leader ? 'leader' : 'follower',
+        isReady: state === 'ready' && manager?.reachability !== 'unreachable',
+        isSelf: id === active().identity.nodeId,
+        labels: { ...description.engineLabels, ...spec.labels },
+      }));
   return {
     nodes: () => json(faultNodes()),
     async add(call) {

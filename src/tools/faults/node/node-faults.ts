@@ -5,14 +5,8 @@ import type { SwarmEvent } from '../../../api/index.js';
 import { slowDownDisk } from '../../../base/io/slow-disk.js';
 import { canonicalAddress, withoutZone } from '../../../base/ip-address.js';
 import { SwarmError } from '../../../model/swarm-error.js';
-import {
-  type Control,
-  type Fault,
-  type FaultTarget,
-  InjectorClient,
-  type Part,
-  type PartState,
-} from '../index.js';
+import { InjectorClient } from '../io/injector-client.js';
+import type { Control, Fault, FaultTarget, Part, PartState } from '../wire/messages.js';
 import { stepClock } from './clock.js';
 import { restartingPart, restartProgram } from './restart.js';
 import { ServiceFaults } from './service-faults.js';

@@ -6,13 +6,10 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { replaceProcess } from '../../../base/io/memory-settings.js';
 import { silentLogger } from '../../../base/logger.js';
 import { FAULT_RESTART_VARIABLE } from '../../../model/fault-names.js';
-import {
-  type FaultKind,
-  InjectorClient,
-  type PartState,
-  reapChild,
-  restartsAgent,
-} from '../index.js';
+import { InjectorClient } from '../io/injector-client.js';
+import { reapChild } from '../io/sys.js';
+import type { FaultKind, PartState } from '../wire/messages.js';
+import { restartsAgent } from '../wire/syntax.js';
 
 /** The part that keeps this agent down, if any. */
 export const restartingPart = (parts: readonly PartState[]) =>

@@ -6,7 +6,8 @@ import type { EndpointRecord } from '../../../dataplane/overlay/index.js';
 import { formatIdentity, type Identity, identifyEndpoint } from '../../../features/policy/index.js';
 import { compareTaskStates, NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
-import { deriveServiceTargets, type Fault, type Party, type ServiceTargets } from '../index.js';
+import { deriveServiceTargets, type Party } from '../core/services.js';
+import type { Fault, ServiceTargets } from '../wire/messages.js';
 
 const NOTHING: ServiceTargets = { links: [], targets: {} };
 

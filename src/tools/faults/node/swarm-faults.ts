@@ -5,24 +5,20 @@ import { requestJson, type SwarmNodes } from '../../../api/index.js';
 import { printable } from '../../../base/printable.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
 import { SwarmError } from '../../../model/swarm-error.js';
+import { planFault } from '../core/plan.js';
+import type { FaultNode } from '../core/selectors.js';
+import { type Party, planServiceFault } from '../core/services.js';
+import { askBySideChannel, sideChannelKeys } from '../io/side-channel.js';
 import {
-  askBySideChannel,
   type Control,
   type FaultList,
-  type FaultNode,
   type FaultRequest,
-  interruptsAgent,
-  invalidFault,
   type ListedFault,
   type Part,
   type PartState,
-  type Party,
-  parseFault,
   partStatesSchema,
-  planFault,
-  planServiceFault,
-  sideChannelKeys,
-} from '../index.js';
+} from '../wire/messages.js';
+import { interruptsAgent, invalidFault, parseFault } from '../wire/syntax.js';
 import type { NodeFaults } from './node-faults.js';
 
 /** Shorter than the time for which nodes keep a prepared part. */
@@ -189,12 +185,8 @@ export class SwarmFaults {
 
   /** Retries, because tunnels need a moment after an earlier fault. */
   async #post(nodeId: string, route: string, json: unknown, deadline: AbortSignal) {
-    const request = {
-      method: 'POST',
-      path: `/shoal/v1/faults/${route}`,
-      json,
-      timeoutMs: CONTROL_MS_MAX,
-    };
+    const path = `/shoal/v1/faults/${route}`;
+    const request = { method: 'POST', path, json, timeoutMs: CONTROL_MS_MAX };
     for (; !deadline.aborted; await delay(RETRY_MS)) {
       const answer = await requestJson(this.#nodes.upstream(nodeId), request).catch(
         () => undefined,

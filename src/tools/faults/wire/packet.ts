@@ -52,15 +52,14 @@ export const faultHost = (address: string, scope = ''): string =>
 
 /** @param at Offset of the IP header. @returns `undefined` if there is none. */
 export function readDestination(frame: Buffer, at: number): Destination | undefined {
+  const withPorts = (host: string, protocol: number | undefined, portsAt: number) =>
+    (protocol === PROTOCOL.tcp || protocol === PROTOCOL.udp) && frame.length >= portsAt + 4
+      ? { host, sourcePort: frame.readUInt16BE(portsAt), port: frame.readUInt16BE(portsAt + 2) }
+      : { host, sourcePort: 0, port: 0 };
   const first = frame[at] ?? 0;
   if (first >> 4 === 4 && frame.length >= at + 20) {
     const protocol = frame.readUInt16BE(at + 6) & 0x1fff ? undefined : frame[at + 9];
-    return withPorts(
-      frame,
-      frame.toString('latin1', at + 16, at + 20),
-      protocol,
-      at + (first & 15) * 4,
-    );
+    return withPorts(frame.toString('latin1', at + 16, at + 20), protocol, at + (first & 15) * 4);
   }
   if (first >> 4 !== 6 || frame.length < at + 40) return undefined;
   const host = frame.toString('latin1', at + 24, at + 40);
@@ -69,17 +68,6 @@ export function readDestination(frame: Buffer, at: number): Destination | undefi
     frame.length >= at + 48 &&
     frame.readUInt16BE(at + 42) < 8;
   return isFirstFragment
-    ? withPorts(frame, host, frame[at + 40], at + 48)
-    : withPorts(frame, host, frame[at + 6], at + 40);
-}
-
-function withPorts(
-  frame: Buffer,
-  host: string,
-  protocol: number | undefined,
-  at: number,
-): Destination {
-  return (protocol === PROTOCOL.tcp || protocol === PROTOCOL.udp) && frame.length >= at + 4
-    ? { host, sourcePort: frame.readUInt16BE(at), port: frame.readUInt16BE(at + 2) }
-    : { host, sourcePort: 0, port: 0 };
+    ? withPorts(host, frame[at + 40], at + 48)
+    : withPorts(host, frame[at + 6], at + 40);
 }
