@@ -1,9 +1,10 @@
 import { spawn } from 'node:child_process';
-import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
+import { closeSync, existsSync, mkdirSync, openSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../../base/io/memory-settings.js';
 import { builtProgram } from '../../base/io/package-root.js';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { silentLogger } from '../../base/logger.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import { CliError } from '../../cli/error.js';
@@ -15,8 +16,8 @@ import { netnsPath } from './tools.js';
 export type LabDriver = 'auto' | 'kernel' | 'native' | 'portable';
 
 export interface LabAgentOptions {
-  readonly driver: LabDriver;
-  readonly logLevel: string;
+  readonly driver?: LabDriver;
+  readonly logLevel?: string;
   /** Command that runs `shoal`; default: node with the built program. */
   readonly command?: readonly string[] | undefined;
   readonly extraFlags?: readonly string[] | undefined;
@@ -56,7 +57,7 @@ export function startAgent(node: LabNode, options: LabAgentOptions): ProcessReco
     'agent',
     ...identifyingArguments(node),
     ...['--socket', node.socket, '--hostname', node.name, '--log-file', node.logFile],
-    ...['--log-level', options.logLevel, '--data-path-driver', options.driver],
+    ...['--log-level', options.logLevel ?? 'info', '--data-path-driver', options.driver ?? 'auto'],
     // Lab nodes do not share the host's container engine.
     ...['--engine-socket', 'none'],
     // Faults are allowed, unless a config file decides that or the program may be an older version.
@@ -98,8 +99,7 @@ function agentError(node: LabNode, what: string): CliError {
 
 /** The last meaningful line of a file: skips indented lines and brackets of stacks and objects. */
 function lastLine(path: string): string | undefined {
-  if (!existsSync(path)) return undefined;
-  const lines = readFileSync(path, 'utf8').split('\n');
+  const lines = readOrEmpty(path).split('\n');
   return lines.findLast((line) => /^[^\s{}].*\w/.test(line))?.slice(0, 400);
 }
 

@@ -80,24 +80,18 @@ async function up(flags: UpFlags): Promise<void> {
 }
 
 function printStatus(status: LabStatus, flags: LabFlags): void {
-  if (flags.json) {
-    printJson(status);
-    return;
-  }
-  console.log(
-    formatTable(
-      ['NODE', 'STATE', 'MANAGER', 'PID', 'ADDRESS', 'NAMESPACE', 'SOCKET'],
-      status.nodes.map((node) => [
-        node.name,
-        node.state,
-        node.manager ?? '-',
-        node.pid === undefined ? '-' : String(node.pid),
-        [node.address, node.address6].filter(Boolean).join(','),
-        node.namespace,
-        node.socket,
-      ]),
-    ),
-  );
+  if (flags.json) return printJson(status);
+  const rows = status.nodes.map((node) => [
+    node.name,
+    node.state,
+    node.manager ?? '-',
+    String(node.pid ?? '-'),
+    [node.address, node.address6].filter(Boolean).join(','),
+    node.namespace,
+    node.socket,
+  ]);
+  const header = ['NODE', 'STATE', 'MANAGER', 'PID', 'ADDRESS', 'NAMESPACE', 'SOCKET'];
+  console.log(formatTable(header, rows));
   if (status.partition.length > 0) console.log(`partitioned: ${formatGroups(status.partition)}`);
 }
 
@@ -112,8 +106,6 @@ async function exec(name: string, command: readonly string[], flags: LabFlags): 
   const PATH = `${process.env['PATH'] ?? '/usr/bin:/bin'}:${join(packageRoot(), 'bin')}`;
   return runForeground(program, args, { env: { ...process.env, PATH, ...lab.envOf(name) } });
 }
-
-const DIR_FLAG = ['--dir <dir>', 'directory of the lab', LAB_DIR_DEFAULT] as const;
 
 /** Declares `shoal lab …`. */
 export function addLabCommands(program: Command, setExitCode: (code: number) => void): void {
@@ -135,6 +127,8 @@ Examples:
   addAgentCommands(lab);
   addUseCommands(lab, setExitCode);
   addWireCommands(lab);
+  for (const one of lab.commands)
+    one.option('--dir <dir>', 'directory of the lab', LAB_DIR_DEFAULT);
 }
 
 function addUpCommand(lab: Command): void {
@@ -149,7 +143,6 @@ function addUpCommand(lab: Command): void {
     .option('--driver <driver>', 'packet driver: auto, kernel, native or portable', 'auto')
     .option('--log-level <level>', 'log level of the agents', 'info')
     .option('--json', 'print JSON')
-    .option(...DIR_FLAG)
     .addHelpText(
       'after',
       `
@@ -166,7 +159,6 @@ Examples:
   lab
     .command('down')
     .description("Stop a lab and what 'lab exec' started; delete its namespaces and data")
-    .option(...DIR_FLAG)
     .addHelpText('after', '\nExamples:\n  shoal lab down\n  shoal lab down --dir /tmp/lab5')
     .action((flags: LabFlags) => labOf(flags).down());
 }
@@ -184,7 +176,6 @@ function addAgentCommands(lab: Command): void {
     .description('Send a signal to the agent of a node (default: KILL)')
     .argument('<node>')
     .option('--signal <name>', 'signal: KILL, TERM, INT, QUIT, ABRT, STOP or CONT', 'KILL')
-    .option(...DIR_FLAG)
     .addHelpText(
       'after',
       `
@@ -206,7 +197,6 @@ Examples:
     .argument('<node>')
     .option('--driver <driver>', 'packet driver: auto, kernel, native or portable', 'auto')
     .option('--log-level <level>', 'log level of the agent', 'info')
-    .option(...DIR_FLAG)
     .addHelpText(
       'after',
       `
@@ -215,15 +205,10 @@ Examples:
   shoal lab start node1
   shoal lab start node1 --log-level debug`,
     )
-    .action(
-      async (
-        node: string,
-        flags: LabFlags & { readonly driver: string; readonly logLevel: string },
-      ) => {
-        const options = { driver: driverOf(flags.driver), logLevel: flags.logLevel };
-        await labOf(flags).startAgent(node, options);
-      },
-    );
+    .action(async (node: string, flags: LabFlags & Pick<UpFlags, 'driver' | 'logLevel'>) => {
+      const options = { driver: driverOf(flags.driver), logLevel: flags.logLevel };
+      await labOf(flags).startAgent(node, options);
+    });
 }
 
 function addUseCommands(lab: Command, setExitCode: (code: number) => void): void {
@@ -231,7 +216,6 @@ function addUseCommands(lab: Command, setExitCode: (code: number) => void): void
     .command('status')
     .description('List the nodes of a lab')
     .option('--json', 'print JSON')
-    .option(...DIR_FLAG)
     .addHelpText('after', '\nExamples:\n  shoal lab status\n  shoal lab status --json')
     .action(async (flags: LabFlags) => printStatus(await labOf(flags).status(), flags));
   lab
@@ -241,7 +225,6 @@ function addUseCommands(lab: Command, setExitCode: (code: number) => void): void
     )
     .argument('<node>')
     .argument('<command...>', "command and arguments, after '--'")
-    .option(...DIR_FLAG)
     .addHelpText(
       'after',
       `
@@ -257,7 +240,6 @@ Examples:
     .command('env')
     .description('Print shell commands that connect docker and shoal to the agent of a node')
     .argument('<node>')
-    .option(...DIR_FLAG)
     .addHelpText('after', '\nExamples:\n  eval "$(shoal lab env node1)" && docker node ls')
     .action((node: string, flags: LabFlags) => {
       for (const [key, value] of Object.entries(labOf(flags).envOf(node))) {
@@ -271,7 +253,6 @@ function addWireCommands(lab: Command): void {
     .command('partition')
     .description('Partition the network between groups of nodes')
     .argument('<group...>', 'comma-separated node names; the remaining nodes form another group')
-    .option(...DIR_FLAG)
     .addHelpText(
       'after',
       `
@@ -287,7 +268,6 @@ Examples:
   lab
     .command('heal')
     .description('Remove all partitions')
-    .option(...DIR_FLAG)
     .addHelpText('after', '\nExamples:\n  shoal lab heal')
     .action((flags: LabFlags) => labOf(flags).heal());
 }

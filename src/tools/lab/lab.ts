@@ -24,6 +24,7 @@ import {
   type LabNode,
   type LabShape,
   type LabState,
+  labStateError,
   parseGroups,
   planLab,
   prefixOf,
@@ -43,7 +44,7 @@ export interface LabConfig {
   readonly onProgress?: ((line: string) => void) | undefined;
 }
 
-export interface LabUpOptions extends Partial<LabShape>, Partial<LabAgentOptions> {
+export interface LabUpOptions extends Partial<LabShape>, LabAgentOptions {
   /** Number of nodes; default: 3 (2 on a direct wire). Existing nodes are never removed. */
   readonly nodes?: number | undefined;
   /** Whether to form a swarm; default: true. */
@@ -77,13 +78,6 @@ export interface LabStatus {
   readonly nodes: readonly LabNodeStatus[];
 }
 
-const SHAPE_DEFAULT: LabShape = {
-  wire: 'bridge',
-  wireOffloads: 'on',
-  mtuBytes: 1500,
-  ipv6: false,
-};
-
 /** Docker's recommended maximum. */
 const LAB_MANAGERS_MAX = 7;
 
@@ -109,18 +103,14 @@ const MTU_BYTES_MAX = 65_521;
  * after a crash.
  */
 export class Lab {
-  readonly #dir: string;
+  readonly dir: string;
   readonly #prefix: string;
   readonly #progress: (line: string) => void;
 
   constructor(config: LabConfig) {
-    this.#dir = resolve(config.dir);
-    this.#prefix = config.prefix ?? readState(this.#dir)?.prefix ?? prefixOf(this.#dir);
+    this.dir = resolve(config.dir);
+    this.#prefix = config.prefix ?? readState(this.dir)?.prefix ?? prefixOf(this.dir);
     this.#progress = config.onProgress ?? (() => {});
-  }
-
-  get dir(): string {
-    return this.#dir;
   }
 
   /**
@@ -134,23 +124,22 @@ export class Lab {
     await this.startAgents(options);
     if (options.swarm ?? true) {
       this.#progress('forming the swarm');
-      await formSwarm(this.#state().nodes, options.managers, options.signal);
+      await formSwarm(this.nodes, options.managers, options.signal);
     }
-    this.#progress(`${this.#state().nodes.length} nodes are up`);
+    this.#progress(`${this.nodes.length} nodes are up`);
     return this.status();
   }
 
   /** First part of `up`: creates namespaces and the network between them. */
   async raise(options: LabUpOptions = {}): Promise<void> {
-    if (process.getuid?.() !== 0) {
-      throw new CliError({ code: 'LAB_STATE' }, 'a lab requires network namespaces: run as root');
-    }
+    if (process.getuid?.() !== 0)
+      throw labStateError('a lab requires network namespaces: run as root');
     const shape = shapeOf(options);
-    const existing = readState(this.#dir);
+    const existing = readState(this.dir);
     const count = options.nodes ?? existing?.nodes.length ?? (shape.wire === 'direct' ? 2 : 3);
     checkManagers(options.managers, Math.max(count, existing?.nodes.length ?? 0));
-    const state = planLab(this.#dir, this.#prefix, existing, count, shape);
-    writeState(this.#dir, state);
+    const state = planLab(this.dir, this.#prefix, existing, count, shape);
+    writeState(this.dir, state);
     this.#progress(`creating ${state.nodes.length} namespaces ${this.#prefix}-…`);
     options.signal?.throwIfAborted();
     await createWire(state);
@@ -160,7 +149,7 @@ export class Lab {
 
   /** Second part of `up`: starts missing agents and waits until all respond. */
   async startAgents(options: LabUpOptions = {}): Promise<void> {
-    for (const batch of batchesOf(this.#state().nodes)) await this.#startBatch(batch, options);
+    for (const batch of batchesOf(this.nodes)) await this.#startBatch(batch, options);
   }
 
   async #startBatch(nodes: readonly LabNode[], options: LabUpOptions): Promise<void> {
@@ -178,13 +167,7 @@ export class Lab {
 
   #start(node: LabNode, options: LabUpOptions): void {
     this.#progress(`starting the agent of ${node.name}`);
-    const agent = startAgent(node, {
-      driver: options.driver ?? 'auto',
-      logLevel: options.logLevel ?? 'info',
-      command: options.command,
-      extraFlags: options.extraFlags,
-    });
-    this.#replaceNode({ ...node, agent });
+    this.#replaceNode({ ...node, agent: startAgent(node, options) });
   }
 
   /**
@@ -220,10 +203,7 @@ export class Lab {
   async signalAgent(name: string, signal: LabSignal): Promise<boolean> {
     const node = this.node(name);
     if (node.agent === undefined || !agentRuns(node)) {
-      throw new CliError(
-        { code: 'LAB_STATE' },
-        `the agent of ${name} is not running: use 'shoal lab start ${name}'`,
-      );
+      throw labStateError(`the agent of ${name} is not running: use 'shoal lab start ${name}'`);
     }
     process.kill(node.agent.pid, signal);
     if (signal === 'SIGSTOP' || signal === 'SIGCONT') return true;
@@ -244,7 +224,7 @@ export class Lab {
   #replaceNode(node: LabNode): void {
     const state = this.#state();
     const nodes = state.nodes.map((existing) => (existing.name === node.name ? node : existing));
-    writeState(this.#dir, { ...state, nodes });
+    writeState(this.dir, { ...state, nodes });
   }
 
   /** @throws CliError CLI_USAGE, LAB_STATE. */
@@ -268,25 +248,21 @@ export class Lab {
   /** Command line that runs `command` in a node's namespace; use it with `envOf`. */
   commandIn(name: string, command: readonly string[]): readonly string[] {
     const node = this.node(name);
-    if (!netnsExists(node.netns)) {
-      const message = `the network namespace of ${name} does not exist: use 'shoal lab up' to recreate it`;
-      throw new CliError({ code: 'LAB_STATE' }, message);
-    }
+    if (!netnsExists(node.netns))
+      throw labStateError(
+        `the network namespace of ${name} does not exist: use 'shoal lab up' to recreate it`,
+      );
     return ['nsenter', `--net=${netnsPath(node.netns)}`, '--', ...command];
   }
 
   /** Partitions the network between groups of nodes, such as `['node1,node2', 'node3']`; the rest form another group. */
   async partition(texts: readonly string[]): Promise<readonly (readonly string[])[]> {
     const state = this.#state();
-    if (state.shape.wire === 'direct') {
-      const message = 'a direct wire cannot be partitioned: create the lab with a bridge';
-      throw new CliError({ code: 'LAB_STATE' }, message);
-    }
-    const groups = parseGroups(
-      texts,
-      state.nodes.map((node) => node.name),
-    );
-    writeState(this.#dir, { ...state, partition: groups });
+    if (state.shape.wire === 'direct')
+      throw labStateError('a direct wire cannot be partitioned: create the lab with a bridge');
+    const names = state.nodes.map((node) => node.name);
+    const groups = parseGroups(texts, names);
+    writeState(this.dir, { ...state, partition: groups });
     await partitionWire(state, groups);
     return groups;
   }
@@ -295,7 +271,7 @@ export class Lab {
   async heal(): Promise<void> {
     const state = this.#state();
     if (state.shape.wire === 'bridge') await healWire(state);
-    writeState(this.#dir, { ...state, partition: [] });
+    writeState(this.dir, { ...state, partition: [] });
   }
 
   async status(): Promise<LabStatus> {
@@ -316,16 +292,16 @@ export class Lab {
         manager: known.get(node.name)?.manager,
       })),
     );
-    return { dir: this.#dir, prefix: state.prefix, partition: state.partition, nodes };
+    return { dir: this.dir, prefix: state.prefix, partition: state.partition, nodes };
   }
 
   /**
    * Stops commands of `lab exec` and all agents, and deletes the namespaces and data. Works after a crash, and if nothing exists.
    */
   async down(): Promise<void> {
-    const state = readState(this.#dir);
+    const state = readState(this.dir);
     const recorded = state?.nodes ?? [];
-    await endCommands(this.#dir, netnsNames(`${this.#prefix}-`));
+    await endCommands(this.dir, netnsNames(`${this.#prefix}-`));
     await Promise.all(
       recorded.map((node) => node.agent && endProcess(node.agent, identifyingArguments(node))),
     );
@@ -339,9 +315,9 @@ export class Lab {
       rmSync(node.socket, { force: true });
       removeFeatureFiles(node.dataDir);
     }
-    removeLabState(this.#dir);
+    removeLabState(this.dir);
     try {
-      rmdirSync(this.#dir);
+      rmdirSync(this.dir);
     } catch {
       // The directory has other files or does not exist.
     }
@@ -353,7 +329,7 @@ export class Lab {
    */
   async #stopUnrecordedAgents(): Promise<void> {
     for (const netns of netnsNames(`${this.#prefix}-`)) {
-      const node = { netns, dataDir: join(this.#dir, netns.slice(this.#prefix.length + 1)) };
+      const node = { netns, dataDir: join(this.dir, netns.slice(this.#prefix.length + 1)) };
       for (const record of await this.#unrecordedAgents(node))
         await endProcess(record, identifyingArguments(node));
     }
@@ -370,27 +346,17 @@ export class Lab {
   }
 
   #state(): LabState {
-    const state = readState(this.#dir);
+    const state = readState(this.dir);
     if (state !== undefined) return state;
-    throw new CliError(
-      { code: 'LAB_STATE' },
-      `no lab in ${this.#dir}: use 'shoal lab up' to start one`,
-    );
+    throw labStateError(`no lab in ${this.dir}: use 'shoal lab up' to start one`);
   }
 }
 
 function shapeOf(options: LabUpOptions): LabShape {
-  const shape: LabShape = {
-    wire: options.wire ?? SHAPE_DEFAULT.wire,
-    wireOffloads: options.wireOffloads ?? SHAPE_DEFAULT.wireOffloads,
-    mtuBytes: options.mtuBytes ?? SHAPE_DEFAULT.mtuBytes,
-    ipv6: options.ipv6 ?? SHAPE_DEFAULT.ipv6,
-  };
-  const { mtuBytes } = shape;
-  if (!Number.isInteger(mtuBytes) || mtuBytes < MTU_BYTES_MIN || mtuBytes > MTU_BYTES_MAX) {
+  const { wire = 'bridge', wireOffloads = 'on', mtuBytes = 1500, ipv6 = false } = options;
+  if (!Number.isInteger(mtuBytes) || mtuBytes < MTU_BYTES_MIN || mtuBytes > MTU_BYTES_MAX)
     throw usage(`--mtu must be ${MTU_BYTES_MIN} to ${MTU_BYTES_MAX} bytes, not ${mtuBytes}`);
-  }
-  return shape;
+  return { wire, wireOffloads, mtuBytes, ipv6 };
 }
 
 /** @throws CliError CLI_USAGE. */

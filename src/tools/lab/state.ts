@@ -45,6 +45,8 @@ export interface LabState {
   readonly partition: readonly (readonly string[])[];
 }
 
+export const labStateError = (message: string) => new CliError({ code: 'LAB_STATE' }, message);
+
 /** Prefix derived from the directory. */
 export function prefixOf(dir: string): string {
   return `shoal-${createHash('sha256').update(dir).digest('hex').slice(0, 6)}`;
@@ -64,8 +66,9 @@ export function readState(dir: string): LabState | undefined {
   } catch {
     // The error below covers this case.
   }
-  const message = `${path} is corrupt or from another version: delete it, then run 'shoal lab down'`;
-  throw new CliError({ code: 'LAB_STATE' }, message);
+  throw labStateError(
+    `${path} is corrupt or from another version: delete it, then run 'shoal lab down'`,
+  );
 }
 
 /** Replaces the file atomically. */
@@ -117,16 +120,12 @@ export function planLab(
   nodeCount: number,
   shape: LabShape,
 ): LabState {
-  if (!Number.isInteger(nodeCount) || nodeCount < 1 || nodeCount > LAB_NODES_MAX) {
+  if (!Number.isInteger(nodeCount) || nodeCount < 1 || nodeCount > LAB_NODES_MAX)
     throw usage(`a lab has 1 to ${LAB_NODES_MAX} nodes, not ${nodeCount}`);
-  }
-  if (shape.wire === 'direct' && nodeCount !== 2) {
+  if (shape.wire === 'direct' && nodeCount !== 2)
     throw usage(`a direct wire connects exactly 2 nodes, not ${nodeCount}`);
-  }
-  if (existing !== undefined && JSON.stringify(existing.shape) !== JSON.stringify(shape)) {
-    const message = `the lab in ${dir} has other settings: run 'shoal lab down' first`;
-    throw new CliError({ code: 'LAB_STATE' }, message);
-  }
+  if (existing !== undefined && JSON.stringify(existing.shape) !== JSON.stringify(shape))
+    throw labStateError(`the lab in ${dir} has other settings: run 'shoal lab down' first`);
   const nodes = Array.from(
     { length: Math.max(nodeCount, existing?.nodes.length ?? 0) },
     (_, index) => existing?.nodes[index] ?? planNode(dir, prefix, index, shape.ipv6),
@@ -146,9 +145,7 @@ export function parseGroups(
   const groups = texts.map((text) => text.split(',').filter((name) => name !== ''));
   const seen = new Set<string>();
   for (const name of groups.flat()) {
-    if (!names.includes(name)) {
-      throw usage(`unknown node ${name}: the lab has ${names.join(', ')}`);
-    }
+    if (!names.includes(name)) throw usage(`unknown node ${name}: the lab has ${names.join(', ')}`);
     if (seen.has(name)) throw usage(`${name} is named twice`);
     seen.add(name);
   }

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import type { InfoJson, NodeJson } from '../../cli/client/docker-json.js';
 import { CliError, ignoreCliError } from '../../cli/error.js';
-import { batchesOf, type LabNode } from './state.js';
+import { batchesOf, type LabNode, labStateError } from './state.js';
 
 const CONTROL_PORT = 2377;
 const POLL_INTERVAL_MS = 100;
@@ -47,7 +47,11 @@ export async function formSwarm(
   const [first] = nodes;
   if (first === undefined) return;
   const states = await Promise.all(nodes.map((node) => settledState(node, signal)));
-  refuseLocked(nodes, states);
+  const locked = nodes[states.indexOf('locked')]?.name;
+  if (locked !== undefined)
+    throw labStateError(
+      `${locked} is locked: run 'shoal lab exec ${locked} -- docker swarm unlock'`,
+    );
   const isInactive = (node: LabNode) => states[nodes.indexOf(node)] === 'inactive';
   if (nodes.every(isInactive)) {
     await clientOf(first, signal).call('POST', '/swarm/init', {
@@ -74,17 +78,10 @@ function clientOf(node: LabNode, signal: AbortSignal | undefined): AgentClient {
   return new AgentClient(node.socket, REQUEST_TIMEOUT_MS, signal);
 }
 
-function refuseLocked(nodes: readonly LabNode[], states: readonly string[]): void {
-  const locked = nodes.find((_, i) => states[i] === 'locked');
-  if (locked === undefined) return;
-  const message = `${locked.name} is locked: run 'shoal lab exec ${locked.name} -- docker swarm unlock'`;
-  throw new CliError({ code: 'LAB_STATE' }, message);
-}
-
 async function anyManager(nodes: readonly LabNode[]): Promise<LabNode> {
   for (const node of nodes)
     if ((await swarmOf(node, 10_000)).ControlAvailable === true) return node;
-  throw new CliError({ code: 'LAB_STATE' }, 'no node of the lab is a manager');
+  throw labStateError('no node of the lab is a manager');
 }
 
 /** Waits while the node joins, or rejoins after a restart of its agent. */
@@ -98,12 +95,7 @@ async function settledState(node: LabNode, signal: AbortSignal | undefined): Pro
   }
 }
 
-async function join(
-  node: LabNode,
-  manager: LabNode,
-  token: string,
-  signal: AbortSignal | undefined,
-): Promise<void> {
+async function join(node: LabNode, manager: LabNode, token: string, signal?: AbortSignal) {
   try {
     await clientOf(node, signal).call('POST', '/swarm/join', {
       RemoteAddrs: [`${manager.address}:${CONTROL_PORT}`],
@@ -118,11 +110,7 @@ async function join(
 }
 
 /** Promotes workers and waits until all managers are reachable. */
-async function promote(
-  client: AgentClient,
-  nodes: readonly LabNode[],
-  signal: AbortSignal | undefined,
-): Promise<void> {
+async function promote(client: AgentClient, nodes: readonly LabNode[], signal?: AbortSignal) {
   await waitFor('managers', nodes, signal, async () => {
     const all = await client.get('/nodes');
     const known = byName(all);
@@ -173,11 +161,7 @@ function byName(nodes: readonly NodeJson[]): ReadonlyMap<string, NodeJson> {
   return found;
 }
 
-async function untilReady(
-  client: AgentClient,
-  nodes: readonly LabNode[],
-  signal: AbortSignal | undefined,
-): Promise<void> {
+async function untilReady(client: AgentClient, nodes: readonly LabNode[], signal?: AbortSignal) {
   await waitFor('ready', nodes, signal, async () => {
     const known = byName(await client.get('/nodes'));
     return (node) => {
@@ -191,14 +175,11 @@ async function untilReady(
   });
 }
 
-const SETTLED: Readonly<Record<string, readonly string[]>> = {
-  ready: ['ready', 'reachable', 'unreachable'],
-  managers: ['reachable'],
-};
+const SETTLED = { ready: ['ready', 'reachable', 'unreachable'], managers: ['reachable'] };
 
 /** Polls until all nodes have the state `what`. @throws CliError LAB_AGENT_FAILED with the state of the other nodes. */
 async function waitFor(
-  what: 'ready' | 'managers',
+  what: keyof typeof SETTLED,
   nodes: readonly LabNode[],
   signal: AbortSignal | undefined,
   look: () => Promise<(node: LabNode) => string>,
@@ -210,7 +191,7 @@ async function waitFor(
     let waiting: readonly LabNode[] = nodes;
     try {
       const stateOf = await look();
-      waiting = nodes.filter((node) => !(SETTLED[what] ?? []).includes(stateOf(node)));
+      waiting = nodes.filter((node) => !SETTLED[what].includes(stateOf(node)));
       states = waiting.map((node) => `${node.name} (${stateOf(node)})`);
     } catch (error) {
       // Requests may fail while the leader changes: retry.

@@ -26,24 +26,15 @@ export function netnsNames(prefix: string): readonly string[] {
  * @returns Its standard output.
  * @throws CliError CLI_TOOL_FAILED with its error output.
  */
-export function runTool(
-  tool: string,
-  args: readonly string[],
-  input: string | undefined = undefined,
-): Promise<string> {
+export function runTool(tool: string, args: readonly string[], input?: string): Promise<string> {
   return new Promise((resolve, reject) => {
-    const child = execFile(
-      tool,
-      [...args],
-      { encoding: 'utf8', maxBuffer: OUTPUT_BYTES_MAX },
-      (error, stdout, stderr) => {
-        if (error === null) return resolve(stdout);
-        const missing = errorCode(error) === 'ENOENT';
-        const why = missing ? 'not installed' : stderr.trim() || error.message;
-        const message = `${tool} ${args.join(' ')}: ${why}`;
-        reject(new CliError({ code: 'CLI_TOOL_FAILED', tool }, message));
-      },
-    );
+    const child = execFile(tool, args, { maxBuffer: OUTPUT_BYTES_MAX }, (error, stdout, stderr) => {
+      if (error === null) return resolve(stdout);
+      const missing = errorCode(error) === 'ENOENT';
+      const why = missing ? 'not installed' : stderr.trim() || error.message;
+      const message = `${tool} ${args.join(' ')}: ${why}`;
+      reject(new CliError({ code: 'CLI_TOOL_FAILED', tool }, message));
+    });
     // The program may exit before it has read all input; its exit code is checked above.
     child.stdin?.on('error', () => {});
     child.stdin?.end(input);

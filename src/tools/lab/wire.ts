@@ -22,6 +22,9 @@ function bridgeOf(group: number): string {
   return `br${group}`;
 }
 
+const addVeth = (name: string, peer: LabNode, mtuBytes: number) =>
+  `link add ${name} mtu ${mtuBytes} type veth peer name ${NODE_LINK} mtu ${mtuBytes} netns ${peer.netns}`;
+
 async function linksOf(netns: string): Promise<ReadonlySet<string>> {
   const links = JSON.parse(await runTool('ip', ['-n', netns, '-j', 'link', 'show'])) as {
     ifname: string;
@@ -49,14 +52,12 @@ export async function createWire(state: LabState): Promise<void> {
 async function createBridge(state: LabState): Promise<void> {
   const netns = wireNetnsOf(state);
   const links = await linksOf(netns);
-  const { mtuBytes } = state.shape;
   const lines = ['link set dev lo up'];
   if (!links.has(bridgeOf(0))) lines.push(`link add ${bridgeOf(0)} ${BRIDGE_OPTIONS}`);
   lines.push(`link set dev ${bridgeOf(0)} up`);
   for (const node of state.nodes) {
     if (links.has(portOf(node))) continue;
-    const peer = `type veth peer name ${NODE_LINK} mtu ${mtuBytes} netns ${node.netns}`;
-    lines.push(`link add ${portOf(node)} mtu ${mtuBytes} ${peer}`);
+    lines.push(addVeth(portOf(node), node, state.shape.mtuBytes));
     lines.push(`link set dev ${portOf(node)} master ${bridgeOf(0)} up`);
   }
   await runIp(netns, lines);
@@ -65,9 +66,7 @@ async function createBridge(state: LabState): Promise<void> {
 async function createPair(state: LabState): Promise<void> {
   const [a, b] = state.nodes as readonly [LabNode, LabNode];
   if ((await linksOf(a.netns)).has(NODE_LINK)) return;
-  const { mtuBytes } = state.shape;
-  const peer = `type veth peer name ${NODE_LINK} mtu ${mtuBytes} netns ${b.netns}`;
-  await runIp(a.netns, [`link add ${NODE_LINK} mtu ${mtuBytes} ${peer}`]);
+  await runIp(a.netns, [addVeth(NODE_LINK, b, state.shape.mtuBytes)]);
 }
 
 /** The node gets no default route, so nodes reach only each other. */
