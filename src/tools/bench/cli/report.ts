@@ -38,8 +38,8 @@ export class Report {
   readonly #metrics: readonly (Metric & ReturnType<typeof scaleOf>)[];
   /** The measured path, then the baseline if there is one. */
   readonly #paths: readonly Path[];
-  /** `#earlierPaths` is empty without an earlier run. */
-  readonly #earlierPaths: readonly Path[];
+  /** `#paths`, and then that of the earlier run if there is one. */
+  readonly #allPaths: readonly Path[];
 
   constructor(result: Result, verdicts: readonly ExpectationVerdict[], earlier?: Result) {
     const { metrics, paths = ['now'] } = BENCHES[result.bench];
@@ -56,9 +56,8 @@ export class Report {
     });
     this.#paths = paths.map((name, i) => ({ name, of: (row) => (i === 0 ? row : row.baseline) }));
     const earlierRows = new Map(earlier?.rows.map((row) => [resultLabel(row), row]));
-    this.#earlierPaths = earlier
-      ? [{ name: 'earlier', of: (row) => earlierRows.get(resultLabel(row)) }]
-      : [];
+    const before: Path = { name: 'earlier', of: (row) => earlierRows.get(resultLabel(row)) };
+    this.#allPaths = earlier ? [...this.#paths, before] : this.#paths;
   }
 
   text(): string {
@@ -146,7 +145,7 @@ export class Report {
   }
 
   #summary(): Table {
-    const others = [...this.#paths.slice(1), ...this.#earlierPaths];
+    const others = this.#allPaths.slice(1);
     return {
       kind: 'table',
       header: [
@@ -189,7 +188,7 @@ export class Report {
   }
 
   #details(hasUnits: boolean): Table {
-    const paths = [...this.#paths, ...this.#earlierPaths];
+    const paths = this.#allPaths;
     const ifSeveral = (text: string) => (paths.length > 1 ? [text] : []);
     const isPairs = this.#paths.length > 1;
     return {
@@ -238,7 +237,7 @@ export class Report {
           values: grid.map((line) => line.map(cell)),
         };
       };
-      const others = name === 'tcp1' ? [...this.#paths.slice(1), ...this.#earlierPaths] : [];
+      const others = name === 'tcp1' ? this.#allPaths.slice(1) : [];
       return [
         map(label, (value) => value / factor),
         ...others.map((path) =>
@@ -249,7 +248,7 @@ export class Report {
   }
 
   #bars(): Block[] {
-    const paths = [...this.#paths, ...this.#earlierPaths];
+    const paths = this.#allPaths;
     return this.#metrics.map(({ name, title, label, factor }) => ({
       kind: 'bars',
       title,
@@ -283,9 +282,7 @@ export class Report {
       const p99Of = ({ latencies }: ResultRow) => latencies[load]?.p99 ?? 0;
       const worst = rows.reduce((a, b) => (p99Of(b) > p99Of(a) ? b : a));
       const series = [
-        ...[...this.#paths, ...this.#earlierPaths].map(({ name, of }) =>
-          line(`${name}, median`, rows.map(of)),
-        ),
+        ...this.#allPaths.map(({ name, of }) => line(`${name}, median`, rows.map(of))),
         // The line of a single row would hide its own median.
         ...(rows.length > 1 ? [line(`worst: ${resultLabel(worst)}`, [worst])] : []),
       ];
@@ -302,12 +299,8 @@ export class Report {
   }
 }
 
-function describeSettings({
-  durationMs,
-  bitsPerSecond,
-  parallel,
-  network,
-}: Result['settings']): string {
+function describeSettings(settings: Result['settings']): string {
+  const { durationMs, bitsPerSecond, parallel, network } = settings;
   return [
     `trials of ${durationMs / 1000} s`,
     bitsPerSecond > 0 && `limited to ${formatQuantity(bitsPerSecond, 'bit/s')}`,

@@ -59,14 +59,11 @@ async function measure(bench: BenchName, flags: BenchFlags) {
   const stop = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM'] as const)
     process.once(signal, () => stop.abort(interruptedBy(signal, `interrupted by ${signal}`)));
-  const volume = new Volume((bytes) => warnOfVolume(bytes, flags, stop));
-  const session = new BenchSession({
-    socketPath: client.socketPath,
-    settings,
-    volume,
-    stop,
-    progress,
+  const volume: Volume = new Volume((bytes) => {
+    session.progress('');
+    return warnOfVolume(bytes, flags, stop);
   });
+  const session = new BenchSession(client.socketPath, settings, volume, stop);
   const started = new Date();
   let failure: CliError | undefined;
   try {
@@ -78,7 +75,7 @@ async function measure(bench: BenchName, flags: BenchFlags) {
     if (!hasFigures || !(cause instanceof CliError)) throw cause;
     failure = cause;
   } finally {
-    progress('');
+    session.progress('');
     if (!(await session.close()))
       notes.push(`${session.annotations.Name} will be removed when all its nodes are back.`);
   }
@@ -97,19 +94,11 @@ async function measure(bench: BenchName, flags: BenchFlags) {
   return { result, failure };
 }
 
-/** On a terminal each text replaces the previous one. */
-function progress(text: string): void {
-  const { stderr } = process;
-  if (stderr.isTTY) stderr.write(`\r\x1b[K${printable(text).slice(0, (stderr.columns || 80) - 1)}`);
-  else if (text !== '') console.error(printable(text));
-}
-
 async function warnOfVolume(
   bytes: number,
   { yes }: BenchFlags,
   stop: AbortController,
 ): Promise<void> {
-  progress('');
   console.error(
     `warning: this run will send about ${formatNumber(Math.round(bytes / 1e9))} GB; --bandwidth limits it`,
   );

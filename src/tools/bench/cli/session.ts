@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { z } from 'zod';
+import { printable } from '../../../base/printable.js';
 import { AgentClient } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { CliError, usage } from '../../../cli/error.js';
@@ -41,15 +42,6 @@ type TrialOptions = Partial<
   Pick<Trial, 'durationMs' | 'warmUpMs' | 'streams' | 'bitsPerSecond' | 'name'>
 >;
 
-export interface SessionOptions {
-  readonly socketPath: string;
-  readonly settings: BenchSettings;
-  readonly volume: Volume;
-  /** Aborted with the error that ends the run. */
-  readonly stop: AbortController;
-  progress(text: string): void;
-}
-
 export const benchFailure = (message: string) =>
   new CliError({ code: 'CLI_BENCH_FAILED' }, message);
 
@@ -68,7 +60,6 @@ export class BenchSession {
   readonly settings: BenchSettings;
   readonly volume: Volume;
   readonly client: AgentClient;
-  readonly progress: (text: string) => void;
   readonly key = randomBytes(8).toString('hex');
   readonly rows: ResultRow[] = [];
   readonly drivers = new Map<string, string>();
@@ -77,10 +68,10 @@ export class BenchSession {
   #run: RunAnswer | undefined;
   #endpoints = 0;
 
-  constructor({ socketPath, settings, volume, stop, progress }: SessionOptions) {
+  /** @param stop Aborted with the error that ends the run. */
+  constructor(socketPath: string, settings: BenchSettings, volume: Volume, stop: AbortController) {
     this.settings = settings;
     this.volume = volume;
-    this.progress = progress;
     this.#stop = stop;
     this.#endMs = performance.now() + settings.lifeMs;
     setMaxListeners(0, stop.signal);
@@ -130,6 +121,14 @@ export class BenchSession {
       );
   }
 
+  /** On a terminal each text replaces the previous one. */
+  progress(text: string): void {
+    const { stderr } = process;
+    if (stderr.isTTY)
+      stderr.write(`\r\x1b[K${printable(text).slice(0, (stderr.columns || 80) - 1)}`);
+    else if (text !== '') console.error(printable(text));
+  }
+
   addRow(from: BenchNode, to?: BenchNode): ResultRow {
     const row = { from: from.name, to: to?.name, ...noFigures(), baseline: to && noFigures() };
     this.rows.push(row);
@@ -177,31 +176,23 @@ export class BenchSession {
     return Promise.all(nodes.map((node) => this.openEndpoint(node, network)));
   }
 
-  async trial(
+  trial(
     kind: Trial['kind'],
     from: BenchEndpoint,
     { address, port }: BenchTarget,
     options: TrialOptions = {},
   ): Promise<TrialResult> {
     const { durationMs, bitsPerSecond } = this.settings;
-    const trial: Trial = {
-      kind,
-      from: from.name,
-      address,
-      port,
-      durationMs,
-      bitsPerSecond,
-      ...options,
-    };
-    return read(
-      trialResult,
-      await this.client.call('POST', pathOf(from.node, 'trial'), trial),
-      from.node,
-    );
+    const defaults: Trial = { kind, from: from.name, address, port, durationMs, bitsPerSecond };
+    return this.#measure(from.node, 'trial', { ...defaults, ...options });
   }
 
-  async controlTrial(node: BenchNode, trial: z.input<typeof controlRequest>): Promise<TrialResult> {
-    return read(trialResult, await this.client.call('POST', pathOf(node, 'control'), trial), node);
+  controlTrial(node: BenchNode, trial: z.input<typeof controlRequest>): Promise<TrialResult> {
+    return this.#measure(node, 'control', trial);
+  }
+
+  async #measure(node: BenchNode, route: string, trial: object): Promise<TrialResult> {
+    return read(trialResult, await this.client.call('POST', pathOf(node, route), trial), node);
   }
 
   /** Predicts the volume of streams of `totalMs` from a short one, whose failure the later trials report. */

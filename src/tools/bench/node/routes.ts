@@ -1,20 +1,20 @@
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import type { Route } from '../../../api/index.js';
 import { BenchRuns } from './runs.js';
-import type { BenchServer } from './server.js';
+import type { openBenchServer } from './server.js';
 
 /** The routes of `shoal bench`; their code is loaded at the first request. */
 export function benchRoutes(node: OwnNode): Route[] {
   const runs = new BenchRuns();
   node.onManager((manager) => runs.watch(manager));
-  let server: Promise<BenchServer> | undefined;
+  let server: Promise<ReturnType<typeof openBenchServer>> | undefined;
   return (['run', 'endpoint', 'trial', 'control'] as const).map((name) => ({
     method: 'POST',
     path: `/shoal/v1/bench/${name}`,
     peers: 'managers',
     async handle(call) {
       const body = await call.body();
-      server ??= import('./server.js').then(({ BenchServer }) => new BenchServer(node, runs));
+      server ??= import('./server.js').then((module) => module.openBenchServer(node, runs));
       const loaded = await server;
       return { kind: 'raw', serve: (_, response) => loaded[name](body, response) };
     },

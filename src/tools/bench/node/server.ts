@@ -11,43 +11,37 @@ import type { BenchRuns } from './runs.js';
 const OVERTIME_MS = 30_000;
 
 /** Serves the requests of `protocol.ts`. */
-export class BenchServer {
-  readonly #node: OwnNode;
-  readonly #runs: BenchRuns;
-  readonly #endpoints = new BenchEndpoints();
+export function openBenchServer(node: OwnNode, runs: BenchRuns) {
+  const endpoints = new BenchEndpoints();
+  return {
+    async run(body: unknown, response: ServerResponse): Promise<void> {
+      const { lifeMs } = readBody(runRequest, body);
+      await answer(response, lifeMs, (ended) => runs.open(node.manager, ended));
+    },
 
-  constructor(node: OwnNode, runs: BenchRuns) {
-    this.#node = node;
-    this.#runs = runs;
-  }
+    async endpoint(body: unknown, response: ServerResponse): Promise<void> {
+      const request = readBody(endpointRequest, body);
+      const swarm = node.active;
+      if (swarm === undefined)
+        throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
+      await answer(response, request.lifeMs, (ended) => endpoints.open(swarm, request, ended));
+    },
 
-  async run(body: unknown, response: ServerResponse): Promise<void> {
-    const { lifeMs } = readBody(runRequest, body);
-    await answer(response, lifeMs, (ended) => this.#runs.open(this.#node.manager, ended));
-  }
+    async trial(body: unknown, response: ServerResponse): Promise<void> {
+      const trial = readBody(trialRequest, body);
+      const lifeMs = trial.warmUpMs + trial.durationMs + OVERTIME_MS;
+      await answer(response, lifeMs, (ended) => endpoints.trial(trial, ended));
+      response.end();
+    },
 
-  async endpoint(body: unknown, response: ServerResponse): Promise<void> {
-    const request = readBody(endpointRequest, body);
-    const swarm = this.#node.active;
-    if (swarm === undefined)
-      throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
-    await answer(response, request.lifeMs, (ended) => this.#endpoints.open(swarm, request, ended));
-  }
-
-  async trial(body: unknown, response: ServerResponse): Promise<void> {
-    const trial = readBody(trialRequest, body);
-    const lifeMs = trial.warmUpMs + trial.durationMs + OVERTIME_MS;
-    await answer(response, lifeMs, (ended) => this.#endpoints.trial(trial, ended));
-    response.end();
-  }
-
-  async control(body: unknown, response: ServerResponse): Promise<void> {
-    const trial = readBody(controlRequest, body);
-    await answer(response, trial.durationMs + OVERTIME_MS, (ended) =>
-      controlTrial(this.#node.manager, trial, ended),
-    );
-    response.end();
-  }
+    async control(body: unknown, response: ServerResponse): Promise<void> {
+      const trial = readBody(controlRequest, body);
+      await answer(response, trial.durationMs + OVERTIME_MS, (ended) =>
+        controlTrial(node.manager, trial, ended),
+      );
+      response.end();
+    },
+  };
 }
 
 /** Writes the result of `work` as one line. Its signal aborts when the response closes, after `lifeMs` at the latest. */
