@@ -80,7 +80,10 @@ async function up(flags: UpFlags): Promise<void> {
 }
 
 function printStatus(status: LabStatus, flags: LabFlags): void {
-  if (flags.json) return printJson(status);
+  if (flags.json) {
+    printJson(status);
+    return;
+  }
   const rows = status.nodes.map((node) => [
     node.name,
     node.state,

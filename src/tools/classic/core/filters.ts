@@ -1,5 +1,5 @@
 import { type Constraint, matchesAnyValue, parseConstraint } from '../../../model/constraint.js';
-import { type ContainerClaims, isEverywhere, type PortClaim } from '../wire/claims.js';
+import { type ContainerClaims, isWildcardHostIp, type PortClaim } from '../wire/claims.js';
 import type { ClassicContainer, ClassicNode } from './node.js';
 import { findContainer } from './references.js';
 
@@ -115,7 +115,7 @@ function publishes({ ports }: ClassicContainer, wanted: PortClaim): boolean {
     ({ port, protocol, ip }) =>
       port === wanted.port &&
       protocol === wanted.protocol &&
-      (ip === wanted.ip || isEverywhere(ip) || isEverywhere(wanted.ip)),
+      (ip === wanted.ip || isWildcardHostIp(ip) || isWildcardHostIp(wanted.ip)),
   );
 }
 

@@ -110,8 +110,12 @@ export class ClassicServer {
     options: ClassicServerOptions,
   ): Promise<ClassicServer> {
     const classic = new ClassicServer(options);
-    classic.#listener = await openTcp(classic.#server, address, security, options.log);
+    await classic.#listen(address, security);
     return classic;
+  }
+
+  async #listen(address: ListenAddress, security: 'tls' | 'none'): Promise<void> {
+    this.#listener = await openTcp(this.#server, address, security, this.#log);
   }
 
   get port(): number {

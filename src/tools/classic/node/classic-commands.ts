@@ -28,7 +28,9 @@ export function classicCommands(options: ClassicOptions): ClassicCommands {
       void node.manager;
       const chosen = CLASSIC_STRATEGIES.find((one) => one === strategy);
       if (chosen === undefined)
-        throw invalidRequest(`unknown strategy '${strategy}': use ${CLASSIC_STRATEGIES.join(', ')}`);
+        throw invalidRequest(
+          `unknown strategy '${strategy}': use ${CLASSIC_STRATEGIES.join(', ')}`,
+        );
       const address = { host, port };
       try {
         if (plain) refuseInsecure('tcp', address, options.config.tcpInsecure, 'omit --no-tls');
@@ -70,4 +72,3 @@ function tokenOf(text: string): string {
   if (typeof parsed === 'string') throw invalidRequest(parsed);
   return parsed.token;
 }
-

@@ -34,7 +34,7 @@ export function claimsOf(config: JsonValue, hostConfig: JsonValue): ContainerCla
   };
 }
 
-export const isEverywhere = (ip: unknown) => ip === '' || ip === '0.0.0.0' || ip === '::';
+export const isWildcardHostIp = (ip: unknown) => ip === '' || ip === '0.0.0.0' || ip === '::';
 
 export const isOnHostNetwork = (hostConfig: JsonValue): boolean =>
   hostConfig['NetworkMode'] === 'host';

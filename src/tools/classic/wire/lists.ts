@@ -8,7 +8,7 @@ import {
 } from '../../../api/wire/json-values.js';
 import { groupBy } from '../../../base/collections.js';
 import { parseJson } from '../../../base/json.js';
-import { isEverywhere } from './claims.js';
+import { isWildcardHostIp } from './claims.js';
 
 /** A node, as shown in answers about its containers. */
 export interface ListOrigin {
@@ -32,7 +32,7 @@ export function clusterContainer(one: unknown, { name, ip }: ListOrigin): JsonVa
     Names: asTexts(container['Names']).map((own) => `/${name}${own}`),
     Ports: asList(container['Ports']).map((port) => {
       const { IP, ...rest } = asObject(port);
-      return IP === undefined ? rest : { ...rest, IP: isEverywhere(IP) ? ip : IP };
+      return IP === undefined ? rest : { ...rest, IP: isWildcardHostIp(IP) ? ip : IP };
     }),
   };
 }
@@ -52,7 +52,7 @@ export function clusterInspect(inspected: unknown, origin: ListOrigin): JsonValu
     Array.isArray(bindings)
       ? bindings.map((one) => {
           const binding = asObject(one);
-          return isEverywhere(binding['HostIp']) ? { ...binding, HostIp: ip } : binding;
+          return isWildcardHostIp(binding['HostIp']) ? { ...binding, HostIp: ip } : binding;
         })
       : bindings,
   ]);

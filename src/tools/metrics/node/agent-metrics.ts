@@ -50,11 +50,9 @@ export function createMetrics(
   addProblemMetrics(metrics, () => problems);
   for (const feature of features) feature.addMetrics?.(metrics);
   const { gauge, counter } = declareMetrics(metrics, () => node.active);
-  gauge(
-    'shoal_data_path_driver{driver}',
-    'Packet driver in use, as a label.',
-    ({ data }) => [[data.facts.driver, 1]],
-  );
+  gauge('shoal_data_path_driver{driver}', 'Packet driver in use, as a label.', ({ data }) => [
+    [data.facts.driver, 1],
+  ]);
   for (const field of STATS_FIELDS) {
     counter(
       `shoal_io_${toSnakeCase(field)}_total`,
