@@ -1,3 +1,4 @@
+import type { InitRequest } from '../../api/index.js';
 import { type HostPort, splitHostPort } from '../../base/host-port.js';
 import { canonicalAddress, withoutZone } from '../../base/ip-address.js';
 import { SwarmError } from '../../model/swarm-error.js';
@@ -105,11 +106,7 @@ export function parseRemote(text: string): HostPort {
 export type NodeAddresses = Readonly<Omit<SavedSwarm, 'managers' | 'manager'>>;
 
 /** The address options of `swarm init` and `swarm join`; empty: choose automatically. */
-export interface AddressOptions {
-  readonly listenAddress: string;
-  readonly advertiseAddress: string;
-  readonly dataPathAddress: string;
-}
+export type AddressOptions = Pick<InitRequest, `${Kind}Address`>;
 
 /** @throws SwarmError SWARM_BAD_ADDRESS, SWARM_AMBIGUOUS_ADDRESS */
 export function resolveAddresses(

@@ -23,12 +23,8 @@ export class PreflightError extends AgentError<PreflightErrorDetail> {
   /** The requirements that `shoal doctor` checks without an agent have one. */
   readonly problem: DetectedProblem | undefined;
 
-  constructor(
-    detail: PreflightErrorDetail,
-    cause: string | DetectedProblem,
-    options?: ErrorOptions,
-  ) {
-    super(detail, typeof cause === 'string' ? cause : formatProblem(cause), options);
+  constructor(detail: PreflightErrorDetail, cause: string | DetectedProblem) {
+    super(detail, typeof cause === 'string' ? cause : formatProblem(cause));
     this.problem = typeof cause === 'string' ? undefined : cause;
   }
 }

@@ -107,10 +107,7 @@ export interface AcknowledgementStats {
 export class NodeAcknowledgements {
   readonly #deps: AcknowledgementDependencies;
   readonly #core = new Acknowledgements();
-  readonly #driver: CoreDriver<
-    Exclude<AcknowledgementInput, { readonly kind: 'timeout' }>,
-    AcknowledgementReady
-  >;
+  readonly #driver: CoreDriver<AcknowledgementInput, AcknowledgementReady>;
   readonly #waits = new Map<number, (outcome: Outcome) => void>();
   /** Wakes the requests that wait for new tables. */
   readonly #waiting = new Set<() => void>();

@@ -42,12 +42,8 @@ export class Subscriptions {
     this.#timer = setInterval(() => this.#expire(), options.lingerMs ?? LINGER_MS).unref();
   }
 
-  /** Applies changed assignments and attachments. */
-  update(): void {
-    this.#update(false);
-  }
-
-  #update(endsIdle: boolean): void {
+  /** Applies changed assignments and attachments. @param endsIdle A period has ended. */
+  update(endsIdle = false): void {
     const { records, assignments } = this.#options;
     const needed = this.#needed();
     const existing = new Set<string>(assignments().networks.map(({ id }) => id));
@@ -97,7 +93,7 @@ export class Subscriptions {
   #expire(): void {
     const { records, onExpired } = this.#options;
     const count = records.topics().length;
-    this.#update(true);
+    this.update(true);
     const needed = this.#needed();
     this.#idle = new Set(records.topics().filter((id) => !needed.has(id)));
     if (records.topics().length !== count) onExpired();

@@ -1,4 +1,6 @@
-import { join } from 'node:path';
+import { mkdirSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { attempt } from '../../base/attempt.js';
 import type { DescriptorLimits } from '../../base/descriptor-limits.js';
 import { errorMessage } from '../../base/error.js';
 import {
@@ -8,12 +10,11 @@ import {
   type Runtime,
   type RuntimeDescription,
 } from '../../runtime/index.js';
-import type { AgentConfig } from '../host/config.js';
+import { type AgentConfig, CONFIG_FILE_DEFAULT } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
 import type { StaticFacts } from '../host/facts.js';
 import { NAMES_FOLDER, SERVICE_FOLDER } from '../host/locations.js';
 import type { Log } from '../host/log.js';
-import { privatePaths } from './private-paths.js';
 
 /** Folder of container secrets, on tmpfs. The engine must see it at the same path. */
 export const ENGINE_FILES = `${SERVICE_FOLDER}/files`;
@@ -123,4 +124,21 @@ export class Runtimes {
     }
     for (const listener of this.#listeners) listener();
   }
+}
+
+/**
+ * The paths that hold keys or give control of this node. Tasks of the image `host` see them only through a mount.
+ *
+ * The engine's socket is not among them: hiding it would give each task its own copy of `/run`, where tasks and the
+ * host's daemons meet.
+ */
+function privatePaths(config: AgentConfig) {
+  // Only a folder that exists can be hidden, and the agent may fill this one later: with the proxies' sockets
+  // and the secrets of containers, wherever its own socket is. If it cannot be made, it cannot be filled either.
+  attempt(() => mkdirSync(SERVICE_FOLDER, { recursive: true, mode: 0o755 }));
+  const files = [config.socket, config.configFile, config.keys['tls-key']];
+  return {
+    folders: [config.dataDir, SERVICE_FOLDER, dirname(CONFIG_FILE_DEFAULT)],
+    files: files.filter((path) => path !== undefined),
+  };
 }

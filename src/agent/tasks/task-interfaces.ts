@@ -121,7 +121,9 @@ export class TaskInterfaces implements TaskNetworks {
     if (wired === undefined || wired.isDraining || this.#wired.get(id) !== wired) return;
     this.#setEndpoint(id, 'ready');
     this.#startChecks(id);
-    await this.#published(id);
+    // Yield once, so that all tasks of this turn wait for the same version of the records.
+    await setImmediate();
+    await this.#deps.acknowledgements.published(wired.networks, ACKNOWLEDGED_MS_MAX);
   }
 
   /**
@@ -198,13 +200,6 @@ export class TaskInterfaces implements TaskNetworks {
       // The task has exited, which is handled elsewhere.
       return true;
     }
-  }
-
-  async #published(id: string): Promise<void> {
-    const networks = this.#wired.get(id)?.networks ?? [];
-    // Yield once, so that all tasks of this turn wait for the same version of the records.
-    await setImmediate();
-    await this.#deps.acknowledgements.published(networks, ACKNOWLEDGED_MS_MAX);
   }
 
   async #attach(
