@@ -5,7 +5,7 @@ import { readReason } from '../model/task-reasons.js';
 import type { BlobCollection } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
 import { readBytes } from './compose/read-text.js';
-import { forEachArgument } from './each.js';
+import { removeEach } from './each.js';
 import { CliError, specError, usage } from './error.js';
 import { clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
 import { parseFilterFlags } from './format/filters.js';
@@ -93,14 +93,6 @@ function inspect(
   });
 }
 
-function remove(kind: BlobCollection, refs: readonly string[], flags: ListFlags): Promise<void> {
-  const api = new SwarmApi(clientOf(flags));
-  return forEachArgument(refs, async (ref) => {
-    await api.remove(kind, ref);
-    console.log(ref);
-  });
-}
-
 const EXAMPLES = {
   secret: `  head -c 24 /dev/urandom | base64 | shoal secret create db-password -
   shoal service update --secret-add db-password web   # the tasks read /run/secrets/db-password`,
@@ -147,6 +139,6 @@ export function addBlobCommands(program: Command): void {
       .argument(`<${noun}...>`)
       .description(`Remove ${kind} that no service uses`)
       .option(...SOCKET_FLAG)
-      .action((refs, flags) => remove(kind, refs, flags));
+      .action((refs, flags) => removeEach(kind, refs, flags));
   }
 }

@@ -1,5 +1,8 @@
 import { printable } from '../base/printable.js';
+import type { BlobCollection } from './client/docker-json.js';
+import { SwarmApi } from './client/swarm-api.js';
 import { CliError } from './error.js';
+import { clientOf, type SocketFlags } from './flags.js';
 
 /** Goes on with the other arguments if the agent refuses one, as docker does. It prints all refusals but the last, which it throws. */
 export async function forEachArgument(
@@ -17,4 +20,10 @@ export async function forEachArgument(
     }
   }
   if (refusal !== undefined) throw refusal;
+}
+
+/** Removes services, secrets or configs, and prints the argument of each that is gone. */
+export function removeEach(kind: 'services' | BlobCollection, refs: string[], flags: SocketFlags) {
+  const api = new SwarmApi(clientOf(flags));
+  return forEachArgument(refs, (ref) => api.remove(kind, ref).then(() => console.log(ref)));
 }

@@ -30,13 +30,8 @@ export function interruptedBy(signal: NodeJS.Signals, message: string, options?:
   );
 }
 
-interface Terminal {
-  readonly controlled: boolean;
-  readonly inForeground: boolean;
-}
-
 /** Process group and terminal of this process: fields 5, 7 and 8 of proc_pid_stat(5). */
-function terminalOfSelf(): Terminal {
+function terminalOfSelf() {
   const [, , group, , terminal = '0', foreground] = statOf(process.pid);
   return { controlled: terminal !== '0', inForeground: terminal !== '0' && group === foreground };
 }

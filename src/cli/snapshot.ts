@@ -11,6 +11,7 @@ import {
 } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import type { describeSnapshot } from '../control/index.js';
 import { isOnThisHost } from './client/address.js';
 import type { AgentClient } from './client/agent-client.js';
 import { CliError, usage } from './error.js';
@@ -24,29 +25,7 @@ const PROGRESS_BYTES = 1 << 20;
 type SnapshotFlags = SocketFlags<'force' | 'json'>;
 
 /** Contents of a snapshot file, as reported by the agent. */
-export interface SnapshotInfo {
-  readonly clusterId: string;
-  readonly cluster?: string;
-  readonly version: number;
-  readonly index: number;
-  readonly term: number;
-  readonly createdAt: string;
-  readonly sizeBytes: number;
-  readonly objects: Readonly<Record<string, number>>;
-  readonly nodes: readonly {
-    readonly id: string;
-    readonly hostname: string;
-    readonly role: string;
-    readonly manager?: string;
-  }[];
-  readonly networks: readonly {
-    readonly id: string;
-    readonly name: string;
-    readonly vni: number;
-  }[];
-  readonly secrets: readonly string[];
-  readonly configs: readonly string[];
-}
+export type SnapshotInfo = ReturnType<typeof describeSnapshot>;
 
 /** Writes to a temporary file, which replaces `file` when complete. */
 async function save(file: string, flags: SnapshotFlags): Promise<void> {

@@ -6,7 +6,7 @@ import type { RecoveryReport } from '../../src/agent/swarm/recovery-report.js';
 import { formatFlows } from '../../src/cli/flows.js';
 import { formatHistory, historyPathOf, summarizeHistory } from '../../src/cli/history.js';
 import { formatRecovery } from '../../src/cli/recover.js';
-import { explainRestore, formatSnapshot } from '../../src/cli/snapshot.js';
+import { explainRestore, formatSnapshot, type SnapshotInfo } from '../../src/cli/snapshot.js';
 import { startOnTerminal } from './pty.js';
 import { fakeAgent, scratch, shoal } from './shoal.js';
 
@@ -26,7 +26,7 @@ const described = {
   networks: [],
   secrets: ['password'],
   configs: [],
-};
+} as unknown as SnapshotInfo;
 
 const holds = {
   nodeId: 'n1',

@@ -8,6 +8,7 @@ import { warnIgnored } from './ignored.js';
 import type { ComposeBlob, ComposeFile, ComposeNetwork } from './model.js';
 import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { convertNetworks, ServiceConverter } from './service.js';
+import { fieldsIfAny } from './spec-parts.js';
 
 /** A compose file as requests to Docker's API. */
 export interface Stack {
@@ -165,9 +166,7 @@ function convertNetwork(key: string, file: ComposeFile, context: ConvertContext)
   const name = nameInSwarm(context.stack, key, network);
   const ipam = network?.ipam;
   const config = (ipam?.config ?? []).map((one) => ({
-    ...(one.subnet !== undefined && { Subnet: one.subnet }),
-    ...(one.gateway !== undefined && { Gateway: one.gateway }),
-    ...(one.ip_range !== undefined && { IPRange: one.ip_range }),
+    ...fieldsIfAny({ Subnet: one.subnet, Gateway: one.gateway, IPRange: one.ip_range }),
     ...(one.aux_addresses !== undefined && { AuxiliaryAddresses: labelsOf(one.aux_addresses) }),
   }));
   return {

@@ -114,15 +114,15 @@ export class ServiceConverter {
     return value === undefined ? undefined : parseDuration(value, this.#at(key));
   }
 
-  #splitArguments(key: string, value: string | readonly string[] | null | undefined) {
-    if (value === undefined || value === null) return undefined;
+  #splitArguments(key: 'entrypoint' | 'command') {
+    const value = this.#service[key];
     return typeof value === 'string' ? splitWords(value, this.#at(key)) : value;
   }
 
   /** In a service spec an empty list means the image's value, but `Command` replaces both entrypoint and command. */
   #commandLine(): Json {
-    const entrypoint = this.#splitArguments('entrypoint', this.#service.entrypoint);
-    const args = this.#splitArguments('command', this.#service.command);
+    const entrypoint = this.#splitArguments('entrypoint');
+    const args = this.#splitArguments('command');
     if (entrypoint?.length === 0) {
       if (args?.length) return { Command: args };
       this.#ignore('entrypoint', "a service can drop the image's entrypoint only with a command");
@@ -137,11 +137,8 @@ export class ServiceConverter {
 
   #container(image: string): Json {
     const service = this.#service;
-    const privileges = convertSecurity(
-      service.security_opt ?? [],
-      this.#at('security_opt'),
-      this.#context,
-    );
+    const security = service.security_opt ?? [];
+    const privileges = convertSecurity(security, this.#at('security_opt'), this.#context);
     const env = this.#environment();
     const mounts = this.#mounts(image);
     const grace = this.#duration('stop_grace_period', service.stop_grace_period);

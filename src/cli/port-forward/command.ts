@@ -13,16 +13,17 @@ import { joinStreams } from '../../base/io/join-streams.js';
 import { resetSocket } from '../../base/io/reset-socket.js';
 import { printable } from '../../base/printable.js';
 import { CliError, usage } from '../error.js';
-import { clientOf, SOCKET_FLAG } from '../flags.js';
+import { addOptions, clientOf, type FlagValues, SOCKET_FLAG } from '../flags.js';
 import { TaskFollower } from './task-follower.js';
 
 /** A node takes as many from one manager. */
 const CONNECTIONS_MAX = 128;
 
-interface ForwardFlags {
-  readonly address: string;
-  readonly socket?: string;
-}
+const FORWARD_FLAGS = [
+  ['--address <ip>', 'local address to listen on', '127.0.0.1'],
+  SOCKET_FLAG,
+] as const;
+type ForwardFlags = FlagValues<typeof FORWARD_FLAGS>;
 
 export interface PortPair {
   /** 0 lets the kernel choose. */
@@ -32,16 +33,13 @@ export interface PortPair {
 
 /** Declares `shoal port-forward`. */
 export function addPortForwardCommand(program: Command): void {
-  program
-    .command('port-forward')
+  addOptions(program.command('port-forward'), FORWARD_FLAGS)
     .description('Forward local TCP ports to a task, on whichever node it runs')
     .argument(
       '<service[.slot]>',
       'a service, or one of its tasks by slot or node: web, web.2, web.node1',
     )
     .argument('<port...>', "LOCAL:PORT, or PORT for both; ':PORT' chooses a free local port")
-    .option('--address <ip>', 'local address to listen on', '127.0.0.1')
-    .option(...SOCKET_FLAG)
     .addHelpText(
       'after',
       `

@@ -1,4 +1,3 @@
-import type { ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
@@ -42,18 +41,10 @@ function failed(message: string): CliError {
  */
 export async function runOnNetworks(client: AgentClient, request: RunRequest): Promise<number> {
   const files = makeSandboxFiles();
-  try {
-    return await runInSandbox(client, request, files);
-  } finally {
-    files.close();
-  }
+  return runInSandbox(client, request, files).finally(files.close);
 }
 
-async function runInSandbox(
-  client: AgentClient,
-  request: RunRequest,
-  files: SandboxFiles,
-): Promise<number> {
+async function runInSandbox(client: AgentClient, request: RunRequest, files: SandboxFiles) {
   const name = request.name ?? request.hostname ?? randomBytes(6).toString('hex');
   const hostname = request.hostname ?? name;
   const { workdir, command } = request;
@@ -80,7 +71,18 @@ async function runInSandbox(
     gate.on('error', () => {});
     await untilReady(gate, exited);
     files.unlink();
-    await attachAll(client, request, name, child, attachments);
+    for (const [index, network] of request.networks.entries()) {
+      const made = await client.call('POST', '/shoal/v1/attachments', {
+        network,
+        target: { kind: 'pid', pid: child.pid },
+        aliases: request.aliases,
+        // Egress comes with the last network, so that the overlays take the lower interface numbers.
+        egress: index === request.networks.length - 1,
+        name,
+        ip: request.ip,
+      });
+      attachments.push(made);
+    }
     files.writeHosts(
       hostname,
       attachments.flatMap((a) => a.addresses),
@@ -116,27 +118,6 @@ async function untilReady(gate: Duplex, exited: Promise<number>): Promise<void> 
   if (await Promise.race([ready, early])) return;
   const remedy = process.getuid?.() === 0 ? '' : ': run as root';
   throw failed(`cannot create the namespaces of the command${remedy}`);
-}
-
-async function attachAll(
-  client: AgentClient,
-  request: RunRequest,
-  name: string,
-  child: ChildProcess,
-  attachments: LocalAttachment[],
-): Promise<void> {
-  for (const [index, network] of request.networks.entries()) {
-    const made = await client.call('POST', '/shoal/v1/attachments', {
-      network,
-      target: { kind: 'pid', pid: child.pid },
-      aliases: request.aliases,
-      // Egress comes with the last network, so that the overlays take the lower interface numbers.
-      egress: index === request.networks.length - 1,
-      name,
-      ...(request.ip === undefined ? {} : { ip: request.ip }),
-    });
-    attachments.push(made);
-  }
 }
 
 /** The agent also detects the end of the process: a failure here only delays the release of the addresses. */

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { containerOf, type Json } from '../client/docker-json.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import { splitWords } from '../compose/words.js';
-import { forEachArgument } from '../each.js';
+import { removeEach } from '../each.js';
 import { usage } from '../error.js';
 import { addOptions, clientOf, repeatable, SOCKET_FLAG, type SocketFlags } from '../flags.js';
 import { parseFilterFlags } from '../format/filters.js';
@@ -161,24 +161,20 @@ function inspect(names: readonly string[], flags: InspectFlags): Promise<void> {
   });
 }
 
-function remove(names: readonly string[], flags: CommonFlags): Promise<void> {
-  const api = new SwarmApi(clientOf(flags));
-  return forEachArgument(names, async (name) => {
-    await api.remove('services', name);
-    console.log(name);
-  });
-}
+const WAITING_FLAGS = [
+  ['-d, --detach', 'do not wait for the service to converge'],
+  ['-q, --quiet', 'suppress progress output'],
+  SOCKET_FLAG,
+] as const;
 
 /** Declares `shoal service …`. */
 export function addServiceCommands(program: Command, setExitCode: (code: number) => void): void {
   const service = program.command('service').description('Manage services');
-  const make = service
-    .command('create')
+  addOptions(service.command('create'), [...CREATE_FLAGS, ...WAITING_FLAGS])
     .argument('<image>', "image, or 'host' to run a command of the host without a container")
     .argument('[command...]', 'command and arguments')
     .passThroughOptions()
-    .description('Create a service');
-  addWaiting(addOptions(make, CREATE_FLAGS))
+    .description('Create a service')
     .addHelpText(
       'after',
       `
@@ -188,23 +184,23 @@ Examples:
     )
     .action(create);
 
-  const change = service.command('update').argument('<service>').description('Update a service');
-  addOptions(change, UPDATE_FLAGS);
+  const change = addOptions(service.command('update'), UPDATE_FLAGS)
+    .argument('<service>')
+    .description('Update a service');
   for (const [list, item] of Object.entries(UPDATE_LISTS))
     change
       .option(...repeatable(`${listFlagOf(list)}-add <value>`, `add or update ${item}`))
       .option(...repeatable(`${listFlagOf(list)}-rm <name>`, `remove ${item}`));
-  addWaiting(change).action(update);
+  addOptions(change, WAITING_FLAGS).action(update);
 
-  addWaiting(
-    service
-      .command('scale')
-      .argument('<service=replicas...>')
-      .description('Scale replicated services'),
-  ).action(scale);
-  addWaiting(
-    service.command('rollback').argument('<service>').description("Revert a service's last update"),
-  ).action((name, flags) => update(name, { ...flags, rollback: true }));
+  addOptions(service.command('scale'), WAITING_FLAGS)
+    .argument('<service=replicas...>')
+    .description('Scale replicated services')
+    .action(scale);
+  addOptions(service.command('rollback'), WAITING_FLAGS)
+    .argument('<service>')
+    .description("Revert a service's last update")
+    .action((name, flags) => update(name, { ...flags, rollback: true }));
   addListFlags(service.command('ls').alias('list'), 'service')
     .description('List services')
     .addHelpText(
@@ -226,18 +222,11 @@ Examples:
     .argument('<service...>')
     .description('Remove services')
     .option(...SOCKET_FLAG)
-    .action(remove);
+    .action((refs, flags) => removeEach('services', refs, flags));
   addOptions(service.command('logs'), LOG_FLAGS)
     .argument('<service|task>')
     .description('Fetch the logs of a service or task')
     .action(followLogs);
   addExecCommand(service, setExitCode);
   addRebalanceCommand(service);
-}
-
-function addWaiting(command: Command): Command {
-  return command
-    .option('-d, --detach', 'do not wait for the service to converge')
-    .option('-q, --quiet', 'suppress progress output')
-    .option(...SOCKET_FLAG);
 }

@@ -6,15 +6,7 @@ import { CliError } from '../error.js';
 
 const LISTED_TASKS_MAX = 8;
 
-export interface ChosenTask {
-  readonly id: string;
-  /** `web.2`, or `web.node1` for a global service. */
-  readonly name: string;
-  readonly service: string;
-  readonly nodeId: string;
-  readonly hostname: string;
-  readonly containerId: string;
-}
+export type ChosenTask = ReturnType<typeof describe>;
 
 /** The service exists, but the task that was asked for does not run now. */
 export const isNotRunning = (error: unknown) =>
@@ -66,6 +58,7 @@ export async function findRunningTask(client: AgentClient, target: string): Prom
 function describe({ ID, Slot, NodeID = '', Status }: TaskJson, service: string, hostname: string) {
   return {
     id: ID,
+    /** `web.2`, or `web.node1` for a global service. */
     name: `${service}.${Slot || hostname}`,
     service,
     nodeId: NodeID,

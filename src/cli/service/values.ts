@@ -3,7 +3,7 @@ import type { Json } from '../client/docker-json.js';
 import { readRawEnvFile } from '../compose/env-file.js';
 import { aboutKey } from '../compose/locations.js';
 import { convertPort, type PortJson } from '../compose/ports.js';
-import { convertFileReference } from '../compose/spec-parts.js';
+import { convertFileReference, fieldsIfAny } from '../compose/spec-parts.js';
 import { parseBytes } from '../compose/units.js';
 import { specError } from '../error.js';
 import { mappingOf } from '../flags.js';
@@ -75,8 +75,11 @@ export function mountOf(value: string): Json {
   const target = fields.get('target') ?? fields.get('dst') ?? fields.get('destination');
   if (target === undefined) throw specError(where, `target is missing in '${value}'`);
   const readOnly = fields.get('readonly') ?? fields.get('ro');
-  const size = fields.get('tmpfs-size');
-  const mode = fields.get('tmpfs-mode');
+  const [size, mode] = [fields.get('tmpfs-size'), fields.get('tmpfs-mode')];
+  const tmpfs = fieldsIfAny({
+    SizeBytes: size === undefined ? undefined : parseBytes(size, where),
+    Mode: mode === undefined ? undefined : Number.parseInt(mode, 8),
+  });
   const propagation = fields.get('bind-propagation');
   const driver = fields.get('volume-driver');
   const noCopy = fields.get('volume-nocopy');
@@ -92,12 +95,7 @@ export function mountOf(value: string): Json {
         ...(driver !== undefined && { DriverConfig: { Name: driver } }),
       },
     }),
-    ...((size ?? mode) !== undefined && {
-      TmpfsOptions: {
-        ...(size !== undefined && { SizeBytes: parseBytes(size, where) }),
-        ...(mode !== undefined && { Mode: Number.parseInt(mode, 8) }),
-      },
-    }),
+    ...(tmpfs && { TmpfsOptions: tmpfs }),
   };
 }
 

@@ -134,7 +134,7 @@ export function parseSnapshotFile(bytes: Uint8Array): SnapshotFile {
 }
 
 /** Summary of a snapshot file without secrets, for display. */
-export function describeSnapshot({ head, data }: SnapshotFile): object {
+export function describeSnapshot({ head, data }: SnapshotFile) {
   const { state, rows } = inspectSnapshot(data);
   return {
     ...head,

@@ -10,18 +10,25 @@ import { printable } from '../../../base/printable.js';
 import { encodeTar } from '../../../base/tar.js';
 import { chooseAddress } from '../../../cli/client/address.js';
 import { CliError, usage } from '../../../cli/error.js';
-import { checkWritable, parseDurationFlag, SOCKET_FLAG } from '../../../cli/flags.js';
+import {
+  addOptions,
+  checkWritable,
+  type FlagValues,
+  parseDurationFlag,
+  SOCKET_FLAG,
+} from '../../../cli/flags.js';
 import { write } from '../../../cli/standard-streams.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
 import { counted, listWords } from '../problems/index.js';
 import { type Gathered, gatherReport } from './gather.js';
 import { redactLog } from './redact.js';
 
-interface ReportFlags {
-  readonly out?: string;
-  readonly timeout: string;
-  readonly socket?: string;
-}
+const REPORT_FLAGS = [
+  ['--out <file>', "file to create, or '-' (default: shoal-report-TIME.tar.gz)"],
+  ['--timeout <duration>', 'time after which the report is written as it is', '1m'],
+  SOCKET_FLAG,
+] as const;
+type ReportFlags = FlagValues<typeof REPORT_FLAGS>;
 
 const REPORT_BYTES_MAX = 128 << 20;
 const CONTENTS = `It contains names, images, addresses and the keys of labels. It contains no
@@ -120,12 +127,8 @@ async function report(flags: ReportFlags): Promise<void> {
 
 /** Declares `shoal report`. */
 export function addReportCommand(program: Command): void {
-  program
-    .command('report')
+  addOptions(program.command('report'), REPORT_FLAGS)
     .description('Write an archive for a bug report, from all nodes and without secrets')
-    .option('--out <file>', "file to create, or '-' (default: shoal-report-TIME.tar.gz)")
-    .option('--timeout <duration>', 'time after which the report is written as it is', '1m')
-    .option(...SOCKET_FLAG)
     .addHelpText(
       'after',
       `\n${CONTENTS}\n\nExamples:\n  shoal report\n  shoal report --out outage.tar.gz --timeout 5m`,
