@@ -23,6 +23,8 @@ export interface Frontend {
   readonly floating?: Floating;
 }
 
+export type PortName = Pick<Frontend, 'key' | 'serviceId' | 'serviceName' | 'mode'>;
+
 export interface Floating {
   readonly addresses: readonly string[];
   readonly mode: AddressMode;

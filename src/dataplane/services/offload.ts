@@ -1,6 +1,8 @@
 /** Describes VIPs and published ports to the kernel path. An address is four words, with IPv4 mapped into IPv6. */
+
 import type { Ticket } from './balance/backend-set.js';
 import type { Balancer } from './balance/balancer.js';
+import type { OpenFlow } from './model.js';
 import type { KernelObstacle } from './policy.js';
 
 export interface FrontendId {
@@ -48,15 +50,8 @@ export interface FlowService extends FrontendId {
   readonly counters: FlowCounters;
 }
 
-export interface KernelFlow {
+export interface KernelFlow extends Required<Omit<OpenFlow, 'listener'>> {
   readonly service: FlowService;
-  readonly ticket: Ticket;
-  readonly clientAddress: string;
-  readonly clientPort: number;
-  /** The clock is that of `performance.now()`. */
-  readonly startedMs: number;
-  readonly bytesUp: number;
-  readonly bytesDown: number;
 }
 
 /** Published ports and VIPs use the kernel path through this interface. */

@@ -35,8 +35,10 @@ export class NameDirectory {
   readonly #endpointsByTerm = new MultiMap<string, NamedEndpoint>();
   /** The keys are `SERVICE` and `SERVICE SLOT`. */
   readonly #tasks = new MultiMap<string, NamedEndpoint>();
-  #version = 0;
-  #invalidCount = 0;
+  /** Increases with each change. */
+  version = 0;
+  /** Names that are invalid in DNS. */
+  invalidCount = 0;
 
   /** Parameters as in `serviceNames`. */
   constructor(network: string, orderSeed: number) {
@@ -44,19 +46,9 @@ export class NameDirectory {
     this.#orderSeed = orderSeed;
   }
 
-  /** Increases with each change. */
-  get version(): number {
-    return this.#version;
-  }
-
   /** Services and endpoints. */
   get size(): number {
     return this.#services.size + this.#endpoints.size;
-  }
-
-  /** Names that are invalid in DNS. */
-  get invalidCount(): number {
-    return this.#invalidCount;
   }
 
   stackOf(serviceId: string): string | undefined {
@@ -136,10 +128,10 @@ export class NameDirectory {
     addresses: readonly string[],
     isPresent: boolean,
   ): void {
-    this.#version += 1;
+    this.version += 1;
     for (const name of [item.name, ...aliases].map(canonicalName)) {
       byTerm.set(name, item, isPresent);
-      if (!isEncodableName(name)) this.#invalidCount += isPresent ? 1 : -1;
+      if (!isEncodableName(name)) this.invalidCount += isPresent ? 1 : -1;
     }
     for (const address of addresses)
       byTerm.set(canonicalAddress(address) ?? address, item, isPresent);

@@ -1,3 +1,4 @@
+import { entryOf } from '../../../base/collections.js';
 import { canonicalAddress } from '../../../base/ip-address.js';
 import { isEncodableName } from '../wire/dns.js';
 
@@ -28,8 +29,6 @@ export interface NetworkNames {
   /** The NETWORK of a query for `NAME.NETWORK`. */
   readonly network: string;
   readonly entries: readonly NameEntry[];
-  /** Stacks of the network's services, by service id. */
-  readonly stacks?: ReadonlyMap<string, string>;
 }
 
 /** The names visible in one network namespace: those of the networks it is attached to. */
@@ -79,7 +78,8 @@ export class NameIndex {
   readonly #pointers = new Map<string, string>();
   readonly #stack: string | undefined;
   readonly #namesOfStack = new Set<string>();
-  #omittedCount = 0;
+  /** Omitted names and addresses: invalid in DNS, or too many. */
+  omittedCount = 0;
 
   /** @param stack The stack of the namespace that asks: names of its services hide equal names outside of it. */
   constructor(table: NameTable, stack?: string) {
@@ -91,11 +91,6 @@ export class NameIndex {
     for (const { network, entries } of table) {
       for (const entry of entries) this.#add(network, entry);
     }
-  }
-
-  /** Omitted names and addresses: invalid in DNS, or too many. */
-  get omittedCount(): number {
-    return this.#omittedCount;
   }
 
   get nameCount(): number {
@@ -148,7 +143,7 @@ export class NameIndex {
 
   #add(network: string, entry: NameEntry): void {
     const addresses = entry.addresses.map(canonicalAddress).filter((a) => a !== undefined);
-    this.#omittedCount += entry.addresses.length - addresses.length;
+    this.omittedCount += entry.addresses.length - addresses.length;
     const names = namesOf(network, entry).filter(
       (name) => entry.stack === this.#stack || !this.#namesOfStack.has(name),
     );
@@ -165,27 +160,19 @@ export class NameIndex {
   #addSrv(network: string, names: readonly string[], { targets, ports }: SrvTargets): void {
     const whole = targets.map((target) => `${target}.${network}`);
     const srv = { targets: whole.filter(isEncodableName), ports };
-    for (const key of names) {
-      const entry = this.#srv.get(key);
-      if (entry === undefined) this.#srv.set(key, [srv]);
-      else entry.push(srv);
-    }
+    for (const key of names) entryOf(this.#srv, key, (): SrvTargets[] => []).push(srv);
   }
 
   #addName(name: string, addresses: readonly string[]): void {
     if (!isEncodableName(name)) {
-      this.#omittedCount += 1;
+      this.omittedCount += 1;
       return;
     }
-    let entry = this.#names.get(name);
-    if (entry === undefined) {
-      entry = { v4: new Set(), v6: new Set() };
-      this.#names.set(name, entry);
-    }
+    const entry = entryOf(this.#names, name, (): Addresses => ({ v4: new Set(), v6: new Set() }));
     for (const address of addresses) {
       const family = address.includes(':') ? entry.v6 : entry.v4;
       if (family.size < ADDRESSES_MAX) family.add(address);
-      else this.#omittedCount += 1;
+      else this.omittedCount += 1;
     }
   }
 }

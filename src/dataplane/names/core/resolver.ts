@@ -1,4 +1,3 @@
-import { unreachable } from '../../../base/assert.js';
 import type { Prng } from '../../../base/prng.js';
 import {
   type DnsDrop,
@@ -65,18 +64,9 @@ export class Resolver {
   /** Never throws, for any bytes. */
   resolve(message: Buffer, transport: DnsTransport): QueryOutcome {
     const request = decodeRequest(message);
-    switch (request.kind) {
-      case 'drop':
-        return request;
-      case 'error': {
-        const { error } = request;
-        return { kind: 'reply', message: encodeDnsError(error), rcode: error.rcode };
-      }
-      case 'query':
-        return this.#resolveQuery(request.query, transport);
-      default:
-        return unreachable(request);
-    }
+    if (request.kind === 'drop') return request;
+    if (request.kind === 'query') return this.#resolveQuery(request.query, transport);
+    return { kind: 'reply', message: encodeDnsError(request.error), rcode: request.error.rcode };
   }
 
   #resolveQuery(query: DnsQuery, transport: DnsTransport): QueryOutcome {

@@ -1,3 +1,4 @@
+import { groupBy } from '../../../base/collections.js';
 import { hashText } from '../../core/hash.js';
 import { canonicalName, type NamedPort, type NameEntry, type NetworkNames } from './name-table.js';
 
@@ -49,23 +50,14 @@ export function serviceNames(
   orderSeed: number,
 ): NetworkNames {
   const byId = new Map(services.map((service) => [service.id, service]));
-  const tasks = new Map<string, NamedEndpoint[]>();
-  const entries: NameEntry[] = [];
-  for (const endpoint of endpoints) {
-    const { name, aliases, addresses, service } = endpoint;
-    const known = service === undefined ? undefined : byId.get(service.id);
-    entries.push({ name, addresses, aliases: ownAliases(aliases, service?.name, known) });
-    if (service === undefined) continue;
-    const group = tasks.get(service.id);
-    if (group === undefined) tasks.set(service.id, [endpoint]);
-    else group.push(endpoint);
-  }
+  const tasks = groupBy(endpoints, ({ service }) => service?.id);
+  const entries = endpoints.map(({ name, aliases, addresses, service }): NameEntry => {
+    const known = service && byId.get(service.id);
+    return { name, addresses, aliases: ownAliases(aliases, service?.name, known) };
+  });
   for (const service of services)
     entries.push(...entriesOf(service, tasks.get(service.id) ?? [], orderSeed));
-  const stacks = new Map(
-    services.flatMap(({ id, stack }) => (stack === undefined ? [] : [[id, stack] as const])),
-  );
-  return { network, entries, stacks };
+  return { network, entries };
 }
 
 /** The aliases of a task without those that name the whole service. */
@@ -124,12 +116,9 @@ function healthyTasks(
 
 /** During an update a slot may have two tasks: the fitter one is used, or both if they are equal. */
 function slotEntries(name: string, tasks: readonly NamedEndpoint[]): NameEntry[] {
-  const slots = new Map<number, NamedEndpoint[]>();
-  for (const task of tasks) {
-    const slot = task.service?.slot ?? 0;
-    if (slot > 0) slots.set(slot, [...(slots.get(slot) ?? []), task]);
-  }
-  return [...slots].map(([slot, tasks]) => {
+  const slots = groupBy(tasks, ({ service }) => service?.slot ?? 0);
+  return [...slots].flatMap(([slot, tasks]) => {
+    if (slot <= 0) return [];
     const best = Math.max(...tasks.map(fitness));
     const addresses = tasks.flatMap((task) => (fitness(task) === best ? task.addresses : []));
     // The name of a draining task stays known, without addresses, so the query is not forwarded upstream.

@@ -1,6 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { isIPv6, Socket } from 'node:net';
+import { withTimeLimit } from '../../../base/io/abort-with.js';
 import type { DnsTransport } from '../core/resolver.js';
 import { isLameResponse, isResponseTo, messageId, withMessageId } from '../wire/dns.js';
 import { frameMessage, MessageSplitter } from './stream-messages.js';
@@ -12,12 +13,6 @@ const ATTEMPT_TIMEOUT_MS = 1_500;
 const ROUNDS = 2;
 /** Timeout of one query, ms; below the 5 s of the C library. */
 const QUERY_TIMEOUT_MS = 4_500;
-
-type Attempt = (
-  upstream: UpstreamResolver,
-  request: Buffer,
-  signal: AbortSignal,
-) => Promise<Buffer>;
 
 export interface UpstreamResolver {
   readonly address: string;
@@ -57,11 +52,11 @@ export async function forwardQuery(
   signal: AbortSignal,
   sockets = HOST_SOCKETS,
 ): Promise<Buffer | undefined> {
-  const attempt: Attempt = async (upstream, ...query) =>
+  const attempt = async (upstream: UpstreamResolver, request: Buffer, limit: AbortSignal) =>
     transport === 'udp'
-      ? askByUdp(await sockets.udp(upstream.address), upstream, ...query)
-      : askByTcp(sockets.tcp(upstream.address), upstream, ...query);
-  return withTimeout(signal, QUERY_TIMEOUT_MS, (deadline) =>
+      ? askByUdp(await sockets.udp(upstream.address), upstream, request, limit)
+      : askByTcp(sockets.tcp(upstream.address), upstream, request, limit);
+  return withTimeLimit(QUERY_TIMEOUT_MS, [signal], (deadline) =>
     askEach(upstreams, message, attempt, deadline),
   );
 }
@@ -69,7 +64,7 @@ export async function forwardQuery(
 async function askEach(
   upstreams: readonly string[],
   message: Buffer,
-  attempt: Attempt,
+  attempt: (upstream: UpstreamResolver, request: Buffer, limit: AbortSignal) => Promise<Buffer>,
   deadline: AbortSignal,
 ): Promise<Buffer | undefined> {
   let lame: Buffer | undefined;
@@ -78,7 +73,7 @@ async function askEach(
       if (deadline.aborted) return lame;
       const request = withMessageId(message, randomInt(0x1_0000));
       try {
-        const response = await withTimeout(deadline, ATTEMPT_TIMEOUT_MS, (queryTimer) =>
+        const response = await withTimeLimit(ATTEMPT_TIMEOUT_MS, [deadline], (queryTimer) =>
           attempt(parseUpstream(upstream), request, queryTimer),
         );
         const answer = withMessageId(response, messageId(message));
@@ -92,25 +87,6 @@ async function askEach(
     if (lame !== undefined) return lame;
   }
   return undefined;
-}
-
-/** Runs `work` with a signal that aborts after `ms` or with `outer`. */
-async function withTimeout<Result>(
-  outer: AbortSignal,
-  ms: number,
-  work: (signal: AbortSignal) => Promise<Result>,
-): Promise<Result> {
-  const controller = new AbortController();
-  const abort = () => controller.abort();
-  const timer = setTimeout(abort, ms);
-  outer.addEventListener('abort', abort, { once: true });
-  if (outer.aborted) abort();
-  try {
-    return await work(controller.signal);
-  } finally {
-    clearTimeout(timer);
-    outer.removeEventListener('abort', abort);
-  }
 }
 
 function askByUdp(

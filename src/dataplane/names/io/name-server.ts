@@ -1,5 +1,5 @@
 import { createSocket, type RemoteInfo, type Socket as UdpSocket } from 'node:dgram';
-import { once, setMaxListeners } from 'node:events';
+import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
 import { literalLookup } from '../../../base/io/literal-lookup.js';
 import type { Logger } from '../../../base/logger.js';
@@ -35,32 +35,7 @@ export interface NameServerConfig {
   readonly log: Logger;
 }
 
-/** Monotonic counters, except `names`, `forwardsWaiting` and `connections`. */
-export interface NameServerStats {
-  readonly queriesUdp: number;
-  readonly queriesTcp: number;
-  /** Including error replies. */
-  readonly repliesLocal: number;
-  readonly repliesForwarded: number;
-  /** No upstream server responded in time. */
-  readonly forwardsFailed: number;
-  /** Rejected because `FORWARDS_MAX` queries were waiting. */
-  readonly forwardsRefused: number;
-  readonly drops: Readonly<Record<DnsDrop, number>>;
-  /** Replies that could not be sent. */
-  readonly sendErrors: number;
-  /** TCP connections closed to make room for new ones. */
-  readonly connectionsEvicted: number;
-  /** TCP connections closed without a complete query in time. */
-  readonly connectionsExpired: number;
-  /** TCP queries with an announced length above the limit. */
-  readonly queriesOversized: number;
-  /** Known names, including qualified forms. */
-  readonly names: number;
-  readonly forwardsWaiting: number;
-  /** Open TCP connections. */
-  readonly connections: number;
-}
+export type NameServerStats = ReturnType<NameServer['stats']>;
 
 /**
  * The name server of one network namespace, at 127.0.0.11 port 53, UDP and TCP.
@@ -83,10 +58,13 @@ export class NameServer {
   readonly #counters = {
     queriesUdp: 0,
     queriesTcp: 0,
+    /** Including error replies. */
     repliesLocal: 0,
     repliesForwarded: 0,
+    /** No upstream server responded in time. */
     forwardsFailed: 0,
     forwardsRefused: 0,
+    /** Replies that could not be sent. */
     sendErrors: 0,
     forwardsWaiting: 0,
   };
@@ -99,8 +77,10 @@ export class NameServer {
     this.#upstreams = config.requested?.servers ?? config.upstreams;
     this.#resolver = new Resolver(new Prng(config.seed), this.#upstreams.length > 0);
     this.setNames(config.names);
-    setMaxListeners(FORWARDS_MAX, this.#closing.signal);
-    this.#serve();
+    this.#udp.on('message', (message, client) => this.#onDatagram(message, client));
+    this.#udp.on('error', (error) => this.#log.warn({ err: error }, 'name server socket failed'));
+    this.#tcp.on('connection', (socket) => this.#connections.add(socket));
+    this.#tcp.on('error', (error) => this.#log.warn({ err: error }, 'name server socket failed'));
   }
 
   /** Rejects with the sockets' errors (`EBADF`, `EINVAL`). */
@@ -120,7 +100,7 @@ export class NameServer {
   /** Replaces the namespace's names for all further queries. */
   setNames(names: Names): void {
     this.#resolver.setNames(names);
-    const omitted = this.#resolver.omittedCount;
+    const omitted = names.omittedCount;
     if (omitted > 0) this.#log.warn({ omitted }, 'invalid names or addresses omitted');
   }
 
@@ -130,7 +110,8 @@ export class NameServer {
     this.#resolver.setHasUpstreams(upstreams.length > 0);
   }
 
-  stats(): NameServerStats {
+  /** The counters are monotonic, except `names` (with qualified forms), `forwardsWaiting` and TCP `connections`. */
+  stats() {
     return {
       ...this.#counters,
       ...this.#connections.counters,
@@ -149,13 +130,6 @@ export class NameServer {
       new Promise<void>((resolve) => this.#udp.close(() => resolve())),
       new Promise<void>((resolve) => this.#tcp.close(() => resolve())),
     ]);
-  }
-
-  #serve(): void {
-    this.#udp.on('message', (message, client) => this.#onDatagram(message, client));
-    this.#udp.on('error', (error) => this.#log.warn({ err: error }, 'name server socket failed'));
-    this.#tcp.on('connection', (socket) => this.#connections.add(socket));
-    this.#tcp.on('error', (error) => this.#log.warn({ err: error }, 'name server socket failed'));
   }
 
   #onDatagram(message: Buffer, client: RemoteInfo): void {

@@ -1,6 +1,7 @@
 import { decode } from 'dns-packet';
 import ipaddr from 'ipaddr.js';
 import { assert } from '../../../base/assert.js';
+import { attempt } from '../../../base/attempt.js';
 
 /**
  * DNS messages, RFC 1035 §4, as needed by a stub resolver. `dns-packet` decodes. Encoding is done here, because
@@ -27,10 +28,7 @@ const FLAG_RECURSION_AVAILABLE = 0x0080;
 const FLAG_CHECKING_DISABLED = 0x0010;
 const OPCODE_MASK = 0x7800;
 
-const TYPE_A = 1;
-const TYPE_PTR = 12;
-const TYPE_AAAA = 28;
-const TYPE_SRV = 33;
+const TYPES = { A: 1, PTR: 12, AAAA: 28, SRV: 33 } as const;
 const TYPE_OPT = 41;
 const CLASS_IN = 1;
 /** Compression pointer to the question's name, which directly follows the header. */
@@ -41,16 +39,8 @@ const RECORD_FIXED_BYTES = 12;
 const RECORD_BYTES_MIN = 11;
 
 /** RFC 1035 §4.1.1; BADVERS: RFC 6891, its upper bits are in the OPT record. */
-export type Rcode = 'NOERROR' | 'FORMERR' | 'SERVFAIL' | 'NXDOMAIN' | 'NOTIMP' | 'BADVERS';
-
-const RCODES: Readonly<Record<Rcode, number>> = {
-  NOERROR: 0,
-  FORMERR: 1,
-  SERVFAIL: 2,
-  NXDOMAIN: 3,
-  NOTIMP: 4,
-  BADVERS: 16,
-};
+const RCODES = { NOERROR: 0, FORMERR: 1, SERVFAIL: 2, NXDOMAIN: 3, NOTIMP: 4, BADVERS: 16 };
+export type Rcode = keyof typeof RCODES;
 
 /** A query with exactly one question. */
 export interface DnsQuery {
@@ -101,7 +91,7 @@ export function decodeRequest(message: Buffer): DnsRequest {
   if (end === undefined || message.readUInt16BE(4) !== 1 || announcesTooMuch(message, end)) {
     return errorReply('FORMERR', message);
   }
-  const decoded = tryDecode(message);
+  const decoded = attempt(() => decode(message));
   const question = decoded?.questions?.[0];
   if (question === undefined) return errorReply('FORMERR', message);
   const opt = decoded?.additionals?.find((record) => record.type === 'OPT');
@@ -129,14 +119,6 @@ function announcesTooMuch(message: Buffer, end: number): boolean {
 
 function errorReply(rcode: DnsError['rcode'], message: Buffer): DnsRequest {
   return { kind: 'error', error: { rcode, head: message.subarray(0, HEADER_BYTES) } };
-}
-
-function tryDecode(message: Buffer): ReturnType<typeof decode> | undefined {
-  try {
-    return decode(message);
-  } catch {
-    return undefined;
-  }
 }
 
 /** A record in a reply; its name is the question's. */
@@ -197,8 +179,8 @@ function encodeHead(requestHead: Buffer, rcode: Rcode, truncated: boolean): Buff
 function encodeRecord(record: DnsRecord, ttlSeconds: number): Buffer {
   const data = encodeData(record);
   const type = TYPES[record.type];
-  assert(type !== TYPE_A || data.length === 4, 'an A record holds an IPv4 address');
-  assert(type !== TYPE_AAAA || data.length === 16, 'an AAAA record holds an IPv6 address');
+  assert(type !== TYPES.A || data.length === 4, 'an A record holds an IPv4 address');
+  assert(type !== TYPES.AAAA || data.length === 16, 'an AAAA record holds an IPv6 address');
   const target = Buffer.alloc(RECORD_FIXED_BYTES + data.length);
   target.writeUInt16BE(POINTER_TO_QUESTION, 0);
   target.writeUInt16BE(type, 2);
@@ -208,13 +190,6 @@ function encodeRecord(record: DnsRecord, ttlSeconds: number): Buffer {
   target.set(data, RECORD_FIXED_BYTES);
   return target;
 }
-
-const TYPES: Readonly<Record<DnsRecord['type'], number>> = {
-  A: TYPE_A,
-  AAAA: TYPE_AAAA,
-  PTR: TYPE_PTR,
-  SRV: TYPE_SRV,
-};
 
 function encodeData(record: DnsRecord): Buffer {
   switch (record.type) {

@@ -43,6 +43,8 @@ export class BackendSet {
   readyAtMs = new Float64Array(CAPACITY_MIN);
   /** Open flows. */
   active = new Int32Array(CAPACITY_MIN);
+  /** Entries of the last change beyond `BACKENDS_MAX`. */
+  refusedCount = 0;
 
   readonly #slots = new Map<string, number>();
   readonly #keys: (string | undefined)[] = [];
@@ -51,7 +53,6 @@ export class BackendSet {
   readonly #orderSeed: number;
   readonly #sharedSeed: number;
   #isFilled = false;
-  #refusedCount = 0;
 
   /**
    * @param orderSeed Different on each node, so that nodes do not choose backends in the same order.
@@ -81,11 +82,6 @@ export class BackendSet {
     this.active = grown(this.active, capacity);
     this.#generation = grown(this.#generation, capacity);
     return capacity;
-  }
-
-  /** Entries of the last change beyond `BACKENDS_MAX`. */
-  get refusedCount(): number {
-    return this.#refusedCount;
   }
 
   ticketOf(slot: number): Ticket {
@@ -136,7 +132,7 @@ export class BackendSet {
       this.#free(key, slot);
       onFree(slot);
     }
-    this.#refusedCount = 0;
+    this.refusedCount = 0;
     let next = 0;
     for (const entry of [...entries].sort((a, b) => compareText(a.key, b.key))) {
       let slot = this.#slots.get(entry.key);
@@ -144,7 +140,7 @@ export class BackendSet {
       if (slot === undefined) {
         while (this.#keys[next] !== undefined) next += 1;
         if (next >= BACKENDS_MAX) {
-          this.#refusedCount += 1;
+          this.refusedCount += 1;
           continue;
         }
         assert(next < this.weight.length, 'reserve was called');

@@ -12,7 +12,7 @@ import {
 import { type BalanceConfig, RESPONSE_TIMEOUT_MS, sameBalance } from './config.js';
 import { maglevTable } from './maglev.js';
 import { Outliers } from './outliers.js';
-import { type BackendView, ResponseTimes } from './response-times.js';
+import { ResponseTimes } from './response-times.js';
 
 /** Smallest share of its weight that a backend gets during slow start. */
 const SLOW_START_SHARE_MIN = 0.1;
@@ -39,8 +39,7 @@ const NONE_TRIED: readonly Ticket[] = [];
 export class Balancer {
   readonly #set: BackendSet;
   readonly #outliers: Outliers;
-  readonly #responseTimes = new ResponseTimes();
-  readonly #view: BackendView;
+  readonly #responseTimes: ResponseTimes;
   readonly #prng: Prng;
   readonly #sharedSeed: number;
   /** Moving average of connect times; 0: unknown. */
@@ -76,7 +75,7 @@ export class Balancer {
     this.#set = new BackendSet(nodeSeed, sharedSeed);
     this.#outliers = new Outliers(config.outlier);
     this.#outliers.onEjected = onEjected;
-    this.#view = viewOf(this.#set, this.#outliers);
+    this.#responseTimes = new ResponseTimes(this.#set, this.#outliers);
     this.#prng = new Prng(nodeSeed);
     this.#affinity = config.affinityMs > 0 ? new AffinityTable(nodeSeed) : undefined;
   }
@@ -330,7 +329,7 @@ export class Balancer {
     if (slowFactor === 0) return false;
     const times = this.#responseTimes;
     // The statistics may lack timeouts of the last milliseconds.
-    if (!times.areTimeoutsUsual) times.update(this.#view, slowFactor, nowMs, 0);
+    if (!times.areTimeoutsUsual) times.update(slowFactor, nowMs, 0);
     return times.areTimeoutsUsual;
   }
 
@@ -341,9 +340,9 @@ export class Balancer {
     const { ready } = this.#set;
     const times = this.#responseTimes;
     const isEjected = this.#outliers.isEjected(slot);
-    if (!isEjected) times.add(slot, waitedMs, ready.length, nowMs);
+    if (!isEjected) times.add(slot, waitedMs, nowMs);
     if (!times.mayBeSlow(waitedMs)) return false;
-    if (times.update(this.#view, slowFactor, nowMs))
+    if (times.update(slowFactor, nowMs))
       this.#outliers.relieve(ready, RELIEF_FACTOR * times.usualMs, nowMs);
     const isSlow = isEjected
       ? waitedMs >= times.slowFromMs
@@ -357,9 +356,9 @@ export class Balancer {
   /** Confirms the result with current statistics, which are expensive. */
   #isSlow(slot: number, waitedMs: number, slowFactor: number, nowMs: number): boolean {
     const times = this.#responseTimes;
-    if (!times.isSlow(slot, waitedMs, this.#view, nowMs)) return false;
-    times.update(this.#view, slowFactor, nowMs, 0);
-    return times.isSlow(slot, waitedMs, this.#view, nowMs);
+    if (!times.isSlow(slot, waitedMs, nowMs)) return false;
+    times.update(slowFactor, nowMs, 0);
+    return times.isSlow(slot, waitedMs, nowMs);
   }
 
   /** Starts a slow start after probation: the full load may have caused the failure. */
@@ -592,20 +591,4 @@ export class Balancer {
     this.#cursor = (at + 1) % ready.length;
     this.#lastKey = this.#set.keyOf(this.#set.ticketOf(ready[at] as number));
   }
-}
-
-/** Getters, because `BackendSet` replaces its arrays. */
-function viewOf(set: BackendSet, outliers: Outliers): BackendView {
-  return {
-    get ready() {
-      return set.ready;
-    },
-    get active() {
-      return set.active;
-    },
-    get readyAtMs() {
-      return set.readyAtMs;
-    },
-    isEjected: (slot) => outliers.isEjected(slot),
-  };
 }

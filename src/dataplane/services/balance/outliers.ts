@@ -32,8 +32,10 @@ export class Outliers {
   #relievedMs = new Float64Array(0);
   /** 1 if excluded because its active health checks fail. */
   #isFailing = new Uint8Array(0);
-  #failingCount = 0;
-  #ejectedCount = 0;
+  /** Backends excluded because their active health checks fail. */
+  failingCount = 0;
+  /** Backends that are ejected or on probation, without those of `failingCount`. */
+  ejectedCount = 0;
   #slowEjectedMs = Number.NEGATIVE_INFINITY;
   readonly #responses = new LastResponses();
   ejectionsTotal = 0;
@@ -55,16 +57,6 @@ export class Outliers {
     this.#isFailing = grown(this.#isFailing, capacity);
   }
 
-  /** Backends that are ejected or on probation, without those of `failingCount`. */
-  get ejectedCount(): number {
-    return this.#ejectedCount;
-  }
-
-  /** Backends excluded because their active health checks fail. */
-  get failingCount(): number {
-    return this.#failingCount;
-  }
-
   isEjected(slot: number): boolean {
     return this.#ejectedUntilMs[slot] !== 0 || this.isFailing(slot);
   }
@@ -81,10 +73,10 @@ export class Outliers {
    */
   setFailing(slots: readonly number[], readyCount: number): void {
     for (const slot of slots) if (this.#ejectedUntilMs[slot] !== 0) this.forget(slot);
-    const countMax = Math.floor(readyCount * this.config.ceiling) - this.#ejectedCount;
+    const countMax = Math.floor(readyCount * this.config.ceiling) - this.ejectedCount;
     this.#isFailing.fill(0);
-    this.#failingCount = Math.max(0, Math.min(slots.length, countMax));
-    for (const slot of slots.slice(0, this.#failingCount)) this.#isFailing[slot] = 1;
+    this.failingCount = Math.max(0, Math.min(slots.length, countMax));
+    for (const slot of slots.slice(0, this.failingCount)) this.#isFailing[slot] = 1;
   }
 
   /** Returns whether the backend may get a new flow. */
@@ -167,7 +159,7 @@ export class Outliers {
     if (this.isFailing(slot) || (this.#ejectedUntilMs[slot] as number) > nowMs) return false;
     if (this.#ejectedUntilMs[slot] === 0) {
       const countMax = Math.max(1, Math.floor(readyCount * this.config.ceiling * SLOW_CEILING));
-      if (this.#ejectedCount + this.#failingCount >= countMax) return false;
+      if (this.ejectedCount + this.failingCount >= countMax) return false;
       if (nowMs - this.#slowEjectedMs < SLOW_EJECTION_INTERVAL_MS) return false;
     }
     if (!this.#eject(slot, readyCount, nowMs)) return false;
@@ -183,7 +175,7 @@ export class Outliers {
    * @param usualMs Backends ejected for at most this response time are affected.
    */
   relieve(slots: Int32Array, usualMs: number, nowMs: number): void {
-    for (let at = 0; this.#ejectedCount > 0 && at < slots.length; at++) {
+    for (let at = 0; this.ejectedCount > 0 && at < slots.length; at++) {
       const slot = slots[at] as number;
       const slowMs = this.#slowMs[slot] as number;
       if (slowMs === 0 || slowMs > usualMs) continue;
@@ -198,9 +190,9 @@ export class Outliers {
   /** @returns Whether a new ejection started, rather than one being refused or resumed. */
   #eject(slot: number, readyCount: number, nowMs: number): boolean {
     if (this.#ejectedUntilMs[slot] === 0) {
-      const excluded = this.#ejectedCount + this.#failingCount;
+      const excluded = this.ejectedCount + this.failingCount;
       if (excluded + 1 > Math.floor(readyCount * this.config.ceiling)) return false;
-      this.#ejectedCount += 1;
+      this.ejectedCount += 1;
       this.onEjected?.();
     }
     this.#isOnTrial[slot] = 0;
@@ -227,7 +219,7 @@ export class Outliers {
 
   /** Resets the history of a slot. */
   forget(slot: number): void {
-    if (this.#ejectedUntilMs[slot] !== 0) this.#ejectedCount -= 1;
+    if (this.#ejectedUntilMs[slot] !== 0) this.ejectedCount -= 1;
     this.#failures[slot] = 0;
     this.#ejections[slot] = 0;
     this.#ejectedUntilMs[slot] = 0;

@@ -1,5 +1,6 @@
-import { grown } from './backend-set.js';
+import { type BackendSet, grown } from './backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from './config.js';
+import type { Outliers } from './outliers.js';
 
 /** Upper bounds of the histogram's buckets, a factor of √2 apart; the last one is the response timeout. */
 const BOUNDS_MS = [100, 141, 200, 283, 400, 566, 800, RESPONSE_TIMEOUT_MS] as const;
@@ -34,15 +35,6 @@ const DELAYED_SHARE_MAX = 0.5;
 /** Logarithm of the likelihood ratio "slow" to "like the others" that is required for a decision. */
 const EVIDENCE_MIN = Math.log(1e8);
 
-/** State of the backends that the statistics need. */
-export interface BackendView {
-  readonly ready: Int32Array;
-  /** Open flows by slot. */
-  readonly active: Int32Array;
-  readonly readyAtMs: Float64Array;
-  isEjected(slot: number): boolean;
-}
-
 /**
  * Finds backends whose time to first byte is far above that of the service's other backends.
  *
@@ -54,6 +46,8 @@ export interface BackendView {
  * over all backends are updated at most 50 times per second, and only after a slow response.
  */
 export class ResponseTimes {
+  readonly #backends: BackendSet;
+  readonly #outliers: Outliers;
   // Two windows per slot, used alternately.
   #buckets = new Int32Array(0);
   #sumMs = new Float64Array(0);
@@ -71,12 +65,19 @@ export class ResponseTimes {
   // Statistics over all backends, as of `#updatedMs`. "Usual" refers to the median backend.
   #updatedMs = Number.NEGATIVE_INFINITY;
   #values = new Float64Array(0);
-  #usualMs = Number.POSITIVE_INFINITY;
-  #slowFromMs = Number.POSITIVE_INFINITY;
+  /** Average response time of the median backend; infinite if most backends have too few responses. */
+  usualMs = Number.POSITIVE_INFINITY;
+  /** Responses are slow from here on; infinite if most backends have too few responses. */
+  slowFromMs = Number.POSITIVE_INFINITY;
   #usualSlowShare = 1;
   #usualDelayedShare = 1;
   #usualTimeoutShare = Number.POSITIVE_INFINITY;
   #usualLastQuickMs = Number.NEGATIVE_INFINITY;
+
+  constructor(backends: BackendSet, outliers: Outliers) {
+    this.#backends = backends;
+    this.#outliers = outliers;
+  }
 
   reserve(capacity: number): void {
     this.#buckets = grown(this.#buckets, capacity * 2 * BUCKETS);
@@ -93,24 +94,14 @@ export class ResponseTimes {
     this.#updatedMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** Average response time of the median backend; infinite if most backends have too few responses. */
-  get usualMs(): number {
-    return this.#usualMs;
-  }
-
-  /** Responses are slow from here on; infinite if most backends have too few responses. */
-  get slowFromMs(): number {
-    return this.#slowFromMs;
-  }
-
   /** Returns whether timeouts also occur at the median backend, as with long polls. */
   get areTimeoutsUsual(): boolean {
     return this.#usualTimeoutShare > 0 && this.#usualTimeoutShare !== Number.POSITIVE_INFINITY;
   }
 
   /** @param waitedMs Time to first byte; `RESPONSE_TIMEOUT_MS` for a timeout. */
-  add(slot: number, waitedMs: number, readyCount: number, nowMs: number): void {
-    this.#advanceWindow(readyCount, nowMs);
+  add(slot: number, waitedMs: number, nowMs: number): void {
+    this.#advanceWindow(nowMs);
     this.#advanceSlot(slot);
     const half = slot * 2 + (this.#window & 1);
     const bucket = countUpTo(waitedMs);
@@ -119,7 +110,7 @@ export class ResponseTimes {
     this.#sumMs[half] = (this.#sumMs[half] as number) + waitedMs;
     if (bucket > 0)
       this.#slowSinceMs[half] = Math.min(this.#slowSinceMs[half] as number, nowMs - waitedMs);
-    if (waitedMs < this.#slowFromMs)
+    if (waitedMs < this.slowFromMs)
       this.#lastQuickMs[slot] = Math.max(this.#lastQuickMs[slot] as number, nowMs - waitedMs);
     this.#responses += 1;
   }
@@ -135,29 +126,29 @@ export class ResponseTimes {
    * @param ageMs Age up to which existing statistics are kept.
    * @returns Whether they were updated and most backends have enough responses.
    */
-  update(backends: BackendView, factor: number, nowMs: number, ageMs = UPDATE_MS): boolean {
+  update(factor: number, nowMs: number, ageMs = UPDATE_MS): boolean {
     if (nowMs - this.#updatedMs < ageMs) return false;
     this.#updatedMs = nowMs;
-    this.#advanceWindow(backends.ready.length, nowMs);
-    this.#usualMs = this.#median(backends, nowMs, (slot, count) => {
+    this.#advanceWindow(nowMs);
+    this.usualMs = this.#median(nowMs, (slot, count) => {
       return ((this.#sumMs[slot * 2] as number) + (this.#sumMs[slot * 2 + 1] as number)) / count;
     });
-    this.#slowFromMs = Math.max(SLOW_MS_MIN, factor * this.#usualMs);
+    this.slowFromMs = Math.max(SLOW_MS_MIN, factor * this.usualMs);
     const slowBucket = this.#slowBucket;
-    this.#usualSlowShare = this.#median(backends, nowMs, (slot, count) => {
+    this.#usualSlowShare = this.#median(nowMs, (slot, count) => {
       // Laplace's rule of succession: never 0 or 1.
       return (this.#countFrom(slowBucket, slot) + 1) / (count + 2);
     });
-    this.#usualDelayedShare = this.#median(backends, nowMs, (slot, count) => {
-      return this.#countFrom(1, slot) / count;
-    });
-    this.#usualTimeoutShare = this.#median(backends, nowMs, (slot, count) => {
-      return this.#countFrom(TIMEOUT_BUCKET, slot) / count;
-    });
-    this.#usualLastQuickMs = -this.#median(backends, nowMs, (slot) => {
-      return -(this.#lastQuickMs[slot] as number);
-    });
-    return this.#slowFromMs !== Number.POSITIVE_INFINITY;
+    this.#usualDelayedShare = this.#median(
+      nowMs,
+      (slot, count) => this.#countFrom(1, slot) / count,
+    );
+    this.#usualTimeoutShare = this.#median(
+      nowMs,
+      (slot, count) => this.#countFrom(TIMEOUT_BUCKET, slot) / count,
+    );
+    this.#usualLastQuickMs = -this.#median(nowMs, (slot) => -(this.#lastQuickMs[slot] as number));
+    return this.slowFromMs !== Number.POSITIVE_INFINITY;
   }
 
   /**
@@ -165,11 +156,11 @@ export class ResponseTimes {
    *
    * @param waitedMs Its latest response time.
    */
-  isSlow(slot: number, waitedMs: number, backends: BackendView, nowMs: number): boolean {
+  isSlow(slot: number, waitedMs: number, nowMs: number): boolean {
     const usual = this.#usualSlowShare;
-    if (waitedMs < this.#slowFromMs || usual > USUAL_SHARE_MAX) return false;
+    if (waitedMs < this.slowFromMs || usual > USUAL_SHARE_MAX) return false;
     if (this.#usualDelayedShare >= DELAYED_SHARE_MAX) return false;
-    if (nowMs - (backends.readyAtMs[slot] as number) < WARM_UP_MS) return false;
+    if (nowMs - (this.#backends.readyAtMs[slot] as number) < WARM_UP_MS) return false;
     const slowSinceMs = Math.min(
       this.#slowSinceMs[slot * 2] as number,
       this.#slowSinceMs[slot * 2 + 1] as number,
@@ -187,7 +178,7 @@ export class ResponseTimes {
 
   /** The first bucket that contains only slow responses; `BUCKETS` if there is none. */
   get #slowBucket(): number {
-    return countBelow(this.#slowFromMs) + 1;
+    return countBelow(this.slowFromMs) + 1;
   }
 
   /**
@@ -195,22 +186,18 @@ export class ResponseTimes {
    * backends count as the highest values; otherwise, with the slow ones ejected or not yet measured, the
    * next slower ones would become the outliers.
    */
-  #median(
-    backends: BackendView,
-    nowMs: number,
-    measure: (slot: number, count: number) => number,
-  ): number {
+  #median(nowMs: number, measure: (slot: number, count: number) => number): number {
     let known = 0;
     let unknown = 0;
-    for (let at = 0; at < backends.ready.length; at++) {
-      const slot = backends.ready[at] as number;
+    for (let at = 0; at < this.#backends.ready.length; at++) {
+      const slot = this.#backends.ready[at] as number;
       const count = this.#countFrom(0, slot);
-      const isNew = nowMs - (backends.readyAtMs[slot] as number) < WARM_UP_MS;
-      if (backends.isEjected(slot) || isNew) unknown += 1;
+      const isNew = nowMs - (this.#backends.readyAtMs[slot] as number) < WARM_UP_MS;
+      if (this.#outliers.isEjected(slot) || isNew) unknown += 1;
       else if (count >= RESPONSES_MIN) {
         this.#values[known] = measure(slot, count);
         known += 1;
-      } else if (count > 0 || (backends.active[slot] as number) > 0) unknown += 1;
+      } else if (count > 0 || (this.#backends.active[slot] as number) > 0) unknown += 1;
     }
     const middle = (known + unknown - 1) >> 1;
     if (middle < 0 || middle >= known) return Number.POSITIVE_INFINITY;
@@ -229,7 +216,8 @@ export class ResponseTimes {
   }
 
   /** Starts a new window if the current one is complete. */
-  #advanceWindow(readyCount: number, nowMs: number): void {
+  #advanceWindow(nowMs: number): void {
+    const readyCount = this.#backends.ready.length;
     const ageMs = nowMs - this.#windowStartMs;
     const isComplete = this.#responses >= readyCount * WINDOW_RESPONSES && ageMs >= WINDOW_MS_MIN;
     if (!isComplete && ageMs < WINDOW_MS_MAX) return;

@@ -8,6 +8,7 @@ import {
   BIND_ADDRESSES_MAX,
   type ListenFailure,
   type OpenFlow,
+  type PortName,
   type PortProtocol,
   type PortState,
   type PublishedPort,
@@ -33,11 +34,7 @@ export interface NodePortsOptions {
 }
 
 /** A published port that is not open on this node. */
-export interface PortProblem {
-  readonly key: string;
-  readonly serviceId: string;
-  readonly serviceName: string;
-  readonly mode: 'ingress' | 'host';
+export interface PortProblem extends PortName {
   /** Only a port in host mode has a task. */
   readonly taskId: string | undefined;
   /** Why the port is not open, without the remedy that `message` adds. */
@@ -122,7 +119,28 @@ export class NodePorts {
   /** @param state The proxy's report, which differs from its last one. */
   setState(state: PortState): void {
     const entry = this.#entries.get(state.key);
-    if (entry?.port.serviceId === state.serviceId) this.#setState(entry, state);
+    if (entry?.port.serviceId !== state.serviceId) return;
+    const { log, onUdpOpened } = this.#options;
+    const { port, state: before } = entry;
+    const { openAt, failure, omittedCount: omitted } = state;
+    entry.state = state;
+    if (port.protocol === 'udp' && openAt.some((address) => !before?.openAt.includes(address)))
+      onUdpOpened?.(port.port, openAt);
+    this.#offload(entry);
+    const fields = { port: port.key, service: port.serviceName };
+    if (omitted > 0 && omitted !== before?.omittedCount)
+      log.warn(
+        { ...fields, max: BIND_ADDRESSES_MAX, omitted },
+        'published port bound to too many addresses',
+      );
+    // Such a port is not a problem: a service may be bound to the addresses of other nodes.
+    if (openAt.length === 0 && failure === undefined)
+      log.info(fields, 'published port has no address here');
+    const problem = failure && this.#explain(port, failure);
+    if (problem?.text === entry.problem?.text) return;
+    entry.problem = problem;
+    if (problem === undefined) log.info(fields, 'published port opened');
+    else log.warn({ ...fields, reason: formatProblem(problem) }, 'published port not opened');
   }
 
   /** Returns whether the proxy has reported on each port, so that the kernel path has them all. */
@@ -136,18 +154,16 @@ export class NodePorts {
       if (problem === undefined) return [];
       const { key, serviceId, serviceName, mode } = port;
       const taskId = mode === 'host' ? port.backends[0]?.key : undefined;
-      return [
-        {
-          key,
-          serviceId,
-          serviceName,
-          mode,
-          taskId,
-          cause: problem.text,
-          message: formatProblem(problem),
-          ...(problem.holder !== undefined && { holder: problem.holder }),
-        },
-      ];
+      return {
+        key,
+        serviceId,
+        serviceName,
+        mode,
+        taskId,
+        cause: problem.text,
+        message: formatProblem(problem),
+        ...(problem.holder !== undefined && { holder: problem.holder }),
+      };
     });
   }
 
@@ -179,30 +195,6 @@ export class NodePorts {
       };
     });
     return { kernelFlows: this.#table.offloadedCount, ports };
-  }
-
-  #setState(entry: Entry, state: PortState): void {
-    const { log, onUdpOpened } = this.#options;
-    const { port, state: before } = entry;
-    const { openAt, failure, omittedCount: omitted } = state;
-    entry.state = state;
-    if (port.protocol === 'udp' && openAt.some((address) => !before?.openAt.includes(address)))
-      onUdpOpened?.(port.port, openAt);
-    this.#offload(entry);
-    const fields = { port: port.key, service: port.serviceName };
-    if (omitted > 0 && omitted !== before?.omittedCount)
-      log.warn(
-        { ...fields, max: BIND_ADDRESSES_MAX, omitted },
-        'published port bound to too many addresses',
-      );
-    // Such a port is not a problem: a service may be bound to the addresses of other nodes.
-    if (openAt.length === 0 && failure === undefined)
-      log.info(fields, 'published port has no address here');
-    const problem = failure && this.#explain(port, failure);
-    if (problem?.text === entry.problem?.text) return;
-    entry.problem = problem;
-    if (problem === undefined) log.info(fields, 'published port opened');
-    else log.warn({ ...fields, reason: formatProblem(problem) }, 'published port not opened');
   }
 
   #explain({ protocol, port, bind }: PublishedPort, failure: ListenFailure): OpenFailure {

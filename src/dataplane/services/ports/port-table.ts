@@ -10,6 +10,7 @@ import {
   FLOW_ENDS,
   type FlowEnd,
   type OpenFlow,
+  type PortName,
   type PublishedPort,
 } from '../model.js';
 import { type FlowCounters, numberOfAddress } from '../offload.js';
@@ -55,11 +56,7 @@ interface FlowTally {
 }
 
 /** Counters of a published port since it was opened. */
-export interface PortStats extends Readonly<FlowTally> {
-  readonly key: string;
-  readonly serviceId: string;
-  readonly serviceName: string;
-  readonly mode: 'ingress' | 'host';
+export interface PortStats extends Readonly<FlowTally>, PortName {
   readonly ejections: number;
   readonly refusedBackends: number;
   readonly refusals: Readonly<Record<Refusal, number>>;
@@ -140,7 +137,8 @@ export class PortTable {
   #subnets: readonly [ipaddr.IPv4 | ipaddr.IPv6, number][] | undefined;
   #clientText = '';
   #nextNumber = 1;
-  #offloadedCount = 0;
+  /** Open flows on the kernel path. */
+  offloadedCount = 0;
 
   /**
    * @param seed Specific to this node.
@@ -347,7 +345,7 @@ export class PortTable {
     const { port, balancer, backends, kernel } = listener;
     const adopted = () => {
       kernel.active += 1;
-      this.#offloadedCount += 1;
+      this.offloadedCount += 1;
     };
     const counters: FlowCounters = {
       adopted,
@@ -358,7 +356,7 @@ export class PortTable {
       },
       failed: (ticket) => this.#countFailure(listener, kernel, ticket),
       ended: (end, bytesUp, bytesDown) => {
-        this.#offloadedCount -= 1;
+        this.offloadedCount -= 1;
         this.#countEnd(listener, kernel, end, bytesUp, bytesDown);
       },
     };
@@ -370,11 +368,6 @@ export class PortTable {
       needsProxy: !listener.allowsKernel,
       targetsOf: (backend: Backend) => this.#clientTargets('', port.protocol, backend),
     };
-  }
-
-  /** Open flows on the kernel path. */
-  get offloadedCount(): number {
-    return this.#offloadedCount;
   }
 
   /** Open and connecting TCP flows to a task, including those of closed ports. */

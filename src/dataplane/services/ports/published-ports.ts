@@ -6,8 +6,7 @@ import { invalidLabelWarnings } from '../../../model/label-problems.js';
 import { readLabel } from '../../../model/labels.js';
 import { PUBLISHED_PORTS_MAX } from '../../../model/service-model.js';
 import { hashText } from '../../core/hash.js';
-import type { BackendState } from '../balance/backend-set.js';
-import { BACKENDS_MAX } from '../balance/backend-set.js';
+import { BACKENDS_MAX, type BackendState } from '../balance/backend-set.js';
 import { type BalanceConfig, DEFAULT_BALANCE } from '../balance/config.js';
 import { balanceOfLabels } from '../balance/labels.js';
 import type { Backend, PortProtocol, PublishedPort } from '../model.js';
@@ -17,11 +16,7 @@ export interface IngressService {
   readonly id: string;
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  readonly ports: readonly {
-    readonly protocol: string;
-    readonly publishedPort: number;
-    readonly targetPort: number;
-  }[];
+  readonly ports: readonly Pick<HostModePort, 'protocol' | 'publishedPort' | 'targetPort'>[];
 }
 
 /** A task on the ingress network, as published by its node. */

@@ -7,6 +7,7 @@ import { addBytes, finishChecksum } from '../../../wire/checksum.js';
 import { ETHERNET_HEADER_BYTES } from '../../../wire/ethernet.js';
 import { ICMP_HEADER_BYTES } from '../../../wire/icmp.js';
 import {
+  IPV4_CHECKSUM_OFFSET,
   IPV4_FRAGMENT_MASK,
   IPV4_FRAGMENT_OFFSET,
   IPV4_HEADER_BYTES,
@@ -32,7 +33,6 @@ import { TCP_CHECKSUM_OFFSET, TCP_FLAGS_OFFSET, TCP_HEADER_BYTES } from '../../.
 export type FlowKey = Fields<'flow_key'>;
 
 const PORT_BYTES = 4;
-const IPV4_CHECKSUM_OFFSET = 10;
 const ICMP_CHECKSUM_OFFSET = 2;
 const CHECKSUM_OFFSETS: Partial<Record<number, number>> = {
   [PROTOCOL_TCP]: TCP_CHECKSUM_OFFSET,

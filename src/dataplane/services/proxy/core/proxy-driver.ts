@@ -60,6 +60,14 @@ export type TakeSocket = (
   port: number,
 ) => { readonly fd: number; readonly isIpv6: boolean } | undefined;
 
+/** The options of both drivers. */
+export interface ProxyDriverOptions {
+  readonly takeSocket?: TakeSocket | undefined;
+  readonly tcpFlowsMax?: number;
+  readonly udpFlowsMax?: number;
+  readonly udpIdleTimeoutMs?: number;
+}
+
 /** Called by drivers. Each flow is `accepted` once and `ended` once. */
 export interface ProxyPolicy {
   accepted(listener: number): void;

@@ -1,5 +1,21 @@
+import type { Socket as UdpSocket } from 'node:dgram';
+import type { Socket as TcpSocket } from 'node:net';
 import type { ListenFailure } from '../../model.js';
 import { ANY_ADDRESS } from '../core/bind.js';
+import type { ProxyDriverOptions, ProxyPolicy } from '../core/proxy-driver.js';
+
+/** Sockets that connect from another network namespace, for ports in host mode. */
+export interface NamespaceSockets {
+  tcp(netns: string, address: string): TcpSocket;
+  udp(netns: string, address: string): Promise<UdpSocket>;
+  /** A socket that connects from this address and port (0: any), which need not belong to the host. @throws Error */
+  as?(address: string, port: number): TcpSocket;
+}
+
+export interface PortableOptions extends ProxyDriverOptions {
+  readonly policy: ProxyPolicy;
+  readonly sockets: NamespaceSockets;
+}
 
 /** Sockets of published ports, by listener and address. */
 export class ListenSockets<Socket> {

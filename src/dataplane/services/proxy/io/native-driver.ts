@@ -1,5 +1,6 @@
 import { performance } from 'node:perf_hooks';
 import { getSystemErrorName } from 'node:util';
+import { entryOf } from '../../../../base/collections.js';
 import {
   DATAGRAM_DROPS,
   EVENT,
@@ -13,16 +14,21 @@ import {
 import { formatAddress, parseAddress } from '../../../wire/address.js';
 import type { Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
-import type { PortProtocol } from '../../model.js';
 import {
   type ChosenBackend,
   FLOW_ENDS,
   type FlowEnd,
   type ListenFailure,
   type OpenFlow,
+  type PortProtocol,
 } from '../../model.js';
 import { IDLE_MS, MOVE_GRACE_MS } from '../../policy.js';
-import type { ProxyDriver, ProxyPolicy, TakeSocket } from '../core/proxy-driver.js';
+import type {
+  ProxyDriver,
+  ProxyDriverOptions,
+  ProxyPolicy,
+  TakeSocket,
+} from '../core/proxy-driver.js';
 
 /** Open TCP flows, two descriptors each; fewer if the process may not open enough. */
 const NATIVE_FLOWS_MAX = 65_536;
@@ -51,12 +57,8 @@ export function proxyThreads(processors: number): number {
   return Math.min(processors, 4, Math.max(2, processors >> 1));
 }
 
-export interface NativeDriverOptions {
+export interface NativeDriverOptions extends ProxyDriverOptions {
   readonly binding: ProxyBinding;
-  readonly takeSocket?: TakeSocket | undefined;
-  readonly tcpFlowsMax?: number;
-  readonly udpFlowsMax?: number;
-  readonly udpIdleTimeoutMs?: number;
   /** Default: 1; the agent uses `proxyThreads`. */
   readonly threads?: number;
   /** See `ProxyOptions`. */
@@ -316,9 +318,6 @@ export class NativeProxyDriver implements ProxyDriver {
         return;
       case EVENT_KINDS.queueLow:
         this.#onQueueLow(listener);
-        return;
-      default:
-        return;
     }
   }
 
@@ -414,9 +413,7 @@ export class NativeProxyDriver implements ProxyDriver {
     this.#policy.failed(backend.listener, backend.ticket);
     if (this.#events[at + EVENT.detail] === 1) {
       const flow = this.#events[at + EVENT.flow] as number;
-      const tried = this.#tried.get(flow);
-      if (tried === undefined) this.#tried.set(flow, [backend.ticket]);
-      else tried.push(backend.ticket);
+      entryOf(this.#tried, flow, (): Ticket[] => []).push(backend.ticket);
       this.#release(backend);
     }
     this.#unqueueUnlessPredictable(backend);
@@ -509,16 +506,11 @@ export class NativeProxyDriver implements ProxyDriver {
   }
 
   #backendOf(listener: number, upstream: ChosenBackend): NativeBackend | undefined {
-    let backends = this.#backends.get(listener);
-    const existing = backends?.get(upstream.ticket);
+    const existing = this.#backends.get(listener)?.get(upstream.ticket);
     if (existing !== undefined && isSame(existing.upstream, upstream)) return existing;
     const address = parseAddress(upstream.address);
     const id = this.#freeIds.pop() ?? this.#byId.length;
     if (address === undefined || id > NATIVE_BACKENDS_MAX) return undefined;
-    if (backends === undefined) {
-      backends = new Map();
-      this.#backends.set(listener, backends);
-    }
     this.#binding.proxySetBackend(this.#handle, id, {
       address,
       port: upstream.port,
@@ -529,7 +521,7 @@ export class NativeProxyDriver implements ProxyDriver {
     });
     const backend = { id, listener, ticket: upstream.ticket, upstream, useCount: 0 };
     this.#byId[id] = backend;
-    backends.set(upstream.ticket, backend);
+    entryOf(this.#backends, listener, () => new Map()).set(upstream.ticket, backend);
     return backend;
   }
 

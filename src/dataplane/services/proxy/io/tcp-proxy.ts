@@ -4,45 +4,34 @@ import { performance } from 'node:perf_hooks';
 import { resetSocket } from '../../../../base/io/reset-socket.js';
 import type { Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
-import type { ChosenBackend, FlowEnd, ListenFailure, OpenFlow } from '../../model.js';
+import type { ChosenBackend, FlowEnd, OpenFlow } from '../../model.js';
 import { KEEPALIVE_MS } from '../../policy.js';
 import { ClientShares } from '../core/client-shares.js';
 import { Ipv4Only } from '../core/ipv4-only.js';
-import type { ProxyPolicy } from '../core/proxy-driver.js';
-import { listProxyFlows, type TakeSocket } from '../core/proxy-driver.js';
+import { listProxyFlows } from '../core/proxy-driver.js';
 import { type FlowAddress, proxyHeader } from '../wire/proxy-protocol.js';
-import { errnoOf, isWithoutIpv6, ListenSockets } from './listen-sockets.js';
+import { errnoOf, isWithoutIpv6, ListenSockets, type PortableOptions } from './listen-sockets.js';
 
 /** Open TCP flows, two descriptors each. */
-export const TCP_FLOWS_MAX = 16_384;
+const TCP_FLOWS_MAX = 16_384;
 /** Limited by net.core.somaxconn. */
 const BACKLOG = 4096;
 
 /** Connect errors caused by this host and not by the backend. */
 const LOCAL_ERRORS = new Set(['EMFILE', 'ENFILE', 'ENOBUFS', 'EADDRNOTAVAIL']);
 
-export interface TcpProxyDependencies {
-  readonly policy: ProxyPolicy;
-  /** A socket that connects from another network namespace. */
-  readonly openIn: (netns: string, address: string) => Socket;
-  /** A socket that connects from the client's address and port; 0: any port. */
-  readonly openAs?: (address: string, port: number) => Socket;
-  readonly takeSocket?: TakeSocket | undefined;
-  readonly flowsMax?: number;
-}
-
 /** Relays TCP connections on `node:net`, including half-close, backpressure and resets. */
 export class TcpProxy {
-  readonly #deps: TcpProxyDependencies;
+  readonly #options: PortableOptions;
   readonly #servers = new ListenSockets<Server>((server) => server.close());
   readonly #flows = new Set<TcpFlow>();
   readonly #flowsMax: number;
   readonly #shares: ClientShares;
   readonly #ipv4Only = new Ipv4Only();
 
-  constructor(dependencies: TcpProxyDependencies) {
-    this.#deps = dependencies;
-    this.#flowsMax = dependencies.flowsMax ?? TCP_FLOWS_MAX;
+  constructor(options: PortableOptions) {
+    this.#options = options;
+    this.#flowsMax = options.tcpFlowsMax ?? TCP_FLOWS_MAX;
     this.#shares = new ClientShares(this.#flowsMax);
   }
 
@@ -54,11 +43,7 @@ export class TcpProxy {
     return listProxyFlows(this.#flows, listeners, countMax);
   }
 
-  open(
-    listener: number,
-    port: number,
-    addresses: readonly string[],
-  ): Promise<readonly ListenFailure[]> {
+  open(listener: number, port: number, addresses: readonly string[]) {
     return this.#servers.open(listener, addresses, (address) =>
       this.#listen(listener, address, port),
     );
@@ -83,7 +68,7 @@ export class TcpProxy {
       { allowHalfOpen: true, pauseOnConnect: true, noDelay: true, keepAlive: true },
       (socket) => this.#onConnection(listener, socket),
     );
-    const fd = this.#deps.takeSocket?.('tcp', address, port)?.fd;
+    const fd = this.#options.takeSocket?.('tcp', address, port)?.fd;
     try {
       if (fd === undefined) await listen(server, address, port);
       else await once(server.listen({ fd }, BACKLOG), 'listening');
@@ -97,7 +82,7 @@ export class TcpProxy {
   }
 
   #onConnection(listener: number, downstream: Socket): void {
-    const { policy } = this.#deps;
+    const { policy } = this.#options;
     policy.accepted(listener);
     const client = downstream.remoteAddress ?? '';
     if (this.#flows.size >= this.#flowsMax || !this.#shares.acquire(client)) {
@@ -106,7 +91,7 @@ export class TcpProxy {
       policy.ended(listener, 'limit', 0, 0);
       return;
     }
-    const flow: TcpFlow = new TcpFlow(this.#deps, this.#ipv4Only, listener, downstream, () => {
+    const flow: TcpFlow = new TcpFlow(this.#options, this.#ipv4Only, listener, downstream, () => {
       if (this.#flows.delete(flow)) this.#shares.release(client);
     });
     this.#flows.add(flow);
@@ -125,7 +110,7 @@ const isAsClient = (source: Source) => source === 'client' || source === 'client
 
 /** A client's connection and the one to its backend. */
 class TcpFlow {
-  readonly #deps: TcpProxyDependencies;
+  readonly #options: PortableOptions;
   readonly #ipv4Only: Ipv4Only;
   readonly listener: number;
   readonly #downstream: Socket;
@@ -146,13 +131,13 @@ class TcpFlow {
   #end: FlowEnd | undefined;
 
   constructor(
-    dependencies: TcpProxyDependencies,
+    options: PortableOptions,
     ipv4Only: Ipv4Only,
     listener: number,
     downstream: Socket,
     onEnd: () => void,
   ) {
-    this.#deps = dependencies;
+    this.#options = options;
     this.#ipv4Only = ipv4Only;
     this.listener = listener;
     this.#downstream = downstream;
@@ -178,7 +163,7 @@ class TcpFlow {
 
   /** Connects to the next backend. */
   connect(): void {
-    const { policy } = this.#deps;
+    const { policy } = this.#options;
     const hold = policy.hold?.(this.listener);
     hold?.(() => {
       this.#tried.length = 0;
@@ -211,7 +196,7 @@ class TcpFlow {
   }
 
   #attempt(upstream: ChosenBackend, source: Source): void {
-    const { policy } = this.#deps;
+    const { policy } = this.#options;
     const address = this.#separateIpv6(upstream);
     let socket: Socket;
     try {
@@ -264,7 +249,7 @@ class TcpFlow {
       !this.#hasTimedOut &&
       this.#ticket !== undefined
     )
-      this.#deps.policy.failed(this.listener, this.#ticket);
+      this.#options.policy.failed(this.listener, this.#ticket);
     this.#finish(end);
     resetSocket(this.#downstream);
     if (this.#upstream !== undefined) resetSocket(this.#upstream);
@@ -272,7 +257,7 @@ class TcpFlow {
 
   resetIfGone(): void {
     if (this.#ticket === undefined || !this.#isConnected) return;
-    if (!this.#deps.policy.isLive(this.listener, this.#ticket)) this.reset('backend_gone');
+    if (!this.#options.policy.isLive(this.listener, this.#ticket)) this.reset('backend_gone');
   }
 
   /**
@@ -301,11 +286,11 @@ class TcpFlow {
   #openFromNode(netns: string | undefined, address: string): Socket {
     return netns === undefined
       ? new Socket({ allowHalfOpen: true })
-      : this.#deps.openIn(netns, address);
+      : this.#options.sockets.tcp(netns, address);
   }
 
   #openAs(source: Source): Socket {
-    const { openAs } = this.#deps;
+    const openAs = this.#options.sockets.as;
     if (openAs === undefined) throw new Error('this driver has no such sockets');
     const port = source === 'client' ? this.#downstream.remotePort : undefined;
     return openAs(addressOf(this.#downstream), port ?? 0);
@@ -318,8 +303,8 @@ class TcpFlow {
     if (this.#end !== undefined || ticket === undefined) return;
     this.#ticket = undefined;
     this.#tried.push(ticket);
-    this.#deps.policy.failed(this.listener, ticket);
-    this.#deps.policy.released(this.listener, ticket);
+    this.#options.policy.failed(this.listener, ticket);
+    this.#options.policy.released(this.listener, ticket);
     this.connect();
   }
 
@@ -351,7 +336,7 @@ class TcpFlow {
     this.#requestMs = performance.now();
     this.#responseTimer = setTimeout(() => {
       this.#hasTimedOut = true;
-      if (this.#ticket !== undefined) this.#deps.policy.timedOut(this.listener, this.#ticket);
+      if (this.#ticket !== undefined) this.#options.policy.timedOut(this.listener, this.#ticket);
     }, RESPONSE_TIMEOUT_MS);
   }
 
@@ -362,7 +347,7 @@ class TcpFlow {
     // The task was already reported as not responding.
     if (this.#hasTimedOut || this.#ticket === undefined) return;
     const waitedMs = this.#requestMs && performance.now() - this.#requestMs;
-    this.#deps.policy.responded(this.listener, this.#ticket, waitedMs);
+    this.#options.policy.responded(this.listener, this.#ticket, waitedMs);
   }
 
   /** One of the connections has closed; the flow ends when both have. */
@@ -387,7 +372,7 @@ class TcpFlow {
     this.#end = end;
     clearTimeout(this.#responseTimer);
     this.#onEnd();
-    const { policy } = this.#deps;
+    const { policy } = this.#options;
     if (this.#ticket !== undefined) policy.released(this.listener, this.#ticket);
     const up = this.#upstream?.bytesWritten ?? 0;
     policy.ended(this.listener, end, up, this.#downstream.bytesWritten);

@@ -3,17 +3,16 @@ import { once } from 'node:events';
 import { performance } from 'node:perf_hooks';
 import { literalLookup } from '../../../../base/io/literal-lookup.js';
 import type { Ticket } from '../../balance/backend-set.js';
-import type { ChosenBackend, FlowEnd, ListenFailure, OpenFlow } from '../../model.js';
+import type { ChosenBackend, FlowEnd, OpenFlow } from '../../model.js';
 import { IDLE_MS } from '../../policy.js';
 import { ANY_ADDRESS } from '../core/bind.js';
 import { ClientShares } from '../core/client-shares.js';
-import type { ProxyPolicy } from '../core/proxy-driver.js';
-import { listProxyFlows, type TakeSocket } from '../core/proxy-driver.js';
+import { listProxyFlows } from '../core/proxy-driver.js';
 import { proxyHeader } from '../wire/proxy-protocol.js';
-import { isWithoutIpv6, ListenSockets } from './listen-sockets.js';
+import { isWithoutIpv6, ListenSockets, type PortableOptions } from './listen-sockets.js';
 
 /** Open UDP flows, one socket each. */
-export const UDP_FLOWS_MAX = 4096;
+const UDP_FLOWS_MAX = 4096;
 /** Datagrams queued per flow while its socket is opened. */
 const WAITING_MAX = 16;
 const SWEEP_INTERVAL_MS = 2000;
@@ -25,21 +24,12 @@ const FULL_IDLE_DIVISOR = 4;
 /** Minimum interval of evictions. */
 const EVICTION_INTERVAL_MS = 100;
 
-export interface UdpProxyDependencies {
-  readonly policy: ProxyPolicy;
-  /** A bound socket in a network namespace. */
-  readonly openIn: (netns: string, address: string) => Promise<Socket>;
-  readonly idleTimeoutMs?: number;
-  readonly takeSocket?: TakeSocket | undefined;
-  readonly flowsMax?: number;
-}
-
 /**
  * Relays UDP flows on `node:dgram`. A flow is identified by the client's address and port, the published port and the
  * address it listens on. When it has to leave its backend, its next datagram selects another one.
  */
 export class UdpProxy {
-  readonly #deps: UdpProxyDependencies;
+  readonly #options: PortableOptions;
   readonly #idleMs: number;
   readonly #sockets = new ListenSockets<Socket>((socket) => this.#closeSocket(socket));
   readonly #flows = new Map<string, UdpFlow>();
@@ -48,10 +38,10 @@ export class UdpProxy {
   readonly #sweeper: NodeJS.Timeout;
   #evictedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(dependencies: UdpProxyDependencies) {
-    this.#deps = dependencies;
-    this.#idleMs = dependencies.idleTimeoutMs ?? IDLE_MS.proxiedUdp;
-    this.#flowsMax = dependencies.flowsMax ?? UDP_FLOWS_MAX;
+  constructor(options: PortableOptions) {
+    this.#options = options;
+    this.#idleMs = options.udpIdleTimeoutMs ?? IDLE_MS.proxiedUdp;
+    this.#flowsMax = options.udpFlowsMax ?? UDP_FLOWS_MAX;
     this.#shares = new ClientShares(this.#flowsMax);
     const sweepMs = Math.min(SWEEP_INTERVAL_MS, this.#idleMs);
     this.#sweeper = setInterval(() => this.#sweep(this.#idleMs), sweepMs);
@@ -66,13 +56,9 @@ export class UdpProxy {
     return listProxyFlows(this.#flows.values(), listeners, countMax);
   }
 
-  open(
-    listener: number,
-    port: number,
-    addresses: readonly string[],
-  ): Promise<readonly ListenFailure[]> {
+  open(listener: number, port: number, addresses: readonly string[]) {
     return this.#sockets.open(listener, addresses, async (listenAddress) => {
-      const inherited = this.#deps.takeSocket?.('udp', listenAddress, port);
+      const inherited = this.#options.takeSocket?.('udp', listenAddress, port);
       const socket = inherited
         ? socketFor(inherited.isIpv6 ? '::' : '0.0.0.0').bind({ fd: inherited.fd })
         : await bindAt(listenAddress, port);
@@ -115,12 +101,12 @@ export class UdpProxy {
     const key = `${listener} ${listenAddress} ${client.address} ${client.port}`;
     let flow = this.#flows.get(key);
     if (flow === undefined) {
-      this.#deps.policy.accepted(listener);
+      this.#options.policy.accepted(listener);
       if (!this.#admit(client.address)) {
-        this.#deps.policy.ended(listener, 'limit', 0, 0);
+        this.#options.policy.ended(listener, 'limit', 0, 0);
         return;
       }
-      flow = new UdpFlow(this.#deps, listener, client, socket);
+      flow = new UdpFlow(this.#options, listener, client, socket);
       this.#flows.set(key, flow);
     }
     flow.lastMs = performance.now();
@@ -158,14 +144,14 @@ export class UdpProxy {
   #drop(key: string, flow: UdpFlow, end: FlowEnd): void {
     this.#flows.delete(key);
     this.#shares.release(flow.client.address);
-    flow.close();
-    this.#deps.policy.ended(flow.listener, end, flow.bytesUp, flow.bytesDown);
+    flow.releaseBackend();
+    this.#options.policy.ended(flow.listener, end, flow.bytesUp, flow.bytesDown);
   }
 }
 
 class UdpFlow {
   readonly listener: number;
-  readonly #deps: UdpProxyDependencies;
+  readonly #options: PortableOptions;
   readonly client: RemoteInfo;
   readonly downstream: Socket;
   readonly #startedMs = performance.now();
@@ -177,13 +163,8 @@ class UdpFlow {
   bytesUp = 0;
   bytesDown = 0;
 
-  constructor(
-    dependencies: UdpProxyDependencies,
-    listener: number,
-    client: RemoteInfo,
-    downstream: Socket,
-  ) {
-    this.#deps = dependencies;
+  constructor(options: PortableOptions, listener: number, client: RemoteInfo, downstream: Socket) {
+    this.#options = options;
     this.listener = listener;
     this.client = client;
     this.downstream = downstream;
@@ -215,17 +196,13 @@ class UdpFlow {
   /** Returns whether the flow has a backend that meets this rule; otherwise releases it. */
   checkBackend(rule: 'isLive' | 'keepsDatagrams'): boolean {
     if (this.#backend === undefined) return false;
-    if (this.#deps.policy[rule](this.listener, this.#backend.ticket)) return true;
-    this.#releaseBackend();
+    if (this.#options.policy[rule](this.listener, this.#backend.ticket)) return true;
+    this.releaseBackend();
     return false;
   }
 
-  close(): void {
-    this.#releaseBackend();
-  }
-
-  #releaseBackend(): void {
-    const { policy } = this.#deps;
+  releaseBackend(): void {
+    const { policy } = this.#options;
     if (this.#backend !== undefined) policy.released(this.listener, this.#backend.ticket);
     this.#backend = undefined;
     this.#isReady = false;
@@ -235,7 +212,7 @@ class UdpFlow {
   }
 
   #open(tried: readonly Ticket[]): FlowEnd | undefined {
-    const { policy } = this.#deps;
+    const { policy } = this.#options;
     const { address, port } = this.client;
     const backend = policy.choose(this.listener, address, port, tried);
     if (backend === undefined || backend === 'refused') return backend ?? 'no_backend';
@@ -261,7 +238,7 @@ class UdpFlow {
     socket.on('error', () => {
       if (this.#backend === backend) this.#onRefused(backend);
     });
-    socket.once('message', () => this.#deps.policy.responded(this.listener, backend.ticket));
+    socket.once('message', () => this.#options.policy.responded(this.listener, backend.ticket));
     socket.on('message', (datagram) => {
       this.lastMs = performance.now();
       this.bytesDown += datagram.length;
@@ -291,7 +268,7 @@ class UdpFlow {
 
   async #socketFor({ address, port, netns }: ChosenBackend): Promise<Socket> {
     const socket =
-      netns === undefined ? socketFor(address) : await this.#deps.openIn(netns, address);
+      netns === undefined ? socketFor(address) : await this.#options.sockets.udp(netns, address);
     try {
       const connected = once(socket, 'connect');
       socket.connect(port, address);
@@ -305,10 +282,10 @@ class UdpFlow {
 
   /** Nothing listens there (ICMP error). Queued and future datagrams go to another backend. */
   #onRefused(backend: ChosenBackend): void {
-    const { policy } = this.#deps;
+    const { policy } = this.#options;
     policy.failed(this.listener, backend.ticket);
     const queued = this.#queued;
-    this.#releaseBackend();
+    this.releaseBackend();
     if (this.#open([backend.ticket]) !== undefined) return;
     this.#queued = queued;
   }

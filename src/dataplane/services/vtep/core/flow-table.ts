@@ -3,8 +3,6 @@ import { IDLE_MS } from '../../policy.js';
 
 /** Flows through VIPs that one node tracks; a new one beyond evicts another, see `victim`. */
 export const VIP_FLOWS_MAX = 65_536;
-/** Fragmented packets tracked at a time: later fragments carry no ports. */
-export const VIP_FRAGMENTS_MAX = 1024;
 
 // Words of a flow. Addresses take four, IPv4 mapped into IPv6; ports are client << 16 | service.
 export const CLIENT = 0;
@@ -46,8 +44,6 @@ const IDLE_MS_BY_STATE: readonly number[] = [
   IDLE_MS.reset,
   IDLE_MS.udp,
 ];
-/** Linux keeps an incomplete packet equally long: see ipfrag_time in ip(7). */
-const FRAGMENT_MS = 30_000;
 
 const NONE = -1;
 /** Flows compared to find one to evict. */
@@ -327,51 +323,4 @@ function unchain(heads: Int32Array, nexts: Int32Array, bucket: number, flow: num
   }
   while (nexts[at] !== flow) at = nexts[at] as number;
   nexts[at] = nexts[flow] as number;
-}
-
-/** `FragmentTable.get` returns this if the first fragment has not passed. */
-export const UNSEEN = -2;
-
-/** Maps fragments to flows, or to -1: a direct-mapped cache, in which a newer packet replaces an older one. */
-export class FragmentTable {
-  readonly #keys = new Int32Array(VIP_FRAGMENTS_MAX * 4);
-  readonly #flows = new Int32Array(VIP_FRAGMENTS_MAX).fill(NONE);
-  readonly #untilMs = new Float64Array(VIP_FRAGMENTS_MAX);
-
-  /** @param scope Segment slot << 9 | protocol << 1 | direction. */
-  set(
-    scope: number,
-    source: number,
-    destination: number,
-    id: number,
-    flow: number,
-    nowMs: number,
-  ): void {
-    const entry = entryOf(scope, source, destination, id);
-    const at = entry * 4;
-    this.#keys[at] = scope;
-    this.#keys[at + 1] = source;
-    this.#keys[at + 2] = destination;
-    this.#keys[at + 3] = id;
-    this.#flows[entry] = flow;
-    this.#untilMs[entry] = nowMs + FRAGMENT_MS;
-  }
-
-  get(scope: number, source: number, destination: number, id: number, nowMs: number): number {
-    const entry = entryOf(scope, source, destination, id);
-    const at = entry * 4;
-    const keys = this.#keys;
-    const isSame =
-      keys[at] === scope &&
-      keys[at + 1] === source &&
-      keys[at + 2] === destination &&
-      keys[at + 3] === id;
-    const isValid = isSame && (this.#untilMs[entry] as number) > nowMs;
-    return isValid ? (this.#flows[entry] as number) : UNSEEN;
-  }
-}
-
-function entryOf(scope: number, source: number, destination: number, id: number): number {
-  const hash = mixHash(mixHash(mixHash(scope, source), destination), id);
-  return ((hash ^ (hash >>> 15)) >>> 0) & (VIP_FRAGMENTS_MAX - 1);
 }

@@ -17,6 +17,7 @@ import {
 import { IPV4_HEADER_BYTES, IPV4_SOURCE_OFFSET } from '../../../wire/ipv4.js';
 import { IPV6_HEADER_BYTES, IPV6_SOURCE_OFFSET } from '../../../wire/ipv6.js';
 import { swapPorts } from '../../../wire/udp.js';
+import { RETURN_NUMBER } from './return-path-table.js';
 import { ReturnPaths, type SavedReturnPath } from './return-paths.js';
 
 /**
@@ -98,13 +99,13 @@ export class IngressClients implements ClientStage {
   /** The rejected node then connects from another port of the client, or from its own address. */
   #reset(batch: PacketBatch, segment: SegmentState, offset: number): undefined {
     const { view } = batch;
-    const { key, ports, sequence } = this.#paths;
+    const { key, sequence } = this.#paths;
     const sender = readMac(view, offset + ETHERNET_SOURCE_OFFSET);
     const isSent = this.#frames.sendReset(batch, segment, sender, readMac(view, offset), {
       words: key,
       from: 4,
       to: 0,
-      ports: swapPorts(ports),
+      ports: swapPorts(key[RETURN_NUMBER] as number),
       sequence: 0,
       acknowledgment: (sequence + 1) | 0,
       isAck: true,

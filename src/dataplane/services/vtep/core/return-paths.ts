@@ -1,37 +1,14 @@
 import type { PacketBatch } from '../../../core/batch.js';
-import {
-  ETHERNET_HEADER_BYTES,
-  ETHERNET_SOURCE_OFFSET,
-  ETHERTYPE_IPV4,
-  ETHERTYPE_IPV6,
-} from '../../../wire/ethernet.js';
+import { ETHERNET_SOURCE_OFFSET, ETHERNET_TYPE_OFFSET } from '../../../wire/ethernet.js';
 import { ICMP_HEADER_BYTES, isIcmpError } from '../../../wire/icmp.js';
-import { ICMPV6_HEADER_BYTES, isIcmpv6Error } from '../../../wire/icmpv6.js';
+import { isIcmpv6Error } from '../../../wire/icmpv6.js';
 import {
-  decodeIpv4Header,
-  IPV4_DESTINATION_OFFSET,
-  IPV4_FRAGMENT_MASK,
-  IPV4_FRAGMENT_OFFSET,
-  IPV4_IDENTIFICATION_OFFSET,
-  IPV4_MORE_FRAGMENTS,
-  IPV4_PROTOCOL_OFFSET,
-  IPV4_SOURCE_OFFSET,
   IPV4_TOTAL_LENGTH_OFFSET,
   PROTOCOL_ICMP,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
 } from '../../../wire/ipv4.js';
-import {
-  decodeIpv6Header,
-  IPV6_DESTINATION_OFFSET,
-  IPV6_FRAGMENT_BYTES,
-  IPV6_FRAGMENT_MASK,
-  IPV6_HEADER_BYTES,
-  IPV6_MORE_FRAGMENTS,
-  IPV6_SOURCE_OFFSET,
-  PROTOCOL_FRAGMENT,
-  PROTOCOL_ICMPV6,
-} from '../../../wire/ipv6.js';
+import { PROTOCOL_ICMPV6 } from '../../../wire/ipv6.js';
 import {
   decodeTcpHeader,
   TCP_ACK,
@@ -44,6 +21,7 @@ import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
 import { findUsed } from './find-used.js';
 import { RETURN_NUMBER, RETURN_SLOT, RETURN_WORDS, ReturnPathTable } from './return-path-table.js';
 import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.js';
+import { VipPacket } from './vip-packet.js';
 
 /** TCP connections, and as many UDP flows, for which one node remembers the return path. */
 export const RETURNS_MAX = 65_536;
@@ -103,18 +81,20 @@ export class ReturnPaths {
   readonly #datagrams: ReturnPathTable;
   readonly #fragments: ReturnPathTable;
   readonly #isKnownMac: (slot: number, macHigh: number, macLow: number) => boolean;
-  readonly #key = new Int32Array(RETURN_WORDS);
+  /** The key of the last packet, with the client's address in words 0 to 3 and the task's in 4 to 7. */
+  readonly key = new Int32Array(RETURN_WORDS);
+  // These two read a packet's addresses straight into the key.
+  readonly #request = new VipPacket(this.key.subarray(0, 4), this.key.subarray(4, 8));
+  readonly #reply = new VipPacket(this.#request.destination, this.#request.source);
+  /** The TCP sequence number of the last packet. */
+  sequence = 0;
   #isUsed = false;
   #protocol = 0;
   #flags = 0;
-  #sequence = 0;
   #acknowledgment = 0;
   #payloadBytes = 0;
   /** The key is that of a packet quoted by an ICMP error. */
   #isQuoted = false;
-  #isLaterFragment = false;
-  #hasMoreFragments = false;
-  #identification = 0;
 
   /**
    * @param isKnownMac Whether the MAC is in the FDB; entries of removed nodes cause no conflict.
@@ -134,19 +114,19 @@ export class ReturnPaths {
   /** Called for a frame to a task whose source address belongs to no endpoint. */
   learn(batch: PacketBatch, slot: number, frame: number, end: number, nowMs: number): LearnResult {
     const { view } = batch;
-    if (!this.#read(view, slot, frame, end, false) || this.#isLaterFragment || this.#isQuoted)
+    if (!this.#read(view, slot, frame, end, this.#request) || !this.#request.isFirst)
       return 'other';
     this.#isUsed = true;
     const table = this.#table();
     const macHigh = view.getUint16(frame + ETHERNET_SOURCE_OFFSET);
     const macLow = view.getInt32(frame + ETHERNET_SOURCE_OFFSET + 2);
-    let at = table.find(this.#key);
+    let at = table.find(this.key);
     const isKnown = at !== -1 && table.macLow[at] === macLow && table.macHigh[at] === macHigh;
-    if (at === -1) at = table.insert(this.#key, OPEN);
+    if (at === -1) at = table.insert(this.key, OPEN);
     else if (!isKnown && this.#isActive(table, at, slot, nowMs)) return 'conflict';
     if (!isKnown || (this.isSyn && isOver(table.state[at] as number))) {
       table.state[at] = OPEN;
-      table.next[at] = this.#sequence + (this.isSyn ? 1 : 0);
+      table.next[at] = this.sequence + (this.isSyn ? 1 : 0);
     }
     table.macHigh[at] = macHigh;
     table.macLow[at] = macLow;
@@ -158,20 +138,21 @@ export class ReturnPaths {
   /** Sets the destination MAC of a task's frame to a client. @returns False if no path is known. */
   steer(batch: PacketBatch, slot: number, frame: number, end: number, nowMs: number): boolean {
     const { view } = batch;
-    if (!this.#isUsed || !this.#read(view, slot, frame, end, true)) return false;
-    const table = this.#isLaterFragment ? this.#fragments : this.#table();
-    const at = table.find(this.#key);
+    const reply = this.#reply;
+    if (!this.#isUsed || !this.#read(view, slot, frame, end, reply)) return false;
+    const table = reply.isFirst ? this.#table() : this.#fragments;
+    const at = table.find(this.key);
     if (at === -1) return false;
     const macHigh = table.macHigh[at] as number;
     const macLow = table.macLow[at] as number;
     view.setUint16(frame, macHigh);
     view.setInt32(frame + 2, macLow);
-    if (this.#isLaterFragment || this.#isQuoted) return true;
+    if (!reply.isFirst || this.#isQuoted) return true;
     // TCP entries are refreshed by the client's node, which sends keep-alives; a UDP client may only
     // be receiving.
     if (this.#protocol === PROTOCOL_UDP) table.lastMs[at] = nowMs;
     else this.#trackTask(table, at);
-    if (this.#hasMoreFragments) this.#rememberFragments(macHigh, macLow, nowMs);
+    if (reply.isFragment) this.#rememberFragments(macHigh, macLow, nowMs);
     return true;
   }
 
@@ -207,27 +188,14 @@ export class ReturnPaths {
   restore(saved: SavedReturnPath, slot: number, nowMs: number): void {
     const table = saved.isDatagram ? this.#datagrams : this.#connections;
     this.#isUsed = true;
-    this.#key.set(saved.key);
-    this.#key[RETURN_SLOT] = slot;
-    const found = table.find(this.#key);
-    const at = found === -1 ? table.insert(this.#key, saved.state) : found;
+    this.key.set(saved.key);
+    this.key[RETURN_SLOT] = slot;
+    const found = table.find(this.key);
+    const at = found === -1 ? table.insert(this.key, saved.state) : found;
     table.state[at] = saved.state;
     [table.macHigh[at], table.macLow[at]] = saved.mac;
     table.next[at] = saved.next;
     table.lastMs[at] = nowMs - saved.idleMs;
-  }
-
-  /** Addresses of the last packet: client in words 0 to 3, task in 4 to 7. */
-  get key(): Int32Array {
-    return this.#key;
-  }
-
-  get ports(): number {
-    return this.#key[RETURN_NUMBER] as number;
-  }
-
-  get sequence(): number {
-    return this.#sequence;
   }
 
   /** Returns whether the last packet opens a TCP connection. */
@@ -257,11 +225,11 @@ export class ReturnPaths {
     const state = table.state[at] as number;
     const next = table.next[at] as number;
     if ((this.#flags & TCP_RST) !== 0) {
-      if (isNext(this.#sequence, next, (state & CLIENT_FIN) !== 0)) table.state[at] = state | RESET;
-    } else if ((this.#flags & TCP_SYN) === 0 && isNear(this.#sequence, next)) {
-      if ((this.#flags & TCP_FIN) !== 0 && isInOrder(this.#sequence, this.#payloadBytes, next))
+      if (isNext(this.sequence, next, (state & CLIENT_FIN) !== 0)) table.state[at] = state | RESET;
+    } else if ((this.#flags & TCP_SYN) === 0 && isNear(this.sequence, next)) {
+      if ((this.#flags & TCP_FIN) !== 0 && isInOrder(this.sequence, this.#payloadBytes, next))
         table.state[at] = state | CLIENT_FIN;
-      table.next[at] = advance(this.#sequence, this.#payloadBytes, next);
+      table.next[at] = advance(this.sequence, this.#payloadBytes, next);
     }
   }
 
@@ -284,9 +252,9 @@ export class ReturnPaths {
 
   #rememberFragments(macHigh: number, macLow: number, nowMs: number): void {
     const table = this.#fragments;
-    this.#key[RETURN_NUMBER] = this.#identification;
-    let at = table.find(this.#key);
-    if (at === -1) at = table.insert(this.#key, OPEN);
+    this.key[RETURN_NUMBER] = this.#reply.identification;
+    let at = table.find(this.key);
+    if (at === -1) at = table.insert(this.key, OPEN);
     table.macHigh[at] = macHigh;
     table.macLow[at] = macLow;
     table.lastMs[at] = nowMs;
@@ -295,97 +263,48 @@ export class ReturnPaths {
   /**
    * Reads the packet's key, which is the same for both directions.
    *
-   * @param isReply Whether the packet comes from the task.
+   * @param packet `#request` or `#reply`.
    * @returns False if the packet belongs to no TCP or UDP flow.
    */
-  #read(view: DataView, slot: number, frame: number, end: number, isReply: boolean): boolean {
-    const etherType = view.getUint16(frame + ETHERNET_HEADER_BYTES - 2);
-    const ip = frame + ETHERNET_HEADER_BYTES;
-    this.#key[RETURN_SLOT] = slot;
-    this.#isQuoted = false;
+  #read(view: DataView, slot: number, frame: number, end: number, packet: VipPacket): boolean {
+    this.key[RETURN_SLOT] = slot;
     this.#flags = 0;
-    if (etherType === ETHERTYPE_IPV4) return this.#read4(view, ip, end, isReply);
-    return etherType === ETHERTYPE_IPV6 && this.#read6(view, ip, end, isReply);
-  }
-
-  #read4(view: DataView, ip: number, end: number, isReply: boolean): boolean {
-    const headerBytes = decodeIpv4Header(view, ip, end);
-    if (typeof headerBytes !== 'number') return false;
-    const protocol = view.getUint8(ip + IPV4_PROTOCOL_OFFSET);
-    const fragment = view.getUint16(ip + IPV4_FRAGMENT_OFFSET);
-    const key = this.#key;
-    const source = isReply ? 4 : 0;
-    for (let part = 0; part < 8; part += 4) {
-      key[part] = 0;
-      key[part + 1] = 0;
-      key[part + 2] = 0xffff;
-    }
-    // For a reply, source and destination are exchanged.
-    key[source + 3] = view.getInt32(ip + IPV4_SOURCE_OFFSET);
-    key[7 - source] = view.getInt32(ip + IPV4_DESTINATION_OFFSET);
-    this.#identification = view.getUint16(ip + IPV4_IDENTIFICATION_OFFSET);
-    this.#hasMoreFragments = (fragment & IPV4_MORE_FRAGMENTS) !== 0;
-    this.#isLaterFragment = (fragment & IPV4_FRAGMENT_MASK) !== 0;
-    const at = ip + headerBytes;
-    // The frame may be padded; the length of a super-frame may not fit the field.
-    const packetEnd = Math.min(end, ip + (view.getUint16(ip + IPV4_TOTAL_LENGTH_OFFSET) || end));
-    if (protocol !== PROTOCOL_ICMP) return this.#readPorts(view, protocol, at, packetEnd, isReply);
-    const quoted = at + ICMP_HEADER_BYTES;
-    if (!isReply || this.#isLaterFragment || quoted > end || !isIcmpError(view.getUint8(at)))
-      return false;
-    if (!this.#read4(view, quoted, end, false) || this.#isLaterFragment) return false;
-    this.#isQuoted = true;
-    return true;
-  }
-
-  #read6(view: DataView, ip: number, end: number, isReply: boolean): boolean {
-    let protocol = decodeIpv6Header(view, ip, end);
-    if (typeof protocol !== 'number') return false;
-    const key = this.#key;
-    const source = isReply ? 4 : 0;
-    for (let i = 0; i < 4; i++) {
-      key[source + i] = view.getInt32(ip + IPV6_SOURCE_OFFSET + i * 4);
-      key[4 - source + i] = view.getInt32(ip + IPV6_DESTINATION_OFFSET + i * 4);
-    }
-    let at = ip + IPV6_HEADER_BYTES;
-    this.#hasMoreFragments = false;
-    this.#isLaterFragment = false;
-    if (protocol === PROTOCOL_FRAGMENT) {
-      if (at + IPV6_FRAGMENT_BYTES > end) return false;
-      const fragment = view.getUint16(at + 2);
-      protocol = view.getUint8(at);
-      this.#hasMoreFragments = (fragment & IPV6_MORE_FRAGMENTS) !== 0;
-      this.#isLaterFragment = (fragment & IPV6_FRAGMENT_MASK) !== 0;
-      this.#identification = view.getInt32(at + 4);
-      at += IPV6_FRAGMENT_BYTES;
-    }
-    if (protocol !== PROTOCOL_ICMPV6) return this.#readPorts(view, protocol, at, end, isReply);
-    const quoted = at + ICMPV6_HEADER_BYTES;
-    if (!isReply || this.#isLaterFragment || quoted > end || !isIcmpv6Error(view.getUint8(at)))
-      return false;
-    if (!this.#read6(view, quoted, end, false) || this.#isLaterFragment) return false;
-    this.#isQuoted = true;
-    return true;
+    if (!packet.read(view, frame, end, view.getUint16(frame + ETHERNET_TYPE_OFFSET))) return false;
+    const { is4, protocol, transport } = packet;
+    this.#isQuoted = protocol === (is4 ? PROTOCOL_ICMP : PROTOCOL_ICMPV6);
+    if (!this.#isQuoted) return this.#readPorts(view, packet);
+    const quoted = transport + ICMP_HEADER_BYTES;
+    if (packet !== this.#reply || !packet.isFirst || quoted > end) return false;
+    const request = this.#request;
+    return (
+      (is4 ? isIcmpError : isIcmpv6Error)(view.getUint8(transport)) &&
+      request.readAt(view, quoted, end, is4) &&
+      request.isFirst &&
+      this.#readPorts(view, request)
+    );
   }
 
   /** Completes the key: with the ports, or a later fragment's identification. */
-  #readPorts(view: DataView, protocol: number, at: number, end: number, isReply: boolean): boolean {
+  #readPorts(view: DataView, packet: VipPacket): boolean {
+    const { protocol, transport: at, end } = packet;
     if (protocol !== PROTOCOL_TCP && protocol !== PROTOCOL_UDP) return false;
     this.#protocol = protocol;
-    if (this.#isLaterFragment) {
-      this.#key[RETURN_NUMBER] = this.#identification;
+    if (!packet.isFirst) {
+      this.key[RETURN_NUMBER] = packet.identification;
       return true;
     }
-    if (at + UDP_HEADER_BYTES > end) return false;
+    // `end` ignores an IPv4 length below that of the header. Only 0 is valid, in a super-frame.
+    const total = packet.is4 ? view.getUint16(packet.ip + IPV4_TOTAL_LENGTH_OFFSET) : 0;
+    if (at + UDP_HEADER_BYTES > end || (total > 0 && packet.ip + total < at)) return false;
     const ports = view.getInt32(at);
-    this.#key[RETURN_NUMBER] = isReply ? swapPorts(ports) : ports;
+    this.key[RETURN_NUMBER] = packet === this.#reply ? swapPorts(ports) : ports;
     if (protocol === PROTOCOL_UDP) return true;
     const headerBytes = decodeTcpHeader(view, at, end);
     if (typeof headerBytes !== 'number') return false;
     this.#payloadBytes = end - at - headerBytes;
     this.#acknowledgment = view.getInt32(at + 8);
     this.#flags = view.getUint8(at + TCP_FLAGS_OFFSET);
-    this.#sequence = view.getInt32(at + 4);
+    this.sequence = view.getInt32(at + 4);
     return true;
   }
 }

@@ -8,7 +8,6 @@ import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_RST, TCP_SYN } from '../../../wire/tcp.j
 import { swapPorts } from '../../../wire/udp.js';
 import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
 import { ATTEMPTS_MAX, keepsBackend, RETRY_AFTER_MS } from '../../policy.js';
-import { ClientPorts } from './client-ports.js';
 import { findUsed } from './find-used.js';
 import {
   BACKEND,
@@ -34,6 +33,9 @@ import type { VipTracker } from './vip-tracker.js';
 const EXPIRY_CHECKS = 4;
 /** A direct connection has this in place of a service. It is a flow only because one through a VIP had its ports. */
 const DIRECT = -1;
+/** Moved ports lie below Linux's ephemeral range, as in kernel/bpf/balance.c. */
+const MOVED_MIN = 1024;
+const MOVED_MAX = 32_767;
 
 type BackendMac = Pick<VipBackendTarget, 'macHigh' | 'macLow'>;
 
@@ -52,7 +54,6 @@ export interface SavedVipFlow {
 
 /** Finds, creates and removes the flows of packets through VIPs. */
 export class VipFlows {
-  readonly ports: ClientPorts;
   readonly #packet: VipPacket;
   readonly #flows: FlowTable;
   readonly #services: VipServices;
@@ -66,6 +67,7 @@ export class VipFlows {
   /** Counts the flows whose client is their own backend. */
   #hairpins = 0;
   #directs = 0;
+  #lastPort = MOVED_MAX;
 
   constructor(
     packet: VipPacket,
@@ -78,7 +80,6 @@ export class VipFlows {
     policy: PolicyStage,
   ) {
     this.#policy = policy;
-    this.ports = new ClientPorts(packet, flows);
     this.#packet = packet;
     this.#flows = flows;
     this.#services = services;
@@ -172,7 +173,7 @@ export class VipFlows {
     if (flow === -1) {
       const other = isSyn || !isTcp ? flows.findByBackend(key) : -1;
       if (other === -1) return -1;
-      if (!isTcp) this.ports.move(other);
+      if (!isTcp) this.#movePort(other);
       else if (!this.#isOpen(other)) this.remove(other);
       else flow = this.#openDirect(batch, readMac(view, offset));
     }
@@ -181,7 +182,51 @@ export class VipFlows {
   }
 
   #trackUp(view: DataView, flow: number): void {
-    if (!this.ports.isResetOfCollision(view, flow)) this.#tracker.track(view, flow, true);
+    if (!this.#isResetOfCollision(view, flow)) this.#tracker.track(view, flow, true);
+  }
+
+  /** Changes the port in `BACKEND_PORTS` of the packet's key until no flow has the same replies. */
+  #findFreePort(): boolean {
+    const { key } = this.#packet;
+    for (let attempt = 0; this.#flows.findByBackend(key) !== -1; attempt++) {
+      if (attempt === ATTEMPTS_MAX) return false;
+      this.#lastPort = this.#lastPort === MOVED_MAX ? MOVED_MIN : this.#lastPort + 1;
+      key[BACKEND_PORTS] = (this.#lastPort << 16) | ((key[PORTS] as number) & 0xffff);
+    }
+    return true;
+  }
+
+  /** Gives a flow another client port towards its backend, because its own is in use there. */
+  #movePort(flow: number): void {
+    this.#packet.loadFlow(this.#flows, flow);
+    if (this.#findFreePort()) this.#flows.movePorts(flow, this.#packet.key);
+  }
+
+  /**
+   * Called after the current packet, from a backend, was translated. If it answers a SYN with neither its own nor a
+   * reset, the backend has another connection with these ports (RFC 9293 §3.10.7.4), so the flow takes another.
+   */
+  avoidCollision(view: DataView, flow: number): void {
+    if (this.#flows.state[flow] !== TCP_OPENING) return;
+    if ((this.#flagsOf(view) & (TCP_SYN | TCP_RST)) === 0) this.#movePort(flow);
+  }
+
+  /**
+   * Returns whether the current packet is the client's reset after such an answer. The flow waits for the repeated SYN.
+   */
+  #isResetOfCollision(view: DataView, flow: number): boolean {
+    const flows = this.#flows;
+    return (
+      flows.state[flow] === TCP_OPENING &&
+      flows.word(flow, PORTS) !== flows.word(flow, BACKEND_PORTS) &&
+      (this.#flagsOf(view) & TCP_RST) !== 0
+    );
+  }
+
+  #flagsOf(view: DataView): number {
+    const { transport, end, isFirst } = this.#packet;
+    const at = transport + TCP_FLAGS_OFFSET;
+    return isFirst && at < end ? view.getUint8(at) : 0;
   }
 
   #isOpen(flow: number): boolean {
@@ -190,7 +235,7 @@ export class VipFlows {
   }
 
   #openDirect(batch: PacketBatch, mac: number): number {
-    if (!this.ports.findFree()) return -1;
+    if (!this.#findFreePort()) return -1;
     const backend = { macHigh: macHigh(mac), macLow: macLow(mac) };
     const flow = this.#insert(batch, DIRECT, NO_BACKEND, backend);
     if (flow === -1) return -1;
@@ -236,7 +281,7 @@ export class VipFlows {
         // A task that calls itself gets its frames back with the ports unchanged.
         const isFree = hasSameClientAndBackend(key)
           ? this.#flows.findByBackend(key) === -1
-          : this.ports.findFree();
+          : this.#findFreePort();
         if (isFree) return this.#insert(batch, index, ticket, backend);
       }
       balancer.ended(ticket);
@@ -346,11 +391,10 @@ export class VipFlows {
   /** Removes a flow; an open connection is reset. */
   #evict(batch: PacketBatch, flow: number): void {
     const flows = this.#flows;
-    const state = flows.state[flow] as number;
     const segment = this.#tables.segmentAt(flows.word(flow, SEGMENT_PROTOCOL) >>> 8);
-    const isOpen = state === TCP_OPEN || state === TCP_OPENING;
+    const isOpen = this.#isOpen(flow);
     if (isOpen && segment !== undefined) this.#resets.resetFlow(batch, segment, flow);
-    if (isOpen || state === UDP_FLOW) this.#counters.add(TOTAL_INDEX.vipEvictions, 1);
+    if (isOpen || flows.state[flow] === UDP_FLOW) this.#counters.add(TOTAL_INDEX.vipEvictions, 1);
     this.remove(flow);
   }
 }

@@ -2,21 +2,28 @@ import type { PacketBatch } from '../../../core/batch.js';
 import { mixHash } from '../../../core/hash.js';
 import type { CounterWriter } from '../../../overlay/core/counters.js';
 import { EarlyFragments } from '../../early-fragments.js';
-import { BACKEND, CLIENT, type FlowTable, FragmentTable } from './flow-table.js';
+import { BACKEND, CLIENT, type FlowTable } from './flow-table.js';
 import type { VipPacket } from './vip-packet.js';
 
+/** Fragmented packets tracked at a time. A power of 2. */
+const FRAGMENTED_MAX = 1024;
+/** Linux keeps an incomplete packet equally long: see ipfrag_time in ip(7). */
+const FRAGMENT_MS = 30_000;
+/** `find` returns this if the first fragment has not passed. */
+export const UNSEEN = -2;
 const NO_FRAMES: readonly Buffer[] = [];
 
 /** Finds the flow of later fragments, which carry no ports, and keeps those that come before their first. */
 export class VipFragments {
   readonly #packet: VipPacket;
   readonly #flows: FlowTable;
-  readonly #firsts = new FragmentTable();
+  // A direct-mapped cache from packets to their flows, or to -1, in which a newer packet replaces an older one.
+  readonly #keys = new Int32Array(FRAGMENTED_MAX * 4);
+  readonly #flowOf = new Int32Array(FRAGMENTED_MAX);
+  readonly #untilMs = new Float64Array(FRAGMENTED_MAX);
   readonly #early: EarlyFragments<boolean>;
-  // What the fragments of the current packet have in common.
-  #scope = 0;
-  #from = 0;
-  #to = 0;
+  /** What the fragments of the current packet have in common: scope, source, destination and identification. */
+  readonly #key = new Int32Array(4);
 
   constructor(packet: VipPacket, flows: FlowTable, counters: CounterWriter) {
     this.#packet = packet;
@@ -32,9 +39,11 @@ export class VipFragments {
 
   /** The flow of the current packet, a later fragment; -1 if it has none; `UNSEEN` before its first fragment. */
   find(slot: number, isUp: boolean, nowMs: number): number {
-    const { source, identification } = this.#packet;
-    this.#read(slot, isUp);
-    const flow = this.#firsts.get(this.#scope, this.#from, this.#to, identification, nowMs);
+    const { source } = this.#packet;
+    const entry = this.#findEntry(slot, isUp);
+    for (let i = 0; i < 4; i++) if (this.#keys[entry * 4 + i] !== this.#key[i]) return UNSEEN;
+    if ((this.#untilMs[entry] as number) <= nowMs) return UNSEEN;
+    const flow = this.#flowOf[entry] as number;
     if (flow < 0) return flow;
     // The entry may have been reused for another flow.
     if (this.#flows.state[flow] === 0) return -1;
@@ -48,25 +57,32 @@ export class VipFragments {
 
   /** Remembers the flow, or -1, of the current packet, a first fragment. @returns The frames that have waited for it. */
   remember(slot: number, isUp: boolean, flow: number, nowMs: number): readonly Buffer[] {
-    this.#read(slot, isUp);
-    this.#firsts.set(this.#scope, this.#from, this.#to, this.#packet.identification, flow, nowMs);
+    const entry = this.#findEntry(slot, isUp);
+    for (let i = 0; i < 4; i++) this.#keys[entry * 4 + i] = this.#key[i] as number;
+    this.#flowOf[entry] = flow;
+    this.#untilMs[entry] = nowMs + FRAGMENT_MS;
     return this.#early.isEmpty ? NO_FRAMES : this.#early.take(this.#name());
   }
 
-  #read(slot: number, isUp: boolean): void {
-    const { source, destination, protocol } = this.#packet;
-    this.#scope = (slot << 9) | (protocol << 1) | (isUp ? 1 : 0);
-    this.#from = hashAddress(source);
-    this.#to = hashAddress(destination);
+  /** Sets `#key`, and returns its place in the cache. */
+  #findEntry(slot: number, isUp: boolean): number {
+    const { source, destination, protocol, identification } = this.#packet;
+    const key = this.#key;
+    key[0] = (slot << 9) | (protocol << 1) | (isUp ? 1 : 0);
+    key[1] = mixWords(source);
+    key[2] = mixWords(destination);
+    key[3] = identification;
+    const hash = mixHash(mixHash(mixHash(key[0], key[1]), key[2]), identification);
+    return ((hash ^ (hash >>> 15)) >>> 0) & (FRAGMENTED_MAX - 1);
   }
 
   #name(): string {
     const { source, destination, identification } = this.#packet;
-    return `${this.#scope} ${source} ${destination} ${identification}`;
+    return `${this.#key[0]} ${source} ${destination} ${identification}`;
   }
 }
 
-function hashAddress(words: Int32Array): number {
+function mixWords(words: Int32Array): number {
   let hash = 0;
   for (let i = 0; i < 4; i++) hash = mixHash(hash, words[i] as number);
   return hash | 0;

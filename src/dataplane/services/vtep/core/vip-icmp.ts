@@ -3,25 +3,13 @@ import { adjustChecksum, replaceWord } from '../../../wire/checksum.js';
 import { ICMP_ECHO_REPLY, ICMP_ECHO_REQUEST, isIcmpError } from '../../../wire/icmp.js';
 import { ICMPV6_ECHO_REPLY, ICMPV6_ECHO_REQUEST, isIcmpv6Error } from '../../../wire/icmpv6.js';
 import {
-  decodeIpv4Header,
   IPV4_CHECKSUM_OFFSET,
   IPV4_DESTINATION_OFFSET,
-  IPV4_FRAGMENT_MASK,
-  IPV4_FRAGMENT_OFFSET,
-  IPV4_PROTOCOL_OFFSET,
   IPV4_SOURCE_OFFSET,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
 } from '../../../wire/ipv4.js';
-import {
-  decodeIpv6Header,
-  IPV6_DESTINATION_OFFSET,
-  IPV6_FRAGMENT_BYTES,
-  IPV6_FRAGMENT_MASK,
-  IPV6_HEADER_BYTES,
-  IPV6_SOURCE_OFFSET,
-  PROTOCOL_FRAGMENT,
-} from '../../../wire/ipv6.js';
+import { IPV6_DESTINATION_OFFSET, IPV6_SOURCE_OFFSET } from '../../../wire/ipv6.js';
 import { swapPorts } from '../../../wire/udp.js';
 import {
   BACKEND,
@@ -33,20 +21,14 @@ import {
   SEGMENT_PROTOCOL,
   VIP,
 } from './flow-table.js';
-import { readMapped, readPacketWords, type VipPacket } from './vip-packet.js';
+import { VipPacket } from './vip-packet.js';
 
 /** ICMP and ICMPv6 through VIPs: answers echo requests, and translates errors about flows (RFC 5508 §4.2). */
 export class VipIcmp {
   readonly #packet: VipPacket;
   readonly #flows: FlowTable;
-
-  // The packet quoted by the current error message.
-  #quoted = 0;
-  #quotedTransport = 0;
-  #quotedProtocol = 0;
-  #quotedPorts = 0;
-  readonly #quotedSource = new Int32Array(4);
-  readonly #quotedDestination = new Int32Array(4);
+  /** The packet quoted by the current error message. */
+  readonly #quoted = new VipPacket();
 
   constructor(packet: VipPacket, flows: FlowTable) {
     this.#packet = packet;
@@ -88,9 +70,16 @@ export class VipIcmp {
 
   /** Reads the packet quoted by an error. @returns False for any other message. */
   readError(view: DataView): boolean {
-    const { is4, transport } = this.#packet;
+    const { is4, transport, end } = this.#packet;
+    const quoted = this.#quoted;
     const type = view.getUint8(transport);
-    return (is4 ? isIcmpError(type) : isIcmpv6Error(type)) && this.#readQuoted(view);
+    return (
+      (is4 ? isIcmpError(type) : isIcmpv6Error(type)) &&
+      quoted.readAt(view, transport + 8, end, is4) &&
+      quoted.isFirst &&
+      quoted.transport + 4 <= end &&
+      (quoted.protocol === PROTOCOL_TCP || quoted.protocol === PROTOCOL_UDP)
+    );
   }
 
   /**
@@ -102,10 +91,10 @@ export class VipIcmp {
   translateToBackend(view: DataView, slot: number): number {
     const packet = this.#packet;
     const { key } = packet;
-    key.set(this.#quotedDestination, CLIENT);
-    key.set(this.#quotedSource, VIP);
-    key[PORTS] = swapPorts(this.#quotedPorts);
-    key[SEGMENT_PROTOCOL] = (slot << 8) | this.#quotedProtocol;
+    key.set(this.#quoted.destination, CLIENT);
+    key.set(this.#quoted.source, VIP);
+    key[PORTS] = swapPorts(view.getInt32(this.#quoted.transport));
+    key[SEGMENT_PROTOCOL] = (slot << 8) | this.#quoted.protocol;
     const flow = this.#flows.findByVip(key);
     if (flow === -1 || this.#flows.hairpin[flow] === 1) return -1;
     packet.loadFlow(this.#flows, flow);
@@ -122,10 +111,10 @@ export class VipIcmp {
     if (((batch.rowFlags[row] as number) & ROW_NEEDS_CHECKSUM) !== 0) return;
     const packet = this.#packet;
     const { key } = packet;
-    key.set(this.#quotedSource, CLIENT);
-    key.set(this.#quotedDestination, BACKEND);
-    key[BACKEND_PORTS] = this.#quotedPorts;
-    key[SEGMENT_PROTOCOL] = (slot << 8) | this.#quotedProtocol;
+    key.set(this.#quoted.source, CLIENT);
+    key.set(this.#quoted.destination, BACKEND);
+    key[BACKEND_PORTS] = view.getInt32(this.#quoted.transport);
+    key[SEGMENT_PROTOCOL] = (slot << 8) | this.#quoted.protocol;
     const flow = this.#flows.findByBackend(key);
     if (flow === -1 || this.#flows.hairpin[flow] === 1) return;
     packet.loadFlow(this.#flows, flow);
@@ -137,55 +126,22 @@ export class VipIcmp {
     this.#adjustOuter(view, delta);
   }
 
-  #readQuoted(view: DataView): boolean {
-    const { is4, transport: icmp, end } = this.#packet;
-    const quoted = icmp + 8;
-    this.#quoted = quoted;
-    let transport: number;
-    if (is4) {
-      const headerBytes = decodeIpv4Header(view, quoted, end);
-      if (typeof headerBytes !== 'number') return false;
-      if ((view.getUint16(quoted + IPV4_FRAGMENT_OFFSET) & IPV4_FRAGMENT_MASK) !== 0) return false;
-      this.#quotedProtocol = view.getUint8(quoted + IPV4_PROTOCOL_OFFSET);
-      transport = quoted + headerBytes;
-      readMapped(view, quoted + IPV4_SOURCE_OFFSET, this.#quotedSource);
-      readMapped(view, quoted + IPV4_DESTINATION_OFFSET, this.#quotedDestination);
-    } else {
-      const nextHeader = decodeIpv6Header(view, quoted, end);
-      if (typeof nextHeader !== 'number') return false;
-      this.#quotedProtocol = nextHeader;
-      transport = quoted + IPV6_HEADER_BYTES;
-      readPacketWords(view, quoted + IPV6_SOURCE_OFFSET, this.#quotedSource);
-      readPacketWords(view, quoted + IPV6_DESTINATION_OFFSET, this.#quotedDestination);
-    }
-    if (!is4 && this.#quotedProtocol === PROTOCOL_FRAGMENT) {
-      if (transport + IPV6_FRAGMENT_BYTES > end) return false;
-      if ((view.getUint16(transport + 2) & IPV6_FRAGMENT_MASK) !== 0) return false;
-      this.#quotedProtocol = view.getUint8(transport);
-      transport += IPV6_FRAGMENT_BYTES;
-    }
-    if (transport + 4 > end) return false;
-    this.#quotedTransport = transport;
-    this.#quotedPorts = view.getInt32(transport);
-    return this.#quotedProtocol === PROTOCOL_TCP || this.#quotedProtocol === PROTOCOL_UDP;
-  }
-
   /** Replaces the quoted packet's source or destination by the address at `word` of the key, and the client's port to match. */
   #rewriteQuoted(view: DataView, isSource: boolean, word: number, delta: number): void {
     const { key, is4, transport } = this.#packet;
     if (key[PORTS] !== key[BACKEND_PORTS]) {
       const port = (key[portsOf(word)] as number) >>> 16;
-      const at = this.#quotedTransport + (isSource ? 2 : 0);
+      const at = this.#quoted.transport + (isSource ? 2 : 0);
       adjustChecksum(view, transport + 2, replaceWord(view, at, port));
     }
     if (is4) {
-      const at = this.#quoted + (isSource ? IPV4_SOURCE_OFFSET : IPV4_DESTINATION_OFFSET);
+      const at = this.#quoted.ip + (isSource ? IPV4_SOURCE_OFFSET : IPV4_DESTINATION_OFFSET);
       view.setInt32(at, key[word + 3] as number);
       // With its checksum updated, the quoted header's sum is unchanged, and so is the message's.
-      adjustChecksum(view, this.#quoted + IPV4_CHECKSUM_OFFSET, delta);
+      adjustChecksum(view, this.#quoted.ip + IPV4_CHECKSUM_OFFSET, delta);
       return;
     }
-    const at = this.#quoted + (isSource ? IPV6_SOURCE_OFFSET : IPV6_DESTINATION_OFFSET);
+    const at = this.#quoted.ip + (isSource ? IPV6_SOURCE_OFFSET : IPV6_DESTINATION_OFFSET);
     for (let i = 0; i < 4; i++) view.setInt32(at + i * 4, key[word + i] as number);
     adjustChecksum(view, transport + 2, delta);
   }

@@ -34,7 +34,7 @@ import { UDP_CHECKSUM_OFFSET } from '../../../wire/udp.js';
 import { BACKEND_PORTS, FLOW_WORDS, type FlowTable, PORTS } from './flow-table.js';
 
 /**
- * The IP packet that the VIP code is processing. One instance serves all packets, so that none is
+ * The IP packet that is being processed, or the one that it quotes. An instance serves all packets, so that none is
  * allocated. Addresses are four signed 32-bit words, IPv4 mapped into IPv6 (RFC 4291 §2.5.5.2).
  */
 export class VipPacket {
@@ -51,18 +51,29 @@ export class VipPacket {
   isFragment = false;
   /** The same in all fragments of a packet. */
   identification = 0;
-  readonly source = new Int32Array(4);
-  readonly destination = new Int32Array(4);
+  readonly source: Int32Array;
+  readonly destination: Int32Array;
   /** Words of a flow, laid out as in `FlowTable`: to look one up, or as loaded by `loadFlow`. */
   readonly key = new Int32Array(FLOW_WORDS);
 
+  /** The addresses are read into these arrays. */
+  constructor(source: Int32Array = new Int32Array(4), destination: Int32Array = new Int32Array(4)) {
+    this.source = source;
+    this.destination = destination;
+  }
+
   /** @returns False if the frame contains no packet that can be translated. */
   read(view: DataView, frame: number, end: number, etherType: number): boolean {
-    const ip = frame + ETHERNET_HEADER_BYTES;
+    const is4 = etherType === ETHERTYPE_IPV4;
+    if (!is4 && etherType !== ETHERTYPE_IPV6) return false;
+    return this.readAt(view, frame + ETHERNET_HEADER_BYTES, end, is4);
+  }
+
+  /** Like `read`, for the IP header at `ip`. */
+  readAt(view: DataView, ip: number, end: number, is4: boolean): boolean {
     this.ip = ip;
-    this.is4 = etherType === ETHERTYPE_IPV4;
-    if (this.is4) return this.#read4(view, ip, end);
-    return etherType === ETHERTYPE_IPV6 && this.#read6(view, ip, end);
+    this.is4 = is4;
+    return is4 ? this.#read4(view, ip, end) : this.#read6(view, ip, end);
   }
 
   #read4(view: DataView, ip: number, end: number): boolean {
@@ -168,13 +179,13 @@ export class VipPacket {
 }
 
 /** Reads an IPv4 address as `::ffff:a.b.c.d`. */
-export function readMapped(view: DataView, at: number, words: Int32Array): void {
+function readMapped(view: DataView, at: number, words: Int32Array): void {
   words[0] = 0;
   words[1] = 0;
   words[2] = 0xffff;
   words[3] = view.getInt32(at);
 }
 
-export function readPacketWords(view: DataView, at: number, words: Int32Array): void {
+function readPacketWords(view: DataView, at: number, words: Int32Array): void {
   for (let i = 0; i < 4; i++) words[i] = view.getInt32(at + i * 4);
 }

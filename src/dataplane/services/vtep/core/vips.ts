@@ -24,17 +24,9 @@ import { PROTOCOL_ICMPV6 } from '../../../wire/ipv6.js';
 import { decodeTcpHeader, TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_RST } from '../../../wire/tcp.js';
 import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
 import type { VipOutliers } from '../../model.js';
-import {
-  BACKEND,
-  BACKEND_PORTS,
-  CLIENT,
-  FlowTable,
-  SEGMENT_PROTOCOL,
-  UNSEEN,
-  VIP,
-} from './flow-table.js';
+import { BACKEND, BACKEND_PORTS, CLIENT, FlowTable, SEGMENT_PROTOCOL, VIP } from './flow-table.js';
 import { type SavedVipFlow, VipFlows } from './vip-flows.js';
-import { VipFragments } from './vip-fragments.js';
+import { UNSEEN, VipFragments } from './vip-fragments.js';
 import { VipIcmp } from './vip-icmp.js';
 import { VipPacket } from './vip-packet.js';
 import { VipResets } from './vip-resets.js';
@@ -238,7 +230,7 @@ export class VipPlane implements VipStage {
       ? this.#flowFromBackend(view, segment.slot)
       : this.#findOrHold(batch, segment, offset, false);
     if (flow >= 0) this.#toClient(batch, row, flow);
-    if (flow >= 0 && packet.isFirst) this.#flows.ports.avoidCollision(view, flow);
+    if (flow >= 0 && packet.isFirst) this.#flows.avoidCollision(view, flow);
     if (packet.isFirst && packet.isFragment) this.#releaseFragments(batch, segment, flow, false);
     return (
       flow >= 0 &&
