@@ -19,7 +19,7 @@ import { diagnoseRoutes } from '../tools/health/diagnose/node/routes.js';
 import { Overviews } from '../tools/health/problems/node/overviews.js';
 import { inspectRoutes } from '../tools/health/report/inspect-routes.js';
 import { createMetrics } from '../tools/metrics/node/agent-metrics.js';
-import { MetricsServer } from '../tools/metrics/node/metrics-server.js';
+import { serveMetrics } from '../tools/metrics/node/metrics-server.js';
 import { publicReason } from '../tools/page/core/disclosure.js';
 import { StatusPage } from '../tools/page/node/status-page.js';
 import { createBackend } from './api/backend.js';
@@ -262,7 +262,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   let closePullProxy = () => {};
   let stopRenewal = () => {};
   let classicEndpoint: OpenClassic | undefined;
-  let metricsServer: MetricsServer | undefined;
+  let metricsServer: { close(): Promise<void> } | undefined;
   const stop = async () => {
     stopRenewal();
     closePullProxy();
@@ -277,7 +277,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   };
   try {
     if (config.metricsAddress !== undefined) {
-      metricsServer = await MetricsServer.listen(config.metricsAddress, {
+      metricsServer = await serveMetrics(config.metricsAddress, {
         contentType: metrics.contentType,
         metrics: () => metrics.text(),
         health: () => page.health(),

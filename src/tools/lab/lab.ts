@@ -149,20 +149,18 @@ export class Lab {
 
   /** Second part of `up`: starts missing agents and waits until all respond. */
   async startAgents(options: LabUpOptions = {}): Promise<void> {
-    for (const batch of batchesOf(this.nodes)) await this.#startBatch(batch, options);
-  }
-
-  async #startBatch(nodes: readonly LabNode[], options: LabUpOptions): Promise<void> {
     const { signal } = options;
-    for (const node of nodes) {
-      signal?.throwIfAborted();
-      if (agentRuns(node)) continue;
-      const [unrecorded] = await this.#unrecordedAgents(node);
-      if (unrecorded === undefined) this.#start(node, options);
-      else this.#replaceNode({ ...node, agent: unrecorded });
+    for (const nodes of batchesOf(this.nodes)) {
+      for (const node of nodes) {
+        signal?.throwIfAborted();
+        if (agentRuns(node)) continue;
+        const [unrecorded] = await this.#unrecordedAgents(node);
+        if (unrecorded === undefined) this.#start(node, options);
+        else this.#replaceNode({ ...node, agent: unrecorded });
+      }
+      this.#progress('waiting for the agents to respond');
+      await Promise.all(nodes.map(({ name }) => untilAgentAnswers(this.node(name), signal)));
     }
-    this.#progress('waiting for the agents to respond');
-    await Promise.all(nodes.map(({ name }) => untilAgentAnswers(this.node(name), signal)));
   }
 
   #start(node: LabNode, options: LabUpOptions): void {

@@ -2,7 +2,7 @@ import { request } from 'node:http';
 import { createServer } from 'node:net';
 import t from 'tap';
 import { Metrics } from '../../../src/base/io/metrics.js';
-import { MetricsServer } from '../../../src/tools/metrics/node/metrics-server.js';
+import { serveMetrics } from '../../../src/tools/metrics/node/metrics-server.js';
 
 function get(port: number, path: string): Promise<{ status: number; body: string }> {
   return new Promise((resolve, reject) => {
@@ -58,7 +58,7 @@ t.test('reads metrics when they are scraped', async (t) => {
 t.test('serves metrics and health', async (t) => {
   const port = await freePort();
   let ok = true;
-  const server = await MetricsServer.listen(
+  const server = await serveMetrics(
     { host: '127.0.0.1', port },
     {
       contentType: 'text/plain',
@@ -73,7 +73,7 @@ t.test('serves metrics and health', async (t) => {
   t.equal((await get(port, '/healthz')).status, 503);
   t.equal((await get(port, '/x')).status, 404);
   await t.rejects(
-    MetricsServer.listen(
+    serveMetrics(
       { host: '127.0.0.1', port },
       { contentType: '', metrics: async () => '', health: () => ({ ok, detail: {} }) },
     ),

@@ -2,10 +2,12 @@ import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
 import { builtProgram } from '../../../base/io/package-root.js';
 import { CliError } from '../../../cli/error.js';
+import { collect, SOCKET_FLAG } from '../../../cli/flags.js';
 import { runForeground } from '../../../cli/foreground.js';
-import { addSwarmBenches } from './flags.js';
+import { BENCH_NAMES, BENCHES, PORT_DEFAULT } from '../core/metrics.js';
+import type { BenchFlags } from './settings.js';
 
-const BENCHES: Readonly<Record<string, string>> = {
+const PROGRAMS: Readonly<Record<string, string>> = {
   overlay: 'Compare overlay throughput, packet rate and latency with the kernel',
   ingress: 'Compare published ports with HAProxy, nginx and kernel DNAT',
   services: 'Compare creating, scaling, updating and healing services with Docker Swarm',
@@ -18,12 +20,12 @@ const BENCHES: Readonly<Record<string, string>> = {
   faults: "Measure how exact the faults of 'shoal fault' are",
 };
 
-/** Declares `shoal bench …`. Those of `BENCHES` are separate programs that receive the remaining arguments unchanged. */
+/** Declares `shoal bench …`. Those of `PROGRAMS` are separate programs that receive the remaining arguments unchanged. */
 export function addBenchCommands(program: Command, setExitCode: (code: number) => void): void {
   const bench = program.command('bench').description('Run benchmarks against a baseline');
   addSwarmBenches(bench.commandsGroup('On the running swarm:'), setExitCode);
   bench.commandsGroup('Only in a source checkout:');
-  for (const [name, description] of Object.entries(BENCHES)) {
+  for (const [name, description] of Object.entries(PROGRAMS)) {
     bench
       .command(name)
       .description(description)
@@ -42,4 +44,55 @@ async function runBench(name: string, args: readonly string[]): Promise<number> 
     throw new CliError({ code: 'CLI_TOOL_FAILED', tool: name }, message);
   }
   return runForeground(process.execPath, [path, ...args]);
+}
+
+/** Declares the benchmarks that run on the swarm. */
+function addSwarmBenches(parent: Command, setExitCode: (code: number) => void): void {
+  for (const name of BENCH_NAMES) {
+    const { description, metrics, expect, paths } = BENCHES[name];
+    const command = parent
+      .command(name)
+      .description(description)
+      .option(
+        '--nodes <a,b,c>',
+        'host names or ids (default: all that are ready and not metered, or a sample)',
+      )
+      .option('--seconds <s>', 'duration of each trial', '1')
+      .option('--time-limit <duration>', 'longest time for the whole run', '10m');
+    if (name === 'mesh')
+      command
+        .option('--network <name>', 'an attachable network (default: a temporary one)')
+        .option('--parallel <n>', 'pairs of different nodes that are loaded at once', '1');
+    if (name === 'ports')
+      command.option('--publish <port>', 'port to publish (default: a free one)');
+    if (name === 'control')
+      command.option(
+        '--failover',
+        'also cut off the leader for some seconds; the managers must allow faults',
+      );
+    if (paths !== undefined)
+      command
+        .option('--bandwidth <rate>', 'limit of each trial, such as 100Mbit (default: none)')
+        .option(
+          '--port <port>',
+          `TCP and UDP port on the nodes for the ${paths[1]} trials`,
+          PORT_DEFAULT,
+        )
+        .option('-y, --yes', 'do not ask before sending more than 10 GB');
+    const list = metrics.map(({ name, title, unit }) => `  ${name.padEnd(13)}${title} [${unit}]`);
+    command
+      .option('--json [file]', 'print JSON, or write it to a file')
+      .option('--html <file>', 'write a page with plots')
+      .option('--compare <file>', 'compare with the JSON of an earlier run')
+      .option('--expect <conditions>', 'exit with 1 unless every row meets them', collect)
+      .option(...SOCKET_FLAG)
+      .addHelpText(
+        'after',
+        `\nMetrics:\n${list.join('\n')}\n\nExamples:\n  shoal bench ${name} --html ${name}.html\n  shoal bench ${name} --expect "${expect}"`,
+      )
+      .action(async (flags: BenchFlags) => {
+        const { runSwarmBench } = await import('./run.js');
+        setExitCode(await runSwarmBench(name, flags));
+      });
+  }
 }

@@ -7,14 +7,10 @@ import type { ClassicStrategy } from './scheduler.js';
 export type InfoRow = readonly [string, string];
 
 /** The classic Swarm's part of `docker info`. */
-export function systemStatus(
-  nodes: readonly ClassicNode[],
-  strategy: ClassicStrategy,
-  role: 'primary' | 'replica',
-): InfoRow[] {
+export function systemStatus(nodes: readonly ClassicNode[], strategy: ClassicStrategy): InfoRow[] {
   const sorted = [...nodes].sort((a, b) => (a.name < b.name ? -1 : 1));
   return [
-    ['Role', role],
+    ['Role', 'primary'],
     ['Strategy', strategy],
     ['Filters', FILTERS],
     ['Nodes', String(nodes.length)],
@@ -45,11 +41,8 @@ export interface ClassicClusterFacts {
   readonly name: string;
   readonly version: string;
   readonly kernelVersion: string;
-  readonly operatingSystem: string;
   readonly architecture: string;
   readonly time: string;
-  /** The `Swarm` section. */
-  readonly swarm: unknown;
 }
 
 /** `GET /info` with the totals of all nodes. */
@@ -89,14 +82,14 @@ export function clusterInfo(
     OomKillDisable: true,
     SystemTime: facts.time,
     KernelVersion: facts.kernelVersion,
-    OperatingSystem: facts.operatingSystem,
+    OperatingSystem: 'linux',
     OSType: 'linux',
     Architecture: facts.architecture,
     NCPU: sum(({ cpus }) => cpus),
     MemTotal: sum(({ memoryBytes }) => memoryBytes),
     Name: facts.name,
     ServerVersion: facts.version,
-    Swarm: facts.swarm,
+    Swarm: { LocalNodeState: 'inactive' },
     Warnings: null,
   };
 }

@@ -22,5 +22,5 @@ export interface ClassicBackend {
   upstream(id: string): Upstream;
   /** Returns true on one endpoint of the swarm, which reschedules containers before the others do. */
   isFirst(): boolean;
-  facts(): Omit<ClassicClusterFacts, 'time'> & { readonly role: 'primary' | 'replica' };
+  facts(): Omit<ClassicClusterFacts, 'time'>;
 }

@@ -14,9 +14,9 @@ export function classicSystemRoutes(
 ): ClassicRoute[] {
   return [
     classicRoute('GET', /^\/info$/, async () => {
-      const { role, ...facts } = cluster.backend.facts();
+      const facts = cluster.backend.facts();
       const nodes = await cluster.refresh();
-      const rows = systemStatus(nodes, strategy, role);
+      const rows = systemStatus(nodes, strategy);
       return json(clusterInfo(nodes, rows, { ...facts, time: formatTimeMs(Date.now()) }));
     }),
     classicRoute('GET', /^\/version$/, async () => {

@@ -128,10 +128,7 @@ function classicBackend(
       name: config.hostname,
       version: `swarm/${facts.agentVersion}`,
       kernelVersion: facts.kernelVersion,
-      operatingSystem: 'linux',
       architecture: facts.architecture,
-      swarm: { LocalNodeState: 'inactive' },
-      role: 'primary',
     }),
   };
 }

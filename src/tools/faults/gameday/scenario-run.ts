@@ -27,11 +27,10 @@ import { type FaultNode, selectFaultNodes } from '../core/selectors.js';
 import type { ListedFault } from '../wire/messages.js';
 import { parseFault } from '../wire/syntax.js';
 import { type Check, untilHealed } from './healing.js';
-import { findHolder, HOLDER_VARIABLE } from './holder.js';
 import { type RequestTarget, requestTargets, sendAtRate, sendRequest } from './requests.js';
 import { at, faultsLengthMs, NODE_VARIABLE, type Scenario, type ScenarioStep } from './scenario.js';
 import type { GamedayService } from './service.js';
-import { SwarmWatch } from './watch.js';
+import { findHolder, HOLDER_VARIABLE, SwarmWatch } from './watch.js';
 
 const HEAL_MS_MAX = 120_000;
 const OBSERVE_INTERVAL_MS = 500;

@@ -1,6 +1,7 @@
 import type { AgentHooks } from '../../../agent/swarm/node-feature.js';
 import { vipOutliers } from '../../../agent/swarm/status.js';
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
+import { groupBy } from '../../../base/collections.js';
 import { Metrics } from '../../../base/io/metrics.js';
 import { STATS_FIELDS } from '../../../dataplane/io/index.js';
 import type { ProblemList } from '../../health/problems/index.js';
@@ -9,7 +10,6 @@ import { byField, declareMetrics, toSnakeCase } from './declare.js';
 import { addIngressMetrics } from './ingress-metrics.js';
 import { addManagerMetrics } from './manager-metrics.js';
 import { addPathMetrics } from './path-metrics.js';
-import { addProblemMetrics } from './problem-metrics.js';
 
 const DRIVER_HELP: Readonly<Record<(typeof STATS_FIELDS)[number], string>> = {
   portFramesRead: 'Frames that the packet thread read from local endpoints.',
@@ -185,4 +185,27 @@ export function createMetrics(
   );
   addManagerMetrics(metrics, () => node.active?.manager);
   return metrics;
+}
+
+/** The labels name no object, so the number of series is bounded by the table of codes. */
+function addProblemMetrics(metrics: Metrics, list: () => ProblemList | undefined): void {
+  const { gauge } = declareMetrics(metrics, list);
+  gauge(
+    'shoal_problems{scope,code,severity}',
+    "Problems by code and severity: the swarm's on a manager, otherwise those that this node knows.",
+    ({ problems, scope }) => {
+      const groups = groupBy(problems, ({ code, severity }) => `${code} ${severity}`);
+      return [...groups.values()].map((same) => [
+        scope,
+        same[0].code,
+        same[0].severity,
+        same.length,
+      ]);
+    },
+  );
+  gauge(
+    'shoal_problems_unanswered_nodes{scope}',
+    'Nodes that did not answer, so that their own problems are missing from shoal_problems.',
+    ({ scope, unanswered = [] }) => [[scope, unanswered.length]],
+  );
 }

@@ -1,4 +1,4 @@
-import { createServer, type Server } from 'node:http';
+import { createServer } from 'node:http';
 import { portHolder } from '../../../base/io/port-holder.js';
 import type { ListenAddress } from '../../../base/ip-address.js';
 import { SwarmError } from '../../../model/swarm-error.js';
@@ -16,62 +16,54 @@ export interface MetricsServerDependencies {
 const CONNECTIONS_MAX = 64;
 const REQUEST_TIMEOUT_MS = 10_000;
 
-/** Serves `/metrics` and `/healthz` over plain HTTP, and the status page to clients on this host. */
-export class MetricsServer {
-  readonly #server: Server;
-
-  private constructor(server: Server) {
-    this.#server = server;
-  }
-
-  /** @throws SwarmError SWARM_PORT_TAKEN */
-  static async listen(
-    config: ListenAddress,
-    dependencies: MetricsServerDependencies,
-  ): Promise<MetricsServer> {
-    const server = createServer((request, response) => {
-      const path = (request.url ?? '').split('?')[0];
-      if (request.method !== 'GET' && request.method !== 'HEAD') {
-        response.writeHead(405).end();
-      } else if (path === '/healthz') {
-        const { ok, detail } = dependencies.health();
-        response.writeHead(ok ? 200 : 503, { 'Content-Type': 'application/json' });
-        response.end(`${JSON.stringify(detail)}\n`);
-      } else if (path === '/metrics') {
-        dependencies.metrics().then(
-          (text) => response.writeHead(200, { 'Content-Type': dependencies.contentType }).end(text),
-          () => response.writeHead(500).end(),
-        );
-      } else if (dependencies.view === undefined || (path !== '/' && path !== VIEW_PATH)) {
-        response.writeHead(404).end();
-      } else if (isLocalRequest(request)) {
-        void servePage(request.url ?? '', response, dependencies.view);
-      } else {
-        response
-          .writeHead(403)
-          .end("The status page is served only on loopback: use 'shoal ui' or --tls-address.\n");
-      }
+/**
+ * Serves `/metrics` and `/healthz` over plain HTTP, and the status page to clients on this host.
+ *
+ * @throws SwarmError SWARM_PORT_TAKEN
+ */
+export async function serveMetrics(config: ListenAddress, dependencies: MetricsServerDependencies) {
+  const server = createServer((request, response) => {
+    const path = (request.url ?? '').split('?')[0];
+    if (request.method !== 'GET' && request.method !== 'HEAD') {
+      response.writeHead(405).end();
+    } else if (path === '/healthz') {
+      const { ok, detail } = dependencies.health();
+      response.writeHead(ok ? 200 : 503, { 'Content-Type': 'application/json' });
+      response.end(`${JSON.stringify(detail)}\n`);
+    } else if (path === '/metrics') {
+      dependencies.metrics().then(
+        (text) => response.writeHead(200, { 'Content-Type': dependencies.contentType }).end(text),
+        () => response.writeHead(500).end(),
+      );
+    } else if (dependencies.view === undefined || (path !== '/' && path !== VIEW_PATH)) {
+      response.writeHead(404).end();
+    } else if (isLocalRequest(request)) {
+      void servePage(request.url ?? '', response, dependencies.view);
+    } else {
+      response
+        .writeHead(403)
+        .end("The status page is served only on loopback: use 'shoal ui' or --tls-address.\n");
+    }
+  });
+  server.maxConnections = CONNECTIONS_MAX;
+  server.requestTimeout = REQUEST_TIMEOUT_MS;
+  await new Promise<void>((resolve, reject) => {
+    server.once('error', (error: NodeJS.ErrnoException) => {
+      if (error.code !== 'EADDRINUSE') return reject(error);
+      const by = portHolder('tcp', config.port);
+      reject(
+        new SwarmError(
+          { code: 'SWARM_PORT_TAKEN', port: config.port, protocol: 'tcp', by },
+          `the metrics port ${config.port}/tcp is in use by ${by}: choose another with --metrics-address, or none`,
+        ),
+      );
     });
-    server.maxConnections = CONNECTIONS_MAX;
-    server.requestTimeout = REQUEST_TIMEOUT_MS;
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', (error: NodeJS.ErrnoException) => {
-        if (error.code !== 'EADDRINUSE') return reject(error);
-        const by = portHolder('tcp', config.port);
-        reject(
-          new SwarmError(
-            { code: 'SWARM_PORT_TAKEN', port: config.port, protocol: 'tcp', by },
-            `the metrics port ${config.port}/tcp is in use by ${by}: choose another with --metrics-address, or none`,
-          ),
-        );
-      });
-      server.listen(config.port, config.host, resolve);
-    });
-    return new MetricsServer(server);
-  }
-
-  async close(): Promise<void> {
-    this.#server.closeAllConnections();
-    await new Promise<void>((resolve) => this.#server.close(() => resolve()));
-  }
+    server.listen(config.port, config.host, resolve);
+  });
+  return {
+    async close(): Promise<void> {
+      server.closeAllConnections();
+      await new Promise((resolve) => server.close(resolve));
+    },
+  };
 }

@@ -122,10 +122,7 @@ async function cluster(t: Test, strategy: ClassicStrategy = 'spread') {
       name: 'node1',
       version: 'swarm/1',
       kernelVersion: '',
-      operatingSystem: '',
       architecture: '',
-      swarm: {},
-      role: 'primary',
     }),
   };
   const server = await ClassicServer.open({ host: '127.0.0.1', port: 0 }, 'none', {

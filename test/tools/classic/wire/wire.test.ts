@@ -101,7 +101,7 @@ t.test('docker info lists the nodes', async (t) => {
       images: [{ id: 'x', tags: [] }],
     }),
   ];
-  const rows = systemStatus(nodes, 'spread', 'primary');
+  const rows = systemStatus(nodes, 'spread');
   t.strictSame(rows.slice(0, 9), [
     ['Role', 'primary'],
     ['Strategy', 'spread'],
@@ -123,9 +123,7 @@ t.test('docker info lists the nodes', async (t) => {
     name: 'm',
     version: 'swarm/1',
     kernelVersion: '',
-    operatingSystem: '',
     architecture: '',
-    swarm: {},
     time: '',
   };
   const info = clusterInfo(nodes, rows, facts);
