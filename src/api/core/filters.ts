@@ -1,3 +1,4 @@
+import { parseJson } from '../../base/json.js';
 import {
   type Constraint,
   checkPatternSize,
@@ -32,12 +33,7 @@ const invalid = (what: string) =>
 export function parseFilters(parameter: string | null, known: readonly string[]): Filters {
   const filters = new Map<string, readonly string[]>();
   if (parameter === null || parameter === '') return filters;
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(parameter);
-  } catch {
-    throw invalid('');
-  }
+  const parsed = parseJson(parameter);
   if (parsed === null) return filters;
   if (typeof parsed !== 'object' || Array.isArray(parsed)) throw invalid('');
   let count = 0;

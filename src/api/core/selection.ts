@@ -219,16 +219,7 @@ export function selectServices(
 }
 
 /** `GET /services?status=true` reports these counts. */
-export interface ServiceCounts {
-  readonly running: number;
-  readonly desired: number;
-  readonly completed: number;
-}
-
-export function countTasks(
-  { spec: { mode }, job }: ServiceObject,
-  tasks: readonly TaskObject[],
-): ServiceCounts {
+export function countTasks({ spec: { mode }, job }: ServiceObject, tasks: readonly TaskObject[]) {
   // Only the tasks of a job's current iteration count.
   const current =
     job === undefined ? tasks : tasks.filter((task) => task.jobIteration === job.iteration);

@@ -65,9 +65,10 @@ export interface Route {
   refusalContext?(): RefusalContext;
 }
 
-/** Marks routes that read the swarm's objects. */
-export const readingSwarm = (routes: readonly Route[]): Route[] =>
-  routes.map((route) => ({ ...route, readsSwarm: true }));
+/** Declares a route without options. */
+export function plainRoute(method: Method, path: string, handle: Route['handle']): Route {
+  return { method, path, handle };
+}
 
 /** Declares one route that reads the swarm's objects. */
 export function readingRoute(method: Method, path: string, handle: Route['handle']): Route {

@@ -2,7 +2,7 @@ import { CONTAINER_FILTERS, type Filters, parseFilters } from '../core/filters.j
 import { flagOf } from '../core/parameters.js';
 import { selectHostContainers } from '../core/selection.js';
 import { withoutSandboxes } from '../wire/engine-json.js';
-import { ApiError } from '../wire/errors.js';
+import { apiNotFound } from '../wire/errors.js';
 import { hostContainerJson } from '../wire/host-container-json.js';
 import { asNumber, asObject } from '../wire/json-values.js';
 import { type Call, json, type Reply } from './call.js';
@@ -88,5 +88,5 @@ async function createdInEngine(engine: Upstream | undefined, ref: string): Promi
   const path = `/containers/${encodeURIComponent(ref)}/json`;
   const answer = engine && (await requestJson(engine, { path }));
   if (answer?.status === 200) return Date.parse(String(asObject(answer.json)['Created']));
-  throw new ApiError({ code: 'API_NOT_FOUND' }, `No such container: ${ref}`);
+  throw apiNotFound(`No such container: ${ref}`);
 }

@@ -13,12 +13,13 @@ import {
   mergedPrune,
   mergedVersion,
 } from '../wire/engine-json.js';
-import { ApiError } from '../wire/errors.js';
+import { conflict } from '../wire/errors.js';
 import { asList, asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
 import { API_VERSION_MIN } from '../wire/system-json.js';
 import { type Call, json, type Reply, type Route } from './call.js';
 import { isDockerSwarmNetwork, localNetworks, pruneLocalNetworks } from './engine-networks.js';
+import { watchClose } from './long-operation.js';
 import { parseTimeMs } from './time-parameter.js';
 import { linesOf, optionalJson, requestStream, type Upstream } from './upstream.js';
 
@@ -79,7 +80,7 @@ const mergesOf = ({
     if (isOverlayRequest(body)) return route.handle({ ...call, body: async () => body });
     const name = asObject(body)['Name'];
     if (typeof name === 'string' && hasOverlay(name))
-      throw new ApiError({ code: 'API_CONFLICT' }, `network with name ${name} already exists`);
+      throw conflict(`network with name ${name} already exists`);
     return forward(body);
   },
   'POST /networks/prune': async (route, call, engine) =>
@@ -143,9 +144,7 @@ async function followEngine(
 ): Promise<void> {
   const until = call.query.get('until') ?? '';
   const untilMs = parseTimeMs(until, call.nowMs) ?? Number.POSITIVE_INFINITY;
-  const closed = new AbortController();
-  response.once('close', () => closed.abort());
-  const { signal } = closed;
+  const signal = watchClose(response);
   const pathSince = (atMs: number) => {
     const query = new URLSearchParams(call.query);
     query.set('since', (atMs / 1000).toFixed(3));

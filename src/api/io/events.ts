@@ -67,16 +67,12 @@ export class EventStreams {
 
   reply(call: Call): Reply {
     const filters = parseFilters(call.query.get('filters'), EVENT_FILTERS);
-    for (const name of ['since', 'until']) {
+    const [sinceMs, untilMs] = ['since', 'until'].map((name) => {
       const text = call.query.get(name) ?? '';
-      if (text !== '' && parseTimeMs(text, call.nowMs) === undefined) {
-        throw badRequest(`invalid ${name}: ${text} is neither a time nor a duration`);
-      }
-    }
-    const until = call.query.get('until') ?? '';
-    const untilMs = until === '' ? undefined : parseTimeMs(until, call.nowMs);
-    const since = call.query.get('since') ?? '';
-    const sinceMs = since === '' ? undefined : parseTimeMs(since, call.nowMs);
+      const timeMs = text === '' ? undefined : parseTimeMs(text, call.nowMs);
+      if (text === '' || timeMs !== undefined) return timeMs;
+      throw badRequest(`invalid ${name}: ${text} is neither a time nor a duration`);
+    });
     if (this.#open.size >= EVENT_STREAMS_MAX) {
       throw new ApiError(
         { code: 'API_UNAVAILABLE' },

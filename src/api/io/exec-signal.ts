@@ -1,6 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import * as z from 'zod';
-import { ApiError } from '../wire/errors.js';
+import { attempt } from '../../base/attempt.js';
+import { conflict } from '../wire/errors.js';
 import { read } from '../wire/fields.js';
 import { empty, type Route } from './call.js';
 import type { HostExecs } from './host-exec.js';
@@ -31,7 +32,7 @@ export function execSignalRoute(
       // Like a terminal, this also reaches the children of a shell, unless the signal has a meaning for one program only.
       const isSent =
         pid !== undefined && ((!signal.includes('USR') && kill(-pid, signal)) || kill(pid, signal));
-      if (!isSent) throw new ApiError({ code: 'API_CONFLICT' }, 'the command does not run');
+      if (!isSent) throw conflict('the command does not run');
       return empty(204);
     },
   };
@@ -46,10 +47,4 @@ async function pidInContainer(engine: Upstream | undefined, id: string) {
   return cgroups.includes(exec.ContainerID) ? exec.Pid : undefined;
 }
 
-function kill(pid: number, signal: NodeJS.Signals): boolean {
-  try {
-    return process.kill(pid, signal);
-  } catch {
-    return false;
-  }
-}
+const kill = (pid: number, signal: NodeJS.Signals) => attempt(() => process.kill(pid, signal));

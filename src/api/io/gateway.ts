@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 import type { ApiBackend } from '../core/backend.js';
 import { parseStop } from '../core/parameters.js';
 import { compareApiVersions } from '../core/version.js';
-import { ApiError } from '../wire/errors.js';
+import { ApiError, apiNotFound } from '../wire/errors.js';
 import { API_VERSION } from '../wire/system-json.js';
 import { taskJson } from '../wire/task-json.js';
 import { type Call, empty, json, type Reply, type Route } from './call.js';
@@ -80,7 +80,7 @@ export class Gateway {
     return mergeWithEngine(this.#withAllFields(route), {
       engine: () => this.#engine,
       apiVersion: () => this.apiVersion,
-      taskStates: async () => (await this.#host?.states()) ?? [],
+      taskStates: async () => (await this.#host?.all())?.map(({ state }) => state) ?? [],
       hasOverlay: (name) => this.#containers?.networks?.overlay(name)?.name === name,
       forward: (body) => this.#forward(body),
     });
@@ -223,7 +223,7 @@ export class Gateway {
       serve: async (request, response) => {
         const node = await this.#remoteNodeOf(request);
         const upstream = node ?? this.#engine;
-        if (upstream === undefined) throw new ApiError({ code: 'API_NOT_FOUND' }, 'page not found');
+        if (upstream === undefined) throw apiNotFound('page not found');
         const isExec =
           node !== undefined && request.method === 'POST' && /\/exec$/.test(request.url ?? '');
         if (isExec) await this.#createRemoteExec(node, request, response);
@@ -293,10 +293,8 @@ export class Gateway {
 
 function withoutEngine(url: string): ApiError {
   const container = CONTAINER.exec(url)?.[1];
-  if (container !== undefined)
-    return new ApiError({ code: 'API_NOT_FOUND' }, `No such container: ${container}`);
+  if (container !== undefined) return apiNotFound(`No such container: ${container}`);
   const exec = EXEC.exec(url)?.[1];
-  if (exec !== undefined)
-    return new ApiError({ code: 'API_NOT_FOUND' }, `No such exec instance: ${exec}`);
+  if (exec !== undefined) return apiNotFound(`No such exec instance: ${exec}`);
   return new ApiError({ code: 'API_UNSUPPORTED' }, 'this node has no container engine');
 }

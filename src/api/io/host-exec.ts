@@ -5,7 +5,7 @@ import type { Duplex } from 'node:stream';
 import * as z from 'zod';
 import { errorMessage } from '../../base/error.js';
 import type { ExecProcess, ExecSpec, ExecStreams, TerminalSize } from '../../model/task-process.js';
-import { ApiError, badRequest } from '../wire/errors.js';
+import { apiNotFound, badRequest, conflict } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
 import { encodeOutput } from '../wire/log-frames.js';
 import { withMemberNames } from '../wire/member-names.js';
@@ -65,8 +65,7 @@ export class HostExecs {
 
   /** `POST /containers/{id}/exec`. */
   create(container: HostContainer, body: unknown): Reply {
-    if (container.state !== 'running')
-      throw new ApiError({ code: 'API_CONFLICT' }, `Container ${container.id} is not running`);
+    if (container.state !== 'running') throw conflict(`Container ${container.id} is not running`);
     const parsed = execBody.safeParse(withMemberNames(execBody, body));
     if (!parsed.success) throw badRequest('No exec command specified');
     const { Cmd: command, Env: env, WorkingDir: dir, User: user, Privileged } = parsed.data;
@@ -102,7 +101,7 @@ export class HostExecs {
       return empty(200);
     }
     if (method === 'POST' && verb === 'start') return this.#startDetached(exec);
-    throw new ApiError({ code: 'API_NOT_FOUND' }, 'page not found');
+    throw apiNotFound('page not found');
   }
 
   /** `POST /exec/{id}/start` on a connection that then carries the command's input and output. */
@@ -162,7 +161,7 @@ export class HostExecs {
   #get(id: string): Exec {
     const exec = this.#execs.get(id);
     if (exec !== undefined) return exec;
-    throw new ApiError({ code: 'API_NOT_FOUND' }, `No such exec instance: ${id}`);
+    throw apiNotFound(`No such exec instance: ${id}`);
   }
 }
 

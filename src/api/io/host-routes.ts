@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import type { TaskStats } from '../../model/task-process.js';
 import { flagOf, GRACE_MS_MAX, parseStop } from '../core/parameters.js';
-import { ApiError } from '../wire/errors.js';
+import { ApiError, conflict } from '../wire/errors.js';
 import {
   type HostContainer,
   hostInspectJson,
@@ -15,6 +15,7 @@ import { type Call, empty, json, type Reply } from './call.js';
 import type { HostContainers } from './container-backend.js';
 import { HostExecs } from './host-exec.js';
 import { readLogQuery } from './logs.js';
+import { watchClose } from './long-operation.js';
 
 /** Docker's default. */
 const STOP_GRACE_MS = 10_000;
@@ -33,10 +34,6 @@ export class HostRoutes {
 
   all(): Promise<readonly HostContainer[]> {
     return this.#host.list();
-  }
-
-  async states(): Promise<readonly HostContainer['state'][]> {
-    return (await this.#host.list()).map(({ state }) => state);
   }
 
   /** Finds a container by its full id or name, or by an unambiguous prefix of the id. */
@@ -59,7 +56,7 @@ export class HostRoutes {
         return this.#logs(container, call);
       case 'GET top':
         if (container.state !== 'running')
-          throw new ApiError({ code: 'API_CONFLICT' }, `Container ${container.id} is not running`);
+          throw conflict(`Container ${container.id} is not running`);
         return json(hostTopJson(await this.#host.top(taskId)));
       case 'GET stats':
         return this.#stats(container, call);
@@ -70,8 +67,7 @@ export class HostRoutes {
       case 'POST restart':
       case 'POST start':
         if (verb === 'start' && container.state === 'running') return empty(304);
-        throw new ApiError(
-          { code: 'API_CONFLICT' },
+        throw conflict(
           `${container.name} is not a running task, and only managers start tasks: use "docker service update --force"`,
         );
       case 'POST kill':
@@ -82,8 +78,7 @@ export class HostRoutes {
         return this.execs.create(container, await call.body());
       case 'DELETE ':
         if (container.state === 'running' && !flagOf(call.query, 'force'))
-          throw new ApiError(
-            { code: 'API_CONFLICT' },
+          throw conflict(
             `You cannot remove a running container ${container.id}. Stop the container before attempting removal or force remove`,
           );
         await this.#host.remove(taskId);
@@ -100,8 +95,7 @@ export class HostRoutes {
   async #kill(container: HostContainer, call: Call): Promise<Reply> {
     const signal = call.query.get('signal') || 'SIGKILL';
     const isKill = /^(?:SIG)?KILL$|^9$/i.test(signal);
-    if (container.state !== 'running')
-      throw new ApiError({ code: 'API_CONFLICT' }, `Container ${container.id} is not running`);
+    if (container.state !== 'running') throw conflict(`Container ${container.id} is not running`);
     if (isKill) await this.#host.stop(container.taskId, { signal: 'SIGKILL', graceMs: 0 });
     else {
       // An unknown signal is refused at once.
@@ -139,14 +133,13 @@ export class HostRoutes {
     return {
       kind: 'raw',
       serve: async (_request, response) => {
-        const closed = new AbortController();
-        response.once('close', () => closed.abort());
+        const closed = watchClose(response);
         const type = container.tty ? 'raw' : 'multiplexed';
         response.writeHead(200, { 'Content-Type': `application/vnd.docker.${type}-stream` });
         response.flushHeaders();
-        for await (const lines of this.#host.logs(container.taskId, query, closed.signal)) {
+        for await (const lines of this.#host.logs(container.taskId, query, closed)) {
           if (!response.write(encodeLines(lines, format)))
-            await once(response, 'drain', { signal: closed.signal }).catch(() => undefined);
+            await once(response, 'drain', { signal: closed }).catch(() => undefined);
         }
         response.end();
       },

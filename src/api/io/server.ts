@@ -9,12 +9,13 @@ import {
 import type { Duplex } from 'node:stream';
 import Router from 'find-my-way';
 import { AssertionFailed } from '../../base/assert.js';
+import { attempt } from '../../base/attempt.js';
 import { AgentError, errorCode } from '../../base/error.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
 import type { ApiBackend } from '../core/backend.js';
 import { splitVersion } from '../core/version.js';
-import { ApiError, badRequest, type RefusalContext } from '../wire/errors.js';
+import { ApiError, apiNotFound, badRequest, type RefusalContext } from '../wire/errors.js';
 import type { Freshness } from '../wire/records.js';
 import { API_VERSION } from '../wire/system-json.js';
 import { json, type Route } from './call.js';
@@ -130,10 +131,9 @@ export class ApiServer {
       Server: `Shoal/${backend.facts().agentVersion} (linux)`,
     };
     this.#events = new EventStreams(backend);
-    const events = this.#events;
     const logs = new LogStreams(backend);
     const ownRoutes = [
-      ...systemRoutes(backend, events),
+      ...systemRoutes(backend, this.#events),
       ...swarmRoutes(backend),
       ...nodeRoutes(backend),
       ...networkRoutes(backend),
@@ -257,12 +257,11 @@ export class ApiServer {
     for (const [name, value] of Object.entries(this.#headers)) response.setHeader(name, value);
     const startedMs = performance.now();
     response.setHeader('Api-Version', this.#gateway.apiVersion);
-    let path = request.url ?? '/';
+    const url = request.url ?? '/';
+    const split = url.indexOf('?');
+    const path = split < 0 ? url : url.slice(0, split);
     let route: Route | undefined;
     try {
-      const url = request.url ?? '/';
-      const split = url.indexOf('?');
-      path = split < 0 ? url : url.slice(0, split);
       const found = this.#find(request.method ?? '', path);
       route = found.route;
       authorizePeerCall(route, request);
@@ -306,10 +305,11 @@ export class ApiServer {
     const found = this.#router.find(method as Router.HTTPMethod, inner);
     const route = found === null ? undefined : this.#routes.get(found.handler);
     if (found === null || route === undefined) {
-      if (!isDecodable(inner)) throw badRequest('the path is not percent-encoded UTF-8');
+      if (attempt(() => decodeURIComponent(inner)) === undefined)
+        throw badRequest('the path is not percent-encoded UTF-8');
       const unknown = this.#gateway.unknownRoute(inner);
       if (unknown !== undefined) return { route: unknown, version, params: {} };
-      throw new ApiError({ code: 'API_NOT_FOUND' }, 'page not found');
+      throw apiNotFound('page not found');
     }
     return { route, version, params: found.params };
   }
@@ -354,13 +354,4 @@ function markStale(response: ServerResponse, { staleMs }: Freshness): void {
   if (staleMs === undefined) return;
   response.setHeader('Shoal-Stale', String(Math.round(staleMs)));
   response.setHeader('Warning', '110 shoal "Response is Stale"');
-}
-
-function isDecodable(path: string): boolean {
-  try {
-    decodeURIComponent(path);
-    return true;
-  } catch {
-    return false;
-  }
 }

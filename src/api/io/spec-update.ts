@@ -32,11 +32,10 @@ export async function updateSpec<Result>(
 ): Promise<Result> {
   for (let attempt = 1; ; attempt++) {
     const current = find();
-    const history = backend.manager?.history.bind(backend.manager) ?? (() => []);
     const isCurrent =
       current !== undefined &&
       version < current.version &&
-      isSpecUnchanged(history(), current.id, version);
+      isSpecUnchanged(backend.manager?.history() ?? [], current.id, version);
     try {
       return await update(isCurrent ? current.version : version);
     } catch (error) {

@@ -13,6 +13,7 @@ import { parseJson } from '../../base/json.js';
 import { compareApiVersions } from '../core/version.js';
 import { ApiError } from '../wire/errors.js';
 import { readUpgradeHead } from './http.js';
+import { watchClose } from './long-operation.js';
 
 /** Another server of Docker's API: this host's engine, or the agent of another node. */
 export interface Upstream {
@@ -70,25 +71,24 @@ export async function forward(
   response: ServerResponse,
   json?: unknown,
 ): Promise<void> {
-  const disconnected = new AbortController();
-  response.once('close', () => disconnected.abort());
+  const disconnected = watchClose(response);
   const body = json === undefined ? undefined : JSON.stringify(json);
   let outgoing: ClientRequest;
   let answer: IncomingMessage;
   try {
-    const connection = await upstream.connect(disconnected.signal);
+    const connection = await upstream.connect(disconnected);
     outgoing = ask({
       method: request.method,
       path: pathFor(upstream, request.url ?? '/'),
       headers: { ...headersFor(request.headers, body), ...upstream.headers },
       createConnection: () => connection,
     });
-    disconnected.signal.addEventListener('abort', () => outgoing.destroy());
+    disconnected.addEventListener('abort', () => outgoing.destroy());
     if (body === undefined) request.pipe(outgoing);
     else outgoing.end(body);
     answer = await answerOf(outgoing);
   } catch (error) {
-    if (disconnected.signal.aborted) return;
+    if (disconnected.aborted) return;
     throw unreachableUpstream(upstream, error);
   }
   // An answer without this header is not from the node's API, but from the filter in front of it.

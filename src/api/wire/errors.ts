@@ -56,6 +56,8 @@ export class ApiError extends AgentError<ApiErrorDetail> {}
 
 export const badRequest = (message: string) => new ApiError({ code: 'API_BAD_REQUEST' }, message);
 
+export const apiNotFound = (message: string) => new ApiError({ code: 'API_NOT_FOUND' }, message);
+
 export const conflict = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
 
 export const controlRefusal = (status: ControlStatus, message: string) =>

@@ -60,13 +60,18 @@ export interface LocalSwarm {
   readonly cluster?: ClusterObject;
 }
 
-export interface InitRequest {
+/** The settings of this node with which it enters a swarm. */
+interface EntryRequest {
   /** Address or interface name with an optional port, as given by the user. */
   readonly listenAddress: string;
   /** If this is empty, the agent chooses the address. */
   readonly advertiseAddress: string;
   /** If this is empty, `advertiseAddress` is used. */
   readonly dataPathAddress: string;
+  readonly availability: NodeAvailability;
+}
+
+export interface InitRequest extends EntryRequest {
   readonly dataPathPort: number;
   /** Address blocks; empty: the agent's default. */
   readonly defaultAddressPool: readonly string[];
@@ -74,18 +79,13 @@ export interface InitRequest {
   readonly subnetSize: number;
   readonly forceNewCluster: boolean;
   readonly autolock: boolean;
-  readonly availability: NodeAvailability;
   readonly spec: ClusterSpec;
 }
 
-export interface JoinRequest {
-  readonly listenAddress: string;
-  readonly advertiseAddress: string;
-  readonly dataPathAddress: string;
+export interface JoinRequest extends EntryRequest {
   /** `host:port` of managers; at least one. */
   readonly remoteAddresses: readonly string[];
   readonly joinToken: string;
-  readonly availability: NodeAvailability;
 }
 
 /** Age of this node's state of the swarm. */

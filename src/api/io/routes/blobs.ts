@@ -8,7 +8,7 @@ import { CONFIG_FILTERS, SECRET_FILTERS, selectBlobs } from '../../core/selectio
 import type { SwarmManager } from '../../core/swarm-manager.js';
 import { configJson, secretJson } from '../../wire/blob-json.js';
 import { readBlob, readBlobUpdate } from '../../wire/blob-requests.js';
-import { empty, json, type Route, readingSwarm } from '../call.js';
+import { empty, json, type Route, readingRoute } from '../call.js';
 
 /** Describes what differs between secrets and configs. */
 interface Kind<Blob extends SecretObject | ConfigObject> {
@@ -64,42 +64,34 @@ function routesOf<Blob extends SecretObject | ConfigObject>(kind: Kind<Blob>): R
       },
       refusalContext,
     },
-    ...readingSwarm([
-      {
-        method: 'GET',
-        path: root,
-        handle: (call) => {
-          const filters = parseFilters(call.query.get('filters'), kind.filters);
-          return json(selectBlobs(kind.list(), filters).map(kind.show));
-        },
+    readingRoute('GET', root, (call) => {
+      const filters = parseFilters(call.query.get('filters'), kind.filters);
+      return json(selectBlobs(kind.list(), filters).map(kind.show));
+    }),
+    readingRoute('GET', `${root}/:id`, (call) => json(kind.show(find(call.param('id'))))),
+    {
+      method: 'POST',
+      path: `${root}/:id/update`,
+      readsSwarm: true,
+      handle: async (call) => {
+        const update = readBlobUpdate(await call.body());
+        const version = requestedVersion(call.query, kind.name);
+        const { id, spec } = find(call.param('id'));
+        await kind.update(id, version, update);
+        call.warn(describeLabels(spec.name, update.labels));
+        return empty();
       },
-      {
-        method: 'GET',
-        path: `${root}/:id`,
-        handle: (call) => json(kind.show(find(call.param('id')))),
+      refusalContext,
+    },
+    {
+      method: 'DELETE',
+      path: `${root}/:id`,
+      readsSwarm: true,
+      handle: async (call) => {
+        await kind.remove(find(call.param('id')).id);
+        return empty(204);
       },
-      {
-        method: 'POST',
-        path: `${root}/:id/update`,
-        handle: async (call) => {
-          const update = readBlobUpdate(await call.body());
-          const version = requestedVersion(call.query, kind.name);
-          const { id, spec } = find(call.param('id'));
-          await kind.update(id, version, update);
-          call.warn(describeLabels(spec.name, update.labels));
-          return empty();
-        },
-        refusalContext,
-      },
-      {
-        method: 'DELETE',
-        path: `${root}/:id`,
-        handle: async (call) => {
-          await kind.remove(find(call.param('id')).id);
-          return empty(204);
-        },
-        refusalContext,
-      },
-    ]),
+      refusalContext,
+    },
   ];
 }

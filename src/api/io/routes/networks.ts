@@ -19,7 +19,15 @@ import { badRequest } from '../../wire/errors.js';
 import { networkInspectJson, networkJson, predefinedNetworkJson } from '../../wire/network-json.js';
 import { readNetworkSpec } from '../../wire/network-requests.js';
 import { readEncryptionRequest } from '../../wire/shoal-requests.js';
-import { type Call, empty, json, type Reply, type Route, readingSwarm } from '../call.js';
+import {
+  type Call,
+  empty,
+  json,
+  plainRoute,
+  type Reply,
+  type Route,
+  readingRoute,
+} from '../call.js';
 import { parseTimeMs } from '../time-parameter.js';
 
 export function networkRoutes(backend: ApiBackend): Route[] {
@@ -85,52 +93,30 @@ export function networkRoutes(backend: ApiBackend): Route[] {
       },
       refusalContext: () => ({ creatingNetwork: true }),
     },
-    {
-      method: 'POST',
-      path: '/shoal/v1/ingress/move',
-      handle: async () => {
-        const { id, subnets } = await requireManager(backend).moveIngress();
-        return json({ id, subnets: subnets.map(({ subnet }) => subnet) });
-      },
-    },
-    {
-      method: 'POST',
-      path: '/shoal/v1/encryption',
-      handle: async (call) => {
-        const request = readEncryptionRequest(await call.body());
-        const manager = requireManager(backend);
-        await manager.updateEncryption(request);
-        return json(manager.encryption());
-      },
-    },
-    ...readingSwarm([
-      {
-        method: 'GET',
-        path: '/shoal/v1/encryption',
-        handle: () => json(requireManager(backend).encryption()),
-      },
-      {
-        method: 'GET',
-        path: '/networks',
-        handle: (call) => {
-          const filters = parseFilters(call.query.get('filters'), NETWORK_FILTERS);
-          const used = new Set<string>(backend.attachments().map(({ networkId }) => networkId));
-          for (const id of localIds()) used.add(id);
-          return json(selectNetworks(visible(), used, filters).map(networkJson));
-        },
-      },
-      { method: 'GET', path: '/networks/:id', handle: inspect },
-      {
-        method: 'DELETE',
-        path: '/networks/:id',
-        handle: async (call) => {
-          const { id } = find(call.param('id'));
-          await requireManager(backend).removeNetwork(id);
-          return empty(204);
-        },
-      },
-      { method: 'POST', path: '/networks/prune', handle: prune },
-    ]),
+    plainRoute('POST', '/shoal/v1/ingress/move', async () => {
+      const { id, subnets } = await requireManager(backend).moveIngress();
+      return json({ id, subnets: subnets.map(({ subnet }) => subnet) });
+    }),
+    plainRoute('POST', '/shoal/v1/encryption', async (call) => {
+      const request = readEncryptionRequest(await call.body());
+      const manager = requireManager(backend);
+      await manager.updateEncryption(request);
+      return json(manager.encryption());
+    }),
+    readingRoute('GET', '/shoal/v1/encryption', () => json(requireManager(backend).encryption())),
+    readingRoute('GET', '/networks', (call) => {
+      const filters = parseFilters(call.query.get('filters'), NETWORK_FILTERS);
+      const used = new Set<string>(backend.attachments().map(({ networkId }) => networkId));
+      for (const id of localIds()) used.add(id);
+      return json(selectNetworks(visible(), used, filters).map(networkJson));
+    }),
+    readingRoute('GET', '/networks/:id', inspect),
+    readingRoute('DELETE', '/networks/:id', async (call) => {
+      const { id } = find(call.param('id'));
+      await requireManager(backend).removeNetwork(id);
+      return empty(204);
+    }),
+    readingRoute('POST', '/networks/prune', prune),
   ];
 }
 

@@ -7,39 +7,28 @@ import { resolve } from '../../core/references.js';
 import { NODE_FILTERS, selectNodes } from '../../core/selection.js';
 import { nodeJson } from '../../wire/node-json.js';
 import { readNodeSpec } from '../../wire/swarm-requests.js';
-import { empty, json, type Route, readingSwarm } from '../call.js';
+import { empty, json, type Route, readingRoute } from '../call.js';
 import { updateSpec } from '../spec-update.js';
 
 export function nodeRoutes(backend: ApiBackend): Route[] {
   const find = (ref: string): NodeView => findSwarmNode(backend, ref);
-  return readingSwarm([
-    {
-      method: 'GET',
-      path: '/nodes',
-      handle: (call) => {
-        const filters = parseFilters(call.query.get('filters'), NODE_FILTERS);
-        return json(selectNodes(requireManager(backend).nodes(), filters).map(nodeJson));
-      },
-    },
-    {
-      method: 'GET',
-      path: '/nodes/:id',
-      handle: (call) => json(nodeJson(find(call.param('id')))),
-    },
-    {
-      method: 'DELETE',
-      path: '/nodes/:id',
-      handle: async (call) => {
-        await requireManager(backend).removeNode(
-          find(call.param('id')).id,
-          flagOf(call.query, 'force'),
-        );
-        return empty();
-      },
-    },
+  return [
+    readingRoute('GET', '/nodes', (call) => {
+      const filters = parseFilters(call.query.get('filters'), NODE_FILTERS);
+      return json(selectNodes(requireManager(backend).nodes(), filters).map(nodeJson));
+    }),
+    readingRoute('GET', '/nodes/:id', (call) => json(nodeJson(find(call.param('id'))))),
+    readingRoute('DELETE', '/nodes/:id', async (call) => {
+      await requireManager(backend).removeNode(
+        find(call.param('id')).id,
+        flagOf(call.query, 'force'),
+      );
+      return empty();
+    }),
     {
       method: 'POST',
       path: '/nodes/:id/update',
+      readsSwarm: true,
       handle: async (call) => {
         const spec = readNodeSpec(await call.body());
         const version = requestedVersion(call.query, 'node');
@@ -56,7 +45,7 @@ export function nodeRoutes(backend: ApiBackend): Route[] {
       },
       refusalContext: () => ({ byControlPlane: true }),
     },
-  ]);
+  ];
 }
 
 /** @throws SwarmError SWARM_NOT_FOUND, SWARM_AMBIGUOUS, or if this node is no manager. */

@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { resolve } from '../../core/references.js';
-import { ApiError } from '../../wire/errors.js';
-import { json, type Route } from '../call.js';
+import { ApiError, apiNotFound } from '../../wire/errors.js';
+import { json, plainRoute, type Route } from '../call.js';
 import { forward, type Upstream } from '../upstream.js';
 import { SHOAL_PREFIX } from './shoal.js';
 
@@ -29,7 +29,7 @@ export function otherNodeRoutes(
           hostname,
         ]);
         const rest = /^[^?]*?\/shoal\/v1\/nodes\/[^/]+\/(?!nodes\/)(.*)$/s.exec(call.url)?.[1];
-        if (rest === undefined) throw new ApiError({ code: 'API_NOT_FOUND' }, 'page not found');
+        if (rest === undefined) throw apiNotFound('page not found');
         return {
           kind: 'raw',
           async serve(request, response) {
@@ -42,10 +42,7 @@ export function otherNodeRoutes(
       },
     }),
   );
-  return [
-    { method: 'GET', path: '/shoal/v1/nodes', handle: () => json(nodes.list()) },
-    ...forwarding,
-  ];
+  return [plainRoute('GET', '/shoal/v1/nodes', () => json(nodes.list())), ...forwarding];
 }
 
 /** @throws ApiError API_FORBIDDEN if another node sent the request and the route does not admit it. */

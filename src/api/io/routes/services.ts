@@ -31,7 +31,7 @@ import {
 import { badRequest } from '../../wire/errors.js';
 import { serviceJson } from '../../wire/service-json.js';
 import { readServiceSpec } from '../../wire/service-requests.js';
-import { type Call, empty, json, type Reply, type Route, readingSwarm } from '../call.js';
+import { type Call, empty, json, type Reply, type Route, readingRoute } from '../call.js';
 import { JsonCache, jsonList } from '../json-cache.js';
 import type { LogStreams } from '../logs.js';
 import { updateSpec } from '../spec-update.js';
@@ -131,29 +131,30 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   const refusalContext = () => ({ byControlPlane: true, isServiceSpec: true });
   return [
     { method: 'POST', path: '/services/create', handle: create, refusalContext, readsSwarm: true },
-    ...readingSwarm([
-      { method: 'GET', path: '/services', handle: list },
-      { method: 'GET', path: '/services/:id', handle: inspect },
-      { method: 'POST', path: '/services/:id/update', handle: update, refusalContext },
-      {
-        method: 'DELETE',
-        path: '/services/:id',
-        handle: async (call) => {
-          await requireManager(backend).removeService(find(call.param('id')).id);
-          return empty();
-        },
-        refusalContext,
+    readingRoute('GET', '/services', list),
+    readingRoute('GET', '/services/:id', inspect),
+    {
+      method: 'POST',
+      path: '/services/:id/update',
+      handle: update,
+      refusalContext,
+      readsSwarm: true,
+    },
+    {
+      method: 'DELETE',
+      path: '/services/:id',
+      readsSwarm: true,
+      handle: async (call) => {
+        await requireManager(backend).removeService(find(call.param('id')).id);
+        return empty();
       },
-      {
-        method: 'GET',
-        path: '/services/:id/logs',
-        handle: (call) => {
-          const service = find(call.param('id'));
-          const isTty = service.spec.task.container.tty === true;
-          return logs.reply(call, { serviceId: service.id }, isTty);
-        },
-      },
-    ]),
+      refusalContext,
+    },
+    readingRoute('GET', '/services/:id/logs', (call) => {
+      const service = find(call.param('id'));
+      const isTty = service.spec.task.container.tty === true;
+      return logs.reply(call, { serviceId: service.id }, isTty);
+    }),
   ];
 }
 

@@ -8,7 +8,7 @@ import {
   readPath,
   readRecover,
 } from '../../wire/shoal-requests.js';
-import { type Call, json, type Route, readingSwarm } from '../call.js';
+import { type Call, json, plainRoute, type Route, readingRoute } from '../call.js';
 import { streamed } from '../http.js';
 
 /** Path prefix of Shoal's own routes. Their error responses also have a `code`. */
@@ -16,48 +16,32 @@ export const SHOAL_PREFIX = '/shoal/v1/';
 
 export function shoalRoutes(backend: ApiBackend): Route[] {
   return [
-    {
-      method: 'GET',
-      path: '/shoal/v1/attachments',
-      handle: () => json(backend.localAttachments()),
-    },
-    {
-      method: 'POST',
-      path: '/shoal/v1/attachments',
-      handle: async (call) => json(await backend.attach(readAttach(await call.body())), 201),
-    },
-    {
-      method: 'DELETE',
-      path: '/shoal/v1/attachments/:id',
-      handle: async (call) => json(await backend.detach({ id: call.param('id') })),
-    },
-    {
-      method: 'POST',
-      path: '/shoal/v1/detach',
-      handle: async (call) => json(await backend.detach(readDetach(await call.body()))),
-    },
-    {
-      method: 'POST',
-      path: '/shoal/v1/client-certificate',
-      handle: async (call) => {
-        const request = readClientCertificate(await call.body());
-        requireManager(backend);
-        const { caPem, certPem, keyPem } = await backend.clientCertificate(request);
-        return json({ caPem, certPem, keyPem }, 201);
-      },
-    },
+    plainRoute('GET', '/shoal/v1/attachments', () => json(backend.localAttachments())),
+    plainRoute('POST', '/shoal/v1/attachments', async (call) =>
+      json(await backend.attach(readAttach(await call.body())), 201),
+    ),
+    plainRoute('DELETE', '/shoal/v1/attachments/:id', async (call) =>
+      json(await backend.detach({ id: call.param('id') })),
+    ),
+    plainRoute('POST', '/shoal/v1/detach', async (call) =>
+      json(await backend.detach(readDetach(await call.body()))),
+    ),
+    plainRoute('POST', '/shoal/v1/client-certificate', async (call) => {
+      const request = readClientCertificate(await call.body());
+      requireManager(backend);
+      const { caPem, certPem, keyPem } = await backend.clientCertificate(request);
+      return json({ caPem, certPem, keyPem }, 201);
+    }),
     {
       method: 'GET',
       path: '/shoal/v1/status',
       peers: 'managers',
       handle: async () => json(await backend.status()),
     },
-    {
-      method: 'GET',
-      path: '/shoal/v1/flows',
-      handle: async (call) => json(await backend.flows(readFlowsQuery(call.query))),
-    },
-    { method: 'POST', path: '/shoal/v1/reload', handle: async () => json(await backend.reload()) },
+    plainRoute('GET', '/shoal/v1/flows', async (call) =>
+      json(await backend.flows(readFlowsQuery(call.query))),
+    ),
+    plainRoute('POST', '/shoal/v1/reload', async () => json(await backend.reload())),
     {
       method: 'GET',
       path: '/shoal/v1/ports',
@@ -80,29 +64,17 @@ export function shoalRoutes(backend: ApiBackend): Route[] {
         text: await backend.metrics(),
       }),
     },
-    ...readingSwarm([
-      {
-        method: 'GET',
-        path: '/shoal/v1/history',
-        handle: (call) => {
-          const query = readHistoryQuery(call.query);
-          return json(selectHistory(requireManager(backend).history(), query));
-        },
-      },
-    ]),
-    {
-      method: 'GET',
-      path: '/shoal/v1/snapshot',
-      handle: async () => {
-        requireManager(backend);
-        return streamed(await backend.saveSnapshot());
-      },
-    },
-    {
-      method: 'POST',
-      path: '/shoal/v1/snapshot/inspect',
-      handle: async (call) => json(await backend.inspectSnapshot(await readSnapshotFile(call))),
-    },
+    readingRoute('GET', '/shoal/v1/history', (call) => {
+      const query = readHistoryQuery(call.query);
+      return json(selectHistory(requireManager(backend).history(), query));
+    }),
+    plainRoute('GET', '/shoal/v1/snapshot', async () => {
+      requireManager(backend);
+      return streamed(await backend.saveSnapshot());
+    }),
+    plainRoute('POST', '/shoal/v1/snapshot/inspect', async (call) =>
+      json(await backend.inspectSnapshot(await readSnapshotFile(call))),
+    ),
     {
       method: 'POST',
       path: '/shoal/v1/snapshot/restore',
@@ -115,16 +87,10 @@ export function shoalRoutes(backend: ApiBackend): Route[] {
         return json(await backend.restoreSnapshot(file));
       },
     },
-    {
-      method: 'GET',
-      path: '/shoal/v1/recover',
-      handle: async () => json(await backend.explainRecovery()),
-    },
-    {
-      method: 'POST',
-      path: '/shoal/v1/recover',
-      handle: async (call) => json(await backend.recover(readRecover(await call.body()))),
-    },
+    plainRoute('GET', '/shoal/v1/recover', async () => json(await backend.explainRecovery())),
+    plainRoute('POST', '/shoal/v1/recover', async (call) =>
+      json(await backend.recover(readRecover(await call.body()))),
+    ),
   ];
 }
 

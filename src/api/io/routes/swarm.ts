@@ -6,7 +6,7 @@ import { flagOf, requestedVersion } from '../../core/parameters.js';
 import { refuseUnenforceable } from '../../core/policy-refusal.js';
 import { clusterJson } from '../../wire/cluster-json.js';
 import { readClusterSpec, readInit, readJoin, readUnlock } from '../../wire/swarm-requests.js';
-import { empty, json, type Route, readingSwarm } from '../call.js';
+import { empty, json, plainRoute, type Route, readingRoute } from '../call.js';
 import { updateSpec } from '../spec-update.js';
 
 export function swarmRoutes(backend: ApiBackend): Route[] {
@@ -22,45 +22,40 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
     return cluster;
   };
   return [
-    ...readingSwarm([
-      { method: 'GET', path: '/swarm', handle: () => json(clusterJson(requireCluster())) },
-      {
-        method: 'POST',
-        path: '/swarm/update',
-        handle: async (call) => {
-          const body = await call.body();
-          const version = requestedVersion(call.query, 'swarm');
-          const { spec, root } = readClusterSpec(body, requireCluster().spec);
-          const manager = requireManager(backend);
-          refuseUnenforceable(
-            { before: requireCluster().spec.labels, after: spec.labels },
-            () => manager.nodes(),
-            () => manager.tasks(),
-          );
-          const rotation = {
-            workerToken: flagOf(call.query, 'rotateWorkerToken'),
-            managerToken: flagOf(call.query, 'rotateManagerToken'),
-            managerUnlockKey: flagOf(call.query, 'rotateManagerUnlockKey'),
-            ...root,
-          };
-          await updateSpec(backend, version, requireCluster, (current) =>
-            manager.updateCluster(current, spec, rotation),
-          );
-          call.warn(labelWarnings('swarm', spec.labels));
-          return empty();
-        },
-        refusalContext: () => ({ byControlPlane: true }),
+    readingRoute('GET', '/swarm', () => json(clusterJson(requireCluster()))),
+    {
+      method: 'POST',
+      path: '/swarm/update',
+      readsSwarm: true,
+      handle: async (call) => {
+        const body = await call.body();
+        const version = requestedVersion(call.query, 'swarm');
+        const { spec, root } = readClusterSpec(body, requireCluster().spec);
+        const manager = requireManager(backend);
+        refuseUnenforceable(
+          { before: requireCluster().spec.labels, after: spec.labels },
+          () => manager.nodes(),
+          () => manager.tasks(),
+        );
+        const rotation = {
+          workerToken: flagOf(call.query, 'rotateWorkerToken'),
+          managerToken: flagOf(call.query, 'rotateManagerToken'),
+          managerUnlockKey: flagOf(call.query, 'rotateManagerUnlockKey'),
+          ...root,
+        };
+        await updateSpec(backend, version, requireCluster, (current) =>
+          manager.updateCluster(current, spec, rotation),
+        );
+        call.warn(labelWarnings('swarm', spec.labels));
+        return empty();
       },
-      {
-        method: 'GET',
-        path: '/swarm/unlockkey',
-        handle: () => {
-          requireCluster();
-          // An empty key tells the CLI that autolock is off.
-          return json({ UnlockKey: requireManager(backend).unlockKey() ?? '' });
-        },
-      },
-    ]),
+      refusalContext: () => ({ byControlPlane: true }),
+    },
+    readingRoute('GET', '/swarm/unlockkey', () => {
+      requireCluster();
+      // An empty key tells the CLI that autolock is off.
+      return json({ UnlockKey: requireManager(backend).unlockKey() ?? '' });
+    }),
     {
       method: 'POST',
       path: '/swarm/init',
@@ -94,19 +89,15 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
         managers: countManagers(backend.manager?.nodes() ?? []),
       }),
     },
-    {
-      method: 'POST',
-      path: '/swarm/unlock',
-      handle: async (call) => {
-        const body = await call.body();
-        if (backend.swarm().state !== 'locked') {
-          requireManager(backend);
-          throw new SwarmError({ code: 'SWARM_NOT_LOCKED' }, 'the swarm is not locked');
-        }
-        await backend.unlock(readUnlock(body));
-        return empty();
-      },
-    },
+    plainRoute('POST', '/swarm/unlock', async (call) => {
+      const body = await call.body();
+      if (backend.swarm().state !== 'locked') {
+        requireManager(backend);
+        throw new SwarmError({ code: 'SWARM_NOT_LOCKED' }, 'the swarm is not locked');
+      }
+      await backend.unlock(readUnlock(body));
+      return empty();
+    }),
   ];
 }
 

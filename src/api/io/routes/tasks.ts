@@ -5,7 +5,7 @@ import { type Filters, parseFilters } from '../../core/filters.js';
 import { resolve } from '../../core/references.js';
 import { selectTasks, TASK_FILTERS } from '../../core/selection.js';
 import { taskJson } from '../../wire/task-json.js';
-import { type Call, type Reply, type Route, readingSwarm } from '../call.js';
+import { type Call, type Reply, type Route, readingRoute } from '../call.js';
 import { JsonCache, jsonList } from '../json-cache.js';
 import type { LogStreams } from '../logs.js';
 import { findSwarmNode } from './nodes.js';
@@ -37,25 +37,17 @@ export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     return { kind: 'json-text', text: jsonList(tasks.map(textOf)) };
   }
 
-  return readingSwarm([
-    { method: 'GET', path: '/tasks', handle: list },
-    {
-      method: 'GET',
-      path: '/tasks/:id',
-      handle: (call) => {
-        refreshNetworks();
-        return { kind: 'json-text', text: textOf(find(call.param('id'))) };
-      },
-    },
-    {
-      method: 'GET',
-      path: '/tasks/:id/logs',
-      handle: (call) => {
-        const task = find(call.param('id'));
-        return logs.reply(call, { taskId: task.id }, task.spec.container.tty === true);
-      },
-    },
-  ]);
+  return [
+    readingRoute('GET', '/tasks', list),
+    readingRoute('GET', '/tasks/:id', (call) => {
+      refreshNetworks();
+      return { kind: 'json-text', text: textOf(find(call.param('id'))) };
+    }),
+    readingRoute('GET', '/tasks/:id/logs', (call) => {
+      const task = find(call.param('id'));
+      return logs.reply(call, { taskId: task.id }, task.spec.container.tty === true);
+    }),
+  ];
 }
 
 /**

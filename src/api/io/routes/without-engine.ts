@@ -1,6 +1,6 @@
 import { BUILT_HOST } from '../../../model/images.js';
-import { ApiError } from '../../wire/errors.js';
-import { type Call, json, type Method, type Reply, type Route } from '../call.js';
+import { ApiError, apiNotFound } from '../../wire/errors.js';
+import { type Call, json, type Method, plainRoute, type Reply, type Route } from '../call.js';
 
 const VERBS: readonly Method[] = ['POST', 'PUT', 'DELETE', 'GET', 'HEAD'];
 const USAGE = { LayersSize: 0, Images: [], Containers: [], Volumes: [], BuildCache: [] };
@@ -12,18 +12,14 @@ const USAGE = { LayersSize: 0, Images: [], Containers: [], Volumes: [], BuildCac
  */
 export function routesWithoutEngine(): Route[] {
   return [
-    {
-      // `docker service create` asks for an image's digest, and warns if this fails.
-      method: 'GET',
-      path: '/distribution/*',
-      handle: (call) => {
-        const name = call.param('*').replace(/\/json$/, '');
-        throw new ApiError(
-          { code: 'API_UNSUPPORTED' },
-          `cannot look up ${name} in its registry: this node has no container engine`,
-        );
-      },
-    },
+    // `docker service create` asks for an image's digest, and warns if this fails.
+    plainRoute('GET', '/distribution/*', (call) => {
+      const name = call.param('*').replace(/\/json$/, '');
+      throw new ApiError(
+        { code: 'API_UNSUPPORTED' },
+        `cannot look up ${name} in its registry: this node has no container engine`,
+      );
+    }),
     fixed('/system/df', USAGE, 'GET'),
     fixed('/containers/prune', { ContainersDeleted: null, SpaceReclaimed: 0 }),
     fixed('/images/prune', { ImagesDeleted: null, SpaceReclaimed: 0 }),
@@ -35,31 +31,21 @@ export function routesWithoutEngine(): Route[] {
     ...missing('/exec/:name', (id) => `No such exec instance: ${id}`),
     ...unsupportedBelow('/exec'),
     fixed('/images/json', [], 'GET'),
-    {
-      method: 'GET',
-      path: '/images/*',
-      handle: (call) => {
-        const [, name] = /^(.*)\/json$/s.exec(call.param('*')) ?? [];
-        return name === undefined ? unsupported() : notFound(`No such image: ${name}`);
-      },
-    },
-    {
-      method: 'DELETE',
-      path: '/images/*',
-      handle: (call) => notFound(`No such image: ${call.param('*')}`),
-    },
+    plainRoute('GET', '/images/*', (call) => {
+      const [, name] = /^(.*)\/json$/s.exec(call.param('*')) ?? [];
+      return name === undefined ? unsupported() : notFound(`No such image: ${name}`);
+    }),
+    plainRoute('DELETE', '/images/*', (call) => notFound(`No such image: ${call.param('*')}`)),
     ...unsupportedBelow('/images').filter(({ method }) => method !== 'GET' && method !== 'DELETE'),
     fixed('/volumes', { Volumes: [], Warnings: null }, 'GET'),
     ...missing('/volumes/:name', (name) => `get ${name}: no such volume`),
     ...unsupportedBelow('/volumes'),
     fixed('/plugins', [], 'GET'),
-    {
-      method: 'GET',
-      path: '/plugins/:name/json',
-      handle: (call) => notFound(`plugin "${call.param('name')}" not found`),
-    },
-    { method: 'POST', path: '/networks/:id/connect', handle: unsupported },
-    { method: 'POST', path: '/networks/:id/disconnect', handle: unsupported },
+    plainRoute('GET', '/plugins/:name/json', (call) =>
+      notFound(`plugin "${call.param('name')}" not found`),
+    ),
+    plainRoute('POST', '/networks/:id/connect', unsupported),
+    plainRoute('POST', '/networks/:id/disconnect', unsupported),
   ];
 }
 
@@ -105,5 +91,5 @@ function unsupported(): Reply {
 }
 
 function notFound(message: string): Reply {
-  throw new ApiError({ code: 'API_NOT_FOUND' }, message);
+  throw apiNotFound(message);
 }
