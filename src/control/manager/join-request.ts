@@ -2,9 +2,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import { ALPN_FORWARD, ForwardClient, PROPOSE_MS_MAX } from '../forward/index.js';
+import type { TlsCredentials } from '../transport/connect.js';
 import type { ControlAddress } from '../wire/model.js';
 import { errorOf } from '../wire/refusal.js';
-import { type Credentials, connectManager } from './manager-connection.js';
+import { connectManager } from './manager-connection.js';
 
 /** Time for a new member's log to catch up with the leader's. */
 export const JOIN_CATCH_UP_MS_MAX = 30_000;
@@ -17,7 +18,7 @@ const ASKED_MAX = 3;
 export interface JoinRequestOptions {
   readonly request: object;
   readonly remotes: () => readonly ControlAddress[];
-  readonly credentials: () => Credentials;
+  readonly credentials: () => TlsCredentials;
   readonly log: Logger;
   readonly signal: AbortSignal;
 }

@@ -1,7 +1,16 @@
+import { assert } from '../../base/assert.js';
 import { newId } from '../../base/io/ids.js';
-import type { NodeId, NodeObject } from '../../model/swarm-model.js';
-import type { CaServerBackend } from '../identity/index.js';
-import { type IssuedNodeCertificate, issueCertificate, publicTrust } from '../identity/index.js';
+import type { NodeId, NodeObject, NodeSpec } from '../../model/swarm-model.js';
+import {
+  type CaServerBackend,
+  type CaState,
+  issueCertificate,
+  makeIdentity,
+  type NodeIdentity,
+  publicTrust,
+  rawPublicKeyOf,
+} from '../identity/index.js';
+import type { CommandBody } from '../store/index.js';
 import type { NodeRegistration } from '../wire/model.js';
 import { certifiedRoleOf, type ManagerGroup } from './manager-group.js';
 
@@ -21,42 +30,54 @@ export function caBackend(group: ManagerGroup): CaServerBackend {
       const node = replica.state.row('node', nodeId);
       return node && { role: certifiedRoleOf(node), peerId: node.peerId };
     },
-    issue: (nodeId, role, publicKey) => issue(group, nodeId, role, publicKey),
+    issue: (nodeId, role, publicKey) => {
+      const validity = { atMs: group.nowMs(), lifeMs: group.cluster.spec.nodeCertExpiryMs };
+      return issueCertificate(group.ca, { nodeId, role, publicKey, clusterId, ...validity });
+    },
     admit: async (role, peerId, registration, remoteAddress) => {
       const trust = await publicTrust(group.ca);
-      const { id } = await group.propose({
-        kind: 'node_create',
-        node: {
-          id: newId<NodeId>(),
-          spec: { name: '', labels: {}, role, availability: registration.availability },
-          description: { ...registration.description, ...trustOf(trust) },
-          state: 'unknown',
-          stateMessage: '',
-          peerId,
-          ...addressesOf(registration, remoteAddress),
-        },
-      });
+      const node = { id: newId<NodeId>(), role, peerId, state: 'unknown' } as const;
+      const { id } = await group.propose(nodeCreation(node, registration, remoteAddress, trust));
       log.info({ node: id, role, remoteAddress }, 'node joined');
-      const node = replica.state.row('node', id);
-      return { nodeId: id as NodeId, role: node === undefined ? role : certifiedRoleOf(node) };
+      const row = replica.state.row('node', id);
+      return { nodeId: id as NodeId, role: row === undefined ? role : certifiedRoleOf(row) };
     },
   };
 }
 
-function issue(
-  group: ManagerGroup,
-  nodeId: NodeId,
-  role: 'manager' | 'worker',
-  publicKey: Uint8Array,
-): Promise<IssuedNodeCertificate> {
-  return issueCertificate(group.ca, {
-    nodeId,
-    role,
-    publicKey,
-    clusterId: group.clusterId,
-    atMs: group.nowMs(),
-    lifeMs: group.cluster.spec.nodeCertExpiryMs,
-  });
+/** Issues a manager's certificate for the private key `seed` of this node. */
+export async function issueOwnIdentity(
+  ca: CaState,
+  seed: Uint8Array,
+  request: Omit<Parameters<typeof issueCertificate>[1], 'role' | 'publicKey'>,
+): Promise<NodeIdentity> {
+  const publicKey = rawPublicKeyOf(seed);
+  const { certPem, caPem } = await issueCertificate(ca, { ...request, role: 'manager', publicKey });
+  const identity = makeIdentity(seed, certPem, caPem);
+  assert(identity !== undefined, 'the new certificate is valid');
+  return identity;
+}
+
+/** Returns the command that adds a node to the swarm. */
+export function nodeCreation(
+  node: Pick<NodeObject, 'id' | 'state' | 'peerId' | 'manager'> & Pick<NodeSpec, 'role'>,
+  registration: NodeRegistration,
+  remoteAddress: string,
+  trust: Parameters<typeof trustOf>[0],
+): CommandBody {
+  const { id, role, state, ...rest } = node;
+  return {
+    kind: 'node_create',
+    node: {
+      id,
+      spec: { name: '', labels: {}, role, availability: registration.availability },
+      description: { ...registration.description, ...trustOf(trust) },
+      state,
+      stateMessage: '',
+      ...rest,
+      ...addressesOf(registration, remoteAddress),
+    },
+  };
 }
 
 export function trustOf(trust: {

@@ -2,24 +2,17 @@ import type { TLSSocket } from 'node:tls';
 import type { NodeId } from '../../model/swarm-model.js';
 import { readPeerCertificate } from '../identity/index.js';
 import { discardStream } from '../transport/channel.js';
-import { connectTls } from '../transport/connect.js';
+import { connectTls, type TlsCredentials } from '../transport/connect.js';
 import type { ControlAddress } from '../wire/model.js';
 
 const CONNECT_MS_MAX = 3_000;
-
-export interface Credentials {
-  readonly keyPem: string;
-  readonly certPem: string;
-  /** PEM of all trusted root CAs. */
-  readonly caPem: string;
-}
 
 export interface ManagerConnectionOptions {
   readonly remote: ControlAddress;
   /** Rejects if the certificate at `remote` is another node's. */
   readonly nodeId?: NodeId;
   readonly alpn: string;
-  readonly credentials: Credentials;
+  readonly credentials: TlsCredentials;
   readonly signal: AbortSignal;
 }
 

@@ -5,7 +5,7 @@ import { assert } from '../../base/assert.js';
 import { formatHostPort, parseHostPort } from '../../base/host-port.js';
 import type { Logger } from '../../base/logger.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
-import { SwarmError } from '../../model/swarm-error.js';
+import { invalidRequest, SwarmError } from '../../model/swarm-error.js';
 import type { ClusterId, ClusterObject, NodeId, NodeObject } from '../../model/swarm-model.js';
 import {
   ALPN_FORWARD,
@@ -37,12 +37,13 @@ import {
   type Transaction,
 } from '../store/index.js';
 import { discardStream } from '../transport/channel.js';
+import type { TlsCredentials } from '../transport/connect.js';
 import { Listener } from '../transport/listener.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
 import type { ControlAddress } from '../wire/model.js';
 import { ALPN_CA, ALPN_DISPATCH, ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../wire/protocol.js';
 import { JOIN_CATCH_UP_MS_MAX, joinCancelled, requestJoin } from './join-request.js';
-import { type Credentials, connectManager } from './manager-connection.js';
+import { connectManager } from './manager-connection.js';
 import { type MemberFile, openStorage, writeMember } from './manager-disk.js';
 import type { ManagerHooks } from './manager-feature.js';
 import { Replica } from './replica.js';
@@ -141,9 +142,9 @@ export class ManagerGroup {
   readonly agentAuthorizer: PeerAuthorizer;
   readonly replica: Replica;
   readonly stateChecks: StateChecks;
+  readonly listener: Listener;
   readonly #clients: ForwardClients;
   readonly #server: ForwardServer;
-  readonly #listener: Listener;
   readonly #methods: Record<string, ForwardMethod>;
   /** Failed raft connections per manager; selects the next of its addresses. */
   readonly #failedDials = new Map<NodeId, number>();
@@ -168,7 +169,7 @@ export class ManagerGroup {
     this.storage = storage;
     this.replica = replica;
     this.#identity = parts.identity;
-    this.#listener = listener;
+    this.listener = listener;
     const { log } = options;
     this.stateChecks = new StateChecks({
       log,
@@ -307,7 +308,7 @@ export class ManagerGroup {
   }
 
   get port(): number {
-    return this.#listener.port;
+    return this.listener.port;
   }
 
   get advertised(): ControlAddress {
@@ -321,10 +322,6 @@ export class ManagerGroup {
 
   get identity(): NodeIdentity {
     return this.#identity;
-  }
-
-  get listener(): Listener {
-    return this.#listener;
   }
 
   get cluster(): ClusterObject {
@@ -354,7 +351,7 @@ export class ManagerGroup {
     return trustBundle(this.ca);
   }
 
-  get credentials(): Credentials {
+  get credentials(): TlsCredentials {
     const { keyPem, certPem } = this.#identity;
     return { keyPem, certPem, caPem: this.trust };
   }
@@ -370,7 +367,7 @@ export class ManagerGroup {
   /** Applies to new connections only. */
   useIdentity(identity: NodeIdentity): void {
     this.#identity = identity;
-    this.#listener.setCertificate(identity.keyPem, identity.certPem, identity.caPem);
+    this.listener.setCertificate(identity.keyPem, identity.certPem, identity.caPem);
   }
 
   /** Starts to serve agents and joining nodes. The replicated state must be complete. */
@@ -485,7 +482,9 @@ export class ManagerGroup {
       signal,
     });
     this.#joining = joining.catch(() => {});
-    await this.#adoptEra(await joining);
+    const era = eraSchema.safeParse(await joining).data?.era ?? 0;
+    this.member = { ...this.member, era };
+    await writeMember(this.options.dataDir, this.member);
     // An earlier state may show this node's last demotion, which would end the new manager.
     const isCurrent = () =>
       this.replica.raft.read().then(
@@ -500,16 +499,13 @@ export class ManagerGroup {
   async #onJoin(params: unknown, from: NodeId): Promise<unknown> {
     const request = joinSchema.safeParse(params).data;
     if (request === undefined)
-      throw new SwarmError(
-        { code: 'SWARM_INVALID' },
-        'a join request needs the raft id and the address of the manager',
-      );
+      throw invalidRequest('a join request needs the raft id and the address of the manager');
     const { raft, status, state } = this.replica;
     if (status.role !== 'leader') throw new NotLeader(this.leaderHint());
     await raft.read();
     const node = state.row('node', from);
     if (node === undefined || node.spec.role !== 'manager')
-      throw new SwarmError({ code: 'SWARM_INVALID' }, 'the node does not have the role of manager');
+      throw invalidRequest('the node does not have the role of manager');
     checkManagerLevel({ ...request, hostname: node.description.hostname }, clusterLevel(state));
     const { raftId, address } = request;
     const context = formatMemberContext({ nodeId: from, address });
@@ -529,19 +525,13 @@ export class ManagerGroup {
     return { era: this.member.era };
   }
 
-  async #adoptEra(response: unknown): Promise<void> {
-    const era = eraSchema.safeParse(response).data?.era ?? 0;
-    this.member = { ...this.member, era };
-    await writeMember(this.options.dataDir, this.member);
-  }
-
   async close(): Promise<void> {
     this.leader.close();
     await this.replica.close();
     this.stateChecks.close();
     this.#clients.close();
     this.#server.close();
-    await this.#listener.close();
+    await this.listener.close();
   }
 
   /** The other members of the group that have a known address. */

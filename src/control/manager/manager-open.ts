@@ -1,16 +1,14 @@
 import { randomBytes } from 'node:crypto';
-import { assert } from '../../base/assert.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { newId } from '../../base/io/ids.js';
 import { levelOf } from '../../model/feature-level.js';
-import { SwarmError } from '../../model/swarm-error.js';
+import { invalidRequest } from '../../model/swarm-error.js';
 import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../model/swarm-model.js';
 import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../model/swarm-model.js';
 import {
+  type CaState,
   createAuthority,
   initialCaState,
-  issueCertificate,
-  makeIdentity,
   type NodeIdentity,
   newJoinToken,
   peerIdOf,
@@ -19,15 +17,13 @@ import {
   renewalReason,
   saveIdentity,
 } from '../identity/index.js';
-import { forceMembership, generateUnlockKey, type KeyStore } from '../raft/index.js';
+import { generateUnlockKey, type KeyStore } from '../raft/index.js';
 import { type CommandBody, checkClusterSpec, checkDefaultPools, ONLY_ROW } from '../store/index.js';
-import { formatMemberContext } from '../wire/member-context.js';
 import type { ControlAddress, NodeRegistration } from '../wire/model.js';
 import { Manager } from './manager.js';
-import { addressesOf, trustOf } from './manager-ca.js';
+import { issueOwnIdentity, nodeCreation } from './manager-ca.js';
 import {
   newRaftId,
-  openStorage,
   openVault,
   readMember,
   removeState,
@@ -35,6 +31,7 @@ import {
   writeMember,
 } from './manager-disk.js';
 import { certifiedRoleOf, ManagerGroup, type ManagerOptions } from './manager-group.js';
+import { seedGroup } from './recovery.js';
 
 /** Docker's default. */
 const DEFAULT_ADDRESS_POOL: readonly string[] = ['10.0.0.0/8'];
@@ -71,32 +68,23 @@ export async function createManager(o: ManagerCreation): Promise<OpenedManager> 
     o.subnetSize ?? DEFAULT_SUBNET_SIZE,
   );
   const ca = initialCaState(await createAuthority(now()));
-  const seed = randomBytes(32);
-  const ids = { nodeId: newId<NodeId>(), clusterId: newId<ClusterId>() };
-  const issued = await issueCertificate(ca, {
-    ...ids,
-    role: 'manager',
-    publicKey: rawPublicKeyOf(seed),
+  const identity = await issueOwnIdentity(ca, randomBytes(32), {
+    nodeId: newId<NodeId>(),
+    clusterId: newId<ClusterId>(),
     atMs: now(),
     lifeMs: spec.nodeCertExpiryMs,
   });
-  const identity = makeIdentity(seed, issued.certPem, issued.caPem);
-  assert(identity !== undefined, 'the new certificate is valid');
   const unlockKey = spec.autolock ? generateUnlockKey() : undefined;
   await removeState(o.dataDir);
   const vault = await openVault(o.dataDir, unlockKey);
   const member = { schema: 1, raftId: newRaftId(), era: 0 } as const;
   try {
     await writeMember(o.dataDir, member);
-    await seedGroup(o, vault, member.raftId, ids.nodeId);
+    await seedGroup({ ...o, vault, nodeId: identity.nodeId }, member.raftId);
     const group = await ManagerGroup.open(o, { vault, member, identity });
     try {
       await waitForLeadership(group);
-      for (const command of firstCommands(o, spec, identity, ca, await publicTrust(ca), {
-        raftId: member.raftId,
-        unlockKey,
-        advertised: group.advertised,
-      }))
+      for (const command of await firstCommands(o, group, spec, ca, unlockKey))
         await group.propose(command);
       await group.replica.raft.snapshot();
       await saveIdentity(o.dataDir, identity, savedBy(vault));
@@ -108,23 +96,6 @@ export async function createManager(o: ManagerCreation): Promise<OpenedManager> 
   } catch (error) {
     await removeState(o.dataDir);
     throw error;
-  }
-}
-
-/** Writes a raft group with this node as its only member. */
-async function seedGroup(
-  o: ManagerOptions,
-  vault: KeyStore,
-  raftId: number,
-  nodeId: NodeId,
-): Promise<void> {
-  const storage = await openStorage(o.dataDir, vault, o.log);
-  const context = formatMemberContext({ nodeId, address: formatHostPort(o.advertise) });
-  try {
-    const id = raftId as Parameters<typeof forceMembership>[1][number]['id'];
-    await forceMembership(storage, [{ id, voter: true, context }]);
-  } finally {
-    await storage.close();
   }
 }
 
@@ -190,10 +161,7 @@ export async function openManager(
     await group.replica.waitApplied(commitIndex, AbortSignal.timeout(APPLY_MS_MAX));
     const cluster = group.replica.state.row('cluster', ONLY_ROW);
     if (cluster !== undefined && cluster.id !== o.identity.clusterId)
-      throw new SwarmError(
-        { code: 'SWARM_INVALID' },
-        `${o.dataDir} has the state of a different swarm`,
-      );
+      throw invalidRequest(`${o.dataDir} has the state of a different swarm`);
     if (cluster === undefined)
       await group.join(() => group.managers(), AbortSignal.timeout(LEAD_MS_MAX));
     const identity = await renewExpired(o, group);
@@ -211,16 +179,12 @@ async function renewExpired(o: ManagerOptions, group: ManagerGroup): Promise<Nod
   const node = replica.state.row('node', identity.nodeId);
   const due = renewalReason(identity, { nowMs, fraction: 0.99 }) === 'age';
   if (!due || node === undefined || certifiedRoleOf(node) !== 'manager') return identity;
-  const issued = await issueCertificate(group.ca, {
+  const renewed = await issueOwnIdentity(group.ca, identity.seed, {
     nodeId: identity.nodeId,
     clusterId: identity.clusterId,
-    role: 'manager',
-    publicKey: rawPublicKeyOf(identity.seed),
     atMs: nowMs,
     lifeMs: replica.state.row('cluster', ONLY_ROW)?.spec.nodeCertExpiryMs ?? 0,
   });
-  const renewed = makeIdentity(identity.seed, issued.certPem, issued.caPem);
-  assert(renewed !== undefined, 'the new certificate is valid');
   await saveIdentity(o.dataDir, renewed, savedBy(vault));
   group.useIdentity(renewed);
   o.log.info({ expiresAtMs: renewed.expiresAtMs }, 'own certificate renewed');
@@ -228,19 +192,18 @@ async function renewExpired(o: ManagerOptions, group: ManagerGroup): Promise<Nod
 }
 
 /** Commands that create the cluster, this node and the ingress network. */
-function firstCommands(
+async function firstCommands(
   o: ManagerCreation,
+  { identity, member, advertised }: ManagerGroup,
   spec: ClusterSpec,
-  identity: NodeIdentity,
-  ca: ReturnType<typeof initialCaState>,
-  trust: Awaited<ReturnType<typeof publicTrust>>,
-  own: {
-    readonly raftId: number;
-    readonly unlockKey: string | undefined;
-    readonly advertised: ControlAddress;
-  },
-): readonly CommandBody[] {
+  ca: CaState,
+  unlockKey: string | undefined,
+): Promise<readonly CommandBody[]> {
+  const trust = await publicTrust(ca);
   const { caPem, nodeId, clusterId } = identity;
+  const manager = { raftId: member.raftId, address: formatHostPort(advertised) };
+  const peerId = peerIdOf(rawPublicKeyOf(identity.seed));
+  const node = { id: nodeId, role: 'manager', state: 'ready', peerId, manager } as const;
   const key = (id: number) => ({ id, secret: randomBytes(GOSSIP_KEY_BYTES).toString('base64') });
   return [
     {
@@ -259,22 +222,10 @@ function firstCommands(
         gossipKeys: [key(0), key(1)],
         gossipKeysRotatedAtMs: (o.now ?? Date.now)(),
         ulaPrefix: newUlaPrefix(),
-        ...(own.unlockKey !== undefined && { unlockKey: own.unlockKey }),
+        ...(unlockKey !== undefined && { unlockKey }),
       },
     },
-    {
-      kind: 'node_create',
-      node: {
-        id: nodeId,
-        spec: { name: '', labels: {}, role: 'manager', availability: o.node.availability },
-        description: { ...o.node.description, ...trustOf(trust) },
-        state: 'ready',
-        stateMessage: '',
-        peerId: peerIdOf(rawPublicKeyOf(identity.seed)),
-        manager: { raftId: own.raftId, address: formatHostPort(own.advertised) },
-        ...addressesOf(o.node, own.advertised.address),
-      },
-    },
+    nodeCreation(node, o.node, advertised.address, trust),
     { kind: 'cluster_level', level: levelOf(o.node.description) },
     { kind: 'ingress_create', id: newId<NetworkId>() },
     { kind: 'ingress_attach' },

@@ -1,4 +1,3 @@
-import type { Logger } from '../../base/logger.js';
 import type { ServiceEntry } from '../../model/service-model.js';
 import type { ConfigId, NetworkObject, SecretId, Templating } from '../../model/swarm-model.js';
 import {
@@ -6,10 +5,11 @@ import {
   type ClusterFacts,
   type NodeEntry,
   Session,
+  type SessionConfig,
 } from '../dispatch/index.js';
 import type { NodeIdentity, SaveOptions } from '../identity/index.js';
 import type { AssignedCertificate } from '../wire/certificate-model.js';
-import type { ControlAddress, KeyedAttachment, NodeRegistration } from '../wire/model.js';
+import type { KeyedAttachment } from '../wire/model.js';
 import type { AssignedBlob, AssignedTask } from '../wire/task-model.js';
 import { Renewal } from './renewal.js';
 
@@ -49,23 +49,13 @@ export interface TaskBlob {
   readonly data: Uint8Array;
 }
 
-export interface ManagerSessionConfig {
+export interface ManagerSessionConfig
+  extends Omit<SessionConfig, 'seed' | 'credentials' | 'renewedFor'> {
   readonly identity: NodeIdentity;
-  /** Initial addresses; more are learned from the assignments. */
-  readonly managers: readonly ControlAddress[];
-  readonly registration: () => NodeRegistration;
-  readonly dataDir: string;
-  readonly log: Logger;
   /** How to store the node's private key. */
   readonly saveOptions?: () => SaveOptions;
-  /** The manager on this node, if any. */
-  readonly localManager?: () => ControlAddress | undefined;
-  /** Further addresses of managers, from gossip. */
-  readonly extraManagers?: () => readonly ControlAddress[];
   /** Called when a manager is reachable, before a session opens. True: it took time, connect again. */
   readonly beforeHello?: () => Promise<boolean>;
-  /** Another agent with this node's identity has taken over the session. */
-  readonly onReplaced?: () => void;
 }
 
 /** A node's session with a manager, including the renewal of the node's certificate. */
@@ -75,30 +65,21 @@ export class ManagerSession extends Session {
 
   private constructor(config: ManagerSessionConfig, renewal: Renewal) {
     super({
-      dataDir: config.dataDir,
+      ...config,
       seed: config.identity.seed,
-      managers: config.managers,
-      log: config.log,
-      registration: config.registration,
       credentials: (remote) => renewal.credentials(remote),
       renewedFor: async (socket, remote) =>
         (await renewal.renewedFor(socket, remote)) || (await config.beforeHello?.()) === true,
-      onReplaced: () => config.onReplaced?.(),
-      ...(config.localManager && { localManager: config.localManager }),
-      ...(config.extraManagers && { extraManagers: config.extraManagers }),
     });
     this.#renewal = renewal;
   }
 
   /** Resolves when the saved assignments are loaded; connects in the background. */
   static async open(config: ManagerSessionConfig): Promise<ManagerSession> {
-    const { identity, dataDir, log, localManager } = config;
     const renewal = new Renewal({
-      identity,
-      dataDir,
-      log,
+      ...config,
       saveOptions: config.saveOptions ?? (() => ({})),
-      isManager: () => localManager?.() !== undefined,
+      isManager: () => config.localManager?.() !== undefined,
     });
     const session = new ManagerSession(config, renewal);
     await session.start();

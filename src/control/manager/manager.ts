@@ -4,6 +4,7 @@ import { assert } from '../../base/assert.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
+import { waitAtMost } from '../../base/io/wait-at-most.js';
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { labelRefusal } from '../../model/label-problems.js';
@@ -13,7 +14,7 @@ import type { DetectedProblem } from '../../model/problem-codes.js';
 import { formatProblem } from '../../model/problem-texts.js';
 import type { RebalancePlan, RebalanceRequest } from '../../model/rebalance.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.js';
-import { SwarmError } from '../../model/swarm-error.js';
+import { invalidRequest } from '../../model/swarm-error.js';
 import type {
   AttachmentObject,
   ClusterObject,
@@ -126,8 +127,8 @@ export interface ManagerStats {
  * to the leader and resolve when they are committed and applied here.
  */
 export class Manager {
+  readonly group: ManagerGroup;
   readonly #features: readonly ManagerHooks[];
-  readonly #group: ManagerGroup;
   readonly #dispatcher: Dispatcher;
   readonly #caServer: CaServer;
   readonly #leaderTasks: LeaderTasks;
@@ -137,7 +138,7 @@ export class Manager {
   /** Cached per service version: each waiting CLI asks five times a second. */
   readonly #outdated = new WeakMap<ServiceObject, Outdated>();
   readonly #endListeners = new Set<() => void>();
-  readonly #unsubscribe: (() => void)[] = [];
+  readonly #unsubscribe: readonly (() => void)[];
   #freshAtMs = performance.now();
   #reachable: ReadonlySet<NodeId> = new Set();
   #checkMember: ((node: string) => void) | undefined;
@@ -147,7 +148,7 @@ export class Manager {
 
   /** @param group With complete replicated state. @param unlockKey Current key of the disk. */
   constructor(group: ManagerGroup, unlockKey: string | undefined) {
-    this.#group = group;
+    this.group = group;
     const { replica } = group;
     const wake = () => this.#leaderTasks.wake();
     this.#features = (group.options.features ?? []).map((open) => open(group, wake));
@@ -174,7 +175,7 @@ export class Manager {
         'raft.removed': (params) => this.#onRemoved(params),
       },
     );
-    this.#unsubscribe.push(
+    this.#unsubscribe = [
       replica.watch((changes) => {
         this.#dispatcher.changed(changes);
         if (changes.some(({ table }) => table === 'secrets')) this.#lock.update();
@@ -185,7 +186,7 @@ export class Manager {
       replica.onRestored(() => this.#dispatcher.changed()),
       replica.onStatus(() => this.#check()),
       addHousekeeping(() => this.#check()),
-    );
+    ];
     this.#timer = setTimeout(() => this.#check(), CHECK_INTERVAL_MS);
     this.#timer.unref();
     this.#check();
@@ -193,16 +194,12 @@ export class Manager {
     void this.#publishAddress();
   }
 
-  get group(): ManagerGroup {
-    return this.#group;
-  }
-
   get port(): number {
-    return this.#group.port;
+    return this.group.port;
   }
 
   get identity(): NodeIdentity {
-    return this.#group.identity;
+    return this.group.identity;
   }
 
   /** Returns a feature's part of this manager, for the feature's routes and reports. */
@@ -214,7 +211,7 @@ export class Manager {
 
   /** Sets the renewed certificate of this node. */
   useIdentity(identity: NodeIdentity): void {
-    this.#group.useIdentity(identity);
+    this.group.useIdentity(identity);
   }
 
   /** True after a while without a leader: roles in the local state may be out of date. */
@@ -232,17 +229,11 @@ export class Manager {
    * @returns `undefined` if it does; without a quorum, the age of the local state in milliseconds.
    */
   async fresh(): Promise<number | undefined> {
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<false>((resolve) => {
-      timer = setTimeout(resolve, FRESH_MS_MAX, false);
-    });
-    const read = this.#group.replica.raft.read().then(
+    const read = this.group.replica.raft.read().then(
       () => true,
       () => false,
     );
-    const isFresh = await Promise.race([read, late]);
-    clearTimeout(timer);
-    if (isFresh) {
+    if (await waitAtMost(FRESH_MS_MAX, read)) {
       this.#freshAtMs = performance.now();
       return undefined;
     }
@@ -250,7 +241,7 @@ export class Manager {
   }
 
   cluster(): ClusterObject {
-    return this.#group.cluster;
+    return this.group.cluster;
   }
 
   /** What keeps the swarm below the feature level of this version. */
@@ -300,13 +291,13 @@ export class Manager {
 
   tasks(): TaskObject[] {
     return [...this.#state.rows('task')].map((task) =>
-      withNodeProblem(this.#state, task, this.#group.nowMs()),
+      withNodeProblem(this.#state, task, this.group.nowMs()),
     );
   }
 
   task(id: string): TaskObject | undefined {
     const task = this.#state.row('task', id);
-    return task && withNodeProblem(this.#state, task, this.#group.nowMs());
+    return task && withNodeProblem(this.#state, task, this.group.nowMs());
   }
 
   tasksOfService(id: string): TaskObject[] {
@@ -318,7 +309,7 @@ export class Manager {
   serviceProblems(): Record<string, string> {
     return Object.fromEntries(
       this.services().flatMap((service) => {
-        const problem = serviceProblem(this.#state, service, this.#group.nowMs());
+        const problem = serviceProblem(this.#state, service, this.group.nowMs());
         return problem === undefined ? [] : [[service.spec.name, problem]];
       }),
     );
@@ -354,33 +345,33 @@ export class Manager {
   apiCertificate(
     request: Omit<ApiCertificateRequest, 'clusterId' | 'atMs'>,
   ): Promise<ApiCertificate> {
-    const { ca, clusterId } = this.#group;
-    return issueApiCertificate(ca, { ...request, clusterId, atMs: this.#group.nowMs() });
+    const { ca, clusterId } = this.group;
+    return issueApiCertificate(ca, { ...request, clusterId, atMs: this.group.nowMs() });
   }
 
   /** Called after each log entry with its changes. @returns Unsubscribes. */
   onChange(listener: ChangeListener): () => void {
-    return this.#group.replica.watch(listener);
+    return this.group.replica.watch(listener);
   }
 
   history(): readonly HistoryEntry[] {
-    return this.#group.replica.history();
+    return this.group.replica.history();
   }
 
   /** Returns `undefined` while autolock is off. */
   unlockKey(): string | undefined {
-    return this.#group.secrets.unlockKey;
+    return this.group.secrets.unlockKey;
   }
 
   stats(): ManagerStats {
     return {
-      listener: this.#group.listener.stats(),
+      listener: this.group.listener.stats(),
       dispatcher: this.#dispatcher.stats(),
-      raft: this.#group.replica.status,
+      raft: this.group.replica.status,
       ca: this.#caServer.stats(),
-      peers: this.#group.managerAuthorizer.stats(),
-      leader: this.#group.leader.stats(),
-      stateCheck: this.#group.stateChecks.result,
+      peers: this.group.managerAuthorizer.stats(),
+      leader: this.group.leader.stats(),
+      stateCheck: this.group.stateChecks.result,
     };
   }
 
@@ -405,16 +396,16 @@ export class Manager {
       return;
     }
     // The rotation is computed from the CA's current state.
-    await this.#group.replica.raft.read().catch(() => {});
-    const ca = await startRotation(this.#group.ca, {
-      atMs: this.#group.nowMs(),
+    await this.group.replica.raft.read().catch(() => {});
+    const ca = await startRotation(this.group.ca, {
+      atMs: this.group.nowMs(),
       forceRotate: spec.ca?.forceRotate ?? 0,
       given: rotation.givenRoot,
     });
-    await this.#group.leader.propose({
+    await this.group.leader.propose({
       kind: 'transaction',
       commands: [update, { kind: 'ca_rotation_start', ca, trust: await publicTrust(ca) }],
-      atMs: this.#group.nowMs(),
+      atMs: this.group.nowMs(),
     });
   }
 
@@ -504,7 +495,7 @@ export class Manager {
       ...(encoded !== undefined && { registryAuth: encoded }),
     };
     const before = this.#features.flatMap((feature) => feature.beforeCreate?.(spec) ?? []);
-    const { id } = await this.#group.propose(
+    const { id } = await this.group.propose(
       before.length > 0 ? { kind: 'transaction', commands: [...before, create] } : create,
     );
     return this.#answerFor(id);
@@ -536,7 +527,7 @@ export class Manager {
 
   /** Changes nothing. A large plan is computed in slices, so that heartbeats are not delayed. */
   async planRebalance(request: RebalanceRequest): Promise<RebalancePlan> {
-    const steps = planRebalance(new StoreView(this.#state), request, this.#group.nowMs());
+    const steps = planRebalance(new StoreView(this.#state), request, this.group.nowMs());
     for (let sliceEndMs = performance.now() + PLAN_SLICE_MS; ; ) {
       const step = steps.next();
       if (step.done) return step.value;
@@ -593,12 +584,7 @@ export class Manager {
   /** Makes all changes or none. @throws SwarmError as `changePin` of the store, `SWARM_UNSUPPORTED` below feature level 7. */
   async changePins(changes: readonly PinChange[]): Promise<void> {
     const commands = changes.map((one) => ({ kind: 'volume_pin' as const, ...one }));
-    await this.#group.propose({ kind: 'transaction', commands });
-  }
-
-  /** The encoded state, in chunks. */
-  capture(): Iterable<Uint8Array> {
-    return this.#group.replica.capture();
+    await this.group.propose({ kind: 'transaction', commands });
   }
 
   /**
@@ -613,7 +599,7 @@ export class Manager {
     if (this.#closed) return;
     this.#checkMember = check;
     this.#dispatcher.reportMembership(states);
-    this.#group.replica.raft.updateDials();
+    this.group.replica.raft.updateDials();
   }
 
   /**
@@ -621,21 +607,15 @@ export class Manager {
    * quorum. @returns False if this is the only manager or the leader did not confirm.
    */
   async leaveGroup(): Promise<boolean> {
-    if (this.#group.replica.status.members.length <= 1) return false;
+    if (this.group.replica.status.members.length <= 1) return false;
     try {
-      if (this.#group.replica.status.role === 'leader')
-        await this.#group.replica.raft.transferLeadership();
-      await this.#group.leader.callLeader(
-        'raft.leave',
-        {},
-        {
-          timeoutMs: LEAVE_GROUP_MS_MAX,
-          repeatable: true,
-        },
-      );
+      if (this.group.replica.status.role === 'leader')
+        await this.group.replica.raft.transferLeadership();
+      const options = { timeoutMs: LEAVE_GROUP_MS_MAX, repeatable: true };
+      await this.group.leader.callLeader('raft.leave', {}, options);
       return true;
     } catch (error) {
-      this.#group.log.warn({ err: error }, 'leaving the managers was not confirmed');
+      this.group.log.warn({ err: error }, 'leaving the managers was not confirmed');
       return false;
     }
   }
@@ -651,15 +631,15 @@ export class Manager {
     this.#orchestrator.close();
     this.#dispatcher.close();
     await this.#lock.close();
-    await this.#group.close();
+    await this.group.close();
   }
 
   get #state() {
-    return this.#group.replica.state;
+    return this.group.replica.state;
   }
 
   async #propose(body: CommandBody): Promise<string> {
-    return (await this.#group.propose(body)).id;
+    return (await this.group.propose(body)).id;
   }
 
   #answerFor(id: string): ServiceAnswer {
@@ -673,16 +653,16 @@ export class Manager {
   }
 
   #refuse(socket: TLSSocket): void {
-    const nowMs = this.#group.nowMs();
-    const peer = readPeerCertificate(socket, trustBundle(this.#group.ca));
+    const nowMs = this.group.nowMs();
+    const peer = readPeerCertificate(socket, trustBundle(this.group.ca));
     if (peer !== undefined && peer.expiresAtMs < nowMs) refuseExpired(socket, nowMs);
     else socket.destroy();
   }
 
   #leaderId(): NodeId | undefined {
-    const leader = this.#group.leaderLocation();
+    const leader = this.group.leaderLocation();
     if (leader === undefined) return undefined;
-    return leader.local ? this.#group.nodeId : leader.nodeId;
+    return leader.local ? this.group.nodeId : leader.nodeId;
   }
 
   #viewOf(node: NodeObject): NodeView {
@@ -706,10 +686,10 @@ export class Manager {
 
   /** Reachable managers: active followers on the leader, connected peers elsewhere. */
   #findReachable(): Set<NodeId> {
-    const { current } = this.#group.replica;
+    const { current } = this.group.replica;
     if (current.members.length === 1 && current.members[0]?.id === current.id)
-      return new Set([this.#group.nodeId]);
-    const { id, role, members, followers, peers, leader } = this.#group.replica.status;
+      return new Set([this.group.nodeId]);
+    const { id, role, members, followers, peers, leader } = this.group.replica.status;
     const reachable = new Set<number>([id]);
     if (leader !== 0) reachable.add(leader);
     if (role === 'leader') {
@@ -725,7 +705,7 @@ export class Manager {
 
   #check(): void {
     if (this.#closed) return;
-    const { role, leaderReady, members, id, term } = this.#group.replica.current;
+    const { role, leaderReady, members, id, term } = this.group.replica.current;
     const isLeader = role === 'leader' && leaderReady;
     if (!isLeader || members.length > 1) this.#timer.refresh();
     this.#reachable = this.#findReachable();
@@ -733,7 +713,7 @@ export class Manager {
     this.#dispatcher.setManagers(isLeader, this.#reachable);
     if (isLeader !== this.#isLeader) {
       this.#isLeader = isLeader;
-      this.#group.log.info(
+      this.group.log.info(
         { term, leader: this.#leaderId() },
         isLeader ? 'became leader' : 'leadership lost',
       );
@@ -744,7 +724,7 @@ export class Manager {
     // The row also shows a demotion that happened while this node was offline.
     else if (this.#wasMember) this.#end();
     if (this.#state.row('cluster', ONLY_ROW) !== undefined) {
-      const own = this.#state.row('node', this.#group.nodeId);
+      const own = this.#state.row('node', this.group.nodeId);
       if (own !== undefined && own.manager === undefined && own.spec.role === 'worker') this.#end();
     }
   }
@@ -756,15 +736,14 @@ export class Manager {
   }
 
   #checkDemotion(node: NodeObject): void {
-    const voters = this.#group.replica.status.members.filter(({ voter }) => voter);
+    const voters = this.group.replica.status.members.filter(({ voter }) => voter);
     const remaining = voters.filter(({ id }) => id !== node.manager?.raftId);
     const reachable = remaining.filter((member) => {
       const context = parseMemberContext(member.context);
       return context !== undefined && this.#reachable.has(context.nodeId);
     });
     if (remaining.length === 0 || reachable.length > remaining.length / 2) return;
-    throw new SwarmError(
-      { code: 'SWARM_INVALID' },
+    throw invalidRequest(
       "can't remove member from the raft: this would result in a loss of quorum",
     );
   }
@@ -772,13 +751,13 @@ export class Manager {
   #onRemoved(params: unknown): Promise<unknown> {
     // The message may refer to an earlier member of this node, from before its disk was lost.
     const raftId = removedSchema.safeParse(params).data?.raftId;
-    if (raftId === this.#group.member.raftId) setImmediate(() => this.#end());
+    if (raftId === this.group.member.raftId) setImmediate(() => this.#end());
     return Promise.resolve({});
   }
 
   /** Runs on the leader, and demotes a manager that leaves; `LeaderTasks` then removes it from the group. */
   async #onLeave(from: NodeId): Promise<unknown> {
-    if (this.#group.replica.status.role !== 'leader') throw new NotLeader(this.#group.leaderHint());
+    if (this.group.replica.status.role !== 'leader') throw new NotLeader(this.group.leaderHint());
     const node = this.#state.row('node', from);
     if (node === undefined || node.spec.role === 'worker') return {};
     this.#checkDemotion(node);
@@ -789,16 +768,16 @@ export class Manager {
 
   /** Advertises a new address of this host. */
   move(address: string): void {
-    this.#group.move(address);
+    this.group.move(address);
     void this.#publishAddress();
   }
 
   /** Updates this manager's row if its address has changed. */
   async #publishAddress(): Promise<void> {
-    const { nodeId } = this.#group;
-    const { raftId } = this.#group.member;
+    const { nodeId } = this.group;
+    const { raftId } = this.group.member;
     while (!this.#closed) {
-      const address = formatHostPort(this.#group.advertised);
+      const address = formatHostPort(this.group.advertised);
       const own = this.#state.row('node', nodeId)?.manager;
       if (own === undefined || (own.raftId === raftId && own.address === address)) return;
       try {
@@ -817,5 +796,5 @@ export class Manager {
 /** Not in the store, whose rules for existing commands must not change. */
 function checkLabels(scope: LabelScope, labels: Labels, stored?: Labels): void {
   const problem = labelRefusal(scope, labels, stored);
-  if (problem !== undefined) throw new SwarmError({ code: 'SWARM_INVALID' }, problem);
+  if (problem !== undefined) throw invalidRequest(problem);
 }

@@ -1,27 +1,19 @@
 import { createHash, randomBytes } from 'node:crypto';
 import * as z from 'zod';
-import { assert } from '../../base/assert.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { newId } from '../../base/io/ids.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
-import { SwarmError } from '../../model/swarm-error.js';
+import { invalidRequest } from '../../model/swarm-error.js';
 import type { NodeId } from '../../model/swarm-model.js';
 import { savedEra } from '../dispatch/index.js';
-import {
-  issueCertificate,
-  makeIdentity,
-  type NodeIdentity,
-  parseCaState,
-  publicTrust,
-  rawPublicKeyOf,
-} from '../identity/index.js';
+import { type NodeIdentity, parseCaState, publicTrust } from '../identity/index.js';
 import { forceMembership, type KeyStore, type Membership, readSnapshot } from '../raft/index.js';
 import { inspectSnapshot, ONLY_ROW, StoreMachine } from '../store/index.js';
 import { formatMemberContext } from '../wire/member-context.js';
 import type { ControlAddress, NodeRegistration } from '../wire/model.js';
 import type { Manager } from './manager.js';
-import { addressesOf, trustOf } from './manager-ca.js';
+import { issueOwnIdentity, nodeCreation } from './manager-ca.js';
 import {
   type MemberFile,
   newRaftId,
@@ -124,12 +116,13 @@ export function parseSnapshotFile(bytes: Uint8Array): SnapshotFile {
   const head = headSchema.safeParse(
     parseJson(Buffer.from(bytes.subarray(0, Math.max(0, end))).toString()),
   ).data;
-  if (head === undefined) throw invalid('not a snapshot file: create one with shoal snapshot save');
+  if (head === undefined)
+    throw invalidRequest('not a snapshot file: create one with shoal snapshot save');
   const data = bytes.subarray(end + 1);
   if (data.length !== head.sizeBytes)
-    throw invalid(`the snapshot is incomplete: ${data.length} of ${head.sizeBytes} bytes`);
+    throw invalidRequest(`the snapshot is incomplete: ${data.length} of ${head.sizeBytes} bytes`);
   if (createHash('sha256').update(data).digest('hex') !== head.sha256)
-    throw invalid('the snapshot is damaged: checksum mismatch');
+    throw invalidRequest('the snapshot is damaged: checksum mismatch');
   return { head, data };
 }
 
@@ -169,6 +162,12 @@ const membersOf = (raftId: number, { nodeId, advertise }: RecoveryOptions): Memb
   },
 ];
 
+/** Writes a raft group with this node as its only member. */
+export async function seedGroup(place: RecoveryOptions, raftId: number): Promise<void> {
+  const storage = await openStorage(place.dataDir, place.vault, place.log);
+  await forceMembership(storage, membersOf(raftId, place)).finally(() => storage.close());
+}
+
 /**
  * Makes this node the only member of its raft group, keeping its state. Entries that only the lost
  * managers had are lost. The manager must be stopped; after the next start it is the leader.
@@ -176,12 +175,7 @@ const membersOf = (raftId: number, { nodeId, advertise }: RecoveryOptions): Memb
 export async function forceNewGroup(place: RecoveryOptions): Promise<MemberFile> {
   const before = await readMember(place.dataDir);
   const member: MemberFile = { schema: 1, raftId: newRaftId(), era: before.era + 1 };
-  const storage = await openStorage(place.dataDir, place.vault, place.log);
-  try {
-    await forceMembership(storage, membersOf(member.raftId, place));
-  } finally {
-    await storage.close();
-  }
+  await seedGroup(place, member.raftId);
   await writeMember(place.dataDir, member);
   return member;
 }
@@ -204,7 +198,7 @@ export async function restoreGroup(
       const hardState = { term: 1, vote: 0, commitIndex: 1 } as const;
       storage.write({ entries: [], reset: meta, hardState }, (failure) => {
         if (failure === undefined) resolve();
-        else reject(failure.kind === 'failed' ? failure.error : invalid('disk full'));
+        else reject(failure.kind === 'failed' ? failure.error : invalidRequest('disk full'));
       });
     });
   } finally {
@@ -223,21 +217,12 @@ export async function settleRecovered(
   registration: NodeRegistration,
 ): Promise<void> {
   const { replica, nodeId: self } = group;
-  if (replica.state.row('node', self) === undefined)
-    await group.propose({
-      kind: 'node_create',
-      node: {
-        id: self,
-        spec: { name: '', labels: {}, role: 'manager', availability: registration.availability },
-        description: { ...registration.description, ...trustOf(await publicTrust(group.ca)) },
-        state: 'unknown',
-        stateMessage: '',
-        peerId: group.identity.peerId,
-        manager: own,
-        ...addressesOf(registration, registration.address),
-      },
-    });
-  else await group.propose({ kind: 'node_role', nodeId: self, role: 'manager', manager: own });
+  if (replica.state.row('node', self) === undefined) {
+    const { peerId } = group.identity;
+    const node = { id: self, role: 'manager', state: 'unknown', peerId, manager: own } as const;
+    const trust = await publicTrust(group.ca);
+    await group.propose(nodeCreation(node, registration, registration.address, trust));
+  } else await group.propose({ kind: 'node_role', nodeId: self, role: 'manager', manager: own });
   for (const { id, version, spec } of [...replica.state.rows('node')])
     if (id !== self && spec.role === 'manager')
       await group.propose({
@@ -259,21 +244,12 @@ export async function recoverIdentity(
   const { state } = inspectSnapshot(data);
   const cluster = state.row('cluster', ONLY_ROW);
   const ca = parseCaState(state.row('secrets', ONLY_ROW)?.ca);
-  if (cluster === undefined || ca === undefined) throw invalid('the snapshot has no cluster');
-  const seed = randomBytes(32);
-  const issued = await issueCertificate(ca, {
+  if (cluster === undefined || ca === undefined)
+    throw invalidRequest('the snapshot has no cluster');
+  return issueOwnIdentity(ca, randomBytes(32), {
     nodeId: newId<NodeId>(),
     clusterId: cluster.id,
-    role: 'manager',
-    publicKey: rawPublicKeyOf(seed),
     atMs: nowMs,
     lifeMs: cluster.spec.nodeCertExpiryMs,
   });
-  const identity = makeIdentity(seed, issued.certPem, issued.caPem);
-  assert(identity !== undefined, 'the new certificate is valid');
-  return identity;
-}
-
-function invalid(message: string): SwarmError {
-  return new SwarmError({ code: 'SWARM_INVALID' }, message);
 }

@@ -68,7 +68,7 @@ interface EntryResult {
 /** This manager's replica of the cluster's state: the store as raft's state machine. */
 export class Replica {
   readonly #machine: StoreMachine;
-  readonly #raft: RaftNode;
+  readonly raft: RaftNode;
   readonly #waiters: AppliedWaiters;
   readonly #restoredListeners: Set<() => void>;
   #waiting: Waiting[] = [];
@@ -80,7 +80,7 @@ export class Replica {
     restoredListeners: Set<() => void>,
   ) {
     this.#machine = machine;
-    this.#raft = raft;
+    this.raft = raft;
     this.#waiters = waiters;
     this.#restoredListeners = restoredListeners;
   }
@@ -131,21 +131,17 @@ export class Replica {
     return new Replica(machine, raft, waiters, restoredListeners);
   }
 
-  get raft(): RaftNode {
-    return this.#raft;
-  }
-
   get state(): ReadonlyState {
     return this.#machine.state;
   }
 
   /** Role, leader and members; cheap enough for every command. */
   get current(): RaftStatus {
-    return this.#raft.current;
+    return this.raft.current;
   }
 
   get status(): RaftNodeStatus {
-    return this.#raft.status();
+    return this.raft.status();
   }
 
   history(): readonly HistoryEntry[] {
@@ -167,7 +163,7 @@ export class Replica {
   }
 
   onStatus(listener: (status: RaftStatus) => void): () => void {
-    return this.#raft.onStatus(listener);
+    return this.raft.onStatus(listener);
   }
 
   /**
@@ -186,12 +182,12 @@ export class Replica {
 
   /** Resolves when the local state includes entry `index`, or when `signal` aborts. */
   waitApplied(index: number, signal: AbortSignal): Promise<void> {
-    if (this.#raft.appliedIndex >= index || signal.aborted) return Promise.resolve();
+    if (this.raft.appliedIndex >= index || signal.aborted) return Promise.resolve();
     return this.#waiters.add(index, signal);
   }
 
   async close(): Promise<void> {
-    await this.#raft.close();
+    await this.raft.close();
     this.#waiters.onApplied(Number.MAX_SAFE_INTEGER);
   }
 
@@ -218,7 +214,7 @@ export class Replica {
 
   async #send(batch: readonly Waiting[]): Promise<void> {
     try {
-      const entry = (await this.#raft.propose(encodeBatch(batch.map(({ item }) => item)))) as
+      const entry = (await this.raft.propose(encodeBatch(batch.map(({ item }) => item)))) as
         | EntryResult
         | undefined;
       assert(entry?.results.length === batch.length, 'one result per command');

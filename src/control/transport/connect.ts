@@ -35,6 +35,13 @@ export function keepAlive(socket: TLSSocket): void {
   if (socket.alpnProtocol !== ALPN_DISPATCH) socket.setKeepAlive(true, KEEPALIVE_MS);
 }
 
+export interface TlsCredentials {
+  readonly keyPem: string;
+  readonly certPem: string;
+  /** PEM of all trusted root CAs. */
+  readonly caPem: string;
+}
+
 export interface ConnectOptions {
   readonly remote: ControlAddress;
   readonly alpn: string;

@@ -25,7 +25,8 @@ t.test('feature level', async (t) => {
     const { manager } = world;
     const other = world.hostAt(1);
     const worker = await world.worker();
-    const schema = () => inspectSnapshot(Buffer.concat([...manager.capture()])).schema;
+    const schema = () =>
+      inspectSnapshot(Buffer.concat([...manager.group.replica.capture()])).schema;
 
     await t.test('an older manager keeps new commands out of the log', async (t) => {
       await upgrade(world.first);

@@ -159,10 +159,7 @@ export class Dispatcher {
   #leader: NodeId | undefined;
   #closed = false;
   #stale = false;
-  #refusedSessions = 0;
-  #behind = 0;
-  #fullSends = 0;
-  #partialSends = 0;
+  readonly #counts = { refusedSessions: 0, behind: 0, fullSends: 0, partialSends: 0 };
 
   constructor(backend: DispatchBackend) {
     this.#backend = backend;
@@ -181,14 +178,7 @@ export class Dispatcher {
   stats(): DispatcherStats {
     let provisionalSessions = 0;
     for (const session of this.#sessions.values()) if (!session.isRegistered) provisionalSessions++;
-    return {
-      sessions: this.#sessions.size,
-      provisionalSessions,
-      refusedSessions: this.#refusedSessions,
-      behind: this.#behind,
-      fullSends: this.#fullSends,
-      partialSends: this.#partialSends,
-    };
+    return { sessions: this.#sessions.size, provisionalSessions, ...this.#counts };
   }
 
   /**
@@ -340,7 +330,7 @@ export class Dispatcher {
   }
 
   #refuse(session: AgentSession): void {
-    this.#refusedSessions++;
+    this.#counts.refusedSessions++;
     session.channel.destroy();
   }
 
@@ -456,7 +446,7 @@ export class Dispatcher {
   }
 
   #reject(session: AgentSession, reason: GoodbyeReason): void {
-    if (reason === 'behind') this.#behind++;
+    if (reason === 'behind') this.#counts.behind++;
     this.#end(session, reason, this.#latestNumberOf(session.nodeId));
   }
 
@@ -543,10 +533,10 @@ export class Dispatcher {
     const own = projectOwn(this.#backend.own(self), NO_OWN_ASSIGNMENTS);
     const removals = version === 0 ? undefined : this.#removals.since(version, self);
     if (removals === undefined) {
-      this.#fullSends++;
+      this.#counts.fullSends++;
       session.sendAll(this.#version, this.#shared, own);
     } else {
-      this.#partialSends++;
+      this.#counts.partialSends++;
       const since = { version, removals, lacksSecrets };
       session.sendSince(since, this.#version, this.#shared, own, this.#backend.source());
     }

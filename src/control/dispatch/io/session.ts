@@ -7,7 +7,12 @@ import { SwarmError } from '../../../model/swarm-error.js';
 import type { AttachmentId } from '../../../model/swarm-model.js';
 import { Backoff } from '../../core/backoff.js';
 import { Channel } from '../../transport/channel.js';
-import { connectTls, describeFailure, NO_ANSWER } from '../../transport/connect.js';
+import {
+  connectTls,
+  describeFailure,
+  NO_ANSWER,
+  type TlsCredentials,
+} from '../../transport/connect.js';
 import { ASSIGNMENTS_BYTES_MAX } from '../../wire/frame.js';
 import type {
   AttachmentRequest,
@@ -57,12 +62,6 @@ const DEFAULT_HEARTBEAT_MS = 5_000;
 /** The longest pause between attempts as a share of the heartbeat interval, which is long on a metered link. */
 const RETRY_SHARE = 0.15;
 
-export interface SessionCredentials {
-  readonly keyPem: string;
-  readonly certPem: string;
-  readonly caPem: string;
-}
-
 export interface SessionConfig {
   readonly dataDir: string;
   /** The node's private key; encrypts the saved secrets. */
@@ -76,7 +75,7 @@ export interface SessionConfig {
   readonly log: Logger;
   registration(): NodeRegistration;
   /** Called before each connection; may renew the certificate. */
-  credentials(remote: ControlAddress): Promise<SessionCredentials>;
+  credentials(remote: ControlAddress): Promise<TlsCredentials>;
   /**
    * Called after each TLS handshake. True: connect again, for example because the manager's certificate
    * showed a new root CA and that of this node was renewed.

@@ -77,15 +77,13 @@ export class RaftNode {
 
   private constructor(config: RaftNodeConfig, snapshot: SnapshotMeta) {
     this.#config = config;
-    const { id, storage, machine, log } = config;
+    const { id, storage, machine, log, electionTimeoutMs, heartbeatMs } = config;
     const seed = randomInt(2 ** 47);
     const raft = raftConfig({
       id,
       seed,
-      ...(config.electionTimeoutMs === undefined
-        ? {}
-        : { electionTimeoutMs: config.electionTimeoutMs }),
-      ...(config.heartbeatMs === undefined ? {} : { heartbeatMs: config.heartbeatMs }),
+      ...(electionTimeoutMs !== undefined && { electionTimeoutMs }),
+      ...(heartbeatMs !== undefined && { heartbeatMs }),
     });
     this.#electionTimeoutMs = raft.electionTimeoutMs;
     this.#core = new Raft(raft, storage.restart, nowMs());

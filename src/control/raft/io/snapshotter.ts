@@ -41,12 +41,9 @@ export interface SnapshotterStats {
  */
 export class Snapshotter {
   readonly #config: SnapshotterConfig;
-  #lastIndex: LogIndex;
+  readonly #stats = { saved: 0, failed: 0, lastIndex: 0, lastDurationMs: 0 };
   #lastBytes = 0;
   #notBeforeMs = 0;
-  #lastDurationMs = 0;
-  #saved = 0;
-  #failed = 0;
   /** Consecutive failures. */
   #failures = 0;
   #running: Promise<SnapshotMeta> | undefined;
@@ -55,23 +52,18 @@ export class Snapshotter {
 
   constructor(config: SnapshotterConfig) {
     this.#config = config;
-    this.#lastIndex = config.lastIndex;
+    this.#stats.lastIndex = config.lastIndex;
   }
 
   stats(): SnapshotterStats {
-    return {
-      saved: this.#saved,
-      failed: this.#failed,
-      lastIndex: this.#lastIndex,
-      lastDurationMs: this.#lastDurationMs,
-    };
+    return { ...this.#stats };
   }
 
   /** Takes a snapshot if one is due. To be called after applying entries. */
   poll(): void {
     const { applier, snapshotEntries, snapshotBytes, log } = this.#config;
     const size = Math.max(
-      (applier.appliedIndex - this.#lastIndex) / snapshotEntries(),
+      (applier.appliedIndex - this.#stats.lastIndex) / snapshotEntries(),
       (applier.appliedBytes - this.#lastBytes) / snapshotBytes,
     );
     if (size < 1 || this.#running !== undefined || this.#stopped) return;
@@ -84,7 +76,7 @@ export class Snapshotter {
 
   /** A snapshot of the leader was restored: the log now starts after it. */
   onRestored(meta: SnapshotMeta): void {
-    this.#lastIndex = Math.max(this.#lastIndex, meta.index);
+    this.#stats.lastIndex = Math.max(this.#stats.lastIndex, meta.index);
     this.#lastBytes = this.#config.applier.appliedBytes;
   }
 
@@ -125,17 +117,17 @@ export class Snapshotter {
     try {
       await storage.saveSnapshot(meta, this.#paced(capture));
     } catch (error) {
-      this.#failed++;
+      this.#stats.failed++;
       this.#failures++;
       this.#notBeforeMs = nowMs() + RETRY_MS;
       throw error;
     }
     if (this.#stopped) throw closedError();
-    this.#saved++;
+    this.#stats.saved++;
     this.#failures = 0;
-    this.#lastDurationMs = nowMs() - startMs;
-    this.#notBeforeMs = nowMs() + PAUSE_FACTOR * this.#lastDurationMs;
-    this.#lastIndex = Math.max(this.#lastIndex, meta.index);
+    this.#stats.lastDurationMs = nowMs() - startMs;
+    this.#notBeforeMs = nowMs() + PAUSE_FACTOR * this.#stats.lastDurationMs;
+    this.#stats.lastIndex = Math.max(this.#stats.lastIndex, meta.index);
     this.#lastBytes = Math.max(this.#lastBytes, appliedBytes);
     onSaved(meta);
     return meta;
