@@ -281,14 +281,13 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
     void io.stop().then(() => port.close());
     return;
   }
+  // With the native driver this is the loop, and returns after `stop`.
+  io.start(paths.handler);
   if (wakeFd !== undefined) {
-    // The native driver's loop: returns after `stop`.
-    io.start(paths.handler);
     port.close();
     return;
   }
 
-  io.start(paths.handler);
   const ticking = setInterval(() => {
     tick();
     const stats = io.stats();

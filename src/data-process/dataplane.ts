@@ -53,6 +53,8 @@ const START_TIMEOUT_MS = 10_000;
 /** Interval of the checks for nearly exhausted nonces. */
 const NONCE_INTERVAL_MS = 60_000;
 
+type ThreadReady = Extract<DataplaneReport, { kind: 'ready' }>;
+
 export interface DataplaneEvents {
   onPath(event: PathEvent): void;
   onFloodLimited(vni: number, limit: FloodKind): void;
@@ -86,22 +88,14 @@ export interface DataplaneConfig {
 export class Dataplane {
   readonly kernel: KernelPath<KernelFlows> | undefined;
   readonly pathCounters: PathCounters;
-  /** Whether the driver supports encrypted networks. */
-  readonly canEncrypt: boolean;
-  /** Whether the packet thread takes super-frames. */
-  readonly hasOffloads: boolean;
-  /** The packet thread's sockets, IPv4 then IPv6. */
-  readonly receiverFds: readonly (number | undefined)[];
-  readonly #driver: PacketIoKind;
-  readonly #reason: string;
+  /** Describes the packet thread's driver. */
+  readonly thread: ThreadReady;
+  readonly #config: DataplaneConfig;
   readonly #keys: PeerKeys;
-  readonly #nonces: NonceCounter;
   readonly #nonceTimer: NodeJS.Timeout;
-  readonly #log: Logger;
   readonly #source: SourceWatch;
   readonly #worker: Worker;
   readonly #exited: Promise<unknown>;
-  readonly #wakeFd: number | undefined;
   readonly #counters: Float64Array;
   readonly #ioCounters: Float64Array;
   /** Each callback waits for an answer of the packet thread; the oldest comes first. */
@@ -114,25 +108,19 @@ export class Dataplane {
   private constructor(
     worker: Worker,
     config: DataplaneConfig,
-    ready: Extract<DataplaneReport, { kind: 'ready' }>,
+    ready: ThreadReady,
     counters: Float64Array,
     ioCounters: Float64Array,
     pathCounters: PathCounters,
   ) {
     const { events } = config;
-    this.#nonces = config.nonces;
-    this.#log = config.log;
+    this.#config = config;
     this.#detachLookup = config.kernel?.connect(ready.receiverFds);
     if (ready.driver !== 'native') config.kernel?.joinForPacketThread();
     this.#worker = worker;
     this.pathCounters = pathCounters;
-    this.#driver = ready.driver;
-    this.#reason = config.explain?.(ready.reason) ?? ready.reason;
+    this.thread = ready;
     this.kernel = config.kernel;
-    this.hasOffloads = ready.driver === 'native';
-    this.canEncrypt = ready.canEncrypt;
-    this.receiverFds = ready.receiverFds;
-    this.#wakeFd = ready.wakeFd;
     this.#counters = counters;
     this.#ioCounters = ioCounters;
     worker.on('message', (report: DataplaneReport) => {
@@ -161,7 +149,7 @@ export class Dataplane {
     this.#nonceTimer = setInterval(() => {
       // Envelopes have other keys, so both use the same range.
       const used = Math.max(this.ioStats().datagramsSealed, pathCounters.read().envelopesEncrypted);
-      if (this.#nonces.extend(used)) this.#sendNonces();
+      if (config.nonces.extend(used)) this.#sendNonces();
     }, NONCE_INTERVAL_MS).unref();
   }
 
@@ -202,14 +190,15 @@ export class Dataplane {
   get driver(): PacketIoKind | 'kernel' {
     return this.kernel !== undefined && this.kernel.bypassReason === undefined
       ? 'kernel'
-      : this.#driver;
+      : this.thread.driver;
   }
 
   /** Explains why that driver is used. */
   get reason(): string {
+    const { reason } = this.thread;
     const bypass = this.kernel?.bypassReason;
     return bypass === undefined
-      ? [this.#reason, ...(this.kernel?.limits ?? [])].join('; ')
+      ? [this.#config.explain?.(reason) ?? reason, ...(this.kernel?.limits ?? [])].join('; ')
       : kernelOffReason(bypass);
   }
 
@@ -237,15 +226,13 @@ export class Dataplane {
 
   /** Moves the packet thread to higher nonce counters. With a full disk it keeps its range. */
   raiseCounters(): void {
+    const { nonces, log } = this.#config;
     try {
-      if (!this.#nonces.raise()) return;
+      if (!nonces.raise()) return;
       this.#sendNonces();
-      this.#log.info(
-        { first: String(this.#nonces.first) },
-        'nonce counters raised for a silent peer',
-      );
+      log.info({ first: String(nonces.first) }, 'nonce counters raised for a silent peer');
     } catch (error) {
-      this.#log.warn({ error: errorMessage(error) }, 'raising the nonce counters failed');
+      log.warn({ error: errorMessage(error) }, 'raising the nonce counters failed');
     }
   }
 
@@ -261,14 +248,8 @@ export class Dataplane {
   /** Replaces all detours. The kernel path punts what cannot be sent as VXLAN. */
   setDetours(detours: readonly Detour[]): void {
     this.commandPaths({ kind: 'detours', detours });
-    this.kernel?.setPathLimits(
-      new Map(
-        detours.map(({ address, isVxlan, innerMtuBytes }) => [
-          address,
-          isVxlan ? innerMtuBytes : 0,
-        ]),
-      ),
-    );
+    const limitOf = ({ isVxlan, innerMtuBytes }: Detour) => (isVxlan ? innerMtuBytes : 0);
+    this.kernel?.setPathLimits(new Map(detours.map((one) => [one.address, limitOf(one)])));
   }
 
   /** @param encryptedPeers Node ids by the index of the VTEP. */
@@ -372,7 +353,7 @@ export class Dataplane {
   }
 
   #sendNonces(): void {
-    const { first, count } = this.#nonces;
+    const { first, count } = this.#config.nonces;
     this.#command({ kind: 'nonces', first, count });
   }
 
@@ -381,11 +362,11 @@ export class Dataplane {
     this.#applied = undefined;
     this.#worker.postMessage(command);
     // With the native driver the thread sleeps in epoll_wait(2), which messages do not interrupt.
-    if (this.#wakeFd !== undefined) signalEventfd(this.#wakeFd);
+    if (this.thread.wakeFd !== undefined) signalEventfd(this.thread.wakeFd);
   }
 }
 
-function firstReport(worker: Worker): Promise<Extract<DataplaneReport, { kind: 'ready' }>> {
+function firstReport(worker: Worker): Promise<ThreadReady> {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(
       () => reject(new Error('the packet thread did not start in time')),

@@ -215,6 +215,7 @@ export class Links {
   }
 
   #requestOf({ netns, name, mac }: LinkRow) {
-    return { netns, name, mac, offloads: this.#options.dataplane.hasOffloads };
+    // Only the native driver takes super-frames.
+    return { netns, name, mac, offloads: this.#options.dataplane.thread.driver === 'native' };
   }
 }

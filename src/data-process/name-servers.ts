@@ -159,11 +159,7 @@ export class NameServers {
     await server.close();
   }
 
-  #openSockets(
-    id: string,
-    address: string,
-    netns: string | undefined,
-  ): { udpFd: number; tcpFd: number } {
+  #openSockets(id: string, address: string, netns: string | undefined) {
     const at = [address, DNS_PORT] as const;
     const udpFd = this.#inherited.take(id, 'udp', ...at)?.fd ?? openUdpInNetns(netns, ...at);
     try {
@@ -185,13 +181,12 @@ export class NameServers {
     if (currentIdentityOf(netns) !== id) return undefined;
     try {
       const key = serverKey(id, address);
-      const seed = randomInt(2 ** 32);
       const server = await NameServer.open({
         ...this.#openSockets(id, address, netns),
         names,
         upstreams: this.#upstreamsOf(key),
         requested: requestedIn(netns, requested),
-        seed,
+        seed: randomInt(2 ** 32),
         log: this.#log,
       });
       if (this.#servers.has(key)) this.#open.set(key, server);

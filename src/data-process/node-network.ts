@@ -18,23 +18,25 @@ import type { Listeners } from './listeners.js';
 import type { NonceCounter } from './nonce-counter.js';
 import { openDataplane, packetFdsOf } from './open-dataplane.js';
 import { PathLink } from './path-link.js';
-import { readPolicyUpdate } from './policy-update.js';
 import type { PacketFds } from './processes.js';
 import type { NetworkFacts, NetworkStats, NotifyAgent, ProcessSettings } from './protocol.js';
 import { Revocations } from './revocations.js';
 import type { AppliedChange, Rows, SetRow } from './rows.js';
-import { TableRowReader } from './table-rows.js';
+import { readPolicyUpdate, TableRowReader } from './table-rows.js';
 
-export interface NodeNetworkOptions {
+export interface ProcessContext {
   readonly settings: ProcessSettings;
+  readonly log: Logger;
+  readonly notify: NotifyAgent;
+  hasAgent(): boolean;
+}
+
+export interface NodeNetworkOptions extends ProcessContext {
   readonly rows: Rows;
   readonly nonces: NonceCounter;
   /** Writes a row that needs no further effect. */
   readonly save: SetRow;
   readonly listeners: Listeners;
-  readonly log: Logger;
-  readonly notify: NotifyAgent;
-  hasAgent(): boolean;
 }
 
 /** Runs in the data process, and owns the overlay, the links of attachments and Shoal's state on the host. */
@@ -197,14 +199,14 @@ export class NodeNetwork {
   }
 
   facts(): NetworkFacts {
-    const { driver, reason, canEncrypt, kernel } = this.dataplane;
+    const { driver, reason, thread, kernel } = this.dataplane;
     const { subnet, notes, hiddenRoutes } = this.egress;
     const { listeners } = this.#options;
     return {
       driver,
       reason,
       yieldsToIpsec: kernel?.bypassReason !== undefined && !kernel.hasFailed,
-      canEncrypt,
+      canEncrypt: thread.canEncrypt,
       hostProblems: this.host.problems(),
       egress: { subnet, notes, hiddenRoutes },
       portProblems: listeners.ingress.ports.problems(),

@@ -17,9 +17,9 @@ type Config = Omit<DataplaneConfig, 'driver' | 'kernel' | 'explain'> & {
 
 const RECEIVERS = ['IPv4 socket', 'IPv6 socket'];
 
-export function packetFdsOf({ receiverFds, kernel }: Dataplane): PacketFds {
+export function packetFdsOf({ thread, kernel }: Dataplane): PacketFds {
   const all = [
-    ...RECEIVERS.map((name, i) => [name, receiverFds[i]]),
+    ...RECEIVERS.map((name, i) => [name, thread.receiverFds[i]]),
     [UPCALL_TAP, kernel?.flows.tapFd],
   ];
   return { ...Object.fromEntries(all.filter(([, fd]) => fd !== undefined)), ...kernel?.programFds };

@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { attempt } from '../base/attempt.js';
 import { listClients } from '../dataplane/io/index.js';
 import type { AcceptedConnection, IdentityPolicy } from '../dataplane/overlay/index.js';
 import type { AppliedChange, Rows } from './rows.js';
@@ -54,12 +55,8 @@ export class Revocations {
 
   #list(id: string): AcceptedConnection[] {
     const link = this.#rows.of('links').get(id);
-    try {
-      return link === undefined ? [] : listClients(link.netns);
-    } catch {
-      // The namespace has ended, and its connections with it.
-      return [];
-    }
+    // The namespace may have ended, and its connections with it.
+    return (link && attempt(() => listClients(link.netns))) ?? [];
   }
 }
 

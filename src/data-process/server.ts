@@ -2,23 +2,16 @@ import { once } from 'node:events';
 import { closeSync } from 'node:fs';
 import { connect } from 'node:net';
 import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
-import type { Logger } from '../base/logger.js';
 import { createMemoryFile, type InheritedSockets } from '../dataplane/io/index.js';
 import type { FlowItem } from '../dataplane/services/index.js';
 import { ProcessChannel } from './channel.js';
 import type { PacketState } from './dataplane-worker.js';
 import { Journal } from './journal.js';
 import { Listeners } from './listeners.js';
-import { NodeNetwork } from './node-network.js';
+import { NodeNetwork, type ProcessContext } from './node-network.js';
 import { NonceCounter, nonceFile } from './nonce-counter.js';
 import { type PacketFds, raisePriority } from './processes.js';
-import type {
-  NotifyAgent,
-  OpenRequest,
-  ProcessCalls,
-  ProcessSettings,
-  ProcessStats,
-} from './protocol.js';
+import type { OpenRequest, ProcessCalls, ProcessStats } from './protocol.js';
 import { type AppliedChange, type DataRowChange, ROWS_FORMAT, Rows, type SetRow } from './rows.js';
 import { STARTS_MAX, Standby } from './standby.js';
 
@@ -29,11 +22,7 @@ const EARLY_COPIES = 3;
 /** This time is enough for another node to take the floating addresses, and SIGKILL follows SIGTERM after two seconds. */
 const LEAVE_ADDRESSES_MS = 1200;
 
-export interface DataProcessOptions {
-  readonly settings: ProcessSettings;
-  readonly log: Logger;
-  readonly notify: NotifyAgent;
-  hasAgent(): boolean;
+export interface DataProcessOptions extends ProcessContext {
   readonly sockets: InheritedSockets;
   /** The process closes them. */
   readonly packetFds: PacketFds;
@@ -53,7 +42,7 @@ export class DataProcess {
   #predecessor: ProcessChannel<ProcessCalls> | undefined;
   #relayed = { bytes: 0, untilMs: 0 };
   #hasYielded = false;
-  #isRetired = false;
+  isRetired = false;
 
   constructor(options: DataProcessOptions) {
     const { settings, sockets, log } = options;
@@ -64,10 +53,6 @@ export class DataProcess {
 
   get isOpen(): boolean {
     return this.#network !== undefined && !this.#hasYielded;
-  }
-
-  get isRetired(): boolean {
-    return this.#isRetired;
   }
 
   /** `hasAgentRows` is false until the first update, and again once the process is retired. */
@@ -172,7 +157,7 @@ export class DataProcess {
     await this.yield();
     const network = this.#network;
     this.#network = undefined;
-    this.#isRetired = true;
+    this.isRetired = true;
     for (const change of new Rows().changesFrom(this.rows)) this.rows.apply(change);
     const [flows] = await Promise.all([this.listeners.retire(), network?.close()]);
     return flows;
@@ -220,20 +205,12 @@ export class DataProcess {
     stopPredecessor?: (network: NodeNetwork) => Promise<PacketState | undefined>,
     flows?: readonly FlowItem[],
   ): Promise<void> {
-    const { settings, log, notify, hasAgent } = this.#options;
+    const { settings } = this.#options;
     const applied = this.#write(new Rows(rows).changesFrom());
     const save: SetRow = (table, key, row) => this.#write([{ table, key, row } as DataRowChange]);
     const { listeners } = this;
-    const options = {
-      settings,
-      log,
-      notify,
-      hasAgent,
-      save,
-      listeners,
-      rows: this.rows,
-      nonces: this.#reserveNonces(),
-    };
+    const nonces = this.#reserveNonces();
+    const options = { ...this.#options, save, listeners, nonces, rows: this.rows };
     const network = await NodeNetwork.open(options, this.#packetFds);
     this.#network = network;
     this.#closePacketFds();
@@ -261,15 +238,15 @@ export class DataProcess {
     programs: PacketFds,
     nextStart: number,
   ): void {
-    const { settings, log } = this.#options;
+    const { socketStem } = this.#options.settings;
     // Two would both start after a crash.
     this.#standby?.dismiss();
     this.#standby = new Standby({
-      socketStem: settings.socketStem,
+      socketStem,
       journal,
       programs,
       nextStart,
-      log,
+      log: this.#options.log,
     });
   }
 

@@ -1,6 +1,6 @@
 import { assert } from '../base/assert.js';
 import { entryOf, MultiMap } from '../base/collections.js';
-import { type TablesUpdate, vipRowKey } from '../dataplane/overlay/index.js';
+import { type PolicyUpdate, type TablesUpdate, vipRowKey } from '../dataplane/overlay/index.js';
 import { decodeBalance } from '../dataplane/services/index.js';
 import type { AppliedChange, Rows } from './rows.js';
 
@@ -97,6 +97,19 @@ export class TableRowReader {
     }
     update.backendsChanged.push(...changed.values());
   }
+}
+
+/** Returns `undefined` if no identity or policy has changed. @param changes At most one of each row. */
+export function readPolicyUpdate(changes: readonly AppliedChange[]): PolicyUpdate | undefined {
+  const identities = changes.filter((change) => change.table === 'identities');
+  const policies = changes.filter((change) => change.table === 'policies');
+  if (identities.length + policies.length === 0) return undefined;
+  return {
+    identitiesRemoved: identities.flatMap(({ row, before }) => (row ? [] : (before ?? []))),
+    policiesRemoved: policies.flatMap(({ row, before }) => (row ? [] : (before ?? []))),
+    identitiesSet: identities.flatMap(({ row }) => row ?? []),
+    policiesSet: policies.flatMap(({ row }) => row ?? []),
+  };
 }
 
 /** A key keeps its index. A removed index is not reused before `free`, that is within the same update. */

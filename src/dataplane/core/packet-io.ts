@@ -11,37 +11,39 @@ export interface PacketHandler {
 
 export type PacketIoKind = 'native' | 'portable';
 
-/** Counters of a driver; the names are also those of the metrics. */
-export interface PacketIoStats {
-  readonly portFramesRead: number;
-  readonly portBytesRead: number;
-  readonly portFramesWritten: number;
-  readonly portBytesWritten: number;
+/** Counters of a driver, in the order of `Stat` in native/packets/stats.h. The names are also those of the metrics. */
+export const STATS_FIELDS = [
+  'portFramesRead',
+  'portBytesRead',
+  'portFramesWritten',
+  'portBytesWritten',
   /** The port's queue was full, or the port was removed. */
-  readonly portWriteDrops: number;
-  readonly datagramsReceived: number;
-  readonly datagramBytesReceived: number;
-  readonly datagramsSent: number;
-  readonly datagramBytesSent: number;
+  'portWriteDrops',
+  'datagramsReceived',
+  'datagramBytesReceived',
+  'datagramsSent',
+  'datagramBytesSent',
   /** Sending failed: no route, buffer full, unknown VTEP. */
-  readonly datagramSendDrops: number;
+  'datagramSendDrops',
   /** The socket's receive buffer was full, as far as the kernel reports it. */
-  readonly datagramReceiveDrops: number;
+  'datagramReceiveDrops',
   /** Encrypted datagrams sent. */
-  readonly datagramsSealed: number;
+  'datagramsSealed',
   /** Datagrams decrypted. */
-  readonly datagramsOpened: number;
+  'datagramsOpened',
   /** No key for the VTEP, or no nonces left. */
-  readonly sealDrops: number;
+  'sealDrops',
   /** Too short for an encrypted datagram. */
-  readonly openTruncatedDrops: number;
+  'openTruncatedDrops',
   /** Unknown key id: a key that is too new or too old, or a foreign sender. */
-  readonly openUnknownKeyDrops: number;
+  'openUnknownKeyDrops',
   /** Authentication failed: modified, or encrypted with another key. */
-  readonly openBadTagDrops: number;
+  'openBadTagDrops',
   /** Replayed, or older than the replay window. */
-  readonly openReplayedDrops: number;
-}
+  'openReplayedDrops',
+] as const;
+
+export type PacketIoStats = Readonly<Record<(typeof STATS_FIELDS)[number], number>>;
 
 /**
  * Driver that moves packets between local ports (TAP devices), the underlay (UDP) and a packet core.

@@ -70,11 +70,8 @@ function readIp(view: DataView, etherType: number, ip: number, end: number) {
   }
   const headerBytes = etherType === ETHERTYPE_IPV4 && decodeIpv4Header(view, ip, end);
   if (typeof headerBytes !== 'number') return undefined;
-  if (
-    (view.getUint16(ip + IPV4_FRAGMENT_OFFSET) & (IPV4_FRAGMENT_MASK | IPV4_MORE_FRAGMENTS)) !==
-    0
-  )
-    return undefined;
+  const fragment = view.getUint16(ip + IPV4_FRAGMENT_OFFSET);
+  if ((fragment & (IPV4_FRAGMENT_MASK | IPV4_MORE_FRAGMENTS)) !== 0) return undefined;
   const protocol = view.getUint8(ip + IPV4_PROTOCOL_OFFSET);
   const addressSum = addBytes(view, ip + IPV4_SOURCE_OFFSET, 8, 0);
   return { protocol, transport: ip + headerBytes, addressSum, gsoType: GSO_TCPV4 };

@@ -1,27 +1,7 @@
 import { assert } from '../../base/assert.js';
-import type { PacketIoStats } from '../core/packet-io.js';
+import { type PacketIoStats, STATS_FIELDS } from '../core/packet-io.js';
 
-/** Counters of a driver, in the order of the array that it counts in; `Stat` in native/packets/stats.h. */
-export const STATS_FIELDS = [
-  'portFramesRead',
-  'portBytesRead',
-  'portFramesWritten',
-  'portBytesWritten',
-  'portWriteDrops',
-  'datagramsReceived',
-  'datagramBytesReceived',
-  'datagramsSent',
-  'datagramBytesSent',
-  'datagramSendDrops',
-  'datagramReceiveDrops',
-  'datagramsSealed',
-  'datagramsOpened',
-  'sealDrops',
-  'openTruncatedDrops',
-  'openUnknownKeyDrops',
-  'openBadTagDrops',
-  'openReplayedDrops',
-] as const satisfies readonly (keyof PacketIoStats)[];
+export { STATS_FIELDS };
 
 type StatName = keyof PacketIoStats;
 

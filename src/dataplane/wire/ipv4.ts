@@ -80,11 +80,5 @@ export function pseudoHeaderSum4(
   protocol: number,
   transportLength: number,
 ): number {
-  const addresses = addBytes(
-    view,
-    ipOffset + IPV4_SOURCE_OFFSET,
-    IPV4_DESTINATION_OFFSET - IPV4_SOURCE_OFFSET + 4,
-    0,
-  );
-  return addresses + protocol + transportLength;
+  return addBytes(view, ipOffset + IPV4_SOURCE_OFFSET, 8, 0) + protocol + transportLength;
 }

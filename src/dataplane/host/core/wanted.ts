@@ -1,4 +1,4 @@
-import { entryOf } from '../../../base/collections.js';
+import { MultiMap } from '../../../base/collections.js';
 import { type HostItem, itemName, type Topic, topicsOf } from './items.js';
 
 /** A few reloads of a firewall cause fewer repairs of one item than this. */
@@ -48,7 +48,7 @@ const delayMs = (count: number) => Math.min(DELAY_MS_MIN * 2 ** count, DELAY_MS_
  */
 export class Wanted {
   readonly #owners = new Map<string, Map<string, WantedEntry>>();
-  readonly #topics = new Map<Topic, Set<WantedEntry>>();
+  readonly #topics = new MultiMap<Topic, WantedEntry>();
   readonly #dirty = new Set<WantedEntry>();
   /** These entries are known not to be in place, and wait for their `notBeforeMs`. */
   readonly #waiting = new Set<WantedEntry>();
@@ -86,7 +86,7 @@ export class Wanted {
 
   /** Makes the items of a topic due. @returns Whether there are any. */
   touch(topic: Topic): boolean {
-    for (const entry of this.#topics.get(topic) ?? []) this.#dirty.add(entry);
+    for (const entry of this.#topics.get(topic)) this.#dirty.add(entry);
     return this.#topics.has(topic);
   }
 
@@ -162,7 +162,7 @@ export class Wanted {
   #add(owner: string, name: string, item: HostItem): WantedEntry {
     const counts = { failures: 0, repairs: 0, streak: 0, notBeforeMs: 0 };
     const entry: WantedEntry = { name, owner, item, state: 'pending', error: undefined, ...counts };
-    for (const topic of topicsOf(item)) entryOf(this.#topics, topic, () => new Set()).add(entry);
+    for (const topic of topicsOf(item)) this.#topics.set(topic, entry);
     this.#dirty.add(entry);
     return entry;
   }
@@ -170,10 +170,7 @@ export class Wanted {
   #forget(entry: WantedEntry): void {
     this.#dirty.delete(entry);
     this.#waiting.delete(entry);
-    for (const topic of topicsOf(entry.item)) {
-      const entries = this.#topics.get(topic);
-      if (entries?.delete(entry) && entries.size === 0) this.#topics.delete(topic);
-    }
+    for (const topic of topicsOf(entry.item)) this.#topics.set(topic, entry, false);
   }
 }
 

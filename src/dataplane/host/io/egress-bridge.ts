@@ -1,4 +1,5 @@
 import { writeFileSync } from 'node:fs';
+import { attempt } from '../../../base/attempt.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
 import {
   address6Of,
@@ -91,19 +92,22 @@ interface Namespace {
  * and its alias gives the task, so `adopt` finds all in the kernel.
  */
 export class EgressBridge {
+  /** `subnet` is `undefined` before the first task. */
+  subnet: string | undefined;
+  /** Sentences about what tasks cannot reach on this host. */
+  notes: readonly string[] = [];
+  /** The routes of policy routing that overlap the subnet. Shoal's own rule hides them. */
+  hiddenRoutes: readonly string[] = [];
   readonly #host: HostState;
   readonly #options: EgressOptions;
   /** The key is the number of the port. */
   readonly #members = new Map<number, Member>();
   /** Serializes all changes. */
   #queue: Promise<unknown> = Promise.resolve();
-  #subnet: string | undefined;
   #reservedPorts: EgressFacts['reservedPorts'] = { tcp: [], udp: [] };
   #freePorts: number[] = [];
   /** Once this is true it stays so, because tasks keep their addresses. */
   #hasIpv6 = false;
-  #notes: readonly string[] = [];
-  #hiddenRoutes: readonly string[] = [];
   #nextRouteCheckMs = 0;
 
   constructor(host: HostState, options: EgressOptions) {
@@ -111,26 +115,11 @@ export class EgressBridge {
     this.#options = options;
   }
 
-  /** Returns `undefined` before the first task. */
-  get subnet(): string | undefined {
-    return this.#subnet;
-  }
-
-  /** Returns sentences about what tasks cannot reach on this host. */
-  get notes(): readonly string[] {
-    return this.#notes;
-  }
-
-  /** Returns the routes of policy routing that overlap the subnet. Shoal's own rule hides them. */
-  get hiddenRoutes(): readonly string[] {
-    return this.#hiddenRoutes;
-  }
-
   /** Sets the ports that masquerading does not give to tasks. */
   reservePorts(ports: EgressFacts['reservedPorts']): void {
     if (JSON.stringify(ports) === JSON.stringify(this.#reservedPorts)) return;
     this.#reservedPorts = ports;
-    if (this.#subnet !== undefined) void this.#declare();
+    if (this.subnet !== undefined) void this.#declare();
   }
 
   /**
@@ -145,8 +134,8 @@ export class EgressBridge {
       const isFormer = subnet !== undefined && this.#host.recorded(OWNER).length === 0;
       if (isFormer) await closeFormerRouter();
       // The ports of a bridge that was deleted meanwhile keep its subnet.
-      this.#subnet = ports.length === 0 ? undefined : (subnet ?? this.#recordedSubnet());
-      if (this.#subnet === undefined) {
+      this.subnet = ports.length === 0 ? undefined : (subnet ?? this.#recordedSubnet());
+      if (this.subnet === undefined) {
         await this.#host.want(OWNER, []);
         return removeFormerEgress(this.#host);
       }
@@ -170,7 +159,7 @@ export class EgressBridge {
     return this.#enqueue(async () => {
       const [, pid] = /^\/proc\/(\d+)\/ns\/net$/.exec(netns) ?? [];
       if (pid === undefined || (await withNetlink(netns, findEgressLink))) return;
-      const subnet = this.#subnet ?? (await this.#open());
+      const subnet = this.subnet ?? (await this.#open());
       if (this.#freePorts.length === 0) this.#freePorts = this.#findFreePorts(subnet);
       const number = this.#freePorts.shift();
       if (number === undefined)
@@ -219,7 +208,7 @@ export class EgressBridge {
       throw noEgress(
         'the host uses all subnets that Shoal tries; choose one with --outside-subnet',
       );
-    this.#subnet = subnet;
+    this.subnet = subnet;
     await this.#declare();
     return subnet;
   }
@@ -230,7 +219,7 @@ export class EgressBridge {
   }
 
   async #derive(kernel: HostReader) {
-    const subnet = this.#subnet;
+    const subnet = this.subnet;
     if (subnet === undefined) return [];
     await this.#checkRoutes(kernel, subnet);
     const usesNftables = await hasNftables();
@@ -246,7 +235,7 @@ export class EgressBridge {
     for (const isV6 of this.#hasIpv6 ? [false, true] : [false])
       families.push(await readFamily(kernel, isV6, recorded, this.#options.overlayLinks));
     const isFull = families.some(({ closedLinks }) => closedLinks?.length === UPLINKS_MAX);
-    this.#notes = [
+    this.notes = [
       ...(obstacle === undefined ? [] : [`Tasks do not reach IPv6 addresses: ${obstacle}.`]),
       ...(isFull
         ? [
@@ -266,7 +255,7 @@ export class EgressBridge {
   async #checkRoutes(kernel: HostReader, subnet: string): Promise<void> {
     if (performance.now() < this.#nextRouteCheckMs) return;
     const routes = await policyRoutes(kernel);
-    this.#hiddenRoutes = routes.filter((route) => findOverlap(subnet, [route]));
+    this.hiddenRoutes = routes.filter((route) => findOverlap(subnet, [route]));
     this.#nextRouteCheckMs = performance.now() + routes.length * CHECK_PAUSE_MS_PER_ROUTE;
   }
 
@@ -277,15 +266,15 @@ export class EgressBridge {
 
   /** A port of release 0.2 has no alias, and a pid may have been reused. Such a port is not made again. */
   async #adoptMember(number: number, pid: number): Promise<void> {
-    if (!(pid > 0) || this.#subnet === undefined) return;
+    if (!(pid > 0) || this.subnet === undefined) return;
     const netns = netnsPathOfPid(pid);
     const link = await withNetlink(netns, findEgressLink).catch(() => undefined);
-    if (link?.mac === egressMacOf(addressOf(this.#subnet, number)))
+    if (link?.mac === egressMacOf(addressOf(this.subnet, number)))
       this.#members.set(number, { pid, identity: netnsIdentity(netns), name: link.name });
   }
 
   async #findPort({ netns, netnsId }: Namespace): Promise<BridgePort | undefined> {
-    const subnet = this.#subnet;
+    const subnet = this.subnet;
     if (subnet === undefined) return undefined;
     // A namespace can outlive the process that it is known by, and the kernel reuses identities.
     const isSame = (member: Member) =>
@@ -313,12 +302,12 @@ export class EgressBridge {
   /** Creates a deleted port again. @returns False if the port has disappeared together with its namespace. */
   async #reconnect(number: number): Promise<boolean> {
     const member = this.#members.get(number);
-    if (member === undefined || this.#subnet === undefined || !isAlive(member)) {
+    if (member === undefined || this.subnet === undefined || !isAlive(member)) {
       this.#members.delete(number);
       return false;
     }
     if (!linkNames(undefined).includes(portName(number)))
-      await this.#connect(number, member, this.#subnet);
+      await this.#connect(number, member, this.subnet);
     return true;
   }
 
@@ -365,11 +354,7 @@ const isIpv6Rule = (item: { kind: string; isV6?: boolean }) => item.kind === 'ru
 const isAlive = ({ pid, identity }: Member) => hasIdentity(netnsPathOfPid(pid), identity);
 
 function hasIdentity(netns: string, identity: string): boolean {
-  try {
-    return netnsIdentity(netns) === identity;
-  } catch {
-    return false;
-  }
+  return attempt(() => netnsIdentity(netns)) === identity;
 }
 
 /** Finds a port that is no member, because release 0.2 has made it. */

@@ -1,6 +1,8 @@
 /** Finds, applies and removes single items. */
+
 import { readFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
+import { attempt } from '../../../base/attempt.js';
 import { entryOf } from '../../../base/collections.js';
 import {
   addBridge,
@@ -56,11 +58,7 @@ const sysctlPath = ({ isV6, link, name }: Pick<SysctlItem, 'isV6' | 'link' | 'na
 
 /** Returns `undefined` if the link, the family or the setting does not exist. */
 export function readSysctl(setting: Parameters<typeof sysctlPath>[0]): string | undefined {
-  try {
-    return readFileSync(sysctlPath(setting), 'latin1').trim();
-  } catch {
-    return undefined;
-  }
+  return attempt(() => readFileSync(sysctlPath(setting), 'latin1').trim());
 }
 
 function routeOf({ destination, table, via }: RouteItem, link: number): KernelRoute {

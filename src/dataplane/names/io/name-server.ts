@@ -89,7 +89,7 @@ export class NameServer {
     const tcp = createServer();
     const server = new NameServer(config, udp, tcp);
     try {
-      await Promise.all([listenUdp(udp, config.udpFd), listenTcp(tcp, config.tcpFd)]);
+      await Promise.all([listen(udp, config.udpFd), listen(tcp, config.tcpFd)]);
     } catch (error) {
       await server.close();
       throw error;
@@ -189,14 +189,9 @@ export class NameServer {
   }
 }
 
-async function listenUdp(socket: UdpSocket, fd: number): Promise<void> {
+async function listen(socket: UdpSocket | Server, fd: number): Promise<void> {
   const listening = once(socket, 'listening');
-  socket.bind({ fd });
-  await listening;
-}
-
-async function listenTcp(server: Server, fd: number): Promise<void> {
-  const listening = once(server, 'listening');
-  server.listen({ fd });
+  if ('bind' in socket) socket.bind({ fd });
+  else socket.listen({ fd });
   await listening;
 }

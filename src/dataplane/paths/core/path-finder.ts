@@ -115,7 +115,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
   readonly #prng: Prng;
   readonly #paths = new Map<string, Path>();
   readonly #jobs = new Map<Path, Job>();
-  #local: LocalNode;
+  local: LocalNode;
   #publicEndpoint: UdpEndpoint | undefined;
   /** Caches the result of `#relays`. */
   #rankedRelays: readonly Path[] | undefined;
@@ -124,12 +124,8 @@ export class PathFinder implements Core<PathInput, PathReady> {
   #ready: PathReady = { probes: [], updated: new Set() };
 
   constructor(local: LocalNode, prng: Prng) {
-    this.#local = local;
+    this.local = local;
     this.#prng = prng;
-  }
-
-  get local(): LocalNode {
-    return this.#local;
   }
 
   get isBehindNat(): boolean {
@@ -146,7 +142,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
 
   save(nowMs: number): SavedRoutes {
     const paths = Array.from(this.paths, (path) => path.save(nowMs));
-    return { local: this.#local, publicEndpoint: this.#publicEndpoint, paths };
+    return { local: this.local, publicEndpoint: this.#publicEndpoint, paths };
   }
 
   step(input: PathInput, nowMs: number): void {
@@ -182,7 +178,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   #restore({ local, publicEndpoint, paths }: SavedRoutes): void {
-    if (!isSameLocal(local, this.#local)) return;
+    if (!isSameLocal(local, this.local)) return;
     this.#publicEndpoint = publicEndpoint;
     for (const saved of paths) {
       const peer = this.#paths.get(saved.peer)?.peer;
@@ -191,8 +187,8 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   #setLocal(local: LocalNode): void {
-    const before = this.#local;
-    this.#local = local;
+    const before = this.local;
+    this.local = local;
     // Each new agent sends the same description again, which must not reset the paths.
     if (isSameLocal(local, before)) {
       if (local.linkMtuBytes !== before.linkMtuBytes)
@@ -303,7 +299,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     const attempt = job?.unanswered.get(id);
     if (job === undefined || attempt === undefined) return;
     job.unanswered.delete(id);
-    if (observed !== undefined && observed.address !== this.#local.address)
+    if (observed !== undefined && observed.address !== this.local.address)
       this.#publicEndpoint = observed;
     const { search } = job;
     if (isSameRoute(attempt.route, path.route)) {
@@ -431,7 +427,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   get #linkMtuBytes(): number {
-    return this.#local.linkMtuBytes ?? this.#local.mtuBytes;
+    return this.local.linkMtuBytes ?? this.local.mtuBytes;
   }
 
   #searchMtu(path: Path, hasTraffic: boolean): void {
@@ -490,7 +486,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     const endpoints = [
       source,
       remote?.publicEndpoint,
-      { address: peer.address, port: this.#local.port },
+      { address: peer.address, port: this.local.port },
     ];
     const routes = endpoints.flatMap((endpoint): PathRoute[] =>
       endpoint ? [{ kind: 'udp', endpoint }] : [],
@@ -518,7 +514,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   #pace(path?: Path): Pace {
-    return this.#local.isMetered || path?.remote?.isMetered ? METERED : UNMETERED;
+    return this.local.isMetered || path?.remote?.isMetered ? METERED : UNMETERED;
   }
 
   #intervalMs(): number {
@@ -533,7 +529,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
       isVxlan: attempt.route.kind === 'vxlan',
       isSearching: attempt.isSearching === true,
       isNewRoute: false,
-      isMetered: this.#local.isMetered,
+      isMetered: this.local.isMetered,
       intervalSeconds: Math.floor(this.#intervalMs() / 1000),
       mtuBytes: this.#linkMtuBytes,
       publicEndpoint: this.#publicEndpoint,

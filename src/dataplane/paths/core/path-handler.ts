@@ -66,6 +66,7 @@ export interface PathHandlerOptions {
   readonly counters: PathCounters;
   readonly dataPort: number;
   now(): number;
+  afterBatch?(): void;
 }
 
 /**
@@ -118,6 +119,7 @@ export class PathHandler implements PacketHandler {
   egress(batch: PacketBatch): void {
     this.#options.overlay.egress(batch);
     this.#divert(batch);
+    this.#options.afterBatch?.();
   }
 
   ingress(batch: PacketBatch): void {
@@ -134,6 +136,7 @@ export class PathHandler implements PacketHandler {
         this.#openRow(batch, row);
     this.#options.overlay.ingress(batch);
     this.#divert(batch);
+    this.#options.afterBatch?.();
   }
 
   /** Handles envelopes that came over TCP; called between two batches. */

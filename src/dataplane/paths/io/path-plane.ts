@@ -72,10 +72,9 @@ export interface SavedPaths {
  */
 export class PathPlane {
   /** The driver calls this in place of the overlay's packet core. */
-  readonly handler: PacketHandler & Pick<PathHandler, 'apply'>;
+  readonly handler: PathHandler;
   readonly cipher: RingCipher;
   readonly vtepKeys: VtepKeys;
-  readonly #handler: PathHandler;
   readonly #carrier: Carrier;
   readonly #sockets: EnvelopeSockets;
   readonly #hops: DriverHops | undefined;
@@ -110,7 +109,7 @@ export class PathPlane {
       this.#hops = new DriverHops(io, this.cipher, dataPort);
     }
     this.#sockets = new EnvelopeSockets(dataPort);
-    const carrier = new Carrier({
+    this.#carrier = new Carrier({
       self,
       local: { address: '', port: dataPort, mtuBytes: 0, isMetered: false },
       relayBytesPerSecond,
@@ -123,28 +122,16 @@ export class PathPlane {
       report: (path) => this.#report(path),
       raiseCounters: () => emit({ kind: 'raise-counters' }),
     });
-    const handler = new PathHandler({
+    this.handler = new PathHandler({
       overlay,
-      carrier,
+      carrier: this.#carrier,
       io,
       offload: this.#hops,
       counters,
       dataPort,
       now: nowMs,
+      afterBatch: () => this.#flushTcp(),
     });
-    this.#carrier = carrier;
-    this.#handler = handler;
-    this.handler = {
-      apply: (update) => handler.apply(update),
-      egress: (batch) => {
-        handler.egress(batch);
-        this.#flushTcp();
-      },
-      ingress: (batch) => {
-        handler.ingress(batch);
-        this.#flushTcp();
-      },
-    };
   }
 
   /**
@@ -165,10 +152,10 @@ export class PathPlane {
       for (const { id, publicKey } of command.set) this.cipher.addPeer(id, publicKey);
     }
     if (command.kind === 'ring') this.cipher.setRing(command.ring);
-    else if (command.kind === 'detours') this.#handler.setDetours(command.detours);
+    else if (command.kind === 'detours') this.handler.setDetours(command.detours);
     else if (command.kind === 'tcp-taken') this.#tcpBytes -= command.bytes;
     else if (command.kind === 'tcp-received')
-      this.#handler.receiveTcp(
+      this.handler.receiveTcp(
         command.envelopes.map(({ buffer, byteOffset, length }) =>
           Buffer.from(buffer, byteOffset, length),
         ),

@@ -80,14 +80,8 @@ export class Balancer {
     this.#affinity = config.affinityMs > 0 ? new AffinityTable(nodeSeed) : undefined;
   }
 
-  get counts(): {
-    readonly known: number;
-    readonly ready: number;
-    /** Counts the ready backends that are ejected, including those whose health checks fail. */
-    readonly ejected: number;
-    /** Counts the backends beyond `BACKENDS_MAX`. */
-    readonly refused: number;
-  } {
+  /** `ejected` includes the ready backends whose health checks fail. `refused` counts those beyond `BACKENDS_MAX`. */
+  get counts() {
     const { size, ready, refusedCount } = this.#set;
     const ejected = this.#outliers.ejectedCount + this.#outliers.failingCount;
     return { known: size, ready: ready.length, ejected, refused: refusedCount };

@@ -65,11 +65,8 @@ export interface PortStats extends Readonly<FlowTally>, PortName {
 }
 
 /** Counters of a task since it became a backend of the port. */
-export interface BackendStats {
+export interface BackendStats extends Pick<PortStats, 'active' | 'connects' | 'connectFailures'> {
   readonly taskId: string;
-  readonly active: number;
-  readonly connects: number;
-  readonly connectFailures: number;
 }
 
 export interface FlowItem {

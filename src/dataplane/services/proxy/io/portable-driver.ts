@@ -1,4 +1,4 @@
-import type { ListenFailure, OpenFlow, PortProtocol } from '../../model.js';
+import type { OpenFlow, PortProtocol } from '../../model.js';
 import type { ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
 import type { PortableOptions } from './listen-sockets.js';
 import { TcpProxy } from './tcp-proxy.js';
@@ -19,12 +19,7 @@ export class PortableProxyDriver implements ProxyDriver {
     return this.#tcp.flowCount + this.#udp.flowCount;
   }
 
-  open(
-    listener: number,
-    protocol: PortProtocol,
-    port: number,
-    places: readonly string[],
-  ): Promise<readonly ListenFailure[]> {
+  open(listener: number, protocol: PortProtocol, port: number, places: readonly string[]) {
     const proxy = protocol === 'tcp' ? this.#tcp : this.#udp;
     return proxy.open(listener, port, places);
   }

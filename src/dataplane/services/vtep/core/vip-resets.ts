@@ -1,7 +1,8 @@
 import type { PacketBatch } from '../../../core/batch.js';
-import { type CounterWriter, REPLY_INDEX } from '../../../overlay/core/counters.js';
+import { REPLY_INDEX } from '../../../overlay/core/counters.js';
 import type { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
-import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
+import type { SegmentState } from '../../../overlay/core/segments.js';
+import type { VtepParts } from '../../../overlay/core/service-stages.js';
 import { VIP_MAC } from '../../../overlay/core/tables.js';
 import type { Reset } from '../../../overlay/core/tcp-reset.js';
 import { ABSENT } from '../../../overlay/core/word-table.js';
@@ -25,22 +26,14 @@ import type { VipPacket } from './vip-packet.js';
 export class VipResets {
   readonly #packet: VipPacket;
   readonly #flows: FlowTable;
-  readonly #tables: SegmentTable;
+  readonly #parts: VtepParts;
   readonly #frames: GeneratedFrames;
-  readonly #counters: CounterWriter;
 
-  constructor(
-    packet: VipPacket,
-    flows: FlowTable,
-    tables: SegmentTable,
-    frames: GeneratedFrames,
-    counters: CounterWriter,
-  ) {
+  constructor(packet: VipPacket, flows: FlowTable, parts: VtepParts, frames: GeneratedFrames) {
     this.#packet = packet;
     this.#flows = flows;
-    this.#tables = tables;
+    this.#parts = parts;
     this.#frames = frames;
-    this.#counters = counters;
   }
 
   /** Answers the current packet, whose Ethernet header is at `offset`; RFC 9293 §3.10.7.1. */
@@ -49,7 +42,7 @@ export class VipResets {
     const { transport, end, key } = this.#packet;
     const header = decodeTcpHeader(view, transport, end);
     if (typeof header !== 'number') {
-      this.#counters.drop('vip_malformed');
+      this.#parts.counters.drop('vip_malformed');
       return;
     }
     const client = readMac(view, offset + ETHERNET_SOURCE_OFFSET);
@@ -68,7 +61,7 @@ export class VipResets {
       acknowledgment: isAcked ? 0 : (view.getInt32(transport + 4) + payload + controls) | 0,
       isAck: !isAcked,
     });
-    if (!isSent) this.#counters.drop('batch_full');
+    if (!isSent) this.#parts.counters.drop('batch_full');
   }
 
   /** Resets an open connection towards both its ends. */
@@ -76,7 +69,7 @@ export class VipResets {
     const flows = this.#flows;
     const words = new Int32Array(FLOW_WORDS);
     for (let at = 0; at < FLOW_WORDS; at++) words[at] = flows.word(flow, at);
-    const client = this.#tables.neighborAt(segment.slot, words, CLIENT);
+    const client = this.#parts.tables.neighborAt(segment.slot, words, CLIENT);
     if (client === ABSENT) return;
     const ports = words[PORTS] as number;
     const sequence =
@@ -112,7 +105,7 @@ export class VipResets {
     reset: Reset,
   ): boolean {
     const isSent = this.#frames.sendReset(batch, segment, destinationMac, sourceMac, reset);
-    if (isSent) this.#counters.add(REPLY_INDEX.vip_reset, 1);
+    if (isSent) this.#parts.counters.add(REPLY_INDEX.vip_reset, 1);
     return isSent;
   }
 }

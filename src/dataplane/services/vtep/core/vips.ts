@@ -60,17 +60,18 @@ export class VipPlane implements VipStage {
   readonly #frames: GeneratedFrames;
 
   constructor(
-    { tables, counters, clock }: VtepParts,
+    parts: VtepParts,
     policy: PolicyStage,
     frames: GeneratedFrames,
     seed: number,
     flowsMax?: number,
   ) {
+    const { tables, counters, clock } = parts;
     const packet = this.#packet;
     const table = new FlowTable(seed, flowsMax);
     const services = new VipServices(seed);
     const tracker = new VipTracker(packet, table, services, counters);
-    const resets = new VipResets(packet, table, tables, frames, counters);
+    const resets = new VipResets(packet, table, parts, frames);
     this.#segments = tables;
     this.#clock = clock;
     this.#counters = counters;
