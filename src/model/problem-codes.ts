@@ -131,7 +131,21 @@ const PROBE_SEVERITIES = {
 
 export type ProbeCode = keyof typeof PROBE_SEVERITIES;
 
-/** A problem that a node or a probe has detected. `createProblem` makes one, and nodes send it as one of their `notices`. */
+/**
+ * A condition links an effect to its cause. Nodes and services are given by id.
+ *
+ * - `lost`: something would make the node look down. `node`: the node does not carry its packets or tasks.
+ * - `placement`: no node takes new tasks.
+ * - `link`: packets between two nodes suffer. `service`: the service's tasks do not work.
+ * - `mtu`: the node's own link limits the size of packets. `certificate`: the host name gets no certificate.
+ */
+export type Condition =
+  | 'quorum'
+  | 'engine'
+  | 'placement'
+  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'link' | 'mtu' | 'certificate'} ${string}`;
+
+/** A problem that a node, a probe or a rule has detected. Nodes send theirs as `notices`, with the fields up to `since`. */
 export interface DetectedProblem {
   /** A node of a later release may send a code that this one does not know. */
   readonly code: string;
@@ -139,11 +153,19 @@ export interface DetectedProblem {
   readonly severity?: Severity | undefined;
   readonly text: string;
   readonly remedy: string;
-  /** Absent if the problem is about the node. */
-  readonly object?: { readonly kind: 'network' | 'port'; readonly name: string } | undefined;
+  /** Absent if the problem is about its one node, or about the swarm. */
+  readonly object?: { readonly kind: ProblemObjectKind; readonly name: string } | undefined;
+  /** Without it the problem is dated to when it was first seen. */
   readonly since?:
     | { readonly ageMs: number; readonly isFirstSeen?: boolean | undefined }
     | undefined;
+  readonly evidence?: readonly string[];
+  readonly nodes?: readonly { readonly name: string }[];
+  /** A younger problem is normal, and not listed. */
+  readonly durationMsMin?: number;
+  /** The problem is an effect of an earlier one that explains one of these. */
+  readonly causes?: readonly Condition[];
+  readonly explains?: readonly Condition[];
 }
 
 export function severityOf({ code, severity }: DetectedProblem): Severity {

@@ -7,7 +7,20 @@ import { MULTICAST_OPTION } from './multicast-limit.js';
 import type { DetectedProblem, ProbeCode, ProblemCode } from './problem-codes.js';
 
 type Code = ProblemCode | ProbeCode;
-type Wording = Pick<DetectedProblem, 'severity' | 'text' | 'remedy' | 'object'>;
+type Wording = Pick<DetectedProblem, 'severity' | 'text' | 'remedy' | 'object' | 'evidence'>;
+/** A key is a code, or `code/case`. The code's row in `problem-codes.ts` has the usual severity and the public form. */
+type Rows = { [Key in Code | `${Code}/${string}`]?: (fields: never) => Wording };
+
+/** Returns the function that makes the problems of these rows. The swarm's rules and each feature bring their own. */
+export function defineProblems<Table extends Rows>(rows: Table) {
+  return <Case extends keyof Table & string>(
+    key: Case,
+    ...[fields]: Table[Case] extends (...fields: infer Fields) => Wording ? Fields : never
+  ): DetectedProblem => {
+    const [code = key] = key.split('/');
+    return { code, ...(rows[key] as (fields: unknown) => Wording)(fields) };
+  };
+}
 
 /** `word` stands for the link in a command that users paste. */
 type Link = { name: string; word: string; address: string };
@@ -72,8 +85,7 @@ const unserved = (ports: readonly Unserved[]) =>
 const turnOff = (link: string, features: string) =>
   `run 'ethtool -K ${link} ${features}' on this node, and make that permanent`;
 
-/** A key is a code, or `code/case`. The code's row in `problem-codes.ts` has the usual severity and the public form. */
-const TEXTS = {
+export const createProblem = defineProblems({
   // The node's membership and its stored state
   'swarm_state/inactive': () => ({
     severity: 'note',
@@ -550,17 +562,7 @@ const TEXTS = {
     text: `cannot probe ${f.what}: its firewall blocks outgoing packets ${f.drop.place}`,
     remedy: 'try the port from a client',
   }),
-} satisfies { [Key in Code | `${Code}/${string}`]?: (fields: never) => Wording };
-
-export type ProblemCase = keyof typeof TEXTS;
-
-export function createProblem<Case extends ProblemCase>(
-  key: Case,
-  ...[fields]: Parameters<(typeof TEXTS)[Case]>
-): DetectedProblem {
-  const [code = key] = key.split('/');
-  return { code, ...TEXTS[key](fields as never) };
-}
+});
 
 /** Returns the problem as one sentence, for logs, errors and the list `warnings`. */
 export const formatProblem = ({ text, remedy }: Pick<DetectedProblem, 'text' | 'remedy'>) =>

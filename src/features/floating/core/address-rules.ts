@@ -2,14 +2,15 @@
 import { groupBy } from '../../../base/collections.js';
 import { compareNames } from '../../../base/compare-names.js';
 import { readLabel } from '../../../model/labels.js';
+import type { Condition, DetectedProblem } from '../../../model/problem-codes.js';
+import { defineProblems } from '../../../model/problem-texts.js';
 import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
 import { groupNonListeningTasks } from '../../../tools/health/problems/core/port-rules.js';
 import {
-  type Condition,
   linkBetween,
   type Rule,
   type RuleContext,
-  type RuleResult,
+  type Rules,
 } from '../../../tools/health/problems/core/rule.js';
 import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
 import type { ReportedAddress } from '../../../tools/health/problems/wire/node-report.js';
@@ -76,36 +77,13 @@ export function describeAddresses(facts: Facts): AddressOverview[] {
     .sort((a, b) => compareNames(a.address, b.address));
 }
 
+type Fields = FloatingAddress & Pick<RuleContext, 'isPublic'>;
+
 /** A reader without a login gets no label value, so the address is then named by its services. */
-function describe({ isPublic }: RuleContext, { address, services }: FloatingAddress) {
-  const owners = listWords(namesOf(services));
-  return {
-    object: { kind: 'address', name: isPublic ? owners : address } as const,
-    subject: isPublic ? `a floating address of ${owners}` : `${address} of ${owners}`,
-    change: `set another with 'shoal service update --label-add shoal.address=ADDRESS ${services[0]?.name}'`,
-  };
-}
-
-const findConflicts = ({ reports }: FloatingAddress) =>
-  reports.filter(({ obstacle, foreignMac }) => obstacle === 'own_address' || foreignMac);
-
-export const conflictingAddresses: Rule = (context) =>
-  gather(context).flatMap((one): RuleResult[] => {
-    const found = findConflicts(one);
-    if (found.length === 0) return [];
-    const { object, subject, change } = describe(context, one);
-    const mac = found.find(({ foreignMac }) => foreignMac)?.foreignMac;
-    const isOwn = found.some(({ obstacle }) => obstacle === 'own_address');
-    const host = context.isPublic ? 'another host' : `the host with the MAC ${mac}`;
-    return [
-      {
-        object,
-        summary: `no node takes ${subject}: ${isOwn ? 'a node has it as its own address' : `${host} answers for it`}`,
-        remedy: `remove the address from that host, and a node takes it; or ${change}`,
-        nodes: found.map(({ node }) => node),
-      },
-    ];
-  });
+const owners = ({ services }: FloatingAddress) => listWords(namesOf(services));
+const subject = (f: Fields) => `${f.isPublic ? 'a floating address' : f.address} of ${owners(f)}`;
+const change = ({ services }: Fields) =>
+  `set another with 'shoal service update --label-add shoal.address=ADDRESS ${services[0]?.name}'`;
 
 const OBSTACLES: Readonly<Record<string, string>> = {
   no_link: 'no Ethernet link has the address in its subnet',
@@ -115,7 +93,7 @@ const OBSTACLES: Readonly<Record<string, string>> = {
   error: 'the address could not be set up',
 };
 
-function explainObstacles({ isPublic }: RuleContext, { reports }: FloatingAddress): string[] {
+function explainObstacles({ isPublic, reports }: Fields): string[] {
   const unable = reports.filter(({ obstacle }) => obstacle !== undefined);
   const groups = groupBy(unable, ({ obstacle = '', error }) =>
     error === undefined || isPublic ? (OBSTACLES[obstacle] ?? obstacle) : error,
@@ -123,98 +101,109 @@ function explainObstacles({ isPublic }: RuleContext, { reports }: FloatingAddres
   return Array.from(groups, ([why, all]) => `${listNodes(all.map(({ node }) => node))}: ${why}`);
 }
 
+const createProblem = defineProblems({
+  address_conflict: (f: Fields & { isOwn: boolean; mac: string | undefined }) => ({
+    text: `no node takes ${subject(f)}: ${f.isOwn ? 'a node has it as its own address' : `${f.isPublic ? 'another host' : `the host with the MAC ${f.mac}`} answers for it`}`,
+    remedy: `remove the address from that host, and a node takes it; or ${change(f)}`,
+  }),
+  'address_unheld/unable': (f: Fields) => ({
+    text: `no node can hold ${subject(f)}`,
+    evidence: explainObstacles(f),
+    remedy: `${change(f)}, ${f.mode === 'link' ? "from the subnet of the nodes' link; or announce this one by BGP, with shoal.address.mode=routed" : "outside the nodes' subnets; or remove shoal.address.mode"}`,
+  }),
+  'address_unheld/unfit': (f: Fields) => ({
+    text: `no node holds ${subject(f)}`,
+    evidence: explainObstacles(f),
+    remedy: `a node needs release 0.5${f.mode === 'routed' ? ', must not be drained, and must reach a task' : ''}: see 'shoal node ls' and 'shoal service ps ${f.services[0]?.name}'`,
+  }),
+  address_unserved: (f: Fields & { holder: NodeFacts; servedCount: number }) => ({
+    text: `${f.holder.name} holds ${subject(f)} but cannot serve ${f.servedCount === 0 ? 'it' : 'all of its services'}, and no fitter node takes over`,
+    remedy: `run 'shoal doctor' on ${f.holder.name}: a holder must hear its link, have the ports open, and reach a task`,
+  }),
+  address_split: (f: Fields) => ({
+    text: `${listNodes(f.holders)} each hold ${subject(f)}: they do not hear each other on its link`,
+    remedy:
+      'connect their links, and let the switches pass broadcasts of EtherType 0x88b5; if the links are separate networks with the same subnet, use shoal.address.mode=routed',
+  }),
+  address_no_standby: (f: Fields) => ({
+    text: `only ${listNodes(f.holders)} can hold ${subject(f)}, which would not survive that node`,
+    evidence: explainObstacles(f),
+    remedy: 'connect another node of release 0.5 or later to that subnet',
+  }),
+});
+
 /** A node that was not asked, or that forwards without its agent, may hold the address. */
 const knowsAllNodes = ({ scope, nodes }: RuleContext) =>
   scope === 'swarm' &&
   nodes.every(({ report, state, isForwarding }) => report || (state === 'down' && !isForwarding));
 
-export const unheldAddresses: Rule = (context) =>
-  gather(context).flatMap((one): RuleResult[] => {
-    if (one.knownHolders.length > 0 || findConflicts(one).length > 0) return [];
-    if (!knowsAllNodes(context)) return [];
-    const { object, subject, change } = describe(context, one);
-    const isAble = one.reports.some(({ state }) => state !== 'unable');
-    const common = { object, evidence: explainObstacles(context, one) };
-    if (!isAble && one.reports.length > 0)
-      return [
-        {
-          ...common,
-          summary: `no node can hold ${subject}`,
-          remedy: `${change}, ${one.mode === 'link' ? "from the subnet of the nodes' link; or announce this one by BGP, with shoal.address.mode=routed" : "outside the nodes' subnets; or remove shoal.address.mode"}`,
-        },
-      ];
-    if (one.services.every(({ desired }) => desired === 0)) return [];
-    return [
-      {
-        ...common,
-        summary: `no node holds ${subject}`,
-        remedy: `a node needs release 0.5${one.mode === 'routed' ? ', must not be drained, and must reach a task' : ''}: see 'shoal node ls' and 'shoal service ps ${one.services[0]?.name}'`,
-        durationMsMin: SETTLE_MS,
-        causes: one.services.map(({ id }): Condition => `service ${id}`),
-      },
-    ];
-  });
+const findConflicts = ({ reports }: FloatingAddress) =>
+  reports.filter(({ obstacle, foreignMac }) => obstacle === 'own_address' || foreignMac);
 
-/** Services without a running task, or whose tasks do not listen, have problems of their own. */
-export const unservedAddresses: Rule = (context) =>
-  gather(context).flatMap((one): RuleResult[] => {
+const addressRule =
+  (check: (one: Fields, context: RuleContext) => DetectedProblem | undefined): Rule =>
+  (context) =>
+    gather(context).map((one) => {
+      const found = check({ ...one, isPublic: context.isPublic }, context);
+      const name = context.isPublic ? owners(one) : one.address;
+      return found && { object: { kind: 'address', name }, durationMsMin: SETTLE_MS, ...found };
+    });
+
+export const ADDRESS_RULES: Rules = {
+  address_conflict: addressRule((one) => {
+    const found = findConflicts(one);
+    if (found.length === 0) return undefined;
+    const mac = found.find(({ foreignMac }) => foreignMac)?.foreignMac;
+    const isOwn = found.some(({ obstacle }) => obstacle === 'own_address');
+    const nodes = found.map(({ node }) => node);
+    return {
+      ...createProblem('address_conflict', { ...one, isOwn, mac }),
+      nodes,
+      durationMsMin: 0,
+    };
+  }),
+
+  address_unheld: addressRule((one, context) => {
+    if (one.knownHolders.length > 0 || findConflicts(one).length > 0) return undefined;
+    if (!knowsAllNodes(context)) return undefined;
+    if (one.reports.length > 0 && one.reports.every(({ state }) => state === 'unable'))
+      return { ...createProblem('address_unheld/unable', one), durationMsMin: 0 };
+    if (one.services.every(({ desired }) => desired === 0)) return undefined;
+    const causes = one.services.map(({ id }): Condition => `service ${id}`);
+    return { ...createProblem('address_unheld/unfit', one), causes };
+  }),
+
+  /** Services without a running task, or whose tasks do not listen, have problems of their own. */
+  address_unserved: addressRule((one, context) => {
     const [holder] = one.knownHolders;
     const counts = one.reports.flatMap(({ servedCount }) => servedCount ?? []);
-    if (one.mode === 'routed' || holder === undefined || counts.length === 0) return [];
+    if (one.mode === 'routed' || holder === undefined || counts.length === 0) return undefined;
     const notListening = groupNonListeningTasks(context);
     const running = one.services.filter(
       ({ name, tasks }) =>
         !notListening.has(name) && tasks.some(({ status }) => status.state === 'running'),
     );
     const servedCount = Math.max(...counts);
-    if (servedCount >= running.length) return [];
-    const { object, subject } = describe(context, one);
-    const extent = servedCount === 0 ? 'it' : 'all of its services';
-    return [
-      {
-        object,
-        summary: `${holder.name} holds ${subject} but cannot serve ${extent}, and no fitter node takes over`,
-        remedy: `run 'shoal doctor' on ${holder.name}: a holder must hear its link, have the ports open, and reach a task`,
-        nodes: [holder],
-        durationMsMin: SETTLE_MS,
-        causes: running.map(({ id }): Condition => `service ${id}`),
-      },
-    ];
-  });
+    if (servedCount >= running.length) return undefined;
+    return {
+      ...createProblem('address_unserved', { ...one, holder, servedCount }),
+      nodes: [holder],
+      causes: running.map(({ id }): Condition => `service ${id}`),
+    };
+  }),
 
-export const splitAddresses: Rule = (context) =>
-  gather(context).flatMap((one): RuleResult[] => {
+  address_split: addressRule((one) => {
     const [first, second] = one.holders;
-    if (one.mode === 'routed' || first === undefined || second === undefined) return [];
-    const { object, subject } = describe(context, one);
-    return [
-      {
-        object,
-        summary: `${listNodes(one.holders)} each hold ${subject}: they do not hear each other on its link`,
-        remedy:
-          'connect their links, and let the switches pass broadcasts of EtherType 0x88b5; if the links are separate networks with the same subnet, use shoal.address.mode=routed',
-        nodes: one.holders,
-        durationMsMin: SETTLE_MS,
-        causes: [linkBetween(first.id, second.id)],
-      },
-    ];
-  });
+    if (one.mode === 'routed' || first === undefined || second === undefined) return undefined;
+    const causes = [linkBetween(first.id, second.id)];
+    return { ...createProblem('address_split', one), nodes: one.holders, causes };
+  }),
 
-export const loneHolders: Rule = (context) =>
-  gather(context).flatMap((one): RuleResult[] => {
+  address_no_standby: addressRule((one, context) => {
     const able = one.reports.filter(({ state }) => state !== 'unable');
-    if (one.mode === 'routed' || one.holders.length !== 1 || able.length !== 1) return [];
-    if (context.nodes.length < 2 || !knowsAllNodes(context)) return [];
-    const { object, subject } = describe(context, one);
-    return [
-      {
-        object,
-        summary: `only ${listNodes(one.holders)} can hold ${subject}, which would not survive that node`,
-        evidence: explainObstacles(context, one),
-        remedy: 'connect another node of release 0.5 or later to that subnet',
-        nodes: one.holders,
-        durationMsMin: SETTLE_MS,
-        causes: context.nodes.map(({ id }): Condition => `node ${id}`),
-      },
-    ];
-  });
+    if (one.mode === 'routed' || one.holders.length !== 1 || able.length !== 1) return undefined;
+    if (context.nodes.length < 2 || !knowsAllNodes(context)) return undefined;
+    const causes = context.nodes.map(({ id }): Condition => `node ${id}`);
+    return { ...createProblem('address_no_standby', one), nodes: one.holders, causes };
+  }),
+};

@@ -1,12 +1,12 @@
 /** These rules judge the certificates of host names. Only managers know them. */
-
 import { formatUtc } from '../../../model/cron.js';
+import { defineProblems } from '../../../model/problem-texts.js';
 import { readReason } from '../../../model/task-reasons.js';
 import {
   exactly,
-  type Rule,
   type RuleContext,
-  type RuleResult,
+  type Rules,
+  SWARM,
 } from '../../../tools/health/problems/core/rule.js';
 import { formatSpan, listWords } from '../../../tools/health/problems/core/words.js';
 import { type CertificateStatus, expiryNoticeMs } from './certificate-status.js';
@@ -63,6 +63,8 @@ const isServed = ({ notAfterMs = 0 }: CertificateStatus, { atMs }: RuleContext) 
   notAfterMs > atMs;
 const objectOf = ({ name }: CertificateStatus) => ({ kind: 'host', name }) as const;
 
+type Fields = CertificateStatus & Pick<RuleContext, 'isPublic'>;
+
 function describeWait({ nextAttemptMs, limit }: CertificateStatus): string[] {
   if (nextAttemptMs === undefined) return [];
   return [`the next attempt is at ${formatUtc(nextAttemptMs)}${limit ? `, because ${limit}` : ''}`];
@@ -71,68 +73,77 @@ function describeWait({ nextAttemptMs, limit }: CertificateStatus): string[] {
 const retry = ({ name, limit, isDue }: CertificateStatus) =>
   isDue && limit === undefined ? `; 'shoal https renew ${name}' tries at once` : '';
 
-export const unreachedNames: Rule = (context) =>
-  (context.certificates ?? []).flatMap((one): RuleResult[] => {
-    if (one.unreached === undefined) return [];
-    const { verdict, detail, sinceMs } = one.unreached;
-    // The problem `http_proxy_missing` says so once for all names.
-    if (verdict === 'no-proxy') return [];
-    return [
-      {
-        object: objectOf(one),
+const createProblem = defineProblems({
+  host_unreached: (f: Fields & { verdict: keyof typeof UNREACHED_REMEDIES; detail: string }) => ({
+    object: objectOf(f),
+    text: `${f.name} does not lead to the swarm${f.isPublic ? '' : `: ${f.detail}`}`,
+    evidence: describeWait(f),
+    remedy: UNREACHED_REMEDIES[f.verdict] + retry(f),
+  }),
+  /** The status is that of the first of the names. */
+  order_failed: (f: Fields & { names: string[]; areServed: boolean }) => ({
+    object: f.failure?.isOfIssuer ? SWARM : objectOf(f),
+    text: `no ${f.areServed ? 'new ' : ''}certificate for ${listWords(f.names)}${f.isPublic ? '' : `: ${f.failure?.reason ?? f.limit}`}`,
+    evidence: describeWait(f),
+    remedy:
+      adviseOnOrder(f.failure?.reason ?? 'rateLimited') +
+      (f.nextAttemptMs === undefined ? '' : retry(f)),
+  }),
+  host_certificate_expiry: (f: CertificateStatus & { notAfterMs: number; leftMs: number }) => ({
+    object: objectOf(f),
+    severity: f.leftMs > 0 ? 'warning' : 'failure',
+    text: `the certificate of ${f.name} ${f.leftMs > 0 ? `expires in ${formatSpan(f.leftMs)}` : 'has expired'}`,
+    evidence: [`it is valid until ${formatUtc(f.notAfterMs)}`],
+    remedy:
+      f.issuer === 'own'
+        ? 'create secrets with a new certificate, and name them in the label shoal.http.certificate'
+        : `'shoal https ls' shows why the renewal is late${retry(f)}`,
+  }),
+});
+
+export const CERTIFICATE_RULES: Rules = {
+  host_unreached: (context) =>
+    (context.certificates ?? []).map((one) => {
+      if (one.unreached === undefined) return undefined;
+      const { verdict, detail, sinceMs } = one.unreached;
+      // The problem `http_proxy_missing` says so once for all names.
+      if (verdict === 'no-proxy') return undefined;
+      return {
+        ...createProblem('host_unreached', { ...one, verdict, detail, isPublic: context.isPublic }),
         severity: isServed(one, context) ? 'warning' : 'failure',
-        summary: `${one.name} does not lead to the swarm${context.isPublic ? '' : `: ${detail}`}`,
-        evidence: describeWait(one),
-        remedy: UNREACHED_REMEDIES[verdict] + retry(one),
-        since: exactly(sinceMs),
+        since: exactly(context, sinceMs),
         durationMsMin: one.failure?.isOfIssuer === false ? 0 : DURATION_MS_MIN[verdict],
         causes: ['quorum'],
         explains: [`certificate ${one.name}`],
-      },
-    ];
-  });
+      };
+    }),
 
-export const refusedOrders: Rule = (context) => {
-  const failed = (context.certificates ?? []).filter(({ failure, limit }) => failure ?? limit);
-  const shared = failed.filter(({ failure }) => failure?.isOfIssuer);
-  const groups = [shared, ...failed.filter((one) => !one.failure?.isOfIssuer).map((one) => [one])];
-  return groups.flatMap((group): RuleResult[] => {
-    const [first] = group;
-    if (first === undefined) return [];
-    const { reason = first.limit ?? '', isOfIssuer = false } = first.failure ?? {};
-    const remedy = adviseOnOrder(first.failure ? reason : 'rateLimited');
-    const conditions = group.map(({ name }) => `certificate ${name}` as const);
-    const areServed = group.every((one) => isServed(one, context));
-    return [
-      {
-        object: isOfIssuer ? { kind: 'swarm', name: 'swarm' } : objectOf(first),
+  order_failed(context) {
+    const { certificates = [], isPublic } = context;
+    const failed = certificates.filter(({ failure, limit }) => failure ?? limit);
+    const shared = failed.filter(({ failure }) => failure?.isOfIssuer);
+    const single = failed.filter((one) => !one.failure?.isOfIssuer).map((one) => [one]);
+    return [shared, ...single].map((group) => {
+      const [first] = group;
+      if (first === undefined) return undefined;
+      const names = group.map(({ name }) => name);
+      const conditions = names.map((name) => `certificate ${name}` as const);
+      const areServed = group.every((one) => isServed(one, context));
+      return {
+        ...createProblem('order_failed', { ...first, names, areServed, isPublic }),
         severity: areServed || first.issuer === 'none' ? 'warning' : 'failure',
-        summary: `no ${areServed ? 'new ' : ''}certificate for ${listWords(group.map(({ name }) => name))}${context.isPublic ? '' : `: ${reason}`}`,
-        evidence: describeWait(first),
-        remedy: remedy + (first.nextAttemptMs === undefined ? '' : retry(first)),
-        causes: isOfIssuer ? [] : conditions,
+        causes: group === shared ? [] : conditions,
         explains: conditions,
-      },
-    ];
-  });
-};
+      };
+    });
+  },
 
-export const expiringCertificates: Rule = ({ certificates = [], atMs }) =>
-  certificates.flatMap((one): RuleResult[] => {
-    const { name, notBeforeMs, notAfterMs } = one;
-    if (notBeforeMs === undefined || notAfterMs === undefined) return [];
-    if (atMs < expiryNoticeMs(notBeforeMs, notAfterMs)) return [];
-    const hasExpired = notAfterMs <= atMs;
-    return [
-      {
-        object: objectOf(one),
-        severity: hasExpired ? 'failure' : 'warning',
-        summary: `the certificate of ${name} ${hasExpired ? 'has expired' : `expires in ${formatSpan(notAfterMs - atMs)}`}`,
-        evidence: [`it is valid until ${formatUtc(notAfterMs)}`],
-        remedy:
-          one.issuer === 'own'
-            ? 'create secrets with a new certificate, and name them in the label shoal.http.certificate'
-            : `'shoal https ls' shows why the renewal is late${retry(one)}`,
-      },
-    ];
-  });
+  host_certificate_expiry: ({ certificates = [], atMs }) =>
+    certificates.map((one) => {
+      const { notBeforeMs, notAfterMs } = one;
+      if (notBeforeMs === undefined || notAfterMs === undefined) return undefined;
+      if (atMs < expiryNoticeMs(notBeforeMs, notAfterMs)) return undefined;
+      const leftMs = notAfterMs - atMs;
+      return createProblem('host_certificate_expiry', { ...one, notAfterMs, leftMs });
+    }),
+};

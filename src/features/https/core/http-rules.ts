@@ -1,14 +1,10 @@
 /** These rules judge whether host names are served. Only managers have their facts. */
 import { groupBy } from '../../../base/collections.js';
-import type { Facts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
+import type { Condition, DetectedProblem } from '../../../model/problem-codes.js';
+import { defineProblems } from '../../../model/problem-texts.js';
+import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
 import { keyOfPort } from '../../../tools/health/problems/core/port-rules.js';
-import {
-  type Condition,
-  type Rule,
-  type RuleResult,
-  SWARM,
-  sinceAge,
-} from '../../../tools/health/problems/core/rule.js';
+import { exactly, type Rules, sinceAge } from '../../../tools/health/problems/core/rule.js';
 import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
 import { isProxy, MANAGED_PROXY_NAME } from '../model/http-routes.js';
 import type { RouteStatus } from '../wire/route-status.js';
@@ -33,150 +29,176 @@ export interface RouteFacts extends Omit<RouteStatus, 'scheme' | 'state' | 'reas
   /** The part of a digest with this index covers the name. */
   readonly digestPart: number;
   /** The labels alone show that the route cannot work. */
-  readonly fault?: { readonly summary: string; readonly remedy: string } | undefined;
+  readonly fault?: DetectedProblem | undefined;
 }
 
 const DURATION_MS_MIN = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000, check: 20_000 };
+
+type Proxy = { service: string; nodes: readonly NodeFacts[] };
+type Route = Pick<RouteFacts, 'host' | 'path' | 'service' | 'port'>;
+
+const proxyOn = ({ service, nodes }: Proxy) => `the HTTP proxy ${service} on ${listNodes(nodes)}`;
+const detail = (error: string | undefined) => (error ? `: ${error}` : '');
+
+/** `shoal https ls` shows the texts of the single cases, and the list of problems wraps them in the case `listed`. */
+export const createHttpProblem = defineProblems({
+  'http_proxy_missing/listed': (cause: DetectedProblem) => ({
+    text: `no host name is served: ${cause.text}`,
+    remedy: cause.remedy,
+  }),
+  'http_proxy_missing/absent': (f: { error: string | undefined }) => ({
+    text: `Shoal ${f.error === undefined ? 'is creating' : 'does not create'} the HTTP proxy${detail(f.error)}`,
+    remedy:
+      'remove that obstacle, or run Caddy as a service of your own with the label shoal.http.proxy=true',
+  }),
+  'http_proxy_missing/no_task': (f: { name: string; error: string | undefined }) => ({
+    text: `no task of the HTTP proxy ${f.name} runs${detail(f.error)}`,
+    remedy: `see 'shoal service ps --no-trunc ${f.name}'${f.name === MANAGED_PROXY_NAME ? "; 'shoal swarm update --label-add shoal.http.image=IMAGE' chooses another image" : ''}`,
+  }),
+  'http_proxy_unconfigured/refused': (f: Proxy & { error: string | undefined }) => ({
+    text: `${proxyOn(f)} refuses its configuration${detail(f.error)}`,
+    remedy: `it goes on with its last one: use Caddy 2.6.2 or later, and see 'shoal service logs ${f.service}'`,
+  }),
+  'http_proxy_unconfigured/silent': (f: Proxy) => ({
+    text: `${proxyOn(f)} does not answer at its admin socket`,
+    remedy:
+      "give the service no command, or one that ends with 'run --config /run/shoal/http/config/caddy.json'",
+  }),
+  'http_proxy_unconfigured/detached': (f: Proxy & { networks: readonly string[] }) => ({
+    text: `${proxyOn(f)} is not attached to network ${listWords(f.networks)}`,
+    remedy: `each of its tasks needs an address there: give the network a larger subnet, or keep ${f.service} on fewer nodes with a constraint`,
+  }),
+  'route_unserved/listed': (f: { name: string; cause: DetectedProblem; isPrivate: boolean }) => ({
+    object: { kind: 'service', name: f.name },
+    text: `the HTTP proxy cannot serve ${f.name}${f.isPrivate ? '' : `: ${f.cause.text}`}`,
+    remedy: f.cause.remedy,
+  }),
+  'route_unserved/taken': (f: Route & { holder: string | undefined }) => ({
+    text: `${f.host}${f.path} is routed to ${f.holder}`,
+    remedy: 'give one of the two services another name or path',
+  }),
+  'route_unserved/certificate': (f: Route & { error: string }) => ({
+    text: `the certificate of ${f.host} is not usable (${f.error})`,
+    remedy: 'name other secrets in the label shoal.http.certificate',
+  }),
+  'route_unserved/denied': (f: Route & { proxy: string }) => ({
+    text: `its network policy denies ${f.proxy}`,
+    remedy: `add service:${f.proxy}:${f.port} to the label shoal.accept of ${f.service}`,
+  }),
+  'route_unserved/other_ports': (f: Route & { listensOn: readonly number[] }) => ({
+    text: `requests go to port ${f.port}, and its tasks listen on ${listWords(f.listensOn)}`,
+    remedy: `run 'shoal service update --label-add shoal.http.port=${Math.min(...f.listensOn)} ${f.service}', and add the label to the stack file`,
+  }),
+  'route_unserved/no_port': (f: Route & { onLoopback: readonly number[] }) => ({
+    text: `requests go to port ${f.port}, and its tasks listen ${f.onLoopback.length > 0 ? 'only at the loopback address' : 'on no TCP port'}`,
+    remedy: `let the program listen on 0.0.0.0:${f.port}`,
+  }),
+});
 
 const listProxies = ({ services }: Facts) => services.filter(({ labels }) => isProxy(labels));
 const isRunning = ({ status, desiredState }: ServiceFacts['tasks'][number]) =>
   status.state === 'running' && desiredState === 'running';
 
 /** Returns what keeps all names from being served. */
-function findProxyFault(facts: Facts, { obstacle }: HttpFacts) {
+function findProxyFault(facts: Facts, { obstacle }: HttpFacts, quote = (error: string) => error) {
   const proxies = listProxies(facts);
   const [first] = proxies;
-  if (first === undefined)
-    return {
-      text: `Shoal ${obstacle ? 'does not create' : 'is creating'} the HTTP proxy`,
-      detail: obstacle,
-      remedy:
-        'remove that obstacle, or run Caddy as a service of your own with the label shoal.http.proxy=true',
-    };
   if (proxies.some(({ tasks }) => tasks.some(isRunning))) return undefined;
-  const newest = first.tasks
+  const newest = first?.tasks
     .filter((task) => first.isCurrent(task) && task.status.error)
     .sort((a, b) => b.createdAtMs - a.createdAtMs)[0];
-  const image =
-    first.name === MANAGED_PROXY_NAME
-      ? "; 'shoal swarm update --label-add shoal.http.image=IMAGE' chooses another image"
-      : '';
-  return {
-    text: `no task of the HTTP proxy ${first.name} runs`,
-    detail: newest?.status.error,
-    remedy: `see 'shoal service ps --no-trunc ${first.name}'${image}`,
-  };
+  const cause = first ? newest?.status.error : obstacle;
+  const error = cause && quote(cause);
+  const problem = first
+    ? createHttpProblem('http_proxy_missing/no_task', { name: first.name, error })
+    : createHttpProblem('http_proxy_missing/absent', { error });
+  return { ...problem, durationMsMin: error === undefined ? DURATION_MS_MIN.proxy : 0 };
 }
 
-export const missingProxy: Rule = (context) => {
-  const { http } = context;
-  const fault = http && http.routes.length > 0 ? findProxyFault(context, http) : undefined;
-  if (http === undefined || fault === undefined) return [];
-  const proxies = listProxies(context);
-  const detail = fault.detail === undefined ? '' : `: ${context.quote(fault.detail)}`;
-  const createdAtMs = proxies[0]?.stored?.createdAtMs;
-  return [
-    {
-      object: SWARM,
-      summary: `no host name is served: ${fault.text}${detail}`,
-      remedy: fault.remedy,
-      since: createdAtMs === undefined ? undefined : { sinceMs: createdAtMs, isFirstSeen: true },
-      durationMsMin: fault.detail === undefined ? DURATION_MS_MIN.proxy : 0,
-      causes: ['quorum', ...proxies.map(({ id }): Condition => `service ${id}`)],
-    },
-  ];
-};
-
-/** Returns the faults of running proxies, each with the nodes that have it. */
-function findUnconfigured(facts: Facts, isPublic: boolean) {
+/** Returns the faults of running proxies. Equal ones of several nodes are one problem. */
+function findUnconfigured(facts: Facts, isPublic: boolean): DetectedProblem[] {
   const all = facts.nodes.flatMap((node) =>
     (node.report?.httpProxies ?? []).flatMap(({ service, failure, missingNetworks, since }) => {
-      const found = (text: string, remedy: string) => ({ node, service, since, text, remedy });
-      if (failure?.kind === 'refused')
-        return found(
-          `refuses its configuration${isPublic ? '' : `: ${failure.error}`}`,
-          `it goes on with its last one: use Caddy 2.6.2 or later, and see 'shoal service logs ${service}'`,
-        );
-      if (failure !== undefined)
-        return found(
-          'does not answer at its admin socket',
-          "give the service no command, or one that ends with 'run --config /run/shoal/http/config/caddy.json'",
-        );
-      return missingNetworks.length === 0
-        ? []
-        : found(
-            `is not attached to network ${listWords(missingNetworks)}`,
-            `each of its tasks needs an address there: give the network a larger subnet, or keep ${service} on fewer nodes with a constraint`,
-          );
+      if (failure === undefined && missingNetworks.length === 0) return [];
+      const error = failure?.kind === 'refused' && !isPublic ? failure.error : undefined;
+      const kind = failure ? (failure.kind === 'refused' ? 'refused' : 'silent') : 'detached';
+      return {
+        node,
+        service,
+        since,
+        kind,
+        error,
+        networks: failure ? [] : missingNetworks,
+      } as const;
     }),
   );
-  return [...groupBy(all, ({ service, text }) => `${service} ${text}`).values()].map((group) => {
-    const nodes = group.map(({ node }) => node);
+  const groups = groupBy(all, (one) =>
+    [one.service, one.kind, one.error, listWords(one.networks)].join(),
+  );
+  return Array.from(groups.values(), (group) => {
     const [first] = group;
-    const text = `the HTTP proxy ${first.service} on ${listNodes(nodes)} ${first.text}`;
-    return { ...first, nodes, text };
+    const nodes = group.map(({ node }) => node);
+    return {
+      ...createHttpProblem(`http_proxy_unconfigured/${first.kind}`, { ...first, nodes }),
+      object: { kind: 'service', name: first.service },
+      nodes,
+      since: sinceAge(facts, first.node, first.since),
+      durationMsMin: DURATION_MS_MIN.proxy,
+      causes: ['quorum', ...nodes.map(({ id }): Condition => `node ${id}`)],
+    };
   });
 }
 
-export const unconfiguredProxies: Rule = (context) =>
-  findUnconfigured(context, context.isPublic).map(
-    ({ service, node, nodes, since, text, remedy }) => ({
-      object: { kind: 'service', name: service },
-      summary: text,
-      remedy,
-      nodes,
-      since: sinceAge(context, node, since),
-      durationMsMin: DURATION_MS_MIN.proxy,
-      causes: ['quorum', ...nodes.map(({ id }): Condition => `node ${id}`)],
-    }),
-  );
-
 /** Returns what keeps the proxy from serving one route, apart from missing tasks. */
-function findRouteFault(
-  facts: Facts,
-  { service, port, fault }: RouteFacts,
-): Pick<RuleResult, 'summary' | 'remedy' | 'since' | 'durationMsMin'> | undefined {
-  if (fault !== undefined) return fault;
+function findRouteFault(facts: Facts, route: RouteFacts): DetectedProblem | undefined {
+  if (route.fault !== undefined) return route.fault;
   for (const node of facts.nodes) {
-    const task = node.report?.deafRoutes?.find((one) => one.service === service);
+    const task = node.report?.deafRoutes?.find((one) => one.service === route.service);
     if (task === undefined) continue;
     const { listensOn, onLoopback = [] } = task;
-    const since = sinceAge(facts, node, task.since);
-    if (listensOn.length > 0 && !onLoopback.includes(port))
-      return {
-        summary: `requests go to port ${port}, and its tasks listen on ${listWords(listensOn)}`,
-        remedy: `run 'shoal service update --label-add shoal.http.port=${Math.min(...listensOn)} ${service}', and add the label to the stack file`,
-        since,
-        durationMsMin: DURATION_MS_MIN.otherPorts,
-      };
+    const hasOthers = listensOn.length > 0 && !onLoopback.includes(route.port);
+    const key = hasOthers ? 'route_unserved/other_ports' : 'route_unserved/no_port';
     return {
-      summary: `requests go to port ${port}, and its tasks listen ${onLoopback.length > 0 ? 'only at the loopback address' : 'on no TCP port'}`,
-      remedy: `let the program listen on 0.0.0.0:${port}`,
-      since,
-      durationMsMin: DURATION_MS_MIN.noPort,
+      ...createHttpProblem(key, { ...route, listensOn, onLoopback }),
+      since: sinceAge(facts, node, task.since),
+      durationMsMin: hasOthers ? DURATION_MS_MIN.otherPorts : DURATION_MS_MIN.noPort,
     };
   }
   return undefined;
 }
 
-export const unservedRoutes: Rule = (context) =>
-  [...groupBy(context.http?.routes ?? [], ({ service }) => service)].flatMap(([name, routes]) => {
-    const fault = routes.map((route) => findRouteFault(context, route)).find(Boolean);
-    if (fault === undefined) return [];
-    const isPrivate = context.isPublic && fault.since === undefined;
-    return {
-      ...fault,
-      object: { kind: 'service' as const, name },
-      summary: `the HTTP proxy cannot serve ${name}${isPrivate ? '' : `: ${fault.summary}`}`,
-    };
-  });
+export const HTTP_RULES: Rules = {
+  http_proxy_missing(context) {
+    const { http, quote } = context;
+    const fault = http?.routes.length ? findProxyFault(context, http, quote) : undefined;
+    const proxies = listProxies(context);
+    const since = exactly(context, proxies[0]?.stored?.createdAtMs);
+    return [
+      fault && {
+        ...fault,
+        ...createHttpProblem('http_proxy_missing/listed', fault),
+        since: since && { ...since, isFirstSeen: true },
+        causes: ['quorum', ...proxies.map(({ id }): Condition => `service ${id}`)],
+      },
+    ];
+  },
+  http_proxy_unconfigured: (context) => findUnconfigured(context, context.isPublic),
+  route_unserved: (context) =>
+    [...groupBy(context.http?.routes ?? [], ({ service }) => service)].map(([name, routes]) => {
+      const cause = routes.map((route) => findRouteFault(context, route)).find(Boolean);
+      if (cause === undefined) return undefined;
+      const isPrivate = context.isPublic && cause.since === undefined;
+      return {
+        ...cause,
+        ...createHttpProblem('route_unserved/listed', { name, cause, isPrivate }),
+      };
+    }),
+};
 
 /** Returns why some clients do not reach a working proxy. */
 function describeProxies(facts: Facts, http: HttpFacts): string | undefined {
-  const fault = findProxyFault(facts, http);
-  if (fault !== undefined) return [fault.text, fault.detail].filter(Boolean).join(': ');
-  const [unconfigured] = findUnconfigured(facts, false);
-  if (unconfigured !== undefined) return unconfigured.text;
+  const fault = findProxyFault(facts, http) ?? findUnconfigured(facts, false)[0];
+  if (fault !== undefined) return fault.text;
   const proxies = listProxies(facts);
   const keys = new Set(proxies.flatMap((one) => one.ports.map((port) => keyOfPort(one, port))));
   for (const { name, report } of facts.nodes)
@@ -211,7 +233,7 @@ export function listHttpRoutes(facts: Facts): RouteStatus[] {
     const { host, path, service, port, certificate, hasCertificate } = route;
     const fault = findRouteFault(facts, route);
     const reason =
-      (fault && `${fault.summary}: ${fault.remedy}`) ??
+      (fault && `${fault.text}: ${fault.remedy}`) ??
       ofProxies ??
       (services.get(service)?.tasks.some(isRunning) ? undefined : `no task of ${service} runs`);
     const scheme = hasCertificate || certificate === 'own' ? 'https' : 'http';

@@ -2,7 +2,7 @@ import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
 import { LISTED_MAX, type NodeReport } from '../../../tools/health/problems/index.js';
 import { ListenWatch } from '../../../tools/health/problems/node/listen-watch.js';
 import { evaluatePolicy, readPolicy } from '../../policy/index.js';
-import type { HttpFacts, RouteFacts } from '../core/http-rules.js';
+import { createHttpProblem, type HttpFacts, type RouteFacts } from '../core/http-rules.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
 import { HttpsManager } from '../manager.js';
 import {
@@ -82,26 +82,15 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
     const site = byHost.get(host);
     const source = site?.owner.certificate;
     const holder = site?.routes.find((one) => one.path === path)?.serviceName;
-    const [denied, unusable] = [findDenied(route), faults.get(host)];
+    const [proxy, error] = [findDenied(route), faults.get(host)];
+    const fields = { host, path, service, port };
     const fault = [
-      holder !== service && {
-        summary: `${host}${path} is routed to ${holder}`,
-        remedy: 'give one of the two services another name or path',
-      },
-      unusable && {
-        summary: `the certificate of ${host} is not usable (${unusable})`,
-        remedy: 'name other secrets in the label shoal.http.certificate',
-      },
-      denied !== undefined && {
-        summary: `its network policy denies ${denied}`,
-        remedy: `add service:${denied}:${port} to the label shoal.accept of ${service}`,
-      },
+      holder !== service && createHttpProblem('route_unserved/taken', { ...fields, holder }),
+      error && createHttpProblem('route_unserved/certificate', { ...fields, error }),
+      proxy && createHttpProblem('route_unserved/denied', { ...fields, proxy }),
     ].find((one) => typeof one === 'object');
     return {
-      host,
-      path,
-      service,
-      port,
+      ...fields,
       fault,
       certificate: typeof source === 'string' ? source : 'own',
       hasCertificate: site?.certificate !== undefined,

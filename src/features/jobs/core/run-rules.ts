@@ -2,17 +2,13 @@
 import { formatUtc } from '../../../model/cron.js';
 import { findNextRunMs } from '../../../model/job-schedule.js';
 import { readLabel } from '../../../model/labels.js';
+import { defineProblems } from '../../../model/problem-texts.js';
 import { hasRun } from '../../../model/run-spans.js';
-import { isTerminal, type JobSchedule, type TaskObject } from '../../../model/service-model.js';
-import type { ServiceFacts } from '../../../tools/health/problems/core/facts.js';
-import {
-  exactly,
-  type Rule,
-  type RuleContext,
-  type RuleResult,
-} from '../../../tools/health/problems/core/rule.js';
+import { isTerminal, type TaskObject } from '../../../model/service-model.js';
+import type { NodeFacts } from '../../../tools/health/problems/core/facts.js';
+import { exactly, serviceRule } from '../../../tools/health/problems/core/rule.js';
 import { adviseOnTask } from '../../../tools/health/problems/core/task-advice.js';
-import { formatSpan, listNodes } from '../../../tools/health/problems/core/words.js';
+import { formatSpan } from '../../../tools/health/problems/core/words.js';
 
 /** A run may start this long after its due time, for an election. */
 const LATE_MS = 10_000;
@@ -25,99 +21,103 @@ const REPLACED_RUNS_MIN = 2;
 const hasFailed = ({ status: { state }, desiredState }: TaskObject) =>
   isTerminal(state) ? state !== 'complete' : desiredState === 'shutdown';
 
-export const failedRuns: Rule = (context) =>
-  context.services.flatMap(({ id, name, stored, tasks }): RuleResult[] => {
-    const { iteration = 0, schedule } = stored?.job ?? {};
-    if (schedule === undefined) return [];
-    if (schedule.failedRuns === 0) return findReplacedRuns(name, schedule);
-    const [task] = tasks
-      .filter((one) => hasFailed(one) && (one.jobIteration === iteration) !== schedule.isRunning)
-      .sort((a, b) => b.createdAtMs - a.createdAtMs);
-    const node = context.nodeById.get(task?.nodeId ?? '');
-    const hasOwnError = task?.status.state === 'failed' || task?.status.state === 'rejected';
-    const hasDeadline = Number.isFinite(
-      readLabel('shoal.schedule.deadline', stored?.spec.labels ?? {}),
-    );
-    const reason = hasOwnError
-      ? context.quote(task.status.error ?? task.status.message).slice(0, ERROR_CHARS_MAX)
-      : task === undefined && hasDeadline
-        ? 'no node took it within its deadline'
-        : 'a task was stopped, or lost with its node';
-    const runs = schedule.failedRuns === 1 ? 'run' : `${schedule.failedRuns} runs`;
-    const look = hasOwnError
-      ? adviseOnTask(name, task)
-      : `see 'shoal service ps --no-trunc ${name}'`;
-    return [
-      {
-        object: { kind: 'service', name },
-        summary: `the last ${runs} of ${name} failed: ${reason}`,
-        evidence:
-          task?.dueMs === undefined
-            ? []
-            : [
-                `the run of ${formatUtc(task.dueMs)} failed${node ? ` on ${listNodes([node])}` : ''}`,
-              ],
-        remedy: `${look}; 'shoal service run ${name}' tries again`,
-        nodes: node ? [node] : [],
-        since: exactly(schedule.endedAtMs),
-        explains: schedule.isRunning ? [] : [`service ${id}`],
-      },
-    ];
-  });
+type Failed = {
+  name: string;
+  count: number;
+  task: TaskObject | undefined;
+  node: NodeFacts | undefined;
+};
+/** `runningMs` is the age of the run that is in the way. */
+type Due = { name: string; dueMs: number; runningMs?: number | undefined };
 
-function findReplacedRuns(name: string, { replacedRuns = 0 }: JobSchedule): RuleResult[] {
-  if (replacedRuns < REPLACED_RUNS_MIN) return [];
-  return [
-    {
-      object: { kind: 'service', name },
-      summary: `the last ${replacedRuns} runs of ${name} did not complete: each was stopped by the next one`,
-      remedy: `see 'shoal service ps --no-trunc ${name}'; give the job more time between its runs, or let each run end with the label shoal.schedule.overlap=wait`,
-    },
-  ];
-}
+const failedRun = (
+  f: Failed,
+  reason: string,
+  look = `see 'shoal service ps --no-trunc ${f.name}'`,
+) => ({
+  text: `the last ${f.count === 1 ? 'run' : `${f.count} runs`} of ${f.name} failed: ${reason}`,
+  evidence:
+    f.task?.dueMs === undefined
+      ? []
+      : [`the run of ${formatUtc(f.task.dueMs)} failed${f.node ? ` on ${f.node.name}` : ''}`],
+  remedy: `${look}; 'shoal service run ${f.name}' tries again`,
+});
 
-export const lateRuns: Rule = (context) =>
-  context.services.flatMap((service): RuleResult[] => {
-    const found = findDelay(context, service);
-    return found ? [{ object: { kind: 'service', name: service.name }, ...found }] : [];
-  });
+const overlap = ({ name, runningMs }: Due) =>
+  runningMs !== undefined && {
+    evidence: [`the present run began ${formatSpan(runningMs)} ago`],
+    remedy: `see 'shoal service ps --no-trunc ${name}'; give the job more time between its runs, or let a new run stop the old one with the label shoal.schedule.overlap=replace`,
+  };
 
-function findDelay(
-  { atMs }: RuleContext,
-  { id, name, stored }: ServiceFacts,
-): Omit<RuleResult, 'object'> | undefined {
+const createProblem = defineProblems({
+  'run_failed/error': (f: Failed & { task: TaskObject; error: string }) =>
+    failedRun(f, f.error.slice(0, ERROR_CHARS_MAX), adviseOnTask(f.name, f.task)),
+  'run_failed/deadline': (f: Failed) => failedRun(f, 'no node took it within its deadline'),
+  'run_failed/stopped': (f: Failed) => failedRun(f, 'a task was stopped, or lost with its node'),
+  'run_failed/replaced': (f: { name: string; count: number }) => ({
+    text: `the last ${f.count} runs of ${f.name} did not complete: each was stopped by the next one`,
+    remedy: `see 'shoal service ps --no-trunc ${f.name}'; give the job more time between its runs, or let each run end with the label shoal.schedule.overlap=wait`,
+  }),
+  'run_late/clock': (f: Due) => ({
+    text: `${f.name} has no run before ${formatUtc(f.dueMs)}, because a manager's clock was ahead`,
+    remedy: `check the clocks of the managers; if they are right, 'shoal service update --force ${f.name}' ends the pause, and lets the times that ran early run again`,
+  }),
+  'run_late/skipped': (f: Due & { isRepeated: boolean }) => ({
+    text: `the run of ${f.name} at ${formatUtc(f.dueMs)} was skipped`,
+    evidence: f.isRepeated ? ["that time had its run before a manager's clock changed"] : [],
+    remedy: `'shoal service run ${f.name}' makes up for it`,
+    ...overlap(f),
+  }),
+  'run_late/waiting': (f: Due) => ({
+    text: `the run of ${f.name} at ${formatUtc(f.dueMs)} has not started`,
+    remedy: "check the managers' quorum and their clocks",
+    ...overlap(f),
+  }),
+});
+
+export const failedRuns = serviceRule(({ id, name, stored, tasks }, context) => {
+  const { iteration = 0, schedule } = stored?.job ?? {};
+  if (schedule === undefined) return undefined;
+  if (schedule.failedRuns === 0) {
+    const count = schedule.replacedRuns ?? 0;
+    if (count < REPLACED_RUNS_MIN) return undefined;
+    return createProblem('run_failed/replaced', { name, count });
+  }
+  const [task] = tasks
+    .filter((one) => hasFailed(one) && (one.jobIteration === iteration) !== schedule.isRunning)
+    .sort((a, b) => b.createdAtMs - a.createdAtMs);
+  const node = context.nodeById.get(task?.nodeId ?? '');
+  const deadline = readLabel('shoal.schedule.deadline', stored?.spec.labels ?? {});
+  const isUntaken = task === undefined && Number.isFinite(deadline);
+  const error = context.quote(task?.status.error ?? task?.status.message ?? '');
+  const run = { name, count: schedule.failedRuns, task, node };
+  return {
+    ...(task?.status.state === 'failed' || task?.status.state === 'rejected'
+      ? createProblem('run_failed/error', { ...run, task, error })
+      : createProblem(isUntaken ? 'run_failed/deadline' : 'run_failed/stopped', run)),
+    nodes: node ? [node] : [],
+    since: exactly(context, schedule.endedAtMs),
+    explains: schedule.isRunning ? [] : [`service ${id}`],
+  };
+});
+
+export const lateRuns = serviceRule(({ id, name, stored }, context) => {
+  const { atMs } = context;
   const { schedule, lastExecutionMs = 0 } = stored?.job ?? {};
   if (stored === undefined || schedule === undefined) return undefined;
   const { handledMs, skippedMs, isRunning, ranSpans } = schedule;
   if (handledMs - atMs > AHEAD_MS)
-    return {
-      summary: `${name} has no run before ${formatUtc(handledMs)}, because a manager's clock was ahead`,
-      remedy: `check the clocks of the managers; if they are right, 'shoal service update --force ${name}' ends the pause, and lets the times that ran early run again`,
-    };
-  const busy = {
-    evidence: [`the present run began ${formatSpan(atMs - lastExecutionMs)} ago`],
-    remedy: `see 'shoal service ps --no-trunc ${name}'; give the job more time between its runs, or let a new run stop the old one with the label shoal.schedule.overlap=replace`,
-    causes: ['quorum', `service ${id}`],
-  } as const;
+    return createProblem('run_late/clock', { name, dueMs: handledMs });
   const isRepeated = skippedMs !== undefined && hasRun(ranSpans, skippedMs);
-  if (skippedMs !== undefined)
-    return {
-      summary: `the run of ${name} at ${formatUtc(skippedMs)} was skipped`,
-      since: exactly(skippedMs),
-      ...(isRunning && !isRepeated
-        ? busy
-        : {
-            evidence: isRepeated ? ["that time had its run before a manager's clock changed"] : [],
-            remedy: `'shoal service run ${name}' makes up for it`,
-          }),
-    };
-  const dueMs = findNextRunMs(stored);
-  if (dueMs === undefined || atMs - dueMs < LATE_MS) return undefined;
+  const isBusy = isRunning && !isRepeated;
+  const dueMs = skippedMs ?? findNextRunMs(stored);
+  if (dueMs === undefined || (skippedMs === undefined && atMs - dueMs < LATE_MS)) return undefined;
+  const due = { name, dueMs, runningMs: isBusy ? atMs - lastExecutionMs : undefined };
   return {
-    summary: `the run of ${name} at ${formatUtc(dueMs)} has not started`,
-    since: exactly(dueMs),
-    ...(isRunning
-      ? busy
-      : { remedy: "check the managers' quorum and their clocks", causes: ['quorum'] }),
+    ...(skippedMs === undefined
+      ? createProblem('run_late/waiting', due)
+      : createProblem('run_late/skipped', { ...due, isRepeated })),
+    since: exactly(context, dueMs),
+    causes: isBusy ? ['quorum', `service ${id}`] : skippedMs === undefined ? ['quorum'] : [],
   };
-}
+});

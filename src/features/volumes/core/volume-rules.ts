@@ -1,11 +1,15 @@
 /** These rules judge whether replicas stay with their data. */
-
 import type { DataWait } from '../../../model/data-identity.js';
 import { isVolumeName, listData, toMounting } from '../../../model/pins.js';
+import { defineProblems } from '../../../model/problem-texts.js';
 import { isTerminal, slotName, type TaskObject } from '../../../model/service-model.js';
 import { type DataWaitCode, readDataWait } from '../../../model/task-reasons.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
-import type { Rule, RuleContext, RuleResult } from '../../../tools/health/problems/core/rule.js';
+import {
+  exactly,
+  type RuleContext,
+  serviceRule,
+} from '../../../tools/health/problems/core/rule.js';
 import { formatSpan } from '../../../tools/health/problems/core/words.js';
 import { listCopies } from './data-copies.js';
 
@@ -19,43 +23,67 @@ declare module '../../../tools/health/problems/core/facts.js' {
 /** A node is not ready for a moment after each election. */
 const DURATION_MS_MIN = 5_000;
 
+type Waiting = {
+  context: RuleContext;
+  first: TaskObject;
+  others: TaskObject[];
+  wait: DataWait | undefined;
+  node: string | undefined;
+};
+
+const createProblem = defineProblems({
+  volume_waiting({ context, first, others, wait, node = 'NODE' }: Waiting) {
+    const describe = (task: TaskObject) =>
+      `${slotName(task)} ${context.quote(task.status.error ?? '')}`;
+    const shown = wait && context.isPublic ? { reason: wait.reason, volume: 'VOLUME' } : wait;
+    return {
+      text: describe(first),
+      evidence: [...describeCopies(context, first, wait), ...others.map(describe)],
+      remedy: shown
+        ? adviseOnData(first, shown, node)
+        : advise(slotName(first), readDataWait(first.status.error)),
+    };
+  },
+  'volume_unpinned/anonymous': (f: {
+    name: string;
+    paths: readonly string[];
+    isPublic: boolean;
+  }) => ({
+    severity: 'warning',
+    text: `${f.name} is pinned, but loses what it writes to ${f.isPublic ? 'an anonymous volume' : `the anonymous volume at ${f.paths.join(', ')}`} with each task`,
+    remedy:
+      "mount a named volume at that path, which the image's VOLUME names, or a tmpfs if the data may be lost",
+  }),
+  'volume_unpinned/free': (f: { name: string; volumes: readonly string[]; isPublic: boolean }) => ({
+    text: `on another node ${f.name} would start without the data of ${f.isPublic ? 'its volumes' : `volume ${f.volumes.join(', ')}`}`,
+    remedy: `run 'shoal service update --label-add shoal.volumes=pinned ${f.name}', and add the label to the stack file; shoal.volumes=free says that the data may be lost`,
+  }),
+});
+
 export const waitsForData = ({ desiredState, status }: TaskObject) =>
   (!isTerminal(desiredState) || desiredState === 'complete') &&
   readDataWait(status.error) !== undefined;
 
 /** The problem stands beside that of the node, because it has a remedy of its own. */
-export const waitingReplicas: Rule = (context) =>
-  context.services.flatMap(({ id, name, tasks }): RuleResult[] => {
-    const waiting = tasks.filter(waitsForData).sort((a, b) => a.slot - b.slot);
-    const [first] = waiting;
-    if (first === undefined) return [];
-    const describe = (task: TaskObject) =>
-      `${slotName(task)} ${context.quote(task.status.error ?? '')}`;
-    const serves = (task: TaskObject) => task.status.state === 'running' && !task.status.error;
-    // A task on a node that is down still has the time of its last report.
-    const node = context.nodeById.get(first.nodeId ?? '');
-    const wait = node?.state === 'down' ? undefined : first.status.data?.wait;
-    const away = wait === undefined ? node : undefined;
-    const sinceMs = away === undefined ? first.status.atMs : away.awaySinceMs;
-    return [
-      {
-        object: { kind: 'service', name },
-        severity: tasks.some(serves) ? 'warning' : 'failure',
-        summary: describe(first),
-        evidence: [...describeCopies(context, first, wait), ...waiting.slice(1).map(describe)],
-        remedy: wait
-          ? adviseOnData(
-              first,
-              context.isPublic ? { reason: wait.reason, volume: 'VOLUME' } : wait,
-              node?.name ?? 'NODE',
-            )
-          : advise(slotName(first), readDataWait(first.status.error)),
-        since: sinceMs === undefined ? undefined : { sinceMs, isFirstSeen: false },
-        durationMsMin: away === undefined ? DURATION_MS_MIN : 0,
-        explains: [`service ${id}`],
-      },
-    ];
-  });
+export const waitingReplicas = serviceRule(({ id, tasks }, context) => {
+  const waiting = tasks.filter(waitsForData).sort((a, b) => a.slot - b.slot);
+  const [first] = waiting;
+  if (first === undefined) return undefined;
+  const serves = (task: TaskObject) => task.status.state === 'running' && !task.status.error;
+  // A task on a node that is down still has the time of its last report.
+  const node = context.nodeById.get(first.nodeId ?? '');
+  const wait = node?.state === 'down' ? undefined : first.status.data?.wait;
+  const away = wait === undefined ? node : undefined;
+  const sinceMs = away === undefined ? first.status.atMs : away.awaySinceMs;
+  const others = waiting.slice(1);
+  return {
+    ...createProblem('volume_waiting', { context, first, others, wait, node: node?.name }),
+    severity: tasks.some(serves) ? 'warning' : 'failure',
+    since: exactly(context, sinceMs),
+    durationMsMin: away === undefined ? DURATION_MS_MIN : 0,
+    explains: [`service ${id}`],
+  };
+});
 
 const COPIES_SHOWN_MAX = 8;
 
@@ -117,27 +145,9 @@ function advise(replica: string, wait: DataWaitCode | undefined): string {
   return `start or reconnect that node; if it is lost for good, 'shoal volume import' of a backup and ${pin} bring the data back, and ${release}`;
 }
 
-export const unpinnedVolumes: Rule = (context) =>
-  context.services.flatMap(({ name, tasks, volumesAtRisk = [] }): RuleResult[] => {
-    const anonymous = tasks.find(({ status }) => status.state === 'running')?.status.data
-      ?.anonymous;
-    if (anonymous !== undefined)
-      return [
-        {
-          object: { kind: 'service', name },
-          severity: 'warning',
-          summary: `${name} is pinned, but loses what it writes to ${context.isPublic ? 'an anonymous volume' : `the anonymous volume at ${anonymous.join(', ')}`} with each task`,
-          remedy:
-            "mount a named volume at that path, which the image's VOLUME names, or a tmpfs if the data may be lost",
-        },
-      ];
-    if (volumesAtRisk.length === 0) return [];
-    const volumes = context.isPublic ? 'its volumes' : `volume ${volumesAtRisk.join(', ')}`;
-    return [
-      {
-        object: { kind: 'service', name },
-        summary: `on another node ${name} would start without the data of ${volumes}`,
-        remedy: `run 'shoal service update --label-add shoal.volumes=pinned ${name}', and add the label to the stack file; shoal.volumes=free says that the data may be lost`,
-      },
-    ];
-  });
+export const unpinnedVolumes = serviceRule(({ name, tasks, volumesAtRisk }, { isPublic }) => {
+  const paths = tasks.find(({ status }) => status.state === 'running')?.status.data?.anonymous;
+  if (paths) return createProblem('volume_unpinned/anonymous', { name, paths, isPublic });
+  if (!volumesAtRisk?.length) return undefined;
+  return createProblem('volume_unpinned/free', { name, volumes: volumesAtRisk, isPublic });
+});

@@ -1,21 +1,21 @@
 /** These rules find injected faults, a lost quorum and lost nodes. */
 import { groupBy } from '../../../../base/collections.js';
 import { readFaultNodes } from '../../../../model/older-texts.js';
+import type { Condition } from '../../../../model/problem-codes.js';
 import type { ReportedFault } from '../wire/node-report.js';
 import type { NodeFacts } from './facts.js';
 import {
-  type Condition,
   earliest,
   exactly,
   isAway,
   linkBetween,
   type Rule,
   type RuleContext,
-  type RuleResult,
+  type Rules,
   SWARM,
   sinceAge,
 } from './rule.js';
-import { byName, counted, formatSpan, isPlainWord, listNodes, shellName } from './words.js';
+import { createSwarmProblem } from './rule-texts.js';
 
 /** A node needs less than this to move its session to another manager. */
 const RECONNECT_MS = 5000;
@@ -32,9 +32,8 @@ const isLost = (node: NodeFacts) =>
 const hasLostAgent = (node: NodeFacts) => isAway(node) && !isLost(node);
 const conditions = (kind: 'lost' | 'node' | 'disk' | 'clock', nodes: readonly NodeFacts[]) =>
   nodes.map(({ id }): Condition => `${kind} ${id}`);
-const be = (nodes: readonly unknown[]) => (nodes.length === 1 ? 'is' : 'are');
 
-export const activeFaults: Rule = (context) => {
+const activeFaults: Rule = (context) => {
   const all = context.nodes.flatMap((node) =>
     (node.report?.faults ?? []).map((fault) => ({ node, fault })),
   );
@@ -42,10 +41,7 @@ export const activeFaults: Rule = (context) => {
     const isNamed = readFaultNodes(fault.text);
     const nodes = context.nodes.filter(({ name }) => isNamed(name));
     return {
-      object: { kind: 'fault', name: fault.id },
-      summary: `the fault '${fault.text}' is active`,
-      evidence: [`${fault.by} added it, and it ends by itself in ${formatSpan(fault.leftMs)}`],
-      remedy: `run 'shoal fault rm ${isPlainWord(fault.id) ? fault.id : '--all'}'`,
+      ...createSwarmProblem('fault_active', fault),
       nodes,
       since: sinceAge(context, node, fault),
       explains: explainedByFault(fault, nodes),
@@ -70,7 +66,7 @@ function explainedByFault(
   return isSevere && planes.some((plane) => plane !== 'data') ? [...links, ...lost] : links;
 }
 
-export const noLeader: Rule = (context) => {
+const noLeader: Rule = (context) => {
   const { self, nodes, scope, staleMs } = context;
   const cutOff = self.report?.cutOff;
   if (cutOff === undefined || cutOff.error !== undefined) return [];
@@ -78,22 +74,13 @@ export const noLeader: Rule = (context) => {
   if (scope === 'swarm' && staleMs === undefined && self.answer === 'full') return [];
   const managers = nodes.filter(isManager);
   const missing = managers.filter((node) => isAway(node) || node.isUnreachableManager);
-  const names = listNodes(missing);
   const isExplained = 2 * missing.length >= managers.length && missing.length > 0;
-  const where = scope === 'swarm' ? 'here' : 'on a manager';
   return [
     {
+      ...(isExplained
+        ? createSwarmProblem('no_leader/missing', { ...context, missing, managers })
+        : createSwarmProblem('no_leader/unknown', context)),
       object: SWARM,
-      summary: isExplained
-        ? `the managers have no quorum: ${self.name} cannot reach ${names}, ${missing.length} of ${counted(managers.length, 'manager')}`
-        : 'the managers have no leader',
-      evidence: [
-        'changes are refused and lost tasks are not replaced; running tasks and networks go on',
-        ...(staleMs === undefined ? [] : [`this node's state is ${formatSpan(staleMs)} old`]),
-      ],
-      remedy: isExplained
-        ? `start or reconnect ${names}; only if they are lost for good, run 'shoal recover' ${where}`
-        : `run 'shoal doctor' ${where} to find slow disks and blocked ports of the managers`,
       nodes: [self, ...missing],
       since: sinceAge(context, self, cutOff.since),
       durationMsMin: scope === 'swarm' ? 0 : RECONNECT_MS,
@@ -103,24 +90,17 @@ export const noLeader: Rule = (context) => {
   ];
 };
 
-export const noManager: Rule = (context) => {
+const noManager: Rule = (context) => {
   const { self, nodes, isPublic } = context;
   const cutOff = nodes.filter(
     (node) => node.report?.cutOff && (node !== self || node.report.cutOff.error !== undefined),
   );
-  const [first] = cutOff;
-  if (first === undefined) return [];
-  const errors = cutOff.map(
-    ({ name, report }) => `${name}: ${report?.cutOff?.error ?? 'its manager has no quorum'}`,
-  );
+  if (cutOff.length === 0) return [];
   const isSelf = cutOff.includes(self);
   const managers = nodes.filter(isManager);
   return [
     {
-      object: cutOff.length > 1 ? SWARM : { kind: 'node', name: first.name },
-      summary: `${listNodes(cutOff)} ${cutOff.length > 1 ? 'reach' : 'reaches'} no manager with a quorum`,
-      evidence: isPublic ? [] : errors,
-      remedy: `check that the agent runs on ${listNodes(managers)}, and run 'shoal doctor' on ${first.name}: it probes the control port`,
+      ...createSwarmProblem('no_manager', { cutOff, managers, isPublic }),
       nodes: cutOff,
       since: earliest(cutOff.map((node) => sinceAge(context, node, node.report?.cutOff?.since))),
       durationMsMin: RECONNECT_MS,
@@ -149,91 +129,51 @@ function groupLost({ nodes }: RuleContext): NodeFacts[][] {
 const isRetired = ({ hasLeft, isSuperseded, availability }: NodeFacts) =>
   hasLeft || isSuperseded || availability === 'drain';
 
-const aboutAway = (nodes: readonly NodeFacts[]) => ({
+const aboutAway = (context: RuleContext, nodes: readonly NodeFacts[]) => ({
   nodes,
-  since: exactly(nodes[0]?.awaySinceMs),
+  since: exactly(context, nodes[0]?.awaySinceMs),
   causes: conditions('lost', nodes),
   explains: conditions('node', nodes),
 });
 
-export const partitions: Rule = (context) =>
+const partitions: Rule = (context) =>
   groupLost(context)
     .filter((nodes) => nodes.length > 1)
     .map((nodes) => ({
-      ...aboutAway(nodes),
-      object: SWARM,
-      summary: `${listNodes(nodes)} became unreachable together`,
-      evidence: [
-        ...describeMargin(context, nodes),
-        ...(context.scope === 'swarm'
-          ? []
-          : [
-              `${context.self.name} may be on the side that is cut off: 'shoal status' on a manager shows that`,
-            ]),
-      ],
-      remedy: `check the power and the network that they share, then run 'shoal doctor' on ${nodes.toSorted(byName)[0]?.name}`,
+      ...createSwarmProblem('partition', { ...context, nodes, margin: findMargin(context, nodes) }),
+      ...aboutAway(context, nodes),
     }));
 
-export const unreachableNodes: Rule = (context) =>
-  groupLost(context).flatMap(([node, other]): RuleResult[] => {
-    if (node === undefined || other !== undefined) return [];
-    const [name, word] = [node.name, shellName(node)];
-    const force = node.state === 'down' ? '' : '--force ';
-    const fate = node.isSuperseded
-      ? 'is an earlier node of a host that has joined again'
-      : node.hasLeft && 'has left the swarm';
-    const demote = isManager(node) ? `shoal node demote ${word} && ` : '';
-    const away = context.hasEncryption ? context.nodes.filter(hasLostAgent) : [];
-    const caution = away.length > 0 ? `start the agent on ${listNodes(away)} and then ` : '';
-    const remove = `${caution}run '${demote}shoal node rm ${force}${word}'${context.scope === 'swarm' ? '' : ' on a manager'}`;
-    return [
-      {
-        ...aboutAway([node]),
-        severity: isRetired(node) ? 'warning' : 'failure',
-        object: { kind: 'node', name },
-        summary: `${name} ${fate || 'is down or cut off'}`,
-        evidence: describeMargin(context, [node]),
-        remedy: fate
-          ? remove
-          : `start or reconnect ${name} (${node.address}); if it is gone for good, ${remove}`,
-      },
-    ];
-  });
-
-/** Says when the swarm could not lose one more manager. */
-function describeMargin({ nodes, self }: RuleContext, lost: readonly NodeFacts[]): string[] {
-  const managers = nodes.filter(isManager);
-  const left = managers.filter((node) => !isAway(node)).length;
-  const isLast = left === Math.floor(managers.length / 2) + 1 && !self.report?.cutOff;
-  return isLast && lost.some(isManager)
-    ? [`${left} of ${managers.length} managers are left: the loss of another would end the quorum`]
-    : [];
-}
-
-export const lostAgents: Rule = (context) =>
-  context.nodes.filter(hasLostAgent).map((node) => {
-    const { name, isForwarding, state } = node;
+const unreachableNodes: Rule = (context) =>
+  groupLost(context).map(([node, other]) => {
+    if (node === undefined || other !== undefined) return undefined;
+    const key =
+      node.isSuperseded || node.hasLeft ? 'node_unreachable/gone' : 'node_unreachable/down';
+    const agentless = context.hasEncryption ? context.nodes.filter(hasLostAgent) : [];
+    const margin = findMargin(context, [node]);
     return {
-      ...aboutAway([node]),
-      severity: state === 'down' && !isRetired(node) ? 'failure' : 'warning',
-      object: { kind: 'node', name },
-      summary: `the agent of ${name} is away${isForwarding ? ', while its data process still forwards' : ''}`,
-      evidence: [
-        state === 'down'
-          ? `${name} counts as down, so other nodes send its tasks nothing, and replace them`
-          : `the tasks of ${name} run on, but nothing restarts them, and its tables grow old`,
-        ...(context.hasEncryption
-          ? [
-              `'shoal node rm' of another node would now cut ${name} off from encrypted networks until its agent is back`,
-            ]
-          : []),
-        ...describeMargin(context, [node]),
-      ],
-      remedy: `run 'systemctl restart shoal' on ${name}, and 'shoal doctor' there if that fails`,
+      ...createSwarmProblem(key, { node, agentless, margin, scope: context.scope }),
+      ...aboutAway(context, [node]),
+      severity: isRetired(node) ? 'warning' : 'failure',
     };
   });
 
-export const silentNodes: Rule = (context) => {
+/** Counts the managers if the swarm could not lose one more. */
+function findMargin({ nodes, self }: RuleContext, lost: readonly NodeFacts[]) {
+  const managers = nodes.filter(isManager);
+  const left = managers.filter((node) => !isAway(node)).length;
+  const isLast = left === Math.floor(managers.length / 2) + 1 && !self.report?.cutOff;
+  return isLast && lost.some(isManager) ? { left, total: managers.length } : undefined;
+}
+
+const lostAgents: Rule = (context) =>
+  context.nodes.filter(hasLostAgent).map((node) => ({
+    ...createSwarmProblem('agent_down', { ...context, node, margin: findMargin(context, [node]) }),
+    ...aboutAway(context, [node]),
+    severity: node.state === 'down' && !isRetired(node) ? 'failure' : 'warning',
+  }));
+
+const silentNodes: Rule = (context) => {
   const silent = context.nodes.filter((node) => node.answer === 'none' && !isAway(node));
   const causesOf = ({ id }: NodeFacts): Condition[] => [
     `lost ${id}`,
@@ -241,27 +181,28 @@ export const silentNodes: Rule = (context) => {
   ];
   const groups = groupBy(silent, (node) => context.findCause(causesOf(node)));
   return Array.from(groups.values(), (nodes) => ({
-    object: nodes.length > 1 ? SWARM : { kind: 'node', name: nodes[0].name },
-    summary: `${listNodes(nodes)} ${be(nodes)} not down, but ${nodes.length > 1 ? 'do' : 'does'} not answer ${context.self.name}`,
-    evidence: ['problems that only the node itself can see are missing from this list'],
-    remedy: `look at the load of ${nodes[0].name}, and run 'shoal doctor': it probes the gossip port`,
+    ...createSwarmProblem('node_silent', { nodes, self: context.self }),
     nodes,
     durationMsMin: SILENT_MS,
     causes: nodes.flatMap(causesOf),
   }));
 };
 
-export const staleAnswer: Rule = ({ staleMs, self, atMs }) =>
-  staleMs === undefined || self.report?.cutOff
-    ? []
-    : [
-        {
-          object: { kind: 'node', name: self.name },
-          summary: `no quorum confirmed the state of ${self.name} in time, so this answer may be out of date`,
-          remedy:
-            "try again, and if it stays, run 'shoal doctor' to find slow disks and blocked ports",
-          nodes: [self],
-          since: { sinceMs: atMs - staleMs, isFirstSeen: true },
-          causes: ['quorum'],
-        },
-      ];
+const staleAnswer: Rule = ({ staleMs, self }) => {
+  if (staleMs === undefined || self.report?.cutOff) return [];
+  const since = { ageMs: staleMs, isFirstSeen: true };
+  return [
+    { ...createSwarmProblem('stale_answer', self), nodes: [self], since, causes: ['quorum'] },
+  ];
+};
+
+export const NODE_RULES: Rules = {
+  fault_active: activeFaults,
+  no_leader: noLeader,
+  no_manager: noManager,
+  partition: partitions,
+  node_unreachable: unreachableNodes,
+  agent_down: lostAgents,
+  node_silent: silentNodes,
+  stale_answer: staleAnswer,
+};

@@ -2,25 +2,18 @@
 import { groupBy } from '../../../../base/collections.js';
 import { labelWarnings } from '../../../../model/label-problems.js';
 import {
+  type Condition,
+  type DetectedProblem,
   isProblemCode,
   PROBLEMS,
   type ProblemCode,
   severityOf,
 } from '../../../../model/problem-codes.js';
-import type { Labels } from '../../../../model/swarm-model.js';
-import type { Labelled } from './facts.js';
-import {
-  type Condition,
-  earliest,
-  type Rule,
-  type RuleContext,
-  type RuleResult,
-  SWARM,
-  sinceAge,
-} from './rule.js';
-import { isPlainWord, listNodes } from './words.js';
+import { earliest, type Rule, type RuleContext, sinceAge } from './rule.js';
+import { createSwarmProblem } from './rule-texts.js';
+import { listNodes } from './words.js';
 
-type Links = (nodeId: string, context: RuleContext) => Pick<RuleResult, 'causes' | 'explains'>;
+type Links = (nodeId: string, context: RuleContext) => Pick<DetectedProblem, 'causes' | 'explains'>;
 
 /** A notice of a code that is not listed stands alone. */
 const LINKS: Partial<Record<ProblemCode, Links>> = {
@@ -43,24 +36,25 @@ const PRIVATE_REMEDY = "run 'shoal status' on this host for the details";
 const IGNORED_LABELS_MAX = 10;
 
 /** Equal notices of several nodes are one problem. A code of a later version counts as `node_warning`. */
-export function findNotices(context: RuleContext, code: ProblemCode): RuleResult[] {
+export function findNotices(context: RuleContext, code: ProblemCode): DetectedProblem[] {
   const all = context.nodes.flatMap((node) =>
     (node.report?.notices ?? [])
       .filter((notice) => (isProblemCode(notice.code) ? notice.code : 'node_warning') === code)
       .map((notice) => ({ node, notice })),
   );
   const groups = groupBy(all, ({ notice }) => `${severityOf(notice)} ${notice.text}`);
-  return Array.from(groups.values(), (group): RuleResult => {
-    const [{ node, notice }] = group;
+  return Array.from(groups.values(), (group) => {
+    const [{ notice }] = group;
     const nodes = [...new Set(group.map((one) => one.node))];
     const links =
       notice.severity === 'note' ? [] : nodes.map(({ id }) => LINKS[code]?.(id, context));
     const all = (key: 'causes' | 'explains'): Condition[] =>
       links.flatMap((one) => one?.[key] ?? []);
     return {
+      code,
       severity: notice.severity,
-      object: notice.object ?? (nodes.length > 1 ? SWARM : { kind: 'node', name: node.name }),
-      summary: `${listNodes(nodes)}: ${context.isPublic ? PROBLEMS[code].title : notice.text}`,
+      object: notice.object,
+      text: `${listNodes(nodes)}: ${context.isPublic ? PROBLEMS[code].title : notice.text}`,
       remedy: context.isPublic ? PRIVATE_REMEDY : notice.remedy,
       nodes,
       since: earliest(group.map((one) => sinceAge(context, one.node, one.notice.since))),
@@ -70,38 +64,14 @@ export function findNotices(context: RuleContext, code: ProblemCode): RuleResult
   });
 }
 
-export const ignoredLabels: Rule = (context) => [
-  ...context.services.flatMap(({ name, labels }) => checkLabels(context, 'service', name, labels)),
-  ...context.labelled.flatMap(({ scope, name, labels }) =>
-    checkLabels(context, scope, name, labels),
-  ),
-];
-
-function checkLabels(
-  { isPublic }: RuleContext,
-  kind: Labelled['scope'] | 'service',
-  name: string,
-  labels: Labels,
-): RuleResult[] {
-  const [first, ...others] = labelWarnings(kind, labels);
-  if (first === undefined) return [];
-  const keys = Object.keys(labels)
-    .filter((key) => labelWarnings(kind, { [key]: labels[key] ?? '' }).length > 0)
-    .slice(0, IGNORED_LABELS_MAX);
-  const flags = keys.map((key) => `--label-rm ${isPlainWord(key) ? key : 'KEY'}`).join(' ');
-  const target = kind === 'swarm' ? '' : ` ${isPlainWord(name) ? name : 'NAME'}`;
-  const subject = kind === 'swarm' ? 'the swarm' : `${kind} ${name}`;
-  return [
-    {
-      // The labels of a network cannot be changed while it is in use.
-      severity: kind === 'network' ? 'note' : undefined,
-      object: { kind, name },
-      summary: `${subject}: ${isPublic ? PROBLEMS.label_ignored.title : first}`,
-      evidence: isPublic ? [] : others,
-      remedy:
-        kind === 'network'
-          ? 'leave the label out when you next create the network'
-          : `run 'shoal ${kind} update ${flags}${target}', and add the label that was meant`,
+export const ignoredLabels: Rule = ({ services, labelled, isPublic }) =>
+  [...services.map((one) => ({ ...one, scope: 'service' as const })), ...labelled].map(
+    ({ scope: kind, name, labels }) => {
+      const warnings = labelWarnings(kind, labels);
+      if (warnings.length === 0) return undefined;
+      const keys = Object.keys(labels)
+        .filter((key) => labelWarnings(kind, { [key]: labels[key] ?? '' }).length > 0)
+        .slice(0, IGNORED_LABELS_MAX);
+      return createSwarmProblem('label_ignored', { kind, name, keys, warnings, isPublic });
     },
-  ];
-}
+  );

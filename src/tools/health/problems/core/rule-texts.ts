@@ -1,0 +1,406 @@
+/** The wording of each problem that a rule over the whole swarm detects. A rule names a case and gives its fields. */
+import { type DetectedProblem, PROBLEMS } from '../../../../model/problem-codes.js';
+import { defineProblems } from '../../../../model/problem-texts.js';
+import type { TaskObject } from '../../../../model/service-model.js';
+import type { ObstacleCode } from '../../../../model/task-reasons.js';
+import type {
+  NodeReport,
+  NonListeningTask,
+  ReportedFault,
+  ReportedPath,
+} from '../wire/node-report.js';
+import type { Facts, Labelled, NodeFacts, ServiceFacts } from './facts.js';
+import type { RuleContext } from './rule.js';
+import { adviseOnTask } from './task-advice.js';
+import {
+  byName,
+  counted,
+  formatSpan,
+  isPlainWord,
+  listNodes,
+  listWords,
+  shellName,
+} from './words.js';
+
+const ERROR_CHARS_MAX = 400;
+
+type Nodes = readonly NodeFacts[];
+type Reader = Pick<RuleContext, 'isPublic'>;
+type View = Pick<Facts, 'self' | 'scope' | 'staleMs' | 'hasEncryption'>;
+/** `margin` counts the managers if the swarm could not lose one more. */
+type Margin = { margin: { left: number; total: number } | undefined };
+/** The nodes in `agentless` would lose their keys by a removal. */
+type Lost = Margin & Pick<Facts, 'scope'> & { node: NodeFacts; agentless: Nodes };
+type OfService = { context: RuleContext; service: ServiceFacts };
+type OfTask = OfService & { task: TaskObject };
+type Unplaced = OfTask & { obstacles: ObstacleCode[] };
+type Count = { running: number; wanted: number };
+/** `isOfLabel` means the check of the label `shoal.check`. */
+type Sick = { sick: number; running: number; isOfLabel: boolean };
+type Mismatch = { name: string; port: ServiceFacts['ports'][number]; task: NonListeningTask };
+type PortReport = { node: NodeFacts; port: NodeReport['failingPorts'][number] };
+type Link = { node: NodeFacts; link: NonNullable<NodeReport['link']>; usualBytes: number };
+type Ignored = { kind: Labelled['scope'] | 'service'; name: string; keys: string[] };
+/** `pair` has the ends of one of the paths, and all of them end at `hub`. The smaller of the `sides` is first. */
+type Paths = Pick<Facts, 'services'> & {
+  paths: readonly ReportedPath[];
+  count: number;
+  nodes: Nodes;
+  pair: Nodes;
+  sides: readonly Nodes[];
+  hub: NodeFacts | undefined;
+};
+
+const where = ({ scope }: View) => (scope === 'swarm' ? 'here' : 'on a manager');
+const withoutQuorum = ({ staleMs }: View) => [
+  'changes are refused and lost tasks are not replaced; running tasks and networks go on',
+  ...(staleMs === undefined ? [] : [`this node's state is ${formatSpan(staleMs)} old`]),
+];
+const when = (isTrue: unknown, sentence: string) => (isTrue ? [sentence] : []);
+const describeMargin = ({ margin }: Margin) =>
+  when(
+    margin,
+    `${margin?.left} of ${margin?.total} managers are left: the loss of another would end the quorum`,
+  );
+
+function adviseOnRemoval({ node, agentless, scope }: Lost): string {
+  const force = node.state === 'down' ? '' : '--force ';
+  const demote = node.role === 'worker' ? '' : `shoal node demote ${shellName(node)} && `;
+  const caution =
+    agentless.length > 0 ? `start the agent on ${listNodes(agentless)} and then ` : '';
+  return `${caution}run '${demote}shoal node rm ${force}${shellName(node)}'${scope === 'swarm' ? '' : ' on a manager'}`;
+}
+
+function between({ count, nodes, sides: [small, large] }: Paths): string {
+  if (!small || !large) return `on ${counted(count, 'path')} among ${listNodes(nodes)}`;
+  return large.length === 1
+    ? `between ${listNodes(small)} and ${listNodes(large)}`
+    : `between ${listNodes(small)} on one side and ${listNodes(large)} on the other`;
+}
+const ends = ({ pair }: Paths) => pair.map(shellName).join();
+const greatest = ({ paths }: Paths, read: (path: ReportedPath) => number) =>
+  paths.reduce((a, b) => (read(b) > read(a) ? b : a));
+
+/** Says where a task listens instead of its target port, and what mends that. */
+function explainMismatch({ name, port: { publishedPort, targetPort }, task }: Mismatch) {
+  const { listensOn, onLoopback = [] } = task;
+  const flag = (target: number) => `${publishedPort}:${target}`;
+  const isMisbound = onLoopback.includes(targetPort);
+  if (listensOn.length > 0 && !isMisbound)
+    return {
+      where: `on ${listWords(listensOn)}`,
+      remedy: `run 'shoal service update --publish-rm ${flag(targetPort)} --publish-add ${flag(Math.min(...listensOn))} ${name}'`,
+    };
+  if (onLoopback.length > 0)
+    return {
+      where: `on ${isMisbound ? 'it' : listWords(onLoopback)} only at the loopback address`,
+      remedy: `let the program listen on 0.0.0.0:${targetPort}; 'shoal service update' changes its settings with --args or --env-add`,
+    };
+  return {
+    where: 'on no TCP port',
+    remedy: `unless the program is still starting, let it listen on 0.0.0.0:${targetPort}; if it serves no TCP, run 'shoal service update --publish-rm ${flag(targetPort)} ${name}'`,
+  };
+}
+
+const quote = ({ context }: OfService, error = '') =>
+  context.quote(error).slice(0, ERROR_CHARS_MAX);
+const describeEnd = (f: OfService, { status }: TaskObject) =>
+  status.state === 'complete' ? 'it exited with 0' : quote(f, status.error ?? status.message);
+const listTasks = ({ name }: ServiceFacts) => `'shoal service ps --no-trunc ${name}'`;
+const givenUp = ({ name }: ServiceFacts, end: string, advice: string) => ({
+  text: `the last one ${end}, and the restart policy starts no other`,
+  remedy: `${advice}; 'shoal service update --force ${name}' tries again`,
+});
+
+function adviseOnFailure({ service: { name, stored }, task }: OfTask): string {
+  const look = adviseOnTask(name, task);
+  const isUpdating = ['updating', 'paused'].includes(stored?.updateStatus?.state ?? '');
+  const advice = isUpdating ? `${look}; 'shoal service rollback ${name}' undoes the update` : look;
+  return stored === undefined ? `on a manager, ${advice}` : advice;
+}
+
+function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleCode[]) {
+  const { name, stored, blockingConstraints } = service;
+  const update = 'shoal service update';
+  const has = (...codes: ObstacleCode[]) => codes.some((code) => obstacles.includes(code));
+  if (has('units'))
+    return "run fewer tasks with GPUs, or let them share one: name it in the container label shoal.devices, or under 'devices' in a compose file, in the place of the reservation";
+  if (has('device'))
+    return `plug the device in, or install its CDI file, and the task starts by itself; 'shoal service inspect ${name}' has its name in the labels of the container`;
+  if (has('labelLevel', 'imageLevel')) return 'upgrade Shoal on the nodes';
+  if (has('constraints')) {
+    const first = blockingConstraints?.()[0] ?? stored?.spec.task.placement?.constraints?.[0] ?? '';
+    // Inside double quotes an interactive shell expands each `!` that no `=` follows.
+    const isShown = !context.isPublic && /^\w(?:[\w.= -]|!=){0,200}$/.test(first);
+    return `give a node what the constraints ask for, or run '${update} --constraint-rm ${isShown ? `"${first}"` : 'CONSTRAINT'} ${name}'`;
+  }
+  if (has('resources'))
+    return `add a node, or reserve less with '${update} --reserve-cpu 0 --reserve-memory 0 ${name}'`;
+  if (has('noEngine')) return 'install Docker or podman on a node';
+  if (has('maxReplicas', 'hostPort'))
+    return `add a node, or run fewer tasks with 'shoal service scale ${name}=N'`;
+  return "add a node, or make one available: 'shoal node ls' shows those that are down or drained";
+}
+
+export const createSwarmProblem = defineProblems({
+  // Faults, the quorum and lost nodes
+  fault_active: (f: ReportedFault) => ({
+    object: { kind: 'fault', name: f.id },
+    text: `the fault '${f.text}' is active`,
+    evidence: [`${f.by} added it, and it ends by itself in ${formatSpan(f.leftMs)}`],
+    remedy: `run 'shoal fault rm ${isPlainWord(f.id) ? f.id : '--all'}'`,
+  }),
+  'no_leader/missing': (f: View & { missing: Nodes; managers: Nodes }) => ({
+    text: `the managers have no quorum: ${f.self.name} cannot reach ${listNodes(f.missing)}, ${f.missing.length} of ${counted(f.managers.length, 'manager')}`,
+    evidence: withoutQuorum(f),
+    remedy: `start or reconnect ${listNodes(f.missing)}; only if they are lost for good, run 'shoal recover' ${where(f)}`,
+  }),
+  'no_leader/unknown': (f: View) => ({
+    text: 'the managers have no leader',
+    evidence: withoutQuorum(f),
+    remedy: `run 'shoal doctor' ${where(f)} to find slow disks and blocked ports of the managers`,
+  }),
+  no_manager: (f: Reader & { cutOff: Nodes; managers: Nodes }) => ({
+    text: `${listNodes(f.cutOff)} ${f.cutOff.length > 1 ? 'reach' : 'reaches'} no manager with a quorum`,
+    evidence: (f.isPublic ? [] : f.cutOff).map(
+      ({ name, report }) => `${name}: ${report?.cutOff?.error ?? 'its manager has no quorum'}`,
+    ),
+    remedy: `check that the agent runs on ${listNodes(f.managers)}, and run 'shoal doctor' on ${f.cutOff[0]?.name}: it probes the control port`,
+  }),
+  partition: (f: View & Margin & { nodes: Nodes }) => ({
+    text: `${listNodes(f.nodes)} became unreachable together`,
+    evidence: describeMargin(f).concat(
+      f.scope === 'swarm'
+        ? []
+        : `${f.self.name} may be on the side that is cut off: 'shoal status' on a manager shows that`,
+    ),
+    remedy: `check the power and the network that they share, then run 'shoal doctor' on ${f.nodes.toSorted(byName)[0]?.name}`,
+  }),
+  'node_unreachable/gone': (f: Lost) => ({
+    text: `${f.node.name} ${f.node.isSuperseded ? 'is an earlier node of a host that has joined again' : 'has left the swarm'}`,
+    evidence: describeMargin(f),
+    remedy: adviseOnRemoval(f),
+  }),
+  'node_unreachable/down': (f: Lost) => ({
+    text: `${f.node.name} is down or cut off`,
+    evidence: describeMargin(f),
+    remedy: `start or reconnect ${f.node.name} (${f.node.address}); if it is gone for good, ${adviseOnRemoval(f)}`,
+  }),
+  agent_down: ({ node, ...f }: View & Margin & { node: NodeFacts }) => ({
+    text: `the agent of ${node.name} is away${node.isForwarding ? ', while its data process still forwards' : ''}`,
+    evidence: [
+      node.state === 'down'
+        ? `${node.name} counts as down, so other nodes send its tasks nothing, and replace them`
+        : `the tasks of ${node.name} run on, but nothing restarts them, and its tables grow old`,
+      ...when(
+        f.hasEncryption,
+        `'shoal node rm' of another node would now cut ${node.name} off from encrypted networks until its agent is back`,
+      ),
+      ...describeMargin(f),
+    ],
+    remedy: `run 'systemctl restart shoal' on ${node.name}, and 'shoal doctor' there if that fails`,
+  }),
+  node_silent: ({ nodes, self }: { nodes: Nodes; self: NodeFacts }) => ({
+    text: `${listNodes(nodes)} ${nodes.length > 1 ? 'are' : 'is'} not down, but ${nodes.length > 1 ? 'do' : 'does'} not answer ${self.name}`,
+    evidence: ['problems that only the node itself can see are missing from this list'],
+    remedy: `look at the load of ${nodes[0]?.name}, and run 'shoal doctor': it probes the gossip port`,
+  }),
+  stale_answer: (self: NodeFacts) => ({
+    text: `no quorum confirmed the state of ${self.name} in time, so this answer may be out of date`,
+    remedy: "try again, and if it stays, run 'shoal doctor' to find slow disks and blocked ports",
+  }),
+
+  // Paths
+  path_cut: (f: Paths) => ({
+    text: `no packet passes ${between(f)}`,
+    remedy: `run 'shoal doctor --nodes ${ends(f)}' on a manager: it names the port and the firewall`,
+  }),
+  'path_relayed/blocked'(f: Paths) {
+    const ports = f.services.flatMap(({ ports }) =>
+      ports.flatMap((one) => one.publishedPort || []),
+    );
+    const also = `: clients may not reach its published ${ports.length > 1 ? 'ports' : 'port'} ${listWords(ports)}`;
+    const suspect = `all these paths end at ${f.hub?.name}, whose firewall may close its other ports too`;
+    return {
+      text: `the data port is blocked ${between(f)}, so packets take a slower detour`,
+      evidence: when(f.hub, ports.length > 0 ? suspect + also : suspect),
+      remedy: `run 'shoal doctor --nodes ${ends(f)}' on a manager: it names the direction and the firewall`,
+    };
+  },
+  'path_relayed/nat': (f: Paths) => ({
+    severity: 'note',
+    text: `NAT makes packets ${between(f)} pass a relay`,
+    remedy: 'for a direct path, forward the data port on one side and advertise its public address',
+  }),
+  packet_loss: (f: Paths) => ({
+    text: `up to ${Math.round(100 * (greatest(f, ({ loss = 0 }) => loss).loss ?? 0))} % of the probes ${between(f)} are lost`,
+    remedy: `check the links and cables in between; 'shoal doctor --nodes ${ends(f)}' on a manager finds the direction`,
+  }),
+  path_slow(f: Paths) {
+    const { rttMs = 0, slow } = greatest(f, (path) => path.rttMs ?? 0);
+    const usual =
+      slow && slow.usualRttMs < rttMs / 2 ? `, not ${Math.ceil(slow.usualRttMs)} ms` : '';
+    return {
+      text: `a round trip ${between(f)} takes ${Math.round(rttMs)} ms${usual}`,
+      remedy: `look for a saturated link or an overloaded host; 'shoal bench mesh --nodes ${ends(f)}' compares overlay and underlay`,
+    };
+  },
+  link_mtu({ node, link, usualBytes, isPublic }: Reader & Link) {
+    const word = !isPublic && isPlainWord(link.name) ? link.name : undefined;
+    const [wantedBytes, comparison] =
+      link.mtuBytes < usualBytes
+        ? [usualBytes, `other nodes have ${usualBytes}`]
+        : [link.startMtuBytes, `it had ${link.startMtuBytes} when the agent started`];
+    return {
+      text: `${node.name}: the MTU of ${word ?? 'its link'} is ${link.mtuBytes}, but ${comparison}`,
+      remedy: `unless that is intended, run 'ip link set ${word ?? 'LINK'} mtu ${wantedBytes}' on ${node.name}`,
+    };
+  },
+  path_mtu(f: Paths) {
+    const { mtuBytes } = greatest(f, (path) => -(path.mtuBytes ?? 0));
+    return {
+      text: `packets above ${mtuBytes} bytes do not pass ${between(f)}; overlays adapt to that`,
+      remedy: `raise the MTU of the nodes' links and of those in between, or set that of all nodes to ${mtuBytes}`,
+    };
+  },
+
+  // Services
+  no_active_node: (node: NodeFacts) => ({
+    severity: 'note',
+    text: 'no node is active: all are drained or paused, and take no new tasks',
+    remedy: `run 'shoal node update --availability active ${shellName(node)}', and the same for each node that is to run tasks`,
+  }),
+  tasks_crashing: (f: OfTask & Count & { agoMs: number; waitMs: number; nodes: Nodes }) => ({
+    text:
+      f.task.status.state === 'complete'
+        ? `the tasks of ${f.service.name} keep exiting with 0, and are restarted`
+        : `the tasks of ${f.service.name} keep failing: ${describeEnd(f, f.task)}`,
+    evidence: [
+      `${f.running} of ${counted(f.wanted, 'task')} work; the last one ended ${formatSpan(f.agoMs)} ago on ${listNodes(f.nodes)}${f.waitMs > 0 && f.waitMs < Infinity ? `; next attempt in ${formatSpan(f.waitMs)}` : ''}`,
+    ],
+    remedy: adviseOnFailure(f),
+  }),
+  /** Each gap is one of the next seven cases, which explain one slot. */
+  'tasks_missing/gaps': (f: Count & { service: ServiceFacts; gaps: DetectedProblem[] }) => ({
+    text: `${f.service.name} runs ${f.running} of ${counted(f.wanted, 'task')}: ${f.gaps[0]?.text}`,
+    evidence: [...new Set(f.gaps.map(({ text }) => text))].slice(1),
+    remedy: f.gaps[0]?.remedy ?? '',
+  }),
+  'tasks_missing/given_up': (f: OfTask) =>
+    givenUp(f.service, `failed (${describeEnd(f, f.task)})`, adviseOnFailure(f)),
+  'tasks_missing/stopped': ({
+    service,
+    hasDevices,
+  }: {
+    service: ServiceFacts;
+    hasDevices: boolean;
+  }) =>
+    hasDevices
+      ? givenUp(
+          service,
+          'was stopped, as for the loss of a device',
+          'check that its device is plugged in',
+        )
+      : givenUp(service, 'was stopped', `run ${listTasks(service)}`),
+  'tasks_missing/unplaced': (f: Unplaced) => ({
+    text: quote(f, f.task.status.error),
+    remedy: adviseOnPlacement(f, f.obstacles),
+  }),
+  'tasks_missing/node_away': (f: { nodes: Nodes }) => ({
+    text: `${listNodes(f.nodes)} is away`,
+    remedy: `start or reconnect ${listNodes(f.nodes)}`,
+  }),
+  'tasks_missing/error': (f: OfTask) => ({
+    text: quote(f, f.task.status.error),
+    remedy: `run ${listTasks(f.service)}`,
+  }),
+  'tasks_missing/failed': (f: OfTask) => ({
+    text: `the last one failed (${describeEnd(f, f.task)})`,
+    remedy: adviseOnFailure(f),
+  }),
+  'tasks_missing/starting': ({ service, task: { status } }: OfTask) => ({
+    text: `a task ${status.health === 'starting' ? 'waits for its first health check' : `is still ${status.state}`}`,
+    remedy: `run ${listTasks(service)}`,
+  }),
+  'tasks_missing/short': (f: OfService & { running: number; task: TaskObject | undefined }) => ({
+    text: `${f.service.name} runs ${f.running} of ${counted(f.service.desired, 'task')}${f.task?.status.error ? `: ${quote(f, f.task.status.error)}` : ''}`,
+    remedy: `run ${listTasks(f.service)}, and read the leader's log; 'shoal service update --force ${f.service.name}' starts new tasks`,
+  }),
+  'tasks_missing/no_device': (f: OfService & { devices: readonly string[] }) => ({
+    text: `${f.service.name} runs no task: no suitable node has ${f.context.isPublic ? 'its devices' : listWords(f.devices)}`,
+    remedy: adviseOnPlacement(f, ['device']),
+  }),
+  'tasks_missing/no_node': (f: OfService & { isConstrained: boolean }) => ({
+    text: `${f.service.name} runs no task: ${f.isConstrained ? 'no active node satisfies its constraints' : 'no node is available'}`,
+    remedy: adviseOnPlacement(f, f.isConstrained ? ['constraints'] : []),
+  }),
+  'update_paused/failed': (f: OfService & { state: string; message: string }) => ({
+    text: `the ${f.state === 'paused' ? 'update' : 'rollback'} of ${f.service.name} is paused`,
+    evidence: [quote(f, f.message)],
+    remedy: `${f.state === 'paused' ? `run 'shoal service rollback ${f.service.name}', or ` : ''}correct the service and update it again; ${listTasks(f.service)} shows the failed task`,
+  }),
+  'update_paused/unplaced': (f: Unplaced) => ({
+    text: `the update of ${f.service.name} waits: ${quote(f, f.task.status.error)}`,
+    remedy: `run 'shoal service rollback ${f.service.name}', or ${adviseOnPlacement(f, f.obstacles)}`,
+  }),
+  update_rolled_back: (f: OfService & { task: TaskObject | undefined }) => ({
+    text: `the update of ${f.service.name} failed, and was rolled back`,
+    evidence: f.task ? [`a new task failed: ${describeEnd(f, f.task)}`] : [],
+    remedy: `correct the update and repeat it; ${listTasks(f.service)} shows the failed task`,
+  }),
+  tasks_unhealthy(f: Sick & { name: string; nodes: Nodes }) {
+    const setting = f.isOfLabel
+      ? `the labels shoal.check in 'shoal service inspect ${f.name}' with what the program serves, and correct them with --label-add`
+      : `the health check in 'shoal service inspect ${f.name}' with what the program does, and correct it with --health-cmd`;
+    return {
+      text: `the check of ${f.name} fails for ${f.sick} of ${counted(f.running, 'task')}, on ${listNodes(f.nodes)}`,
+      remedy: `compare ${setting}; 'shoal service update --force ${f.name}' replaces the tasks`,
+    };
+  },
+
+  // Ports, networks and labels
+  wrong_target_port: (f: Mismatch) => ({
+    text: `port ${f.port.publishedPort} leads to port ${f.port.targetPort} of ${f.name}, whose tasks listen ${explainMismatch(f).where}`,
+    remedy: explainMismatch(f).remedy,
+  }),
+  port_failing(f: { reports: [PortReport, ...PortReport[]]; mismatch: Mismatch | undefined }) {
+    const [{ node, port }] = f.reports;
+    const sum = (key: 'failures' | 'attempts') => f.reports.reduce((a, b) => a + b.port[key], 0);
+    const explained = f.mismatch && explainMismatch(f.mismatch);
+    return {
+      object: { kind: 'port', name: port.port },
+      text: `connections to ${port.port} of ${port.service} fail on ${listNodes(f.reports.map((one) => one.node))}${explained ? `: it leads to port ${f.mismatch?.port.targetPort}, and the tasks listen ${explained.where}` : ''}`,
+      evidence: [`${sum('failures')} of the last ${sum('attempts')} attempts reached no task`],
+      remedy:
+        explained?.remedy ??
+        `run 'shoal trace ${port.service}:${Number.parseInt(port.port.slice(4), 10)} --published' on ${node.name}: it shows where a connection ends`,
+    };
+  },
+  /** Only a full ingress network is a fault in itself: each new node needs one of its addresses. */
+  network_filling: (f: Reader & NonNullable<Facts['addressUse']>[number]) => ({
+    object: { kind: 'network', name: f.name },
+    severity: f.isIngress && f.used >= f.total ? 'warning' : undefined,
+    text: `network ${f.name}: ${f.isPublic ? PROBLEMS.network_filling.title : `${f.used} of its ${Math.max(f.used, f.total)} IPv4 addresses are in use`}`,
+    evidence: f.isIngress
+      ? ['each node, and each service with a published port and its tasks, takes one']
+      : ['each service, task and container takes one, and so does a task on a lost node'],
+    remedy: f.isIngress
+      ? "before the swarm grows, remove all published ports, and replace the network with 'shoal network create --ingress --subnet SUBNET', as docs/scale.md describes"
+      : "before its services grow, move them to a network from 'shoal network create --subnet SUBNET' with more addresses",
+  }),
+  label_ignored({ kind, name, ...f }: Reader & Ignored & { warnings: readonly string[] }) {
+    const flags = f.keys.map((key) => `--label-rm ${isPlainWord(key) ? key : 'KEY'}`).join(' ');
+    const target = kind === 'swarm' ? '' : ` ${isPlainWord(name) ? name : 'NAME'}`;
+    return {
+      // The labels of a network cannot be changed while it is in use.
+      severity: kind === 'network' ? 'note' : undefined,
+      object: { kind, name },
+      text: `${kind === 'swarm' ? 'the swarm' : `${kind} ${name}`}: ${f.isPublic ? PROBLEMS.label_ignored.title : f.warnings[0]}`,
+      evidence: f.isPublic ? [] : f.warnings.slice(1),
+      remedy:
+        kind === 'network'
+          ? 'leave the label out when you next create the network'
+          : `run 'shoal ${kind} update ${flags}${target}', and add the label that was meant`,
+    };
+  },
+});
