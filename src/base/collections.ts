@@ -116,3 +116,10 @@ export function groupBy<Item, Key>(
   for (const item of items) entryOf(groups, keyOf(item), () => []).push(item);
   return groups as Map<Key, [Item, ...Item[]]>;
 }
+
+type Defined<Fields> = { [Name in keyof Fields]?: Exclude<Fields[Name], undefined> };
+
+export function withoutUndefined<Fields extends object>(fields: Fields): Defined<Fields> {
+  const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
+  return Object.fromEntries(entries) as Defined<Fields>;
+}

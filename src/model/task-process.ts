@@ -1,5 +1,8 @@
 /** The processes of a task, as runtimes report them and the API shows them. */
 
+import type { Health } from './service-model.js';
+import type { TaskId } from './swarm-model.js';
+
 export interface ExecSpec {
   readonly command: readonly string[];
   /** Added to the task's environment. */
@@ -58,4 +61,58 @@ export interface TaskProcess {
   readonly cpuMs: number;
   readonly tty: string;
   readonly command: string;
+}
+
+export interface TaskExit {
+  readonly exitCode: number;
+  readonly error?: string;
+  /** The kernel killed a process of the task that exceeded the memory limit. */
+  readonly oomKilled?: boolean;
+}
+
+/** The present or last run of a task. */
+export interface TaskRun extends Partial<TaskExit> {
+  readonly state: 'prepared' | 'running' | 'exited';
+  readonly pid: number;
+  readonly health: Health;
+  readonly startedAtMs?: number;
+  readonly labels: Readonly<Record<string, string>>;
+}
+
+export type StopOrder = { readonly signal?: string; readonly graceMs: number };
+
+/** Absent values are those of the task's spec. */
+export type StopOptions = Partial<StopOrder>;
+
+/** Access to the inside of a running task. */
+export interface TaskInsight<Id = TaskId> {
+  /**
+   * Starts another process inside a running task. It is killed when the task exits, `signal` aborts or the agent exits.
+   *
+   * @throws RuntimeError `RUNTIME_NOT_FOUND`, `RUNTIME_FAILED` (the task does not run). A command that cannot be
+   *   executed exits with 126 or 127 and an explanation on standard error instead.
+   */
+  exec(id: Id, spec: ExecSpec, streams: ExecStreams, signal: AbortSignal): Promise<ExecProcess>;
+  /** @throws RuntimeError `RUNTIME_NOT_FOUND`, `RUNTIME_FAILED` (the task does not run). */
+  stats(id: Id): Promise<TaskStats>;
+  /** Processes of the task, oldest first. Throws like `stats`. */
+  top(id: Id): Promise<readonly TaskProcess[]>;
+}
+
+export interface LogRange {
+  readonly stdout: boolean;
+  readonly stderr: boolean;
+  readonly follow: boolean;
+  /** Limits the log to its last records. By default all are read. */
+  readonly tail?: number;
+  readonly sinceMs?: number;
+  readonly untilMs?: number;
+}
+
+export interface LogRecord {
+  readonly stream: 'stdout' | 'stderr';
+  /** Nanoseconds since the Unix epoch. */
+  readonly atNs: bigint;
+  /** One line with its newline, or part of a very long line. */
+  readonly data: Uint8Array;
 }

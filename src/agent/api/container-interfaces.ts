@@ -6,6 +6,7 @@ import { errorMessage } from '../../base/error.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { Assignments, Manager } from '../../control/index.js';
 import { parseUpstreams, usableUpstreams } from '../../dataplane/names/index.js';
+import type { ContainerPort } from '../../model/container-ports.js';
 import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../model/network-sysctls.js';
 import {
   NAME_SERVER_ADDRESS,
@@ -17,7 +18,6 @@ import {
   SHORT_ID_CHARS,
   type UserContainer,
   type UserContainers,
-  type UserPort,
   userNameServers,
   userSysctls,
 } from '../../runtime/index.js';
@@ -242,8 +242,8 @@ const readResolvConf = (container: UserContainer | undefined) =>
   readFile(container?.resolvConfPath ?? '', 'utf8').catch(() => '');
 
 /** Checks that fixed ports are free, and chooses a free port where none is given. @throws ApiError */
-async function allocatePorts({ id, name, ports }: ContainerRecord): Promise<UserPort[]> {
-  const allocated: UserPort[] = [];
+async function allocatePorts({ id, name, ports }: ContainerRecord): Promise<ContainerPort[]> {
+  const allocated: ContainerPort[] = [];
   for (const port of ports) {
     const publishedPort = await freePort(port);
     if (publishedPort === undefined)
@@ -257,7 +257,7 @@ async function allocatePorts({ id, name, ports }: ContainerRecord): Promise<User
 }
 
 /** @param port `publishedPort` 0: any port. @returns `undefined` if the port is in use. */
-function freePort({ protocol, publishedPort }: UserPort): Promise<number | undefined> {
+function freePort({ protocol, publishedPort }: ContainerPort): Promise<number | undefined> {
   return new Promise((resolve) => {
     const socket = protocol === 'tcp' ? createServer().listen(publishedPort) : createSocket('udp6');
     socket.once('error', () => resolve(undefined));

@@ -1,3 +1,4 @@
+import type { StopOptions } from '../../model/task-process.js';
 import { badRequest } from '../wire/errors.js';
 
 /** A boolean query parameter. Like Docker, takes everything except these values as true. */
@@ -16,13 +17,8 @@ export function requestedVersion(query: URLSearchParams, what: string): number {
 /** Stands for "no limit", and still fits a timer. */
 export const GRACE_MS_MAX = 20 * 24 * 3_600_000;
 
-export interface StopRequest {
-  readonly signal?: string;
-  readonly graceMs?: number;
-}
-
 /** Reads the parameters of `stop` and `restart`. A negative `t` means no limit. */
-export function parseStop(query: URLSearchParams): StopRequest {
+export function parseStop(query: URLSearchParams): StopOptions {
   const signal = query.get('signal') ?? '';
   const seconds = query.get('t') ?? '';
   if (!/^(?:-?\d{1,15})?$/.test(seconds)) throw badRequest(`invalid value for t: '${seconds}'`);

@@ -1,14 +1,13 @@
 import type { TaskObject } from '../../model/service-model.js';
 import type {
-  ExecProcess,
-  ExecSpec,
-  ExecStreams,
-  TaskProcess,
-  TaskStats,
+  LogRange,
+  LogRecord,
+  StopOptions,
+  StopOrder,
+  TaskInsight,
 } from '../../model/task-process.js';
-import type { StopRequest } from '../core/parameters.js';
 import type { HostContainer } from '../wire/host-container-json.js';
-import type { LogQuery, OverlayEndpoint, TaskLogRecord } from '../wire/records.js';
+import type { OverlayEndpoint } from '../wire/records.js';
 import type { TaskPorts } from './port-forward.js';
 import type { Upstream } from './upstream.js';
 
@@ -27,7 +26,7 @@ export interface ContainerBackend {
    */
   findRemote(ref: string): RemoteContainer | undefined;
   /** Restarts a task of this node in its container. Resolves to false if no such task runs here. */
-  restartTask?(taskId: string, how: StopRequest): Promise<boolean>;
+  restartTask?(taskId: string, how: StopOptions): Promise<boolean>;
   /** The containers API of another node. */
   node(nodeId: string): Upstream;
 }
@@ -40,23 +39,11 @@ export interface RemoteContainer {
 }
 
 /** The host runtime's tasks as containers. */
-export interface HostContainers {
+export interface HostContainers extends TaskInsight<string> {
   list(): Promise<readonly HostContainer[]>;
-  logs(
-    taskId: string,
-    query: LogQuery,
-    signal: AbortSignal,
-  ): AsyncIterable<readonly Pick<TaskLogRecord, 'stream' | 'atNs' | 'data'>[]>;
-  stop(taskId: string, how: { readonly signal?: string; readonly graceMs: number }): Promise<void>;
+  logs(taskId: string, query: LogRange, signal: AbortSignal): AsyncIterable<readonly LogRecord[]>;
+  stop(taskId: string, how: StopOrder): Promise<void>;
   remove(taskId: string): Promise<void>;
-  exec(
-    taskId: string,
-    spec: ExecSpec,
-    streams: ExecStreams,
-    signal: AbortSignal,
-  ): Promise<ExecProcess>;
-  stats(taskId: string): Promise<TaskStats>;
-  top(taskId: string): Promise<readonly TaskProcess[]>;
 }
 
 /** A response of the engine. */

@@ -1,12 +1,13 @@
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { errorMessage } from '../../base/error.js';
+import type { LogRange } from '../../model/task-process.js';
 import type { ApiBackend } from '../core/backend.js';
 import { flagOf } from '../core/parameters.js';
 import { compareApiVersions } from '../core/version.js';
 import { ApiError, badRequest } from '../wire/errors.js';
 import { encodeLines, encodeOutput, type LogFormat } from '../wire/log-frames.js';
-import type { LogQuery, TaskLogQuery } from '../wire/records.js';
+import type { TaskLogQuery } from '../wire/records.js';
 import type { Call, Reply } from './call.js';
 import { parseTimeMs } from './time-parameter.js';
 
@@ -82,7 +83,7 @@ export class LogStreams {
 }
 
 /** Reads the query of a log request. Errors are Docker's. */
-export function readLogQuery(call: Call): LogQuery {
+export function readLogQuery(call: Call): LogRange {
   const stdout = flagOf(call.query, 'stdout');
   const stderr = flagOf(call.query, 'stderr');
   if (!stdout && !stderr) throw badRequest("must specify at least one of 'stdout' or 'stderr'");

@@ -1,10 +1,11 @@
 import { spanText } from '../../base/docker-units.js';
-import type { Health } from '../../model/service-model.js';
-import type { TaskProcess, TaskStats } from '../../model/task-process.js';
+import {
+  type ContainerPort,
+  inspectedPortsJson,
+  listedPortsJson,
+} from '../../model/container-ports.js';
+import type { TaskProcess, TaskRun, TaskStats } from '../../model/task-process.js';
 import { formatTimeMs, TIME_ZERO } from './time.js';
-
-/** Ports in publish mode `host` are open on all addresses. */
-const ANYWHERE = ['0.0.0.0', '::'];
 
 const STATUS = { prepared: 'created', running: 'running', exited: 'exited' } as const;
 
@@ -30,14 +31,7 @@ export function hostContainerJson(container: HostContainer, nowMs: number) {
     ImageID: '',
     Command: command.join(' '),
     Created: Math.floor(createdAtMs / 1000),
-    Ports: ports.flatMap(({ protocol, targetPort, publishedPort }) =>
-      ANYWHERE.map((IP) => ({
-        IP,
-        PrivatePort: targetPort,
-        PublicPort: publishedPort,
-        Type: protocol,
-      })),
-    ),
+    Ports: listedPortsJson(ports),
     Labels: labels,
     State: STATUS[state],
     Status: statusText(container, nowMs),
@@ -96,22 +90,8 @@ export function hostInspectJson(container: HostContainer) {
       Image: image,
       Labels: labels,
     },
-    NetworkSettings: { Ports: portsJson(container.ports ?? []), Networks: {} },
+    NetworkSettings: { Ports: inspectedPortsJson(container.ports ?? []), Networks: {} },
   };
-}
-
-function portsJson(ports: NonNullable<HostContainer['ports']>) {
-  const keys = new Set(ports.map(({ protocol, targetPort }) => `${targetPort}/${protocol}`));
-  return Object.fromEntries(
-    [...keys].map((key) => [
-      key,
-      ports
-        .filter(({ protocol, targetPort }) => key === `${targetPort}/${protocol}`)
-        .flatMap(({ publishedPort }) =>
-          ANYWHERE.map((HostIp) => ({ HostIp, HostPort: String(publishedPort) })),
-        ),
-    ]),
-  );
 }
 
 /**
@@ -183,7 +163,7 @@ export function hostTopJson(processes: readonly TaskProcess[]) {
 }
 
 /** A task of the host runtime, as a container. */
-export interface HostContainer {
+export interface HostContainer extends TaskRun {
   /** 64 hexadecimal digits. */
   readonly id: string;
   readonly taskId: string;
@@ -192,21 +172,9 @@ export interface HostContainer {
   readonly command: readonly string[];
   readonly env: readonly string[];
   readonly tty: boolean;
-  readonly labels: Readonly<Record<string, string>>;
-  readonly state: 'prepared' | 'running' | 'exited';
-  readonly pid: number;
-  readonly exitCode?: number;
-  readonly error?: string;
-  readonly oomKilled?: boolean;
-  readonly health: Health;
   /** Published on the node, in publish mode `host`. */
-  readonly ports?: readonly {
-    readonly protocol: 'tcp' | 'udp';
-    readonly targetPort: number;
-    readonly publishedPort: number;
-  }[];
+  readonly ports?: readonly ContainerPort[];
   readonly createdAtMs: number;
-  readonly startedAtMs?: number;
   /** `finishedAtMs` is absent if the time is unknown: workers do not store it. */
   readonly finishedAtMs?: number;
 }

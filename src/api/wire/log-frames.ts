@@ -1,3 +1,4 @@
+import type { LogRecord } from '../../model/task-process.js';
 import type { TaskLogRecord } from './records.js';
 import { formatTimeMs } from './time.js';
 
@@ -24,7 +25,7 @@ export interface LogFormat {
   readonly framed: boolean;
 }
 
-type Line = Pick<TaskLogRecord, 'stream' | 'atNs' | 'data'> & Partial<TaskLogRecord>;
+type Line = LogRecord & Partial<TaskLogRecord>;
 
 /** Encodes a block of lines into one buffer. */
 export function encodeLines(lines: readonly Line[], format: LogFormat): Uint8Array {

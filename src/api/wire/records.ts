@@ -8,6 +8,7 @@ import type {
   NetworkId,
   NodeAvailability,
 } from '../../model/swarm-model.js';
+import type { LogRange, LogRecord } from '../../model/task-process.js';
 
 /** Facts about this host and agent, for `docker info` and `docker version`. */
 export interface HostFacts {
@@ -242,29 +243,16 @@ export interface LocalAttachment {
   readonly container?: string;
 }
 
-export interface LogQuery {
-  readonly stdout: boolean;
-  readonly stderr: boolean;
-  readonly follow: boolean;
-  /** Lines from the end of each task's log; absent: all. */
-  readonly tail?: number;
-  readonly sinceMs?: number;
-}
-
 /** Selects a service or a task. */
-export interface TaskLogQuery extends LogQuery {
+export interface TaskLogQuery extends Omit<LogRange, 'untilMs'> {
   readonly serviceId?: string;
   readonly taskId?: string;
 }
 
-export interface TaskLogRecord {
+export interface TaskLogRecord extends LogRecord {
   readonly taskId: string;
   readonly nodeId: string;
   readonly serviceId: string;
-  readonly stream: 'stdout' | 'stderr';
-  /** Nanoseconds since the epoch. */
-  readonly atNs: bigint;
-  readonly data: Uint8Array;
 }
 
 /** A line of `docker events`. */

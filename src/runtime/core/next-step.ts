@@ -1,24 +1,17 @@
 import { compareTaskStates, type TaskState } from '../../model/service-model.js';
+import type { StopOptions } from '../../model/task-process.js';
 import {
   isBefore,
   isConnected,
   isEnded,
   listGenerations,
   mustStop,
-  type PendingKind,
   shouldRun,
   shouldStop,
   type TaskEntry,
   unnumberedPorts,
 } from './task-entry.js';
-import type { DataCheck, StopOptions, TaskAction } from './task-input.js';
-
-/** An action without the fields that are common to all. */
-export type ActionDraft = TaskAction extends infer A
-  ? A extends { readonly action: number; readonly kind: PendingKind }
-    ? Omit<A, 'id' | 'runtime' | 'action'>
-    : never
-  : never;
+import type { ActionDraft, DataCheck } from './task-input.js';
 
 export type TaskStep =
   /** Starts an action that counts as failed after `timeoutMs`. With `undefined` it has no limit. */

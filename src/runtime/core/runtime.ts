@@ -2,11 +2,12 @@ import type { DeviceMapping } from '../../model/device-values.js';
 import type { ContainerSpec, Health, Resources } from '../../model/service-model.js';
 import type { ConfigId, SecretId, TaskId } from '../../model/swarm-model.js';
 import type {
-  ExecProcess,
-  ExecSpec,
-  ExecStreams,
-  TaskProcess,
-  TaskStats,
+  LogRange,
+  LogRecord,
+  StopOrder,
+  TaskExit,
+  TaskInsight,
+  TaskRun,
 } from '../../model/task-process.js';
 
 export type RuntimeKind = 'host' | 'engine';
@@ -19,7 +20,7 @@ export type RuntimeKind = 'host' | 'engine';
  * process, which exits by itself or is stopped by `stop`; `remove` deletes the rest. Tasks outlive the agent: the next
  * one finds them with `list`.
  */
-export interface Runtime {
+export interface Runtime extends Partial<TaskInsight> {
   readonly kind: RuntimeKind;
   /** Returns facts for the node's description and `docker info`. */
   describe(): Promise<RuntimeDescription>;
@@ -46,7 +47,7 @@ export interface Runtime {
    * Sends `signal`, and SIGKILL after `graceMs`. Resolves when the task has exited, after the event `exited`; at once
    * if it does not run.
    */
-  stop(id: TaskId, how: { readonly signal?: string; readonly graceMs: number }): Promise<void>;
+  stop(id: TaskId, how: StopOrder): Promise<void>;
   /**
    * Ends the process that holds the namespaces of an exited task, which needs `prepare` before another start. Its files
    * and logs stay. Idempotent.
@@ -60,22 +61,6 @@ export interface Runtime {
   onEvent(listener: (event: RuntimeEvent) => void): () => void;
   /** Blocks of records, oldest first. A block may be empty. */
   logs(id: TaskId, query: LogRange, signal: AbortSignal): AsyncIterable<readonly LogRecord[]>;
-  /**
-   * Starts another process inside a running task. It is killed when the task exits, `signal` aborts or the agent exits.
-   *
-   * @throws RuntimeError `RUNTIME_NOT_FOUND`, `RUNTIME_FAILED` (the task does not run). A command that cannot be
-   *   executed exits with 126 or 127 and an explanation on standard error instead.
-   */
-  exec?(
-    id: TaskId,
-    spec: ExecSpec,
-    streams: ExecStreams,
-    signal: AbortSignal,
-  ): Promise<ExecProcess>;
-  /** @throws RuntimeError `RUNTIME_NOT_FOUND`, `RUNTIME_FAILED` (the task does not run). */
-  stats?(id: TaskId): Promise<TaskStats>;
-  /** Processes of the task, oldest first. Throws like `stats`. */
-  top?(id: TaskId): Promise<readonly TaskProcess[]>;
   /** Ends the processes that keep the namespaces of stopped tasks, before a shutdown. Files and logs stay. */
   release?(): Promise<void>;
   /** Releases all resources except the tasks, which continue. */
@@ -149,54 +134,19 @@ export interface RunningTask {
   readonly health: Health;
 }
 
-export interface KnownTask {
+export interface KnownTask extends PreparedTask, TaskRun {
   readonly id: TaskId;
-  readonly containerId: string;
-  readonly state: 'prepared' | 'running' | 'exited';
-  readonly pid: number;
-  readonly netns?: string;
   /** No process holds the task's namespaces. */
   readonly isReleased?: boolean;
-  readonly exitCode?: number;
-  readonly error?: string;
-  /** The kernel killed a process of the task that exceeded the memory limit. */
-  readonly oomKilled?: boolean;
-  readonly health: Health;
-  readonly startedAtMs?: number;
-  readonly labels: Readonly<Record<string, string>>;
 }
 
 export type RuntimeEvent =
-  | {
-      readonly kind: 'exited';
-      readonly id: TaskId;
-      readonly exitCode: number;
-      readonly error?: string;
-      readonly oomKilled?: boolean;
-    }
+  | ({ readonly kind: 'exited'; readonly id: TaskId } & TaskExit)
   | {
       readonly kind: 'health';
       readonly id: TaskId;
       readonly health: Health;
       readonly output: string;
     };
-
-export interface LogRange {
-  readonly stdout: boolean;
-  readonly stderr: boolean;
-  readonly follow: boolean;
-  /** Limits the log to its last records. By default all are read. */
-  readonly tail?: number;
-  readonly sinceMs?: number;
-  readonly untilMs?: number;
-}
-
-export interface LogRecord {
-  readonly stream: 'stdout' | 'stderr';
-  /** Nanoseconds since the Unix epoch. */
-  readonly atNs: bigint;
-  /** One line with its newline, or part of a very long line. */
-  readonly data: Uint8Array;
-}
 
 export type * from '../../model/task-process.js';

@@ -9,13 +9,13 @@ import {
   type TaskState,
 } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
+import type { StopOptions } from '../../model/task-process.js';
 import { writeReason } from '../../model/task-reasons.js';
 import { nextStep, type TaskStep, WIRE_MS_MAX } from './next-step.js';
 import { PrepareSlots } from './prepare-slots.js';
 import { RESTARTS_REMEMBERED_MAX } from './restart.js';
 import type { KnownTask, RuntimeKind } from './runtime.js';
 import {
-  createEntry,
   hostPorts,
   isBefore,
   isEnded,
@@ -28,7 +28,7 @@ import {
   portKey,
   shouldRun,
   shouldStop,
-  type TaskEntry,
+  TaskEntry,
 } from './task-entry.js';
 import type {
   ActionOutcome,
@@ -36,7 +36,6 @@ import type {
   PublishedTask,
   RememberedTask,
   RuntimeAssignment,
-  StopOptions,
   TaskInput,
   TaskReady,
 } from './task-input.js';
@@ -244,7 +243,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   }
 
   #create(id: TaskId, runtime: RuntimeKind): TaskEntry {
-    const entry = createEntry(id, runtime);
+    const entry = new TaskEntry(id, runtime);
     this.#entries.set(id, entry);
     const remembered = this.#remembered.get(id);
     if (remembered !== undefined) restoreStatus(entry, remembered);

@@ -9,8 +9,9 @@ import {
   type TaskState,
 } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
+import type { StopOptions } from '../../model/task-process.js';
 import type { RuntimeKind } from './runtime.js';
-import type { RuntimeAssignment, StopOptions, TaskAction, TaskStatusDraft } from './task-input.js';
+import type { ActionDraft, RuntimeAssignment, TaskStatusDraft } from './task-input.js';
 
 /**
  * Says what the runtime has of a task. `unknown` means that the runtime has not been listed yet. `partial` means
@@ -19,7 +20,7 @@ import type { RuntimeAssignment, StopOptions, TaskAction, TaskStatusDraft } from
 type Presence = 'unknown' | 'absent' | 'partial' | 'prepared' | 'running' | 'exited';
 
 /** `exit`: the task was stopped and its exit code has not arrived yet. */
-export type PendingKind = Exclude<TaskAction['kind'], 'cancel' | 'unwire'> | 'exit';
+export type PendingKind = ActionDraft['kind'] | 'exit';
 
 export interface PendingAction {
   readonly kind: PendingKind;
@@ -32,46 +33,46 @@ export interface PendingAction {
 export type HostPorts = NonNullable<TaskStatusDraft['ports']>;
 
 /** The worker's state of one task. */
-export interface TaskEntry {
+export class TaskEntry {
   readonly id: TaskId;
   readonly runtime: RuntimeKind;
   assigned: RuntimeAssignment | undefined;
-  desired: TaskState;
+  desired: TaskState = 'new';
   /** A manager no longer assigns the task to this node: it is removed, even if it is assigned again. */
-  isRevoked: boolean;
+  isRevoked = false;
   /** Names the task's replica if it has data on this node. The name stays after the task is revoked. */
   dataOwner: string | undefined;
   /** The use of the data stays after the task is revoked, too. */
   dataUse: DataUse | undefined;
   /** How far the checks of the task's data have come. From `claiming` on the task counts as a writer. */
-  dataCheck: 'none' | 'passed' | 'claiming' | 'claimed';
+  dataCheck: 'none' | 'passed' | 'claiming' | 'claimed' = 'none';
   /** The marks have been written for claims with these generations. */
   markedFor: string | undefined;
   data: TaskData | undefined;
 
-  presence: Presence;
-  containerId: string;
-  pid: number;
+  presence: Presence = 'unknown';
+  containerId = '';
+  pid = 0;
   netns: string | undefined;
-  health: Health;
-  isWired: boolean;
+  health: Health = 'none';
+  isWired = false;
   /** All nodes balance to the task, or had time to start doing so. */
-  isAnnounced: boolean;
-  isDrained: boolean;
-  isUnhealthy: boolean;
+  isAnnounced = false;
+  isDrained = false;
+  isUnhealthy = false;
   /** The task outlived the grace period of a stop; the next one kills it. */
-  hasStopTimedOut: boolean;
+  hasStopTimedOut = false;
   /** `userRestart` is set from a user's request for a restart until the task runs again or has ended. */
   userRestart: StopOptions | undefined;
   /** Includes the ports that the node chose for ports without a published number. */
-  knownPorts: HostPorts;
+  knownPorts: HostPorts = [];
   /** The task is beyond `ENDED_KEPT_MAX`, so it is removed although it is still assigned. */
-  isSurplus: boolean;
+  isSurplus = false;
   /** No process holds the namespaces of the ended task any more. */
-  isReleased: boolean;
+  isReleased = false;
 
-  state: TaskState;
-  message: string;
+  state: TaskState = 'new';
+  message = '';
   error: string | undefined;
   exitCode: number | undefined;
   /** Keeps an exit event that arrived before the answer to `start`, or to the `stop` of a restart. */
@@ -84,60 +85,22 @@ export interface TaskEntry {
   abandonedAction: number | undefined;
   /** A failed action is retried then. */
   retryAtMs: number | undefined;
-  retries: number;
+  retries = 0;
 
   /** A manager has stored the end of the task and is responsible for its replacement. */
-  isAcknowledged: boolean;
+  isAcknowledged = false;
   /** From `atMs` on the task may be restarted locally, if no manager is reachable. */
   restart: { readonly atMs: number; readonly delayMs: number } | undefined;
   /** The delay before the last local restart. */
   lastDelayMs: number | undefined;
   /** This agent reported the present run as `running` then. */
   runningAtMs: number | undefined;
-  readonly restartsMs: number[];
-}
+  readonly restartsMs: number[] = [];
 
-export function createEntry(id: TaskId, runtime: RuntimeKind): TaskEntry {
-  return {
-    id,
-    runtime,
-    assigned: undefined,
-    desired: 'new',
-    isRevoked: false,
-    dataOwner: undefined,
-    dataUse: undefined,
-    dataCheck: 'none',
-    markedFor: undefined,
-    data: undefined,
-    presence: 'unknown',
-    containerId: '',
-    pid: 0,
-    netns: undefined,
-    health: 'none',
-    isWired: false,
-    isAnnounced: false,
-    isDrained: false,
-    isUnhealthy: false,
-    hasStopTimedOut: false,
-    userRestart: undefined,
-    knownPorts: [],
-    isSurplus: false,
-    isReleased: false,
-    state: 'new',
-    message: '',
-    error: undefined,
-    exitCode: undefined,
-    earlyExit: undefined,
-    pending: undefined,
-    abandonedAction: undefined,
-    retryAtMs: undefined,
-    retries: 0,
-    isAcknowledged: false,
-    restart: undefined,
-    lastDelayMs: undefined,
-    runningAtMs: undefined,
-    restartsMs: [],
-  };
+  constructor(id: TaskId, runtime: RuntimeKind) {
+    this.id = id;
+    this.runtime = runtime;
+  }
 }
 
 export function shouldStop(entry: TaskEntry): boolean {

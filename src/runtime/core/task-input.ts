@@ -1,7 +1,8 @@
 import type { DataUse, TaskData } from '../../model/data-identity.js';
 import type { Health, PortConfig, TaskObject, TaskStatus } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
-import type { KnownTask, RuntimeKind } from './runtime.js';
+import type { StopOptions, TaskExit } from '../../model/task-process.js';
+import type { KnownTask, PreparedTask, RunningTask, RuntimeKind } from './runtime.js';
 
 /** Inputs and outputs of `TaskCore`. */
 
@@ -25,12 +26,6 @@ export type RememberedTask = Pick<
   TaskStatusDraft,
   'state' | 'message' | 'error' | 'container' | 'ports'
 >;
-
-/** Absent values are those of the task's spec. */
-export interface StopOptions {
-  readonly signal?: string;
-  readonly graceMs?: number;
-}
 
 export type TaskInput =
   | {
@@ -57,12 +52,7 @@ export type TaskInput =
       readonly action: number;
       readonly outcome: ActionOutcome;
     }
-  | {
-      readonly kind: 'exited';
-      readonly id: TaskId;
-      readonly exitCode: number;
-      readonly error?: string;
-    }
+  | ({ readonly kind: 'exited'; readonly id: TaskId } & TaskExit)
   /** A user restarts a running task, which keeps its id, container and addresses. */
   | ({ readonly kind: 'restart'; readonly id: TaskId } & StopOptions)
   /** The preparation of the task waits for an image. */
@@ -72,13 +62,8 @@ export type TaskInput =
 
 /** Result of an action. */
 export type ActionOutcome =
-  | { readonly kind: 'prepared'; readonly containerId: string; readonly netns?: string }
-  | {
-      readonly kind: 'started';
-      readonly containerId: string;
-      readonly pid: number;
-      readonly health: Health;
-    }
+  | ({ readonly kind: 'prepared' } & PreparedTask)
+  | ({ readonly kind: 'started' } & RunningTask)
   | { readonly kind: 'chosen'; readonly ports: NonNullable<TaskStatus['ports']> }
   /** With `data.wait` the task must not go on, and `error` says why. */
   | { readonly kind: 'checked'; readonly data: TaskData; readonly error?: string }
@@ -122,38 +107,39 @@ interface Action {
   readonly action: number;
 }
 
-/** Each action except `cancel` and `unwire` is answered by one `done`; a task has at most one of them in progress. */
-export type TaskAction =
-  | (Action & { readonly kind: 'prepare'; readonly task: TaskObject })
-  /** Aborts the `prepare` of the same number, which may still be answered. */
-  | (Action & { readonly kind: 'cancel' })
+/** An action without the fields that are common to all. Each is answered by one `done`; a task has at most one in progress. */
+export type ActionDraft =
+  | { readonly kind: 'prepare'; readonly task: TaskObject }
   /** Creates the task's interfaces in its namespace and publishes its endpoints. Idempotent. */
-  | (Action & {
+  | {
       readonly kind: 'wire';
       readonly task: TaskObject;
       readonly netns: string;
       readonly endpoint: EndpointState;
-    })
-  | (Action & { readonly kind: 'check' } & DataCheck)
-  | (Action & { readonly kind: 'start' })
+    }
+  | ({ readonly kind: 'check' } & DataCheck)
+  | { readonly kind: 'start' }
   /** Finds free host ports for `ports`, other than `taken` (`tcp/80`). */
-  | (Action & {
+  | {
       readonly kind: 'choose';
       readonly ports: readonly PortConfig[];
       readonly taken: ReadonlySet<string>;
-    })
+    }
   /** Publishes the task as ready, and waits for a limited time until all nodes balance to it. */
-  | (Action & { readonly kind: 'announce' })
+  | { readonly kind: 'announce' }
   /** Publishes the task as draining, and waits for a limited time until its flows have ended. */
-  | (Action & { readonly kind: 'drain' })
-  | (Action & {
-      readonly kind: 'stop';
-      readonly signal: string | undefined;
-      readonly graceMs: number;
-    })
+  | { readonly kind: 'drain' }
+  | { readonly kind: 'stop'; readonly signal: string | undefined; readonly graceMs: number }
   /** Ends the process that holds the namespaces of an ended task. Its files and logs stay. */
-  | (Action & { readonly kind: 'release' })
-  | (Action & { readonly kind: 'remove' })
+  | { readonly kind: 'release' }
+  | { readonly kind: 'remove' };
+
+export type AnsweredAction = Action & ActionDraft;
+
+export type TaskAction =
+  | AnsweredAction
+  /** Aborts the `prepare` of the same number, which may still be answered. */
+  | (Action & { readonly kind: 'cancel' })
   /** Withdraws the task's endpoints at once and removes its interfaces. */
   | { readonly kind: 'unwire'; readonly id: TaskId };
 

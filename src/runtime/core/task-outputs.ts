@@ -1,6 +1,5 @@
 import type { TaskState } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
-import type { ActionDraft } from './next-step.js';
 import {
   hasNetworks,
   type PendingAction,
@@ -8,7 +7,7 @@ import {
   statusOf,
   type TaskEntry,
 } from './task-entry.js';
-import type { TaskAction, TaskReady } from './task-input.js';
+import type { ActionDraft, TaskAction, TaskReady } from './task-input.js';
 
 /** Collects the outputs of `TaskCore`, and records in each entry what it waits for. */
 export class TaskOutputs {

@@ -5,6 +5,7 @@ import type { TaskId } from '../../model/swarm-model.js';
 import { writeReason } from '../../model/task-reasons.js';
 import { WIRE_MS_MAX } from './next-step.js';
 import { mayRestart } from './restart.js';
+import type { RunningTask } from './runtime.js';
 import {
   isBefore,
   isEnded,
@@ -116,11 +117,7 @@ export class TaskTransitions {
     if (earlyExit !== undefined) this.onEnded(entry, earlyExit.exitCode, earlyExit.error, nowMs);
   }
 
-  #onStarted(
-    entry: TaskEntry,
-    outcome: Extract<ActionOutcome, { readonly kind: 'started' }>,
-    nowMs: number,
-  ): void {
+  #onStarted(entry: TaskEntry, outcome: RunningTask, nowMs: number): void {
     entry.presence = 'running';
     entry.containerId = outcome.containerId;
     entry.pid = outcome.pid;

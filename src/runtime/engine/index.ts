@@ -1,13 +1,9 @@
 export { EngineError, type EngineSocket } from './io/engine-client.js';
-export type { ImageDistribution, RegistryConfig } from './io/engine-images.js';
-export { EngineImages } from './io/engine-images.js';
+export { EngineImages, type ImageDistribution, type RegistryConfig } from './io/engine-images.js';
 export { EngineRuntime, type EngineRuntimeConfig } from './io/engine-runtime.js';
 export type { ImageOrder, ImagePeers } from './io/images.js';
 export { imageParts } from './io/pull.js';
-export {
-  type UserContainer,
-  UserContainers,
-} from './io/user-containers.js';
+export { type UserContainer, UserContainers } from './io/user-containers.js';
 export { OWNER_LABEL, requestedOfSandbox } from './wire/container-json.js';
 export {
   SHORT_ID_CHARS,
@@ -15,7 +11,6 @@ export {
   shownInList,
   shownInspect,
   splitCreate,
-  type UserPort,
   userNameServers,
   userPorts,
   userSysctls,

@@ -1,5 +1,4 @@
-/** Stops the tasks of a host that shuts down. */
-import { setTimeout as delay } from 'node:timers/promises';
+import { waitAtMost } from '../../base/io/wait-at-most.js';
 import type { Logger } from '../../base/logger.js';
 import { isTerminal, type TaskObject, type TaskStatus } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
@@ -85,14 +84,9 @@ async function stopTask(
 
 /** @returns False if the work fails or takes longer. */
 async function succeedsWithin(work: Promise<void> | undefined, limitMs: number): Promise<boolean> {
-  const timer = new AbortController();
   const succeeded = Promise.resolve(work).then(
     () => true,
     () => false,
   );
-  try {
-    return await Promise.race([succeeded, delay(limitMs, false, { signal: timer.signal })]);
-  } finally {
-    timer.abort();
-  }
+  return (await waitAtMost(limitMs, succeeded)) ?? false;
 }

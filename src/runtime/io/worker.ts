@@ -8,6 +8,7 @@ import type { TaskData } from '../../model/data-identity.js';
 import { isAttempt } from '../../model/restart-delay.js';
 import type { TaskObject, TaskState, TaskStatus } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
+import type { StopOptions, TaskExit } from '../../model/task-process.js';
 import { writeReason } from '../../model/task-reasons.js';
 import { describeAttempt, isBackingOff, restartOf } from '../core/restart.js';
 import type {
@@ -22,11 +23,11 @@ import { failed, RuntimeError, taskNotFound } from '../core/runtime-error.js';
 import { TaskCore, type TaskCoreConfig } from '../core/task-core.js';
 import type {
   ActionOutcome,
+  AnsweredAction,
   DataCheck,
   EndpointState,
   PublishedTask,
   RuntimeAssignment,
-  StopOptions,
   TaskAction,
   TaskInput,
   TaskReady,
@@ -287,16 +288,9 @@ export class TaskWorker {
   #onEvent(kind: RuntimeKind, event: RuntimeEvent): void {
     this.#touch(kind);
     switch (event.kind) {
-      case 'exited': {
-        const { id, exitCode, error } = withOomError(event);
-        this.#driver.input({
-          kind: 'exited',
-          id,
-          exitCode,
-          ...(error !== undefined && { error }),
-        });
+      case 'exited':
+        this.#driver.input(withOomError(event));
         return;
-      }
       case 'health': {
         const { id, health, output } = event;
         if (health === 'unhealthy') this.#deps.log.info({ task: id, output }, 'task unhealthy');
@@ -359,20 +353,12 @@ export class TaskWorker {
   }
 
   #execute(action: TaskAction): void {
-    const { networks } = this.#deps;
-    switch (action.kind) {
-      case 'unwire':
-        networks.unwire(action.id);
-        return;
-      case 'cancel':
-        this.#preparing.get(action.action)?.abort();
-        return;
-      default:
-        void this.#runAction(action);
-    }
+    if (action.kind === 'unwire') this.#deps.networks.unwire(action.id);
+    else if (action.kind === 'cancel') this.#preparing.get(action.action)?.abort();
+    else void this.#runAction(action);
   }
 
-  async #runAction(action: Exclude<TaskAction, { readonly kind: 'unwire' | 'cancel' }>) {
+  async #runAction(action: AnsweredAction) {
     const { id, kind, runtime } = action;
     let outcome: ActionOutcome;
     this.#touch(runtime);
@@ -392,9 +378,7 @@ export class TaskWorker {
     this.#driver.input({ kind: 'done', id, action: action.action, outcome });
   }
 
-  async #outcomeOf(
-    action: Exclude<TaskAction, { readonly kind: 'unwire' | 'cancel' }>,
-  ): Promise<ActionOutcome> {
+  async #outcomeOf(action: AnsweredAction): Promise<ActionOutcome> {
     const { networks } = this.#deps;
     const runtime = this.#runtimes.get(action.runtime);
     if (runtime === undefined)
@@ -412,8 +396,7 @@ export class TaskWorker {
         };
         const onPull = (progress?: string) =>
           this.#driver.input({ kind: 'pulling', id: action.id, progress });
-        const { containerId, netns } = await runtime.prepare(task, controller.signal, onPull);
-        return { kind: 'prepared', containerId, ...(netns !== undefined && { netns }) };
+        return { ...(await runtime.prepare(task, controller.signal, onPull)), kind: 'prepared' };
       }
       case 'wire':
         await networks.wire(action.task, action.netns, action.endpoint);
@@ -459,9 +442,7 @@ const isUnavailable = (error: unknown): error is RuntimeError =>
   error instanceof RuntimeError && error.code === 'RUNTIME_UNAVAILABLE';
 
 /** Adds an error text to an OOM kill without one. */
-function withOomError<Ended extends { readonly error?: string; readonly oomKilled?: boolean }>(
-  ended: Ended,
-): Ended {
+function withOomError<Ended extends Partial<TaskExit>>(ended: Ended): Ended {
   if (ended.oomKilled !== true || ended.error !== undefined) return ended;
   return { ...ended, error: writeReason('outOfMemory') };
 }

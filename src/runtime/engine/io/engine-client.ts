@@ -62,14 +62,13 @@ export interface EngineCall {
  */
 export class EngineClient {
   readonly #socket: EngineSocket;
-  readonly #agent: Agent;
+  readonly #agent = new Agent({ keepAlive: true, maxFreeSockets: 8 });
   readonly #limits = new QueueLimits();
   #version: Promise<string> | undefined;
   #isPodman = false;
 
   constructor(socket: EngineSocket) {
     this.#socket = socket;
-    this.#agent = new Agent({ keepAlive: true, maxFreeSockets: 8 });
   }
 
   /** @throws EngineError */
@@ -90,15 +89,10 @@ export class EngineClient {
 
   /** @throws EngineError */
   async call<Schema extends z.ZodType>(schema: Schema, call: EngineCall): Promise<z.infer<Schema>> {
-    const text = await this.#fetch(call);
+    const text = await this.act(call);
     const parsed = schema.safeParse(text === '' ? undefined : parseJson(text));
     if (parsed.success) return parsed.data;
     throw new EngineError(0, `unexpected answer of the engine to ${call.path}`);
-  }
-
-  /** Returns the answer as text. @throws EngineError */
-  act(call: EngineCall): Promise<string> {
-    return this.#fetch(call);
   }
 
   /** Returns the answer as a stream, which ends when `signal` aborts. @throws EngineError */
@@ -115,7 +109,8 @@ export class EngineClient {
     }
   }
 
-  #fetch(call: EngineCall): Promise<string> {
+  /** Returns the answer as text. @throws EngineError */
+  act(call: EngineCall): Promise<string> {
     const { msMax = CALL_MS_MAX } = call;
     return this.#limits.run(msMax, async (late) => {
       const signal = call.signal === undefined ? late : AbortSignal.any([late, call.signal]);

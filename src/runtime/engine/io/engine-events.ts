@@ -21,7 +21,7 @@ export interface EventListener {
   onConnected(): void;
   onEvent(event: EngineEvent): void;
   /** Called once per outage, not for failed reconnections. */
-  onLost(reason: string): void;
+  onLost?(reason: string): void;
 }
 
 /** Subscribes to container events, and again whenever the stream ends, such as after a restart of the engine. */
@@ -56,22 +56,18 @@ export class EngineEvents {
         waitMs = RETRY_MS_MIN;
         isLost = false;
         this.#listener.onConnected();
-        await this.#read(answer as AsyncIterable<Buffer>);
+        const lines = new LineReader();
+        for await (const chunk of answer) for (const line of lines.push(chunk)) this.#onLine(line);
         throw new Error('the event stream ended');
       } catch (error) {
         if (signal.aborted) return;
         this.#client.renegotiateVersion();
-        if (!isLost) this.#listener.onLost(errorMessage(error));
+        if (!isLost) this.#listener.onLost?.(errorMessage(error));
         isLost = true;
       }
       await delay(waitMs, undefined, { signal, ref: false }).catch(() => undefined);
       waitMs = Math.min(2 * waitMs, RETRY_MS_MAX);
     }
-  }
-
-  async #read(answer: AsyncIterable<Buffer>): Promise<void> {
-    const lines = new LineReader();
-    for await (const chunk of answer) for (const line of lines.push(chunk)) this.#onLine(line);
   }
 
   #onLine(line: Buffer): void {

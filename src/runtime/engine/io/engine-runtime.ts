@@ -5,6 +5,7 @@ import { WorkSlots } from '../../../base/io/work-slots.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Health } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
+import type { StopOrder } from '../../../model/task-process.js';
 import type {
   KnownTask,
   LogRange,
@@ -54,7 +55,8 @@ import {
 } from './engine-client.js';
 import { EngineEvents } from './engine-events.js';
 import { readLog } from './engine-log.js';
-import { type ImagePeers, Images, SANDBOX_IMAGE } from './images.js';
+import type { ImageSources } from './images.js';
+import { Images, SANDBOX_IMAGE } from './images.js';
 import { NameFiles } from './name-files.js';
 import { handleMissingFields } from './old-engine.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
@@ -71,7 +73,7 @@ const KILL_MS_MAX = 30_000;
 /** Events after which a task's state may differ; excludes the exec events of health checks. */
 const CHANGES = /^(?:start|die|stop|kill|oom|destroy|pause|unpause|health_status.*)$/;
 
-export interface EngineRuntimeConfig {
+export interface EngineRuntimeConfig extends ImageSources {
   readonly socketPath: EngineSocket;
   /** Distinguishes this agent's containers from those of other agents on the same engine. */
   readonly owner: string;
@@ -79,9 +81,6 @@ export interface EngineRuntimeConfig {
   readonly filesDir: string;
   /** Folder for the containers' `hosts` and `resolv.conf`. */
   readonly namesDir: string;
-  /** Skips the pull of images that are present. */
-  readonly prefersLocalImages?: boolean;
-  readonly imagePeers?: ImagePeers | undefined;
 }
 
 /** What listeners know of a task's current run. */
@@ -122,7 +121,10 @@ export class EngineRuntime implements Runtime {
     this.#files = new TaskFiles(config.filesDir);
     this.#names = new NameFiles(config.namesDir);
     this.#events = new EngineEvents(this.#client, {
-      onConnected: () => this.#refreshAll(),
+      // Changes may have been missed while the engine was unreachable.
+      onConnected: () => {
+        for (const id of this.#reported.keys()) void this.#refresh(id);
+      },
       onEvent: ({ action, attributes }) => {
         const id = attributes[TASK_LABEL];
         if (id !== undefined && CHANGES.test(action)) void this.#refresh(id as TaskId);
@@ -146,7 +148,7 @@ export class EngineRuntime implements Runtime {
         (names ?? []).map((name) => ({ type, name })),
       ),
       labels: Object.fromEntries(
-        info.Labels.map((label) => {
+        (info.Labels ?? []).map((label) => {
           const equals = label.indexOf('=');
           return equals < 0 ? [label, ''] : [label.slice(0, equals), label.slice(equals + 1)];
         }),
@@ -180,10 +182,7 @@ export class EngineRuntime implements Runtime {
     return started;
   }
 
-  async stop(
-    id: TaskId,
-    how: { readonly signal?: string; readonly graceMs: number },
-  ): Promise<void> {
+  async stop(id: TaskId, how: StopOrder): Promise<void> {
     await withRuntimeErrors(async () => {
       const containerId = await this.#container(TASK_LABEL, id);
       if (containerId === undefined) return;
@@ -218,10 +217,7 @@ export class EngineRuntime implements Runtime {
 
   async list(): Promise<readonly KnownTask[]> {
     return withRuntimeErrors(async () => {
-      const containers = await this.#client.call(listJson, {
-        path: '/containers/json',
-        query: { all: '1', filters: this.#filters() },
-      });
+      const containers = await this.#listOwn([], { all: '1' });
       const sandboxes = new Map<string, string>();
       const tasks = new Map<TaskId, string>();
       for (const { Id, Labels: labels } of containers) {
@@ -295,8 +291,7 @@ export class EngineRuntime implements Runtime {
 
   /** A sandbox ignores SIGTERM, so the engine would wait 10 s for it. */
   async #killSandboxes(label: string): Promise<void> {
-    const query = { filters: this.#filters(label) };
-    const sandboxes = await this.#client.call(listJson, { path: '/containers/json', query });
+    const sandboxes = await this.#listOwn([label]);
     await mapConcurrently(sandboxes, INSPECTS_MAX, ({ Id }) => this.#kill(Id, 'SIGKILL'));
   }
 
@@ -473,20 +468,14 @@ export class EngineRuntime implements Runtime {
       .catch(ignoreMissing);
   }
 
-  #filters(label?: string): string {
-    const labels = [
-      `${OWNER_LABEL}=${this.#config.owner}`,
-      ...(label === undefined ? [] : [label]),
-    ];
-    return JSON.stringify({ label: labels });
+  /** Lists this agent's containers that have these labels too. */
+  #listOwn(labels: readonly string[], query = {}) {
+    const filters = JSON.stringify({ label: [`${OWNER_LABEL}=${this.#config.owner}`, ...labels] });
+    return this.#client.call(listJson, { path: '/containers/json', query: { ...query, filters } });
   }
 
   async #containers(label: string, id: string): Promise<string[]> {
-    const found = await this.#client.call(listJson, {
-      path: '/containers/json',
-      query: { all: '1', filters: this.#filters(`${label}=${id}`) },
-    });
-    return found.map(({ Id }) => Id);
+    return (await this.#listOwn([`${label}=${id}`], { all: '1' })).map(({ Id }) => Id);
   }
 
   async #container(label: string, id: string): Promise<string | undefined> {
@@ -501,11 +490,6 @@ export class EngineRuntime implements Runtime {
 
   #inspect(containerId: string): Promise<Inspected> {
     return this.#client.call(inspectJson, { path: `/containers/${containerId}/json` });
-  }
-
-  /** Emits events for changes that were missed while the engine was unreachable. */
-  #refreshAll(): void {
-    for (const id of this.#reported.keys()) void this.#refresh(id);
   }
 
   /** Emits events for changes of a task since its last report. */

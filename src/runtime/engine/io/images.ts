@@ -45,7 +45,8 @@ export interface ImagePeers {
   afterPull(image: string, auth: string | undefined): void;
 }
 
-interface ImageOptions {
+export interface ImageSources {
+  /** Skips the pull of images that are present. */
   readonly prefersLocalImages?: boolean;
   readonly imagePeers?: ImagePeers | undefined;
 }
@@ -56,7 +57,7 @@ interface ImageOptions {
  */
 export class Images {
   readonly #client: EngineClient;
-  readonly #options: ImageOptions;
+  readonly #options: ImageSources;
   readonly #log: Logger;
   readonly #limits: PullLimits;
   readonly #pulls = new Map<string, Pull>();
@@ -66,7 +67,7 @@ export class Images {
 
   constructor(
     client: EngineClient,
-    options: ImageOptions,
+    options: ImageSources,
     log = silentLogger,
     limits = PULL_LIMITS,
   ) {

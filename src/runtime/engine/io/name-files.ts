@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { appendFile, chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
+import { entryOf } from '../../../base/collections.js';
 import { hostsTextOf, type NameSettings, resolvConfOf } from '../../core/name-files.js';
 import { rejected } from '../../core/runtime-error.js';
 import { ownNames, type TaskFile } from '../wire/container-json.js';
@@ -87,10 +88,7 @@ async function extraHosts(lines: readonly string[], sandbox: Sandbox): Promise<s
     const [address = '', ...names] = splitWords(line);
     // Podman 4.3 copies the word into its file.
     if (address === HOST_GATEWAY) continue;
-    for (const name of names) {
-      if (!known.has(name)) known.set(name, []);
-      known.get(name)?.push(address);
-    }
+    for (const name of names) entryOf(known, name, () => []).push(address);
   }
   return lines.map(splitWords).flatMap(([address, ...names]) =>
     names.flatMap((name) => {

@@ -3,7 +3,7 @@ import { isAbsolute, join } from 'node:path';
 import { makeMemoryFolder } from '../../../base/io/memory-folder.js';
 import type { FileTarget } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
-import { failed, type RuntimeError } from '../../core/runtime-error.js';
+import { failed } from '../../core/runtime-error.js';
 import type { TaskFile } from '../wire/container-json.js';
 
 const SECRETS_DIR = '/run/secrets';
@@ -65,9 +65,8 @@ function wantedFiles({ container, secrets, configs }: RuntimeTask): WantedFile[]
   return files;
 }
 
-function missing(kind: string, name: string): RuntimeError {
-  return failed(`${kind} ${name} is missing from the task's data`);
-}
+const missing = (kind: string, name: string) =>
+  failed(`${kind} ${name} is missing from the task's data`);
 
 const idOf = (text: string): number => {
   const id = Number.parseInt(text, 10);

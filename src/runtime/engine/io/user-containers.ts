@@ -18,12 +18,13 @@ import {
 import {
   type EngineCall,
   EngineClient,
-  type EngineSocket,
   ignoreMissing,
   ignoreStatuses,
   WORK_MS_MAX,
 } from './engine-client.js';
-import { type EngineEvent, EngineEvents } from './engine-events.js';
+import type { EventListener } from './engine-events.js';
+import { EngineEvents } from './engine-events.js';
+import type { EngineRuntimeConfig } from './engine-runtime.js';
 import { Images, SANDBOX_IMAGE } from './images.js';
 import { NameFiles } from './name-files.js';
 import { type Sandbox, startSandbox } from './sandbox.js';
@@ -44,18 +45,7 @@ export interface UserContainer {
   readonly labels: Readonly<Record<string, string>>;
 }
 
-export interface UserContainersConfig {
-  readonly socketPath: EngineSocket;
-  readonly owner: string;
-  /** Folder for the containers' `hosts` and `resolv.conf`. */
-  readonly namesDir: string;
-}
-
-export interface UserContainersListener {
-  /** Called at each connection: events before it may have been missed. */
-  onConnected(): void;
-  onEvent(event: EngineEvent): void;
-}
+export type UserContainersConfig = Pick<EngineRuntimeConfig, 'socketPath' | 'owner' | 'namesDir'>;
 
 const userInspect = inspectJson.extend({
   HostConfig: z.object({
@@ -83,19 +73,12 @@ export class UserContainers {
   readonly #names: NameFiles;
   readonly #events: EngineEvents;
 
-  constructor(
-    { socketPath, owner, namesDir }: UserContainersConfig,
-    listener: UserContainersListener,
-  ) {
+  constructor({ socketPath, owner, namesDir }: UserContainersConfig, listener: EventListener) {
     this.#owner = owner;
     this.#client = new EngineClient(socketPath);
     this.#images = new Images(this.#client, { prefersLocalImages: true });
     this.#names = new NameFiles(namesDir);
-    this.#events = new EngineEvents(this.#client, {
-      onConnected: () => listener.onConnected(),
-      onEvent: (event) => listener.onEvent(event),
-      onLost: () => undefined,
-    });
+    this.#events = new EngineEvents(this.#client, listener);
   }
 
   start(): void {
@@ -193,10 +176,8 @@ export class UserContainers {
   /** `NetworkSettings` of a sandbox from the engine; `undefined` if it cannot be inspected. */
   async networkSettings(name: string): Promise<unknown> {
     const path = `/containers/${name}/json`;
-    const { NetworkSettings } = await this.#client.call(settingsJson, { path }).catch(() => ({
-      NetworkSettings: undefined,
-    }));
-    return NetworkSettings;
+    const found = await this.#client.call(settingsJson, { path }).catch(() => undefined);
+    return found?.NetworkSettings;
   }
 
   startSandbox(name: string, containerId: string): Promise<Sandbox> {

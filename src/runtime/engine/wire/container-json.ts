@@ -1,3 +1,4 @@
+import { withoutUndefined as compact } from '../../../base/collections.js';
 import {
   isInterfaceSysctl,
   isNetworkSysctl,
@@ -308,9 +309,4 @@ function securityOptions(privileges: ContainerSpec['privileges']): string[] | un
       options.push(`credentialspec=${scheme}://${credential[key]}`);
   if (privileges['NoNewPrivileges'] === true) options.push('no-new-privileges=true');
   return options.length === 0 ? undefined : options;
-}
-
-/** Removes undefined values. */
-function compact(json: Json): Json {
-  return Object.fromEntries(Object.entries(json).filter(([, value]) => value !== undefined));
 }

@@ -1,9 +1,15 @@
 import * as z from 'zod';
 import type { Health } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
+import type { TaskExit } from '../../../model/task-process.js';
 import type { KnownTask, TaskStats } from '../../core/runtime.js';
 import { parseNanos } from '../../wire/timestamp.js';
 import { SANDBOX_LABEL, TASK_LABEL } from './container-json.js';
+
+const labelsJson = z
+  .record(z.string(), z.string())
+  .nullish()
+  .transform((labels) => labels ?? {});
 
 /** The fields that are used of an engine's answers. */
 export const inspectJson = z.object({
@@ -21,18 +27,12 @@ export const inspectJson = z.object({
     Health: z
       .object({
         Status: z.string(),
-        Log: z
-          .array(z.object({ Output: z.string().default('') }))
-          .nullish()
-          .transform((log) => log ?? []),
+        Log: z.array(z.object({ Output: z.string().default('') })).nullish(),
       })
       .nullish(),
   }),
   Config: z.object({
-    Labels: z
-      .record(z.string(), z.string())
-      .nullish()
-      .transform((labels) => labels ?? {}),
+    Labels: labelsJson,
     Hostname: z.string().optional(),
     Domainname: z.string().optional(),
     Tty: z.boolean().default(false),
@@ -47,10 +47,7 @@ export const listJson = z.array(
     Id: z.string(),
     Names: z.array(z.string()).default([]),
     State: z.string().default(''),
-    Labels: z
-      .record(z.string(), z.string())
-      .nullish()
-      .transform((labels) => labels ?? {}),
+    Labels: labelsJson,
   }),
 );
 
@@ -68,10 +65,7 @@ export const engineVersionJson = z.object({
 
 export const engineInfoJson = z.object({
   Plugins: z.record(z.string(), z.array(z.string()).nullable()).default({}),
-  Labels: z
-    .array(z.string())
-    .nullish()
-    .transform((labels) => labels ?? []),
+  Labels: z.array(z.string()).nullish(),
 });
 
 export const pullJson = z.object({
@@ -102,13 +96,9 @@ export function healthOf({ State: { Health: health } }: Inspected): Health {
 }
 
 export const healthOutputOf = ({ State: { Health: health } }: Inspected): string =>
-  health?.Log.at(-1)?.Output ?? '';
+  health?.Log?.at(-1)?.Output ?? '';
 
-export function readContainerExit({ State: state }: Inspected): {
-  readonly exitCode: number;
-  readonly error?: string;
-  readonly oomKilled?: boolean;
-} {
+export function readContainerExit({ State: state }: Inspected): TaskExit {
   return {
     exitCode: state.ExitCode,
     ...(state.Error === '' ? {} : { error: state.Error }),

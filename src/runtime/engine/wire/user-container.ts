@@ -1,3 +1,8 @@
+import {
+  type ContainerPort,
+  inspectedPortsJson,
+  listedPortsJson,
+} from '../../../model/container-ports.js';
 import { isNetworkSysctl, type Sysctls } from '../../../model/network-sysctls.js';
 import { SECOND_NAME_SERVER_ADDRESS } from '../../../model/resolv-conf.js';
 import { fileJson, SANDBOX_LABEL, type TaskFile } from './container-json.js';
@@ -173,17 +178,9 @@ export const userNameServers = ({ host }: SandboxOptions): string[] => textsOf(h
 /** Length of the abbreviated container id. */
 export const SHORT_ID_CHARS = 12;
 
-/** A container port published on the node. */
-export interface UserPort {
-  readonly protocol: 'tcp' | 'udp';
-  readonly targetPort: number;
-  /** 0: any free port. */
-  readonly publishedPort: number;
-}
-
 /** @returns The published ports, or an error message. */
-export function userPorts({ config, host }: SandboxOptions): UserPort[] | string {
-  const ports: UserPort[] = [];
+export function userPorts({ config, host }: SandboxOptions): ContainerPort[] | string {
+  const ports: ContainerPort[] = [];
   const bindings = Object.entries(objectOf(host['PortBindings']));
   const exposed =
     host['PublishAllPorts'] === true
@@ -232,7 +229,7 @@ export interface ShownAttachment {
 export interface ShownContainer {
   readonly sandboxOptions?: SandboxOptions | undefined;
   readonly attachments: readonly ShownAttachment[];
-  readonly ports: readonly UserPort[];
+  readonly ports: readonly ContainerPort[];
 }
 
 /**
@@ -248,9 +245,8 @@ export function shownInspect(
   const inspected = objectOf(json);
   const settings = objectOf(sandbox ?? inspected['NetworkSettings']);
   const { none: _, ...networks } = objectOf(settings['Networks']);
-  const named = (value: string) => value !== '';
-  const config = Object.entries(sandboxOptions?.config ?? {}).filter(([, value]) =>
-    named(String(value)),
+  const config = Object.entries(sandboxOptions?.config ?? {}).filter(
+    ([, one]) => String(one) !== '',
   );
   return {
     ...inspected,
@@ -258,7 +254,7 @@ export function shownInspect(
     HostConfig: { ...objectOf(inspected['HostConfig']), ...sandboxOptions?.host },
     NetworkSettings: {
       ...settings,
-      Ports: { ...objectOf(settings['Ports']), ...portsJson(ports) },
+      Ports: { ...objectOf(settings['Ports']), ...inspectedPortsJson(ports) },
       Networks: { ...networks, ...networksJson(attachments) },
     },
   };
@@ -275,36 +271,15 @@ export function shownInList(
   const settings = objectOf(sandbox ?? listed['NetworkSettings']);
   const { none: _, ...networks } = objectOf(settings['Networks']);
   const mode = sandboxOptions?.host['NetworkMode'];
-  const own = ports.flatMap(({ protocol, targetPort, publishedPort }) =>
-    ['0.0.0.0', '::'].map((address) => ({
-      IP: address,
-      PrivatePort: targetPort,
-      PublicPort: publishedPort,
-      Type: protocol,
-    })),
-  );
   return {
     ...listed,
-    Ports: [...(Array.isArray(listed['Ports']) ? listed['Ports'] : []), ...own],
+    Ports: [...(Array.isArray(listed['Ports']) ? listed['Ports'] : []), ...listedPortsJson(ports)],
     HostConfig: mode === undefined ? host : { ...host, NetworkMode: mode },
     NetworkSettings: {
       ...settings,
       Networks: { ...networks, ...networksJson(attachments) },
     },
   };
-}
-
-function portsJson(ports: readonly UserPort[]): Json {
-  const byTarget = new Map<string, unknown[]>();
-  for (const { protocol, targetPort, publishedPort } of ports) {
-    const key = `${targetPort}/${protocol}`;
-    const bindings = ['0.0.0.0', '::'].map((address) => ({
-      HostIp: address,
-      HostPort: String(publishedPort),
-    }));
-    byTarget.set(key, [...(byTarget.get(key) ?? []), ...bindings]);
-  }
-  return Object.fromEntries(byTarget);
 }
 
 const isV6 = (address: string) => address.includes(':');

@@ -1,3 +1,4 @@
+import { entryOf } from '../../../base/collections.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import type { PlanRecord } from '../wire/plan.js';
 import {
@@ -153,22 +154,6 @@ function mountCommand(
   return `mount -t ${shQuote(type)} ${wanted} ${from} ${at}`;
 }
 
-/** Cores have no `Buffer`. */
-function base64Of(bytes: Uint8Array): string {
-  const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/';
-  let text = '';
-  for (let i = 0; i < bytes.length; i += 3) {
-    const [a = 0, b, c] = bytes.subarray(i, i + 3);
-    const word = (a << 16) | ((b ?? 0) << 8) | (c ?? 0);
-    text += alphabet[word >> 18];
-    text += alphabet[(word >> 12) & 63];
-    text += b === undefined ? '=' : alphabet[(word >> 6) & 63];
-    text += c === undefined ? '=' : alphabet[word & 63];
-    if (i % 57 === 54) text += '\n';
-  }
-  return text;
-}
-
 function stepCommand(
   op: string,
   values: readonly Uint8Array[],
@@ -195,7 +180,7 @@ function stepCommand(
       return `{ [ -e ${shQuote(first)} ] || make_entry ${shQuote(first)} ${kind()}; }`;
     case 'f': {
       const at = shQuote(first);
-      const contents = base64Of(values[4] ?? new Uint8Array());
+      const contents = Buffer.from(values[4] ?? []).toString('base64');
       return `{ printf %s ${shQuote(contents)} | base64 -d > ${at} && chown ${third}:${fourth} ${at} && chmod ${second} ${at}; }`;
     }
     case 'w':
@@ -244,9 +229,7 @@ export function portableScriptsOf(records: readonly PlanRecord[]): PortableScrip
       typeof value === 'string' ? new TextEncoder().encode(value) : value,
     );
     if (op >= 'A' && op <= 'Z') {
-      const known = settings.get(op) ?? [];
-      known.push(bytes.map((value) => decoder.decode(value)));
-      settings.set(op, known);
+      entryOf(settings, op, () => []).push(bytes.map((value) => decoder.decode(value)));
     } else if (op === 'y') part = 1;
     else {
       const command = stepCommand(op, bytes, sources);

@@ -1,3 +1,4 @@
+import { withoutUndefined } from '../../../base/collections.js';
 import type { TaskProcess, TaskStats } from '../../core/runtime.js';
 import type { CgroupLayout } from './cgroups.js';
 
@@ -21,7 +22,7 @@ export function usageOf(
   const used = number('memory', isV2 ? 'memory.current' : 'memory.usage_in_bytes');
   // Like Docker, exclude the reclaimable part of the page cache.
   const inactive = field('memory', 'memory.stat', isV2 ? 'inactive_file' : 'total_inactive_file');
-  return compact({
+  return withoutUndefined({
     cpuNs: isV2
       ? nanoseconds(field('cpu', 'cpu.stat', 'usage_usec'), 1000)
       : nanoseconds(number('cpuacct', 'cpuacct.usage'), 1),
@@ -40,13 +41,6 @@ function limitOf(text: string | undefined): number | undefined {
   if (text === undefined || !/^\d+\s*$/.test(text)) return undefined;
   const value = Number(text);
   return value >= UNLIMITED ? undefined : value;
-}
-
-type Defined<T> = { [K in keyof T]?: Exclude<T[K], undefined> };
-
-function compact<T extends object>(fields: T): Defined<T> {
-  const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
-  return Object.fromEntries(entries) as Defined<T>;
 }
 
 /** Parses files of `/proc/PID`; `undefined` if they are incomplete because the process has exited. */

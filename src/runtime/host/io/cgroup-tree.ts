@@ -2,16 +2,16 @@ import { mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorCode } from '../../../base/error.js';
+import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import { type CgroupLayout, type CgroupPlan, cgroupLayoutOf } from '../core/cgroups.js';
-import { readHostFile } from './host-facts.js';
 
 /** The kernel releases a control group shortly after its last process has exited. */
 const REMOVE_ATTEMPTS_MAX = 40;
 const REMOVE_PAUSE_MS = 25;
 
 export function readCgroupLayout(): CgroupLayout | undefined {
-  return cgroupLayoutOf(readHostFile('/proc/self/mountinfo'), (folder) =>
-    readHostFile(join(folder, 'cgroup.controllers')),
+  return cgroupLayoutOf(readOrEmpty('/proc/self/mountinfo'), (folder) =>
+    readOrEmpty(join(folder, 'cgroup.controllers')),
   );
 }
 

@@ -1,6 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Duplex } from 'node:stream';
 import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
+import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import type { ExecProcess, ExecSpec, ExecStreams } from '../../core/runtime.js';
 import { failed, RuntimeError, rejected } from '../../core/runtime-error.js';
 import { ALL_CAPABILITIES } from '../core/capabilities.js';
@@ -8,7 +9,6 @@ import { commandRecords, environmentOf, STRINGS_MAX } from '../core/task-plan.js
 import type { CommandRecord, TaskRecord } from '../core/task-record.js';
 import { resolveUser } from '../core/users.js';
 import { encodePlan, hasNul, type PlanRecord } from '../wire/plan.js';
-import { readHostFile } from './host-facts.js';
 import type { ProcessId } from './process.js';
 import { type Shim, sendPlan } from './shim.js';
 
@@ -36,12 +36,11 @@ export async function runExec(
     env: shim.env,
     stdio: [streams.stdin === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe', 'pipe'],
   });
-  const exited = exitOf(child);
   const control = child.stdio[3] as Duplex;
   // The shim kills the command when this pipe closes, even if the agent crashes.
   const cut = () => control.destroy();
   signal.addEventListener('abort', cut, { once: true });
-  const finished = transfer(child, exited, streams).finally(() => {
+  const finished = transfer(child, streams).finally(() => {
     signal.removeEventListener('abort', cut);
     control.destroy();
   });
@@ -91,7 +90,7 @@ function execCommandOf({ command }: TaskRecord, spec: ExecSpec): CommandRecord {
   const identity =
     spec.user === undefined || spec.user === ''
       ? command
-      : resolveUser(spec.user, [], readHostFile('/etc/passwd'), readHostFile('/etc/group'));
+      : resolveUser(spec.user, [], readOrEmpty('/etc/passwd'), readOrEmpty('/etc/group'));
   if (typeof identity === 'string') throw rejected(identity);
   const { uid, gid, groups } = identity;
   const home = 'home' in identity ? [`HOME=${identity.home}`] : [];
@@ -109,19 +108,12 @@ function execCommandOf({ command }: TaskRecord, spec: ExecSpec): CommandRecord {
   };
 }
 
-async function exitOf(child: ChildProcess): Promise<number> {
-  return await new Promise<number>((resolve) => {
+/** Delivers all output at the consumer's pace. @returns The exit code. */
+async function transfer(child: ChildProcess, streams: ExecStreams): Promise<number> {
+  const exited = new Promise<number>((resolve) => {
     child.once('error', () => resolve(EXIT_UNKNOWN));
     child.once('exit', (code) => resolve(code ?? EXIT_UNKNOWN));
   });
-}
-
-/** Delivers all output at the consumer's pace. @returns The exit code. */
-async function transfer(
-  child: ChildProcess,
-  exited: Promise<number>,
-  streams: ExecStreams,
-): Promise<number> {
   const deliver = async (stream: 'stdout' | 'stderr') => {
     try {
       for await (const chunk of child[stream] ?? []) await streams.output(stream, chunk);

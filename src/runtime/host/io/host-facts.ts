@@ -4,13 +4,13 @@ import {
   existsSync,
   mkdirSync,
   readdirSync,
-  readFileSync,
   realpathSync,
   statSync,
 } from 'node:fs';
 import { hostname } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
+import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import type { Mount } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { rejected } from '../../core/runtime-error.js';
@@ -19,15 +19,6 @@ import type { HostRuntimeFacts } from '../core/task-plan.js';
 import type { HiddenPaths } from '../core/view.js';
 
 const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
-
-/** @returns An empty string if the file cannot be read. */
-export function readHostFile(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return '';
-  }
-}
 
 /** Reads what a task's plan needs to know about this host. */
 export function hostFactsOf(
@@ -41,8 +32,8 @@ export function hostFactsOf(
     ...(path !== diskPath && { diskParent: dirname(diskPath) }),
     hidden: resolveHidden(hidden),
     rootEntries: new Set(readdirSync('/')),
-    passwd: readHostFile('/etc/passwd'),
-    group: readHostFile('/etc/group'),
+    passwd: readOrEmpty('/etc/passwd'),
+    group: readOrEmpty('/etc/group'),
     hostname: hostname(),
     ...(descriptors === undefined ? {} : { descriptors }),
     volumeFolder: (mount) => makeVolume(volumes, diskPath, mount),

@@ -6,8 +6,8 @@ import { basename, join } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
 import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
 import { QueueLimits } from '../../../base/io/queue-limits.js';
+import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import type { Logger } from '../../../base/logger.js';
-import type { Health } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import { hostsTextOf, resolvConfOf } from '../../core/name-files.js';
 import type {
@@ -23,23 +23,24 @@ import type {
   RuntimeDescription,
   RuntimeEvent,
   RuntimeTask,
+  StopOrder,
   TaskProcess,
   TaskStats,
 } from '../../core/runtime.js';
 import { failed, rejected, taskNotFound } from '../../core/runtime-error.js';
-import { type CgroupLayout, cgroupPlanOf } from '../core/cgroups.js';
+import { cgroupPlanOf } from '../core/cgroups.js';
 import { signalOf } from '../core/linux.js';
 import { taskPlanOf } from '../core/task-plan.js';
 import { usageOf } from '../core/usage.js';
 import type { HiddenPaths } from '../core/view.js';
 import { encodePlan } from '../wire/plan.js';
 import { createCgroups, readCgroupLayout, removeCgroups } from './cgroup-tree.js';
-import { checkBindSources, hostFactsOf, readHostFile } from './host-facts.js';
+import { checkBindSources, hostFactsOf } from './host-facts.js';
 import { HostTask } from './host-task.js';
 import { readLogs } from './log-reader.js';
 import { processesOf, usageOfProcesses } from './process.js';
 import { findShim, type Shim, startSupervisor } from './shim.js';
-import type { Exit, TaskFolder } from './task-folder.js';
+import type { TaskFolder } from './task-folder.js';
 import { TaskFolders } from './task-folders.js';
 
 export interface HostRuntimeOptions {
@@ -79,14 +80,12 @@ function withOomScore(task: RuntimeTask): RuntimeTask {
 
 class HostRuntime implements Runtime {
   readonly kind = 'host';
-  readonly #log: Logger;
+  readonly #options: HostRuntimeOptions;
   readonly #folders: TaskFolders;
   readonly #volumes: string;
   readonly #shim: Shim;
   readonly #cgroupParent: string;
-  readonly #descriptors: DescriptorLimits | undefined;
-  readonly #hidden: () => HiddenPaths;
-  readonly #cgroups: CgroupLayout | undefined;
+  readonly #cgroups = readCgroupLayout();
   readonly #tasks = new Map<TaskId, HostTask>();
   readonly #preparing = new Map<TaskId, Promise<PreparedTask>>();
   readonly #events = new EventEmitter<{ event: [RuntimeEvent] }>();
@@ -95,17 +94,11 @@ class HostRuntime implements Runtime {
   #isClosed = false;
 
   private constructor(options: HostRuntimeOptions, shim: Shim) {
-    this.#log = options.log;
+    this.#options = options;
     this.#folders = new TaskFolders(options.dataDir);
     this.#volumes = join(options.dataDir, 'volumes');
     this.#shim = shim;
     this.#cgroupParent = options.cgroupParent ?? 'shoal';
-    this.#descriptors = options.descriptors;
-    this.#hidden = () => {
-      const { folders = [], files = [] } = options.hidden?.() ?? {};
-      return { folders: [options.dataDir, ...folders], files };
-    };
-    this.#cgroups = readCgroupLayout();
     this.#events.setMaxListeners(0);
   }
 
@@ -163,7 +156,10 @@ class HostRuntime implements Runtime {
           'a terminal needs the native supervisor: build shoal on a host with a C++ compiler',
         );
       }
-      const facts = hostFactsOf(folder, this.#volumes, this.#descriptors, this.#hidden());
+      const { dataDir, descriptors } = this.#options;
+      const { folders = [], files = [] } = this.#options.hidden?.() ?? {};
+      const hidden = { folders: [dataDir, ...folders], files };
+      const facts = hostFactsOf(folder, this.#volumes, descriptors, hidden);
       const containerId = createHash('sha256').update(task.id).digest('hex');
       let plan = taskPlanOf(task, containerId, groups, facts);
       const { areCreated, missing } = createCgroups(groups);
@@ -173,14 +169,14 @@ class HostRuntime implements Runtime {
         plan = taskPlanOf(task, containerId, none, facts);
       }
       for (const limit of missing)
-        this.#log.warn({ task: task.id, limit }, 'limit not applied: no control group');
+        this.#options.log.warn({ task: task.id, limit }, 'limit not applied: no control group');
       // A folder costs two blocks on ext4, so only the mount points in use are made.
       for (const name of ['root', 'private'])
         if (plan.records.some((record) => record.includes(`${facts.folder}/${name}`)))
           mkdirSync(folder.file(name));
       if (this.#shim.kind === 'portable') mkdirSync(folder.file('hold'));
       writePublic(folder.file('hosts'), hostsTextOf(task, plan.hostname));
-      writePublic(folder.file('resolv.conf'), resolvConfOf(task, readHostFile('/etc/resolv.conf')));
+      writePublic(folder.file('resolv.conf'), resolvConfOf(task, readOrEmpty('/etc/resolv.conf')));
       writePublic(folder.file('hostname'), `${plan.hostname}\n`);
       folder.writeRecord(plan.record);
       signal.throwIfAborted();
@@ -194,30 +190,15 @@ class HostRuntime implements Runtime {
     }
   }
 
-  readonly #listener = {
-    onExit: ({ id }: HostTask, { exitCode, error, oomKilled }: Exit) => {
-      if (this.#isClosed) return;
-      this.#events.emit('event', {
-        kind: 'exited',
-        id,
-        exitCode,
-        ...(error === undefined ? {} : { error }),
-        ...(oomKilled ? { oomKilled } : {}),
-      });
-    },
-    onHealth: ({ id }: HostTask, health: Health, output: string) => {
-      if (!this.#isClosed) this.#events.emit('event', { kind: 'health', id, health, output });
-    },
+  readonly #listener = (event: RuntimeEvent) => {
+    if (!this.#isClosed) this.#events.emit('event', event);
   };
 
   async start(id: TaskId): Promise<RunningTask> {
     return await this.#starts.run(START_MS_MAX, (late) => this.#find(id).start(late));
   }
 
-  async stop(
-    id: TaskId,
-    how: { readonly signal?: string; readonly graceMs: number },
-  ): Promise<void> {
+  async stop(id: TaskId, how: StopOrder): Promise<void> {
     const task = this.#tasks.get(id);
     if (task === undefined) return;
     const number = how.signal === undefined ? task.record.stopSignal : signalOf(how.signal);
@@ -276,7 +257,7 @@ class HostRuntime implements Runtime {
     const folder = (controller: string) =>
       join(layout.folders.get(controller) ?? '/nowhere', this.#cgroupParent, id);
     const read = (controller: string, file: string) =>
-      readHostFile(join(folder(controller), file)) || undefined;
+      readOrEmpty(join(folder(controller), file)) || undefined;
     const usage = usageOf(layout, read);
     const isComplete = usage.cpuNs !== undefined && usage.memoryBytes !== undefined;
     return { atMs, ...(!isComplete && usageOfProcesses(pid)), ...usage };
@@ -314,7 +295,7 @@ class HostRuntime implements Runtime {
     }
     // The file is damaged, or the previous agent crashed during the preparation and did not report the task.
     if (existsSync(folder.file('started')))
-      this.#log.warn({ path: folder.path }, 'saved task is corrupt: replaced');
+      this.#options.log.warn({ path: folder.path }, 'saved task is corrupt: replaced');
     folder.send('end');
     await new Promise<void>((resolve) => folder.watch(() => {}, resolve));
     const id = basename(folder.path) as TaskId;

@@ -10,8 +10,10 @@ import type {
   KnownTask,
   PreparedTask,
   RunningTask,
+  RuntimeEvent,
+  TaskExit,
 } from '../../core/runtime.js';
-import { failed, RuntimeError } from '../../core/runtime-error.js';
+import { failed } from '../../core/runtime-error.js';
 import type { TaskRecord } from '../core/task-record.js';
 import { runExec } from './exec.js';
 import { HealthChecker } from './health-checker.js';
@@ -22,15 +24,13 @@ import type { Exit, Start, TaskFolder } from './task-folder.js';
 const EXIT_KILLED = 137;
 const HEALTH_FILE = 'health.json';
 
-interface HostTaskListener {
-  onExit(task: HostTask, exit: Exit): void;
-  onHealth(task: HostTask, health: Health, output: string): void;
-}
-
 /** Health of a run, saved for the next agent. */
 interface HealthFile extends HealthState {
   readonly run: number;
 }
+
+const describeExit = ({ run: _, oomKilled, ...exit }: Exit): TaskExit =>
+  oomKilled ? { ...exit, oomKilled } : exit;
 
 /** A task and its supervisor. All state is in the task's folder, so a new agent can take over. */
 export class HostTask {
@@ -38,7 +38,7 @@ export class HostTask {
   readonly folder: TaskFolder;
   readonly #shim: Shim;
   readonly #supervisor: ProcessId;
-  readonly #listener: HostTaskListener;
+  readonly #listener: (event: RuntimeEvent) => void;
   readonly #changes = new Set<() => void>();
   readonly #unwatch: () => void;
   #start: Start | undefined;
@@ -52,7 +52,7 @@ export class HostTask {
     record: TaskRecord,
     folder: TaskFolder,
     supervisor: ProcessId,
-    listener: HostTaskListener,
+    listener: (event: RuntimeEvent) => void,
   ) {
     this.#shim = shim;
     this.record = record;
@@ -106,9 +106,7 @@ export class HostTask {
       state: exit !== undefined ? 'exited' : running !== undefined ? 'running' : 'prepared',
       pid: running?.first.pid ?? 0,
       ...(this.#hasSupervisorExited && { isReleased: true }),
-      ...(exit === undefined ? {} : { exitCode: exit.exitCode }),
-      ...(exit?.error === undefined ? {} : { error: exit.error }),
-      ...(exit?.oomKilled === true ? { oomKilled: true } : {}),
+      ...(exit && describeExit(exit)),
       health: this.health,
       ...(this.#start === undefined ? {} : { startedAtMs: this.#start.atMs }),
       labels: this.record.labels,
@@ -154,10 +152,8 @@ export class HostTask {
     if (exit !== undefined && exit.run === this.#start?.run) {
       return { containerId, pid: this.#start.first.pid, health: this.health };
     }
-    throw new RuntimeError(
-      { code: 'RUNTIME_FAILED', ...(exit === undefined ? {} : { exitCode: exit.exitCode }) },
-      exit === undefined ? 'the task did not start in time' : (exit.error ?? 'the task has exited'),
-    );
+    if (exit === undefined) throw failed('the task did not start in time');
+    throw failed(exit.error ?? 'the task has exited', exit.exitCode);
   }
 
   async #startRun(late: AbortSignal): Promise<void> {
@@ -207,7 +203,7 @@ export class HostTask {
     const exit = this.folder.exit();
     if (exit !== undefined && exit.run > (this.#exit?.run ?? 0)) {
       this.#exit = exit;
-      this.#listener.onExit(this, exit);
+      this.#listener({ kind: 'exited', id: this.id, ...describeExit(exit) });
     }
     this.#checkHealth();
     this.#notify();
@@ -229,7 +225,7 @@ export class HostTask {
       (spec, streams, signal) => this.exec(spec, streams, signal),
       ({ health, failingStreak, output }) => {
         this.folder.writeJson(HEALTH_FILE, { run, health, failingStreak });
-        this.#listener.onHealth(this, health, output);
+        this.#listener({ kind: 'health', id: this.id, health, output });
       },
     );
     this.#health = { run, checker };
@@ -245,7 +241,7 @@ export class HostTask {
     if (running !== undefined) killProcess(running.first);
     const error = writeReason('supervisorKilled');
     this.#exit = { run: running?.run ?? 1, exitCode: EXIT_KILLED, oomKilled: false, error };
-    this.#listener.onExit(this, this.#exit);
+    this.#listener({ kind: 'exited', id: this.id, ...describeExit(this.#exit) });
     this.#checkHealth();
     this.#notify();
   }

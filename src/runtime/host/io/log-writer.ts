@@ -1,5 +1,6 @@
 import { closeSync, fstatSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
+import type { LogOptions } from '../core/log-options.js';
 
 /** Longer lines are split, as in Docker. */
 const PART_BYTES_MAX = 16_384;
@@ -12,19 +13,14 @@ export class LogWriter {
   /** Lines are dropped while there is no room for them. */
   isFull = false;
   #folder: string;
-  readonly #fileBytesMax: number;
-  readonly #filesMax: number;
+  readonly #options: NonNullable<LogOptions>;
   #number = 0;
   #fd: number | undefined;
   #size = 0;
 
-  constructor(
-    folder: string,
-    options: { readonly fileBytesMax: number; readonly filesMax: number },
-  ) {
+  constructor(folder: string, options: NonNullable<LogOptions>) {
     this.#folder = folder;
-    this.#fileBytesMax = options.fileBytesMax;
-    this.#filesMax = options.filesMax;
+    this.#options = options;
     this.#nextFile();
   }
 
@@ -38,7 +34,7 @@ export class LogWriter {
   #nextFile(): void {
     this.#number += 1;
     this.open(this.#folder);
-    const oldest = this.#number - this.#filesMax;
+    const oldest = this.#number - this.#options.filesMax;
     if (oldest > 0) rmSync(join(this.#folder, `log.${oldest}`), { force: true });
   }
 
@@ -52,7 +48,7 @@ export class LogWriter {
       text,
       Buffer.from('\n'),
     ]);
-    if (this.#size > 0 && this.#size + record.length > this.#fileBytesMax) this.#nextFile();
+    if (this.#size > 0 && this.#size + record.length > this.#options.fileBytesMax) this.#nextFile();
     if (this.#fd === undefined) return;
     try {
       writeSync(this.#fd, record);

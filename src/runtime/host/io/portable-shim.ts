@@ -22,7 +22,9 @@ import {
 import { Socket } from 'node:net';
 import { constants as osConstants } from 'node:os';
 import { dirname, join } from 'node:path';
+import { attempt } from '../../../base/attempt.js';
 import { startTimeOf } from '../../../base/io/process-stat.js';
+import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import { CLONE_NEWNET } from '../core/linux.js';
 import { type PortableScripts, portableScriptsOf, shQuote } from '../core/portable-script.js';
 import { decodePlan } from '../wire/plan.js';
@@ -59,11 +61,8 @@ function readScripts(): PortableScripts {
 }
 
 function answer(text: string): void {
-  try {
-    writeSync(AGENT, `${text}\n`);
-  } catch {
-    // The agent has exited.
-  }
+  // The agent may have exited.
+  attempt(() => writeSync(AGENT, `${text}\n`));
 }
 
 function refuse(why: string): never {
@@ -140,23 +139,11 @@ class Supervisor {
   async #startHolder(): Promise<string> {
     const { namespaces, hostname, setup } = this.#scripts;
     const net = (namespaces & CLONE_NEWNET) !== 0 ? ['--net'] : [];
-    const child = spawn(
-      'setpriv',
-      [
-        '--pdeathsig',
-        'KILL',
-        'unshare',
-        '--mount',
-        '--uts',
-        '--ipc',
-        ...net,
-        '--propagation',
-        'unchanged',
-        'sh',
-        '-s',
-      ],
-      { cwd: '/', stdio: ['pipe', 'ignore', 'ignore', 'pipe'] },
-    );
+    const unshare = ['unshare', '--mount', '--uts', '--ipc', ...net, '--propagation', 'unchanged'];
+    const child = spawn('setpriv', ['--pdeathsig', 'KILL', ...unshare, 'sh', '-s'], {
+      cwd: '/',
+      stdio: ['pipe', 'ignore', 'ignore', 'pipe'],
+    });
     this.#holder = child;
     child.on('error', () => refuse('setpriv and unshare (util-linux) are required'));
     child.stdin?.on('error', () => {});
@@ -206,21 +193,14 @@ class Supervisor {
   }
 
   #wake(): void {
-    try {
-      writeSync(this.#life, '!');
-    } catch {
-      // The pipe is full, so the agent will wake up anyway.
-    }
+    // If the pipe is full, the agent will wake up anyway.
+    attempt(() => writeSync(this.#life, '!'));
   }
 
   #readOomKills(): number {
     const { oomEvents } = this.#scripts;
     if (oomEvents === undefined) return 0;
-    try {
-      return Number(/^oom_kill (\d+)/m.exec(readFileSync(oomEvents, 'utf8'))?.[1] ?? 0);
-    } catch {
-      return 0;
-    }
+    return Number(/^oom_kill (\d+)/m.exec(readOrEmpty(oomEvents))?.[1] ?? 0);
   }
 
   #onCommand(line: string): void {
@@ -235,17 +215,7 @@ class Supervisor {
       if (this.#child === undefined) return;
       if (Number(value) === osConstants.signals.SIGKILL) this.#kill();
       else if (this.#first === undefined) this.#waitingSignal = Number(value);
-      else this.#signal(Number(value));
-    }
-  }
-
-  #signal(number: number): void {
-    const first = this.#first;
-    if (first === undefined || startTimeOf(first.pid) !== first.startTime) return;
-    try {
-      process.kill(first.pid, number);
-    } catch {
-      // The process exited in the meantime.
+      else killProcess(this.#first, Number(value));
     }
   }
 
@@ -335,7 +305,7 @@ class Supervisor {
     }
     this.#first = { pid, startTime };
     this.#writeStart(pid, startTime);
-    if (this.#waitingSignal !== 0) this.#signal(this.#waitingSignal);
+    if (this.#waitingSignal !== 0) killProcess(this.#first, this.#waitingSignal);
   }
 
   #writeStart(pid: number, startTime: string): void {
@@ -381,13 +351,8 @@ async function runExec(): Promise<void> {
   const child = spawn('sh', ['-c', chain], { cwd: '/', stdio: 'inherit', detached: true });
   answer(`R ${child.pid} 0`);
   const agent = new Socket({ fd: AGENT });
-  const kill = () => {
-    try {
-      process.kill(-(child.pid ?? 0), 'SIGKILL');
-    } catch {
-      // The process has exited.
-    }
-  };
+  // The process may have exited.
+  const kill = () => attempt(() => process.kill(-(child.pid ?? 0), 'SIGKILL'));
   agent.on('data', () => {});
   agent.on('error', kill);
   agent.on('close', kill);

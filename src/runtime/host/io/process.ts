@@ -1,8 +1,9 @@
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { attempt } from '../../../base/attempt.js';
 import { startTimeOf, statOf } from '../../../base/io/process-stat.js';
+import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import type { TaskProcess, TaskStats } from '../../core/runtime.js';
 import { processOf } from '../core/usage.js';
-import { readHostFile } from './host-facts.js';
 
 /** `USER_HZ`, the same on every Linux that Node supports. */
 const TICKS_PER_SECOND = 100;
@@ -16,13 +17,12 @@ export interface ProcessId {
   readonly startTime: string;
 }
 
-export function killProcess({ pid, startTime }: ProcessId): void {
-  if (pid <= 1 || startTimeOf(pid) !== startTime) return;
-  try {
-    process.kill(pid, 'SIGKILL');
-  } catch {
-    // The process exited in the meantime.
-  }
+/** Does nothing if the process has exited. */
+export function killProcess(
+  { pid, startTime }: ProcessId,
+  signal: number | string = 'SIGKILL',
+): void {
+  if (pid > 1 && startTimeOf(pid) === startTime) attempt(() => process.kill(pid, signal));
 }
 
 /** All processes in the PID namespace of `firstPid`, even if they moved to other control groups; oldest first. */
@@ -51,7 +51,7 @@ export function usageOfProcesses(firstPid: number): Pick<TaskStats, 'cpuNs' | 'm
   for (const pid of pidsBeside(firstPid)) {
     // These fields are utime, stime, cutime and cstime.
     for (const field of statOf(pid).slice(11, 15)) ticks += Number(field);
-    kibibytes += Number(/^VmRSS:\s+(\d+)/m.exec(readHostFile(`/proc/${pid}/status`))?.[1] ?? 0);
+    kibibytes += Number(/^VmRSS:\s+(\d+)/m.exec(readOrEmpty(`/proc/${pid}/status`))?.[1] ?? 0);
   }
   return { cpuNs: BigInt(ticks) * BigInt(1e9 / TICKS_PER_SECOND), memoryBytes: kibibytes * 1024 };
 }
@@ -66,10 +66,4 @@ function pidsBeside(firstPid: number): number[] {
     .slice(0, PROCESSES_MAX);
 }
 
-function pidNamespaceOf(pid: number): string | undefined {
-  try {
-    return readlinkSync(`/proc/${pid}/ns/pid`);
-  } catch {
-    return undefined;
-  }
-}
+const pidNamespaceOf = (pid: number) => attempt(() => readlinkSync(`/proc/${pid}/ns/pid`));

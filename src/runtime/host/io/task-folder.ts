@@ -14,9 +14,10 @@ import {
 import { Socket } from 'node:net';
 import { join } from 'node:path';
 import { errorCode } from '../../../base/error.js';
+import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import { parseJson } from '../../../base/json.js';
+import type { TaskExit } from '../../../model/task-process.js';
 import type { TaskRecord } from '../core/task-record.js';
-import { readHostFile } from './host-facts.js';
 import type { ProcessId } from './process.js';
 
 export interface Start {
@@ -26,11 +27,8 @@ export interface Start {
   readonly atMs: number;
 }
 
-export interface Exit {
+export interface Exit extends TaskExit {
   readonly run: number;
-  readonly exitCode: number;
-  readonly oomKilled: boolean;
-  readonly error?: string;
 }
 
 const RECORD_FILE = 'task.json';
@@ -96,7 +94,7 @@ export class TaskFolder {
   }
 
   readJson<T>(name: string): T | undefined {
-    return parseJson(readHostFile(this.file(name))) as T | undefined;
+    return parseJson(readOrEmpty(this.file(name))) as T | undefined;
   }
 
   /** Atomic but not flushed to the disk: if the host goes down, the task is lost anyway. */
@@ -107,12 +105,12 @@ export class TaskFolder {
   }
 
   supervisor(): ProcessId | undefined {
-    const match = /^(\d+) (\d+)\n/.exec(readHostFile(this.file('prepared')));
+    const match = /^(\d+) (\d+)\n/.exec(readOrEmpty(this.file('prepared')));
     return match === null ? undefined : { pid: Number(match[1]), startTime: match[2] ?? '' };
   }
 
   start(): Start | undefined {
-    const match = /^(\d+) (\d+) (\d+) (\d+)\n/.exec(readHostFile(this.file('started')));
+    const match = /^(\d+) (\d+) (\d+) (\d+)\n/.exec(readOrEmpty(this.file('started')));
     if (match === null) return undefined;
     const [, run, pid, startTime = '', atNs = ''] = match;
     return {
@@ -123,7 +121,7 @@ export class TaskFolder {
   }
 
   exit(): Exit | undefined {
-    const match = /^(\d+) (\d+) (\d+) \d+\n(.*)\n/.exec(readHostFile(this.file('exited')));
+    const match = /^(\d+) (\d+) (\d+) \d+\n(.*)\n/.exec(readOrEmpty(this.file('exited')));
     if (match === null) return undefined;
     const [, run, code, kills, error = ''] = match;
     return {

@@ -92,29 +92,15 @@ export function hasNul(text: string): boolean {
 }
 
 export function encodePlan(records: readonly PlanRecord[]): Uint8Array {
-  const parts: Uint8Array[] = [];
-  let size = 0;
-  const push = (part: Uint8Array) => {
-    parts.push(part);
-    size += part.length;
-  };
-  for (const [op, ...values] of records) {
-    push(Uint8Array.of(op.charCodeAt(0), values.length));
-    for (const value of values) {
+  const parts = records.flatMap(([op, ...values]) => [
+    Uint8Array.of(op.charCodeAt(0), values.length),
+    ...values.flatMap((value) => {
       const bytes = typeof value === 'string' ? encoder.encode(value) : value;
-      push(u32(bytes.length));
-      push(bytes);
-      push(Uint8Array.of(0));
-    }
-  }
-  const plan = new Uint8Array(4 + size);
-  plan.set(u32(size), 0);
-  let at = 4;
-  for (const part of parts) {
-    plan.set(part, at);
-    at += part.length;
-  }
-  return plan;
+      return [u32(bytes.length), bytes, Uint8Array.of(0)];
+    }),
+  ]);
+  const body = Buffer.concat(parts);
+  return new Uint8Array(Buffer.concat([u32(body.length), body]));
 }
 
 /** @param plan Without its leading size. @returns `undefined` for a malformed plan. */
