@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { assert } from '../base/assert.js';
+import { waitAtMost } from '../base/io/wait-at-most.js';
 import { canonicalAddress } from '../base/ip-address.js';
 import type { Logger } from '../base/logger.js';
 import { SwarmError } from '../model/swarm-error.js';
@@ -245,22 +246,13 @@ export class Gossip {
 
   /** Notifies other members for up to `timeoutMs`, then closes. */
   async leave(timeoutMs: number): Promise<void> {
-    await this.#notify(false, timeoutMs);
+    await waitAtMost(timeoutMs, this.#swim.leave(false));
     await this.close();
   }
 
   /** Notifies other members that this process exits and will restart. Only `close` may follow. */
-  announceRestart(timeoutMs: number): Promise<void> {
-    return this.#notify(true, timeoutMs);
-  }
-
-  async #notify(isRestart: boolean, timeoutMs: number): Promise<void> {
-    let timer: NodeJS.Timeout | undefined;
-    const expired = new Promise<void>((resolve) => {
-      timer = setTimeout(resolve, timeoutMs);
-    });
-    await Promise.race([this.#swim.leave(isRestart), expired]);
-    clearTimeout(timer);
+  async announceRestart(timeoutMs: number): Promise<void> {
+    await waitAtMost(timeoutMs, this.#swim.leave(true));
   }
 
   /** Closes without notifying other members: they detect the failure. */

@@ -1,4 +1,6 @@
 /** A pin keeps a replica on the node that has its data. The store's rules use these functions, so their results must not change. */
+
+import { attempt } from '../base/attempt.js';
 import { parseConstraint } from './constraint.js';
 import type { VolumeRuntime } from './data-identity.js';
 import { CLAIMS_MAX, type DataClaim, type DataVersion, type PinClaim } from './data-identity.js';
@@ -97,11 +99,10 @@ export function listDataMounts({ name, labels, task }: Mounting, slot: number) {
   };
   return (task.container.mounts ?? []).filter(holdsLocalData).map((mount) => {
     const { source = '' } = mount;
-    try {
-      return { ...mount, source: expandTemplate(source, context, new Map()) };
-    } catch {
-      return { ...mount, source };
-    }
+    return {
+      ...mount,
+      source: attempt(() => expandTemplate(source, context, new Map())) ?? source,
+    };
   });
 }
 

@@ -146,6 +146,7 @@ export interface ManagerStatus {
 export type NodeView = Omit<NodeObject, 'manager'> & { readonly manager?: ManagerStatus };
 
 export interface SubnetSpec {
+  /** CIDR, for example `10.0.1.0/24`. */
   readonly subnet: string;
   readonly gateway?: string;
   readonly ipRange?: string;
@@ -168,12 +169,8 @@ export interface NetworkSpec {
 }
 
 /** An allocated subnet. */
-export interface Subnet {
-  /** CIDR, for example `10.0.1.0/24`. */
-  readonly subnet: string;
+export interface Subnet extends SubnetSpec {
   readonly gateway: string;
-  readonly ipRange?: string;
-  readonly auxAddresses?: Readonly<Record<string, string>>;
 }
 
 /**
@@ -278,11 +275,7 @@ export interface SecretObject extends ObjectMeta {
   readonly spec: SecretSpec;
 }
 
-export interface ConfigSpec {
-  readonly name: string;
-  readonly labels: Labels;
-  readonly templating?: Templating;
-}
+export type ConfigSpec = SecretSpec;
 
 export interface ConfigObject extends ObjectMeta {
   readonly id: ConfigId;

@@ -95,11 +95,8 @@ function evaluate(body: string, context: TemplateValue, functions: TemplateFunct
   if (index !== undefined) {
     const table = fieldOf(context, index['fields'] ?? '');
     if (typeof table === 'string') throw new Error(`{{${body}}}: the field is not a map`);
-    return print(
-      Object.hasOwn(table, literal(index['key'] ?? ''))
-        ? (table[literal(index['key'] ?? '')] ?? '')
-        : '',
-    );
+    const key = literal(index['key'] ?? '');
+    return print(Object.hasOwn(table, key) ? (table[key] ?? '') : '');
   }
   const call = CALL.exec(body)?.groups;
   const known = functions.get(call?.['name'] ?? '');

@@ -1,60 +1,41 @@
 import * as z from 'zod';
+import type { Parsed } from '../base/parsed.js';
+
+export const amount = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
 
 /** What a node or a task uses. A value is absent if it could not be measured. */
-export interface Usage {
+const usage = z.object({
   /** The processor time per second: 1 is one busy core. */
-  readonly cpuCores?: number;
+  cpuCores: amount.exactOptional(),
   /** The memory in use, without the page cache that the kernel can reclaim. */
-  readonly memoryBytes?: number;
-  readonly rxBytesPerSecond?: number;
-  readonly txBytesPerSecond?: number;
-}
+  memoryBytes: amount.exactOptional(),
+  rxBytesPerSecond: amount.exactOptional(),
+  txBytesPerSecond: amount.exactOptional(),
+});
+export type Usage = Parsed<typeof usage>;
 
 /** The traffic is that of all the task's interfaces, and is absent on the host's own network. */
-export interface TaskUsage extends Usage {
-  readonly id: string;
-  readonly serviceId: string;
-  readonly serviceName: string;
+const taskUsage = z.object({
+  id: z.string(),
+  serviceId: z.string(),
+  serviceName: z.string(),
   /** The name is that of the slot, such as `web.2`. */
-  readonly name: string;
-  readonly memoryLimitBytes?: number;
-}
+  name: z.string(),
+  ...usage.shape,
+  memoryLimitBytes: amount.exactOptional(),
+});
+export type TaskUsage = Parsed<typeof taskUsage>;
 
 /**
  * The answer of `GET /shoal/v1/usage`. The figures cover the whole host, and the traffic is that of the interface
  * with the data path's address.
  */
-export interface NodeUsage extends Usage {
+export const nodeUsage = usage.extend({
   /** The rates are averages over this time. */
-  readonly intervalMs: number;
-  readonly cpuCount: number;
-  readonly memoryTotalBytes: number;
-  /** These tasks run on the node. */
-  readonly tasks: readonly TaskUsage[];
-}
-
-export const amount = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
-const usage = {
-  cpuCores: amount.optional(),
-  memoryBytes: amount.optional(),
-  rxBytesPerSecond: amount.optional(),
-  txBytesPerSecond: amount.optional(),
-};
-
-/** This schema checks what another node has sent. JSON cannot hold the `undefined` that its inferred type allows. */
-export const nodeUsage = z.object({
-  ...usage,
   intervalMs: amount,
   cpuCount: amount.min(1),
   memoryTotalBytes: amount,
-  tasks: z.array(
-    z.object({
-      id: z.string(),
-      serviceId: z.string(),
-      serviceName: z.string(),
-      name: z.string(),
-      ...usage,
-      memoryLimitBytes: amount.optional(),
-    }),
-  ),
-}) as z.ZodType<NodeUsage>;
+  /** These tasks run on the node. */
+  tasks: z.array(taskUsage),
+});
+export type NodeUsage = Parsed<typeof nodeUsage>;

@@ -84,21 +84,18 @@ interface Wait {
   readonly missing: Set<string>;
 }
 
-interface Member {
+class Member {
   /** The member has acknowledged these facts. They are kept only while a wait needs them. */
-  readonly known: Set<string>;
+  readonly known = new Set<string>();
   /** A wait needs these facts from the member, which has not acknowledged them. */
-  readonly needed: Set<string>;
+  readonly needed = new Set<string>();
   /** These needed facts are in no pending request. */
-  readonly unsent: Set<string>;
+  readonly unsent = new Set<string>();
   /** This time advances by one interval per request (GCRA). */
-  pacedUntilMs: number;
-  readonly requests: Map<
-    number,
-    { readonly facts: readonly string[]; readonly deadlineMs: number }
-  >;
-  retryAtMs: number;
-  failures: number;
+  pacedUntilMs = 0;
+  readonly requests = new Map<number, Pick<Wait, 'facts' | 'deadlineMs'>>();
+  retryAtMs = 0;
+  failures = 0;
 }
 
 /**
@@ -121,8 +118,8 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
   readonly #optional = new Set<string>();
   #silent: ReadonlySet<string> = new Set();
   #requestCount = 0;
-  #requests: AcknowledgementRequest[] = [];
-  #settled: Settled[] = [];
+  readonly #requests: AcknowledgementRequest[] = [];
+  readonly #settled: Settled[] = [];
 
   get waitCount(): number {
     return this.#waits.size;
@@ -161,10 +158,7 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
   }
 
   takeReady(): AcknowledgementReady {
-    const ready = { requests: this.#requests, settled: this.#settled };
-    this.#requests = [];
-    this.#settled = [];
-    return ready;
+    return { requests: this.#requests.splice(0), settled: this.#settled.splice(0) };
   }
 
   nextDeadlineMs(): number | undefined {
@@ -202,15 +196,7 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     }
     for (const id of named) {
       if (this.#members.has(id)) continue;
-      const member: Member = {
-        known: new Set(),
-        needed: new Set(),
-        unsent: new Set(),
-        requests: new Map(),
-        pacedUntilMs: 0,
-        retryAtMs: 0,
-        failures: 0,
-      };
+      const member = new Member();
       this.#members.set(id, member);
       for (const wait of this.#waits.values()) include(wait, id, member);
     }
@@ -218,8 +204,13 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
 
   #onAnswer(request: number, facts: readonly string[], nowMs: number): void {
     const name = this.#memberOf.get(request) ?? '';
-    const { member, requested } = this.#takeRequest(request);
-    if (member === undefined) return;
+    const member = this.#members.get(name);
+    const requested = member?.requests.get(request)?.facts;
+    this.#memberOf.delete(request);
+    if (member === undefined || requested === undefined) return;
+    member.requests.delete(request);
+    for (const fact of requested)
+      if (member.needed.has(fact) && !this.#optional.has(fact)) member.unsent.add(fact);
     const expected = new Set(requested);
     const isProgress = facts.some((fact) => expected.has(fact));
     if (isProgress) member.failures = 0;
@@ -235,20 +226,6 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
       const wait = this.#waits.get(id);
       if (wait?.facts.every((each) => known.has(each))) wait.missing.delete(name);
     }
-  }
-
-  #takeRequest(request: number): {
-    readonly member?: Member;
-    readonly requested?: readonly string[];
-  } {
-    const member = this.#members.get(this.#memberOf.get(request) ?? '');
-    const requested = member?.requests.get(request)?.facts;
-    this.#memberOf.delete(request);
-    if (member === undefined || requested === undefined) return {};
-    member.requests.delete(request);
-    for (const fact of requested)
-      if (member.needed.has(fact) && !this.#optional.has(fact)) member.unsent.add(fact);
-    return { member, requested };
   }
 
   #pause(member: Member, nowMs: number): void {

@@ -17,14 +17,14 @@ const PAGE_BYTES = 256 * 1024;
 const PART_BYTES = 160;
 const PAGES_MAX = 16_384;
 
-export interface ExchangeLimits {
+export const EXCHANGE_LIMITS = {
   /** Concurrent exchanges opened by other members. */
-  readonly inboundMax: number;
+  inboundMax: 32,
   /** Timeout since the last message. */
-  readonly idleMsMax: number;
-}
+  idleMsMax: 5_000,
+};
 
-export const EXCHANGE_LIMITS: ExchangeLimits = { inboundMax: 32, idleMsMax: 5_000 };
+export type ExchangeLimits = Readonly<typeof EXCHANGE_LIMITS>;
 
 /** While this process is behind, messages may wait in the socket. A timeout is then postponed by this, up to the count. */
 const GRACE = { ms: 1_000, count: 25 };
@@ -88,8 +88,8 @@ export class AntiEntropy {
   readonly #onMerge: (merged: Merged, delta: Delta) => void;
   readonly #limits: ExchangeLimits;
   readonly #sessions = new Map<number, Session>();
-  #messages: { readonly exchange: number; readonly message: ExchangeMessage }[] = [];
-  #ends: ExchangeEnd[] = [];
+  readonly #messages: ExchangeReady['messages'][number][] = [];
+  readonly #ends: ExchangeEnd[] = [];
 
   /** @param onMerge Called for each received delta. */
   constructor(
@@ -171,10 +171,7 @@ export class AntiEntropy {
   }
 
   takeReady(): ExchangeReady {
-    const ready = { messages: this.#messages, ends: this.#ends };
-    this.#messages = [];
-    this.#ends = [];
-    return ready;
+    return { messages: this.#messages.splice(0), ends: this.#ends.splice(0) };
   }
 
   #receive(session: Session, message: ExchangeMessage, nowMs: number): Outcome | undefined {

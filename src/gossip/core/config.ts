@@ -1,142 +1,102 @@
 import { assert } from '../../base/assert.js';
 
-/** Intervals, timeouts and limits of SWIM. The profiles `wan` and `local` are derived from `lan`. */
-export interface SwimConfig {
+/** Intervals, timeouts and limits of SWIM in one data center: round trips below 10 ms, little loss. Other profiles derive from it. */
+const LAN = {
   /** Interval of probes. A shorter one detects failures sooner and sends more packets. */
-  readonly probeIntervalMs: number;
+  probeIntervalMs: 1_000,
   /** Time without an ack before indirect probes start. Above the 99th percentile of round trips. */
-  readonly probeTimeoutMs: number;
+  probeTimeoutMs: 500,
   /** Relays of an indirect probe. More cause fewer false suspicions on lossy networks. */
-  readonly indirectProbesCount: number;
+  indirectProbesCount: 3,
   /** A relay sends `nack` after this share of `probeTimeoutMs` (Lifeguard: 80 %). */
-  readonly nackAtShare: number;
+  nackAtShare: 0.8,
   /** A member rests after this many probe intervals without a change of members or a missing ack. */
-  readonly restAfterIntervals: number;
+  restAfterIntervals: 20,
   /** Probe intervals between probes at rest, when the watch on the ring notices failures. */
-  readonly restProbeIntervals: number;
+  restProbeIntervals: 15,
 
   /**
    * Each member also checks its successor on a ring of hashed ids at this interval. An exited process
    * is therefore detected within one interval, independent of the random probe order.
    */
-  readonly watchIntervalMs: number;
+  watchIntervalMs: 1_000,
   /** Time without an ack before an exit check tries the member's TCP port. */
-  readonly exitCheckMs: number;
+  exitCheckMs: 200,
   /** Time to refute a confirmed exit before the member is declared dead. */
-  readonly exitGraceMs: number;
+  exitGraceMs: 300,
   /** Reporters that confirm an exit. More than one, as one member may have received a forged reset. */
-  readonly exitReportersCount: number;
+  exitReportersCount: 2,
   /** Approximate number of members that check an exit report received through gossip. */
-  readonly exitCheckersCount: number;
+  exitCheckersCount: 4,
   /** Interval of the rounds of a silence test, and of the last pings to a host that such a test has found silent. */
-  readonly silenceIntervalMs: number;
+  silenceIntervalMs: 100,
 
   /** A confirmed suspicion lasts `suspicionMult` * max(1, log10 members) * `probeIntervalMs`. */
-  readonly suspicionMult: number;
+  suspicionMult: 4,
   /** Factor for a suspicion without confirmations. */
-  readonly suspicionMaxMult: number;
+  suspicionMaxMult: 6,
   /**
    * A `dead` update based on missing acks only counts as a suspicion for this long. The reporter may
    * have been partitioned, and then considers all other members dead.
    */
-  readonly disputeMs: number;
+  disputeMs: 1_000,
 
   /** Highest local health score; timeouts are multiplied by 1 + score. */
-  readonly awarenessMax: number;
+  awarenessMax: 8,
   /** A timer that fires later than this means that this process was paused. */
-  readonly lateMs: number;
+  lateMs: 100,
 
-  readonly gossipIntervalMs: number;
+  gossipIntervalMs: 200,
   /** Members gossiped to per interval. */
-  readonly gossipFanout: number;
+  gossipFanout: 3,
   /** Each update is sent `retransmitMult` * ceil(log10(members + 1)) times. */
-  readonly retransmitMult: number;
+  retransmitMult: 4,
   /** Dead members still receive gossip for this long, so that they can refute. */
-  readonly gossipToTheDeadMs: number;
+  gossipToTheDeadMs: 30_000,
 
   /** Interval of pings to members that died less than `reconnectFastForMs` ago. It is longer where many share the work. */
-  readonly reconnectFastIntervalMs: number;
+  reconnectFastIntervalMs: 1_000,
   /** Interval of pings to other dead members. */
-  readonly reconnectSlowIntervalMs: number;
-  readonly reconnectFastForMs: number;
+  reconnectSlowIntervalMs: 10_000,
+  reconnectFastForMs: 300_000,
   /** Dead members pinged per interval. */
-  readonly reconnectFanout: number;
+  reconnectFanout: 3,
   /** Dead and left members are forgotten after this time. */
-  readonly forgetAfterMs: number;
+  forgetAfterMs: 86_400_000,
 
   /** Interval of state syncs with a random member. */
-  readonly syncIntervalMs: number;
+  syncIntervalMs: 30_000,
   /** First interval of repetitions until both member tables are equal. */
-  readonly syncRetryMs: number;
-  readonly syncRoundsMax: number;
+  syncRetryMs: 250,
+  syncRoundsMax: 7,
   /** Concurrent state syncs started by this member. */
-  readonly syncsMax: number;
+  syncsMax: 16,
   /** Packets of updates in reply to one digest. */
-  readonly syncPacketsMax: number;
+  syncPacketsMax: 16,
   /** Packets of updates in reply to all digests. */
-  readonly syncPacketsPerSecondMax: number;
+  syncPacketsPerSecondMax: 500,
   /** Interval of join attempts until a member answers. */
-  readonly joinRetryMs: number;
+  joinRetryMs: 1_000,
 
   /** Largest encrypted datagram: with UDP and IPv6 headers, it fits the minimum MTU of IPv6. */
-  readonly packetBytesMax: number;
-  readonly membersMax: number;
+  packetBytesMax: 1_232,
+  membersMax: 10_000,
   /** Concurrent indirect probes relayed for other members. */
-  readonly relaysMax: number;
+  relaysMax: 256,
   /** Concurrent exit checks. */
-  readonly checksMax: number;
+  checksMax: 64,
   /** Seeds beyond this number are ignored. */
-  readonly seedsMax: number;
-}
+  seedsMax: 64,
+};
 
-/** One data center: round trips below 10 ms, little loss. */
-export function lanConfig(): SwimConfig {
-  return validated({
-    probeIntervalMs: 1_000,
-    probeTimeoutMs: 500,
-    indirectProbesCount: 3,
-    nackAtShare: 0.8,
-    restAfterIntervals: 20,
-    restProbeIntervals: 15,
-    watchIntervalMs: 1_000,
-    exitCheckMs: 200,
-    exitGraceMs: 300,
-    exitReportersCount: 2,
-    exitCheckersCount: 4,
-    silenceIntervalMs: 100,
-    suspicionMult: 4,
-    suspicionMaxMult: 6,
-    disputeMs: 1_000,
-    awarenessMax: 8,
-    lateMs: 100,
-    gossipIntervalMs: 200,
-    gossipFanout: 3,
-    retransmitMult: 4,
-    gossipToTheDeadMs: 30_000,
-    reconnectFastIntervalMs: 1_000,
-    reconnectSlowIntervalMs: 10_000,
-    reconnectFastForMs: 300_000,
-    reconnectFanout: 3,
-    forgetAfterMs: 86_400_000,
-    syncIntervalMs: 30_000,
-    syncRetryMs: 250,
-    syncRoundsMax: 7,
-    syncsMax: 16,
-    syncPacketsMax: 16,
-    syncPacketsPerSecondMax: 500,
-    joinRetryMs: 1_000,
-    packetBytesMax: 1_232,
-    membersMax: 10_000,
-    relaysMax: 256,
-    checksMax: 64,
-    seedsMax: 64,
-  });
-}
+export type SwimConfig = Readonly<typeof LAN>;
+
+export const lanConfig = (): SwimConfig => validated({ ...LAN });
 
 /** Distant sites: round trips of hundreds of milliseconds, bursts of loss. */
 export function wanConfig(): SwimConfig {
   return validated({
-    ...lanConfig(),
+    ...LAN,
     probeIntervalMs: 5_000,
     probeTimeoutMs: 3_000,
     watchIntervalMs: 5_000,
@@ -156,7 +116,7 @@ export function wanConfig(): SwimConfig {
 /** All members on one machine: no loss, round trips below 1 ms. */
 export function localConfig(): SwimConfig {
   return validated({
-    ...lanConfig(),
+    ...LAN,
     probeTimeoutMs: 200,
     exitCheckMs: 100,
     suspicionMult: 3,

@@ -1,18 +1,14 @@
 /** All rates are per second. */
-export interface GossipFloodLimits {
+export const FLOOD_LIMITS = {
   /** Total failures up to which no source is throttled. */
-  readonly failuresFree: number;
-  /** During a flood, failures after which a source is throttled. */
-  readonly failuresPerSourceMax: number;
-  /** Sources with failures of their own; further sources share one limit. */
-  readonly sourcesMax: number;
-}
-
-export const FLOOD_LIMITS: GossipFloodLimits = {
   failuresFree: 500,
+  /** During a flood, failures after which a source is throttled. */
   failuresPerSourceMax: 10,
+  /** Sources with failures of their own; further sources share one limit. */
   sourcesMax: 1_024,
 };
+
+export type GossipFloodLimits = Readonly<typeof FLOOD_LIMITS>;
 
 const WINDOW_MS = 1_000;
 /** Windows for which a source of valid packets is trusted, up to twice that. */

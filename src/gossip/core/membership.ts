@@ -22,15 +22,9 @@ import {
 } from './member-table.js';
 import { correctEndpoint, forwardMove, requestMoves } from './moves.js';
 import { type Connect, type Self, type Send, SwimOutbox, updateMessage } from './outbox.js';
-import {
-  type ConnectResult,
-  type ProbeFailure,
-  Prober,
-  type ProbeStats,
-  type RoundTrip,
-} from './probe.js';
+import { type ConnectResult, type ProbeFailure, Prober, type RoundTrip } from './probe.js';
 import { type GossipRoute, streamRoute } from './reachability.js';
-import { StateSync, type StateSyncStats } from './state-sync.js';
+import { StateSync } from './state-sync.js';
 import { overrides } from './update.js';
 
 export type SwimInput =
@@ -77,29 +71,7 @@ export interface MembershipChange {
   readonly forgotten: boolean;
 }
 
-export interface SwimStats extends ProbeStats, StateSyncStats {
-  claimsNew: number;
-  claimsStale: number;
-  claimsExpired: number;
-  suspicions: number;
-  deaths: number;
-  deathsByEvidence: number;
-  /** `dead` updates that only counted as a suspicion at first, see `SwimConfig.disputeMs`. */
-  disputes: number;
-  refutations: number;
-  /** Updates about this member's id with another address. */
-  idConflicts: number;
-  /** Suspicions not refuted because the incarnation is at its maximum. */
-  incarnationsExhausted: number;
-  /** New members ignored because the table contains `membersMax`. */
-  membersRefused: number;
-  membersForgotten: number;
-  /** Timers that fired more than `lateMs` late. */
-  lateWakes: number;
-  packetsFromSelf: number;
-  pingsForOthers: number;
-  joinAttempts: number;
-}
+export type SwimStats = ReturnType<SwimMembership['stats']>;
 
 /**
  * Limits refutations against another process with the same member id: a burst, then one per period.
@@ -145,8 +117,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   readonly #stateSync: StateSync;
 
   #seeds: readonly MemberEndpoint[] = [];
-  #changes: MembershipChange[] = [];
-  #roundTrips: RoundTrip[] = [];
+  readonly #changes: MembershipChange[] = [];
+  readonly #roundTrips: RoundTrip[] = [];
   #indirect: ReadonlySet<string> = new Set();
   #nextMeteredSyncMs = 0;
   #deadlineMs: number | undefined;
@@ -163,19 +135,24 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   #hasLeft = false;
   #conflictRefutations = CONFLICT_REFUTATIONS_MAX;
   #conflictRefutationsAtMs = 0;
-  readonly #stats: Omit<SwimStats, keyof ProbeStats | keyof StateSyncStats> = {
+  readonly #stats = {
     claimsNew: 0,
     claimsStale: 0,
     claimsExpired: 0,
     suspicions: 0,
     deaths: 0,
     deathsByEvidence: 0,
+    /** `dead` updates that only counted as a suspicion at first, see `SwimConfig.disputeMs`. */
     disputes: 0,
     refutations: 0,
+    /** Updates about this member's id with another address. */
     idConflicts: 0,
+    /** Suspicions not refuted because the incarnation is at its maximum. */
     incarnationsExhausted: 0,
+    /** New members ignored because the table contains `membersMax`. */
     membersRefused: 0,
     membersForgotten: 0,
+    /** Timers that fired more than `lateMs` late. */
     lateWakes: 0,
     packetsFromSelf: 0,
     pingsForOthers: 0,
@@ -205,7 +182,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     return [this.#ownUpdate(), ...this.#table.members.map((member) => member.update)];
   }
 
-  stats(): SwimStats {
+  stats() {
     return { ...this.#stats, ...this.#prober.stats, ...this.#stateSync.stats };
   }
 
@@ -222,16 +199,13 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   }
 
   takeReady(): SwimReady {
-    const ready = {
-      changes: this.#changes,
+    return {
+      changes: this.#changes.splice(0),
       ...this.#out.take(),
-      roundTrips: this.#roundTrips,
+      roundTrips: this.#roundTrips.splice(0),
       indirect: this.#indirect,
       hasLeft: this.#hasLeft,
     };
-    this.#changes = [];
-    this.#roundTrips = [];
-    return ready;
   }
 
   step(input: SwimInput, nowMs: number): void {

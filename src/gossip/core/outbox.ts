@@ -33,8 +33,8 @@ export class SwimOutbox {
   readonly #self: Self;
   readonly #queue: BroadcastQueue;
   readonly #payloadBytesMax: number;
-  #sends: Send[] = [];
-  #connects: Connect[] = [];
+  readonly #sends: Send[] = [];
+  readonly #connects: Connect[] = [];
   /** Transmissions per update; depends on the number of members. */
   retransmitLimit = 1;
 
@@ -102,10 +102,7 @@ export class SwimOutbox {
   }
 
   take(): { readonly sends: readonly Send[]; readonly connects: readonly Connect[] } {
-    const taken = { sends: this.#sends, connects: this.#connects };
-    this.#sends = [];
-    this.#connects = [];
-    return taken;
+    return { sends: this.#sends.splice(0), connects: this.#connects.splice(0) };
   }
 }
 

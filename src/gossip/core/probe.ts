@@ -80,17 +80,6 @@ interface Check {
   refused: boolean;
 }
 
-export interface ProbeStats {
-  probes: number;
-  probesFailed: number;
-  probesIndirect: number;
-  /** Counts probes that were answered only over TCP, which means that UDP to that member is blocked. */
-  probesTcpOnly: number;
-  checks: number;
-  relays: number;
-  relaysRefused: number;
-}
-
 /**
  * Detects failed members, as SWIM does. One probe runs at a time:
  *
@@ -125,10 +114,11 @@ export class Prober {
   #seq: number;
   /** A NAT maps this member's socket to this endpoint, if there is a NAT. */
   #mapping: MemberEndpoint | undefined;
-  readonly stats: ProbeStats = {
+  readonly stats = {
     probes: 0,
     probesFailed: 0,
     probesIndirect: 0,
+    /** Counts probes that were answered only over TCP, which means that UDP to that member is blocked. */
     probesTcpOnly: 0,
     checks: 0,
     relays: 0,
@@ -529,7 +519,10 @@ export class Prober {
           continue;
         }
         this.#onMissingAck(member, nowMs);
-        if (!check.connecting) this.#continueCheck(seq, check, member, nowMs);
+        if (!check.connecting) {
+          if (!member.reachability.isDirect) this.#pingDetours(member, seq, nowMs);
+          this.#connect(seq, check, member.update.endpoint);
+        }
         const failure = this.#confirmExit(seq, check);
         if (failure !== undefined) failures.push(failure);
       }
@@ -548,11 +541,6 @@ export class Prober {
     this.#startProbe(member, nowMs);
     // A direct ping has failed already. The requests also wake their receivers.
     if (this.#probe !== undefined) this.#startIndirectProbe(this.#probe, nowMs);
-  }
-
-  #continueCheck(seq: number, check: Check, member: KnownMember, nowMs: number): void {
-    if (!member.reachability.isDirect) this.#pingDetours(member, seq, nowMs);
-    this.#connect(seq, check, member.update.endpoint);
   }
 
   #connect(seq: number, check: Check, endpoint: MemberEndpoint): void {

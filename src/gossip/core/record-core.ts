@@ -205,12 +205,12 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   /** An exchange has brought new records, which are not passed on yet. */
   #rumor: { readonly atMs: number; readonly source: string | undefined } | undefined;
   #nextRumorMs = Number.NEGATIVE_INFINITY;
-  #subscribes: string[] = [];
-  #unsubscribes: string[] = [];
-  #gossip: Delta[] = [];
-  #opens: { readonly exchange: number; readonly member: string }[] = [];
-  #messages: RecordReady['messages'][number][] = [];
-  #ends: ExchangeEnd[] = [];
+  readonly #subscribes: string[] = [];
+  readonly #unsubscribes: string[] = [];
+  readonly #gossip: Delta[] = [];
+  readonly #opens: { readonly exchange: number; readonly member: string }[] = [];
+  readonly #messages: RecordReady['messages'][number][] = [];
+  readonly #ends: ExchangeEnd[] = [];
   readonly #fromRounds: RoundsReady[] = [];
   readonly #notices: RoundsReady['sends'] = [];
 
@@ -252,27 +252,20 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   takeReady(): RecordReady {
     const { dials, disconnects } = this.#dialer.takeReady();
     const fromRounds = this.#fromRounds.splice(0);
-    const ready = {
-      subscribe: this.#subscribes,
-      unsubscribe: this.#unsubscribes,
+    return {
+      subscribe: this.#subscribes.splice(0),
+      unsubscribe: this.#unsubscribes.splice(0),
       disconnects,
       dials,
       sends: [...fromRounds.flatMap(({ sends }) => sends), ...this.#notices.splice(0)],
-      gossip: this.#gossip,
-      opens: this.#opens,
-      messages: this.#messages,
-      ends: this.#ends,
+      gossip: this.#gossip.splice(0),
+      opens: this.#opens.splice(0),
+      messages: this.#messages.splice(0),
+      ends: this.#ends.splice(0),
       changed: this.table.takeChanged(),
       questions: fromRounds.flatMap(({ questions }) => questions),
       results: fromRounds.flatMap(({ results }) => results),
     };
-    this.#subscribes = [];
-    this.#unsubscribes = [];
-    this.#gossip = [];
-    this.#opens = [];
-    this.#messages = [];
-    this.#ends = [];
-    return ready;
   }
 
   nextDeadlineMs(): number | undefined {

@@ -42,17 +42,17 @@ export interface DialReady {
   readonly disconnects: readonly string[];
 }
 
-interface Link {
+class Link {
   target: DialTarget | undefined;
-  wanted: boolean;
-  state: 'idle' | 'dialing' | 'connected';
-  attemptCount: number;
+  wanted = false;
+  state: 'idle' | 'dialing' | 'connected' = 'idle';
+  attemptCount = 0;
   /** The last dial started at this time. */
-  dialedMs: number;
+  dialedMs = 0;
   /** When to dial an idle wanted member, or to close a connected unwanted one. */
-  deadlineMs: number;
+  deadlineMs = Number.POSITIVE_INFINITY;
   /** Dialed by this node, which then also closes it when no ring needs it. */
-  outbound: boolean;
+  outbound = false;
 }
 
 /**
@@ -65,8 +65,8 @@ export class RecordDialer {
   readonly #links = new Map<string, Link>();
   /** Members whose connections carry other streams and stay open. */
   readonly #pinned = new Set<string>();
-  #dials: DialTarget[] = [];
-  #disconnects: string[] = [];
+  readonly #dials: DialTarget[] = [];
+  readonly #disconnects: string[] = [];
 
   constructor(self: string, prng: Prng) {
     this.#self = self;
@@ -95,7 +95,7 @@ export class RecordDialer {
     hubs: readonly DialTarget[] = [],
   ): void {
     const wanted = this.#wanted(targets, topics, hubs);
-    for (const id of wanted) if (!this.#links.has(id)) this.#links.set(id, idleLink());
+    for (const id of wanted) if (!this.#links.has(id)) this.#links.set(id, new Link());
     for (const [id, link] of this.#links) {
       const target = targets.get(id) ?? hubs.find((hub) => hub.id === id);
       const moved = differ(link.target, target);
@@ -110,7 +110,7 @@ export class RecordDialer {
   }
 
   onConnected(id: string, outbound: boolean, nowMs: number): void {
-    const link = this.#links.get(id) ?? idleLink();
+    const link = this.#links.get(id) ?? new Link();
     this.#links.set(id, link);
     link.state = 'connected';
     link.outbound = outbound;
@@ -189,10 +189,7 @@ export class RecordDialer {
   }
 
   takeReady(): DialReady {
-    const ready = { dials: this.#dials, disconnects: this.#disconnects };
-    this.#dials = [];
-    this.#disconnects = [];
-    return ready;
+    return { dials: this.#dials.splice(0), disconnects: this.#disconnects.splice(0) };
   }
 
   #isDialing(): boolean {
@@ -235,18 +232,6 @@ export class RecordDialer {
     for (const ids of subscribers) add(ringOf(ids, 1).flat(), WANTED_ENOUGH);
     return new Set([...hubs.map(({ id }) => id), ...wanted]);
   }
-}
-
-function idleLink(): Link {
-  return {
-    target: undefined,
-    wanted: false,
-    state: 'idle',
-    attemptCount: 0,
-    dialedMs: 0,
-    deadlineMs: Number.POSITIVE_INFINITY,
-    outbound: false,
-  };
 }
 
 function differ(a: DialTarget | undefined, b: DialTarget | undefined): boolean {

@@ -30,29 +30,20 @@ export interface TopicChange {
 /** A collision-resistant hash of 32 bytes, such as SHA-256. */
 export type Hash = (bytes: Uint8Array) => Uint8Array;
 
-export interface RecordLimits {
-  readonly topicsMax: number;
-  readonly ownersMax: number;
-  /** Live records per owner and topic. */
-  readonly keysPerOwnerMax: number;
-  readonly tombstonesPerOwnerMax: number;
-  readonly tombstoneMsMax: number;
-  /** Deltas received before earlier ones: per owner and topic, and in total. */
-  readonly pendingPerOwnerMax: number;
-  readonly pendingMax: number;
-  readonly pendingMsMax: number;
-}
-
-export const RECORD_LIMITS: RecordLimits = {
+export const RECORD_LIMITS = {
   topicsMax: 512,
   ownersMax: 8192,
+  /** Live records per owner and topic. */
   keysPerOwnerMax: 2048,
   tombstonesPerOwnerMax: 1024,
   tombstoneMsMax: 3_600_000,
+  /** Deltas received before earlier ones: per owner and topic, and in total. */
   pendingPerOwnerMax: 8,
   pendingMax: 256,
   pendingMsMax: 30_000,
 };
+
+export type RecordLimits = Readonly<typeof RECORD_LIMITS>;
 
 /** Largest accepted clock difference: a hundred years. */
 const EPOCH_RAISE_MS_MAX = 3.16e12;

@@ -62,21 +62,27 @@ export interface RestartsReady {
 type Ping = Omit<Connect, 'endpoint'> & { readonly member: string };
 
 /** A member that SWIM does not list as alive. */
-interface Absent {
+class Absent {
   endpoint: MemberEndpoint;
   /** Start of the grace period. */
   sinceMs: number;
-  hasExited: boolean;
+  hasExited = false;
   /** The exit is known without a probe of this member. */
-  isReported: boolean;
-  isSuspect: boolean;
+  isReported = false;
+  isSuspect = false;
   /** The host has accepted a connection before any exit: only it answers, or the data path too. */
   stall: 'host' | 'data' | undefined;
   /** The next probe of a stalled member goes to its data path. */
-  isPingNext: boolean;
-  failures: number;
+  isPingNext = false;
+  failures = 0;
   /** `probeAtMs` is infinite while a probe is in progress. */
   probeAtMs: number;
+
+  constructor(endpoint: MemberEndpoint, nowMs: number, probeAtMs = nowMs) {
+    this.endpoint = endpoint;
+    this.sinceMs = nowMs;
+    this.probeAtMs = probeAtMs;
+  }
 }
 
 interface Probe {
@@ -105,8 +111,8 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
   #restarting: ReadonlySet<string> = new Set();
   #stalled: ReadonlySet<string> = new Set();
   #indirect: ReadonlySet<string> = new Set();
-  #connects: Connect[] = [];
-  #pings: Ping[] = [];
+  readonly #connects: Connect[] = [];
+  readonly #pings: Ping[] = [];
   #probeCount = 0;
   #deadlineMs = Number.POSITIVE_INFINITY;
 
@@ -125,15 +131,12 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
   }
 
   takeReady(): RestartsReady {
-    const ready = {
+    return {
       restarting: this.#restarting,
       stalled: this.#stalled,
-      connects: this.#connects,
-      pings: this.#pings,
+      connects: this.#connects.splice(0),
+      pings: this.#pings.splice(0),
     };
-    this.#connects = [];
-    this.#pings = [];
-    return ready;
   }
 
   nextDeadlineMs(): number | undefined {
@@ -148,7 +151,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
       if (!members.has(id) && !this.#listed.has(id)) this.#absent.delete(id);
     for (const [id, { endpoint }] of members)
       if (!this.#listed.has(id) && !this.#absent.has(id))
-        this.#absent.set(id, { ...absentAt(endpoint, nowMs), probeAtMs });
+        this.#absent.set(id, new Absent(endpoint, nowMs, probeAtMs));
   }
 
   #onChange({ update, from, forgotten }: MembershipChange, nowMs: number): void {
@@ -159,7 +162,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
       this.#absent.delete(id);
       return;
     }
-    const absent = (from === 'suspect' && this.#absent.get(id)) || absentAt(endpoint, nowMs);
+    const absent = (from === 'suspect' && this.#absent.get(id)) || new Absent(endpoint, nowMs);
     this.#absent.set(id, absent);
     absent.endpoint = endpoint;
     absent.isSuspect = state === 'suspect';
@@ -238,18 +241,4 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
 
 function keepIfEqual(before: ReadonlySet<string>, after: ReadonlySet<string>): ReadonlySet<string> {
   return after.size === before.size && [...after].every((id) => before.has(id)) ? before : after;
-}
-
-function absentAt(endpoint: MemberEndpoint, nowMs: number): Absent {
-  return {
-    endpoint,
-    sinceMs: nowMs,
-    hasExited: false,
-    isReported: false,
-    isSuspect: false,
-    stall: undefined,
-    isPingNext: false,
-    failures: 0,
-    probeAtMs: nowMs,
-  };
 }

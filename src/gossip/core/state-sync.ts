@@ -14,15 +14,6 @@ interface Sync {
   nextMs: number;
 }
 
-export interface StateSyncStats {
-  exchanges: number;
-  exchangesRefused: number;
-  digestsEqual: number;
-  digestsDifferent: number;
-  /** Digests answered without updates because of the packet rate limit. */
-  exchangesBusy: number;
-}
-
 /**
  * Repairs differences between two members' tables by push-pull anti-entropy. A member sends one hash per bucket of its
  * table, and both sides send only the updates of differing buckets. The answering side keeps no state. The initiator
@@ -38,11 +29,12 @@ export class StateSync {
   /** Token bucket that limits packets of updates. */
   #tokens: number;
   #tokensAtMs = 0;
-  readonly stats: StateSyncStats = {
+  readonly stats = {
     exchanges: 0,
     exchangesRefused: 0,
     digestsEqual: 0,
     digestsDifferent: 0,
+    /** Digests answered without updates because of the packet rate limit. */
     exchangesBusy: 0,
   };
 

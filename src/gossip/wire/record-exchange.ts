@@ -97,27 +97,20 @@ export function encodeExchange(message: ExchangeMessage): Buffer {
   return bytes;
 }
 
+const READERS = new Map<number, (reader: ByteReader) => ExchangeMessage | undefined>([
+  [TYPE.digests, readDigests],
+  [TYPE.vectors, readVectors],
+  [TYPE.page, readPage],
+  [TYPE.more, () => ({ kind: 'more' })],
+]);
+
 /** Never throws. Values are views into `bytes`. */
 export function decodeExchange(bytes: Uint8Array): ExchangeMessage | ExchangeDrop {
   if (bytes.length > EXCHANGE_MESSAGE_BYTES_MAX) return 'exchange_oversized';
   const reader = new ByteReader(bytes);
-  let message: ExchangeMessage | undefined;
-  switch (reader.u8()) {
-    case TYPE.digests:
-      message = readDigests(reader);
-      break;
-    case TYPE.vectors:
-      message = readVectors(reader);
-      break;
-    case TYPE.page:
-      message = readPage(reader);
-      break;
-    case TYPE.more:
-      message = { kind: 'more' };
-      break;
-    default:
-      return 'exchange_type';
-  }
+  const read = READERS.get(reader.u8());
+  if (read === undefined) return 'exchange_type';
+  const message = read(reader);
   return message !== undefined && reader.done ? message : 'exchange_malformed';
 }
 

@@ -29,12 +29,6 @@ export const MEMBER_ID_BYTES_MAX = 64;
 export const INCARNATION_MAX = 0xffff_ffff;
 
 /** Numbers on the wire: append only. */
-const STATE_NUMBER: Readonly<Record<MemberState, number>> = {
-  alive: 0,
-  suspect: 1,
-  dead: 2,
-  left: 3,
-};
 const STATES: readonly MemberState[] = ['alive', 'suspect', 'dead', 'left'];
 
 const STATE_MASK = 0x03;
@@ -56,7 +50,7 @@ const FLAG_SILENT = 0x20;
  * Other bits are sent as zero and ignored by the receiver.
  */
 export function encodeUpdate(writer: ByteWriter, update: MemberUpdate): void {
-  let head = STATE_NUMBER[update.state];
+  let head = STATES.indexOf(update.state);
   if (update.exited === true) head |= FLAG_EXITED;
   if (update.silent === true) head |= FLAG_SILENT;
   if (update.reporter !== undefined) head |= FLAG_REPORTER;

@@ -47,8 +47,8 @@ export class TaskChecks implements Core<ChecksInput, ChecksReady> {
   /** Task of each check in progress, including checks of tasks that were removed from the set. */
   readonly #running = new Map<number, string>();
   #nextRun = 1;
-  #changes: { id: string; isFailing: boolean }[] = [];
-  #starts: { run: number; task: CheckedTask }[] = [];
+  readonly #changes: { id: string; isFailing: boolean }[] = [];
+  readonly #starts: { run: number; task: CheckedTask }[] = [];
   readonly totals = { good: 0, bad: 0 };
 
   constructor(seed: number) {
@@ -77,10 +77,7 @@ export class TaskChecks implements Core<ChecksInput, ChecksReady> {
   }
 
   takeReady(): ChecksReady {
-    const ready = { changes: this.#changes, starts: this.#starts };
-    this.#changes = [];
-    this.#starts = [];
-    return ready;
+    return { changes: this.#changes.splice(0), starts: this.#starts.splice(0) };
   }
 
   nextDeadlineMs(): number | undefined {

@@ -12,16 +12,16 @@ import type { ActionDraft, TaskAction, TaskReady } from './task-input.js';
 /** Collects the outputs of `TaskCore`, and records in each entry what it waits for. */
 export class TaskOutputs {
   #lastAction = 0;
-  #actions: TaskAction[] = [];
-  #reports: TaskReady['reports'][number][] = [];
-  #forgotten: TaskId[] = [];
+  readonly #actions: TaskAction[] = [];
+  readonly #reports: TaskReady['reports'][number][] = [];
+  readonly #forgotten: TaskId[] = [];
 
   take(): TaskReady {
-    const ready = { actions: this.#actions, reports: this.#reports, forgotten: this.#forgotten };
-    this.#actions = [];
-    this.#reports = [];
-    this.#forgotten = [];
-    return ready;
+    return {
+      actions: this.#actions.splice(0),
+      reports: this.#reports.splice(0),
+      forgotten: this.#forgotten.splice(0),
+    };
   }
 
   unwire(entry: TaskEntry): void {

@@ -10,6 +10,7 @@ import {
   TASK_STATES,
   type TaskStatus,
 } from '../../model/service-model.js';
+import { openPortSchema } from '../../model/service-schemas.js';
 import type { TaskId } from '../../model/swarm-model.js';
 
 /** Combines status changes in quick succession into one write. */
@@ -25,17 +26,7 @@ const status: z.ZodType<TaskStatus> = z.object({
   container: z
     .object({ id: z.string(), pid: z.number(), exitCode: z.number().exactOptional() })
     .exactOptional(),
-  ports: z
-    .array(
-      z.object({
-        name: z.string().exactOptional(),
-        protocol: z.enum(['tcp', 'udp', 'sctp']),
-        targetPort: z.number(),
-        publishedPort: z.number(),
-        publishMode: z.enum(['ingress', 'host']),
-      }),
-    )
-    .exactOptional(),
+  ports: z.array(openPortSchema).exactOptional(),
 });
 
 const schema = z.object({ schema: z.literal(1), tasks: z.record(z.string(), status) });

@@ -11,16 +11,17 @@ import { PULL_MS_MAX, Pull } from './pull.js';
 /** The tag is the version of the program in the image. */
 export const SANDBOX_IMAGE = 'shoal/sandbox:1';
 
-export interface PullLimits {
-  /** If the image is on the node, a registry has `answerMs` to answer, and a pull may go `stallMs` without progress. */
-  readonly answerMs: number;
-  readonly stallMs: number;
-  /** If the image is missing, a pull may go this long without progress. */
-  readonly missingMs: number;
-}
-
 /** The engine reports progress every 512 KiB, which takes a minute on a slow link. */
-const PULL_LIMITS: PullLimits = { answerMs: 20_000, stallMs: 120_000, missingMs: 300_000 };
+const PULL_LIMITS = {
+  /** If the image is on the node, a registry has `answerMs` to answer, and a pull may go `stallMs` without progress. */
+  answerMs: 20_000,
+  stallMs: 120_000,
+  /** If the image is missing, a pull may go this long without progress. */
+  missingMs: 300_000,
+};
+
+export type PullLimits = Readonly<typeof PULL_LIMITS>;
+
 /** The end of a restart delay is kept for creating the containers. */
 const CREATION_MS = 2000;
 /** On a new node, the replacement of a crashed task waits this long for a pull's first and next progress. */
