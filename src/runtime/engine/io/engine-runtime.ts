@@ -55,7 +55,7 @@ import {
 } from './engine-client.js';
 import { EngineEvents } from './engine-events.js';
 import { readLog } from './engine-log.js';
-import type { ImageSources } from './images.js';
+import type { PullOptions } from './images.js';
 import { Images, SANDBOX_IMAGE } from './images.js';
 import { NameFiles } from './name-files.js';
 import { handleMissingFields } from './old-engine.js';
@@ -73,7 +73,7 @@ const KILL_MS_MAX = 30_000;
 /** Events after which a task's state may differ; excludes the exec events of health checks. */
 const CHANGES = /^(?:start|die|stop|kill|oom|destroy|pause|unpause|health_status.*)$/;
 
-export interface EngineRuntimeConfig extends ImageSources {
+export interface EngineRuntimeConfig extends PullOptions {
   readonly socketPath: EngineSocket;
   /** Distinguishes this agent's containers from those of other agents on the same engine. */
   readonly owner: string;

@@ -46,7 +46,7 @@ export interface ImagePeers {
   afterPull(image: string, auth: string | undefined): void;
 }
 
-export interface ImageSources {
+export interface PullOptions {
   /** Skips the pull of images that are present. */
   readonly prefersLocalImages?: boolean;
   readonly imagePeers?: ImagePeers | undefined;
@@ -58,7 +58,7 @@ export interface ImageSources {
  */
 export class Images {
   readonly #client: EngineClient;
-  readonly #options: ImageSources;
+  readonly #options: PullOptions;
   readonly #log: Logger;
   readonly #limits: PullLimits;
   readonly #pulls = new Map<string, Pull>();
@@ -68,7 +68,7 @@ export class Images {
 
   constructor(
     client: EngineClient,
-    options: ImageSources,
+    options: PullOptions,
     log = silentLogger,
     limits = PULL_LIMITS,
   ) {
