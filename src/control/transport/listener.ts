@@ -7,7 +7,7 @@ import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { ControlAddress } from '../wire/model.js';
 import { discardStream } from './channel.js';
-import { keepAlive } from './connect.js';
+import { keepAlive, type TlsCredentials } from './connect.js';
 
 /** Open connections; further ones are closed. */
 const CONNECTIONS_MAX = 16_384;
@@ -16,12 +16,9 @@ const HANDSHAKES_MAX = 512;
 const HANDSHAKES_PER_ADDRESS_MAX = 128;
 const HANDSHAKE_MS_MAX = 5_000;
 
-export interface ListenerConfig {
+export interface ListenerConfig extends TlsCredentials {
   /** Port 0: any free port. */
   readonly listen: ControlAddress;
-  readonly keyPem: string;
-  readonly certPem: string;
-  readonly caPem: string;
   readonly log: Logger;
   /** Accepted ALPN names. */
   readonly protocols: readonly string[];
@@ -102,11 +99,7 @@ export class Listener {
   }
 
   stats(): ListenerStats {
-    return {
-      connections: this.#sockets.size,
-      handshakes: this.#handshakeCount,
-      ...this.#counts,
-    };
+    return { connections: this.#sockets.size, handshakes: this.#handshakeCount, ...this.#counts };
   }
 
   /** Applies to new connections only. */

@@ -77,6 +77,8 @@ export class AgentSession {
   number = 0;
   /** Shared assignments sent last; `undefined` before the `welcome`. */
   sentShared: SharedAssignments | undefined;
+  /** The node's own assignments sent last. */
+  sentOwn: OwnAssignments = NO_OWN_ASSIGNMENTS;
   /** Unanswered requests. */
   requests = 0;
   /** Registration that is not committed yet. */
@@ -91,7 +93,6 @@ export class AgentSession {
   /** Messages received since the `welcome`. */
   received = 0;
   #timeSentMs = Number.NEGATIVE_INFINITY;
-  #sentOwn: OwnAssignments = NO_OWN_ASSIGNMENTS;
   #wake: (() => void) | undefined;
 
   constructor(
@@ -146,15 +147,10 @@ export class AgentSession {
     this.#wake?.();
   }
 
-  /** The node's own assignments sent last. */
-  get sentOwn(): OwnAssignments {
-    return this.#sentOwn;
-  }
-
   /** @param version Version of the state for `own`; `shared` may be older. */
   sendAll(version: number, shared: SharedAssignments, own: OwnAssignments): void {
     this.sentShared = shared;
-    this.#sentOwn = own;
+    this.sentOwn = own;
     let frames = sharedFrames.get(shared);
     if (frames === undefined) {
       frames = framesOf(fullChange({ ...shared, ...NO_OWN_ASSIGNMENTS }), true, false);
@@ -173,7 +169,7 @@ export class AgentSession {
     source: AssignmentsSource,
   ): void {
     this.sentShared = shared;
-    this.#sentOwn = own;
+    this.sentOwn = own;
     this.#sendFrames(framesOf(changeSince(since, { ...shared, ...own, version }, source), false));
   }
 
@@ -190,12 +186,12 @@ export class AgentSession {
   ): void {
     const { after } = shared;
     if (this.sentShared !== before || before.era !== after.era) {
-      this.sendAll(version, after, own ?? this.#sentOwn);
+      this.sendAll(version, after, own ?? this.sentOwn);
       return;
     }
-    const change = own && diffOwn(this.#sentOwn, own);
+    const change = own && diffOwn(this.sentOwn, own);
     this.sentShared = after;
-    this.#sentOwn = own ?? this.#sentOwn;
+    this.sentOwn = own ?? this.sentOwn;
     this.#sendFrames(shared.frames(change === undefined));
     if (change !== undefined)
       this.#sendFrames(framesOf({ era: after.era, version, ...change }, false));

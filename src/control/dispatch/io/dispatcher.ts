@@ -62,6 +62,9 @@ const SESSIONS_PER_DELAY_MS = 10;
 /** This lengthens it too, because an update may compare all nodes and services. */
 const ROWS_PER_DELAY_MS = 100;
 
+type Hello = Extract<AgentMessage, { kind: 'hello' }>;
+type Request = Extract<AgentMessage, { readonly request: number }>;
+
 export interface DispatchBackend {
   readonly log: Logger;
   /** This manager's node. */
@@ -335,11 +338,7 @@ export class Dispatcher {
   }
 
   #end(session: AgentSession, reason: GoodbyeReason, number?: number): void {
-    session.send({
-      kind: 'goodbye',
-      reason,
-      ...(number !== undefined && { session: number }),
-    });
+    session.send({ kind: 'goodbye', reason, ...(number !== undefined && { session: number }) });
     session.channel.end();
   }
 
@@ -402,10 +401,7 @@ export class Dispatcher {
     return { heartbeatMs: heartbeatMsOf(labels, this.#shared.cluster.heartbeatMs), stale, ...time };
   }
 
-  async #onHello(
-    session: AgentSession,
-    hello: Extract<AgentMessage, { kind: 'hello' }>,
-  ): Promise<void> {
+  async #onHello(session: AgentSession, hello: Hello): Promise<void> {
     session.number = hello.session;
     session.lacksSecrets = hello.bare;
     const goodbye = await this.#reasonToReject(session, hello);
@@ -423,15 +419,12 @@ export class Dispatcher {
 
   async #reasonToReject(
     { nodeId, number }: AgentSession,
-    { era, version }: Extract<AgentMessage, { kind: 'hello' }>,
+    { era, version }: Hello,
   ): Promise<GoodbyeReason | undefined> {
-    const { isRemoved } = this.#backend;
-    if (isRemoved?.call(this.#backend, nodeId) === true) return 'removed';
+    if (this.#backend.isRemoved?.(nodeId) === true) return 'removed';
     if (!(await this.#waitForVersion(era, version))) return 'behind';
     // A node that has just joined through another manager may be missing from the local state.
-    if (this.#backend.node(nodeId) === undefined) {
-      if (!(await this.#isCurrent())) return 'behind';
-    }
+    if (this.#backend.node(nodeId) === undefined && !(await this.#isCurrent())) return 'behind';
     if (this.#backend.node(nodeId) === undefined) return 'removed';
     return number < this.#latestNumberOf(nodeId) ? 'replaced' : undefined;
   }
@@ -509,7 +502,7 @@ export class Dispatcher {
       session.send({ kind: 'welcome', ...this.#heartbeatOf(session) });
   }
 
-  #open(session: AgentSession, { era, version }: Extract<AgentMessage, { kind: 'hello' }>): void {
+  #open(session: AgentSession, { era, version }: Hello): void {
     const { nodeId, number, channel } = session;
     if (session.sentShared !== undefined || this.#closed || channel.closed) return;
     // A node that was removed since its hello must not get the keys that follow.
@@ -542,10 +535,7 @@ export class Dispatcher {
     }
   }
 
-  async #answer(
-    session: AgentSession,
-    message: Extract<AgentMessage, { readonly request: number }>,
-  ): Promise<void> {
+  async #answer(session: AgentSession, message: Request): Promise<void> {
     if (session.requests >= REQUESTS_MAX) return this.#refuse(session);
     session.requests++;
     const { request } = message;
@@ -565,7 +555,7 @@ export class Dispatcher {
 
   async #perform(
     { nodeId, number }: AgentSession,
-    message: Extract<AgentMessage, { readonly request: number }>,
+    message: Request,
   ): Promise<KeyedAttachment | undefined> {
     if (message.kind === 'attach') return this.#backend.attach(nodeId, message.wish);
     if (message.kind === 'status') await this.#backend.report(nodeId, message.reports);
@@ -622,8 +612,7 @@ export class Dispatcher {
   }
 
   #onLiveness({ reports, closes, probes }: LivenessReady): void {
-    for (const { nodeId, state, message, ifSession } of reports)
-      void this.#setState(nodeId, state, message, ifSession);
+    for (const report of reports) void this.#setState(report);
     for (const { nodeId, number, reason } of closes) {
       const session = this.#sessions.get(nodeId);
       if (session?.number !== number) continue;
@@ -634,12 +623,7 @@ export class Dispatcher {
     for (const nodeId of probes) this.#sessions.get(nodeId)?.send({ kind: 'probe' });
   }
 
-  async #setState(
-    nodeId: NodeId,
-    state: LivenessReport['state'],
-    message: string,
-    ifSession: number,
-  ): Promise<void> {
+  async #setState({ nodeId, state, message, ifSession }: LivenessReport): Promise<void> {
     try {
       await this.#backend.setState(nodeId, state, message, ifSession);
     } catch (error) {

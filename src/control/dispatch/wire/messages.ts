@@ -1,20 +1,6 @@
 import * as z from 'zod';
-import type { ServiceEntry } from '../../../model/service-model.js';
+import type { Parsed } from '../../../base/parsed.js';
 import { serviceEntrySchema } from '../../../model/service-schemas.js';
-import type {
-  AttachmentId,
-  ClusterId,
-  ConfigId,
-  NetworkId,
-  NetworkObject,
-  NodeAvailability,
-  NodeId,
-  NodeRole,
-  NodeState,
-  SecretId,
-  ServiceId,
-  TaskId,
-} from '../../../model/swarm-model.js';
 import {
   attachmentIdSchema,
   clusterIdSchema,
@@ -26,18 +12,11 @@ import {
   taskIdSchema,
   textSchema,
 } from '../../../model/value-schemas.js';
+import { assignedCertificateSchema } from '../../wire/certificate-model.js';
 import {
-  type AssignedCertificate,
-  assignedCertificateSchema,
-} from '../../wire/certificate-model.js';
-import {
-  type AttachmentRequest,
   availabilitySchema,
-  type ControlAddress,
   controlAddressSchema,
-  type GossipKeyText,
   type KeyedAttachment,
-  type NodeRegistration,
   networkSchema,
   nodeStateSchema,
   portSchema,
@@ -50,175 +29,38 @@ import {
   type Unsupported,
   withFallback,
 } from '../../wire/newer.js';
-import { type Refusal, refusalSchema } from '../../wire/refusal.js';
+import { refusalSchema } from '../../wire/refusal.js';
 import {
-  type AssignedConfig,
-  type AssignedSecret,
-  type AssignedTask,
   assignedConfigSchema,
   assignedSecretSchema,
   assignedTaskSchema,
   REPORTS_MAX,
   reportSchema,
-  type TaskReport,
 } from '../../wire/task-model.js';
 
 const NAME_CHARS_MAX = 255;
 const ALIASES_MAX = 64;
 
-/** A node as assigned to all nodes. */
-export interface NodeEntry {
-  readonly id: NodeId;
-  readonly hostname: string;
-  readonly role: NodeRole;
-  readonly availability: NodeAvailability;
-  readonly state: NodeState;
-  readonly peerId: string;
-  readonly address: string;
-  readonly dataPathAddress: string;
-  readonly gossipAddress: string;
-  readonly gossipPort: number;
-  /** Absent if the manager is older than this field. */
-  readonly restartGraceMs?: number;
-  /** The node has the link profile `wan`: other nodes must not poll it. */
-  readonly isMetered?: boolean;
-  /** The node answers probes and carries envelopes while its agent is away. */
-  readonly hasDataProcess?: boolean;
-}
-
-export interface ClusterFacts {
-  readonly id: ClusterId;
-  readonly dataPathPort: number;
-  readonly featureLevel?: number;
-  /** Nodes save secrets that have no label of their own for it. */
-  readonly savesSecrets?: boolean;
-  /** The value of the label `shoal.reserved-subnets`. */
-  readonly reservedSubnets?: readonly string[];
-  /** The swarm's labels of network policy. */
-  readonly policyLabels?: Readonly<Record<string, string>>;
-  /** Services name these devices, and each node reports which of them it has. */
-  readonly devices?: readonly string[];
-  /** The proxy answers ACME challenges with this thumbprint. It is absent until a host name needs a certificate. */
-  readonly acmeThumbprint?: string;
-  readonly requiresEncryption?: boolean;
-  /** The node reports this number when it has applied and saved the keys and networks that came with it. */
-  readonly encryptionStep?: number;
-  readonly heartbeatMs: number;
-  readonly rootCaPem: string;
-  readonly managers: readonly ControlAddress[];
-  /** The leader is one of `managers`; agents prefer the others. */
-  readonly leader?: ControlAddress;
-}
-
-export interface TableChange<Id, Row> {
-  readonly put: readonly Row[];
-  readonly remove: readonly Id[];
-}
-
-/** Changes since the previous version. Absent parts are unchanged. */
-export interface AssignmentsChange {
-  /** Incremented when the swarm is recovered with older state; versions are ordered within an era. */
-  readonly era: number;
-  readonly version: number;
-  readonly cluster?: ClusterFacts;
-  /** The first key encrypts, all keys decrypt. */
-  readonly gossipKeys?: readonly GossipKeyText[];
-  readonly networks?: TableChange<NetworkId, NetworkObject>;
-  readonly nodes?: TableChange<NodeId, NodeEntry>;
-  readonly services?: TableChange<ServiceId, ServiceEntry>;
-  readonly attachments?: TableChange<AttachmentId, KeyedAttachment>;
-  readonly tasks?: TableChange<TaskId, AssignedTask>;
-  /** Agents drop secrets and configs that no task uses. */
-  readonly secrets?: TableChange<SecretId, AssignedSecret>;
-  readonly configs?: TableChange<ConfigId, AssignedConfig>;
-  /** The first change of a session has all of the node's certificates. */
-  readonly certificates?: TableChange<string, AssignedCertificate>;
-}
-
-/** Agent to manager. Responses repeat the number in `request`. */
-export type AgentMessage =
-  | {
-      readonly kind: 'hello';
-      readonly registration: NodeRegistration;
-      /** Higher than in all earlier sessions of the node: the highest number is the latest session. */
-      readonly session: number;
-      /** Era and version of the agent's assignments, 0 if none. A manager with older state rejects it. */
-      readonly era: number;
-      readonly version: number;
-      /** The agent has restarted and lacks the contents of its secrets. */
-      readonly bare: boolean;
-    }
-  /**
-   * An agent sends this in place of `hello`, to ask whether its node has a live session. The answer is `session_state`.
-   */
-  | { readonly kind: 'session_query'; readonly request: number }
-  | { readonly kind: 'heartbeat' }
-  /** Status of tasks; answered when committed. */
-  | { readonly kind: 'status'; readonly request: number; readonly reports: readonly TaskReport[] }
-  | { readonly kind: 'registration'; readonly registration: NodeRegistration }
-  | { readonly kind: 'attach'; readonly request: number; readonly wish: AttachmentRequest }
-  | { readonly kind: 'detach'; readonly request: number; readonly id: AttachmentId }
-  | { readonly kind: 'leave'; readonly request: number }
-  /** The host shuts down, and has stopped its tasks. */
-  | { readonly kind: 'shutdown'; readonly request: number };
-
-export interface Heartbeat {
-  readonly heartbeatMs: number;
-  readonly stale: boolean;
-  /** The manager's time; sent every few minutes. */
-  readonly nowMs?: number;
-}
-
-export type ManagerMessage =
-  /**
-   * Accepts the session. `stale`: the manager has no quorum, so its state may be out of date and changes
-   * fail; or the session is not registered yet. A second `welcome` follows the registration.
-   */
-  | ({ readonly kind: 'welcome' } & Heartbeat)
-  | ({ readonly kind: 'heartbeat' } & Heartbeat)
-  /** `address`: where the session comes from; absent without one. */
-  | { readonly kind: 'session_state'; readonly address?: string }
-  | { readonly kind: 'probe' }
-  | {
-      readonly kind: 'assignments';
-      /** Replaces all earlier assignments. */
-      readonly reset: boolean;
-      /** False if more parts of the same version follow. */
-      readonly done: boolean;
-      readonly change: AssignmentsChange;
-    }
-  | { readonly kind: 'answer'; readonly request: number; readonly attachment?: KeyedAttachment }
-  | { readonly kind: 'refused'; readonly request: number; readonly refusal: Refusal }
-  | {
-      readonly kind: 'goodbye';
-      readonly reason: GoodbyeReason;
-      /** With `replaced`, this is the number of the newer session. */
-      readonly session?: number;
-      /** The manager's time, by which the node's certificate has expired. */
-      readonly nowMs?: number;
-    };
-
-/**
- * `removed`: the node was removed from the swarm. `replaced`: it has a newer session. `behind`: the manager's
- * state is older than the agent's. `closing`: the manager stops.
- */
-export type GoodbyeReason = 'removed' | 'replaced' | 'behind' | 'closing';
-
 const requestSchema = z.int().min(0);
 const versionSchema = z.int().min(0);
 const nameSchema = z.string().max(NAME_CHARS_MAX);
 
-const agentMessageSchema: z.ZodType<AgentMessage> = z.discriminatedUnion('kind', [
+const agentMessageSchema = z.discriminatedUnion('kind', [
   z.object({
     kind: z.literal('hello'),
     registration: registrationSchema,
+    /** Higher than in all earlier sessions of the node: the highest number is the latest session. */
     session: z.int().min(1),
+    /** Era and version of the agent's assignments, 0 if none. A manager with older state rejects it. */
     era: versionSchema,
     version: versionSchema,
+    /** The agent has restarted and lacks the contents of its secrets. */
     bare: z.boolean().default(false),
   }),
+  /** An agent sends this in place of `hello`, to ask whether its node has a live session. The answer is `session_state`. */
   z.object({ kind: z.literal('session_query'), request: requestSchema }),
   z.object({ kind: z.literal('heartbeat') }),
+  /** Status of tasks; answered when committed. */
   z.object({
     kind: z.literal('status'),
     request: requestSchema,
@@ -238,8 +80,12 @@ const agentMessageSchema: z.ZodType<AgentMessage> = z.discriminatedUnion('kind',
   }),
   z.object({ kind: z.literal('detach'), request: requestSchema, id: attachmentIdSchema }),
   z.object({ kind: z.literal('leave'), request: requestSchema }),
+  /** The host shuts down, and has stopped its tasks. */
   z.object({ kind: z.literal('shutdown'), request: requestSchema }),
 ]);
+
+/** Agent to manager. Responses repeat the number in `request`. */
+export type AgentMessage = Parsed<typeof agentMessageSchema>;
 
 const attachmentSchema: z.ZodType<KeyedAttachment> = z.object({
   id: attachmentIdSchema,
@@ -255,7 +101,7 @@ const attachmentSchema: z.ZodType<KeyedAttachment> = z.object({
   mac: nameSchema,
 });
 
-const nodeEntrySchema: z.ZodType<NodeEntry> = z.object({
+const nodeEntrySchema = z.object({
   id: nodeIdSchema,
   hostname: textSchema,
   role: withFallback(roleSchema, 'worker'),
@@ -266,35 +112,57 @@ const nodeEntrySchema: z.ZodType<NodeEntry> = z.object({
   dataPathAddress: textSchema,
   gossipAddress: textSchema,
   gossipPort: portSchema,
+  /** Absent if the manager is older than this field. */
   restartGraceMs: z.number().min(0).exactOptional(),
+  /** The node has the link profile `wan`: other nodes must not poll it. */
   isMetered: z.boolean().exactOptional(),
+  /** The node answers probes and carries envelopes while its agent is away. */
   hasDataProcess: z.boolean().exactOptional(),
 });
+
+/** A node as assigned to all nodes. */
+export type NodeEntry = Parsed<typeof nodeEntrySchema>;
+
+const clusterFactsSchema = z.object({
+  id: clusterIdSchema,
+  dataPathPort: portSchema,
+  featureLevel: z.int().min(1).exactOptional(),
+  /** The value of the label `shoal.reserved-subnets`. */
+  reservedSubnets: z.array(z.string()).exactOptional(),
+  /** The swarm's labels of network policy. */
+  policyLabels: z.record(z.string(), z.string()).exactOptional(),
+  /** Services name these devices, and each node reports which of them it has. */
+  devices: z.array(z.string()).exactOptional(),
+  /** The proxy answers ACME challenges with this thumbprint. It is absent until a host name needs a certificate. */
+  acmeThumbprint: z.string().exactOptional(),
+  requiresEncryption: z.boolean().exactOptional(),
+  /** The node reports this number when it has applied and saved the keys and networks that came with it. */
+  encryptionStep: versionSchema.exactOptional(),
+  /** Nodes save secrets that have no label of their own for it. */
+  savesSecrets: z.boolean().exactOptional(),
+  heartbeatMs: z.number().positive(),
+  rootCaPem: z.string(),
+  managers: z.array(controlAddressSchema),
+  /** The leader is one of `managers`; agents prefer the others. */
+  leader: controlAddressSchema.exactOptional(),
+});
+
+export type ClusterFacts = Parsed<typeof clusterFactsSchema>;
+
+export interface TableChange<Id, Row> {
+  readonly put: readonly Row[];
+  readonly remove: readonly Id[];
+}
 
 const tableSchema = <Row, Id>(row: z.ZodType<Row>, id: z.ZodType<Id>) =>
   z.object({ put: z.array(row), remove: z.array(id) }).exactOptional();
 
-const changeSchema: z.ZodType<AssignmentsChange> = z.object({
+const changeSchema = z.object({
+  /** Incremented when the swarm is recovered with older state; versions are ordered within an era. */
   era: versionSchema.default(0),
   version: versionSchema,
-  cluster: z
-    .object({
-      id: clusterIdSchema,
-      dataPathPort: portSchema,
-      featureLevel: z.int().min(1).exactOptional(),
-      reservedSubnets: z.array(z.string()).exactOptional(),
-      policyLabels: z.record(z.string(), z.string()).exactOptional(),
-      devices: z.array(z.string()).exactOptional(),
-      acmeThumbprint: z.string().exactOptional(),
-      requiresEncryption: z.boolean().exactOptional(),
-      encryptionStep: versionSchema.exactOptional(),
-      savesSecrets: z.boolean().exactOptional(),
-      heartbeatMs: z.number().positive(),
-      rootCaPem: z.string(),
-      managers: z.array(controlAddressSchema),
-      leader: controlAddressSchema.exactOptional(),
-    })
-    .exactOptional(),
+  cluster: clusterFactsSchema.exactOptional(),
+  /** The first key encrypts, all keys decrypt. */
   gossipKeys: z
     .array(z.object({ id: z.int().min(0).max(255), secret: z.base64().length(44) }))
     .exactOptional(),
@@ -303,25 +171,48 @@ const changeSchema: z.ZodType<AssignmentsChange> = z.object({
   services: tableSchema(serviceEntrySchema, serviceIdSchema),
   attachments: tableSchema(attachmentSchema, attachmentIdSchema),
   tasks: tableSchema(assignedTaskSchema, taskIdSchema),
+  /** Agents drop secrets and configs that no task uses. */
   secrets: tableSchema(assignedSecretSchema, secretIdSchema),
   configs: tableSchema(assignedConfigSchema, configIdSchema),
+  /** The first change of a session has all of the node's certificates. */
   certificates: tableSchema(assignedCertificateSchema, z.string()),
 });
 
-const heartbeatFields = {
+/** Changes since the previous version. Absent parts are unchanged. */
+export type AssignmentsChange = Parsed<typeof changeSchema>;
+
+const heartbeatSchema = z.object({
   heartbeatMs: z.number().positive(),
   stale: z.boolean(),
+  /** The manager's time; sent every few minutes. */
   nowMs: z.number().exactOptional(),
-};
+});
 
-const managerMessageSchema: z.ZodType<ManagerMessage> = z.discriminatedUnion('kind', [
-  z.object({ kind: z.literal('welcome'), ...heartbeatFields }),
-  z.object({ kind: z.literal('heartbeat'), ...heartbeatFields }),
+export type Heartbeat = Parsed<typeof heartbeatSchema>;
+
+/**
+ * `removed`: the node was removed from the swarm. `replaced`: it has a newer session. `behind`: the manager's
+ * state is older than the agent's. `closing`: the manager stops.
+ */
+const goodbyeReasonSchema = z.enum(['removed', 'replaced', 'behind', 'closing']);
+
+export type GoodbyeReason = Parsed<typeof goodbyeReasonSchema>;
+
+const managerMessageSchema = z.discriminatedUnion('kind', [
+  /**
+   * Accepts the session. `stale`: the manager has no quorum, so its state may be out of date and changes
+   * fail; or the session is not registered yet. A second `welcome` follows the registration.
+   */
+  z.object({ kind: z.literal('welcome'), ...heartbeatSchema.shape }),
+  z.object({ kind: z.literal('heartbeat'), ...heartbeatSchema.shape }),
+  /** `address`: where the session comes from; absent without one. */
   z.object({ kind: z.literal('session_state'), address: nameSchema.exactOptional() }),
   z.object({ kind: z.literal('probe') }),
   z.object({
     kind: z.literal('assignments'),
+    /** Replaces all earlier assignments. */
     reset: z.boolean(),
+    /** False if more parts of the same version follow. */
     done: z.boolean(),
     change: changeSchema,
   }),
@@ -333,11 +224,15 @@ const managerMessageSchema: z.ZodType<ManagerMessage> = z.discriminatedUnion('ki
   z.object({ kind: z.literal('refused'), request: requestSchema, refusal: refusalSchema }),
   z.object({
     kind: z.literal('goodbye'),
-    reason: z.enum(['removed', 'replaced', 'behind', 'closing']),
+    reason: goodbyeReasonSchema,
+    /** With `replaced`, this is the number of the newer session. */
     session: z.int().min(0).exactOptional(),
+    /** The manager's time, by which the node's certificate has expired. */
     nowMs: z.number().exactOptional(),
   }),
 ]);
+
+export type ManagerMessage = Parsed<typeof managerMessageSchema>;
 
 /** Returns `undefined` if `value` is no valid message. */
 export function parseAgentMessage(

@@ -35,19 +35,18 @@ export interface RaftHello {
   readonly to: RaftId;
 }
 
-export type SnapshotRejection =
-  /** The follower is in a later term. */
-  | 'stale'
-  /** The follower receives another snapshot. */
-  | 'busy'
-  /** Wrong checksum, or unexpected offset. */
-  | 'damaged'
-  /** Writing to disk failed. */
-  | 'disk'
-  | 'too_large';
-
 /** Position is the code on the wire: append only. */
-const REJECTIONS: readonly SnapshotRejection[] = ['stale', 'busy', 'damaged', 'disk', 'too_large'];
+const REJECTIONS = [
+  /** The follower is in a later term. */
+  'stale',
+  /** The follower receives another snapshot. */
+  'busy',
+  /** Wrong checksum, or unexpected offset. */
+  'damaged',
+  /** Writing to disk failed. */
+  'disk',
+  'too_large',
+] as const;
 
 export type SnapshotFrame =
   | {
@@ -61,7 +60,7 @@ export type SnapshotFrame =
   | { readonly kind: 'accept' | 'ack'; readonly offsetBytes: number }
   | { readonly kind: 'chunk'; readonly offsetBytes: number; readonly data: Uint8Array }
   | { readonly kind: 'done' }
-  | { readonly kind: 'reject'; readonly reason: SnapshotRejection };
+  | { readonly kind: 'reject'; readonly reason: (typeof REJECTIONS)[number] };
 
 const CODES = { offer: 1, accept: 2, chunk: 3, ack: 4, done: 5, reject: 6 } as const;
 
