@@ -409,10 +409,12 @@ t.test('logs of an unknown name suggest the nearest service', async (t) => {
 });
 
 t.test('an invalid name of a secret is shown, escaped', async (t) => {
-  const message = 'invalid name, only 64 characters allowed';
+  const rule =
+    'only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]';
+  const message = `invalid name, ${rule}`;
   const { socket } = await fakeAgent(t, () => ({ status: 400, body: { message } }));
   const { code, stderr } = await startRunner(t, socket)(['secret', 'create', 'a$&\r', 'LICENSE']);
-  t.strictSame([code, stderr], [1, "shoal: invalid name 'a$&\\x0d': only 64 characters allowed\n"]);
+  t.strictSame([code, stderr], [1, `shoal: invalid name 'a$&\\x0d': ${rule}\n`]);
 });
 
 t.test('escapes control characters in every form of output', async (t) => {
