@@ -30,7 +30,6 @@ export const PROTOCOL_ICMPV6 = 58;
 export const IPV6_FRAGMENT_BYTES = 8;
 // Bits of the 16 after its first two bytes.
 export const IPV6_FRAGMENT_MASK = 0xfff8;
-export const IPV6_MORE_FRAGMENTS = 1;
 
 export type Ipv6Drop = 'ipv6_truncated' | 'ipv6_malformed';
 
