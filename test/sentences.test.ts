@@ -104,7 +104,7 @@ t.setTimeout(120_000);
 t.test('the search finds each way to match a sentence', async (t) => {
   const writer = tokenize(
     'w.ts',
-    "export const WORDS = 'is taken'; fail(`port is taken by ${x}`);",
+    `export const WORDS = 'is taken'; fail(\`port is taken by \${x}\`);`,
   );
   const find = (text: string, path = 'r.ts') => findMatchedPhrases([writer, tokenize(path, text)]);
   for (const text of [

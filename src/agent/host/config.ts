@@ -300,7 +300,8 @@ function describeProblem(issue: z.core.$ZodIssue, settings: object): string {
     if (nearest !== undefined) return `unknown key: did you mean '${nearest}'?`;
     return `unknown key: use ${isNested ? known.join(', ') : "the flag names of 'shoal agent --help'"}`;
   }
-  if (!issue.message.startsWith('must ')) return issue.message;
+  // All other messages are requirements, which the wrong value follows.
+  if (issue.code === 'custom' && issue.path[0] === 'socket-group') return issue.message;
   const value = issue.path.reduce<unknown>(
     (parent, step) => (parent as Record<PropertyKey, unknown>)[step],
     settings,

@@ -107,6 +107,7 @@ export class ActiveSwarm implements SwarmParts {
   readonly #subscriptions: Subscriptions;
   readonly #tables: TablePublisher;
   readonly #unsubscribe: (() => void)[] = [];
+  // biome-ignore lint/style/useReadonlyClassProperties: the static `open` assigns the field.
   #tasks: NodeTasks | undefined;
   /** Shared by the ports that are added together. */
   #portsPublished: Promise<void> | undefined;

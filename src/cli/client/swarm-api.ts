@@ -11,7 +11,7 @@ import type {
   ServiceJson,
   TaskJson,
 } from './docker-json.js';
-import { type AgentStatus } from './routes.js';
+import type { AgentStatus } from './routes.js';
 
 const authHeader = (auth: string | undefined) =>
   auth === undefined ? {} : { 'x-registry-auth': auth };
