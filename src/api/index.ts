@@ -1,4 +1,3 @@
-export type { Logger } from '../base/logger.js';
 export { type ApiBackend, type ClassicCommands, requireManager } from './core/backend.js';
 export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';

@@ -4,20 +4,18 @@
  */
 
 export type { Logger } from '../base/logger.js';
-export { ControlError } from './core/control-error.js';
-export type { ClusterFacts, MembershipState, NodeEntry } from './dispatch/index.js';
+export type { ClusterFacts, NodeEntry } from './dispatch/index.js';
 export { findOtherAgent, savedDataPathPort, savedTasks } from './dispatch/index.js';
 export {
   identityPath,
   JoinAttempt,
-  type Joined,
   loadIdentity,
   type NodeIdentity,
   publicKeyOfPeer,
   saveIdentity,
 } from './identity/index.js';
 export { foldersSetAside, forgetSwarm, hasStore, setStoreAside } from './manager/forget.js';
-export { Manager, type ManagerStats } from './manager/manager.js';
+export { Manager } from './manager/manager.js';
 export {
   loadedBy,
   openVault,
@@ -58,4 +56,3 @@ export { blocksOfNode, subnetConflict } from './store/index.js';
 export type { AssignedCertificate } from './wire/certificate-model.js';
 export type { ControlAddress, NodeRegistration } from './wire/model.js';
 export { CLIENT_NAME } from './wire/protocol.js';
-export type { AssignedTask, TaskReport } from './wire/task-model.js';

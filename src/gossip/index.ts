@@ -33,14 +33,7 @@ export {
 export type { RoundResult } from './core/rounds.js';
 export type { GossipMember, GossipMemberChange } from './io/member-list.js';
 export type { GossipKey } from './io/packet-cipher.js';
-export type {
-  GossipRecord,
-  RecordPlaneStats,
-  Records,
-  RecordVersion,
-  RoundChannel,
-} from './io/record-plane.js';
-export type { MemberState } from './wire/update.js';
+export type { Records, RecordVersion, RoundChannel } from './io/record-plane.js';
 
 export interface GossipConfig {
   /** Member id, 1 to 64 printable ASCII characters: the node's id. */

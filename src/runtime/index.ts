@@ -5,16 +5,15 @@ export type {
   LogRange,
   LogRecord,
   PreparedTask,
-  RunningTask,
   Runtime,
   RuntimeDescription,
   RuntimeEvent,
   RuntimeTask,
 } from './core/runtime.js';
-export { RuntimeError, type RuntimeErrorDetail, rejected } from './core/runtime-error.js';
+export { RuntimeError, rejected } from './core/runtime-error.js';
 export { type ChecksReady, TaskChecks } from './core/task-checks.js';
 export type { DataCheck, EndpointState, PublishedTask } from './core/task-input.js';
 export * from './engine/index.js';
-export { type HostRuntimeOptions, openHostRuntime } from './host/index.js';
+export { openHostRuntime } from './host/index.js';
 export { gracePeriodMs, stopForShutdown } from './io/shutdown.js';
 export { type TaskNetworks, TaskWorker, WORKER_CONFIG } from './io/worker.js';

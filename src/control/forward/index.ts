@@ -1,5 +1,5 @@
 /** Commands and calls between managers, mainly to the raft leader (`shoal-forward/1`). */
-export { ForwardClient, type Unanswered } from './io/client.js';
+export { ForwardClient } from './io/client.js';
 export { ForwardClients } from './io/clients.js';
 export {
   LeaderClient,
@@ -7,6 +7,6 @@ export {
   type LeaderLocation,
   PROPOSE_MS_MAX,
 } from './io/leader-client.js';
-export { type ForwardMethod, NotLeader, type Propose, proposeOutcome } from './io/local-calls.js';
+export { type ForwardMethod, NotLeader, proposeOutcome } from './io/local-calls.js';
 export { ForwardServer } from './io/server.js';
 export { ALPN_FORWARD, type LeaderHint } from './wire/messages.js';

@@ -2,9 +2,7 @@
 
 export { rawPublicKeyOf } from '../../base/io/ed25519.js';
 export {
-  type CertifiedNode,
   digestOf,
-  type IssuerFacts,
   readNodeCertificate,
   readPeerCertificate,
   type ShowsCertificate,
@@ -23,7 +21,6 @@ export {
   type ApiCertificateRequest,
   type Authority,
   createAuthority,
-  type IssuedNodeCertificate,
   initialCaState,
   issueApiCertificate,
   issueCertificate,

@@ -27,7 +27,7 @@ export {
 export { shouldMoveIngress } from './core/move-ingress.js';
 export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';
 export { blocksOfNode, subnetConflict, underlayBlocks } from './core/routes.js';
-export type { ClusterSecrets, SecretRow, TableName } from './core/rows.js';
+export type { ClusterSecrets, SecretRow } from './core/rows.js';
 export { checkStoredSpec } from './core/service-spec.js';
 export {
   ONLY_ROW,

@@ -32,7 +32,6 @@ export {
   tablesDigest,
   VIP_MAC,
   VIP_MAC_TEXT,
-  vtepKey,
 } from './core/tables.js';
 export { resetFrameBytes, writeReset } from './core/tcp-reset.js';
 export { DEFAULT_SEGMENT_LIMITS } from './core/vtep.js';

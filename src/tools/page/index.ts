@@ -1,4 +1,4 @@
-export { type MeshNode, mapMesh, type UnusualPath } from './core/node-map.js';
+export { mapMesh, type UnusualPath } from './core/node-map.js';
 export {
   type Block,
   type Cell,
