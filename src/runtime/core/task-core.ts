@@ -64,6 +64,15 @@ const WAITS_FOR_PREDECESSOR = writeReason('awaitsPredecessor');
 /** Owns the data of a task that runs and was never assigned to this agent, such as an attempt that was not saved. */
 const UNKNOWN_OWNER = '?';
 
+/** A task with an unknown owner may write to any volume, so it holds up all tasks with data for as long as it runs. */
+function mustWaitFor(entry: TaskEntry, other: TaskEntry): boolean {
+  if (other.dataOwner === UNKNOWN_OWNER)
+    return entry.dataUse !== undefined && other.presence === 'running';
+  return (
+    other.dataOwner !== undefined && other.dataOwner === entry.dataOwner && outlivesItsEnd(other)
+  );
+}
+
 /**
  * Decides what happens to all tasks of a node (ADR 18).
  *
@@ -143,7 +152,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         unreachable(input);
     }
     for (const [entry, predecessor] of this.#predecessors) {
-      if (outlivesItsEnd(predecessor)) continue;
+      if (mustWaitFor(entry, predecessor)) continue;
       this.#predecessors.delete(entry);
       if (this.#entries.get(entry.id) === entry) this.#advance(entry, nowMs);
     }
@@ -499,7 +508,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       entry.dataCheck = 'claimed';
       return true;
     }
-    if (phase === 'prepare' && this.#waitsForPredecessor(entry)) return false;
+    if (phase !== 'adopt' && this.#waitsForPredecessor(entry)) return false;
     // A task of a runtime that has not been listed may run.
     const others = [...this.#entries.values()].flatMap((other) => {
       const mayRun =
@@ -519,10 +528,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   }
 
   #waitsForPredecessor(entry: TaskEntry): boolean {
-    const owners = [entry.dataOwner, entry.dataUse && UNKNOWN_OWNER].filter(Boolean);
-    if (owners.length === 0) return false;
+    if (entry.dataOwner === undefined && entry.dataUse === undefined) return false;
     for (const other of this.#entries.values()) {
-      if (!owners.includes(other.dataOwner) || !outlivesItsEnd(other)) continue;
+      if (!mustWaitFor(entry, other)) continue;
       this.#predecessors.set(entry, other);
       if (entry.message !== WAITS_FOR_PREDECESSOR)
         this.#out.setState(entry, entry.state, WAITS_FOR_PREDECESSOR);

@@ -1,4 +1,5 @@
 import t from 'tap';
+import type { DataUse } from '../../../src/model/data-identity.js';
 import type { TaskObject } from '../../../src/model/service-model.js';
 import type { TaskId } from '../../../src/model/swarm-model.js';
 import type { KnownTask } from '../../../src/runtime/core/runtime.js';
@@ -823,4 +824,43 @@ t.test('a user restarts a task in its container', async (t) => {
     .answer('start', failed('no program'));
   t.match(broken.takeReports(), [/^failed: .*no program/]);
   t.notOk(broken.core.isRestarting(ID));
+});
+
+t.test('a task with data does not start beside a running task that was never saved', async (t) => {
+  const unsaved = taskId('unsaved');
+  const data: DataUse = {
+    taskId: ID,
+    service: 'db',
+    slot: 1,
+    runtime: 'host',
+    isPinned: true,
+    isJob: false,
+    writes: ['data'],
+    sharedWith: [],
+    claims: undefined,
+    volumes: [],
+  };
+  const checks = ({ actions }: Driven) => actions.filter(({ kind }) => kind === 'check').length;
+  for (const isConfirmed of [false, true]) {
+    for (const phase of ['prepare', 'start']) {
+      const what = `before its ${phase}, ${isConfirmed ? 'with' : 'without'} a manager`;
+      const driven = new Driven();
+      const assign = (desiredState: 'ready' | 'running') => {
+        const task = taskObject({ networks: MESH, desiredState });
+        driven.step({ kind: 'assignments', isConfirmed, tasks: [{ task, runtime: 'host', data }] });
+      };
+      const found: KnownTask[] = [{ ...running, id: unsaved }];
+      if (phase === 'start') {
+        assign('ready');
+        driven.answer('check', { kind: 'checked', data: {} });
+        driven.answer('prepare', PREPARED).answer('wire', DONE).takeActionKinds();
+        found.push({ ...running, state: 'prepared' });
+      }
+      driven.step({ kind: 'found', runtime: 'host', tasks: found });
+      assign('running');
+      t.equal(checks(driven), 0, `${what}: it waits`);
+      driven.step({ kind: 'exited', id: unsaved, exitCode: 1 });
+      t.equal(checks(driven), 1, `${what}: it goes on after the other has ended`);
+    }
+  }
 });
