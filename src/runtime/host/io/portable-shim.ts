@@ -9,6 +9,7 @@ import {
   constants,
   copyFileSync,
   existsSync,
+  fsyncSync,
   mkdirSync,
   openSync,
   readdirSync,
@@ -33,6 +34,7 @@ import { killProcess, type ProcessId } from './process.js';
 
 /** Descriptor of the pipe to the agent. */
 const AGENT = 3;
+const COPIED_RECORDS = ['task.json', 'prepared', 'started'];
 const EXIT_SHIM = 125;
 const EXIT_KILLED = 137;
 const EXIT_TERMINATED = 143;
@@ -180,7 +182,7 @@ class Supervisor {
     try {
       if (!existsSync(disk.folder)) mkdirSync(disk.folder, 0o700);
       for (const name of readdirSync(folder))
-        if (['task.json', 'prepared', 'started'].includes(name) || name.startsWith('log.'))
+        if (COPIED_RECORDS.includes(name) || name.startsWith('log.'))
           copyFileSync(this.#file(name), join(disk.folder, name));
       this.#log?.open(disk.folder);
       this.#disk = disk.folder;
@@ -190,6 +192,19 @@ class Supervisor {
     }
     if (this.#log !== undefined) this.#log.isFull = this.#disk === undefined;
     this.#wake();
+  }
+
+  /** The folder on disk may be only a moment old, and is discarded without these records. */
+  #syncCopies(): void {
+    if (this.#disk === undefined) return;
+    for (const name of [...COPIED_RECORDS, '.', '..']) {
+      const path = join(this.#disk, name);
+      attempt(() => {
+        const fd = openSync(path, 'r');
+        fsyncSync(fd);
+        closeSync(fd);
+      });
+    }
   }
 
   #wake(): void {
@@ -331,6 +346,7 @@ class Supervisor {
     if (exitCode === 0 && this.#scripts.disk?.savesSuccess) this.#saveFolder();
     this.#writeFile('exited', `${line}\n${failed?.[2] ?? ''}\n`, exitCode === 0);
     this.#wake();
+    if (exitCode === 0) this.#syncCopies();
     if (this.#isEnding || isTerminating) this.#end();
   }
 }

@@ -138,6 +138,8 @@ static void wake_agent() {
   if (write(self.life, "!", 1) < 0) return;
 }
 
+static const char* const COPIED_RECORDS[] = {"task.json", "prepared", "started"};
+
 /// Gives a task whose folder is in memory a folder on disk. The pipes and mount points stay where they are.
 static void save_folder() {
   if (self.disk_parent < 0 || self.disk >= 0) return;
@@ -146,8 +148,7 @@ static void save_folder() {
   // A full disk must not make the log fill the memory.
   self.log.is_full = self.disk < 0;
   if (self.disk < 0) return;
-  const char* records[] = {"task.json", "prepared", "started"};
-  for (const char* name : records) copy_file(self.folder, self.disk, name);
+  for (const char* name : COPIED_RECORDS) copy_file(self.folder, self.disk, name);
   self.log.copy_to(self.disk);
   replace_file(self.folder, "saved", "");
   wake_agent();
@@ -290,7 +291,12 @@ static void finish_run(int code, const char* error) {
   // Before the disk is waited for: other nodes send the task connections until they know.
   wake_agent();
   // A run without this record counts as killed, so only a success must outlive a power loss.
-  if (code == 0) sync_record("exited");
+  if (code != 0) return;
+  sync_record("exited");
+  if (self.disk < 0) return;
+  // The folder on disk may be only a moment old, and is discarded without these records.
+  for (const char* name : COPIED_RECORDS) sync_record(name);
+  fsync(self.disk_parent);
 }
 
 /// @param streams Receives the command's ends.
