@@ -65,6 +65,8 @@ export async function surveyVolumes(
 
 const RECENT_WAIT_MS = 500;
 /** An older list may lack volumes that were created since. */
+/** Callers that poll share a survey for this long. */
+const RECENT_SHARED_MS = 1000;
 const RECENT_AGE_MS_MAX = 30_000;
 
 /** The copies are only evidence in the list of problems, which does not wait long: a later one gets what has arrived. */
@@ -78,6 +80,8 @@ export class RecentSurvey {
   }
 
   async get(): Promise<SwarmVolumes | undefined> {
+    if (this.#last !== undefined && performance.now() - this.#last.atMs < RECENT_SHARED_MS)
+      return this.#last.found;
     this.#running ??= this.#refresh().finally(() => {
       this.#running = undefined;
     });

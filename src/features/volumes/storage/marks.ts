@@ -110,6 +110,9 @@ export class Marks {
   async write(folder: string, mark: StoredMark): Promise<void> {
     // An engine starts no container on a volume whose folder was deleted.
     await mkdir(folder, { recursive: true });
+    // The files reach the disk before a mark that vouches for them, or a power failure would look like their deletion.
+    const old = readStoredMark(await this.read({ folder, isForeign: false }));
+    if (mark.hasFiles && !old?.hasFiles) await syncFolder(folder);
     const text = `${JSON.stringify({ ...mark, schema: 1 })}\n`;
     if (!(await overwriteSector(locateMark(folder), text)))
       await writeFileAtomic(locateMark(folder), text);
