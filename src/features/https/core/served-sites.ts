@@ -28,7 +28,8 @@ export const digestPartOf = (host: string): number =>
 
 /**
  * A manager compares this with what each node has loaded. It depends on no private key. It has parts, so that a series
- * of new certificates does not keep all other names unconfirmed.
+ * of new certificates does not keep all other names unconfirmed. Older releases must compute the same digest, so a new
+ * field of a route is absent unless its label is set.
  */
 export function digestSites(sites: readonly ServedSite<Chain>[]): string[] {
   const parts = Array.from({ length: DIGEST_PARTS }, () => createHash('sha256'));
