@@ -17,7 +17,7 @@ const SELECT = 'export SHOAL_HOST=ssh://root@a';
 /** The release packs itself, as it does for its own `node add`. */
 async function packReleased(folder: string): Promise<string> {
   const path = join(folder, 'released.tar.gz');
-  const module = join(buildReleased('0.5'), 'dist/src/tools/setup/package.js');
+  const module = join(buildReleased('0.5'), 'dist/src/cli/setup/package.js');
   const script = `import(process.argv[1]).then(async ({ readPackages }) =>
     fs.writeFileSync(process.argv[2], (await readPackages()[0].pack()).bytes))`;
   await must([process.execPath, '-e', script, module, path], {
