@@ -159,8 +159,11 @@ t.test('traffic continues during a flood of invalid datagrams', { skip }, async 
   t.ok(total > sent / 4, `${total} drops counted`);
   for (const reason of ['vxlan_truncated', 'vni_unknown', 'vtep_unknown'])
     t.ok((after[reason] ?? 0) > (before[reason] ?? 0), `${reason} counted`);
-  const { gossip } = await lab.status('node1');
-  const dropped = Object.values(gossip.drops).reduce((sum, count) => sum + count, 0);
+  // SWIM's thread publishes its counters at intervals of up to 6 s.
+  const dropped = await until('gossip counts its drops', 10_000, async () => {
+    const { gossip } = await lab.status('node1');
+    return Object.values(gossip.drops).reduce((sum, count) => sum + count, 0) || undefined;
+  });
   t.ok(dropped > 0, `gossip dropped ${dropped} packets`);
   t.equal((await lab.lab.status()).nodes[0]?.pid, pid, 'the same agent runs');
   await allAlive(lab);
