@@ -9,7 +9,10 @@ import {
   CERTIFICATE_SOURCE,
   HOST_NAMES,
   PATH_PREFIX,
+  PORTS_BY_HOST,
   PROXY_IMAGE,
+  TASK_PORT,
+  TASK_PROTOCOL,
 } from '../features/https/model/http-values.js';
 import { CRON_PATTERN, TIME_ZONE } from './cron.js';
 import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.js';
@@ -100,6 +103,8 @@ const DEVICE = {
 };
 const FLOATING = { ...CHECK, level: 7 } as const;
 const HTTP = { ...CHECK, level: 8 } as const;
+/** The proxy's node applies these, whichever service has them. */
+const ROUTE = { ...CHECK, level: 9 } as const;
 const ACME = { scopes: ['swarm'], refusedOn: ['swarm'], isKernelCapable: true, level: 8 } as const;
 const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, syntax: TEXT } as const;
 
@@ -282,9 +287,20 @@ export const LABELS = {
   },
   'shoal.http.port': {
     ...HTTP,
-    syntax: positive(65_535, 'a port number'),
+    syntax: TASK_PORT,
     default: '80',
     help: 'port at which the tasks serve plain HTTP',
+  },
+  'shoal.http.protocol': {
+    ...ROUTE,
+    syntax: TASK_PROTOCOL,
+    default: 'http',
+    help: 'protocol of the tasks; gRPC needs h2c',
+  },
+  'shoal.http.port-by-name': {
+    ...ROUTE,
+    syntax: PORTS_BY_HOST,
+    help: 'names that go to another port or protocol of the tasks',
   },
   'shoal.http.path': {
     ...HTTP,

@@ -11,7 +11,7 @@ import {
   type TaskObject,
 } from '../../../model/service-model.js';
 import type { Labels, NetworkId, ServiceId } from '../../../model/swarm-model.js';
-import type { CertificateSource } from './http-values.js';
+import type { CertificateSource, TaskProtocol } from './http-values.js';
 
 export const HTTP_LEVEL = LABELS['shoal.http.host'].level;
 /** Caddy listens at these ports inside its task. */
@@ -59,6 +59,30 @@ export function isProxyTask({ serviceLabels }: Pick<TaskObject, 'serviceLabels'>
 /** Returns the port of its tasks to which a service's names are routed, if it has any. */
 export function readRoutedPort(labels: Labels): number | undefined {
   return labels['shoal.http.host'] === undefined ? undefined : readLabel('shoal.http.port', labels);
+}
+
+export interface RoutedPort {
+  readonly port: number;
+  readonly protocol: TaskProtocol;
+}
+
+/** Returns the port of a service's tasks for each of its host names. */
+function mapRoutedPorts(labels: Labels): ReadonlyMap<string, RoutedPort> {
+  const port = readLabel('shoal.http.port', labels);
+  const protocol = readLabel('shoal.http.protocol', labels);
+  const byName = readLabel('shoal.http.port-by-name', labels);
+  return new Map(
+    readLabel('shoal.http.host', labels)?.map((host) => {
+      const own = byName?.get(host);
+      return [host, { port: own?.port ?? port, protocol: own?.protocol ?? protocol }];
+    }),
+  );
+}
+
+/** Returns the distinct ports of its tasks to which a service's names are routed, in the order of the names. */
+export function listRoutedPorts(labels: Labels): RoutedPort[] {
+  const all = [...mapRoutedPorts(labels).values()];
+  return [...new Map(all.map((one) => [`${one.port}/${one.protocol}`, one])).values()];
 }
 
 /** The proxy reaches a service on the first of its overlay networks. */

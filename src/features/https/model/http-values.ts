@@ -1,7 +1,7 @@
 /** This file has the syntax of the labels `shoal.http.*`. Rules of the store read them, so it must not change. */
 
 import { attempt } from '../../../base/attempt.js';
-import type { Syntax } from '../../../model/label-values.js';
+import { anyCase, oneOfSyntax, positive, type Syntax } from '../../../model/label-values.js';
 
 const SERVICE_HOSTS_MAX = 256;
 /** RFC 1035 §2.3.4 sets this limit. */
@@ -49,6 +49,43 @@ export const HOST_NAMES: Syntax<readonly string[]> = {
     return hosts.every((host) => host !== undefined) ? [...new Set(hosts)] : undefined;
   },
   explain: (text) => splitList(text).slice(0, SERVICE_HOSTS_MAX).map(findHostFault).find(Boolean),
+};
+
+export const TASK_PORT = positive(65_535, 'a port number');
+/** `h2c` is HTTP/2 without TLS and without an upgrade (RFC 9113 §3.3), as gRPC servers speak it. */
+export const TASK_PROTOCOL = anyCase(oneOfSyntax('http', 'h2c'));
+export type TaskProtocol = 'http' | 'h2c';
+
+/** Parses `NAME=VALUE,…`. The keys are canonical host names, and each may occur once. */
+function parseByHost<Value>(
+  text: string,
+  parseValue: (text: string | undefined) => Value | undefined,
+): ReadonlyMap<string, Value> | undefined {
+  const items = splitList(text);
+  if (items.length === 0 || items.length > SERVICE_HOSTS_MAX) return undefined;
+  const byHost = new Map<string, Value>();
+  for (const item of items) {
+    const [name = '', written, ...rest] = item.split('=');
+    const [host, value] = [canonicalHost(name), parseValue(written)];
+    if (host === undefined || value === undefined || rest.length > 0 || byHost.has(host))
+      return undefined;
+    byHost.set(host, value);
+  }
+  return byHost;
+}
+
+export const PORTS_BY_HOST: Syntax<
+  ReadonlyMap<string, { readonly port: number; readonly protocol: TaskProtocol | undefined }>
+> = {
+  wanted:
+    'NAME=PORT or NAME=PORT/PROTOCOL once for each name, such as admin.example.org=9000,rpc.example.org=50051/h2c',
+  parse: (text) =>
+    parseByHost(text, (value = '') => {
+      const [number = '', word, ...rest] = value.split('/');
+      const [port, protocol] = [TASK_PORT.parse(number), TASK_PROTOCOL.parse(word ?? '')];
+      const isValid = rest.length === 0 && (word === undefined || protocol !== undefined);
+      return isValid && port !== undefined ? { port, protocol } : undefined;
+    }),
 };
 
 /** The parsed path is in lower case, because Caddy ignores case. Only `/` ends with a slash. */

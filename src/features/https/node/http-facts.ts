@@ -8,7 +8,7 @@ import { HttpsManager } from '../manager.js';
 import {
   type HttpRoute,
   isProxy,
-  readRoutedPort,
+  listRoutedPorts,
   readRoutes,
   toRoutedServices,
 } from '../model/http-routes.js';
@@ -25,8 +25,7 @@ export function reportHttp(
     routedTasks.get(proxies) ??
     new ListenWatch(({ service }) => {
       const { labels = {} } = swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
-      const port = readRoutedPort(labels);
-      return port === undefined ? [] : [port];
+      return listRoutedPorts(labels).map(({ port }) => port);
     });
   routedTasks.set(proxies, watch);
   const deafRoutes = watch.find(swarm, new Set());
