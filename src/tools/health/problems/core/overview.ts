@@ -13,6 +13,7 @@ import type {
 import type { Facts, NodeFacts } from './facts.js';
 import { isCut, isGivenUp } from './path-rules.js';
 import { groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.js';
+import { sumRequests } from './request-sums.js';
 import { describeProgress } from './service-rules.js';
 import { byName } from './words.js';
 
@@ -50,6 +51,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
   const byId = new Map(facts.nodes.map((node) => [node.id, node]));
   const taskCounts = new Map<string, number>();
   const notListening = groupNonListeningTasks(facts);
+  const requestsOf = sumRequests(facts);
   const services = facts.services.map((service): ServiceOverview => {
     const { id, name, desired, stored, tasks } = service;
     const running = tasks.filter(
@@ -57,6 +59,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
     );
     for (const { nodeId = '' } of running)
       taskCounts.set(nodeId, (taskCounts.get(nodeId) ?? 0) + 1);
+    const requests = requestsOf.get(name);
     return {
       id,
       name,
@@ -65,6 +68,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
       desired,
       ...describeProgress(service, atMs),
       ...(notListening.has(name) && tcpPortsOf(service).length > 0 && { isDeaf: true }),
+      ...(requests && { requests }),
       ...(stored?.updateStatus && { update: stored.updateStatus.state }),
     };
   });

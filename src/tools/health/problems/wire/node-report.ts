@@ -141,6 +141,34 @@ const httpProxy = z.object({
   since: age,
 });
 
+/** A node reports the requests that have ended within this time. */
+export const RECENT_REQUESTS_MS = 20_000;
+/** The upper bounds of the buckets of latency. One more bucket has all slower requests. */
+export const LATENCY_BOUNDS_MS = [1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000];
+
+/** An upgrade to WebSocket counts as `2xx`. A request is `unanswered` if its client gave up before the answer began. */
+const requestCounts = z.object({
+  '2xx': amount,
+  '3xx': amount,
+  '4xx': amount,
+  '5xx': amount,
+  unanswered: amount,
+});
+export type RequestCounts = z.infer<typeof requestCounts>;
+
+/** The HTTP proxy on this node has had these requests for a service within `RECENT_REQUESTS_MS`. */
+const serviceRequests = z.object({
+  service: name,
+  counts: requestCounts,
+  /** This many of the `4xx` were 403 or 429. */
+  denied: amount,
+  /** These requests have waited 10 s or more, in which the service answered nothing. They are not in `counts` yet. */
+  stalled: amount,
+  /** The number of answers in each bucket of `LATENCY_BOUNDS_MS`. */
+  latency: z.array(amount).length(LATENCY_BOUNDS_MS.length + 1),
+});
+export type ServiceRequests = z.infer<typeof serviceRequests>;
+
 export const nodeReport = z.object({
   version: name,
   /** The problems that the node has detected alone. */
@@ -155,6 +183,8 @@ export const nodeReport = z.object({
   /** These tasks do not listen on the port of the label `shoal.http.port`. */
   deafRoutes: z.array(nonListeningTask).max(LISTED_MAX).optional(),
   httpProxies: z.array(httpProxy).max(LISTED_MAX).optional(),
+  /** Services without recent requests are left out. */
+  requests: z.array(serviceRequests).max(REPORTED_PORTS_MAX).optional(),
   refusedFlows: z.array(refusedFlow).max(LISTED_MAX).optional(),
   /** The ids of the node's tasks that fail the check of the label `shoal.check`. */
   failingTasks: z.array(name).max(LISTED_MAX),

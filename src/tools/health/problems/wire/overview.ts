@@ -3,7 +3,7 @@
 import type { ProblemCode, ProblemObjectKind, Severity } from '../../../../model/problem-codes.js';
 import type { ServiceMode, UpdateState } from '../../../../model/service-model.js';
 import type { NodeAvailability, NodeState } from '../../../../model/swarm-model.js';
-import type { PortCounters } from './node-report.js';
+import type { PortCounters, ServiceRequests } from './node-report.js';
 
 export interface Problem {
   readonly code: ProblemCode;
@@ -110,6 +110,16 @@ export interface ServiceOverview {
   readonly isMonitored?: true;
   /** A task listens on none of the target ports. It may still be starting. */
   readonly isDeaf?: true;
+  /** `requests` is absent unless the service has had recent requests by a host name. */
+  readonly requests?: RequestOverview;
+}
+
+/** The counts are sums over the nodes that answered. */
+export interface RequestOverview extends Omit<ServiceRequests, 'service' | 'latency'> {
+  readonly perSecond: number;
+  /** The quantiles of latency are estimated from buckets, and absent if no request was answered. */
+  readonly p50Ms?: number;
+  readonly p99Ms?: number;
 }
 
 export interface PortOverview extends PortCounters {
