@@ -58,9 +58,6 @@ export interface UpdateConfig {
   readonly order?: 'stop-first' | 'start-first';
 }
 
-export const MONITOR_MS = 5_000;
-export const monitorMsOf = (config: UpdateConfig | undefined) => config?.monitorMs ?? MONITOR_MS;
-
 /** Linux's PATH_MAX. Node takes quadratic time to normalize a path, so longer ones are refused first. */
 export const PATH_CHARS_MAX = 4_096;
 

@@ -8,7 +8,6 @@ import { isPolicyLabel } from '../../model/policy-rules.js';
 import { firstDelayMs } from '../../model/restart-delay.js';
 import {
   type ContainerSpec,
-  MONITOR_MS,
   PATH_CHARS_MAX,
   type ServiceObject,
   type ServiceSpec,
@@ -17,19 +16,14 @@ import {
   usesHostNetwork,
 } from '../../model/service-model.js';
 import { checkTemplates } from '../../model/templates.js';
+import { resolveUpdate, type UpdateKind } from '../../model/update-config.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
 import { scheduleRefusal, scheduleWarnings } from './schedule-spec.js';
 import { compareApiVersions } from './version.js';
 
-const UPDATE: UpdateConfig = {
-  parallelism: 1,
-  failureAction: 'pause',
-  monitorMs: MONITOR_MS,
-  order: 'stop-first',
-};
 const STOP_GRACE_MS = 10_000;
 
-/** Fills in Docker's defaults (`insertDefaults=true`). The previous spec is not changed. */
+/** Fills in the defaults (`insertDefaults=true`). The previous spec is not changed. */
 export function withDefaults(service: ServiceObject): ServiceObject {
   return { ...service, spec: defaultsOf(service.spec) };
 }
@@ -52,13 +46,15 @@ function defaultsOf(spec: ServiceSpec): ServiceSpec {
       },
       placement: task.placement ?? {},
     },
-    update: updateDefaults(spec.update),
-    rollback: updateDefaults(spec.rollback),
+    update: updateDefaults(spec, 'update'),
+    rollback: updateDefaults(spec, 'rollback'),
   };
 }
 
-const updateDefaults = (update: UpdateConfig | undefined): UpdateConfig =>
-  update === undefined ? UPDATE : { ...update, monitorMs: update.monitorMs ?? MONITOR_MS };
+function updateDefaults(spec: ServiceSpec, kind: UpdateKind): UpdateConfig {
+  const { parallelism, failureAction, monitorMs, order } = resolveUpdate(spec, kind);
+  return { parallelism, failureAction, monitorMs, order, ...spec[kind] };
+}
 
 /**
  * Validates the syntax of a spec. The store checks everything that depends on other objects.

@@ -9,6 +9,7 @@ import type {
   UpdateStatus,
   VirtualIp,
 } from '../../model/service-model.js';
+import { withDockerOrder } from '../../model/update-config.js';
 import { containerCodec } from './container-spec.js';
 import { goText, list, number, sorted } from './go-json.js';
 import { byFamily } from './network-json.js';
@@ -58,8 +59,8 @@ const serviceSpecJson = (spec: ServiceSpec) => ({
   Labels: sorted(spec.labels),
   TaskTemplate: { ...taskSpecJson(spec.task), Runtime: 'container' },
   Mode: modeJson(spec.mode),
-  UpdateConfig: updateCodec.write(spec.update),
-  RollbackConfig: updateCodec.write(spec.rollback),
+  UpdateConfig: updateCodec.write(withDockerOrder(spec).update),
+  RollbackConfig: updateCodec.write(withDockerOrder(spec).rollback),
   EndpointSpec: endpointCodec.write(spec.endpoint),
 });
 

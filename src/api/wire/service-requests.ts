@@ -6,6 +6,7 @@ import type {
   ServiceSpec,
   TaskSpec,
 } from '../../model/service-model.js';
+import { withDockerOrder } from '../../model/update-config.js';
 import { checkCredentialSource, containerCodec } from './container-spec.js';
 import { badRequest } from './errors.js';
 import {
@@ -104,7 +105,7 @@ function taskSpecOf(
 export function readServiceSpec(body: unknown): ServiceSpec {
   const service = read(serviceBody, body);
   if (service.TaskTemplate == null) throw badRequest('mismatched Runtime and *Spec fields');
-  return withoutAbsent({
+  const spec: ServiceSpec = withoutAbsent({
     name: service.Name,
     labels: service.Labels,
     task: taskSpecOf(service.TaskTemplate, service.Networks),
@@ -113,4 +114,5 @@ export function readServiceSpec(body: unknown): ServiceSpec {
     rollback: service.RollbackConfig,
     endpoint: service.EndpointSpec,
   });
+  return withDockerOrder(spec);
 }

@@ -124,10 +124,10 @@ export const updateCodec = pointerTo(
   struct<UpdateConfig>()({
     parallelism: ['Parallelism', defaultingTo(0, optionalWhole)],
     delayMs: ['Delay', DURATION],
-    failureAction: ['FailureAction', defaultingTo('pause', failureAction)],
+    failureAction: ['FailureAction', verbatim(failureAction)],
     monitorMs: ['Monitor', DURATION],
     maxFailureRatio: ['MaxFailureRatio', { schema: ratio, write: zeroIfAbsent }],
-    order: ['Order', defaultingTo('stop-first', order)],
+    order: ['Order', verbatim(order)],
   }),
 );
 

@@ -1,4 +1,5 @@
-import { isTerminal, monitorMsOf, type TaskObject } from '../../../model/service-model.js';
+import { isTerminal, type TaskObject } from '../../../model/service-model.js';
+import { resolveUpdate } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
 import { Outdated } from './outdated.js';
 import { isInvalid, isWanted } from './task-state.js';
@@ -46,7 +47,7 @@ function awaitSuccessor(draft: Draft, original: TaskObject, successor: TaskObjec
   const endMs =
     runningAtMs === undefined
       ? createdAtMs + START_MS_MAX
-      : runningAtMs + monitorMsOf(draft.service.spec.update);
+      : runningAtMs + resolveUpdate(draft.service.spec).monitorMs;
   if (endMs <= draft.nowMs) {
     draft.desire(runningAtMs === undefined ? successor : original, 'shutdown');
     return;

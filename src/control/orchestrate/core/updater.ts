@@ -1,13 +1,11 @@
-import { readLabel } from '../../../model/labels.js';
-import {
-  isTerminal,
-  MONITOR_MS,
-  type TaskObject,
-  type UpdateConfig,
-  type UpdateStatus,
-} from '../../../model/service-model.js';
+import { isTerminal, type TaskObject, type UpdateStatus } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
+import {
+  chooseOverlapMs,
+  type EffectiveUpdate,
+  resolveUpdate,
+} from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
 import { Outdated } from './outdated.js';
 import type { Slot } from './slots.js';
@@ -19,7 +17,7 @@ import { hasEndedByItself, isUpdating, isWanted } from './task-state.js';
  */
 const AFTER_DELAY_MS = 1_000;
 
-type Config = Required<UpdateConfig>;
+type Config = EffectiveUpdate & { readonly overlapMs: number };
 
 /** Progress of a rolling update in one slot. */
 interface Progress {
@@ -67,20 +65,9 @@ export function update(
 }
 
 function configOf({ service: { spec, updateStatus }, isPinned }: Draft): Config {
-  const isRollback = updateStatus?.state.startsWith('rollback') ?? false;
-  return {
-    parallelism: 1,
-    delayMs: 0,
-    failureAction: 'pause',
-    monitorMs: MONITOR_MS,
-    maxFailureRatio: 0,
-    order: 'stop-first',
-    ...(isRollback ? spec.rollback : spec.update),
-    // Two tasks would write to the same files. A global service needs no pins, but has that risk too.
-    ...((isPinned || readLabel('shoal.volumes', spec.labels) === 'pinned') && {
-      order: 'stop-first',
-    }),
-  };
+  const kind = updateStatus?.state.startsWith('rollback') ? 'rollback' : 'update';
+  const config = resolveUpdate(spec, kind, isPinned);
+  return { ...config, overlapMs: chooseOverlapMs(spec, kind, config) };
 }
 
 /** Stops the other tasks of a slot once an up-to-date one has taken over. */
@@ -89,8 +76,11 @@ function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: Co
   const current = slot.live.filter((task) => !outdated.has(task));
   const keep = current.find(isRunning) ?? current[0];
   if (keep === undefined) return;
-  // With start-first, the outdated task serves until the new one runs.
-  const isTakenOver = isRunning(keep) || config.order === 'stop-first';
+  // With start-first, the outdated task serves until the new one has run for the overlap.
+  const takeoverMs = Math.min(keep.runningAtMs ?? 0, draft.nowMs) + config.overlapMs;
+  const overlaps = isRunning(keep) && takeoverMs > draft.nowMs;
+  if (overlaps) draft.wakeAt(takeoverMs);
+  const isTakenOver = (isRunning(keep) && !overlaps) || config.order === 'stop-first';
   for (const task of slot.live)
     if (task !== keep && (isTakenOver || current.includes(task) || !isRunning(task)))
       draft.desire(task, 'shutdown');
@@ -149,10 +139,11 @@ function replaceNextBatch(
   const { nowMs } = draft;
   const left = progress.filter(({ isOutdated }) => isOutdated);
   const limit = config.parallelism > 0 ? config.parallelism : left.length;
+  const pauseMs = Math.max(config.delayMs, config.overlapMs);
   let busy = 0;
   for (const { update, doneAtMs, isOutdated } of progress) {
     if (update === undefined || isOutdated) continue;
-    const freeAtMs = doneAtMs === undefined ? undefined : doneAtMs + config.delayMs;
+    const freeAtMs = doneAtMs === undefined ? undefined : doneAtMs + pauseMs;
     if (freeAtMs !== undefined && freeAtMs <= nowMs) continue;
     busy++;
     if (freeAtMs !== undefined) draft.wakeAt(freeAtMs);

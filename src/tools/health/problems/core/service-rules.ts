@@ -7,8 +7,9 @@ import {
   nextAttemptAtMs,
   RESTART_DELAY_MS,
 } from '../../../../model/restart-delay.js';
-import { isTerminal, monitorMsOf, type TaskObject } from '../../../../model/service-model.js';
+import { isTerminal, type TaskObject } from '../../../../model/service-model.js';
 import { findCauses, type ObstacleCode, readUnplaced } from '../../../../model/task-reasons.js';
+import { DOCKER_UPDATE, resolveUpdate } from '../../../../model/update-config.js';
 import type { Age } from '../wire/node-report.js';
 import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
@@ -357,7 +358,7 @@ export function describeProgress(
     return { completed, job: { state, total } };
   }
   const running = tasks.filter((task) => task.status.state === 'running' && !isJobTask(task));
-  const monitorMs = monitorMsOf(stored?.spec.update);
+  const { monitorMs } = stored ? resolveUpdate(stored.spec) : DOCKER_UPDATE;
   const isNew = ({ runningAtMs, status }: TaskObject) =>
     atMs - (runningAtMs ?? status.atMs) < monitorMs;
   // The leader needs a moment to begin an update, and to create the tasks of a global service.

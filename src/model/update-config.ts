@@ -1,0 +1,94 @@
+/** Decides how a service is updated and rolled back, from what its spec says and from the defaults (ADR 62). */
+import { readDevices } from './devices.js';
+import { readLabel } from './labels.js';
+import {
+  listNetworks,
+  type Mount,
+  type ServiceSpec,
+  type UpdateConfig,
+  usesHostNetwork,
+} from './service-model.js';
+
+export type UpdateKind = 'update' | 'rollback';
+export type EffectiveUpdate = Required<UpdateConfig>;
+
+export const DOCKER_UPDATE: EffectiveUpdate = {
+  parallelism: 1,
+  delayMs: 0,
+  failureAction: 'pause',
+  monitorMs: 5_000,
+  maxFailureRatio: 0,
+  order: 'stop-first',
+};
+
+/** A monitor period of an hour must not make an update take an hour for each replica. */
+const OVERLAP_MS_MAX = 30_000;
+
+export const hasHostName = ({ labels }: Pick<ServiceSpec, 'labels'>) =>
+  labels['shoal.http.host'] !== undefined;
+
+/**
+ * Returns the settings that the updater applies. Each field that the spec has holds, and the others have defaults.
+ *
+ * @param isPinned The service has pins, which hold without its label.
+ */
+export function resolveUpdate(
+  spec: ServiceSpec,
+  kind: UpdateKind = 'update',
+  isPinned = false,
+): EffectiveUpdate {
+  const isSite = hasHostName(spec);
+  return {
+    ...DOCKER_UPDATE,
+    // A user who forbids two versions at once in an update does not want them in its rollback either.
+    ...(isSite && {
+      order: spec.update?.order ?? (hasExclusiveUse(spec) ? 'stop-first' : 'start-first'),
+    }),
+    ...(isSite && kind === 'update' && { failureAction: 'rollback' }),
+    ...spec[kind],
+    // Two tasks would write to the same files. A global service needs no pins, but has that risk too.
+    ...((isPinned || readLabel('shoal.volumes', spec.labels) === 'pinned') && {
+      order: 'stop-first',
+    }),
+  };
+}
+
+/**
+ * Returns how long an old task goes on serving beside its successor, so that a version that crashes soon after its
+ * start costs no replica. A rollback has no overlap, because the task that it replaces is the bad one.
+ */
+export function chooseOverlapMs(spec: ServiceSpec, kind: UpdateKind, config: EffectiveUpdate) {
+  const overlaps = kind === 'update' && hasHostName(spec) && config.order === 'start-first';
+  return overlaps ? Math.min(config.monitorMs, OVERLAP_MS_MAX) : 0;
+}
+
+/** Returns whether two tasks of a replica would compete for files, a device or a port of the host. */
+function hasExclusiveUse(spec: ServiceSpec): boolean {
+  const { container, resources } = spec.task;
+  return (
+    (container.mounts ?? []).some(isSharedAndWritable) ||
+    readDevices(spec.task).names.length > 0 ||
+    readLabel('shoal.privileged', container.labels ?? {}) ||
+    (resources?.reservations?.generic ?? []).length > 0 ||
+    (spec.endpoint?.ports ?? []).some(({ publishMode }) => publishMode === 'host') ||
+    usesHostNetwork({ networks: listNetworks(spec) })
+  );
+}
+
+/** Each task has its own tmpfs, and its own volume if that has no name. */
+const isSharedAndWritable = ({ type, source = '', readOnly }: Mount) =>
+  type !== 'tmpfs' && source !== '' && readOnly !== true;
+
+/**
+ * Completes partial configs as Docker's API does. Those of a service with a host name stay partial, because their
+ * defaults follow the rest of the spec.
+ */
+export function withDockerOrder(spec: ServiceSpec): ServiceSpec {
+  if (hasHostName(spec)) return spec;
+  const { failureAction, order } = DOCKER_UPDATE;
+  return {
+    ...spec,
+    ...(spec.update && { update: { failureAction, order, ...spec.update } }),
+    ...(spec.rollback && { rollback: { failureAction, order, ...spec.rollback } }),
+  };
+}
