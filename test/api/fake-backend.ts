@@ -21,6 +21,7 @@ import type {
   TaskLogQuery,
   TaskLogRecord,
 } from '../../src/api/index.js';
+import type { StackHistory, StackRow, TurnRef, TurnRequest } from '../../src/model/releases.js';
 import type {
   ServiceObject,
   ServiceSpec,
@@ -328,6 +329,22 @@ export class FakeBackend implements ApiBackend, SwarmManager {
   async removeService(id: string): Promise<void> {
     this.#ask('removeService', id);
     this.serviceObjects = this.serviceObjects.filter((service) => service.id !== id);
+  }
+
+  stacks(): readonly StackRow[] {
+    return [];
+  }
+
+  stackHistory(stack: string): StackHistory {
+    return { stack, isKept: true, version: 0, nowMs: 0, releases: [] };
+  }
+
+  async changeTurn(turn: TurnRef, request: TurnRequest): Promise<void> {
+    this.#ask('changeTurn', turn, request);
+  }
+
+  checkTurn(turn: TurnRef): void {
+    this.#ask('checkTurn', turn);
   }
 
   async *logs(query: TaskLogQuery, signal: AbortSignal): AsyncGenerator<readonly TaskLogRecord[]> {

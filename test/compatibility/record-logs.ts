@@ -148,12 +148,39 @@ function* scheduledRuns(state: ReadonlyState): Generator<CommandBody> {
   yield { kind: 'job_run', id };
 }
 
+/** From level 9 on each log has a stack with more releases than are kept, of each origin and outcome. */
+function* releases(state: ReadonlyState): Generator<CommandBody> {
+  const id = serviceId(7);
+  const specOf = (n: number) =>
+    serviceSpec('shop_web', {
+      labels: { 'com.docker.stack.namespace': 'shop' },
+      task: { container: { image: `web:${n}`, env: [`V=${n >> 1}`] } },
+    });
+  yield { kind: 'service_create', id, spec: specOf(0) };
+  for (let n = 1; n < 14; n++) {
+    const turn = { stack: 'shop', id: `turn${n}` };
+    const origin = { kind: 'deploy', by: 'ci' } as const;
+    const { version = 0 } = state.row('stack', 'shop') ?? {};
+    yield { kind: 'stack_turn', turn, action: 'take', version, origin };
+    for (const spec of [specOf(n), specOf(n)]) {
+      const { version = 0 } = state.row('service', id) ?? {};
+      yield { kind: 'service_update', id, version, authFrom: 'spec', spec, ...(n % 4 && { turn }) };
+    }
+    const of = { id, specVersion: state.row('service', id)?.specVersion ?? 0 };
+    const updateStatus = { state: n % 2 ? 'paused' : 'rollback_started', message: 'bad' } as const;
+    if (n % 3 === 0)
+      yield { kind: n % 2 ? 'service_status' : 'service_rollback', ...of, updateStatus };
+    yield { kind: 'stack_turn', turn, action: 'end', result: { outcome: 'deployed' } };
+  }
+}
+
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level > 1) yield { kind: 'cluster_level', level, atMs: 0 };
   if (level > 5) for (const body of runningTasks(state)) yield { ...body, atMs: 0 };
   if (level > 6) for (const body of pinnedReplicas(state)) yield { ...body, atMs: 0 };
   if (level > 6) for (const body of scheduledRuns(state)) yield { ...body, atMs: 0 };
+  if (level > 8) for (const body of releases(state)) yield { ...body, atMs: 0 };
   for (const [atMs, body] of fc.sample(anyCommand, { seed, numRuns: COMMANDS }).entries()) {
     const command = { ...body, atMs } as Command;
     if (levelRefusal(state, command) || JSON.stringify(command).includes('cluster_level')) continue;

@@ -10,6 +10,7 @@ import type {
   ServiceSpec,
   TaskSpec,
 } from '../../model/service-model.js';
+import { canonicalJson } from '../../model/spec-changes.js';
 
 /**
  * Clients write equal specs differently: docker adds `:latest` and empty privileges, and sorts ports. The orchestrator
@@ -30,7 +31,7 @@ export function withStoredForm(spec: ServiceSpec, service: ServiceObject): Servi
 }
 
 function taskKey({ placement: _, container, restart, networks, ...rest }: TaskSpec): string {
-  return keyOf({
+  return canonicalJson({
     ...rest,
     container: normalContainer(container),
     restart: normalRestart(restart),
@@ -39,7 +40,10 @@ function taskKey({ placement: _, container, restart, networks, ...rest }: TaskSp
 }
 
 function endpointKey(endpoint: EndpointSpec | undefined): string {
-  return keyOf({ mode: endpoint?.mode ?? 'vip', ports: endpoint?.ports?.map(keyOf).sort() });
+  return canonicalJson({
+    mode: endpoint?.mode ?? 'vip',
+    ports: endpoint?.ports?.map(canonicalJson).sort(),
+  });
 }
 
 function normalContainer(container: ContainerSpec): object {
@@ -51,10 +55,10 @@ function normalContainer(container: ContainerSpec): object {
     privileges: Object.fromEntries(
       Object.entries(privileges ?? {}).filter(([, value]) => value !== null && value !== false),
     ),
-    mounts: mounts?.map(keyOf).sort(),
-    secrets: secrets?.map(keyOf).sort(),
-    configs: configs?.map(normalConfig).map(keyOf).sort(),
-    ulimits: ulimits?.map(keyOf).sort(),
+    mounts: mounts?.map(canonicalJson).sort(),
+    secrets: secrets?.map(canonicalJson).sort(),
+    configs: configs?.map(normalConfig).map(canonicalJson).sort(),
+    ulimits: ulimits?.map(canonicalJson).sort(),
     capabilityAdd: capabilityAdd?.map(normalCapability).sort(),
     capabilityDrop: capabilityDrop?.map(normalCapability).sort(),
   };
@@ -82,20 +86,4 @@ function normalRestart(restart: RestartPolicy | undefined): object {
 
 function normalNetwork({ aliases, ...rest }: NetworkTarget): object {
   return { ...rest, aliases: [...new Set(aliases)].sort() };
-}
-
-/** JSON with sorted keys, without empty objects, empty lists and absent fields. */
-function keyOf(value: unknown): string {
-  return JSON.stringify(compact(value)) ?? '';
-}
-
-function compact(value: unknown): unknown {
-  if (typeof value !== 'object' || value === null) return value;
-  if (Array.isArray(value))
-    return value.length === 0 ? undefined : value.map((one) => compact(one) ?? null);
-  const entries = Object.entries(value)
-    .map(([key, one]) => [key, compact(one)] as const)
-    .filter(([, one]) => one !== undefined)
-    .sort(([a], [b]) => (a < b ? -1 : 1));
-  return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }

@@ -1,5 +1,6 @@
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
+import type { StackHistory, StackRow, TurnRef, TurnRequest } from '../../model/releases.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.js';
 import type {
   ClusterSpec,
@@ -63,10 +64,21 @@ export interface SwarmManager {
   services(): readonly ServiceObject[];
   service(id: string): ServiceObject | undefined;
   /** Networks in `spec` are ids. */
-  createService(spec: ServiceSpec, auth: RegistryAuth): Promise<ServiceAnswer>;
+  createService(spec: ServiceSpec, auth: RegistryAuth, turn?: TurnRef): Promise<ServiceAnswer>;
   /** Networks in `update.spec` are ids. */
-  updateService(id: string, version: number, update: ServiceUpdate): Promise<ServiceAnswer>;
-  removeService(id: string): Promise<void>;
+  updateService(
+    id: string,
+    version: number,
+    update: ServiceUpdate,
+    turn?: TurnRef,
+  ): Promise<ServiceAnswer>;
+  removeService(id: string, turn?: TurnRef): Promise<void>;
+
+  stacks(): readonly StackRow[];
+  stackHistory(name: string): StackHistory;
+  changeTurn(turn: TurnRef, request: TurnRequest): Promise<void>;
+  /** Throws if the deployment has lost its turn. */
+  checkTurn(turn: TurnRef): void;
 
   tasks(): readonly TaskObject[];
   task(id: string): TaskObject | undefined;

@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { TurnRef } from '../../model/releases.js';
 import type { RefusalContext } from '../wire/errors.js';
 
 /** A request, as passed to a route. */
@@ -13,6 +14,8 @@ export interface Call {
   /** Path and query, not decoded. */
   readonly url: string;
   readonly nowMs: number;
+  /** The deployment to which a write belongs. It had the turn of its stack when the request arrived. */
+  readonly turn?: TurnRef;
   /** The JSON body. Rejects if it is absent, too large or malformed. */
   body(): Promise<unknown>;
   /** The body of a route that takes no JSON. */

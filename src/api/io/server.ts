@@ -13,10 +13,12 @@ import { attempt } from '../../base/attempt.js';
 import { AgentError, errorCode } from '../../base/error.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
-import type { ApiBackend } from '../core/backend.js';
+import { TURN_HEADER } from '../../model/releases.js';
+import { type ApiBackend, requireManager } from '../core/backend.js';
 import { splitVersion } from '../core/version.js';
 import { ApiError, apiNotFound, badRequest, type RefusalContext } from '../wire/errors.js';
 import type { Freshness } from '../wire/records.js';
+import { readTurnHeader } from '../wire/shoal-requests.js';
 import { API_VERSION } from '../wire/system-json.js';
 import { json, type Route } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
@@ -41,6 +43,7 @@ import { nodeRoutes } from './routes/nodes.js';
 import { authorizePeerCall, otherNodeRoutes, type SwarmNodes } from './routes/other-nodes.js';
 import { serviceRoutes } from './routes/services.js';
 import { SHOAL_PREFIX, shoalRoutes } from './routes/shoal.js';
+import { stackRoutes } from './routes/stacks.js';
 import { swarmRoutes } from './routes/swarm.js';
 import { systemRoutes } from './routes/system.js';
 import { taskRoutes } from './routes/tasks.js';
@@ -139,6 +142,7 @@ export class ApiServer {
       ...networkRoutes(backend),
       ...blobRoutes(backend),
       ...serviceRoutes(backend, logs),
+      ...stackRoutes(backend),
       ...taskRoutes(backend, logs),
       ...unregisteredImageRoutes,
       ...shoalRoutes(backend),
@@ -266,7 +270,9 @@ export class ApiServer {
       route = found.route;
       authorizePeerCall(route, request);
       refuseCrossSite(request);
-      if (route.readsSwarm) markStale(response, await this.#backend.freshen());
+      const turn = readTurnHeader(request.headers[TURN_HEADER]);
+      if (route.readsSwarm || turn) markStale(response, await this.#backend.freshen());
+      if (turn) requireManager(this.#backend).checkTurn(turn);
       const unused = route.replacesSwarm ? this.#backend.unusedState?.() : undefined;
       const warn = (texts: readonly string[]) => {
         for (const text of texts) response.appendHeader('Shoal-Warning', encodeURI(text));
@@ -278,6 +284,7 @@ export class ApiServer {
         version: found.version,
         url,
         nowMs: Date.now(),
+        ...(turn && { turn }),
         body: () => readJson(request),
         stream: request,
         warn,

@@ -54,7 +54,7 @@ function modeJson(mode: ServiceMode) {
   }
 }
 
-const serviceSpecJson = (spec: ServiceSpec) => ({
+export const serviceSpecJson = (spec: ServiceSpec) => ({
   Name: goText(spec.name),
   Labels: sorted(spec.labels),
   TaskTemplate: { ...taskSpecJson(spec.task), Runtime: 'container' },

@@ -1,5 +1,11 @@
 import * as z from 'zod';
 import type { EncryptionRequest } from '../../model/encryption.js';
+import {
+  CAUSE_CHARS_MAX,
+  RELEASE_OUTCOMES,
+  type TurnRef,
+  type TurnRequest,
+} from '../../model/releases.js';
 import { badRequest } from './errors.js';
 import { flag, read } from './fields.js';
 import type {
@@ -55,6 +61,42 @@ const encryptionBody = z.object({
 
 export function readEncryptionRequest(body: unknown): EncryptionRequest {
   return read(encryptionBody, body);
+}
+
+const turnPart = z.string().regex(/^[\w.-]{1,64}$/, 'expected letters, digits, . - and _');
+const by = z.string().max(128);
+const turnBody = z.discriminatedUnion('action', [
+  z.object({
+    action: z.literal('take'),
+    version: z.int().min(0),
+    origin: z.discriminatedUnion('kind', [
+      z.object({ kind: z.literal('deploy'), by }),
+      z.object({ kind: z.literal('rollback'), by, to: z.int().min(1) }),
+    ]),
+  }),
+  z.object({
+    action: z.enum(['renew', 'end']),
+    result: z
+      .object({
+        outcome: z.enum(RELEASE_OUTCOMES),
+        cause: z.string().max(CAUSE_CHARS_MAX).exactOptional(),
+      })
+      .exactOptional(),
+  }),
+]);
+
+export function readTurnRequest(body: unknown): TurnRequest {
+  return read(turnBody, body);
+}
+
+export function readTurnRef(stack: unknown, id: unknown): TurnRef {
+  return read(z.object({ stack: turnPart, id: turnPart }), { stack, id });
+}
+
+export function readTurnHeader(header: string | string[] | undefined): TurnRef | undefined {
+  if (header === undefined) return undefined;
+  const [stack, id] = String(header).split('/');
+  return readTurnRef(stack, id);
 }
 
 const CERTIFICATE_DAYS_MAX = 3_650;

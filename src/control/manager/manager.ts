@@ -13,7 +13,14 @@ import type { PinChange, ServicePins } from '../../model/pins.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { formatProblem } from '../../model/problem-texts.js';
 import type { RebalancePlan, RebalanceRequest } from '../../model/rebalance.js';
-import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.js';
+import type { StackHistory, StackRow, TurnRef, TurnRequest } from '../../model/releases.js';
+import {
+  NAMESPACE_LABEL,
+  type ServiceObject,
+  type ServiceSpec,
+  type TaskObject,
+} from '../../model/service-model.js';
+import { canonicalJson, ignoresRepeat, isSameSpec } from '../../model/spec-changes.js';
 import { invalidRequest } from '../../model/swarm-error.js';
 import type {
   AttachmentObject,
@@ -73,9 +80,11 @@ import {
   addressShortage,
   type ChangeListener,
   type CommandBody,
+  checkTurn,
   constraintsInTheWay,
   countAddresses,
   describeEncryption,
+  describeStack,
   findEncryptionWaits,
   findStoredNetwork,
   type HistoryEntry,
@@ -465,6 +474,7 @@ export class Manager {
 
   async updateSecret(id: string, version: number, update: BlobUpdate): Promise<void> {
     checkLabels('secret', update.labels, this.#state.row('secret', id)?.spec.labels);
+    if (await this.#repeatsBlob('secret', id, version, update)) return;
     await this.#propose({ kind: 'secret_update', id: id as SecretId, version, ...update });
   }
 
@@ -478,6 +488,7 @@ export class Manager {
   }
 
   async updateConfig(id: string, version: number, update: BlobUpdate): Promise<void> {
+    if (await this.#repeatsBlob('config', id, version, update)) return;
     await this.#propose({ kind: 'config_update', id: id as ConfigId, version, ...update });
   }
 
@@ -486,13 +497,18 @@ export class Manager {
   }
 
   /** @throws SwarmError `SWARM_INVALID`, `SWARM_NAME_TAKEN`, … with swarmkit's messages. */
-  async createService(spec: ServiceSpec, { encoded }: RegistryAuth): Promise<ServiceAnswer> {
+  async createService(
+    spec: ServiceSpec,
+    { encoded }: RegistryAuth,
+    turn?: TurnRef,
+  ): Promise<ServiceAnswer> {
     for (const feature of this.#features) feature.checkService?.(spec, {});
     const create: CommandBody = {
       kind: 'service_create',
       id: newId<ServiceId>(),
       spec,
       ...(encoded !== undefined && { registryAuth: encoded }),
+      ...(turn && { turn }),
     };
     const before = this.#features.flatMap((feature) => feature.beforeCreate?.(spec) ?? []);
     const { id } = await this.group.propose(
@@ -506,7 +522,16 @@ export class Manager {
     id: string,
     version: number,
     { spec, rollback, auth: { encoded }, authFrom }: ServiceUpdate,
+    turn?: TurnRef,
   ): Promise<ServiceAnswer> {
+    const isUnchanged = (row: ServiceObject | undefined) =>
+      row?.version === version &&
+      NAMESPACE_LABEL in spec.labels &&
+      ignoresRepeat(row.updateStatus?.state, row.job) &&
+      (encoded === undefined ? authFrom === 'spec' : encoded === row.registryAuth) &&
+      isSameSpec(row.spec, spec);
+    if (!rollback && (await this.#confirms(() => isUnchanged(this.service(id)))))
+      return this.#answerFor(id);
     const { labels = {} } = this.service(id)?.spec ?? {};
     if (!rollback) for (const feature of this.#features) feature.checkService?.(spec, labels);
     await this.#propose({
@@ -516,13 +541,33 @@ export class Manager {
       authFrom,
       ...(!rollback && { spec }),
       ...(encoded !== undefined && { registryAuth: encoded }),
+      ...(turn && { turn }),
     });
     return this.#answerFor(id);
   }
 
   /** Resolves before the service's tasks have stopped. @throws SwarmError `SWARM_NOT_FOUND`. */
-  async removeService(id: string): Promise<void> {
-    await this.#propose({ kind: 'service_remove', id: id as ServiceId });
+  async removeService(id: string, turn?: TurnRef): Promise<void> {
+    await this.#propose({ kind: 'service_remove', id: id as ServiceId, ...(turn && { turn }) });
+  }
+
+  /** Lists the stacks that have releases or a turn. The specs in them have the values of the environment. */
+  stacks(): StackRow[] {
+    return [...this.#state.rows('stack')];
+  }
+
+  stackHistory(name: string): StackHistory {
+    return describeStack(this.#state, name, this.group.nowMs());
+  }
+
+  /** @throws SwarmError as `changeTurn` of the store, `SWARM_UNSUPPORTED` below feature level 9. */
+  async changeTurn(turn: TurnRef, request: TurnRequest): Promise<void> {
+    await this.#propose({ kind: 'stack_turn', turn, ...request });
+  }
+
+  /** @throws SwarmError `SWARM_PRECONDITION` if the deployment has lost its turn. */
+  checkTurn(turn: TurnRef): void {
+    checkTurn(this.#state, turn);
   }
 
   /** Changes nothing. A large plan is computed in slices, so that heartbeats are not delayed. */
@@ -640,6 +685,21 @@ export class Manager {
 
   async #propose(body: CommandBody): Promise<string> {
     return (await this.group.propose(body)).id;
+  }
+
+  /** A write that would change nothing stays out of the log, but only a current state can tell that. */
+  async #confirms(isNeedless: () => boolean): Promise<boolean> {
+    return isNeedless() && (await this.fresh()) === undefined && isNeedless();
+  }
+
+  /** Each deployment sends all secrets and configs of its stack again. */
+  #repeatsBlob(kind: 'secret' | 'config', id: string, version: number, update: BlobUpdate) {
+    return this.#confirms(() => {
+      const row = this.#state.row(kind, id);
+      if (row?.version !== version || !(NAMESPACE_LABEL in row.spec.labels)) return false;
+      const stored = { name: row.spec.name, labels: row.spec.labels, data: row.data };
+      return canonicalJson(stored) === canonicalJson({ ...stored, ...update });
+    });
   }
 
   #answerFor(id: string): ServiceAnswer {

@@ -7,6 +7,7 @@ import {
 } from '../../../src/features/images/core/choices.js';
 import {
   findSources,
+  listBuiltImages,
   listReplicaHolders,
   mayHave,
 } from '../../../src/features/images/core/directory.js';
@@ -83,6 +84,14 @@ t.test('a worker keeps built images only beside a single manager', async (t) => 
   t.ok(mayHave(single, 'w3', BUILT));
   t.notOk(mayHave(single, 'w3', `app@${digestOf('manifest')}`));
   t.notOk(mayHave(single, 'w4', BUILT));
+});
+
+t.test('the built images of releases are kept until the release drops out', async (t) => {
+  const state = stateOf({ m1: {} });
+  state.released = [BUILT, 'nginx:1', BUILT];
+  t.strictSame(listBuiltImages(state), [BUILT]);
+  state.released = ['nginx:1'];
+  t.strictSame(listBuiltImages(state), []);
 });
 
 t.test('the list of sources does not grow with the swarm, and has no older node', async (t) => {

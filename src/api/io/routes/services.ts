@@ -88,7 +88,11 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       checkServiceSpec(named);
       const ofData = (await backend.prepareService?.(named)) ?? [];
       try {
-        const { id, warnings } = await requireManager(backend).createService(named, auth);
+        const { id, warnings } = await requireManager(backend).createService(
+          named,
+          auth,
+          call.turn,
+        );
         return json({ ID: id, Warnings: warningsJson([...warnings, ...ofData], named) }, 201);
       } catch (error) {
         const isTaken = error instanceof SwarmError && error.code === 'SWARM_NAME_TAKEN';
@@ -116,7 +120,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       backend,
       version,
       () => manager.service(service.id),
-      (current) => manager.updateService(service.id, current, change),
+      (current) => manager.updateService(service.id, current, change, call.turn),
     );
     const all = [
       ...warnings,
@@ -145,7 +149,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       path: '/services/:id',
       readsSwarm: true,
       handle: async (call) => {
-        await requireManager(backend).removeService(find(call.param('id')).id);
+        await requireManager(backend).removeService(find(call.param('id')).id, call.turn);
         return empty();
       },
       refusalContext,

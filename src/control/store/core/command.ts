@@ -1,5 +1,6 @@
 import type { EncryptionRequest } from '../../../model/encryption.js';
 import type { PinChange } from '../../../model/pins.js';
+import type { TurnRef, TurnRequest } from '../../../model/releases.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
 import type {
   AttachmentId,
@@ -177,6 +178,8 @@ export type CommandBody =
       readonly id: ServiceId;
       readonly spec: ServiceSpec;
       readonly registryAuth?: string;
+      /** The command is refused unless this deployment still has the turn of its stack. */
+      readonly turn?: TurnRef;
     }
   /** Without `spec`, the service returns to its previous spec. */
   | {
@@ -187,9 +190,11 @@ export type CommandBody =
       readonly registryAuth?: string;
       /** Spec whose registry credentials are kept if `registryAuth` is absent. */
       readonly authFrom: 'spec' | 'previous-spec';
+      readonly turn?: TurnRef;
     }
   /** Marks the service for removal; it is purged when its tasks have ended. */
-  | { readonly kind: 'service_remove'; readonly id: ServiceId }
+  | { readonly kind: 'service_remove'; readonly id: ServiceId; readonly turn?: TurnRef }
+  | ({ readonly kind: 'stack_turn'; readonly turn: TurnRef } & TurnRequest)
   | ReconcileCommand
   /** Starts a run of a scheduled job outside its schedule. */
   | { readonly kind: 'job_run'; readonly id: ServiceId }

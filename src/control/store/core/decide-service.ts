@@ -15,6 +15,7 @@ import { AddressPlan } from './address-plan.js';
 import { checkCapacity, checkRoomForService } from './capacity.js';
 import { checkHttp } from './decide-http.js';
 import { respecifyJob } from './decide-job.js';
+import { isRepeatedSpec } from './decide-release.js';
 import {
   type CommandOf,
   change,
@@ -141,10 +142,13 @@ export function updateService(
     ...rest
   } = touched(state, row, atMs);
   const { endpoint, changes } = endpointOf(state, spec, ports, row);
-  const respecified = command.spec === undefined ? withSpecsSwapped(rest) : withNewSpec(rest, spec);
+  // A repeated spec runs a job or resumes a paused update, and a rollback still leads to the spec before it.
+  const isRepeated = command.spec !== undefined && isRepeatedSpec(state, row, spec);
+  const withSpec = isRepeated ? { ...rest, specVersion: rest.version } : withNewSpec(rest, spec);
+  const respecified = command.spec === undefined ? withSpecsSwapped(rest) : withSpec;
   const after: ServiceObject = {
     ...respecified,
-    ...authAfter(row, command),
+    ...authAfter(row, command, isRepeated),
     endpoint,
     ...(row.job && { job: respecifyJob(state, spec, row, atMs) }),
     ...(command.spec === undefined && {
@@ -189,15 +193,17 @@ function withSpecsSwapped(row: ServiceObject): ServiceObject {
 function authAfter(
   row: ServiceObject,
   command: CommandOf<'service_update'>,
+  isRepeated: boolean,
 ): Pick<ServiceObject, 'registryAuth' | 'previousRegistryAuth'> {
   if (command.authFrom === 'previous-spec' && row.previousSpec === undefined)
     throw invalid('service does not have a previous spec');
   const fromPrevious = command.spec === undefined || command.authFrom === 'previous-spec';
   const kept = fromPrevious ? row.previousRegistryAuth : row.registryAuth;
   const registryAuth = command.registryAuth ?? kept;
+  const previousRegistryAuth = isRepeated ? row.previousRegistryAuth : row.registryAuth;
   return {
     ...(registryAuth !== undefined && { registryAuth }),
-    ...(row.registryAuth !== undefined && { previousRegistryAuth: row.registryAuth }),
+    ...(previousRegistryAuth !== undefined && { previousRegistryAuth }),
   };
 }
 

@@ -24,6 +24,7 @@ import {
   updateNode,
 } from './decide-node.js';
 import { changePin, withPins } from './decide-pin.js';
+import { changeTurn, checkTurn, withReleases } from './decide-release.js';
 import {
   createService,
   purgeService,
@@ -88,6 +89,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   service_create: createService,
   service_update: updateService,
   service_remove: removeService,
+  stack_turn: changeTurn,
   service_purge: purgeService,
   service_status: setUpdateStatus,
   service_rollback: rollBackService,
@@ -133,8 +135,9 @@ export function isCommand(value: unknown): value is Command {
  */
 export function decide(state: ReadonlyState, command: SingleCommand): Decision {
   const decideKind = DECIDE_BY_KIND[command.kind] as Decide<CommandBody['kind']>;
+  if (command.kind !== 'stack_turn' && 'turn' in command) checkTurn(state, command.turn);
   const decision = decideKind(state, command as Parameters<typeof decideKind>[1]);
-  return withPins(state, decision, command.atMs);
+  return withReleases(state, withPins(state, decision, command.atMs), command);
 }
 
 /** An applied command, alone or part of a transaction. */

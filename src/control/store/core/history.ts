@@ -52,6 +52,7 @@ const OBJECT_KINDS: Readonly<Record<TableName, HistoryObjectKind | undefined>> =
   pin: undefined,
   acme: undefined,
   certificate: undefined,
+  stack: undefined,
 };
 
 /** The most recent changes; identical on every manager. */

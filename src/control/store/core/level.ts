@@ -1,6 +1,7 @@
 import { IDENTITY_LEVEL } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
+import { RELEASES_LEVEL } from '../../../model/releases.js';
 import { SPANS_LEVEL } from '../../../model/run-spans.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
@@ -57,6 +58,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   service_create: serviceLevel,
   service_update: serviceLevel,
   service_remove: 1,
+  stack_turn: RELEASES_LEVEL,
   service_purge: 1,
   service_status: 1,
   service_rollback: 1,
@@ -77,6 +79,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
 };
 
 function requiredLevel(command: CommandBody): number {
+  if ('turn' in command) return RELEASES_LEVEL;
   const rule = LEVELS[command.kind] as LevelRule<CommandBody>;
   return typeof rule === 'number' ? rule : rule(command);
 }

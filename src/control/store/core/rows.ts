@@ -1,4 +1,5 @@
 import type { ServicePins } from '../../../model/pins.js';
+import type { StackRow } from '../../../model/releases.js';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
 import type {
   ClusterObject,
@@ -70,6 +71,8 @@ export interface StoreRows {
   readonly acme: AccountRow;
   /** The key is a host name. */
   readonly certificate: CertificateRow;
+  /** The key is the name of a stack. */
+  readonly stack: StackRow;
 }
 
 export type TableName = keyof StoreRows;
@@ -89,4 +92,5 @@ export const TABLE_NAMES: readonly TableName[] = [
   'pin',
   'acme',
   'certificate',
+  'stack',
 ];

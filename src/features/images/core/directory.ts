@@ -3,6 +3,7 @@ import { compareText } from '../../../base/collections.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.js';
 import { isMetered } from '../../../model/link-profile.js';
+import type { StackRow } from '../../../model/releases.js';
 import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
 import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
 import type { ImageSources } from '../wire/protocol.js';
@@ -19,6 +20,7 @@ export interface SwarmState {
   nodes(): readonly NodeView[];
   services(): readonly ServiceObject[];
   tasks(): readonly TaskObject[];
+  stacks(): readonly StackRow[];
 }
 
 const isManager = ({ spec }: NodeView) => spec.role === 'manager';
@@ -42,11 +44,13 @@ export function listReplicaHolders(state: SwarmState): NodeView[] {
 export const isReplicaHolder = (state: SwarmState, nodeId: string): boolean =>
   listReplicaHolders(state).some(({ id }) => id === nodeId);
 
-/** Returns the built images that services, their rollbacks and their remaining tasks need. */
+/** Returns the built images that services, their rollbacks, their remaining tasks and the stacks' releases need. */
 export function listBuiltImages(state: SwarmState): string[] {
+  const releases = state.stacks().flatMap((stack) => stack.releases);
   const specs = [
     ...state.services().flatMap(({ spec, previousSpec = spec }) => [spec.task, previousSpec.task]),
     ...state.tasks().flatMap(({ spec, status }) => (isTerminal(status.state) ? [] : spec)),
+    ...releases.flatMap(({ services }) => services.map(({ spec }) => spec.task)),
   ];
   return [...new Set(specs.map(({ container }) => container.image))].filter(isBuiltImage);
 }

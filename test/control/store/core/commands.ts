@@ -1,5 +1,7 @@
 import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
+import type { TurnRef, TurnRequest } from '../../../../src/model/releases.js';
 import {
+  NAMESPACE_LABEL,
   type PortConfig,
   type ServiceSpec,
   TASK_STATES,
@@ -77,6 +79,7 @@ const anyServiceSpec = fc
     schedule: fc.constantFrom({}, { 'shoal.schedule': '@daily' }),
     floating: fc.constantFrom<ServiceSpec['labels']>(
       ...[{}, {}, {}, {}],
+      ...['a', 'a', 'b'].map((stack) => ({ [NAMESPACE_LABEL]: stack })),
       { 'shoal.http.proxy': 'true' },
       { 'shoal.http.host': 'a.example,B.example.' },
       { 'shoal.http.host': 'b.example', 'shoal.http.certificate': 'blob1' },
@@ -254,6 +257,16 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
       } as CommandBody),
     ),
   service_remove: few.map((n) => ({ kind: 'service_remove', id: serviceId(n) })),
+  stack_turn: fc
+    .tuple(
+      make<TurnRef>({ stack: fc.constantFrom('a', 'b'), id: fc.constantFrom('one', 'two') }),
+      fc.constantFrom<TurnRequest>(
+        { action: 'take', version: 0, origin: { kind: 'deploy', by: 'ci' } },
+        { action: 'renew' },
+        { action: 'end', result: { outcome: 'succeeded' } },
+      ),
+    )
+    .map(([turn, request]) => ({ kind: 'stack_turn', turn, ...request })),
   service_purge: few.map((n) => ({ kind: 'service_purge', id: serviceId(n) })),
   service_status: fc.tuple(few, specVersion, updateStatus).map(([n, at, status]) => ({
     kind: 'service_status',

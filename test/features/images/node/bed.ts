@@ -13,6 +13,7 @@ import { imageRoutes } from '../../../../src/features/images/node/node-images.js
 import type { ManagerState } from '../../../../src/features/images/node/swarm.js';
 import { BYTES_HEADER, PEER_PATHS, TIMES } from '../../../../src/features/images/wire/protocol.js';
 import { formatBuiltImage, type MissingBlobs, UPLOAD_PATHS } from '../../../../src/model/images.js';
+import type { StackRow } from '../../../../src/model/releases.js';
 import type { ServiceObject, TaskObject } from '../../../../src/model/service-model.js';
 import type { ClusterObject, NodeId, NodeView } from '../../../../src/model/swarm-model.js';
 import { EngineImages, type ImageOrder } from '../../../../src/runtime/index.js';
@@ -56,6 +57,15 @@ export class State implements ManagerState {
     const specOf = (image?: string) => image && { name: 'web', task: { container: { image } } };
     const { image, previous } = this.service ?? {};
     return image ? [{ spec: specOf(image), previousSpec: specOf(previous) } as ServiceObject] : [];
+  };
+
+  /** The images of the releases of a stack. */
+  released: string[] = [];
+  stacks = () => {
+    const releases = this.released.map((image) => ({
+      services: [{ spec: { task: { container: { image } } } }],
+    }));
+    return [{ releases } as unknown as StackRow];
   };
 
   assign(nodeId: string, image: string, state: 'assigned' | 'running' | 'shutdown' = 'assigned') {

@@ -1,0 +1,28 @@
+import { type ApiBackend, requireManager } from '../../core/backend.js';
+import { apiNotFound } from '../../wire/errors.js';
+import { serviceSpecJson } from '../../wire/service-json.js';
+import { readTurnRef, readTurnRequest } from '../../wire/shoal-requests.js';
+import { empty, json, plainRoute, type Route, readingRoute } from '../call.js';
+
+/** No route here changes a service: a rollback reads a release, and writes through Docker's routes. */
+export function stackRoutes(backend: ApiBackend): Route[] {
+  return [
+    readingRoute('GET', '/shoal/v1/stacks/:stack/releases', (call) =>
+      json(requireManager(backend).stackHistory(call.param('stack'))),
+    ),
+    readingRoute('GET', '/shoal/v1/stacks/:stack/releases/:number', (call) => {
+      const [name, wanted] = [call.param('stack'), call.param('number')];
+      const stacks = requireManager(backend).stacks();
+      const { releases = [] } = stacks.find((one) => one.name === name) ?? {};
+      const release = releases.find(({ number }) => String(number) === wanted);
+      if (release === undefined) throw apiNotFound(`stack ${name} has no release ${wanted}`);
+      return json({ specs: release.services.map(({ spec }) => serviceSpecJson(spec)) });
+    }),
+    plainRoute('POST', '/shoal/v1/stacks/:stack/turns/:id', async (call) => {
+      const turn = readTurnRef(call.param('stack'), call.param('id'));
+      const request = readTurnRequest(await call.body());
+      await requireManager(backend).changeTurn(turn, request);
+      return empty(204);
+    }),
+  ];
+}

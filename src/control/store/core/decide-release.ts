@@ -1,0 +1,269 @@
+/** These rules record the releases of stacks, and give each stack to one deployment at a time (ADR 63). */
+import { compareText } from '../../../base/collections.js';
+import {
+  CAUSE_CHARS_MAX,
+  hasReleaseFailed,
+  isTurnHeld,
+  RELEASES_LEVEL,
+  type Release,
+  type ReleaseChange,
+  type ReleaseResult,
+  type StackHistory,
+  type StackRow,
+  type StackTurn,
+  type TurnRef,
+} from '../../../model/releases.js';
+import {
+  NAMESPACE_LABEL,
+  type ServiceObject,
+  type ServiceSpec,
+} from '../../../model/service-model.js';
+import { isSameSpec, listChangedFields } from '../../../model/spec-changes.js';
+import type { SingleCommand } from './command.js';
+import { type CommandOf, change, checkVersion, type Decision } from './decision.js';
+import { clusterLevel } from './level.js';
+import { exhausted, precondition } from './refuse.js';
+import type { ReadonlyState, StoreChange } from './state.js';
+
+const RELEASES_MAX = 10;
+/** Limits of the specs in releases, as JSON. The newest release of a stack is always kept. */
+const STACK_CHARS_MAX = 4 << 20;
+const SWARM_CHARS_MAX = 32 << 20;
+/** A turn may begin before its stack has a service, so the limit of services does not bound the rows. */
+const STACKS_MAX = 16_384;
+/** Changes without a turn are one release while they follow each other this closely, as those of `docker stack deploy` do. */
+const GROUP_MS = 10_000;
+/** Scaling and restarting by hand make no release. */
+const MINOR_FIELDS: ReadonlySet<string> = new Set(['replicas', 'force_update']);
+
+const stackOf = (row: ServiceObject | undefined) =>
+  row?.pendingDelete === true ? undefined : row?.spec.labels[NAMESPACE_LABEL];
+
+function listServices(state: ReadonlyState, stack: string): ServiceObject[] {
+  return [...state.rows('service')]
+    .filter((row) => stackOf(row) === stack)
+    .sort((a, b) => compareText(a.spec.name, b.spec.name));
+}
+
+const rowOf = (state: ReadonlyState, name: string): StackRow =>
+  state.row('stack', name) ?? { name, version: 0, releases: [], chars: 0 };
+
+/** Deletes the row if it has nothing to keep. */
+function putRow(state: ReadonlyState, row: StackRow): StoreChange {
+  const isEmpty = row.turn === undefined && !row.releases.at(-1)?.services.length;
+  const after = isEmpty ? undefined : { ...row, version: state.version + 1 };
+  return change(state, 'stack', row.name, after);
+}
+
+export function isRepeatedSpec(state: ReadonlyState, row: ServiceObject, spec: ServiceSpec) {
+  const applies = clusterLevel(state) >= RELEASES_LEVEL && stackOf(row) !== undefined;
+  return applies && isSameSpec(row.spec, spec);
+}
+
+/** A turn that has expired is still valid until another client takes it. @throws SwarmError `SWARM_PRECONDITION`. */
+export function checkTurn(state: ReadonlyState, { stack, id }: TurnRef): StackTurn {
+  const turn = state.row('stack', stack)?.turn;
+  if (turn?.id === id) return turn;
+  throw precondition(
+    `this deployment has lost its turn, because another has taken over or the stack was removed: see 'shoal stack history ${stack}'`,
+  );
+}
+
+/** @throws SwarmError `SWARM_OUT_OF_SEQUENCE` if the turn cannot be taken now, `SWARM_PRECONDITION` if it was lost. */
+export function changeTurn(state: ReadonlyState, command: CommandOf<'stack_turn'>): Decision {
+  const { atMs } = command;
+  const { stack, id } = command.turn;
+  const { turn: held, ...row } = rowOf(state, stack);
+  if (command.action === 'take') {
+    checkVersion(row, isTurnHeld(held, atMs) ? -1 : command.version);
+    const abandoned = [...state.rows('stack')]
+      .filter((one) => one.name !== stack && !one.releases.at(-1)?.services.length)
+      .filter(({ turn }) => !isTurnHeld(turn, atMs))
+      .sort((a, b) => compareText(a.name, b.name))
+      .map(({ name }) => change(state, 'stack', name, undefined));
+    if (state.size('stack') - abandoned.length >= STACKS_MAX)
+      throw exhausted('stack', `the swarm has ${STACKS_MAX} stacks, and no room for more`);
+    const turn = { id, origin: command.origin, startedAtMs: atMs, renewedAtMs: atMs };
+    return { id, changes: [...abandoned, putRow(state, { ...row, turn })] };
+  }
+  const turn = { ...checkTurn(state, command.turn), renewedAtMs: atMs };
+  const { result } = command;
+  const releases = row.releases.map((one) =>
+    result && one.turnId === id ? withResult(one, result) : one,
+  );
+  const after = { ...row, releases, ...(command.action === 'renew' && { turn }) };
+  return { id, changes: [putRow(state, after)] };
+}
+
+/** A client that does not wait knows nothing of a failed update, and must not erase it. */
+function withResult(release: Release, result: ReleaseResult): Release {
+  const isKnownFailure = release.outcome !== 'interrupted' && hasReleaseFailed(release);
+  return isKnownFailure && result.cause === undefined ? release : { ...release, ...result };
+}
+
+/** Adds what a command means for the releases of its service's stack. */
+export function withReleases(
+  state: ReadonlyState,
+  decision: Decision,
+  command: SingleCommand,
+): Decision {
+  // Only the move of the ingress network changes several services, and neither their specs nor their updates.
+  const changed = decision.changes.find((one) => one.table === 'service');
+  if (changed === undefined || clusterLevel(state) < RELEASES_LEVEL) return decision;
+  const { before, after } = changed;
+  const isWrite = ['service_create', 'service_update', 'service_remove'].includes(command.kind);
+  // An update can move a service from one stack to another.
+  const rows = [...new Set([stackOf(before), stackOf(after)])].flatMap((stack) => {
+    if (stack === undefined) return [];
+    const [old, now] = [before, after].map((one) => (stackOf(one) === stack ? one : undefined));
+    const row = rowOf(state, stack);
+    if (isWrite) return recordChange(state, row, old, now, command) ?? [];
+    return (old && now && recordFailure(state, row, old, now)) ?? [];
+  });
+  return { ...decision, changes: [...decision.changes, ...rows] };
+}
+
+/** Returns `undefined` for a repeated spec, unless that resumes a paused update. */
+function toChange(
+  before: ServiceObject | undefined,
+  after: ServiceObject | undefined,
+): ReleaseChange | undefined {
+  const service = (after ?? before)?.spec.name ?? '';
+  if (before === undefined || after === undefined)
+    return { service, action: after ? 'added' : 'removed', fields: [] };
+  const fields = listChangedFields(before.spec, after.spec);
+  if (fields.length > 0) return { service, action: 'changed', fields };
+  const isRetry = before.updateStatus?.state.endsWith('paused');
+  return isRetry ? { service, action: 'retried', fields } : undefined;
+}
+
+const toEntry = ({ spec }: ServiceObject) => ({ spec, chars: JSON.stringify(spec).length });
+
+function recordChange(
+  state: ReadonlyState,
+  row: StackRow,
+  before: ServiceObject | undefined,
+  after: ServiceObject | undefined,
+  command: SingleCommand,
+): StoreChange | undefined {
+  const { atMs } = command;
+  const turn = 'turn' in command && command.turn.stack === row.name ? row.turn : undefined;
+  const made = toChange(before, after);
+  const last = row.releases.at(-1);
+  const isOpen =
+    last !== undefined &&
+    last.turnId === turn?.id &&
+    (turn !== undefined || Math.abs(atMs - last.changedAtMs) < GROUP_MS) &&
+    last.changes.every(({ service }) => service !== made?.service);
+  const isMinor = made?.action === 'changed' && made.fields.every((one) => MINOR_FIELDS.has(one));
+  if (made === undefined || (isMinor && turn === undefined && !isOpen)) return undefined;
+
+  const releases = isOpen ? row.releases : withNewRelease(state, row, turn, atMs);
+  const open = releases.at(-1) as Release;
+  const services = [
+    ...open.services.filter(({ spec }) => spec.name !== made.service),
+    ...(after ? [toEntry(after)] : []),
+  ];
+  // `docker stack rm` removes only the services. A deployment may prune the last one before it creates the next.
+  if (services.length === 0 && turn === undefined)
+    return state.row('stack', row.name) && change(state, 'stack', row.name, undefined);
+  const filled = { ...open, services, changes: [...open.changes, made], changedAtMs: atMs };
+  return putRow(state, withinLimits(state, row, releases.with(-1, filled)));
+}
+
+/** Appends a release of the present services. Those that an older version has deployed first get one of their own. */
+function withNewRelease(
+  state: ReadonlyState,
+  { name, releases }: StackRow,
+  turn: StackTurn | undefined,
+  atMs: number,
+): readonly Release[] {
+  const present = listServices(state, name);
+  const services = present.map(toEntry);
+  const create = (earlier: readonly Release[], timeMs: number): Release => ({
+    number: (earlier.at(-1)?.number ?? 0) + 1,
+    atMs: timeMs,
+    changedAtMs: timeMs,
+    origin: { kind: 'other' },
+    outcome: 'deployed',
+    changes: [],
+    services,
+  });
+  const foundAtMs = present.reduce((latest, one) => Math.max(latest, one.updatedAtMs), 0);
+  const earlier = releases.length === 0 && present.length > 0 ? [create([], foundAtMs)] : releases;
+  // The outcome holds if the client never reports another.
+  const ofTurn =
+    turn && ({ turnId: turn.id, origin: turn.origin, outcome: 'interrupted' } as const);
+  return [...earlier, { ...create(earlier, atMs), ...ofTurn }];
+}
+
+function withinLimits(state: ReadonlyState, row: StackRow, all: readonly Release[]): StackRow {
+  let room = SWARM_CHARS_MAX + row.chars;
+  for (const { chars } of state.rows('stack')) room -= chars;
+  const releases: Release[] = [];
+  let chars = 0;
+  for (const release of all.slice(-RELEASES_MAX).reverse()) {
+    const size = release.services.reduce((sum, one) => sum + one.chars, 0);
+    if (releases.length > 0 && chars + size > Math.min(STACK_CHARS_MAX, room)) break;
+    releases.unshift(release);
+    chars += size;
+  }
+  return { ...row, releases, chars };
+}
+
+/** A paused or undone update fails the release that brought its spec, and the later ones that have that spec too. */
+function recordFailure(
+  state: ReadonlyState,
+  row: StackRow,
+  before: ServiceObject,
+  { updateStatus: status }: ServiceObject,
+): StoreChange | undefined {
+  if (status === undefined || status.state === before.updateStatus?.state) return undefined;
+  if (status.state !== 'rollback_started' && !status.state.endsWith('paused')) return undefined;
+  const { name } = before.spec;
+  const first = row.releases.findLastIndex(({ changes }) =>
+    changes.some(({ service }) => service === name),
+  );
+  const hasSpec = ({ spec }: { readonly spec: ServiceSpec }) =>
+    spec.name === name && isSameSpec({ ...spec, mode: before.spec.mode }, before.spec);
+  const isFailed = (release: Release, at: number) => at >= first && release.services.some(hasSpec);
+  if (!row.releases.some(isFailed)) return undefined;
+  const result: ReleaseResult = {
+    outcome: status.state === 'rollback_started' ? 'rolled-back' : 'failed',
+    cause: `${name}: ${findTaskError(state, before) ?? status.message}`.slice(0, CAUSE_CHARS_MAX),
+  };
+  const releases = row.releases.map((one, at) => (isFailed(one, at) ? { ...one, ...result } : one));
+  return putRow(state, { ...row, releases });
+}
+
+function findTaskError(state: ReadonlyState, { id, specVersion }: ServiceObject) {
+  return [...state.tasksOfService(id)]
+    .flatMap((taskId) => state.row('task', taskId) ?? [])
+    .filter((task) => task.specVersion === specVersion && task.status.error !== undefined)
+    .sort((a, b) => b.version - a.version || compareText(a.id, b.id))[0]?.status.error;
+}
+
+export function describeStack(state: ReadonlyState, stack: string, nowMs: number): StackHistory {
+  const { version, releases, turn: last } = rowOf(state, stack);
+  const turn = isTurnHeld(last, nowMs) ? last : undefined;
+  const isUpdating = ({ service }: ReleaseChange) =>
+    state.row('service', state.serviceByName(service) ?? '')?.updateStatus?.state === 'updating';
+  return {
+    stack,
+    isKept: clusterLevel(state) >= RELEASES_LEVEL,
+    version,
+    nowMs,
+    ...(turn && { turn: { origin: turn.origin, startedAtMs: turn.startedAtMs } }),
+    releases: releases.map(({ services, turnId, changedAtMs: _, ...facts }, at) => ({
+      ...facts,
+      isInProgress:
+        (turn !== undefined && turnId === turn.id) ||
+        (at === releases.length - 1 &&
+          facts.outcome === 'deployed' &&
+          facts.changes.some(isUpdating)),
+      images: Object.fromEntries(
+        services.map(({ spec }) => [spec.name, spec.task.container.image]),
+      ),
+    })),
+  };
+}

@@ -1,0 +1,131 @@
+/** The releases of a stack, and the turn that lets one deployment at a time change it (ADR 63). */
+import type { ServiceSpec } from './service-model.js';
+
+export const RELEASES_LEVEL = 9;
+/** The header with which a deployment's writes name its turn, as `STACK/ID`. */
+export const TURN_HEADER = 'shoal-turn';
+/** Another client may take a turn that was not renewed for this long. */
+export const TURN_LEASE_MS = 15_000;
+export const CAUSE_CHARS_MAX = 500;
+
+/** `other`: commands that take no turn, such as `docker stack deploy` and `service update`. */
+export type ReleaseOrigin =
+  | { readonly kind: 'deploy'; readonly by: string }
+  | { readonly kind: 'rollback'; readonly by: string; readonly to: number }
+  | { readonly kind: 'other' };
+
+/**
+ * `deployed`: all services were written, and no update has failed. `succeeded`: `--wait` has confirmed it.
+ * `interrupted`: the client ended before it had written all services.
+ */
+export const RELEASE_OUTCOMES = [
+  'deployed',
+  'succeeded',
+  'interrupted',
+  'failed',
+  'rolled-back',
+] as const;
+
+export interface ReleaseResult {
+  readonly outcome: (typeof RELEASE_OUTCOMES)[number];
+  /** Why the release has failed. */
+  readonly cause?: string;
+}
+
+export interface ReleaseChange {
+  readonly service: string;
+  readonly action: 'added' | 'changed' | 'retried' | 'removed';
+  /** The names of the changed settings, never their values. */
+  readonly fields: readonly string[];
+}
+
+interface ReleaseFacts extends ReleaseResult {
+  /** Counts from 1 in each stack. */
+  readonly number: number;
+  readonly atMs: number;
+  readonly origin: ReleaseOrigin;
+  /** What the release changed in the stack as it was then. */
+  readonly changes: readonly ReleaseChange[];
+}
+
+export interface Release extends ReleaseFacts {
+  /** The id of the turn that has made the release. */
+  readonly turnId?: string;
+  /** When the last of its changes was written. */
+  readonly changedAtMs: number;
+  /** All services of the stack, with the size of each spec as JSON. */
+  readonly services: readonly { readonly spec: ServiceSpec; readonly chars: number }[];
+}
+
+export interface TurnRef {
+  readonly stack: string;
+  readonly id: string;
+}
+
+/** A client takes the turn of a stack that it has read at `version`, renews it, and ends it. */
+export type TurnRequest =
+  | { readonly action: 'take'; readonly version: number; readonly origin: ReleaseOrigin }
+  | { readonly action: 'renew' | 'end'; readonly result?: ReleaseResult };
+
+export interface StackTurn {
+  readonly id: string;
+  readonly origin: ReleaseOrigin;
+  readonly startedAtMs: number;
+  readonly renewedAtMs: number;
+}
+
+/** A row of the store. It exists while the stack has a service or a turn. */
+export interface StackRow {
+  readonly name: string;
+  /** The store's version at the last change of the row. */
+  readonly version: number;
+  /** The oldest comes first. */
+  readonly releases: readonly Release[];
+  /** The size of all specs in `releases`. */
+  readonly chars: number;
+  readonly turn?: StackTurn;
+}
+
+/** A release without its specs, and so without the values of the environment. */
+export interface ReleaseSummary extends ReleaseFacts {
+  /** Its deployment still has the turn, or one of its updates has not ended. */
+  readonly isInProgress: boolean;
+  /** The keys are the names of all its services. */
+  readonly images: Readonly<Record<string, string>>;
+}
+
+/** The answer of `GET /shoal/v1/stacks/STACK/releases`. */
+export interface StackHistory {
+  readonly stack: string;
+  /** False below the feature level of releases. */
+  readonly isKept: boolean;
+  /** 0 if the stack has no row. */
+  readonly version: number;
+  /** The manager's clock, by which all times here were taken. */
+  readonly nowMs: number;
+  /** The deployment or rollback that has the turn now. */
+  readonly turn?: Pick<StackTurn, 'origin' | 'startedAtMs'>;
+  /** The oldest comes first. */
+  readonly releases: readonly ReleaseSummary[];
+}
+
+/** A clock that has gone back must not prolong a turn. */
+export const isTurnHeld = (turn: StackTurn | undefined, nowMs: number): boolean =>
+  turn !== undefined && Math.abs(nowMs - turn.renewedAtMs) < TURN_LEASE_MS;
+
+export const hasReleaseFailed = ({ outcome }: ReleaseResult): boolean =>
+  outcome !== 'deployed' && outcome !== 'succeeded';
+
+export function describeOutcome(release: ReleaseSummary): string {
+  const isOpen = release.outcome === 'interrupted' || release.outcome === 'deployed';
+  return release.isInProgress && isOpen ? 'in progress' : release.outcome.replace('-', ' ');
+}
+
+export function describeOrigin(origin: ReleaseOrigin): string {
+  if (origin.kind === 'other') return 'other commands';
+  return `${origin.kind === 'deploy' ? 'deployment' : `rollback to ${origin.to}`} by ${origin.by}`;
+}
+
+export function describeChange({ service, action, fields }: ReleaseChange): string {
+  return `${service}: ${fields.length > 0 ? fields.join(', ') : action}`;
+}
