@@ -1,5 +1,15 @@
 import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
 import { CERTIFICATE_RULES } from './core/certificate-rules.js';
-import { HTTP_RULES } from './core/http-rules.js';
+import { HTTP_RULES, listHttpRoutes } from './core/http-rules.js';
 
-export const httpsProblems: FeatureProblems = { rules: { ...CERTIFICATE_RULES, ...HTTP_RULES } };
+export const httpsProblems: FeatureProblems = {
+  rules: { ...CERTIFICATE_RULES, ...HTTP_RULES },
+  overview(facts) {
+    const ends = new Map(facts.certificates?.map(({ name, notAfterMs }) => [name, notAfterMs]));
+    const routes = listHttpRoutes(facts).map(({ host, path, service, scheme, state }) => {
+      const notAfterMs = ends.get(host);
+      return { host, path, service, scheme, state, ...(notAfterMs !== undefined && { notAfterMs }) };
+    });
+    return routes.length > 0 ? { routes } : {};
+  },
+};

@@ -10,7 +10,9 @@ export type {
 } from './core/facts.js';
 export {
   buildOverview,
+  describeCertificate,
   describeNodeState,
+  describeRoute,
   describeSample,
   findUnreadyNodes,
   judgeHealth,

@@ -1,5 +1,5 @@
 import { type Color, type Line, toned, wrap } from '../../../cli/terminal/lines.js';
-import { countProblems, formatSpan, type Problem, type Severity } from '../problems/index.js';
+import { countProblems, formatSpan, type Overview, type Problem, type Severity } from '../problems/index.js';
 
 export const SEVERITY_TONES: Readonly<Record<Severity, Color>> = {
   failure: 'bad',
@@ -12,35 +12,44 @@ const PROBLEM_LINES_MAX = 9;
 const SUMMARY_LINES_MAX = 3;
 const REMEDY_LINES_MAX = 4;
 
-/** Shows as many problems as fit, each with its remedy, and counts the others. The first is always shown. */
+/**
+ * Shows as many failures and warnings as fit, each with its remedy, and counts the others. The first is always shown.
+ *
+ * @param spareLines The tables leave this many lines. Notes fold unless they fit into them.
+ */
 export function layOutProblems(
-  problems: readonly Problem[],
-  nowMs: number,
+  { problems, atMs }: Pick<Overview, 'problems' | 'atMs'>,
   columns: number,
   linesMax: number,
+  spareLines: number,
 ): Line[] {
   const layOut = (problem: Problem, evidenceMax: number) =>
-    layOutProblem(problem, nowMs, columns, evidenceMax);
+    layOutProblem(problem, atMs, columns, evidenceMax);
   const blocks: Line[][] = [];
   let left = linesMax;
   for (const [at, problem] of problems.entries()) {
     const block = layOut(problem, 1);
     const reserved = at < problems.length - 1 ? 1 : 0;
-    if (at > 0 && block.length + reserved > left) break;
+    if (problem.severity === 'note' || (at > 0 && block.length + reserved > left)) break;
     blocks.push(block);
     left -= block.length;
   }
-  const omitted = problems.slice(blocks.length);
-  if (omitted.length > 0) {
-    const text = `… not shown: ${countProblems(omitted).join(', ')}; 'shoal doctor' lists all problems`;
-    return [...blocks.flat(), [toned(text, 'muted')]];
-  }
-  return blocks.flatMap((block, at) => {
+  const rest = problems.slice(blocks.length);
+  const text = `… not shown: ${countProblems(rest).join(', ')}; 'shoal doctor' lists all problems`;
+  const count = rest.length > 0 ? [[toned(text, 'muted')]] : [];
+  if (rest.some(({ severity }) => severity !== 'note')) return [...blocks.flat(), ...count];
+  left -= count.length;
+  const shown = blocks.flatMap((block, at) => {
     const full = layOut(problems[at] as Problem, PROBLEM_LINES_MAX);
     if (full.length - block.length > left) return block;
     left -= full.length - block.length;
     return full;
   });
+  const forms = [
+    rest.flatMap((note) => layOut(note, PROBLEM_LINES_MAX)),
+    rest.flatMap((note) => layOut({ ...note, remedy: '' }, 0)),
+  ];
+  return [...shown, ...(forms.find((form) => shown.length + form.length <= spareLines) ?? count)];
 }
 
 function layOutProblem(

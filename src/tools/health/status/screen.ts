@@ -22,17 +22,18 @@ const HEALTH_TONES = {
 /** Lays out `shoal status`, and leaves one row of the terminal for the prompt. */
 export function layOutStatus(overview: Overview, { columns, rows }: Size): Line[] {
   const tables = buildTables(overview);
-  const notes = describeLimits(overview).map((text): Line => [toned(text, 'muted')]);
+  const limits = describeLimits(overview).map((text): Line => [toned(text, 'muted')]);
   const height = rows - 1;
   // Problems may take all but one line for each table, and the empty line above them.
-  const room = height - 1 - notes.length - (tables.length > 0 ? tables.length + 1 : 0);
+  const room = height - 1 - limits.length - (tables.length > 0 ? tables.length + 1 : 0);
+  const needs = tables.map((table) => table.rows.length + 1);
+  const spare = needs.reduce((lines, need) => lines - need - 1, height - 1 - limits.length);
   const top = [
     layOutVerdict(overview),
-    ...layOutProblems(overview.problems, overview.atMs, columns, room),
-    ...notes,
+    ...layOutProblems(overview, columns, room, spare),
+    ...limits,
   ];
   const left = height - top.length;
-  const needs = tables.map((table) => table.rows.length + 1);
   const isSpaced = left >= needs.reduce((sum, need) => sum + 1 + Math.min(need, 3), 0);
   const shares = share(left - (isSpaced ? tables.length : 1), needs);
   const bottom = tables.flatMap((table, at) => [

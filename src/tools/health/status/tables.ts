@@ -11,11 +11,14 @@ import {
 import { formatBytes, formatCount, formatPercent } from '../../../cli/terminal/units.js';
 import {
   counted,
+  describeCertificate,
   describeNodeState,
+  describeRoute,
   type NodeOverview,
   type Overview,
   type PathOverview,
   type PortOverview,
+  type RouteOverview,
   type ServiceOverview,
 } from '../problems/index.js';
 
@@ -68,6 +71,9 @@ export function buildTables(overview: Overview): StatusTable[] {
   const ports = overview.ports
     .toSorted((a, b) => b.openFlows - a.openFlows)
     .map((port) => portRow(port, tones.get(`port ${port.port}`)));
+  const routes = (overview.routes ?? []).map((route) =>
+    routeRow(route, overview.atMs, tones.get(`service ${route.service}`)),
+  );
   const tables: StatusTable[] = [
     {
       noun: 'node',
@@ -86,6 +92,12 @@ export function buildTables(overview: Overview): StatusTable[] {
       header: ['PORT', 'SERVICE', 'READY', 'OPEN', 'FLOWS', 'FAILED', 'BYTES'],
       numbers: ['READY', 'OPEN', 'FLOWS', 'FAILED', 'BYTES'],
       rows: worstFirst(ports),
+    },
+    {
+      noun: 'host name',
+      header: ['HOST NAME', 'SERVICE', 'STATE', 'CERTIFICATE'],
+      numbers: [],
+      rows: worstFirst(routes),
     },
   ];
   return tables.filter(({ rows }) => rows.length > 0);
@@ -223,6 +235,20 @@ function serviceRow(service: ServiceOverview, problemTone: Color | undefined): R
       toned([state, ...remarks].join(', ') + count, tone ?? 'good'),
     ],
     condition: remarks.at(-1) ?? state,
+    tone,
+  };
+}
+
+function routeRow(route: RouteOverview, nowMs: number, problemTone: Color | undefined): Row {
+  const { text, tone } = describeRoute(route, problemTone);
+  return {
+    cells: [
+      toned(route.host + (route.path === '/' ? '' : route.path), tone),
+      route.service,
+      toned(text, tone ?? 'good'),
+      describeCertificate(route, nowMs),
+    ],
+    condition: text,
     tone,
   };
 }

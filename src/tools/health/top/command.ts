@@ -124,12 +124,17 @@ function formatPorts(ports: readonly PortItem[]): string {
   );
 }
 
-async function topServices(_: unknown, command: Command): Promise<void> {
-  const flags = command.optsWithGlobals<TopFlags>();
+/** Without flags of its own the command lists ports, as in release 0.1. */
+async function topServices(own: Partial<TopFlags>, command: Command): Promise<void> {
+  const flags = { ...command.optsWithGlobals<TopFlags>(), ...own };
+  if (own.once) return void (await top('services', flags));
   const ports = await clientOf(flags).call('GET', '/shoal/v1/ports');
   if (flags.json) printJson(ports);
   else console.log(formatPorts(ports));
 }
+
+const sortOption = () => new Option('--sort <column>', 'order of the rows').choices(SORT_NAMES);
+const intervalOption = () => new Option('--interval <duration>', 'time between samples');
 
 /** Declares `shoal top` and `shoal top services`. */
 export function addTopCommand(program: Command, setExitCode: (code: number) => void): void {
@@ -141,10 +146,8 @@ export function addTopCommand(program: Command, setExitCode: (code: number) => v
         TABLES,
       ),
     )
-    .option('--interval <duration>', 'time between samples', '2s')
-    .addOption(
-      new Option('--sort <column>', 'order of the rows').choices(SORT_NAMES).default('cpu'),
-    )
+    .addOption(intervalOption().default('2s'))
+    .addOption(sortOption().default('cpu'))
     .option('--once', 'print one sample, as without a terminal')
     .option('--json', 'print one sample as JSON')
     .option(...SOCKET_FLAG)
@@ -166,8 +169,11 @@ Examples:
     })
     .command('services')
     .description("List this node's published ports with their totals and addresses")
+    .option('--once', "print one sample of top's table of services instead")
+    .addOption(intervalOption().implies({ once: true }))
+    .addOption(sortOption().implies({ once: true }))
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText('after', '\nExamples:\n  shoal top services\n  shoal top services --json')
+    .addHelpText('after', '\nExamples:\n  shoal top services\n  shoal top services --once')
     .action(topServices);
 }

@@ -1,19 +1,10 @@
 // biome-ignore-all lint/suspicious/noArrayIndexKey: boxes and arrows are identified by their position
-import { Graph as Layout, layout } from '@dagrejs/dagre';
 import { useMemo } from 'preact/hooks';
 import { printable } from '../../../base/printable.js';
 import type { Graph } from '../core/page.js';
+import { type Drawing, layOutGraph } from './graph-layout.js';
+import { useWidth } from './width.js';
 
-interface Point {
-  readonly x: number;
-  readonly y: number;
-}
-
-/** The width of an average character of a label. */
-const CHAR_PX = 7.5;
-const BOX_PX = { height: 32, padding: 24 };
-const LABEL_PX = 16;
-const NAME_CHARS_MAX = 32;
 const VERDICTS = { allowed: 'allowed', audited: 'would be denied', denied: 'denied' } as const;
 const MODES = {
   enforce: 'enforces rules',
@@ -21,62 +12,6 @@ const MODES = {
   open: 'open to all',
   other: 'no service',
 } as const;
-
-function shorten(text: string): string {
-  const name = printable(text);
-  const half = NAME_CHARS_MAX / 2;
-  return name.length > NAME_CHARS_MAX ? `${name.slice(0, half)}…${name.slice(1 - half)}` : name;
-}
-
-/** A denied arrow has a sign too, so that its meaning does not depend on colour. */
-const labelOf = ({ verdict, label }: Graph['edges'][number]) =>
-  `${verdict === 'denied' ? '✕ ' : ''}${printable(label)}`;
-
-/** Puts clients to the left of their servers. An arrow from a box to itself is a second line of text in it. */
-function layOut({ nodes, edges }: Pick<Graph, 'nodes' | 'edges'>) {
-  const graph = new Layout({ multigraph: true });
-  graph.setGraph({ rankdir: 'LR', nodesep: 22, edgesep: 14, ranksep: 56, marginx: 4, marginy: 8 });
-  const loops = nodes.map((_, i) => edges.filter(({ from, to }) => from === i && to === i));
-  for (const [i, { name }] of nodes.entries()) {
-    const chars = Math.max(
-      shorten(name).length,
-      ...loops[i]!.map((edge) => labelOf(edge).length + 2),
-    );
-    graph.setNode(String(i), {
-      width: chars * CHAR_PX + BOX_PX.padding,
-      height: BOX_PX.height + loops[i]!.length * LABEL_PX,
-    });
-  }
-  const arrows = edges.filter(({ from, to }) => from !== to);
-  for (const edge of arrows) {
-    const size = { width: labelOf(edge).length * CHAR_PX, height: LABEL_PX, labelpos: 'c' };
-    graph.setEdge(String(edge.from), String(edge.to), size, edge.verdict);
-  }
-  layout(graph);
-  return {
-    size: graph.graph() as { width: number; height: number },
-    boxes: nodes.map((node, i) => ({
-      ...node,
-      ...(graph.node(String(i)) as Point & { width: number; height: number }),
-      loops: loops[i]!,
-    })),
-    arrows: arrows.map((edge) => ({
-      ...edge,
-      ...(graph.edge(String(edge.from), String(edge.to), edge.verdict) as Point & {
-        points: Point[];
-      }),
-    })),
-  };
-}
-
-/** Rounds the corners of a line, and keeps its ends. */
-function pathOf([first, ...rest]: readonly Point[]): string {
-  const curves = rest.map(({ x, y }, i) => {
-    const next = rest[i + 1];
-    return next ? `Q${x} ${y} ${(x + next.x) / 2} ${(y + next.y) / 2}` : `L${x} ${y}`;
-  });
-  return `M${first?.x} ${first?.y}${curves.join('')}`;
-}
 
 function Legend() {
   return (
@@ -101,88 +36,85 @@ function Legend() {
   );
 }
 
-export function GraphView({ nodes, edges }: Graph) {
-  const key = JSON.stringify([nodes, edges]);
-  // Each refresh brings new objects, mostly with equal content.
-  const { size, boxes, arrows } = useMemo(() => layOut({ nodes, edges }), [key]);
+function DrawingView({ drawing, nodes }: { drawing: Drawing; nodes: Graph['nodes'] }) {
+  const { width, height, boxes, arrows, trunk } = drawing;
   return (
-    <div class="map graph">
-      <div>
-        <svg
-          viewBox={`0 0 ${size.width} ${size.height}`}
-          style={{ maxWidth: `${size.width}px`, minWidth: `${0.75 * size.width}px` }}
-          aria-label="Graph of services and their flows"
+    <svg
+      class={trunk ? undefined : 'layers'}
+      viewBox={`0 0 ${width} ${height}`}
+      width={width}
+      aria-label="Graph of services and their flows"
+    >
+      {trunk && <path class="arrow allowed" d={trunk} />}
+      {arrows.toReversed().map(({ from, to, verdict, path, text, x, y }, i) => (
+        <g key={i} class="flow">
+          <title>
+            {printable(`${nodes[from]?.name} to ${nodes[to]?.name}: ${VERDICTS[verdict]}`)}
+          </title>
+          <path class={`arrow ${verdict}`} d={path} marker-end={`url(#head-${verdict})`} />
+          <text x={x} y={y} class={`port ${verdict}`}>
+            {text}
+          </text>
+        </g>
+      ))}
+      {boxes.map(({ name, text, view, mode, isChosen, x, y, width, height }, i) => (
+        <a key={i} href={view && `#${view}`}>
+          <title>{`${printable(name)}: ${MODES[mode]}`}</title>
+          <rect
+            class={`box ${mode}${isChosen ? ' chosen' : ''}`}
+            {...{ x: x - width / 2, y: y - height / 2, width, height, rx: 6 }}
+          />
+          <text x={x} y={y} class="name">
+            {text}
+          </text>
+        </a>
+      ))}
+    </svg>
+  );
+}
+
+export function GraphView({ nodes, edges, choices }: Graph) {
+  const { box, width } = useWidth(0);
+  // Each refresh brings new objects, mostly with equal content.
+  const key = JSON.stringify([nodes, edges, width]);
+  const drawings = useMemo(() => layOutGraph({ nodes, edges }, width), [key]);
+  return (
+    <div ref={box} class="map graph">
+      {choices && (
+        <select
+          aria-label="Stack or service"
+          value={choices.find(({ isChosen }) => isChosen)?.view ?? ''}
+          onChange={(event) => location.assign(`#${event.currentTarget.value}`)}
         >
-          {Object.keys(VERDICTS).map((verdict) => (
-            <marker
-              key={verdict}
-              id={`head-${verdict}`}
-              class={verdict}
-              viewBox="0 0 10 10"
-              refX={10}
-              refY={5}
-              markerWidth={10}
-              markerHeight={10}
-              markerUnits="userSpaceOnUse"
-              orient="auto"
-            >
-              <path d="M0 0 10 5 0 10z" />
-            </marker>
+          {choices.map(({ text, view }) => (
+            <option key={view} value={view}>
+              {printable(text)}
+            </option>
           ))}
-          {arrows.toReversed().map(({ from, to, verdict, points }, i) => (
-            <path
-              key={i}
-              class={`arrow ${verdict}`}
-              d={pathOf(points)}
-              marker-end={`url(#head-${verdict})`}
-            >
-              <title>
-                {printable(`${nodes[from]?.name} to ${nodes[to]?.name}: ${VERDICTS[verdict]}`)}
-              </title>
-            </path>
-          ))}
-          {arrows.map((arrow, i) => (
-            <text key={i} x={arrow.x} y={arrow.y} class={`port ${arrow.verdict}`}>
-              {labelOf(arrow)}
-            </text>
-          ))}
-          {boxes.map(({ name, view, mode, x, y, width, height, loops }, i) => {
-            const top = y - height / 2;
-            const box = (
-              <g key={i}>
-                <title>{`${printable(name)}: ${MODES[mode]}`}</title>
-                <rect
-                  class={`box ${mode}`}
-                  x={x - width / 2}
-                  y={top}
-                  width={width}
-                  height={height}
-                  rx={6}
-                />
-                <text x={x} y={top + BOX_PX.height / 2}>
-                  {shorten(name)}
-                </text>
-                {loops.map((loop, line) => (
-                  <text
-                    key={line}
-                    x={x}
-                    y={top + BOX_PX.height / 2 + (line + 1) * LABEL_PX}
-                    class={`port ${loop.verdict}`}
-                  >
-                    ↻ {labelOf(loop)}
-                  </text>
-                ))}
-              </g>
-            );
-            return view === undefined ? (
-              box
-            ) : (
-              <a key={i} href={`#${view}`}>
-                {box}
-              </a>
-            );
-          })}
-        </svg>
+        </select>
+      )}
+      <svg height={0} aria-hidden="true">
+        {Object.keys(VERDICTS).map((verdict) => (
+          <marker
+            key={verdict}
+            id={`head-${verdict}`}
+            class={verdict}
+            viewBox="0 0 10 10"
+            refX={10}
+            refY={5}
+            markerWidth={9}
+            markerHeight={9}
+            markerUnits="userSpaceOnUse"
+            orient="auto"
+          >
+            <path d="M0 0 10 5 0 10z" />
+          </marker>
+        ))}
+      </svg>
+      <div>
+        {drawings.map((drawing, i) => (
+          <DrawingView key={i} drawing={drawing} nodes={nodes} />
+        ))}
       </div>
       <Legend />
     </div>

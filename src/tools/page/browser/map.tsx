@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noArrayIndexKey: groups and links are identified by their position
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { printable } from '../../../base/printable.js';
 import { LINK_KINDS, type MapLink, type MapNode, type NodeMap } from '../core/page.js';
+import { useWidth } from './width.js';
 
 type Group = NodeMap['groups'][number];
 interface Point {
@@ -212,15 +212,7 @@ function Members({ group }: { group: Group }) {
 }
 
 export function MapView({ groups, links }: NodeMap) {
-  const box = useRef<HTMLDivElement>(null);
-  const [width, setWidth] = useState(RING_PX_MAX);
-  useLayoutEffect(() => {
-    const measure = () => setWidth(box.current!.clientWidth);
-    const resizes = new ResizeObserver(measure);
-    resizes.observe(box.current!);
-    measure();
-    return () => resizes.disconnect();
-  }, []);
+  const { box, width } = useWidth(RING_PX_MAX);
   const { circles, height } = layOut(groups, width);
   const charsMax = Math.min(Math.floor(width / 4 / CHAR_PX), NAME_CHARS_MAX);
   // Worse lines are drawn over better ones.

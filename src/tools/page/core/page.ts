@@ -130,6 +130,14 @@ export interface Graph extends Chart {
     readonly view?: string;
     /** A service's mode of network policy, and `other` for what is no service. */
     readonly mode: 'enforce' | 'audit' | 'open' | 'other';
+    /** The graph is about this service. The other nodes are its neighbours. */
+    readonly isChosen?: boolean;
+  }[];
+  /** The graphs that the reader can choose, this one among them. */
+  readonly choices?: readonly {
+    readonly text: string;
+    readonly view: string;
+    readonly isChosen: boolean;
   }[];
   readonly edges: readonly {
     /** The ends are indexes of nodes. */

@@ -1,8 +1,9 @@
-/** Views of the status page, by name. A service's view is `services/ID`, and a node's is `nodes/ID`. */
+/** Views of the status page, by name. A service's view is `services/ID`, a node's `nodes/ID`, and a stack's `stacks/NAME`. */
 export const VIEWS = {
   overview: 'Overview',
   nodes: 'Nodes',
   networks: 'Networks',
+  stacks: 'Stacks',
   services: 'Services',
   flows: 'Flows',
   ports: 'Ports',

@@ -2,7 +2,7 @@ import type { SwarmParts } from '../../../agent/swarm/swarm-view.js';
 import type { SwarmEvent } from '../../../api/index.js';
 import { compareNames } from '../../../base/compare-names.js';
 import type { SwarmFlows } from '../../../features/policy/index.js';
-import type { TaskObject } from '../../../model/service-model.js';
+import { NAMESPACE_LABEL, type TaskObject } from '../../../model/service-model.js';
 import type { NodeOverview, Overview } from '../../health/problems/index.js';
 import { HIDDEN_VALUE, publicReason } from '../core/disclosure.js';
 import type { DatedTimeline } from '../core/history.js';
@@ -73,6 +73,18 @@ export const numberCell = (value: number | null | undefined, unit = ''): string 
 
 export const serviceLink = (id: string, text: string): Cell => ({ text, view: `services/${id}` });
 export const nodeLink = (id: string, text: string): Cell => ({ text, view: `nodes/${id}` });
+/** A label can give a stack any name. Unlike `encodeURIComponent`, this encoding throws for none. */
+const encodeName = (name: string) => new URLSearchParams({ '': name }).toString().slice(1);
+export const stackLink = (text: string) => ({ text, view: `stacks/${encodeName(text)}` });
+export const flowsLink = (kind: 'stacks' | 'services', name: string, text: string) => ({
+  text,
+  view: `flows/${kind}/${encodeName(name)}`,
+});
+
+/** Returns the stack of each service by the service's name, and an empty text for a service without one. */
+export const stacksOf = ({ services }: Pick<SwarmParts['assignments'], 'services'>) =>
+  new Map(services.map(({ name, labels }) => [name, labels[NAMESPACE_LABEL] ?? '']));
+
 export const facts = (all: readonly Fact[]): Block => ({
   kind: 'facts',
   facts: all.filter(([, value]) => textOf(value) !== ''),

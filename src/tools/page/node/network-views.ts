@@ -1,4 +1,4 @@
-import type { PortCounters } from '../../health/problems/index.js';
+import { describeCertificate, describeRoute, type PortCounters, type ServiceOverview } from '../../health/problems/index.js';
 import type { Block, Cell } from '../index.js';
 import {
   formatPageBytes,
@@ -12,7 +12,7 @@ import {
 } from './blocks.js';
 import { DROP_REASONS, ORDINARY_DROPS } from './drop-reasons.js';
 import { portPlots } from './plots.js';
-import { namesIn, problemBlocks } from './problem-blocks.js';
+import { namesIn, problemBlocks, problemCell, problemsByService } from './problem-blocks.js';
 
 export function networksView({ swarm }: Sources): Block[] {
   const { assignments, dataplane, attachments } = swarm;
@@ -68,7 +68,30 @@ export function portsView(sources: Sources): Block[] {
     noteBlock(
       `The table counts the flows that clients have opened on ${nodes}. A flow is a TCP connection or a UDP client: requests that share a connection count once.`,
     ),
+    ...routeBlocks(sources),
   ];
+}
+
+/** Lists the host names of these services. The metrics have the names too, but a path may be a secret of its clients. */
+export function routeBlocks(
+  { overview, isAdministrator }: Sources,
+  services: readonly ServiceOverview[] = overview.services,
+): Block[] {
+  const names = new Set(services.map(({ name }) => name));
+  const problems = problemsByService(overview);
+  const routes = (overview.routes ?? []).filter(({ service }) => names.has(service));
+  const rows = routes.map((route): Cell[] => {
+    const { scheme, host, path, service } = route;
+    const { text, tone = 'good' } = describeRoute(route, problemCell(problems.get(service)).tone);
+    return [
+      `${scheme}://${host}${path === '/' ? '' : isAdministrator ? path : '/…'}`,
+      serviceLink(service, service),
+      { text, tone },
+      describeCertificate(route, overview.atMs),
+    ];
+  });
+  const header = ['Address', 'Service', 'State', 'Certificate'];
+  return rows.length > 0 ? [heading('Host names'), table(header, rows)] : [];
 }
 
 /** @param service If absent, the ports of all services are shown. */

@@ -10,8 +10,8 @@ import {
   type ProblemObjectKind,
   type Severity,
 } from '../../health/problems/index.js';
-import type { Block, Cell, Fact, Tone } from '../index.js';
-import { nodeLink, noteBlock, type Sources, serviceLink } from './blocks.js';
+import type { Block, Fact, Tone } from '../index.js';
+import { heading, nodeLink, noteBlock, type Sources, serviceLink } from './blocks.js';
 
 const TONES: Readonly<Record<Severity, Tone>> = {
   failure: 'bad',
@@ -42,20 +42,32 @@ export function problemsByService({ problems, ports }: Overview): Map<string, Pr
   return found;
 }
 
-export const problemCell = ([worst]: readonly Problem[] = []): Cell =>
-  worst === undefined ? '' : { text: worst.summary, tone: TONES[worst.severity] };
+/** A note is not shown as the problem of a row. */
+export const problemCell = ([worst]: readonly Problem[] = []) =>
+  worst === undefined || worst.severity === 'note'
+    ? { text: '', tone: undefined }
+    : { text: worst.summary, tone: TONES[worst.severity] };
 
 export function verdict(overview: Overview): Block {
   const { problems, scope, node } = overview;
   const health = judgeHealth(overview);
   const tone = health === 'healthy' ? 'good' : health === 'failing' ? 'bad' : 'warning';
   const subject = scope === 'swarm' ? 'The swarm' : node;
-  const counts =
-    health === 'healthy' || health === 'not ready'
-      ? ''
-      : `: ${countProblems(problems.filter(({ severity }) => severity !== 'note')).join(' and ')}`;
+  const serious = countProblems(problems.filter(({ severity }) => severity !== 'note'));
+  const counts = serious.length > 0 ? `: ${serious.join(' and ')}` : '';
+  const [notes] = countProblems(problems.filter(({ severity }) => severity === 'note'));
+  const below = notes === undefined ? '' : ` The end of this page has ${notes}.`;
   const limit = scope === 'swarm' ? '' : " A manager's page has the problems of the whole swarm.";
-  return { kind: 'text', tone, text: `${subject} is ${health}${counts}.${limit}` };
+  return { kind: 'text', tone, text: `${subject} is ${health}${counts}.${below}${limit}` };
+}
+
+/** Notes need no action, so each view has them at its end. */
+export function putNotesLast(blocks: readonly Block[]): Block[] {
+  const isNote = (block: Block) =>
+    block.kind === 'text' && block.details !== undefined && block.tone === TONES.note;
+  const notes = blocks.filter(isNote);
+  const others = blocks.filter((block) => !isNote(block));
+  return notes.length > 0 ? [...others, heading('Notes'), ...notes] : others;
 }
 
 function linkTo({ object: { kind, name } }: Problem, { nodes, services }: Overview): Fact[] {

@@ -1,9 +1,10 @@
 import { decodeEndpointRecord } from '../../../dataplane/overlay/index.js';
-import { isTerminal, type ServiceEntry, type TaskObject } from '../../../model/service-model.js';
+import { isTerminal, NAMESPACE_LABEL, type ServiceEntry, type TaskObject } from '../../../model/service-model.js';
 import { formatSpan, type ServiceOverview } from '../../health/problems/index.js';
 import type { Block, Cell } from '../index.js';
 import {
   facts,
+  flowsLink,
   heading,
   nodeLink,
   noteBlock,
@@ -12,11 +13,12 @@ import {
   serviceLink,
   shareCell,
   sortByName,
+  stackLink,
   stateCell,
   table,
   valueFor,
 } from './blocks.js';
-import { portBlocks } from './network-views.js';
+import { portBlocks, routeBlocks } from './network-views.js';
 import { problemBlocks, problemCell, problemsByService } from './problem-blocks.js';
 
 const WORKER_NOTE = noteBlock(
@@ -120,14 +122,16 @@ const formatPorts = (ports: ServiceEntry['ports']) =>
     )
     .join(', ');
 
-export function servicesView(sources: Sources): Block[] {
+export const servicesView = (sources: Sources) => serviceTable(sources, sources.overview.services);
+
+export function serviceTable(sources: Sources, services: readonly ServiceOverview[]): Block[] {
   const {
     swarm: { assignments, manager },
     overview,
   } = sources;
   const entries = new Map<string, ServiceEntry>(assignments.services.map((one) => [one.id, one]));
   const problems = problemsByService(overview);
-  const rows = overview.services.map((service): Cell[] => [
+  const rows = services.map((service): Cell[] => [
     serviceLink(service.id, service.name),
     countCell(service),
     service.mode ?? '',
@@ -148,25 +152,42 @@ export function servicesView(sources: Sources): Block[] {
   return [table(header, sortByName(rows), 'No services.'), ...(manager ? [] : [WORKER_NOTE])];
 }
 
-/** Shows the end of the log of the task that failed last, to a client that may read logs. */
-export async function logBlocks(sources: Sources, { id, name }: ServiceOverview): Promise<Block[]> {
-  const { logOf, nameOf, nowMs } = sources;
-  const [task] = knownTasks(sources, id)
-    .filter(({ status }) => status.state === 'failed')
-    .sort((a, b) => b.status.atMs - a.status.atMs);
+const hasLog = ({ status }: TaskObject) =>
+  ['starting', 'running', 'complete', 'failed', 'shutdown'].includes(status.state);
+
+/** Shows the end of a task's log, to a client that may read logs. */
+async function logBlocks(sources: Sources, service: string, task?: TaskObject): Promise<Block[]> {
+  const { logOf, nameOf } = sources;
   if (task === undefined) return [];
-  const { label } = taskCells(sources, name, task, []);
+  const { label, age } = taskCells(sources, service, task, []);
   if (logOf === undefined) return [noteBlock(`'shoal ui' shows the last log lines of ${label}.`)];
   const lines = await logOf(task);
   if (lines instanceof Error)
     return [noteBlock(`The log of ${label} cannot be read: ${lines.message}`)];
-  if (lines.length === 0) return [noteBlock(`${label} wrote nothing before it failed.`)];
-  const unit = `failed on ${nameOf(task.nodeId)} ${formatSpan(nowMs - task.status.atMs)} ago`;
+  const { state } = task.status;
+  const unit = `${state} on ${nameOf(task.nodeId)} ${isTerminal(state) ? `${age} ago` : `for ${age}`}`;
+  if (lines.length === 0) return [noteBlock(`The log of ${label} is empty (${unit}).`)];
   return [{ kind: 'log', title: `Last log lines of ${label}`, unit, lines }];
 }
 
-/** Commands, environment and mounts are not listed: they often contain passwords. */
-export async function serviceView(sources: Sources, service: ServiceOverview): Promise<Block[]> {
+/** Shows the end of the log of the task that failed last. */
+export function failureLogBlocks(sources: Sources, { id, name }: ServiceOverview) {
+  const [task] = knownTasks(sources, id)
+    .filter(({ status }) => status.state === 'failed')
+    .sort((a, b) => b.status.atMs - a.status.atMs);
+  return logBlocks(sources, name, task);
+}
+
+/**
+ * Commands, environment and mounts are not listed: they often contain passwords.
+ *
+ * @param taskId The log of this task is shown, in place of those of the last failed task and of a running one.
+ */
+export async function serviceView(
+  sources: Sources,
+  service: ServiceOverview,
+  taskId?: string,
+): Promise<Block[]> {
   const { swarm, nameOf, overview } = sources;
   const stored = swarm.manager?.service(service.id);
   const {
@@ -187,15 +208,24 @@ export async function serviceView(sources: Sources, service: ServiceOverview): P
       isTerminal(task.status.state) ? `${age} ago` : age,
       networks.flatMap(({ addresses }) => addresses).join(', '),
       reason,
+      sources.logOf && hasLog(task) ? serviceLink(`${service.id}/${task.id}`, 'log') : '',
     ];
   };
-  const header = ['Task', 'Id', 'Node', 'State', 'Health', 'For', 'Addresses', 'Reason'];
+  const header = ['Task', 'Id', 'Node', 'State', 'Health', 'For', 'Addresses', 'Reason', 'Log'];
   const ended = tasks
     .filter(({ status }) => isTerminal(status.state))
     .sort((a, b) => b.status.atMs - a.status.atMs);
   const labelRows = Object.entries(labels).map(([key, value]) => [key, valueFor(sources, value)]);
+  const stack = labels[NAMESPACE_LABEL];
+  const chosen = tasks.find(({ id }) => id === taskId);
+  const running = tasks.find(({ status }) => status.state === 'running');
+  const logs = await Promise.all([
+    chosen ? [] : failureLogBlocks(sources, service),
+    logBlocks(sources, service.name, chosen ?? running),
+  ]);
   return [
     facts([
+      ['Stack', stack ? stackLink(stack) : ''],
       ['Tasks', countCell(service)],
       ['Mode', service.mode ?? ''],
       ['Image', imageOf(sources, service.id)],
@@ -205,9 +235,11 @@ export async function serviceView(sources: Sources, service: ServiceOverview): P
         valueFor(sources, stored?.spec.task.placement?.constraints?.join(', ') ?? ''),
       ],
       ['Update', reasonFor(sources, stored?.updateStatus?.message ?? '')],
+      ['Flows', flowsLink('services', service.name, 'Who talks to whom')],
     ]),
     ...problemBlocks(sources, problemsByService(overview).get(service.name) ?? []),
-    ...(await logBlocks(sources, service)),
+    ...routeBlocks(sources, [service]),
+    ...logs.flat(),
     heading('Tasks'),
     table(header, sortByName(tasks.filter(({ status }) => !isTerminal(status.state)).map(rowOf))),
     ...(swarm.manager ? [] : [WORKER_NOTE]),

@@ -21,7 +21,7 @@ import { mayHaveTraffic, takePageSample } from './samples.js';
 const EVENTS_MAX = 200;
 const LOAD_FRESH_MS = 1000;
 const FLOWS_FRESH_MS = 3000;
-const LOG_FRESH_MS = 10_000;
+const LOG_FRESH_MS = { running: 1500, ended: 10_000 };
 /** An open page makes a manager ask at most 20 nodes a second for their reports. */
 const OVERVIEW_FRESH_MS_PER_NODE = 50;
 
@@ -171,6 +171,7 @@ export class StatusPage {
 
   async #logOf({ peers }: SwarmParts, task: TaskObject): Promise<readonly string[] | Error> {
     const { readLogEnd } = await import('./remote.js');
-    return this.#logs.get(task.id, LOG_FRESH_MS, () => readLogEnd(peers, task));
+    const freshMs = LOG_FRESH_MS[task.status.state === 'running' ? 'running' : 'ended'];
+    return this.#logs.get(task.id, freshMs, () => readLogEnd(peers, task));
   }
 }

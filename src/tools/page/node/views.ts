@@ -18,14 +18,16 @@ import {
   type Sources,
   shareCell,
   sortByName,
+  stackLink,
   stateCell,
   table,
 } from './blocks.js';
 import { flowsView } from './flow-views.js';
-import { networksView, portBlocks, portsView } from './network-views.js';
+import { networksView, portBlocks, portsView, routeBlocks } from './network-views.js';
 import { mapBlock, nodesView, nodeView } from './node-views.js';
-import { problemBlocks, verdict } from './problem-blocks.js';
-import { excludedTasks, logBlocks, servicesView, serviceView } from './service-views.js';
+import { problemBlocks, putNotesLast, verdict } from './problem-blocks.js';
+import { excludedTasks, failureLogBlocks, servicesView, serviceView } from './service-views.js';
+import { listStacks, stacksView, stackView } from './stack-views.js';
 
 /** The overview has the logs of this many crashing services. */
 const OVERVIEW_LOGS_MAX = 3;
@@ -45,6 +47,7 @@ const BLOCKS: Readonly<
   overview: overviewView,
   nodes: nodesView,
   networks: networksView,
+  stacks: stacksView,
   services: servicesView,
   flows: flowsView,
   ports: portsView,
@@ -75,22 +78,25 @@ export async function viewPage(
     blocks: [
       ...(view === 'overview' ? [verdict(overview)] : alerts(overview)),
       ...(sample === undefined ? [] : [noteBlock(sample)]),
-      ...limitRows(blocks, filter),
+      ...putNotesLast(limitRows(blocks, filter)),
     ],
   });
   if (Object.hasOwn(VIEWS, view)) {
     const name = view as keyof typeof VIEWS;
     return page(VIEWS[name], await BLOCKS[name](sources, filter));
   }
-  const find = <Item extends { id: string; name: string }>(folder: string, all: readonly Item[]) =>
-    all.find(({ id }) => view === `${folder}/${id}`) ??
-    all.find(({ name }) => view === `${folder}/${name}`);
-  const service = find('services', overview.services);
-  if (service !== undefined) return page(service.name, await serviceView(sources, service));
-  const node = find('nodes', overview.nodes);
-  if (node !== undefined) return page(node.name, await nodeView(sources, node));
+  const [folder, key, taskId] = view.split('/');
+  if (folder === 'flows') return page(VIEWS.flows, await flowsView(sources, filter, view));
+  const find = <Item extends { id: string; name: string }>(all: readonly Item[]) =>
+    all.find(({ id }) => id === key) ?? all.find(({ name }) => name === key);
+  const service = folder === 'services' && find(overview.services);
+  if (service) return page(service.name, await serviceView(sources, service, taskId));
+  const node = folder === 'nodes' && find(overview.nodes);
+  if (node) return page(node.name, await nodeView(sources, node));
+  const stack = listStacks(sources).find(({ name }) => stackLink(name).view === view);
+  if (stack) return page(stack.name, stackView(sources, stack));
   return page('Not found', [
-    noteBlock('There is no such view, service or node. It may have been removed.'),
+    noteBlock('There is no such view, stack, service or node. It may have been removed.'),
   ]);
 }
 
@@ -114,7 +120,7 @@ async function problemsWithLogs(sources: Sources): Promise<Block[]> {
   const logs = await Promise.all(
     crashing.map(({ object }) => {
       const service = services.find(({ name }) => name === object.name);
-      return service && sources.logOf ? logBlocks(sources, service) : [];
+      return service && sources.logOf ? failureLogBlocks(sources, service) : [];
     }),
   );
   return problemBlocks(sources, problems).flatMap((block, i) => [
@@ -146,6 +152,7 @@ async function overviewView(sources: Sources): Promise<Block[]> {
     mapBlock(sources),
     heading('Ports'),
     ...portBlocks(sources),
+    ...routeBlocks(sources),
     heading('Latest events'),
     ...eventBlocks(sources, OVERVIEW_EVENTS, true),
   ];

@@ -8,6 +8,7 @@ import type {
   PathOverview,
   PortOverview,
   Problem,
+  RouteOverview,
   ServiceOverview,
 } from '../wire/overview.js';
 import type { Facts, NodeFacts } from './facts.js';
@@ -15,12 +16,27 @@ import { isCut, isGivenUp } from './path-rules.js';
 import { groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.js';
 import { sumRequests } from './request-sums.js';
 import { describeProgress } from './service-rules.js';
-import { byName } from './words.js';
+import { byName, formatSpan } from './words.js';
 
 type Judged = Pick<Overview, 'problems' | 'nodes' | 'scope' | 'node'>;
 
 export const describeNodeState = ({ state, answer }: NodeOverview) =>
   state === 'ready' && answer === 'none' ? 'silent' : state;
+
+/** A name is not called served while its service has a failure or a warning, whose tone is `problemTone`. */
+export function describeRoute<Tone>({ state }: RouteOverview, problemTone: Tone | undefined) {
+  if (state === 'unserved') return { text: 'not served', tone: 'bad' } as const;
+  if (problemTone !== undefined) return { text: 'with problems', tone: problemTone };
+  if (state === 'uncertified') return { text: 'plain HTTP only', tone: 'warning' } as const;
+  return { text: state, tone: undefined };
+}
+
+export function describeCertificate(route: RouteOverview, nowMs: number): string {
+  const { scheme, state, notAfterMs } = route;
+  if (notAfterMs !== undefined)
+    return notAfterMs > nowMs ? `valid for ${formatSpan(notAfterMs - nowMs)}` : 'expired';
+  return scheme === 'https' ? 'own' : state === 'uncertified' ? 'none yet' : 'none';
+}
 
 /** Returns the nodes that are silent or not ready, but have no problem yet because the rules wait for what may pass. */
 export function findUnreadyNodes({ problems, nodes, scope, node }: Judged): NodeOverview[] {

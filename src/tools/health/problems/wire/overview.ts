@@ -1,5 +1,6 @@
 /** The answers of `GET /shoal/v1/overview` and `/shoal/v1/problems`. Their texts may hold users' control characters. */
 
+import type { RouteStatus } from '../../../../features/https/wire/route-status.js';
 import type { ProblemCode, ProblemObjectKind, Severity } from '../../../../model/problem-codes.js';
 import type { ServiceMode, UpdateState } from '../../../../model/service-model.js';
 import type { NodeAvailability, NodeState } from '../../../../model/swarm-model.js';
@@ -53,6 +54,8 @@ export interface Overview extends ProblemList {
   readonly ports: readonly PortOverview[];
   /** `addresses` is absent if no service has a floating address. */
   readonly addresses?: readonly AddressOverview[];
+  /** `routes` is absent on a worker, and if no service has a host name. */
+  readonly routes?: readonly RouteOverview[];
 }
 
 export interface NodeOverview {
@@ -124,6 +127,12 @@ export interface RequestOverview extends Omit<ServiceRequests, 'service' | 'late
 
 export interface PortOverview extends PortCounters {
   readonly targetPort?: number;
+}
+
+export interface RouteOverview
+  extends Pick<RouteStatus, 'host' | 'path' | 'service' | 'scheme' | 'state'> {
+  /** The name's certificate expires at this Unix time. */
+  readonly notAfterMs?: number;
 }
 
 /** Nodes and services are given by name. */
