@@ -2,7 +2,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { pageHtml, VIEW_PATH, VIEWS } from '../../src/tools/page/index.js';
+import { FLOW_GRAPHS } from '../tools/page/flow-graphs.js';
 import { openBrowser, serveUi } from './support/browser.js';
+import { FIND_GRAPH_FAULTS } from './support/graph-faults.js';
 import { scratch, skipUnless, TestLab } from './support/lab.js';
 import { must, start, until } from './support/process.js';
 
@@ -163,6 +165,24 @@ t.test('pages in a browser', { skip }, async (t) => {
     await row('crashes.1', 'failed', / ago/);
   });
 
+  await t.test('a stack leads to its services, and the log of a running task grows', async (t) => {
+    const Labels = { 'com.docker.stack.namespace': 'shop' };
+    const ticks = 'i=0; while :; do echo "tick $((i += 1))"; sleep 1; done';
+    await create('shop_clock', ['sh', '-c', ticks], {}, { Labels });
+    const { url } = await serveUi(t, lab, 'node1');
+    await page.goto(`${url}#stacks`);
+    await page.getByRole('link', { name: 'shop', exact: true }).press('Enter');
+    await page.getByRole('link', { name: 'shop_clock' }).press('Enter');
+    const log = page.locator('pre', { hasText: 'tick' });
+    const first = await log.textContent();
+    await until('more lines', 60_000, async () => (await log.textContent()) !== first);
+    await screenshot('running');
+    await page.getByRole('link', { name: 'log', exact: true }).press('Enter');
+    await page.goto(HOME + new URL(page.url()).hash);
+    await page.getByText("'shoal ui' shows the last log lines of shop_clock.1").waitFor();
+    t.notMatch(await page.locator('main').textContent(), /tick \d/);
+  });
+
   await t.test("shoal ui shows a worker's page, and passes on nothing else", async (t) => {
     const { ui, url } = await serveUi(t, lab, 'node1', '--node', 'node2');
     await page.goto(url);
@@ -230,6 +250,20 @@ t.test('pages in a browser', { skip }, async (t) => {
     t.match(await page.locator('.heat').last().getAttribute('style'), '--heat: 60%');
     t.strictSame(requests, [`file://${path}`]);
     await screenshot('report');
+  });
+
+  await t.test('graphs of flows are readable, also on a phone', async (t) => {
+    for (const [name, graph] of Object.entries(FLOW_GRAPHS)) {
+      const path = join(scratch(t), 'graph.html');
+      writeFileSync(path, pageHtml({ title: name, blocks: [graph] }));
+      for (const width of [1280, 360]) {
+        await page.setViewportSize({ width, height: 740 });
+        await page.goto(`file://${path}`);
+        t.equal(await page.locator('.graph .port').count(), graph.edges.length);
+        t.strictSame(await page.evaluate(FIND_GRAPH_FAULTS), [], `${name} at ${width} px`);
+        await screenshot(`flows-${name}-${width}`);
+      }
+    }
   });
   t.strictSame(errors, []);
 });

@@ -18,7 +18,6 @@ import {
   SERIES_MAX,
 } from '../../../src/features/policy/index.js';
 import { FLOW_FILE, FlowFile } from '../../../src/features/policy/node/flow-file.js';
-import { drawFlows } from '../../../src/tools/page/node/flow-views.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { fc } from '../../support/properties.js';
 import { makeAnswer, makeEdge, NOW_MS } from './edges.js';
@@ -244,16 +243,4 @@ t.test('finds the accepted connections in the table of the kernel', async (t) =>
     { local: '10.0.1.5', remote: '10.0.1.9', port: 5432, count: 1 },
     { local: 'fd00::5', remote: 'fd00::6', port: 5432, count: 1 },
   ]);
-});
-
-t.test('the graph stays readable, and keeps the denials', async (t) => {
-  const names = { services: [], networks: [], cluster: {} } as never;
-  const edges = [
-    ...[1, 2, 3].map((port) => makeEdge('web', 'db', port, { verdict: 'denied' })),
-    ...range(200).map((i) => makeEdge(`attachment:${i}`, 'db', 1)),
-    ...range(200).map((i) => makeEdge(`s${i}`, 'db', 1)),
-  ];
-  const { graph, omitted } = drawFlows(edges, names);
-  t.strictSame(graph.edges[0], { from: 0, to: 1, verdict: 'denied', label: '1/tcp, 2/tcp +1' });
-  t.strictSame([graph.nodes[2]?.name, graph.nodes.length, omitted], ['attachment:*', 40, 163]);
 });

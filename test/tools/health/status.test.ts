@@ -81,6 +81,41 @@ t.test('problems take precedence over tables, and those left out are counted', a
   ]);
 });
 
+t.test('notes fold before tables do', async (t) => {
+  const note = makeProblem({ severity: 'note', summary: 'a rule has no effect' });
+  const overview = { ...makeOverview(3, 2), problems: [makeProblem(), note, note] };
+  const tables = show({ ...overview, problems: [] }).slice(1);
+  const notesAt = (rows: number) => {
+    const lines = show(overview, 80, rows);
+    t.strictSame(lines.slice(-tables.length), tables, `the tables are whole in ${rows} rows`);
+    return lines.slice(4, -tables.length);
+  };
+  const head = 'NOTE     a rule has no effect (for 65 s)';
+  const count = "… not shown: 2 notes; 'shoal doctor' lists all problems";
+  t.match(notesAt(24), [head, 'seen', 'remedy', head, 'seen', 'remedy']);
+  t.strictSame(notesAt(23), [head, head]);
+  t.strictSame(notesAt(19), [count]);
+  t.equal(show({ ...makeOverview(100, 200), problems: [note, note] })[1], count);
+});
+
+t.test('host names have their state and certificate, the worst first', async (t) => {
+  const route = { path: '/', service: 'service2', scheme: 'https', state: 'served' } as const;
+  const base = makeOverview(1, 2);
+  const routes = [
+    { ...route, host: 'a.example', notAfterMs: base.atMs + 89 * 86_400_000 },
+    { ...route, host: 'b.example', path: '/api', scheme: 'http', state: 'uncertified' },
+    { ...route, host: 'c.example', state: 'unserved', notAfterMs: base.atMs - 1 },
+    { ...route, host: 'd.example', service: 'service1', scheme: 'http' },
+  ] as const;
+  t.strictSame(show({ ...base, routes, problems: [makeProblem()] }).slice(-5), [
+    'HOST NAME      SERVICE   STATE            CERTIFICATE',
+    'c.example      service2  not served       expired',
+    'd.example      service1  with problems    none',
+    'b.example/api  service2  plain HTTP only  none yet',
+    'a.example      service2  served           valid for 89 days',
+  ]);
+});
+
 t.test(
   'the screen fits, has the first remedy in ten lines, and passes on no control character',
   async (t) => {
@@ -109,7 +144,7 @@ t.test(
         const base = makeOverview(nodes, services);
         const overview = {
           ...base,
-          problems,
+          problems: SEVERITIES.flatMap((one) => problems.filter(({ severity }) => severity === one)),
           node: name,
           nodes: changeAt(base.nodes, 0, { name }),
           ...(isPartial && { staleMs: 5000, unanswered: [name] }),
@@ -118,7 +153,7 @@ t.test(
         return (
           lines.length < rows &&
           lines.every((line) => measure(line) <= columns && !/\p{Cc}/u.test(line)) &&
-          (problems.length === 0 ||
+          (problems.every(({ severity }) => severity === 'note') ||
             lines.slice(0, 10).some((line) => line.startsWith('  remedy do')))
         );
       }),

@@ -89,7 +89,7 @@ t.test('keys switch, sort and scroll, and the view fills the terminal exactly', 
     return lines.slice(4);
   };
   t.strictSame(press().slice(0, 3), [
-    '[1 services]  2 tasks   3 nodes   by cpu; 1-17 of 200 (arrows)',
+    '[1 services]  2 tasks   3 nodes   4 requests   by cpu; 1-17 of 200 (arrows)',
     'SERVICE    TASKS  FLOWS/S  FAIL/S  OPEN     RX/S     TX/S   CPU   MEMORY',
     'service1     2/2        -       -   100     200B    4.0kB   75%    4.5MB',
   ]);
@@ -166,6 +166,30 @@ t.test('without a terminal it prints one sample', async (t) => {
   const nodes = await shoal(['top', 'nodes', '--json', '--interval', '1s'], env);
   t.match(JSON.parse(nodes.stdout), [{ name: 'node1', cpuCores: 1, flowsPerSecond: 7 }]);
   t.match(await shoal(['top', '--interval', '1ms'], env), { code: 2, stderr: /from 1s to 1h/ });
+});
+
+t.test('requests show by status class, with their latency', async (t) => {
+  const base = makeOverview(1, 2);
+  const counts = { '2xx': 1900, '3xx': 0, '4xx': 99, '5xx': 1, unanswered: 0 };
+  const requests = { counts, denied: 0, stalled: 0, perSecond: 100, p50Ms: 4.21, p99Ms: 1520 };
+  const overview = { ...base, services: changeAt(base.services, 1, { requests }) };
+  const { socket } = await fakeAgent(t, ({ path }) => ({
+    status: 200,
+    body: path.endsWith('usage') ? makeUsage(1) : overview,
+  }));
+  const top = (...words: string[]) =>
+    shoal(['top', ...words, '--interval', '1s', '--socket', socket], {});
+  const { code, stdout } = await top('services', '--once', '--sort', 'name');
+  t.equal(code, 0);
+  t.match(stdout, /^SERVICE +TASKS .*\nservice1 .*\nservice2 .*\n\n/);
+  t.strictSame(stdout.replaceAll(/ +/g, ' ').split('\n').slice(4), [
+    'SERVICE REQ/S 2XX 3XX 4XX 5XX NO ANSWER P50 P99',
+    'service2 100 95% 0 5% <1% 0 4.2ms 1.5s',
+    '',
+  ]);
+  t.strictSame(JSON.parse((await top('requests', '--json')).stdout), [
+    { name: 'service2', ...requests },
+  ]);
 });
 
 t.test('a node whose figures are malformed counts as not measured', async (t) => {

@@ -18,6 +18,7 @@ export {
   judgeHealth,
 } from './core/overview.js';
 export { type FirstSeen, findProblems } from './core/problems.js';
+export { REQUEST_COLUMNS } from './core/request-columns.js';
 export { distinguishTwins } from './core/twins.js';
 export {
   counted,

@@ -43,13 +43,12 @@ async function printOnce(
   const columns = process.stdout.isTTY ? terminal.columns : PIPE_COLUMNS;
   const layOut = (name: TopTableName) =>
     layOutLoad(load, name, { sort: flags.sort, isReversed: false }, columns);
-  const lines =
-    table === undefined
-      ? [
-          ...layOutSummary(sample.overview, load),
-          ...TABLES.flatMap((name) => [[], ...layOut(name)]),
-        ]
-      : layOut(table);
+  const wanted: readonly TopTableName[] =
+    table === undefined ? TABLES : table === 'services' ? [table, 'requests'] : [table];
+  const lines = [
+    ...(table === undefined ? [layOutSummary(sample.overview, load)] : []),
+    ...wanted.filter((name) => name !== 'requests' || name === table || load.requests.length > 0).map(layOut),
+  ].flatMap((part, at) => (at === 0 ? part : [[], ...part]));
   console.log(lines.map((line) => paint(line, { ...terminal, columns })).join('\n'));
 }
 
@@ -140,7 +139,7 @@ const intervalOption = () => new Option('--interval <duration>', 'time between s
 export function addTopCommand(program: Command, setExitCode: (code: number) => void): void {
   program
     .command('top')
-    .description('Watch the load of services, tasks and nodes')
+    .description('Watch the load of services, tasks and nodes, and HTTP requests')
     .addArgument(
       new Argument('[table]', "begin with this table; 'services' is the command below").choices(
         TABLES,
@@ -154,14 +153,14 @@ export function addTopCommand(program: Command, setExitCode: (code: number) => v
     .addHelpText(
       'after',
       `
-Keys: 1, 2, 3 or Tab switch the table; c, m, f, e, b and n sort it, r reverses it; q quits.
+Keys: 1 to 4 or Tab switch the table; c, m, f, e, b and n sort it, r reverses it; q quits.
 Flows are those of published ports, not those to VIPs.
 The CPU of a task is in % of a core, that of a node in % of all.
 
 Examples:
   shoal top
   shoal top tasks --sort memory
-  shoal top nodes --once
+  shoal top requests --once
   shoal top services`,
     )
     .action(async (table: TopTableName | undefined, flags: TopFlags) => {
@@ -169,7 +168,7 @@ Examples:
     })
     .command('services')
     .description("List this node's published ports with their totals and addresses")
-    .option('--once', "print one sample of top's table of services instead")
+    .option('--once', "print one sample of the load and requests of all services instead")
     .addOption(intervalOption().implies({ once: true }))
     .addOption(sortOption().implies({ once: true }))
     .option('--json', 'print JSON')

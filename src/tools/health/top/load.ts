@@ -1,6 +1,6 @@
 /** Turns two samples into the rows of `shoal top`. A figure that no node gave is absent, and not zero. */
 import type { Usage } from '../../../model/usage.js';
-import type { Overview } from '../problems/index.js';
+import type { Overview, RequestOverview } from '../problems/index.js';
 import type { TopSample } from './sample.js';
 
 /** The flows are those of published ports. */
@@ -27,6 +27,8 @@ export interface Load {
     readonly cpuCount?: number;
     readonly memoryTotalBytes?: number;
   })[];
+  /** The services that have had requests through the HTTP proxy of late. */
+  readonly requests: readonly (LoadRow & RequestOverview)[];
   /** These nodes are up, but their processor, memory and traffic are missing. */
   readonly unmeasured: readonly string[];
 }
@@ -89,6 +91,9 @@ export function computeLoad({ overview, usages }: TopSample, before: Overview | 
         ...addFigures([usage ?? {}, ...(ofNode.get(id) ?? [])]),
       };
     }),
+    requests: overview.services.flatMap(({ name, requests }) =>
+      requests ? { name, ...requests } : [],
+    ),
     unmeasured: nodes.flatMap(({ id, name, state }) =>
       state === 'down' || usages.has(id) ? [] : name,
     ),

@@ -10,25 +10,25 @@ import {
   toned,
 } from '../../../cli/terminal/lines.js';
 import { formatBytes, formatCount, formatPercent } from '../../../cli/terminal/units.js';
-import { listWords, type Overview } from '../problems/index.js';
+import { listWords, type Overview, REQUEST_COLUMNS, type RequestOverview } from '../problems/index.js';
 import { SEVERITY_TONES } from '../status/problem-lines.js';
 import { layOutVerdict } from '../status/screen.js';
 import { addFigures, type Load, type LoadRow } from './load.js';
 
-export const TABLES = ['services', 'tasks', 'nodes'] as const;
+export const TABLES = ['services', 'tasks', 'nodes', 'requests'] as const;
 export type TopTableName = (typeof TABLES)[number];
 
 /** Each order has its key on the keyboard, and the figure of which the largest comes first. */
 const SORTS = {
   cpu: { key: 'c', figure: (row) => row.cpuCores && row.cpuCores / (row.cpuCount ?? 1) },
   memory: { key: 'm', figure: (row) => row.memoryBytes },
-  flows: { key: 'f', figure: (row) => row.flowsPerSecond },
-  failures: { key: 'e', figure: (row) => row.failuresPerSecond },
+  flows: { key: 'f', figure: (row) => row.perSecond ?? row.flowsPerSecond },
+  failures: { key: 'e', figure: (row) => row.counts?.['5xx'] ?? row.failuresPerSecond },
   bytes: { key: 'b', figure: (row) => (row.rxBytesPerSecond ?? 0) + (row.txBytesPerSecond ?? 0) },
   name: { key: 'n', figure: () => 0 },
 } satisfies Record<
   string,
-  { key: string; figure(row: LoadRow & { readonly cpuCount?: number }): number | undefined }
+  { key: string; figure(row: LoadRow & Partial<RequestOverview & { cpuCount: number }>): number | undefined }
 >;
 export type Sort = keyof typeof SORTS;
 export const SORT_NAMES = Object.keys(SORTS) as readonly Sort[];
@@ -116,6 +116,13 @@ const COLUMNS: { readonly [Name in TopTableName]: readonly Column<Load[Name][num
     MEMORY,
     { title: 'OF RAM', cell: (row) => shareCell(row.memoryBytes, row.memoryTotalBytes) },
   ],
+  requests: [
+    named('SERVICE'),
+    ...REQUEST_COLUMNS.map(({ title, cell }) => ({
+      title: title.toUpperCase(),
+      cell: (row: RequestOverview) => ({ tone: undefined, ...cell(row) }),
+    })),
+  ],
 };
 
 export interface SortOrder {
@@ -158,9 +165,9 @@ export function layOutLoad(
   return alignColumns(fill(shown), width, (at) => !shown[at]?.isText);
 }
 
-/** Lays out the verdict, the worst problem and the totals. */
+/** Lays out the verdict, the worst failure or warning, and the totals. */
 export function layOutSummary(overview: Overview, load: Load): Line[] {
-  const [problem] = overview.problems;
+  const problem = overview.problems.find(({ severity }) => severity !== 'note');
   const total = addFigures(load.nodes);
   const sum = (key: 'cpuCount' | 'memoryTotalBytes') =>
     load.nodes.reduce((all, node) => all + (node[key] ?? 0), 0) || undefined;

@@ -31,11 +31,10 @@ export interface Drawing {
 const CHAR_PX = 7.25;
 const BOX_PX = { height: 26, padding: 16 };
 const LABEL_HEIGHT_PX = 14;
-/** Layers with more arrows have too many crossings to follow one. */
-const LAYERED_ARROWS_MAX = 24;
-const LAYERED_NAME_CHARS_MAX = 32;
+/** A graph with more arrows, or with more of them beyond those of a tree, has too many crossings to follow one. */
+const LAYERS = { arrowsMax: 20, extraArrowsMax: 5, nameCharsMax: 32, gapsPx: [130, 72] };
 /** `stubPx` is the line on each side of a label. */
-const FAN = { rowsMax: 12, rowPx: 32, trunkPx: 10, stubPx: 16, widthPxMax: 380 };
+const FAN = { rowsMax: 12, rowPx: 32, trunkPx: 10, stubPx: 19, widthPxMax: 380 };
 
 function sizeBox(node: Graph['nodes'][number], charsMax: number) {
   const name = printable(node.name);
@@ -47,15 +46,15 @@ function sizeBox(node: Graph['nodes'][number], charsMax: number) {
 
 /** A denied arrow has a sign too, so that its meaning does not depend on colour. */
 const labelOf = ({ verdict, label }: Edge) =>
-  `${verdict === 'denied' ? '× ' : ''}${printable(label)}`;
+  `${verdict === 'denied' ? '×' : ''}${printable(label)}`;
 
 /** Puts clients to the left of their servers. An arrow is level within each layer, and bends only between two. */
-function layOutLayers({ nodes, edges }: Arrows): Drawing {
+function layOutLayers({ nodes, edges }: Arrows, ranksep: number): Drawing {
   const graph = new Layout({ multigraph: true });
-  graph.setGraph({ rankdir: 'LR', nodesep: 18, edgesep: 14, ranksep: 72, marginx: 4, marginy: 4 });
+  graph.setGraph({ rankdir: 'LR', nodesep: 18, edgesep: 14, ranksep, marginx: 4, marginy: 4 });
   for (const [i, node] of nodes.entries())
     if (edges.some(({ from, to }) => from === i || to === i))
-      graph.setNode(String(i), sizeBox(node, LAYERED_NAME_CHARS_MAX));
+      graph.setNode(String(i), sizeBox(node, LAYERS.nameCharsMax));
   for (const [i, edge] of edges.entries()) {
     const size = { width: labelOf(edge).length * CHAR_PX, height: LABEL_HEIGHT_PX, labelpos: 'c' };
     graph.setEdge(String(edge.from), String(edge.to), size, String(i));
@@ -139,8 +138,10 @@ export function layOutGraph({ nodes, edges }: Arrows, widthPx: number): Drawing[
     layOutFans({ nodes, edges: some }, Math.min(widthPx, FAN.widthPxMax));
   // Layers have no place for an arrow from a box to itself.
   const between = edges.filter(({ from, to }) => from !== to);
-  if (between.length === 0 || between.length > LAYERED_ARROWS_MAX) return fans(edges);
-  const layers = layOutLayers({ nodes, edges: between });
-  if (layers.width > widthPx) return fans(edges);
-  return [layers, ...fans(edges.filter(({ from, to }) => from === to))];
+  const arrowsMax = Math.min(LAYERS.arrowsMax, nodes.length - 1 + LAYERS.extraArrowsMax);
+  if (between.length === 0 || between.length > arrowsMax) return fans(edges);
+  const layers = LAYERS.gapsPx
+    .map((gapPx) => layOutLayers({ nodes, edges: between }, gapPx))
+    .find(({ width }) => width <= widthPx);
+  return layers ? [layers, ...fans(edges.filter(({ from, to }) => from === to))] : fans(edges);
 }

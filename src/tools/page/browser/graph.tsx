@@ -58,7 +58,7 @@ function DrawingView({ drawing, nodes }: { drawing: Drawing; nodes: Graph['nodes
         </g>
       ))}
       {boxes.map(({ name, text, view, mode, isChosen, x, y, width, height }, i) => (
-        <a key={i} href={view && `#${view}`}>
+        <a key={i} {...(view ? { href: `#${view}` } : {})}>
           <title>{`${printable(name)}: ${MODES[mode]}`}</title>
           <rect
             class={`box ${mode}${isChosen ? ' chosen' : ''}`}

@@ -99,6 +99,10 @@ export function table(header: readonly string[], rows: Table['rows'], empty = 'N
   return { kind: 'table', header: used(header), rows: rows.map(used), empty };
 }
 
+/** A table without rows is left out with its heading. */
+export const section = (title: string, list: Table): Block[] =>
+  list.rows.length > 0 ? [heading(title), list] : [];
+
 /** Sorts rows by their first cell: `web2` before `web10`. */
 export const sortByName = (rows: Table['rows']): Table['rows'] =>
   rows.toSorted(([a = ''], [b = '']) => compareNames(textOf(a), textOf(b)));

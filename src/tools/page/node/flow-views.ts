@@ -55,7 +55,7 @@ function describeBox(key: string, { services, networks, cluster }: Names): Graph
 
 function labelPorts(edges: readonly SwarmEdge[]): string {
   const ports = [...new Set(edges.map(formatEdgePort))];
-  const all = ports.join(' ');
+  const all = ports.join(',');
   return all.length <= GRAPH.labelCharsMax ? all : `${ports[0]} +${ports.length - 1}`;
 }
 

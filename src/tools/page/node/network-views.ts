@@ -1,4 +1,4 @@
-import { describeCertificate, describeRoute, type PortCounters, type ServiceOverview } from '../../health/problems/index.js';
+import { describeCertificate, describeRoute, formatSpan, RECENT_REQUESTS_MS, type PortCounters, REQUEST_COLUMNS, type ServiceOverview } from '../../health/problems/index.js';
 import type { Block, Cell } from '../index.js';
 import {
   formatPageBytes,
@@ -6,6 +6,7 @@ import {
   noteBlock,
   numberCell,
   type Sources,
+  section,
   serviceLink,
   sortByName,
   table,
@@ -72,7 +73,7 @@ export function portsView(sources: Sources): Block[] {
   ];
 }
 
-/** Lists the host names of these services. The metrics have the names too, but a path may be a secret of its clients. */
+/** Lists the host names and requests of these services. The metrics have the names too, but a path may be a secret of its clients. */
 export function routeBlocks(
   { overview, isAdministrator }: Sources,
   services: readonly ServiceOverview[] = overview.services,
@@ -90,8 +91,14 @@ export function routeBlocks(
       describeCertificate(route, overview.atMs),
     ];
   });
-  const header = ['Address', 'Service', 'State', 'Certificate'];
-  return rows.length > 0 ? [heading('Host names'), table(header, rows)] : [];
+  const counts = services.flatMap(({ id, name, requests }) =>
+    requests ? [[serviceLink(id, name), ...REQUEST_COLUMNS.map(({ cell }) => cell(requests))]] : [],
+  );
+  const titles = REQUEST_COLUMNS.map(({ title }) => title);
+  return [
+    ...section('Host names', table(['Address', 'Service', 'State', 'Certificate'], rows)),
+    ...section(`Requests of the last ${formatSpan(RECENT_REQUESTS_MS)}`, table(['Service', ...titles], counts)),
+  ];
 }
 
 /** @param service If absent, the ports of all services are shown. */

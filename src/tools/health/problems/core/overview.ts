@@ -31,11 +31,10 @@ export function describeRoute<Tone>({ state }: RouteOverview, problemTone: Tone 
   return { text: state, tone: undefined };
 }
 
-export function describeCertificate(route: RouteOverview, nowMs: number): string {
-  const { scheme, state, notAfterMs } = route;
+export function describeCertificate({ state, notAfterMs }: RouteOverview, nowMs: number): string {
   if (notAfterMs !== undefined)
     return notAfterMs > nowMs ? `valid for ${formatSpan(notAfterMs - nowMs)}` : 'expired';
-  return scheme === 'https' ? 'own' : state === 'uncertified' ? 'none yet' : 'none';
+  return state === 'uncertified' ? 'none yet' : 'none';
 }
 
 /** Returns the nodes that are silent or not ready, but have no problem yet because the rules wait for what may pass. */

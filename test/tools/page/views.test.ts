@@ -1,0 +1,114 @@
+import t from 'tap';
+import { NAMESPACE_LABEL } from '../../../src/model/service-model.js';
+import type { Overview } from '../../../src/tools/health/problems/index.js';
+import { type Page, textOf } from '../../../src/tools/page/index.js';
+import { stackLink } from '../../../src/tools/page/node/blocks.js';
+import { viewPage } from '../../../src/tools/page/node/views.js';
+import { changeAt, makeOverview, makeProblem, NOW_MS } from '../../cli/overviews.js';
+import { makeEdge } from '../../features/policy/edges.js';
+import { drawSwarm } from './flow-graphs.js';
+
+const arrowsOf = ({ graph: { nodes, edges } }: ReturnType<typeof drawSwarm>) =>
+  edges.map(({ from, to, label }) => `${nodes[from]?.name} > ${nodes[to]?.name} ${label}`);
+
+t.test('the graph has one stack or service with its neighbours, and no removed one', async (t) => {
+  const edges = [
+    makeEdge('gone', 'blog_web', 1, { verdict: 'denied' }),
+    ...[3, 2, 1].map((port) => makeEdge('shop_web', 'shop_db', port, { verdict: 'denied' })),
+    makeEdge('proxy', 'shop_web', 80),
+    makeEdge('proxy', 'blog_web', 80),
+    makeEdge('shop_gone', 'shop_db', 1),
+    makeEdge('shop_db', 'outside:203.0.113.9', 443),
+  ];
+  const first = drawSwarm(edges);
+  t.strictSame(arrowsOf(first), [
+    'shop_web > shop_db 1/tcp +2',
+    'proxy > shop_web 80/tcp',
+    'shop_db > outside 443/tcp',
+  ]);
+  t.strictSame(arrowsOf(drawSwarm(edges.toReversed())), arrowsOf(first), 'in a stable order');
+  t.strictSame(
+    first.graph.choices?.map(({ text, isChosen }) => (isChosen ? `[${text}]` : text)),
+    ['stack blog', '[stack shop]', 'blog_web', 'proxy', 'shop_db', 'shop_web'],
+  );
+  t.strictSame(arrowsOf(drawSwarm(edges, 'flows/services/proxy')), [
+    'proxy > blog_web 80/tcp',
+    'proxy > shop_web 80/tcp',
+  ]);
+  t.strictSame(arrowsOf(drawSwarm(edges, 'flows/services/gone')), []);
+});
+
+t.test('the graph has a limit, which keeps the denials', async (t) => {
+  const many = (prefix: string) =>
+    Array.from({ length: 300 }, (_, i) => makeEdge(`${prefix}${i}`, 'db', 1));
+  const denied = makeEdge('web', 'db', 1, { verdict: 'denied' });
+  const drawn = drawSwarm([denied, ...many('attachment:'), ...many('s')]);
+  t.strictSame(arrowsOf(drawn).slice(0, 2), ['web > db 1/tcp', 'attachment:* > db 1/tcp']);
+  t.strictSame([drawn.graph.edges.length, drawn.omitted], [200, 102]);
+});
+
+const STACK = 'a/b #\ud800';
+
+/** `service1` and `service2` are in the stack, and `service3` in none. */
+function show(view: string, more: Partial<Overview>, isAdministrator = false): Promise<Page> {
+  const overview = { ...makeOverview(1, 3), ...more };
+  const services = overview.services.map(({ id, name }, at) => ({
+    ...{ id, name, ports: [] },
+    labels: at < 2 ? { [NAMESPACE_LABEL]: STACK } : {},
+  }));
+  return viewPage(view, '', {
+    swarm: {
+      assignments: { services, tasks: [] },
+      identity: { role: 'manager' },
+      dataplane: { vipOutliers: () => [] },
+      gossip: { records: { topics: () => [] } },
+    },
+    overview,
+    timeline: { agesMs: [], series: [] },
+    isAdministrator,
+    nowMs: NOW_MS,
+  } as never);
+}
+
+const rowsOf = ({ blocks }: Page) =>
+  blocks.flatMap((block) => (block.kind === 'table' ? block.rows.map((row) => row.map(textOf)) : []));
+
+t.test('a stack has its services, and their worst problem', async (t) => {
+  const problems = [makeProblem({ object: { kind: 'service', name: 'service2' }, summary: 'bad' })];
+  t.strictSame(rowsOf(await show('stacks', { problems })), [[STACK, '2', '4 of 4', 'bad']]);
+  t.strictSame(rowsOf(await show(stackLink(STACK).view, { problems })), [
+    ['service1', '2 of 2', ''],
+    ['service2', '2 of 2', 'bad'],
+  ]);
+  t.equal((await show('stacks/other', {})).title, 'Not found');
+});
+
+t.test('notes come last, and are not the problem of a row', async (t) => {
+  const problems = [makeProblem({ severity: 'note', summary: 'a remark' })];
+  for (const view of ['stacks', 'services'])
+    t.notMatch(JSON.stringify(await show(view, { problems })), 'a remark');
+  const { blocks } = await show('services/service1', { problems });
+  t.match(blocks.slice(-2), [{ kind: 'heading', text: 'Notes' }, { text: 'Note: a remark' }]);
+});
+
+t.test('a service has its host names and requests, and a path needs a login', async (t) => {
+  const route = { host: 'shop.example', scheme: 'https', state: 'served' } as const;
+  const counts = { '2xx': 6, '3xx': 0, '4xx': 0, '5xx': 2, unanswered: 1 };
+  const requests = { counts, denied: 0, stalled: 1, perSecond: 0.45, p50Ms: 12, p99Ms: 80 };
+  const more = {
+    services: changeAt(makeOverview(1, 3).services, 0, { requests }),
+    routes: [
+      { ...route, path: '/hunter2', service: 'service1', notAfterMs: NOW_MS + 7_200_000 },
+      { ...route, path: '/', service: 'service3' },
+    ],
+  };
+  t.strictSame(rowsOf(await show('services/service1', more, true)).slice(0, 2), [
+    ['https://shop.example/hunter2', 'service1', 'served', 'valid for 2 h'],
+    ['service1', '0.5', '60%', '0', '0', '20%', '20%', '12ms', '80ms'],
+  ]);
+  for (const view of ['services/service1', stackLink(STACK).view, 'ports']) {
+    const text = JSON.stringify(await show(view, more));
+    t.match(text, 'https://shop.example/…');
+    t.notMatch(text, 'hunter2');
+  }
+});
