@@ -8,7 +8,14 @@ export const httpsProblems: FeatureProblems = {
     const ends = new Map(facts.certificates?.map(({ name, notAfterMs }) => [name, notAfterMs]));
     const routes = listHttpRoutes(facts).map(({ host, path, service, scheme, state }) => {
       const notAfterMs = ends.get(host);
-      return { host, path, service, scheme, state, ...(notAfterMs !== undefined && { notAfterMs }) };
+      return {
+        host,
+        path,
+        service,
+        scheme,
+        state,
+        ...(notAfterMs !== undefined && { notAfterMs }),
+      };
     });
     return routes.length > 0 ? { routes } : {};
   },

@@ -84,7 +84,7 @@ t.test('problems take precedence over tables, and those left out are counted', a
 t.test('notes fold before tables do', async (t) => {
   const note = makeProblem({ severity: 'note', summary: 'a rule has no effect' });
   const overview = { ...makeOverview(3, 2), problems: [makeProblem(), note, note] };
-  const tables = show({ ...overview, problems: [] }).slice(1);
+  const tables = show({ ...overview, problems: [makeProblem()] }).slice(4);
   const notesAt = (rows: number) => {
     const lines = show(overview, 80, rows);
     t.strictSame(lines.slice(-tables.length), tables, `the tables are whole in ${rows} rows`);
@@ -144,7 +144,9 @@ t.test(
         const base = makeOverview(nodes, services);
         const overview = {
           ...base,
-          problems: SEVERITIES.flatMap((one) => problems.filter(({ severity }) => severity === one)),
+          problems: SEVERITIES.flatMap((one) =>
+            problems.filter(({ severity }) => severity === one),
+          ),
           node: name,
           nodes: changeAt(base.nodes, 0, { name }),
           ...(isPartial && { staleMs: 5000, unanswered: [name] }),

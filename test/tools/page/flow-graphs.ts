@@ -39,15 +39,20 @@ export const FLOW_GRAPHS = {
   stacks: drawSwarm(times(20, (i) => shop(`shop${i}`)).flat()).graph,
   hub: drawSwarm(
     times(100, (i) =>
-      i % 4 === 3 ? makeEdge('db', `sink${i}`, 9000 + i) : makeEdge(`client${i}`, 'db', 5432, i < 3 ? denied : {}),
+      i % 4 === 3
+        ? makeEdge('db', `sink${i}`, 9000 + i)
+        : makeEdge(`client${i}`, 'db', 5432, i < 3 ? denied : {}),
     ),
     'flows/services/db',
   ).graph,
   mesh: drawSwarm(
-    times(150, (i) => makeEdge(`big_s${i % 100}`, `big_s${(i * i + 1) % (i < 100 ? 23 : 100)}`, 80)),
+    times(150, (i) =>
+      makeEdge(`big_s${i % 100}`, `big_s${(i * i + 1) % (i < 100 ? 23 : 100)}`, 80),
+    ),
   ).graph,
   dense: drawSwarm(
     times(20, (i) => makeEdge(`app_a${i % 5}`, `app_b${i % 4}`, 80 + i, i % 7 ? {} : denied)),
   ).graph,
-  long: drawSwarm(times(24, (i) => makeEdge(longName(i % 8), longName(0), 65_000 + i, denied))).graph,
+  long: drawSwarm(times(24, (i) => makeEdge(longName(i % 8), longName(0), 65_000 + i, denied)))
+    .graph,
 };

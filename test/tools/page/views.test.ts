@@ -71,7 +71,9 @@ function show(view: string, more: Partial<Overview>, isAdministrator = false): P
 }
 
 const rowsOf = ({ blocks }: Page) =>
-  blocks.flatMap((block) => (block.kind === 'table' ? block.rows.map((row) => row.map(textOf)) : []));
+  blocks.flatMap((block) =>
+    block.kind === 'table' ? block.rows.map((row) => row.map(textOf)) : [],
+  );
 
 t.test('a stack has its services, and their worst problem', async (t) => {
   const problems = [makeProblem({ object: { kind: 'service', name: 'service2' }, summary: 'bad' })];

@@ -1,5 +1,11 @@
 import { type Color, type Line, toned, wrap } from '../../../cli/terminal/lines.js';
-import { countProblems, formatSpan, type Overview, type Problem, type Severity } from '../problems/index.js';
+import {
+  countProblems,
+  formatSpan,
+  type Overview,
+  type Problem,
+  type Severity,
+} from '../problems/index.js';
 
 export const SEVERITY_TONES: Readonly<Record<Severity, Color>> = {
   failure: 'bad',

@@ -47,7 +47,9 @@ async function printOnce(
     table === undefined ? TABLES : table === 'services' ? [table, 'requests'] : [table];
   const lines = [
     ...(table === undefined ? [layOutSummary(sample.overview, load)] : []),
-    ...wanted.filter((name) => name !== 'requests' || name === table || load.requests.length > 0).map(layOut),
+    ...wanted
+      .filter((name) => name !== 'requests' || name === table || load.requests.length > 0)
+      .map(layOut),
   ].flatMap((part, at) => (at === 0 ? part : [[], ...part]));
   console.log(lines.map((line) => paint(line, { ...terminal, columns })).join('\n'));
 }
@@ -168,7 +170,7 @@ Examples:
     })
     .command('services')
     .description("List this node's published ports with their totals and addresses")
-    .option('--once', "print one sample of the load and requests of all services instead")
+    .option('--once', 'print one sample of the load and requests of all services instead')
     .addOption(intervalOption().implies({ once: true }))
     .addOption(sortOption().implies({ once: true }))
     .option('--json', 'print JSON')

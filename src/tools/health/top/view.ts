@@ -10,7 +10,12 @@ import {
   toned,
 } from '../../../cli/terminal/lines.js';
 import { formatBytes, formatCount, formatPercent } from '../../../cli/terminal/units.js';
-import { listWords, type Overview, REQUEST_COLUMNS, type RequestOverview } from '../problems/index.js';
+import {
+  listWords,
+  type Overview,
+  REQUEST_COLUMNS,
+  type RequestOverview,
+} from '../problems/index.js';
 import { SEVERITY_TONES } from '../status/problem-lines.js';
 import { layOutVerdict } from '../status/screen.js';
 import { addFigures, type Load, type LoadRow } from './load.js';
@@ -28,7 +33,10 @@ const SORTS = {
   name: { key: 'n', figure: () => 0 },
 } satisfies Record<
   string,
-  { key: string; figure(row: LoadRow & Partial<RequestOverview & { cpuCount: number }>): number | undefined }
+  {
+    key: string;
+    figure(row: LoadRow & Partial<RequestOverview & { cpuCount: number }>): number | undefined;
+  }
 >;
 export type Sort = keyof typeof SORTS;
 export const SORT_NAMES = Object.keys(SORTS) as readonly Sort[];

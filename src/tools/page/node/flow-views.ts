@@ -13,7 +13,16 @@ import {
 } from '../../../features/policy/index.js';
 import { counted, formatSpan } from '../../health/problems/index.js';
 import type { Block, Cell, Graph, Tone } from '../index.js';
-import { flowsLink, matching, noteBlock, numberCell, type Sources, serviceLink, stacksOf, table } from './blocks.js';
+import {
+  flowsLink,
+  matching,
+  noteBlock,
+  numberCell,
+  type Sources,
+  serviceLink,
+  stacksOf,
+  table,
+} from './blocks.js';
 import { problemBlocks } from './problem-blocks.js';
 
 /** A label has as many ports as fit into `labelCharsMax`, which leaves a phone room for a name beside it. */

@@ -1,4 +1,12 @@
-import { describeCertificate, describeRoute, formatSpan, RECENT_REQUESTS_MS, type PortCounters, REQUEST_COLUMNS, type ServiceOverview } from '../../health/problems/index.js';
+import {
+  describeCertificate,
+  describeRoute,
+  formatSpan,
+  type PortCounters,
+  RECENT_REQUESTS_MS,
+  REQUEST_COLUMNS,
+  type ServiceOverview,
+} from '../../health/problems/index.js';
 import type { Block, Cell } from '../index.js';
 import {
   formatPageBytes,
@@ -97,7 +105,10 @@ export function routeBlocks(
   const titles = REQUEST_COLUMNS.map(({ title }) => title);
   return [
     ...section('Host names', table(['Address', 'Service', 'State', 'Certificate'], rows)),
-    ...section(`Requests of the last ${formatSpan(RECENT_REQUESTS_MS)}`, table(['Service', ...titles], counts)),
+    ...section(
+      `Requests of the last ${formatSpan(RECENT_REQUESTS_MS)}`,
+      table(['Service', ...titles], counts),
+    ),
   ];
 }
 

@@ -1,5 +1,10 @@
 import { decodeEndpointRecord } from '../../../dataplane/overlay/index.js';
-import { isTerminal, NAMESPACE_LABEL, type ServiceEntry, type TaskObject } from '../../../model/service-model.js';
+import {
+  isTerminal,
+  NAMESPACE_LABEL,
+  type ServiceEntry,
+  type TaskObject,
+} from '../../../model/service-model.js';
 import { formatSpan, type ServiceOverview } from '../../health/problems/index.js';
 import type { Block, Cell } from '../index.js';
 import {
