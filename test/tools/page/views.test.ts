@@ -1,4 +1,5 @@
 import t from 'tap';
+import type { ReleaseSummary } from '../../../src/model/releases.js';
 import { NAMESPACE_LABEL } from '../../../src/model/service-model.js';
 import type { Overview } from '../../../src/tools/health/problems/index.js';
 import { type Page, textOf } from '../../../src/tools/page/index.js';
@@ -50,7 +51,7 @@ t.test('the graph has a limit, which keeps the denials', async (t) => {
 const STACK = 'a/b #\ud800';
 
 /** `service1` and `service2` are in the stack, and `service3` in none. */
-function show(view: string, more: Partial<Overview>, isAdministrator = false): Promise<Page> {
+function show(view: string, more: Partial<Overview>, isAdministrator = false, releases: readonly ReleaseSummary[] = []): Promise<Page> {
   const overview = { ...makeOverview(1, 3), ...more };
   const services = overview.services.map(({ id, name }, at) => ({
     ...{ id, name, ports: [] },
@@ -59,6 +60,7 @@ function show(view: string, more: Partial<Overview>, isAdministrator = false): P
   return viewPage(view, '', {
     swarm: {
       assignments: { services, tasks: [] },
+      manager: { stackHistory: () => ({ releases }), service: () => {}, tasksOfService: () => [] },
       identity: { role: 'manager' },
       dataplane: { vipOutliers: () => [] },
       gossip: { records: { topics: () => [] } },
@@ -83,6 +85,37 @@ t.test('a stack has its services, and their worst problem', async (t) => {
     ['service2', '2 of 2', 'bad'],
   ]);
   t.equal((await show('stacks/other', {})).title, 'Not found');
+});
+
+t.test('a stack has its releases, whose details need a login', async (t) => {
+  const first: ReleaseSummary = {
+    number: 1,
+    atMs: NOW_MS - 600_000,
+    outcome: 'succeeded',
+    isInProgress: false,
+    origin: { kind: 'deploy', by: 'hunter2' },
+    changes: [{ service: 'service1', action: 'added', fields: [] }],
+    images: { service1: `web:1@sha256:${'ab'.repeat(32)}` },
+  };
+  const second: ReleaseSummary = {
+    ...first,
+    number: 2,
+    outcome: 'rolled-back',
+    cause: 'task: non-zero exit (1): hunter2',
+    changes: [{ service: 'service1', action: 'changed', fields: ['hunter2'] }],
+  };
+  const { view } = stackLink(STACK);
+  const image = 'web:1@sha256:abababababab';
+  t.strictSame(rowsOf(await show(view, {}, true, [first, second])).slice(2), [
+    ['2', '10 min ago', 'rolled back', 'deployment by hunter2', 'service1: hunter2', image, second.cause],
+    ['1', '10 min ago', 'succeeded', 'deployment by hunter2', 'service1: added', image, ''],
+  ]);
+  const open = JSON.stringify(await show(view, {}, false, [first, second]));
+  t.match(open, 'non-zero exit (1)');
+  t.notMatch(open, 'hunter2');
+  t.strictSame(rowsOf(await show('stacks', {}, false, [first, second])), [
+    [STACK, '2', '4 of 4', '2', '10 min ago', 'rolled back'],
+  ]);
 });
 
 t.test('notes come last, and are not the problem of a row', async (t) => {

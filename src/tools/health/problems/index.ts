@@ -12,7 +12,7 @@ export {
   buildOverview,
   describeCertificate,
   describeNodeState,
-  describeRoute,
+  describeRouteState,
   describeSample,
   findUnreadyNodes,
   judgeHealth,

@@ -13,7 +13,7 @@ import {
   counted,
   describeCertificate,
   describeNodeState,
-  describeRoute,
+  describeRouteState,
   type NodeOverview,
   type Overview,
   type PathOverview,
@@ -240,7 +240,7 @@ function serviceRow(service: ServiceOverview, problemTone: Color | undefined): R
 }
 
 function routeRow(route: RouteOverview, nowMs: number, problemTone: Color | undefined): Row {
-  const { text, tone } = describeRoute(route, problemTone);
+  const { text, tone } = describeRouteState(route, problemTone);
   return {
     cells: [
       toned(route.host + (route.path === '/' ? '' : route.path), tone),

@@ -100,7 +100,7 @@ export function table(header: readonly string[], rows: Table['rows'], empty = 'N
 }
 
 /** A table without rows is left out with its heading. */
-export const section = (title: string, list: Table): Block[] =>
+export const titledTable = (title: string, list: Table): Block[] =>
   list.rows.length > 0 ? [heading(title), list] : [];
 
 /** Sorts rows by their first cell: `web2` before `web10`. */

@@ -1,6 +1,6 @@
 import {
   describeCertificate,
-  describeRoute,
+  describeRouteState,
   formatSpan,
   type PortCounters,
   RECENT_REQUESTS_MS,
@@ -14,7 +14,7 @@ import {
   noteBlock,
   numberCell,
   type Sources,
-  section,
+  titledTable,
   serviceLink,
   sortByName,
   table,
@@ -91,7 +91,7 @@ export function routeBlocks(
   const routes = (overview.routes ?? []).filter(({ service }) => names.has(service));
   const rows = routes.map((route): Cell[] => {
     const { scheme, host, path, service } = route;
-    const { text, tone = 'good' } = describeRoute(route, problemCell(problems.get(service)).tone);
+    const { text, tone = 'good' } = describeRouteState(route, problemCell(problems.get(service)).tone);
     return [
       `${scheme}://${host}${path === '/' ? '' : isAdministrator ? path : '/…'}`,
       serviceLink(service, service),
@@ -104,8 +104,8 @@ export function routeBlocks(
   );
   const titles = REQUEST_COLUMNS.map(({ title }) => title);
   return [
-    ...section('Host names', table(['Address', 'Service', 'State', 'Certificate'], rows)),
-    ...section(
+    ...titledTable('Host names', table(['Address', 'Service', 'State', 'Certificate'], rows)),
+    ...titledTable(
       `Requests of the last ${formatSpan(RECENT_REQUESTS_MS)}`,
       table(['Service', ...titles], counts),
     ),

@@ -1,16 +1,20 @@
 import { groupBy } from '../../../base/collections.js';
+import { describeChange, describeOrigin, describeOutcome, hasReleaseFailed, type ReleaseSummary } from '../../../model/releases.js';
+import { formatSpan } from '../../health/problems/index.js';
 import type { Block, Cell } from '../index.js';
 import {
   facts,
   flowsLink,
   heading,
   numberCell,
+  reasonFor,
   type Sources,
   shareCell,
   sortByName,
   stackLink,
   stacksOf,
   table,
+  titledTable,
 } from './blocks.js';
 import { routeBlocks } from './network-views.js';
 import { problemBlocks, problemCell, problemsByService } from './problem-blocks.js';
@@ -37,18 +41,44 @@ export function listStacks({ swarm, overview }: Sources) {
 
 type Stack = ReturnType<typeof listStacks>[number];
 
+const listReleases = ({ swarm }: Sources, stack: string) =>
+  swarm.manager?.stackHistory(stack).releases.toReversed() ?? [];
+
+function outcomeCell(release: ReleaseSummary): Cell {
+  const tone = hasReleaseFailed(release) ? 'bad' : 'good';
+  return { text: describeOutcome(release), tone: release.isInProgress ? 'warning' : tone };
+}
+
+/** Only a client with a login learns who has deployed, and which settings have changed. */
+function releaseRow(sources: Sources, release: ReleaseSummary): Cell[] {
+  const { isAdministrator, nowMs } = sources;
+  const { number, atMs, origin, changes, images, cause = '' } = release;
+  const shown = changes.map((change) => (isAdministrator ? change : { ...change, fields: [] }));
+  return [
+    String(number),
+    `${formatSpan(nowMs - atMs)} ago`,
+    outcomeCell(release),
+    isAdministrator ? describeOrigin(origin) : origin.kind,
+    shown.map(describeChange).join('; '),
+    [...new Set(Object.values(images).map((image) => image.replace(/(@.{19}).*/, '$1')))].join(', '),
+    reasonFor(sources, cause),
+  ];
+}
+
 export function stacksView(sources: Sources): Block[] {
-  const rows = listStacks(sources).map(({ name, services, tasks, problems }): Cell[] => [
-    stackLink(name),
-    numberCell(services.length),
-    tasks,
-    problemCell(problems),
-  ]);
+  const rows = listStacks(sources).map(({ name, services, tasks, problems }): Cell[] => {
+    const [last] = listReleases(sources, name);
+    const release = last ? releaseRow(sources, last).slice(0, 3) : ['', '', ''];
+    return [stackLink(name), numberCell(services.length), tasks, ...release, problemCell(problems)];
+  });
   const tasks = sources.swarm.manager ? 'Tasks' : 'Tasks here';
-  return [table(['Stack', 'Services', tasks, 'Problem'], sortByName(rows), 'No stacks.')];
+  const header = ['Stack', 'Services', tasks, 'Release', 'When', 'Outcome', 'Problem'];
+  return [table(header, sortByName(rows), 'No stacks.')];
 }
 
 export function stackView(sources: Sources, { name, services, tasks, problems }: Stack): Block[] {
+  const header = ['Release', 'When', 'Outcome', 'Made by', 'Changes', 'Images', 'Cause'];
+  const releases = listReleases(sources, name).map((release) => releaseRow(sources, release));
   return [
     facts([
       [sources.swarm.manager ? 'Tasks' : 'Tasks here', tasks],
@@ -58,5 +88,6 @@ export function stackView(sources: Sources, { name, services, tasks, problems }:
     ...routeBlocks(sources, services),
     heading('Services'),
     ...serviceTable(sources, services),
+    ...titledTable('Releases', table(header, releases)),
   ];
 }

@@ -24,7 +24,7 @@ export const describeNodeState = ({ state, answer }: NodeOverview) =>
   state === 'ready' && answer === 'none' ? 'silent' : state;
 
 /** A name is not called served while its service has a failure or a warning, whose tone is `problemTone`. */
-export function describeRoute<Tone>({ state }: RouteOverview, problemTone: Tone | undefined) {
+export function describeRouteState<Tone>({ state }: RouteOverview, problemTone: Tone | undefined) {
   if (state === 'unserved') return { text: 'not served', tone: 'bad' } as const;
   if (problemTone !== undefined) return { text: 'with problems', tone: problemTone };
   if (state === 'uncertified') return { text: 'plain HTTP only', tone: 'warning' } as const;

@@ -1,6 +1,5 @@
 /** The answers of `GET /shoal/v1/overview` and `/shoal/v1/problems`. Their texts may hold users' control characters. */
 
-import type { RouteStatus } from '../../../../features/https/wire/route-status.js';
 import type { ProblemCode, ProblemObjectKind, Severity } from '../../../../model/problem-codes.js';
 import type { ServiceMode, UpdateState } from '../../../../model/service-model.js';
 import type { NodeAvailability, NodeState } from '../../../../model/swarm-model.js';
@@ -129,8 +128,13 @@ export interface PortOverview extends PortCounters {
   readonly targetPort?: number;
 }
 
-export interface RouteOverview
-  extends Pick<RouteStatus, 'host' | 'path' | 'service' | 'scheme' | 'state'> {
+/** The fields are those of `GET /shoal/v1/https/routes`. */
+export interface RouteOverview {
+  readonly host: string;
+  readonly path: string;
+  readonly service: string;
+  readonly scheme: 'http' | 'https';
+  readonly state: 'served' | 'changing' | 'uncertified' | 'unserved';
   /** The name's certificate expires at this Unix time. */
   readonly notAfterMs?: number;
 }
