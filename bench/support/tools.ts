@@ -10,6 +10,7 @@ const PACKAGES = {
   bridge: 'iproute2',
   busybox: 'busybox-static',
   'c++': 'g++',
+  caddy: 'caddy',
   cc: 'gcc',
   containerd: 'containerd',
   curl: 'curl',

@@ -1,3 +1,4 @@
+import { calm } from './calm.js';
 import { flows } from './flows.js';
 import { heap } from './heap.js';
 import { hiccups } from './hiccups.js';
@@ -11,6 +12,7 @@ import { volumes } from './volumes.js';
 
 const [part, ...args] = process.argv.slice(2);
 if (part === 'ingress') await ingress(args);
+else if (part === 'calm') await calm(args);
 else if (part === 'flows') await flows(args);
 else if (part === 'heap') await heap(args);
 else if (part === 'hiccups') await hiccups(args);

@@ -51,7 +51,12 @@ t.test('the graph has a limit, which keeps the denials', async (t) => {
 const STACK = 'a/b #\ud800';
 
 /** `service1` and `service2` are in the stack, and `service3` in none. */
-function show(view: string, more: Partial<Overview>, isAdministrator = false, releases: readonly ReleaseSummary[] = []): Promise<Page> {
+function show(
+  view: string,
+  more: Partial<Overview>,
+  isAdministrator = false,
+  releases: readonly ReleaseSummary[] = [],
+): Promise<Page> {
   const overview = { ...makeOverview(1, 3), ...more };
   const services = overview.services.map(({ id, name }, at) => ({
     ...{ id, name, ports: [] },
@@ -107,7 +112,15 @@ t.test('a stack has its releases, whose details need a login', async (t) => {
   const { view } = stackLink(STACK);
   const image = 'web:1@sha256:abababababab';
   t.strictSame(rowsOf(await show(view, {}, true, [first, second])).slice(2), [
-    ['2', '10 min ago', 'rolled back', 'deployment by hunter2', 'service1: hunter2', image, second.cause],
+    [
+      '2',
+      '10 min ago',
+      'rolled back',
+      'deployment by hunter2',
+      'service1: hunter2',
+      image,
+      second.cause,
+    ],
     ['1', '10 min ago', 'succeeded', 'deployment by hunter2', 'service1: added', image, ''],
   ]);
   const open = JSON.stringify(await show(view, {}, false, [first, second]));

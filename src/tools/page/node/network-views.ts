@@ -14,10 +14,10 @@ import {
   noteBlock,
   numberCell,
   type Sources,
-  titledTable,
   serviceLink,
   sortByName,
   table,
+  titledTable,
 } from './blocks.js';
 import { DROP_REASONS, ORDINARY_DROPS } from './drop-reasons.js';
 import { portPlots } from './plots.js';
@@ -91,7 +91,10 @@ export function routeBlocks(
   const routes = (overview.routes ?? []).filter(({ service }) => names.has(service));
   const rows = routes.map((route): Cell[] => {
     const { scheme, host, path, service } = route;
-    const { text, tone = 'good' } = describeRouteState(route, problemCell(problems.get(service)).tone);
+    const { text, tone = 'good' } = describeRouteState(
+      route,
+      problemCell(problems.get(service)).tone,
+    );
     return [
       `${scheme}://${host}${path === '/' ? '' : isAdministrator ? path : '/…'}`,
       serviceLink(service, service),

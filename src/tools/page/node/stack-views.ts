@@ -1,5 +1,11 @@
 import { groupBy } from '../../../base/collections.js';
-import { describeChange, describeOrigin, describeOutcome, hasReleaseFailed, type ReleaseSummary } from '../../../model/releases.js';
+import {
+  describeChange,
+  describeOrigin,
+  describeOutcome,
+  hasReleaseFailed,
+  type ReleaseSummary,
+} from '../../../model/releases.js';
 import { formatSpan } from '../../health/problems/index.js';
 import type { Block, Cell } from '../index.js';
 import {
@@ -60,7 +66,9 @@ function releaseRow(sources: Sources, release: ReleaseSummary): Cell[] {
     outcomeCell(release),
     isAdministrator ? describeOrigin(origin) : origin.kind,
     shown.map(describeChange).join('; '),
-    [...new Set(Object.values(images).map((image) => image.replace(/(@.{19}).*/, '$1')))].join(', '),
+    [...new Set(Object.values(images).map((image) => image.replace(/(@.{19}).*/, '$1')))].join(
+      ', ',
+    ),
     reasonFor(sources, cause),
   ];
 }
