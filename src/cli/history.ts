@@ -40,6 +40,7 @@ const CHANGES: ReadonlyMap<string, string> = new Map([
   ['ingress_move', 'moved to another subnet'],
   ['job_run', 'run started'],
   ['service_remove', 'removed'],
+  ['service_ports', ''],
   ['service_purge', ''],
   ['service_status', ''],
   ['service_rollback', 'rolled back after a failure'],

@@ -22,11 +22,19 @@ interface TargetPort {
   readonly targetPort: number;
 }
 
-/** @returns No check if none is configured or it has no port. Managers refuse the latter, and invalid labels. */
-export function readCheck(labels: Labels, ports: readonly TargetPort[]): CheckConfig | undefined {
+/**
+ * @param httpPort The port that the task has for its host names.
+ * @returns No check if none is configured or it has no port. Managers refuse the latter, and invalid labels.
+ */
+export function readCheck(
+  labels: Labels,
+  ports: readonly TargetPort[],
+  httpPort = readLabel('shoal.http.port', labels),
+): CheckConfig | undefined {
   const kind = readLabel('shoal.check', labels);
   const published = ports.find(({ protocol }) => protocol === 'tcp')?.targetPort;
-  const port = readLabel('shoal.check.port', labels) ?? published;
+  const servesHttp = 'shoal.http.host' in labels || 'shoal.http.port' in labels;
+  const port = readLabel('shoal.check.port', labels) ?? published ?? (servesHttp && httpPort);
   if (kind === undefined || !port || hasInvalidCheckLabel(labels)) return undefined;
   return {
     kind,

@@ -29,3 +29,11 @@ export function inspectedPortsJson(ports: readonly ContainerPort[]) {
   }
   return byTarget;
 }
+
+/** Returns the distinct TCP ports among exposed ones, such as `80`, `53/udp` or `8000-8010/tcp`. A range gives its ends. */
+export function listTcpPorts(exposed: readonly string[]): number[] {
+  const ends = exposed.flatMap(
+    (text) => /^(\d{1,5})(?:-(\d{1,5}))?(?:\/tcp)?$/.exec(text)?.slice(1) ?? [],
+  );
+  return [...new Set(ends.map(Number))].filter((port) => port >= 1 && port <= 65_535);
+}

@@ -128,6 +128,14 @@ export const HTTP_STATUSES: Syntax<readonly (readonly [number, number])[]> = {
   },
 };
 
+export const PORT_NUMBERS: Syntax<readonly number[]> = {
+  wanted: 'port numbers such as 80,3000',
+  parse(text) {
+    const ports = text.split(',').map((one) => positive(65_535).parse(one) ?? 0);
+    return ports.includes(0) ? undefined : ports;
+  },
+};
+
 export const NAMES: Syntax<readonly string[]> = {
   wanted: 'names such as backup,exporter',
   parse(text) {

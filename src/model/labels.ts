@@ -35,6 +35,7 @@ import {
   oneOfSyntax,
   orWord,
   PERCENTAGE,
+  PORT_NUMBERS,
   positive,
   type Syntax,
   TEXT,
@@ -198,6 +199,17 @@ export const LABELS = {
     help: 'share of ready tasks that may be ejected or excluded at once',
   },
 
+  // Without a level, so that it can be set before an upgrade.
+  'shoal.ready-timeout': {
+    ...BALANCING,
+    syntax: orWord(
+      'off',
+      0,
+      duration('a duration from 1s to 24h, such as 10m', 1_000, 24 * HOUR_MS),
+    ),
+    default: '2m',
+    help: 'time after which a task that is not ready has failed',
+  },
   'shoal.check': {
     ...CHECK,
     syntax: oneOfSyntax('tcp', 'http'),
@@ -561,6 +573,18 @@ export const LABELS = {
     ...INTERNAL,
     scopes: ['service'],
     help: 'the setting from which Shoal last took the image of the proxy that it created',
+  },
+  'shoal.http.exposed': {
+    ...INTERNAL,
+    scopes: ['service'],
+    syntax: positive(65_535, 'a port number'),
+    help: 'the only TCP port under expose in the compose file',
+  },
+  'shoal.http.task-ports': {
+    ...INTERNAL,
+    scopes: ['service'],
+    syntax: PORT_NUMBERS,
+    help: 'ports at which the tasks serve HTTP, as managers tell them to nodes',
   },
   'shoal.bench': {
     ...INTERNAL,

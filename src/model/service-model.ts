@@ -1,5 +1,6 @@
 import type { Parsed } from '../base/parsed.js';
 import type { TaskClaims, TaskData } from './data-identity.js';
+import type { Predecessor, TaskServing } from './readiness.js';
 import type { RunSpan } from './run-spans.js';
 import type * as schemas from './service-schemas.js';
 import type {
@@ -154,6 +155,8 @@ export interface ServiceObject extends ObjectMeta {
   readonly previousSpecVersion?: number;
   readonly endpoint: ServiceEndpoint;
   readonly updateStatus?: UpdateStatus;
+  /** The ports at which the tasks serve HTTP, if that is not just the label's port (feature level 9). */
+  readonly httpPorts?: readonly number[];
   /** Only the job modes have it. */
   readonly job?: JobStatus;
   /** Base64 JSON of `X-Registry-Auth`, for image pulls; never returned by the API. */
@@ -217,6 +220,8 @@ export interface TaskStatus {
   readonly health?: Health;
   /** Feature level 9. */
   readonly data?: TaskData;
+  /** Feature level 9. It stays after the task has ended. */
+  readonly serving?: TaskServing;
 }
 
 export interface TaskObject extends ObjectMeta {
@@ -251,6 +256,8 @@ export interface TaskObject extends ObjectMeta {
   readonly assignedResources?: readonly GenericResource[];
   /** What the node checks before it starts a pinned replica (feature level 9). */
   readonly claims?: TaskClaims;
+  /** The task is not ready until it serves this too (feature level 9). */
+  readonly predecessor?: Predecessor;
 }
 
 /** Fields of a new task that the orchestrator chooses; the store copies the others from the service. */
@@ -265,6 +272,7 @@ export type NewTask = Pick<
   | 'status'
   | 'assignedResources'
   | 'startsAtMs'
+  | 'predecessor'
 >;
 
 /** `web.3.ab12…`; for global services with the node id instead of the slot. */

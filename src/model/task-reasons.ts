@@ -129,6 +129,14 @@ const IMAGE_PROGRESS = {
 /** The errors and messages of tasks, updates and ports. One text may have several; the specific ones come first. */
 export const CAUSES = {
   unhealthy: { text: 'unhealthy container' },
+  notReady: {
+    text: 'not ready after {seconds} s: {lack}; it listens on {ports}: {remedy}',
+    shown: 'the task did not become ready',
+  },
+  awaitsReady: {
+    text: 'not ready yet: {lack}; it listens on {ports}',
+    shown: 'the task is not ready yet',
+  },
   outOfMemory: { text: 'out of memory', foreign: /out of memory/i },
   supervisorKilled: { text: 'the task supervisor was killed' },
   commandNotFound: { foreign: /executable file not found/i, shown: 'the command was not found' },

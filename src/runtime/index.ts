@@ -1,5 +1,6 @@
 /** Runs the tasks that managers assign to this node, through the runtimes in `host` and `engine`. */
 export { chooseRuntime } from './core/choose-runtime.js';
+export * from './core/readiness.js';
 export type {
   KnownTask,
   LogRange,
@@ -16,4 +17,4 @@ export type { DataCheck, EndpointState, PublishedTask } from './core/task-input.
 export * from './engine/index.js';
 export { openHostRuntime } from './host/index.js';
 export { gracePeriodMs, stopForShutdown } from './io/shutdown.js';
-export { type TaskNetworks, TaskWorker, WORKER_CONFIG } from './io/worker.js';
+export { type ReadinessWatch, type TaskNetworks, TaskWorker, WORKER_CONFIG } from './io/worker.js';

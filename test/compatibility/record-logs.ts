@@ -174,6 +174,25 @@ function* releases(state: ReadonlyState): Generator<CommandBody> {
   }
 }
 
+/** From level 9 on each log has a site whose update moves its port. */
+function* movedPort(state: ReadonlyState): Generator<CommandBody> {
+  const id = serviceId(9);
+  const [network] = [...state.rows('network')].filter(({ spec }) => !spec.ingress);
+  const task = { container: { image: 'host' }, networks: network ? [{ target: network.id }] : [] };
+  for (const port of ['80', '3000']) {
+    const labels = { 'shoal.http.host': 'moving.test', 'shoal.http.port': port };
+    const version = state.row('service', id)?.version ?? 0;
+    const spec = serviceSpec('moving', { labels, task });
+    yield { kind: 'service_update', id, version, authFrom: 'spec', spec };
+  }
+  const specVersion = state.row('service', id)?.specVersion ?? 0;
+  const predecessor = { tcp: [9090], udp: [] };
+  const next = { id: taskId(9), serviceId: id, slot: 3, specVersion, predecessor };
+  yield { kind: 'task_create', task: { ...next, desiredState: 'ready', status: PENDING } };
+  for (const httpPorts of [[80, 3000], []])
+    yield { kind: 'service_ports', id, specVersion, httpPorts };
+}
+
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level > 1) yield { kind: 'cluster_level', level, atMs: 0 };
@@ -188,6 +207,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
     else if (!command.kind.endsWith('_remove'))
       yield fitted(state, demanding(withoutDangling(state, command)));
   }
+  if (level > 8) for (const body of movedPort(state)) yield { ...body, atMs: COMMANDS };
 }
 
 const Machine: typeof StoreMachine =

@@ -3,6 +3,7 @@ import { randomInt } from 'node:crypto';
 import { countClients, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
 import { readCheck } from '../../model/check-labels.js';
 import { readLabel } from '../../model/labels.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import type { AgentConfig } from '../host/config.js';
 import { ARCHITECTURE } from '../host/facts.js';
 import type { Log } from '../host/log.js';
@@ -13,14 +14,15 @@ import { EgressRuntime } from '../tasks/egress-runtime.js';
 import type { EgressTasks } from '../tasks/egress-tasks.js';
 import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.js';
 import type { Runtimes } from '../tasks/runtimes.js';
-import { NodeChecks } from '../tasks/task-checks.js';
+import { askTask, NodeChecks } from '../tasks/task-checks.js';
 import { TaskInterfaces } from '../tasks/task-interfaces.js';
+import { NodeReadiness } from '../tasks/task-readiness.js';
 import type { SwarmHooks } from './node-feature.js';
 import type { SwarmView } from './swarm-view.js';
 
 interface TaskSwarm
   extends SwarmView<
-    'gossip' | 'host' | 'identity' | 'ingress' | 'session' | 'underlay' | 'usable'
+    'gossip' | 'host' | 'identity' | 'ingress' | 'session' | 'tasks' | 'underlay' | 'usable'
   > {
   readonly attachments: Attachments;
   readonly acknowledgements: NodeAcknowledgements;
@@ -36,9 +38,10 @@ const findService = ({ assignments }: SwarmView, id: string) =>
 export function openChecks(swarm: TaskSwarm, log: Log): NodeChecks {
   return new NodeChecks({
     seed: randomInt(2 ** 32),
-    checkOf: (serviceId) => {
+    checkOf: (serviceId, taskId) => {
       const service = findService(swarm, serviceId);
-      return service && readCheck(service.labels, service.ports);
+      const { httpPort } = swarm.tasks?.status(taskId as TaskId)?.serving ?? {};
+      return service && readCheck(service.labels, service.ports, httpPort);
     },
     openIn: openTcpClientInNetns,
     changed(taskId, isFailing) {
@@ -60,6 +63,13 @@ export function openTasks(
   const hooks = swarm.features.flatMap(({ tasks }) => tasks ?? []);
   const labelsOf = (serviceId: string) => findService(swarm, serviceId)?.labels ?? {};
   const countOverlays = (id: string) => countOverlaysIfEgress(swarm, id);
+  const readiness = new NodeReadiness({
+    serviceOf: (serviceId) => findService(swarm, serviceId),
+    routedPortsOf: (labels) => askTaskHooks(hooks, (one) => one.routedPorts?.(labels)) ?? [],
+    listeningPorts,
+    ask: (probe, netns, address) =>
+      askTask(probe, address, () => openTcpClientInNetns(netns, address)),
+  });
   return new NodeTasks(swarm.assignments, {
     dataDir,
     runtimes: runtimes.all.map((runtime) =>
@@ -79,14 +89,12 @@ export function openTasks(
       hasOthers: () => swarm.gossip.members().length > 1,
       acknowledgements: swarm.acknowledgements,
       portsOf: (serviceId) => findService(swarm, serviceId)?.ports ?? [],
-      routedPortOf: (serviceId) =>
-        askTaskHooks(hooks, (one) => one.routedPort?.(labelsOf(serviceId))),
-      listeningPorts,
       countClients,
       onUnwire,
       drainMs: (serviceId) => readLabel('shoal.drain', labelsOf(serviceId)),
       usable: (networkIds) => swarm.usable(networkIds),
     }),
+    watch: (watch) => readiness.watch(watch),
     publish: (id, published) =>
       swarm.ingress.setHostPorts(id, published === undefined ? [] : listHostModePorts(published)),
     node: { id: swarm.identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE },

@@ -99,7 +99,9 @@ export function namedServiceOf(service: ServiceEntry, networkId: string): NamedS
   const aliases = network.aliases ?? [];
   const ceiling = readLabel('shoal.outlier.ceiling', labels);
   const stack = labels[NAMESPACE_LABEL];
-  return { id, name, stack, aliases, vips: vipsOn(service, networkId), ports, ceiling };
+  const isProbed = 'shoal.check' in labels || 'shoal.http.host' in labels;
+  const vips = vipsOn(service, networkId);
+  return { id, name, stack, aliases, vips, ports, ceiling, ...(isProbed && { isProbed }) };
 }
 
 export function vipsOn(service: ServiceEntry, networkId: string): readonly string[] {

@@ -84,6 +84,10 @@ export class EgressRuntime implements Runtime {
     return prepared;
   }
 
+  async exposedPorts(id: TaskId) {
+    return (await this.#inner.exposedPorts?.(id)) ?? [];
+  }
+
   describe() {
     return this.#inner.describe();
   }

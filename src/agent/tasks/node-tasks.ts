@@ -12,11 +12,13 @@ import {
   type LogRange,
   type LogRecord,
   type PublishedTask,
+  type ReadinessWatch,
   type Runtime,
   type RuntimeTask,
   stopForShutdown,
   type TaskNetworks,
   TaskWorker,
+  type WatchedService,
   WORKER_CONFIG,
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
@@ -34,8 +36,8 @@ export interface TaskHooks {
   adapt?(runtimeTask: RuntimeTask, task: TaskObject): RuntimeTask;
   /** Says what a task must wait for while the assignments are those from the disk. */
   lacks?(task: TaskObject): string | undefined;
-  /** Returns an unpublished TCP port at which the tasks of a service with these labels get clients. */
-  routedPort?(labels: Labels): number | undefined;
+  /** Returns the ports at which the tasks of a service with these labels get HTTP requests. */
+  routedPorts?(labels: Labels): WatchedService['routed'];
   /** Returns the local data of a task, which `checkData` then checks before the task starts. */
   describeData?(task: TaskObject, assignments: Assignments): DataUse | undefined;
   checkData?(check: DataCheck): Promise<{ readonly data: TaskData; readonly error?: string }>;
@@ -59,6 +61,7 @@ export interface NodeTasksOptions {
   readonly sockets: SocketPaths;
   readonly networks: TaskNetworks;
   publish(id: TaskId, published: PublishedTask | undefined): void;
+  watch(watch: ReadinessWatch): Promise<string | undefined>;
   readonly node: TemplateNode;
   readonly hooks: readonly TaskHooks[];
   dataPathAddress(): string;
@@ -82,7 +85,7 @@ export class NodeTasks {
   constructor(assignments: Assignments, options: NodeTasksOptions) {
     this.#options = options;
     this.#assignments = assignments;
-    const { runtimes, session, networks, publish, node, log, dataDir, hooks } = options;
+    const { runtimes, session, networks, publish, watch, node, log, dataDir, hooks } = options;
     this.#kinds = new Set(runtimes.map(({ kind }) => kind));
     this.#socketMounts = new SocketMounts(options.sockets, node, log);
     this.#worker = TaskWorker.open(
@@ -91,6 +94,7 @@ export class NodeTasks {
         runtimes,
         networks: hooks.reduce((inner, one) => one.extendNetworks?.(inner) ?? inner, networks),
         publish,
+        watch,
         log: log.child({ part: 'tasks' }),
         runtimeTask: (task) => {
           const adapted = hooks.reduce(
@@ -192,7 +196,14 @@ export class NodeTasks {
       const data = askTaskHooks(this.#options.hooks, (one) =>
         one.describeData?.(task, assignments),
       );
-      return { task, data, ...this.#choose(task), ...(lacks !== undefined && { lacks }) };
+      const isWatched = task.jobIteration === undefined;
+      return {
+        task,
+        data,
+        isWatched,
+        ...this.#choose(task),
+        ...(lacks !== undefined && { lacks }),
+      };
     });
     this.#worker.assign(tasks, isConfirmed);
   }

@@ -3,7 +3,13 @@ import { Socket } from 'node:net';
 import { formatHostPort } from '../../base/host-port.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { CheckConfig } from '../../model/check-labels.js';
-import { type ChecksReady, TaskChecks } from '../../runtime/index.js';
+import {
+  type ChecksReady,
+  type ProbeAnswer,
+  passesProbe,
+  TaskChecks,
+  type TaskProbe,
+} from '../../runtime/index.js';
 
 export interface CheckTarget {
   readonly serviceId: string;
@@ -15,7 +21,7 @@ export interface CheckTarget {
 export interface NodeChecksDependencies {
   readonly seed: number;
   /** The service's current health check, if any. */
-  checkOf(serviceId: string): CheckConfig | undefined;
+  checkOf(serviceId: string, taskId: string): CheckConfig | undefined;
   /** Creates a TCP socket in the namespace and returns its file descriptor. @throws Error if the namespace is gone. */
   openIn(netns: string, address: string): number;
   /** Called when a task becomes unhealthy or healthy. */
@@ -52,7 +58,7 @@ export class NodeChecks {
   /** Applies changes of the services' labels. */
   update(): void {
     const tasks = [...this.#targets].flatMap(([id, { serviceId }]) => {
-      const check = this.#deps.checkOf(serviceId);
+      const check = this.#deps.checkOf(serviceId, id);
       return check === undefined ? [] : [{ id, check }];
     });
     this.#driver.input({ kind: 'tasks', tasks });
@@ -70,53 +76,77 @@ export class NodeChecks {
     for (const { id, isFailing } of changes) this.#deps.changed(id, isFailing);
     for (const { run, task } of starts) {
       const target = this.#targets.get(task.id);
-      const result =
-        target === undefined ? Promise.resolve(false) : this.#check(task.check, target);
-      void result.then((isGood) => this.#driver.input({ kind: 'result', run, isGood }));
+      const answer =
+        target === undefined
+          ? Promise.resolve('silent' as const)
+          : askTask(task.check, target.address, () =>
+              this.#deps.openIn(target.netns, target.address),
+            );
+      void answer.then((one) =>
+        this.#driver.input({ kind: 'result', run, isGood: passesProbe(task.check, one) }),
+      );
     }
-  }
-
-  #check(check: CheckConfig, { netns, address }: CheckTarget): Promise<boolean> {
-    return new Promise((resolve) => {
-      let socket: Socket;
-      try {
-        socket = new Socket({
-          fd: this.#deps.openIn(netns, address),
-          readable: true,
-          writable: true,
-        });
-      } catch {
-        resolve(false);
-        return;
-      }
-      const end = (isGood: boolean) => {
-        clearTimeout(timer);
-        socket.destroy();
-        resolve(isGood);
-      };
-      const timer = setTimeout(() => end(false), check.timeoutMs);
-      socket.on('error', () => end(false));
-      socket.on('close', () => end(false));
-      if (check.kind === 'tcp') socket.once('connect', () => end(true));
-      else requestHttp(socket, check, address, end);
-      socket.connect({ host: address, port: check.port });
-    });
   }
 }
 
-/** Only the response status matters; the body is not read. */
+/** The connection preface of HTTP/2 with empty settings, which a server answers with its own (RFC 9113 §3.4). */
+const H2_PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0', 'latin1');
+const HEADER_BYTES_MAX = 1 << 18;
+const H2_SETTINGS = { type: 4, typeAt: 3 };
+
+/** Sends one probe to a task. @param open Returns the file descriptor of a TCP socket in the task's namespace. */
+export function askTask(
+  probe: TaskProbe,
+  address: string,
+  open: () => number,
+): Promise<ProbeAnswer> {
+  return new Promise((resolve) => {
+    let socket: Socket;
+    try {
+      socket = new Socket({ fd: open(), readable: true, writable: true });
+    } catch {
+      resolve('silent');
+      return;
+    }
+    const end = (answer: ProbeAnswer) => {
+      clearTimeout(timer);
+      socket.destroy();
+      resolve(answer);
+    };
+    const timer = setTimeout(() => end('silent'), probe.timeoutMs);
+    socket.on('error', () => end('silent'));
+    socket.on('close', () => end('silent'));
+    if (probe.kind === 'tcp') socket.once('connect', () => end('accepted'));
+    else if (probe.kind === 'http') requestHttp(socket, probe, address, end);
+    else {
+      socket.once('connect', () => socket.write(H2_PREFACE));
+      socket.once('data', (bytes: Buffer) =>
+        end(bytes[H2_SETTINGS.typeAt] === H2_SETTINGS.type ? 'accepted' : 'silent'),
+      );
+    }
+    socket.connect({ host: address, port: probe.port });
+  });
+}
+
+/** Only the response status matters; the body is not read. The parser accepts what the proxy would pass on. */
 function requestHttp(
   socket: Socket,
-  { path, port, status }: CheckConfig,
+  { path, port, host }: TaskProbe,
   address: string,
-  end: (isGood: boolean) => void,
+  end: (answer: ProbeAnswer) => void,
 ): void {
-  const host = formatHostPort({ address, port });
-  const headers = { host, 'user-agent': 'shoal-check', connection: 'close' };
-  const sent = request({ path, headers, createConnection: () => socket });
-  sent.on('error', () => end(false));
-  sent.once('response', ({ statusCode = 0 }) =>
-    end(status.some(([from, to]) => from <= statusCode && statusCode <= to)),
-  );
+  const sent = request({
+    path,
+    headers: {
+      host: host ?? formatHostPort({ address, port }),
+      'user-agent': 'shoal-check',
+      connection: 'close',
+    },
+    insecureHTTPParser: true,
+    maxHeaderSize: HEADER_BYTES_MAX,
+    createConnection: () => socket,
+  });
+  sent.on('error', () => end('silent'));
+  sent.once('response', ({ statusCode = 0 }) => end(statusCode));
   sent.end();
 }

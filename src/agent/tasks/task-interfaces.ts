@@ -1,4 +1,3 @@
-import { performance } from 'node:perf_hooks';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { ClientCounts } from '../../dataplane/io/index.js';
@@ -18,9 +17,6 @@ import type { NodeChecks } from './task-checks.js';
 export const RECORD_HEAD_START_MS = 50;
 /** Timeout for live nodes to apply a published change, which takes about 20 ms. */
 const ACKNOWLEDGED_MS_MAX = 5000;
-/** Timeout for a program to listen at its published ports. */
-const LISTENING_MS_MAX = 5000;
-const LISTENING_POLL_MS = 20;
 
 export interface TaskInterfacesDependencies {
   readonly attachments: Pick<
@@ -32,11 +28,7 @@ export interface TaskInterfacesDependencies {
   readonly acknowledgements: Pick<NodeAcknowledgements, 'published' | 'drained'>;
   /** Published ports of a service. */
   portsOf(serviceId: string): readonly { readonly protocol: string; readonly targetPort: number }[];
-  /** Returns the port to which the HTTP proxy routes the service's names. */
-  routedPortOf?(serviceId: string): number | undefined;
-  /** Ports with a listener in the namespace. @throws Error if the namespace is gone. */
-  listeningPorts(netns: string, protocol: 'tcp' | 'udp'): ReadonlySet<number>;
-  /** Counts the TCP connections to those ports. @throws Error if the namespace is gone. */
+  /** Counts the TCP connections to the namespace's listeners. @throws Error if the namespace is gone. */
   countClients(netns: string): ClientCounts;
   /** Timeout for connections to end before a task of this service is stopped. */
   drainMs(serviceId: string): number;
@@ -109,13 +101,9 @@ export class TaskInterfaces implements TaskNetworks {
     }
   }
 
-  /**
-   * Makes the task ready once it listens at its published and routed ports, or after a timeout. Resolves when all nodes
-   * send it work.
-   */
+  /** Makes the task ready. Resolves when all nodes send it work. */
   async announce(id: string): Promise<void> {
     const wired = this.#wired.get(id);
-    await this.#untilListening(id);
     await this.#gates.announce.pass();
     // The task may have been stopped or replaced during the await.
     if (wired === undefined || wired.isDraining || this.#wired.get(id) !== wired) return;
@@ -173,33 +161,6 @@ export class TaskInterfaces implements TaskNetworks {
   #setEndpoint(id: string, state: EndpointState): void {
     for (const attachment of this.#wired.get(id)?.attachments ?? [])
       this.#deps.attachments.setEndpointState(attachment, state);
-  }
-
-  async #untilListening(id: string): Promise<void> {
-    const wired = this.#wired.get(id);
-    if (wired === undefined) return;
-    const targetPort = this.#deps.routedPortOf?.(wired.serviceId);
-    const routed = targetPort === undefined ? [] : [{ protocol: 'tcp', targetPort }];
-    const ports = [...this.#deps.portsOf(wired.serviceId), ...routed];
-    const endMs = performance.now() + LISTENING_MS_MAX;
-    while (this.#wired.get(id) === wired && !wired.isDraining && performance.now() < endMs) {
-      if (this.#listensAt(wired, ports)) return;
-      await delay(LISTENING_POLL_MS);
-    }
-  }
-
-  #listensAt({ netns }: Wired, ports: ReturnType<TaskInterfacesDependencies['portsOf']>): boolean {
-    try {
-      return (['tcp', 'udp'] as const).every((protocol) => {
-        const wanted = ports.filter((port) => port.protocol === protocol);
-        if (wanted.length === 0) return true;
-        const open = this.#deps.listeningPorts(netns, protocol);
-        return wanted.every(({ targetPort }) => open.has(targetPort));
-      });
-    } catch {
-      // The task has exited, which is handled elsewhere.
-      return true;
-    }
   }
 
   async #attach(

@@ -4,7 +4,7 @@ import type { HistoryItem } from '../wire/records.js';
 
 /** Commands of the control plane that change an object's version but not its spec. */
 const STATUS_COMMANDS = new Set([
-  ...['ca_rotation_start', 'ca_rotation_finish', 'gossip_keys_rotate', 'job_run'],
+  ...['ca_rotation_start', 'ca_rotation_finish', 'gossip_keys_rotate', 'job_run', 'service_ports'],
   ...['node_leave', 'node_observe', 'node_role', 'nodes_forget_state', 'service_status'],
 ]);
 

@@ -1,5 +1,6 @@
 import { BUILD_KEYS, HARMLESS, IGNORED, UNSUPPORTED } from './ignored-keys.js';
 import type { ComposeFile, ComposeService } from './model.js';
+import { findExposedHttpPort } from './ports.js';
 
 type Ignored = readonly [path: string, reason: string];
 
@@ -23,7 +24,8 @@ export function warnIgnored(
 }
 
 function harmlessKeys(service: ComposeService): readonly string[] {
-  const keys = HARMLESS.filter((key) => Object.hasOwn(service, key));
+  const isUsed = (key: string) => key === 'expose' && findExposedHttpPort(service) !== undefined;
+  const keys = HARMLESS.filter((key) => Object.hasOwn(service, key) && !isUsed(key));
   const hasProtocol = service.ports?.some((port) => typeof port === 'object' && port.app_protocol);
   return hasProtocol ? [...keys, 'app_protocol'] : keys;
 }

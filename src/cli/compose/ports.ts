@@ -1,8 +1,9 @@
 import { isIP } from 'node:net';
 import { entryOf } from '../../base/collections.js';
+import { listTcpPorts } from '../../model/container-ports.js';
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
-import type { ComposePort } from './model.js';
+import type { ComposePort, ComposeService } from './model.js';
 
 /** A port in Docker's API. */
 export interface PortJson {
@@ -151,4 +152,14 @@ function pair(
     ...(published !== undefined && { PublishedPort: published.first + at }),
     PublishMode: rest.mode ?? 'ingress',
   }));
+}
+
+/** Returns the only TCP port of `expose`, if the service has a host name and no label names its port. */
+export function findExposedHttpPort(service: ComposeService): number | undefined {
+  const { expose } = service as { readonly expose?: unknown };
+  const labels = service.deploy?.labels ?? {};
+  if (!Array.isArray(expose) || !('shoal.http.host' in labels) || 'shoal.http.port' in labels)
+    return undefined;
+  const ports = listTcpPorts(expose.flatMap((one) => (typeof one === 'object' ? [] : `${one}`)));
+  return ports.length === 1 ? ports[0] : undefined;
 }

@@ -6,7 +6,7 @@ import type { Budget } from './budget.js';
 import { convertDevices } from './devices.js';
 import type { ComposeFile, ComposeService, ComposeUpdate } from './model.js';
 import { type ConvertContext, IMAGE_LABEL, labelsOf, nameInSwarm, stackLabels } from './names.js';
-import { BIND_LABEL, convertPorts, type PublishedPorts } from './ports.js';
+import { BIND_LABEL, convertPorts, findExposedHttpPort, type PublishedPorts } from './ports.js';
 import { convertResources } from './resources.js';
 import { convertSecurity } from './security.js';
 import { convertFileReference, convertMode, fieldsIfAny } from './spec-parts.js';
@@ -63,6 +63,7 @@ export class ServiceConverter {
     const spread = placement?.preferences?.map((one) => ({
       Spread: { SpreadDescriptor: one.spread },
     }));
+    const exposed = findExposedHttpPort(this.#service);
     const mode = deploy?.mode ?? 'replicated';
     const update = this.#update(this.#updateConfig(mode), 'update_config');
     if (scale !== undefined && scale !== (deploy?.replicas ?? scale))
@@ -72,6 +73,7 @@ export class ServiceConverter {
       Name: `${this.#context.stack}_${this.#name}`,
       Labels: {
         ...(published?.bind !== undefined && { [BIND_LABEL]: published.bind }),
+        ...(exposed !== undefined && { 'shoal.http.exposed': `${exposed}` }),
         ...stackLabels(this.#context.stack, deploy?.labels),
         [IMAGE_LABEL]: image,
       },

@@ -88,11 +88,14 @@ export function dispatchBackend(
       await group.propose({ kind: 'attachment_remove', id, nodeId });
     },
     report: async (nodeId, reports) => {
-      // A node has claims from a higher level after the restore of an old snapshot.
+      // A node reports its ports at any level, and has claims from a higher one after the restore of an old snapshot.
       const known =
         clusterLevel(group.replica.state) >= IDENTITY_LEVEL
           ? reports
-          : reports.map(({ taskId, status: { data: _, ...status } }) => ({ taskId, status }));
+          : reports.map(({ taskId, status: { data: _, serving: __, ...status } }) => ({
+              taskId,
+              status,
+            }));
       await statuses.add({ kind: 'task_status', nodeId, reports: known });
     },
     leave: async (nodeId) => {

@@ -19,6 +19,13 @@ export type ReconcileCommand =
       readonly specVersion: number;
       readonly updateStatus: UpdateStatus;
     }
+  /** Sets `httpPorts`; an empty list removes the field. No effect if the spec has changed. */
+  | {
+      readonly kind: 'service_ports';
+      readonly id: ServiceId;
+      readonly specVersion: number;
+      readonly httpPorts: readonly number[];
+    }
   /** Starts or skips the run of a scheduled job. No effect unless `dueMs` is later than the job's `handledMs`. */
   | {
       readonly kind: 'job_due';

@@ -1,5 +1,6 @@
 import * as z from 'zod';
 import { taskClaimsSchema, taskDataSchema } from '../../model/data-schemas.js';
+import { predecessorSchema, servingSchema } from '../../model/readiness.js';
 import {
   PUBLISHED_PORTS_MAX,
   TASK_STATES,
@@ -69,6 +70,7 @@ const statusFields = {
   atMs: number,
   health: z.enum(['none', 'starting', 'healthy', 'unhealthy']).exactOptional(),
   data: taskDataSchema.exactOptional(),
+  serving: servingSchema.exactOptional(),
 };
 const containerStatusFields = { pid: number, exitCode: number.exactOptional() };
 const statusSchema: z.ZodType<TaskStatus> = z.object({
@@ -125,6 +127,7 @@ export const assignedTaskSchema: z.ZodType<AssignedTask> = z.object({
   ports: z.array(portConfigSchema),
   assignedResources: z.array(genericResourceSchema).exactOptional(),
   claims: taskClaimsSchema.exactOptional(),
+  predecessor: predecessorSchema.exactOptional(),
   registryAuth: text.exactOptional(),
 });
 

@@ -132,7 +132,9 @@ function readAddress(hex: string): string {
 }
 
 const isLoopback = (hex: string) =>
-  /^(?:[0-9A-F]{6}7F|7F[0-9A-F]{6}|0{24}(?:01000000|00000001))$/.test(hex);
+  /^(?:[0-9A-F]{6}7F|7F[0-9A-F]{6}|0{24}(?:01000000|00000001)|0{16}FFFF0{4}[0-9A-F]{6}7F)$/.test(
+    hex,
+  );
 
 /** Only 127.0.0.1 and ::1 count: the namespace's resolver listens on another loopback address. */
-const isLocalhost = (hex: string) => /^(?:0100007F|0{24}01000000)$/.test(hex);
+const isLocalhost = (hex: string) => /^(?:(?:0{16}FFFF0{4})?0100007F|0{24}01000000)$/.test(hex);

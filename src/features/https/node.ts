@@ -3,7 +3,7 @@ import type { OwnNode } from '../../agent/swarm/swarm-view.js';
 import { json, type Route, readingRoute } from '../../api/index.js';
 import type { Metrics } from '../../base/io/metrics.js';
 import { HttpsManager } from './manager.js';
-import { readRoutedPort } from './model/http-routes.js';
+import { listRoutedPorts } from './model/http-routes.js';
 import { NodeProxies } from './node/node-proxies.js';
 import { ProxyFiles } from './node/proxy-files.js';
 
@@ -25,7 +25,7 @@ export const httpsOnNode: NodeFeature = {
           extendNetworks: (networks) => proxies.extend(networks),
           adapt: (runtimeTask, task) => proxies.mount(runtimeTask, task),
           lacks: (task) => proxies.lacks(task),
-          routedPort: readRoutedPort,
+          routedPorts: listRoutedPorts,
         },
         onAssignments: () => proxies.update(),
         report: async () => (await import('./node/http-facts.js')).reportHttp(proxies, swarm),

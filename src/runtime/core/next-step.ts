@@ -45,11 +45,12 @@ export const GRACE_MS = 10_000;
  * Returns the next step of a task without an action in progress. It is derived from the task's present state alone, so
  * any order of events, and a restart of the agent, lead to the right one. An undisturbed task takes these steps:
  *
- *   prepare ──► wire ──► start ──► choose ──► announce ──► (runs) ──► drain ──► stop ──► release ──► remove
- *   reported:    ready    starting             running                          shutdown
+ *   prepare ──► wire ──► start ──► choose ──► watch ──► announce ──► (runs) ──► drain ──► stop ──► release ──► remove
+ *   reported:    ready    starting                       running                          shutdown
  *
- * `wire` comes before `start`, so the first instruction has its network. `announce` comes before the report `running`,
- * and `drain` before `stop`, so a rolling update loses no request. `choose` picks the numbers of host ports that have
+ * `wire` comes before `start`, so the first instruction has its network. `watch` and `announce` come before the report
+ * `running`, and `drain` before `stop`, so a rolling update loses no request.
+ * `choose` picks the numbers of host ports that have
  * none. A task with local data has a `check` before `prepare`, and another before `start`.
  *
  * @param takenPorts Returns the host ports of all tasks, as `portKey`.
@@ -104,7 +105,15 @@ function stepToReady(
     return act({ kind: 'choose', ports, taken: takenPorts() }, CHOOSE_MS_MAX);
   }
   if (entry.markedFor !== listGenerations(entry)) return { kind: 'check', phase: 'adopt' };
-  if (!isBefore(entry, 'running') || entry.health === 'starting') return undefined;
+  const isAdopted = !isBefore(entry, 'running');
+  // A health check has its own start period, so the limit of `watch` begins after it.
+  if (!isAdopted && entry.health === 'starting') return undefined;
+  const { assigned, netns, isWatched, serving } = entry;
+  if (assigned?.isWatched && netns !== undefined && !isWatched && !(isAdopted && serving))
+    return isWaiting
+      ? undefined
+      : act({ kind: 'watch', task: assigned.task, netns, isAdopted }, undefined);
+  if (isAdopted) return undefined;
   // Rolling updates continue once a task is running, so by then all nodes must balance to it.
   if (entry.isWired && !entry.isAnnounced) return act({ kind: 'announce' }, ANNOUNCE_MS_MAX);
   return { kind: 'report', state: 'running', message: 'started' };

@@ -38,6 +38,7 @@ import type {
   RuntimeAssignment,
   TaskInput,
   TaskReady,
+  WatchReport,
 } from './task-input.js';
 import { TaskOutputs } from './task-outputs.js';
 import { planRestart, restoreStatus, TaskTransitions } from './task-transitions.js';
@@ -144,6 +145,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         break;
       case 'health':
         this.#onHealth(input.id, input.health, nowMs);
+        break;
+      case 'watched':
+        this.#onWatched(input.id, input);
         break;
       case 'timeout':
         for (const entry of this.#entries.values()) this.#onTimeout(entry, nowMs);
@@ -392,6 +396,14 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     this.#advance(entry, nowMs);
   }
 
+  #onWatched(id: TaskId, report: WatchReport): void {
+    const entry = this.#entries.get(id);
+    if (entry?.presence !== 'running' || mustStop(entry)) return;
+    if ('serving' in report) entry.serving = report.serving;
+    else if (isBefore(entry, 'running')) entry.message = report.message;
+    this.#out.report(entry);
+  }
+
   #onExited(id: TaskId, exitCode: number, error: string | undefined, nowMs: number): void {
     const entry = this.#entries.get(id);
     if (entry === undefined) return;
@@ -542,8 +554,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   /** Drops or cancels the action in progress if its result is no longer needed. */
   #reconsider(entry: TaskEntry, pending: PendingAction, nowMs: number): void {
     const mustEnd = shouldStop(entry) || isEnded(entry);
-    const isDroppable = ['announce', 'choose', 'check'].includes(pending.kind);
-    if (isDroppable && (mustEnd || entry.isUnhealthy)) {
+    const isDroppable = ['announce', 'choose', 'check', 'watch'].includes(pending.kind);
+    const isRestarted = pending.kind === 'watch' && entry.userRestart !== undefined;
+    if (isRestarted || (isDroppable && (mustEnd || entry.isUnhealthy))) {
       entry.pending = undefined;
       return;
     }
@@ -604,6 +617,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     entry.exitCode = undefined;
     entry.error = undefined;
     entry.isUnhealthy = false;
+    entry.isWatched = false;
+    entry.serving = undefined;
+    entry.unreadyError = undefined;
     entry.isAnnounced = false;
     entry.isDrained = false;
     entry.hasStopTimedOut = false;

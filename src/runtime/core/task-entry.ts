@@ -1,5 +1,6 @@
 import type { DataUse, TaskData } from '../../model/data-identity.js';
 import { listData } from '../../model/pins.js';
+import type { TaskServing } from '../../model/readiness.js';
 import {
   compareTaskStates,
   type Health,
@@ -56,6 +57,11 @@ export class TaskEntry {
   netns: string | undefined;
   health: Health = 'none';
   isWired = false;
+  /** A `watch` of the present run has ended. */
+  isWatched = false;
+  serving: TaskServing | undefined;
+  /** Why the task has not become ready. It is then stopped like an unhealthy one. */
+  unreadyError: string | undefined;
   /** All nodes balance to the task, or had time to start doing so. */
   isAnnounced = false;
   isDrained = false;
@@ -172,6 +178,7 @@ export function statusOf(entry: TaskEntry): TaskStatusDraft {
     ...(state === 'running' && ports.length > 0 && { ports }),
     ...(health !== 'none' && { health }),
     ...(entry.data && { data: entry.data }),
+    ...(entry.serving && { serving: entry.serving }),
   };
 }
 

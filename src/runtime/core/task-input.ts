@@ -1,4 +1,5 @@
 import type { DataUse, TaskData } from '../../model/data-identity.js';
+import type { TaskServing } from '../../model/readiness.js';
 import type { Health, PortConfig, TaskObject, TaskStatus } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import type { StopOptions, TaskExit } from '../../model/task-process.js';
@@ -16,6 +17,8 @@ export interface RuntimeAssignment {
   readonly lacks?: string;
   /** Present if the task has local data, which is checked before its start. */
   readonly data?: DataUse | undefined;
+  /** The task counts as running only after a `watch` has found it ready. */
+  readonly isWatched?: boolean;
 }
 
 /** `TaskWorker` adds the time, since a core has no clock. */
@@ -24,8 +27,11 @@ export type TaskStatusDraft = Omit<TaskStatus, 'atMs'>;
 /** Last status of a task that a previous agent saved. */
 export type RememberedTask = Pick<
   TaskStatusDraft,
-  'state' | 'message' | 'error' | 'container' | 'ports'
+  'state' | 'message' | 'error' | 'container' | 'ports' | 'serving'
 >;
+
+/** What a `watch` has found out: what the task serves, or why it is not ready yet. */
+export type WatchReport = { readonly serving: TaskServing } | { readonly message: string };
 
 export type TaskInput =
   | {
@@ -58,6 +64,7 @@ export type TaskInput =
   /** The preparation of the task waits for an image. */
   | { readonly kind: 'pulling'; readonly id: TaskId; readonly progress?: string | undefined }
   | { readonly kind: 'health'; readonly id: TaskId; readonly health: Health }
+  | ({ readonly kind: 'watched'; readonly id: TaskId } & WatchReport)
   | { readonly kind: 'timeout' };
 
 /** Result of an action. */
@@ -67,6 +74,8 @@ export type ActionOutcome =
   | { readonly kind: 'chosen'; readonly ports: NonNullable<TaskStatus['ports']> }
   /** With `data.wait` the task must not go on, and `error` says why. */
   | { readonly kind: 'checked'; readonly data: TaskData; readonly error?: string }
+  /** The task has not become ready within its limit. */
+  | { readonly kind: 'unready'; readonly error: string }
   /** Success of any other action. */
   | { readonly kind: 'done' }
   | {
@@ -124,6 +133,13 @@ export type ActionDraft =
       readonly kind: 'choose';
       readonly ports: readonly PortConfig[];
       readonly taken: ReadonlySet<string>;
+    }
+  /** Waits until the task serves. An adopted task counts as ready, and is only asked for its ports. */
+  | {
+      readonly kind: 'watch';
+      readonly task: TaskObject;
+      readonly netns: string;
+      readonly isAdopted: boolean;
     }
   /** Publishes the task as ready, and waits for a limited time until all nodes balance to it. */
   | { readonly kind: 'announce' }

@@ -49,6 +49,10 @@ export class TaskTransitions {
       case 'checked':
         this.#onChecked(entry, outcome, nowMs);
         return;
+      case 'unready':
+        entry.isUnhealthy = true;
+        entry.unreadyError = outcome.error;
+        return;
       case 'chosen':
         entry.retries = 0;
         entry.error = undefined;
@@ -65,7 +69,8 @@ export class TaskTransitions {
         entry.error = undefined;
         this.#out.report(entry);
       }
-    } else if (kind === 'announce') entry.isAnnounced = true;
+    } else if (kind === 'watch') entry.isWatched = true;
+    else if (kind === 'announce') entry.isAnnounced = true;
     else if (kind === 'drain') entry.isDrained = true;
     else if (kind === 'release') entry.isReleased = true;
     else if (kind === 'remove') this.#onRemoved(entry);
@@ -168,6 +173,10 @@ export class TaskTransitions {
       case 'choose':
         this.#retryLater(entry, error, nowMs);
         return;
+      case 'watch':
+        // The namespace could not be read, so the task has probably ended.
+        this.#retryLater(entry, undefined, nowMs);
+        return;
       case 'announce':
         entry.isAnnounced = true;
         return;
@@ -248,7 +257,10 @@ export class TaskTransitions {
     if (isEnded(entry)) this.#out.unwire(entry);
     else if (shouldStop(entry)) this.finish(entry, 'shutdown', nowMs);
     else if (exitCode === 0 && hasRun && !entry.isUnhealthy) this.finish(entry, 'complete', nowMs);
-    else this.#fail(entry, exitMessage(exitCode, entry.isUnhealthy, error), nowMs, exitCode);
+    else {
+      const reason = entry.unreadyError ?? exitMessage(exitCode, entry.isUnhealthy, error);
+      this.#fail(entry, reason, nowMs, exitCode);
+    }
     this.kept.add(entry.id);
   }
 
@@ -303,11 +315,12 @@ export function planRestart(entry: TaskEntry, nowMs: number, ranMs = Infinity): 
 
 export function restoreStatus(
   entry: TaskEntry,
-  { state, message, error, container, ports = [] }: RememberedTask,
+  { state, message, error, container, ports = [], serving }: RememberedTask,
 ): void {
   entry.state = state;
   entry.message = message;
   entry.error = error;
+  entry.serving = serving;
   entry.knownPorts = isTerminal(state) ? [] : ports;
   if (container === undefined) return;
   entry.containerId = container.id;

@@ -4,6 +4,7 @@ import { errorCode, errorMessage } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
+import { servingSchema } from '../../model/readiness.js';
 import {
   compareTaskStates,
   isTerminal,
@@ -27,6 +28,7 @@ const status: z.ZodType<TaskStatus> = z.object({
     .object({ id: z.string(), pid: z.number(), exitCode: z.number().exactOptional() })
     .exactOptional(),
   ports: z.array(openPortSchema).exactOptional(),
+  serving: servingSchema.exactOptional(),
 });
 
 const schema = z.object({ schema: z.literal(1), tasks: z.record(z.string(), status) });
@@ -92,10 +94,12 @@ export class TaskJournal {
     if (this.#timer === undefined && this.#attempts.size === 0) return;
     this.#stopTimers();
     const tasks = Object.fromEntries(
-      [...this.#statuses].map(([id, { state, atMs, message, error, container, ports }]) => [
-        id,
-        { state, atMs, message, error, container, ports },
-      ]),
+      [...this.#statuses].map(
+        ([id, { state, atMs, message, error, container, ports, serving }]) => [
+          id,
+          { state, atMs, message, error, container, ports, serving },
+        ],
+      ),
     );
     const text = `${JSON.stringify({ schema: 1, tasks })}\n`;
     const hasOnlyCopy = [...this.#statuses.values()].some(

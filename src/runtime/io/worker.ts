@@ -6,7 +6,12 @@ import { CoreDriver } from '../../base/io/driver.js';
 import type { Logger } from '../../base/logger.js';
 import type { TaskData } from '../../model/data-identity.js';
 import { isAttempt } from '../../model/restart-delay.js';
-import type { TaskObject, TaskState, TaskStatus } from '../../model/service-model.js';
+import {
+  isTerminal,
+  type TaskObject,
+  type TaskState,
+  type TaskStatus,
+} from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import type { StopOptions, TaskExit } from '../../model/task-process.js';
 import { writeReason } from '../../model/task-reasons.js';
@@ -31,6 +36,7 @@ import type {
   TaskAction,
   TaskInput,
   TaskReady,
+  WatchReport,
 } from '../core/task-input.js';
 import { FreePorts } from './free-ports.js';
 import { TaskJournal } from './task-journal.js';
@@ -45,6 +51,20 @@ export interface TaskNetworks {
   announce(id: TaskId): Promise<void>;
   /** Publishes the task as draining; resolves when its flows have ended, or after a time limit. */
   drain(id: TaskId): Promise<void>;
+}
+
+/** A task that has started, with what the watcher of its readiness may do. */
+export interface ReadinessWatch {
+  readonly task: TaskObject;
+  readonly netns: string;
+  readonly isAdopted: boolean;
+  /** Aborts when the task stops. */
+  readonly signal: AbortSignal;
+  /** Returns the TCP ports that the image exposes, or `undefined` while the runtime does not answer. */
+  exposedPorts(): Promise<readonly number[] | undefined>;
+  report(report: WatchReport): void;
+  /** Lets flows reach the task although it is not ready. */
+  announce(): Promise<void>;
 }
 
 export interface WorkerTaskReport {
@@ -71,6 +91,8 @@ export interface WorkerDependencies {
   runtimeTask(task: TaskObject): RuntimeTask;
   /** Checks the data of a task that has `AssignedTask.data`. */
   checkData?(check: DataCheck): Promise<{ readonly data: TaskData; readonly error?: string }>;
+  /** Resolves when a task with `isWatched` is ready, or with the reason why it has failed. May report afterwards. */
+  watch?(watch: ReadinessWatch): Promise<string | undefined>;
   report(reports: readonly WorkerTaskReport[]): void;
   /** Receives the process of a task that has started, and of all running tasks whenever a runtime is listed. */
   onRunning?(pids: ReadonlyMap<TaskId, number>): void;
@@ -98,6 +120,7 @@ export class TaskWorker {
   readonly #statuses = new Map<TaskId, TaskStatus>();
   /** Preparations in progress, by action number. */
   readonly #preparing = new Map<number, AbortController>();
+  readonly #watches = new Map<TaskId, AbortController>();
   readonly #unsubscribe: (() => void)[] = [];
   readonly #closing = new AbortController();
   /** Ends the wait before the next list of a runtime. */
@@ -238,6 +261,12 @@ export class TaskWorker {
     for (const wake of this.#listNow.values()) wake();
     for (const end of this.#unsubscribe) end();
     for (const controller of this.#preparing.values()) controller.abort();
+    for (const id of this.#watches.keys()) this.#endWatch(id);
+  }
+
+  #endWatch(id: TaskId): void {
+    this.#watches.get(id)?.abort();
+    this.#watches.delete(id);
   }
 
   #endRestart(id: TaskId, error?: unknown): void {
@@ -318,11 +347,17 @@ export class TaskWorker {
       const isSame = isDeepStrictEqual(previous, status);
       const isUnreported = this.#unreported.delete(id);
       if (isSame && !isUnreported) continue;
-      const stamped = { ...status, atMs: isSame ? atMs : Date.now() };
+      if (isTerminal(status.state)) this.#endWatch(id);
+      // A listener that opens late does not change since when the task runs.
+      const keepsTime = isDeepStrictEqual({ ...previous, serving: 0 }, { ...status, serving: 0 });
+      const stamped = { ...status, atMs: keepsTime ? atMs : Date.now() };
       this.#statuses.set(id, stamped);
       changed.set(id, stamped);
     }
-    for (const id of forgotten) this.#statuses.delete(id);
+    for (const id of forgotten) {
+      this.#statuses.delete(id);
+      this.#endWatch(id);
+    }
     for (const id of this.#restarts.keys()) if (!this.#core.isRestarting(id)) this.#endRestart(id);
     for (const id of changed.keys())
       if (backingOff.includes(id)) this.#journal.touchAttempt(id);
@@ -353,6 +388,7 @@ export class TaskWorker {
   }
 
   #execute(action: TaskAction): void {
+    if (['drain', 'stop', 'watch'].includes(action.kind)) this.#endWatch(action.id);
     if (action.kind === 'unwire') this.#deps.networks.unwire(action.id);
     else if (action.kind === 'cancel') this.#preparing.get(action.action)?.abort();
     else void this.#runAction(action);
@@ -369,7 +405,8 @@ export class TaskWorker {
       if (kind === 'stop' || kind === 'start') this.#endRestart(id, error);
       if (isUnavailable(error)) this.#listSoon(runtime);
       const detail = { task: id, action: kind, error: errorMessage(error) };
-      const isCancelled = this.#preparing.get(action.action)?.signal.aborted === true;
+      const isCancelled =
+        kind === 'watch' || this.#preparing.get(action.action)?.signal.aborted === true;
       if (!this.#closing.signal.aborted && !isCancelled && !isUnavailable(error))
         this.#deps.log.warn(detail, 'task action failed');
     }
@@ -415,6 +452,8 @@ export class TaskWorker {
         }));
         return { kind: 'chosen', ports: await Promise.all(ports) };
       }
+      case 'watch':
+        return this.#watch(action, runtime);
       case 'announce':
         await networks.announce(action.id);
         return { kind: 'done' };
@@ -435,6 +474,26 @@ export class TaskWorker {
       default:
         return unreachable(action);
     }
+  }
+
+  async #watch(
+    action: Extract<AnsweredAction, { kind: 'watch' }>,
+    runtime: Runtime,
+  ): Promise<ActionOutcome> {
+    const { id } = action;
+    const controller = new AbortController();
+    const { signal } = controller;
+    this.#watches.set(id, controller);
+    const error = await this.#deps.watch?.({
+      ...action,
+      signal,
+      exposedPorts: async () => runtime.exposedPorts?.(id).catch(() => undefined),
+      report: (report) => {
+        if (!signal.aborted) this.#driver.input({ kind: 'watched', id, ...report });
+      },
+      announce: () => this.#deps.networks.announce(id),
+    });
+    return error === undefined ? { kind: 'done' } : { kind: 'unready', error };
   }
 }
 

@@ -1,4 +1,4 @@
-import t, { type Test } from 'tap';
+import t from 'tap';
 import { TaskInterfaces } from '../../../src/agent/tasks/task-interfaces.js';
 import { taskObject } from '../../support/tasks.js';
 
@@ -15,7 +15,7 @@ const NETWORKS = [
 const CHECKED = `check 10.0.1.5 of ${taskObject({}).serviceId}`;
 
 /** `calls` records the effects in order. */
-function interfaces(listening: () => ReadonlySet<number>) {
+function interfaces() {
   const calls: string[] = [];
   const made = new TaskInterfaces({
     attachments: {
@@ -38,7 +38,6 @@ function interfaces(listening: () => ReadonlySet<number>) {
         void calls.push(`drained ${taskId} on ${topics.join()} within ${drainMs} ms`),
     },
     portsOf: () => [{ protocol: 'tcp', targetPort: 80 }],
-    listeningPorts: listening,
     countClients: () => ({ open: 0, closed: 0 }),
     drainMs: () => 7,
     usable: async () => undefined,
@@ -46,35 +45,22 @@ function interfaces(listening: () => ReadonlySet<number>) {
   return { made, calls };
 }
 
-async function wired(_t: Test, listening: () => ReadonlySet<number>) {
+async function wired() {
   const task = taskObject({ networks: NETWORKS as never });
-  const { made, calls } = interfaces(listening);
+  const { made, calls } = interfaces();
   await made.wire(task, '/proc/1/ns/net', 'starting');
   calls.length = 0;
   return { made, calls, id: task.id };
 }
 
-t.test('makes a task ready once it listens', async (t) => {
-  let looks = 0;
-  const { made, calls, id } = await wired(t, () => {
-    looks += 1;
-    return new Set(looks < 3 ? [81] : [80, 81]);
-  });
-  await made.announce(id);
-  t.equal(looks, 3);
-  t.strictSame(calls, ['a1 ready', CHECKED, 'published n1']);
-});
-
-t.test('does not wait if the namespace is gone', async (t) => {
-  const { made, calls, id } = await wired(t, () => {
-    throw new Error('gone');
-  });
+t.test('makes a task ready, and starts its checks', async (t) => {
+  const { made, calls, id } = await wired();
   await made.announce(id);
   t.strictSame(calls, ['a1 ready', CHECKED, 'published n1']);
 });
 
 t.test('does not make a task ready after it was drained', async (t) => {
-  const { made, calls, id } = await wired(t, () => new Set());
+  const { made, calls, id } = await wired();
   const announced = made.announce(id);
   await made.drain(id);
   await announced;
@@ -82,7 +68,7 @@ t.test('does not make a task ready after it was drained', async (t) => {
 });
 
 t.test('drains connections after all nodes have stopped sending work', async (t) => {
-  const { made, calls, id } = await wired(t, () => new Set());
+  const { made, calls, id } = await wired();
   await made.drain(id);
   t.strictSame(calls, ['a1 draining', `drained ${id} on n1 within 7 ms`]);
 });

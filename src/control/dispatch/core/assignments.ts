@@ -5,6 +5,7 @@ import { DATA_PROCESS_LEVEL, levelOf } from '../../../model/feature-level.js';
 import { readLabel } from '../../../model/labels.js';
 import { isMetered } from '../../../model/link-profile.js';
 import { isPolicyLabel } from '../../../model/policy-rules.js';
+import { withTaskPorts } from '../../../model/readiness.js';
 import {
   listNetworks,
   type ServiceEntry,
@@ -98,7 +99,7 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
     id,
     version,
     name: spec.name,
-    labels: withBindOfFloating(spec.labels),
+    labels: withBindOfFloating(withTaskPorts(service)),
     endpointMode: endpoint.spec.mode,
     virtualIps: endpoint.virtualIps,
     ports: endpoint.ports.filter(({ publishMode }) => publishMode === 'ingress'),

@@ -1,4 +1,5 @@
 import { isPinned, type ServicePins } from '../../../model/pins.js';
+import type { Predecessor } from '../../../model/readiness.js';
 import {
   compareTaskStates,
   type NewTask,
@@ -44,6 +45,7 @@ export interface TaskOptions {
   readonly nodeId?: NodeId;
   readonly desiredState: TaskState;
   readonly startsAtMs?: number;
+  readonly predecessor?: Predecessor | undefined;
 }
 
 /** Node loads including the decisions of the current pass. */
@@ -177,7 +179,7 @@ export class Draft {
     return false;
   }
 
-  create({ slot, nodeId, desiredState, startsAtMs }: TaskOptions): TaskObject {
+  create({ slot, nodeId, desiredState, startsAtMs, predecessor }: TaskOptions): TaskObject {
     const { service, nowMs } = this;
     const task: NewTask = {
       id: this.scope.newTaskId(),
@@ -188,6 +190,7 @@ export class Draft {
       desiredState,
       status: { state: 'pending', atMs: nowMs, message: writeReason('pending') },
       ...(startsAtMs !== undefined && { startsAtMs }),
+      ...(predecessor && { predecessor }),
     };
     const creation: Creation = { kind: 'task_create', task };
     this.#creations.set(task.id, creation);

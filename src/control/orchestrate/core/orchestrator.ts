@@ -27,6 +27,7 @@ import {
   reconcileReplicated,
   reconcileReplicatedJob,
 } from './services.js';
+import { followHttpPorts } from './serving.js';
 import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
 import { isDown, isFinished, isWanted, keyOf } from './task-state.js';
 import type { CommandGroup, View, ViewChange } from './view.js';
@@ -497,6 +498,7 @@ function reconcile(draft: Draft): void {
     settleCutOff(draft);
     reap(draft, reconcileMode(draft, service));
     startReady(draft);
+    followHttpPorts(draft);
   }
 }
 

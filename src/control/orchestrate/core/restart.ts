@@ -3,6 +3,7 @@ import { firstDelayMs, nextDelayMs, plannedDelayMs } from '../../../model/restar
 import { isTerminal, type TaskObject } from '../../../model/service-model.js';
 import { lacksDevices } from './devices.js';
 import type { Draft } from './draft.js';
+import { findPredecessor } from './serving.js';
 import { isDown, isFinished, isInvalid, isWanted, keyOf, slotRows } from './task-state.js';
 
 /**
@@ -39,6 +40,10 @@ export function restart(draft: Draft, task: TaskObject, rows: readonly TaskObjec
       ...(task.slot === 0 && task.nodeId !== undefined && { nodeId: task.nodeId }),
       desiredState: 'ready',
       startsAtMs: nowMs + delayMs,
+      predecessor: findPredecessor(
+        draft,
+        rows.filter((row) => row !== task),
+      ),
     });
   });
 }

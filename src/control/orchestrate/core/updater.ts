@@ -8,6 +8,7 @@ import {
 } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
 import { Outdated } from './outdated.js';
+import { findPredecessor } from './serving.js';
 import type { Slot } from './slots.js';
 import { hasEndedByItself, isUpdating, isWanted } from './task-state.js';
 
@@ -151,14 +152,23 @@ function replaceNextBatch(
   // Slots without a running task first: replacing them interrupts nothing.
   const serves = ({ slot }: Progress) => slot.live.some(isRunning);
   const order = [...left.filter((each) => !serves(each)), ...left.filter(serves)];
-  for (const { slot } of order.slice(0, Math.max(0, limit - busy)))
-    replaceSlot(draft, slot, outdated, config);
+  const batch = new Set(order.slice(0, Math.max(0, limit - busy)));
+  const isLast = progress.every((each) => batch.has(each) || !serves(each));
+  for (const { slot } of batch) replaceSlot(draft, slot, outdated, config, isLast);
 }
 
-function replaceSlot(draft: Draft, slot: Slot, outdated: Outdated, { order }: Config): void {
+/** @param isLast No slot outside this batch has a running task. */
+function replaceSlot(
+  draft: Draft,
+  slot: Slot,
+  outdated: Outdated,
+  { order }: Config,
+  isLast: boolean,
+): void {
   const [first] = slot.live;
   if (first === undefined) return;
   const keeps = order === 'start-first' ? slot.live.find(isRunning) : undefined;
+  const predecessor = findPredecessor(draft, slot.rows);
   draft.atomically(() => {
     for (const task of slot.live)
       if (task !== keeps && outdated.has(task)) draft.desire(task, 'shutdown');
@@ -166,6 +176,7 @@ function replaceSlot(draft: Draft, slot: Slot, outdated: Outdated, { order }: Co
       slot: first.slot,
       ...(first.slot === 0 && first.nodeId !== undefined && { nodeId: first.nodeId }),
       desiredState: 'ready',
+      predecessor: predecessor && isLast && !keeps ? { ...predecessor, isLast } : predecessor,
     });
   });
 }

@@ -1,3 +1,5 @@
+import { readLabel } from '../../../model/labels.js';
+import { READINESS_LEVEL } from '../../../model/readiness.js';
 import {
   type ConfigReference,
   PREDEFINED_NETWORKS,
@@ -11,6 +13,7 @@ import {
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
+import { hasHostName } from '../../../model/update-config.js';
 import { AddressPlan } from './address-plan.js';
 import { checkCapacity, checkRoomForService } from './capacity.js';
 import { checkHttp } from './decide-http.js';
@@ -24,6 +27,7 @@ import {
   newMeta,
   touched,
 } from './decision.js';
+import { clusterLevel } from './level.js';
 import { allocatePorts } from './ports.js';
 import { invalid, notFound, precondition, refuse, unsupported } from './refuse.js';
 import { checkStoredSpec, isJob, networksOf } from './service-spec.js';
@@ -149,6 +153,7 @@ export function updateService(
   const after: ServiceObject = {
     ...respecified,
     ...authAfter(row, command, isRepeated),
+    ...keepHttpPort(state, row, spec),
     endpoint,
     ...(row.job && { job: respecifyJob(state, spec, row, atMs) }),
     ...(command.spec === undefined && {
@@ -278,6 +283,26 @@ export function setUpdateStatus(
   return serviceDecision(state, { ...touched(state, row, atMs), updateStatus });
 }
 
+export function setHttpPorts(state: ReadonlyState, command: CommandOf<'service_ports'>): Decision {
+  const { id, specVersion, httpPorts, atMs } = command;
+  const row = state.row('service', id);
+  if (row?.specVersion !== specVersion || (row.httpPorts ?? []).join() === httpPorts.join())
+    return { id, changes: [] };
+  const { httpPorts: _, ...rest } = touched(state, row, atMs);
+  return serviceDecision(state, httpPorts.length > 0 ? { ...rest, httpPorts } : rest);
+}
+
+/** Requests go on to the old port until the leader has seen a task with the new one. */
+function keepHttpPort(
+  state: ReadonlyState,
+  { spec: before, httpPorts }: ServiceObject,
+  after: ServiceSpec,
+): Pick<ServiceObject, 'httpPorts'> {
+  const port = readLabel('shoal.http.port', before.labels);
+  const moves = hasHostName(before) && port !== readLabel('shoal.http.port', after.labels);
+  return moves && clusterLevel(state) >= READINESS_LEVEL ? { httpPorts: httpPorts ?? [port] } : {};
+}
+
 /**
  * Automatic rollback after a failed update; it leaves no previous spec. If the previous spec cannot
  * be restored, for example because its ports are taken or a secret was removed, the update is
@@ -327,6 +352,7 @@ function restorePreviousSpec(
     ...rest,
     spec,
     specVersion: previousSpecVersion ?? row.version,
+    ...keepHttpPort(state, row, spec),
     endpoint,
     updateStatus,
     ...(previousRegistryAuth !== undefined && { registryAuth: previousRegistryAuth }),

@@ -31,7 +31,7 @@ export function createTask(
   movedFrom?: TaskId,
 ): Decision {
   const { id, serviceId, slot, nodeId, desiredState, status } = task;
-  const { assignedResources, startsAtMs } = task;
+  const { assignedResources, startsAtMs, predecessor } = task;
   const service = state.row('service', serviceId);
   const isStale =
     service === undefined ||
@@ -60,6 +60,7 @@ export function createTask(
     ports: service.endpoint.ports,
     ...(assignedResources !== undefined && { assignedResources }),
     ...(startsAtMs !== undefined && { startsAtMs }),
+    ...(predecessor !== undefined && { predecessor }),
     ...(movedFrom !== undefined && { movedFrom }),
   };
   if (!isAssigned(row)) return { id, changes: [change(state, 'task', id, row)] };

@@ -30,6 +30,7 @@ import {
   purgeService,
   removeService,
   rollBackService,
+  setHttpPorts,
   setUpdateStatus,
   updateService,
 } from './decide-service.js';
@@ -92,6 +93,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   stack_turn: changeTurn,
   service_purge: purgeService,
   service_status: setUpdateStatus,
+  service_ports: setHttpPorts,
   service_rollback: rollBackService,
   job_due: handleDueTime,
   job_rewind: rewindSchedule,

@@ -1,6 +1,7 @@
 import { IDENTITY_LEVEL } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
+import { READINESS_LEVEL } from '../../../model/readiness.js';
 import { RELEASES_LEVEL } from '../../../model/releases.js';
 import { SPANS_LEVEL } from '../../../model/run-spans.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
@@ -62,14 +63,16 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   service_purge: 1,
   service_status: 1,
   service_rollback: 1,
+  service_ports: READINESS_LEVEL,
   job_due: ({ isNext }) => (isNext ? SPANS_LEVEL : 7),
   job_rewind: SPANS_LEVEL,
   job_run: 7,
   job_end: 7,
-  task_create: 1,
+  task_create: ({ task }) => (task?.predecessor ? READINESS_LEVEL : 1),
   task_assign: 1,
   task_desired: 1,
-  task_status: ({ reports }) => (reports?.some(({ status }) => status.data) ? IDENTITY_LEVEL : 1),
+  task_status: ({ reports }) =>
+    reports?.some(({ status }) => status.data ?? status.serving) ? IDENTITY_LEVEL : 1,
   task_remove: 1,
   task_move: 6,
   volume_pin: ({ volumes, sharedWith }) => (volumes || sharedWith ? IDENTITY_LEVEL : 7),

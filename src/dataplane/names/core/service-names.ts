@@ -15,6 +15,8 @@ export interface NamedService {
   readonly ports: readonly NamedPort[];
   /** Maximum share of ready tasks to omit while their health checks fail: 0 to 1. */
   readonly ceiling: number;
+  /** Its tasks must pass a probe to become ready, and may need to find each other for that. */
+  readonly isProbed?: boolean;
 }
 
 /** An attachment to one network: of a task, or a manual one. */
@@ -34,7 +36,7 @@ export interface NamedEndpoint {
  * Derives the names of one network:
  *
  * - `web`: the service's VIP, or its ready tasks if it has none.
- * - `tasks.web`: all ready tasks.
+ * - `tasks.web`: all ready tasks. While a probed service has none: its starting tasks.
  * - `_http._tcp.web` (SRV): ready tasks with this published port; `web` (SRV): with all of them.
  * - `web.2`, `2.web`: the task in slot 2, whatever its state.
  * - a task's own name, for as long as it is attached.
@@ -82,12 +84,13 @@ function entriesOf(
   // SRV clients balance among the tasks themselves, so they get tasks even if there is a VIP.
   const srv = { targets: healthy.map((task) => task.name), ports };
   const shared = { srv, ...(stack !== undefined && { stack }) };
+  const starting = service.isProbed ? tasks.filter(({ state }) => state === 'starting') : [];
   return [
     { name, aliases, addresses: vips.length > 0 ? vips : addresses, ...shared },
     {
       name: `tasks.${name}`,
       aliases: aliases.map((alias) => `tasks.${alias}`),
-      addresses,
+      addresses: healthy.length > 0 ? addresses : starting.flatMap((task) => task.addresses),
       ...shared,
     },
     ...slotEntries(name, tasks),

@@ -179,14 +179,18 @@ function redirect(httpsPort: number): Json {
   return { handler: 'static_response', status_code: 308, headers };
 }
 
-function reverseProxy({ address, port }: HttpRoute, isGraceful: boolean): Json {
+function reverseProxy({ address, port, otherPorts = [] }: HttpRoute, isGraceful: boolean): Json {
+  // Caddy picks an upstream at random. With several ports about every other attempt is refused, so it needs many.
+  const retryNs = NS_PER_SECOND / (otherPorts.length > 0 ? 50 : 4);
   return {
     handler: 'reverse_proxy',
-    upstreams: [{ dial: formatHostPort({ address, port }) }],
+    upstreams: [port, ...otherPorts].map((one) => ({
+      dial: formatHostPort({ address, port: one }),
+    })),
     // A VIP balances connections. One that is kept and reused would stay with its task through a drain.
     transport: { protocol: 'http', keep_alive: { enabled: false }, compression: false },
     // Caddy repeats a request whose connection was refused, and a GET that got no answer.
-    load_balancing: { try_duration: 2 * NS_PER_SECOND, try_interval: NS_PER_SECOND / 4 },
+    load_balancing: { try_duration: 2 * NS_PER_SECOND, try_interval: retryNs },
     headers: {
       request: { set: { 'X-Real-Ip': ['{http.request.remote.host}'] }, delete: FORGEABLE_HEADERS },
     },

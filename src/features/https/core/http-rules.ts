@@ -155,6 +155,10 @@ function findRouteFault(facts: Facts, route: RouteFacts): DetectedProblem | unde
   for (const node of facts.nodes) {
     const task = node.report?.deafRoutes?.find((one) => one.service === route.service);
     if (task === undefined) continue;
+    // A task that is not ready gets no requests, so it is no fault while others serve.
+    const service = facts.services.find(({ name }) => name === route.service);
+    const running = service?.tasks.filter(isRunning) ?? [];
+    if (running.length > 0 && !running.some(({ nodeId }) => nodeId === node.id)) continue;
     const { listensOn, onLoopback = [] } = task;
     const hasOthers = listensOn.length > 0 && !onLoopback.includes(route.port);
     const key = hasOthers ? 'route_unserved/other_ports' : 'route_unserved/no_port';

@@ -1,6 +1,7 @@
 /** This file defines what the labels `shoal.http.*` mean. Managers and nodes derive the same routes from it. */
 import { compareText } from '../../../base/collections.js';
 import { LABELS, readLabel } from '../../../model/labels.js';
+import { readHttpPorts, withTaskPorts } from '../../../model/readiness.js';
 import {
   listNetworks,
   NAMESPACE_LABEL,
@@ -34,6 +35,8 @@ export interface HttpRoute {
   readonly networkId: NetworkId;
   readonly address: string;
   readonly port: number;
+  /** While an update moves the port, each task listens either on `port` or on one of these. */
+  readonly otherPorts?: readonly number[];
   /** What the service asks for. `Site.owner` decides. */
   readonly certificate: CertificateSource;
 }
@@ -56,25 +59,23 @@ export function isProxyTask({ serviceLabels }: Pick<TaskObject, 'serviceLabels'>
   return isProxy(serviceLabels);
 }
 
-/** Returns the port of its tasks to which a service's names are routed, if it has any. */
-export function readRoutedPort(labels: Labels): number | undefined {
-  return labels['shoal.http.host'] === undefined ? undefined : readLabel('shoal.http.port', labels);
-}
-
-export interface RoutedPort {
-  readonly port: number;
+export interface RoutedPort extends Pick<HttpRoute, 'port' | 'otherPorts'> {
   readonly protocol: TaskProtocol;
 }
 
 /** Returns the port of a service's tasks for each of its host names. */
 function mapRoutedPorts(labels: Labels): ReadonlyMap<string, RoutedPort> {
-  const port = readLabel('shoal.http.port', labels);
+  const [port = 0, ...otherPorts] = readHttpPorts(labels);
+  const shared = { port, ...(otherPorts.length > 0 && { otherPorts }) };
   const protocol = readLabel('shoal.http.protocol', labels);
   const byName = readLabel('shoal.http.port-by-name', labels);
   return new Map(
     readLabel('shoal.http.host', labels)?.map((host) => {
       const own = byName?.get(host);
-      return [host, { port: own?.port ?? port, protocol: own?.protocol ?? protocol }];
+      return [
+        host,
+        { ...(own ? { port: own.port } : shared), protocol: own?.protocol ?? protocol },
+      ];
     }),
   );
 }
@@ -93,19 +94,19 @@ export function findRouteNetwork(networks: readonly NetworkTarget[]): NetworkId 
 /** Returns the stored services that have host names. */
 export function toRoutedServices(rows: Iterable<ServiceObject>): RoutedService[] {
   const services: RoutedService[] = [];
-  for (const { id, spec, endpoint, pendingDelete } of rows)
-    if (pendingDelete !== true && spec.labels['shoal.http.host'] !== undefined) {
-      const { name, labels } = spec;
+  for (const row of rows)
+    if (row.pendingDelete !== true && row.spec.labels['shoal.http.host'] !== undefined) {
+      const { id, spec, endpoint } = row;
       const { virtualIps } = endpoint;
-      services.push({ id, name, labels, virtualIps, networks: listNetworks(spec) });
+      const labels = withTaskPorts(row);
+      services.push({ id, name: spec.name, labels, virtualIps, networks: listNetworks(spec) });
     }
   return services;
 }
 
 /** Returns no routes for a service without a VIP. An older release may have stored such a service. */
 export function readRoutes({ id, name, labels, virtualIps, networks }: RoutedService): HttpRoute[] {
-  const hosts = readLabel('shoal.http.host', labels);
-  if (hosts === undefined) return [];
+  if (labels['shoal.http.host'] === undefined) return [];
   const networkId = findRouteNetwork(networks);
   // IPv4 comes first, and every program listens there.
   const cidr = virtualIps.find((vip) => vip.networkId === networkId)?.address;
@@ -117,10 +118,15 @@ export function readRoutes({ id, name, labels, virtualIps, networks }: RoutedSer
     stack: labels[NAMESPACE_LABEL],
     networkId,
     address: cidr.slice(0, cidr.indexOf('/')),
-    port: readLabel('shoal.http.port', labels),
-    certificate: readLabel('shoal.http.certificate', labels),
   };
-  return hosts.map((host) => ({ host, ...common }));
+  const certificate = readLabel('shoal.http.certificate', labels);
+  // The order of the fields is part of the digest that older releases compute.
+  return Array.from(mapRoutedPorts(labels), ([host, { protocol: _, ...ports }]) => ({
+    host,
+    ...common,
+    ...ports,
+    certificate,
+  }));
 }
 
 const isWildcard = (host: string) => host.startsWith('*.');

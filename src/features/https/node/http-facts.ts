@@ -25,8 +25,8 @@ export function reportHttp(
     routedTasks.get(proxies) ??
     new ListenWatch(({ service }) => {
       const { labels = {} } = swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
-      return listRoutedPorts(labels).map(({ port }) => port);
-    });
+      return listRoutedPorts(labels).flatMap(({ port, otherPorts = [] }) => [port, ...otherPorts]);
+    }, true);
   routedTasks.set(proxies, watch);
   const deafRoutes = watch.find(swarm, new Set());
   return { ...(deafRoutes.length > 0 && { deafRoutes }), ...reportProxies(proxies, swarm) };

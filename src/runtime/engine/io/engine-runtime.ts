@@ -3,6 +3,7 @@ import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { WorkSlots } from '../../../base/io/work-slots.js';
 import type { Logger } from '../../../base/logger.js';
+import { listTcpPorts } from '../../../model/container-ports.js';
 import type { Health } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import type { StopOrder } from '../../../model/task-process.js';
@@ -272,6 +273,13 @@ export class EngineRuntime implements Runtime {
       if (error instanceof EngineError) throw toRuntimeError(error);
       throw failed(`reading the task's log failed: ${errorMessage(error)}`);
     }
+  }
+
+  async exposedPorts(id: TaskId): Promise<number[]> {
+    return withRuntimeErrors(async () => {
+      const { Config: config } = await this.#inspect(await this.#requireContainer(id));
+      return listTcpPorts(Object.keys(config.ExposedPorts ?? {}));
+    });
   }
 
   async stats(id: TaskId): Promise<TaskStats> {

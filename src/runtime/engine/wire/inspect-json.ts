@@ -37,6 +37,7 @@ export const inspectJson = z.object({
     Domainname: z.string().optional(),
     Tty: z.boolean().default(false),
     StopSignal: z.string().optional(),
+    ExposedPorts: z.record(z.string(), z.unknown()).nullish(),
   }),
   HostConfig: z.object({ NetworkMode: z.string().default('') }).optional(),
 });

@@ -274,6 +274,12 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     specVersion: at,
     updateStatus: status,
   })),
+  service_ports: fc.tuple(few, specVersion, fc.subarray([80, 3000])).map(([n, at, httpPorts]) => ({
+    kind: 'service_ports',
+    id: serviceId(n),
+    specVersion: at,
+    httpPorts,
+  })),
   service_rollback: fc.tuple(few, specVersion, updateStatus).map(([n, at, status]) => ({
     kind: 'service_rollback',
     id: serviceId(n),

@@ -26,6 +26,11 @@ const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
       `set build.platforms to that of the nodes, or run ${update('--constraint-add node.platform.arch==ARCH')}`,
   ],
   [
+    ['notReady'],
+    (update) =>
+      `correct what the error names, or allow for a slow start with ${update('--label-add shoal.ready-timeout=10m')}`,
+  ],
+  [
     ['unhealthy'],
     (update) =>
       `correct the health check with ${update('--health-cmd COMMAND')}, or allow for a slow start with --health-start-period`,

@@ -20,9 +20,17 @@ export class ListenWatch {
   /** The key is the task with its target ports. */
   #looks = new Map<string, Look>();
   readonly #targetsOf: (assigned: Assigned) => readonly number[];
+  readonly #isProbed: boolean;
 
-  /** The default targets are those of the published ports. */
-  constructor(targetsOf = ({ ports }: Assigned): readonly number[] => ports?.tcp ?? []) {
+  /**
+   * @param targetsOf The default targets are those of the published ports.
+   * @param isProbed A task does not count as running until it listens, so those that wait for that are looked at too.
+   */
+  constructor(
+    targetsOf = ({ ports }: Assigned): readonly number[] => ports?.tcp ?? [],
+    isProbed = false,
+  ) {
+    this.#isProbed = isProbed;
     this.#targetsOf = targetsOf;
   }
 
@@ -39,12 +47,22 @@ export class ListenWatch {
         const task = byId.get(assigned?.service?.taskId ?? '');
         const status = task && tasks?.status(task.id);
         const targets = task && assigned ? this.#targetsOf(assigned) : [];
-        const isReady = status?.state === 'running' && assigned?.endpointState !== 'draining';
-        if (!task || !isReady || netns === undefined || targets.length === 0) return [];
+        const waits =
+          this.#isProbed && status?.state === 'starting' && status.health !== 'starting';
+        const isUp =
+          (status?.state === 'running' || waits) && assigned?.endpointState !== 'draining';
+        if (!task || !isUp || netns === undefined || targets.length === 0) return [];
         const { id: taskId, serviceName: service } = task;
-        return { key: `${taskId} ${targets}`, service, netns, targets, startedMs: status.atMs };
+        return {
+          key: `${taskId} ${targets}`,
+          service,
+          netns,
+          targets,
+          waits,
+          startedMs: status.atMs,
+        };
       })
-      .sort((a, b) => b.startedMs - a.startedMs);
+      .sort((a, b) => Number(b.waits) - Number(a.waits) || b.startedMs - a.startedMs);
     const oldest = [...new Map(candidates.map((one) => [one.service, one])).values()];
     const before = this.#looks;
     const lookedMs = (key: string) => before.get(key)?.atMs ?? -1;

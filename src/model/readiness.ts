@@ -1,0 +1,50 @@
+/** What nodes and managers tell each other about the ports that tasks serve (ADR 62). */
+import * as z from 'zod';
+import type { Parsed } from '../base/parsed.js';
+import { readLabel } from './labels.js';
+import type { Labels } from './swarm-model.js';
+
+export const READINESS_LEVEL = 9;
+/** A task reports this many ports of each protocol, the lowest first. */
+export const SERVED_PORTS_MAX = 32;
+
+const port = z.int().min(1).max(65_535);
+const ports = z.array(port).max(SERVED_PORTS_MAX).readonly();
+const common = {
+  /** The ports that a successor must listen on, too. Those that a probe covers are left out. */
+  tcp: ports,
+  udp: ports,
+  /** The probes of the host names got a status below 500. */
+  answersWell: z.literal(true).exactOptional(),
+};
+
+export const servingSchema = z.object({
+  ...common,
+  /** The port that the task has for host names without a port of their own. */
+  httpPort: port.exactOptional(),
+});
+export const predecessorSchema = z.object({
+  ...common,
+  /** No task of the service goes on serving, so holding flows back from the successor would help no client. */
+  isLast: z.literal(true).exactOptional(),
+});
+
+export type TaskServing = Parsed<typeof servingSchema>;
+/** What the task served that an update replaces. */
+export type Predecessor = Parsed<typeof predecessorSchema>;
+
+/** Returns the labels from which routes are derived: those of the spec, and the ports that the tasks really have. */
+export function withTaskPorts(service: {
+  readonly spec: { readonly labels: Labels };
+  readonly httpPorts?: readonly number[];
+}): Labels {
+  const { httpPorts } = service;
+  const { labels } = service.spec;
+  return httpPorts === undefined
+    ? labels
+    : { ...labels, 'shoal.http.task-ports': httpPorts.join() };
+}
+
+/** Returns the ports to which requests go. There are several while an update moves the port. */
+export const readHttpPorts = (labels: Labels): readonly number[] =>
+  readLabel('shoal.http.task-ports', labels) ?? [readLabel('shoal.http.port', labels)];
