@@ -39,6 +39,7 @@ import {
 } from '../dataplane/paths/index.js';
 import type { VipOutliers } from '../dataplane/services/index.js';
 import { type SavedFlows, ServiceVtep } from '../dataplane/services/vtep/index.js';
+import type { PortOutcomes } from '../model/outcomes.js';
 
 /** The packet thread's `workerData`. */
 export interface DataplaneWorkerData {
@@ -99,6 +100,7 @@ export interface WorkerAnswers {
   readonly barrier: undefined;
   readonly state: PacketState;
   readonly counts: CountedFlows;
+  readonly outcomes: readonly PortOutcomes[];
   readonly reports: readonly PathReport[];
   readonly paths: SavedPaths;
   /** The question's peer has sent no probe or answer for this long. */
@@ -223,6 +225,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         return { paths: paths.saved(), replayMarks: io.replayMarks(), flows };
       },
       counts: () => vtep.policy.counts.take(),
+      outcomes: () => vtep.vips.outcomes(performance.now()),
       reports: () => paths.reports(),
       paths: () => paths.saved(),
       silenceMs: (peer) => paths.silenceMs(peer),

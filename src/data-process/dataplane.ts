@@ -36,6 +36,7 @@ import {
 } from '../dataplane/paths/index.js';
 import type { VipOutliers } from '../dataplane/services/index.js';
 import type { KernelFlows } from '../dataplane/services/kernel/index.js';
+import type { PortOutcomes } from '../model/outcomes.js';
 import { SwarmError } from '../model/swarm-error.js';
 import type {
   DataplaneCommand,
@@ -302,6 +303,13 @@ export class Dataplane {
     counts.addAll(await this.ask('counts'));
     if (this.kernel !== undefined) counts.addAll(this.kernel.takeCountedFlows());
     return counts.take();
+  }
+
+  /** Returns what the clients of VIPs have got lately on both paths. */
+  async outcomes(): Promise<PortOutcomes[]> {
+    const ofThread = await this.ask('outcomes');
+    this.kernel?.flows.deliverEvents();
+    return [...ofThread, ...(this.kernel?.flows.vips.outcomes.read(performance.now()) ?? [])];
   }
 
   overlayStats(): OverlayStats {

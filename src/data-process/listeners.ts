@@ -11,6 +11,7 @@ import {
 import { type FlowItem, IngressTasks, withTasks } from '../dataplane/services/index.js';
 import { findDetour, type KernelFlows } from '../dataplane/services/kernel/index.js';
 import { Ingress } from '../dataplane/services/proxy/index.js';
+import type { PortOutcomes } from '../model/outcomes.js';
 import { type IngressDriverConfig, openIngressDriver } from './ingress-driver.js';
 import { NameRows } from './name-rows.js';
 import { NameServers } from './name-servers.js';
@@ -144,6 +145,10 @@ export class Listeners {
 
   stats(): ProcessStats {
     return { ingress: this.ingress.stats(), names: this.#servers.stats() };
+  }
+
+  outcomes(): PortOutcomes[] {
+    return [...this.ingress.outcomes(), ...this.#servers.outcomes.read(performance.now())];
   }
 
   /** `ProcessCalls.retire` describes this call. */

@@ -18,6 +18,7 @@ import {
   parseUpstreams,
   usableUpstreams,
 } from '../dataplane/names/index.js';
+import { OutcomeTable } from '../model/outcomes.js';
 import { SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.js';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
 
@@ -61,6 +62,7 @@ export interface NamespaceNames {
 
 /** Keeps one resolver at 127.0.0.11 in each attached namespace, from its first attachment to its last. */
 export class NameServers {
+  readonly outcomes = new OutcomeTable('resolver');
   readonly #log: Logger;
   readonly #inherited: InheritedSockets;
   /** Maps a `serverKey` to its resolver. The promise resolves to `undefined` if opening failed. */
@@ -188,6 +190,7 @@ export class NameServers {
         requested: requestedIn(netns, requested),
         seed: randomInt(2 ** 32),
         log: this.#log,
+        outcomes: this.outcomes,
       });
       if (this.#servers.has(key)) this.#open.set(key, server);
       return server;

@@ -9,6 +9,7 @@ import type { PathCounters, PathReport } from '../dataplane/paths/index.js';
 import type { FlowItem, NodePorts, PortProblem, VipOutliers } from '../dataplane/services/index.js';
 import type { IngressStats } from '../dataplane/services/proxy/index.js';
 import type { AddressStatus } from '../features/floating/index.js';
+import type { PortOutcomes } from '../model/outcomes.js';
 import type { PacketState } from './dataplane-worker.js';
 import type { IngressDriverConfig } from './ingress-driver.js';
 import type { NameTotals } from './name-servers.js';
@@ -120,6 +121,8 @@ export interface ProcessCalls extends LastingCalls {
   facts(): NetworkFacts;
   /** Returns the flows that have begun since the last call, also while no agent ran. */
   takeCountedFlows(): Promise<CountedFlows>;
+  /** Returns what the clients of VIPs, published ports and resolvers have got in the last minute. */
+  outcomes(): Promise<PortOutcomes[]>;
   /** The agent stops. The process ends too, unless it has something to serve. @returns Whether it ends. */
   release(): Promise<boolean>;
   /** Hands the floating addresses to other nodes, and takes none until the next agent opens. */
@@ -161,6 +164,7 @@ export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
   'guarded',
   'hostItems',
   'leaveAddresses',
+  'outcomes',
   'ping',
   'joinEgress',
   'restrictEgress',

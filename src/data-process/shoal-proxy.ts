@@ -82,6 +82,7 @@ const calls = {
   update: (changes) => data.update(changes),
   facts: () => data.network.facts(),
   takeCountedFlows: () => data.network.dataplane.takeCountedFlows(),
+  outcomes: async () => [...(await data.network.dataplane.outcomes()), ...listeners.outcomes()],
   stats: () => data.stats(),
   flows: ({ service, countMax }) => listeners.ingress.flows(service, countMax),
   flowsTo: (taskIds) => taskIds.map((id) => listeners.ingress.flowsTo(id)),

@@ -90,6 +90,9 @@ export const PROBLEMS = {
   policy_ineffective: { severity: 'warning', title: 'a label of network policy has no effect' },
   policy_audit: { severity: 'warning', title: 'a policy in the mode audit would deny flows' },
   policy_denied: { severity: 'note', title: 'a policy denies flows' },
+  service_failing: { severity: 'failure', title: 'most clients of a service fail' },
+  names_failing: { severity: 'failure', title: 'tasks cannot resolve outside names' },
+  egress_failing: { severity: 'failure', title: 'tasks do not reach the outside' },
   flows_uncounted: { severity: 'note', title: 'some flows were not counted' },
   unencrypted_path: { severity: 'warning', title: 'plain traffic uses public addresses' },
   data_port_open: { severity: 'warning', title: 'the data port is not guarded' },
@@ -137,13 +140,14 @@ export type ProbeCode = keyof typeof PROBE_SEVERITIES;
  * - `lost`: something would make the node look down. `node`: the node does not carry its packets or tasks.
  * - `placement`: no node takes new tasks.
  * - `link`: packets between two nodes suffer. `service`: the service's tasks do not work.
+ * - `clients`: the service's clients fail. `egress`: policy keeps the node's tasks from the outside.
  * - `mtu`: the node's own link limits the size of packets. `certificate`: the host name gets no certificate.
  */
 export type Condition =
   | 'quorum'
   | 'engine'
   | 'placement'
-  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'link' | 'mtu' | 'certificate'} ${string}`;
+  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'clients' | 'egress' | 'link' | 'mtu' | 'certificate'} ${string}`;
 
 /** A problem that a node, a probe or a rule has detected. Nodes send theirs as `notices`, with the fields up to `since`. */
 export interface DetectedProblem {

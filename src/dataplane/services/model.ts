@@ -124,6 +124,13 @@ export interface ChosenBackend {
 }
 
 /**
+ * How a backend has responded: with data in time, with data after the response timeout, or by closing without any.
+ * native/proxy/events.h has the same order.
+ */
+export const RESPONSES = ['data', 'late', 'none'] as const;
+export type BackendResponse = (typeof RESPONSES)[number];
+
+/**
  * How a flow ended; also the names of its counters.
  *
  * - `closed`: both sides closed it, or it was idle (UDP).

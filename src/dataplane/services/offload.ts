@@ -1,5 +1,6 @@
 /** Describes VIPs and published ports to the kernel path. An address is four words, with IPv4 mapped into IPv6. */
 
+import type { OutcomeTally } from '../../model/outcomes.js';
 import type { Ticket } from './balance/backend-set.js';
 import type { Balancer } from './balance/balancer.js';
 import type { OpenFlow } from './model.js';
@@ -24,6 +25,8 @@ export type KernelFlowEnd = 'closed' | 'client_reset' | 'backend_reset' | 'backe
 
 /** These callbacks only keep statistics. They are called after the balancer is updated. */
 export interface FlowCounters {
+  /** @param port The protocol and port of a flow to a VIP. */
+  tally?(port: number): OutcomeTally;
   opened?(): void;
   /** A flow that is `connected`, or `adopted` from an earlier process, is `ended` exactly once. */
   connected?(ticket: Ticket, latencyMs: number): void;

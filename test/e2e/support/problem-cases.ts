@@ -32,6 +32,7 @@ export interface Case {
 }
 
 export const SERVER = 'host python3 -m http.server 80 --directory /nonexistent';
+const ON_NODE4 = '--constraint node.hostname==node4';
 const REQUESTS = `
 import socket, sys
 for _ in range(int(sys.argv[3])):
@@ -51,6 +52,16 @@ const LISTEN =
 /** A server whose backlog is full, so that the kernel drops each SYN. */
 const HUNG =
   "import socket, time; s = socket.create_server(('', 80), backlog=0); c = socket.socket(); c.connect_ex(('127.0.0.1', 80)); time.sleep(600)";
+/** A server that answers until the file in its argument exists, and then accepts connections and stays silent. */
+const FICKLE = `
+import os, socket, sys
+s, held = socket.create_server(('', 80)), []
+while True:
+    c = s.accept()[0]
+    if os.path.exists(sys.argv[1]): held.append(c); continue
+    try: c.recv(999); c.sendall(b'HTTP/1.0 200 OK\\r\\n\\r\\n')
+    except OSError: pass
+    c.close()`;
 const FLOOD = `
 import socket
 s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM); s.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
@@ -192,6 +203,26 @@ async function callGuarded(bed: Bed, mode: string) {
   return () => removeClient().then(removeServer);
 }
 
+/** Starts a client of this URL that never gives up, and waits for its first answer if `isServed`. @returns Removes it. */
+async function keepCalling(bed: Bed, url: string, flags: string, isServed = true) {
+  const answered = join(scratch(bed.t), 'answered');
+  const loop = `sh -c 'while sleep 0.3; do curl -s -o /dev/null -m 2 ${url} && touch ${answered}; done'`;
+  const remove = await bed.create('caller', `${flags} host ${loop}`);
+  if (isServed) await until('a call is answered', 2 * EVENT_TIMEOUT_MS, () => existsSync(answered));
+  return remove;
+}
+
+/** Lets a server fall silent while a client calls it at this URL. @returns Removes both. */
+async function fallSilent(bed: Bed, network: string, url: string) {
+  const marker = join(scratch(bed.t), 'silent');
+  await bed.lab.createNetwork(network);
+  const flags = `--network ${network} -p 8087:80`;
+  const removeServer = await bed.create('mute', `${flags} host python3 -c "${FICKLE}" ${marker}`);
+  const removeClient = await keepCalling(bed, url, `--network ${network}`);
+  writeFileSync(marker, '');
+  return () => removeClient().then(removeServer);
+}
+
 /** @returns Removes the service with the name `shop.test`, and the proxy. */
 async function route(bed: Bed, flags = '') {
   await bed.sh('node1', 'shoal network inspect routed || shoal network create routed');
@@ -311,6 +342,71 @@ export const CASES: Readonly<Record<string, Case>> = {
     object: 'guarded',
     summary: /^the policy of guarded denies flows from caller$/,
     cause: (bed) => callGuarded(bed, 'enforce'),
+  },
+  'a rule that cuts off the only client': {
+    code: 'policy_denied',
+    severity: 'failure',
+    object: 'guarded',
+    summary: /^the policy of guarded denies flows from caller$/,
+    async cause(bed) {
+      await bed.lab.createNetwork('cut');
+      const removeServer = await bed.create('guarded', `--network cut ${SERVER}`);
+      const removeClient = await keepCalling(bed, 'guarded', '--network cut');
+      await bed.sh('node1', 'shoal service update -d --label-add shoal.accept=caller:81 guarded');
+      return () => removeClient().then(removeServer);
+    },
+  },
+  'silent tasks behind a virtual IP': {
+    code: 'service_failing',
+    severity: 'failure',
+    object: 'mute',
+    summary: /^most clients of mute:80\/tcp on node\d fail$/,
+    cause: (bed) => fallSilent(bed, 'hushed', 'mute'),
+  },
+  'silent tasks behind a published port': {
+    code: 'port_failing',
+    severity: 'failure',
+    object: 'tcp/8087',
+    summary: /^connections to tcp\/8087 of mute fail on node1$/,
+    cause: (bed) => fallSilent(bed, 'quiet', `${bed.address('node1')}:8087`),
+  },
+  'an update without a ready task': {
+    code: 'tasks_missing',
+    severity: 'failure',
+    object: 'stalled',
+    hasStart: true,
+    summary: /^stalled runs 0 of 1 task/,
+    async cause(bed) {
+      const remove = await bed.create('stalled', 'host sleep 999');
+      await bed.untilRunning('stalled');
+      const check = '--health-cmd false --health-start-period 10m';
+      await bed.sh('node1', `shoal service update -d ${check} stalled`);
+      return remove;
+    },
+  },
+  'a name server that does not answer': {
+    code: 'names_failing',
+    severity: 'failure',
+    object: 'node4',
+    summary: /^tasks on node4 cannot resolve most outside names$/,
+    async cause(bed) {
+      await bed.lab.createNetwork('nameless');
+      const flags = `--network nameless --dns ${bed.address('node1')} ${ON_NODE4}`;
+      return keepCalling(bed, 'shop.test', flags, false);
+    },
+  },
+  'a closed way out': {
+    code: 'egress_failing',
+    severity: 'failure',
+    object: 'node4',
+    summary: /^most connections from tasks on node4 to the outside fail$/,
+    async cause(bed) {
+      await bed.lab.createNetwork('walled');
+      const url = `${bed.address('node1')}:8080`;
+      const remove = await keepCalling(bed, url, `--network walled ${ON_NODE4}`);
+      const open = await bed.drop('node4', 'forward', 'iifname shoal-out tcp dport 8080');
+      return () => open().then(remove);
+    },
   },
   'a stopped agent': {
     code: 'agent_down',

@@ -21,6 +21,10 @@ import type { RulePriorities } from './rule-order.js';
 
 export const EGRESS_BRIDGE = 'shoal-out';
 const BRIDGE = EGRESS_BRIDGE;
+export const EGRESS_TABLE = 'shoal_out';
+/** The sets of `SAMPLE`. Each key begins with the address and the port of the destination. */
+export const TRIED = { name: 'tried', size: 2048, timeoutMs: 60_000 };
+export const REACHED = { name: 'reached', size: 4096, timeoutMs: 3_600_000 };
 const PROTOCOLS = ['tcp', 'udp'] as const;
 
 export interface Uplink {
@@ -127,6 +131,21 @@ const portRulesOf = (
     portRules(reservedPorts[protocol]).map((one) => write(protocol, one)),
   );
 
+const dynamicSet = ({ name, size, timeoutMs }: typeof TRIED, type: string) =>
+  `set ${name} { type ${type}; size ${size}; flags dynamic,timeout; timeout ${timeoutMs / 1000}s; }`;
+
+/**
+ * Notes some of the tasks' connections, and the destinations that accept any. The elements' timeouts date them, so nothing
+ * has to poll. Attempts are noted before routing and filtering, and answers after their source is translated back.
+ */
+const NOTE_ATTEMPT = `iifname "${BRIDGE}" tcp flags & (syn | ack) == syn limit rate 20/second add @${TRIED.name} { ip daddr . tcp dport . tcp sport }`;
+const SAMPLE = `${dynamicSet(TRIED, 'ipv4_addr . inet_service . inet_service')}
+    ${dynamicSet(REACHED, 'ipv4_addr . inet_service')}
+    chain answers {
+      type filter hook postrouting priority 101
+      oifname "${BRIDGE}" tcp flags & (syn | ack) == (syn | ack) update @${REACHED.name} { ip saddr . tcp sport }
+    }`;
+
 /**
  * Packets from outside the subnet are dropped: they would not be masqueraded, and could carry the address of a node.
  * With br_netfilter, frames between a bridge's ports pass the forward hook with that bridge on both sides.
@@ -151,11 +170,13 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
       `${leaving} ${protocol} sport ${from.join('-')} masquerade to :${to.join('-')}`,
   );
   const body = `
+    ${family.isV6 ? '' : SAMPLE}
     chain prerouting {
       type filter hook prerouting priority -150
       ${family.isV6 ? `iifname "${BRIDGE}" icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept` : ''}
       ${family.isV6 ? `iifname "${BRIDGE}" icmpv6 type { nd-router-advert, nd-redirect } drop` : ''}
       iifname "${BRIDGE}" ${ip} saddr != ${subnet} drop
+      ${family.isV6 ? '' : NOTE_ATTEMPT}
     }
     chain forward {
       type filter hook forward priority 0
@@ -166,7 +187,7 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
       ${ports.join('\n')}
       ${leaving} masquerade
     }`;
-  return { kind: 'table', family: ip, name: 'shoal_out', body, masquerades: subnet };
+  return { kind: 'table', family: ip, name: EGRESS_TABLE, body, masquerades: subnet };
 }
 
 /** Returns the rules of `table`, for a host without nftables. It has no IPv6 egress. */

@@ -26,8 +26,8 @@ export type DnsTransport = 'udp' | 'tcp';
 /** What to do with a client's message. */
 export type QueryOutcome =
   | { readonly kind: 'reply'; readonly message: Buffer; readonly rcode: Rcode }
-  /** Ask the upstream servers; if they fail, reply with `failure`. */
-  | { readonly kind: 'forward'; readonly failure: Buffer }
+  /** Ask the upstream servers; if they fail, reply with `failure`. A single label `isLocal`, as a missing service's name is. */
+  | { readonly kind: 'forward'; readonly failure: Buffer; readonly isLocal: boolean }
   | { readonly kind: 'drop'; readonly reason: DnsDrop };
 
 /**
@@ -81,7 +81,7 @@ export class Resolver {
     if (this.#index.isSlotName(query.name)) return reply(query, transport, 'NXDOMAIN', []);
     if (this.#hasUpstreams) {
       const failure = reply(query, transport, 'SERVFAIL', []).message;
-      return { kind: 'forward', failure };
+      return { kind: 'forward', failure, isLocal: !query.name.includes('.') };
     }
     // A single label cannot be a public name. Whether others exist is unknown.
     const rcode = query.name.includes('.') ? 'SERVFAIL' : 'NXDOMAIN';

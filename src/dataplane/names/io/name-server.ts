@@ -4,9 +4,10 @@ import { createServer, type Server } from 'node:net';
 import { literalLookup } from '../../../base/io/literal-lookup.js';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
+import type { OutcomeTable } from '../../../model/outcomes.js';
 import type { Names } from '../core/name-table.js';
 import { type DnsTransport, Resolver } from '../core/resolver.js';
-import type { DnsDrop } from '../wire/dns.js';
+import { type DnsDrop, isLameResponse } from '../wire/dns.js';
 import { forwardQuery, type UpstreamSockets } from './forwarder.js';
 import { DnsTcpConnections } from './tcp-connections.js';
 
@@ -33,6 +34,8 @@ export interface NameServerConfig {
   /** Seeds the order of addresses in replies. */
   readonly seed: number;
   readonly log: Logger;
+  /** Gets the outcome of each query for an outside name, by the addresses of the upstream servers. */
+  readonly outcomes?: OutcomeTable;
 }
 
 export type NameServerStats = ReturnType<NameServer['stats']>;
@@ -47,6 +50,7 @@ export class NameServer {
   readonly #tcp: Server;
   readonly #resolver: Resolver;
   readonly #log: Logger;
+  readonly #outcomes: OutcomeTable | undefined;
   readonly #connections = new DnsTcpConnections((query, send) => {
     this.#counters.queriesTcp += 1;
     this.#handle(query, 'tcp', send);
@@ -73,6 +77,7 @@ export class NameServer {
     this.#udp = udp;
     this.#tcp = tcp;
     this.#log = config.log;
+    this.#outcomes = config.outcomes;
     this.#requested = config.requested;
     this.#upstreams = config.requested?.servers ?? config.upstreams;
     this.#resolver = new Resolver(new Prng(config.seed), this.#upstreams.length > 0);
@@ -160,14 +165,14 @@ export class NameServer {
       send(outcome.failure);
     } else {
       // Never rejects: a failure is a reply too.
-      void this.#forward(message, transport, outcome.failure).then(send);
+      void this.#forward(message, transport, outcome).then(send);
     }
   }
 
   async #forward(
     message: Buffer,
     transport: DnsTransport,
-    failure: Buffer,
+    { failure, isLocal }: { failure: Buffer; isLocal: boolean },
   ): Promise<Buffer | undefined> {
     this.#counters.forwardsWaiting += 1;
     const { signal } = this.#closing;
@@ -180,6 +185,8 @@ export class NameServer {
     );
     this.#counters.forwardsWaiting -= 1;
     if (signal.aborted) return undefined;
+    const outcome = answer === undefined || isLameResponse(answer) ? 'error' : 'answered';
+    if (!isLocal) this.#outcomes?.tally(this.#upstreams.join(', ')).add(outcome, performance.now());
     if (answer === undefined) {
       this.#counters.forwardsFailed += 1;
       return failure;

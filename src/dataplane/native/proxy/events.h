@@ -17,7 +17,7 @@ enum class EventKind : int32_t {
   /** The flow waits for `assign_backend`. */
   NEEDS_BACKEND = 2,
   CONNECTED = 3,
-  /** The backend sent its first byte. */
+  /** `detail` 0: the backend sent its first byte; 1: it did so after NO_RESPONSE; 2: it closed without one. */
   RESPONDED = 4,
   /** Refused, timed out, or reset before its first byte. `detail` 1: the flow no longer uses this backend. */
   FAILED = 5,

@@ -235,9 +235,10 @@ void ProxyThread::on_response(Flow* flow) {
   flow->has_response = true;
   const bool was_asked = awaiting_response_.has(*flow);
   awaiting_response_.remove(flow, pool_);
-  // Already reported as not responding.
-  if (flow->has_timed_out) return;
+  const bool has_data = flow->directions[DOWN].bytes > 0;
+  if (flow->has_timed_out && !has_data) return;
   Event* event = report(EventKind::RESPONDED, *flow);
+  event->detail = flow->has_timed_out ? 1 : has_data ? 0 : 2;
   if (was_asked) event->numbers[0] = static_cast<double>(now_nanos_ - flow->request_nanos) / 1e6;
 }
 

@@ -1,11 +1,18 @@
 import ipaddr from 'ipaddr.js';
 import { rangesInclude } from '../../../base/address-ranges.js';
 import { formatHostPort } from '../../../base/host-port.js';
+import {
+  type FlowOutcome,
+  OutcomeTable,
+  type OutcomeTally,
+  packPort,
+} from '../../../model/outcomes.js';
 import { hashText } from '../../core/hash.js';
 import { NO_BACKEND, type Ticket } from '../balance/backend-set.js';
 import { Balancer } from '../balance/balancer.js';
 import {
   type Backend,
+  type BackendResponse,
   type ChosenBackend,
   FLOW_ENDS,
   type FlowEnd,
@@ -42,6 +49,13 @@ const CLIENT_RANGES: ReadonlySet<string> = new Set([
 /** The labels of a service deny a flow for one of these reasons. */
 const REFUSALS = ['allow_from', 'connections_max', 'rate'] as const;
 type Refusal = (typeof REFUSALS)[number];
+
+/** The proxy's flows that end in these ways have had no backend. A refusal is counted with its reason. */
+const UNOPENED: Partial<Record<FlowEnd, FlowOutcome>> = {
+  no_backend: 'no_task',
+  unreachable: 'unreachable',
+  limit: 'limited',
+};
 
 /** What one executor has counted of a port's flows since the port was opened. */
 interface FlowTally {
@@ -125,6 +139,7 @@ export class PortTable {
   findDetour:
     | ((client: number[], clientPort: number, port: number) => number | undefined)
     | undefined;
+  readonly outcomes = new OutcomeTable('port');
   readonly #seed: number;
   readonly #onFailed: ((taskId: string) => void) | undefined;
   readonly #onEjected: ((listener: number) => void) | undefined;
@@ -181,6 +196,8 @@ export class PortTable {
         listener = this.#newListener(port);
         opened.push({ listener: listener.number, port });
       } else kept.push({ listener: listener.number, port });
+      if (JSON.stringify(listener.port.access.allowFrom) !== JSON.stringify(port.access.allowFrom))
+        this.#tally(listener).totals.admitted = 0;
       listener.port = port;
       listener.isLimited = findLimit(port.access) !== undefined;
       listener.allowsKernel = choosePath(port).path === 'kernel';
@@ -227,11 +244,12 @@ export class PortTable {
     listener.resumable.tasks.set(clientKey(addressWords(address), port), taskId);
   }
 
-  accepted(number: number): void {
+  accepted(number: number, nowMs: number): void {
     const listener = this.#byNumber.get(number);
     if (listener === undefined) return;
     listener.proxy.accepted += 1;
     listener.proxy.active += 1;
+    if (listener.port.protocol === 'udp') this.#tally(listener).addDatagramFlow(nowMs);
   }
 
   choose(
@@ -247,7 +265,10 @@ export class PortTable {
     const { balancer, port } = listener;
     // Access is checked once, not again for each backend tried.
     const refusal = tried.length === 0 ? this.#refusalOf(listener, nowMs) : undefined;
+    if (port.access.allowFrom !== undefined && refusal !== 'allow_from')
+      this.#tally(listener).add('admitted', nowMs);
     if (refusal !== undefined) {
+      this.#tally(listener).add(refusal === 'allow_from' ? 'denied' : 'limited', nowMs);
       listener.refusals[refusal] += 1;
       return 'refused';
     }
@@ -301,19 +322,36 @@ export class PortTable {
     );
   }
 
-  connected(number: number, ticket: Ticket, latencyMs: number): void {
+  connected(number: number, ticket: Ticket, latencyMs: number, nowMs: number): void {
     const listener = this.#byNumber.get(number);
     if (listener === undefined) return;
     countConnect(listener, listener.proxy, ticket, latencyMs);
     listener.balancer.connected(ticket, latencyMs);
+    this.#tally(listener).add('connected', nowMs);
   }
 
-  responded(number: number, ticket: Ticket, nowMs: number, waitedMs?: number): void {
-    this.#byNumber.get(number)?.balancer.succeeded(ticket, nowMs, waitedMs);
+  responded(
+    number: number,
+    ticket: Ticket,
+    nowMs: number,
+    waitedMs?: number,
+    response: BackendResponse = 'data',
+  ): void {
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined) return;
+    const tally = this.#tally(listener);
+    if (response === 'late' || listener.port.protocol === 'udp') tally.retract('silent');
+    if (response !== 'none') tally.add('answered', nowMs);
+    else if (waitedMs !== undefined) tally.add('closed', nowMs);
+    // The balancer has counted a late response as a timeout.
+    if (response !== 'late') listener.balancer.succeeded(ticket, nowMs, waitedMs);
   }
 
   timedOut(number: number, ticket: Ticket, nowMs: number): void {
-    this.#byNumber.get(number)?.balancer.timedOut(ticket, nowMs);
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined) return;
+    listener.balancer.timedOut(ticket, nowMs);
+    this.#tally(listener).add('silent', nowMs);
   }
 
   failed(number: number, ticket: Ticket, nowMs: number): void {
@@ -330,9 +368,18 @@ export class PortTable {
     listener.balancer.ended(ticket);
   }
 
-  ended(number: number, end: FlowEnd, bytesUp: number, bytesDown: number): void {
+  ended(number: number, end: FlowEnd, bytesUp: number, bytesDown: number, nowMs: number): void {
     const listener = this.#byNumber.get(number);
-    if (listener !== undefined) this.#countEnd(listener, listener.proxy, end, bytesUp, bytesDown);
+    if (listener === undefined) return;
+    const tally = this.#tally(listener);
+    const outcome = UNOPENED[end];
+    if (outcome !== undefined) tally.add(outcome, nowMs);
+    else if (end === 'backend_reset' && bytesDown === 0) tally.add('reset', nowMs);
+    if (listener.port.protocol === 'udp' && (outcome !== undefined || end === 'refused')) {
+      tally.retract('connected');
+      tally.retract('silent');
+    }
+    this.#countEnd(listener, listener.proxy, end, bytesUp, bytesDown);
   }
 
   /** What the kernel path needs of a port; `undefined` in host mode, and until the host is on the ingress network. */
@@ -346,6 +393,7 @@ export class PortTable {
     };
     const counters: FlowCounters = {
       adopted,
+      tally: () => this.#tally(listener),
       connected: (ticket, latencyMs) => {
         adopted();
         kernel.accepted += 1;
@@ -443,6 +491,10 @@ export class PortTable {
         backends: balancer.counts,
       }),
     );
+  }
+
+  #tally({ port }: Listener): OutcomeTally {
+    return this.outcomes.tally(port.serviceId, packPort(port.protocol, port.port));
   }
 
   #countFailure({ balancer, tasks }: Listener, tally: FlowTally, ticket: Ticket): void {

@@ -1,11 +1,14 @@
 /** These rules find flows that network policy refuses or would refuse, and labels of policy without effect. */
 import { groupBy } from '../../../base/collections.js';
-import { PROBLEMS } from '../../../model/problem-codes.js';
+import { readLabel } from '../../../model/labels.js';
+import { type Condition, type DetectedProblem, PROBLEMS } from '../../../model/problem-codes.js';
 import { defineProblems } from '../../../model/problem-texts.js';
 import type { NodeFacts } from '../../../tools/health/problems/core/facts.js';
+import { UNPROVEN_MS } from '../../../tools/health/problems/core/outcome-rules.js';
 import {
   earliest,
   type Rule,
+  type RuleContext,
   type Rules,
   SWARM,
   sinceAge,
@@ -35,6 +38,8 @@ declare module '../../../tools/health/problems/core/facts.js' {
 
 /** The services of a stack are created one after the other. */
 const DEPLOYMENT_MS = 30_000;
+/** A client that was admitted within this time is still one of the service's clients. */
+const CLIENT_MS = 600_000;
 
 type Refused = { service: string | undefined; flows: RefusedFlow[]; isPublic: boolean };
 
@@ -94,9 +99,61 @@ const refusedFlows =
     }));
   };
 
+/**
+ * A denial is a failure if it cuts off most clients of a service. Clients count and not flows, because a denied one retries
+ * quickly while an admitted one keeps its connections. A stranger is a client only of a service that admits no other.
+ */
+function judgeDenial(context: RuleContext, problem: DetectedProblem): DetectedProblem {
+  const { nodes, services, atMs } = context;
+  const {
+    name,
+    labels = {},
+    stored,
+  } = services.find(({ name }) => name === problem.object?.name) ?? {};
+  const all = nodes
+    .flatMap(({ report }) => report?.guardedClients ?? [])
+    .filter(({ service }) => service === name);
+  const inState = (wanted: string) => all.filter(({ state }) => state === wanted);
+  const revoked = new Set(inState('revoked').map(({ peer, port }) => `${peer} ${port}`));
+  const isUnproven =
+    inState('admitted').length === 0 &&
+    readLabel('shoal.accept', labels)?.length !== 0 &&
+    atMs - (stored?.updatedAtMs ?? 0) < UNPROVEN_MS;
+  const cutOff = new Set(
+    inState('denied').flatMap(({ peer, port }) =>
+      isUnproven || revoked.has(`${peer} ${port}`) ? peer : [],
+    ),
+  );
+  const served = new Set(
+    inState('admitted').flatMap(({ peer, lastAgeMs }) =>
+      lastAgeMs < CLIENT_MS && !cutOff.has(peer) ? peer : [],
+    ),
+  );
+  const explains = nodes.flatMap(({ id, report }): Condition[] =>
+    report?.refusedFlows?.some(
+      (flow) => flow.isOutside && flow.verdict === 'denied' && flow.service === name,
+    )
+      ? [`egress ${id}`]
+      : [],
+  );
+  // A worker does not know whom the other nodes admit.
+  if (stored === undefined || cutOff.size <= served.size) return { ...problem, explains };
+  const share = `this cuts off ${cutOff.size} of its ${counted(cutOff.size + served.size, 'client')}: ${listWords([...cutOff])}`;
+  return {
+    ...problem,
+    severity: 'failure',
+    evidence: [share, ...(problem.evidence ?? [])],
+    explains,
+  };
+}
+
 export const POLICY_RULES: Rules = {
   policy_audit: refusedFlows('policy_audit', 'audited'),
-  policy_denied: refusedFlows('policy_denied', 'denied'),
+  policy_denied: (context) =>
+    refusedFlows(
+      'policy_denied',
+      'denied',
+    )(context).map((problem) => problem && judgeDenial(context, problem)),
   policy_ineffective: ({ policyFlaws = [], isPublic }) =>
     Array.from(groupBy(policyFlaws, ({ scope, name }) => `${scope} ${name}`).values(), (flaws) => {
       const first = flaws.find(({ isMistake }) => isMistake) ?? flaws[0];

@@ -1,12 +1,20 @@
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
-import { groupBy } from '../../../base/collections.js';
+import { entryOf, groupBy } from '../../../base/collections.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { LABELS } from '../../../model/labels.js';
+import { OUTCOME_WINDOW_MS } from '../../../model/outcomes.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem } from '../../../model/problem-texts.js';
-import { type Facts, LISTED_MAX, type RefusedFlow } from '../../../tools/health/problems/index.js';
+import {
+  type Facts,
+  type GuardedClient,
+  LISTED_MAX,
+  REPORTED_OUTCOMES_MAX,
+  type RefusedFlow,
+} from '../../../tools/health/problems/index.js';
 import { createEvaluator } from '../core/verdicts.js';
 import {
+  type Edge,
   FLOW_WINDOW_MS,
   findPolicyFlaws,
   formatEdgePort,
@@ -23,6 +31,8 @@ import type { FlowRecorder } from './flow-recorder.js';
 const RECENT_MS = 600_000;
 /** The first packet of a new task can be faster than its record, and its sender is then unknown. */
 const UNKNOWN_FLOWS_MIN = 100;
+/** A client keeps trying. The span is short, because counts are dated when they are taken, up to 15 s after their flows. */
+const DENIALS = { count: 4, spanMs: 10_000, lastMs: 30_000 };
 
 /** Lists the flows that the present labels still refuse, so that a new rule ends its problem at once. */
 export function reportRefusedFlows(
@@ -53,6 +63,48 @@ export function reportRefusedFlows(
         since: { ageMs: firstAgeMs, isFirstSeen: true },
       };
     });
+}
+
+/** Lists what the present labels mean for the clients of the services that enforce rules. */
+export function reportGuardedClients(
+  flows: FlowRecorder,
+  assignments: SwarmView['assignments'],
+): GuardedClient[] {
+  const evaluate = createEvaluator(assignments);
+  const guarded = new Map<string, boolean>();
+  const isGuarded = (edge: Edge) =>
+    !edge.destination.startsWith(OUTSIDE) &&
+    edge.source !== 'unknown' &&
+    entryOf(
+      guarded,
+      `${edge.network} ${edge.destination}`,
+      () => evaluate({ ...edge, source: 'unknown', protocol: 'other', port: 0 }) === 'denied',
+    );
+  const read = (sinceMs: number, wasDenied: boolean) =>
+    flows.read({ sinceMs }, (edge) => (edge.verdict === 'denied') === wasDenied && isGuarded(edge))
+      .edges;
+  const lasting = read(OUTCOME_WINDOW_MS, true).filter(
+    ({ count, firstAgeMs, lastAgeMs }) =>
+      count >= DENIALS.count &&
+      firstAgeMs - lastAgeMs >= DENIALS.spanMs &&
+      lastAgeMs < DENIALS.lastMs,
+  );
+  return [...lasting, ...read(FLOW_WINDOW_MS, false)]
+    .flatMap((edge) => {
+      const owner = parsePolicyIdentity(edge.destination);
+      const isDenied = evaluate(edge) === 'denied';
+      if (owner.kind !== 'service' || (edge.verdict === 'denied' && !isDenied)) return [];
+      const state = edge.verdict === 'denied' ? 'denied' : isDenied ? 'revoked' : 'admitted';
+      const { source, lastAgeMs } = edge;
+      return {
+        service: owner.name,
+        peer: formatEnd(source),
+        port: formatEdgePort(edge),
+        state,
+        lastAgeMs,
+      };
+    })
+    .slice(0, REPORTED_OUTCOMES_MAX);
 }
 
 export function checkUncountedFlows(flows: FlowRecorder): DetectedProblem[] {

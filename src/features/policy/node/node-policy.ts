@@ -48,12 +48,13 @@ export class NodePolicy implements SwarmHooks {
 
   async report() {
     const { flows } = this;
-    const [{ checkUncountedFlows, reportRefusedFlows }] = await Promise.all([
+    const [{ checkUncountedFlows, reportGuardedClients, reportRefusedFlows }] = await Promise.all([
       import('./flow-report.js'),
       flows.refresh(),
     ]);
     return {
       notices: checkUncountedFlows(flows),
+      guardedClients: reportGuardedClients(flows, this.#swarm.assignments),
       refusedFlows: reportRefusedFlows(flows, this.#swarm.assignments),
     };
   }

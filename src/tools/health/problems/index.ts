@@ -1,13 +1,14 @@
 /** The one list of problems, and the overview of a swarm (ADR 47). `tools/health/problems/node` gathers the facts. */
 
 export * from '../../../model/problem-codes.js';
-export { GrowthWatch, PortCounterWatch } from './core/counter-watch.js';
+export { GrowthWatch } from './core/counter-watch.js';
 export type {
   Facts,
   Labelled,
   NodeFacts,
   ServiceFacts,
 } from './core/facts.js';
+export { listFailingPorts, reportOutcomes } from './core/outcome-report.js';
 export {
   buildOverview,
   describeCertificate,

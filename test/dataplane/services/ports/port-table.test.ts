@@ -50,20 +50,20 @@ t.test('keeps listener and round-robin position across updates', async (t) => {
 t.test('opens a new listener when a port changes its service', async (t) => {
   const core = new PortTable(1);
   const listener = core.apply([port()], 0).opened[0]?.listener ?? 0;
-  core.accepted(listener);
+  core.accepted(listener, 0);
   const flow = chosen(core, listener, '192.0.2.1', 1, [], 0);
   const swapped = core.apply([port({ serviceId: 's2' }, ['c'])], 1);
   t.strictSame(swapped.closed, [listener]);
   t.not(swapped.opened[0]?.listener, listener);
   t.ok(core.keepsBackend(listener, flow?.ticket ?? -1, true), 'its flows continue');
-  core.ended(listener, 'closed', 1, 1);
+  core.ended(listener, 'closed', 1, 1, 0);
   t.notOk(core.keepsBackend(listener, flow?.ticket ?? -1, true), 'removed with its last flow');
 });
 
 t.test('keeps flows while their task drains, until it is removed', async (t) => {
   const core = new PortTable(1);
   const listener = core.apply([port({}, ['a'])], 0).opened[0]?.listener ?? 0;
-  core.accepted(listener);
+  core.accepted(listener, 0);
   const flow = chosen(core, listener, '192.0.2.1', 1, [], 0)?.ticket ?? -1;
   const [backend] = port({}, ['a']).backends;
   core.apply([port({ backends: backend ? [{ ...backend, state: 'draining' }] : [] })], 1);
@@ -77,17 +77,17 @@ t.test('counts by port and task', async (t) => {
   const failed: string[] = [];
   const core = new PortTable(1, (taskId) => failed.push(taskId));
   const listener = core.apply([port()], 0).opened[0]?.listener ?? 0;
-  core.accepted(listener);
+  core.accepted(listener, 0);
   const flow = chosen(core, listener, '2001:db8::1', 1, [], 0)?.ticket ?? -1;
   core.failed(listener, flow, 0);
   t.equal(failed.length, 1, 'the failure is passed on');
   core.released(listener, flow);
   const again = chosen(core, listener, '2001:db8::1', 1, [flow], 0)?.ticket ?? -1;
-  core.connected(listener, again, 4);
+  core.connected(listener, again, 4, 0);
   core.responded(listener, again, 0);
   core.released(listener, again);
-  core.accepted(listener);
-  core.ended(listener, 'closed', 10, 20);
+  core.accepted(listener, 0);
+  core.ended(listener, 'closed', 10, 20, 0);
   t.match(core.stats(), [
     {
       key: 'tcp/80',
@@ -141,13 +141,13 @@ t.test('counts connecting flows to a task, including those of closed ports', asy
   const ports = [port({}, ['a']), port({ key: 'udp/80', protocol: 'udp' }, ['a'])];
   const [tcp, udp] = core.apply(ports, 0).opened.map(({ listener }) => listener);
   for (const listener of [tcp ?? 0, udp ?? 0]) {
-    core.accepted(listener);
+    core.accepted(listener, 0);
     chosen(core, listener, '192.0.2.1', 1, [], 0);
   }
   t.equal(core.flowsTo('a'), 1, 'UDP flows do not count');
   core.apply([], 1);
   t.equal(core.flowsTo('a'), 1);
-  core.ended(tcp ?? 0, 'closed', 1, 1);
+  core.ended(tcp ?? 0, 'closed', 1, 1, 0);
   t.equal(core.flowsTo('a'), 0);
 });
 

@@ -112,6 +112,9 @@ t.test('what is normal for a service is no problem', async (t) => {
     'it waits for its health check': [[makeTask('starting', 100)]],
     'the scheduler has just refused': [[makeTask('pending', 2, { error: NO_NODE })]],
     'it has failed once': [[makeTask('failed', 4, EXIT), makeTask('ready', 3)]],
+    'a stop-first update takes a while': [
+      [makeTask('shutdown', 900, { ...old, endedAtMs: ago(24) }), makeTask('starting', 200)],
+    ],
     'the old task stops': [[makeTask('running', 900, old), makeTask('ready', 40)]],
     'the old task has stopped': [
       [makeTask('shutdown', 900, { ...old, endedAtMs: ago(1) }), makeTask('starting', 2)],
@@ -138,6 +141,10 @@ t.test('services that are short of tasks or crash', async (t) => {
   const cases: [TaskObject[], number, string, RegExp, Partial<ServiceObject>?][] = [
     [[pending], 1, 'failure tasks_missing web', /^web runs 0 of 1 task: no suitable node/],
     [[pending, makeTask('running', 60, { slot: 2 })], 2, 'warning tasks_missing web', /1 of 2/],
+    [
+      [makeTask('shutdown', 900, { specVersion: 0, endedAtMs: ago(26) }), makeTask('starting', 27)],
+      ...([1, 'failure tasks_missing web', /^web runs 0 of 1 task: a task/] as const),
+    ],
     [[makeTask('preparing', 400)], 1, 'failure tasks_missing web', /is still preparing/],
     [[makeTask('failed', 60, EXIT)], 1, 'failure tasks_missing web', /exit \(3\).*starts no other/],
     [[...loop, makeTask('ready', 6)], 1, 'failure tasks_crashing web', /exit \(3\)/],

@@ -4,36 +4,11 @@ import { Path } from '../../../../src/dataplane/paths/core/path.js';
 import {
   findProblems,
   GrowthWatch,
-  PortCounterWatch,
   readOlderStatus,
 } from '../../../../src/tools/health/problems/index.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
 import { fc } from '../../../support/properties.js';
 import { makeFacts } from './facts.js';
-
-t.test('a port fails while most of its recent attempts do', async (t) => {
-  /** Each step is `seconds connects failures [task]`. @returns The failures that each step shows. */
-  const follow = (...steps: string[]) => {
-    const watch = new PortCounterWatch();
-    return steps.map((step) => {
-      const [seconds, connects, connectFailures, task = 0] = step
-        .split(' ')
-        .map(Number) as number[];
-      const tasks = [
-        { taskId: `t${task}`, connects: connects ?? 0, connectFailures: connectFailures ?? 0 },
-      ];
-      const ports = [{ key: 'tcp/80', serviceName: 'web', tasks }];
-      return watch.update(ports, 1000 * (seconds ?? 0))[0]?.failures ?? 0;
-    });
-  };
-  t.strictSame(follow('0 0 11', '1 0 11', '2 0 12', '3 1 12'), [11, 11, 12, 0], 'until a success');
-  t.strictSame(follow('0 0 1', '1 0 2', '2 0 3'), [0, 0, 3], 'single failures add up');
-  t.strictSame(follow('0 900 50', '1 900 60'), [0, 10], 'old successes hide nothing');
-  t.strictSame(follow('0 50 50', '1 100 100'), [0, 0], 'retries that succeed');
-  t.strictSame(follow('0 0 5', '1 0 0 1'), [5, 0], 'the task is replaced');
-  t.strictSame(follow('0 0 5', '299 0 5', '301 0 5'), [5, 5, 0], 'nobody tries any more');
-  t.strictSame(follow('0 900 50', '1 2 0'), [0, 0], 'the counters start again');
-});
 
 t.test('growth of a counter is shown for a minute, with its window', async (t) => {
   const watch = new GrowthWatch(0);

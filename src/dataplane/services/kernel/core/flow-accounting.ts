@@ -1,3 +1,4 @@
+import type { OutcomeTally } from '../../../../model/outcomes.js';
 import { CONSTANTS, NEW_FLOWS_MAX, offsetsOf } from '../../../kernel/wire/layout.js';
 import { PROTOCOL_UDP } from '../../../wire/ipv4.js';
 import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
@@ -38,6 +39,9 @@ interface Entry {
    * otherwise.
    */
   readonly port: number;
+  /** A flow that an earlier process has opened has no tally. */
+  tally: OutcomeTally | undefined;
+  isUdp: boolean;
   isConnected: boolean;
   /** A timeout was reported to the balancer, so a late response is not reported. */
   isOverdue: boolean;
@@ -111,7 +115,7 @@ export class FlowAccounting {
     return nanoseconds / 1e6 - this.#originMs;
   }
 
-  get(id: number): Pick<Entry, 'service' | 'ticket'> | undefined {
+  get(id: number): Pick<Entry, 'service' | 'ticket' | 'tally'> | undefined {
     return this.#entries.get(id);
   }
 
@@ -128,6 +132,7 @@ export class FlowAccounting {
       if (entry.isConnected) return;
       const latencyMs = timeMs - (entry.openedMs ?? timeMs);
       entry.isConnected = true;
+      entry.tally?.replace('unreachable', 'connected', timeMs);
       entry.service.balancer.connected(entry.ticket, latencyMs);
       entry.service.counters.connected?.(entry.ticket, latencyMs);
     } else if (kind === EVENT_ESTABLISHED) {
@@ -137,11 +142,19 @@ export class FlowAccounting {
       entry.requestedMs = timeMs;
       this.#requested.push(entry);
     } else if (kind === EVENT_RESPONSE) {
+      // The event also reports a backend that closes without a byte.
+      if (entry.isUdp || words[at + BYTES_DOWN] !== 0) {
+        if (entry.isUdp || entry.isOverdue) entry.tally?.retract('silent');
+        entry.tally?.add('answered', timeMs);
+      }
       if (!entry.isOverdue) this.#respond(entry, timeMs);
     } else if (kind !== EVENT_OPENED) {
       if (kind === CONSTANTS.EVENT_ABORTED) this.fail(id, timeMs);
       const end = ENDS[kind] ?? 'closed';
-      this.#end(entry, end, readU64(words, at + BYTES_UP), readU64(words, at + BYTES_DOWN));
+      const bytesUp = readU64(words, at + BYTES_UP);
+      const bytesDown = readU64(words, at + BYTES_DOWN);
+      if (bytesDown === 0) tallyUnanswered(entry, end, bytesUp, timeMs);
+      this.#end(entry, end, bytesUp, bytesDown);
     }
   };
 
@@ -160,6 +173,7 @@ export class FlowAccounting {
       entry.requestedMs = undefined;
       if (mayHaveLost) continue;
       entry.isOverdue = true;
+      entry.tally?.add('silent', nowMs);
       entry.service.balancer.timedOut(entry.ticket, nowMs, entry.port);
       entry.service.counters.timedOut?.();
       this.#touched.add(entry.service);
@@ -245,7 +259,13 @@ export class FlowAccounting {
     this.#opened.push(entry);
     this.#touched.add(entry.service);
     entry.service.counters.opened?.();
-    if (protocol !== PROTOCOL_UDP) return;
+    entry.tally = entry.service.counters.tally?.(port);
+    if (protocol !== PROTOCOL_UDP) {
+      entry.tally?.add('unreachable', timeMs);
+      return;
+    }
+    entry.tally?.addDatagramFlow(timeMs);
+    entry.isUdp = true;
     entry.isConnected = true;
     entry.service.counters.connected?.(entry.ticket, 0);
   }
@@ -268,6 +288,8 @@ export class FlowAccounting {
       service: row.service,
       ticket,
       port,
+      tally: undefined,
+      isUdp: false,
       isConnected: false,
       isOverdue: false,
       round: this.#round,
@@ -299,6 +321,15 @@ export class FlowAccounting {
     entry.service.balancer.ended(entry.ticket);
     if (entry.isConnected) entry.service.counters.ended?.(end, bytesUp, bytesDown);
   }
+}
+
+function tallyUnanswered(entry: Entry, end: KernelFlowEnd, bytesUp: number, timeMs: number): void {
+  const { tally, isConnected } = entry;
+  if (entry.isUdp || entry.isOverdue) return;
+  // Another attempt has replaced this one and counts in its place, or the client has withdrawn it.
+  if (!isConnected && end !== 'backend_reset') tally?.retract('unreachable');
+  else if (isConnected && end === 'backend_reset') tally?.add('reset', timeMs);
+  else if (end === 'closed' && bytesUp > 0) tally?.add('closed', timeMs);
 }
 
 /** Empties `recent`, and adds to `all` the entries that are still in the phase that `time` names. */

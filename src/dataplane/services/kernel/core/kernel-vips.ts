@@ -1,3 +1,4 @@
+import { OutcomeTable } from '../../../../model/outcomes.js';
 import type { TablesUpdate } from '../../../overlay/index.js';
 import { type BalancedVip, listOutliers, VipBalancers } from '../../balance/vip-balancers.js';
 import type { VipOutliers } from '../../model.js';
@@ -24,6 +25,7 @@ export class KernelVips {
     vipSilences: 0,
     vipEjections: 0,
   };
+  readonly outcomes = new OutcomeTable('vip');
   readonly #vips: VipBalancers<VipSet['backends'][number], FlowBackend>;
   readonly #offload: Pick<FlowOffload, 'set' | 'remove'>;
   readonly #services = new Map<BalancedVip<FlowBackend> | undefined, FlowService>();
@@ -59,7 +61,10 @@ export class KernelVips {
         ...vip,
         number: numberOf(set),
         addresses: set.addresses,
-        counters: this.#counters,
+        counters: {
+          ...this.#counters,
+          tally: (port: number) => this.outcomes.tally(vip.serviceId, port),
+        },
       };
       this.#services.set(vip, service);
       this.#offload.set(service);

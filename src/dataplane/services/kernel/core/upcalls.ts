@@ -176,8 +176,10 @@ export class Upcalls {
     if (is4 || row.backends.get(flow.backend)?.backend.words4 === undefined)
       return this.#failOver(found);
     // The program may listen on IPv4 only. A client of a VIP tries that itself; for others the proxy does.
-    if (flow.ingress_ifindex === 0) row.service.counters.failed(NO_BACKEND);
-    else tables.suspendIpv6(row, flow.backend);
+    if (flow.ingress_ifindex === 0) {
+      row.service.counters.failed(NO_BACKEND);
+      this.#parts.accounting.get(flow.id)?.tally?.retract('unreachable');
+    } else tables.suspendIpv6(row, flow.backend);
     return undefined;
   }
 

@@ -1,5 +1,12 @@
 import type { Ticket } from '../../balance/backend-set.js';
-import type { ChosenBackend, FlowEnd, ListenFailure, OpenFlow, PortProtocol } from '../../model.js';
+import type {
+  BackendResponse,
+  ChosenBackend,
+  FlowEnd,
+  ListenFailure,
+  OpenFlow,
+  PortProtocol,
+} from '../../model.js';
 
 /**
  * Accepts flows, connects them to the backends that `ProxyPolicy` selects, and relays their bytes. `portable` uses
@@ -102,8 +109,8 @@ export interface ProxyPolicy {
    *
    * @param waitedMs Since the client's first byte; absent if the backend sent first, and for UDP.
    */
-  responded(listener: number, ticket: Ticket, waitedMs?: number): void;
-  /** No response within `RESPONSE_TIMEOUT_MS`. Once per flow; a later response is not reported. */
+  responded(listener: number, ticket: Ticket, waitedMs?: number, response?: BackendResponse): void;
+  /** No response within `RESPONSE_TIMEOUT_MS`. It is reported once per flow. */
   timedOut(listener: number, ticket: Ticket): void;
   /** The backend refused the connection, did not accept it in time, or reset it before its first byte. */
   failed(listener: number, ticket: Ticket): void;

@@ -3,6 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { addHousekeeping } from '../../../../base/io/housekeeping.js';
+import type { PortOutcomes } from '../../../../model/outcomes.js';
 import type { PortState, PublishedPort } from '../../model.js';
 import type { FindDetour, FlowOffload } from '../../offload.js';
 import { GONE_GRACE_MS } from '../../policy.js';
@@ -77,7 +78,7 @@ export class Ingress {
     this.ports = new NodePorts(core, options);
     const now = () => performance.now();
     this.#driver = options.driver({
-      accepted: (listener) => core.accepted(listener),
+      accepted: (listener) => core.accepted(listener, now()),
       choose: (listener, address, port, tried) =>
         core.choose(listener, address, port, tried, now()),
       hold: (listener) =>
@@ -86,13 +87,15 @@ export class Ingress {
       returned: (listener, ticket) => core.returned(listener, ticket),
       isLive: (listener, ticket) => core.keepsBackend(listener, ticket, true),
       keepsDatagrams: (listener, ticket) => core.keepsBackend(listener, ticket, false),
-      connected: (listener, ticket, latencyMs) => core.connected(listener, ticket, latencyMs),
-      responded: (listener, ticket, waitedMs) => core.responded(listener, ticket, now(), waitedMs),
+      connected: (listener, ticket, latencyMs) =>
+        core.connected(listener, ticket, latencyMs, now()),
+      responded: (listener, ticket, waitedMs, response) =>
+        core.responded(listener, ticket, now(), waitedMs, response),
       timedOut: (listener, ticket) =>
         this.#isHeld(listener) || core.timedOut(listener, ticket, now()),
       failed: (listener, ticket) => this.#isHeld(listener) || core.failed(listener, ticket, now()),
       released: (listener, ticket) => core.released(listener, ticket),
-      ended: (listener, end, up, down) => core.ended(listener, end, up, down),
+      ended: (listener, end, up, down) => core.ended(listener, end, up, down, now()),
     });
     this.#stopRetries = (options.repeat ?? addHousekeeping)(() => this.#openPorts(true));
   }
@@ -195,6 +198,12 @@ export class Ingress {
       datagramDrops: this.#driver.datagramDrops?.() ?? {},
       ports: addPortStats(this.#core.stats(), this.#endedCounters),
     };
+  }
+
+  /** Returns what the clients of both executors have got lately. */
+  outcomes(): PortOutcomes[] {
+    this.#deliverEvents();
+    return this.#core.outcomes.read(performance.now());
   }
 
   /** While the overlay is down, new connections wait, and failures do not count against tasks. */

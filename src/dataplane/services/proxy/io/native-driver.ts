@@ -21,6 +21,7 @@ import {
   type ListenFailure,
   type OpenFlow,
   type PortProtocol,
+  RESPONSES,
 } from '../../model.js';
 import { IDLE_MS, MOVE_GRACE_MS } from '../../policy.js';
 import type {
@@ -363,7 +364,8 @@ export class NativeProxyDriver implements ProxyDriver {
       const flow = this.#flows.get(this.#events[at + EVENT.flow] as number);
       if (flow !== undefined) flow.ticket = ticket;
     }
-    this.#policy.responded(listener, ticket, waitedMs === 0 ? undefined : waitedMs);
+    const response = RESPONSES[this.#events[at + EVENT.detail] as number];
+    this.#policy.responded(listener, ticket, waitedMs === 0 ? undefined : waitedMs, response);
     // A slow response counts against the backend.
     this.#unqueueUnlessPredictable(backend);
   }

@@ -317,7 +317,7 @@ class TcpFlow {
     if (proxyProtocol !== undefined)
       upstream.write(proxyHeader(proxyProtocol, 'tcp', ...this.#endpoints()));
     this.#downstream.once('data', () => this.#onRequest());
-    upstream.once('data', () => this.#onResponse());
+    upstream.once('data', () => this.#onResponse(true));
     pump(this.#downstream, upstream);
     pump(upstream, this.#downstream);
   }
@@ -340,14 +340,14 @@ class TcpFlow {
     }, RESPONSE_TIMEOUT_MS);
   }
 
-  #onResponse(): void {
+  #onResponse(hasData: boolean): void {
     if (this.#hasResponse) return;
     this.#hasResponse = true;
     clearTimeout(this.#responseTimer);
-    // The task was already reported as not responding.
-    if (this.#hasTimedOut || this.#ticket === undefined) return;
+    if ((this.#hasTimedOut && !hasData) || this.#ticket === undefined) return;
     const waitedMs = this.#requestMs && performance.now() - this.#requestMs;
-    this.#options.policy.responded(this.listener, this.#ticket, waitedMs);
+    const response = this.#hasTimedOut ? 'late' : hasData ? 'data' : 'none';
+    this.#options.policy.responded(this.listener, this.#ticket, waitedMs, response);
   }
 
   /** One of the connections has closed; the flow ends when both have. */
@@ -364,7 +364,7 @@ class TcpFlow {
       if (other !== undefined && other.writableEnded !== true) other.end();
       return;
     }
-    this.#onResponse();
+    this.#onResponse(false);
     this.#finish('closed');
   }
 

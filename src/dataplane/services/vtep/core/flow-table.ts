@@ -35,6 +35,10 @@ export const SENT_SYN = 0b01_00_00;
 const NO_REQUEST = 0;
 const WAITING = 1;
 const FINISHED = 2;
+/** The flow counts as `silent` until its answer comes. */
+export const OVERDUE = 3;
+/** The backend has closed the connection before any request. */
+export const UNASKED = 4;
 
 const IDLE_MS_BY_STATE: readonly number[] = [
   0,
@@ -163,7 +167,14 @@ export class FlowTable {
 
   /** Returns whether the backend's first byte is still outstanding and has not timed out. */
   isUnanswered(flow: number): boolean {
-    return this.#exchange[flow] !== FINISHED;
+    return (this.#exchange[flow] as number) < FINISHED;
+  }
+
+  /** Finishes an exchange that has ended in this way. @returns Whether it has. */
+  takeEnd(flow: number, end: typeof OVERDUE | typeof UNASKED): boolean {
+    if (this.#exchange[flow] !== end) return false;
+    this.#exchange[flow] = FINISHED;
+    return true;
   }
 
   /** When the client sent its first byte; `NaN` if it is not waiting for a response. */
@@ -184,9 +195,9 @@ export class FlowTable {
   }
 
   /** Called when the response has arrived, timed out, or does not matter any more. */
-  stopWaiting(flow: number): void {
+  stopWaiting(flow: number, end = FINISHED): void {
     const wasWaiting = this.#exchange[flow] === WAITING;
-    this.#exchange[flow] = FINISHED;
+    this.#exchange[flow] = end;
     if (!wasWaiting) return;
     const previous = this.#previousWaiting[flow] as number;
     const next = this.#nextWaiting[flow] as number;

@@ -140,9 +140,15 @@ export class VipFlows {
     if (verdict === 'denied') return -1;
     const flow = this.#open(batch, index);
     if (flow !== -1) {
+      this.#tracker.open(flow);
       if (this.#flows.hairpin[flow] === 1)
         this.#policy.countHairpin(batch.view, segment, offset, end, verdict);
-    } else if (protocol === PROTOCOL_TCP) this.#resets.reply(batch, segment, offset);
+      return flow;
+    }
+    const port = (protocol << 16) | ((this.#packet.key[PORTS] as number) & 0xffff);
+    const outcome = this.#tried.length === 0 ? 'no_task' : 'unreachable';
+    this.#services.tallyAt(index, port)?.add(outcome, this.#tracker.nowMs);
+    if (protocol === PROTOCOL_TCP) this.#resets.reply(batch, segment, offset);
     else this.#counters.drop('vip_no_backend');
     return flow;
   }
@@ -260,6 +266,8 @@ export class VipFlows {
     if (state !== TCP_OPENING) return false;
     if (ageMs < RETRY_AFTER_MS) return true;
     this.#tracker.fail(flow);
+    // The next attempt counts in its place.
+    this.#tracker.tallyOf(flow)?.retract('unreachable');
     this.#tried.push(ticket);
     return false;
   }

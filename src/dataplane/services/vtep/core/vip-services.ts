@@ -1,3 +1,4 @@
+import { OutcomeTable, type OutcomeTally } from '../../../../model/outcomes.js';
 import type {
   AddressWords,
   BackendsChange,
@@ -25,6 +26,7 @@ export interface VipService extends BalancedVip<VipBackendTarget> {
 
 /** Services with virtual addresses; flows refer to them by index. */
 export class VipServices {
+  readonly outcomes = new OutcomeTable('vip');
   readonly #balancers: VipBalancers<VipBackendSet, VipBackendTarget>;
   readonly #services: (VipService | undefined)[] = [];
   readonly #indexes = new Map<BalancedVip<VipBackendTarget> | undefined, number>();
@@ -44,6 +46,12 @@ export class VipServices {
 
   at(index: number): VipService | undefined {
     return this.#services[index];
+  }
+
+  /** @param port The protocol and port of a flow. */
+  tallyAt(index: number, port: number): OutcomeTally | undefined {
+    const service = this.#services[index];
+    return service && this.outcomes.tally(service.serviceId, port);
   }
 
   /** The index of the service with a virtual address, or `ABSENT`. */

@@ -1,3 +1,4 @@
+import type { OutcomeTally } from '../../../../model/outcomes.js';
 import { REFUSAL_WINDOW } from '../../../core/policy.js';
 import { type CounterWriter, TOTAL_INDEX } from '../../../overlay/core/counters.js';
 import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
@@ -17,6 +18,7 @@ import {
   BACKEND_SIDE,
   CLIENT_SIDE,
   type FlowTable,
+  OVERDUE,
   PORTS,
   SEGMENT_PROTOCOL,
   SENT_FIN,
@@ -26,6 +28,7 @@ import {
   TCP_CLOSING,
   TCP_OPEN,
   TCP_OPENING,
+  UNASKED,
 } from './flow-table.js';
 import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.js';
 import type { VipPacket } from './vip-packet.js';
@@ -77,7 +80,8 @@ export class VipTracker {
     for (let count = 0; count < TIMEOUTS_MAX; count++) {
       const flow = flows.waitingSince(nowMs - RESPONSE_TIMEOUT_MS);
       if (flow === -1) return;
-      flows.stopWaiting(flow);
+      flows.stopWaiting(flow, OVERDUE);
+      this.tallyOf(flow)?.add('silent', nowMs);
       this.#counters.add(TOTAL_INDEX.vipSilences, 1);
       const ticket = flows.ticket[flow] as number;
       this.#balancerOf(flow)?.timedOut(ticket, nowMs, this.#portOf(flow));
@@ -92,6 +96,7 @@ export class VipTracker {
     flows.lastMs[flow] = this.nowMs;
     if (protocol !== PROTOCOL_TCP) {
       if (isUp) return;
+      this.#onLateAnswer(flow);
       const ticket = flows.ticket[flow] as number;
       this.#balancerOf(flow)?.succeeded(ticket, this.nowMs, undefined, this.#portOf(flow));
       return;
@@ -108,6 +113,19 @@ export class VipTracker {
       this.#onSegment(flow, isUp, sequence, acknowledgment, payload, (flags & TCP_FIN) !== 0);
     } else if (isUp) this.#onClientSyn(flow, sequence);
     else if ((flags & TCP_ACK) !== 0) this.#onBackendSyn(flow, sequence, acknowledgment);
+  }
+
+  /** Counts a new flow as failed until its backend shows otherwise. */
+  open(flow: number): void {
+    if (this.#packet.protocol === PROTOCOL_TCP) this.tallyOf(flow)?.add('unreachable', this.nowMs);
+    else {
+      this.tallyOf(flow)?.addDatagramFlow(this.nowMs);
+      this.#flows.stopWaiting(flow, OVERDUE);
+    }
+  }
+
+  tallyOf(flow: number): OutcomeTally | undefined {
+    return this.#services.tallyAt(this.#flows.service[flow] as number, this.#portOf(flow));
   }
 
   /** The backend refused the flow, did not accept it in time, or reset it before its first byte. */
@@ -140,19 +158,27 @@ export class VipTracker {
     flows.ends[flow] = 0;
     if (!isOpening) return;
     flows.state[flow] = TCP_OPEN;
+    this.tallyOf(flow)?.replace('unreachable', 'connected', this.nowMs);
     const latencyMs = this.nowMs - (flows.openedMs[flow] as number);
     this.#balancerOf(flow)?.connected(flows.ticket[flow] as number, latencyMs);
   }
 
   /** The backend sent its first byte, or closed the connection with a FIN. */
-  #onResponse(flow: number): void {
+  #onResponse(flow: number, hasData: boolean): void {
     const flows = this.#flows;
     const requestMs = flows.requestMs(flow);
-    flows.stopWaiting(flow);
     const waitedMs = Number.isNaN(requestMs) ? undefined : this.nowMs - requestMs;
+    const isUnasked = !hasData && waitedMs === undefined;
+    flows.stopWaiting(flow, isUnasked ? UNASKED : undefined);
+    if (!isUnasked) this.tallyOf(flow)?.add(hasData ? 'answered' : 'closed', this.nowMs);
     const ticket = flows.ticket[flow] as number;
     this.#balancerOf(flow)?.succeeded(ticket, this.nowMs, waitedMs, this.#portOf(flow));
     this.#countEjection(flow);
+  }
+
+  #onLateAnswer(flow: number): void {
+    if (this.#flows.takeEnd(flow, OVERDUE))
+      this.tallyOf(flow)?.replace('silent', 'answered', this.nowMs);
   }
 
   #onSegment(
@@ -179,8 +205,9 @@ export class VipTracker {
     const isNew = sequences[flow] !== next;
     if (state === TCP_OPEN && flows.isUnanswered(flow)) {
       if (isUp && isNew) flows.startWaiting(flow, this.nowMs);
-      else if (!isUp && (isNew || flows.hasFin(flow, side))) this.#onResponse(flow);
-    }
+      else if (!isUp && (isNew || flows.hasFin(flow, side))) this.#onResponse(flow, isNew);
+    } else if (isNew && !isUp) this.#onLateAnswer(flow);
+    else if (isNew && flows.takeEnd(flow, UNASKED)) this.tallyOf(flow)?.add('closed', this.nowMs);
     if ((ends & SENT_FIN) === SENT_FIN) this.#close(flow, TCP_CLOSING);
     else if (
       (ends & SENT_RESET & side) !== 0 &&
@@ -215,10 +242,13 @@ export class VipTracker {
     const isEarly =
       state === TCP_OPENING ||
       (state === TCP_OPEN && flows.isUnanswered(flow) && !flows.hasFin(flow, CLIENT_SIDE));
-    if (!isUp && isEarly && window !== REFUSAL_WINDOW) {
-      if (state === TCP_OPENING && this.#mayListenOnIpv4Only(flow))
-        this.#counters.add(TOTAL_INDEX.vipFailures, 1);
-      else this.fail(flow);
+    const isFailure = !isUp && isEarly && window !== REFUSAL_WINDOW;
+    if (state === TCP_OPENING && (!isFailure || this.#mayListenOnIpv4Only(flow))) {
+      if (isFailure) this.#counters.add(TOTAL_INDEX.vipFailures, 1);
+      this.tallyOf(flow)?.retract('unreachable');
+    } else if (isFailure) {
+      if (state === TCP_OPEN) this.tallyOf(flow)?.add('reset', this.nowMs);
+      this.fail(flow);
     }
     this.#close(flow, TCP_CLOSED);
   }

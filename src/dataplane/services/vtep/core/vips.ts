@@ -1,3 +1,4 @@
+import type { PortOutcomes } from '../../../../model/outcomes.js';
 import type { PacketBatch } from '../../../core/batch.js';
 import type { BatchClock } from '../../../overlay/core/batch-clock.js';
 import {
@@ -112,6 +113,10 @@ export class VipPlane implements VipStage {
   /** Returns all services with ejected backends, or `undefined` if nothing has changed since the last call. */
   changedOutliers(): readonly VipOutliers[] | undefined {
     return this.#services.changedOutliers();
+  }
+
+  outcomes(nowMs: number): PortOutcomes[] {
+    return this.#services.outcomes.read(nowMs);
   }
 
   saveFlows(sinceMs?: number): SavedVipFlow[] {

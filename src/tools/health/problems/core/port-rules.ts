@@ -1,17 +1,9 @@
-/** These rules find published ports whose connections fail. */
+/** These rules find published ports on whose target no task listens. */
 import { groupBy } from '../../../../base/collections.js';
 import { portKeyOf } from '../../../../model/floating-addresses.js';
 import { readLabel } from '../../../../model/labels.js';
-import type { Condition } from '../../../../model/problem-codes.js';
 import type { Facts, ServiceFacts } from './facts.js';
-import {
-  earliest,
-  linkBetween,
-  type Rule,
-  type RuleContext,
-  type Rules,
-  sinceAge,
-} from './rule.js';
+import { earliest, type Rule, type Rules, sinceAge } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
 
 /** A program may open its ports one after the other. One that has opened none may be slow to start. */
@@ -58,54 +50,4 @@ const wrongTargetPorts: Rule = (context) => {
   });
 };
 
-const failingPorts: Rule = (context) => {
-  const services = new Map(context.services.map((service) => [service.name, service]));
-  const notListening = groupNonListeningTasks(context);
-  const all = context.nodes.flatMap((node) =>
-    (node.report?.failingPorts ?? []).map((port) => ({ node, port })),
-  );
-  return [...groupBy(all, ({ port }) => port.port).values()].map((group) => {
-    const [{ port }] = group;
-    const service = services.get(port.service);
-    if (service === undefined) return undefined;
-    const nodes = group.map((one) => one.node);
-    const published = tcpPortsOf(service).find((one) => keyOfPort(service, one) === port.port);
-    const task = notListening.get(service.name)?.[0].task;
-    const mismatch = published && task && { name: service.name, port: published, task };
-    return {
-      ...createSwarmProblem('port_failing', { reports: group, mismatch }),
-      nodes,
-      since: earliest(group.map((one) => sinceAge(context, one.node, one.port.since))),
-      causes: nodes.flatMap(({ id }) => causesOf(context, id, service)),
-    };
-  });
-};
-
-function causesOf(
-  { nodeById }: RuleContext,
-  nodeId: string,
-  { id, tasks }: ServiceFacts,
-): Condition[] {
-  const hosts = new Set(
-    tasks.flatMap(({ status, nodeId }) => (status.state === 'running' && nodeId) || []),
-  );
-  // Connections do not need the agent of a task's node, as long as its data process forwards.
-  const isServed = (host: string) => {
-    const node = nodeById.get(host);
-    return node?.isForwarding === true && node.report === undefined;
-  };
-  return [
-    `service ${id}`,
-    `firewall ${nodeId}`,
-    `node ${nodeId}`,
-    ...[...hosts].flatMap((host): Condition[] => [
-      ...(isServed(host) ? [] : [`node ${host}` as const]),
-      linkBetween(nodeId, host),
-    ]),
-  ];
-}
-
-export const PORT_RULES: Rules = {
-  wrong_target_port: wrongTargetPorts,
-  port_failing: failingPorts,
-};
+export const PORT_RULES: Rules = { wrong_target_port: wrongTargetPorts };

@@ -13,13 +13,20 @@ import type { Problem } from '../wire/overview.js';
 import type { Facts } from './facts.js';
 import { NODE_RULES } from './node-rules.js';
 import { findNotices, ignoredLabels } from './notice-rules.js';
+import { OUTCOME_RULES } from './outcome-rules.js';
 import { PATH_RULES } from './path-rules.js';
 import { PORT_RULES } from './port-rules.js';
 import { type RuleContext, type Rules, SWARM } from './rule.js';
 import { SERVICE_RULES } from './service-rules.js';
 
 /** A code without a rule here comes only from the notices of nodes. */
-const RULES: Rules = { ...NODE_RULES, ...PATH_RULES, ...SERVICE_RULES, ...PORT_RULES };
+const RULES: Rules = {
+  ...NODE_RULES,
+  ...PATH_RULES,
+  ...SERVICE_RULES,
+  ...PORT_RULES,
+  ...OUTCOME_RULES,
+};
 Object.assign(RULES, { label_ignored: ignoredLabels }, ...FEATURE_PROBLEMS.map((one) => one.rules));
 
 const PROBLEMS_MAX = 500;

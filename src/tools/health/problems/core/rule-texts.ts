@@ -38,7 +38,6 @@ type Count = { running: number; wanted: number };
 /** `isOfLabel` means the check of the label `shoal.check`. */
 type Sick = { sick: number; running: number; isOfLabel: boolean };
 type Mismatch = { name: string; port: ServiceFacts['ports'][number]; task: NonListeningTask };
-type PortReport = { node: NodeFacts; port: NodeReport['failingPorts'][number] };
 type Link = { node: NodeFacts; link: NonNullable<NodeReport['link']>; usualBytes: number };
 type Ignored = { kind: Labelled['scope'] | 'service'; name: string; keys: string[] };
 /** `pair` has the ends of one of the paths, and all of them end at `hub`. The smaller of the `sides` is first. */
@@ -82,7 +81,7 @@ const greatest = ({ paths }: Paths, read: (path: ReportedPath) => number) =>
   paths.reduce((a, b) => (read(b) > read(a) ? b : a));
 
 /** Says where a task listens instead of its target port, and what mends that. */
-function explainMismatch({ name, port: { publishedPort, targetPort }, task }: Mismatch) {
+export function explainMismatch({ name, port: { publishedPort, targetPort }, task }: Mismatch) {
   const { listensOn, onLoopback = [] } = task;
   const flag = (target: number) => `${publishedPort}:${target}`;
   const isMisbound = onLoopback.includes(targetPort);
@@ -363,19 +362,6 @@ export const createSwarmProblem = defineProblems({
     text: `port ${f.port.publishedPort} leads to port ${f.port.targetPort} of ${f.name}, whose tasks listen ${explainMismatch(f).where}`,
     remedy: explainMismatch(f).remedy,
   }),
-  port_failing(f: { reports: [PortReport, ...PortReport[]]; mismatch: Mismatch | undefined }) {
-    const [{ node, port }] = f.reports;
-    const sum = (key: 'failures' | 'attempts') => f.reports.reduce((a, b) => a + b.port[key], 0);
-    const explained = f.mismatch && explainMismatch(f.mismatch);
-    return {
-      object: { kind: 'port', name: port.port },
-      text: `connections to ${port.port} of ${port.service} fail on ${listNodes(f.reports.map((one) => one.node))}${explained ? `: it leads to port ${f.mismatch?.port.targetPort}, and the tasks listen ${explained.where}` : ''}`,
-      evidence: [`${sum('failures')} of the last ${sum('attempts')} attempts reached no task`],
-      remedy:
-        explained?.remedy ??
-        `run 'shoal trace ${port.service}:${Number.parseInt(port.port.slice(4), 10)} --published' on ${node.name}: it shows where a connection ends`,
-    };
-  },
   /** Only a full ingress network is a fault in itself: each new node needs one of its addresses. */
   network_filling: (f: Reader & NonNullable<Facts['addressUse']>[number]) => ({
     object: { kind: 'network', name: f.name },

@@ -19,6 +19,8 @@ import { byName } from './words.js';
 
 /** A task may wait this long for a node, for the pull and the first health check, and after one failure. */
 const DURATION_MS_MIN = { placement: 5000, start: 300_000, restart: 30_000 };
+/** A service that has run may be without any ready task for this long, as in a stop-first update. */
+const OUTAGE_MS = 25_000;
 /** Failures that are further apart than this and the restart delay are not one series. */
 const SERIES_GAP_MS = 600_000;
 /** A task ends a series of failures when it has run twice as long as its predecessors, and at least this long. */
@@ -156,8 +158,20 @@ function isStoppedForGood({ stored }: ServiceFacts, { status, spec }: TaskObject
   return stored?.spec.mode.kind === 'replicated' && status.state === 'shutdown' && isLimited;
 }
 
-/** Explains why a slot has no running task, unless that is normal. */
-function findGap(context: RuleContext, service: ServiceFacts, slot: Slot) {
+/** Says whether a service without a ready task has had one before, and has waited too long for the next. */
+function isOut({ atMs }: RuleContext, slots: readonly Slot[]): boolean {
+  const tasks = slots.flat().filter((task) => !isJobTask(task));
+  const ran = tasks.filter(({ runningAtMs }) => runningAtMs !== undefined);
+  const isOld = (sinceMs: number) => atMs - sinceMs >= OUTAGE_MS;
+  return (
+    ran.length > 0 &&
+    ran.every((task) => isOld(endOf(task))) &&
+    tasks.some((task) => isWanted(task) && isOld(task.createdAtMs))
+  );
+}
+
+/** Explains why a slot has no running task, unless that is normal. @param isDue No wait is normal any more. */
+function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue: boolean) {
   const next = slot.find(isWanted);
   const [failed] = failuresOf(service, slot);
   const lost = nodesOf(
@@ -174,7 +188,7 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot) {
     : Math.max(slot[0].createdAtMs, previous ? endOf(previous) : 0);
   const sinceMs = lost[0]?.awaySinceMs ?? emptyMs;
   const after = (durationMsMin: number, gap: DetectedProblem, more: Condition[] = ['quorum']) =>
-    context.atMs - sinceMs < durationMsMin
+    !isDue && context.atMs - sinceMs < durationMsMin
       ? undefined
       : { ...gap, sinceMs, causes: [...causes, ...more] };
   const { placement, restart, start } = DURATION_MS_MIN;
@@ -218,9 +232,10 @@ const missingTasks = serviceRule((service, context) => {
   const empty = slots.filter((slot) => !slot.some((task) => isServing(context, task)));
   const running = slots.length - empty.length;
   if (stored.spec.mode.kind === 'replicated' && running >= desired) return undefined;
+  const isDue = running === 0 && isOut(context, slots);
   const gaps = empty
     .filter((slot) => !isCrashing(context, service, slot))
-    .flatMap((slot) => findGap(context, service, slot) ?? [])
+    .flatMap((slot) => findGap(context, service, slot, isDue) ?? [])
     .sort((a, b) => a.sinceMs - b.sinceMs);
   const [first] = gaps;
   if (first === undefined) return findShortage(context, service, slots);

@@ -5,19 +5,21 @@ import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import {
   type Age,
   LISTED_MAX,
+  listFailingPorts,
   NOTICE_CHARS_MAX,
   type NodeReport,
-  PortCounterWatch,
   REPORTED_NOTICES_MAX,
   REPORTED_PATHS_MAX,
   REPORTED_PORTS_MAX,
   type ReportedFault,
   type ReportedPath,
+  reportOutcomes,
   reportPort,
 } from '../index.js';
 import { findHostProblems } from './host-problems.js';
 import { checkLink } from './link-problems.js';
 import { ListenWatch } from './listen-watch.js';
+import { gatherOutcomes } from './outcomes.js';
 import type { ReportSources } from './sources.js';
 import { SwarmProblems } from './swarm-problems.js';
 
@@ -26,7 +28,6 @@ const STARTING_MS = 15_000;
 
 interface Watches {
   readonly problems: SwarmProblems;
-  readonly ports: PortCounterWatch;
   readonly tasks: ListenWatch;
 }
 
@@ -44,10 +45,11 @@ export class NodeReporter {
     const sources = this.#sources;
     const swarm = sources.node.active;
     const watches = swarm && this.#watch(swarm);
-    const [ofHost, links = [], ofFeatures] = await Promise.all([
+    const [ofHost, links = [], ofFeatures, gathered = []] = await Promise.all([
       findHostProblems(sources, watches?.problems.measureFlushMs(sources.config.dataDir)),
       swarm?.ownLinks.list().catch(() => undefined),
       Promise.all(swarm?.features.flatMap((feature) => feature.report?.() ?? []) ?? []),
+      swarm && gatherOutcomes(swarm),
       watches?.problems.refresh(),
     ]);
     const common = { version: FULL_VERSION, faults: reportFaults(sources) };
@@ -57,7 +59,8 @@ export class NodeReporter {
     }
     const { ports } = swarm.ingress.stats();
     const { addresses } = swarm.data.facts;
-    const failingPorts = watches.ports.update(ports, performance.now()).slice(0, LISTED_MAX);
+    const outcomes = reportOutcomes(gathered);
+    const failingPorts = listFailingPorts(outcomes, ports);
     const ofSwarm = watches.problems.find(ports);
     const isPaused = ofSwarm.some(({ code }) => code === 'disk_full');
     const { link } = links.find(({ address }) => address === swarm.underlay.address) ?? {};
@@ -79,6 +82,7 @@ export class NodeReporter {
         mtuBytes: link.mtuBytes,
         startMtuBytes: swarm.underlay.mtuBytes,
       },
+      outcomes,
       failingPorts,
       deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
       failingTasks: [...new Set(failingTasks)].slice(0, LISTED_MAX),
@@ -94,7 +98,6 @@ export class NodeReporter {
   #watch(swarm: SwarmParts): Watches {
     const watches = this.#watches.get(swarm) ?? {
       problems: new SwarmProblems(swarm),
-      ports: new PortCounterWatch(),
       tasks: new ListenWatch(),
     };
     this.#watches.set(swarm, watches);

@@ -25,7 +25,8 @@ export class NodeSample {
   note(answers: ReadonlyMap<string, SurveyAnswer>): void {
     for (const [id, { report }] of answers) {
       const { notices, failingPorts, deafTasks, failingTasks, faults } = report ?? {};
-      const lists = [notices, failingPorts, deafTasks, failingTasks, faults];
+      const failed = report?.outcomes?.filter(({ slices }) => slices.length > 0);
+      const lists = [notices, failed, failingPorts, deafTasks, failingTasks, faults];
       if (report === undefined || report.cutOff || lists.some((list) => list?.length))
         this.#troubled.add(id);
       else this.#troubled.delete(id);

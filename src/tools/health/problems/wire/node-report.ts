@@ -6,6 +6,7 @@ import { type DetectedProblem, SEVERITIES } from '../../../../model/problem-code
 export const REPORTED_NOTICES_MAX = 64;
 export const REPORTED_PATHS_MAX = 256;
 export const REPORTED_PORTS_MAX = 512;
+export const REPORTED_OUTCOMES_MAX = 256;
 /** The other lists of a report have this limit. */
 export const LISTED_MAX = 64;
 export const NOTICE_CHARS_MAX = 2048;
@@ -66,7 +67,18 @@ const portCounters = z.object({
 });
 export type PortCounters = z.infer<typeof portCounters>;
 
-/** Most of the recent attempts to connect to the tasks of this port have failed. */
+/** The fields are those of `PortOutcomes`. A later release may add ways and outcomes. */
+const SLICES_MAX = 128;
+const outcomes = z.object({
+  way: name,
+  subject: name,
+  port: amount,
+  seen: z.array(name).max(LISTED_MAX),
+  slices: z.array(z.object({ ageMs: amount, counts: z.record(name, amount) })).max(SLICES_MAX),
+});
+export type ReportedOutcomes = z.infer<typeof outcomes>;
+
+/** Most of the recent attempts to connect to the tasks of this port have failed. `outcomes` replaces it since 0.6. */
 const failingPort = z.object({
   port: name,
   service: name,
@@ -129,6 +141,16 @@ const refusedFlow = z.object({
 });
 export type RefusedFlow = z.infer<typeof refusedFlow>;
 
+/** A client of a service that enforces rules has used this port, and is `admitted` still, or `revoked`; or it is `denied` again and again. */
+const guardedClient = z.object({
+  service: name,
+  peer: name,
+  port: name,
+  state: name,
+  lastAgeMs: amount,
+});
+export type GuardedClient = z.infer<typeof guardedClient>;
+
 /** A task of the HTTP proxy runs on this node. */
 const DIGEST_PARTS_MAX = 64;
 const httpProxy = z.object({
@@ -179,6 +201,7 @@ export const nodeReport = z.object({
   link: z.object({ name, mtuBytes: amount, startMtuBytes: amount }).optional(),
   faults: z.array(fault).max(LISTED_MAX),
   failingPorts: z.array(failingPort).max(LISTED_MAX),
+  outcomes: z.array(outcomes).max(REPORTED_OUTCOMES_MAX).optional(),
   deafTasks: z.array(nonListeningTask).max(LISTED_MAX),
   /** These tasks do not listen on the port of the label `shoal.http.port`. */
   deafRoutes: z.array(nonListeningTask).max(LISTED_MAX).optional(),
@@ -186,6 +209,7 @@ export const nodeReport = z.object({
   /** Services without recent requests are left out. */
   requests: z.array(serviceRequests).max(REPORTED_PORTS_MAX).optional(),
   refusedFlows: z.array(refusedFlow).max(LISTED_MAX).optional(),
+  guardedClients: z.array(guardedClient).max(REPORTED_OUTCOMES_MAX).optional(),
   /** The ids of the node's tasks that fail the check of the label `shoal.check`. */
   failingTasks: z.array(name).max(LISTED_MAX),
   /** A brief report has only the paths that are not ordinary, and no ports. */

@@ -1,0 +1,168 @@
+/** Counts what clients have got in the last minute (ADR 62). Only flows move the counts, so an idle node runs no timer. */
+import { entryOf } from '../base/collections.js';
+
+export const SLICE_MS = 2000;
+export const OUTCOME_WINDOW_MS = 60_000;
+/** The first answer of a slow port comes when many flows wait, so a port is known to answer only a while later. */
+const FIRST_ANSWER_MS = 10_000;
+const SUBJECTS_MAX = 1024;
+const PORTS_MAX = 16;
+
+/**
+ * A flow has one outcome of its opening, and may have one of its first exchange.
+ *
+ * - Opening: `connected`; `unreachable` if no task accepts it; `no_task`; `denied` or `limited` by a label.
+ * - Exchange: `answered`; `silent` while the answer is overdue; `closed` or `reset` without a byte; `error` for a 5xx.
+ *
+ * `admitted` comes in addition, for a client that has passed the present `shoal.allow-from`.
+ */
+export type FlowOutcome = 'connected' | 'answered' | 'admitted' | FailedOutcome;
+export const FAILED_OPENINGS = ['unreachable', 'no_task', 'denied', 'limited'] as const;
+export const FAILED_EXCHANGES = ['silent', 'closed', 'reset', 'error'] as const;
+export type FailedOutcome = (typeof FAILED_OPENINGS | typeof FAILED_EXCHANGES)[number];
+
+export interface OutcomeSlice {
+  /** The slice's last outcome is this old. */
+  readonly ageMs: number;
+  readonly counts: Readonly<Partial<Record<FlowOutcome, number>>>;
+}
+
+/** Clients reach a service by `vip`, published `port` or host `name`. Tasks need a `resolver` and the `outside`. */
+export type Way = 'vip' | 'port' | 'name' | 'resolver' | 'outside';
+
+export interface PortOutcomes {
+  readonly way: Way;
+  /** The id of the service, or the addresses of the upstream name servers. */
+  readonly subject: string;
+  /** The IP protocol and the port as `packPort` joins them, or 0 if the way has no ports. */
+  readonly port: number;
+  /** These outcomes have occurred, also before the window. */
+  readonly seen: readonly string[];
+  readonly slices: readonly OutcomeSlice[];
+}
+
+const [TCP, UDP] = [6 << 16, 17 << 16];
+
+export const packPort = (protocol: string, port: number) => (protocol === 'tcp' ? TCP : UDP) | port;
+export const unpackPort = (packed: number) => ({
+  protocol: packed < UDP ? 'tcp' : 'udp',
+  port: packed & 0xffff,
+});
+
+const noCounts = (): Record<FlowOutcome, number> => ({
+  connected: 0,
+  answered: 0,
+  admitted: 0,
+  unreachable: 0,
+  no_task: 0,
+  denied: 0,
+  limited: 0,
+  silent: 0,
+  closed: 0,
+  reset: 0,
+  error: 0,
+});
+
+export class OutcomeTally {
+  readonly totals = noCounts();
+  /** The newest slice comes first. */
+  readonly #slices: { startMs: number; lastMs: number; counts: Record<FlowOutcome, number> }[] = [];
+
+  #firstAnswerMs: number | undefined;
+
+  get lastMs(): number {
+    return this.#slices[0]?.lastMs ?? Number.NEGATIVE_INFINITY;
+  }
+
+  add(outcome: FlowOutcome, nowMs: number): void {
+    let slice = this.#slices[0];
+    if (slice === undefined || nowMs - slice.startMs >= SLICE_MS) {
+      slice = { startMs: nowMs - (nowMs % SLICE_MS), lastMs: nowMs, counts: noCounts() };
+      if (this.#slices.unshift(slice) > OUTCOME_WINDOW_MS / SLICE_MS) this.#slices.pop();
+    }
+    if (nowMs > slice.lastMs) slice.lastMs = nowMs;
+    if (outcome === 'answered') this.#firstAnswerMs ??= nowMs;
+    slice.counts[outcome] += 1;
+    this.totals[outcome] += 1;
+  }
+
+  /** Takes back the latest such outcome. So a flow can count as failed until its answer comes, and needs no timer. */
+  retract(outcome: FlowOutcome): void {
+    for (const { counts } of this.#slices) {
+      if (counts[outcome] === 0) continue;
+      counts[outcome] -= 1;
+      this.totals[outcome] -= 1;
+      return;
+    }
+  }
+
+  replace(provisional: FlowOutcome, outcome: FlowOutcome, nowMs: number): void {
+    this.retract(provisional);
+    this.add(outcome, nowMs);
+  }
+
+  /** UDP has no handshake, so a new flow is connected, and waits for its answer at once. */
+  addDatagramFlow(nowMs: number): void {
+    this.add('connected', nowMs);
+    this.add('silent', nowMs);
+  }
+
+  read(nowMs: number): Pick<PortOutcomes, 'seen' | 'slices'> {
+    const occurred = (counts: Record<FlowOutcome, number>) =>
+      Object.entries(counts).filter(([, count]) => count > 0);
+    const isNew = nowMs - (this.#firstAnswerMs ?? nowMs) < FIRST_ANSWER_MS;
+    return {
+      seen: occurred({ ...this.totals, ...(isNew && { answered: 0 }) }).map(([outcome]) => outcome),
+      slices: this.#slices
+        .filter(({ lastMs }) => nowMs - lastMs < OUTCOME_WINDOW_MS)
+        .map(({ lastMs, counts }) => ({
+          ageMs: Math.max(0, Math.round(nowMs - lastMs)),
+          counts: Object.fromEntries(occurred(counts)),
+        })),
+    };
+  }
+}
+
+/** Keeps a tally for each port of each subject. Tallies outlive tasks and listeners, because they remember which ports answer. */
+export class OutcomeTable {
+  readonly #way: Way;
+  readonly #subjects = new Map<string, Map<number, OutcomeTally>>();
+
+  constructor(way: Way) {
+    this.#way = way;
+  }
+
+  tally(subject: string, port = 0): OutcomeTally {
+    return this.#subjects.get(subject)?.get(port) ?? this.#create(subject, port);
+  }
+
+  read(nowMs: number): PortOutcomes[] {
+    return [...this.#subjects].flatMap(([subject, ports]) =>
+      Array.from(ports, ([port, tally]) => ({
+        way: this.#way,
+        subject,
+        port,
+        ...tally.read(nowMs),
+      })),
+    );
+  }
+
+  #create(subject: string, port: number): OutcomeTally {
+    const ports = entryOf(this.#subjects, subject, () => new Map<number, OutcomeTally>());
+    // A port scan displaces only ports that have never answered.
+    if (ports.size >= PORTS_MAX)
+      deleteLeast(ports, ({ totals, lastMs }) => (totals.answered > 0 ? lastMs : -1));
+    const tally = new OutcomeTally();
+    ports.set(port, tally);
+    if (this.#subjects.size > SUBJECTS_MAX)
+      deleteLeast(this.#subjects, (all) =>
+        all === ports ? Infinity : Math.max(...Array.from(all.values(), ({ lastMs }) => lastMs)),
+      );
+    return tally;
+  }
+}
+
+function deleteLeast<Key, Value>(map: Map<Key, Value>, rank: (value: Value) => number): void {
+  const [key] = [...map].reduce((a, b) => (rank(b[1]) < rank(a[1]) ? b : a));
+  map.delete(key);
+}

@@ -1,0 +1,240 @@
+/** The general rule: what mostly fails is a failure, whatever its cause. These rules say which outcomes count. */
+import { groupBy } from '../../../../base/collections.js';
+import { portKeyOf } from '../../../../model/floating-addresses.js';
+import { type FailedOutcome, packPort, unpackPort, type Way } from '../../../../model/outcomes.js';
+import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
+import type { ReportedOutcomes } from '../wire/node-report.js';
+import type { NodeFacts, ServiceFacts } from './facts.js';
+import { parsePortKey } from './outcome-report.js';
+import { createOutcomeProblem } from './outcome-texts.js';
+import { groupNonListeningTasks, keyOfPort } from './port-rules.js';
+import { linkBetween, type Rule, type RuleContext, type Rules, sinceAge } from './rule.js';
+import { explainMismatch } from './rule-texts.js';
+import { findStreak, isLasting, joinStreaks, type Streak } from './streak.js';
+
+/** Clients may fail this long while a new service starts, which it does until a task has run for `ranMs`. */
+const START = { ms: 45_000, ranMs: 20_000 };
+/** More ports of a VIP that have never accepted a client are those of a scan. */
+const TRIED_PORTS_MAX = 2;
+/** A label that has admitted no client counts as a mistake for this long after an update. */
+export const UNPROVEN_MS = 3_600_000;
+
+/** A node of release 0.5 reports a `verdict` in the place of slices. */
+type Entry = ReportedOutcomes & { readonly node: NodeFacts; readonly verdict?: Streak };
+type Found = { readonly node: NodeFacts; readonly streak: Streak };
+type Entries = readonly [Entry, ...Entry[]];
+
+function listEntries({ nodes, services }: RuleContext): Entry[] {
+  const readOlder = (node: NodeFacts) =>
+    (node.report?.failingPorts ?? []).map(({ port, service, failures, attempts, since }): Entry => {
+      const subject = services.find(({ name }) => name === service)?.id ?? '';
+      const times = { firstAgeMs: since.ageMs, lastAgeMs: -Infinity, lead: Infinity };
+      const verdict = { outcome: 'unreachable', failures, attempts, ...times } as const;
+      return {
+        node,
+        way: 'port',
+        subject,
+        port: parsePortKey(port),
+        seen: [],
+        slices: [],
+        verdict,
+      };
+    });
+  return nodes.flatMap(
+    (node) => node.report?.outcomes?.map((one) => ({ ...one, node })) ?? readOlder(node),
+  );
+}
+
+const hasSeen = (entries: readonly Entry[], outcome: string) =>
+  entries.some(({ seen }) => seen.includes(outcome));
+
+const groupByPort = (entries: readonly Entry[], way: Way) => [
+  ...groupBy(
+    entries.filter((entry) => entry.way === way),
+    ({ port }) => port,
+  ).values(),
+];
+
+/** Each node is judged alone, because the clients of one node may fail while those of the others are served. */
+const findStreaks = (entries: readonly Entry[], excused?: readonly FailedOutcome[]): Found[] =>
+  entries.flatMap(({ node, slices, verdict }) => {
+    const streak = verdict ?? findStreak(slices, excused);
+    return streak ? { node, streak } : [];
+  });
+
+/** A streak that has not lasted is listed only as the evidence of a cause. */
+function conclude(
+  context: RuleContext,
+  found: readonly Found[],
+  word: (failing: { streak: Streak; nodes: NodeFacts[] }) => DetectedProblem,
+  spanMsMin?: number,
+): DetectedProblem | undefined {
+  const [first] = found;
+  if (first === undefined) return undefined;
+  const streak = joinStreaks(found.map((one) => one.streak));
+  const nodes = found.map(({ node }) => node);
+  return {
+    nodes,
+    since: sinceAge(context, first.node, { ageMs: streak.firstAgeMs, isFirstSeen: true }),
+    durationMsMin: isLasting(streak, spanMsMin) ? 0 : Infinity,
+    causes: nodes.map(({ id }): Condition => `node ${id}`),
+    ...word({ streak, nodes }),
+  };
+}
+
+/** Judges one way to a service. @param all The service's entries of all ways and nodes. */
+function judgeWay(
+  context: RuleContext,
+  service: ServiceFacts,
+  all: readonly Entry[],
+  entries: Entries,
+  word: Parameters<typeof conclude>[2],
+): DetectedProblem | undefined {
+  const { atMs } = context;
+  if (entries.every(({ slices, verdict }) => slices.length === 0 && !verdict)) return undefined;
+  const target = findTargetPort(service, entries[0]);
+  const ofTarget = all.filter((entry) => findTargetPort(service, entry) === target);
+  const excused: FailedOutcome[] = [];
+  // A receiver such as syslog never answers.
+  if (entries[0].way !== 'name' && !hasSeen(ofTarget, 'answered')) excused.push('silent', 'closed');
+  // A denial is the label at work if it admits others, or has long guarded a port that only strangers try.
+  const isUnproven = atMs - (service.stored?.updatedAtMs ?? 0) < UNPROVEN_MS;
+  const isCutOff = !hasSeen(entries, 'admitted') && (isUnproven || hasSeen(entries, 'connected'));
+  // A worker does not know whom the other nodes admit.
+  if (!isCutOff || service.stored === undefined) excused.push('denied');
+  const startsMs = service.tasks.flatMap(({ runningAtMs }) => runningAtMs ?? []);
+  const changedMs = startsMs.reduce((a, b) => Math.max(a, b), service.stored?.updatedAtMs ?? 0);
+  // Failures before the last change say nothing about the service as it is now.
+  const found = findStreaks(entries, excused).filter(
+    ({ node, streak }) =>
+      (node.reportAtMs ?? atMs) - streak.lastAgeMs >= changedMs || changedMs > atMs,
+  );
+  const isStarting =
+    !hasSeen(all, 'connected') &&
+    service.desired > 0 &&
+    startsMs.every((ms) => atMs - ms < START.ranMs);
+  const problem = conclude(context, found, word, isStarting ? START.ms : undefined);
+  const causes = found.flatMap(({ node }) => causesOf(context, node.id, service));
+  return problem && { object: { kind: 'service', name: service.name }, ...problem, causes };
+}
+
+const findPublished = ({ ports }: ServiceFacts, port: number) =>
+  ports.find(({ protocol, publishedPort }) => packPort(protocol, publishedPort) === port);
+
+function findTargetPort(service: ServiceFacts, { way, port }: Entry): number {
+  const published = way === 'port' ? findPublished(service, port) : undefined;
+  return published ? packPort(published.protocol, published.targetPort) : port;
+}
+
+function causesOf(
+  { nodeById }: RuleContext,
+  nodeId: string,
+  { id, tasks }: ServiceFacts,
+): Condition[] {
+  const hosts = new Set(
+    tasks.flatMap(({ status, nodeId }) => (status.state === 'running' && nodeId) || []),
+  );
+  // Connections do not need the agent of a task's node, as long as its data process forwards.
+  const isServed = (host: string) => {
+    const node = nodeById.get(host);
+    return node?.isForwarding === true && node.report === undefined;
+  };
+  return [
+    `service ${id}`,
+    `firewall ${nodeId}`,
+    `node ${nodeId}`,
+    ...[...hosts].flatMap((host): Condition[] => [
+      ...(isServed(host) ? [] : [`node ${host}` as const]),
+      linkBetween(nodeId, host),
+    ]),
+  ];
+}
+
+/** Makes a rule that gets each service with its entries of all ways and nodes. */
+const outcomeRule =
+  (
+    check: (context: RuleContext, service: ServiceFacts, all: readonly Entry[]) => ReturnType<Rule>,
+  ): Rule =>
+  (context) => {
+    const bySubject = groupBy(listEntries(context), ({ subject }) => subject);
+    return context.services.flatMap((service) =>
+      check(context, service, bySubject.get(service.id) ?? []),
+    );
+  };
+
+const failingPorts = outcomeRule((context, service, all) =>
+  groupByPort(all, 'port').map((entries) =>
+    judgeWay(context, service, all, entries, (failing) => {
+      const { protocol, port } = unpackPort(entries[0].port);
+      const published = findPublished(service, entries[0].port);
+      const key = published ? keyOfPort(service, published) : portKeyOf(protocol, port);
+      const task = groupNonListeningTasks(context).get(service.name)?.[0].task;
+      const mismatch =
+        published && task && protocol === 'tcp' && published.publishMode === 'ingress'
+          ? { ...published, ...explainMismatch({ name: service.name, port: published, task }) }
+          : undefined;
+      return {
+        ...createOutcomeProblem('port_failing', {
+          ...failing,
+          service,
+          key,
+          port,
+          mismatch,
+        }),
+        explains: [`clients ${service.id}`],
+      };
+    }),
+  ),
+);
+
+const failingServices = outcomeRule((context, service, all) => {
+  const ports = groupByPort(all, 'vip');
+  const open = new Set(
+    all.flatMap((one) => (hasSeen([one], 'connected') ? findTargetPort(service, one) : [])),
+  );
+  // Ports that have never accepted a client count only if they are all that the service's clients ask for.
+  const used = ports.filter(([{ port }]) => open.has(port));
+  const judged = used.length > 0 || ports.length > TRIED_PORTS_MAX ? used : ports;
+  return [...groupByPort(all, 'name'), ...judged].map((entries) => {
+    const [{ way, port }] = entries;
+    const problem = judgeWay(context, service, all, entries, (failing) =>
+      way === 'name'
+        ? createOutcomeProblem('service_failing/name', { ...failing, service })
+        : createOutcomeProblem('service_failing/vip', { ...failing, service, ...unpackPort(port) }),
+    );
+    const clients = `clients ${service.id}` as const;
+    return (
+      problem && { ...problem, causes: [...(problem.causes ?? []), clients], explains: [clients] }
+    );
+  });
+});
+
+const failingNames: Rule = (context) => {
+  const entries = listEntries(context).filter(({ way }) => way === 'resolver');
+  return Array.from(
+    groupBy(entries, ({ subject }) => subject),
+    ([subject, same]) => {
+      const servers = context.isPublic ? undefined : subject;
+      return conclude(context, findStreaks(same), (failing) =>
+        createOutcomeProblem('names_failing', { ...failing, servers }),
+      );
+    },
+  );
+};
+
+const failingEgress: Rule = (context) =>
+  groupByPort(listEntries(context), 'outside').map((entries) =>
+    conclude(context, findStreaks(entries), (failing) => ({
+      ...createOutcomeProblem('egress_failing', failing),
+      ...(failing.streak.outcome === 'denied' && {
+        causes: failing.nodes.map(({ id }): Condition => `egress ${id}`),
+      }),
+    })),
+  );
+
+export const OUTCOME_RULES: Rules = {
+  port_failing: failingPorts,
+  service_failing: failingServices,
+  names_failing: failingNames,
+  egress_failing: failingEgress,
+};

@@ -1,0 +1,78 @@
+/** The wording of the problems that outcomes show. An earlier problem that knows the cause replaces the remedy. */
+import type { FailedOutcome } from '../../../../model/outcomes.js';
+import { defineProblems } from '../../../../model/problem-texts.js';
+import type { NodeFacts, ServiceFacts } from './facts.js';
+import type { Streak } from './streak.js';
+import { listNodes, shellName } from './words.js';
+
+type Failing = { streak: Streak; nodes: readonly NodeFacts[] };
+type OfService = Failing & { service: ServiceFacts };
+type OfPort = OfService & { key: string; port: number };
+
+const REASONS: Readonly<Record<FailedOutcome, string>> = {
+  unreachable: 'reached no task',
+  no_task: 'found no ready task',
+  denied: 'were denied',
+  limited: 'exceeded a limit',
+  silent: 'got no answer',
+  closed: 'were closed without an answer',
+  reset: 'were reset without an answer',
+  error: 'were answered with 5xx',
+};
+
+const countFailures = ({ streak }: Failing, reason = REASONS[streak.outcome]) => [
+  `${streak.failures} of the last ${streak.attempts} attempts ${reason}`,
+];
+
+/** @param target The arguments with which `shoal trace` follows such a connection, if it can. */
+function advise({ streak, service, nodes }: OfService, target?: string): string {
+  const { name, desired, stored } = service;
+  const change = (labels: string) =>
+    `compare ${labels} in 'shoal service inspect ${name}' with what the clients need, and correct that with --label-add`;
+  if (streak.outcome === 'denied') return change('the label shoal.allow-from');
+  if (streak.outcome === 'limited')
+    return change('the labels shoal.rate and shoal.connections-max');
+  if (streak.outcome === 'no_task')
+    return stored?.spec.mode.kind === 'replicated' && desired === 0
+      ? `run 'shoal service scale ${name}=1', or stop its clients`
+      : `run 'shoal service ps --no-trunc ${name}'`;
+  if (streak.outcome === 'unreachable' && target !== undefined)
+    return `run 'shoal trace ${target}' on ${nodes[0]?.name}: it shows where a connection ends`;
+  const undo = stored?.previousSpec
+    ? `, and 'shoal service rollback ${name}' undoes its last update`
+    : '';
+  return `read 'shoal service logs --tail 20 ${name}'; 'shoal service update --force ${name}' replaces its tasks${undo}`;
+}
+
+export const createOutcomeProblem = defineProblems({
+  port_failing: (
+    f: OfPort & { mismatch: { targetPort: number; where: string; remedy: string } | undefined },
+  ) => ({
+    object: { kind: 'port', name: f.key },
+    text: `connections to ${f.key} of ${f.service.name} fail on ${listNodes(f.nodes)}${f.mismatch ? `: it leads to port ${f.mismatch.targetPort}, and the tasks listen ${f.mismatch.where}` : ''}`,
+    evidence: countFailures(f),
+    remedy:
+      f.mismatch?.remedy ??
+      advise(f, f.key.startsWith('udp') ? undefined : `${f.service.name}:${f.port} --published`),
+  }),
+  'service_failing/vip': (f: OfService & { protocol: string; port: number }) => ({
+    text: `most clients of ${f.service.name}:${f.port}/${f.protocol} on ${listNodes(f.nodes)} fail`,
+    evidence: countFailures(f),
+    remedy: advise(f, f.protocol === 'tcp' ? `${f.service.name}:${f.port}` : undefined),
+  }),
+  'service_failing/name': (f: OfService) => ({
+    text: `most requests to the host names of ${f.service.name} fail on ${listNodes(f.nodes)}`,
+    evidence: countFailures(f),
+    remedy: advise(f),
+  }),
+  names_failing: (f: Failing & { servers: string | undefined }) => ({
+    text: `tasks on ${listNodes(f.nodes)} cannot resolve most outside names`,
+    evidence: countFailures(f, `got no usable answer from ${f.servers ?? 'the name servers'}`),
+    remedy: `check the name servers in /etc/resolv.conf of ${listNodes(f.nodes)}, or those of the service's --dns, and the way to them`,
+  }),
+  egress_failing: (f: Failing) => ({
+    text: `most connections from tasks on ${listNodes(f.nodes)} to the outside fail`,
+    evidence: countFailures(f, f.streak.outcome === 'denied' ? undefined : 'were not accepted'),
+    remedy: `run 'shoal doctor --nodes ${f.nodes.slice(0, 1).map(shellName)}' on a manager: it probes the way out; if that works, check the router and the destination`,
+  }),
+});

@@ -1,0 +1,43 @@
+import { networkInterfaces } from 'node:os';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
+import { listOutsideAttempts, listUnlistedFlows } from '../../../../dataplane/host/index.js';
+import { OutcomeTable, type PortOutcomes } from '../../../../model/outcomes.js';
+
+/** A report goes out without the outcomes of a data process that takes longer. */
+const WAIT_MS_MAX = 1000;
+/** A younger attempt may still be answered. */
+const PENDING_MS = 1000;
+
+/** Returns what the clients on this node have got lately, and what its tasks have got from the outside. */
+export async function gatherOutcomes(swarm: SwarmView<'data'>): Promise<PortOutcomes[]> {
+  const ofProcess = await Promise.race([
+    swarm.data.call('outcomes').catch(() => []),
+    delay(WAIT_MS_MAX, [], { ref: false }),
+  ]);
+  return [...ofProcess, ...readOutside(swarm)];
+}
+
+function readOutside({ data }: SwarmView<'data'>): PortOutcomes[] {
+  const attempts = listOutsideAttempts().filter(({ ageMs }) => ageMs >= PENDING_MS);
+  if (attempts.length === 0) return [];
+  const own = new Set(
+    Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address)),
+  );
+  const restricted = [...data.rows.of('reach').values()].filter(({ mode }) => mode === 'enforce');
+  const denied = new Set(
+    [...new Set(restricted.map(({ service }) => service))]
+      .flatMap(listUnlistedFlows)
+      .map(({ address, port }) => `${address} ${port}`),
+  );
+  const table = new OutcomeTable('outside');
+  const nowMs = Date.now();
+  for (const { address, port, ageMs, reached } of attempts) {
+    const isDenied = denied.has(`${address} ${port}`);
+    // `shoal.reach` does its job when it denies a destination that tasks have not used before.
+    if (own.has(address) || (isDenied && reached === 'never')) continue;
+    const failure = isDenied ? 'denied' : 'unreachable';
+    table.tally('').add(reached === 'since' ? 'connected' : failure, nowMs - ageMs);
+  }
+  return table.read(nowMs);
+}
