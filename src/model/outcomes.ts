@@ -1,4 +1,4 @@
-/** Counts what clients have got in the last minute (ADR 62). Only flows move the counts, so an idle node runs no timer. */
+/** Counts what clients have got in the last minute (ADR 63). Only flows move the counts, so an idle node runs no timer. */
 import { entryOf } from '../base/collections.js';
 
 export const SLICE_MS = 2000;

@@ -1,4 +1,4 @@
-/** Decides whether clients mostly fail. Every way to a service, and everything that tasks need, is judged here (ADR 62). */
+/** Decides whether clients mostly fail. Every way to a service, and everything that tasks need, is judged here (ADR 63). */
 import { addCounts, groupBy } from '../../../../base/collections.js';
 import {
   FAILED_EXCHANGES,
