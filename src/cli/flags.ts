@@ -10,7 +10,7 @@ import { usage } from './error.js';
 
 export const SOCKET_FLAG = [
   '--socket <path>',
-  'unix socket or URL of the agent (default: $SHOAL_SOCKET, $SHOAL_HOST, $DOCKER_HOST or /run/shoal/docker.sock)',
+  'unix socket or URL of the agent (default: $SHOAL_SOCKET, $SHOAL_HOST, $DOCKER_HOST, /run/shoal/docker.sock or the swarm of node add)',
 ] as const;
 
 /** The flags of a command that has `SOCKET_FLAG` and these switches. */

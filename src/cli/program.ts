@@ -17,7 +17,7 @@ import {
 import { arrangeHelp, expandHelp, SUMMARY } from './help.js';
 import { pluginArguments } from './plugin.js';
 import { addHostFlags, takeHostFlags } from './remote/host-flags.js';
-import { checkPlace } from './remote/places.js';
+import { checkPlace, followRoles } from './remote/places.js';
 import { checkCommand, explainUsage, unknownWord } from './usage-error.js';
 
 /**
@@ -47,6 +47,7 @@ export async function runCli(line: readonly string[]): Promise<number> {
     if (unknownWord(program, argv) !== undefined)
       checkCommand(await makeProgram([], () => {}), argv);
     program.hook('preAction', (_, command) => checkPlace(command, address, words));
+    program.hook('postAction', (_, command) => followRoles(command));
     await program.parseAsync([...argv], { from: 'user' });
     return exitCode;
   } catch (error) {

@@ -65,6 +65,10 @@ export const PROBLEMS = {
   update_paused: { severity: 'warning', title: 'the update of a service is paused' },
   update_rolled_back: { severity: 'note', title: 'the update of a service was rolled back' },
   tasks_unhealthy: { severity: 'warning', title: 'running tasks fail their checks' },
+  processes_killed: {
+    severity: 'warning',
+    title: 'running tasks lose processes to the OOM killer',
+  },
   address_conflict: { severity: 'failure', title: 'another host has a floating address' },
   address_unheld: { severity: 'failure', title: 'no node holds a floating address' },
   address_unserved: { severity: 'failure', title: 'the holder of a floating address cannot serve' },

@@ -11,8 +11,12 @@ type Wording = Pick<DetectedProblem, 'severity' | 'text' | 'remedy' | 'object' |
 /** A key is a code, or `code/case`. The code's row in `problem-codes.ts` has the usual severity and the public form. */
 type Rows = { [Key in Code | `${Code}/${string}`]?: (fields: never) => Wording };
 
+/** The tables of the modules that are loaded. A test parses the commands in all their remedies. */
+export const PROBLEM_TABLES: Rows[] = [];
+
 /** Returns the function that makes the problems of these rows. The swarm's rules and each feature bring their own. */
 export function defineProblems<Table extends Rows>(rows: Table) {
+  PROBLEM_TABLES.push(rows);
   return <Case extends keyof Table & string>(
     key: Case,
     ...[fields]: Table[Case] extends (...fields: infer Fields) => Wording ? Fields : never
@@ -24,7 +28,7 @@ export function defineProblems<Table extends Rows>(rows: Table) {
 
 /** `word` stands for the link in a command that users paste. */
 type Link = { name: string; word: string; address: string };
-type Disk = { path: string; freeBytes: number };
+type Disk = { path: string; freeBytes: number; freeInodes: number };
 type Certificate = { use: keyof typeof CERTIFICATES; span: string };
 /** A counter has grown by `amount` within `span`. */
 type Growth = { amount: number; span: string };
@@ -40,13 +44,15 @@ type Unserved = { port: number; service: string };
 type Unencrypted = { network: string; node: string };
 
 export const PODMAN_SOCKET_ON = 'systemctl enable --now podman.socket';
+export const LOSSY_LINKS =
+  "check the cables, switches and rate limits on that way; 'ip -s link' on both nodes counts errors and drops";
 const FREE_SPACE = 'free some space, or move the data folder (--data-dir)';
 const READ_WARNINGS = "if that goes on, read the agent's log: 'journalctl -u shoal -p warning'";
 const FEWER_ENDPOINTS = 'put fewer endpoints on the networks of this node';
 const SHOW_FLOWS = "'shoal flows --open' shows who has the flows";
 const SHOW_HOST = "see 'shoal host show' and the agent's log on this node";
 const OTHER_PORT = {
-  data: "choose another port with 'docker swarm init --data-path-port'",
+  data: "choose another port with 'shoal swarm init --data-path-port PORT'",
   gossip: 'set --gossip-port',
   control: 'give another port in --listen-addr',
 };
@@ -55,7 +61,10 @@ const CERTIFICATES = {
     name: "the node's certificate",
     remedy: 'check the clock, and let the agent reach a manager, which renews it',
   },
-  root: { name: "the swarm's root certificate", remedy: "run 'docker swarm ca --rotate'" },
+  root: {
+    name: "the swarm's root certificate",
+    remedy: "run 'shoal swarm ca --rotate' on a manager",
+  },
   api: {
     name: 'the certificate of --tls-cert',
     remedy: "replace the file, then run 'shoal reload'",
@@ -72,6 +81,11 @@ const ownLink = ({ name, address }: Link) =>
   `the link ${name}, with this node's address ${address},`;
 const freeSpace = ({ path, freeBytes }: Disk) =>
   `the file system of ${path} has ${Math.floor(freeBytes / 2 ** 20)} MiB free`;
+const freeInodes = ({ path, freeInodes: count }: Disk) => ({
+  text: `the file system of ${path} has ${count} inodes left, and each new file needs one`,
+  remedy: `delete files, however small, or move the data folder (--data-dir); 'df -i ${isPlainPath(path) ? path : 'FOLDER'}' on that node names the file system`,
+});
+const isPlainPath = (path: string) => /^\/[\w./-]*$/.test(path);
 const grown = ({ amount, span }: Growth) => `${amount} in the last ${span}`;
 const at = ({ address }: Listener) => (address === undefined ? '' : ` at ${address}`);
 const unencrypted = ({ network, node }: Unencrypted) =>
@@ -90,7 +104,8 @@ export const createProblem = defineProblems({
   'swarm_state/inactive': () => ({
     severity: 'note',
     text: 'is in no swarm',
-    remedy: "run 'shoal swarm init' or 'shoal swarm join'",
+    remedy:
+      "run 'shoal swarm init', or the command that 'shoal swarm join-token worker' prints on a manager",
   }),
   'swarm_state/locked': () => ({ text: 'is locked', remedy: "run 'shoal swarm unlock'" }),
   'swarm_state/pending': (f: { error: string }) => ({
@@ -99,16 +114,16 @@ export const createProblem = defineProblems({
   }),
   'swarm_state/removed': () => ({
     text: 'this node was removed from the swarm',
-    remedy: 'leave it (docker swarm leave), then join again',
+    remedy: "run 'shoal swarm leave', and join again",
   }),
   'swarm_state/damaged_worker': (f: { cause: string }) => ({
     text: f.cause,
     remedy:
-      "restore it from a backup and restart the agent, or run 'docker swarm leave' and join again",
+      "restore it from a backup and restart the agent, or run 'shoal swarm leave' and join again",
   }),
   'swarm_state/damaged_manager': (f: { cause: string; isStoreIntact: boolean }) => ({
     text: f.cause,
-    remedy: `if the swarm has other managers, run 'docker swarm leave --force' and join again; otherwise run ${f.isStoreIntact ? "'docker swarm init --force-new-cluster'" : "'shoal snapshot restore', or restore the data folder from a backup and restart the agent"}`,
+    remedy: `if the swarm has other managers, run 'shoal swarm leave --force' and join again; otherwise run ${f.isStoreIntact ? "'shoal swarm init --force-new-cluster'" : "'shoal snapshot restore FILE', or restore the data folder from a backup and restart the agent"}`,
   }),
   state_differs: (f: { nodeId: string; others: readonly string[] }) => ({
     text: `its state differs from that of ${f.others.join(', ')}`,
@@ -117,7 +132,7 @@ export const createProblem = defineProblems({
   'unused_state/store': (f: { dataDir: string }) => ({
     text: `${f.dataDir} holds a manager's state, although the node is in no swarm`,
     remedy:
-      "'docker swarm init --force-new-cluster' continues that swarm; a plain init or join moves the state aside",
+      "'shoal swarm init --force-new-cluster' continues that swarm; a plain init or join moves the state aside",
   }),
   'unused_state/set_aside': (f: { folder: string }) => ({
     text: `the state of a former swarm was moved to ${f.folder}`,
@@ -161,6 +176,8 @@ export const createProblem = defineProblems({
   }),
   'disk_full/space': (f: Disk) => ({ text: freeSpace(f), remedy: FREE_SPACE }),
   'disk_full/low': (f: Disk) => ({ severity: 'warning', text: freeSpace(f), remedy: FREE_SPACE }),
+  'disk_full/inodes': freeInodes,
+  'disk_full/few_inodes': (f: Disk) => ({ severity: 'warning', ...freeInodes(f) }),
   'disk_full/quota': (f: Disk) => ({
     text: `${freeSpace(f)}, but its inodes or the quota are used up`,
     remedy: FREE_SPACE,
@@ -168,7 +185,7 @@ export const createProblem = defineProblems({
   'disk_full/paused': () => ({
     text: "the manager's disk is full, and its writes are paused",
     remedy:
-      'free space on the file system of the data folder; the manager then continues by itself',
+      'free space or inodes on the file system of the data folder; the manager then continues by itself',
   }),
   disk_unwritable: (f: { path: string; errno: string }) => ({
     text: `${f.path} cannot be written (${f.errno})`,
@@ -233,7 +250,7 @@ export const createProblem = defineProblems({
   }),
   'task_blocked/socket': (f: { task: string; service: string; error: string }) => ({
     text: `task ${f.task} has lost the agent's socket (${f.error})`,
-    remedy: `replace it with "docker service update --force ${f.service}"`,
+    remedy: `replace it with 'shoal service update --force ${f.service}' on a manager`,
   }),
   cdi_invalid: (f: { path: string; error: string }) => ({
     text: `the CDI file ${f.path} is ignored (${f.error})`,
@@ -288,7 +305,7 @@ export const createProblem = defineProblems({
   }),
   'multicast_limit/frames': (f: { network: string; perSecond: number }) => ({
     text: `broadcasts other than UDP on network ${f.network} exceeded ${f.perSecond} frames a second on this node, and the excess was dropped`,
-    remedy: "find the sender with 'shoal capture'",
+    remedy: `find the sender with 'shoal capture --network ${f.network} --for 10s'`,
   }),
   'no_egress/no_link': () => ({ text: 'tasks have no link to the outside', remedy: SHOW_HOST }),
   'no_egress/lost': (f: {
@@ -414,7 +431,7 @@ export const createProblem = defineProblems({
   'port_taken/published': (f: Published & { cause: string }) => ({
     object: { kind: 'port', name: f.key },
     text: `${f.key} of ${f.serviceName} is not open: ${f.cause}`,
-    remedy: `free the port, or publish another with 'shoal service update ${f.serviceName}'`,
+    remedy: `free the port, or publish another with 'shoal service update --publish-rm TARGET --publish-add PORT:TARGET ${f.serviceName}'`,
   }),
   'port_taken/vxlan': (f: { port: number; device: string }) => ({
     text: `${f.port}/udp is taken by the vxlan device ${f.device}`,
@@ -486,7 +503,7 @@ export const createProblem = defineProblems({
   vmware_nsx: (f: Probed) => ({
     text: `${f.what} is lost on a path through VMware, where NSX takes this port for itself`,
     remedy:
-      "unless a firewall drops it, create the swarm with another port: 'docker swarm init --data-path-port 7789'",
+      "unless a firewall drops it, create the swarm with another port: 'shoal swarm init --data-path-port 7789'",
   }),
   nat: () => ({
     text: 'is behind NAT, and reached through punched holes or relays',
@@ -505,7 +522,7 @@ export const createProblem = defineProblems({
   overlay_broken: () => ({
     text: 'its overlay packets do not arrive',
     remedy:
-      "compare paths and counters.drops in 'shoal status' on both nodes, and see 'shoal fault ls'",
+      "compare paths and counters.drops in 'shoal status --json' on both nodes, and see 'shoal fault ls'",
   }),
   checksum_offload: (f: { link: string }) => ({
     text: `overlay packets are damaged or lost if ${f.link} computes their checksums`,
@@ -520,7 +537,7 @@ export const createProblem = defineProblems({
   }),
   packet_loss: () => ({
     text: 'half or more of its overlay packets are damaged or lost',
-    remedy: "check the links in between; 'shoal status' shows the loss of each path",
+    remedy: LOSSY_LINKS,
   }),
 
   // What `shoal doctor` could not examine
@@ -555,7 +572,7 @@ export const createProblem = defineProblems({
   'not_checked/many_ports': (f: { probed: number; count: number }) => ({
     severity: 'note',
     text: `only ${f.probed} of its ${f.count} published ports are probed`,
-    remedy: "try others with 'shoal trace --published'",
+    remedy: "try others with 'shoal trace SERVICE:PORT --published'",
   }),
   'not_checked/outgoing': (f: { what: string; drop: Drop }) => ({
     severity: 'note',

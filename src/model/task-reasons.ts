@@ -138,6 +138,7 @@ export const CAUSES = {
     shown: 'the task is not ready yet',
   },
   outOfMemory: { text: 'out of memory', foreign: /out of memory/i },
+  engineStopped: { text: 'the container was stopped through its engine' },
   supervisorKilled: { text: 'the task supervisor was killed' },
   commandNotFound: { foreign: /executable file not found/i, shown: 'the command was not found' },
   noCommand: { foreign: /no command specified/i, shown: 'no command specified' },

@@ -25,11 +25,13 @@ export interface Finished {
 export function startShoal(
   args: readonly string[],
   env: NodeJS.ProcessEnv = {},
+  launcher: readonly string[] = [],
 ): { readonly child: ChildProcess; readonly finished: Promise<Finished> } {
-  const [program = '', ...before] = shoalCommand;
+  const [program = '', ...before] = [...launcher, ...shoalCommand];
   const { DOCKER_HOST: _host, SHOAL_HOST: _agent, SHOAL_SOCKET: _socket, ...own } = process.env;
   const child = spawn(program, [...before, ...args], {
-    env: { ...own, ...env },
+    // The user's own remembered swarm must get no command.
+    env: { ...own, XDG_CONFIG_HOME: '/nonexistent', ...env },
     stdio: ['ignore', 'pipe', 'pipe'],
   });
   let stdout = '';

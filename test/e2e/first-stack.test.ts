@@ -64,17 +64,14 @@ t.test('three commands lead from empty hosts to HTTPS', { skip, timeout: 900_000
     );
 
   await sh('shoal node add root@a root@b root@c');
-  const remote = 'export SHOAL_HOST=ssh://root@a';
-  await sh(`${remote}; shoal swarm update ${quoteWords(standIns)}`);
-  const deploy = `${remote}; shoal stack deploy -c compose.yml --wait shop`;
+  await sh(`shoal swarm update ${quoteWords(standIns)}`);
+  const deploy = `shoal stack deploy -c compose.yml --wait shop`;
   await sh(deploy);
 
   t.strictSame(await fetchAll(), ['first', 'first', 'first'], 'each node serves the page at once');
   t.match(pebble.count(), { orders: 1, certificates: 1 });
   const listTasks = () =>
-    sh(
-      `${remote}; shoal service ps shop_web -f desired-state=running --format '{{.Node}} {{.ID}}' | sort`,
-    );
+    sh(`shoal service ps shop_web -f desired-state=running --format '{{.Node}} {{.ID}}' | sort`);
   const tasks = await listTasks();
   t.match(tasks, /^a \w+\nb \w+\nc \w+\n$/, 'the image has reached each node');
 
@@ -84,5 +81,5 @@ t.test('three commands lead from empty hosts to HTTPS', { skip, timeout: 900_000
   await sh(deploy);
   t.strictSame(await fetchAll(), ['second', 'second', 'second']);
   t.match(pebble.count(), { orders: 1 });
-  await sh(`${remote}; shoal status --wait`);
+  await sh(`shoal status --wait`);
 });

@@ -8,6 +8,7 @@ import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import type { DoctorReport } from '../../src/tools/health/diagnose/cli/doctor.js';
 import type { Overview, Problem, ProblemList } from '../../src/tools/health/problems/index.js';
+import { findCommands } from '../support/remedies.js';
 import { driver, labFolder, scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
 import { Bed, CASES, type Case, SERVER } from './support/problem-cases.js';
 import { EVENT_TIMEOUT_MS, must, run, until } from './support/process.js';
@@ -83,6 +84,55 @@ async function readScreen(node: string): Promise<string> {
   return stdout.split('\n').slice(0, 10).join(' ').replace(/\s+/g, ' ');
 }
 
+/** Fills in what a reader would. A command with another placeholder needs knowledge that only the reader has. */
+const SAMPLES: Readonly<Record<string, string>> = {
+  N: '1',
+  NODE: 'node3',
+  ADDRESS: '10.213.0.97',
+  'NAME=VALUE': 'A=b',
+};
+const PLACEHOLDER = /(?<=[ =])(?:NAME=VALUE|[A-Z]+)(?= |:|$)/g;
+const READS =
+  /^(?:shoal (?:doctor|status|trace|capture|flows|bench|policy|\w+ (?:ps|ls|logs|inspect|show))|df|ip xfrm policy$|ip (?:-s )?link(?: show|$))/;
+/** These are for hosts that are lost for good, or never end. The labs of recovery run the former. */
+const NOT_FOLLOWED =
+  /^(?:shoal (?:node (?:demote|rm)|swarm (?:leave|init|join)|snapshot|volume (?:move|release))|docker|ip monitor)/;
+
+/** Runs the commands of a remedy where it says, those that only read first. @returns Whether one has changed something. */
+async function follow(t: Test, { remedy, object }: Problem, at: string): Promise<boolean> {
+  const commands = findCommands(remedy).filter((line) => !NOT_FOLLOWED.test(line));
+  let hasChanged = false;
+  for (const line of commands.toSorted((a, b) => Number(READS.test(b)) - Number(READS.test(a)))) {
+    const filled = line.replace(PLACEHOLDER, (word) => SAMPLES[word] ?? word);
+    if (filled.search(PLACEHOLDER) >= 0) continue;
+    // Changes are alternatives, of which a reader makes one.
+    if (hasChanged) break;
+    const place = /^' (?:on )?(node\d|a manager|that node|there)/.exec(
+      remedy.split(line)[1] ?? '',
+    )?.[1];
+    const node =
+      place === 'a manager'
+        ? 'node1'
+        : place === 'that node' || place === 'there'
+          ? object.name
+          : (place ?? at);
+    // A service that is broken in another way too would never converge.
+    const script = filled.replace(/^shoal service (?:update|scale|rollback|run)/, '$& --detach');
+    const { code, stdout, stderr } = await bed.attempt(node, script);
+    const isRead = READS.test(line) || line === 'shoal recover';
+    t.ok(
+      code === 0 || (isRead && code === 1 && !/^shoal: /m.test(stderr)),
+      `${node} accepts '${filled}'`,
+      { stdout, stderr },
+    );
+    if (isRead && !line.includes(' logs ')) t.not(stdout + stderr, '', 'and tells something');
+    if (line.startsWith('shoal doctor'))
+      t.notMatch(stdout, `remedy: ${remedy}`, 'and not the same');
+    hasChanged = !isRead;
+  }
+  return hasChanged;
+}
+
 async function check(t: Test, one: Case): Promise<void> {
   const { code, severity, effects = [], at = 'node1' } = one;
   const startMs = Date.now();
@@ -137,8 +187,9 @@ async function check(t: Test, one: Case): Promise<void> {
   if (has.every(({ cause }) => cause === code) && code !== 'path_mtu') t.equal(has.length, 1);
   if (severity === 'failure') t.equal(doctor.code, 1);
 
+  const hasChanged = await follow(t, problem, at);
   if (repair) await repair(problem);
-  else await bed.sh(at, /'((?:shoal|kill) [^']+)'/.exec(problem.remedy)?.[1] ?? 'false');
+  else t.ok(hasChanged, 'the remedy is the repair');
   await untilHealthy();
   await untilList(at, (problems) => problems.length === 0);
   await until('page and metric are clear', EVENT_TIMEOUT_MS, async () => {
@@ -150,7 +201,7 @@ async function check(t: Test, one: Case): Promise<void> {
 await t.test('a healthy swarm under load has no problem', { skip }, async (t) => {
   if (chosen.some(([, { code }]) => code === 'disk_full')) {
     const disk = mkdtempSync(join(tmpdir(), 'she-disk-'));
-    await must(['mount', '-t', 'tmpfs', '-o', 'size=160m,mode=700', 'none', disk]);
+    await must(['mount', '-t', 'tmpfs', '-o', 'size=160m,nr_inodes=3000,mode=700', 'none', disk]);
     process.on('exit', () => {
       spawnSync('umount', ['-l', disk]);
       rmdirSync(disk);

@@ -83,8 +83,16 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) =>
   });
 
   await t.test('a member of another swarm is refused, and added when it has left', async (t) => {
-    const alone = await site.run(`${add} --advertise-addr 2001:db8::/64 admin@d`);
+    const plan = await site.run(`${add} --dry-run admin@d`);
+    t.match(plan, { code: 0, stderr: /Using the remembered swarm.*The swarm is that of root@/s });
+    const alone = await site.run(
+      `SHOAL_HOST=ssh://admin@d ${add} --advertise-addr 2001:db8::/64 admin@d`,
+    );
     t.equal(alone.code, 0, alone.stderr);
+    t.match(await site.run('shoal node ls -q'), {
+      stdout: /^(\w+\n){3}$/,
+      stderr: /using ssh:.*root@/,
+    });
     t.equal(await d.sh("shoal node inspect -f '{{.Status.Addr}}' self"), d.address6);
     const refused = await site.run(`${SELECT}; ${add} admin@d`);
     t.equal(refused.code, 1);

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { quoteWord } from '../../src/base/shell-words.js';
+import { skipUnless } from './support/lab.js';
 import { EVENT_TIMEOUT_MS, until } from './support/process.js';
 import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.js';
 
@@ -53,7 +54,7 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     t.match(stderr, /^warning: the agent was built without .*shoal-shim.*: install g\+\+/m);
     t.match(stdout, /^NOTE .*built without .*\[native_missing\]$/m);
     t.match(stdout, /Examined 3 nodes and 6 paths: 0 failures/);
-    t.match(stdout, /\nexport SHOAL_HOST=ssh:\/\/root@a\n$/);
+    t.match(stdout, /now go to this swarm.*\nexport SHOAL_HOST=ssh:\/\/root@a\n$/);
     const format =
       '{{.Status.Addr}} {{.ManagerStatus.Reachability}} {{index .Spec.Labels "shoal.ssh"}}';
     t.strictSame(
@@ -88,6 +89,24 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
         return text.match(/Running +Running/g)?.length === 2 && text;
       });
       t.notMatch(tasks, / c +Running /, 'the global service leaves the node out');
+    },
+  );
+
+  await t.test(
+    'commands need no setting, and skip a lost manager',
+    { skip: skipUnless('nft') },
+    async (t) => {
+      const list = "shoal node ls --format '{{.Hostname}}'";
+      await a.sh(
+        'nft "table inet lost { chain c { type filter hook input priority 0; policy drop; }; }"',
+      );
+      const skipping = await site.run(list);
+      t.match(skipping, { code: 0, stdout: 'a\nb\nc\n', stderr: /skipping ssh:\/\/root@a: / });
+      t.notMatch((await site.run(list)).stderr, /root@a/, 'the next command begins with another');
+      t.match(await site.run(`SHOAL_HOST=ssh://root@a ${list}`), {
+        code: 1,
+        stderr: /cannot reach root@a .* another manager of its swarm: .*ssh:\/\/admin@b/,
+      });
     },
   );
 });

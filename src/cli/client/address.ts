@@ -14,6 +14,7 @@ export const SOCKET_DEFAULT = '/run/shoal/docker.sock';
 export const CONTEXT_SCHEME = 'context://';
 /** One of these exists on a node, also while its agent is down. */
 const NODE_FOLDERS = ['/run/shoal', '/var/lib/shoal'];
+const VARIABLES = ['SHOAL_SOCKET', 'SHOAL_HOST', 'DOCKER_HOST', 'DOCKER_CONTEXT'];
 
 export type AgentEndpoint = { readonly context?: string } & (
   | { readonly kind: 'unix'; readonly path: string }
@@ -45,6 +46,10 @@ export function chooseAddress(
   if (isNode()) return SOCKET_DEFAULT;
   return addressOfContext(env['DOCKER_CONTEXT']?.trim() || readCurrentContext(env));
 }
+
+/** Says whether only docker's current context could name an agent. */
+export const hasNoAgentSetting = (env: NodeJS.ProcessEnv): boolean =>
+  !VARIABLES.some((name) => env[name]?.trim()) && !NODE_FOLDERS.some(existsSync);
 
 export const addressOfContext = (name: string | undefined): string =>
   name === undefined || name === 'default' ? SOCKET_DEFAULT : CONTEXT_SCHEME + name;

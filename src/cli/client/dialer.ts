@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { CliError, usage } from '../error.js';
 import { type AgentEndpoint, parseAgentAddress } from './address.js';
+import { nameOtherManagers } from './known-swarms.js';
 import { PendingSocket } from './pending-socket.js';
 import type { SshSettings } from './ssh.js';
 import { formatDestination } from './ssh-words.js';
@@ -46,6 +47,12 @@ export function dialerOf(address: string, ssh: SshSettings = {}): AgentDialer {
 export const useDialer = (address: string, dialer: AgentDialer) =>
   void dialers.set(address, dialer);
 
+/** Makes later clients of `address` log in again, with these settings. */
+export function renewDialer(address: string, ssh: SshSettings): void {
+  dialers.delete(address);
+  dialerOf(address, ssh);
+}
+
 function createDialer(endpoint: AgentEndpoint, ssh: SshSettings): AgentDialer {
   if (endpoint.kind === 'ssh') return sshDialer(endpoint, ssh);
   if (endpoint.kind === 'tcp') return tcpDialer(endpoint);
@@ -65,8 +72,9 @@ function sshDialer({ destination, path }: EndpointOf<'ssh'>, settings: SshSettin
     connect: () => new PendingSocket(loaded.then((tunnel) => tunnel.connect())),
     explain: async (error) => {
       const { TunnelRefusal } = await import('./tunnel.js');
-      if (error instanceof TunnelRefusal) return `on ${name}: ${error.message}`;
-      return error instanceof CliError ? error.message : explainUnreachable(name, error);
+      const others = nameOtherManagers(destination);
+      if (error instanceof TunnelRefusal) return `on ${name}: ${error.message}${others}`;
+      return error instanceof CliError ? error.message + others : explainUnreachable(name, error);
     },
   };
 }

@@ -1,4 +1,5 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
+import { SOCKET_DEFAULT } from './address.js';
 
 /** What this host knows about its own agent, which the configuration file or the systemd service describes. */
 export interface HostAgent {
@@ -23,6 +24,8 @@ export const OVER_SSH: Remedies = {
   sudo: 'a login whose sudo needs neither a password nor a terminal',
 };
 
+const ELSEWHERE =
+  "set up or remember a swarm with 'shoal node add USER@HOST', or name a node with SHOAL_HOST=ssh://USER@HOST";
 const RESTARTING = 'it may be restarting, so try again in a few seconds';
 const REQUEST_REMEDIES: Readonly<Record<string, string>> = {
   ETIMEDOUT:
@@ -45,14 +48,14 @@ export async function adviseOnUnreachable(
     return { text, remedy: REQUEST_REMEDIES[error.code ?? ''] ?? '' };
   }
   const text = `no agent ${error.code === 'ENOENT' ? 'socket at' : 'listens on'} ${socket}`;
-  if (process.platform !== 'linux')
-    return { text, remedy: 'name a node with SHOAL_HOST=ssh://USER@HOST' };
+  if (process.platform !== 'linux') return { text, remedy: ELSEWHERE };
   const { pid, socket: own, isService } = await findAgent();
   const give = remedies.socket;
   if (pid === undefined) {
     const start =
       isService && own === socket ? "see 'systemctl status shoal'," : "start 'shoal agent'";
-    return { text, remedy: `${start} or give ${give}` };
+    const mayBeLaptop = !isService && socket === SOCKET_DEFAULT && remedies === LOCAL;
+    return { text, remedy: mayBeLaptop ? `${ELSEWHERE}, or ${start}` : `${start} or give ${give}` };
   }
   return own === socket
     ? {

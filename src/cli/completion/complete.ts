@@ -6,6 +6,7 @@ import { AgentClient } from '../client/agent-client.js';
 import { dialerOf } from '../client/dialer.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { takeHostFlags } from '../remote/host-flags.js';
+import { findDefaultAgent } from '../remote/places.js';
 import { listRunningTasks } from '../service/running-task.js';
 import { readBashLine } from './bash-words.js';
 import { type Completion, type CompletionKind, expectedAt } from './candidates.js';
@@ -61,7 +62,7 @@ async function readNames(
   socket: string | undefined,
   typed: string,
 ): Promise<string[]> {
-  const path = chooseAddress(socket, process.env);
+  const path = chooseAddress(socket ?? (await findDefaultAgent('', true)), process.env);
   // ssh must not ask for a password in the middle of a line.
   dialerOf(path, { mayAsk: false });
   const client = new AgentClient(path, WAIT_MS_MAX, AbortSignal.timeout(WAIT_MS_MAX));

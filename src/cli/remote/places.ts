@@ -1,6 +1,8 @@
 // This file keeps a command that is meant for a node from acting on the machine where it is typed.
+import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
 import { type AgentEndpoint, chooseAddress, parseAgentAddress } from '../client/address.js';
+import { knownSwarmsPath } from '../client/known-swarms.js';
 import { formatSshLine } from '../client/ssh-words.js';
 import { pathOf } from '../command-tree.js';
 import { usage } from '../error.js';
@@ -28,6 +30,30 @@ const PLACES: Readonly<Record<string, CommandPlace>> = {
   'shoal dial-stdio': 'here',
 };
 
+/** These commands change the one node that gets them, so no manager is chosen for them. */
+const OF_ONE_NODE = /^shoal (?:swarm (?:init|join|leave|unlock)|recover|reload|snapshot restore)$/;
+
+/** Loads the code for remembered swarms if this user has any. */
+const loadDefaultSwarm = () =>
+  existsSync(knownSwarmsPath()) ? import('./default-swarm.js') : undefined;
+
+/** Returns the address of a manager of the remembered swarm, if that is the one to use. @param path The command's words. */
+export async function findDefaultAgent(path: string, isQuiet = false): Promise<string | undefined> {
+  const loaded = await loadDefaultSwarm();
+  const swarm = await loaded?.findDefaultSwarm();
+  if (swarm === undefined) return undefined;
+  if (!OF_ONE_NODE.test(path)) return loaded?.chooseManager(swarm, isQuiet);
+  const example = path.replace('shoal', `shoal -H ${swarm.managers[0]?.url}`);
+  throw usage(`'${path}' acts on one node: name it, as in '${example}'`);
+}
+
+/** Lets the remembered swarms follow a command that has changed the role of a node. */
+export async function followRoles(command: Command): Promise<void> {
+  if (!/^shoal node (?:promote|demote|update|rm)$/.test(pathOf(command))) return;
+  const address = chooseAddress(command.getOptionValue('socket'), process.env);
+  await (await loadDefaultSwarm())?.refreshManagers(address);
+}
+
 const hasSocketFlag = ({ options }: Command) => options.some(({ long }) => long === '--socket');
 
 export const placeOf = (command: Command): CommandPlace =>
@@ -40,7 +66,7 @@ function needsLinux(command: Command): boolean {
 }
 
 /**
- * Gives the command the agent that `--host` or `--context` has named, and refuses if it cannot act there.
+ * Gives the command the agent that `--host` or `--context` has named, or the remembered one. Refuses if it cannot act there.
  *
  * @param words The command line without those flags.
  * @throws CliError CLI_USAGE
@@ -57,6 +83,12 @@ export async function checkPlace(
       throw usage(`'${path}' acts only on this machine: give it no --host or --context`);
     if (socket !== undefined) throw usage('give only one of --socket, --host and --context');
     if (place !== 'here') command.setOptionValue('socket', address);
+  }
+  // The commands that set up hosts find their swarm themselves.
+  const usesAgent = ['any', 'beside-agent'].includes(place) && !/ node (?:add|upgrade)$/.test(path);
+  if (usesAgent && command.optsWithGlobals()['socket'] === undefined) {
+    const remembered = await findDefaultAgent(path);
+    if (remembered !== undefined) return checkPlace(command, remembered, words);
   }
   // Docker's settings say nothing about which host to install on.
   const isNamed = !socket && Boolean(address || env['SHOAL_SOCKET'] || env['SHOAL_HOST']);

@@ -2,7 +2,7 @@ import { unreachable } from '../../base/assert.js';
 import { nextDelayMs, plannedDelayMs } from '../../model/restart-delay.js';
 import { isTerminal, type TaskState } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
-import { writeReason } from '../../model/task-reasons.js';
+import { readReason, writeReason } from '../../model/task-reasons.js';
 import { WIRE_MS_MAX } from './next-step.js';
 import { mayRestart } from './restart.js';
 import type { RunningTask } from './runtime.js';
@@ -256,7 +256,8 @@ export class TaskTransitions {
     entry.exitCode = exitCode;
     if (isEnded(entry)) this.#out.unwire(entry);
     else if (shouldStop(entry)) this.finish(entry, 'shutdown', nowMs);
-    else if (exitCode === 0 && hasRun && !entry.isUnhealthy) this.finish(entry, 'complete', nowMs);
+    else if (exitCode === 0 && hasRun && !entry.isUnhealthy)
+      this.finish(entry, 'complete', nowMs, readReason('engineStopped', error) && error);
     else {
       const reason = entry.unreadyError ?? exitMessage(exitCode, entry.isUnhealthy, error);
       this.#fail(entry, reason, nowMs, exitCode);

@@ -81,7 +81,11 @@ function parseFlags({ managers, advertiseAddr }: AddFlags) {
 }
 
 function checkHosts(rollout: Rollout, hosts: readonly Host[], nodes: readonly NodeJson[]): void {
-  const members = nodes.map((node) => ({ id: node.ID, hostname: nodeName(node) }));
+  const members = nodes.map((node) => ({
+    id: node.ID,
+    hostname: nodeName(node),
+    isManager: isManagerNode(node),
+  }));
   for (const host of hosts)
     rollout.object(host.name, [
       ...checkDuplicates(host, hosts, members),
@@ -295,6 +299,9 @@ async function conclude(rollout: Rollout, swarm: Swarm, hosts: readonly Host[]):
   console.log(
     `The swarm has ${counted(nodes.length, 'node')} and ${counted(managers, 'manager')}.`,
   );
-  if (swarm.host) console.log(`export SHOAL_HOST=${quoteWord(swarm.host.url)}`);
+  if (swarm.host) {
+    console.log(await swarm.remember([swarm.host, ...hosts]));
+    console.log(`export SHOAL_HOST=${quoteWord(swarm.host.url)}`);
+  }
   if (!isWell) throw unfinished('the hosts are in the swarm, but doctor has found a failure');
 }

@@ -27,7 +27,8 @@ export function addSetupCommands(node: Command): void {
     .addHelpText(
       'after',
       `
-The hosts join the swarm of $SHOAL_HOST, or that of a member among them.
+The hosts join the swarm of $SHOAL_HOST, that of a member among them, or the remembered one.
+This machine remembers its first swarm, and sends later commands there.
 
 Examples:
   shoal node add root@a root@b root@c

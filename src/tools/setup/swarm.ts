@@ -1,16 +1,26 @@
 import { existsSync } from 'node:fs';
+import { errorMessage } from '../../base/error.js';
 import { splitHostPort } from '../../base/host-port.js';
 import { printable } from '../../base/printable.js';
 import { chooseAddress, parseAgentAddress, SOCKET_DEFAULT } from '../../cli/client/address.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import type { NodeJson } from '../../cli/client/docker-json.js';
 import {
-  formatDestination,
-  parseDestination,
-  type SshDestination,
-} from '../../cli/client/ssh-words.js';
+  changeKnownSwarms,
+  enterSwarm,
+  type KnownManager,
+  knownSwarmsPath,
+  nameOtherManagers,
+  parseManagerUrl,
+} from '../../cli/client/known-swarms.js';
+import { formatDestination, type SshDestination } from '../../cli/client/ssh-words.js';
 import { CliError, EXIT_OK, ignoreCliError } from '../../cli/error.js';
-import { readLabel } from '../../model/labels.js';
+import {
+  chooseManager,
+  findDefaultSwarm,
+  guessDestination,
+  listManagers,
+} from '../../cli/remote/default-swarm.js';
 import { doctor } from '../health/diagnose/cli/doctor.js';
 import { compareReleases } from './core/checks.js';
 import { isManagerNode, versionOf } from './core/plan.js';
@@ -73,12 +83,30 @@ export class Swarm {
   }
 
   /** Returns where ssh should find a node that the user has not named. */
-  destinationOf({ ID, Spec, Status }: NodeJson): SshDestination {
-    if (ID === this.host?.nodeId) return this.host.destination;
-    const label = readLabel(SSH_LABEL, Spec.Labels ?? {});
-    if (label) return parseDestination(label);
-    const { user, port } = this.host?.destination ?? {};
-    return { user, port, host: parseDestination(Status.Addr ?? '').host };
+  destinationOf(node: NodeJson): SshDestination {
+    const { nodeId, destination } = this.host ?? {};
+    return destination && node.ID === nodeId ? destination : guessDestination(node, destination);
+  }
+
+  /** Notes the swarm on this machine. Returns the sentence that says where commands go from now on. */
+  async remember(members: readonly Host[]): Promise<string> {
+    const [{ ID: id }, nodes] = await Promise.all([this.client.get('/swarm'), this.nodes()]);
+    const known = members.map(({ nodeId, url }) => ({ nodeId, url }));
+    const urls = known.map(({ url }) => url);
+    try {
+      changeKnownSwarms((all) => {
+        const before = all.find((one) => one.id === id)?.managers ?? [];
+        return enterSwarm(all, { id, managers: listManagers(nodes, [...known, ...before]) }, urls);
+      });
+    } catch (error) {
+      return `This machine cannot remember the swarm (${errorMessage(error)}), so commands need:`;
+    }
+    const used = await findDefaultSwarm();
+    if (used?.id === id)
+      return 'Commands on this machine now go to this swarm. On other machines they need:';
+    return used === undefined
+      ? "A variable, docker's context or a local agent decides where commands go. For this swarm:"
+      : `Commands still go to the swarm of ${used.managers[0]?.url}, the first in ${knownSwarmsPath()}. For this one:`;
   }
 
   /** Prints the report. Returns whether it is free of failures. */
@@ -91,7 +119,7 @@ export class Swarm {
 }
 
 /**
- * Returns the swarm that other commands would use, else that of a member among the hosts.
+ * Returns the swarm that a setting names, else that of a member among the hosts, else the remembered one.
  *
  * @param destinations The user has named these, and `hosts` has those that could be reached.
  */
@@ -106,9 +134,32 @@ export async function findSwarm(
   const member =
     selected ??
     hosts.find(({ agent }) => agent?.isManager) ??
-    hosts.find(({ agent }) => agent?.state === 'active');
+    hosts.find(({ agent }) => agent?.state === 'active') ??
+    (await findRemembered(rollout, flags, destinations));
   if (member === undefined) return undefined;
   return new Swarm(member.agent?.isManager ? member : await findManager(rollout, member, hosts));
+}
+
+const suggestNewSwarm = (cause: string) =>
+  unfinished(`${cause}; for a new swarm, set SHOAL_HOST to its first host`);
+
+/** A swarm whose managers are all named, and are no members, is being set up anew. */
+async function findRemembered(
+  rollout: Rollout,
+  flags: RolloutFlags,
+  destinations: readonly SshDestination[],
+): Promise<Host | undefined> {
+  const swarm = flags.socket ? undefined : await findDefaultSwarm();
+  const isNamed = (one: KnownManager) =>
+    destinations.some(({ host }) => host === parseManagerUrl(one)?.host);
+  if (swarm === undefined || swarm.managers.every(isNamed)) return undefined;
+  const url = await chooseManager(swarm).catch((error) => {
+    throw suggestNewSwarm(errorMessage(error));
+  });
+  rollout.progress.event(
+    'Using the remembered swarm; for a new one, set SHOAL_HOST to its first host',
+  );
+  return rollout.connect(parseManagerUrl({ url }) as SshDestination);
 }
 
 /** Docker's settings and the default socket may well lead to no swarm. Shoal's own must lead to one, or to a named host. */
@@ -122,10 +173,9 @@ async function findSelected(
   const address = chooseAddress(flags.socket, env);
   const endpoint = parseAgentAddress(address, env);
   const isOwn = Boolean(flags.socket || env['SHOAL_SOCKET'] || env['SHOAL_HOST']?.trim());
-  const fail = (cause: string) =>
-    unfinished(`${cause}; for a new swarm, set SHOAL_HOST to its first host`);
+  const others = endpoint.kind === 'ssh' ? nameOtherManagers(endpoint.destination) : '';
   const explain = (error: unknown) =>
-    Promise.reject(error instanceof CliError ? fail(error.message) : error);
+    Promise.reject(error instanceof CliError ? suggestNewSwarm(error.message + others) : error);
 
   if (endpoint.kind === 'ssh') {
     const name = formatDestination(endpoint.destination);
@@ -135,7 +185,7 @@ async function findSelected(
       : await rollout.connect(endpoint.destination).catch(explain);
     if (host?.agent?.state === 'active') return host;
     if (isNamed || (!isOwn && host?.agent === undefined)) return undefined;
-    throw fail(`${name} is no active node of a swarm: see 'shoal status' there`);
+    throw suggestNewSwarm(`${name} is no active node of a swarm: see 'shoal status' there`);
   }
   const client = new AgentClient(address);
   try {
@@ -147,7 +197,7 @@ async function findSelected(
       endpoint.kind === 'tcp' || (address === SOCKET_DEFAULT && existsSync(address));
     if (isOwn || !(error instanceof CliError) || (isAway && mayBeSwarm)) return explain(error);
   }
-  if (isOwn) throw fail(`the agent at ${address} is no manager of a swarm`);
+  if (isOwn) throw suggestNewSwarm(`the agent at ${address} is no manager of a swarm`);
   return undefined;
 }
 

@@ -27,7 +27,7 @@ export interface Case {
   readonly isQuick?: true;
   /** This node is asked; the default is node1. */
   readonly at?: string;
-  /** @returns Repairs the lab. Without it, the test pastes the command of the remedy. */
+  /** @returns Repairs the lab. The test follows the remedy before that, which alone must do without it. */
   cause(bed: Bed): Promise<((problem: Problem) => Promise<unknown>) | undefined>;
 }
 
@@ -93,9 +93,18 @@ export class Bed {
 
   /** Runs a line of the shell on a node, in which `shoal` is the program under test. */
   sh(node: string, line: string): Promise<string> {
+    return must(this.#shell(node, line), { env: this.lab.lab.envOf(node) });
+  }
+
+  /** Like `sh`, for a line that may fail or write a file. */
+  attempt(node: string, line: string) {
+    const options = { env: this.lab.lab.envOf(node), timeoutMs: 6 * EVENT_TIMEOUT_MS };
+    return run(this.#shell(node, `cd ${scratch(this.t)}; ${line}`), options);
+  }
+
+  #shell(node: string, line: string) {
     const script = `shoal() { ${shoalArgv.join(' ')} "$@"; }; ${line}`;
-    const { lab } = this.lab;
-    return must(lab.commandIn(node, ['sh', '-c', script]), { env: lab.envOf(node) });
+    return this.lab.lab.commandIn(node, ['sh', '-c', script]);
   }
 
   /** @returns Removes the service. */
@@ -804,6 +813,43 @@ export const CASES: Readonly<Record<string, Case>> = {
       if (type !== TMPFS_MAGIC) throw new Error('node4 has no file system of its own');
       writeFileSync(join(dataDir, 'fill'), Buffer.alloc(bavail * bsize - 2 ** 25));
       return async () => rmSync(join(dataDir, 'fill'));
+    },
+  },
+  'a disk without inodes': {
+    code: 'disk_full',
+    severity: 'failure',
+    object: 'node4',
+    summary: /^node4: the file system of \S+ has \d+ inodes left/,
+    async cause({ lab: { lab } }) {
+      const { dataDir } = lab.node('node4');
+      const { ffree, type } = statfsSync(dataDir);
+      if (type !== TMPFS_MAGIC) throw new Error('node4 has no file system of its own');
+      mkdirSync(join(dataDir, 'fill'));
+      for (let left = ffree; left > 50; left--) writeFileSync(join(dataDir, `fill/${left}`), '');
+      return async () => rmSync(join(dataDir, 'fill'), { recursive: true });
+    },
+  },
+  'a worker process that is killed for its memory': {
+    code: 'processes_killed',
+    severity: 'warning',
+    object: 'pool',
+    summary: /^the tasks of pool lose processes to the OOM killer/,
+    cause(bed) {
+      const script = "python3 -S -c 'bytes([1]) * (100 << 20)'; sleep 999";
+      return bed.create('pool', `--limit-memory 40M host sh -c "${script}"`);
+    },
+  },
+  'a wrong target port in host mode': {
+    code: 'port_failing',
+    severity: 'failure',
+    object: 'tcp/8087',
+    summary: /^connections to tcp\/8087 of direct fail on node4/,
+    async cause(bed) {
+      const flags = '--constraint node.hostname==node4 -p mode=host,published=8087,target=81';
+      const remove = await bed.create('direct', `${flags} ${SERVER}`);
+      await bed.untilRunning('direct');
+      await bed.request('node2', bed.address('node4'), 8087, 8);
+      return remove;
     },
   },
   'a slow disk': {

@@ -234,6 +234,11 @@ t.test('hosts and names must be distinct', async (t) => {
     hostOf('locked', { identity: '7' }, { name: 'old', state: 'locked' }),
     hostOf('renamed', { identity: '5' }, { name: 'new', state: 'inactive' }),
   ];
+  const managers = MEMBERS.map((member) => ({ ...member, isManager: true }));
+  t.match(
+    hosts.map((host) => checkDuplicates(host, hosts, managers).join())[3],
+    "'shoal node demote id1 && shoal node rm id1'",
+  );
   t.match(
     hosts.map((host) => checkDuplicates(host, hosts, MEMBERS).join()),
     [

@@ -139,10 +139,10 @@ function advise(replica: string, wait: DataWaitCode | undefined): string {
     return `run 'shoal node update --availability active NODE'; ${move}`;
   if (wait === 'dataNodeUnfit') return `correct the service or the node; ${move}`;
   if (wait === 'dataSpread')
-    return `bring the volumes to one node with 'shoal volume move', or choose one with ${pin}`;
+    return `bring the volumes to one node with 'shoal volume move ${replica} NODE', or choose one with ${pin}`;
   if (wait === 'dataNodeRemoved' || wait === 'dataNodeLeft')
-    return `if a node has the data, or gets it from 'shoal volume import', run ${pin}; ${release}`;
-  return `start or reconnect that node; if it is lost for good, 'shoal volume import' of a backup and ${pin} bring the data back, and ${release}`;
+    return `if a node has the data, or gets it from 'shoal volume import VOLUME FILE', run ${pin}; ${release}`;
+  return `start or reconnect that node; if it is lost for good, 'shoal volume import VOLUME FILE' of a backup and ${pin} bring the data back, and ${release}`;
 }
 
 export const unpinnedVolumes = serviceRule(({ name, tasks, volumesAtRisk }, { isPublic }) => {

@@ -7,6 +7,7 @@ import { listTcpPorts } from '../../../model/container-ports.js';
 import type { Health } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import type { StopOrder } from '../../../model/task-process.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import type {
   KnownTask,
   LogRange,
@@ -74,6 +75,11 @@ const KILL_MS_MAX = 30_000;
 /** Events after which a task's state may differ; excludes the exec events of health checks. */
 const CHANGES = /^(?:start|die|stop|kill|oom|destroy|pause|unpause|health_status.*)$/;
 
+/** SIGHUP, SIGUSR1 and SIGUSR2 make programs reload. */
+const RELOAD_SIGNALS = ['1', '10', '12'];
+/** A later exit is the program's own. */
+const SIGNAL_MEMORY_MS = 60_000;
+
 export interface EngineRuntimeConfig extends PullOptions {
   readonly socketPath: EngineSocket;
   /** Distinguishes this agent's containers from those of other agents on the same engine. */
@@ -90,6 +96,10 @@ interface Reported {
   startedAt: string;
   hasExited: boolean;
   health: Health;
+  /** This runtime has begun to stop the task. */
+  isStopping?: true;
+  /** The engine last sent a signal that stops a program at this monotonic time, as it does before its own restart. */
+  signalledAtMs?: number;
 }
 
 const created = z.object({ Id: z.string(), Warnings: z.array(z.string()).nullish() });
@@ -128,6 +138,9 @@ export class EngineRuntime implements Runtime {
       },
       onEvent: ({ action, attributes }) => {
         const id = attributes[TASK_LABEL];
+        const reported = this.#reported.get(id as TaskId);
+        if (reported && action === 'kill' && !RELOAD_SIGNALS.includes(attributes['signal'] ?? ''))
+          reported.signalledAtMs = performance.now();
         if (id !== undefined && CHANGES.test(action)) void this.#refresh(id as TaskId);
       },
       onLost: (reason) =>
@@ -189,6 +202,8 @@ export class EngineRuntime implements Runtime {
       if (containerId === undefined) return;
       const { Config: config, State: state } = await this.#inspect(containerId);
       if (state.Running) {
+        const reported = this.#reported.get(id);
+        if (reported) reported.isStopping = true;
         await this.#kill(containerId, how.signal ?? config.StopSignal ?? 'SIGTERM');
         if (!(await this.#hasEnded(containerId, how.graceMs))) {
           await this.#kill(containerId, 'SIGKILL');
@@ -542,7 +557,10 @@ export class EngineRuntime implements Runtime {
     }
     if (state === 'exited' && !reported.hasExited) {
       reported.hasExited = true;
-      this.#emit({ kind: 'exited', id, ...readContainerExit(inspected) });
+      const { isStopping, signalledAtMs = -Infinity } = reported;
+      const isStopped = !isStopping && performance.now() - signalledAtMs < SIGNAL_MEMORY_MS;
+      const cause = isStopped && { error: writeReason('engineStopped') };
+      this.#emit({ kind: 'exited', id, ...cause, ...readContainerExit(inspected) });
     }
   }
 

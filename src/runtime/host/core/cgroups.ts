@@ -25,6 +25,7 @@ export interface CgroupPlan {
 }
 
 const CONTROLLERS = ['cpu', 'cpuacct', 'memory', 'pids'];
+const OOM_EVENTS = { 1: 'memory.oom_control', 2: 'memory.events' };
 const PERIOD_US = 100_000;
 const QUOTA_US_MIN = 1000;
 const UNLIMITED_V1 = '-1';
@@ -88,15 +89,36 @@ export function cgroupPlanOf(
     else if (isLimit) unsupported.add(option);
   }
   const memory = layout.folders.get('memory');
-  const events = layout.version === 2 ? 'memory.events' : 'memory.oom_control';
   return {
     folders: roots.flatMap((root) => [`${root}/${parent}`, own(root)]),
     delegations: layout.version === 2 ? delegationsOf(layout, parent) : [],
     limits,
     procs: roots.map((root) => `${own(root)}/cgroup.procs`),
-    ...(memory === undefined ? {} : { oomEvents: `${own(memory)}/${events}` }),
+    ...(memory === undefined ? {} : { oomEvents: `${own(memory)}/${OOM_EVENTS[layout.version]}` }),
     unsupported: [...unsupported],
   };
+}
+
+/**
+ * Returns the file with the line `oom_kill N` for a host task or a container. Version 2 counts the groups below too.
+ *
+ * @param groups The text of `/proc/PID/cgroup` for one of its processes.
+ * @param ids Its own group has one of these in its name. Any other group is shared, or belongs to another process.
+ */
+export function findOomEvents(
+  layout: CgroupLayout | undefined,
+  groups: string,
+  ids: readonly string[],
+): string | undefined {
+  const root = layout?.folders.get('memory');
+  if (layout === undefined || root === undefined) return undefined;
+  const controller = layout.version === 2 ? '' : 'memory';
+  const line = groups.split('\n').find((one) => one.split(':')[1]?.split(',').includes(controller));
+  const names = line?.slice(line.indexOf('/')).split('/') ?? [];
+  const own = names.findLastIndex((name) => ids.some((id) => id !== '' && name.includes(id)));
+  if (own < 0) return undefined;
+  const path = (layout.version === 2 ? names.slice(0, own + 1) : names).join('/');
+  return `${root}${path}/${OOM_EVENTS[layout.version]}`;
 }
 
 function delegationsOf(layout: CgroupLayout, parent: string): CgroupPlan['delegations'] {

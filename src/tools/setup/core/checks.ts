@@ -53,6 +53,7 @@ export interface SurveyedHost {
 export interface SetupMember {
   readonly id: string;
   readonly hostname: string;
+  readonly isManager?: boolean;
 }
 
 /** An upload and its unpacked files need about 170 MB. */
@@ -225,7 +226,8 @@ export function checkDuplicates(
     return [`has the host name ${name}, as ${namesake.name} has: ${rename}`];
   const member = members.find(({ hostname }) => isNamesake(hostname));
   if (member === undefined) return [];
+  const demote = member.isManager ? `shoal node demote ${member.id} && ` : '';
   return [
-    `has the host name ${name}, as a node of the swarm has: ${rename}, or run 'shoal node rm ${member.id}' if that node is gone`,
+    `has the host name ${name}, as a node of the swarm has: ${rename}, or run '${demote}shoal node rm ${member.id}' if that node is gone`,
   ];
 }

@@ -6,7 +6,15 @@ import {
   type Facts,
   findProblems,
 } from '../../../../src/tools/health/problems/index.js';
-import { cut, down, makeFacts, makeService, makeTask, reporting } from '../problems/facts.js';
+import {
+  cut,
+  down,
+  makeFacts,
+  makePath,
+  makeService,
+  makeTask,
+  reporting,
+} from '../problems/facts.js';
 
 const probed = (cause: string, node: string, more: Partial<DoctorEntry> = {}): DoctorEntry => ({
   cause,
@@ -89,4 +97,30 @@ t.test("an agent's notices are shown once", async (t) => {
   const finding = (text: string) => probed('duplicate_address', 'node2', { text });
   t.equal(join(facts, finding('3 endpoints collide')).length, 1);
   t.equal(join(facts, finding('a host has its address')).length, 2);
+});
+
+t.test('doctor does not send its reader to doctor again', async (t) => {
+  const lossy = makePath(2, { loss: 0.3, lossy: { ageMs: 20_000 } });
+  const cutOff = { since: { ageMs: 20_000 } };
+  const examine = (facts: Facts) => {
+    const { problems } = findProblems(facts);
+    const losses = [
+      { from: 'node1', to: 'node2', lost: 0, sent: 24 },
+      { from: 'node2', to: 'node1', lost: 7, sent: 24 },
+      { from: 'node3', to: 'node1', lost: 1, sent: 24 },
+    ];
+    return { problems, findings: joinFindings(buildOverview(facts, problems), [], losses) };
+  };
+  for (const [code, facts] of Object.entries({
+    packet_loss: makeFacts({ 1: reporting({ paths: [lossy] }) }),
+    path_cut: makeFacts({ 1: reporting({ paths: [cut(2)] }) }),
+    path_relayed: makeFacts({ 1: reporting({ paths: [makePath(2, { cause: 'port_blocked' })] }) }),
+    no_leader: makeFacts({ 1: reporting({ cutOff }) }, { staleMs: 20_000 }),
+  })) {
+    const { problems, findings } = examine(facts);
+    t.match(problems, [{ code, remedy: /'shoal doctor/ }]);
+    t.match(findings, [{ cause: code, remedy: /^(?!.*shoal (?:doctor|status))/ }]);
+    if (code === 'packet_loss')
+      t.strictSame(findings[0]?.evidence, ['7 of 24 probes from node2 to node1 were lost']);
+  }
 });

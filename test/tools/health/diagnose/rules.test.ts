@@ -6,6 +6,7 @@ import type { DetectedProblem } from '../../../../src/model/problem-codes.js';
 import {
   type Arrivals,
   certificateProblems,
+  countLosses,
   type DoctorEntry,
   diskProblems,
   type Examined,
@@ -27,12 +28,14 @@ const causes = (found: readonly (DetectedProblem | DoctorEntry)[]) =>
     .join();
 
 t.test('limits of disks, certificates and engines', async (t) => {
-  const disk = (freeMib: number, totalMib: number, flush: number | string = 10) =>
+  const disk = (freeMib: number, totalMib: number, flush: number | string = 10, inodes = [0, 0]) =>
     causes(
       diskProblems({
         path: '/d',
         freeBytes: freeMib * 2 ** 20,
         totalBytes: totalMib * 2 ** 20,
+        freeInodes: inodes[0] ?? 0,
+        totalInodes: inodes[1] ?? 0,
         flush,
       }),
     );
@@ -40,6 +43,11 @@ t.test('limits of disks, certificates and engines', async (t) => {
   t.equal(disk(5000, 1e6), '', 'a large disk');
   t.equal(disk(500, 1e6), 'warning disk_full');
   t.equal(disk(5000, 1e6, 'ENOSPC'), 'failure disk_full');
+  t.equal(disk(5000, 1e6, 10, [0, 2000]), 'failure disk_full', 'no inodes');
+  t.equal(disk(5000, 1e6, 10, [9000, 1e6]), 'warning disk_full');
+  t.equal(disk(500, 1e6, 10, [9000, 1e6]), 'warning disk_full', 'one disk is one problem');
+  t.equal(disk(5000, 1e6, 10, [1500, 2000]), '', 'a small number of inodes');
+  t.equal(disk(5000, 1e6, 10, [1e5, 1e7]), '', 'a large number');
   t.equal(disk(5000, 1e6, 'EROFS'), 'failure disk_unwritable');
   const certificate = (lifeDays: number, day: number) =>
     causes(
@@ -138,6 +146,35 @@ t.test('random loss of 20 % is no failure', async (t) => {
     causes(pairFindings(pair(() => !prng.chance(0.2)))),
   );
   t.strictSame([...new Set(found)].sort(), ['', 'warning packet_loss']);
+});
+
+t.test('loss of 30 % is counted in its direction', async (t) => {
+  const prng = new Prng(1);
+  const runs = Array.from({ length: 200 }, () => countLosses(pair(() => !prng.chance(0.3))));
+  t.ok(runs.every(([loss, other]) => loss?.from === 'a' && loss.lost > 0 && other === undefined));
+  t.strictSame(countLosses(pair(() => true)), [{ from: 'a', to: 'b', lost: 0, sent: 24 }]);
+});
+
+t.test('a trace of a port in host mode names the port on which the task listens', async (t) => {
+  const node = { id: 'a', hostname: 'a', tasks: [{ taskId: 't', listening: [80] }], sightings: [] };
+  const task = { taskId: 't', name: 'web.1', node: 'a', addresses: ['127.0.0.1'], isReady: true };
+  const traced: Traced = {
+    service: 'web',
+    client: 'the host',
+    entry: 'published',
+    isHostMode: true,
+    address: '127.0.0.1',
+    port: 8081,
+    targetPort: 81,
+    tasks: [task],
+    paths: [],
+    connect: { result: 'ok', ms: 1 },
+  };
+  t.match(explainTrace(traced, node, [node]).at(-1), {
+    text: 'web.1 listens on 80',
+    remedy: '--publish-rm 81 --publish-add mode=host,published=8081,target=80 web',
+  });
+  t.notOk(explainTrace({ ...traced, taskId: 't' }, node, [node]).some(({ remedy }) => remedy));
 });
 
 t.test('a trace ends where the handshake was last seen', async (t) => {

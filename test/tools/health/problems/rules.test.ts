@@ -125,6 +125,20 @@ t.test('what is normal for a service is no problem', async (t) => {
     'it has run for long since it failed': [
       [makeTask('failed', 90), makeTask('failed', 80), makeTask('running', 70)],
     ],
+    'its engine has restarted, and has refused the first successor': [
+      [
+        makeTask('complete', 20, { error: 'the container was stopped through its engine' }),
+        makeTask('rejected', 18, { error: 'failed to update store' }),
+        makeTask('running', 3),
+      ],
+    ],
+    'it has run for days, and then needed two attempts': [
+      [
+        makeTask('failed', 900_000, { ...EXIT, endedAtMs: ago(90) }),
+        makeTask('failed', 80, EXIT),
+        makeTask('running', 70),
+      ],
+    ],
     'its failures are days apart': [
       [makeTask('failed', 200_000), makeTask('failed', 3), makeTask('ready', 2)],
     ],

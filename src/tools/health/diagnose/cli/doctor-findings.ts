@@ -7,7 +7,7 @@ import {
   repeatsOlderNotice,
   withoutNodeName,
 } from '../../../../model/older-texts.js';
-import { createProblem } from '../../../../model/problem-texts.js';
+import { createProblem, LOSSY_LINKS } from '../../../../model/problem-texts.js';
 import {
   listWords,
   type Overview,
@@ -15,7 +15,7 @@ import {
   type ProblemCode,
   SEVERITIES,
 } from '../../problems/index.js';
-import { type DoctorEntry, toDoctorForm } from '../index.js';
+import { type DoctorEntry, type ProbeLoss, toDoctorForm } from '../index.js';
 import type { SwarmMember } from './nodes.js';
 
 /** A finding of a probe names the firewall, the direction or the card, where these problems say only that something is wrong. */
@@ -45,6 +45,24 @@ const EXPLAINS: Partial<Record<ProblemCode, readonly string[]>> = {
   host_state: ['no_egress'],
   path_cut: LOST_PROBES,
   packet_loss: LOST_PROBES,
+};
+
+const READ_LOAD =
+  "look at the load and the disks of the nodes, and read 'journalctl -u shoal -p warning' there";
+const BLOCKED_AT_TIMES = `the probes found no blocked port, so the path may fail only at times: ${LOSSY_LINKS}`;
+
+/** The remedies of these problems send the reader to `shoal doctor`, which gives the next step if it finds no cause. */
+const AFTER_PROBES: Partial<Record<ProblemCode, string>> = {
+  packet_loss: LOSSY_LINKS,
+  path_cut: BLOCKED_AT_TIMES,
+  path_relayed: BLOCKED_AT_TIMES,
+  node_silent: READ_LOAD,
+  stale_answer: READ_LOAD,
+  no_leader: READ_LOAD,
+  no_manager:
+    "check that most managers run and reach each other; 'shoal status' on one of them shows that",
+  address_unserved:
+    "a holder must hear its link, have the ports open, and reach a task: see 'shoal address ls', and check that the tasks accept connections",
 };
 
 const endsOf = ({ node, from = [], to = [] }: DoctorEntry) => [node, ...from, ...to];
@@ -79,8 +97,9 @@ export function describeErrors(
 }
 
 export function joinFindings(
-  { problems, nodes, node: self }: Pick<Overview, 'problems' | 'nodes' | 'node'>,
+  { problems, nodes, node: self, scope }: Pick<Overview, 'problems' | 'nodes' | 'node' | 'scope'>,
   probed: readonly DoctorEntry[],
+  losses: readonly ProbeLoss[] = [],
 ): DoctorEntry[] {
   // A node that is cut off from the quorum needs some time to call all others dead.
   const isCutOff = problems.some(({ code }) => code === 'no_leader');
@@ -113,7 +132,28 @@ export function joinFindings(
   const isRepeated = ({ code, summary }: Problem) =>
     code === 'node_warning' && own.some(({ text }) => quotesOlderWarning(summary, text));
   const listed = problems.filter((problem) => !refined.has(problem) && !isRepeated(problem));
-  return [...listed.map((one) => toEntry(one, self, added.get(one) ?? [])), ...findings];
+  // Only a manager probes both ends of a path. The remedies for a note and for absent managers name no doctor.
+  const isProbed = ({ code, severity, nodes: names }: Problem) =>
+    code === 'no_manager'
+      ? names.includes(self)
+      : scope === 'swarm' && severity !== 'note' && !(code === 'no_leader' && away.size > 0);
+  const entries = listed.map((problem) => {
+    const remedy = (isProbed(problem) && AFTER_PROBES[problem.code]) || problem.remedy;
+    const evidence = [...describeLosses(problem, losses), ...problem.evidence];
+    return toEntry({ ...problem, remedy, evidence }, self, added.get(problem) ?? []);
+  });
+  return [...entries, ...findings];
+}
+
+/** Names the directions in which probes between the nodes of a lossy path were lost, the worst first. */
+function describeLosses({ code, nodes }: Problem, losses: readonly ProbeLoss[]): string[] {
+  if (code !== 'packet_loss') return [];
+  const among = losses.filter(({ from, to }) => nodes.includes(from) && nodes.includes(to));
+  const lossy = among.filter(({ lost }) => lost > 0).sort((a, b) => b.lost - a.lost);
+  if (among.length > 0 && lossy.length === 0) return ['all probes have arrived just now'];
+  return lossy.map(
+    ({ from, to, lost, sent }) => `${lost} of ${sent} probes from ${from} to ${to} were lost`,
+  );
 }
 
 /** The node is down or without its agent, so it cannot be examined. */

@@ -12,11 +12,13 @@ import { createProblem } from '../../../../model/problem-texts.js';
 import { counted, type Overview, type Problem, SEVERITIES } from '../../problems/index.js';
 import {
   arrivals,
+  countLosses,
   DOCTOR_NODES_MAX,
   type DoctorEntry,
   type Examination,
   type Examined,
   examination,
+  type ProbeLoss,
   pairFindings,
   probes,
   toDoctorForm,
@@ -105,7 +107,7 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   const mayBeOver = overview?.problems.some(({ code }) =>
     ['published_port_unserved', 'port_failing', 'path_mtu'].includes(code),
   );
-  const report = withProblems(probed, mayBeOver ? await read() : overview);
+  const report = withProblems(probed, mayBeOver ? await read() : overview, countLosses(nodes));
   if (asked.length < nodes.length)
     report.findings.push({
       node: asked[0]?.hostname ?? '',
@@ -120,10 +122,18 @@ async function readOverview(client: AgentClient, chosen?: readonly SwarmMember[]
   return client.call('GET', `/shoal/v1/overview?thorough=true${only}`).catch(ignoreNotFound);
 }
 
-function withProblems(report: DoctorReport, overview: Overview | undefined): DoctorReport {
+function withProblems(
+  report: DoctorReport,
+  overview: Overview | undefined,
+  losses?: readonly ProbeLoss[],
+): DoctorReport {
   const probed = report.findings.toSorted((a, b) => compareNames(a.node, b.node));
   if (overview === undefined) return { ...report, findings: probed };
-  return { problems: overview.problems, ...report, findings: joinFindings(overview, probed) };
+  return {
+    problems: overview.problems,
+    ...report,
+    findings: joinFindings(overview, probed, losses),
+  };
 }
 
 /** @param why This is the reason that no nodes are known. */

@@ -6,6 +6,8 @@ const MIB = 2 ** 20;
 const FULL_BYTES = 64 * MIB;
 const LOW_BYTES = 1024 * MIB;
 const LOW_SHARE = 0.1;
+/** A task's folder takes about ten inodes, and an image thousands. */
+const INODES = { full: 100, low: 10_000 };
 /** Every change to the swarm waits for a flush. A hard disk needs about 10 ms. */
 export const SLOW_FLUSH_MS = 100;
 
@@ -13,18 +15,24 @@ export interface DiskFacts {
   readonly path: string;
   readonly freeBytes: number;
   readonly totalBytes: number;
+  readonly freeInodes: number;
+  /** A file system without a fixed number, such as btrfs, has 0. */
+  readonly totalInodes: number;
   /** Median time of a small write and its flush, or the errno name if it failed. */
   readonly flush: number | string;
 }
 
 export function diskProblems(disk: DiskFacts): DetectedProblem[] {
-  const { path, freeBytes, totalBytes, flush } = disk;
+  const { path, freeBytes, totalBytes, freeInodes, totalInodes, flush } = disk;
   if (freeBytes < FULL_BYTES) return [createProblem('disk_full/space', disk)];
+  if (totalInodes > 0 && freeInodes < INODES.full) return [createProblem('disk_full/inodes', disk)];
   if (flush === 'ENOSPC' || flush === 'EDQUOT') return [createProblem('disk_full/quota', disk)];
   if (typeof flush === 'string') return [createProblem('disk_unwritable', { path, errno: flush })];
   const isLow = freeBytes < Math.min(LOW_BYTES, LOW_SHARE * totalBytes);
+  const hasFewInodes = !isLow && freeInodes < Math.min(INODES.low, LOW_SHARE * totalInodes);
   return [
     isLow ? createProblem('disk_full/low', disk) : [],
+    hasFewInodes ? createProblem('disk_full/few_inodes', disk) : [],
     flush > SLOW_FLUSH_MS ? createProblem('disk_slow', { path, flushMs: flush }) : [],
   ].flat();
 }

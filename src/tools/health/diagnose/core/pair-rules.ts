@@ -56,6 +56,33 @@ export function pairFindings(nodes: readonly Examined[]): DoctorEntry[] {
   return [...merged.values(), ...nodes.flatMap(judgeProxy)];
 }
 
+/** The probes of one direction between two nodes. */
+export interface ProbeLoss {
+  readonly from: string;
+  readonly to: string;
+  readonly lost: number;
+  readonly sent: number;
+}
+
+/** A segmented probe arrives as any number of frames. */
+const COUNTED_KINDS = ['small', 'full', 'offloaded'];
+
+/** Counts the overlay probes that were lost in each direction that both ends have observed. */
+export function countLosses(nodes: readonly Examined[]): ProbeLoss[] {
+  const byId = new Map(nodes.map((node) => [node.id, node]));
+  const sent = COUNTED_KINDS.length * PROBE_COPIES;
+  return nodes.flatMap((from, sender) =>
+    (from.probes ?? []).flatMap(({ node, overlayBytes }) => {
+      const to = byId.get(node);
+      if (to?.arrivals?.overlay === undefined || overlayBytes === undefined) return [];
+      const { length } = to.arrivals.overlay.filter(
+        (frame) => frame.sender === sender && frame.isIntact && COUNTED_KINDS.includes(frame.kind),
+      );
+      return { from: from.hostname, to: to.hostname, lost: Math.max(0, sent - length), sent };
+    }),
+  );
+}
+
 const toEntry = (
   { hostname }: Examined,
   problem: DetectedProblem,

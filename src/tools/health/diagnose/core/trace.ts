@@ -89,7 +89,10 @@ function policyStep(
 }
 
 /** A published port tries all its tasks and reports none, so the cause is found in the ports that they listen on. */
-function findWrongTarget({ service, tasks, port, targetPort }: Traced, nodes: readonly Witness[]) {
+function findWrongTarget(
+  { service, tasks, port, targetPort, isHostMode }: Traced,
+  nodes: readonly Witness[],
+) {
   const watched = nodes.flatMap((node) => node.tasks ?? []);
   const [first] = watched;
   if (first === undefined || watched.some(({ listening }) => listening.includes(targetPort)))
@@ -102,22 +105,23 @@ function findWrongTarget({ service, tasks, port, targetPort }: Traced, nodes: re
       text,
       remedy: `let ${name} listen on all addresses, and see 'shoal service logs ${service}'`,
     };
+  const added = isHostMode ? `mode=host,published=${port},target=${other}` : `${port}:${other}`;
   return {
     text: `${text}; ${name} listens on ${first.listening.join(', ')}`,
-    remedy: `run 'shoal service update --publish-rm ${targetPort} --publish-add ${port}:${other} ${service}'`,
+    remedy: `run 'shoal service update --publish-rm ${targetPort} --publish-add ${added} ${service}'`,
   };
 }
 
 /** A repeated SYN may go to another task: the one that accepted counts, otherwise the first. */
 function chosenTask(
-  { tasks, taskId, address = '' }: Traced,
+  { tasks, taskId, entry, address = '' }: Traced,
   nodes: readonly Witness[],
 ): Task | undefined {
   const seen = nodes.flatMap(({ sightings = [] }) => sightings);
-  const server = (seen.find(({ kind }) => kind === 'accept') ?? seen[0])?.server ?? address;
+  const server = (seen.find(({ kind }) => kind === 'accept') ?? seen[0])?.server;
   return (
     tasks.find((task) => task.taskId === taskId) ??
-    tasks.find((task) => task.addresses.includes(server))
+    tasks.find((task) => task.addresses.includes(server ?? (entry === 'published' ? '' : address)))
   );
 }
 

@@ -13,12 +13,17 @@ const MEASURE_MS_MAX = 5000;
 export async function measureDisk(folder: string): Promise<DiskFacts> {
   let path = resolve(folder);
   while (!existsSync(path)) path = dirname(path);
-  const { bsize, bavail, blocks } = await statfs(path);
+  const room = await measureRoom(path);
   const flush = await Promise.race([
     medianFlushMs(path).catch(({ code = 'EIO' }: NodeJS.ErrnoException) => code),
     delay(MEASURE_MS_MAX, MEASURE_MS_MAX / FLUSHES, { ref: false }),
   ]);
-  return { path, freeBytes: bavail * bsize, totalBytes: blocks * bsize, flush };
+  return { ...room, flush };
+}
+
+export async function measureRoom(path: string): Promise<Omit<DiskFacts, 'flush'>> {
+  const { bsize, bavail, blocks, ffree: freeInodes, files: totalInodes } = await statfs(path);
+  return { path, freeBytes: bavail * bsize, totalBytes: blocks * bsize, freeInodes, totalInodes };
 }
 
 async function medianFlushMs(folder: string): Promise<number> {

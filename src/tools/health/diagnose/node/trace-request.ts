@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import dns from 'dns-packet';
 import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
+import { withoutPrefix } from '../../../../base/ip-address.js';
 import {
   inNetnsOrHere,
   netnsPathOfPid,
@@ -24,7 +25,7 @@ import {
 } from '../../../../features/policy/index.js';
 import { portKeyOf } from '../../../../model/floating-addresses.js';
 import { readLabel } from '../../../../model/labels.js';
-import type { ServiceEntry } from '../../../../model/service-model.js';
+import { type ServiceEntry, slotName, type TaskObject } from '../../../../model/service-model.js';
 import { invalidRequest } from '../../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../../model/swarm-model.js';
 import type { Traced, TraceRequest } from '../index.js';
@@ -129,18 +130,23 @@ async function throughPort(
   service: ServiceEntry,
   request: TraceRequest,
 ): Promise<Traced> {
-  const published = service.ports.find(
+  const local = swarm.assignments.tasks.filter(
+    ({ id, serviceId }) => serviceId === service.id && swarm.tasks?.status(id)?.state === 'running',
+  );
+  const ofHost = local.flatMap(({ id }) => swarm.tasks?.status(id)?.ports ?? []);
+  const published = [...service.ports, ...ofHost].find(
     ({ protocol, publishedPort }) =>
       protocol === 'tcp' && publishedPort === (request.port ?? publishedPort),
   );
   if (published === undefined) {
     const which = request.port === undefined ? '' : ` ${request.port}`;
     throw invalidRequest(
-      `service ${service.name} publishes no TCP port${which} in ingress mode: see 'shoal service ls'`,
+      `service ${service.name} publishes no TCP port${which} on this node: see 'shoal service ls', and for a port in host mode choose a node of 'shoal service ps ${service.name}' with --from`,
     );
   }
   const { publishedPort: port, targetPort } = published;
-  const floating = readLabel('shoal.address', service.labels);
+  const isHostMode = !service.ports.includes(published);
+  const floating = isHostMode ? undefined : readLabel('shoal.address', service.labels);
   const key = portKeyOf('tcp', port, floating);
   const before = await statsOf(swarm, key);
   const bound = floating ? findHeld(swarm, floating) : (before?.openAt[0] ?? '::');
@@ -148,6 +154,8 @@ async function throughPort(
   const ingress = swarm.assignments.networks.find(({ spec }) => spec.ingress);
   // The proxy accepts before it has reached a task, and tries others if one fails.
   const findTask = async (socket: Socket) => {
+    // A task on the host's own network listens on the port itself.
+    if (isHostMode && before === undefined) return local[0]?.id;
     const endMs = performance.now() + CONNECT_MS_MAX;
     while (performance.now() < endMs && !socket.destroyed) {
       await delay(FLOW_POLL_MS);
@@ -161,6 +169,7 @@ async function throughPort(
   };
   return {
     ...viewOf(swarm, service, ingress?.id),
+    ...(isHostMode && { isHostMode, tasks: local.map(describeLocalTask) }),
     client: 'the host',
     entry: 'published',
     address,
@@ -169,6 +178,15 @@ async function throughPort(
     ...(await exchange(undefined, address, port, request, findTask)),
   };
 }
+
+/** A port in host mode leads to a task of its own node, which need not be on any network. */
+const describeLocalTask = (task: TaskObject) => ({
+  taskId: task.id,
+  name: slotName(task),
+  node: task.nodeId ?? '',
+  addresses: [withoutPrefix(task.networks[0]?.addresses[0] ?? '127.0.0.1')],
+  isReady: true,
+});
 
 async function statsOf({ data, ingress }: SwarmView<'data' | 'ingress'>, key: string) {
   await data.refresh();

@@ -1,7 +1,12 @@
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { AgentError } from '../../../../base/error.js';
 import { decodeSegment, flowFilter } from '../../../../dataplane/inspect/index.js';
-import { inNetnsOrHere, listeningPorts, RawSocket } from '../../../../dataplane/io/index.js';
+import {
+  inNetnsOrHere,
+  listeningPorts,
+  netnsPathOfPid,
+  RawSocket,
+} from '../../../../dataplane/io/index.js';
 import type { TraceObservations, Watched, WatchRequest } from '../index.js';
 import { localEndpoints, requireService } from './endpoints.js';
 import type { Keep } from './watches.js';
@@ -12,12 +17,17 @@ const BUFFER_BYTES = 1 << 20;
 
 /** Calls `work` with the namespace of each local task of the service, skipping those that have just ended. */
 function forTasks<Result>(
-  swarm: SwarmView<'attachments'>,
+  swarm: SwarmView<'attachments' | 'tasks'>,
   service: string,
   work: (netns: string, taskId: string) => Result,
 ): Result[] {
   const { id } = requireService(swarm, service);
   const tasks = new Map<string, string>();
+  // A task whose ports are all in host mode may have no endpoint.
+  for (const task of swarm.assignments.tasks) {
+    const { container, ports } = (task.serviceId === id && swarm.tasks?.status(task.id)) || {};
+    if (container?.pid && ports?.length) tasks.set(task.id, netnsPathOfPid(container.pid));
+  }
   for (const { assigned, netns } of localEndpoints(swarm))
     if (assigned?.service?.id === id && netns !== undefined)
       tasks.set(assigned.service.taskId, netns);
@@ -31,7 +41,7 @@ function forTasks<Result>(
   });
 }
 
-export function listenersOf(swarm: SwarmView<'attachments'>, service: string): Watched {
+export function listenersOf(swarm: SwarmView<'attachments' | 'tasks'>, service: string): Watched {
   return forTasks(swarm, service, (netns, taskId) => ({
     taskId,
     listening: [...listeningPorts(netns, 'tcp')].sort((a, b) => a - b),
@@ -40,7 +50,7 @@ export function listenersOf(swarm: SwarmView<'attachments'>, service: string): W
 
 /** Watches for the handshake of one connection, in the tasks and as VXLAN on the host's links. */
 export function watchRequestOf(
-  swarm: SwarmView<'attachments'>,
+  swarm: SwarmView<'attachments' | 'tasks'>,
   { service, sequence }: WatchRequest,
   keep: Keep,
 ): () => TraceObservations {

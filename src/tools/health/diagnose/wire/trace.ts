@@ -36,6 +36,8 @@ export const traced = z.object({
   address: nameField.optional(),
   port,
   targetPort: port,
+  /** The published port has the mode `host`. */
+  isHostMode: z.boolean().optional(),
   /** The service's tasks as the client's node knows them. */
   tasks: z.array(
     z.object({

@@ -11,7 +11,7 @@ import type {
 } from '../wire/node-report.js';
 import type { Facts, Labelled, NodeFacts, ServiceFacts } from './facts.js';
 import type { RuleContext } from './rule.js';
-import { adviseOnTask } from './task-advice.js';
+import { adviseOnMemory, adviseOnTask } from './task-advice.js';
 import {
   byName,
   counted,
@@ -37,6 +37,7 @@ type Unplaced = OfTask & { obstacles: ObstacleCode[] };
 type Count = { running: number; wanted: number };
 /** `isOfLabel` means the check of the label `shoal.check`. */
 type Sick = { sick: number; running: number; isOfLabel: boolean };
+type Kills = { count: number; withinMs: number };
 type Mismatch = { name: string; port: ServiceFacts['ports'][number]; task: NonListeningTask };
 type Link = { node: NodeFacts; link: NonNullable<NodeReport['link']>; usualBytes: number };
 type Ignored = { kind: Labelled['scope'] | 'service'; name: string; keys: string[] };
@@ -93,7 +94,7 @@ export function explainMismatch({ name, port: { publishedPort, targetPort }, tas
   if (onLoopback.length > 0)
     return {
       where: `on ${isMisbound ? 'it' : listWords(onLoopback)} only at the loopback address`,
-      remedy: `let the program listen on 0.0.0.0:${targetPort}; 'shoal service update' changes its settings with --args or --env-add`,
+      remedy: `let the program listen on 0.0.0.0:${targetPort}; 'shoal service update --env-add NAME=VALUE ${name}' or --args changes its settings`,
     };
   return {
     where: 'on no TCP port',
@@ -104,7 +105,9 @@ export function explainMismatch({ name, port: { publishedPort, targetPort }, tas
 const quote = ({ context }: OfService, error = '') =>
   context.quote(error).slice(0, ERROR_CHARS_MAX);
 const describeEnd = (f: OfService, { status }: TaskObject) =>
-  status.state === 'complete' ? 'it exited with 0' : quote(f, status.error ?? status.message);
+  status.state === 'complete' && !status.error
+    ? 'it exited with 0'
+    : quote(f, status.error ?? status.message);
 const listTasks = ({ name }: ServiceFacts) => `'shoal service ps --no-trunc ${name}'`;
 const givenUp = ({ name }: ServiceFacts, end: string, advice: string) => ({
   text: `the last one ${end}, and the restart policy starts no other`,
@@ -356,6 +359,13 @@ export const createSwarmProblem = defineProblems({
       remedy: `compare ${setting}; 'shoal service update --force ${f.name}' replaces the tasks`,
     };
   },
+  processes_killed: (f: Kills & { name: string; nodes: Nodes; task: TaskObject }) => ({
+    text: `the tasks of ${f.name} lose processes to the OOM killer, and go on running`,
+    evidence: [
+      `it has ended ${f.count} in the last ${formatSpan(f.withinMs)}, on ${listNodes(f.nodes)}`,
+    ],
+    remedy: adviseOnMemory(f.name, f.task),
+  }),
 
   // Ports, networks and labels
   wrong_target_port: (f: Mismatch) => ({
@@ -371,8 +381,8 @@ export const createSwarmProblem = defineProblems({
       ? ['each node, and each service with a published port and its tasks, takes one']
       : ['each service, task and container takes one, and so does a task on a lost node'],
     remedy: f.isIngress
-      ? "before the swarm grows, remove all published ports, and replace the network with 'shoal network create --ingress --subnet SUBNET', as docs/scale.md describes"
-      : "before its services grow, move them to a network from 'shoal network create --subnet SUBNET' with more addresses",
+      ? "before the swarm grows, remove all published ports, and replace the network with 'shoal network create --ingress --subnet SUBNET NAME', as docs/scale.md describes"
+      : "before its services grow, move them to a network from 'shoal network create --subnet SUBNET NAME' with more addresses",
   }),
   label_ignored({ kind, name, ...f }: Reader & Ignored & { warnings: readonly string[] }) {
     const flags = f.keys.map((key) => `--label-rm ${isPlainWord(key) ? key : 'KEY'}`).join(' ');

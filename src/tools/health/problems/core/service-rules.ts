@@ -74,14 +74,19 @@ function failuresOf(service: ServiceFacts, slot: Slot): TaskObject[] {
 const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + firstDelayMs(spec.restart);
 
 function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): boolean {
-  const [last, before] = failuresOf(service, slot);
+  // An engine that restarts stops its containers, and may refuse their first successors. No program has failed then.
+  const [last, before] = failuresOf(service, slot).filter(
+    ({ status }) => !findCauses(status.error).includes('engineStopped'),
+  );
   if (last === undefined || before === undefined || endOf(last) - endOf(before) > gapOf(last))
     return false;
   const next = slot.find(isWanted);
   // The leader needs a moment to replace a task. If it does not, the service is short of tasks.
   if (next === undefined) return atMs - endOf(last) < DURATION_MS_MIN.placement;
   if (!service.isCurrent(next)) return false;
-  const provenMs = Math.max(PROVEN_MS_MIN, 2 * Math.max(lifeOf(last), lifeOf(before)));
+  // The series may begin with a task that has run for days.
+  const livesMs = [last, before].map(lifeOf).filter((lifeMs) => lifeMs <= gapOf(last));
+  const provenMs = Math.max(PROVEN_MS_MIN, 2 * Math.max(0, ...livesMs));
   return next.status.state !== 'running' || atMs - (next.runningAtMs ?? atMs) < provenMs;
 }
 
@@ -414,6 +419,22 @@ const unhealthyTasks: Rule = (context) => {
   })(context);
 };
 
+/** A task whose first process is killed ends, and `tasks_crashing` names that. */
+const killedProcesses: Rule = (context) => {
+  const reported = context.nodes.flatMap(({ report }) => report?.oomKills ?? []);
+  const killsOf = new Map(reported.map((kills) => [kills.task, kills]));
+  return serviceRule(({ id, name, tasks }) => {
+    const hit = tasks.filter((task) => killsOf.has(task.id) && isWanted(task));
+    const all = hit.flatMap((task) => killsOf.get(task.id) ?? []);
+    if (hit[0] === undefined) return undefined;
+    const count = all.reduce((sum, one) => sum + one.count, 0);
+    const withinMs = all.reduce((most, one) => Math.max(most, one.withinMs), 0);
+    const nodes = nodesOf(context, hit);
+    const fields = { name, nodes, task: hit[0], count, withinMs };
+    return { ...createSwarmProblem('processes_killed', fields), nodes, causes: [`service ${id}`] };
+  })(context);
+};
+
 export const SERVICE_RULES: Rules = {
   no_active_node: noActiveNode,
   network_filling: fillingNetworks,
@@ -422,4 +443,5 @@ export const SERVICE_RULES: Rules = {
   update_paused: pausedUpdates,
   update_rolled_back: rolledBackUpdates,
   tasks_unhealthy: unhealthyTasks,
+  processes_killed: killedProcesses,
 };

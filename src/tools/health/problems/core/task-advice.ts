@@ -5,20 +5,25 @@ import { type CauseCode, findCauses } from '../../../../model/task-reasons.js';
 const MIB = 2 ** 20;
 
 /** `update` returns the quoted command that gives the service these flags. */
-type Advice = (update: (flags: string) => string, task: TaskObject) => string;
+type Advice = (update: (flags: string) => string, task: TaskObject, service: string) => string;
 
-const adviseOnMemory: Advice = (update, { spec }) => {
+const quoteUpdate = (service: string) => (flags: string) =>
+  `'shoal service update ${flags} ${service}'`;
+
+export function adviseOnMemory(service: string, { spec }: TaskObject): string {
+  const update = quoteUpdate(service);
   const limit = spec.resources?.limits?.memoryBytes;
   return limit
     ? `raise the memory limit, for example with ${update(`--limit-memory ${Math.ceil((2 * limit) / MIB)}M`)}`
     : `free memory on the node, or state what a task needs with ${update('--reserve-memory SIZE --limit-memory SIZE')}`;
-};
+}
 
 /** The first match applies. */
 const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
   [
     ['builtImageLost'],
-    () => "run 'shoal stack deploy' again where the image's source is, which sends it to the swarm",
+    () =>
+      "run 'shoal stack deploy STACK' again where the image's source is, which sends it to the swarm",
   ],
   [
     ['wrongPlatform'],
@@ -40,7 +45,15 @@ const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
     () =>
       "the device's CDI file has hooks, so the engine must read it too: use Docker 28.2 or later, or enable the feature cdi in Docker 25 or later",
   ],
-  [['outOfMemory'], adviseOnMemory],
+  [
+    ['engineStopped'],
+    () => "unless somebody has stopped it or restarted the engine, read the engine's log",
+  ],
+  [['outOfMemory'], (_, task, service) => adviseOnMemory(service, task)],
+  [
+    ['diskFull'],
+    () => "free space or inodes on the task's node, in the folders of Shoal and the engine",
+  ],
   [
     ['commandNotFound', 'notExecutable', 'noCommand'],
     (update, { spec }) =>
@@ -75,13 +88,13 @@ const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
 ];
 
 export function adviseOnTask(service: string, task: TaskObject): string {
-  const update = (flags: string) => `'shoal service update ${flags} ${service}'`;
+  const update = quoteUpdate(service);
   const { state, error } = task.status;
-  if (state === 'complete')
+  if (state === 'complete' && error === undefined)
     return `if the program is meant to end, run ${update('--restart-condition on-failure')}, or create a job with --mode replicated-job; otherwise keep it in the foreground`;
   const causes = findCauses(error);
   const advice = ADVICE.find(([codes]) => codes.some((code) => causes.includes(code)))?.[1];
-  if (advice !== undefined) return advice(update, task);
+  if (advice !== undefined) return advice(update, task, service);
   return state === 'rejected'
     ? `correct the setting that the error names; 'shoal service update --help' lists the flags`
     : `read 'shoal service logs --tail 20 ${service}', and correct the service`;

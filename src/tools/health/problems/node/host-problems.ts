@@ -1,10 +1,10 @@
 import { existsSync } from 'node:fs';
-import { statfs } from 'node:fs/promises';
 import { NATIVE_PARTS, nativePart } from '../../../../base/io/package-root.js';
 import { labelWarnings } from '../../../../model/label-problems.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
 import { diskProblems, engineProblems, nativeProblems } from '../../diagnose/index.js';
+import { measureRoom } from '../../diagnose/node/disk.js';
 import { checkApiCertificate } from './certificates.js';
 import type { ReportSources } from './sources.js';
 
@@ -40,8 +40,7 @@ export async function findHostProblems(
 }
 
 async function checkDisk(path: string, flush: number): Promise<DetectedProblem[]> {
-  const { bsize, bavail, blocks } = await statfs(path);
-  return diskProblems({ path, freeBytes: bavail * bsize, totalBytes: blocks * bsize, flush });
+  return diskProblems({ ...(await measureRoom(path)), flush });
 }
 
 function checkState({ node }: ReportSources): DetectedProblem | undefined {

@@ -19,6 +19,7 @@ import {
 import { findHostProblems } from './host-problems.js';
 import { checkLink } from './link-problems.js';
 import { ListenWatch } from './listen-watch.js';
+import { OomWatch } from './oom-watch.js';
 import { gatherOutcomes } from './outcomes.js';
 import type { ReportSources } from './sources.js';
 import { SwarmProblems } from './swarm-problems.js';
@@ -29,6 +30,7 @@ const STARTING_MS = 15_000;
 interface Watches {
   readonly problems: SwarmProblems;
   readonly tasks: ListenWatch;
+  readonly memory: OomWatch;
 }
 
 /** Reports what only this node knows. */
@@ -86,6 +88,7 @@ export class NodeReporter {
       failingPorts,
       deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
       failingTasks: [...new Set(failingTasks)].slice(0, LISTED_MAX),
+      oomKills: watches.memory.find(swarm),
       paths: reportPaths(swarm, isBrief),
       ...(addresses.length > 0 && { addresses: addresses.slice(0, SWARM_ADDRESSES_MAX) }),
       ports: (isBrief ? [] : ports)
@@ -99,6 +102,7 @@ export class NodeReporter {
     const watches = this.#watches.get(swarm) ?? {
       problems: new SwarmProblems(swarm),
       tasks: new ListenWatch(),
+      memory: new OomWatch(),
     };
     this.#watches.set(swarm, watches);
     return watches;

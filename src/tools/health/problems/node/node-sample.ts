@@ -24,9 +24,9 @@ export class NodeSample {
 
   note(answers: ReadonlyMap<string, SurveyAnswer>): void {
     for (const [id, { report }] of answers) {
-      const { notices, failingPorts, deafTasks, failingTasks, faults } = report ?? {};
+      const { notices, failingPorts, deafTasks, failingTasks, faults, oomKills } = report ?? {};
       const failed = report?.outcomes?.filter(({ slices }) => slices.length > 0);
-      const lists = [notices, failed, failingPorts, deafTasks, failingTasks, faults];
+      const lists = [notices, failed, failingPorts, deafTasks, failingTasks, faults, oomKills];
       if (report === undefined || report.cutOff || lists.some((list) => list?.length))
         this.#troubled.add(id);
       else this.#troubled.delete(id);

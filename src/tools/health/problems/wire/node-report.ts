@@ -212,6 +212,11 @@ export const nodeReport = z.object({
   guardedClients: z.array(guardedClient).max(REPORTED_OUTCOMES_MAX).optional(),
   /** The ids of the node's tasks that fail the check of the label `shoal.check`. */
   failingTasks: z.array(name).max(LISTED_MAX),
+  /** The OOM killer has lately ended `count` processes of a task that still runs. */
+  oomKills: z
+    .array(z.object({ task: name, count: amount, withinMs: amount }))
+    .max(LISTED_MAX)
+    .optional(),
   /** A brief report has only the paths that are not ordinary, and no ports. */
   paths: z.array(path).max(REPORTED_PATHS_MAX),
   ports: z.array(portCounters).max(REPORTED_PORTS_MAX),

@@ -1,0 +1,83 @@
+// `shoal node add` notes each swarm with its managers in a file of the user. The first swarm is the default.
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { attempt } from '../../base/attempt.js';
+import { parseJson } from '../../base/json.js';
+import { usage } from '../error.js';
+import { parseAgentAddress } from './address.js';
+import type { SshDestination } from './ssh-words.js';
+
+export interface KnownManager {
+  readonly nodeId: string;
+  /** The address begins with `ssh://`. */
+  readonly url: string;
+}
+
+export interface KnownSwarm {
+  readonly id: string;
+  /** The manager that answered last comes first. */
+  readonly managers: readonly KnownManager[];
+}
+
+export const knownSwarmsPath = (): string =>
+  join(process.env['XDG_CONFIG_HOME'] || join(homedir(), '.config'), 'shoal/swarms.json');
+
+export function parseManagerUrl({ url }: Pick<KnownManager, 'url'>): SshDestination | undefined {
+  const endpoint = attempt(() => parseAgentAddress(url, {}));
+  return endpoint?.kind === 'ssh' ? endpoint.destination : undefined;
+}
+
+const isSwarm = (swarm: KnownSwarm | null) =>
+  typeof swarm?.id === 'string' &&
+  Array.isArray(swarm.managers) &&
+  swarm.managers.length > 0 &&
+  swarm.managers.every((one) => parseManagerUrl(one ?? {}));
+
+/** @throws CliError CLI_USAGE if the file is damaged. */
+export function readKnownSwarms(): readonly KnownSwarm[] {
+  const path = knownSwarmsPath();
+  if (!existsSync(path)) return [];
+  const { swarms } = (parseJson(readFileSync(path, 'utf8')) ?? {}) as { swarms?: unknown };
+  if (Array.isArray(swarms) && swarms.every(isSwarm)) return swarms;
+  throw usage(`${path} is damaged: delete it, and run 'shoal node add USER@MANAGER' again`);
+}
+
+/** Commands run side by side, so each writes a file of its own and renames it. */
+export function changeKnownSwarms(change: (all: readonly KnownSwarm[]) => readonly KnownSwarm[]) {
+  const [path, before] = [knownSwarmsPath(), readKnownSwarms()];
+  const swarms = change(before);
+  if (JSON.stringify(swarms) === JSON.stringify(before)) return;
+  mkdirSync(dirname(path), { recursive: true });
+  const text = `${JSON.stringify({ swarms }, undefined, 2)}\n`;
+  writeFileSync(`${path}.${process.pid}`, text, { flush: true });
+  renameSync(`${path}.${process.pid}`, path);
+}
+
+/**
+ * Enters a swarm. It takes the place of one whose managers have all become its members, and otherwise comes last.
+ *
+ * @param members These addresses lead to its nodes, and so to no other swarm.
+ */
+export function enterSwarm(
+  all: readonly KnownSwarm[],
+  swarm: KnownSwarm,
+  members: readonly string[],
+): KnownSwarm[] {
+  const entered = all.map(({ id, managers }) => {
+    const left = managers.filter(({ url }) => !members.includes(url));
+    return id === swarm.id || left.length === 0 ? swarm : { id, managers: left };
+  });
+  return [...new Set([...entered, swarm])];
+}
+
+/** Returns the end of an error about a host, if that host is one of several known managers. */
+export function nameOtherManagers({ host, port }: SshDestination): string {
+  const isThere = (manager: KnownManager) => {
+    const other = parseManagerUrl(manager);
+    return other?.host === host && other.port === port;
+  };
+  const swarm = attempt(readKnownSwarms)?.find(({ managers }) => managers.some(isThere));
+  const others = swarm?.managers.filter((one) => !isThere(one)).map(({ url }) => url) ?? [];
+  return others.length === 0 ? '' : `; or use another manager of its swarm: ${others.join(' or ')}`;
+}

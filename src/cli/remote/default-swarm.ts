@@ -1,0 +1,154 @@
+// A command that names no agent uses the first swarm that `shoal node add` has remembered. Only reads choose the
+// manager, before the command starts. The command then talks to that one alone, so no write is sent twice.
+import { setTimeout as delay } from 'node:timers/promises';
+import { attempt } from '../../base/attempt.js';
+import { printable } from '../../base/printable.js';
+import { readLabel } from '../../model/labels.js';
+import {
+  chooseAddress,
+  formatSshAddress,
+  hasNoAgentSetting,
+  SOCKET_DEFAULT,
+} from '../client/address.js';
+import { AgentClient } from '../client/agent-client.js';
+import { renewDialer } from '../client/dialer.js';
+import type { NodeJson } from '../client/docker-json.js';
+import {
+  changeKnownSwarms,
+  type KnownManager,
+  type KnownSwarm,
+  knownSwarmsPath,
+  parseManagerUrl,
+  readKnownSwarms,
+} from '../client/known-swarms.js';
+import { parseDestination, type SshDestination } from '../client/ssh-words.js';
+import { query } from '../client/swarm-api.js';
+import { CliError, refusedWith } from '../error.js';
+
+/** The next manager is tried too when one has been silent for this long, as in RFC 8305 §5. */
+const NEXT_MS = 2000;
+/** The answer of a manager without a quorum counts only after the others have had this time. */
+const STALE_WAIT_MS = 2 * NEXT_MS;
+const ANSWER_MS_MAX = 20_000;
+
+/** Returns the remembered swarm, unless a variable, a local agent or docker's context names another agent. */
+export async function findDefaultSwarm(): Promise<KnownSwarm | undefined> {
+  const [swarm] = hasNoAgentSetting(process.env) ? readKnownSwarms() : [];
+  const address = chooseAddress(undefined, process.env);
+  if (swarm === undefined || address === SOCKET_DEFAULT) return swarm;
+  // The current context is often a laptop's engine, which the dialer refuses. One that is silent may be another swarm.
+  return new AgentClient(address, ANSWER_MS_MAX).call('GET', '/_ping').then(
+    () => undefined,
+    (error: CliError) => (error.code === 'CLI_USAGE' ? swarm : undefined),
+  );
+}
+
+/** Returns where ssh should find a node that the user has not named. @param like This leads to another node. */
+export function guessDestination(
+  { Spec, Status }: NodeJson,
+  like?: SshDestination,
+): SshDestination {
+  const label = readLabel('shoal.ssh', Spec.Labels ?? {});
+  if (label) return parseDestination(label);
+  return { user: like?.user, port: like?.port, host: parseDestination(Status.Addr ?? '').host };
+}
+
+/** Returns the managers among `nodes`. Those that are `known` keep their addresses and their order. */
+export function listManagers(nodes: readonly NodeJson[], known: readonly KnownManager[]) {
+  const like = known[0] && parseManagerUrl(known[0]);
+  const managers = nodes.filter(({ Spec }) => Spec.Role === 'manager');
+  const guessed = managers.flatMap((node) => {
+    const destination = attempt(() => guessDestination(node, like));
+    return destination ? { nodeId: node.ID, url: formatSshAddress(destination) } : [];
+  });
+  const all = [...known.filter((one) => managers.some(({ ID }) => ID === one.nodeId)), ...guessed];
+  return all.filter((one, at) => all.findIndex(({ nodeId }) => nodeId === one.nodeId) === at);
+}
+
+/** Returns the present managers, or nothing without a quorum. @throws CliError if the host does not manage this swarm. */
+async function askManager(swarm: KnownSwarm, manager: KnownManager) {
+  const client = new AgentClient(manager.url, ANSWER_MS_MAX);
+  const [{ ID }, nodes] = await Promise.all([
+    client.get('/swarm'),
+    client.get(`/nodes?${query({ role: ['manager'] })}`),
+  ]);
+  if (ID !== swarm.id) throw refusedWith(409, 'it now belongs to another swarm');
+  return client.staleMs === undefined ? listManagers(nodes, [manager, ...swarm.managers]) : [];
+}
+
+/** A home folder that cannot be written stops no command. */
+function saveManagers({ id }: KnownSwarm, managers: readonly KnownManager[]): void {
+  if (managers.length === 0) return;
+  attempt(() =>
+    changeKnownSwarms((all) => all.map((one) => (one.id === id ? { id, managers } : one))),
+  );
+}
+
+/** Updates the list after a command that may have changed the managers through `address`. */
+export async function refreshManagers(address: string): Promise<void> {
+  for (const swarm of attempt(readKnownSwarms) ?? []) {
+    const manager = swarm.managers.find(({ url }) => url === address);
+    if (manager) saveManagers(swarm, await askManager(swarm, manager).catch(() => []));
+  }
+}
+
+const needsTerminal = (error: CliError | undefined) =>
+  error?.detail.code === 'CLI_SSH' && ['refused', 'unknown-key'].includes(error.detail.failure);
+
+/** Returns the first result. An attempt starts when the one before has failed, or has taken `NEXT_MS`. */
+async function raceInTurn<Result>(starts: readonly (() => Promise<Result>)[]) {
+  const attempts: Promise<Result>[] = [];
+  for (const start of starts) {
+    attempts.push(start());
+    const outcomes = [
+      Promise.any(attempts),
+      attempts.at(-1),
+      delay(NEXT_MS, undefined, { ref: false }),
+    ];
+    const result = await Promise.race(outcomes).catch(() => undefined);
+    if (result !== undefined) return result;
+  }
+  return Promise.any(attempts).catch(() => undefined);
+}
+
+/**
+ * Returns the address of a manager that answers for this swarm.
+ *
+ * @param isQuiet Nothing is printed or asked, as during a completion.
+ * @throws CliError CLI_UNREACHABLE
+ */
+export async function chooseManager(swarm: KnownSwarm, isQuiet = false): Promise<string> {
+  const failures = new Map<KnownManager, CliError>();
+  const ask = async (manager: KnownManager, mayAsk: boolean) => {
+    renewDialer(manager.url, { mayAsk });
+    const managers = await askManager(swarm, manager).catch((error) => {
+      failures.set(manager, error);
+      throw error;
+    });
+    if (managers.length === 0 && swarm.managers.length > 1) await delay(STALE_WAIT_MS);
+    return { url: manager.url, managers };
+  };
+  // A login that may ask holds the terminal until it ends, so the race has none.
+  let answer = await raceInTurn(swarm.managers.map((one) => () => ask(one, false)));
+  for (const one of swarm.managers)
+    if (!isQuiet && process.stderr.isTTY && needsTerminal(failures.get(one)))
+      answer ??= await ask(one, true).catch(() => undefined);
+
+  const first = swarm.managers[0] as KnownManager;
+  const failure = failures.get(first);
+  const cause = (failure?.cause instanceof Error ? failure.cause : failure)?.message;
+  if (answer === undefined)
+    throw new CliError(
+      { code: 'CLI_UNREACHABLE', socket: first.url },
+      `no manager of the swarm in ${knownSwarmsPath()} can be used (${swarm.managers.map(({ url }) => url).join(', ')}); the first says: ${cause}; -H or SHOAL_HOST names any other node`,
+    );
+  saveManagers(swarm, answer.managers);
+  const say = (line: string) => isQuiet || console.error(printable(line));
+  if (answer.url !== first.url)
+    say(
+      `warning: using ${answer.url}, and skipping ${first.url}: ${cause ?? 'it is slow, down or cut off'}`,
+    );
+  else if (readKnownSwarms().length > 1)
+    say(`note: using ${answer.url}, of the first of the swarms in ${knownSwarmsPath()}`);
+  return answer.url;
+}

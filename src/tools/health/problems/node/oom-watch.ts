@@ -1,0 +1,42 @@
+import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
+import { readOrEmpty } from '../../../../base/io/read-or-empty.js';
+import { findOomEvents, readCgroupLayout } from '../../../../runtime/index.js';
+import { GrowthWatch, LISTED_MAX, type NodeReport } from '../index.js';
+
+/** A pool of workers that loses one every few minutes stays listed. */
+const MEMORY_MS = 600_000;
+
+interface Watched {
+  /** The file is absent if the task has no control group that this agent can see. */
+  readonly file: string | undefined;
+  readonly kills: GrowthWatch;
+}
+
+/** Finds the running tasks that have lost processes to the OOM killer. The kernel counts those in the control group. */
+export class OomWatch {
+  readonly #layout = readCgroupLayout();
+  /** The key is the task with its process. */
+  #watched = new Map<string, Watched>();
+
+  find({ assignments, tasks }: SwarmView<'tasks'>): NodeReport['oomKills'] {
+    const [before, nowMs] = [this.#watched, performance.now()];
+    this.#watched = new Map();
+    const found = assignments.tasks.flatMap(({ id, runningAtMs }) => {
+      const { state, container, atMs = 0 } = tasks?.status(id) ?? {};
+      if (state !== 'running' || !container?.pid) return [];
+      const key = `${id} ${container.pid}`;
+      const { file, kills } = before.get(key) ?? {
+        file: findOomEvents(this.#layout, readOrEmpty(`/proc/${container.pid}/cgroup`), [
+          id,
+          container.id,
+        ]),
+        kills: new GrowthWatch(nowMs - Math.max(0, Date.now() - (runningAtMs ?? atMs)), MEMORY_MS),
+      };
+      this.#watched.set(key, { file, kills });
+      const count = Number(/^oom_kill (\d+)$/m.exec(file ? readOrEmpty(file) : '')?.[1] ?? 0);
+      const recent = kills.update(count, nowMs);
+      return recent ? { task: id, count: recent.amount, withinMs: recent.withinMs } : [];
+    });
+    return found.length > 0 ? found.slice(0, LISTED_MAX) : undefined;
+  }
+}

@@ -1,0 +1,153 @@
+import { createHash } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { join } from 'node:path';
+import t from 'tap';
+import { enterSwarm, type KnownSwarm } from '../../src/cli/client/known-swarms.js';
+import { scratch, startShoal } from './shoal.js';
+import { cannotRunSshd, setUpSshd } from './sshd.js';
+
+const swarmOf = (id: string, ...urls: string[]): KnownSwarm => ({
+  id,
+  managers: urls.map((url) => ({ nodeId: url.slice(-1), url })),
+});
+
+t.test('a second swarm comes last, unless it has taken over all managers of one', async (t) => {
+  const [first, second] = [swarmOf('1', 'a', 'b'), swarmOf('2', 'c')];
+  t.strictSame(enterSwarm([], first, ['a', 'b']), [first]);
+  t.strictSame(enterSwarm([first], second, ['c']), [first, second]);
+  t.strictSame(enterSwarm([first, second], swarmOf('1', 'd'), ['d']), [swarmOf('1', 'd'), second]);
+  const third = swarmOf('3', 'a');
+  t.strictSame(enterSwarm([first, second], third, ['a']), [swarmOf('1', 'b'), second, third]);
+  t.strictSame(enterSwarm([first, second], third, ['a', 'b']), [third, second]);
+});
+
+/** The machine that runs the test may have the folders of a node. */
+const HIDE = 'mount -t tmpfs none /run && mount -t tmpfs none /var/lib && exec "$@"';
+const AS_LAPTOP = ['unshare', '--mount', 'sh', '-c', HIDE, 'sh'];
+
+t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, async (t) => {
+  const sshd = setUpSshd(t);
+  const [XDG_CONFIG_HOME, DOCKER_CONFIG] = [scratch(t), scratch(t)];
+  const file = join(XDG_CONFIG_HOME, 'shoal/swarms.json');
+  mkdirSync(join(XDG_CONFIG_HOME, 'shoal'));
+  const remember = (...swarms: KnownSwarm[]) => writeFileSync(file, JSON.stringify({ swarms }));
+  const listUrls = () =>
+    (JSON.parse(readFileSync(file, 'utf8')).swarms[0] as KnownSwarm).managers.map(({ url }) => url);
+
+  // Each agent is a socket of the one ssh host. `d` hangs, `e` is an engine, `s` lacks a quorum, and `x` has another swarm.
+  const writes: string[] = [];
+  const managers = new Set('abdsx');
+  const nodeOf = (ID: string) => ({
+    ID,
+    Version: { Index: 1 },
+    Spec: { Role: 'manager', Labels: { 'shoal.ssh': `admin@${ID}` } },
+    Status: { Addr: '192.0.2.1' },
+  });
+  for (const name of 'abdesx') {
+    const agent = createServer(({ method, url = '', socket }, response) => {
+      const send = (body: unknown) => response.end(JSON.stringify(body));
+      response.setHeader('server', name === 'e' ? 'Docker/28' : 'Shoal/0');
+      if (name === 's') response.setHeader('shoal-stale', 9000);
+      if (method !== 'GET') writes.push(name);
+      if (url.includes('/cut') && method !== 'GET') socket.destroy();
+      else if (name === 'd') t.teardown(() => socket.destroy());
+      else if (url === '/swarm') send({ ID: name === 'x' ? 'other' : 'ours' });
+      else if (url.startsWith('/nodes?')) send([...managers].map(nodeOf));
+      else if (url.startsWith('/nodes/n/update')) send(managers.add('n') && {});
+      else send(nodeOf(url.slice(url.lastIndexOf('/') + 1)));
+    });
+    await once(agent.listen(join(sshd.folder, name)), 'listening');
+    t.teardown(() => agent.close().closeAllConnections());
+  }
+  const url = (name: string) => `ssh://root@node${sshd.folder}/${name}`;
+  const ours = (names: string) => swarmOf('ours', ...Array.from(names, url));
+  const run = async (line: string, env = {}) => {
+    const settings = {
+      PATH: sshd.PATH,
+      XDG_CONFIG_HOME,
+      DOCKER_CONFIG,
+      DOCKER_CONTEXT: '',
+      ...env,
+    };
+    return {
+      ...(await startShoal(line.split(' '), settings, AS_LAPTOP).finished),
+      written: writes.splice(0).join(''),
+    };
+  };
+  const write = (env = {}) => run('node rm q', env);
+
+  await t.test('go to one manager, and the list follows a promotion', async (t) => {
+    remember(ours('az'));
+    managers.clear();
+    managers.add('a');
+    t.match(await run('node promote n'), { code: 0, stderr: /^$/, written: /^a$/ });
+    t.strictSame(listUrls(), [url('a'), 'ssh://admin@n']);
+    managers.delete('n');
+    for (const name of 'bdsx') managers.add(name);
+  });
+
+  await t.test(
+    'skip a manager that hangs, lacks a quorum or has joined another swarm',
+    async (t) => {
+      for (const lost of 'dsx') {
+        remember(ours(`${lost}b`));
+        const { stderr, ...rest } = await write();
+        // On a starved machine, the wait for a manager with a quorum may run out.
+        if (lost === 's' && rest.written === 's') continue;
+        t.match(rest, { code: 0, written: /^b$/ }, lost);
+        t.match(stderr, `warning: using ${url('b')}, and skipping ${url(lost)}: `);
+        t.equal(listUrls()[0], url('b'), 'the next command does not wait');
+      }
+    },
+  );
+
+  await t.test('send no write twice, and none to a second swarm', async (t) => {
+    remember(ours('ab'));
+    t.match(await run('node rm cut'), { code: 1, written: /^[ab]$/ });
+    remember(ours('x'), swarmOf('other', url('x')));
+    t.match(await write(), { code: 1, stderr: /no manager .* another swarm/, written: /^$/ });
+    t.match(await run('swarm leave --force'), { code: 2, stderr: /one node.* -H /, written: /^$/ });
+  });
+
+  await t.test(
+    "yield to variables and to docker's context, unless that is an engine",
+    async (t) => {
+      const useContext = (Name: string) => {
+        const meta = join(
+          DOCKER_CONFIG,
+          'contexts/meta',
+          createHash('sha256').update(Name).digest('hex'),
+        );
+        const Endpoints = { docker: { Host: `unix://${sshd.folder}/${Name}` } };
+        mkdirSync(meta, { recursive: true });
+        writeFileSync(join(meta, 'meta.json'), JSON.stringify({ Name, Endpoints }));
+        writeFileSync(join(DOCKER_CONFIG, 'config.json'), JSON.stringify({ currentContext: Name }));
+      };
+      remember(ours('a'));
+      t.match(await write({ DOCKER_HOST: `unix://${sshd.folder}/x` }), { code: 0, written: /^x$/ });
+      useContext('x');
+      t.match(await write(), { code: 0, written: /^x$/ });
+      useContext('absent');
+      t.match(await write(), { code: 1, written: /^$/ });
+      useContext('e');
+      t.match(await write({ DOCKER_CONTEXT: 'e' }), { code: 2, written: /^$/ });
+      t.match(await write(), { code: 0, written: /^a$/ });
+    },
+  );
+
+  await t.test('an explicit host is not replaced, but the others are named', async (t) => {
+    remember(swarmOf('ours', url('z'), 'ssh://root@b', 'ssh://root@c'));
+    t.match(await write({ SHOAL_HOST: url('z') }), {
+      code: 1,
+      stderr: 'or use another manager of its swarm: ssh://root@b or ssh://root@c\n',
+    });
+  });
+
+  await t.test('a damaged file is named', async (t) => {
+    writeFileSync(file, '{"swarms": [{"id": "ours", "managers": [null]}]}');
+    t.match(await write(), { code: 2, stderr: /swarms.json is damaged: delete it/ });
+    t.match(await write({ SHOAL_SOCKET: `${sshd.folder}/a` }), { code: 0, written: /^a$/ });
+  });
+});

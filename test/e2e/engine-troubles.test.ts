@@ -1,0 +1,40 @@
+import t from 'tap';
+import type { ProblemList } from '../../src/tools/health/problems/index.js';
+import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+
+const WAIT_MS = 4 * EVENT_TIMEOUT_MS;
+/** The child fills the memory, and the first process exits with 0 at SIGTERM, as Caddy does. */
+const SCRIPT = 'trap "exit 0" TERM; tail /dev/zero; sleep 999 & wait';
+
+t.test(
+  'what status says of containers',
+  { skip: whyNoDockerd() ?? false, timeout: 300_000 },
+  async (t) => {
+    const engine = await Dockerd.raise();
+    t.teardown(() => engine.remove());
+    const lab = await TestLab.up(t, { nodes: 1 }, () => ['--engine-socket', engine.socket]);
+    const list = async () =>
+      ((await lab.call('node1', 'GET', '/shoal/v1/problems')) as ProblemList).problems;
+    const flags = '-d --name web --limit-memory 20M --restart-delay 1s'.split(' ');
+    await lab.shoal('node1', 'service', 'create', ...flags, TEST_IMAGE, 'sh', '-c', SCRIPT);
+
+    const killed = await until('the kill is named', WAIT_MS, async () =>
+      (await list()).find(({ code }) => code === 'processes_killed'),
+    );
+    t.match(killed, { evidence: [/ended 1 in the last/], remedy: '--limit-memory 40M web' });
+
+    await engine.stop();
+    await engine.start();
+    const tasks = await until('a new task runs', WAIT_MS, async () => {
+      const { stdout } = await lab.shoal('node1', 'service', 'ps', '--no-trunc', 'web');
+      return /Running +Running.*\n.*Shutdown/.test(stdout) && stdout;
+    });
+    t.match(tasks, /Complete.*stopped through its engine/);
+    t.strictSame(
+      (await list()).filter(({ summary }) => /exiting with 0/.test(summary)),
+      [],
+    );
+  },
+);

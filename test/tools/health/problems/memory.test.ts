@@ -1,0 +1,58 @@
+import t from 'tap';
+import { findOomEvents } from '../../../../src/runtime/index.js';
+import { findProblems } from '../../../../src/tools/health/problems/index.js';
+import { makeFacts, makeService, makeTask, reporting } from './facts.js';
+
+t.test("the counter of kills is found in a task's own control group", async (t) => {
+  const find = (version: 1 | 2, groups: string) =>
+    findOomEvents({ version, folders: new Map([['memory', '/cg']]) }, groups, [
+      'task',
+      'c0ffee',
+      '',
+    ]);
+  for (const [groups, file] of [
+    ['0::/shoal/task\n', '/cg/shoal/task/memory.events'],
+    [
+      '0::/system.slice/docker-c0ffee.scope\n',
+      '/cg/system.slice/docker-c0ffee.scope/memory.events',
+    ],
+    [
+      '0::/machine.slice/libpod-c0ffee.scope/container\n',
+      '/cg/machine.slice/libpod-c0ffee.scope/memory.events',
+    ],
+    ['1:name=systemd:/task\n0::/docker/c0ffee/init.scope\n', '/cg/docker/c0ffee/memory.events'],
+    ['0::/system.slice/shoal.service\n', undefined],
+    ['', undefined],
+  ] as const)
+    t.equal(find(2, groups), file, groups);
+  t.equal(
+    find(1, '5:pids:/x/task\n4:cpu,memory:/docker/c0ffee\n0::/\n'),
+    '/cg/docker/c0ffee/memory.oom_control',
+  );
+  t.equal(find(1, '5:pids:/shoal/task\n4:memory:/\n0::/task\n'), undefined);
+  t.equal(findOomEvents(undefined, '0::/task\n', ['task']), undefined);
+});
+
+t.test('kills in the running tasks of a service are one warning', async (t) => {
+  const spec = { resources: { limits: { memoryBytes: 40 << 20 } } };
+  const [one, two] = [
+    makeTask('running', 900, { spec }),
+    makeTask('running', 900, { spec, slot: 2, node: 5 }),
+  ];
+  const kills = (task: string, count: number) =>
+    reporting({ oomKills: [{ task, count, withinMs: count * 1000 }] });
+  const services = [makeService([one, two], 2)];
+  t.match(
+    findProblems(makeFacts({ 4: kills(one.id, 20), 5: kills(two.id, 3) }, { services })).problems,
+    [
+      {
+        code: 'processes_killed',
+        severity: 'warning',
+        object: { kind: 'service', name: 'web' },
+        evidence: ['it has ended 23 in the last 20 s, on node4 and node5'],
+        remedy: "'shoal service update --limit-memory 80M web'",
+      },
+    ],
+  );
+  t.strictSame(findProblems(makeFacts({ 4: kills('replaced', 20) }, { services })).problems, []);
+});
