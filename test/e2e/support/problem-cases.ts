@@ -842,14 +842,14 @@ export const CASES: Readonly<Record<string, Case>> = {
   'a wrong target port in host mode': {
     code: 'port_failing',
     severity: 'failure',
-    object: 'tcp/8087',
-    summary: /^connections to tcp\/8087 of direct fail on node4/,
+    object: 'tcp/8088',
+    summary: /^connections to tcp\/8088 of direct fail on node4/,
     async cause(bed) {
-      const flags = '--constraint node.hostname==node4 -p mode=host,published=8087,target=81';
+      const flags = '--constraint node.hostname==node4 -p mode=host,published=8088,target=81';
       const remove = await bed.create('direct', `${flags} ${SERVER}`);
       await bed.untilRunning('direct');
-      await bed.request('node2', bed.address('node4'), 8087, 8);
-      return remove;
+      const removeClient = await keepCalling(bed, `${bed.address('node4')}:8088`, '--network host', false);
+      return () => removeClient().then(remove);
     },
   },
   'a slow disk': {

@@ -24,6 +24,7 @@ const REFINES: Readonly<Record<string, readonly ProblemCode[]>> = {
   vmware_nsx: ['path_cut', 'path_relayed'],
   path_mtu: ['path_mtu'],
   nat: ['path_relayed'],
+  no_egress: ['egress_failing'],
   published_port_unserved: ['port_failing', 'published_port_unserved'],
   disk_full: ['disk_full'],
   disk_slow: ['disk_slow'],
@@ -59,6 +60,8 @@ const AFTER_PROBES: Partial<Record<ProblemCode, string>> = {
   node_silent: READ_LOAD,
   stale_answer: READ_LOAD,
   no_leader: READ_LOAD,
+  egress_failing:
+    "the probes of other ports have left the host, so check its firewall's rules for forwarding, the router and the destination",
   no_manager:
     "check that most managers run and reach each other; 'shoal status' on one of them shows that",
   address_unserved:
