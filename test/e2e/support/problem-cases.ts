@@ -848,7 +848,12 @@ export const CASES: Readonly<Record<string, Case>> = {
       const flags = '--constraint node.hostname==node4 -p mode=host,published=8088,target=81';
       const remove = await bed.create('direct', `${flags} ${SERVER}`);
       await bed.untilRunning('direct');
-      const removeClient = await keepCalling(bed, `${bed.address('node4')}:8088`, '--network host', false);
+      const removeClient = await keepCalling(
+        bed,
+        `${bed.address('node4')}:8088`,
+        '--network host',
+        false,
+      );
       return () => removeClient().then(remove);
     },
   },
