@@ -16,7 +16,7 @@ import {
 } from 'node:fs';
 import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { checkNode, NODE_MIN } from '../bin/check-node.mjs';
 import { buildBytecode } from './bpf.mjs';
@@ -43,14 +43,14 @@ function run(command, args) {
 }
 
 /**
- * Hash of the names and contents of the files.
+ * Hash of the names and contents of the files. A moved or copied checkout has the same hash.
  *
  * @param {string[]} paths
  */
 function stampOf(paths) {
   const hash = createHash('sha256');
   for (const path of paths.sort())
-    hash.update(path).update('\0').update(readFileSync(path)).update('\0');
+    hash.update(relative(root, path)).update('\0').update(readFileSync(path)).update('\0');
   return hash.digest('hex');
 }
 
@@ -120,39 +120,45 @@ function buildTypeScript() {
     join(root, 'node_modules/typescript/bin/tsc'),
     '-p',
     'tsconfig.build.json',
+    // `npm run check` checks the types.
+    '--noCheck',
   ]);
   writeFileSync(stampFile, stamp);
 }
 
-/** Each is bundled alone, so that it loads only the modules that it uses (`sideEffects` in package.json). */
-const PROGRAMS = [
-  'main.js',
+/** Each of these is a launcher `NAME.js`, and a CommonJS file `NAME.cjs` that it runs with V8's code cache. */
+const CACHED_PROGRAMS = [
+  'run-cli.js',
   'data-process/dataplane-worker.js',
   'data-process/shoal-proxy.js',
-  'agent/tasks/remount.js',
   'gossip/io/swim-worker.js',
+];
+/** Each of these is one small ES module. */
+const PLAIN_PROGRAMS = [
+  'main.js',
+  'agent/tasks/remount.js',
   'tools/faults/io/fault-injector.js',
   'cli/hello/shoal-hello.js',
 ];
 
 /**
- * Bundles `dist/main.js` and the workers it loads from its own folder: a few files start in half the time of a thousand
- * modules. Returns the bundled files.
+ * Bundles `dist/main.js` and the programs that it loads from its own folder (ADR 25). Each is bundled alone, so that it has
+ * only the modules that it uses (`sideEffects` in package.json). Returns the bundled files.
  *
  * @param {string} outdir Absolute, or relative to `dist`.
  */
 export function bundleInto(outdir) {
   const { buildSync } = createRequire(import.meta.url)('esbuild');
-  const programs = PROGRAMS.map((program) =>
-    buildSync({
+  /** @param {import('esbuild').BuildOptions} options */
+  const build = (options) => {
+    /** @type {import('esbuild').BuildResult<{ write: false }>} */
+    const result = buildSync({
       absWorkingDir: join(root, 'dist'),
-      entryPoints: [join('src', program)],
       entryNames: '[name]',
-      chunkNames: 'chunk-[hash]',
       outdir,
+      write: false,
       metafile: true,
       bundle: true,
-      splitting: true,
       // V8 keeps each source in memory, and with two bytes a character if one comment has a character beyond Latin-1.
       // Names stay, for stack traces.
       minifyWhitespace: true,
@@ -162,16 +168,43 @@ export function bundleInto(outdir) {
       mainFields: ['module', 'main'],
       format: 'esm',
       target: `node${NODE_MIN[0]}`,
-      // Finds its binary relative to its own file.
-      external: ['koffi'],
-      // CommonJS packages in the bundle call `require` for Node's modules.
-      banner: {
-        js: "import { createRequire as createRequireOfBundle } from 'node:module';\nconst require = createRequireOfBundle(import.meta.url);",
-      },
+      // koffi finds its binary relative to its own file.
+      external: ['koffi', './run-cli.js'],
       logLevel: 'error',
       logOverride: { 'ignored-bare-import': 'error' },
+      ...options,
+    });
+    // Renamed into place: a command that starts meanwhile reads a whole file.
+    for (const { path, contents } of result.outputFiles) {
+      mkdirSync(dirname(path), { recursive: true });
+      writeFileSync(`${path}.partial`, contents);
+      renameSync(`${path}.partial`, path);
+    }
+    return result;
+  };
+  const programs = [
+    build({
+      entryPoints: CACHED_PROGRAMS.map((program) => join('src', program)),
+      format: 'cjs',
+      outExtension: { '.js': '.cjs' },
+      // A script from the code cache cannot call `import()`.
+      supported: { 'dynamic-import': false },
+      define: { 'import.meta.url': 'importMetaUrl' },
+      banner: { js: "(function (require, importMetaUrl) { 'use strict';" },
+      footer: { js: '})' },
     }),
-  );
+    ...CACHED_PROGRAMS.map((program) =>
+      build({
+        entryNames: basename(program, '.js'),
+        stdin: {
+          contents:
+            "import { runBundle } from './src/base/io/code-cache.js'; runBundle(import.meta.url);",
+          resolveDir: join(root, 'dist'),
+        },
+      }),
+    ),
+    build({ entryPoints: PLAIN_PROGRAMS.map((program) => join('src', program)) }),
+  ];
   // Reports and the status page embed these two files.
   const page = buildSync({
     absWorkingDir: join(root, 'dist'),
@@ -202,7 +235,7 @@ function bundle() {
       "import './src/data-process/shoal-proxy.js';\n",
     );
   }
-  // A running agent may still load chunks of its own build: delete only those older than a day.
+  // A running agent of 0.5 may still load chunks of its own build: delete only those older than a day.
   const oldest = Date.now() - 24 * 60 * 60 * 1000;
   for (const name of readdirSync(join(root, 'dist'))) {
     const path = join(root, 'dist', name);
@@ -257,7 +290,9 @@ function withHeaders(source) {
  * @param {string} folder
  */
 function compile(cxx, flags, sources, folder) {
-  const tool = [execFileSync(cxx, ['--version']), process.arch, ...flags].join('\0');
+  const tool = [execFileSync(cxx, ['--version']), process.arch, ...flags]
+    .join('\0')
+    .replaceAll(root, '');
   const units = sources.map((source) => {
     const hash = createHash('sha256').update(tool + stampOf(withHeaders(source)));
     return { source, object: join(folder, `${hash.digest('hex')}.o`) };

@@ -14,6 +14,13 @@ export function cpuMsOf(pid: number | undefined): number {
   }
 }
 
+/** User and system time of all children that this process has waited for. */
+export function endedChildrenCpuMs(): number {
+  const text = readFileSync('/proc/self/stat', 'utf8');
+  const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
+  return (Number(fields[13]) + Number(fields[14])) * TICK_MS;
+}
+
 /** Run time of processes by the scheduler's count, which is finer than ticks; NaN for an empty list. */
 export function schedulerNanosOf(pids: readonly number[]): number {
   let nanos = pids.length === 0 ? Number.NaN : 0;

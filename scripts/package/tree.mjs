@@ -25,7 +25,9 @@ const COPIED = [
   'packaging/monitoring/alerts.yml',
   'packaging/monitoring/dashboard.json',
   // Only what loads the binary; the rest of koffi is its source.
-  ...['index.js', 'src/koffi/index.js', 'src/koffi/src/static.js'].map((name) => join(KOFFI, name)),
+  ...['index.cjs', 'src/koffi/index.cjs', 'src/koffi/src/static.cjs'].map((name) =>
+    join(KOFFI, name),
+  ),
 ];
 
 /**
@@ -39,7 +41,7 @@ export async function stageProgram(tree) {
   for (const path of [...COPIED, ...pages.map((name) => join('docs', name))])
     put(join(tree, path), readFileSync(join(root, path)));
   put(join(tree, 'bin/shoal'), readFileSync(join(root, 'bin/shoal')), 0o755);
-  // Bundled again: `dist` also holds chunks of earlier builds.
+  // Bundled again: `dist` also holds caches, and files of earlier builds.
   put(join(tree, 'THIRD-PARTY-LICENSES'), licensesOf(bundleInto(join(tree, 'dist'))));
 
   const { name, version, description, license, type, engines, bin, dependencies } = readJson(
@@ -59,7 +61,7 @@ export async function stageProgram(tree) {
   put(join(tree, 'package.json'), JSON.stringify(manifest, null, 2));
   put(
     join(tree, KOFFI, 'package.json'),
-    JSON.stringify({ name: 'koffi', version: koffi, type, main: 'index.js' }),
+    JSON.stringify({ name: 'koffi', version: koffi, type, main: 'index.cjs' }),
   );
 
   const { makeProgram } = await import(pathToFileURL(join(root, 'dist/src/cli/program.js')).href);

@@ -16,7 +16,7 @@ export function parseDurationNs(text: string): number | undefined {
   let totalNs = 0;
   let parsedChars = 0;
   for (const [part, count, unit = ''] of text.matchAll(
-    /(\d+(?:\.\d*)?|\.\d+)([nuµ\u03bcm]?s|m|h)/gy,
+    /(\d+(?:\.\d*)?|\.\d+)([nu\u00b5\u03bcm]?s|m|h)/gy,
   )) {
     totalNs += Number(count) * (UNITS_NS[unit] ?? 0);
     parsedChars += part.length;

@@ -116,8 +116,8 @@ export async function makeProgram(
     });
   addHostFlags(program);
   await addAgentCommand(program, argv, setExitCode);
-  const isAgent = argv[0] === 'agent';
-  if (!isAgent) await addClientCommands(program, setExitCode, argv[0]);
+  const isOwn = ['agent', 'version', '--version', '-v'].includes(argv[0] ?? '');
+  if (!isOwn) await addClientCommands(program, setExitCode, argv[0]);
   program
     .command('version')
     .description('Print the version')

@@ -220,10 +220,11 @@ if (isRestarted) {
   process.on('exit', () => rmSync(marker, { force: true }));
   if (!existsSync(settings.dataDir)) process.exit(0);
   opened = data.restore([3, 4], Number(process.env[RESTARTED_VARIABLE]));
-  await opened;
-  log.warn({ pid: process.pid }, 'data process restarted after a crash');
 }
-createServer(serve).listen(socketPath, () =>
-  rmSync(standbyMarker(settings.socketStem, process.pid), { force: true }),
-);
-checkAfter(isRestarted ? CHECK_INTERVAL_MS : FIRST_AGENT_MS);
+void opened.then(() => {
+  if (isRestarted) log.warn({ pid: process.pid }, 'data process restarted after a crash');
+  createServer(serve).listen(socketPath, () =>
+    rmSync(standbyMarker(settings.socketStem, process.pid), { force: true }),
+  );
+  checkAfter(isRestarted ? CHECK_INTERVAL_MS : FIRST_AGENT_MS);
+});

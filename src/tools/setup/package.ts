@@ -29,7 +29,8 @@ export interface Package extends PackageFacts {
 }
 
 const PACKAGE_BYTES_MAX = 1 << 30;
-const KOFFI_FILES = ['package.json', 'index.js', 'src/koffi/index.js', 'src/koffi/src/static.js'];
+const KOFFI_MODULES = ['index', 'src/koffi/index', 'src/koffi/src/static'];
+const KOFFI_FILES = ['package.json', ...KOFFI_MODULES.flatMap((at) => [`${at}.js`, `${at}.cjs`])];
 
 /** Returns the named packages, else the running program. The result is empty if no host could run that. */
 export function readPackages(paths: readonly string[] = []): Package[] {
@@ -162,13 +163,9 @@ function listOwnFiles(): TarFile[] {
   return [...files, { name: 'shoal/bin/shoal', mode: 0o755, content: Buffer.from(launcher) }];
 }
 
-/** Lists the programs and the chunks that they import. The folder of a checkout also has chunks of earlier builds. */
-function listBundle(dist: string): Set<string> {
-  const names = new Set(readdirSync(dist).filter((name) => /^(?!chunk-)[\w-]+\.\w+$/.test(name)));
-  for (const name of names)
-    for (const [chunk] of readFileSync(join(dist, name), 'latin1').matchAll(/chunk-\w{8}\.js/g))
-      names.add(chunk);
-  return names;
+/** Lists the programs, without their code caches and the chunks that a build of 0.5 has left in a checkout. */
+function listBundle(dist: string): string[] {
+  return readdirSync(dist).filter((name) => /^(?!chunk-)[\w-]+\.\w+$/.test(name));
 }
 
 /** Lists a program that is not bundled, and all that it imports. The result is empty if the program is absent. */

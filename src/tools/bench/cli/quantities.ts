@@ -9,7 +9,7 @@ const SUFFIXES: Readonly<Record<Unit, RegExp>> = {
   'bit/s': /^([kKmMgGtT]?)(?:[bB]its?(?:\/s)?|bps|b\/s)$|^([kKMGT])$/,
   '/s': /^([kKM]?)(?:\/s|pps)?$/,
   bytes: /^(?:B|bytes)?$/,
-  ms: /^[uµ\u03bcm]?s$/,
+  ms: /^[u\u00b5\u03bcm]?s$/,
   '%': /^%?$/,
 };
 const EXPONENTS: Readonly<Record<string, number>> = { k: 3, m: 6, g: 9, t: 12 };

@@ -31,7 +31,7 @@ const SHARE: Amount = {
 const DELAY: Amount = {
   wanted: 'a duration of up to 10s, with a jitter that is not larger',
   read(text) {
-    const [, ms = '', jitter = '0'] = /^([^±+]*)(?:(?:±|\+\/?-)(.*))?$/.exec(text) ?? [];
+    const [, ms = '', jitter = '0'] = /^([^\u00b1+]*)(?:(?:\u00b1|\+\/?-)(.*))?$/.exec(text) ?? [];
     return { ms: parseDurationMs(ms), jitterMs: parseDurationMs(jitter) };
   },
 };

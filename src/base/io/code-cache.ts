@@ -1,0 +1,114 @@
+// Runs a bundled program with V8's code cache, which lies beside the bundle (ADR 25).
+import type { Stats } from 'node:fs';
+import { createRequire } from 'node:module';
+import type { Script } from 'node:vm';
+
+// `import` would evaluate every lazy export of these modules, and so load a dozen others.
+const load = createRequire(import.meta.url);
+const fs: typeof import('node:fs') = load('node:fs');
+const { isAscii }: typeof import('node:buffer') = load('node:buffer');
+const { fileURLToPath }: typeof import('node:url') = load('node:url');
+const vm: typeof import('node:vm') = load('node:vm');
+const { crc32 }: typeof import('node:zlib') = load('node:zlib');
+const { dirname }: typeof import('node:path') = load('node:path');
+
+/** V8 compiles a function at its first call, so each of the first runs adds the functions that it has called. */
+const RUNS_MAX = 16;
+/** A process that lasts writes once. Later runs wait longer, until V8 may have dropped the code of the start. */
+const WRITE_AFTER_MS = { first: 5000, more: 1000 };
+/** A cache is a checksum of 4 bytes, the number of runs that have added to it, and V8's data. */
+const HEADER_BYTES = 5;
+
+/** Runs `NAME.cjs` for its launcher `NAME.js`. A cache that is missing, stale, damaged or foreign only costs time. */
+export function runBundle(launcherUrl: string): void {
+  const stem = fileURLToPath(launcherUrl).replace(/\.js$/, '');
+  const { bytes, stats } = readWithStats(`${stem}.cjs`);
+  const word = /^[a-z_-]{1,20}$/.exec(process.argv[2] ?? '')?.[0] ?? '';
+  // V8 refuses a cache of another version, or one that was made with other flags.
+  const variant = [word, Number.parseInt(process.versions.node, 10), process.execArgv.length];
+  const cache = new CacheFile(`${stem}.${variant.join('-')}.cache`, stats);
+  const found = cache.read();
+  // Node keeps a long Latin-1 string outside the heap, where no collection copies it.
+  const source = bytes.toString(isAscii(bytes) ? 'latin1' : 'utf8');
+  const script = new vm.Script(source, { filename: `${stem}.cjs`, cachedData: found?.data });
+  const runs = script.cachedDataRejected ? 0 : (found?.runs ?? 0);
+  // A process that fails at once writes nothing, so a mistyped command leaves no file.
+  const write = (exitCode = 0) => {
+    process.off('exit', write);
+    if (exitCode === 0) cache.write(script, runs + 1);
+  };
+  if (runs < RUNS_MAX && cache.isOwner(process.geteuid?.())) {
+    process.on('exit', write);
+    setTimeout(write, WRITE_AFTER_MS.first + runs * WRITE_AFTER_MS.more).unref();
+  }
+  script.runInThisContext()(createRequire(launcherUrl), launcherUrl);
+}
+
+class CacheFile {
+  readonly #path: string;
+  readonly #bundleUid: number;
+  /** V8 checks only the length of the source, and not its data. So the checksum also covers which files ran. */
+  readonly #origin: string;
+
+  constructor(path: string, bundle: Stats) {
+    const node = fs.statSync(process.execPath, { throwIfNoEntry: false });
+    const files = [bundle, node].map((file) => [file?.ino, file?.size, file?.ctimeMs]);
+    this.#path = path;
+    this.#bundleUid = bundle.uid;
+    this.#origin = `${process.version} ${files}`;
+  }
+
+  /** Returns whether the user could change the program itself. */
+  isOwner(uid: number | undefined): boolean {
+    return uid === 0 || uid === this.#bundleUid;
+  }
+
+  read(): { runs: number; data: Buffer } | undefined {
+    try {
+      const { bytes, stats } = readWithStats(this.#path);
+      const isTrusted = this.isOwner(stats.uid) && (stats.mode & 0o022) === 0;
+      if (!isTrusted || bytes.readUInt32LE() !== this.#sum(bytes)) return undefined;
+      return { runs: bytes.readUInt8(4), data: bytes.subarray(HEADER_BYTES) };
+    } catch {
+      return undefined;
+    }
+  }
+
+  write(script: Script, runs: number): void {
+    const partial = `${this.#path}.${process.pid}`;
+    try {
+      fs.accessSync(dirname(partial), fs.constants.W_OK);
+      const own = script.createCachedData();
+      // Another process may have added more meanwhile.
+      const other = script.cachedDataRejected ? undefined : this.read();
+      const data = other !== undefined && other.data.length > own.length ? other.data : own;
+      const bytes = Buffer.concat([Buffer.of(0, 0, 0, 0, Math.max(runs, other?.runs ?? 0)), data]);
+      bytes.writeUInt32LE(this.#sum(bytes));
+      fs.writeFileSync(partial, bytes, { flag: 'wx', mode: 0o644 });
+      fs.renameSync(partial, this.#path);
+    } catch {
+      removeQuietly(partial);
+    }
+  }
+
+  #sum(bytes: Buffer): number {
+    return crc32(bytes.subarray(4), crc32(this.#origin));
+  }
+}
+
+function readWithStats(path: string): { bytes: Buffer; stats: Stats } {
+  const fd = fs.openSync(path, 'r');
+  try {
+    return { stats: fs.fstatSync(fd), bytes: fs.readFileSync(fd) };
+  } finally {
+    fs.closeSync(fd);
+  }
+}
+
+function removeQuietly(path: string): void {
+  try {
+    fs.unlinkSync(path);
+  } catch {
+    // The file was not created.
+  }
+}

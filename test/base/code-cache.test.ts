@@ -1,0 +1,98 @@
+import { spawnSync } from 'node:child_process';
+import {
+  chmodSync,
+  chownSync,
+  copyFileSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { builtProgram } from '../../src/base/io/package-root.js';
+import { scratch } from '../cli/shoal.js';
+
+const NODE = Number.parseInt(process.versions.node, 10);
+const NOBODY = 65534;
+const skip = process.getuid?.() !== 0 && 'needs root';
+
+/** Returns a folder with the built launcher, beside a bundle that prints a text. */
+function makeProgram(t: Test) {
+  const folder = scratch(t);
+  const [launcher, bundle] = [join(folder, 'x.js'), join(folder, 'x.cjs')];
+  const cache = join(folder, `x.ls-${NODE}-0.cache`);
+  writeFileSync(join(folder, 'package.json'), '{"type": "module"}');
+  copyFileSync(builtProgram('run-cli.js'), launcher);
+  const build = (text: string) => {
+    const body = `process.stdout.write('${text}'); process.exitCode = Number(process.argv[3]);`;
+    writeFileSync(bundle, `(function () { ${body} })`);
+    // Archives and reproducible packages give all versions of a file the same time.
+    utimesSync(bundle, 0, 0);
+  };
+  build('one');
+  const run = (word = 'ls', code = 0) => {
+    const argv = [launcher, word, String(code)];
+    const { stdout, stderr, status } = spawnSync(process.execPath, argv, { encoding: 'utf8' });
+    return status === code ? stdout + stderr : `exit ${status}: ${stderr}`;
+  };
+  /** A run that has not used the cache starts its count again. */
+  const countRuns = () => readFileSync(cache)[4];
+  return { folder, cache, build, run, countRuns };
+}
+
+t.test('the first runs add to the cache, and later ones write nothing', async (t) => {
+  const { cache, run, countRuns } = makeProgram(t);
+  for (let runs = 1; runs <= 16; runs++) t.strictSame([run(), countRuns()], ['one', runs]);
+  const { ctimeMs } = statSync(cache);
+  t.strictSame([run(), statSync(cache).ctimeMs], ['one', ctimeMs]);
+});
+
+t.test('a new bundle of the same length and time does not run the old code', async (t) => {
+  const { build, run, countRuns } = makeProgram(t);
+  run();
+  build('two');
+  t.strictSame([run(), countRuns()], ['two', 1]);
+});
+
+t.test('a damaged cache is replaced', async (t) => {
+  const { cache, run, countRuns } = makeProgram(t);
+  run();
+  for (const damage of [
+    (text: string) => text.replace('one', 'two'),
+    (text: string) => text.slice(0, -8),
+    () => '',
+  ]) {
+    writeFileSync(cache, damage(readFileSync(cache, 'latin1')), 'latin1');
+    t.strictSame([run(), countRuns()], ['one', 1]);
+  }
+});
+
+t.test('a cache that another user could have written is not used', { skip }, async (t) => {
+  const { cache, run, countRuns } = makeProgram(t);
+  run();
+  chownSync(cache, NOBODY, NOBODY);
+  t.strictSame([run(), countRuns()], ['one', 1]);
+  chmodSync(cache, 0o664);
+  t.strictSame([run(), countRuns()], ['one', 1]);
+});
+
+t.test('the program runs if its cache cannot be written', async (t) => {
+  const { cache, run } = makeProgram(t);
+  mkdirSync(join(cache, 'full'), { recursive: true });
+  t.equal(run(), 'one');
+});
+
+t.test('a failed command leaves no file, and an argument is no path', async (t) => {
+  const { folder, run } = makeProgram(t);
+  t.strictSame([run('typo', 2), run('../a')], ['one', 'one']);
+  t.strictSame(readdirSync(folder).sort(), ['package.json', `x.-${NODE}-0.cache`, 'x.cjs', 'x.js']);
+});
+
+t.test('a bundle may have any character', async (t) => {
+  const { build, run } = makeProgram(t);
+  build('µ…');
+  t.strictSame([run(), run()], ['µ…', 'µ…']);
+});
