@@ -1,5 +1,6 @@
 // `npm test [-- FILES…]`: builds and runs the tests.
 import { parseArgs } from 'node:util';
+import { buildReleases } from './releases.mjs';
 import { setup } from './setup.mjs';
 import { listSuite, testFilesOf } from './suites.mjs';
 import { runTests } from './tap.mjs';
@@ -45,11 +46,5 @@ function readArguments() {
 
 const { files, ...options } = readArguments();
 setup();
-// Several labs upgrade from these releases. Their builds would use up the time limits of the labs beside them.
-if (files.some((file) => /^test\/e2e\/.*upgrade/.test(file))) {
-  const { buildReleased, hasReleasedSource, RELEASES } = await import(
-    new URL('../dist/test/chaos/released.js', import.meta.url).href
-  );
-  for (const release of RELEASES.filter(hasReleasedSource)) buildReleased(release);
-}
+if (files.some((file) => /^test\/e2e\/.*upgrade/.test(file))) await buildReleases();
 process.exitCode = await runTests(files, options);

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
+import { accessSync, existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { run, tryRun } from '../../bench/support/run.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
@@ -48,6 +48,9 @@ export function buildReleased(release: Release): string {
     run('tar', '-C', partial, '-xf', archive, '--exclude=biome.json*');
     if (release === '0.1') buildFirstRelease(partial);
     else run('env', '-u', 'NODE_OPTIONS', process.execPath, join(partial, 'scripts/setup.mjs'));
+    // Without a compiler, the set-up of a release only warns.
+    for (const name of ['shoal-native.node', 'shoal-shim'])
+      accessSync(join(partial, 'build', name));
     for (const name of ['source.tar', 'src', 'test', 'bench', 'docs'])
       rmSync(join(partial, name), { recursive: true });
     // Another test may have finished the same build meanwhile.

@@ -1,0 +1,11 @@
+// `node scripts/test-prepare.mjs`: builds all that a run of the tests would build first. `.ci/run` calls it while it waits
+// for the downloads of `npm run test:tools`.
+import { buildReleases } from './releases.mjs';
+import { setup } from './setup.mjs';
+import { bundlePackages } from './test-loader/packages.mjs';
+import { writeTree } from './test-loader/tree.mjs';
+
+setup();
+await bundlePackages();
+await writeTree();
+await buildReleases();
