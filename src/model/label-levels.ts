@@ -4,6 +4,7 @@ import {
   type Label,
   type LabelName,
   type LabelScope,
+  ROUTE_LEVEL,
   readLabel,
 } from './labels.js';
 import type { Labels } from './swarm-model.js';
@@ -45,4 +46,13 @@ export function nodeLevelNeed(scope: LabelScope, labels: Labels): LevelNeed | un
       labels[name] !== undefined &&
       readLabel(name, labels) !== readLabel(name),
   );
+}
+
+export const PROXY_LABELS = LABEL_NAMES.filter((name) => (LABELS[name] as Label).isAppliedByProxy);
+
+/** Returns the level that the nodes of the HTTP proxy need to serve a service with these labels. */
+export function proxyLevelNeed(labels: Labels): LevelNeed | undefined {
+  if (labels['shoal.http.host'] === undefined) return undefined;
+  const name = PROXY_LABELS.find((one) => readLabel(one, labels) !== readLabel(one));
+  return name && { name, level: ROUTE_LEVEL };
 }

@@ -11,6 +11,8 @@ import {
   PATH_PREFIX,
   PORTS_BY_HOST,
   PROXY_IMAGE,
+  REDIRECTS,
+  SECRET_NAME,
   TASK_PORT,
   TASK_PROTOCOL,
 } from '../features/https/model/http-values.js';
@@ -64,6 +66,8 @@ export interface Label<Value = unknown> {
   readonly level?: number;
   /** The task's node applies the label, so the scheduler keeps the task off nodes below `level`. */
   readonly isAppliedByNode?: true;
+  /** On a service with a host name the HTTP proxy applies the label, which needs nodes of `ROUTE_LEVEL`. */
+  readonly isAppliedByProxy?: true;
   /** False if any value but the default takes published ports off the kernel path. */
   readonly isKernelCapable: boolean;
   /** Shoal writes it, and users need not. */
@@ -104,8 +108,8 @@ const DEVICE = {
 };
 const FLOATING = { ...CHECK, level: 7 } as const;
 const HTTP = { ...CHECK, level: 8 } as const;
-/** The proxy's node applies these, whichever service has them. */
-const ROUTE = { ...CHECK, level: 9 } as const;
+export const ROUTE_LEVEL = 9;
+const ROUTE = { ...CHECK, level: ROUTE_LEVEL, isAppliedByProxy: true } as const;
 const ACME = { scopes: ['swarm'], refusedOn: ['swarm'], isKernelCapable: true, level: 8 } as const;
 const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, syntax: TEXT } as const;
 
@@ -259,6 +263,7 @@ export const LABELS = {
 
   'shoal.allow-from': {
     ...ACCESS,
+    isAppliedByProxy: true,
     syntax: ADDRESS_RANGES,
     ifInvalid: [],
     help: 'clients that may connect',
@@ -319,6 +324,23 @@ export const LABELS = {
     syntax: PATH_PREFIX,
     default: '/',
     help: 'only requests for this path and those below it go to the service',
+  },
+  'shoal.http.redirect': {
+    ...ROUTE,
+    syntax: REDIRECTS,
+    help: 'further names, which redirect to the first host name or to the one after =',
+  },
+  'shoal.http.auth': {
+    ...ROUTE,
+    syntax: SECRET_NAME,
+    // No secret has this name, so the site is closed.
+    ifInvalid: '?',
+    help: 'secret with the users and passwords that the proxy asks for',
+  },
+  'shoal.http.trusted-proxies': {
+    ...ROUTE,
+    syntax: ADDRESS_RANGES,
+    help: "proxies, such as a CDN's, whose X-Forwarded-For names the client",
   },
   'shoal.http.certificate': {
     ...HTTP,

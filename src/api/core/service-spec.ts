@@ -18,6 +18,7 @@ import {
 import { checkTemplates } from '../../model/templates.js';
 import { resolveUpdate, type UpdateKind } from '../../model/update-config.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
+import { protectionRefusal, protectionWarnings } from './name-protection.js';
 import { scheduleRefusal, scheduleWarnings } from './schedule-spec.js';
 import { compareApiVersions } from './version.js';
 
@@ -68,6 +69,7 @@ export function checkServiceSpec(spec: ServiceSpec, stored?: ServiceSpec): void 
     labelRefusal('service', labels, stored?.labels) ??
     labelRefusal('container', task.container.labels ?? {}, stored?.task.container.labels) ??
     portlessCheckRefusal(spec) ??
+    protectionRefusal(spec, stored) ??
     scheduleRefusal(spec, stored);
   if (problem !== undefined) throw controlRefusal('InvalidArgument', problem);
   const texts = task.placement?.constraints ?? [];
@@ -111,6 +113,7 @@ export function serviceWarnings(spec: ServiceSpec, interfaces: readonly string[]
     ...bindWarnings(spec.labels, interfaces),
     ...hostNetworkWarnings(spec),
     ...labelWarnings('container', Object.fromEntries(ofContainer)),
+    ...protectionWarnings(spec),
     ...scheduleWarnings(spec),
   ];
   return [...ofLabels.map((text) => `service ${spec.name}: ${text}`), ...rootWarnings(spec)];

@@ -15,13 +15,12 @@ import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
 import { about, specError } from '../error.js';
 import { withBlobIds } from './blobs.js';
 import { DeployOrder } from './order.js';
-import type { DeployStep, PlannedService } from './step.js';
+import type { DeployStep, PlannedService, PlannedServices } from './step.js';
 import { networkWarnings, volumeWarnings } from './unapplied.js';
 
-interface Plan {
+interface Plan extends PlannedServices {
   readonly newNetworks: readonly StackNetwork[];
   readonly pruned: readonly ServiceJson[];
-  readonly services: readonly PlannedService[];
   /** About changes that the deployment cannot apply. */
   readonly warnings: readonly string[];
 }
@@ -53,12 +52,15 @@ export async function planStack(
   const isReplaced = (one: ServiceJson) => steps.some((step) => step.replaces?.(stack, one));
   const others = all.filter((one) => !isWanted(one) && !isPruned(one) && !isReplaced(one));
   const finalPorts = new PortTable(others.flatMap(portsInUse));
-  const claims = steps.flatMap((step) => step.planClaims?.(others, all.filter(isWanted)) ?? []);
-  const services: PlannedService[] = [];
+  const claims = steps.flatMap(
+    (step) => step.planClaims?.(others, all.filter(isWanted), stack.services) ?? [],
+  );
+  const services: Plan['services'][number][] = [];
   for (const service of stack.services) {
     const { name, where, spec, dependsOn } = service;
     const present = byName.get(name);
-    const { endpoint, labels } = await about(where, checkSpec(service, present));
+    const parsed = await about(where, checkSpec(service, present));
+    const { endpoint, labels } = parsed;
     if (present !== undefined && !isOwn(present))
       throw specError(
         where,
@@ -81,7 +83,7 @@ export async function planStack(
     finalPorts.add(ports);
     const after = [...dependsOn, ...updatedPorts.conflicts(ports)].map((one) => one.service);
     after.push(...claims.flatMap((claim) => claim(service)));
-    services.push({ ...service, present, after });
+    services.push({ ...service, present, parsed, after });
   }
   checkOrder(services);
   const networks = await api.networks(stack.name);
@@ -89,6 +91,7 @@ export async function planStack(
     newNetworks: await planNetworks(api, stack, networks),
     pruned: all.filter(isPruned),
     services,
+    others,
     warnings: [...networkWarnings(stack, networks), ...volumeWarnings(stack, all.filter(isOwn))],
   };
 }

@@ -39,6 +39,9 @@ export async function deployStack(
   const { print, waiting, steps } = options;
   const plan = await planStack(api, stack, options.prune, steps);
   const blobs = await planBlobs(api, stack, options.variablesOf);
+  const secrets = blobs.filter(({ kind }) => kind === 'secrets');
+  for (const step of steps)
+    await step.check?.(api, plan, new Map(secrets.map(({ name, data }) => [name, data])));
   const resolver = new ImageResolver(api, options, waiting.signal);
   // Registries that do not answer delay the deployment once, not once for each image.
   const services: ResolvedService[] = await Promise.all(

@@ -1,3 +1,4 @@
+import type { ServiceSpec } from '../../model/service-model.js';
 import type { AgentClient } from '../client/agent-client.js';
 import type { Json, ServiceJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
@@ -9,6 +10,13 @@ export interface PlannedService extends StackService {
   readonly present: ServiceJson | undefined;
   /** Services to deploy first: dependencies, and those that release a port or a host name which this one takes. */
   readonly after: readonly string[];
+}
+
+export interface PlannedServices {
+  /** `parsed` is the spec as the managers read it, with names in the place of ids. */
+  readonly services: readonly (PlannedService & { readonly parsed: ServiceSpec })[];
+  /** The deployment leaves these services as they are. */
+  readonly others: readonly ServiceJson[];
 }
 
 export interface DeployPreparation {
@@ -33,7 +41,14 @@ export interface DeployStep {
   planClaims?(
     others: readonly ServiceJson[],
     updated: readonly ServiceJson[],
+    wanted: readonly StackService[],
   ): (service: StackService) => readonly string[];
+  /**
+   * Refuses what the managers would refuse later. Nothing has changed yet.
+   *
+   * @param secrets The stack's secrets by name, with their content in base64. That of an external one is empty.
+   */
+  check?(api: SwarmApi, plan: PlannedServices, secrets: ReadonlyMap<string, string>): Promise<void>;
   /** Lets a spec's labels name the present versions of the stack's secrets. */
   withSecrets?(spec: Json, secrets: ReadonlyMap<string, { readonly name: string }>): Json;
   /** Returns the secrets that a spec's labels may name. Old versions of these stay. */

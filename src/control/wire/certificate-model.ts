@@ -101,6 +101,8 @@ export const assignedCertificateSchema = z.object({
   id: z.string(),
   chainPem: z.string(),
   keyPem: z.string(),
+  /** A row with the accounts of a route has another id, and empty strings as its certificate, which 0.5 requires. */
+  accounts: z.string().optional(),
   /** The certificate comes from a secret that nodes do not save. */
   isMemoryOnly: z.literal(true).optional(),
 });

@@ -1,9 +1,16 @@
 import { newId } from '../../base/io/ids.js';
 import type { ManagerFeature, ManagerHooks, ManagerParts } from '../../control/index.js';
 import type { CommandBody } from '../../control/store/index.js';
-import type { ServiceSpec, TaskObject } from '../../model/service-model.js';
+import { readLabel } from '../../model/labels.js';
+import { NAMESPACE_LABEL, type ServiceSpec, type TaskObject } from '../../model/service-model.js';
+import { invalidRequest } from '../../model/swarm-error.js';
 import type { Labels, ServiceId } from '../../model/swarm-model.js';
-import { findManagedProxy, planProxy } from './core/managed-proxy.js';
+import {
+  findLevelFault,
+  findManagedProxy,
+  listOldProxyNodes,
+  planProxy,
+} from './core/managed-proxy.js';
 import { HostCertificates } from './manager/host-certificates.js';
 import { LeaderCertificates } from './manager/leader-certificates.js';
 import {
@@ -11,6 +18,7 @@ import {
   listOwnSites,
   listProxyCertificates,
   type OwnSite,
+  readAccounts,
 } from './manager/own-certificates.js';
 import { ProxyReconciler } from './manager/proxy-reconciler.js';
 import { isProxy, isProxyTask } from './model/http-routes.js';
@@ -38,6 +46,21 @@ export class HttpsManager implements ManagerHooks {
 
   checkService({ labels }: ServiceSpec, stored: Labels): void {
     checkOwnCertificate(this.#state, labels, stored, this.#manager.nowMs());
+    const auth = readLabel('shoal.http.auth', labels);
+    const isNew = auth !== undefined && auth !== readLabel('shoal.http.auth', stored);
+    const fault = isNew && this.accountsFault(auth, labels[NAMESPACE_LABEL]);
+    if (fault) throw invalidRequest(`label shoal.http.auth=${auth} is not valid: ${fault}`);
+    const ofLevel = findLevelFault(this.#state, labels, stored);
+    if (ofLevel !== undefined) throw invalidRequest(ofLevel);
+  }
+
+  /** Returns why a secret has no usable accounts. */
+  accountsFault(name: string, stack: string | undefined): string | undefined {
+    return readAccounts(this.#state, name, stack).fault;
+  }
+
+  oldProxyNodes(): string[] {
+    return listOldProxyNodes(this.#state);
   }
 
   /** The user's own proxy takes the place of Shoal's, which may have its ports. */
@@ -63,10 +86,10 @@ export class HttpsManager implements ManagerHooks {
     return listOwnSites(this.#state);
   }
 
-  /** Returns the chain that the proxy has for each host name. */
-  proxyChains(): ReadonlyMap<string, { readonly chainPem: string }> {
+  /** Returns what the proxy has, without private keys. */
+  proxyChains() {
     return new Map(
-      listProxyCertificates(this.#state).map(({ id, chainPem }) => [id, { chainPem }]),
+      listProxyCertificates(this.#state).map(({ keyPem: _, ...row }) => [row.id, row]),
     );
   }
 

@@ -15,10 +15,11 @@ class TestView {
   readonly clusterLabels = {};
   readonly #foreign = 'weave';
 
-  /** One service with 4,000 ports on every node. */
+  /** One service with 4,000 ports on every node, and with a protected host name. */
   services(): ServiceObject[] {
     const ports = Array.from({ length: 4_000 }, () => ({ publishMode: 'ingress' }));
-    return [{ endpoint: { ports } } as unknown as ServiceObject];
+    const labels = { 'shoal.http.host': 'a.example', 'shoal.allow-from': '10.0.0.0/8' };
+    return [{ spec: { labels }, endpoint: { ports } } as unknown as ServiceObject];
   }
 
   networkLabels(id: NetworkId) {
@@ -205,6 +206,14 @@ t.test('each filter explains why no node is suitable', async (t) => {
     cluster.group({ ports }).explain(),
     '2 nodes not available for new tasks; host-mode port already in use on 1 node',
   );
+  const proxy = { serviceLabels: { 'shoal.http.proxy': 'true' } };
+  const mixed = new TestCluster(
+    [8, 9].map((featureLevel) => {
+      const node = nodeOf(`level${featureLevel}`);
+      return { ...node, description: { ...node.description, featureLevel } };
+    }),
+  );
+  t.equal(mixed.schedule(2, proxy), 'level9 level9', 'an older proxy would ignore a protection');
   const runtimes = new TestCluster([nodeOf('h', { plugins: [{ type: 'Runtime', name: 'host' }] })]);
   t.equal(runtimes.schedule(1), '-');
   t.equal(runtimes.group().explain(), 'no container engine on 1 node');

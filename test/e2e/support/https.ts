@@ -11,6 +11,15 @@ export const appArgv = (...args: (string | number)[]) => [
   ...args.map(String),
 ];
 
+/** The fixture describes its arguments. */
+export const grpcArgv = (...args: (string | number)[]) => [
+  ...[process.execPath, fixture('grpc-app.mjs')],
+  ...args.map(String),
+];
+
+/** `htpasswd -nB` writes such a line. The password is `secret`. */
+export const ACCOUNT = 'ann:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a';
+
 export interface Answer {
   /** It is 0 if no answer came. */
   readonly status: number;

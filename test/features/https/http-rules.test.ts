@@ -63,6 +63,12 @@ const stateOf = (facts: Facts) => {
   return `${scheme} ${state} ${reason}`.trim();
 };
 
+t.test('a name with a password is not served without a certificate', async (t) => {
+  const routes = [{ ...ROUTE, auth: 'users', hasCertificate: false }];
+  const certificates = [{ name: ROUTE.host, issuer: 'none', isDue: false }];
+  t.match(stateOf(factsOf(caddy(), { routes }, { certificates })), 'unserved passwords need a');
+});
+
 t.test('a name is served once each proxy has the present routes', async (t) => {
   t.equal(stateOf(factsOf()), 'https served');
   t.strictSame(problemsOf(factsOf()), []);

@@ -2,9 +2,9 @@ import t from 'tap';
 import type { ServiceJson } from '../../../src/cli/client/docker-json.js';
 import type { StackService } from '../../../src/cli/compose/convert.js';
 import {
-  listCertificateNames,
+  listSecretNames,
   planRoutes,
-  withCertificateVersions,
+  withSecretVersions,
 } from '../../../src/features/https/cli/stack-routes.js';
 
 const labelsOf = (host: string, path = '/') => ({
@@ -17,7 +17,11 @@ const wanted = (name: string, host: string, path?: string) =>
   ({ name, where: name, spec: { Labels: labelsOf(host, path) } }) as unknown as StackService;
 
 t.test('a name moves between services of a stack, and is refused if another has it', async (t) => {
-  const claim = planRoutes([stored('other', 'a.example')], [stored('old', 'b.example,c.example')]);
+  const claim = planRoutes(
+    [stored('other', 'a.example')],
+    [stored('old', 'b.example,c.example')],
+    [],
+  );
   t.strictSame(claim(wanted('new', 'B.example')), ['old']);
   t.strictSame(claim(wanted('old', 'c.example')), []);
   t.strictSame(claim(wanted('api', 'a.example', '/api')), []);
@@ -25,15 +29,25 @@ t.test('a name moves between services of a stack, and is refused if another has 
   t.throws(() => claim(wanted('y', 'c.example')), /already routed to service old/);
 });
 
+t.test(
+  "a name waits until the proxy's port is released, or the stack's own proxy exists",
+  async (t) => {
+    const EndpointSpec = { Ports: [{ Protocol: 'tcp', PublishedPort: 80 }] };
+    const nginx = { Spec: { Name: 'nginx', EndpointSpec } } as unknown as ServiceJson;
+    const web = wanted('web', 'a.example');
+    const own = { name: 'own', spec: { Labels: { 'shoal.http.proxy': 'true' } } } as never;
+    t.strictSame(planRoutes([], [nginx], [web])(web), ['nginx']);
+    t.strictSame(planRoutes([nginx], [], [web, own])(web), ['own']);
+    t.strictSame(planRoutes([], [], [web, own])(web), []);
+  },
+);
+
 t.test('the label follows a new version of its secret', async (t) => {
   const specOf = (source: string) => ({
     Labels: { 'com.docker.stack.namespace': 'shop', 'shoal.http.certificate': source },
   });
   const secrets = new Map([['shop_crt', { name: 'shop_crt-2' }]]);
-  t.strictSame(
-    withCertificateVersions(specOf('crt, outside'), secrets),
-    specOf('shop_crt-2,outside'),
-  );
-  t.strictSame(withCertificateVersions(specOf('None'), secrets), specOf('None'));
-  t.strictSame(listCertificateNames(specOf('crt')), ['crt', 'shop_crt']);
+  t.strictSame(withSecretVersions(specOf('crt, outside'), secrets), specOf('shop_crt-2,outside'));
+  t.strictSame(withSecretVersions(specOf('None'), secrets), specOf('None'));
+  t.strictSame(listSecretNames(specOf('crt')), ['crt', 'shop_crt']);
 });

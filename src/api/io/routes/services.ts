@@ -16,6 +16,7 @@ import type { ServiceUpdate } from '../../../model/swarm-requests.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { withStoredForm } from '../../core/equal-spec.js';
 import { parseFilters } from '../../core/filters.js';
+import { lostProtectionWarnings } from '../../core/name-protection.js';
 import { flagOf, requestedVersion } from '../../core/parameters.js';
 import { lostPolicyWarnings, refuseUnenforceable } from '../../core/policy-refusal.js';
 import { resolve } from '../../core/references.js';
@@ -127,6 +128,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       ...ofData,
       ...cutoverWarnings(service.spec, applied),
       ...importWarnings(service.spec, applied),
+      ...lostProtectionWarnings(applied.name, service.spec.labels, applied.labels),
       ...lostPolicyWarnings(applied.name, service.spec.labels, applied.labels),
     ];
     return json({ Warnings: warningsJson(all, applied) });

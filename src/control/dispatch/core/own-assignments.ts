@@ -84,10 +84,8 @@ export function projectOwn(source: OwnSource, before: OwnAssignments): OwnAssign
     certificates: new Map(
       source.certificates?.([...tasks.values()].filter(shouldRun)).map((row) => {
         const known = before.certificates.get(row.id);
-        return [
-          row.id,
-          known?.chainPem === row.chainPem && known.isMemoryOnly === row.isMemoryOnly ? known : row,
-        ];
+        const isSame = known?.chainPem === row.chainPem && known.accounts === row.accounts;
+        return [row.id, isSame && known.isMemoryOnly === row.isMemoryOnly ? known : row];
       }),
     ),
   };

@@ -3,7 +3,11 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { CoreDriver } from '../../../base/io/driver.js';
 import type { Logger } from '../../../base/logger.js';
 import { heartbeatMsOf } from '../../../model/link-profile.js';
-import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
+import {
+  NAMESPACE_LABEL,
+  type ServiceObject,
+  type TaskObject,
+} from '../../../model/service-model.js';
 import {
   type AttachmentId,
   NODE_SHUT_DOWN_MESSAGE,
@@ -324,6 +328,10 @@ export class Dispatcher {
       (table === 'certificate' && chainOf(before) !== chainOf(after))
     )
       for (const nodeId of this.#sessions.keys()) this.#outdatedOwn.add(nodeId);
+    // A label may name a new secret already.
+    else if (table === 'secret' && before === undefined)
+      for (const { nodeId, sentOwn } of this.#sessions.values())
+        if (sentOwn.certificates.size > 0) this.#outdatedOwn.add(nodeId);
     if (table !== 'task') return;
     const [from, to] = [before, after] as (TaskObject | undefined)[];
     const nodeId = to?.nodeId ?? from?.nodeId;
@@ -646,15 +654,13 @@ function isShared({ table }: StoreRowChange): boolean {
   return SHARED_TABLES.has(table);
 }
 
-/** Returns what decides whether a service's names have an own certificate, and which. */
+/** Returns what decides whether a service's names have an own certificate or accounts, and which. */
 function routingOf(row: unknown): string | undefined {
   const { labels = {} } = isHidden(row) ? {} : (row as ServiceObject).spec;
-  const {
-    'shoal.http.certificate': source,
-    'shoal.http.host': host,
-    'shoal.http.path': path,
-  } = labels;
-  return source && `${source} ${host} ${path}`;
+  const read = (name: string) => labels[`shoal.http.${name}`];
+  if ((read('certificate') ?? read('auth')) === undefined) return undefined;
+  const values = ['certificate', 'auth', 'host', 'redirect', 'path'].map(read);
+  return JSON.stringify([labels[NAMESPACE_LABEL], values]);
 }
 
 const chainOf = (row: unknown) => (row as CertificateRow | undefined)?.issued?.chainPem;

@@ -1,6 +1,6 @@
 import type { Prng } from '../../../base/prng.js';
 import { labelOf, PREFERENCES_MAX, parseConstraints } from '../../../model/constraint.js';
-import { type LevelNeed, nodeLevelNeed } from '../../../model/label-levels.js';
+import { type LevelNeed, nodeLevelNeed, proxyLevelNeed } from '../../../model/label-levels.js';
 import { type LabelValue, readLabel } from '../../../model/labels.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import type { GenericResource, NetworkId, NodeId } from '../../../model/swarm-model.js';
@@ -130,8 +130,10 @@ function levelNeedsOf(task: TaskObject, view: SchedulerScope['view']): LevelNeed
   const spec = view.service(task.serviceId)?.spec;
   const serviceLabels = spec?.labels ?? task.serviceLabels;
   const networks = [...(task.spec.networks ?? []), ...(spec?.networks ?? [])];
+  const routed = readLabel('shoal.http.proxy', serviceLabels) ? [...view.services()] : [];
   return [
     nodeLevelNeed('service', serviceLabels),
+    routed.map((one) => proxyLevelNeed(one.spec.labels)).find(Boolean),
     nodeLevelNeed('container', task.spec.container.labels ?? {}),
     ...networks.map(({ target }) => nodeLevelNeed('network', view.networkLabels(target))),
     nodeLevelNeed('swarm', view.clusterLabels),

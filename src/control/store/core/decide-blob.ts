@@ -2,7 +2,7 @@ import type { ServiceObject } from '../../../model/service-model.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
 import type { SecretSpec } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
-import { usesAsCertificate } from './decide-http.js';
+import { usesInLabels } from './decide-http.js';
 import {
   type CommandOf,
   change,
@@ -92,8 +92,7 @@ export function removeBlob(state: ReadonlyState, kind: BlobKind, id: string): De
   const users = [...state.rows('service')]
     .filter((service) => service.pendingDelete !== true)
     .filter(
-      (one) =>
-        uses(one, kind, row.id) || (kind === 'secret' && usesAsCertificate(state, one, row.id)),
+      (one) => uses(one, kind, row.id) || (kind === 'secret' && usesInLabels(state, one, row.id)),
     )
     .map(({ spec }) => spec.name)
     .sort();

@@ -1,17 +1,24 @@
 /** This file has the store's rules for the labels `shoal.http.*` (ADR 58). */
 import {
+  findPortConflict,
+  findProxyPort,
+  findSpecFault,
+  keepProtections,
+} from '../../../features/https/model/http-checks.js';
+import {
   findInStack,
   findRouteNetwork,
   HTTP_LEVEL,
   isProxy,
   isProxyTask,
-  listCertificateSecrets,
+  listClaimedHosts,
+  listLabelSecrets,
   readRoutes,
   routeKeyOf,
   taskIdOfRouteKey,
   toRoutedServices,
 } from '../../../features/https/model/http-routes.js';
-import { readLabel } from '../../../model/labels.js';
+import { LABELS, ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
 import {
   isTerminal,
   NAMESPACE_LABEL,
@@ -24,11 +31,11 @@ import { SwarmError } from '../../../model/swarm-error.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
 import { isAssigned } from './decide-task.js';
-import { type CommandOf, change, type Decision } from './decision.js';
+import { type CommandOf, change, clusterOf, type Decision } from './decision.js';
 import { clusterLevel } from './level.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
 import { exhausted, invalid } from './refuse.js';
-import { isJob, networksOf } from './service-spec.js';
+import { networksOf } from './service-spec.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 import { newAttachment } from './task-attachments.js';
 
@@ -47,6 +54,7 @@ export function checkHttp(
   before: ServiceObject | undefined,
 ): void {
   if (clusterLevel(state) < HTTP_LEVEL) return;
+  if (clusterLevel(state) >= ROUTE_LEVEL) checkProxyPorts(state, spec, before);
   if (before !== undefined && describe(before.spec) === describe(spec)) return;
   if (before !== undefined && isProxy(before.spec.labels) !== isProxy(spec.labels))
     throw invalid(
@@ -56,15 +64,15 @@ export function checkHttp(
     throw invalid(
       'label shoal.http.proxy needs a task on an overlay network: publish its ports 80 and 443 in ingress mode, and leave out the network host',
     );
-  for (const name of listCertificateSecrets(spec.labels))
+  for (const { label, name } of listSecrets(state, spec.labels))
     if (findSecret(state, spec.labels, name) === undefined)
       throw invalid(
-        `label shoal.http.certificate names the secret ${name}, which does not exist: create it first, or write auto or none`,
+        `label ${label} names the secret ${name}, which does not exist: create it first${label === 'shoal.http.auth' ? '' : ', or write auto or none'}`,
       );
   const hosts = readLabel('shoal.http.host', spec.labels);
   if (hosts === undefined) return;
-  const fault = findRouteFault(spec, hosts);
-  if (fault !== undefined) throw invalid(`label shoal.http.host ${fault}`);
+  const fault = findSpecFault(spec, clusterLevel(state));
+  if (fault !== undefined) throw invalid(fault);
   checkOtherRoutes(state, spec, hosts, before);
 }
 
@@ -95,28 +103,36 @@ function findSecret(state: ReadonlyState, labels: Labels, name: string) {
   return findInStack(name, labels[NAMESPACE_LABEL], (one) => state.secretByName(one));
 }
 
-function findRouteFault(spec: ServiceSpec, hosts: readonly string[]): string | undefined {
-  if (isProxy(spec.labels)) return 'would route the proxy to itself: remove one of the two labels';
-  if (isJob(spec.mode)) return 'needs a service that keeps running, and this is a job';
-  if (findRouteNetwork(networksOf(spec)) === undefined)
-    return "needs an overlay network: create one with 'shoal network create NAME', and give the service '--network NAME'";
-  if (spec.endpoint?.mode === 'dnsrr') return 'needs a virtual IP: use the endpoint mode vip';
-  const wildcard = hosts.find((host) => host.startsWith('*.'));
-  if (wildcard !== undefined && readLabel('shoal.http.certificate', spec.labels) === 'auto')
-    return `has the wildcard ${wildcard}, for which Shoal cannot order a certificate: set shoal.http.certificate to your own secrets, or to none`;
-  return undefined;
+/** Below their level the store ignores the newer labels, as older managers do. */
+function listSecrets(state: ReadonlyState, labels: Labels) {
+  return listLabelSecrets(labels)
+    .filter(([label]) => clusterLevel(state) >= LABELS[label].level)
+    .flatMap(([label, names]) => names.map((name) => ({ label, name })));
+}
+
+function checkProxyPorts(state: ReadonlyState, spec: ServiceSpec, before?: ServiceObject): void {
+  if (!('shoal.http.host' in spec.labels) && findProxyPort(spec) === undefined) return;
+  if (readLabel('shoal.http.image', clusterOf(state).spec.labels) === 'none') return;
+  const others = [...state.rows('service')].flatMap((one) =>
+    one.id === before?.id || one.pendingDelete === true ? [] : one.spec,
+  );
+  const conflict = findPortConflict(spec, before?.spec, [spec, ...others]);
+  if (conflict !== undefined) throw invalid(conflict);
 }
 
 function checkOtherRoutes(
   state: ReadonlyState,
   spec: ServiceSpec,
-  hosts: readonly string[],
+  served: readonly string[],
   before: ServiceObject | undefined,
 ): void {
+  const hasRedirects = clusterLevel(state) >= ROUTE_LEVEL;
+  const hosts = hasRedirects ? listClaimedHosts(spec.labels) : served;
   const path = readLabel('shoal.http.path', spec.labels);
   const others = toRoutedServices(state.rows('service'))
     .filter(({ id }) => id !== before?.id)
-    .flatMap(readRoutes);
+    .flatMap(readRoutes)
+    .filter(({ redirectTo }) => hasRedirects || redirectTo === undefined);
   const [conflict] = others
     .filter((route) => route.path === path && hosts.includes(route.host))
     .map(({ host, serviceName }) => `${host}${path} is already routed to service ${serviceName}`)
@@ -133,16 +149,21 @@ function checkOtherRoutes(
     );
 }
 
-/** Returns whether the service's certificate is in this secret. */
-export function usesAsCertificate(
+/** Returns whether the service's certificate or accounts are in this secret. */
+export function usesInLabels(
   state: ReadonlyState,
   { spec: { labels } }: ServiceObject,
   secretId: string,
 ): boolean {
-  return (
-    clusterLevel(state) >= HTTP_LEVEL &&
-    listCertificateSecrets(labels).some((name) => findSecret(state, labels, name) === secretId)
+  return listSecrets(state, labels).some(
+    ({ name }) => findSecret(state, labels, name) === secretId,
   );
+}
+
+/** Returns the spec that an automatic rollback restores. */
+export function withProtections(state: ReadonlyState, spec: ServiceSpec, failed: ServiceSpec) {
+  if (clusterLevel(state) < ROUTE_LEVEL) return spec;
+  return { ...spec, labels: keepProtections(spec.labels, failed.labels) };
 }
 
 /** Attaches each task of a proxy to the networks of the routes, as far as they have addresses, and to no others. */

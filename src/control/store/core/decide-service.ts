@@ -16,7 +16,7 @@ import { writeReason } from '../../../model/task-reasons.js';
 import { hasHostName } from '../../../model/update-config.js';
 import { AddressPlan } from './address-plan.js';
 import { checkCapacity, checkRoomForService } from './capacity.js';
-import { checkHttp } from './decide-http.js';
+import { checkHttp, withProtections } from './decide-http.js';
 import { respecifyJob } from './decide-job.js';
 import { isRepeatedSpec } from './decide-release.js';
 import {
@@ -317,7 +317,12 @@ export function rollBackService(
   if (row?.previousSpec === undefined || row.specVersion !== specVersion)
     return { id, changes: [] };
   try {
-    return restorePreviousSpec(state, row, row.previousSpec, command);
+    return restorePreviousSpec(
+      state,
+      row,
+      withProtections(state, row.previousSpec, row.spec),
+      command,
+    );
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error;
     const paused: UpdateStatus = {

@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 import { type AgentClient, ignoreNotFound } from '../../../cli/client/agent-client.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
+import { listWords } from '../../../tools/health/problems/core/words.js';
 import type { RouteStatus } from '../wire/route-status.js';
 
 /** An agent before 0.5 has no routes. */
@@ -12,11 +13,11 @@ export async function fetchRoutes(client: AgentClient): Promise<RouteStatus[]> {
 export const urlOf = ({ scheme, host, path }: RouteStatus) =>
   `${scheme}://${host}${path === '/' ? '' : path}`;
 
-export function describeRoute({ state, reason }: RouteStatus): string {
+export function describeRoute({ state, reason, auth }: RouteStatus): string {
   const words = {
     served: 'served',
     changing: 'changing',
-    uncertified: 'served without a certificate so far',
+    uncertified: auth ? 'closed until it has a certificate' : 'served without a certificate so far',
     unserved: 'not served',
   };
   return reason === undefined ? words[state] : `${words[state]}: ${reason}`;
@@ -31,13 +32,26 @@ export function describeOpenRoutes(routes: readonly RouteStatus[]): string | und
   return `${urlOf(shown)}: ${describeRoute(shown)}${count}`;
 }
 
+function describeAccess({ allowFrom, auth, trustedProxies }: RouteStatus): string {
+  const parts = [
+    allowFrom && `from ${listWords(allowFrom) || 'no address'}`,
+    auth && `password (${auth})`,
+    trustedProxies && `behind ${listWords(trustedProxies)}`,
+  ];
+  return parts.filter(Boolean).join('; ');
+}
+
 export function formatRoutes(routes: readonly RouteStatus[]): string {
+  const hasAccess = routes.some(describeAccess);
   return formatTable(
-    ['URL', 'SERVICE', 'CERTIFICATE', 'STATE'],
+    ['URL', 'SERVICE', 'CERTIFICATE', ...(hasAccess ? ['ACCESS'] : []), 'STATE'],
     routes.map((one) => [
       urlOf(one),
-      `${one.service}:${one.port}`,
+      one.redirectTo === undefined
+        ? `${one.service}:${one.port}${one.protocol ? `/${one.protocol}` : ''}`
+        : `redirect to ${one.redirectTo}`,
       one.certificate,
+      ...(hasAccess ? [describeAccess(one) || 'open'] : []),
       describeRoute(one),
     ]),
   );

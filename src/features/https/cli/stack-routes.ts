@@ -5,16 +5,25 @@ import type { Json, ServiceJson } from '../../../cli/client/docker-json.js';
 import type { SwarmApi } from '../../../cli/client/swarm-api.js';
 import type { Stack, StackService } from '../../../cli/compose/convert.js';
 import { specError } from '../../../cli/error.js';
-import type { DeployStep } from '../../../cli/stack/step.js';
+import type { DeployStep, PlannedServices } from '../../../cli/stack/step.js';
 import { poll, type WaitOptions } from '../../../cli/stack/wait.js';
-import { readLabel } from '../../../model/labels.js';
+import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
+import { readHtpasswd } from '../core/htpasswd.js';
+import { checkFor, readOwnCertificate } from '../manager/own-certificate.js';
+import {
+  findPortConflict,
+  findProxyPort,
+  findSpecFault,
+  type PortUser,
+} from '../model/http-checks.js';
 import {
   findInStack,
   isManagedProxy,
   isProxy,
-  listCertificateSecrets,
+  listClaimedHosts,
+  listLabelSecrets,
 } from '../model/http-routes.js';
 import { describeOpenRoutes, describeRoute, fetchRoutes, urlOf } from './routes.js';
 
@@ -24,14 +33,15 @@ export const routesStep: DeployStep = {
   replaces: ({ services }, { Spec }) =>
     isManagedProxy(Spec.Labels ?? {}) && services.some(({ spec }) => isProxy(labelsOf(spec))),
   planClaims: planRoutes,
-  withSecrets: withCertificateVersions,
-  listSecrets: listCertificateNames,
+  check: checkRoutes,
+  withSecrets: withSecretVersions,
+  listSecrets: listSecretNames,
   wait: waitForRoutes,
 };
 
 function listRoutes(labels: Labels = {}): string[] {
   const path = readLabel('shoal.http.path', labels);
-  return (readLabel('shoal.http.host', labels) ?? []).map((host) => host + path);
+  return listClaimedHosts(labels).map((host) => host + path);
 }
 
 const indexRoutes = (services: readonly ServiceJson[]) =>
@@ -39,8 +49,29 @@ const indexRoutes = (services: readonly ServiceJson[]) =>
     services.flatMap(({ Spec }) => listRoutes(Spec.Labels).map((route) => [route, Spec.Name])),
   );
 
-export function planRoutes(others: readonly ServiceJson[], updated: readonly ServiceJson[]) {
+function toPortUser(spec: Json): PortUser {
+  const { Ports = [] } = (spec['EndpointSpec'] ?? {}) as NonNullable<ServiceJson['Endpoint']>;
+  const ports = Ports.map((port) => ({
+    protocol: port.Protocol,
+    publishedPort: port.PublishedPort,
+  }));
+  return { name: String(spec['Name']), labels: labelsOf(spec), endpoint: { ports } };
+}
+
+export function planRoutes(
+  others: readonly ServiceJson[],
+  updated: readonly ServiceJson[],
+  wanted: readonly StackService[],
+) {
   const [final, present] = [indexRoutes(others), indexRoutes(updated)];
+  const running = [...others, ...updated].map(({ Spec }) => toPortUser(Spec));
+  const hasProxy = running.some(({ labels }) => isProxy(labels));
+  // The managers refuse a name while a port of the proxy is taken: it must be released, or the stack's own proxy exist.
+  const holders = hasProxy ? [] : running.filter(findProxyPort).map(({ name }) => name);
+  const own = wanted.find(({ spec }) => isProxy(labelsOf(spec)));
+  const isTaken =
+    holders.length > 0 || wanted.some((one) => one !== own && findProxyPort(toPortUser(one.spec)));
+  const first = own && !hasProxy && isTaken ? [own.name] : holders;
   return ({ name, where, spec }: StackService): string[] =>
     listRoutes(labelsOf(spec)).flatMap((route) => {
       if (final.has(route))
@@ -49,32 +80,79 @@ export function planRoutes(others: readonly ServiceJson[], updated: readonly Ser
           `${route} is already routed to service ${final.get(route)}: choose another name, or another shoal.http.path`,
         );
       final.set(route, name);
-      const holder = present.get(route) ?? name;
-      return holder === name ? [] : holder;
+      return [present.get(route) ?? name, ...first].filter((holder) => holder !== name);
     });
 }
 
-/** A changed certificate is a new secret, so the label gets the name of its present version. */
-export function withCertificateVersions(
+async function checkRoutes(
+  api: SwarmApi,
+  { services, others }: PlannedServices,
+  secrets: ReadonlyMap<string, string>,
+): Promise<void> {
+  const all = [
+    ...services.map(({ parsed }) => parsed),
+    ...others.map(({ Spec }) => toPortUser(Spec)),
+  ];
+  for (const { where, parsed, present } of services) {
+    const conflict = findPortConflict(parsed, present && toPortUser(present.Spec), all);
+    const { Labels: ofSwarm = {} } = conflict ? (await api.client.get('/swarm')).Spec : {};
+    if (conflict !== undefined && readLabel('shoal.http.image', ofSwarm as Labels) !== 'none')
+      throw specError(where, conflict);
+    const fault =
+      findSpecFault(parsed, ROUTE_LEVEL) ?? (await findSecretFault(api, parsed.labels, secrets));
+    if (fault !== undefined) throw specError(`${where}.deploy.labels`, fault);
+  }
+}
+
+async function findSecretFault(
+  api: SwarmApi,
+  labels: Labels,
+  secrets: ReadonlyMap<string, string>,
+) {
+  const stack = labels[NAMESPACE_LABEL];
+  const exists = async (one: string) => (await api.blob('secrets', one))?.Spec.Name === one;
+  for (const [label, names] of listLabelSecrets(labels)) {
+    const files: Buffer[] = [];
+    for (const name of names) {
+      const data = findInStack(name, stack, (one) => secrets.get(one));
+      if (data) files.push(Buffer.from(data, 'base64'));
+      else if (!(await exists(`${stack}_${name}`)) && !(await exists(name)))
+        return `label ${label} names the secret ${name}, which does not exist: add it under secrets`;
+    }
+    // Only the managers can read an external secret, and tell whether an expired certificate is new.
+    if (files[0] === undefined || files.length < names.length) continue;
+    const read =
+      label === 'shoal.http.auth' ? readHtpasswd(files[0]).fault : readOwnCertificate(files);
+    const fault = listClaimedHosts(labels)
+      .map((host) => read && checkFor(host, read))
+      .find((one) => typeof one === 'string');
+    if (fault !== undefined) return `label ${label}=${names.join()} is not valid: ${fault}`;
+  }
+  return undefined;
+}
+
+/** A changed file is a new secret, so the labels get the name of its present version. */
+export function withSecretVersions(
   spec: Json,
   secrets: ReadonlyMap<string, { readonly name: string }>,
 ): Json {
   const labels = labelsOf(spec);
-  const written = listCertificateSecrets(labels);
-  const names = written.map(
-    (name) => findInStack(name, labels[NAMESPACE_LABEL], (one) => secrets.get(one))?.name ?? name,
-  );
-  if (names.every((name, at) => name === written[at])) return spec;
-  return { ...spec, Labels: { ...labels, 'shoal.http.certificate': names.join() } };
+  const changed = listLabelSecrets(labels).flatMap(([label, written]) => {
+    const names = written.map(
+      (name) => findInStack(name, labels[NAMESPACE_LABEL], (one) => secrets.get(one))?.name ?? name,
+    );
+    return names.every((name, at) => name === written[at]) ? [] : [[label, names.join()]];
+  });
+  if (changed.length === 0) return spec;
+  return { ...spec, Labels: { ...labels, ...Object.fromEntries(changed) } };
 }
 
-/** Returns the names that the label's secrets may have in the swarm. */
-export function listCertificateNames(spec: Json): string[] {
+/** Returns the names that the labels' secrets may have in the swarm. */
+export function listSecretNames(spec: Json): string[] {
   const labels = labelsOf(spec);
-  return listCertificateSecrets(labels).flatMap((name) => [
-    name,
-    `${labels[NAMESPACE_LABEL]}_${name}`,
-  ]);
+  return listLabelSecrets(labels)
+    .flatMap(([, names]) => names)
+    .flatMap((name) => [name, `${labels[NAMESPACE_LABEL]}_${name}`]);
 }
 
 /** Waits until the names of the stack are served as their labels ask. @throws CliError after the timeout. */

@@ -1,10 +1,11 @@
 /**
  * This file derives Caddy's JSON configuration. Caddy expands `{…}` in most strings, so every text that comes from a user
- * has passed a syntax without braces (`features/https/model/http-values.ts`).
+ * has passed a syntax without braces (`model/http-values.ts`, `htpasswd.ts`).
  */
 import { createHash } from 'node:crypto';
 import { formatHostPort } from '../../../base/host-port.js';
 import { type HttpRoute, PROXY_PORTS } from '../model/http-routes.js';
+import { formatRange, matchClient, matchRanges } from './address-patterns.js';
 import type { ServedSite } from './served-sites.js';
 
 const NS_PER_SECOND = 1e9;
@@ -14,6 +15,7 @@ const HANDSHAKE_NS = 2 * NS_PER_SECOND;
 const HEADER_BYTES_MAX = 1 << 20;
 /** A client may pause an upload or a download for this long. */
 const STALL_NS_MAX = 86_400 * NS_PER_SECOND;
+const H2C_SILENCE_NS_MAX = 300 * NS_PER_SECOND;
 const MARKER_PORT_BASE = 2000;
 /** A token is base64url (RFC 8555 §8.3), so the answer cannot echo other text. */
 const CHALLENGE_PATTERN = '^/\\.well-known/acme-challenge/([A-Za-z0-9_-]+)$';
@@ -38,6 +40,8 @@ export interface CaddyInput {
   readonly acmeThumbprint: string | undefined;
   /** Clients reach the task's port 443 at this port. */
   readonly httpsPort: number;
+  /** The same for port 80. */
+  readonly httpPort?: number;
   /** Caddy may write into this folder, which has its admin socket. */
   readonly runFolder: string;
 }
@@ -46,9 +50,14 @@ export const ADMIN_SOCKET = 'admin.sock';
 
 /**
  * Settings that an older Caddy refuses by their name. From 2.7 on, a reload can leave WebSockets and handshakes alone.
- * After 2.11.4, Caddy has limits for stalled transfers, of one minute unless they are set.
+ * After 2.11.4, Caddy has limits for stalled transfers, of one minute unless they are set. `trusted_proxies_unix` only
+ * tells Caddy 2.11, which can close an h2c connection after its request.
  */
-export const NEWER_SETTINGS = ['stream_close_delay', 'read_idle_timeout'] as const;
+export const NEWER_SETTINGS = [
+  'stream_close_delay',
+  'read_idle_timeout',
+  'trusted_proxies_unix',
+] as const;
 export type NewerSetting = (typeof NEWER_SETTINGS)[number];
 
 /** @param known The newer settings that the configuration may use. */
@@ -58,18 +67,28 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
     read_idle_timeout: STALL_NS_MAX,
     write_idle_timeout: STALL_NS_MAX,
   };
-  const { sites, runFolder, httpsPort } = input;
-  const forward = ({ routes }: ServedSite) =>
-    routes.map((route) => ({
-      ...(route.path !== '/' && { match: [{ path: [route.path, `${route.path}/*`] }] }),
-      handle: [
-        input.networkIds.has(route.networkId)
-          ? reverseProxy(route, isGraceful)
-          : respond(503, 'The proxy does not reach this service yet.'),
-      ],
-    }));
+  const { sites, runFolder, httpsPort, httpPort = PROXY_PORTS.http } = input;
+  const hasH2c = sites.some(({ routes }) => routes.some(isH2c));
+  const closesH2c = hasH2c && known.includes('trusted_proxies_unix');
+  const certified = new Set(sites.flatMap(({ host, certificate }) => (certificate ? host : [])));
+  const answer = (route: HttpRoute): Json => {
+    const { redirectTo: to, networkId } = route;
+    if (to !== undefined)
+      return certified.has(to) ? redirect('https', to, httpsPort) : redirect('http', to, httpPort);
+    if (!input.networkIds.has(networkId))
+      return respond(503, 'The proxy does not reach this service yet.');
+    return reverseProxy(route, isGraceful, isH2c(route) && !closesH2c);
+  };
+  const forward = (site: ServedSite) => [
+    ...protect(site),
+    ...site.routes.map((route) => ({
+      ...below(route.path),
+      handle: [...findClient(route), answer(route)],
+    })),
+  ];
   const plain = (site: ServedSite) => {
-    if (site.certificate !== undefined) return [{ handle: [redirect(httpsPort)] }];
+    if (site.certificate !== undefined)
+      return [{ handle: [redirect('https', '{http.request.host}', httpsPort)] }];
     // A name with an own certificate is never served without it.
     return typeof site.owner.certificate === 'string'
       ? forward(site)
@@ -102,13 +121,15 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
               ...sites.map((site) => routeOf(site, plain(site))),
             ]),
             ...stalls,
+            ...(sites.some(takesPlainH2) && { protocols: ['h1', 'h2c'] }),
+            ...(closesH2c && { trusted_proxies_unix: false }),
           },
           https: {
-            ...server(
-              PROXY_PORTS.https,
-              marker,
-              sites.map((site) => routeOf(site, site.certificate ? forward(site) : [])),
-            ),
+            ...server(PROXY_PORTS.https, marker, [
+              // An issuer follows the redirect of a CDN to HTTPS.
+              ...answerChallenges(input),
+              ...sites.map((site) => routeOf(site, site.certificate ? forward(site) : [])),
+            ]),
             ...stalls,
             tls_connection_policies: [{}],
           },
@@ -153,7 +174,7 @@ function routeOf(site: ServedSite, routes: readonly Json[]): Json {
   const rest = { handle: [respond(404, 'No service has this path.')] };
   return {
     match: [{ host: spellings(site) }],
-    handle: [{ handler: 'subroute', routes: [...routes, rest] }],
+    handle: [subroute(...routes, rest)],
   };
 }
 
@@ -173,13 +194,109 @@ function respond(status: number, sentence: string): Json {
   return { handler: 'static_response', status_code: status, headers, body: `${sentence}\n` };
 }
 
-function redirect(httpsPort: number): Json {
-  const port = httpsPort === PROXY_PORTS.https ? '' : `:${httpsPort}`;
-  const headers = { Location: [`https://{http.request.host}${port}{http.request.uri}`] };
+function redirect(scheme: 'http' | 'https', host: string, port: number): Json {
+  const origin = `${scheme}://${host}${port === PROXY_PORTS[scheme] ? '' : `:${port}`}`;
+  const headers = { Location: [`${origin}{http.request.uri}`] };
   return { handler: 'static_response', status_code: 308, headers };
 }
 
-function reverseProxy({ address, port, otherPorts = [] }: HttpRoute, isGraceful: boolean): Json {
+const isH2c = ({ protocol }: HttpRoute) => protocol === 'h2c';
+const takesPlainH2 = ({ owner, routes }: ServedSite) =>
+  owner.certificate === 'none' && routes.some(isH2c);
+
+const below = (path: string) => path !== '/' && { match: [{ path: [path, `${path}/*`] }] };
+const subroute = (...routes: Json[]) => ({ handler: 'subroute', routes });
+const setHeader = (name: string, value: string) => ({
+  handler: 'headers',
+  request: { set: { [name]: [value] } },
+});
+
+/** Returns the handlers that put the client's address into `X-Real-Ip`, if the route has trusted proxies. */
+function findClient({ trustedProxies }: HttpRoute): Json[] {
+  if (trustedProxies === undefined) return [];
+  const client = { name: 'client', pattern: matchClient(trustedProxies) };
+  return [
+    setHeader('X-Real-Ip', '{http.request.remote.host}'),
+    // The placeholder joins the header's lines. The matcher would try each alone, and the first may be the client's.
+    setHeader('X-Forwarded-For', '{http.request.header.X-Forwarded-For}'),
+    subroute({
+      match: [
+        {
+          remote_ip: { ranges: trustedProxies.map(formatRange) },
+          header_regexp: { 'X-Forwarded-For': client },
+        },
+      ],
+      handle: [setHeader('X-Real-Ip', '{http.regexp.client.1}')],
+    }),
+  ];
+}
+
+/** Returns the routes that turn clients away. They precede all services of the name, so a longer path is no way around. */
+function protect(site: ServedSite): Json[] {
+  const limits = site.routes.flatMap((route) => {
+    const { path, allowFrom, trustedProxies } = route;
+    if (allowFrom === undefined) return [];
+    const allowed = trustedProxies
+      ? { header_regexp: { 'X-Real-Ip': { pattern: `(?i)^${matchRanges(allowFrom)}$` } } }
+      : { remote_ip: { ranges: allowFrom.map(formatRange) } };
+    const refusal = { match: [{ not: [allowed] }], handle: [respond(403, 'Access is denied.')] };
+    return { ...below(path), handle: [...findClient(route), subroute(refusal)] };
+  });
+  // A request has one password, and Caddy takes only the first route of a group.
+  const logins = [...site.accounts].map(([path, accounts]) => ({
+    ...below(path),
+    group: 'login',
+    handle: [askForPassword(site, accounts)],
+  }));
+  return [...refuseAmbiguousPaths(site), ...limits, ...logins];
+}
+
+/** The task of a shorter path might read such a path as a protected one, although Caddy does not. */
+function refuseAmbiguousPaths({ routes }: ServedSite): Json[] {
+  const paths = routes.flatMap(({ path, allowFrom, auth }) =>
+    path !== '/' && (allowFrom ?? auth) !== undefined ? `${path};*` : [],
+  );
+  if (paths.length === 0) return [];
+  // Only an expression sees the path before Caddy has resolved its dots.
+  const expression = String.raw`{http.request.uri.path}.matches(r'\\|/\.\.(/|$)|;.*/')`;
+  return [
+    { match: [{ expression }, { path: paths }], handle: [respond(400, 'The path is ambiguous.')] },
+  ];
+}
+
+function askForPassword({ certificate, owner }: ServedSite, lines: string): Json {
+  if (lines === '') return respond(503, 'The proxy has no usable passwords for this name.');
+  if (certificate === undefined && owner.certificate !== 'none')
+    return respond(503, 'The proxy asks for no password until this name has a certificate.');
+  const accounts = lines.split('\n').map((line) => {
+    const [username, password] = line.split(':');
+    return { username, password };
+  });
+  // Without the cache each request would cost a run of bcrypt.
+  return { handler: 'authentication', providers: { http_basic: { accounts, hash_cache: {} } } };
+}
+
+/**
+ * Caddy before 2.11 keeps an h2c connection for each spelling of an address, whatever `keep_alive` says. The time as a
+ * zone, which the kernel ignores, gives it a new one each second. `H2C_SILENCE_NS_MAX` closes the old ones.
+ */
+const spellAnew = (address: string) =>
+  `${address.includes(':') ? '' : '::ffff:'}${address}%{time.now.unix}`;
+
+function reverseProxy(route: HttpRoute, isGraceful: boolean, isPooled: boolean): Json {
+  const { port, otherPorts = [], trustedProxies } = route;
+  const address = isPooled ? spellAnew(route.address) : route.address;
+  const client = [
+    trustedProxies ? '{http.request.header.X-Real-Ip}' : '{http.request.remote.host}',
+  ];
+  const set = {
+    'X-Real-Ip': client,
+    // Of what a trusted proxy sends, only `X-Forwarded-Proto` remains. A CDN passes on the client's `X-Forwarded-Host`.
+    ...(trustedProxies && {
+      'X-Forwarded-For': client,
+      'X-Forwarded-Host': ['{http.request.hostport}'],
+    }),
+  };
   // Caddy picks an upstream at random. With several ports about every other attempt is refused, so it needs many.
   const retryNs = NS_PER_SECOND / (otherPorts.length > 0 ? 50 : 4);
   return {
@@ -188,12 +305,17 @@ function reverseProxy({ address, port, otherPorts = [] }: HttpRoute, isGraceful:
       dial: formatHostPort({ address, port: one }),
     })),
     // A VIP balances connections. One that is kept and reused would stay with its task through a drain.
-    transport: { protocol: 'http', keep_alive: { enabled: false }, compression: false },
+    transport: {
+      protocol: 'http',
+      keep_alive: { enabled: false },
+      compression: false,
+      ...(isH2c(route) && { versions: ['h2c', '2'] }),
+      ...(isPooled && { read_timeout: H2C_SILENCE_NS_MAX }),
+    },
     // Caddy repeats a request whose connection was refused, and a GET that got no answer.
     load_balancing: { try_duration: 2 * NS_PER_SECOND, try_interval: retryNs },
-    headers: {
-      request: { set: { 'X-Real-Ip': ['{http.request.remote.host}'] }, delete: FORGEABLE_HEADERS },
-    },
+    headers: { request: { set, delete: FORGEABLE_HEADERS } },
+    ...(trustedProxies && { trusted_proxies: trustedProxies.map(formatRange) }),
     ...(isGraceful && { stream_close_delay: 365 * 86_400 * NS_PER_SECOND }),
   };
 }

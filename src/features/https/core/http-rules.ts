@@ -34,6 +34,9 @@ export interface RouteFacts extends Omit<RouteStatus, 'scheme' | 'state' | 'reas
 
 const DURATION_MS_MIN = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000, check: 20_000 };
 
+const NO_ISSUER_FOR_PASSWORDS =
+  'passwords need a certificate, and the swarm has no issuer: set shoal.http.certificate to your own secrets, or to none';
+
 type Proxy = { service: string; nodes: readonly NodeFacts[] };
 type Route = Pick<RouteFacts, 'host' | 'path' | 'service' | 'port'>;
 
@@ -80,6 +83,14 @@ export const createHttpProblem = defineProblems({
   'route_unserved/certificate': (f: Route & { error: string }) => ({
     text: `the certificate of ${f.host} is not usable (${f.error})`,
     remedy: 'name other secrets in the label shoal.http.certificate',
+  }),
+  'route_unserved/accounts': (f: { host: string; auth: string; error: string }) => ({
+    text: `${f.host} is closed, because its secret ${f.auth} is not usable (${f.error})`,
+    remedy: 'name a secret with an htpasswd file in the label shoal.http.auth',
+  }),
+  'route_unserved/old_proxy': (f: { label: string; oldNodes: readonly string[] }) => ({
+    text: `the proxy ignores its label ${f.label} on ${listWords(f.oldNodes)}`,
+    remedy: 'upgrade Shoal there, or drain these nodes',
   }),
   'route_unserved/denied': (f: Route & { proxy: string }) => ({
     text: `its network policy denies ${f.proxy}`,
@@ -234,16 +245,17 @@ export function listHttpRoutes(facts: Facts): RouteStatus[] {
   const services = new Map(facts.services.map((service) => [service.name, service]));
   const statuses = new Map(facts.certificates?.map((one) => [one.name, one]));
   return http.routes.map((route) => {
-    const { host, path, service, port, certificate, hasCertificate } = route;
+    const { hasCertificate, digestPart, fault: _, ...fields } = route;
+    const { host, service, certificate, auth } = route;
     const fault = findRouteFault(facts, route);
     const reason =
       (fault && `${fault.text}: ${fault.remedy}`) ??
       ofProxies ??
       (services.get(service)?.tasks.some(isRunning) ? undefined : `no task of ${service} runs`);
     const scheme = hasCertificate || certificate === 'own' ? 'https' : 'http';
-    const common = { host, path, service, port, certificate, scheme } as const;
+    const common = { ...fields, scheme } as const;
     if (reason !== undefined) return { ...common, state: 'unserved', reason };
-    const behind = behindByPart[route.digestPart] ?? [];
+    const behind = behindByPart[digestPart] ?? [];
     if (behind.length > 0)
       return {
         ...common,
@@ -254,6 +266,8 @@ export function listHttpRoutes(facts: Facts): RouteStatus[] {
     if (notAfterMs <= facts.atMs)
       return { ...common, state: 'unserved', reason: 'its certificate has expired' };
     if (hasCertificate || certificate === 'none') return { ...common, state: 'served' };
+    if (issuer === 'none' && auth !== undefined)
+      return { ...common, state: 'unserved', reason: NO_ISSUER_FOR_PASSWORDS };
     if (issuer === 'none')
       return { ...common, state: 'served', reason: 'the swarm has no issuer of certificates' };
     // The first check may come before the proxy has the name, and then takes the proxy for another server.

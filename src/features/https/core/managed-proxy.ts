@@ -7,11 +7,14 @@ import {
   decide,
   type ReadonlyState,
 } from '../../../control/store/index.js';
+import { levelOf } from '../../../model/feature-level.js';
 import { hasRuntime } from '../../../model/host-image.js';
-import { readLabel } from '../../../model/labels.js';
-import type { ServiceObject, ServiceSpec } from '../../../model/service-model.js';
+import { PROXY_LABELS, proxyLevelNeed } from '../../../model/label-levels.js';
+import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
+import { isTerminal, type ServiceObject, type ServiceSpec } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';
-import type { ServiceId } from '../../../model/swarm-model.js';
+import type { Labels, ServiceId } from '../../../model/swarm-model.js';
+import { listWords } from '../../../tools/health/problems/core/words.js';
 import {
   HTTP_LEVEL,
   isManagedProxy,
@@ -37,6 +40,30 @@ const listProxies = (state: ReadonlyState) =>
 
 export function findManagedProxy(state: ReadonlyState): ServiceObject | undefined {
   return listProxies(state).find(({ spec }) => isManagedProxy(spec.labels));
+}
+
+/** Returns the nodes whose proxy ignores the labels of `ROUTE_LEVEL`. One that is down may return with its task. */
+export function listOldProxyNodes(state: ReadonlyState): string[] {
+  const names = listProxies(state)
+    .flatMap(({ id }) =>
+      [...state.tasksOfService(id)].flatMap((one) => state.row('task', one) ?? []),
+    )
+    .filter(({ status }) => !isTerminal(status.state) && !['new', 'pending'].includes(status.state))
+    .flatMap(({ nodeId }) => state.row('node', nodeId ?? '')?.description ?? [])
+    .flatMap((node) => (levelOf(node) < ROUTE_LEVEL ? node.hostname : []));
+  return [...new Set(names)].sort();
+}
+
+/** Returns why a proxy would ignore a changed label. The scheduler keeps new tasks of the proxy off older nodes. */
+export function findLevelFault(state: ReadonlyState, labels: Labels, stored: Labels) {
+  const { name } = proxyLevelNeed(labels) ?? {};
+  const isKept = ['shoal.http.host', ...PROXY_LABELS].every((one) => labels[one] === stored[one]);
+  if (name === undefined || isKept) return undefined;
+  if (clusterLevel(state) < ROUTE_LEVEL)
+    return `label ${name} needs feature level ${ROUTE_LEVEL} for a host name: upgrade all managers`;
+  const old = listWords(listOldProxyNodes(state));
+  if (old === '') return undefined;
+  return `the HTTP proxy would ignore label ${name} on nodes with an older Shoal (${old}): upgrade or drain these nodes first`;
 }
 
 /** @param id A new service gets this id. */

@@ -1,22 +1,35 @@
 import { createHash } from 'node:crypto';
-import { deriveSites, type HttpSite, type RoutedService } from '../model/http-routes.js';
+import {
+  accountsIdOf,
+  deriveSites,
+  type HttpSite,
+  type RoutedService,
+} from '../model/http-routes.js';
 
 interface Chain {
   readonly chainPem: string;
+  readonly accounts?: string | undefined;
 }
 
 export interface ServedSite<Certificate = Chain & { readonly keyPem: string }> extends HttpSite {
   readonly certificate: Certificate | undefined;
+  /** Maps each path that asks for a password to its lines of `USER:HASH`. Without any the path is closed. */
+  readonly accounts: ReadonlyMap<string, string>;
 }
 
 /** @param certificates The key is the host name. A name keeps its certificate in the store after it stops using it. */
-export function listServedSites<Certificate>(
+export function listServedSites<Certificate extends Chain>(
   services: Iterable<RoutedService>,
   certificates: ReadonlyMap<string, Certificate>,
 ): ServedSite<Certificate>[] {
   return deriveSites(services).map((site) => ({
     ...site,
     certificate: site.owner.certificate === 'none' ? undefined : certificates.get(site.host),
+    accounts: new Map(
+      site.routes
+        .filter(({ auth }) => auth !== undefined)
+        .map((route) => [route.path, certificates.get(accountsIdOf(route))?.accounts ?? '']),
+    ),
   }));
 }
 
@@ -33,7 +46,7 @@ export const digestPartOf = (host: string): number =>
  */
 export function digestSites(sites: readonly ServedSite<Chain>[]): string[] {
   const parts = Array.from({ length: DIGEST_PARTS }, () => createHash('sha256'));
-  for (const { host, routes, certificate } of sites)
-    parts[digestPartOf(host)]?.update(JSON.stringify([routes, certificate?.chainPem]));
+  for (const { host, routes, certificate, accounts } of sites)
+    parts[digestPartOf(host)]?.update(JSON.stringify([routes, certificate?.chainPem, ...accounts]));
   return parts.map((hash) => hash.digest('base64url').slice(0, 6));
 }

@@ -6,6 +6,7 @@ import { attempt } from '../../../base/attempt.js';
 import { errorMessage } from '../../../base/error.js';
 
 const BLOCKS_MAX = 32;
+const NAMED_MAX = 4;
 const DER_SEQUENCE = 0x30;
 /** Go's TLS server signs with these. */
 const KEY_TYPES = ['rsa', 'prime256v1', 'secp384r1', 'secp521r1', 'ed25519'];
@@ -43,6 +44,17 @@ export function readOwnCertificate(files: readonly Buffer[]): OwnCertificate | s
 /** A wildcard stands for one label (RFC 9525 §6.3). */
 export function coversHost({ names }: OwnCertificate, host: string): boolean {
   return names.includes(host) || names.includes(host.replace(/^[^.]+\./, '*.'));
+}
+
+/** Returns the certificate if it is for the host name, or else a fault. */
+export function checkFor(
+  host: string,
+  certificate: OwnCertificate | string,
+): OwnCertificate | string {
+  if (typeof certificate === 'string' || coversHost(certificate, host)) return certificate;
+  const { names } = certificate;
+  const listed = names.slice(0, NAMED_MAX).join(', ') + (names.length > NAMED_MAX ? ', …' : '');
+  return `the certificate is for ${listed || 'no DNS name'}: get one with ${host} among its subject alternative names`;
 }
 
 function splitBlocks(file: Buffer): { readonly der: Buffer; readonly isEncrypted: boolean }[] {

@@ -1,4 +1,4 @@
-/** This file finds the certificates that the label `shoal.http.certificate` names in secrets. */
+/** This file finds the certificates and accounts that the labels `shoal.http.*` name in secrets. */
 
 import type { AssignedCertificate } from '../../../control/index.js';
 import type { ReadonlyState, SecretRow } from '../../../control/store/index.js';
@@ -6,15 +6,17 @@ import { readLabel } from '../../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import { invalidRequest } from '../../../model/swarm-error.js';
 import type { Labels } from '../../../model/swarm-model.js';
+import { readHtpasswd } from '../core/htpasswd.js';
 import {
+  accountsIdOf,
   deriveSites,
   findInStack,
   listCertificateSecrets,
+  listClaimedHosts,
+  readRoutes,
   toRoutedServices,
 } from '../model/http-routes.js';
-import { coversHost, type OwnCertificate, readOwnCertificate } from './own-certificate.js';
-
-const NAMED_MAX = 4;
+import { checkFor, type OwnCertificate, readOwnCertificate } from './own-certificate.js';
 
 /** A host name has a certificate from secrets, or a fault that keeps it from being served. */
 export type OwnSite = { readonly host: string; readonly serviceName: string } & (
@@ -45,14 +47,6 @@ function findSecrets(state: ReadonlyState, names: readonly string[], stack: stri
   );
 }
 
-function readFor(host: string, secrets: readonly SecretRow[]): OwnCertificate | string {
-  const certificate = read(secrets);
-  if (typeof certificate === 'string' || coversHost(certificate, host)) return certificate;
-  const { names } = certificate;
-  const listed = names.slice(0, NAMED_MAX).join(', ') + (names.length > NAMED_MAX ? ', …' : '');
-  return `the certificate is for ${listed || 'no DNS name'}: get one with ${host} among its subject alternative names`;
-}
-
 /** Returns the host names whose certificate comes from secrets. */
 export function listOwnSites(state: ReadonlyState): OwnSite[] {
   return deriveSites(toRoutedServices(state.rows('service'))).flatMap(({ host, owner }) => {
@@ -60,13 +54,23 @@ export function listOwnSites(state: ReadonlyState): OwnSite[] {
     if (typeof names === 'string') return [];
     const secrets = findSecrets(state, names, stack);
     const certificate =
-      secrets.length < names.length ? 'a secret is missing: create it' : readFor(host, secrets);
+      secrets.length < names.length
+        ? 'a secret is missing: create it'
+        : checkFor(host, read(secrets));
     if (typeof certificate === 'string') return { host, serviceName, fault: certificate };
-    const isMemoryOnly = secrets.some(
-      ({ spec }) => readLabel('shoal.secret-storage', spec.labels) === 'memory',
-    );
-    return { host, serviceName, certificate, isMemoryOnly };
+    return { host, serviceName, certificate, isMemoryOnly: secrets.some(staysInMemory) };
   });
+}
+
+const staysInMemory = ({ spec }: SecretRow) =>
+  readLabel('shoal.secret-storage', spec.labels) === 'memory';
+
+/** Reads the secret that the label `shoal.http.auth` names. */
+export function readAccounts(state: ReadonlyState, name: string, stack: string | undefined) {
+  const [secret] = findSecrets(state, [name], stack);
+  if (secret === undefined) return { accounts: '', fault: 'the secret does not exist: create it' };
+  const read = readHtpasswd(Buffer.from(secret.data, 'base64'));
+  return { ...read, ...(staysInMemory(secret) && { isMemoryOnly: true as const }) };
 }
 
 /** Returns what a node that runs the proxy gets. An own certificate takes the place of an ordered one. */
@@ -81,6 +85,12 @@ export function listProxyCertificates(state: ReadonlyState): readonly AssignedCe
     const { host: id, certificate, isMemoryOnly } = site;
     const { chainPem, keyPem } = certificate;
     byHost.set(id, { id, chainPem, keyPem, ...(isMemoryOnly && { isMemoryOnly }) });
+  }
+  for (const route of toRoutedServices(state.rows('service')).flatMap(readRoutes)) {
+    const id = accountsIdOf(route);
+    if (route.auth === undefined || byHost.has(id)) continue;
+    const { fault: _, ...row } = readAccounts(state, route.auth, route.stack);
+    byHost.set(id, { id, chainPem: '', keyPem: '', ...row });
   }
   const all = [...byHost.values()];
   assigned.set(state, { version: state.version, all });
@@ -101,13 +111,13 @@ export function checkOwnCertificate(
 ): void {
   const names = listCertificateSecrets(labels);
   const secrets = findSecrets(state, names, labels[NAMESPACE_LABEL]);
-  const isKept = ['shoal.http.host', 'shoal.http.certificate'].every(
+  const isKept = ['shoal.http.host', 'shoal.http.redirect', 'shoal.http.certificate'].every(
     (name) => labels[name] === stored[name],
   );
   // The store refuses a secret that is missing.
   if (isKept || names.length === 0 || secrets.length < names.length) return;
-  for (const host of readLabel('shoal.http.host', labels) ?? []) {
-    const result = readFor(host, secrets);
+  for (const host of listClaimedHosts(labels)) {
+    const result = checkFor(host, read(secrets));
     if (typeof result !== 'string' && result.notAfterMs > nowMs) continue;
     const fault =
       typeof result === 'string'

@@ -1,4 +1,5 @@
 /** This file defines what the labels `shoal.http.*` mean. Managers and nodes derive the same routes from it. */
+import type { AddressRange } from '../../../base/address-ranges.js';
 import { compareText } from '../../../base/collections.js';
 import { LABELS, readLabel } from '../../../model/labels.js';
 import { readHttpPorts, withTaskPorts } from '../../../model/readiness.js';
@@ -39,6 +40,14 @@ export interface HttpRoute {
   readonly otherPorts?: readonly number[];
   /** What the service asks for. `Site.owner` decides. */
   readonly certificate: CertificateSource;
+  /** The following fields are `undefined` unless their labels are set, as `digestSites` requires. */
+  readonly protocol?: 'h2c' | undefined;
+  /** The proxy redirects to this name, and the service gets no request. */
+  readonly redirectTo?: string | undefined;
+  readonly trustedProxies?: readonly AddressRange[] | undefined;
+  /** `allowFrom` and `auth`, a secret's name, also protect the routes of other services below `path`. */
+  readonly allowFrom?: readonly AddressRange[] | undefined;
+  readonly auth?: string | undefined;
 }
 
 /** A host name with all its routes. */
@@ -86,6 +95,19 @@ export function listRoutedPorts(labels: Labels): RoutedPort[] {
   return [...new Map(all.map((one) => [`${one.port}/${one.protocol}`, one])).values()];
 }
 
+/** Maps the names that redirect to their targets. */
+export function mapRedirects(labels: Labels): ReadonlyMap<string, string> {
+  const first = readLabel('shoal.http.host', labels)?.find((host) => !isWildcard(host)) ?? '';
+  const written = readLabel('shoal.http.redirect', labels) ?? [];
+  return new Map([...written].map(([host, to]) => [host, to || first]));
+}
+
+/** Returns the names that a service claims: those that it serves, and those that redirect to them. */
+export function listClaimedHosts(labels: Labels): string[] {
+  const hosts = readLabel('shoal.http.host', labels);
+  return hosts === undefined ? [] : [...hosts, ...mapRedirects(labels).keys()];
+}
+
 /** The proxy reaches a service on the first of its overlay networks. */
 export function findRouteNetwork(networks: readonly NetworkTarget[]): NetworkId | undefined {
   return networks.find(({ target }) => !PREDEFINED_NETWORKS.has(target))?.target;
@@ -119,17 +141,33 @@ export function readRoutes({ id, name, labels, virtualIps, networks }: RoutedSer
     networkId,
     address: cidr.slice(0, cidr.indexOf('/')),
   };
-  const certificate = readLabel('shoal.http.certificate', labels);
+  const auth = readLabel('shoal.http.auth', labels);
+  const settings = {
+    certificate: readLabel('shoal.http.certificate', labels),
+    trustedProxies: readLabel('shoal.http.trusted-proxies', labels),
+    allowFrom: readLabel('shoal.allow-from', labels),
+  };
   // The order of the fields is part of the digest that older releases compute.
-  return Array.from(mapRoutedPorts(labels), ([host, { protocol: _, ...ports }]) => ({
-    host,
-    ...common,
-    ...ports,
-    certificate,
-  }));
+  const served = Array.from(mapRoutedPorts(labels), ([host, { protocol, ...ports }]): HttpRoute => {
+    return {
+      host,
+      ...common,
+      ...ports,
+      ...settings,
+      auth,
+      ...(protocol === 'h2c' && { protocol }),
+    };
+  });
+  // The target is served at the same path, so only a longer path can redirect again, and there is no loop.
+  const redirects = [...mapRedirects(labels)].flatMap(([host, redirectTo]) => {
+    const target = served.find((one) => one.host === redirectTo && !isWildcard(one.host));
+    const isServed = served.some((one) => one.host === host);
+    return target && !isServed ? { ...target, host, redirectTo, auth: undefined } : [];
+  });
+  return [...served, ...redirects];
 }
 
-const isWildcard = (host: string) => host.startsWith('*.');
+export const isWildcard = (host: string) => host.startsWith('*.');
 /** One service without a certificate must not take that of the others away. */
 const rank = ({ certificate }: HttpRoute) =>
   certificate === 'none' ? 0 : certificate === 'auto' ? 1 : 2;
@@ -188,6 +226,18 @@ export function listCertificateSecrets(labels: Labels): readonly string[] {
   const source = readLabel('shoal.http.certificate', labels);
   return typeof source === 'string' ? [] : source;
 }
+
+/** Returns the names of the secrets that each label lists. */
+export function listLabelSecrets(labels: Labels) {
+  const auth = readLabel('shoal.http.auth', labels);
+  return [
+    ['shoal.http.certificate', listCertificateSecrets(labels)],
+    ['shoal.http.auth', auth === undefined ? [] : [auth]],
+  ] as const;
+}
+
+/** The accounts of a route reach the proxy among the certificates, under this id, which is no host name. */
+export const accountsIdOf = ({ stack = '', auth }: HttpRoute) => `accounts:${stack}/${auth}`;
 
 /** A name means the secret of the service's stack if there is one, as in a compose file. */
 export function findInStack<Found>(

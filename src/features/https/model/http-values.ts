@@ -88,6 +88,17 @@ export const PORTS_BY_HOST: Syntax<
     }),
 };
 
+/** Maps each name to its target, which is empty for the service's first name. */
+export const REDIRECTS: Syntax<ReadonlyMap<string, string>> = {
+  wanted: 'NAME or NAME=TARGET once for each name, such as www.example.org',
+  parse: (text) => parseByHost(text, (to) => (to === undefined ? '' : canonicalHost(to))),
+};
+
+export const SECRET_NAME: Syntax<string> = {
+  wanted: 'the name of a secret with an htpasswd file',
+  parse: (text) => (/^[a-z\d][\w.-]{0,63}$/i.test(text) ? text : undefined),
+};
+
 /** The parsed path is in lower case, because Caddy ignores case. Only `/` ends with a slash. */
 export const PATH_PREFIX: Syntax<string> = {
   wanted: 'a path such as /api, with letters, digits and -._~@:+= between its slashes',
@@ -108,7 +119,7 @@ export const CERTIFICATE_SOURCE: Syntax<CertificateSource> = {
     const word = text.toLowerCase();
     if (word === 'auto' || word === 'none') return word;
     const names = splitList(text);
-    const isValid = names.every((name) => /^[a-z\d][\w.-]{0,63}$/i.test(name));
+    const isValid = names.every((name) => SECRET_NAME.parse(name) !== undefined);
     return isValid && names.length > 0 && names.length <= CERTIFICATE_SECRETS_MAX
       ? [...new Set(names)]
       : undefined;

@@ -155,16 +155,17 @@ export class CaddyTask {
     this.#ownsConfig = true;
     const sites = listServedSites(services, certificates);
     const { ports = this.#task.ports } = services.find((one) => one.id === serviceId) ?? {};
-    const https = [...ports, ...this.#task.ports].find(
-      ({ protocol, targetPort }) => protocol === 'tcp' && targetPort === PROXY_PORTS.https,
-    );
-    const httpsPort = https?.publishedPort || PROXY_PORTS.https;
+    const publishedAt = (port: number) =>
+      [...ports, ...this.#task.ports].find(
+        ({ protocol, targetPort }) => protocol === 'tcp' && targetPort === port,
+      )?.publishedPort || port;
     const { acmeThumbprint } = cluster;
     const result = await this.#load({
       sites,
       networkIds,
       acmeThumbprint,
-      httpsPort,
+      httpsPort: publishedAt(PROXY_PORTS.https),
+      httpPort: publishedAt(PROXY_PORTS.http),
       runFolder: RUN_FOLDER,
     });
     const needed = new Set(sites.flatMap(({ routes }) => routes.map((one) => one.networkId)));

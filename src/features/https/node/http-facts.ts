@@ -1,7 +1,9 @@
 import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
+import { proxyLevelNeed } from '../../../model/label-levels.js';
 import { LISTED_MAX, type NodeReport } from '../../../tools/health/problems/index.js';
 import { ListenWatch } from '../../../tools/health/problems/node/listen-watch.js';
 import { evaluatePolicy, readPolicy } from '../../policy/index.js';
+import { formatRange } from '../core/address-patterns.js';
 import { createHttpProblem, type HttpFacts, type RouteFacts } from '../core/http-rules.js';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
 import { HttpsManager } from '../manager.js';
@@ -76,6 +78,7 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
     });
   };
   const byHost = new Map(sites.map((site) => [site.host, site]));
+  const oldNodes = https.oldProxyNodes();
   const routes = routed.flatMap(readRoutes).map((route): RouteFacts => {
     const { host, path, serviceName: service, port } = route;
     const site = byHost.get(host);
@@ -83,13 +86,26 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
     const holder = site?.routes.find((one) => one.path === path)?.serviceName;
     const [proxy, error] = [findDenied(route), faults.get(host)];
     const fields = { host, path, service, port };
+    const above = site?.routes.filter(
+      (one) => one.path === '/' || `${path}/`.startsWith(`${one.path}/`),
+    );
+    const { auth, stack, path: authPath = '' } = above?.find((one) => one.auth) ?? {};
+    const ofAccounts = auth && !site?.accounts.get(authPath) && https.accountsFault(auth, stack);
+    const label = oldNodes.length > 0 && proxyLevelNeed(labelsOf.get(service) ?? {})?.name;
     const fault = [
+      label && createHttpProblem('route_unserved/old_proxy', { label, oldNodes }),
+      ofAccounts && createHttpProblem('route_unserved/accounts', { host, auth, error: ofAccounts }),
       holder !== service && createHttpProblem('route_unserved/taken', { ...fields, holder }),
       error && createHttpProblem('route_unserved/certificate', { ...fields, error }),
       proxy && createHttpProblem('route_unserved/denied', { ...fields, proxy }),
     ].find((one) => typeof one === 'object');
     return {
       ...fields,
+      protocol: route.protocol,
+      redirectTo: route.redirectTo,
+      trustedProxies: route.trustedProxies?.map(formatRange),
+      allowFrom: above?.find((one) => one.allowFrom)?.allowFrom?.map(formatRange),
+      auth,
       fault,
       certificate: typeof source === 'string' ? source : 'own',
       hasCertificate: site?.certificate !== undefined,

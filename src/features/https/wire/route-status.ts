@@ -9,4 +9,10 @@ export interface RouteStatus {
   /** A name is `changing` while a proxy loads a change of it, or of a name in the same part of the digest. An `uncertified` name is served by plain HTTP until it has its certificate. */
   readonly state: 'served' | 'changing' | 'uncertified' | 'unserved';
   readonly reason?: string | undefined;
+  readonly protocol?: 'h2c' | undefined;
+  readonly redirectTo?: string | undefined;
+  readonly trustedProxies?: readonly string[] | undefined;
+  /** `allowFrom` and `auth`, the name of a secret, may be those of a shorter path. */
+  readonly allowFrom?: readonly string[] | undefined;
+  readonly auth?: string | undefined;
 }

@@ -5,7 +5,11 @@ import type { CommandBody } from '../../../../src/control/store/core/command.js'
 import { attachProxies } from '../../../../src/control/store/core/decide-http.js';
 import { clusterOf } from '../../../../src/control/store/core/decision.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import { findManagedProxy, planProxy } from '../../../../src/features/https/core/managed-proxy.js';
+import {
+  findLevelFault,
+  findManagedProxy,
+  planProxy,
+} from '../../../../src/features/https/core/managed-proxy.js';
 import { ProxyReconciler } from '../../../../src/features/https/manager/proxy-reconciler.js';
 import { taskIdOfRouteKey } from '../../../../src/features/https/model/http-routes.js';
 import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
@@ -111,6 +115,94 @@ t.test('what cannot work is refused', async (t) => {
   const names = (n: number) => Array.from({ length: 256 }, (_, i) => `${n}-${i}.example`).join();
   for (let n = 10; n < 18; n++) bench.do(create(n, { host: names(n) }));
   t.match(bench.refusal(create(2, { host }))?.message, 'at most 2048 routes');
+});
+
+t.test('a name that redirects is claimed like any other, and has a served target', async (t) => {
+  const bench = benchAt(9);
+  bench.do(create(1, { host: 'a.example', redirect: 'www.a.example' }));
+  const host = 'b.example';
+  for (const [http, reason] of [
+    [{ host: 'www.a.example' }, 'already routed to service s1'],
+    [{ host, redirect: 'a.example' }, 'already routed to service s1'],
+    [{ host, redirect: host }, 'also serves'],
+    [{ host, redirect: 'c.example=d.example,d.example=c.example' }, 'no target for c.example'],
+    [{ host: '*.b.example', redirect: host, certificate: 'none' }, 'no target'],
+    [{ host, redirect: '*.b.example' }, 'cannot order a certificate'],
+    [{ host, 'port-by-name': 'c.example=81' }, 'does not serve'],
+    [{ host, auth: 'users' }, 'secret users, which does not exist'],
+  ] as const)
+    t.match(bench.refusal(create(2, http))?.message, reason);
+  const older = benchAt(8);
+  older.do(create(1, { host: 'a.example', redirect: 'b.example', auth: 'users' }));
+  t.equal(older.refusal(create(2, { host })), undefined, 'level 8 ignores the labels');
+});
+
+t.test("a conflict over the proxy's ports is refused in either order", async (t) => {
+  for (const [publishedPort, publishMode] of [
+    [80, 'ingress'],
+    [443, 'host'],
+  ] as const) {
+    const port = { protocol: 'tcp', targetPort: 8080, publishedPort, publishMode } as const;
+    const published = { ...on(1), endpoint: { mode: 'vip', ports: [port] } } as const;
+    const [named, holder] = [create(1, { host: 'a.example' }), create(2, {}, published)];
+    const reason = `service s2 publishes port ${publishedPort}, which the HTTP proxy needs`;
+    t.match(benchAt(9).refusal(create(2, { host: 'a.example' }, published))?.message, reason);
+    for (const [first, second] of [
+      [named, holder],
+      [holder, named],
+    ] as const) {
+      const bench = benchAt(9);
+      bench.do(first);
+      t.match(bench.refusal(second)?.message, reason);
+      if (first === named) setImage(bench, 'none');
+      else bench.do(create(PROXY, { proxy: 'true' }));
+      t.equal(bench.refusal(second), undefined, 'the ports are free if Shoal creates no proxy');
+    }
+  }
+});
+
+t.test('an automatic rollback opens nothing', async (t) => {
+  const [auth, office] = [{ 'shoal.http.auth': 'users' }, { 'shoal.allow-from': '10.0.0.0/8' }];
+  const cdn = { 'shoal.http.trusted-proxies': '192.0.2.0/24' };
+  for (const [previous, failed, expected] of [
+    [{ a: '1' }, { a: '2', ...auth, ...office, ...cdn }, { a: '1', ...auth, ...office, ...cdn }],
+    [{ ...auth, ...office, ...cdn }, {}, { ...auth, ...office }],
+    [{ ...auth, 'shoal.allow-from': '0.0.0.0/0' }, office, { ...auth, ...office }],
+  ] as const) {
+    const bench = benchAt(9);
+    const id = 'users'.padEnd(25, '0') as SecretId;
+    bench.do({ kind: 'secret_create', id, spec: { name: 'users', labels: {} }, data: 'AAAA' });
+    const createWith = (labels: Record<string, string>) =>
+      create(1, { host: 'a.example' }, { ...on(1), labels });
+    bench.do(createWith(previous));
+    bench.do(update(bench, 1, createWith(failed).spec));
+    const row = () => bench.state.row('service', serviceId(1));
+    bench.do({
+      kind: 'service_rollback',
+      id: serviceId(1),
+      specVersion: row()?.specVersion ?? 0,
+      updateStatus: { state: 'rollback_started', startedAtMs: 1, message: '' },
+    });
+    t.strictSame(row()?.spec.labels, createWith(expected).spec.labels);
+    t.match(bench.refusal({ kind: 'secret_remove', id })?.message, 'service: s1');
+  }
+});
+
+t.test('a protection is refused while a proxy would ignore it', async (t) => {
+  const labels = { 'shoal.http.host': 'a.example', 'shoal.allow-from': '10.0.0.0/8' };
+  t.match(findLevelFault(benchAt(8).state, labels, {}), 'upgrade all managers');
+  const bench = benchAt(9);
+  const old = node(nodeId(3));
+  const description = { ...old.description, hostname: 'old', featureLevel: 8 };
+  bench.do({ kind: 'node_create', node: { ...old, description } });
+  bench.do(create(PROXY, { proxy: 'true' }, { ...on(1), mode: { kind: 'global' } }));
+  t.equal(findLevelFault(bench.state, labels, {}), undefined);
+  startProxy(bench, 3);
+  t.match(findLevelFault(bench.state, labels, {}), /ignore label shoal.allow-from .* \(old\)/);
+  t.equal(findLevelFault(bench.state, labels, labels), undefined, 'a stored one stays');
+  t.equal(findLevelFault(bench.state, { 'shoal.http.host': 'a.example' }, {}), undefined);
+  bench.do({ kind: 'task_status', reports: [{ taskId: taskId(3), status: status('shutdown') }] });
+  t.equal(findLevelFault(bench.state, labels, {}), undefined);
 });
 
 t.test('what an older release has stored stays, and can be scaled', async (t) => {

@@ -24,6 +24,7 @@ import {
 import { labelRefusal } from '../../../../src/model/label-problems.js';
 import { readLabel } from '../../../../src/model/labels.js';
 import { hasTool } from '../../../e2e/support/process.js';
+import { issue } from '../../../support/certificates.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
 import { fc } from '../../../support/properties.js';
 
@@ -203,6 +204,9 @@ t.test('a broken issuer gives errors with a reason', { skip: !hasTool('openssl')
 
 t.test('the check tells the proxy from other servers, stale records and silence', async (t) => {
   const server = createServer(({ url = '', headers, socket }, response) => {
+    const to = { 'cdn.test': 'cdn.test', 'away.test': 'good.test' }[headers.host ?? ''];
+    if (to !== undefined)
+      return void response.writeHead(301, { location: `https://${to}${url}` }).end();
     const isProxy = socket.localAddress === '127.0.0.1' && headers.host?.endsWith('.test');
     response.end(`${url.split('/').at(-1)}.${isProxy ? 'print' : 'other'}`);
   });
@@ -210,7 +214,14 @@ t.test('the check tells the proxy from other servers, stale records and silence'
   const port = portOf(server);
   const foreign = createServer((_, response) => void response.writeHead(404).end());
   await once(foreign.listen(port, '127.0.0.2'), 'listening');
+  const { certificate: cert, key } = issue(t.testdir(), 'cdn');
+  const secure = createSecureServer({ cert, key }, ({ url = '' }, response) => {
+    response.end(`${url.split('/').at(-1)}.print`);
+  });
+  await once(secure.listen(0, '127.0.0.1'), 'listening');
   const records: Record<string, string[]> = {
+    'cdn.test': ['127.0.0.1'],
+    'away.test': ['127.0.0.1'],
     'good.test': ['127.0.0.1'],
     'stale.test': ['127.0.0.1', '::ffff:127.0.0.2'],
     'dead.test': ['127.0.0.1', '127.0.0.3'],
@@ -231,11 +242,19 @@ t.test('the check tells the proxy from other servers, stale records and silence'
   });
   await once(socket.bind(0, '127.0.0.1'), 'listening');
   t.teardown(() => {
-    for (const one of [server, foreign, socket]) one.close();
+    for (const one of [server, foreign, secure, socket]) one.close();
   });
   const check = (name: string, thumbprint = 'print') =>
-    checkHostName(name, { thumbprint, port, signal, resolver: `127.0.0.1:${portOf(socket)}` });
+    checkHostName(name, {
+      thumbprint,
+      port,
+      securePort: portOf(secure),
+      signal,
+      resolver: `127.0.0.1:${portOf(socket)}`,
+    });
   t.strictSame(await check('good.test'), { verdict: 'reached', detail: '' });
+  t.match(await check('cdn.test'), { verdict: 'reached' }, 'a redirect to HTTPS is followed');
+  t.match(await check('away.test'), { verdict: 'foreign', detail: /301$/ });
   t.match(await check('good.test', 'of another swarm'), { verdict: 'foreign' });
   t.match(await check('stale.test'), { verdict: 'foreign', detail: /^its AAAA record .* 404$/ });
   t.match(await check('dead.test'), { verdict: 'silent', detail: /127.0.0.3 .*ECONNREFUSED/ });

@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { Resolver } from 'node:dns/promises';
 import ipaddr from 'ipaddr.js';
+import { attempt } from '../../../../base/attempt.js';
 import { formatHostPort } from '../../../../base/host-port.js';
 import { describeError, fetchText } from '../../../../base/io/fetch-text.js';
 import { judgeProbes, type NameCheckResult, type NameProbe } from '../core/check.js';
@@ -11,11 +12,14 @@ export interface CheckOptions {
   /** The default is the host's DNS server. */
   readonly resolver: string | undefined;
   readonly port: number;
+  /** A redirect to HTTPS leads to this port. The default is 443. */
+  readonly securePort?: number;
   readonly signal: AbortSignal;
 }
 
 const LIMITS = { timeoutMs: 3_000, bytesMax: 1_024 };
 const ADDRESSES_PER_FAMILY_MAX = 8;
+const REDIRECT_STATUSES = new Set([301, 302, 303, 307, 308]);
 const NO_RECORD = new Set(['ENOTFOUND', 'ENODATA']);
 const NO_ROUTE = new Set(['ENETUNREACH', 'EADDRNOTAVAIL', 'EAFNOSUPPORT']);
 /** No issuer reaches these ranges, and clouds have their metadata service at a link-local address. */
@@ -40,11 +44,23 @@ export async function checkHostName(name: string, options: CheckOptions): Promis
 async function probe(name: string, address: string, options: CheckOptions): Promise<NameProbe> {
   if (NEVER_ASKED.has(ipaddr.process(address).range()))
     return { address, result: 'foreign', detail: 'is no address that an issuer can reach' };
-  const { thumbprint, port, signal } = options;
+  const { thumbprint, securePort = 443, signal } = options;
+  let { port } = options;
   const token = randomBytes(32).toString('base64url');
-  const url = `http://${formatHostPort({ address, port })}/.well-known/acme-challenge/${token}`;
+  const path = `/.well-known/acme-challenge/${token}`;
+  // An issuer verifies no certificate here either, because it may have expired.
+  const request = { headers: { Host: name }, servername: name, rejectUnauthorized: false, signal };
+  const ask = (scheme: string) =>
+    fetchText(`${scheme}://${formatHostPort({ address, port })}${path}`, request, LIMITS);
   try {
-    const { status, text } = await fetchText(url, { headers: { Host: name }, signal }, LIMITS);
+    let answer = await ask('http');
+    // A CDN may redirect to HTTPS (RFC 8555 §8.3). No redirect makes the leader ask another address or path.
+    const target = attempt(() => new URL(answer.headers.location ?? '').href);
+    if (REDIRECT_STATUSES.has(answer.status) && target === `https://${name}${path}`) {
+      port = securePort;
+      answer = await ask('https');
+    }
+    const { status, text } = answer;
     return status === 200 && text.trimEnd() === `${token}.${thumbprint}`
       ? { address, result: 'reached', detail: '' }
       : {

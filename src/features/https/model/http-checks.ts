@@ -1,0 +1,91 @@
+/** The store and `shoal stack deploy` share these rules. Those of a released level must not change. */
+import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
+import { listNetworks, type ServiceSpec } from '../../../model/service-model.js';
+import type { Labels } from '../../../model/swarm-model.js';
+import {
+  findRouteNetwork,
+  isProxy,
+  isWildcard,
+  listClaimedHosts,
+  mapRedirects,
+  PROXY_PORTS,
+} from './http-routes.js';
+
+/** Returns why the names of a service cannot be served, whatever other services there are. */
+export function findSpecFault(spec: ServiceSpec, level: number): string | undefined {
+  const hosts = readLabel('shoal.http.host', spec.labels);
+  if (hosts === undefined) return undefined;
+  const isKnown = level >= ROUTE_LEVEL;
+  const fault = findHostFault(spec, isKnown ? listClaimedHosts(spec.labels) : hosts);
+  if (fault !== undefined) return `label shoal.http.host ${fault}`;
+  return isKnown ? findNameFault(spec.labels, hosts) : undefined;
+}
+
+function findHostFault(spec: ServiceSpec, hosts: readonly string[]): string | undefined {
+  if (isProxy(spec.labels)) return 'would route the proxy to itself: remove one of the two labels';
+  if (spec.mode.kind.endsWith('-job'))
+    return 'needs a service that keeps running, and this is a job';
+  if (findRouteNetwork(listNetworks(spec)) === undefined)
+    return "needs an overlay network: create one with 'shoal network create NAME', and give the service '--network NAME'";
+  if (spec.endpoint?.mode === 'dnsrr') return 'needs a virtual IP: use the endpoint mode vip';
+  const wildcard = hosts.find(isWildcard);
+  if (wildcard !== undefined && readLabel('shoal.http.certificate', spec.labels) === 'auto')
+    return `has the wildcard ${wildcard}, for which Shoal cannot order a certificate: set shoal.http.certificate to your own secrets, or to none`;
+  return undefined;
+}
+
+function findNameFault(labels: Labels, hosts: readonly string[]): string | undefined {
+  for (const [host, to] of mapRedirects(labels)) {
+    if (hosts.includes(host))
+      return `label shoal.http.redirect has ${host}, which the service also serves: remove it from shoal.http.host`;
+    if (!hosts.includes(to) || isWildcard(to))
+      return `label shoal.http.redirect has no target for ${host}: choose a name of shoal.http.host that is no wildcard`;
+  }
+  for (const host of readLabel('shoal.http.port-by-name', labels)?.keys() ?? [])
+    if (!hosts.includes(host))
+      return `label shoal.http.port-by-name has ${host}, which the service does not serve: add it to shoal.http.host`;
+  return undefined;
+}
+
+type Port = { readonly protocol: string; readonly publishedPort?: number | undefined };
+
+export interface PortUser extends Pick<ServiceSpec, 'name' | 'labels'> {
+  readonly endpoint?: { readonly ports?: readonly Port[] };
+}
+
+const isNamed = (one?: PortUser) => one?.labels['shoal.http.host'] !== undefined;
+
+export const findProxyPort = (one?: PortUser) =>
+  one?.endpoint?.ports?.find(
+    ({ protocol, publishedPort: port }) =>
+      protocol === 'tcp' && (port === PROXY_PORTS.http || port === PROXY_PORTS.https),
+  )?.publishedPort;
+
+/**
+ * Returns why a change would keep Shoal from creating its proxy. Once a proxy exists, it holds its ports like any service.
+ *
+ * @param all The services after the change, with `service`.
+ */
+export function findPortConflict(
+  service: PortUser,
+  before: PortUser | undefined,
+  all: readonly PortUser[],
+): string | undefined {
+  const gains = (has: (one?: PortUser) => unknown) => has(service) && !has(before);
+  if (!(gains(isNamed) || gains(findProxyPort)) || all.some(({ labels }) => isProxy(labels)))
+    return undefined;
+  const sorted = all.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  const [named, holder] = [sorted.find(isNamed), sorted.find(findProxyPort)];
+  if (named === undefined || holder === undefined) return undefined;
+  return `service ${holder.name} publishes port ${findProxyPort(holder)}, which the HTTP proxy needs for the host name of service ${named.name}: remove that port, or first create a proxy on other ports with the label shoal.http.proxy=true`;
+}
+
+/** Returns the labels after an automatic rollback, which must admit no client that the failed update has shut out. */
+export function keepProtections(previous: Labels, failed: Labels): Labels {
+  if (!('shoal.http.host' in previous && 'shoal.http.host' in failed)) return previous;
+  const labels: Record<string, string> = { ...previous };
+  delete labels['shoal.http.trusted-proxies'];
+  for (const name of ['shoal.allow-from', 'shoal.http.auth', 'shoal.http.trusted-proxies'])
+    if (failed[name] !== undefined) labels[name] = failed[name];
+  return labels;
+}
