@@ -228,6 +228,10 @@ export const CAUSES = {
   portUnopened: { foreign: /cannot be opened/i, shown: 'the port cannot be opened' },
   updatePaused: afterFailure('update paused'),
   updateRolledBack: afterFailure('update rolled back'),
+  serverErrors: {
+    text: 'update rolled back: {after} of the requests were answered with 5xx while its tasks ran, and {before} before',
+    shown: 'update rolled back because more requests were answered with 5xx',
+  },
   rollbackPaused: afterFailure('rollback paused'),
   rollbackRefused: {
     text: 'the spec before cannot be used any more: {why}',

@@ -1,15 +1,18 @@
-import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
+import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
 
 export interface Sample {
   readonly labels?: Readonly<Record<string, string>>;
+  /** The value of a histogram is the sum of its observations. */
   readonly value: number;
+  /** A histogram's upper bounds, each with the observations above the bound before. The last is `Infinity`. */
+  readonly buckets?: readonly (readonly [bound: number, count: number])[];
 }
 
 /** A metric whose samples are read when it is scraped. */
 export interface MetricSource {
   readonly name: string;
   readonly help: string;
-  readonly kind: 'counter' | 'gauge';
+  readonly kind: 'counter' | 'gauge' | 'histogram';
   readonly labelNames?: readonly string[];
   read(): Iterable<Sample>;
 }
@@ -40,6 +43,14 @@ export class Metrics {
     const labelNames = [...(source.labelNames ?? [])];
     const { name, help } = source;
     const registers = [this.#registry];
+    if (source.kind === 'histogram') {
+      // prom-client's histogram takes only single observations, so its output is replaced.
+      const list = () => [...source.read()].flatMap((sample) => listSeries(name, sample));
+      Object.assign(new Histogram({ name, help, registers }), {
+        getForPromString: async () => ({ name, help, type: 'histogram', values: list() }),
+      });
+      return;
+    }
     if (source.kind === 'gauge') {
       const gauge: Gauge = new Gauge({
         name,
@@ -74,4 +85,18 @@ export class Metrics {
   }
 
   readonly contentType = Registry.PROMETHEUS_CONTENT_TYPE;
+}
+
+function listSeries(name: string, { labels, value, buckets = [] }: Sample) {
+  let count = 0;
+  const cumulative = buckets.map(([bound, more]) => {
+    count += more;
+    const le = bound === Infinity ? '+Inf' : bound;
+    return { metricName: `${name}_bucket`, labels: { ...labels, le }, value: count };
+  });
+  return [
+    ...cumulative,
+    { metricName: `${name}_sum`, labels, value },
+    { metricName: `${name}_count`, labels, value: count },
+  ];
 }

@@ -87,6 +87,7 @@ export {
   setRoute,
 } from './netlink/routes.js';
 export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
+export { listSilentPeers } from './netlink/tcp-diag.js';
 export {
   freeLinkName,
   inNetnsOrHere,

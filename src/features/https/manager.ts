@@ -21,6 +21,7 @@ import {
   readAccounts,
 } from './manager/own-certificates.js';
 import { ProxyReconciler } from './manager/proxy-reconciler.js';
+import { type AskErrorCounts, UpdateWatch } from './manager/update-watch.js';
 import { isProxy, isProxyTask } from './model/http-routes.js';
 
 export const httpsOnManager: ManagerFeature = (manager, wake) =>
@@ -31,6 +32,7 @@ export class HttpsManager implements ManagerHooks {
   readonly #manager: ManagerParts;
   readonly #proxy: ProxyReconciler;
   readonly #orders: LeaderCertificates;
+  #updates: UpdateWatch | undefined;
 
   /**
    * @param directory The issuer, unless a label names one.
@@ -79,6 +81,12 @@ export class HttpsManager implements ManagerHooks {
 
   close(): void {
     this.#orders.close();
+    this.#updates?.close();
+  }
+
+  /** Starts the rollbacks by 5xx, for which the agent must reach other nodes. */
+  watchUpdates(ask: AskErrorCounts): void {
+    this.#updates ??= new UpdateWatch(this.#manager, ask);
   }
 
   /** Returns the host names whose certificates come from users' secrets. */

@@ -1,42 +1,76 @@
 import type { AgentParts, NodeFeature } from '../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../agent/swarm/swarm-view.js';
-import { json, type Route, readingRoute } from '../../api/index.js';
+import { askAgent, json, type Route, readBody, readingRoute } from '../../api/index.js';
 import type { Metrics } from '../../base/io/metrics.js';
 import { HttpsManager } from './manager.js';
 import { listRoutedPorts } from './model/http-routes.js';
 import { NodeProxies } from './node/node-proxies.js';
 import { ProxyFiles } from './node/proxy-files.js';
+import { ProxyRequests } from './node/proxy-requests.js';
+import { addRequestMetrics } from './node/request-metrics.js';
+import { ERROR_COUNTS_PATH, errorAnswer, errorQuestion } from './wire/error-counts.js';
 
 export const httpsOnNode: NodeFeature = {
-  open: ({ config, node, log, gatherFacts }) => ({
-    routes: [...certificateRoutes(node), listingRoute(gatherFacts)],
-    addMetrics: (metrics) => addCertificateMetrics(metrics, node),
-    join(swarm) {
-      const proxies = new NodeProxies({
-        attachments: swarm.attachments,
-        files: new ProxyFiles(config.dataDir),
-        log,
-        assignments: () => swarm.assignments,
-        isConfirmed: () => swarm.session.isConfirmed,
-        usable: (networkIds) => swarm.usable(networkIds),
-      });
-      return {
-        tasks: {
-          extendNetworks: (networks) => proxies.extend(networks),
-          adapt: (runtimeTask, task) => proxies.mount(runtimeTask, task),
-          lacks: (task) => proxies.lacks(task),
-          routedPorts: listRoutedPorts,
-        },
-        onAssignments: () => proxies.update(),
-        report: async () => (await import('./node/http-facts.js')).reportHttp(proxies, swarm),
-        async facts() {
-          const { gatherCertificates, gatherHttp } = await import('./node/http-facts.js');
-          return { http: gatherHttp(swarm), certificates: gatherCertificates(swarm) };
-        },
-        close: (forget) => proxies.close(forget),
-      };
-    },
-  }),
+  open({ config, node, nodes, log, gatherFacts }) {
+    let own: ProxyRequests | undefined;
+    node.onManager((manager) =>
+      manager.feature(HttpsManager).watchUpdates(async (nodeId, updates) => {
+        if (nodeId === manager.identity.nodeId) return own?.countErrors(updates) ?? [];
+        const request = { method: 'POST', path: ERROR_COUNTS_PATH, json: { updates } } as const;
+        const answer = await askAgent(nodes.upstream(nodeId), request, errorAnswer);
+        return typeof answer === 'string' ? [] : answer.counts;
+      }),
+    );
+    return {
+      routes: [...certificateRoutes(node), listingRoute(gatherFacts), errorsRoute(() => own)],
+      addMetrics(metrics) {
+        addCertificateMetrics(metrics, node);
+        addRequestMetrics(metrics, () => own);
+      },
+      beforeScrape: () => own?.findStalls(),
+      join(swarm) {
+        const proxies = new NodeProxies({
+          attachments: swarm.attachments,
+          files: new ProxyFiles(config.dataDir),
+          log,
+          assignments: () => swarm.assignments,
+          isConfirmed: () => swarm.session.isConfirmed,
+          usable: (networkIds) => swarm.usable(networkIds),
+        });
+        const requests = new ProxyRequests(() => swarm.assignments, log);
+        own = requests;
+        return {
+          tasks: {
+            extendNetworks: (networks) => requests.extend(proxies.extend(networks)),
+            adapt: (runtimeTask, task) => proxies.mount(runtimeTask, task),
+            lacks: (task) => proxies.lacks(task),
+            routedPorts: listRoutedPorts,
+          },
+          onAssignments() {
+            proxies.update();
+            requests.update();
+          },
+          async report() {
+            const { reportHttp } = await import('./node/http-facts.js');
+            const recent = await requests.report();
+            return {
+              ...reportHttp(proxies, swarm),
+              ...(recent.length > 0 && { requests: recent }),
+            };
+          },
+          async facts() {
+            const { gatherCertificates, gatherHttp } = await import('./node/http-facts.js');
+            return { http: gatherHttp(swarm), certificates: gatherCertificates(swarm) };
+          },
+          close(forget) {
+            proxies.close(forget);
+            requests.close();
+            own = undefined;
+          },
+        };
+      },
+    };
+  },
   removeFiles: (dataDir) => new ProxyFiles(dataDir).keep(new Set()),
 };
 
@@ -65,6 +99,16 @@ const listingRoute = (gatherFacts: AgentParts['gatherFacts']): Route =>
     const { listHttpRoutes } = await import('./core/http-rules.js');
     return json(listHttpRoutes(await gatherFacts()));
   });
+
+const errorsRoute = (own: () => ProxyRequests | undefined): Route => ({
+  method: 'POST',
+  path: ERROR_COUNTS_PATH,
+  peers: 'managers',
+  async handle(call) {
+    const { updates } = readBody(errorQuestion, await call.body());
+    return json({ counts: own()?.countErrors(updates) ?? [] });
+  },
+});
 
 /** Returns the routes of `shoal https`. */
 function certificateRoutes(node: OwnNode): Route[] {

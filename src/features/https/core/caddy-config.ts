@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto';
 import { formatHostPort } from '../../../base/host-port.js';
 import { type HttpRoute, PROXY_PORTS } from '../model/http-routes.js';
 import { formatRange, matchClient, matchRanges } from './address-patterns.js';
+import { ACCESS_LOGGING, SKIP_OLD_UPGRADES } from './access-log.js';
 import type { ServedSite } from './served-sites.js';
 
 const NS_PER_SECOND = 1e9;
@@ -105,6 +106,7 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
       // Caddy would otherwise save the configuration with its keys to the disk.
       config: { persist: false },
     },
+    logging: ACCESS_LOGGING,
     storage: { module: 'file_system', root: `${runFolder}/storage` },
     apps: {
       tls: {
@@ -163,7 +165,8 @@ function server(port: number, marker: string | undefined, routes: readonly Json[
     automatic_https: { disable: true },
     read_header_timeout: 30 * NS_PER_SECOND,
     max_header_bytes: HEADER_BYTES_MAX,
-    routes: [...(marker ? [CLOSE_WHEN_OLD] : []), ...routes, rest],
+    logs: {},
+    routes: [marker ? CLOSE_WHEN_OLD : SKIP_OLD_UPGRADES, ...routes, rest],
   };
 }
 

@@ -1,0 +1,100 @@
+/** This file makes Caddy send one datagram for each request, and reads it (ADR 65). */
+import { parseJson } from '../../../base/json.js';
+import type { HttpRoute } from '../model/http-routes.js';
+import type { ServedSite } from './served-sites.js';
+
+/**
+ * The address is the broadcast address of the task's loopback link. UDP never blocks Caddy, and a broadcast without a
+ * receiver causes no ICMP error, after which Caddy would print the entry to its own log.
+ */
+export const ACCESS_LOG = { address: '127.255.255.255', port: 2020 } as const;
+
+const LOGGER = 'http.log.access';
+const DELETED = ['request>headers', 'request>transfer_encoding', 'resp_headers', 'user_id'];
+/** An entry must fit a datagram. A host name and a route's path are shorter than the 260 characters that are kept. */
+const CUT = { host: '(?s)^(.{260}).*', uri: '(?s)^([^?]{260}).*|\\?.*' };
+
+/** The value of `logging` in Caddy's configuration. An entry has no header, query or user name. */
+export const ACCESS_LOGGING = {
+  logs: {
+    default: { exclude: [LOGGER] },
+    access: {
+      include: [LOGGER],
+      writer: { output: 'net', address: `udp/${ACCESS_LOG.address}:${ACCESS_LOG.port}` },
+      encoder: {
+        format: 'filter',
+        wrap: { format: 'json', level_key: '', name_key: '', message_key: '' },
+        fields: {
+          ...Object.fromEntries(DELETED.map((name) => [name, { filter: 'delete' }])),
+          'request>tls': { filter: 'replace', value: 'on' },
+          'request>host': { filter: 'regexp', regexp: CUT.host, value: '$1' },
+          'request>uri': { filter: 'regexp', regexp: CUT.uri, value: '$1' },
+        },
+      },
+    },
+  },
+};
+
+/** Caddy 2.6.2 logs a WebSocket with the status 0, like a request without an answer. Caddy 2.8 renamed the variable. */
+export const SKIP_OLD_UPGRADES = {
+  match: [{ header: { Upgrade: ['*'] } }],
+  handle: [{ handler: 'vars', skip_log: true }],
+};
+
+export interface LoggedRequest {
+  /** The request ended at this Unix time. */
+  readonly atMs: number;
+  readonly durationMs: number;
+  /** `status` is absent if the client gave up before the answer began. */
+  readonly status: number | undefined;
+  readonly client: string;
+  readonly method: string;
+  readonly host: string;
+  readonly path: string;
+  readonly isTls: boolean;
+}
+
+/** Returns `undefined` for anything but an entry of the access log. */
+export function parseAccessEntry(text: string): LoggedRequest | undefined {
+  const { ts, duration, status, request } = (parseJson(text) ?? {}) as Record<string, unknown>;
+  const { client_ip, remote_ip, method, host, uri, tls } = (request ?? {}) as Record<
+    string,
+    unknown
+  >;
+  const client = client_ip ?? remote_ip;
+  if (!isAmount(ts) || !isAmount(duration) || !isAmount(status)) return undefined;
+  if (!isShort(client) || !isShort(method) || !isShort(host) || !isShort(uri)) return undefined;
+  return {
+    atMs: ts * 1000,
+    durationMs: duration * 1000,
+    // Caddy logs 0 or 499, depending on its version and on the moment.
+    status: status === 0 || status === 499 ? undefined : status,
+    client,
+    method,
+    host: (host.split(':')[0] ?? '').toLowerCase().replace(/\.$/, ''),
+    path: uri,
+    isTls: tls !== undefined,
+  };
+}
+
+const isAmount = (value: unknown): value is number =>
+  typeof value === 'number' && value >= 0 && value < 1e12;
+const isShort = (value: unknown): value is string =>
+  typeof value === 'string' && value.length <= 520;
+
+/**
+ * Returns the route that Caddy has chosen, and none for the proxy's own redirects: they would make half of the
+ * requests to a broken site look good.
+ *
+ * @param sites The key is the host name.
+ */
+export function findLoggedRoute(
+  sites: ReadonlyMap<string, ServedSite<unknown>>,
+  { host, path, status, isTls }: LoggedRequest,
+): HttpRoute | undefined {
+  const site = sites.get(host) ?? sites.get(`*${host.slice(host.indexOf('.'))}`);
+  if (status === 308 && !isTls && site?.certificate !== undefined) return undefined;
+  const folder = `${path.toLowerCase()}/`;
+  const route = site?.routes.find((one) => one.path === '/' || folder.startsWith(`${one.path}/`));
+  return route?.redirectTo === undefined ? route : undefined;
+}

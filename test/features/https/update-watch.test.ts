@@ -1,0 +1,100 @@
+import t from 'tap';
+import type { AskErrorCounts } from '../../../src/features/https/manager/update-watch.js';
+import { HttpsManager } from '../../../src/features/https/manager.js';
+import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
+import type { ServiceSpec } from '../../../src/model/service-model.js';
+import { readReason } from '../../../src/model/task-reasons.js';
+import { type ManagerHost, until, World } from '../../control/manager/managers.js';
+import { networkSpec } from '../../control/support.js';
+
+const WAIT_MS = 60_000;
+const intervals = (errors: number) => Array.from({ length: 8 }, () => ({ requests: 100, errors }));
+
+t.test(
+  'the next leader rolls back what answers with 5xx, unless its spec says otherwise',
+  async (t) => {
+    await World.run({ managers: 3, featureLevel: SUPPORTED_LEVEL }, async (world) => {
+      const levelAt = ({ manager }: ManagerHost) => levelOf(manager.cluster());
+      await until(
+        'the level is raised',
+        () => world.hosts.every((host) => levelAt(host) === SUPPORTED_LEVEL),
+        WAIT_MS,
+      );
+      const { identity, session } = await world.worker();
+      const asked = new Map<string, Set<string>>();
+      let errors = 2;
+      const ask: AskErrorCounts = async (_node, updates) =>
+        updates.map(({ service, update }) => {
+          asked.set(service, (asked.get(service) ?? new Set<string>()).add(update));
+          return { update, before: intervals(2), after: intervals(errors) };
+        });
+      for (const { manager } of world.hosts) manager.feature(HttpsManager).watchUpdates(ask);
+      const { manager } = world.followers[0] ?? world.first;
+      const networks = [{ target: (await manager.createNetwork(networkSpec('net'))).id }];
+      const specOf = (name: string, labels: Record<string, string>, more = {}): ServiceSpec => ({
+        name,
+        labels,
+        mode: { kind: 'replicated', replicas: 1 },
+        task: {
+          container: { image: 'host' },
+          networks,
+          placement: { constraints: [`node.id==${identity.nodeId}`] },
+        },
+        ...more,
+      });
+      const proxy = await manager.createService(
+        specOf('proxy', { 'shoal.http.proxy': 'true' }),
+        {},
+      );
+      const task = () => manager.tasksOfService(proxy.id)[0];
+      await until(
+        'the proxy runs',
+        () => {
+          const { id, nodeId, status } = task() ?? {};
+          if (id && nodeId)
+            session.reportTasks([
+              { taskId: id, status: { state: 'running', atMs: Date.now(), message: '' } },
+            ]);
+          return status?.state === 'running';
+        },
+        WAIT_MS,
+      );
+      const startUpdate = async (name: string, more = {}) => {
+        const spec = specOf(
+          name,
+          { 'shoal.http.host': `${name}.test`, 'shoal.http.certificate': 'none' },
+          more,
+        );
+        const { id } = await manager.createService(spec, {});
+        await until('it has a task', () => manager.tasksOfService(id).length > 0, WAIT_MS);
+        const next = {
+          ...spec,
+          task: { ...spec.task, container: { image: 'host', args: ['new'] } },
+        };
+        const change = { spec: next, rollback: false, auth: {}, authFrom: 'spec' } as const;
+        await manager.updateService(id, manager.service(id)?.version ?? 0, change);
+        await until(
+          'it is updated',
+          () => manager.service(id)?.updateStatus !== undefined,
+          WAIT_MS,
+        );
+        return () => manager.service(id);
+      };
+      const own = await startUpdate('own', { update: { failureAction: 'pause' } });
+      const web = await startUpdate('web');
+      await until('the leader asks', () => asked.has('web'), WAIT_MS);
+      t.equal(web()?.updateStatus?.state, 'updating');
+
+      await world.leader.closeManager();
+      errors = 40;
+      await until('it is rolled back', () => web()?.previousSpec === undefined, WAIT_MS);
+      t.equal(web()?.spec.task.container.args, undefined);
+      t.strictSame(readReason('serverErrors', web()?.updateStatus?.message), {
+        after: '40%',
+        before: '2%',
+      });
+      t.equal(asked.get('web')?.size, 1, 'both leaders name the update alike');
+      t.strictSame([own()?.updateStatus?.state, asked.has('own')], ['updating', false]);
+    });
+  },
+);
