@@ -45,6 +45,7 @@ await run('test:labs');
 // Each of these commands has one lab at a time.
 await Promise.all([kernels, run('test:hosts'), run('test:problems')]);
 await run('chaos', '--', 'volumes');
+await run('chaos', '--', 'releases');
 await run('chaos', '--', 'calm', '--busy', '4');
 // The guest with Debian 13 keeps real time, and its manager takes it for down if it must share the processors.
 await run('test', '--', '--jobs=1', '--timeout=3600', ...listPlatforms());

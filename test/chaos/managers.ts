@@ -31,7 +31,7 @@ No acknowledged write may be lost or done twice, and all responses must fit one 
   --json          print the results as JSON
   --keep          keep the lab afterwards
 
-npm run chaos -- ingress|flows|hiccups|hostile|mixed|restart|upgrade: see their --help.
+npm run chaos -- ingress|flows|hiccups|hostile|mixed|releases|restart|upgrade: see their --help.
 
 Exit code 1: a violation; 2: wrong arguments or a missing tool; 3: only a target was missed.
 `;

@@ -5,8 +5,8 @@
 import { createHash } from 'node:crypto';
 import { formatHostPort } from '../../../base/host-port.js';
 import { type HttpRoute, PROXY_PORTS } from '../model/http-routes.js';
-import { formatRange, matchClient, matchRanges } from './address-patterns.js';
 import { ACCESS_LOGGING, SKIP_OLD_UPGRADES } from './access-log.js';
+import { formatRange, matchClient, matchRanges } from './address-patterns.js';
 import type { ServedSite } from './served-sites.js';
 
 const NS_PER_SECOND = 1e9;
