@@ -24,7 +24,10 @@ export class CalmJudge {
   /** Says when a failure, a warning or a rollback appears, and when it has gone. */
   notePoll(overview: Overview | undefined): void {
     this.#polls[overview ? 'answered' : 'failed'] += 1;
-    if (overview === undefined) return this.#say('status has not answered');
+    if (overview === undefined) {
+      this.#say('status has not answered');
+      return;
+    }
     const found = [
       ...overview.problems.flatMap(({ severity: kind, code, object, summary, evidence }) =>
         kind === 'note'
