@@ -2,11 +2,13 @@ import t from 'tap';
 import type { ReleaseSummary } from '../../../src/model/releases.js';
 import { NAMESPACE_LABEL } from '../../../src/model/service-model.js';
 import type { Overview } from '../../../src/tools/health/problems/index.js';
+import { layOutGraph } from '../../../src/tools/page/browser/graph-layout.js';
 import { type Page, textOf } from '../../../src/tools/page/index.js';
 import { stackLink } from '../../../src/tools/page/node/blocks.js';
 import { viewPage } from '../../../src/tools/page/node/views.js';
 import { changeAt, makeOverview, makeProblem, NOW_MS } from '../../cli/overviews.js';
 import { makeEdge } from '../../features/policy/edges.js';
+import { fc } from '../../support/properties.js';
 import { drawSwarm } from './flow-graphs.js';
 
 const arrowsOf = ({ graph: { nodes, edges } }: ReturnType<typeof drawSwarm>) =>
@@ -46,6 +48,34 @@ t.test('the graph has a limit, which keeps the denials', async (t) => {
   const drawn = drawSwarm([denied, ...many('attachment:'), ...many('s')]);
   t.strictSame(arrowsOf(drawn).slice(0, 2), ['web > db 1/tcp', 'attachment:* > db 1/tcp']);
   t.strictSame([drawn.graph.edges.length, drawn.omitted], [200, 102]);
+});
+
+t.test('any graph is laid out with all its arrows, within the width, and without overlaps', async (t) => {
+  const name = fc.nat(7).map((i) => `app_${'s'.repeat(i * i)}`);
+  const edge = fc
+    .tuple(name, name, fc.nat(65_535), fc.constantFrom('allowed', 'audited', 'denied'))
+    .map(([from, to, port, verdict]) => makeEdge(from, to, port, { verdict }));
+  const edges = fc.array(edge, { maxLength: 16, size: 'max' });
+  fc.assert(
+    fc.property(edges, fc.integer({ min: 290, max: 2000 }), (all, widthPx) => {
+      const { graph } = drawSwarm(all);
+      const drawings = layOutGraph(graph, widthPx);
+      const isReadable = ({ width, boxes, arrows }: (typeof drawings)[number]) => {
+        const labels = arrows.map(({ x, y, text }) => ({ x, y, width: 7.2 * text.length, height: 14 }));
+        const areas = [...boxes, ...labels];
+        const isApart = (a: (typeof areas)[number], b: typeof a) =>
+          2 * Math.abs(a.x - b.x) >= a.width + b.width || 2 * Math.abs(a.y - b.y) >= a.height + b.height;
+        return (
+          width <= widthPx &&
+          arrows.every(({ path }) => !/NaN|Infinity/.test(path)) &&
+          areas.every((a, at) => areas.slice(0, at).every((b) => isApart(a, b)))
+        );
+      };
+      return drawings.flatMap(({ arrows }) => arrows).length === graph.edges.length && drawings.every(isReadable);
+    }),
+    { numRuns: 100 },
+  );
+  t.pass('holds for all cases');
 });
 
 const STACK = 'a/b #\ud800';
