@@ -20,7 +20,7 @@ import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results, withLab } from './te
 const POLL_MS = 3000;
 const ANSWER_MS_MAX = 15_000;
 const DEPLOY_MS_MAX = 360_000;
-/** The counters of one change have left the windows of status when the next one begins. */
+/** The stack rests this long between two changes. */
 const PAUSE_MS = 20_000;
 const OUTSIDE_ADDRESS = '203.0.113.9';
 const IN_OWN_MOUNTS = 'SHOAL_CALM_HAS_OWN_MOUNTS';

@@ -23,7 +23,7 @@ export const STRAY_TARGET = 'denied to db';
 
 const INSIDE: readonly PeerTarget[] = [
   ...['api', 'single', 'db'].map((name) => ({ name: `VIP of ${name}`, url: `http://${name}` })),
-  { name: 'long poll by VIP', url: 'http://api/poll' },
+  { name: 'long poll by VIP', url: 'http://db/poll', pauseMs: 5000 },
   { name: 'outside by name', url: 'http://far.test' },
   { name: 'UDP sink by VIP', url: 'udp://sink:514' },
   { name: 'TCP sink by VIP', url: 'tcp://sink:514' },
@@ -44,7 +44,7 @@ export function listOutsideTargets([a, b, c]: readonly string[]): PeerTarget[] {
     { ...byName('name of web', 'web', `http://${a}`), pauseMs: 200 },
     byName('name of blog', 'blog', `http://${b}`),
     byName('name of admin', 'admin', `http://${c}`),
-    byName('long poll by name', 'web', `http://${b}/poll`),
+    { ...byName('long poll by name', 'web', `http://${b}/poll`), pauseMs: 5000 },
     { ...byName('missing page', 'web', `http://${c}/missing`), pauseMs: 3000 },
   ];
 }

@@ -2,7 +2,7 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer, type RequestOptions, request, type ServerResponse } from 'node:http';
-import { connect, createServer as createTcpServer } from 'node:net';
+import { connect, createServer as createTcpServer, type Socket } from 'node:net';
 import { hostname } from 'node:os';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -36,6 +36,9 @@ const POLL_MS = 45_000;
 const ANSWER_MS_MAX = 10_000;
 const REPORT_MS = 2000;
 const SINK_PORT = 514;
+
+/** The open connections to receivers that never answer, by their URLs. */
+const lasting = new Map<string, Socket>();
 
 /** Listens after a second, as a real program does. At SIGTERM it answers its long polls and ends. */
 async function serveWeb(): Promise<void> {
@@ -106,14 +109,18 @@ async function send({ url, hostHeader }: PeerTarget): Promise<void> {
     if (error) throw error;
     return;
   }
-  // The connection stays open and unanswered for a while, as that of a syslog client does.
-  const socket = connect({ host, port: Number(port), signal: AbortSignal.timeout(2 * POLL_MS) });
-  const timer = setInterval(() => socket.write('a line\n'), 1000);
-  const end = setTimeout(() => socket.destroy(), POLL_MS);
-  await once(socket.resume(), 'close').finally(() => {
-    clearInterval(timer);
-    clearTimeout(end);
-  });
+  const socket = lasting.get(url) ?? openLasting(url, host, Number(port));
+  const error = await new Promise((done) => socket.write('a line\n', done));
+  if (error) throw error;
+}
+
+/** The connection stays open and unanswered for a while, as that of a syslog client does. */
+function openLasting(url: string, host: string, port: number): Socket {
+  const socket = connect({ host, port, signal: AbortSignal.timeout(2 * POLL_MS) });
+  const forget = () => lasting.get(url) === socket && lasting.delete(url);
+  setTimeout(() => forget() && socket.end(), POLL_MS);
+  lasting.set(url, socket.on('error', forget).on('end', forget).resume());
+  return socket;
 }
 
 function runClients(address: string, targets: readonly PeerTarget[]): void {

@@ -50,33 +50,45 @@ t.test('the graph has a limit, which keeps the denials', async (t) => {
   t.strictSame([drawn.graph.edges.length, drawn.omitted], [200, 102]);
 });
 
-t.test('any graph is laid out with all its arrows, within the width, and without overlaps', async (t) => {
-  const name = fc.nat(7).map((i) => `app_${'s'.repeat(i * i)}`);
-  const edge = fc
-    .tuple(name, name, fc.nat(65_535), fc.constantFrom('allowed', 'audited', 'denied'))
-    .map(([from, to, port, verdict]) => makeEdge(from, to, port, { verdict }));
-  const edges = fc.array(edge, { maxLength: 16, size: 'max' });
-  fc.assert(
-    fc.property(edges, fc.integer({ min: 290, max: 2000 }), (all, widthPx) => {
-      const { graph } = drawSwarm(all);
-      const drawings = layOutGraph(graph, widthPx);
-      const isReadable = ({ width, boxes, arrows }: (typeof drawings)[number]) => {
-        const labels = arrows.map(({ x, y, text }) => ({ x, y, width: 7.2 * text.length, height: 14 }));
-        const areas = [...boxes, ...labels];
-        const isApart = (a: (typeof areas)[number], b: typeof a) =>
-          2 * Math.abs(a.x - b.x) >= a.width + b.width || 2 * Math.abs(a.y - b.y) >= a.height + b.height;
+t.test(
+  'any graph is laid out with all its arrows, within the width, and without overlaps',
+  async (t) => {
+    const name = fc.nat(7).map((i) => `app_${'s'.repeat(i * i)}`);
+    const edge = fc
+      .tuple(name, name, fc.nat(65_535), fc.constantFrom('allowed', 'audited', 'denied'))
+      .map(([from, to, port, verdict]) => makeEdge(from, to, port, { verdict }));
+    const edges = fc.array(edge, { maxLength: 16, size: 'max' });
+    fc.assert(
+      fc.property(edges, fc.integer({ min: 290, max: 2000 }), (all, widthPx) => {
+        const { graph } = drawSwarm(all);
+        const drawings = layOutGraph(graph, widthPx);
+        const isReadable = ({ width, boxes, arrows }: (typeof drawings)[number]) => {
+          const labels = arrows.map(({ x, y, text }) => ({
+            x,
+            y,
+            width: 7.2 * text.length,
+            height: 14,
+          }));
+          const areas = [...boxes, ...labels];
+          const isApart = (a: (typeof areas)[number], b: typeof a) =>
+            2 * Math.abs(a.x - b.x) >= a.width + b.width ||
+            2 * Math.abs(a.y - b.y) >= a.height + b.height;
+          return (
+            width <= widthPx &&
+            arrows.every(({ path }) => !/NaN|Infinity/.test(path)) &&
+            areas.every((a, at) => areas.slice(0, at).every((b) => isApart(a, b)))
+          );
+        };
         return (
-          width <= widthPx &&
-          arrows.every(({ path }) => !/NaN|Infinity/.test(path)) &&
-          areas.every((a, at) => areas.slice(0, at).every((b) => isApart(a, b)))
+          drawings.flatMap(({ arrows }) => arrows).length === graph.edges.length &&
+          drawings.every(isReadable)
         );
-      };
-      return drawings.flatMap(({ arrows }) => arrows).length === graph.edges.length && drawings.every(isReadable);
-    }),
-    { numRuns: 100 },
-  );
-  t.pass('holds for all cases');
-});
+      }),
+      { numRuns: 100 },
+    );
+    t.pass('holds for all cases');
+  },
+);
 
 const STACK = 'a/b #\ud800';
 
