@@ -61,7 +61,7 @@ t.test('completes commands, flags, values and names', async (t) => {
     ['service ls --filter ', ['id=', 'label=', 'mode=', 'name=']],
     ['node ls --filter=role=m', ['--filter=role=manager']],
     ['service ps -f node=', ['node=node1']],
-    ['top ', ['services', 'tasks', 'nodes']],
+    ['top ', ['services', 'tasks', 'nodes', 'requests']],
     ['stack rm ', [ODD]],
     ['swarm join-token ', ['worker', 'manager']],
     ['completion z', ['zsh']],
