@@ -31,7 +31,13 @@ const PLACES: Readonly<Record<string, CommandPlace>> = {
 };
 
 /** These commands change the one node that gets them, so no manager is chosen for them. */
-const OF_ONE_NODE = /^shoal (?:swarm (?:init|join|leave|unlock)|recover|reload|snapshot restore)$/;
+const OF_ONE_NODE = new Set([
+  ...['init', 'join', 'leave', 'unlock'].map((verb) => `shoal swarm ${verb}`),
+  ...['shoal recover', 'shoal reload', 'shoal snapshot restore'],
+]);
+const CHANGE_ROLES = new Set(
+  ['promote', 'demote', 'update', 'rm'].map((verb) => `shoal node ${verb}`),
+);
 
 /** Loads the code for remembered swarms if this user has any. */
 const loadDefaultSwarm = () =>
@@ -42,14 +48,14 @@ export async function findDefaultAgent(path: string, isQuiet = false): Promise<s
   const loaded = await loadDefaultSwarm();
   const swarm = await loaded?.findDefaultSwarm();
   if (swarm === undefined) return undefined;
-  if (!OF_ONE_NODE.test(path)) return loaded?.chooseManager(swarm, isQuiet);
+  if (!OF_ONE_NODE.has(path)) return loaded?.chooseManager(swarm, isQuiet);
   const example = path.replace('shoal', `shoal -H ${swarm.managers[0]?.url}`);
   throw usage(`'${path}' acts on one node: name it, as in '${example}'`);
 }
 
 /** Lets the remembered swarms follow a command that has changed the role of a node. */
 export async function followRoles(command: Command): Promise<void> {
-  if (!/^shoal node (?:promote|demote|update|rm)$/.test(pathOf(command))) return;
+  if (!CHANGE_ROLES.has(pathOf(command))) return;
   const address = chooseAddress(command.getOptionValue('socket'), process.env);
   await (await loadDefaultSwarm())?.refreshManagers(address);
 }
