@@ -1,4 +1,5 @@
 export { type ApiBackend, type ClassicCommands, requireManager } from './core/backend.js';
+export { isSameRequest } from './core/equal-spec.js';
 export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';
 export { checkServiceSpec } from './core/service-spec.js';

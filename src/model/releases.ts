@@ -1,4 +1,4 @@
-/** The releases of a stack, and the turn that lets one deployment at a time change it (ADR 63). */
+/** The releases of a stack, and the turn that lets one deployment at a time change it (ADR 64). */
 import type { ServiceSpec } from './service-model.js';
 
 export const RELEASES_LEVEL = 9;

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,12 +8,14 @@ import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { TaskJson } from '../../src/cli/client/docker-json.js';
 import { SwarmApi } from '../../src/cli/client/swarm-api.js';
 import { convertStack, type Stack } from '../../src/cli/compose/convert.js';
-import { loadCompose, toStack } from '../../src/cli/compose/load.js';
+import { findComposeFiles } from '../../src/cli/compose/default-files.js';
+import { loadCompose, toStack, withBuilds } from '../../src/cli/compose/load.js';
 import { checkCompose } from '../../src/cli/compose/model.js';
 import { formatList } from '../../src/cli/format/list.js';
 import { ago } from '../../src/cli/format/units.js';
 import { viewTasks } from '../../src/cli/format/views.js';
 import { type DeployOptions, deployStack } from '../../src/cli/stack/deploy.js';
+import { findMissingImages } from '../../src/cli/stack/missing-images.js';
 import { loadDeploySteps } from '../../src/features/cli.js';
 
 type Json = Record<string, unknown>;
@@ -409,6 +411,103 @@ t.test('a silent registry delays only the first deployment, and only once', asyn
   t.match(seen, { length: 6, 0: /^4 image .* no answer within 5 s/ });
   t.equal(swarm.objects['services']?.size, 7);
   t.equal(swarm.unanswered, 4);
+});
+
+t.test('--wait judges this deployment, by all of its services', async (t) => {
+  const task = (ID: string, ServiceID: string, State: string, Err = '') => ({
+    ID,
+    ServiceID,
+    Slot: 1,
+    CreatedAt: `2026-01-01T00:00:0${ID}Z`,
+    DesiredState: ['failed', 'complete'].includes(State) ? 'shutdown' : 'running',
+    Spec: {},
+    Status: { State, Err },
+  });
+  const [slow, web] = ['id2', 'id3'];
+  const old = task('0', web, 'failed', 'old error');
+  const crashes = (...ids: string[]) => ids.map((id) => task(id, web, 'failed', `exit ${id}`));
+  const running = [task('8', slow, 'running'), task('9', web, 'running')];
+  const change = (fields: Json) => (swarm: FakeSwarm) =>
+    Object.assign(swarm.objects['services']?.get(web) ?? {}, fields);
+  const status = (State: string) => change({ UpdateStatus: { State, Message: 'by the updater' } });
+  const none = () => {};
+  const rows = [
+    [running, none, undefined],
+    [[...crashes('1'), ...running], none, undefined],
+    [[task('9', web, 'starting')], none, /timeout after .*st_web: 0\/1 running: see/],
+    [[...crashes('1', '2'), task('3', web, 'ready')], none, /st_web keeps failing.*: exit 2$/],
+    [crashes('1'), none, /st_web has failed, and its restart policy .*: exit 1/],
+    [crashes('1', '2'), status('paused'), /st_web failed, and its update is paused: exit 1;/],
+    [running, status('paused'), /is paused: by the updater;/],
+    [crashes('1'), status('rollback_completed'), /rolled back: exit 1; .* stays in st_slow, /],
+    [crashes('1'), status('rollback_started'), /timeout .* its rollback has not ended: exit 1/],
+    [crashes('1'), status('rollback_paused'), /its rollback did not complete: exit 1/],
+    [running, change({ ID: 'other' }), /st_web was changed by another command/],
+    [running, (swarm: FakeSwarm) => swarm.objects['services']?.delete(web), /st_web was removed/],
+  ] as const;
+  const service = '{image: x, deploy: {update_config: {monitor: 300ms}}}';
+  for (const [tasks, happen, message] of rows) {
+    const { swarm, api } = await fakeApi(t);
+    swarm.tasks = [old];
+    let startMs = 0;
+    // The first line of progress shows that the deployment has written everything.
+    const print = () => {
+      if (startMs > 0) return;
+      startMs = performance.now();
+      swarm.tasks = [old, ...tasks];
+      happen(swarm);
+    };
+    const timeoutMs = message?.source.startsWith('timeout') ? 0 : 60_000;
+    const waiting = { timeoutMs, signal: new AbortController().signal, print };
+    const stack = stackOf(`slow: ${service}, web: ${service}`);
+    const deployed = deploy(api, stack, [], { wait: true, waiting });
+    if (message) await t.rejects(deployed, { message });
+    else t.ok((await deployed.then(() => performance.now())) - startMs >= 300, 'it is monitored');
+  }
+});
+
+t.test('finds compose files as compose does', async (t) => {
+  const root = t.testdir({
+    'docker-compose.yml': '',
+    deep: { er: {} },
+    both: { 'compose.yml': '', 'compose.yaml': '', 'compose.override.yml': '' },
+    listed: { '.env': 'COMPOSE_FILE=a.yml:b.yml', 'compose.yml': '' },
+  });
+  const warnings: string[] = [];
+  const find = (folder: string, env = {}) =>
+    findComposeFiles(join(root, folder), { env, warn: (text) => warnings.push(text) });
+  t.strictSame(find('deep/er'), ['../../docker-compose.yml']);
+  t.strictSame(find('both'), ['compose.yaml', 'compose.override.yml']);
+  t.strictSame(warnings, ['compose.yaml and compose.yml exist: using compose.yaml']);
+  t.strictSame(find('listed'), ['a.yml', 'b.yml']);
+  t.strictSame(find('listed', { COMPOSE_FILE: 'c;d', COMPOSE_PATH_SEPARATOR: ';' }), ['c', 'd']);
+  t.throws(() => findComposeFiles('/proc', { env: {}, warn: () => {} }), /have no compose.yml/);
+});
+
+t.test('a service with image and build is built only if its image cannot be had', async (t) => {
+  const folder = t.testdir({ app: { Dockerfile: '' }, bare: {} });
+  const ran = [{ Status: { State: 'running', ContainerStatus: {} } }];
+  const rows = [
+    ['build: app', undefined, undefined, true],
+    ['build: {context: bare, dockerfile: ../app/Dockerfile}', undefined, undefined, true],
+    ['build: app', undefined, [{ Status: { State: 'rejected' } }], true],
+    ['build: app, pull_policy: build', 'sha256:1', ran, true],
+    ['build: app', 'sha256:1', undefined, false],
+    ['build: app', undefined, ran, false],
+    ['build: bare', undefined, undefined, false],
+    ['build: app, pull_policy: never', undefined, undefined, false],
+  ] as const;
+  for (const [keys, digest, tasks, isBuilt] of rows) {
+    const { swarm, api } = await fakeApi(t);
+    if (tasks) await deploy(api, stackOf('web: {image: "app:1"}'), []);
+    Object.assign(swarm, { digest, tasks: tasks ?? [] });
+    const path = join(folder, 'compose.yml');
+    writeFileSync(path, `services: {web: {image: "app:2", ${keys}}}`);
+    const loaded = loadCompose({ paths: [path], env: {}, warn: () => {} });
+    const missing = await findMissingImages(api, 'st', loaded.file, () => undefined);
+    const [web] = toStack(withBuilds(loaded, missing), 'st', () => {}).services;
+    t.equal(web?.build !== undefined, isBuilt, `${keys}, digest ${digest}`);
+  }
 });
 
 t.test('formats tasks like docker', async (t) => {

@@ -65,7 +65,7 @@ t.test('three commands lead from empty hosts to HTTPS', { skip, timeout: 900_000
 
   await sh('shoal node add root@a root@b root@c');
   await sh(`shoal swarm update ${quoteWords(standIns)}`);
-  const deploy = `shoal stack deploy -c compose.yml --wait shop`;
+  const deploy = 'shoal stack deploy --wait shop';
   await sh(deploy);
 
   t.strictSame(await fetchAll(), ['first', 'first', 'first'], 'each node serves the page at once');

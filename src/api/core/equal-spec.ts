@@ -10,13 +10,17 @@ import type {
   ServiceSpec,
   TaskSpec,
 } from '../../model/service-model.js';
-import { canonicalJson } from '../../model/spec-changes.js';
+import { canonicalJson, isSameSpec } from '../../model/spec-changes.js';
+import { withScheduleDefaults } from './schedule-spec.js';
 
 /**
  * Clients write equal specs differently: docker adds `:latest` and empty privileges, and sorts ports. The orchestrator
  * replaces tasks whose stored spec differs in any field, so an equal task spec keeps the form that its tasks have.
  */
-export function withStoredForm(spec: ServiceSpec, service: ServiceObject): ServiceSpec {
+export function withStoredForm(
+  spec: ServiceSpec,
+  service: Pick<ServiceObject, 'spec' | 'previousSpec'>,
+): ServiceSpec {
   const stored = [service.spec, service.previousSpec].filter((one) => one !== undefined);
   const sameTask = stored.find((one) => taskKey(one.task) === taskKey(spec.task));
   const samePorts = stored.find((one) => endpointKey(one.endpoint) === endpointKey(spec.endpoint));
@@ -29,6 +33,10 @@ export function withStoredForm(spec: ServiceSpec, service: ServiceObject): Servi
     ...(spec.endpoint && samePorts?.endpoint && { endpoint: samePorts.endpoint }),
   };
 }
+
+/** Returns whether an update would store the spec that a service has already. Networks must be ids. */
+export const isSameRequest = (wanted: ServiceSpec, stored: ServiceSpec): boolean =>
+  isSameSpec(withStoredForm(withScheduleDefaults(wanted), { spec: stored }), stored);
 
 function taskKey({ placement: _, container, restart, networks, ...rest }: TaskSpec): string {
   return canonicalJson({

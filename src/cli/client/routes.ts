@@ -15,6 +15,7 @@ import type { SwarmFlows } from '../../features/policy/wire/flows.js';
 import type { EncryptionStatus } from '../../model/encryption.js';
 import type { PathStatus } from '../../model/path-status.js';
 import type { RebalancePlan } from '../../model/rebalance.js';
+import type { StackHistory } from '../../model/releases.js';
 import type { FaultList, FaultNode, ListedFault, PartState } from '../../tools/faults/index.js';
 import type { Overview, ProblemList } from '../../tools/health/problems/index.js';
 
@@ -55,6 +56,7 @@ export interface ShoalAnswers {
   [route: `POST tasks/${string}/move`]: { readonly taskId: string };
   [route: `GET tasks/${string}/ports`]: { readonly listening: number[] };
   [route: `POST services/${string}/run`]: { readonly iteration: number };
+  [route: `GET stacks/${string}/releases`]: StackHistory;
 
   'GET policy/check': CheckAnswer;
   'GET swarm-flows': SwarmFlows;

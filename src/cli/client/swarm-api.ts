@@ -1,4 +1,5 @@
 import { printable } from '../../base/printable.js';
+import { type StackHistory, TURN_HEADER } from '../../model/releases.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import type { Overview, ProblemList } from '../../tools/health/problems/index.js';
 import { ignoreCliError } from '../error.js';
@@ -9,6 +10,7 @@ import type {
   DistributionJson,
   NetworkJson,
   ServiceJson,
+  ServiceSpecJson,
   TaskJson,
 } from './docker-json.js';
 import type { AgentStatus } from './routes.js';
@@ -33,11 +35,16 @@ function ofStack(stack: string): RequestFilters {
 export class SwarmApi {
   readonly #client: AgentClient;
   readonly #isQuiet: boolean;
+  readonly #writeHeaders: Readonly<Record<string, string>>;
 
-  /** @param isQuiet Prints no warnings about services: for those of Shoal itself, which the user cannot change. */
-  constructor(client: AgentClient, { isQuiet = false } = {}) {
+  /**
+   * @param isQuiet Prints no warnings about services: for those of Shoal itself, which the user cannot change.
+   * @param turn All writes belong to this turn of a stack, as `STACK/ID`.
+   */
+  constructor(client: AgentClient, { isQuiet = false, turn = '' } = {}) {
     this.#client = client;
     this.#isQuiet = isQuiet;
+    this.#writeHeaders = turn === '' ? {} : { [TURN_HEADER]: turn };
   }
 
   /** A feature calls its own routes through it. */
@@ -67,6 +74,18 @@ export class SwarmApi {
   services(stack: string | undefined): Promise<readonly ServiceJson[]> {
     const filters = stack === undefined ? { label: [NAMESPACE_LABEL] } : ofStack(stack);
     return this.#client.get(`/services?${query(filters, { status: 'true' })}`);
+  }
+
+  /** Returns `undefined` if the agent or the swarm's feature level has no releases. */
+  async stackHistory(stack: string): Promise<StackHistory | undefined> {
+    const path = `/shoal/v1/stacks/${stack}/releases` as const;
+    const history = await this.#client.call('GET', path).catch(ignoreNotFound);
+    return history?.isKept ? history : undefined;
+  }
+
+  async releaseSpecs(stack: string, number: number): Promise<readonly ServiceSpecJson[]> {
+    const answer = await this.#client.call('GET', `/shoal/v1/stacks/${stack}/releases/${number}`);
+    return (answer as { readonly specs: readonly ServiceSpecJson[] }).specs;
   }
 
   allServices(): Promise<readonly ServiceJson[]> {
@@ -102,7 +121,12 @@ export class SwarmApi {
   }
 
   async createNetwork(body: unknown): Promise<string> {
-    const made = (await this.#client.call('POST', '/networks/create', body)) as {
+    const made = (await this.#client.call(
+      'POST',
+      '/networks/create',
+      body,
+      this.#writeHeaders,
+    )) as {
       Id: string;
       Warning?: string;
     };
@@ -124,12 +148,19 @@ export class SwarmApi {
   }
 
   async createBlob(kind: BlobCollection, spec: unknown): Promise<string> {
-    const made = (await this.#client.call('POST', `/${kind}/create`, spec)) as { ID: string };
+    const made = (await this.#client.call('POST', `/${kind}/create`, spec, this.#writeHeaders)) as {
+      ID: string;
+    };
     return made.ID;
   }
 
   async updateBlob(kind: BlobCollection, { ID, Version }: BlobJson, spec: unknown): Promise<void> {
-    await this.#client.call('POST', `/${kind}/${ID}/update?version=${Version.Index}`, spec);
+    await this.#client.call(
+      'POST',
+      `/${kind}/${ID}/update?version=${Version.Index}`,
+      spec,
+      this.#writeHeaders,
+    );
   }
 
   /** Asks the image's registry, through the node's container engine. */
@@ -158,7 +189,10 @@ export class SwarmApi {
   }
 
   async #postService(path: string, spec: unknown, auth?: string): Promise<unknown> {
-    const answer = await this.#client.call('POST', path, spec, authHeader(auth));
+    const answer = await this.#client.call('POST', path, spec, {
+      ...this.#writeHeaders,
+      ...authHeader(auth),
+    });
     const { Warnings } = (answer ?? {}) as { Warnings?: readonly string[] | null };
     if (!this.#isQuiet)
       for (const warning of Warnings ?? []) console.error(`WARNING: ${printable(warning)}`);
@@ -166,7 +200,12 @@ export class SwarmApi {
   }
 
   async remove(kind: BlobCollection | 'services' | 'networks', id: string): Promise<void> {
-    await this.#client.call('DELETE', `/${kind}/${encodeURIComponent(id)}`);
+    await this.#client.call(
+      'DELETE',
+      `/${kind}/${encodeURIComponent(id)}`,
+      undefined,
+      this.#writeHeaders,
+    );
   }
 
   /** Best effort; the managers refuse to remove an object that a service uses. */

@@ -48,9 +48,11 @@ export interface StackBuild {
   readonly tags: readonly string[];
 }
 
-/** A service that also has an `image` is built only on request, because releases before 0.5 deployed that image. */
-export const isBuilt = ({ image, build }: ComposeService, buildsAll: boolean) =>
-  build !== undefined && build !== null && (buildsAll || !image);
+/** A service that also has an `image` is built only on request, or if `findMissingImages` asks for it. */
+export function isBuilt(service: ComposeService, buildsAll: boolean): boolean {
+  const { image, build, pull_policy: policy } = service as Record<string, unknown>;
+  return build !== undefined && build !== null && (buildsAll || !image || policy === 'build');
+}
 
 /** Checks a `build`. An argument without a value takes that of its variable, or else the Dockerfile's default. */
 export function readBuild(build: unknown, where: string, variables: Variables): ComposeBuild {

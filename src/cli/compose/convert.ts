@@ -18,6 +18,8 @@ export interface Stack {
   readonly configs: readonly StackBlob[];
   /** The services are in start order: dependencies come first. */
   readonly services: readonly StackService[];
+  /** A deployment neither changes nor prunes the services of these names. */
+  readonly untouched?: readonly string[];
 }
 
 interface StackObject {

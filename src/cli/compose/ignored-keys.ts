@@ -6,7 +6,8 @@ const OWN_NAMESPACES = 'each task has its own namespaces';
 export const IGNORED: Readonly<Record<string, string>> = {
   annotations: 'use labels',
   blkio_config: UNSUPPORTED,
-  build: 'the service has an image; use --build to build it instead',
+  build:
+    'the service runs its image if that can be pulled; use --build or pull_policy: build to build it always',
   cgroup: OWN_NAMESPACES,
   cgroup_parent: 'the swarm manages cgroups',
   cpu_count: USE_CPUS,
@@ -43,7 +44,7 @@ export const IGNORED: Readonly<Record<string, string>> = {
 };
 
 /** These keys of `IGNORED` do apply to a service that is built. */
-export const BUILD_KEYS = ['build', 'platform'];
+export const BUILD_KEYS = ['build', 'platform', 'pull_policy'];
 
 /** Service keys that a swarm does not need. Most files have some in every service. */
 export const HARMLESS = ['attach', 'container_name', 'develop', 'expose'];

@@ -7,7 +7,7 @@ import { convertStack, type Stack } from './convert.js';
 import { readEnvironment, readLabels, readVariables } from './env-file.js';
 import { escapeDollars, metered, type Variables } from './interpolate.js';
 import { type Locator, located } from './locations.js';
-import { type ComposeFile, checkCompose } from './model.js';
+import { type ComposeFile, type ComposeService, checkCompose } from './model.js';
 import { Project } from './project.js';
 import { nameOfFile } from './yaml-file.js';
 
@@ -81,6 +81,20 @@ export function loadCompose(options: LoadOptions): LoadedCompose {
     new Budget().spendOn(nameOfFile(first), file);
     return { file, folder, variablesOf, locations, buildsAll };
   });
+}
+
+/** Returns the file as if these services had `pull_policy: build`. */
+export function withBuilds(loaded: LoadedCompose, names: readonly string[]): LoadedCompose {
+  const services = { ...loaded.file.services };
+  const budget = new Budget();
+  for (const name of names) {
+    const where = `services.${name}`;
+    const variables = metered(loaded.variablesOf(where), budget, where);
+    const read = () => readBuild(services[name]?.build, `${where}.build`, variables);
+    const build = located(loaded.locations, read);
+    services[name] = { ...services[name], build, pull_policy: 'build' } as ComposeService;
+  }
+  return { ...loaded, file: { ...loaded.file, services } };
 }
 
 /** Spells the name of a project as docker compose does. */

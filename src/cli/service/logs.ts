@@ -2,9 +2,10 @@ import { Writable } from 'node:stream';
 import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
 import { suggestName } from '../client/advice.js';
-import { ignoreNotFound, isNotFound } from '../client/agent-client.js';
+import { AgentClient, ignoreNotFound, isNotFound } from '../client/agent-client.js';
+import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
-import { CliError, usage } from '../error.js';
+import { CliError, ignoreCliError, usage } from '../error.js';
 import { clientOf, type FlagValues, SOCKET_FLAG } from '../flags.js';
 import { isReaderGone, write } from '../standard-streams.js';
 
@@ -13,6 +14,8 @@ const HEADER_BYTES = 8;
 const FRAME_BYTES_MAX = 4 << 20;
 const FOLLOW_MS = 2 ** 31 - 1;
 const READ_MS = 60_000;
+const LAST_LINES_MS = 5_000;
+const LAST_CHARS_MAX = 4_096;
 
 export const LOG_FLAGS = [
   ['-f, --follow', 'follow the log output'],
@@ -78,6 +81,27 @@ export function splitDetails(
   );
   const line = rest.slice(at + 1);
   return { details, line: timestamps ? `${time} ${line}` : line };
+}
+
+/** Returns the end of a task's log, as far as its node answers in time. */
+export async function readLastLines(socketPath: string, { ID, Spec }: TaskJson, count: number) {
+  let text = '';
+  const add = (bytes: Buffer) => {
+    text = (text + bytes).slice(-LAST_CHARS_MAX);
+  };
+  // The log of a task with a terminal has no frames.
+  const sink = Spec.ContainerSpec?.TTY
+    ? new Writable({
+        write: (bytes, _encoding, done) => {
+          add(bytes);
+          done();
+        },
+      })
+    : new LogDemultiplexer((_stream, bytes) => add(bytes));
+  await new AgentClient(socketPath, LAST_LINES_MS)
+    .download(`/tasks/${ID}/logs?stdout=1&stderr=1&tail=${count}`, sink, () => {})
+    .catch(ignoreCliError);
+  return text.split(/\r?\n/).filter(Boolean).slice(-count);
 }
 
 /** `service logs`: prints log lines, each prefixed with the name and node of its task. */

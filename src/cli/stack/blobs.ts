@@ -1,4 +1,6 @@
+import { entryOf } from '../../base/collections.js';
 import { errorMessage } from '../../base/error.js';
+import { canonicalJson } from '../../model/spec-changes.js';
 import { readReason } from '../../model/task-reasons.js';
 import {
   type BlobCollection,
@@ -39,11 +41,18 @@ interface PlannedBlob extends StackBlob {
   readonly kind: BlobCollection;
   /** Content in base64; empty if external. */
   readonly data: string;
-  readonly latest: BlobJson | undefined;
+  /** The newest comes first. */
+  readonly versions: readonly BlobJson[];
+}
+
+interface MatchedBlob extends PlannedBlob {
+  /** The version that has the content already. */
+  readonly match: BlobJson | undefined;
+  readonly isKept: boolean;
 }
 
 /**
- * Reads the secrets and configs of a stack and finds their latest versions, without changing anything.
+ * Reads the secrets and configs of a stack and finds their versions, without changing anything.
  *
  * @throws CliError CLI_SPEC if an external object does not exist, or content is missing.
  */
@@ -56,11 +65,12 @@ export async function planBlobs(
   let dataChars = 0;
   for (const kind of KINDS) {
     const { singular } = NAMES[kind];
-    const present = newestVersions(await api.blobs(kind, stack.name));
+    const present = groupVersions(await api.blobs(kind, stack.name));
     for (const blob of stack[kind]) {
       const { name, where, external } = blob;
-      const latest = (external ? undefined : present.get(name)) ?? (await api.blob(kind, name));
-      if (external && latest === undefined)
+      const own = external ? undefined : present.get(name);
+      const versions = own ?? [await api.blob(kind, name)].filter((one) => one !== undefined);
+      if (external && versions.length === 0)
         throw specError(where, `external ${singular} ${name} does not exist: create it first`);
       const data = contentOf(blob, variablesOf(where)).toString('base64');
       if (!external && data === '') throw specError(where, `a ${singular} cannot be empty`);
@@ -71,7 +81,7 @@ export async function planBlobs(
           'the secrets and configs are larger than a swarm can store: use volumes',
         );
       const twin = planned.get(`${kind} ${name}`);
-      if (twin === undefined) planned.set(`${kind} ${name}`, { ...blob, kind, data, latest });
+      if (twin === undefined) planned.set(`${kind} ${name}`, { ...blob, kind, data, versions });
       else if (twin.data !== data)
         throw specError(where, `${twin.where} has the same name and other content: rename one`);
     }
@@ -79,35 +89,58 @@ export async function planBlobs(
   return [...planned.values()];
 }
 
+function toBody({ name, data, labels, templating }: PlannedBlob, version: string) {
+  return {
+    Name: version,
+    Labels: version === name ? labels : { ...labels, [VERSION_OF_LABEL]: name },
+    Data: data,
+    ...(templating !== undefined && { Templating: { Name: templating } }),
+  };
+}
+
+/** Finds the version with the blob's content, by updates that change nothing. After a rollback that is not the newest. */
+export async function matchBlob(api: SwarmApi, blob: PlannedBlob): Promise<MatchedBlob> {
+  if (blob.external) return { ...blob, match: blob.versions[0], isKept: true };
+  for (const match of blob.versions) {
+    const { Name, Labels, Templating } = match.Spec;
+    if (Templating?.Name !== blob.templating) continue;
+    const body = toBody(blob, Name);
+    try {
+      await api.updateBlob(blob.kind, match, { ...body, Labels });
+      return { ...blob, match, isKept: canonicalJson(Labels) === canonicalJson(body.Labels) };
+    } catch (error) {
+      if (!isContentChange(error)) throw error;
+    }
+  }
+  return { ...blob, match: undefined, isKept: false };
+}
+
 /** Content is immutable in Docker's API, so changed content becomes a new object under a new name. */
 export async function deployBlob(
   api: SwarmApi,
-  blob: PlannedBlob,
+  blob: MatchedBlob,
   print: (line: string) => void,
 ): Promise<BlobId> {
-  const { kind, data, latest } = blob;
-  const specOf = (name: string, labels: Readonly<Record<string, string>>) => ({
-    Name: name,
-    Labels: labels,
-    Data: data,
-    ...(blob.templating !== undefined && { Templating: { Name: blob.templating } }),
-  });
-  if (latest === undefined) {
-    print(`Creating ${NAMES[kind].singular} ${blob.name}`);
-    return { id: await api.createBlob(kind, specOf(blob.name, blob.labels)), name: blob.name };
+  const {
+    kind,
+    match,
+    versions: [latest],
+  } = blob;
+  if (match !== undefined) {
+    // An older agent has raised the version in `matchBlob`.
+    if (!blob.isKept)
+      await api.updateBlob(
+        kind,
+        await api.existingBlob(kind, match.ID),
+        toBody(blob, match.Spec.Name),
+      );
+    return { id: match.ID, name: match.Spec.Name };
   }
-  const { Name: name } = latest.Spec;
-  if (blob.external) return { id: latest.ID, name };
-  const marked = { ...blob.labels, [VERSION_OF_LABEL]: blob.name };
-  try {
-    await api.updateBlob(kind, latest, specOf(name, name === blob.name ? blob.labels : marked));
-    if (latest.Spec.Templating?.Name === blob.templating) return { id: latest.ID, name };
-  } catch (error) {
-    if (!isContentChange(error)) throw error;
-  }
-  const next = `${blob.name}-${numberOf(blob.name, latest) + 1}`;
-  print(`Creating ${NAMES[kind].singular} ${next}, a new version of ${blob.name}`);
-  return { id: await api.createBlob(kind, specOf(next, marked)), name: next };
+  const name = latest ? `${blob.name}-${numberOf(blob.name, latest) + 1}` : blob.name;
+  print(
+    `Creating ${NAMES[kind].singular} ${name}${latest ? `, a new version of ${blob.name}` : ''}`,
+  );
+  return { id: await api.createBlob(kind, toBody(blob, name)), name };
 }
 
 /** The content of secrets cannot be read, so the agent's error is the only sign of a difference. */
@@ -119,16 +152,16 @@ function numberOf(name: string, { Spec }: BlobJson): number {
   return Spec.Name === name ? 1 : Number(Spec.Name.slice(name.length + 1));
 }
 
-/** Finds the newest version of each secret or config, under its name in the compose file and under its own name. */
-function newestVersions(present: readonly BlobJson[]): ReadonlyMap<string, BlobJson> {
-  const newest = new Map<string, BlobJson>();
+const nameInFile = ({ Spec }: BlobJson) => Spec.Labels?.[VERSION_OF_LABEL] ?? Spec.Name;
+
+/** Lists the versions of each secret or config, newest first, under its name in the compose file and under its own name. */
+function groupVersions(present: readonly BlobJson[]): ReadonlyMap<string, readonly BlobJson[]> {
+  const groups = new Map<string, BlobJson[]>();
   for (const blob of present)
-    for (const name of [blob.Spec.Name, blob.Spec.Labels?.[VERSION_OF_LABEL] ?? blob.Spec.Name]) {
-      const number = numberOf(name, blob);
-      if (Number.isInteger(number) && number >= numberOf(name, newest.get(name) ?? blob))
-        newest.set(name, blob);
-    }
-  return newest;
+    for (const name of new Set([blob.Spec.Name, nameInFile(blob)]))
+      if (Number.isInteger(numberOf(name, blob))) entryOf(groups, name, () => []).push(blob);
+  for (const [name, group] of groups) group.sort((a, b) => numberOf(name, b) - numberOf(name, a));
+  return groups;
 }
 
 function contentOf({ content, where }: StackBlob, variables: Variables): Buffer {
@@ -172,30 +205,43 @@ function referencesOf(spec: Json, kind: BlobCollection): readonly Json[] {
   return (containerOf(spec)[NAMES[kind].list] ?? []) as readonly Json[];
 }
 
-/** Removes the old versions that no current or previous spec names: a rollback needs the others. */
+/**
+ * Removes the versions that no current or previous spec and no release names: a rollback needs the others.
+ *
+ * @param isUnwanted Selects among the stack's objects. `isNewest`: no later version of it exists.
+ */
 export async function removeOldBlobs(
   api: SwarmApi,
   stack: string,
-  current: Readonly<Record<BlobCollection, ReadonlyMap<string, BlobId>>>,
   steps: readonly DeployStep[],
+  isUnwanted: (kind: BlobCollection, id: string, name: string, isNewest: boolean) => boolean,
 ): Promise<void> {
-  const specs = (await api.allServices()).flatMap(({ Spec, PreviousSpec }) => [
-    Spec,
-    PreviousSpec ?? Spec,
-  ]);
-  const inLabels = specs.flatMap((spec) => steps.flatMap((step) => step.listSecrets?.(spec) ?? []));
+  let specs: Promise<readonly Json[]> | undefined;
   for (const kind of KINDS) {
-    const kept = new Set([
-      ...[...current[kind].values()].map(({ id }) => id),
-      ...specs.flatMap((spec) => referencesOf(spec, kind)).map((one) => one[NAMES[kind].id]),
-    ]);
-    const named = new Set(kind === 'secrets' ? inLabels : []);
-    for (const { ID, Spec } of await api.blobs(kind, stack))
-      if (
-        !kept.has(ID) &&
-        !named.has(Spec.Name) &&
-        current[kind].has(Spec.Labels?.[VERSION_OF_LABEL] ?? Spec.Name)
-      )
-        await api.removeIfUnused(kind, ID);
+    const present = await api.blobs(kind, stack);
+    const groups = groupVersions(present);
+    const unwanted = present.filter((one) =>
+      isUnwanted(kind, one.ID, nameInFile(one), (groups.get(nameInFile(one))?.[0] ?? one) === one),
+    );
+    if (unwanted.length === 0) continue;
+    specs ??= readNeededSpecs(api, stack);
+    const named = new Set(
+      (await specs).flatMap((spec) => [
+        ...referencesOf(spec, kind).map((one) => one[NAMES[kind].name]),
+        ...(kind === 'secrets' ? steps.flatMap((step) => step.listSecrets?.(spec) ?? []) : []),
+      ]),
+    );
+    for (const { ID, Spec } of unwanted)
+      if (!named.has(Spec.Name)) await api.removeIfUnused(kind, ID);
   }
+}
+
+async function readNeededSpecs(api: SwarmApi, stack: string): Promise<readonly Json[]> {
+  const specs = (await api.allServices()).flatMap(({ Spec, PreviousSpec = Spec }) => [
+    Spec,
+    PreviousSpec,
+  ]);
+  for (const { number } of (await api.stackHistory(stack))?.releases ?? [])
+    specs.push(...(await api.releaseSpecs(stack, number)));
+  return specs;
 }

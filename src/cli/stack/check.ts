@@ -20,6 +20,8 @@ import { networkWarnings, volumeWarnings } from './unapplied.js';
 
 interface Plan extends PlannedServices {
   readonly newNetworks: readonly StackNetwork[];
+  /** Maps the names of the stack's other networks to their ids. */
+  readonly networkIds: ReadonlyMap<string, string>;
   readonly pruned: readonly ServiceJson[];
   /** About changes that the deployment cannot apply. */
   readonly warnings: readonly string[];
@@ -36,7 +38,7 @@ export async function planStack(
   prune: boolean,
   steps: readonly DeployStep[],
 ): Promise<Plan> {
-  if (prune && stack.services.length === 0)
+  if (prune && stack.services.length === 0 && stack.untouched === undefined)
     throw specError(
       'services',
       `none is defined or enabled: to remove all, use 'shoal stack rm ${stack.name}'`,
@@ -44,9 +46,11 @@ export async function planStack(
   const all = await api.allServices();
   const byName = new Map(all.map((one) => [one.Spec.Name, one]));
   const wanted = new Set(stack.services.map(({ name }) => name));
+  const untouched = new Set(stack.untouched);
   const isWanted = ({ Spec }: ServiceJson) => wanted.has(Spec.Name);
   const isOwn = ({ Spec }: ServiceJson) => Spec.Labels?.[NAMESPACE_LABEL] === stack.name;
-  const isPruned = (one: ServiceJson) => prune && isOwn(one) && !isWanted(one);
+  const isPruned = (one: ServiceJson) =>
+    prune && isOwn(one) && !isWanted(one) && !untouched.has(one.Spec.Name);
   checkCutOver(all.filter(isWanted));
   const updatedPorts = new PortTable(all.filter(isWanted).flatMap(portsInUse));
   const isReplaced = (one: ServiceJson) => steps.some((step) => step.replaces?.(stack, one));
@@ -88,7 +92,7 @@ export async function planStack(
   checkOrder(services);
   const networks = await api.networks(stack.name);
   return {
-    newNetworks: await planNetworks(api, stack, networks),
+    ...(await planNetworks(api, stack, networks)),
     pruned: all.filter(isPruned),
     services,
     others,
@@ -197,14 +201,14 @@ async function planNetworks(
   api: SwarmApi,
   stack: Stack,
   ofStack: readonly NetworkJson[],
-): Promise<readonly StackNetwork[]> {
-  const own = new Set(ofStack.map(({ Name }) => Name));
+): Promise<Pick<Plan, 'newNetworks' | 'networkIds'>> {
+  const networkIds = new Map(ofStack.map(({ Name, Id }) => [Name, Id]));
   const missing = new Map<string, StackNetwork>();
   for (const network of stack.networks) {
     const { name, where, external } = network;
     const refusal = labelRefusal('network', (network.body['Labels'] ?? {}) as Labels);
     if (refusal !== undefined) throw specError(`${where}.labels`, refusal);
-    if (own.has(name) || (external && PREDEFINED_NETWORKS.has(name))) continue;
+    if (networkIds.has(name) || (external && PREDEFINED_NETWORKS.has(name))) continue;
     const present = await api.network(name);
     if (!external) {
       if (present?.Name === name)
@@ -214,6 +218,7 @@ async function planNetworks(
       throw specError(where, `external network ${name} does not exist: create it first`);
     else if (present.Scope !== 'swarm')
       throw specError(where, `network ${name} has scope local: create a network with scope swarm`);
+    else networkIds.set(name, present.Id);
   }
-  return [...missing.values()];
+  return { newNetworks: [...missing.values()], networkIds };
 }

@@ -6,11 +6,13 @@ import { loadDeploySteps } from '../../features/cli.js';
 import { isTerminal, NAMESPACE_LABEL, type TaskState } from '../../model/service-model.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import type { Stack } from '../compose/convert.js';
+import { findComposeFiles } from '../compose/default-files.js';
 import {
   formatCompose,
   type LoadedCompose,
   loadCompose,
   toStack,
+  withBuilds,
   withoutRepeats,
 } from '../compose/load.js';
 import { withLocation } from '../compose/locations.js';
@@ -25,14 +27,17 @@ import {
 } from '../flags.js';
 import { interruptedBy } from '../foreground.js';
 import { parseFilterFlags } from '../format/filters.js';
-import { addListFlags, type ListFlags, printList } from '../format/list.js';
+import { addListFlags, type ListFlags, printList, warnIfStale } from '../format/list.js';
 import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
 import { STACK_VIEW } from '../format/views.js';
+import { printJson } from '../output.js';
 import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
 import { planBlobs } from './blobs.js';
 import { planStack } from './check.js';
-import { deployStack } from './deploy.js';
+import { type DeployOptions, deployStack } from './deploy.js';
 import { type ImageOptions, RESOLVE_MODES } from './images.js';
+import { findMissingImages } from './missing-images.js';
+import { formatReleases, requireReleases, rollBackStack } from './releases.js';
 import type { DeployStep } from './step.js';
 import { poll, waitingFor } from './wait.js';
 
@@ -40,13 +45,16 @@ const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 const WAIT_SECONDS = 300;
 
 const FILE_FLAGS = [
-  repeatable('-c, --compose-file <path>', "compose file, or '-' for standard input"),
+  repeatable(
+    '-c, --compose-file <path>',
+    "compose file, or '-' for standard input (default: compose.yml and its other names)",
+  ),
   repeatable(
     '--env-file <path>',
     "file with variables, instead of '.env' next to the compose file",
   ),
   repeatable('--profile <name>', 'profile to enable'),
-  ['--build', "apply 'build' also in services that have an image"],
+  ['--build', "apply 'build' also in services whose image can be pulled"],
 ] as const;
 type FileFlags = FlagValues<typeof FILE_FLAGS> & { readonly skipInterpolation?: boolean };
 
@@ -62,14 +70,14 @@ interface StackFlags
 const warn = (message: string) => console.error(`warning: ${printable(message)}`);
 
 function load(flags: FileFlags, stack?: string): LoadedCompose {
-  if (flags.composeFile === undefined)
-    throw usage('--compose-file is required: -c FILE, or -c - for standard input');
+  const options = { env: process.env, warn, ...(flags.envFile && { envFiles: flags.envFile }) };
+  const paths = flags.composeFile ?? findComposeFiles(process.cwd(), options);
+  // An override often has settings for development, so the user must see that it is used.
+  if (flags.composeFile === undefined) console.error(printable(`Using ${paths.join(' and ')}`));
   return loadCompose({
-    paths: flags.composeFile,
-    env: process.env,
-    warn,
+    ...options,
+    paths,
     ...(stack !== undefined && { stack }),
-    ...(flags.envFile && { envFiles: flags.envFile }),
     ...(flags.profile && { profiles: flags.profile }),
     ...(flags.skipInterpolation && { skipInterpolation: true }),
     ...(flags.build && { buildsAll: true }),
@@ -110,31 +118,40 @@ async function prepare(
   }
 }
 
-async function deploy(name: string, flags: StackFlags): Promise<void> {
-  checkStackName(name);
-  const timeoutMs = timeoutOf(flags.waitTimeout);
-  const loaded = load(flags, name);
-  const steps = await loadDeploySteps();
-  const stack = await prepare(name, loaded, flags, steps);
+function credentialsOf({ withRegistryAuth }: StackFlags): ImageOptions['authOf'] {
   const warnOnce = withoutRepeats(warn);
+  return (image) => (withRegistryAuth ? registryAuthOf(image, process.env, warnOnce) : undefined);
+}
+
+/** Runs a deployment or a rollback, which Ctrl-C ends between two of its steps. */
+async function runInterruptibly(
+  name: string,
+  flags: StackFlags,
+  work: (api: SwarmApi, options: DeployOptions) => Promise<void>,
+): Promise<void> {
   const interrupted = new AbortController();
   const onSignal = () => interrupted.abort();
+  const waiting = {
+    ...waitingFor(timeoutOf(flags.waitTimeout), flags.quiet),
+    signal: interrupted.signal,
+    notify: console.error,
+    onStalled: flags.quiet ? console.error : undefined,
+  };
   process.once('SIGINT', onSignal);
   try {
-    await deployStack(new SwarmApi(clientOf(flags)), stack, {
-      steps,
-      variablesOf: loaded.variablesOf,
+    await work(new SwarmApi(clientOf(flags)), {
+      steps: await loadDeploySteps(),
+      variablesOf: () => () => undefined,
       prune: flags.prune === true,
       wait: flags.wait === true || flags['detach=false'] === true || flags.detach === false,
       resolveImage: flags.resolveImage,
-      authOf: (image) =>
-        flags.withRegistryAuth ? registryAuthOf(image, process.env, warnOnce) : undefined,
+      authOf: credentialsOf(flags),
       warn,
-      waiting: { ...waitingFor(timeoutMs, flags.quiet), signal: interrupted.signal },
+      waiting,
       print: (line) => console.log(line),
     });
   } catch (error) {
-    if (!interrupted.signal.aborted) throw withLocation(error, loaded.locations);
+    if (!interrupted.signal.aborted) throw error;
     throw interruptedBy(
       'SIGINT',
       `interrupted: ${name} is partly deployed; run the command again to continue`,
@@ -142,6 +159,45 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
   } finally {
     process.off('SIGINT', onSignal);
   }
+}
+
+async function deploy(name: string, flags: StackFlags): Promise<void> {
+  checkStackName(name);
+  timeoutOf(flags.waitTimeout);
+  const loaded = await withMissingImages(name, load(flags, name), flags);
+  const stack = await prepare(name, loaded, flags, await loadDeploySteps());
+  const { variablesOf, locations } = loaded;
+  await runInterruptibly(name, flags, (api, options) =>
+    deployStack(api, stack, { ...options, variablesOf }).catch((error) => {
+      throw withLocation(error, locations);
+    }),
+  );
+}
+
+async function withMissingImages(name: string, loaded: LoadedCompose, flags: StackFlags) {
+  if (flags.build || flags.pushImages || flags.resolveImage === 'never') return loaded;
+  const api = new SwarmApi(clientOf(flags));
+  const missing = await findMissingImages(api, name, loaded.file, credentialsOf(flags));
+  for (const one of missing)
+    console.error(printable(`The image of ${one} cannot be pulled, so it is built`));
+  return withBuilds(loaded, missing);
+}
+
+async function rollBack(name: string, flags: StackFlags & { readonly to?: string }) {
+  checkStackName(name);
+  if (flags.to !== undefined && !/^[1-9]\d{0,8}$/.test(flags.to))
+    throw usage(`--to must be a number of 'shoal stack history ${name}', not '${flags.to}'`);
+  const to = flags.to === undefined ? undefined : Number(flags.to);
+  await runInterruptibly(name, flags, (api, options) => rollBackStack(api, name, to, options));
+}
+
+async function showHistory(name: string, flags: SocketFlags<'json'>): Promise<void> {
+  checkStackName(name);
+  const client = clientOf(flags);
+  const history = requireReleases(name, await new SwarmApi(client).stackHistory(name));
+  if (flags.json) printJson(history.releases);
+  else console.log(formatReleases(history));
+  warnIfStale(client);
 }
 
 function nothingFound(name: string): CliError {
@@ -229,7 +285,7 @@ export function addStackCommands(program: Command): void {
     .description('Deploy a new stack or update an existing stack')
     .option('--prune', 'remove services that are no longer in the compose file')
     .option('--push-images', 'send the images that the engine on this machine has to the swarm')
-    .option('--wait', 'wait until all services have converged')
+    .option('--wait', 'wait until this deployment runs and is served, or has failed')
     // Three options: one with an optional value would take the stack's name for it.
     .option('-d, --detach', 'do not wait for the services to converge (default)')
     .addOption(new Option('--detach=true').hideHelp())
@@ -252,10 +308,41 @@ config has changed, a new version is created and the services that use it are up
 and no 'image' is built on this machine, and its image is sent to the swarm.
 
 Examples:
-  shoal stack deploy -c compose.yml shop
+  shoal stack deploy --wait shop
   shoal stack deploy -c compose.yml -c compose.prod.yml --prune --wait shop`,
     )
     .action(deploy);
+  stack
+    .command('history')
+    .argument('<stack>')
+    .description('List the last releases of a stack, with their changes and outcomes')
+    .option('--json', 'print JSON, with the images of all services')
+    .option(...SOCKET_FLAG)
+    .action(showHistory);
+  stack
+    .command('rollback')
+    .argument('<stack>')
+    .description('Return a whole stack to an earlier release')
+    .option(
+      '--to <release>',
+      'number of the release (default: the last earlier one that did not fail)',
+    )
+    .option('--wait', 'wait until the release runs and is served, or has failed')
+    .option('--wait-timeout <seconds>', 'timeout for each service', String(WAIT_SECONDS))
+    .option(...REGISTRY_AUTH_FLAG)
+    .option('-q, --quiet', 'suppress progress output')
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      `
+Services that were added since are removed, and removed ones return. Volumes are not touched, and migrations and
+other services that run once do not run again.
+
+Examples:
+  shoal stack rollback --wait shop
+  shoal stack rollback --to 7 shop`,
+    )
+    .action(rollBack);
   addListFlags(stack.command('ls').alias('list')).description('List stacks').action(list);
   addListFlags(stack.command('services'), 'service')
     .argument('<stack>')

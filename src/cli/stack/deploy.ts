@@ -1,90 +1,217 @@
+import {
+  hasReleaseFailed,
+  type ReleaseOrigin,
+  type ReleaseResult,
+  type StackHistory,
+} from '../../model/releases.js';
+import type { BlobCollection, Json } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
-import { about } from '../error.js';
-import { type BlobId, deployBlob, planBlobs, removeOldBlobs, withBlobIds } from './blobs.js';
+import { about, CliError, ignoreCliError } from '../error.js';
+import {
+  type BlobId,
+  deployBlob,
+  matchBlob,
+  planBlobs,
+  removeOldBlobs,
+  withBlobIds,
+} from './blobs.js';
 import { planStack } from './check.js';
 import { type ImageOptions, ImageResolver } from './images.js';
 import { DeployOrder } from './order.js';
 import type { DeployStep, PlannedService } from './step.js';
-import { deployService } from './update.js';
-import { poll, readDependency, type WaitOptions, waitConverged } from './wait.js';
+import { awaitFreeStack, DeployTurn, nameClient } from './turn.js';
+import { decideService, deployService, type ServiceDecision } from './update.js';
+import { poll, readDependency, type WaitOptions } from './wait.js';
+import { DeployWatch } from './watch.js';
 
 export interface DeployOptions extends ImageOptions {
   readonly steps: readonly DeployStep[];
   readonly variablesOf: (where: string) => Variables;
   /** Remove services that are no longer in the compose file. */
   readonly prune: boolean;
-  /** Wait until all services have converged. */
+  /** Wait until this deployment runs and is served, or has failed. */
   readonly wait: boolean;
   readonly waiting: WaitOptions;
   readonly print: (line: string) => void;
 }
 
-interface ResolvedService extends PlannedService {
+interface ResolvedService extends PlannedService, ServiceDecision {
   readonly auth: string | undefined;
 }
 
+/** Returns what to deploy. It is asked again if the stack has changed before the turn was taken. */
+type StackSource = (
+  history: StackHistory | undefined,
+) => Promise<{ readonly stack: Stack; readonly origin: ReleaseOrigin }>;
+
+type Deployment = Awaited<ReturnType<typeof planDeployment>>;
+type BlobIds = Readonly<Record<BlobCollection, Map<string, BlobId>>>;
+
+export async function deployStack(api: SwarmApi, stack: Stack, options: DeployOptions) {
+  const origin = { kind: 'deploy', by: nameClient() } as const;
+  await changeStack(api, stack.name, async () => ({ stack, origin }), options);
+}
+
 /**
- * Checks the whole stack, creates its networks, secrets and configs, then creates or updates each service as soon as
- * its dependencies are ready.
+ * Waits for other deployments, checks the whole stack, and takes its turn if anything is to change.
  *
+ * @returns Whether anything has changed.
  * @throws CliError on the first error. Services deployed until then stay; new objects that none uses are removed.
  */
-export async function deployStack(
+export async function changeStack(
+  api: SwarmApi,
+  name: string,
+  source: StackSource,
+  options: DeployOptions,
+): Promise<boolean> {
+  const resolver = new ImageResolver(api, options, options.waiting.signal);
+  for (;;) {
+    const history = await awaitFreeStack(api, name, options.waiting);
+    const watch = options.wait ? new DeployWatch(api, name, history?.nowMs) : undefined;
+    const { stack, origin } = await source(history);
+    const deployment = await planDeployment(api, stack, history !== undefined, resolver, options);
+    options.waiting.signal.throwIfAborted();
+    const needsTurn = history !== undefined && deployment.hasChanges;
+    const turn = needsTurn ? await DeployTurn.take(api, history, origin) : undefined;
+    if (needsTurn && turn === undefined) continue;
+    for (const warning of deployment.warnings) options.warn(warning);
+    await runDeployment(turn?.api ?? api, deployment, turn, watch, options);
+    return deployment.hasChanges;
+  }
+}
+
+/** Finds out what a deployment would change, and changes nothing. */
+async function planDeployment(
   api: SwarmApi,
   stack: Stack,
-  options: DeployOptions,
-): Promise<void> {
-  const { print, waiting, steps } = options;
-  const plan = await planStack(api, stack, options.prune, steps);
-  const blobs = await planBlobs(api, stack, options.variablesOf);
-  const secrets = blobs.filter(({ kind }) => kind === 'secrets');
+  hasReleases: boolean,
+  resolver: ImageResolver,
+  { prune, steps, variablesOf }: DeployOptions,
+) {
+  const plan = await planStack(api, stack, prune, steps);
+  const planned = await planBlobs(api, stack, variablesOf);
+  const secrets = planned.filter(({ kind }) => kind === 'secrets');
   for (const step of steps)
     await step.check?.(api, plan, new Map(secrets.map(({ name, data }) => [name, data])));
-  const resolver = new ImageResolver(api, options, waiting.signal);
   // Registries that do not answer delay the deployment once, not once for each image.
-  const services: ResolvedService[] = await Promise.all(
+  const resolved = await Promise.all(
     plan.services.map(async (service) => ({
       ...service,
       ...(await about(`${service.where}.image`, resolver.resolve(service))),
     })),
   );
-  waiting.signal.throwIfAborted();
-  for (const warning of plan.warnings) options.warn(warning);
+  const ids: BlobIds = { secrets: new Map(), configs: new Map() };
+  const blobs = [];
+  for (const one of planned) {
+    const blob = await about(one.where, matchBlob(api, one));
+    // New content has no version yet, and no present spec has this name.
+    const { ID: id = 'new', Spec: { Name: name } = { Name: `${blob.name}-new` } } =
+      blob.match ?? {};
+    ids[blob.kind].set(blob.name, { id, name });
+    blobs.push(blob);
+  }
+  const services: ResolvedService[] = [];
+  for (const service of resolved) {
+    const spec = await withVersions(service.spec, ids, steps);
+    services.push({
+      ...service,
+      ...(await decideService(api, { ...service, spec }, plan.networkIds, hasReleases)),
+    });
+  }
+  const hasChanges =
+    plan.newNetworks.length + plan.pruned.length > 0 ||
+    [...blobs, ...services].some(({ isKept }) => !isKept);
+  return { ...plan, stack, blobs, ids, services, hasChanges };
+}
 
-  const ids = { secrets: new Map<string, BlobId>(), configs: new Map<string, BlobId>() };
-  const created: Parameters<SwarmApi['removeIfUnused']>[] = [];
+function withVersions(spec: Json, ids: BlobIds, steps: readonly DeployStep[]): Promise<Json> {
+  return withBlobIds(
+    steps.reduce((one, step) => step.withSecrets?.(one, ids.secrets) ?? one, spec),
+    async (kind, name) => ids[kind].get(name),
+  );
+}
+
+/** Writes the stack, waits for it, and tells the managers how its release has ended. */
+async function runDeployment(
+  api: SwarmApi,
+  deployment: Deployment,
+  turn: DeployTurn | undefined,
+  watch: DeployWatch | undefined,
+  options: DeployOptions,
+): Promise<void> {
+  const { stack, ids, hasChanges } = deployment;
+  const signal = AbortSignal.any([options.waiting.signal, ...(turn ? [turn.signal] : [])]);
+  const waiting = { ...options.waiting, signal };
+  const guarded = { ...waiting, guard: async () => watch?.check() };
+  const created = new Set<string>();
+  let result: ReleaseResult | undefined;
   try {
-    for (const { name, where, body } of plan.newNetworks) {
+    await watch?.begin(waiting);
+    await writeStack(api, deployment, watch, created, { ...options, waiting: guarded });
+    result = { outcome: 'deployed' };
+    if (watch === undefined) return;
+    await turn?.markDeployed();
+    result = undefined;
+    await watch.wait();
+    // A name that is not served yet, as for lack of a DNS record, is no reason to avoid the release in a rollback.
+    result = { outcome: 'deployed' };
+    for (const step of options.steps) await step.wait?.(api, stack, guarded);
+    result = { outcome: 'succeeded' };
+  } catch (error) {
+    turn?.signal.throwIfAborted();
+    // Without an answer of the agent, nothing is known about the release.
+    const isVerdict = error instanceof CliError && error.code === 'CLI_SPEC';
+    // The watch explains a failed dependency better than the wait for it does.
+    if (isVerdict) await watch?.check().catch(ignoreCliError);
+    if (isVerdict)
+      result = watch?.failure?.result ?? result ?? { outcome: 'failed', cause: error.message };
+    throw watch?.failure?.error ?? error;
+  } finally {
+    const isWritten = result !== undefined && !hasReleaseFailed(result);
+    const isUnwanted: Parameters<typeof removeOldBlobs>[3] = (kind, id, name, isNewest) =>
+      ids[kind].get(name)?.id === id
+        ? !isWritten && created.has(id)
+        : !isNewest || (isWritten && ids[kind].has(name));
+    if (hasChanges)
+      await removeOldBlobs(api, stack.name, options.steps, isUnwanted).catch(ignoreCliError);
+    await turn?.end(result);
+  }
+}
+
+/** Creates the networks, secrets and configs, then creates or updates each service as soon as its dependencies are ready. */
+async function writeStack(
+  api: SwarmApi,
+  { newNetworks, blobs, ids, pruned, services }: Deployment,
+  watch: DeployWatch | undefined,
+  createdBlobs: Set<string>,
+  { print, waiting, steps }: DeployOptions,
+): Promise<void> {
+  const createdNetworks: string[] = [];
+  try {
+    for (const { name, where, body } of newNetworks) {
       print(`Creating network ${name}`);
-      created.push(['networks', await about(where, api.createNetwork(body))]);
+      createdNetworks.push(await about(where, api.createNetwork(body)));
     }
     for (const blob of blobs) {
       const deployed = await about(blob.where, deployBlob(api, blob, print));
       ids[blob.kind].set(blob.name, deployed);
-      if (deployed.id !== blob.latest?.ID) created.push([blob.kind, deployed.id]);
+      if (blob.match === undefined) createdBlobs.add(deployed.id);
     }
-    for (const { ID, Spec } of plan.pruned) {
+    for (const { ID, Spec } of pruned) {
       print(`Removing service ${Spec.Name}`);
-      await api.remove('services', ID);
+      await about('', api.remove('services', ID));
     }
     for await (const service of whenReady(api, services, waiting)) {
-      const spec = await withBlobIds(
-        steps.reduce((one, step) => step.withSecrets?.(one, ids.secrets) ?? one, service.spec),
-        async (kind, name) => ids[kind].get(name),
-      );
+      const spec = await withVersions(service.spec, ids, steps);
       await about(service.where, deployService(api, { ...service, spec }, service.auth, print));
+      await watch?.add(service, service.isKept ? service.present : undefined);
     }
   } catch (error) {
-    for (const [kind, id] of created) await api.removeIfUnused(kind, id);
+    for (const id of createdNetworks) await api.removeIfUnused('networks', id);
     throw error;
   }
-  if (options.wait)
-    for (const { name, where, runsOnce } of stack.services)
-      await about(where, waitConverged(api, name, waiting, runsOnce ? 'completion' : 'update'));
-  await removeOldBlobs(api, stack.name, ids, steps);
-  if (options.wait) for (const step of steps) await step.wait?.(api, stack, waiting);
 }
 
 /** Yields each service once its dependencies are ready; a service that waits delays no other. */

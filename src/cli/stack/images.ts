@@ -26,7 +26,7 @@ export interface ImageOptions {
   readonly warn: (message: string) => void;
 }
 
-const STATUS_NO_ENGINE = 501;
+export const STATUS_NO_ENGINE = 501;
 /** Over ssh each look-up takes a session, of which sshd allows ten by default. */
 const LOOK_UPS_MAX = 4;
 const SLOT_MS = 60_000;

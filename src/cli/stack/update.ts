@@ -4,42 +4,103 @@ import {
   lostImportConstraint,
   type Placed,
 } from '../../model/import-pin.js';
-import { type Json, type ServiceJson, withContainer } from '../client/docker-json.js';
+import { ignoresRepeat } from '../../model/spec-changes.js';
+import {
+  type Json,
+  type ServiceJson,
+  type ServiceSpecJson,
+  withContainer,
+} from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { PlannedService } from './step.js';
 import { findFinalFailure } from './wait.js';
 
-/** Label of a job that runs once: the hash of the spec that it was deployed with. */
+/** Label of a service that runs once: the hash of the spec that it was deployed with. */
 const SPEC_HASH_LABEL = 'shoal.stack.spec-hash';
 
 type Print = (line: string) => void;
 
+export interface ServiceDecision {
+  /** The deployment leaves the service as it is. */
+  readonly isKept: boolean;
+  /** The service runs once, and must run again. */
+  readonly hasFailed: boolean;
+}
+
+/**
+ * Decides whether a deployment changes a service, without changing it. Secrets and configs in its spec must have ids.
+ *
+ * @param keepsEqual Without it, an equal spec is sent too, as before the swarm had releases.
+ */
+export async function decideService(
+  api: SwarmApi,
+  service: PlannedService,
+  networkIds: ReadonlyMap<string, string>,
+  keepsEqual: boolean,
+): Promise<ServiceDecision> {
+  const { present, runsOnce } = service;
+  const hasFailed = runsOnce && !!present && (await findFinalFailure(api, present)) !== undefined;
+  if (present === undefined || hasFailed) return { isKept: false, hasFailed };
+  const spec = toRequest(service, false, () => {});
+  const [hash, before] = [spec, present.Spec].map(
+    (one) => (one['Labels'] as Json)[SPEC_HASH_LABEL],
+  );
+  // Every update starts a job again, even one that changes nothing.
+  if (runsOnce && isJob(spec)) return { isKept: hash === before, hasFailed };
+  const { isSameRequest, readServiceSpec } = await import('../../api/index.js');
+  const targets = (spec['TaskTemplate'] as ServiceSpecJson['TaskTemplate']).Networks;
+  const Networks = targets?.map((one) => ({
+    ...one,
+    Target: networkIds.get(one.Target) ?? one.Target,
+  }));
+  const { UpdateStatus, JobStatus } = present;
+  const isKept =
+    keepsEqual &&
+    ignoresRepeat(UpdateStatus?.State, JobStatus && { schedule: JobStatus.Schedule }) &&
+    isSameRequest(
+      readServiceSpec(withContainer(spec, {}, { Networks })),
+      readServiceSpec(present.Spec),
+    );
+  return { isKept, hasFailed };
+}
+
 /** Creates a service of a stack, or updates the present one. */
 export async function deployService(
   api: SwarmApi,
-  service: PlannedService,
+  service: PlannedService & ServiceDecision,
   auth: string | undefined,
   print: Print,
 ): Promise<void> {
-  const { name, present, runsOnce } = service;
-  const hash = runsOnce && isJob(service.spec) ? hashOf(service.spec) : undefined;
-  const spec = hash === undefined ? service.spec : withLabel(service.spec, SPEC_HASH_LABEL, hash);
+  const { name, present, runsOnce, isKept, hasFailed } = service;
   if (present === undefined) {
     print(`Creating service ${name}`);
-    await api.createService(spec, auth);
-    return;
-  }
-  const hasFailed = runsOnce && (await findFinalFailure(api, present)) !== undefined;
-  // Every update starts a job again, even one that changes nothing.
-  if (hash !== undefined && hash === present.Spec.Labels?.[SPEC_HASH_LABEL] && !hasFailed) {
+    await api.createService(toRequest(service, false, print), auth);
+  } else if (isKept && runsOnce && isJob(service.spec))
     print(`Keeping job ${name}: it is unchanged and runs once`);
-    return;
+  else {
+    print(
+      isKept
+        ? `Keeping service ${name}: it is unchanged`
+        : `Updating service ${name} (id: ${present.ID})`,
+    );
+    const spec = toRequest(service, hasFailed, print);
+    // Only the managers can tell whether the credentials are new.
+    if (!isKept || auth !== undefined) await api.updateService(present, spec, auth);
   }
-  print(`Updating service ${name} (id: ${present.ID})`);
+}
+
+function toRequest({ spec, present, runsOnce }: PlannedService, hasFailed: boolean, print: Print) {
+  const marked = runsOnce ? withLabel(spec, SPEC_HASH_LABEL, hashOf(spec)) : spec;
+  if (present === undefined) return marked;
   // A change of this counter replaces all tasks, which runs a failed service again.
   const ForceUpdate = (present.Spec.TaskTemplate.ForceUpdate ?? 0) + (hasFailed ? 1 : 0);
-  const kept = withImportConstraint(spec, present, print);
-  await api.updateService(present, withContainer(kept, {}, { ForceUpdate }), auth);
+  return withContainer(withImportConstraint(marked, present, print), {}, { ForceUpdate });
+}
+
+/** Returns whether an update of the service would start work that ends: a migration, or a job without a schedule. */
+export function runsOnlyOnce(spec: ServiceSpecJson): boolean {
+  const { Labels: labels = {} } = spec;
+  return !('shoal.schedule' in labels) && (isJob(spec) || SPEC_HASH_LABEL in labels);
 }
 
 const isJob = (spec: Json) =>

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { printable } from '../../base/printable.js';
-import { hasObstacle, readReason, writeReason } from '../../model/task-reasons.js';
+import { findCauses, hasObstacle, readReason, writeReason } from '../../model/task-reasons.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
@@ -8,6 +8,7 @@ import { specError } from '../error.js';
 import { describeNextRun } from '../format/runs.js';
 
 const POLL_MS = 200;
+const STALLED_MS = 15_000;
 
 /** Success means running tasks of the new spec, a requested rollback, or tasks that exit with 0. */
 type Expected = 'update' | 'rollback' | 'completion';
@@ -16,6 +17,12 @@ export interface WaitOptions {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   readonly print: (line: string) => void;
+  /** Prints what the user must see even without progress output. */
+  readonly notify?: (line: string) => void;
+  /** Gets a text of progress that has not changed for a while. */
+  readonly onStalled?: ((line: string) => void) | undefined;
+  /** Runs before each look, and throws if waiting has become pointless. */
+  readonly guard?: () => Promise<unknown>;
   /** The error of a timeout ends with this. */
   readonly remedy?: string;
 }
@@ -29,15 +36,22 @@ export const waitingFor = (timeoutMs: number, isQuiet = false): WaitOptions => (
 
 /** Calls `look` until it has a result, printing each change of its text. @throws CliError after the timeout. */
 export async function poll<Result>(
-  { timeoutMs, signal, print, remedy = "see 'shoal service ps'" }: WaitOptions,
+  { timeoutMs, signal, print, onStalled, guard, remedy = "see 'shoal service ps'" }: WaitOptions,
   look: () => Promise<{ readonly result?: Result; readonly text: string }>,
 ): Promise<Result> {
   const deadlineMs = performance.now() + timeoutMs;
+  let stalledAtMs = Infinity;
   for (let shown = ''; ; await delay(POLL_MS, undefined, { signal })) {
+    await guard?.();
     const { result, text } = await look();
     if (text !== shown && text !== '') print(printable(text));
+    if (text !== shown) stalledAtMs = performance.now() + STALLED_MS;
     shown = text;
     if (result !== undefined) return result;
+    if (performance.now() > stalledAtMs) {
+      onStalled?.(printable(text));
+      stalledAtMs = Infinity;
+    }
     if (performance.now() > deadlineMs)
       throw specError('', `timeout after ${timeoutMs / 1000} s: ${text}: ${remedy}`);
   }
@@ -56,35 +70,67 @@ export async function waitConverged(
 ): Promise<void> {
   let constraints: Promise<string> | undefined;
   await poll(options, async () => {
-    const { service, tasks, state } = await readProgress(api, ref, expected);
-    const name = service.Spec.Name;
-    if (service.JobStatus?.Schedule)
-      return { text: `${name}: next run: ${describeNextRun(service, Date.now())}`, result: true };
-    const isJob = service.JobStatus !== undefined;
-    const mayEnd = expected === 'completion' || mayComplete(service);
-    const converged = tasks.filter(
-      (task) => (!isJob && isRunning(task)) || (mayEnd && isComplete(task)),
-    );
-    const wanted = tasks.filter((task) =>
-      ['ready', 'running', 'complete'].includes(task.DesiredState),
-    );
-    // A global service has no tasks until the orchestrator has seen it.
-    const desired = scaleOf(service) ?? Math.max(1, countSlots([...wanted, ...converged]));
-    const count = countSlots(converged);
-    const text = `${name}: ${count}/${desired} ${isJob ? 'complete' : 'running'}`;
+    const { name, state, text, isShort, isConstrained } = await readProgress(api, ref, expected);
     if (state === 'rollback_started') return { text: `${name}: rolling back` };
-    const error = lastError(tasks);
-    if (count < desired && hasObstacle(findLastError(tasks), 'constraints')) {
+    if (isConstrained) {
       constraints ??= nameConstraints(api, name);
-      return { text: `${text}${error}${await constraints}` };
+      return { text: `${text}${await constraints}` };
     }
-    if (count < desired) return { text: `${text}${error}` };
-    return state === 'updating' ? { text } : { text, result: true };
+    return isShort || state === 'updating' ? { text } : { text, result: true };
   });
 }
 
+/**
+ * Counts the tasks that run or have completed.
+ *
+ * @param current The tasks of the service's present spec.
+ * @param old The errors of these tasks are not quoted.
+ */
+export function measureProgress(
+  service: ServiceJson,
+  current: readonly TaskJson[],
+  expected: Expected,
+  old: ReadonlySet<string> = new Set(),
+) {
+  const { Spec, JobStatus: job, UpdateStatus: { State: state = '' } = {} } = service;
+  const tasks = current.filter(
+    ({ JobIteration }) => JobIteration?.Index === job?.JobIteration?.Index,
+  );
+  const mayEnd = expected === 'completion' || mayComplete(service);
+  const converged = tasks.filter(
+    (task) => (!job && isRunning(task)) || (mayEnd && isComplete(task)),
+  );
+  const wanted = tasks.filter((task) =>
+    ['ready', 'running', 'complete'].includes(task.DesiredState),
+  );
+  // A global service has no tasks until the orchestrator has seen it.
+  const desired = scaleOf(service) ?? Math.max(1, countSlots([...wanted, ...converged]));
+  const count = countSlots(converged);
+  const isShort = count < desired && !job?.Schedule;
+  const recent = isShort ? tasks.filter(({ ID }) => !old.has(ID)) : [];
+  const unready = recent.find(({ Status }) => findCauses(Status.Message).includes('awaitsReady'));
+  const reason = lastError(recent) || (unready ? `: ${unready.Status.Message}` : '');
+  const text = job?.Schedule
+    ? `next run: ${describeNextRun(service, Date.now())}`
+    : `${count}/${desired} ${job ? 'complete' : 'running'}${reason}`;
+  return {
+    name: Spec.Name,
+    state,
+    tasks,
+    converged,
+    text: `${Spec.Name}: ${text}`,
+    isShort,
+    isConstrained: hasObstacle(findLastError(recent), 'constraints'),
+    // The orchestrator pauses an update when a task ends early, even one that is meant to complete.
+    isPaused: state.endsWith('paused') && !(mayEnd && allComplete(service, tasks)),
+    failed: job?.Schedule
+      ? []
+      : tasks.filter((task) => hasFailed(task) || (!mayEnd && isComplete(task))),
+  };
+}
+
 /** A task's error only counts the nodes. The agent's status names the constraints, unless it is of an older release. */
-async function nameConstraints(api: SwarmApi, service: string): Promise<string> {
+export async function nameConstraints(api: SwarmApi, service: string): Promise<string> {
   const status = await api.status().catch(() => undefined);
   const blocked = readReason('blocked', status?.serviceProblems?.[service]);
   return blocked ? writeReason('blocked', { ...blocked, error: '' }) : '';
@@ -117,15 +163,11 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
   // Read the tasks first: the status of an update is written before its first task runs.
   const current = await api.tasks({ service: [ref], '_up-to-date': ['true'] });
   const service = await api.service(ref);
-  const name = service.Spec.Name;
-  const run = service.JobStatus?.JobIteration?.Index;
-  const tasks = current.filter(({ JobIteration }) => JobIteration?.Index === run);
-  const { State: state = '', Message: message = '' } = service.UpdateStatus ?? {};
+  const progress = measureProgress(service, current, expected);
+  const { name, tasks, state, isPaused } = progress;
+  const { Message: message = '' } = service.UpdateStatus ?? {};
   // Each update clears the status, so a rollback is that of the latest update.
   const isRolledBack = state === 'rollback_completed' && expected !== 'rollback';
-  // The orchestrator pauses an update when a task ends early, even one that is meant to complete.
-  const hasCompleted =
-    (expected === 'completion' || mayComplete(service)) && allComplete(service, tasks);
   const isAwaited = expected === 'completion' && !service.JobStatus?.Schedule;
   const failure = isAwaited ? await findFinalFailure(api, service) : undefined;
   if (failure !== undefined && tasks.some(({ ID }) => ID === failure.ID))
@@ -133,7 +175,6 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
       '',
       `${name} did not complete${lastError([failure])}: see 'shoal service logs ${name}'; the next deployment runs it again`,
     );
-  const isPaused = state.endsWith('paused') && !hasCompleted;
   if (isRolledBack || isPaused) {
     const reason = lastError(await api.tasks({ service: [service.ID] }));
     throw specError(
@@ -141,7 +182,7 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
       `${name}: ${isRolledBack ? 'update failed and was rolled back' : await api.withNames(message)}${reason}`,
     );
   }
-  return { service, state, tasks };
+  return { service, ...progress };
 }
 
 /** A task that has ended without completing and has no successor, since the restart policy allows none. */
@@ -186,10 +227,12 @@ function scaleOf({ Spec }: ServiceJson): number | undefined {
   return Replicated?.Replicas ?? ReplicatedJob?.TotalCompletions;
 }
 
+export const newestFirst = (tasks: readonly TaskJson[]) =>
+  tasks.toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt));
+
 /** The error of the newest task that has one. */
 function findLastError(tasks: readonly TaskJson[]): string | undefined {
-  const newestFirst = tasks.toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt));
-  return newestFirst.find(({ Status }) => Status.Err)?.Status.Err;
+  return newestFirst(tasks).find(({ Status }) => Status.Err)?.Status.Err;
 }
 
 /** The newest error, as the end of a message. */

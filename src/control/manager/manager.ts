@@ -52,6 +52,7 @@ import type {
   ServiceAnswer,
   ServiceUpdate,
 } from '../../model/swarm-requests.js';
+import { writeReason } from '../../model/task-reasons.js';
 import {
   Dispatcher,
   type DispatcherStats,
@@ -692,13 +693,15 @@ export class Manager {
     return isNeedless() && (await this.fresh()) === undefined && isNeedless();
   }
 
-  /** Each deployment sends all secrets and configs of its stack again. */
+  /** Each deployment sends all secrets and configs of its stack again, and learns from a refusal that one has changed. */
   #repeatsBlob(kind: 'secret' | 'config', id: string, version: number, update: BlobUpdate) {
     return this.#confirms(() => {
       const row = this.#state.row(kind, id);
       if (row?.version !== version || !(NAMESPACE_LABEL in row.spec.labels)) return false;
-      const stored = { name: row.spec.name, labels: row.spec.labels, data: row.data };
-      return canonicalJson(stored) === canonicalJson({ ...stored, ...update });
+      const { name, labels, data = row.data } = update;
+      if (name !== row.spec.name || data !== row.data)
+        throw invalidRequest(writeReason('blobChanged'));
+      return canonicalJson(labels) === canonicalJson(row.spec.labels);
     });
   }
 

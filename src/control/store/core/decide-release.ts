@@ -1,4 +1,4 @@
-/** These rules record the releases of stacks, and give each stack to one deployment at a time (ADR 63). */
+/** These rules record the releases of stacks, and give each stack to one deployment at a time (ADR 64). */
 import { compareText } from '../../../base/collections.js';
 import {
   CAUSE_CHARS_MAX,
@@ -220,7 +220,11 @@ function recordFailure(
 ): StoreChange | undefined {
   if (status === undefined || status.state === before.updateStatus?.state) return undefined;
   if (status.state !== 'rollback_started' && !status.state.endsWith('paused')) return undefined;
-  const { name } = before.spec;
+  const { name, task } = before.spec;
+  const error = findTaskError(state, before);
+  // The updater also pauses when a task that is meant to end does so at once.
+  const mayEnd = (task.restart?.condition ?? 'any') !== 'any';
+  if (status.state === 'paused' && mayEnd && error === undefined) return undefined;
   const first = row.releases.findLastIndex(({ changes }) =>
     changes.some(({ service }) => service === name),
   );
@@ -230,7 +234,7 @@ function recordFailure(
   if (!row.releases.some(isFailed)) return undefined;
   const result: ReleaseResult = {
     outcome: status.state === 'rollback_started' ? 'rolled-back' : 'failed',
-    cause: `${name}: ${findTaskError(state, before) ?? status.message}`.slice(0, CAUSE_CHARS_MAX),
+    cause: `${name}: ${error ?? status.message}`.slice(0, CAUSE_CHARS_MAX),
   };
   const releases = row.releases.map((one, at) => (isFailed(one, at) ? { ...one, ...result } : one));
   return putRow(state, { ...row, releases });

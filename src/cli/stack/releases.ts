@@ -1,0 +1,132 @@
+/** The commands `stack history` and `stack rollback`. */
+import { IMPORT_PENDING_LABEL } from '../../model/import-pin.js';
+import {
+  describeChange,
+  describeOrigin,
+  describeOutcome,
+  hasReleaseFailed,
+  RELEASES_LEVEL,
+  type ReleaseSummary,
+  type StackHistory,
+} from '../../model/releases.js';
+import type { ServiceSpecJson } from '../client/docker-json.js';
+import type { SwarmApi } from '../client/swarm-api.js';
+import type { Stack } from '../compose/convert.js';
+import { refusedWith } from '../error.js';
+import { ago } from '../format/units.js';
+import { formatTable } from '../output.js';
+import { changeStack, type DeployOptions } from './deploy.js';
+import { nameClient } from './turn.js';
+import { runsOnlyOnce } from './update.js';
+
+/** @throws CliError if the swarm keeps no releases, or the stack has none. */
+export function requireReleases(stack: string, history: StackHistory | undefined): StackHistory {
+  if (history === undefined)
+    throw refusedWith(501, `releases need feature level ${RELEASES_LEVEL}: upgrade all managers`);
+  if (history.releases.length > 0) return history;
+  throw refusedWith(
+    404,
+    `stack ${stack} has no releases: the next deployment that changes it makes one`,
+  );
+}
+
+/** A release takes one line for each change. The image stands beside the service that has got it. */
+export function formatReleases({ releases, nowMs }: StackHistory): string {
+  const rows = releases.flatMap((release) => {
+    const { number, atMs, origin, changes, images } = release;
+    const head = [
+      `${number}`,
+      ago(new Date(atMs).toISOString(), nowMs),
+      describeOrigin(origin),
+      describeOutcome(release),
+    ];
+    const lines =
+      changes.length > 0
+        ? changes.map((change) => [describeChange(change), images[change.service] ?? ''])
+        : Object.entries(images);
+    return lines.map(([change = '', image = ''], at) => [
+      ...head.map((cell) => (at === 0 ? cell : '')),
+      change,
+      image.replace(/([0-9a-f]{12})[0-9a-f]{52}$/, '$1'),
+      (at === 0 && release.cause) || '',
+    ]);
+  });
+  return formatTable(
+    ['RELEASE', 'CREATED', 'MADE BY', 'OUTCOME', 'CHANGES', 'IMAGE', 'CAUSE'],
+    rows,
+  );
+}
+
+/** Deploys an earlier release, which makes a new one. */
+export async function rollBackStack(
+  api: SwarmApi,
+  name: string,
+  to: number | undefined,
+  options: DeployOptions,
+): Promise<void> {
+  let number = 0;
+  const source = async (history: StackHistory | undefined) => {
+    ({ number } = chooseRelease(requireReleases(name, history), to));
+    const stack = await readRelease(api, name, number);
+    options.print(`Returning ${name} to release ${number}`);
+    for (const one of stack.untouched ?? []) options.print(`Skipping ${one}: it runs once`);
+    return { stack, origin: { kind: 'rollback', by: nameClient(), to: number } as const };
+  };
+  if (!(await changeStack(api, name, source, { ...options, prune: true, resolveImage: 'never' })))
+    options.print(`${name} is as in release ${number} already: for another one, give --to`);
+}
+
+function chooseRelease({ stack, releases }: StackHistory, to: number | undefined): ReleaseSummary {
+  const found =
+    to === undefined
+      ? releases.slice(0, -1).findLast((one) => !hasReleaseFailed(one))
+      : releases.find(({ number }) => number === to);
+  if (found !== undefined) return found;
+  const lack = to === undefined ? 'no earlier release that did not fail' : `no release ${to}`;
+  throw refusedWith(
+    404,
+    `stack ${stack} has ${lack}: give --to a number of 'shoal stack history ${stack}'`,
+  );
+}
+
+/**
+ * Returns a release as a stack whose networks, secrets and configs exist already.
+ *
+ * Services that run once stay as they are: an old migration may fail or do harm on the present data.
+ */
+async function readRelease(api: SwarmApi, name: string, number: number): Promise<Stack> {
+  const specs = await api.releaseSpecs(name, number);
+  const all = [...specs, ...(await api.services(name)).map(({ Spec }) => Spec)];
+  const pending = all.find(({ Labels }) => Labels?.[IMPORT_PENDING_LABEL] !== undefined);
+  if (pending !== undefined)
+    throw refusedWith(
+      409,
+      `service ${pending.Name} waits for its cutover from Docker, now or in release ${number}: deploy a file instead`,
+    );
+  const where = `release ${number}`;
+  const wanted = specs.filter((spec) => !runsOnlyOnce(spec));
+  const existing = (
+    names: (spec: ServiceSpecJson['TaskTemplate']) => readonly string[] | undefined,
+  ) =>
+    [...new Set(wanted.flatMap(({ TaskTemplate }) => names(TaskTemplate) ?? []))].map((one) => ({
+      name: one,
+      where,
+      external: true,
+      labels: {},
+      body: {},
+    }));
+  return {
+    name,
+    networks: existing(({ Networks }) => Networks?.map(({ Target }) => Target)),
+    secrets: existing(({ ContainerSpec }) => ContainerSpec.Secrets?.map((one) => one.SecretName)),
+    configs: existing(({ ContainerSpec }) => ContainerSpec.Configs?.map((one) => one.ConfigName)),
+    services: wanted.map((spec) => ({
+      name: spec.Name,
+      where,
+      dependsOn: [],
+      runsOnce: false,
+      spec,
+    })),
+    untouched: specs.filter(runsOnlyOnce).map(({ Name }) => Name),
+  };
+}

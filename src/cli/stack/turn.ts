@@ -1,0 +1,103 @@
+/** One deployment at a time changes a stack: the one that has its turn (ADR 64). */
+import { hostname } from 'node:os';
+import { newId } from '../../base/io/ids.js';
+import {
+  CAUSE_CHARS_MAX,
+  describeOrigin,
+  type ReleaseOrigin,
+  type ReleaseResult,
+  type StackHistory,
+  TURN_LEASE_MS,
+  type TurnRequest,
+} from '../../model/releases.js';
+import { SwarmApi } from '../client/swarm-api.js';
+import { CliError, ignoreCliError } from '../error.js';
+import { poll, type WaitOptions } from './wait.js';
+
+const RENEW_MS = TURN_LEASE_MS / 4;
+
+/** Names this client to others that wait for it, and in the history. */
+export const nameClient = () => `${process.env['USER'] ?? 'user'}@${hostname()}`.slice(0, 128);
+
+const isRefused = (error: unknown, code: string) =>
+  error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.refusal === code;
+
+/** Waits until no other deployment has the turn. Returns `undefined` if the swarm keeps no releases. */
+export async function awaitFreeStack(api: SwarmApi, stack: string, options: WaitOptions) {
+  const remedy = 'nothing was changed; try again when that has ended';
+  const waiting = {
+    ...options,
+    print: options.notify ?? options.print,
+    onStalled: undefined,
+    remedy,
+  };
+  const { history } = await poll<{ readonly history: StackHistory | undefined }>(
+    waiting,
+    async () => {
+      const history = await api.stackHistory(stack);
+      if (history?.turn === undefined) return { result: { history }, text: '' };
+      const since = new Date(history.turn.startedAtMs).toISOString().slice(11, 19);
+      return {
+        text: `${stack}: waiting for the ${describeOrigin(history.turn.origin)}, begun at ${since} UTC`,
+      };
+    },
+  );
+  return history;
+}
+
+export class DeployTurn {
+  /** The managers refuse the writes of this client once the turn is lost. */
+  readonly api: SwarmApi;
+  readonly #path: string;
+  readonly #lost = new AbortController();
+  #timer: NodeJS.Timeout | undefined;
+
+  private constructor(api: SwarmApi, stack: string) {
+    const id: string = newId();
+    this.api = new SwarmApi(api.client, { turn: `${stack}/${id}` });
+    this.#path = `/shoal/v1/stacks/${stack}/turns/${id}`;
+  }
+
+  /** Returns `undefined` if the stack has changed since `history` was read. */
+  static async take(api: SwarmApi, { stack, version }: StackHistory, origin: ReleaseOrigin) {
+    const turn = new DeployTurn(api, stack);
+    try {
+      await turn.#send({ action: 'take', version, origin });
+    } catch (error) {
+      if (isRefused(error, 'SWARM_OUT_OF_SEQUENCE')) return undefined;
+      throw error;
+    }
+    turn.#keep();
+    return turn;
+  }
+
+  /** Aborts with the managers' refusal when the turn is lost. */
+  get signal(): AbortSignal {
+    return this.#lost.signal;
+  }
+
+  markDeployed(): Promise<void> {
+    return this.#send({ action: 'renew', result: { outcome: 'deployed' } });
+  }
+
+  /** A turn that cannot be ended expires. */
+  async end(given: ReleaseResult | undefined): Promise<void> {
+    clearInterval(this.#timer);
+    const result = given?.cause
+      ? { ...given, cause: given.cause.slice(0, CAUSE_CHARS_MAX) }
+      : given;
+    await this.#send({ action: 'end', ...(result && { result }) }).catch(ignoreCliError);
+  }
+
+  #keep(): void {
+    const renew = () =>
+      this.#send({ action: 'renew' }).catch((error) => {
+        if (isRefused(error, 'SWARM_PRECONDITION')) this.#lost.abort(error);
+      });
+    this.#timer = setInterval(renew, RENEW_MS).unref();
+  }
+
+  async #send(request: TurnRequest): Promise<void> {
+    await this.api.client.call('POST', this.#path, request);
+  }
+}

@@ -1,0 +1,187 @@
+import t from 'tap';
+import type { CommandBody } from '../../../../src/control/store/core/command.js';
+import { apply } from '../../../../src/control/store/core/decide.js';
+import { describeStack } from '../../../../src/control/store/core/decide-release.js';
+import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import { State } from '../../../../src/control/store/core/state.js';
+import {
+  describeChange,
+  describeOutcome,
+  type ReleaseResult,
+  TURN_LEASE_MS,
+  type TurnRef,
+} from '../../../../src/model/releases.js';
+import {
+  NAMESPACE_LABEL,
+  type ServiceSpec,
+  type UpdateState,
+} from '../../../../src/model/service-model.js';
+import { clusterCreate } from '../../support.js';
+import { serviceId, serviceSpec } from './commands.js';
+
+function createStore(level = 9) {
+  const state = new State();
+  const clock = { nowMs: 0 };
+  const run = (body: CommandBody) => apply(state, { ...body, atMs: clock.nowMs });
+  run(clusterCreate());
+  run({ kind: 'cluster_level', level });
+  const row = (n: number) => state.row('service', serviceId(n));
+  const put = (n: number, image: string, turn?: TurnRef, more: Partial<ServiceSpec> = {}) => {
+    const labels = { [NAMESPACE_LABEL]: 'shop' };
+    const spec = serviceSpec(`s${n}`, { labels, task: { container: { image } }, ...more });
+    const common = { id: serviceId(n), spec, ...(turn && { turn }) };
+    const version = row(n)?.version;
+    if (version === undefined) run({ kind: 'service_create', ...common });
+    else run({ kind: 'service_update', ...common, version, authFrom: 'spec' });
+  };
+  const history = () => describeStack(state, 'shop', clock.nowMs);
+  const take = (id: string, version = history().version) => {
+    const turn = { stack: 'shop', id };
+    run({ kind: 'stack_turn', turn, action: 'take', version, origin: { kind: 'deploy', by: id } });
+    return turn;
+  };
+  const end = (turn: TurnRef, result: ReleaseResult = { outcome: 'deployed' }) =>
+    run({ kind: 'stack_turn', turn, action: 'end', result });
+  const report = (n: number, update: UpdateState) =>
+    run({
+      kind: update === 'rollback_started' ? 'service_rollback' : 'service_status',
+      id: serviceId(n),
+      specVersion: row(n)?.specVersion ?? 0,
+      updateStatus: { state: update, message: 'why' },
+    });
+  const lines = () =>
+    history().releases.map(
+      (one) =>
+        `${one.number} ${describeOutcome(one)}: ${one.changes.map(describeChange).join('; ')}`,
+    );
+  return { state, clock, run, row, put, history, take, end, report, lines };
+}
+
+t.test('a turn makes one release, which names settings and no values', async (t) => {
+  const { put, take, end, lines, history } = createStore();
+  const first = take('a');
+  put(1, 'web:1', first);
+  put(2, 'db:1', first);
+  t.strictSame(lines(), ['1 in progress: s1: added; s2: added']);
+  end(first, { outcome: 'succeeded' });
+  end(take('nothing'));
+  const second = take('b');
+  put(1, '', second, { task: { container: { image: 'web:2', env: ['KEY=hunter2'] } } });
+  put(2, 'db:1', second);
+  end(second);
+  t.strictSame(lines(), [
+    '1 succeeded: s1: added; s2: added',
+    '2 deployed: s1: image, environment',
+  ]);
+  t.strictSame(history().releases[1]?.images, { s1: 'web:2', s2: 'db:1' });
+  t.notMatch(JSON.stringify(history()), 'hunter2');
+});
+
+t.test('a turn excludes others until it expires, and then its writes are refused', async (t) => {
+  const { clock, put, take, end, lines, history } = createStore();
+  const first = take('a');
+  put(1, 'web:1', first);
+  clock.nowMs = TURN_LEASE_MS - 1;
+  t.throws(() => take('b'), { code: 'SWARM_OUT_OF_SEQUENCE' });
+  clock.nowMs = -TURN_LEASE_MS;
+  t.equal(history().turn, undefined, 'a clock that goes back does not prolong it');
+  clock.nowMs = TURN_LEASE_MS;
+  const { version } = history();
+  put(2, 'db:1', first);
+  t.throws(() => take('b', version), { code: 'SWARM_OUT_OF_SEQUENCE' }, 'its plan is outdated');
+  take('b');
+  for (const write of [() => put(1, 'web:2', first), () => put(3, 'x', first), () => end(first)])
+    t.throws(write, /has lost its turn/);
+  t.strictSame(lines(), ['1 interrupted: s1: added; s2: added']);
+});
+
+t.test('other commands make releases too, but not by scaling', async (t) => {
+  const { clock, put, lines } = createStore();
+  put(1, 'web:1');
+  put(2, 'db:1');
+  put(1, 'web:2');
+  clock.nowMs += 60_000;
+  put(1, 'web:2', undefined, { mode: { kind: 'replicated', replicas: 9 } });
+  put(2, 'db:1');
+  put(2, 'db:2');
+  t.strictSame(lines(), [
+    '1 deployed: s1: added; s2: added',
+    '2 deployed: s1: image',
+    '3 deployed: s2: image',
+  ]);
+});
+
+t.test('a failed update fails each release with its spec, and a retry is a change', async (t) => {
+  const { clock, row, put, take, end, report, lines, history } = createStore();
+  put(1, 'good');
+  const turn = take('a');
+  put(1, 'bad', turn);
+  clock.nowMs += 60_000;
+  put(2, 'db:1');
+  report(1, 'rollback_started');
+  end(turn);
+  t.match(history().releases[1], { outcome: 'rolled-back', cause: 's1: why' });
+  clock.nowMs += 60_000;
+  put(1, 'bad');
+  report(1, 'paused');
+  put(1, 'bad');
+  report(1, 'updating');
+  t.strictSame(lines().slice(1), [
+    '2 rolled back: s1: image',
+    '3 rolled back: s2: added',
+    '4 failed: s1: image',
+    '5 in progress: s1: retried',
+  ]);
+  t.equal(row(1)?.previousSpec?.task.container.image, 'good');
+});
+
+t.test('releases are bounded in number and size, and go with the last service', async (t) => {
+  const { state, run, put, take, history } = createStore();
+  for (let n = 1; n <= 12; n++) put(1, `web:${n}`);
+  t.match(history().releases, { length: 10, 0: { number: 3 } });
+  const env = [`A=${'x'.repeat(60_000)}`];
+  for (const image of ['a', 'b', 'c'])
+    for (let n = 1; n <= 30; n++) put(n, '', undefined, { task: { container: { image, env } } });
+  t.equal(history().releases.length, 2);
+  t.ok((state.row('stack', 'shop')?.chars ?? Infinity) <= 4 << 20);
+
+  const turn = take('a');
+  for (let n = 1; n <= 30; n++) run({ kind: 'service_remove', id: serviceId(n), turn });
+  put(31, 'next', turn);
+  t.ok(history().releases.length > 1, 'a deployment may replace all services');
+  run({ kind: 'service_remove', id: serviceId(31) });
+  t.equal(state.size('stack'), 0);
+  t.throws(() => put(32, 'late', turn), /has lost its turn/);
+});
+
+t.test('the turn of a stack that never got a service leaves no row', async (t) => {
+  const { state, clock, run, take, end } = createStore();
+  const origin = { kind: 'deploy', by: 'killed' } as const;
+  run({
+    kind: 'stack_turn',
+    turn: { stack: 'other', id: 'a' },
+    action: 'take',
+    version: 0,
+    origin,
+  });
+  clock.nowMs = TURN_LEASE_MS;
+  end(take('b'));
+  t.equal(state.size('stack'), 0);
+});
+
+t.test('below level 9 nothing changes, and what ran then becomes release 1', async (t) => {
+  const { state, run, row, put, history } = createStore(8);
+  for (const image of ['web:1', 'web:2', 'web:2']) put(1, image);
+  t.equal(row(1)?.previousSpec?.task.container.image, 'web:2');
+  t.match([state.size('stack'), history().isKept], [0, false]);
+  const turn = { stack: 'shop', id: 'a' };
+  t.match(levelRefusal(state, { kind: 'service_remove', id: serviceId(1), turn }), {
+    code: 'SWARM_UNSUPPORTED',
+  });
+  run({ kind: 'cluster_level', level: 9 });
+  put(1, 'web:3');
+  t.strictSame(
+    history().releases.map(({ images }) => images),
+    [{ s1: 'web:2' }, { s1: 'web:3' }],
+  );
+});
