@@ -24,6 +24,8 @@ export interface CgroupPlan {
   readonly unsupported: readonly string[];
 }
 
+/** The groups of host tasks are below this one. */
+export const CGROUP_PARENT = 'shoal';
 const CONTROLLERS = ['cpu', 'cpuacct', 'memory', 'pids'];
 const OOM_EVENTS = { 1: 'memory.oom_control', 2: 'memory.events' };
 const PERIOD_US = 100_000;
@@ -102,21 +104,21 @@ export function cgroupPlanOf(
 /**
  * Returns the file with the line `oom_kill N` for a host task or a container. Version 2 counts the groups below too.
  *
- * @param groups The text of `/proc/PID/cgroup` for one of its processes.
- * @param ids Its own group has one of these in its name. Any other group is shared, or belongs to another process.
+ * @param groups The text of `/proc/PID/cgroup` for its first process. That of a host task is outside the task's group.
  */
 export function findOomEvents(
   layout: CgroupLayout | undefined,
+  taskId: string,
+  containerId: string,
   groups: string,
-  ids: readonly string[],
 ): string | undefined {
   const root = layout?.folders.get('memory');
   if (layout === undefined || root === undefined) return undefined;
   const controller = layout.version === 2 ? '' : 'memory';
   const line = groups.split('\n').find((one) => one.split(':')[1]?.split(',').includes(controller));
   const names = line?.slice(line.indexOf('/')).split('/') ?? [];
-  const own = names.findLastIndex((name) => ids.some((id) => id !== '' && name.includes(id)));
-  if (own < 0) return undefined;
+  const own = names.findLastIndex((name) => name.includes(containerId));
+  if (own < 0) return cgroupPlanOf(layout, CGROUP_PARENT, taskId, {}).oomEvents;
   const path = (layout.version === 2 ? names.slice(0, own + 1) : names).join('/');
   return `${root}${path}/${OOM_EVENTS[layout.version]}`;
 }

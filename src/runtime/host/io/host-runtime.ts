@@ -28,7 +28,7 @@ import type {
   TaskStats,
 } from '../../core/runtime.js';
 import { failed, rejected, taskNotFound } from '../../core/runtime-error.js';
-import { cgroupPlanOf } from '../core/cgroups.js';
+import { CGROUP_PARENT, cgroupPlanOf } from '../core/cgroups.js';
 import { signalOf } from '../core/linux.js';
 import { taskPlanOf } from '../core/task-plan.js';
 import { usageOf } from '../core/usage.js';
@@ -98,7 +98,7 @@ class HostRuntime implements Runtime {
     this.#folders = new TaskFolders(options.dataDir);
     this.#volumes = join(options.dataDir, 'volumes');
     this.#shim = shim;
-    this.#cgroupParent = options.cgroupParent ?? 'shoal';
+    this.#cgroupParent = options.cgroupParent ?? CGROUP_PARENT;
     this.#events.setMaxListeners(0);
   }
 

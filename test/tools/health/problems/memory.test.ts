@@ -5,13 +5,8 @@ import { makeFacts, makeService, makeTask, reporting } from './facts.js';
 
 t.test("the counter of kills is found in a task's own control group", async (t) => {
   const find = (version: 1 | 2, groups: string) =>
-    findOomEvents({ version, folders: new Map([['memory', '/cg']]) }, groups, [
-      'task',
-      'c0ffee',
-      '',
-    ]);
+    findOomEvents({ version, folders: new Map([['memory', '/cg']]) }, 'task', 'c0ffee', groups);
   for (const [groups, file] of [
-    ['0::/shoal/task\n', '/cg/shoal/task/memory.events'],
     [
       '0::/system.slice/docker-c0ffee.scope\n',
       '/cg/system.slice/docker-c0ffee.scope/memory.events',
@@ -21,16 +16,19 @@ t.test("the counter of kills is found in a task's own control group", async (t) 
       '/cg/machine.slice/libpod-c0ffee.scope/memory.events',
     ],
     ['1:name=systemd:/task\n0::/docker/c0ffee/init.scope\n', '/cg/docker/c0ffee/memory.events'],
-    ['0::/system.slice/shoal.service\n', undefined],
-    ['', undefined],
+    ['0::/system.slice/shoal.service\n', '/cg/shoal/task/memory.events'],
+    ['', '/cg/shoal/task/memory.events'],
   ] as const)
     t.equal(find(2, groups), file, groups);
   t.equal(
     find(1, '5:pids:/x/task\n4:cpu,memory:/docker/c0ffee\n0::/\n'),
     '/cg/docker/c0ffee/memory.oom_control',
   );
-  t.equal(find(1, '5:pids:/shoal/task\n4:memory:/\n0::/task\n'), undefined);
-  t.equal(findOomEvents(undefined, '0::/task\n', ['task']), undefined);
+  t.equal(
+    find(1, '5:pids:/shoal/task\n4:memory:/\n0::/c0ffee\n'),
+    '/cg/shoal/task/memory.oom_control',
+  );
+  t.equal(findOomEvents(undefined, 'task', 'c0ffee', '0::/c0ffee\n'), undefined);
 });
 
 t.test('kills in the running tasks of a service are one warning', async (t) => {

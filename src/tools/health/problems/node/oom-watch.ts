@@ -7,7 +7,7 @@ import { GrowthWatch, LISTED_MAX, type NodeReport } from '../index.js';
 const MEMORY_MS = 600_000;
 
 interface Watched {
-  /** The file is absent if the task has no control group that this agent can see. */
+  /** The file is absent if the host has no memory controller. */
   readonly file: string | undefined;
   readonly kills: GrowthWatch;
 }
@@ -26,10 +26,12 @@ export class OomWatch {
       if (state !== 'running' || !container?.pid) return [];
       const key = `${id} ${container.pid}`;
       const { file, kills } = before.get(key) ?? {
-        file: findOomEvents(this.#layout, readOrEmpty(`/proc/${container.pid}/cgroup`), [
+        file: findOomEvents(
+          this.#layout,
           id,
           container.id,
-        ]),
+          readOrEmpty(`/proc/${container.pid}/cgroup`),
+        ),
         kills: new GrowthWatch(nowMs - Math.max(0, Date.now() - (runningAtMs ?? atMs)), MEMORY_MS),
       };
       this.#watched.set(key, { file, kills });
