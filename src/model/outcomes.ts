@@ -37,8 +37,8 @@ export interface PortOutcomes {
   /** The IP protocol and the port as `packPort` joins them, or 0 if the way has no ports. */
   readonly port: number;
   /** These outcomes have occurred, also before the window. */
-  readonly seen: readonly string[];
-  readonly slices: readonly OutcomeSlice[];
+  readonly seen: string[];
+  readonly slices: OutcomeSlice[];
 }
 
 const [TCP, UDP] = [6 << 16, 17 << 16];

@@ -55,6 +55,7 @@ export const httpsOnNode: NodeFeature = {
             const recent = await requests.report();
             return {
               ...reportHttp(proxies, swarm),
+              outcomes: requests.outcomes.read(performance.now()),
               ...(recent.length > 0 && { requests: recent }),
             };
           },

@@ -206,6 +206,7 @@ export const HTTP_RULES: Rules = {
       return {
         ...cause,
         ...createHttpProblem('route_unserved/listed', { name, cause, isPrivate }),
+        explains: [`clients ${context.services.find((one) => one.name === name)?.id}`],
       };
     }),
 };

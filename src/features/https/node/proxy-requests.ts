@@ -11,6 +11,8 @@ import {
   openTcpClientInNetns,
   openUdpInNetns,
 } from '../../../dataplane/io/index.js';
+import { readLabel } from '../../../model/labels.js';
+import { OutcomeTable } from '../../../model/outcomes.js';
 import type { TaskNetworks } from '../../../runtime/index.js';
 import {
   REPORTED_PORTS_MAX,
@@ -32,6 +34,7 @@ const PROBE_MS = { awaited: 750, max: 5_000 };
 export class ProxyRequests {
   /** The key is the name of a service. */
   readonly counters = new Map<string, RequestCounter>();
+  readonly outcomes = new OutcomeTable('name');
   /** The stalled requests of each service at the last `findStalls`. */
   stalls: ReadonlyMap<string, number> = new Map();
   readonly #assignments: () => Pick<Assignments, 'services' | 'certificates'>;
@@ -39,6 +42,8 @@ export class ProxyRequests {
   readonly #tasks = new Map<string, { readonly netns: string; readonly socket: UdpSocket }>();
   /** A report waits for each service's running probe until this resolves. */
   readonly #probes = new Map<string, Promise<unknown>>();
+  /** Maps a service's id to the value of `shoal.allow-from` that has admitted a client. */
+  readonly #admitting = new Map<string, string>();
   #sites: Map<string, ServedSite> | undefined;
 
   constructor(assignments: () => Pick<Assignments, 'services' | 'certificates'>, log: Logger) {
@@ -64,6 +69,11 @@ export class ProxyRequests {
   /** Applies changed assignments. */
   update(): void {
     this.#sites = undefined;
+    for (const [id, value] of this.#admitting) {
+      if (value === this.#readAllowFrom(id)) continue;
+      this.#admitting.delete(id);
+      this.outcomes.tally(id).totals.admitted = 0;
+    }
     if (this.counters.size === 0) return;
     const names = new Set(this.#assignments().services.map(({ name }) => name));
     for (const name of this.counters.keys()) if (!names.has(name)) this.counters.delete(name);
@@ -147,6 +157,29 @@ export class ProxyRequests {
     // The entry may have waited for a frozen agent.
     const endMs = performance.now() - Math.max(0, Date.now() - request.atMs);
     this.#counterOf(route).add(request, endMs);
+    this.#addOutcome(route, request.status, endMs);
+  }
+
+  #addOutcome(
+    { serviceId, allowFrom }: HttpRoute,
+    status: number | undefined,
+    endMs: number,
+  ): void {
+    const tally = this.outcomes.tally(serviceId);
+    if (allowFrom !== undefined && status === 403) tally.add('denied', endMs);
+    else if (status === 429) tally.add('limited', endMs);
+    else {
+      tally.add('connected', endMs);
+      tally.add(status === undefined ? 'silent' : status >= 500 ? 'error' : 'answered', endMs);
+      if (allowFrom === undefined || this.#admitting.has(serviceId)) return;
+      this.#admitting.set(serviceId, this.#readAllowFrom(serviceId));
+      tally.add('admitted', endMs);
+    }
+  }
+
+  #readAllowFrom(serviceId: string): string {
+    const { labels = {} } = this.#assignments().services.find(({ id }) => id === serviceId) ?? {};
+    return JSON.stringify(readLabel('shoal.allow-from', labels) ?? []);
   }
 
   #listSites(): ReadonlyMap<string, ServedSite> {

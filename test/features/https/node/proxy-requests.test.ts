@@ -154,6 +154,8 @@ for (const caddy of skip ? [] : findCaddies())
     });
     t.has(total('api')?.counts, { '2xx': 0, '5xx': 1 });
     t.has(total('gone')?.counts, { '5xx': 1 });
+    t.has(requests.outcomes.tally('web').totals, { error: 1, denied: 0, silent: 0 });
+    t.has(requests.outcomes.tally('gone').totals, { error: 1, answered: 0 });
 
     await until(
       'three requests have waited',

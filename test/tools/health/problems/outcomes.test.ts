@@ -187,6 +187,16 @@ t.test('nodes share what they know of a port', async (t) => {
   ]);
 });
 
+t.test('requests that wait in the proxy for a hung service are a failure', async (t) => {
+  const counts = { '2xx': 0, '3xx': 0, '4xx': 0, '5xx': 0, unanswered: 0 };
+  const stall = (stalled: number) =>
+    list(
+      { 2: reporting({ requests: [{ service: 'web', counts, denied: 0, stalled, latency: [] }] }) },
+      OLD,
+    );
+  t.strictSame([stall(1), stall(3)], [[], ['failure service_failing']]);
+});
+
 t.test('a report is valid, and tells a manager of release 0.5 of failing ports', async (t) => {
   const outcomes = failFor(100, 'unreachable');
   const ports = [{ key: 'tcp/8080', serviceId: 'web', serviceName: 'web' }];

@@ -1,11 +1,6 @@
 /** Turns a node's outcomes into fields of its report. */
 import { groupBy } from '../../../../base/collections.js';
-import {
-  FAILED_EXCHANGES,
-  FAILED_OPENINGS,
-  type PortOutcomes,
-  packPort,
-} from '../../../../model/outcomes.js';
+import { FAILED_EXCHANGES, FAILED_OPENINGS, packPort } from '../../../../model/outcomes.js';
 import {
   type FailingPort,
   LISTED_MAX,
@@ -20,7 +15,7 @@ export const parsePortKey = (key: string) =>
   packPort(key.slice(0, 3), Number.parseInt(key.slice(4), 10));
 
 /** Joins the outcomes of a node's executors. Only those with failures keep their slices, and they come first. */
-export function reportOutcomes(all: readonly PortOutcomes[]): ReportedOutcomes[] {
+export function reportOutcomes(all: readonly ReportedOutcomes[]): ReportedOutcomes[] {
   const groups = groupBy(all, ({ way, subject, port }) => `${way} ${subject} ${port}`);
   return Array.from(groups.values(), (same) => {
     const slices = same.flatMap((one) => one.slices);

@@ -10,7 +10,7 @@ import { createOutcomeProblem } from './outcome-texts.js';
 import { groupNonListeningTasks, keyOfPort } from './port-rules.js';
 import { linkBetween, type Rule, type RuleContext, type Rules, sinceAge } from './rule.js';
 import { explainMismatch } from './rule-texts.js';
-import { findStreak, isLasting, joinStreaks, type Streak } from './streak.js';
+import { FAILURES_MIN, findStreak, isLasting, joinStreaks, type Streak } from './streak.js';
 
 /** Clients may fail this long while a new service starts, which it does until a task has run for `ranMs`. */
 const START = { ms: 45_000, ranMs: 20_000 };
@@ -19,30 +19,46 @@ const TRIED_PORTS_MAX = 2;
 /** A label that has admitted no client counts as a mistake for this long after an update. */
 export const UNPROVEN_MS = 3_600_000;
 
-/** A node of release 0.5 reports a `verdict` in the place of slices. */
+/** A `verdict` takes the place of slices if the node has judged: the ports of release 0.5, and the proxy's stalled requests. */
 type Entry = ReportedOutcomes & { readonly node: NodeFacts; readonly verdict?: Streak };
 type Found = { readonly node: NodeFacts; readonly streak: Streak };
 type Entries = readonly [Entry, ...Entry[]];
 
 function listEntries({ nodes, services }: RuleContext): Entry[] {
-  const readOlder = (node: NodeFacts) =>
-    (node.report?.failingPorts ?? []).map(({ port, service, failures, attempts, since }): Entry => {
-      const subject = services.find(({ name }) => name === service)?.id ?? '';
-      const times = { firstAgeMs: since.ageMs, lastAgeMs: -Infinity, lead: Infinity };
-      const verdict = { outcome: 'unreachable', failures, attempts, ...times } as const;
-      return {
-        node,
-        way: 'port',
-        subject,
-        port: parsePortKey(port),
-        seen: [],
-        slices: [],
-        verdict,
-      };
-    });
-  return nodes.flatMap(
-    (node) => node.report?.outcomes?.map((one) => ({ ...one, node })) ?? readOlder(node),
-  );
+  const toEntry = (
+    node: NodeFacts,
+    name: string,
+    way: Way,
+    port: number,
+    streak: Omit<Streak, 'lastAgeMs' | 'lead'>,
+  ): Entry => {
+    const subject = services.find((service) => service.name === name)?.id ?? '';
+    const verdict = { ...streak, lastAgeMs: -Infinity, lead: Infinity };
+    return { node, way, subject, port, seen: [], slices: [], verdict };
+  };
+  return nodes.flatMap((node) => {
+    const { outcomes, failingPorts = [], requests = [] } = node.report ?? {};
+    const own =
+      outcomes?.map((one) => ({ ...one, node })) ??
+      failingPorts.map(({ port, service, since, ...counts }) =>
+        toEntry(node, service, 'port', parsePortKey(port), {
+          ...counts,
+          outcome: 'unreachable',
+          firstAgeMs: since.ageMs,
+        }),
+      );
+    const stalls = requests
+      .filter(({ stalled }) => stalled >= FAILURES_MIN)
+      .map(({ service, stalled }) =>
+        toEntry(node, service, 'name', 0, {
+          outcome: 'silent',
+          failures: stalled,
+          attempts: stalled,
+          firstAgeMs: 0,
+        }),
+      );
+    return [...own, ...stalls];
+  });
 }
 
 const hasSeen = (entries: readonly Entry[], outcome: string) =>
@@ -110,7 +126,10 @@ function judgeWay(
       (node.reportAtMs ?? atMs) - streak.lastAgeMs >= changedMs || changedMs > atMs,
   );
   const isStarting =
-    !hasSeen(all, 'connected') &&
+    !hasSeen(
+      all.filter(({ way }) => way !== 'name'),
+      'connected',
+    ) &&
     service.desired > 0 &&
     startsMs.every((ms) => atMs - ms < START.ranMs);
   const problem = conclude(context, found, word, isStarting ? START.ms : undefined);

@@ -63,7 +63,10 @@ export const createOutcomeProblem = defineProblems({
   'service_failing/name': (f: OfService) => ({
     text: `most requests to the host names of ${f.service.name} fail on ${listNodes(f.nodes)}`,
     evidence: countFailures(f),
-    remedy: advise(f),
+    // The service itself has answered with 429.
+    remedy: advise(
+      f.streak.outcome === 'limited' ? { ...f, streak: { ...f.streak, outcome: 'error' } } : f,
+    ),
   }),
   names_failing: (f: Failing & { servers: string | undefined }) => ({
     text: `tasks on ${listNodes(f.nodes)} cannot resolve most outside names`,

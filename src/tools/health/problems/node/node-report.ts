@@ -61,7 +61,10 @@ export class NodeReporter {
     }
     const { ports } = swarm.ingress.stats();
     const { addresses } = swarm.data.facts;
-    const outcomes = reportOutcomes(gathered);
+    const outcomes = reportOutcomes([
+      ...gathered,
+      ...ofFeatures.flatMap((part) => part.outcomes ?? []),
+    ]);
     const failingPorts = listFailingPorts(outcomes, ports);
     const ofSwarm = watches.problems.find(ports);
     const isPaused = ofSwarm.some(({ code }) => code === 'disk_full');
