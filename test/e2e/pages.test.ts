@@ -50,7 +50,14 @@ t.test('pages in a browser', { skip }, async (t) => {
     'deaf',
     ['sleep', 'inf'],
     { Networks },
-    { Labels: { 'shoal.check': 'tcp', 'shoal.check.port': '80', 'shoal.check.interval': '500ms' } },
+    {
+      Labels: {
+        'shoal.check': 'tcp',
+        'shoal.check.port': '80',
+        'shoal.check.interval': '500ms',
+        'shoal.ready-timeout': 'off',
+      },
+    },
   );
   const { page, row, errors, requests, screenshot } = await openBrowser(t, lab, 'node1');
   const open = async (view: keyof typeof VIEWS) => {

@@ -1,5 +1,7 @@
 /** Connects the node's tasks to its swarm: their interfaces, external connectivity, published ports and health checks. */
 import { randomInt } from 'node:crypto';
+import { setTimeout as delay } from 'node:timers/promises';
+import { nowMs } from '../../base/io/driver.js';
 import { countClients, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
 import { readCheck } from '../../model/check-labels.js';
 import { readLabel } from '../../model/labels.js';
@@ -67,6 +69,8 @@ export function openTasks(
     serviceOf: (serviceId) => findService(swarm, serviceId),
     routedPortsOf: (labels) => askTaskHooks(hooks, (one) => one.routedPorts?.(labels)) ?? [],
     listeningPorts,
+    nowMs,
+    pause: (ms, signal) => delay(ms, undefined, { signal, ref: false }),
     ask: (probe, netns, address) =>
       askTask(probe, address, () => openTcpClientInNetns(netns, address)),
   });

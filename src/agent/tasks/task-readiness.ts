@@ -1,4 +1,3 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import { withoutPrefix } from '../../base/ip-address.js';
 import { readLabel } from '../../model/labels.js';
 import type { TaskServing } from '../../model/readiness.js';
@@ -42,6 +41,9 @@ export interface ReadinessDependencies {
     withLoopback?: boolean,
   ): ReadonlySet<number>;
   ask(probe: TaskProbe, netns: string, address: string): Promise<ProbeAnswer>;
+  nowMs(): number;
+  /** Rejects when the signal aborts. */
+  pause(ms: number, signal: AbortSignal): Promise<void>;
 }
 
 /** Waits until this node's tasks serve, and tells the managers on which ports they do (ADR 62). */
@@ -65,15 +67,15 @@ export class NodeReadiness {
   /** Looks for listeners that open late, at doubling ages of the task. After that the task costs nothing. */
   async #follow(task: WatchedTask, signal: AbortSignal): Promise<void> {
     const endMs = (task.limitMs || readLabel('shoal.ready-timeout')) * LISTENER_SHARE;
-    const pause = (ms: number) => delay(ms, undefined, { signal, ref: false });
-    await pause(1000);
+    const { nowMs, pause } = this.#deps;
+    await pause(1000, signal);
     for (;;) {
-      this.#nextLookMs = Math.max(this.#nextLookMs + LOOK_GAP_MS, performance.now());
-      await pause(Math.max(0, this.#nextLookMs - performance.now()));
+      this.#nextLookMs = Math.max(this.#nextLookMs + LOOK_GAP_MS, nowMs());
+      await pause(Math.max(0, this.#nextLookMs - nowMs()), signal);
       await task.look();
       task.report();
       if (2 * task.ageMs > endMs) return;
-      await pause(task.ageMs);
+      await pause(task.ageMs, signal);
     }
   }
 }
@@ -81,7 +83,7 @@ export class NodeReadiness {
 class WatchedTask {
   readonly #watch: ReadinessWatch;
   readonly #deps: ReadinessDependencies;
-  readonly #startedMs = performance.now();
+  readonly #startedMs: number;
   #service: Pick<WatchedService, 'labels' | 'ports'>;
   #open: TaskListeners = { tcp: new Set(), udp: new Set() };
   #before: TaskListeners | undefined;
@@ -94,13 +96,14 @@ class WatchedTask {
   constructor(watch: ReadinessWatch, dependencies: ReadinessDependencies) {
     this.#watch = watch;
     this.#deps = dependencies;
+    this.#startedMs = dependencies.nowMs();
     const { serviceId, serviceLabels: labels } = watch.task;
     this.#service = dependencies.serviceOf(serviceId) ?? { labels, ports: [] };
     this.#plan();
   }
 
   get ageMs(): number {
-    return performance.now() - this.#startedMs;
+    return this.#deps.nowMs() - this.#startedMs;
   }
 
   get limitMs(): number {
@@ -132,7 +135,7 @@ class WatchedTask {
         isAnnounced = true;
         await this.#watch.announce();
       }
-      await delay(Math.min(Math.max(ageMs / 10, POLL_MS.min), POLL_MS.max), undefined, { signal });
+      await this.#deps.pause(Math.min(Math.max(ageMs / 10, POLL_MS.min), POLL_MS.max), signal);
     }
   }
 

@@ -1,8 +1,9 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import { createServer as createH2cServer } from 'node:http2';
 import { createServer as createTcpServer, type Server } from 'node:net';
 import t, { type Test } from 'tap';
-import { NodeChecks } from '../../../src/agent/tasks/task-checks.js';
+import { askTask, NodeChecks } from '../../../src/agent/tasks/task-checks.js';
 import { openTcpClientInNetns } from '../../../src/dataplane/io/index.js';
 import { readCheck } from '../../../src/model/check-labels.js';
 
@@ -73,4 +74,17 @@ t.test('passes a TCP check without a response, but not an HTTP check', async (t)
   t.equal(await removed, false);
   checks.add('b', { serviceId: 's', netns: 'gone', address: '127.0.0.1' });
   t.equal(await next(), true, 'namespace deleted');
+});
+
+t.test('a probe is answered only in its protocol', async (t) => {
+  const http = await listening(t, createServer(({ headers }, response) => response.writeHead(headers.host === 'shop.test' ? 418 : 404).end()));
+  const h2c = await listening(t, createH2cServer().on('sessionError', () => undefined));
+  const ask = (kind: 'http' | 'h2c', port: number) =>
+    askTask({ kind, port, path: '/', host: 'shop.test', timeoutMs: 20_000, status: [] }, '127.0.0.1', () =>
+      openTcpClientInNetns(undefined, '127.0.0.1'),
+    );
+  t.strictSame(
+    await Promise.all([ask('http', http), ask('h2c', h2c), ask('h2c', http), ask('http', h2c)]),
+    [418, 'accepted', 'silent', 'silent'],
+  );
 });

@@ -206,6 +206,22 @@ t.test('harmless keys get one line for the file', async (t) => {
   });
 });
 
+t.test('the only TCP port of expose is offered to a host name', async (t) => {
+  for (const [expose, labels, port] of [
+    ['[3000, 3000/tcp, 53/udp]', '', '3000'],
+    ['[3000, 3001]', '', undefined],
+    ['[3000-3001]', '', undefined],
+    ['[70000, x, {}, null]', '', undefined],
+    ['[3000]', 'shoal.http.port: 81', undefined],
+  ]) {
+    const deploy = `{labels: {shoal.http.host: shop.test, ${labels}}}`;
+    const { stack, warnings } = load(`services: {a: {image: x, expose: ${expose}, deploy: ${deploy}}}`);
+    const found = stack?.services[0]?.spec['Labels'] as Record<string, string>;
+    t.equal(found['shoal.http.exposed'], port, expose);
+    t.equal(warnings.length, port ? 0 : 1);
+  }
+});
+
 t.test('warns of each value that has no effect', async (t) => {
   const rows = [
     ['volumes: ["/a:/a:z"]', /volumes\[0\]: the option 'z' is ignored: .*SELinux/],

@@ -572,7 +572,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     cause: (bed) =>
       bed.create(
         'sick',
-        `-p 8086:80 --label shoal.check=http --label shoal.check.path=/none --label shoal.check.interval=200ms ${SERVER}`,
+        `-p 8086:80 --label shoal.check=http --label shoal.check.path=/none --label shoal.check.interval=200ms --label shoal.ready-timeout=off ${SERVER}`,
       ),
   },
   'a paused update': {

@@ -864,3 +864,52 @@ t.test('a task with data does not start beside a running task that was never sav
     }
   }
 });
+
+t.test('a watched task', async (t) => {
+  const task = taskObject({ networks: MESH });
+  const serving = { tcp: [80], udp: [] };
+  const watched = { task, runtime: 'host', isWatched: true } as const;
+  const started = (outcome = STARTED) => {
+    const driven = new Driven().assign(watched).answer('prepare', PREPARED).answer('wire', DONE);
+    driven.takeActionKinds();
+    driven.takeReports();
+    return driven.step({ kind: 'done', id: ID, action: 3, outcome });
+  };
+
+  await t.test('is announced and runs only once it is ready', async (t) => {
+    const driven = started().pass(600_000).step({ kind: 'watched', id: ID, message: 'closed' });
+    t.strictSame(driven.takeReports(), ['starting: starting', 'starting: closed']);
+    driven.answer('watch', DONE).answer('announce', DONE);
+    t.strictSame(driven.takeActionKinds(), ['watch', 'announce']);
+    t.strictSame(driven.takeReports(), ['running: started']);
+  });
+
+  await t.test('is stopped, and fails with the reason whatever its exit code', async (t) => {
+    const driven = started().answer('watch', { kind: 'unready', error: 'deaf' });
+    driven.answer('drain', DONE).step({ kind: 'exited', id: ID, exitCode: 0 });
+    t.notMatch(driven.takeActionKinds().join(), 'announce');
+    t.equal(driven.takeReports().at(-1), 'failed: starting (deaf)');
+  });
+
+  await t.test('does not delay its stop', async (t) => {
+    const driven = started().assign({ ...watched, task: { ...task, desiredState: 'shutdown' } });
+    t.strictSame(driven.takeActionKinds(), ['watch', 'drain']);
+  });
+
+  await t.test('waits for its health check first', async (t) => {
+    const driven = started({ ...STARTED, health: 'starting' } as ActionOutcome);
+    t.strictSame(driven.takeActionKinds(), []);
+    driven.step({ kind: 'health', id: ID, health: 'healthy' });
+    t.strictSame(driven.takeActionKinds(), ['watch']);
+  });
+
+  await t.test('waits again after a restart of the agent, unless it has run', async (t) => {
+    const adopt = (saved: Omit<RememberedTask, 'message'>) =>
+      new Driven([running], new Map([[ID, { ...saved, message: '' }]]))
+        .assign(watched)
+        .answer('wire', DONE).actions;
+    t.match(adopt({ state: 'starting' }), [{ endpoint: 'starting' }, { isAdopted: false }]);
+    t.match(adopt({ state: 'running' }), [{ endpoint: 'ready' }, { isAdopted: true }]);
+    t.equal(adopt({ state: 'running', serving }).length, 1);
+  });
+});

@@ -67,6 +67,18 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
     return lines;
   };
 
+  await t.test('tells the TCP ports that an image exposes', async (t) => {
+    const made = engine.docker('create', TEST_IMAGE).trim();
+    engine.docker('commit', '-c', 'EXPOSE 3000 53/udp', made, 'exposing:1');
+    engine.docker('rm', made);
+    for (const [image, ports] of [['exposing:1', [3000]], [TEST_IMAGE, []]] as const) {
+      const task = taskOf(`exposes${ports.length}`, { image });
+      await runtime.prepare(task, never);
+      t.strictSame(await runtime.exposedPorts(task.id), ports);
+      await runtime.remove(task.id);
+    }
+  });
+
   await t.test('prepares, starts, restarts and removes a task', async (t) => {
     const id = 'life' as TaskId;
     const task = taskOf(id, {

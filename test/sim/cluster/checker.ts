@@ -150,7 +150,8 @@ export class Checker {
     }
     const isRollback = service.updateStatus?.state.startsWith('rollback') ?? false;
     const config = isRollback ? service.spec.rollback : service.spec.update;
-    const { parallelism = 1, order = 'stop-first' } = config ?? {};
+    const usual = 'shoal.http.host' in service.spec.labels ? 'start-first' : 'stop-first';
+    const { parallelism = 1, order = usual } = config ?? {};
     if (order === 'stop-first' && parallelism > 0 && slots.size > parallelism)
       throw new Violation(
         `an update of ${service.spec.name} has stopped ${slots.size} slots instead of ${parallelism}: ${[...slots.values()].join(' ')}`,
@@ -209,9 +210,9 @@ function checkProgress(before: TaskObject, after: TaskObject): void {
 }
 
 function isStartFirst(service: ServiceObject | undefined): boolean {
-  return (
-    service?.spec.update?.order === 'start-first' || service?.spec.rollback?.order === 'start-first'
-  );
+  const { update, rollback, labels = {} } = service?.spec ?? {};
+  const usual = 'shoal.http.host' in labels ? 'start-first' : 'stop-first';
+  return (update?.order ?? usual) === 'start-first' || rollback?.order === 'start-first';
 }
 
 export function slotOf({

@@ -1,4 +1,5 @@
 import type { Prng } from '../../../src/base/prng.js';
+import type { TaskServing } from '../../../src/model/readiness.js';
 import {
   compareTaskStates,
   isTerminal,
@@ -24,8 +25,19 @@ interface Container {
   state: TaskState;
   exitCode?: number;
   isStopping: boolean;
+  isStarting?: boolean;
+  serving?: TaskServing;
   /** Incremented to cancel a scheduled step. */
   plan: number;
+}
+
+/** How the tasks of an image start and end, as their node sees it. */
+export interface SimProgram {
+  /** The task stays `starting` for this long. */
+  readonly startMs?: number;
+  /** Without this the task then fails, because it has crashed or is not ready. */
+  readonly serving?: TaskServing;
+  readonly crashAfterMs?: number;
 }
 
 export interface NodeEvents {
@@ -36,13 +48,15 @@ export interface NodeEvents {
 
 /**
  * An agent with a runtime. The image selects a task's behaviour: `good` runs, `crash` fails after a
- * while, `flaky` sometimes fails, `bad` never starts, `job` completes.
+ * while, `flaky` sometimes fails, `bad` never starts, `job` completes. A program
+ * in `programs` decides instead.
  */
 export class SimNode {
   readonly id: NodeId;
   readonly containers = new Map<TaskId, Container>();
   /** Statuses not acknowledged by the managers yet. */
   readonly unreported = new Map<TaskId, TaskStatus>();
+  programs: Readonly<Record<string, SimProgram>> = {};
   isUp = true;
   isPartitioned = false;
   /** When the node was last unreachable. */
@@ -115,6 +129,8 @@ export class SimNode {
       return;
     }
     if (state === 'running') return;
+    // A program's start is not begun again by each new assignment.
+    if (container.isStarting && state === 'starting') return;
     const plan = ++container.plan;
     if (state === 'ready' && compareTaskStates(task.desiredState, 'running') < 0) return;
     this.#time.after(this.#within(this.#timing.stepMs), () => {
@@ -137,7 +153,9 @@ export class SimNode {
         break;
       case 'ready':
         this.#become(container, 'starting');
-        break;
+        if (this.programs[image] === undefined) break;
+        this.#start(container, this.programs[image]);
+        return;
       case 'starting':
         this.#become(container, 'running');
         this.#events.onRunning(this, container.task, true);
@@ -147,6 +165,21 @@ export class SimNode {
         return;
     }
     this.#advance(container);
+  }
+
+  #start(container: Container, { startMs = 100, serving, crashAfterMs }: SimProgram): void {
+    container.isStarting = true;
+    const plan = ++container.plan;
+    const after = (ms: number, step: () => void) =>
+      this.#time.after(ms, () => container.plan === plan && this.isUp && step());
+    const isMet = container.task.predecessor?.tcp.every((port) => serving?.tcp.includes(port));
+    after(startMs, () => {
+      if (serving === undefined || isMet === false) return this.#end(container, 'failed');
+      container.serving = serving;
+      this.#become(container, 'running');
+      this.#events.onRunning(this, container.task, true);
+      if (crashAfterMs !== undefined) after(crashAfterMs, () => this.#end(container, 'failed'));
+    });
   }
 
   #run(container: Container, image: string): void {
@@ -189,6 +222,7 @@ export class SimNode {
       state,
       atMs: this.#time.nowMs + this.#timing.clockSkewMs,
       message: state === 'running' ? 'started' : state,
+      ...(container.serving && { serving: container.serving }),
       ...(state === 'failed' && { error: 'task: non-zero exit (1)' }),
     });
     this.#events.onReport(this);

@@ -57,6 +57,15 @@ t.test('resolves a service’s name and aliases to its VIP, `tasks.NAME` to its 
   t.strictSame(names.v4('box1'), ['10.0.1.11'], 'an alias of the task alone');
 });
 
+t.test('the tasks of a probed service find each other until one is ready', async (t) => {
+  const probed = { ...web, vips: [], isProbed: true };
+  const waiting = [task(1, 'starting'), task(2, 'draining')];
+  t.strictSame(indexOf([probed], waiting).v4('tasks.web'), ['10.0.1.11']);
+  t.strictSame(indexOf([probed], waiting).v4('web'), [], 'clients get none of them');
+  t.strictSame(indexOf([probed], [...waiting, task(3)]).v4('tasks.web'), ['10.0.1.13']);
+  t.strictSame(indexOf([web], waiting).v4('tasks.web'), []);
+});
+
 t.test('answers SRV queries with the ready tasks', async (t) => {
   const names = indexOf([web], [task(1), task(2), task(3, 'draining')]);
   const http = ['web.1.task1.mesh:8080', 'web.2.task2.mesh:8080'];

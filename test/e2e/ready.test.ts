@@ -1,0 +1,58 @@
+/** One replica with a host name is updated under load, with no setting but a short monitor period. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { appArgv, curl } from './support/https.js';
+import { skipUnless, TestLab } from './support/lab.js';
+import { until } from './support/process.js';
+
+const skip = skipUnless('caddy', 'curl');
+const CLIENT = `let failed = 0, ok = 0;
+process.on('SIGTERM', () => { console.log(JSON.stringify({ failed, ok })); process.exit(); });
+const options = { host: process.argv[1], method: 'POST', headers: { host: 'shop.test' }, agent: false };
+setInterval(() => require('http')
+  .request(options, (answer) => answer.resume().statusCode === 200 ? ok++ || console.log('started') : failed++)
+  .on('error', () => failed++).end('x'), 50)`;
+
+t.test('an update replaces a task only by one that serves', { skip, timeout: 300_000 }, async (t) => {
+  const lab = await TestLab.up(t, { nodes: 2 });
+  const { address } = lab.lab.node('node1');
+  const client = await lab.addHost(t, `${address.replace(/\d+$/, '200')}/24`);
+  const shoal = (line: string) => lab.shoal('node1', ...line.split(' '));
+  const deploy = (name: string, ports: readonly number[], labels = '') => {
+    const script = ports.map((port) => appArgv(name, port).join(' ')).join(' & exec ');
+    writeFileSync(
+      join(lab.dir, 'shop.yml'),
+      `services:
+  web:
+    image: host
+    command: [sh, -c, "${script}"]
+    stop_signal: SIGKILL
+    expose: [${ports[0]}]
+    deploy:
+      update_config: {monitor: 2s}
+      labels: {shoal.http.host: shop.test, shoal.http.certificate: none, ${labels}}`,
+    );
+    return shoal(`stack deploy -c ${join(lab.dir, 'shop.yml')} --wait shop`);
+  };
+  const served = async () => (await curl(client, address, 'http://shop.test')).app?.name;
+
+  t.has(await deploy('first', [3000, 9090], 'shoal.check: http'), { code: 0 });
+  t.equal(await served(), 'first', 'the exposed port is taken, also by the check');
+  t.match((await shoal('https routes')).stdout, 'shop_web:3000');
+  const load = client.start(t, [process.execPath, '-e', CLIENT, address]);
+  await until('the load has begun', 30_000, () => load.output().includes('started'));
+
+  t.has(await deploy('second', [4000, 9090]), { code: 0 });
+  t.equal(await served(), 'second', 'the port has moved');
+
+  t.has(await deploy('third', [4000], 'shoal.ready-timeout: 8s'), { code: 1 });
+  t.match(
+    (await shoal('service ps --no-trunc shop_web')).stdout,
+    /port 9090\/tcp of the previous task is closed; it listens on 4000: .*ready-timeout=off/,
+  );
+  t.equal(await served(), 'second');
+
+  const { stdout } = await load.stop();
+  t.has(JSON.parse(stdout.trim().split('\n').at(-1) ?? ''), { failed: 0 }, stdout);
+});

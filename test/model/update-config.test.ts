@@ -1,0 +1,48 @@
+import t from 'tap';
+import { withDefaults } from '../../src/api/core/service-spec.js';
+import { readServiceSpec } from '../../src/api/wire/service-requests.js';
+import type { ServiceObject } from '../../src/model/service-model.js';
+import { resolveUpdate } from '../../src/model/update-config.js';
+
+const SITE = { 'shoal.http.host': 'shop.test' };
+const specOf = (service: object, container: object = {}, task: object = {}) =>
+  readServiceSpec({
+    Name: 'web',
+    Labels: SITE,
+    TaskTemplate: { ContainerSpec: { Image: 'web', ...container }, ...task },
+    ...service,
+  });
+const mount = (Type: string, Source: string, ReadOnly = false) =>
+  specOf({}, { Mounts: [{ Type, Source, Target: '/data', ReadOnly }] });
+const port = (PublishMode: string) =>
+  specOf({ EndpointSpec: { Ports: [{ TargetPort: 80, PublishMode }] } });
+/** `docker stack deploy` sends empty texts for what the file leaves out. */
+const PARTIAL = { Parallelism: 2, FailureAction: '', Order: '', MaxFailureRatio: 0 };
+
+t.test('order of the update, its action, and order of the rollback', async (t) => {
+  const [safe, stopping] = ['start-first rollback start-first', 'stop-first rollback stop-first'];
+  for (const [name, spec, expected] of [
+    ['a host name', specOf({}), safe],
+    ['no host name', specOf({ Labels: {} }), 'stop-first pause stop-first'],
+    ['a partial config', specOf({ UpdateConfig: PARTIAL, RollbackConfig: PARTIAL }), safe],
+    ['that without a name', specOf({ Labels: {}, UpdateConfig: PARTIAL }), 'stop-first pause stop-first'],
+    ['an order', specOf({ UpdateConfig: { Order: 'stop-first' } }), stopping],
+    ['an action', specOf({ UpdateConfig: { FailureAction: 'pause' } }), 'start-first pause start-first'],
+    ['a rollback order', specOf({ RollbackConfig: { Order: 'stop-first' } }), 'start-first rollback stop-first'],
+    ['a volume', mount('volume', 'data'), stopping],
+    ['a bind mount', mount('bind', '/srv'), stopping],
+    ['a read-only one', mount('bind', '/srv', true), safe],
+    ['an anonymous volume', mount('volume', ''), safe],
+    ['a tmpfs', mount('tmpfs', ''), safe],
+    ['a device', specOf({}, { Labels: { 'shoal.devices': '/dev/ttyUSB0' } }), stopping],
+    ['a GPU', specOf({}, { Labels: { 'shoal.gpus': '1' } }), stopping],
+    ['a port of the host', port('host'), stopping],
+    ['an ingress port', port('ingress'), safe],
+    ["the host's network", specOf({}, {}, { Networks: [{ Target: 'host' }] }), stopping],
+    ['pins', specOf({ Labels: { ...SITE, 'shoal.volumes': 'pinned' } }), stopping],
+  ] as const) {
+    const { order, failureAction } = resolveUpdate(spec);
+    t.equal(`${order} ${failureAction} ${resolveUpdate(spec, 'rollback').order}`, expected, name);
+    t.has(withDefaults({ spec } as ServiceObject).spec.update, { order, failureAction });
+  }
+});
