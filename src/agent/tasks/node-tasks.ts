@@ -1,8 +1,10 @@
 import { join } from 'node:path';
 import type { Assignments, ManagerSession } from '../../control/index.js';
 import type { DataUse, TaskData } from '../../model/data-identity.js';
+import { levelOf } from '../../model/feature-level.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { createProblem } from '../../model/problem-texts.js';
+import { READINESS_LEVEL } from '../../model/readiness.js';
 import { isTerminal, type TaskObject, taskName } from '../../model/service-model.js';
 import type { Labels, TaskId } from '../../model/swarm-model.js';
 import type { TemplateNode } from '../../model/templates.js';
@@ -188,6 +190,8 @@ export class NodeTasks {
   }
 
   #assign(assignments: Assignments): void {
+    const [before, after] = [levelOf(this.#assignments.cluster), levelOf(assignments.cluster)];
+    if (before < READINESS_LEVEL && after >= READINESS_LEVEL) this.#reportServing(assignments);
     this.#assignments = assignments;
     const { isConfirmed } = this.#options.session;
     const tasks = assignments.tasks.map((task) => {
@@ -206,6 +210,15 @@ export class NodeTasks {
       };
     });
     this.#worker.assign(tasks, isConfirmed);
+  }
+
+  /** Below their feature level the managers have dropped the ports of the tasks, which the first update needs. */
+  #reportServing({ tasks }: Assignments): void {
+    const reports = tasks.flatMap(({ id }) => {
+      const status = this.#worker.status(id);
+      return status?.serving === undefined ? [] : { taskId: id, status };
+    });
+    this.#options.session.reportTasks(reports);
   }
 
   #lacks(task: TaskObject): string | undefined {
