@@ -3,8 +3,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { appArgv, curl } from './support/https.js';
-import { skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
+import { run, until } from './support/process.js';
 
 const skip = skipUnless('caddy', 'curl');
 const CLIENT = `let failed = 0, ok = 0;
@@ -18,7 +18,11 @@ t.test('an update replaces a task only by one that serves', { skip, timeout: 300
   const lab = await TestLab.up(t, { nodes: 2 });
   const { address } = lab.lab.node('node1');
   const client = await lab.addHost(t, `${address.replace(/\d+$/, '200')}/24`);
-  const shoal = (line: string) => lab.shoal('node1', ...line.split(' '));
+  const shoal = (line: string) =>
+    run(lab.lab.commandIn('node1', [...shoalArgv, ...line.split(' ')]), {
+      env: lab.lab.envOf('node1'),
+      timeoutMs: 120_000,
+    });
   const deploy = (name: string, ports: readonly number[], labels = '') => {
     const script = ports.map((port) => appArgv(name, port).join(' ')).join(' & exec ');
     writeFileSync(

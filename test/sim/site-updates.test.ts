@@ -40,7 +40,7 @@ class Site {
   readonly routed = new Set<string>();
   readonly #replicas: number;
 
-  constructor(seed: number, replicas: number) {
+  constructor(seed: number, replicas: number, image = 'first') {
     this.#replicas = replicas;
     const world = new ClusterWorld(seed, { orchestrator: Orchestrator, conditions: CONDITIONS });
     this.world = world;
@@ -51,7 +51,7 @@ class Site {
       const node = nodeOf(name);
       world.addNode({ ...node, description: { ...node.description, featureLevel: 9 } }).programs = PROGRAMS;
     }
-    world.commit(() => [{ kind: 'service_create', id: ID, spec: this.#specOf('first') }]);
+    world.commit(() => [{ kind: 'service_create', id: ID, spec: this.#specOf(image) }]);
     world.time.run(10_000);
   }
 
@@ -127,6 +127,7 @@ t.test('a version that has run before need not open the ports of a later one', a
 });
 
 t.test('routes follow the port of the tasks', async (t) => {
+  t.strictSame(new Site(1, 2, 'moved').service.httpPorts, [3000], 'from the first deployment on');
   const labels = { 'shoal.http.host': 'shop.test', 'shoal.http.port': '3000' };
   for (const [image, more, routed] of [
     ['moved', {}, ['80', '80,3000', '3000']],

@@ -10,6 +10,7 @@ import {
 } from '../../../model/service-model.js';
 import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.js';
 import { writeNoNode, writeReason } from '../../../model/task-reasons.js';
+import { hasHostName } from '../../../model/update-config.js';
 import { awaitsSite, settleCutOff } from './cut-off.js';
 import { AssumedLoads, Draft, type DraftScope } from './draft.js';
 import { noncompliantTasks } from './enforcer.js';
@@ -279,6 +280,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   #affectsService(before: TaskObject | undefined, after: TaskObject | undefined): boolean {
     if (before === undefined || after === undefined) return true;
     if (before.desiredState !== after.desiredState || before.nodeId !== after.nodeId) return true;
+    if (before.status.serving?.httpPort !== after.status.serving?.httpPort) {
+      const service = this.#view.service(after.serviceId);
+      if (service !== undefined && hasHostName(service.spec)) return true;
+    }
     if (before.status.state === after.status.state) return false;
     if (isTerminal(after.status.state)) return true;
     // A replacement takes over from its standby task when it starts.
