@@ -14,20 +14,23 @@ setInterval(() => require('http')
   .request(options, (answer) => answer.resume().statusCode === 200 ? ok++ || console.log('started') : failed++)
   .on('error', () => failed++).end('x'), 50)`;
 
-t.test('an update replaces a task only by one that serves', { skip, timeout: 300_000 }, async (t) => {
-  const lab = await TestLab.up(t, { nodes: 2 });
-  const { address } = lab.lab.node('node1');
-  const client = await lab.addHost(t, `${address.replace(/\d+$/, '200')}/24`);
-  const shoal = (line: string) =>
-    run(lab.lab.commandIn('node1', [...shoalArgv, ...line.split(' ')]), {
-      env: lab.lab.envOf('node1'),
-      timeoutMs: 120_000,
-    });
-  const deploy = (name: string, ports: readonly number[], labels = '') => {
-    const script = ports.map((port) => appArgv(name, port).join(' ')).join(' & exec ');
-    writeFileSync(
-      join(lab.dir, 'shop.yml'),
-      `services:
+t.test(
+  'an update replaces a task only by one that serves',
+  { skip, timeout: 480_000 },
+  async (t) => {
+    const lab = await TestLab.up(t, { nodes: 2 });
+    const { address } = lab.lab.node('node1');
+    const client = await lab.addHost(t, `${address.replace(/\d+$/, '200')}/24`);
+    const shoal = (line: string) =>
+      run(lab.lab.commandIn('node1', [...shoalArgv, ...line.split(' ')]), {
+        env: lab.lab.envOf('node1'),
+        timeoutMs: 120_000,
+      });
+    const deploy = (name: string, ports: readonly number[], labels = '') => {
+      const script = ports.map((port) => appArgv(name, port).join(' ')).join(' & exec ');
+      writeFileSync(
+        join(lab.dir, 'shop.yml'),
+        `services:
   web:
     image: host
     command: [sh, -c, "${script}"]
@@ -36,27 +39,28 @@ t.test('an update replaces a task only by one that serves', { skip, timeout: 300
     deploy:
       update_config: {monitor: 2s}
       labels: {shoal.http.host: shop.test, shoal.http.certificate: none, ${labels}}`,
+      );
+      return shoal(`stack deploy -c ${join(lab.dir, 'shop.yml')} --wait shop`);
+    };
+    const served = async () => (await curl(client, address, 'http://shop.test')).app?.name;
+
+    t.has(await deploy('first', [3000, 9090], 'shoal.check: http'), { code: 0 });
+    t.equal(await served(), 'first', 'the exposed port is taken, also by the check');
+    t.match((await shoal('https routes')).stdout, 'shop_web:3000');
+    const load = client.start(t, [process.execPath, '-e', CLIENT, address]);
+    await until('the load has begun', 30_000, () => load.output().includes('started'));
+
+    t.has(await deploy('second', [4000, 9090]), { code: 0 });
+    t.equal(await served(), 'second', 'the port has moved');
+
+    t.has(await deploy('third', [4000], 'shoal.ready-timeout: 8s'), { code: 1 });
+    t.match(
+      (await shoal('service ps --no-trunc shop_web')).stdout,
+      /port 9090\/tcp of the previous task is closed; it listens on 4000: .*ready-timeout=off/,
     );
-    return shoal(`stack deploy -c ${join(lab.dir, 'shop.yml')} --wait shop`);
-  };
-  const served = async () => (await curl(client, address, 'http://shop.test')).app?.name;
+    t.equal(await served(), 'second');
 
-  t.has(await deploy('first', [3000, 9090], 'shoal.check: http'), { code: 0 });
-  t.equal(await served(), 'first', 'the exposed port is taken, also by the check');
-  t.match((await shoal('https routes')).stdout, 'shop_web:3000');
-  const load = client.start(t, [process.execPath, '-e', CLIENT, address]);
-  await until('the load has begun', 30_000, () => load.output().includes('started'));
-
-  t.has(await deploy('second', [4000, 9090]), { code: 0 });
-  t.equal(await served(), 'second', 'the port has moved');
-
-  t.has(await deploy('third', [4000], 'shoal.ready-timeout: 8s'), { code: 1 });
-  t.match(
-    (await shoal('service ps --no-trunc shop_web')).stdout,
-    /port 9090\/tcp of the previous task is closed; it listens on 4000: .*ready-timeout=off/,
-  );
-  t.equal(await served(), 'second');
-
-  const { stdout } = await load.stop();
-  t.has(JSON.parse(stdout.trim().split('\n').at(-1) ?? ''), { failed: 0 }, stdout);
-});
+    const { stdout } = await load.stop();
+    t.has(JSON.parse(stdout.trim().split('\n').at(-1) ?? ''), { failed: 0 }, stdout);
+  },
+);

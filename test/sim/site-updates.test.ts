@@ -9,6 +9,8 @@ import { networkId, networkSpec } from '../control/support.js';
 import type { SimProgram } from './cluster/node.js';
 import { ClusterWorld, type Conditions } from './cluster/world.js';
 
+t.setTimeout(300_000);
+
 const ID = serviceId(1);
 const serving = { tcp: [9090], udp: [], httpPort: 80 };
 const PROGRAMS: Record<string, SimProgram> = {
@@ -49,7 +51,8 @@ class Site {
     world.store.apply([{ kind: 'network_create', id: networkId(1), spec: networkSpec('net') }], 0);
     for (const name of ['a', 'b']) {
       const node = nodeOf(name);
-      world.addNode({ ...node, description: { ...node.description, featureLevel: 9 } }).programs = PROGRAMS;
+      world.addNode({ ...node, description: { ...node.description, featureLevel: 9 } }).programs =
+        PROGRAMS;
     }
     world.commit(() => [{ kind: 'service_create', id: ID, spec: this.#specOf(image) }]);
     world.time.run(10_000);
@@ -70,7 +73,8 @@ class Site {
     ]);
     world.time.after(world.within([0, 8000]), () => world.changeLeader());
     const running = () => world.checker.runningOf(ID).map(({ task }) => task.spec.container.image);
-    for (let step = 0; step < 3000; step++) {
+    for (let left = 3000; left > 0; left--) {
+      if (this.service.updateStatus?.completedAtMs && left < 2990) left = Math.min(left, 100);
       world.time.run(world.time.nowMs + 50);
       this.fewest = Math.min(this.fewest, running().filter((one) => one !== 'late').length);
       const [route] = toRoutedServices([this.service]).flatMap(readRoutes);

@@ -77,11 +77,21 @@ t.test('passes a TCP check without a response, but not an HTTP check', async (t)
 });
 
 t.test('a probe is answered only in its protocol', async (t) => {
-  const http = await listening(t, createServer(({ headers }, response) => response.writeHead(headers.host === 'shop.test' ? 418 : 404).end()));
-  const h2c = await listening(t, createH2cServer().on('sessionError', () => undefined));
+  const http = await listening(
+    t,
+    createServer(({ headers }, response) =>
+      response.writeHead(headers.host === 'shop.test' ? 418 : 404).end(),
+    ),
+  );
+  const h2c = await listening(
+    t,
+    createH2cServer().on('sessionError', () => undefined),
+  );
   const ask = (kind: 'http' | 'h2c', port: number) =>
-    askTask({ kind, port, path: '/', host: 'shop.test', timeoutMs: 20_000, status: [] }, '127.0.0.1', () =>
-      openTcpClientInNetns(undefined, '127.0.0.1'),
+    askTask(
+      { kind, port, path: '/', host: 'shop.test', timeoutMs: 20_000, status: [] },
+      '127.0.0.1',
+      () => openTcpClientInNetns(undefined, '127.0.0.1'),
     );
   t.strictSame(
     await Promise.all([ask('http', http), ask('h2c', h2c), ask('h2c', http), ask('http', h2c)]),

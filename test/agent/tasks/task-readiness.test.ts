@@ -85,7 +85,11 @@ t.test('a task is ready', async (t) => {
     ['after a warm-up', { labels: SITE, opens: { 80: 0 }, answer: warming, predecessor: WELL }, 40],
     ['when its check passes', { labels: check, opens: { 80: 0 }, answer: warming }, 40],
     ['with the old ports', { opens: { 1: 3, '2/udp': 9 }, predecessor: { tcp: [1], udp: [2] } }, 9],
-    ['late, with the label', { labels: { ...SITE, 'shoal.ready-timeout': '10m' }, opens: { 80: 300 } }, 300],
+    [
+      'late, with the label',
+      { labels: { ...SITE, 'shoal.ready-timeout': '10m' }, opens: { 80: 300 } },
+      300,
+    ],
     ['after 5 s with off', { labels: { ...SITE, 'shoal.ready-timeout': 'off' } }, 5],
     ['at once if it was adopted', { labels: SITE, isAdopted: true }, 0],
   ];
@@ -139,9 +143,17 @@ t.test('each routed port is asked in its protocol, unless the check does that', 
 t.test('the HTTP port', async (t) => {
   const rows: [string, Case, number | undefined][] = [
     ['of the image', { exposed: [3000], opens: { 3000: 0 } }, 3000],
-    ['of expose', { labels: { 'shoal.http.exposed': '81' }, exposed: [82], opens: { 81: 0, 82: 0 } }, 81],
+    [
+      'of expose',
+      { labels: { 'shoal.http.exposed': '81' }, exposed: [82], opens: { 81: 0, 82: 0 } },
+      81,
+    ],
     ['80, also a moment later', { exposed: [3000], opens: { 3000: 0, 80: 0.5 } }, 80],
-    ['of the label', { labels: { 'shoal.http.port': '81' }, exposed: [80], opens: { 80: 0, 81: 9 } }, 81],
+    [
+      'of the label',
+      { labels: { 'shoal.http.port': '81' }, exposed: [80], opens: { 80: 0, 81: 9 } },
+      81,
+    ],
     ['none of two', { exposed: [81, 82], opens: { 81: 0, 82: 0 } }, undefined],
     ['none that is not exposed', { opens: { 9229: 0 } }, undefined],
     ['checked', { labels: { 'shoal.check': 'http' }, exposed: [3000], opens: { 3000: 0 } }, 3000],
@@ -168,6 +180,9 @@ t.test('only ports that a successor can open in time are passed on', async (t) =
 
 t.test('the last task of a service gets flows while it waits for old ports', async (t) => {
   const opens = { 2181: 20 };
-  t.has(await watch({ opens, predecessor: { tcp: [2181], isLast: true } }), { announcedAt: 5, seconds: 20 });
+  t.has(await watch({ opens, predecessor: { tcp: [2181], isLast: true } }), {
+    announcedAt: 5,
+    seconds: 20,
+  });
   t.has(await watch({ opens, predecessor: { tcp: [2181] } }), { announcedAt: -1, seconds: 20 });
 });

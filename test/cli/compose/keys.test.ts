@@ -215,7 +215,9 @@ t.test('the only TCP port of expose is offered to a host name', async (t) => {
     ['[3000]', 'shoal.http.port: 81', undefined],
   ]) {
     const deploy = `{labels: {shoal.http.host: shop.test, ${labels}}}`;
-    const { stack, warnings } = load(`services: {a: {image: x, expose: ${expose}, deploy: ${deploy}}}`);
+    const { stack, warnings } = load(
+      `services: {a: {image: x, expose: ${expose}, deploy: ${deploy}}}`,
+    );
     const found = stack?.services[0]?.spec['Labels'] as Record<string, string>;
     t.equal(found['shoal.http.exposed'], port, expose);
     t.equal(warnings.length, port ? 0 : 1);

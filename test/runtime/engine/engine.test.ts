@@ -71,7 +71,10 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
     const made = engine.docker('create', TEST_IMAGE).trim();
     engine.docker('commit', '-c', 'EXPOSE 3000 53/udp', made, 'exposing:1');
     engine.docker('rm', made);
-    for (const [image, ports] of [['exposing:1', [3000]], [TEST_IMAGE, []]] as const) {
+    for (const [image, ports] of [
+      ['exposing:1', [3000]],
+      [TEST_IMAGE, []],
+    ] as const) {
       const task = taskOf(`exposes${ports.length}`, { image });
       await runtime.prepare(task, never);
       t.strictSame(await runtime.exposedPorts(task.id), ports);
