@@ -47,11 +47,12 @@ t.test(
     t.has(await deploy('first', [3000, 9090], 'shoal.check: http'), { code: 0 });
     t.equal(await served(), 'first', 'the exposed port is taken, also by the check');
     t.match((await shoal('https routes')).stdout, 'shop_web:3000');
-    const load = client.start(t, [process.execPath, '-e', CLIENT, address]);
-    await until('the load has begun', 30_000, () => load.output().includes('started'));
 
     t.has(await deploy('second', [4000, 9090]), { code: 0 });
     t.equal(await served(), 'second', 'the port has moved');
+
+    const load = client.start(t, [process.execPath, '-e', CLIENT, address]);
+    await until('the load has begun', 30_000, () => load.output().includes('started'));
 
     t.has(await deploy('third', [4000], 'shoal.ready-timeout: 8s'), { code: 1 });
     t.match(

@@ -213,7 +213,7 @@ t.test('the only TCP port of expose is offered to a host name', async (t) => {
     ['[3000-3001]', '', undefined],
     ['[70000, x, {}, null]', '', undefined],
     ['[3000]', 'shoal.http.port: 81', undefined],
-  ]) {
+  ] as const) {
     const deploy = `{labels: {shoal.http.host: shop.test, ${labels}}}`;
     const { stack, warnings } = load(
       `services: {a: {image: x, expose: ${expose}, deploy: ${deploy}}}`,

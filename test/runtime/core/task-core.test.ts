@@ -869,7 +869,7 @@ t.test('a watched task', async (t) => {
   const task = taskObject({ networks: MESH });
   const serving = { tcp: [80], udp: [] };
   const watched = { task, runtime: 'host', isWatched: true } as const;
-  const started = (outcome = STARTED) => {
+  const started = (outcome: ActionOutcome = STARTED) => {
     const driven = new Driven().assign(watched).answer('prepare', PREPARED).answer('wire', DONE);
     driven.takeActionKinds();
     driven.takeReports();
