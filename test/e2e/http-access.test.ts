@@ -68,7 +68,7 @@ t.test('names are protected, and gRPC drains', { skip, timeout: 360_000 }, async
     (await curl(office, address, 'http://www.admin.test/a?b')).location,
     'http://admin.test/a?b',
   );
-  t.match((await shoal('https routes')).stdout, `from ${inside}/32; password (users)`);
+  t.match((await shoal('https routes')).stdout, `from ${inside}/32; password (shop_users)`);
   t.match(await deploy(ACCOUNT.replace('ann', 'bob')), { code: 0 });
   t.strictSame([await statusFor('ann'), await statusFor('bob')], [401, 200], 'the new file holds');
   const agents = lab.lab.nodes.map(({ name }) => join(lab.dir, name));

@@ -140,4 +140,11 @@ t.test('a wrong port is a problem with the right one as its remedy', async (t) =
     { code: 'route_unserved', summary: 'listen on 3000', remedy: 'shoal.http.port=3000 web' },
   ]);
   t.match(problemsOf(factsOf(deaf({ onLoopback: [80] }))), [{ remedy: '0.0.0.0:80' }]);
+  const routes = [ROUTE, { ...ROUTE, host: 'admin.example', port: 9001 }];
+  const labels = { 'shoal.http.port-by-name': 'admin.example=9001' };
+  const services = [{ ...web, labels }, proxyWith(makeTask('running', 100))];
+  t.match(listHttpRoutes(factsOf(deaf({ listensOn: [80, 9000] }), { routes }, { services })), [
+    { state: 'served' },
+    { state: 'unserved', reason: /9001, .* 80 and 9000: correct the label shoal.http.port-by-name/ },
+  ]);
 });

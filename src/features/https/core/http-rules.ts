@@ -1,5 +1,6 @@
 /** These rules judge whether host names are served. Only managers have their facts. */
 import { groupBy } from '../../../base/collections.js';
+import { readLabel } from '../../../model/labels.js';
 import type { Condition, DetectedProblem } from '../../../model/problem-codes.js';
 import { defineProblems } from '../../../model/problem-texts.js';
 import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
@@ -100,6 +101,10 @@ export const createHttpProblem = defineProblems({
     text: `requests go to port ${f.port}, and its tasks listen on ${listWords(f.listensOn)}`,
     remedy: `run 'shoal service update --label-add shoal.http.port=${Math.min(...f.listensOn)} ${f.service}', and add the label to the stack file`,
   }),
+  'route_unserved/named_port': (f: Route & { listensOn: readonly number[] }) => ({
+    text: `requests for ${f.host} go to port ${f.port}, and its tasks listen on ${listWords(f.listensOn)}`,
+    remedy: `correct the label shoal.http.port-by-name of ${f.service}`,
+  }),
   'route_unserved/no_port': (f: Route & { onLoopback: readonly number[] }) => ({
     text: `requests go to port ${f.port}, and its tasks listen ${f.onLoopback.length > 0 ? 'only at the loopback address' : 'on no TCP port'}`,
     remedy: `let the program listen on 0.0.0.0:${f.port}`,
@@ -165,7 +170,8 @@ function findRouteFault(facts: Facts, route: RouteFacts): DetectedProblem | unde
   if (route.fault !== undefined) return route.fault;
   for (const node of facts.nodes) {
     const task = node.report?.deafRoutes?.find((one) => one.service === route.service);
-    if (task === undefined) continue;
+    // With a port for each name, the task may lack only that of another one.
+    if (task === undefined || task.listensOn.includes(route.port)) continue;
     // A task that is not ready gets no requests, so it is no fault while others serve.
     const service = facts.services.find(({ name }) => name === route.service);
     const running = service?.tasks.filter(isRunning) ?? [];
@@ -173,8 +179,14 @@ function findRouteFault(facts: Facts, route: RouteFacts): DetectedProblem | unde
     const { listensOn, onLoopback = [] } = task;
     const hasOthers = listensOn.length > 0 && !onLoopback.includes(route.port);
     const key = hasOthers ? 'route_unserved/other_ports' : 'route_unserved/no_port';
+    const byName = readLabel('shoal.http.port-by-name', service?.labels ?? {});
+    const isByName = byName?.has(route.redirectTo ?? route.host) === true;
     return {
-      ...createHttpProblem(key, { ...route, listensOn, onLoopback }),
+      ...createHttpProblem(hasOthers && isByName ? 'route_unserved/named_port' : key, {
+        ...route,
+        listensOn,
+        onLoopback,
+      }),
       since: sinceAge(facts, node, task.since),
       durationMsMin: hasOthers ? DURATION_MS_MIN.otherPorts : DURATION_MS_MIN.noPort,
     };

@@ -27,7 +27,7 @@ export function reportHttp(
     routedTasks.get(proxies) ??
     new ListenWatch(({ service }) => {
       const { labels = {} } = swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
-      return listRoutedPorts(labels).flatMap(({ port, otherPorts = [] }) => [port, ...otherPorts]);
+      return listRoutedPorts(labels).map(({ port, otherPorts = [] }) => [port, ...otherPorts]);
     }, true);
   routedTasks.set(proxies, watch);
   const deafRoutes = watch.find(swarm, new Set());

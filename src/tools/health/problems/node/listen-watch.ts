@@ -9,25 +9,27 @@ const MEMORY_MS = { listening: 600_000, notListening: 3000 };
 
 type OtherPorts = Pick<NonListeningTask, 'listensOn' | 'onLoopback'>;
 
+type Targets = readonly (readonly number[])[];
+
 interface Look {
   readonly atMs: number;
   /** `others` is absent if the task listens on a target port. */
   readonly others: OtherPorts | undefined;
 }
 
-/** Finds the services whose oldest task on this node listens on none of their TCP target ports. */
+/** Finds the services whose oldest task on this node listens on no port of a group of TCP targets. */
 export class ListenWatch {
   /** The key is the task with its target ports. */
   #looks = new Map<string, Look>();
-  readonly #targetsOf: (assigned: Assigned) => readonly number[];
+  readonly #targetsOf: (assigned: Assigned) => Targets;
   readonly #isProbed: boolean;
 
   /**
-   * @param targetsOf The default targets are those of the published ports.
+   * @param targetsOf By default the targets of the published ports are one group.
    * @param isProbed A task does not count as running until it listens, so those that wait for that are looked at too.
    */
   constructor(
-    targetsOf = ({ ports }: Assigned): readonly number[] => ports?.tcp ?? [],
+    targetsOf = ({ ports }: Assigned): Targets => (ports?.tcp?.length ? [ports.tcp] : []),
     isProbed = false,
   ) {
     this.#isProbed = isProbed;
@@ -86,10 +88,10 @@ export class ListenWatch {
   }
 }
 
-function findOtherPorts(netns: string, targets: readonly number[]): OtherPorts | undefined {
+function findOtherPorts(netns: string, targets: Targets): OtherPorts | undefined {
   try {
     const open = listeningPorts(netns, 'tcp');
-    if (targets.some((port) => open.has(port))) return undefined;
+    if (targets.every((group) => group.some((port) => open.has(port)))) return undefined;
     const local = [...listeningPorts(netns, 'tcp', true)].filter((port) => !open.has(port));
     // A port that was opened between the two looks is not on loopback.
     const again = local.length > 0 ? listeningPorts(netns, 'tcp') : open;
