@@ -6,6 +6,7 @@ import { countClients, listeningPorts, openTcpClientInNetns } from '../../datapl
 import { readCheck } from '../../model/check-labels.js';
 import { readLabel } from '../../model/labels.js';
 import type { TaskId } from '../../model/swarm-model.js';
+import { hasHostName } from '../../model/update-config.js';
 import type { AgentConfig } from '../host/config.js';
 import { ARCHITECTURE } from '../host/facts.js';
 import type { Log } from '../host/log.js';
@@ -96,6 +97,7 @@ export function openTasks(
       countClients,
       onUnwire,
       drainMs: (serviceId) => readLabel('shoal.drain', labelsOf(serviceId)),
+      isRouted: (serviceId) => hasHostName({ labels: labelsOf(serviceId) }),
       usable: (networkIds) => swarm.usable(networkIds),
     }),
     watch: (watch) => readiness.watch(watch),

@@ -1,4 +1,5 @@
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
+import { attempt } from '../../base/attempt.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { ClientCounts } from '../../dataplane/io/index.js';
 import { type TaskObject, taskName } from '../../model/service-model.js';
@@ -17,6 +18,7 @@ import type { NodeChecks } from './task-checks.js';
 export const RECORD_HEAD_START_MS = 50;
 /** Timeout for live nodes to apply a published change, which takes about 20 ms. */
 const ACKNOWLEDGED_MS_MAX = 5000;
+const CLIENTS_POLL_MS = 100;
 
 export interface TaskInterfacesDependencies {
   readonly attachments: Pick<
@@ -32,6 +34,8 @@ export interface TaskInterfacesDependencies {
   countClients(netns: string): ClientCounts;
   /** Timeout for connections to end before a task of this service is stopped. */
   drainMs(serviceId: string): number;
+  /** The HTTP proxy reaches the service through its VIP, whose flows no node counts for a drain. */
+  isRouted?(serviceId: string): boolean;
   readonly checks: Pick<NodeChecks, 'add' | 'remove'>;
   /** `onUnwire` is also called for a task that only the previous agent had attached. */
   onUnwire?(taskId: string): void;
@@ -127,13 +131,19 @@ export class TaskInterfaces implements TaskNetworks {
     this.#setEndpoint(id, 'draining');
     // Yield once, so that all tasks of this turn wait for the same version of the records.
     await setImmediate();
+    const drainMs = this.#deps.drainMs(wired?.serviceId ?? '');
+    const endMs = performance.now() + drainMs;
     await this.#deps.acknowledgements.drained({
       taskId: id,
       topics: wired?.networks ?? [],
       confirmMs: ACKNOWLEDGED_MS_MAX,
-      drainMs: this.#deps.drainMs(wired?.serviceId ?? ''),
+      drainMs,
       hasClients: this.#watchClients(wired?.netns ?? ''),
     });
+    if (wired === undefined || !this.#deps.isRouted?.(wired.serviceId)) return;
+    // The namespace is gone if the task has exited.
+    const isBusy = () => attempt(() => this.#deps.countClients(wired.netns).open > 0);
+    while (performance.now() < endMs && isBusy()) await delay(CLIENTS_POLL_MS);
   }
 
   /** A short connection leaves a closed socket behind for a minute. */

@@ -1,5 +1,8 @@
 import t from 'tap';
-import { TaskInterfaces } from '../../../src/agent/tasks/task-interfaces.js';
+import {
+  TaskInterfaces,
+  type TaskInterfacesDependencies,
+} from '../../../src/agent/tasks/task-interfaces.js';
 import { taskObject } from '../../support/tasks.js';
 
 const NETWORKS = [
@@ -15,7 +18,7 @@ const NETWORKS = [
 const CHECKED = `check 10.0.1.5 of ${taskObject({}).serviceId}`;
 
 /** `calls` records the effects in order. */
-function interfaces() {
+function interfaces(more: Partial<TaskInterfacesDependencies> = {}) {
   const calls: string[] = [];
   const made = new TaskInterfaces({
     attachments: {
@@ -41,13 +44,14 @@ function interfaces() {
     countClients: () => ({ open: 0, closed: 0 }),
     drainMs: () => 7,
     usable: async () => undefined,
+    ...more,
   });
   return { made, calls };
 }
 
-async function wired() {
+async function wired(more?: Partial<TaskInterfacesDependencies>) {
   const task = taskObject({ networks: NETWORKS as never });
-  const { made, calls } = interfaces();
+  const { made, calls } = interfaces(more);
   await made.wire(task, '/proc/1/ns/net', 'starting');
   calls.length = 0;
   return { made, calls, id: task.id };
@@ -71,4 +75,17 @@ t.test('drains connections after all nodes have stopped sending work', async (t)
   const { made, calls, id } = await wired();
   await made.drain(id);
   t.strictSame(calls, ['a1 draining', `drained ${id} on n1 within 7 ms`]);
+});
+
+t.test("waits for the proxy's connections, at most for the drain time", async (t) => {
+  let open = 3;
+  const countClients = () => ({ open: --open, closed: 0 });
+  const ending = await wired({ isRouted: () => true, countClients, drainMs: () => 60_000 });
+  await ending.made.drain(ending.id);
+  t.equal(open, 0);
+  const lasting = await wired({
+    isRouted: () => true,
+    countClients: () => ({ open: 1, closed: 0 }),
+  });
+  await t.resolves(lasting.made.drain(lasting.id));
 });

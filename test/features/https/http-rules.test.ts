@@ -145,6 +145,9 @@ t.test('a wrong port is a problem with the right one as its remedy', async (t) =
   const services = [{ ...web, labels }, proxyWith(makeTask('running', 100))];
   t.match(listHttpRoutes(factsOf(deaf({ listensOn: [80, 9000] }), { routes }, { services })), [
     { state: 'served' },
-    { state: 'unserved', reason: /9001, .* 80 and 9000: correct the label shoal.http.port-by-name/ },
+    {
+      state: 'unserved',
+      reason: /9001, .* 80 and 9000: correct the label shoal.http.port-by-name/,
+    },
   ]);
 });
