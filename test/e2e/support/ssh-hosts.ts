@@ -11,6 +11,8 @@ export const LAPTOP_ADDRESS6 = '2001:db8::100';
 
 /** ssh takes the home folder from /etc/passwd, which is an overlay here. */
 const LAPTOP = `
+  # With this folder, which lies in the overlay, the laptop would count as a node.
+  umount /var/lib/shoal; rm -r /var/lib/shoal
   ip link add lan up type bridge
   ip address add ${LAPTOP_ADDRESS}/24 dev lan
   ip address add ${LAPTOP_ADDRESS6}/64 dev lan nodad
