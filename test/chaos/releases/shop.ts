@@ -18,6 +18,8 @@ export interface Pace {
   readonly slowStartSeconds: number;
   /** The version that never listens gets this limit in a label. */
   readonly readyTimeout?: string;
+  /** The file gets this monitor period while a good or a bad version is tried. */
+  readonly monitor?: { readonly good: string; readonly bad: string };
   /** A version that answers 500 may fail requests for this long. */
   readonly failingMsMax: number;
 }
@@ -132,9 +134,10 @@ export class Shop {
   async tryVersion(name: VersionName): Promise<CaseResult> {
     const version: Version = listVersions(this.#pace)[name];
     const { causes, loses } = version;
+    const monitor = this.#pace.monitor?.[causes ? 'bad' : 'good'];
     const { result, load } = await this.#underLoad(async () => {
       const startMs = performance.now();
-      const { code, stdout, stderr } = await this.#deploy(name, version);
+      const { code, stdout, stderr } = await this.#deploy(name, version, monitor);
       const seconds = Math.round((performance.now() - startMs) / 1000);
       return { code, output: stdout + stderr, seconds, state: await this.#untilAtRest() };
     });
@@ -154,7 +157,8 @@ export class Shop {
       state !== (causes ? 'rollback_completed' : 'completed') && 'wrong state',
       pages.some((page) => page !== this.#served) && `the pages are ${pages}`,
     ].filter((fault) => typeof fault === 'string');
-    const text = `exit ${code} after ${seconds} s, ${state}; ${times.length} of ${load.sent} requests failed within ${failingMs} ms`;
+    const span = times.length > 0 ? `, from ${times[0]} ms on for ${failingMs} ms` : '';
+    const text = `exit ${code} after ${seconds} s, ${state}; ${times.length} of ${load.sent} requests failed${span}`;
     return {
       name: `${name}, ${this.#replicas} ${this.#replicas === 1 ? 'replica' : 'replicas'}`,
       isGood: faults.length === 0,
@@ -163,7 +167,7 @@ export class Shop {
     };
   }
 
-  #deploy(page: string, { script, label }: Version): Promise<Finished> {
+  #deploy(page: string, { script, label }: Version, monitor?: string): Promise<Finished> {
     const { folder, shoal } = this.#place;
     const write = (name: string, text: string) => writeFileSync(join(folder, name), text);
     for (const path of [PATH, 'cgi-bin']) mkdirSync(join(folder, 'www', path), { recursive: true });
@@ -171,7 +175,8 @@ export class Shop {
     for (const path of ['/', PATH]) write(join('www', path, 'index.html'), page);
     const command = JSON.stringify(['sh', '-c', script]);
     write('Dockerfile', `FROM ${TEST_IMAGE}\nCOPY www /www\nSTOPSIGNAL SIGKILL\nCMD ${command}\n`);
-    const file = readReadmeFile().replace('replicas: 3', `replicas: ${this.#replicas}`);
+    const update = monitor ? `, update_config: {monitor: ${monitor}}` : '';
+    const file = readReadmeFile().replace('replicas: 3', `replicas: ${this.#replicas}${update}`);
     write('compose.yml', label ? file.replace('labels: {', `labels: {${label}, `) : file);
     return shoal('stack', 'deploy', '--wait', 'shop');
   }
