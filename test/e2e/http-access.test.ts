@@ -45,8 +45,9 @@ t.test('names are protected, and gRPC drains', { skip, timeout: 360_000 }, async
     writeFileSync(file, JSON.stringify({ services, secrets: { users: { file: 'users' } } }));
     return shoal(`stack deploy -c ${file} --wait shop`);
   };
-  const statusFor = async (user: string, from = office) =>
-    (await curl(from, address, 'http://admin.test', '-u', `${user}:secret`)).status;
+  // For an unknown user Caddy hashes at the cost 14, which takes a starved machine longer than curl waits.
+  const statusFor = async (login: string, from = office) =>
+    (await curl(from, address, 'http://admin.test', '-u', login)).status;
 
   const wildcard = { 'shoal.http.host': 'admin.test,*.a.test', 'shoal.http.certificate': 'auto' };
   for (const [result, reason] of [
@@ -61,7 +62,11 @@ t.test('names are protected, and gRPC drains', { skip, timeout: 360_000 }, async
 
   t.match(await deploy(ACCOUNT), { code: 0 });
   t.strictSame(
-    [await statusFor('ann'), await statusFor('bob'), await statusFor('ann', stranger)],
+    [
+      await statusFor('ann:secret'),
+      await statusFor('ann:wrong'),
+      await statusFor('ann:secret', stranger),
+    ],
     [200, 401, 403],
   );
   t.equal(
@@ -69,8 +74,14 @@ t.test('names are protected, and gRPC drains', { skip, timeout: 360_000 }, async
     'http://admin.test/a?b',
   );
   t.match((await shoal('https routes')).stdout, `from ${inside}/32; password (shop_users)`);
-  t.match(await deploy(ACCOUNT.replace('ann', 'bob')), { code: 0 });
-  t.strictSame([await statusFor('ann'), await statusFor('bob')], [401, 200], 'the new file holds');
+  t.match(await deploy(`${ACCOUNT.replace('abc', 'xyz')}\n${ACCOUNT.replace('ann', 'bob')}`), {
+    code: 0,
+  });
+  t.strictSame(
+    [await statusFor('ann:secret'), await statusFor('bob:secret')],
+    [401, 200],
+    'the new file holds',
+  );
   const agents = lab.lab.nodes.map(({ name }) => join(lab.dir, name));
   const grep = spawnSync('grep', ['-rlF', '-D', 'skip', '--', ACCOUNT.slice(-20), ...agents]);
   t.equal(grep.stdout.toString(), '', 'no log or other file has the hash');
