@@ -1,8 +1,9 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { progress, readOptions, refuse } from '../../bench/support/command-line.js';
+import { builtProgram } from '../../src/base/io/package-root.js';
 import type { Lab } from '../../src/tools/lab/lab.js';
-import { TestLab as HostLab, shoalArgv } from '../e2e/support/lab.js';
+import { addLabHost } from '../e2e/support/lab-host.js';
 import { run } from '../e2e/support/process.js';
 import { CADDY_IMAGE, importCaddyImage, whyNoCaddy } from '../support/caddy.js';
 import { Dockerd, whyNoDockerd } from '../support/dockerd.js';
@@ -35,7 +36,7 @@ deployed with 'shoal stack deploy --wait'. A bad one must end rolled back, with 
   errors       answers the clients' path with 500      requests may fail for ${PACE.failingMsMax / 1000} s
   only-errors  answers all paths with 500              no request may fail
 
-${ALONE.join(' and ')} are then tried with one replica. The whole run takes about eight minutes.
+${ALONE.join(' and ')} are then tried with one replica. The load needs two idle processors.
 
   --only LIST    ${VERSIONS.join(',')}
 ${COMMON_HELP}
@@ -70,7 +71,7 @@ export async function releases(args: string[]): Promise<void> {
   await withLab({ driver, keep, rewire: startAgents, afterwards }, async ({ lab }) => {
     const addresses = lab.nodes.map(({ address }) => address);
     const own = addresses[0]?.replace(/\d+$/, '200') ?? '';
-    const client = await new HostLab(lab.dir).addHost(owner, `${own}/24`);
+    const client = await addLabHost(owner, lab, [`${own}/24`]);
     const pebble = await Pebble.start(owner, { netns: client, address: own });
     await pebble.setAddresses(SHOP_HOST, addresses);
     const builder = await raiseEngine(['--bridge=none', '--iptables=false']);
@@ -78,7 +79,10 @@ export async function releases(args: string[]): Promise<void> {
     mkdirSync(folder);
     const env = { ...lab.envOf('node1'), SHOAL_BUILDER: builder };
     const shoal = (...words: string[]) =>
-      run(['env', '-C', folder, ...shoalArgv, ...words], { env, timeoutMs: DEPLOY_MS_MAX });
+      run(['env', '-C', folder, process.execPath, builtProgram('main.js'), ...words], {
+        env,
+        timeoutMs: DEPLOY_MS_MAX,
+      });
     await shoal(
       'swarm',
       'update',
@@ -87,7 +91,11 @@ export async function releases(args: string[]): Promise<void> {
       `shoal.http.image=${CADDY_IMAGE}`,
     );
     const atClient = (command: readonly string[]) => client.argv(command);
-    const shop = new Shop({ folder, addresses, rootFile: pebble.rootFile, shoal, atClient }, PACE);
+    const shop = new Shop(
+      owner,
+      { folder, addresses, rootFile: pebble.rootFile, shoal, atClient },
+      PACE,
+    );
     for (const replicas of [3, 1]) {
       const names = cases.filter((name) => replicas > 1 || ALONE.includes(name));
       if (names.length > 0) await shop.deployGood('good', replicas);

@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { packageRoot } from '../../../src/base/io/package-root.js';
-import { type Finished, launch, must, until } from '../../e2e/support/process.js';
+import { type Finished, must, start, type Teardown, until } from '../../e2e/support/process.js';
 import { TEST_IMAGE } from '../../support/dockerd.js';
 import type { CaseResult } from '../test-lab.js';
 
@@ -93,13 +93,15 @@ function readReadmeFile(): string {
 }
 
 export class Shop {
+  readonly #owner: Teardown;
   readonly #place: ShopPlace;
   readonly #pace: Pace;
   #replicas = 3;
   /** Clients should get the page of this version. */
   #served = '';
 
-  constructor(place: ShopPlace, pace: Pace) {
+  constructor(owner: Teardown, place: ShopPlace, pace: Pace) {
+    this.#owner = owner;
     this.#place = place;
     this.#pace = pace;
   }
@@ -198,7 +200,10 @@ export class Shop {
     const ca = readFileSync(rootFile, 'utf8');
     const options = { addresses, host: SHOP_HOST, path: PATH, ca, perSecond: this.#pace.perSecond };
     const program = join(packageRoot(), 'test/fixtures/https-rate.mjs');
-    const running = launch(atClient([process.execPath, program, JSON.stringify(options)]));
+    const running = start(
+      this.#owner,
+      atClient([process.execPath, program, JSON.stringify(options)]),
+    );
     try {
       await until('the load has begun', WAIT_MS, () => running.output().includes('started'));
       await delay(LEAD_MS);

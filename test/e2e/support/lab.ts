@@ -8,8 +8,9 @@ import type { PathStatus } from '../../../src/model/path-status.js';
 import { Lab, type LabUpOptions } from '../../../src/tools/lab/lab.js';
 import { nodesAt } from '../../../src/tools/lab/swarm.js';
 import { keepLabLogs } from '../../support/logs.js';
+import { addLabHost } from './lab-host.js';
 import { Netns } from './netns.js';
-import { type Finished, hasTool, must, run, type Teardown, until } from './process.js';
+import { type Finished, hasTool, run, type Teardown, until } from './process.js';
 
 const program = builtProgram('main.js');
 
@@ -272,24 +273,8 @@ export class TestLab {
   }
 
   /** A host on the underlay that is not a node. */
-  async addHost(t: Teardown, ...cidrs: readonly string[]): Promise<Netns> {
-    const host = await Netns.make(t);
-    const [node] = this.lab.nodes;
-    const wire = (node?.netns ?? '').replace(/node1$/, 'wire');
-    // Deleting the host's namespace deletes both ends.
-    const port = `p-${host.name.slice(-8)}`;
-    const peer = ['type', 'veth', 'peer', 'name', 'eth0', 'netns', host.name];
-    await must(['ip', '-n', wire, 'link', 'add', port, ...peer]);
-    await must(['ip', '-n', wire, 'link', 'set', port, 'master', 'br0', 'up']);
-    await host.must(['ip', 'link', 'set', 'lo', 'up']);
-    await host.must(['ip', 'link', 'set', 'eth0', 'up']);
-    // A proxy cannot keep a client's port that one of its node's own sockets has, so the range avoids theirs.
-    await host.must(['sysctl', '-q', 'net.ipv4.ip_local_port_range=10000 19999']);
-    for (const cidr of cidrs) {
-      const flags = cidr.includes(':') ? ['nodad'] : [];
-      await host.must(['ip', 'addr', 'add', cidr, 'dev', 'eth0', ...flags]);
-    }
-    return host;
+  addHost(t: Teardown, ...cidrs: readonly string[]): Promise<Netns> {
+    return addLabHost(t, this.lab, cidrs);
   }
 
   /** Node states according to the manager: `ready`, `down`, … */
