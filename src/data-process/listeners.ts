@@ -148,7 +148,8 @@ export class Listeners {
   }
 
   outcomes(): PortOutcomes[] {
-    return [...this.ingress.outcomes(), ...this.#servers.outcomes.read(performance.now())];
+    const tables = [this.#servers.outcomes, this.#servers.lookups];
+    return [...this.ingress.outcomes(), ...tables.flatMap((one) => one.read(performance.now()))];
   }
 
   /** `ProcessCalls.retire` describes this call. */

@@ -52,6 +52,8 @@ export interface NamespaceNames {
   /** The path of the network namespace, or `undefined` for the host's. */
   readonly netns: string | undefined;
   readonly names: Names;
+  /** The namespace is that of a task of this service. */
+  readonly serviceId?: string | undefined;
   /** `hasUpstreams` is false if all networks of the namespace are internal, because queries could carry data out. */
   readonly hasUpstreams: boolean;
   /** The `--dns` of the task or container; read when the resolver opens. */
@@ -63,6 +65,7 @@ export interface NamespaceNames {
 /** Keeps one resolver at 127.0.0.11 in each attached namespace, from its first attachment to its last. */
 export class NameServers {
   readonly outcomes = new OutcomeTable('resolver');
+  readonly lookups = new OutcomeTable('lookup');
   readonly #log: Logger;
   readonly #inherited: InheritedSockets;
   /** Maps a `serverKey` to its resolver. The promise resolves to `undefined` if opening failed. */
@@ -177,7 +180,7 @@ export class NameServers {
   async #openServer(
     id: string,
     address: string,
-    { netns, names, requested }: NamespaceNames,
+    { netns, names, requested, serviceId }: NamespaceNames,
   ): Promise<NameServer | undefined> {
     // The namespace may have been deleted since the agent saw it.
     if (currentIdentityOf(netns) !== id) return undefined;
@@ -191,6 +194,9 @@ export class NameServers {
         seed: randomInt(2 ** 32),
         log: this.#log,
         outcomes: this.outcomes,
+        onLookup: ({ name, result }) =>
+          serviceId &&
+          this.lookups.tally(`${serviceId} ${name}`).addLookup(result, performance.now()),
       });
       if (this.#servers.has(key)) this.#open.set(key, server);
       return server;

@@ -5,21 +5,26 @@ export const SLICE_MS = 2000;
 export const OUTCOME_WINDOW_MS = 60_000;
 /** The first answer of a slow port comes when many flows wait, so a port is known to answer only a while later. */
 const FIRST_ANSWER_MS = 10_000;
+/** What has worked is expected to work for this long. After that its end counts as intended. */
+export const EXPECTED_MS = 3_600_000;
 const SUBJECTS_MAX = 1024;
 const PORTS_MAX = 16;
 
 /**
  * A flow has one outcome of its opening, and may have one of its first exchange.
  *
- * - Opening: `connected`; `unreachable` if no task accepts it; `no_task`; `denied` or `limited` by a label.
+ * - Opening: `connected`; `unreachable` if no task accepts it; `no_task`; `denied` or `limited` by a label; `blocked`
+ *   by the host's firewall.
  * - Exchange: `answered`; `silent` while the answer is overdue; `closed` or `reset` without a byte; `error` for a 5xx.
  *
  * `admitted` comes in addition, for a client that has passed the present `shoal.allow-from`.
  */
 export type FlowOutcome = 'connected' | 'answered' | 'admitted' | FailedOutcome;
-export const FAILED_OPENINGS = ['unreachable', 'no_task', 'denied', 'limited'] as const;
+export const FAILED_OPENINGS = ['unreachable', 'no_task', 'denied', 'limited', 'blocked'] as const;
 export const FAILED_EXCHANGES = ['silent', 'closed', 'reset', 'error'] as const;
 export type FailedOutcome = (typeof FAILED_OPENINGS | typeof FAILED_EXCHANGES)[number];
+/** The name of a service has addresses, has none, or is not on the client's networks. */
+export type LookupResult = 'connected' | 'no_task' | 'unknown';
 
 export interface OutcomeSlice {
   /** The slice's last outcome is this old. */
@@ -27,12 +32,12 @@ export interface OutcomeSlice {
   readonly counts: Readonly<Partial<Record<FlowOutcome, number>>>;
 }
 
-/** Clients reach a service by `vip`, published `port` or host `name`. Tasks need a `resolver` and the `outside`. */
-export type Way = 'vip' | 'port' | 'name' | 'resolver' | 'outside';
+/** Clients reach a service by `vip`, published `port` or host `name`. Tasks need the `lookup` of services, a `resolver` and the `outside`. */
+export type Way = 'vip' | 'port' | 'name' | 'lookup' | 'resolver' | 'outside';
 
 export interface PortOutcomes {
   readonly way: Way;
-  /** The id of the service, or the addresses of the upstream name servers. */
+  /** The id of the service, or the addresses of the upstream name servers. A lookup has `CLIENT_SERVICE_ID NAME`. */
   readonly subject: string;
   /** The IP protocol and the port as `packPort` joins them, or 0 if the way has no ports. */
   readonly port: number;
@@ -49,19 +54,9 @@ export const unpackPort = (packed: number) => ({
   port: packed & 0xffff,
 });
 
-const noCounts = (): Record<FlowOutcome, number> => ({
-  connected: 0,
-  answered: 0,
-  admitted: 0,
-  unreachable: 0,
-  no_task: 0,
-  denied: 0,
-  limited: 0,
-  silent: 0,
-  closed: 0,
-  reset: 0,
-  error: 0,
-});
+const OUTCOMES = ['connected', 'answered', 'admitted', ...FAILED_OPENINGS, ...FAILED_EXCHANGES];
+const noCounts = () =>
+  Object.fromEntries(OUTCOMES.map((outcome) => [outcome, 0])) as Record<FlowOutcome, number>;
 
 export class OutcomeTally {
   readonly totals = noCounts();
@@ -69,6 +64,7 @@ export class OutcomeTally {
   readonly #slices: { startMs: number; lastMs: number; counts: Record<FlowOutcome, number> }[] = [];
 
   #firstAnswerMs: number | undefined;
+  #connectedMs = Number.NEGATIVE_INFINITY;
 
   get lastMs(): number {
     return this.#slices[0]?.lastMs ?? Number.NEGATIVE_INFINITY;
@@ -84,6 +80,13 @@ export class OutcomeTally {
     if (outcome === 'answered') this.#firstAnswerMs ??= nowMs;
     slice.counts[outcome] += 1;
     this.totals[outcome] += 1;
+  }
+
+  /** An unknown name is `unreachable` if it has resolved within `EXPECTED_MS`, and else `denied`, as to a stranger. */
+  addLookup(result: LookupResult, nowMs: number): void {
+    if (result === 'connected') this.#connectedMs = nowMs;
+    const missing = nowMs - this.#connectedMs < EXPECTED_MS ? 'unreachable' : 'denied';
+    this.add(result === 'unknown' ? missing : result, nowMs);
   }
 
   /** Takes back the latest such outcome. So a flow can count as failed until its answer comes, and needs no timer. */

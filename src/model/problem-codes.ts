@@ -95,7 +95,7 @@ export const PROBLEMS = {
   policy_audit: { severity: 'warning', title: 'a policy in the mode audit would deny flows' },
   policy_denied: { severity: 'note', title: 'a policy denies flows' },
   service_failing: { severity: 'failure', title: 'most clients of a service fail' },
-  names_failing: { severity: 'failure', title: 'tasks cannot resolve outside names' },
+  names_failing: { severity: 'failure', title: 'tasks cannot resolve names' },
   egress_failing: { severity: 'failure', title: 'tasks do not reach the outside' },
   flows_uncounted: { severity: 'note', title: 'some flows were not counted' },
   unencrypted_path: { severity: 'warning', title: 'plain traffic uses public addresses' },

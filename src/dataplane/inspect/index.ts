@@ -3,6 +3,7 @@
 export { formatMac, parseMac } from '../wire/ethernet.js';
 export { PROTOCOL_TCP, PROTOCOL_UDP } from '../wire/ipv4.js';
 export { ARP_FILTER, decodeAnswer, encodeProbe } from '../wire/neighbor-frames.js';
+export { PORT_PROBE_MATCH } from '../wire/probe-mark.js';
 export {
   decodeOverlayProbe,
   encodeOverlayProbe,
@@ -15,6 +16,5 @@ export {
   decodePortProbe,
   encodePortProbe,
   PORT_PROBE_FILTER,
-  PORT_PROBE_MATCH,
   probeMss,
 } from './wire/port-probe.js';

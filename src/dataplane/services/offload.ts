@@ -27,7 +27,7 @@ export type KernelFlowEnd = 'closed' | 'client_reset' | 'backend_reset' | 'backe
 export interface FlowCounters {
   /** @param port The protocol and port of a flow to a VIP. */
   tally?(port: number): OutcomeTally;
-  opened?(): void;
+  opened?(nowMs: number): void;
   /** A flow that is `connected`, or `adopted` from an earlier process, is `ended` exactly once. */
   connected?(ticket: Ticket, latencyMs: number): void;
   adopted?(): void;
@@ -57,6 +57,9 @@ export interface KernelFlow extends Required<Omit<OpenFlow, 'listener'>> {
   readonly service: FlowService;
 }
 
+/** The port is as `packPort` gives it. */
+export type BlockedClient = { readonly port: number; readonly ageMs: number };
+
 /** Published ports and VIPs use the kernel path through this interface. */
 export interface FlowOffload {
   /** While this is true, flows of an earlier process may not be counted yet. */
@@ -77,6 +80,8 @@ export interface FlowOffload {
   readonly proxiedLinks: readonly string[];
   /** Returns the TCP ports of tasks to which the host's firewall has lately dropped the proxy's connections. */
   blockedTargets(): readonly number[];
+  /** Returns a sample of the last minute's attempts at ports to which the host's firewall has admitted no client since. */
+  blockedClients(): readonly BlockedClient[];
   /** Passes pending events to the balancers. */
   deliverEvents(): void;
   flows(isWanted: (service: FlowService) => boolean, countMax: number): KernelFlow[];

@@ -379,6 +379,41 @@ export const CASES: Readonly<Record<string, Case>> = {
     summary: /^connections to tcp\/8087 of mute fail on node1$/,
     cause: (bed) => fallSilent(bed, 'quiet', `${bed.address('node1')}:8087`),
   },
+  'a firewall that has begun to drop clients': {
+    code: 'port_failing',
+    severity: 'failure',
+    object: 'tcp/8088',
+    summary: /^connections to tcp\/8088 of shut fail on node1$/,
+    async cause(bed) {
+      const removeServer = await bed.create('shut', `-p 8088:80 ${SERVER}`);
+      await bed.untilRunning('shut');
+      const url = `${bed.address('node1')}:8088`;
+      // A task as the client would also find the way out closed.
+      const call = `curl -s -o /dev/null -m 2 ${url}`;
+      const loop = `until ${call}; do sleep 0.3; done; echo ready; while sleep 0.3; do ${call}; done`;
+      const removeClient = await bed.keep('node4', 'sh', '-c', loop);
+      // The probes of doctor have small segments. They pass, and must not end the problem.
+      const open = await bed.drop(
+        'node1',
+        'input',
+        'iifname eth0 tcp dport 8088 tcp option maxseg size > 1100',
+      );
+      return () => open().then(removeClient).then(removeServer);
+    },
+  },
+  'a removed service whose name is still asked for': {
+    code: 'names_failing',
+    severity: 'failure',
+    object: 'caller',
+    summary: /^tasks of caller on node\d cannot resolve the name former$/,
+    async cause(bed) {
+      await bed.lab.createNetwork('left', { Internal: true });
+      const removeServer = await bed.create('former', `--network left ${SERVER}`);
+      const removeClient = await keepCalling(bed, 'former', '--network left');
+      await removeServer();
+      return removeClient;
+    },
+  },
   'an update without a ready task': {
     code: 'tasks_missing',
     severity: 'failure',

@@ -4,40 +4,39 @@
  * continue with the id of the run.
  */
 import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
+import { MARK_AT, PROBE_MARK } from '../../wire/probe-mark.js';
 import { matchAny } from '../../wire/socket-filters.js';
-import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_SYN } from '../../wire/tcp.js';
+import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_SYN } from '../../wire/tcp.js';
 import { UDP_HEADER_BYTES } from '../../wire/udp.js';
 import { IP_HEADERS_BYTES } from './packets.js';
 
-const MARK = 0x0204_0300;
 const MARK_MASK = 0xffff_ff00;
-const MARK_AT = TCP_HEADER_BYTES;
 
 /** The filter matches packets with or without their IP header. */
 export const PORT_PROBE_FILTER = matchAny(
   [0, ...IP_HEADERS_BYTES].map((ip) => ip + MARK_AT),
   4,
-  MARK,
+  PROBE_MARK,
   MARK_MASK,
 );
 
-/** The same as an expression of nft. */
-export const PORT_PROBE_MATCH = `meta l4proto { tcp, udp } @th,${8 * MARK_AT},24 ${MARK >>> 8}`;
-
 /** @param sender 0 to 255. */
-export const probeMss = (sender: number) => (MARK & 0xffff) + sender;
+export const probeMss = (sender: number) => (PROBE_MARK & 0xffff) + sender;
 
 /** The payload of a datagram. It begins with zeros, so VXLAN and gossip drop it as malformed. */
 export function encodePortProbe(run: number, sender: number): Buffer {
   const datagram = Buffer.alloc(MARK_AT + 8);
-  datagram.writeUInt32BE(MARK + sender, MARK_AT);
+  datagram.writeUInt32BE(PROBE_MARK + sender, MARK_AT);
   datagram.writeUInt32BE(run, MARK_AT + 4);
   return datagram.subarray(UDP_HEADER_BYTES);
 }
 
 /** @param transport From the TCP or UDP header on. */
 export function decodePortProbe(protocol: number, transport: Buffer, run: number) {
-  if (transport.length < MARK_AT + 4 || (transport.readUInt32BE(MARK_AT) & MARK_MASK) !== MARK)
+  if (
+    transport.length < MARK_AT + 4 ||
+    (transport.readUInt32BE(MARK_AT) & MARK_MASK) !== PROBE_MARK
+  )
     return undefined;
   const probe = { sender: transport.readUInt8(MARK_AT + 3), port: transport.readUInt16BE(2) };
   const isSyn = (transport.readUInt8(TCP_FLAGS_OFFSET) & (TCP_SYN | TCP_ACK)) === TCP_SYN;

@@ -7,7 +7,6 @@ import {
   NameIndex,
   type Names,
   type NetworkNames,
-  serviceOfSlot,
 } from './name-table.js';
 import {
   type NamedEndpoint,
@@ -172,8 +171,8 @@ export class NameView implements Names {
     return this.#indexFor(name, false).lookup(name);
   }
 
-  isSlotName(name: string): boolean {
-    return this.#indexFor(serviceOfSlot(name), false).isSlotName(name);
+  isServiceName(name: string): boolean {
+    return this.#indexFor(name, false).isServiceName(name);
   }
 
   lookupSrv(name: string): ReturnType<Names['lookupSrv']> {

@@ -106,9 +106,8 @@ export class NameIndex {
     return { v4: [...addresses.v4], v6: [...addresses.v6] };
   }
 
-  /** Returns whether the name is a slot of a known service, even if the slot is empty. */
-  isSlotName(name: string): boolean {
-    return this.#srv.has(serviceOfSlot(name));
+  isServiceName(name: string): boolean {
+    return this.#srv.has(canonicalName(name));
   }
 
   /**

@@ -1,4 +1,5 @@
 import type { Prng } from '../../../base/prng.js';
+import type { LookupResult } from '../../../model/outcomes.js';
 import {
   type DnsDrop,
   type DnsQuery,
@@ -10,7 +11,7 @@ import {
   UDP_PAYLOAD_BYTES_MAX,
   UDP_PAYLOAD_BYTES_MIN,
 } from '../wire/dns.js';
-import { type NameHit, NameIndex, type Names } from './name-table.js';
+import { canonicalName, type NameHit, NameIndex, type Names, serviceOfSlot } from './name-table.js';
 
 /**
  * TTL of all records. Short, because addresses of removed tasks must expire within seconds, and cheap: queries stay on
@@ -29,6 +30,9 @@ export type QueryOutcome =
   /** Ask the upstream servers; if they fail, reply with `failure`. A single label `isLocal`, as a missing service's name is. */
   | { readonly kind: 'forward'; readonly failure: Buffer; readonly isLocal: boolean }
   | { readonly kind: 'drop'; readonly reason: DnsDrop };
+
+/** A client has asked for the address of a single label, which is or may be the name of a service. */
+export type Lookup = { readonly name: string; readonly result: LookupResult };
 
 /**
  * Handles the queries of one network namespace. Names of its networks are answered from the name table, without
@@ -62,11 +66,22 @@ export class Resolver {
   }
 
   /** Never throws, for any bytes. */
-  resolve(message: Buffer, transport: DnsTransport): QueryOutcome {
+  resolve(message: Buffer, transport: DnsTransport): QueryOutcome & { lookup?: Lookup } {
     const request = decodeRequest(message);
     if (request.kind === 'drop') return request;
-    if (request.kind === 'query') return this.#resolveQuery(request.query, transport);
-    return { kind: 'reply', message: encodeDnsError(request.error), rcode: request.error.rcode };
+    if (request.kind !== 'query')
+      return { kind: 'reply', message: encodeDnsError(request.error), rcode: request.error.rcode };
+    const lookup = this.#lookupOf(request.query);
+    return { ...this.#resolveQuery(request.query, transport), ...(lookup && { lookup }) };
+  }
+
+  /** Clients ask for both families, so `A` stands for the lookup. The names of tasks come and go, and do not count. */
+  #lookupOf({ name, type }: DnsQuery): Lookup | undefined {
+    if (type !== 'A' || name.includes('.')) return undefined;
+    const hit = this.#index.lookup(name);
+    if (hit && !this.#index.isServiceName(name)) return undefined;
+    const result = hit && (hit.v4.length + hit.v6.length > 0 ? 'connected' : 'no_task');
+    return { name: canonicalName(name), result: result ?? 'unknown' };
   }
 
   #resolveQuery(query: DnsQuery, transport: DnsTransport): QueryOutcome {
@@ -78,7 +93,8 @@ export class Resolver {
     // NOERROR without records: the name exists, but not with this type (RFC 2308 §2.2).
     if (records !== undefined) return reply(query, transport, 'NOERROR', records);
     // An empty slot is answered at once: no public name ends in a number, so upstream servers cannot know it.
-    if (this.#index.isSlotName(query.name)) return reply(query, transport, 'NXDOMAIN', []);
+    if (this.#index.isServiceName(serviceOfSlot(query.name)))
+      return reply(query, transport, 'NXDOMAIN', []);
     if (this.#hasUpstreams) {
       const failure = reply(query, transport, 'SERVFAIL', []).message;
       return { kind: 'forward', failure, isLocal: !query.name.includes('.') };

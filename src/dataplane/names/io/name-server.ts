@@ -6,8 +6,8 @@ import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
 import type { OutcomeTable } from '../../../model/outcomes.js';
 import type { Names } from '../core/name-table.js';
-import { type DnsTransport, Resolver } from '../core/resolver.js';
-import { type DnsDrop, isLameResponse } from '../wire/dns.js';
+import { type DnsTransport, type Lookup, Resolver } from '../core/resolver.js';
+import { type DnsDrop, hasAnswers, isLameResponse } from '../wire/dns.js';
 import { forwardQuery, type UpstreamSockets } from './forwarder.js';
 import { DnsTcpConnections } from './tcp-connections.js';
 
@@ -36,6 +36,8 @@ export interface NameServerConfig {
   readonly log: Logger;
   /** Gets the outcome of each query for an outside name, by the addresses of the upstream servers. */
   readonly outcomes?: OutcomeTable;
+  /** Gets each lookup, unless an upstream server knows the name. */
+  readonly onLookup?: (lookup: Lookup) => void;
 }
 
 export type NameServerStats = ReturnType<NameServer['stats']>;
@@ -51,6 +53,7 @@ export class NameServer {
   readonly #resolver: Resolver;
   readonly #log: Logger;
   readonly #outcomes: OutcomeTable | undefined;
+  readonly #onLookup: NameServerConfig['onLookup'];
   readonly #connections = new DnsTcpConnections((query, send) => {
     this.#counters.queriesTcp += 1;
     this.#handle(query, 'tcp', send);
@@ -78,6 +81,7 @@ export class NameServer {
     this.#tcp = tcp;
     this.#log = config.log;
     this.#outcomes = config.outcomes;
+    this.#onLookup = config.onLookup;
     this.#requested = config.requested;
     this.#upstreams = config.requested?.servers ?? config.upstreams;
     this.#resolver = new Resolver(new Prng(config.seed), this.#upstreams.length > 0);
@@ -154,18 +158,23 @@ export class NameServer {
     send: (reply: Buffer | undefined) => void,
   ): void {
     const outcome = this.#resolver.resolve(message, transport);
+    const { lookup } = outcome;
     if (outcome.kind === 'drop') {
       this.#drops[outcome.reason] += 1;
       send(undefined);
     } else if (outcome.kind === 'reply') {
       this.#counters.repliesLocal += 1;
+      if (lookup) this.#onLookup?.(lookup);
       send(outcome.message);
     } else if (this.#counters.forwardsWaiting >= FORWARDS_MAX) {
       this.#counters.forwardsRefused += 1;
       send(outcome.failure);
     } else {
       // Never rejects: a failure is a reply too.
-      void this.#forward(message, transport, outcome).then(send);
+      void this.#forward(message, transport, outcome).then((reply) => {
+        if (lookup && reply && !hasAnswers(reply)) this.#onLookup?.(lookup);
+        send(reply);
+      });
     }
   }
 

@@ -260,3 +260,6 @@ export function isLameResponse(response: Buffer): boolean {
   const rcode = response.readUInt16BE(2) & 0xf;
   return rcode === 2 || rcode === 4 || rcode === 5;
 }
+
+export const hasAnswers = (response: Buffer) =>
+  response.length >= HEADER_BYTES && response.readUInt16BE(6) > 0;

@@ -1,10 +1,13 @@
 import ipaddr from 'ipaddr.js';
 import { rangesInclude } from '../../../base/address-ranges.js';
+import { groupBy } from '../../../base/collections.js';
 import { formatHostPort } from '../../../base/host-port.js';
 import {
+  EXPECTED_MS,
   type FlowOutcome,
   OutcomeTable,
   type OutcomeTally,
+  type PortOutcomes,
   packPort,
 } from '../../../model/outcomes.js';
 import { hashText } from '../../core/hash.js';
@@ -20,7 +23,7 @@ import {
   type PortName,
   type PublishedPort,
 } from '../model.js';
-import { type FlowCounters, numberOfAddress } from '../offload.js';
+import { type BlockedClient, type FlowCounters, numberOfAddress } from '../offload.js';
 import {
   ATTEMPTS_MAX,
   choosePath,
@@ -123,6 +126,8 @@ interface Listener {
   /** These two fields cache the policy's results for `port`, which each flow needs. */
   isLimited: boolean;
   allowsKernel: boolean;
+  /** The kernel path has last opened a flow at this time, so the host's firewall had admitted it. */
+  admittedMs?: number;
   /** Maps a `clientKey` to the task that its flow had in another process: see `resume`. */
   resumable?: { readonly tasks: Map<string, string>; readonly untilMs: number } | undefined;
 }
@@ -394,6 +399,9 @@ export class PortTable {
     const counters: FlowCounters = {
       adopted,
       tally: () => this.#tally(listener),
+      opened: (nowMs) => {
+        listener.admittedMs = nowMs;
+      },
       connected: (ticket, latencyMs) => {
         adopted();
         kernel.accepted += 1;
@@ -413,6 +421,22 @@ export class PortTable {
       needsProxy: !listener.allowsKernel,
       targetsOf: (backend: Backend) => this.#clientTargets('', port.protocol, backend),
     };
+  }
+
+  /** Counts the attempts at ports that have had a client within `EXPECTED_MS`. The others are closed on purpose. */
+  countBlocked(clients: readonly BlockedClient[], nowMs: number): PortOutcomes[] {
+    const table = new OutcomeTable('port');
+    const byPort = groupBy(
+      clients.toSorted((a, b) => b.ageMs - a.ageMs),
+      ({ port }) => port,
+    );
+    for (const { port, admittedMs = -Infinity } of this.#byKey.values()) {
+      if (nowMs - admittedMs >= EXPECTED_MS) continue;
+      const packed = packPort(port.protocol, port.port);
+      for (const { ageMs } of byPort.get(packed) ?? [])
+        table.tally(port.serviceId, packed).add('blocked', nowMs - ageMs);
+    }
+    return table.read(nowMs);
   }
 
   /** Open and connecting TCP flows to a task, including those of closed ports. */

@@ -3,7 +3,11 @@ import t from 'tap';
 import { setOrDelete } from '../../../../src/base/collections.js';
 import { Prng } from '../../../../src/base/prng.js';
 import { NameDirectory, NameView } from '../../../../src/dataplane/names/core/name-directory.js';
-import { NameIndex, type Names } from '../../../../src/dataplane/names/core/name-table.js';
+import {
+  NameIndex,
+  type Names,
+  serviceOfSlot,
+} from '../../../../src/dataplane/names/core/name-table.js';
 import {
   type NamedEndpoint,
   type NamedService,
@@ -22,7 +26,8 @@ function answersOf(names: Names, name: string) {
     name,
     addresses: hit && [...hit.v4].sort(),
     srv: srv?.sort(),
-    isSlot: names.isSlotName(name),
+    isService: names.isServiceName(name),
+    isSlot: names.isServiceName(serviceOfSlot(name)),
   };
 }
 

@@ -189,3 +189,25 @@ t.test('finds every name of any table in any case, and no other name', async (t)
   );
   t.pass('held');
 });
+
+t.test(
+  'a query for the address of a single label is a lookup, unless it names a task',
+  async (t) => {
+    const one = resolver(true);
+    const srv = { targets: [], ports: [] };
+    const entries = [
+      { name: 'db', aliases: [], addresses: ['fd00::2'], srv },
+      { name: 'empty', aliases: [], addresses: [], srv },
+      { name: 'task', aliases: [], addresses: ['10.0.0.3'] },
+    ];
+    one.setNames(new NameIndex([{ network: 'mesh', entries }]));
+    const lookUp = (name: string, type: AnyRecordType = 'A') =>
+      one.resolve(encode(name, type), 'udp').lookup;
+    t.strictSame(lookUp('DB'), { name: 'db', result: 'connected' });
+    t.strictSame(lookUp('empty'), { name: 'empty', result: 'no_task' });
+    t.strictSame(lookUp('gone'), { name: 'gone', result: 'unknown' });
+    for (const name of ['task', 'tasks.empty', 'example.org'])
+      t.equal(lookUp(name), undefined, name);
+    t.equal(lookUp('db', 'AAAA'), undefined);
+  },
+);

@@ -3,6 +3,7 @@ import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/conf
 import type { PublishedPort } from '../../../../src/dataplane/services/model.js';
 import { PortTable } from '../../../../src/dataplane/services/ports/port-table.js';
 import { OPEN_ACCESS, readAccess } from '../../../../src/model/access-labels.js';
+import { EXPECTED_MS, packPort } from '../../../../src/model/outcomes.js';
 
 function port(extra: Partial<PublishedPort> = {}, tasks: readonly string[] = ['a', 'b']) {
   return {
@@ -289,4 +290,18 @@ t.test('applies access labels, and counts denied flows', async (t) => {
   limited({});
   t.ok(core.canPreselect(listener, 0));
   t.not(come('192.0.2.9', 500), 'refused');
+});
+
+t.test('a firewall fails clients only within an hour after it has admitted one', async (t) => {
+  const core = new PortTable(1);
+  core.setIngressSubnets(['10.0.0.0/24']);
+  const listener = core.apply([port()], 0).opened[0]?.listener ?? 0;
+  const clients = [80, 80, 81].map((number) => ({ port: packPort('tcp', number), ageMs: 0 }));
+  t.strictSame(core.countBlocked(clients, 1000), [], 'a port that was always closed');
+  core.offloadView(listener)?.counters.opened?.(1000);
+  t.match(core.countBlocked(clients, 9000), {
+    length: 1,
+    0: { subject: 's1', slices: [{ counts: { blocked: 2 } }] },
+  });
+  t.strictSame(core.countBlocked(clients, 1000 + EXPECTED_MS), [], 'one that stays closed');
 });

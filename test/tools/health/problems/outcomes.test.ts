@@ -2,12 +2,15 @@
 import t from 'tap';
 import { Prng } from '../../../../src/base/prng.js';
 import {
+  EXPECTED_MS,
   type FlowOutcome,
+  type LookupResult,
   OutcomeTable,
   type OutcomeTally,
   packPort,
   type Way,
 } from '../../../../src/model/outcomes.js';
+import { NAMESPACE_LABEL } from '../../../../src/model/service-model.js';
 import { OUTCOME_RULES } from '../../../../src/tools/health/problems/core/outcome-rules.js';
 import {
   findProblems,
@@ -98,6 +101,7 @@ t.test('an outage is a failure within 30 s, and ends soon after its repair', asy
       during(1, SERVED),
     ],
     'allow-from admits no client': ['port', 'port_failing', during(2, DENIED)],
+    'the firewall drops clients': ['port', 'port_failing', during(0.5, [add(0, 'blocked')])],
     'tasks answer 500': ['name', 'service_failing', during(2, [add(0, 'error')])],
     'the name server is dead': ['resolver', 'names_failing', during(0.5, [add(0, 'error')])],
     'the way out is closed': ['outside', 'egress_failing', during(0.5, UNREACHABLE)],
@@ -171,6 +175,48 @@ t.test('the state of the service decides which failures count', async (t) => {
   t.strictSame(judge(25, [makeTask('running', 9), before], 2), PORT_FAILS, 'a new task that fails');
   t.strictSame(judge(25, [makeTask('running', 2), before], 2), [], 'a new task since the failures');
   t.strictSame(judge(25, [before], 1, { updatedAtMs: ago(2) }), [], 'an update since the failures');
+});
+
+t.test('tasks that keep asking in vain for a service are a failure', async (t) => {
+  const OLD_S = 9000;
+  const service = (name: string, updated = OLD_S, created = OLD_S) =>
+    makeService(
+      [makeTask('running', 900)],
+      1,
+      { updatedAtMs: ago(updated), createdAtMs: ago(created) },
+      name,
+    );
+  /** The tasks of `web` ask for `db` for 25 s. It has last resolved `resolvedMs` before. */
+  const ask = (
+    result: LookupResult,
+    resolvedMs: number | undefined,
+    ...services: ReturnType<typeof service>[]
+  ) => {
+    const table = new OutcomeTable('lookup');
+    const tally = table.tally('web db');
+    if (resolvedMs !== undefined) tally.addLookup('connected', EXPECTED_MS - resolvedMs);
+    for (let at = 0; at <= 25; at++) tally.addLookup(result, EXPECTED_MS + 1000 * at);
+    const outcomes = reportOutcomes(table.read(EXPECTED_MS + 26_000));
+    return list({ 2: reporting({ outcomes }) }, { services }).join();
+  };
+  const [web, db, FAILS] = [service('web'), service('db'), 'failure names_failing'];
+  const ofStack = { ...service('web', 60), labels: { [NAMESPACE_LABEL]: 'shop' } };
+  t.equal(ask('unknown', 5000, web), FAILS, 'a removed service');
+  t.equal(ask('unknown', 5000, web, db), FAILS, 'one that has left the network');
+  t.equal(ask('unknown', undefined, service('web', 60), db), FAILS, 'a client that has left it');
+  t.equal(ask('unknown', undefined, ofStack, service('shop_db')), FAILS, 'in a stack');
+  t.equal(ask('no_task', undefined, web, db), FAILS, 'a service without an address');
+  t.equal(ask('connected', 5000, web, db), '');
+  t.equal(ask('unknown', EXPECTED_MS, web), '', 'a service that was removed long ago');
+  t.equal(ask('unknown', undefined, service('web', 60)), '', 'a name of no service');
+  t.equal(
+    ask('unknown', undefined, service('web', 60), service('shop_db')),
+    '',
+    'of another stack',
+  );
+  t.equal(ask('unknown', undefined, web, db), '', 'services that have long been apart');
+  t.equal(ask('no_task', undefined, web, service('db', 30, 30)), '', 'a service that starts');
+  t.equal(ask('unknown', 5000, db), '', 'a removed client');
 });
 
 t.test('nodes share what they know of a port', async (t) => {

@@ -38,7 +38,7 @@ const CHOICES: Readonly<Record<string, readonly unknown[]>> = {
   state: ['down', 'paused', 'complete', 'rejected', 'failed'],
   use: ['node', 'root', 'api', 'data', 'gossip', 'control'],
   reason: ['writer', 'unknown', 'swapped', 'superseded', 'missing', 'rateLimited'],
-  outcome: ['unreachable', 'no_task', 'denied', 'limited', 'silent'],
+  outcome: ['unreachable', 'no_task', 'denied', 'limited', 'blocked', 'silent'],
   protocol: ['tcp', 'udp'],
   mode: ['link', 'routed'],
   name: ['web', 'shoal-http'],

@@ -6,7 +6,9 @@
  * Operators save the table with their own rules and load it at boot, so it must not depend on any link. It does not use
  * conntrack either, because one such rule would make the host track all its flows.
  */
+import { EXPECTED_MS, OUTCOME_WINDOW_MS } from '../../../../model/outcomes.js';
 import { CONSTANTS } from '../../../kernel/wire/layout.js';
+import { PORT_PROBE_MATCH } from '../../../wire/probe-mark.js';
 
 export const FAMILIES = ['ip', 'ip6'] as const;
 export type FirewallFamily = (typeof FAMILIES)[number];
@@ -39,6 +41,8 @@ const portSet = (name: string, timeout: string) =>
  * - `dup` runs the output and postrouting hooks before it returns. If they have dropped the copy, the port is not in
  *   `passed`, and the original goes on to the proxy.
  * - `refused`, `dialed` and `sent` only record what the host's output rules drop, for `shoal status`.
+ * - `admitting`, `clients` and `knocked` do so for its input rules. A stranger's attempt is noted only while the table
+ *   knows no client of the port, as after a reload that has flushed it.
  *
  * @param ingressLink The name of the host's interface on the ingress network.
  */
@@ -46,6 +50,7 @@ export function firewallRules(family: FirewallFamily, ingressLink: string): stri
   const { addressType, loopback } = ADDRESSES[family];
   const destination = `${family} daddr . th dport`;
   const hash = `jhash ${destination} mod ${CONSTANTS.FIREWALL_HASH_COUNT} seed 0x1 offset ${CONSTANTS.FIREWALL_HASH}`;
+  const client = `${family} saddr . th dport`;
   const proxySyn = `oifname "${ingressLink}" tcp flags & (syn | ack) == syn`;
   return `
     set offered { type classid . ${addressType} . inet_service; flags dynamic; size 65536; }
@@ -53,14 +58,28 @@ export function firewallRules(family: FirewallFamily, ingressLink: string): stri
     ${portSet('refused', '10m')}
     ${portSet('dialed', '10m')}
     ${portSet('sent', '10m')}
+    ${portSet('admitting', `${EXPECTED_MS / 1000}s`)}
+    set clients { type ${addressType} . inet_service; flags dynamic, timeout; timeout ${EXPECTED_MS / 1000}s; size 4096; }
+    set knocked { type inet_proto . inet_service . inet_service; flags dynamic, timeout; timeout ${OUTCOME_WINDOW_MS / 1000}s; size 2048; }
+    chain note_attempt {
+      ${PORT} @passed return
+      ${PORT_PROBE_MATCH} return
+      ${PORT} @admitting ${client} != @clients return
+      limit rate 20/second add @knocked { ${PORT} . th sport }
+    }
+    chain note_client {
+      ${PORT_PROBE_MATCH} return
+      update @admitting { ${PORT} } update @clients { ${client} }
+    }
     chain hand_back {
+      jump note_client
       meta priority set ${ACCEPTED} dup to ${loopback}
       ${PORT} @passed drop
       update @refused { ${PORT} }
     }
     chain arrived {
       type filter hook prerouting priority ${FIRST}
-      meta priority ${OFFERED} fib saddr . iif oif exists meta priority set ${hash} add @offered { meta priority . ${destination} }
+      meta priority ${OFFERED} fib saddr . iif oif exists meta priority set ${hash} add @offered { meta priority . ${destination} } jump note_attempt
     }
     chain accepted {
       type filter hook input priority ${LAST}

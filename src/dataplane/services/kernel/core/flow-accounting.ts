@@ -258,7 +258,7 @@ export class FlowAccounting {
     entry.openedMs = timeMs;
     this.#opened.push(entry);
     this.#touched.add(entry.service);
-    entry.service.counters.opened?.();
+    entry.service.counters.opened?.(timeMs);
     entry.tally = entry.service.counters.tally?.(port);
     if (protocol !== PROTOCOL_UDP) {
       entry.tally?.add('unreachable', timeMs);

@@ -1,14 +1,18 @@
-/** Declares the table of ../core/firewall-rules.ts, and reads what it has found out about the host's output rules. */
+/** Declares the table of ../core/firewall-rules.ts, and reads what it has found out about the host's rules. */
 import { existsSync } from 'node:fs';
+import { EXPECTED_MS, OUTCOME_WINDOW_MS } from '../../../../model/outcomes.js';
 import { type HostState, hasNftables, itemName } from '../../../host/index.js';
 import { queryNftSet } from '../../../io/index.js';
 import { FIREWALL_FILTER, PORTS_TABLE } from '../../../kernel/io/devices.js';
 import type { Programs } from '../../../kernel/io/programs.js';
+import type { BlockedClient } from '../../offload.js';
 import type { KernelObstacle } from '../../policy.js';
 import { FAMILIES, type FirewallFamily, firewallRules } from '../core/firewall-rules.js';
 
 /** A SYN that has not left this long after its output hook began was dropped. */
 const SENT_WITHIN_MS = 400;
+/** The kernel keeps ages in ticks, and two sets are read one after the other. */
+const SLACK_MS = 200;
 /** The set of refused ports is cached, because a status asks about each port in turn. */
 const CACHE_MS = 200;
 
@@ -17,17 +21,12 @@ const OWNER = 'firewall for published ports';
 const tableOf = (family: FirewallFamily, ingressLink: string) =>
   ({ kind: 'table', family, name: PORTS_TABLE, body: firewallRules(family, ingressLink) }) as const;
 
-/**
- * Maps protocol and port, combined as in the number of a published port, to the milliseconds until the element expires.
- */
-function readPorts(family: FirewallFamily, set: string): Map<number, number> {
-  return new Map(
-    queryNftSet(family, PORTS_TABLE, set)?.map(({ key, expiresMs }) => [
-      (key.readUInt8(0) << 16) | key.readUInt16BE(4),
-      expiresMs,
-    ]),
+/** Pairs protocol and port, combined as in the number of a published port, with the milliseconds until the element expires. */
+const readElements = (family: FirewallFamily, set: string) =>
+  (queryNftSet(family, PORTS_TABLE, set) ?? []).map(
+    ({ key, expiresMs }) => [(key.readUInt8(0) << 16) | key.readUInt16BE(4), expiresMs] as const,
   );
-}
+const readPorts = (family: FirewallFamily, set: string) => new Map(readElements(family, set));
 
 export interface FirewallOptions {
   /** The name of the host's interface on the ingress network. */
@@ -92,6 +91,17 @@ export class PortsFirewall {
       this.#refused = new Set(FAMILIES.flatMap((one) => [...readPorts(one, 'refused').keys()]));
     }
     return this.#refused.has(port) ? 'output_dropped' : undefined;
+  }
+
+  /** `FlowOffload.blockedClients` describes this call. */
+  blockedClients(): BlockedClient[] {
+    return (this.#state === 'unused' ? [] : FAMILIES).flatMap((family) => {
+      const knocked = readElements(family, 'knocked');
+      const admitting = knocked.length > 0 ? readPorts(family, 'admitting') : undefined;
+      return knocked
+        .map(([port, expiresMs]) => ({ port, ageMs: OUTCOME_WINDOW_MS - expiresMs }))
+        .filter(({ port, ageMs }) => ageMs + SLACK_MS < EXPECTED_MS - (admitting?.get(port) ?? 0));
+    });
   }
 
   /** Returns the TCP ports of tasks to which the output rules have dropped the proxy's latest connection. */

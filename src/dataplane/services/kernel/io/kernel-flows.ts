@@ -151,6 +151,10 @@ export class KernelFlows implements FlowOffload, KernelServices {
     return this.#externalDevices.proxiedLinks;
   }
 
+  blockedClients() {
+    return this.#firewall.blockedClients();
+  }
+
   blockedTargets(): readonly number[] {
     return this.#firewall.blockedTargets();
   }

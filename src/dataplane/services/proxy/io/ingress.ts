@@ -203,7 +203,9 @@ export class Ingress {
   /** Returns what the clients of both executors have got lately. */
   outcomes(): PortOutcomes[] {
     this.#deliverEvents();
-    return this.#core.outcomes.read(performance.now());
+    const blocked = this.ports.offload?.blockedClients() ?? [];
+    const nowMs = performance.now();
+    return [...this.#core.outcomes.read(nowMs), ...this.#core.countBlocked(blocked, nowMs)];
   }
 
   /** While the overlay is down, new connections wait, and failures do not count against tasks. */

@@ -14,7 +14,7 @@ const FAILED = [...FAILED_OPENINGS, ...FAILED_EXCHANGES];
 export const parsePortKey = (key: string) =>
   packPort(key.slice(0, 3), Number.parseInt(key.slice(4), 10));
 
-/** Joins the outcomes of a node's executors. Only those with failures keep their slices, and they come first. */
+/** Joins the outcomes of a node's executors. Only those with failures keep their slices, and they come first. A lookup needs a streak. */
 export function reportOutcomes(all: readonly ReportedOutcomes[]): ReportedOutcomes[] {
   const groups = groupBy(all, ({ way, subject, port }) => `${way} ${subject} ${port}`);
   return Array.from(groups.values(), (same) => {
@@ -23,6 +23,7 @@ export function reportOutcomes(all: readonly ReportedOutcomes[]): ReportedOutcom
     const seen = [...new Set(same.flatMap((one) => one.seen))];
     return { ...same[0], seen, slices: hasFailed ? slices : [] };
   })
+    .filter(({ way, slices }) => way !== 'lookup' || findStreak(slices))
     .sort((a, b) => b.slices.length - a.slices.length)
     .slice(0, REPORTED_OUTCOMES_MAX);
 }

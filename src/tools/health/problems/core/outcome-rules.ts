@@ -3,6 +3,7 @@ import { groupBy } from '../../../../base/collections.js';
 import { portKeyOf } from '../../../../model/floating-addresses.js';
 import { type FailedOutcome, packPort, unpackPort, type Way } from '../../../../model/outcomes.js';
 import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
+import { NAMESPACE_LABEL } from '../../../../model/service-model.js';
 import type { ReportedOutcomes } from '../wire/node-report.js';
 import type { NodeFacts, ServiceFacts } from './facts.js';
 import { parsePortKey } from './outcome-report.js';
@@ -105,12 +106,12 @@ function judgeWay(
   all: readonly Entry[],
   entries: Entries,
   word: Parameters<typeof conclude>[2],
+  excused: FailedOutcome[] = [],
 ): DetectedProblem | undefined {
   const { atMs } = context;
   if (entries.every(({ slices, verdict }) => slices.length === 0 && !verdict)) return undefined;
   const target = findTargetPort(service, entries[0]);
   const ofTarget = all.filter((entry) => findTargetPort(service, entry) === target);
-  const excused: FailedOutcome[] = [];
   // A receiver such as syslog never answers.
   if (entries[0].way !== 'name' && !hasSeen(ofTarget, 'answered')) excused.push('silent', 'closed');
   // A denial is the label at work if it admits others, or has long guarded a port that only strangers try.
@@ -229,17 +230,33 @@ const failingServices = outcomeRule((context, service, all) => {
 });
 
 const failingNames: Rule = (context) => {
-  const entries = listEntries(context).filter(({ way }) => way === 'resolver');
-  return Array.from(
-    groupBy(entries, ({ subject }) => subject),
-    ([subject, same]) => {
-      const servers = context.isPublic ? undefined : subject;
-      return conclude(context, findStreaks(same), (failing) =>
-        createOutcomeProblem('names_failing', { ...failing, servers }),
-      );
-    },
-  );
+  const entries = listEntries(context).filter(({ way }) => way === 'resolver' || way === 'lookup');
+  return [...groupBy(entries, ({ subject }) => subject)].map(([subject, same]) => {
+    if (same[0].way === 'lookup') return judgeLookup(context, same);
+    const servers = context.isPublic ? undefined : subject;
+    return conclude(context, findStreaks(same), (failing) =>
+      createOutcomeProblem('names_failing', { ...failing, servers }),
+    );
+  });
 };
+
+/** Judges one name for which the tasks of a service ask. The problem is that of the asking service. */
+function judgeLookup(context: RuleContext, entries: Entries): DetectedProblem | undefined {
+  const { services, atMs } = context;
+  const [id, name = ''] = entries[0].subject.split(' ');
+  const service = services.find((one) => one.id === id);
+  if (service === undefined) return undefined;
+  const named = (full: string) =>
+    services.find((one) => one.name.toLowerCase() === full.toLowerCase());
+  const target = named(`${service.labels[NAMESPACE_LABEL]}_${name}`) ?? named(name);
+  // Tasks may look for their own peers, and may wait for a service that starts.
+  if (target === service || atMs - (target?.stored?.createdAtMs ?? 0) < START.ms) return undefined;
+  const word: Parameters<typeof conclude>[2] = (failing) =>
+    createOutcomeProblem('names_failing/service', { ...failing, service, name, target });
+  const problem = judgeWay(context, service, entries, entries, word, target ? [] : ['denied']);
+  const ofTarget: Condition[] = target ? [`service ${target.id}`, `clients ${target.id}`] : [];
+  return problem && { ...problem, causes: [...ofTarget, ...(problem.causes ?? [])] };
+}
 
 const failingEgress: Rule = (context) =>
   groupByPort(listEntries(context), 'outside').map((entries) =>

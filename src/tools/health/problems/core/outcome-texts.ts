@@ -14,6 +14,7 @@ const REASONS: Readonly<Record<FailedOutcome, string>> = {
   no_task: 'found no ready task',
   denied: 'were denied',
   limited: 'exceeded a limit',
+  blocked: "did not pass the host's firewall",
   silent: 'got no answer',
   closed: 'were closed without an answer',
   reset: 'were reset without an answer',
@@ -29,6 +30,8 @@ function advise({ streak, service, nodes }: OfService, target?: string): string 
   const { name, desired, stored } = service;
   const change = (labels: string) =>
     `compare ${labels} in 'shoal service inspect ${name}' with what the clients need, and correct that with --label-add`;
+  if (streak.outcome === 'blocked')
+    return `allow the port in the firewall of ${listNodes(nodes)}; if it was closed on purpose, this ends within an hour, or when its clients stop`;
   if (streak.outcome === 'denied') return change('the label shoal.allow-from');
   if (streak.outcome === 'limited')
     return change('the labels shoal.rate and shoal.connections-max');
@@ -72,6 +75,16 @@ export const createOutcomeProblem = defineProblems({
     text: `tasks on ${listNodes(f.nodes)} cannot resolve most outside names`,
     evidence: countFailures(f, `got no usable answer from ${f.servers ?? 'the name servers'}`),
     remedy: `check the name servers in /etc/resolv.conf of ${listNodes(f.nodes)}, or those of the service's --dns, and the way to them`,
+  }),
+  'names_failing/service': (f: OfService & { name: string; target: ServiceFacts | undefined }) => ({
+    text: `tasks of ${f.service.name} on ${listNodes(f.nodes)} cannot resolve the name ${f.name}`,
+    evidence: countFailures(f, 'got no address'),
+    remedy:
+      f.target === undefined
+        ? `bring back the service or alias ${f.name}, or correct the name that ${f.service.name} asks for`
+        : f.streak.outcome === 'no_task'
+          ? advise({ ...f, service: f.target })
+          : `compare the networks in 'shoal service inspect ${f.service.name} ${f.target.name}', and give both a common one with --network-add`,
   }),
   egress_failing: (f: Failing) => ({
     text: `most connections from tasks on ${listNodes(f.nodes)} to the outside fail`,
