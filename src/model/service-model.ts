@@ -153,6 +153,8 @@ export interface ServiceObject extends ObjectMeta {
   readonly specVersion: number;
   readonly previousSpec?: ServiceSpec;
   readonly previousSpecVersion?: number;
+  /** The rollback of its stack has written the spec (feature level 9). */
+  readonly isReturning?: true;
   readonly endpoint: ServiceEndpoint;
   readonly updateStatus?: UpdateStatus;
   /** The ports at which the tasks serve HTTP, if that is not just the label's port (feature level 9). */

@@ -2,6 +2,7 @@
 import t from 'tap';
 import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
 import { readRoutes, toRoutedServices } from '../../src/features/https/model/http-routes.js';
+import type { TurnRef } from '../../src/model/releases.js';
 import type { ServiceSpec } from '../../src/model/service-model.js';
 import { nodeOf } from '../control/orchestrate/objects.js';
 import { serviceId, serviceSpec } from '../control/store/core/commands.js';
@@ -64,13 +65,17 @@ class Site {
     return service;
   }
 
-  /** Returns the state of the update, and the images that run at its end. */
-  deploy(image: string, more: Partial<ServiceSpec> = {}): string {
-    const { world } = this;
-    const spec = { ...this.#specOf(image), ...more };
-    world.commit(() => [
-      { kind: 'service_update', id: ID, version: this.service.version, authFrom: 'spec', spec },
+  write(image: string, more: Partial<ServiceSpec> = {}, turn?: TurnRef): void {
+    const write = { id: ID, spec: { ...this.#specOf(image), ...more }, ...(turn && { turn }) };
+    this.world.commit(() => [
+      { kind: 'service_update', version: this.service.version, authFrom: 'spec', ...write },
     ]);
+  }
+
+  /** Returns the state of the update, and the images that run at its end. */
+  deploy(image: string, more: Partial<ServiceSpec> = {}, turn?: TurnRef): string {
+    const { world } = this;
+    this.write(image, more, turn);
     world.time.after(world.within([0, 8000]), () => world.changeLeader());
     const running = () => world.checker.runningOf(ID).map(({ task }) => task.spec.container.image);
     for (let left = 3000; left > 0; left--) {
@@ -128,6 +133,29 @@ t.test('a version that has run before need not open the ports of a later one', a
   t.equal(site.deploy('more'), 'completed more 2');
   t.equal(site.deploy('second'), 'rollback_completed more 2');
   t.equal(site.deploy('first'), 'completed first 2');
+});
+
+t.test('two bad versions in a row return to the one that served', async (t) => {
+  for (const replicas of [1, 3])
+    for (const between of [[], ['deaf']]) {
+      const site = new Site(replicas, replicas);
+      site.write('deaf');
+      site.world.time.run(site.world.time.nowMs + 2000);
+      // A write that changes no task clears the status of the update.
+      for (const image of between) site.write(image, { update: { parallelism: 1 } });
+      site.world.time.run(site.world.time.nowMs + 2000);
+      t.equal(site.deploy('instant'), `rollback_completed first ${replicas}`);
+      t.equal(site.fewest, replicas);
+    }
+});
+
+t.test('the rollback of a stack need not open the ports of the bad release', async (t) => {
+  const site = new Site(1, 2, 'more');
+  const turn = { stack: 'shop', id: 'a' };
+  const origin = { kind: 'rollback', by: 'ann', to: 1 } as const;
+  site.world.store.apply([{ kind: 'stack_turn', turn, action: 'take', version: 0, origin }], 0);
+  t.equal(site.deploy('first', {}, turn), 'completed first 2');
+  t.equal(site.deploy('fewer'), 'rollback_completed first 2', 'the next update has conditions');
 });
 
 t.test('routes follow the port of the tasks', async (t) => {

@@ -20,9 +20,9 @@ export function findPredecessor(
   draft: Draft,
   rows: readonly TaskObject[],
 ): Predecessor | undefined {
-  const { updateStatus, endpoint, spec } = draft.service;
+  const { updateStatus, endpoint, spec, isReturning } = draft.service;
   // The version that is rolled back is no standard for the one that returns.
-  if (updateStatus?.state.startsWith('rollback')) return undefined;
+  if (isReturning || updateStatus?.state.startsWith('rollback')) return undefined;
   const outdated = new Outdated(draft);
   const old = rows.find(
     (row) => isWanted(row) && row.status.state === 'running' && outdated.has(row),

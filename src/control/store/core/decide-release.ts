@@ -60,6 +60,9 @@ export function isRepeatedSpec(state: ReadonlyState, row: ServiceObject, spec: S
   return applies && isSameSpec(row.spec, spec);
 }
 
+export const isStackRollback = (state: ReadonlyState, command: SingleCommand) =>
+  'turn' in command && checkTurn(state, command.turn).origin.kind === 'rollback';
+
 /** A turn that has expired is still valid until another client takes it. @throws SwarmError `SWARM_PRECONDITION`. */
 export function checkTurn(state: ReadonlyState, { stack, id }: TurnRef): StackTurn {
   const turn = state.row('stack', stack)?.turn;
@@ -200,15 +203,18 @@ function withNewRelease(
 function withinLimits(state: ReadonlyState, row: StackRow, all: readonly Release[]): StackRow {
   let room = SWARM_CHARS_MAX + row.chars;
   for (const { chars } of state.rows('stack')) room -= chars;
+  // The newest release may still fail, so the last good one before it comes next.
+  const good = all.slice(0, -1).findLast((one) => !hasReleaseFailed(one)) ?? [];
+  const ranked = new Set(all.slice(-1).concat(good, all.toReversed()));
   const releases: Release[] = [];
   let chars = 0;
-  for (const release of all.slice(-RELEASES_MAX).reverse()) {
+  for (const release of [...ranked].slice(0, RELEASES_MAX)) {
     const size = release.services.reduce((sum, one) => sum + one.chars, 0);
     if (releases.length > 0 && chars + size > Math.min(STACK_CHARS_MAX, room)) break;
-    releases.unshift(release);
+    releases.push(release);
     chars += size;
   }
-  return { ...row, releases, chars };
+  return { ...row, releases: releases.sort((a, b) => a.number - b.number), chars };
 }
 
 /** A paused or undone update fails the release that brought its spec, and the later ones that have that spec too. */
@@ -228,9 +234,13 @@ function recordFailure(
   const first = row.releases.findLastIndex(({ changes }) =>
     changes.some(({ service }) => service === name),
   );
-  const hasSpec = ({ spec }: { readonly spec: ServiceSpec }) =>
-    spec.name === name && isSameSpec({ ...spec, mode: before.spec.mode }, before.spec);
-  const isFailed = (release: Release, at: number) => at >= first && release.services.some(hasSpec);
+  const hasSpec = ({ services }: Release, wanted: ServiceSpec) =>
+    services.some(({ spec }) => spec.name === name && isSameSpec({ ...spec, mode: wanted.mode }, wanted));
+  // A rollback also undoes the releases whose updates the failed one has overtaken.
+  const restored = status.state === 'rollback_started' ? before.previousSpec : undefined;
+  const last = restored ? row.releases.findLastIndex((one) => hasSpec(one, restored)) : -1;
+  const isFailed = (one: Release, at: number) =>
+    at >= first ? hasSpec(one, before.spec) : last >= 0 && at > last && one.outcome === 'deployed';
   if (!row.releases.some(isFailed)) return undefined;
   const result: ReleaseResult = {
     outcome: status.state === 'rollback_started' ? 'rolled-back' : 'failed',

@@ -10,15 +10,16 @@ import {
   type UpdateStatus,
   type VirtualIp,
 } from '../../../model/service-model.js';
+import { canonicalJson } from '../../../model/spec-changes.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
-import { hasHostName } from '../../../model/update-config.js';
+import { hasHostName, resolveUpdate } from '../../../model/update-config.js';
 import { AddressPlan } from './address-plan.js';
 import { checkCapacity, checkRoomForService } from './capacity.js';
 import { checkHttp, withProtections } from './decide-http.js';
 import { respecifyJob } from './decide-job.js';
-import { isRepeatedSpec } from './decide-release.js';
+import { isRepeatedSpec, isStackRollback } from './decide-release.js';
 import {
   type CommandOf,
   change,
@@ -143,16 +144,22 @@ export function updateService(
     updateStatus: _,
     registryAuth: __,
     previousRegistryAuth: ___,
+    isReturning,
     ...rest
   } = touched(state, row, atMs);
   const { endpoint, changes } = endpointOf(state, spec, ports, row);
   // A repeated spec runs a job or resumes a paused update, and a rollback still leads to the spec before it.
   const isRepeated = command.spec !== undefined && isRepeatedSpec(state, row, spec);
-  const withSpec = isRepeated ? { ...rest, specVersion: rest.version } : withNewSpec(rest, spec);
+  const keepsPrevious = isRepeated || (command.spec !== undefined && overtakes(state, row, spec));
+  const withSpec = keepsPrevious
+    ? { ...rest, spec: isRepeated ? row.spec : spec, specVersion: rest.version }
+    : withNewSpec(rest, spec);
+  const goesOnReturning = isReturning && canonicalJson(spec.task) === canonicalJson(row.spec.task);
   const respecified = command.spec === undefined ? withSpecsSwapped(rest) : withSpec;
   const after: ServiceObject = {
     ...respecified,
-    ...authAfter(row, command, isRepeated),
+    ...authAfter(row, command, keepsPrevious),
+    ...((goesOnReturning || isStackRollback(state, command)) && { isReturning: true }),
     ...keepHttpPort(state, row, spec),
     endpoint,
     ...(row.job && { job: respecifyJob(state, spec, row, atMs) }),
@@ -165,6 +172,21 @@ export function updateService(
     }),
   };
   return serviceDecision(state, after, changes);
+}
+
+/** Returns whether `spec` replaces one whose update is unfinished, which an automatic rollback must not restore. */
+function overtakes(state: ReadonlyState, row: ServiceObject, spec: ServiceSpec): boolean {
+  if (clusterLevel(state) < READINESS_LEVEL || row.isReturning || !row.previousSpec) return false;
+  if (resolveUpdate(spec).failureAction !== 'rollback') return false;
+  const update = row.updateStatus?.state;
+  if (update !== undefined && update !== 'paused') return update === 'updating';
+  // Each write clears the status, and the tasks of a paused update may have recovered.
+  const running = [...state.tasksOfService(row.id)]
+    .flatMap((id) => state.row('task', id) ?? [])
+    .filter(({ status, desiredState }) => status.state === 'running' && desiredState === 'running');
+  const container = canonicalJson(row.spec.task.container);
+  if (running.length === 0) return update === 'paused';
+  return running.some((task) => canonicalJson(task.spec.container) !== container);
 }
 
 function previousOf(row: ServiceObject): ServiceSpec {
@@ -198,14 +220,14 @@ function withSpecsSwapped(row: ServiceObject): ServiceObject {
 function authAfter(
   row: ServiceObject,
   command: CommandOf<'service_update'>,
-  isRepeated: boolean,
+  keepsPrevious: boolean,
 ): Pick<ServiceObject, 'registryAuth' | 'previousRegistryAuth'> {
   if (command.authFrom === 'previous-spec' && row.previousSpec === undefined)
     throw invalid('service does not have a previous spec');
   const fromPrevious = command.spec === undefined || command.authFrom === 'previous-spec';
   const kept = fromPrevious ? row.previousRegistryAuth : row.registryAuth;
   const registryAuth = command.registryAuth ?? kept;
-  const previousRegistryAuth = isRepeated ? row.previousRegistryAuth : row.registryAuth;
+  const previousRegistryAuth = keepsPrevious ? row.previousRegistryAuth : row.registryAuth;
   return {
     ...(registryAuth !== undefined && { registryAuth }),
     ...(previousRegistryAuth !== undefined && { previousRegistryAuth }),

@@ -13,6 +13,7 @@ import {
 } from '../../../../src/model/releases.js';
 import {
   NAMESPACE_LABEL,
+  type ServiceObject,
   type ServiceSpec,
   type UpdateState,
 } from '../../../../src/model/service-model.js';
@@ -152,6 +153,42 @@ t.test('releases are bounded in number and size, and go with the last service', 
   run({ kind: 'service_remove', id: serviceId(31) });
   t.equal(state.size('stack'), 0);
   t.throws(() => put(32, 'late', turn), /has lost its turn/);
+});
+
+t.test('failed deployments do not evict the last good release', async (t) => {
+  const { put, report, history } = createStore();
+  put(1, 'good');
+  for (let n = 2; n <= 13; n++) {
+    put(1, `bad:${n}`);
+    report(1, 'rollback_started');
+  }
+  t.strictSame(
+    history().releases.map(({ number }) => number),
+    [1, 5, 6, 7, 8, 9, 10, 11, 12, 13],
+  );
+});
+
+t.test('an automatic rollback skips a spec whose update was overtaken', async (t) => {
+  for (const [level, failureAction, update, restored] of [
+    [9, 'rollback', 'updating', 'v1'],
+    [9, 'rollback', 'paused', 'v1'],
+    [9, 'rollback', 'completed', 'v2'],
+    [9, 'pause', 'updating', 'v2'],
+    [8, 'rollback', 'updating', 'v2'],
+  ] as const) {
+    const { run, row, put, report, lines } = createStore(level);
+    const more = { update: { parallelism: 1, failureAction } };
+    put(1, 'v0', undefined, more);
+    for (const image of ['v1', 'v2', 'v3']) {
+      const { id, version, spec } = row(1) as ServiceObject;
+      const next = { ...spec, task: { container: { image } } };
+      run({ kind: 'service_update', id, version, spec: next, authFrom: 'spec', registryAuth: image });
+      if (image !== 'v3') report(1, image === 'v1' ? 'completed' : update);
+    }
+    report(1, 'rollback_started');
+    t.match(row(1), { spec: { task: { container: { image: restored } } }, registryAuth: restored });
+    if (level === 9) t.equal(lines()[2]?.includes('deployed'), restored === 'v2', 'release of v2');
+  }
 });
 
 t.test('the turn of a stack that never got a service leaves no row', async (t) => {
