@@ -64,7 +64,9 @@ function settleSlot(
   if (outdated.has(original) !== outdated.has(replacement)) return;
   const node = draft.nodeOf(original);
   if (!isAway && (isInvalid(node) || draft.isNoncompliant(original))) return;
-  const isTakenOver = hasStarted(replacement) && !keepsOriginal;
+  // The successor of an update that another has overtaken may never have served.
+  const isOvertaken = outdated.has(original) && original.specVersion !== replacement.specVersion;
+  const isTakenOver = hasStarted(replacement) && !keepsOriginal && !isOvertaken;
   if (isTakenOver || (isAway && outdated.has(original))) draft.desire(original, 'shutdown');
   else if (isAway || (!outdated.has(original) && awaitsReport(draft, node, replacement)))
     draft.setStandby(original);

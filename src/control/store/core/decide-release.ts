@@ -235,7 +235,9 @@ function recordFailure(
     changes.some(({ service }) => service === name),
   );
   const hasSpec = ({ services }: Release, wanted: ServiceSpec) =>
-    services.some(({ spec }) => spec.name === name && isSameSpec({ ...spec, mode: wanted.mode }, wanted));
+    services.some(
+      ({ spec }) => spec.name === name && isSameSpec({ ...spec, mode: wanted.mode }, wanted),
+    );
   // A rollback also undoes the releases whose updates the failed one has overtaken.
   const restored = status.state === 'rollback_started' ? before.previousSpec : undefined;
   const last = restored ? row.releases.findLastIndex((one) => hasSpec(one, restored)) : -1;

@@ -182,7 +182,14 @@ t.test('an automatic rollback skips a spec whose update was overtaken', async (t
     for (const image of ['v1', 'v2', 'v3']) {
       const { id, version, spec } = row(1) as ServiceObject;
       const next = { ...spec, task: { container: { image } } };
-      run({ kind: 'service_update', id, version, spec: next, authFrom: 'spec', registryAuth: image });
+      run({
+        kind: 'service_update',
+        id,
+        version,
+        spec: next,
+        authFrom: 'spec',
+        registryAuth: image,
+      });
       if (image !== 'v3') report(1, image === 'v1' ? 'completed' : update);
     }
     report(1, 'rollback_started');
