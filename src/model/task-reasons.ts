@@ -359,6 +359,10 @@ export function readDataWait(text: string | undefined): DataWaitCode | undefined
 export const isImageProgress = (message: string): boolean =>
   Object.values(IMAGE_PROGRESS).some(({ text }) => readSentence(text, message));
 
+/** Returns what a task that has started still lacks to be ready, if its node has said so. */
+export const readUnready = (state: string, message = ''): string | undefined =>
+  state === 'starting' && readReason('awaitsReady', message) ? message : undefined;
+
 /** Returns the causes that an error or message names anywhere, the most specific one first. */
 export function findCauses(text = ''): CauseCode[] {
   return (Object.keys(CAUSES) as CauseCode[]).filter((code) => {

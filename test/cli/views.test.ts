@@ -1,6 +1,7 @@
 import t from 'tap';
-import type { ServiceJson } from '../../src/cli/client/docker-json.js';
-import { SERVICE_VIEW } from '../../src/cli/format/views.js';
+import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.js';
+import { SERVICE_VIEW, viewTasks } from '../../src/cli/format/views.js';
+import { measureProgress } from '../../src/cli/stack/wait.js';
 
 t.test('the list of services says where their ports listen', async (t) => {
   const Ports = [{ Protocol: 'tcp', PublishedPort: 80, TargetPort: 8080, PublishMode: 'ingress' }];
@@ -13,4 +14,30 @@ t.test('the list of services says where their ports listen', async (t) => {
     const service = { Spec: { Labels }, Endpoint: { Ports } } as unknown as ServiceJson;
     t.equal(SERVICE_VIEW.columns['Ports']?.[1](service), cell);
   }
+});
+
+t.test('the list of tasks and the progress of a deployment say what a task lacks', async (t) => {
+  const message = 'not ready yet: nothing listens on port 80; it listens on 80 (loopback only)';
+  const inState = (State: string, Message = message) =>
+    ({ ID: 'a', Slot: 1, DesiredState: 'running', Status: { State, Message } }) as TaskJson;
+  const names = { services: new Map(), nodes: new Map() };
+  const { view } = viewTasks([], {
+    ...names,
+    nowMs: 0,
+    truncate: false,
+    indent: false,
+    isPiped: false,
+  });
+  t.strictSame(
+    [inState('starting'), inState('starting', 'starting'), inState('shutdown')].map((task) =>
+      view.columns['Error']?.[1](task),
+    ),
+    [`"${message}"`, '', ''],
+  );
+  const Spec = { Name: 'web', Mode: { Replicated: { Replicas: 1 } }, TaskTemplate: {} };
+  const service = { Spec, UpdateStatus: { State: 'updating' } } as unknown as ServiceJson;
+  t.equal(
+    measureProgress(service, [inState('starting')], 'update').text,
+    `web: 0/1 running: ${message}`,
+  );
 });

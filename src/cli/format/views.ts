@@ -2,7 +2,7 @@ import { compareNames } from '../../base/compare-names.js';
 import { isBuiltImage } from '../../model/images.js';
 import { readLabel } from '../../model/labels.js';
 import { PATH_LABELS } from '../../model/path-status.js';
-import { isImageProgress } from '../../model/task-reasons.js';
+import { isImageProgress, readUnready } from '../../model/task-reasons.js';
 import { formatSpan } from '../../tools/health/problems/index.js';
 import type {
   BlobCollection,
@@ -165,9 +165,10 @@ export function viewTasks(
   );
   const newest = new Map(sorted.toReversed().map((task) => [nameOf(task), task]));
   const prefixOf = (task: TaskJson) => (indent && newest.get(nameOf(task)) !== task ? ' \\_ ' : '');
-  const errorOf = ({ Status: { Err = '' } }: TaskJson) => {
-    const isCut = truncate && Err.length > ERROR_CHARS;
-    return Err && `"${isCut ? `${Err.slice(0, ERROR_CHARS - 1)}…` : Err}"`;
+  const errorOf = ({ Status: { Err, State, Message } }: TaskJson) => {
+    const text = Err || (readUnready(State, Message) ?? '');
+    const isCut = truncate && text.length > ERROR_CHARS;
+    return text && `"${isCut ? `${text.slice(0, ERROR_CHARS - 1)}…` : text}"`;
   };
   const stateOf = ({ Status: { State, Timestamp, Message = '' }, NextAttemptAt }: TaskJson) => {
     if (State === 'preparing' && isImageProgress(Message)) return `Preparing: ${Message}`;

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { printable } from '../../base/printable.js';
-import { findCauses, hasObstacle, readReason, writeReason } from '../../model/task-reasons.js';
+import { hasObstacle, readReason, readUnready, writeReason } from '../../model/task-reasons.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
@@ -108,7 +108,7 @@ export function measureProgress(
   const count = countSlots(converged);
   const isShort = count < desired && !job?.Schedule;
   const recent = isShort ? tasks.filter(({ ID }) => !old.has(ID)) : [];
-  const unready = recent.find(({ Status }) => findCauses(Status.Message).includes('awaitsReady'));
+  const unready = recent.find(({ Status }) => readUnready(Status.State, Status.Message));
   const reason = lastError(recent) || (unready ? `: ${unready.Status.Message}` : '');
   const text = job?.Schedule
     ? `next run: ${describeNextRun(service, Date.now())}`

@@ -140,6 +140,13 @@ t.test('a wrong port is a problem with the right one as its remedy', async (t) =
     { code: 'route_unserved', summary: 'listen on 3000', remedy: 'shoal.http.port=3000 web' },
   ]);
   t.match(problemsOf(factsOf(deaf({ onLoopback: [80] }))), [{ remedy: '0.0.0.0:80' }]);
+  const afterUpdate = (seconds: number) => {
+    const updated = makeService(web.tasks, 1, { updatedAtMs: ago(seconds) });
+    const services = [updated, proxyWith(makeTask('running', 100))];
+    return problemsOf(factsOf(deaf({ listensOn: [3000] }), {}, { services }));
+  };
+  t.match(afterUpdate(20), [{ sinceMs: ago(20) }], 'the update may have set the port');
+  t.match(afterUpdate(90), [{ sinceMs: ago(40) }]);
   const routes = [ROUTE, { ...ROUTE, host: 'admin.example', port: 9001 }];
   const labels = { 'shoal.http.port-by-name': 'admin.example=9001' };
   const services = [{ ...web, labels }, proxyWith(makeTask('running', 100))];

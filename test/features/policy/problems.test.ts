@@ -33,6 +33,8 @@ t.test('the refused flows of one service on all nodes are one problem', async (t
       severity: 'warning',
       nodes: ['node4', 'node5'],
       summary: 'the policy of db would deny flows from web and to the outside',
+      remedy:
+        /--service db'; if they are wanted, allow them in shoal.accept and shoal.reach of db$/,
       evidence: [
         'web to db at 5432/tcp: 4 flows, the last 1 s ago',
         /192.0.2.99 at 443\/tcp: seen 5 s ago/,

@@ -75,10 +75,24 @@ t.test('problems take precedence over tables, and those left out are counted', a
   const problems = Array.from({ length: 30 }, (_, at) =>
     makeProblem({ severity: at < 10 ? 'failure' : 'warning' }),
   );
-  t.strictSame(show({ ...makeOverview(100, 200), problems }).slice(-7, -5), [
-    "… not shown: 5 failures, 20 warnings; 'shoal doctor' lists all problems",
+  t.strictSame(show({ ...makeOverview(100, 200), problems }).slice(-5, -3), [
+    "… not shown: 20 warnings, details; 'shoal doctor' lists all problems",
     '',
   ]);
+});
+
+t.test('each failure has a line before any but the first has details', async (t) => {
+  const withFailures = (length: number) => {
+    const problems = Array.from({ length }, (_, at) =>
+      makeProblem({ summary: `fault ${at} ${'and its long story '.repeat(6)}` }),
+    );
+    const lines = show({ ...makeOverview(3, 12), problems });
+    t.ok(lines.length < 24);
+    return { lines, shown: lines.filter((line) => line.startsWith('FAILURE')).length };
+  };
+  for (let count = 1; count <= 14; count++) t.equal(withFailures(count).shown, count);
+  const { lines, shown } = withFailures(40);
+  t.ok(lines.some((line) => line.startsWith(`… not shown: ${40 - shown} failures, details;`)));
 });
 
 t.test('notes fold before tables do', async (t) => {

@@ -4,7 +4,7 @@ import { readLabel } from '../../../model/labels.js';
 import type { Condition, DetectedProblem } from '../../../model/problem-codes.js';
 import { defineProblems } from '../../../model/problem-texts.js';
 import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
-import { keyOfPort } from '../../../tools/health/problems/core/port-rules.js';
+import { keyOfPort, limitToUpdate } from '../../../tools/health/problems/core/port-rules.js';
 import { exactly, type Rules, sinceAge } from '../../../tools/health/problems/core/rule.js';
 import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
 import { isProxy, MANAGED_PROXY_NAME } from '../model/http-routes.js';
@@ -187,7 +187,7 @@ function findRouteFault(facts: Facts, route: RouteFacts): DetectedProblem | unde
         listensOn,
         onLoopback,
       }),
-      since: sinceAge(facts, node, task.since),
+      since: limitToUpdate(facts, service, sinceAge(facts, node, task.since)),
       durationMsMin: hasOthers ? DURATION_MS_MIN.otherPorts : DURATION_MS_MIN.noPort,
     };
   }

@@ -51,7 +51,7 @@ function describeFlows({ service, flows, isPublic }: Refused, verdict: RefusedFl
   ].join(' and ');
   const subject = service === undefined ? 'the default policy' : `the policy of ${service}`;
   const filter = service !== undefined && isPlainWord(service) ? ` --service ${service}` : '';
-  const suggest = `'shoal policy suggest${verdict === 'denied' ? ' --denied' : ''}'`;
+  const labels = new Set(flows.map(({ isOutside }) => `shoal.${isOutside ? 'reach' : 'accept'}`));
   // The address that a task has tried to reach may be part of its configuration.
   const shown = flows.filter(({ isOutside }) => !(isOutside && isPublic));
   return {
@@ -61,7 +61,7 @@ function describeFlows({ service, flows, isPublic }: Refused, verdict: RefusedFl
       const lastMs = Math.min(...same.map(({ lastAgeMs }) => lastAgeMs));
       return `${text}: ${count > 0 ? `${counted(count, 'flow')}, the last` : 'seen'} ${formatSpan(lastMs)} ago`;
     }),
-    remedy: `see 'shoal flows --verdict ${verdict}${filter}'; if they are wanted, ${suggest} prints rules for them`,
+    remedy: `see 'shoal flows --verdict ${verdict}${filter}'; if they are wanted, allow them in ${listWords([...labels])} of ${service ?? 'the network or the swarm'}`,
   };
 }
 

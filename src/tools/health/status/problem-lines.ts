@@ -20,6 +20,7 @@ const REMEDY_LINES_MAX = 4;
 
 /**
  * Shows as many failures and warnings as fit, each with its remedy, and counts the others. The first is always shown.
+ * A line for each further failure takes precedence over details, because any of them may be the cause of the others.
  *
  * @param spareLines The tables leave this many lines. Notes fold unless they fit into them.
  */
@@ -32,18 +33,24 @@ export function layOutProblems(
   const layOut = (problem: Problem, evidenceMax: number) =>
     layOutProblem(problem, atMs, columns, evidenceMax);
   const blocks: Line[][] = [];
+  const failures = problems.filter(({ severity }) => severity === 'failure');
   let left = linesMax;
   for (const [at, problem] of problems.entries()) {
     const block = layOut(problem, 1);
-    const reserved = at < problems.length - 1 ? 1 : 0;
+    const reserved = Math.max(0, failures.length - at - 1) + (at < problems.length - 1 ? 1 : 0);
     if (problem.severity === 'note' || (at > 0 && block.length + reserved > left)) break;
     blocks.push(block);
     left -= block.length;
   }
-  const rest = problems.slice(blocks.length);
-  const text = `… not shown: ${countProblems(rest).join(', ')}; 'shoal doctor' lists all problems`;
-  const count = rest.length > 0 ? [[toned(text, 'muted')]] : [];
-  if (rest.some(({ severity }) => severity !== 'note')) return [...blocks.flat(), ...count];
+  const heads = failures
+    .slice(blocks.length, blocks.length + Math.max(0, left - 1))
+    .flatMap((failure) => layOutProblem({ ...failure, remedy: '' }, atMs, columns, 0, 1));
+  const rest = problems.slice(blocks.length + heads.length);
+  const hidden = [...countProblems(rest), ...(heads.length > 0 ? ['details'] : [])];
+  const text = `… not shown: ${hidden.join(', ')}; 'shoal doctor' lists all problems`;
+  const count = hidden.length > 0 ? [[toned(text, 'muted')]] : [];
+  if (heads.length > 0 || rest.some(({ severity }) => severity !== 'note'))
+    return [...blocks.flat(), ...heads, ...count];
   left -= count.length;
   const shown = blocks.flatMap((block, at) => {
     const full = layOut(problems[at] as Problem, PROBLEM_LINES_MAX);
@@ -63,6 +70,7 @@ function layOutProblem(
   nowMs: number,
   columns: number,
   evidenceMax: number,
+  summaryLinesMax = SUMMARY_LINES_MAX,
 ): Line[] {
   const paragraph = (label: string, tone: Color, text: string, linesMax: number, body?: Color) =>
     wrap(text, columns - LABEL_COLUMNS, linesMax).map(
@@ -78,13 +86,7 @@ function layOutProblem(
       ? ''
       : ` (for ${isFirstSeen ? 'at least ' : ''}${formatSpan(ageMs)})`;
   const label = severity.toUpperCase();
-  const head = paragraph(
-    label,
-    SEVERITY_TONES[severity],
-    summary + age,
-    SUMMARY_LINES_MAX,
-    'strong',
-  );
+  const head = paragraph(label, SEVERITY_TONES[severity], summary + age, summaryLinesMax, 'strong');
   const tail = remedy === '' ? [] : paragraph('  remedy', 'muted', remedy, REMEDY_LINES_MAX);
   const room = PROBLEM_LINES_MAX - head.length - tail.length;
   const middle: Line[] = [];

@@ -659,3 +659,21 @@ t.test('nodes with the same host name are told apart', async (t) => {
     ['node1', 'node2 (n2)', 'node2 (n3)'],
   );
 });
+
+t.test('a task that is not ready says what it lacks', async (t) => {
+  const message = 'not ready yet: nothing listens on port 80; it listens on 80 (loopback only)';
+  const facts = withTasks([
+    makeTask('shutdown', 900, { specVersion: 0, endedAtMs: ago(44) }),
+    makeTask('starting', 45, { status: { state: 'starting', atMs: ago(40), message } }),
+  ]);
+  t.equal(find(facts)[0]?.summary, `web runs 0 of 1 task: ${message}`);
+  t.notMatch(JSON.stringify(findProblems(facts, undefined, () => 'hidden').problems), 'loopback');
+});
+
+t.test('a wrong target port is not older than the last update', async (t) => {
+  const deafTasks = [{ service: 'web', listensOn: [81], since: { ageMs: 500_000 } }];
+  const services = [makeService([makeTask('running', 500)], 1, { updatedAtMs: ago(20) })];
+  t.match(find(makeFacts({ 4: reporting({ deafTasks }) }, { services })), [
+    { code: 'wrong_target_port', sinceMs: ago(20) },
+  ]);
+});

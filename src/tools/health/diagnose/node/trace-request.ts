@@ -227,6 +227,13 @@ async function openClient(
   });
   const [client] = existing.sort((a, b) => a.rank - b.rank);
   if (client !== undefined) return client;
+  const joined = wanted?.kind === 'service' ? checked.services.get(wanted.name) : undefined;
+  if (joined !== undefined && !networks.some(({ spec }) => joined.networks.includes(spec)))
+    throw invalidRequest(
+      request.network === undefined
+        ? `${joined.name} and ${service.name} share no network: add one with 'shoal service update --network-add'`
+        : `service ${joined.name} is not on network ${networks[0]?.spec.name}: omit --network`,
+    );
   if (wanted !== undefined)
     throw invalidRequest(
       `${wanted.name} has no endpoint on this node in a network of ${service.name}: choose its node with --from`,

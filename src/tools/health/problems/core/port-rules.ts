@@ -2,6 +2,7 @@
 import { groupBy } from '../../../../base/collections.js';
 import { portKeyOf } from '../../../../model/floating-addresses.js';
 import { readLabel } from '../../../../model/labels.js';
+import type { Age } from '../wire/node-report.js';
 import type { Facts, ServiceFacts } from './facts.js';
 import { earliest, type Rule, type Rules, sinceAge } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
@@ -24,6 +25,12 @@ export function groupNonListeningTasks({ nodes }: Facts) {
   return groupBy(all, ({ task }) => task.service);
 }
 
+/** A node dates a missing listener from the task's start, but an update may have changed the port since. */
+export function limitToUpdate({ atMs }: Facts, service: ServiceFacts | undefined, age?: Age) {
+  const ageMs = Math.max(0, atMs - (service?.stored?.updatedAtMs ?? 0));
+  return age && age.ageMs > ageMs ? { ageMs, isFirstSeen: true } : age;
+}
+
 /** Tasks that listen on none of their target ports are found before any client tries. */
 const wrongTargetPorts: Rule = (context) => {
   const notListening = groupNonListeningTasks(context);
@@ -37,12 +44,13 @@ const wrongTargetPorts: Rule = (context) => {
     if (port === undefined) return undefined;
     const mayBeStarting =
       task.listensOn.length === 0 && !task.onLoopback?.includes(port.targetPort);
+    const since = earliest(found.map(({ node, task }) => sinceAge(context, node, task.since)));
     return {
       ...createSwarmProblem('wrong_target_port', { name, port, task }),
       object: { kind: 'port', name: keyOfPort(service, port) },
       severity: mayBeStarting && task.since.ageMs < LISTEN_MS.failure ? 'warning' : 'failure',
       nodes: found.map(({ node }) => node),
-      since: earliest(found.map(({ node, task }) => sinceAge(context, node, task.since))),
+      since: limitToUpdate(context, service, since),
       durationMsMin: mayBeStarting ? LISTEN_MS.none : LISTEN_MS.some,
       causes: [`service ${id}`],
       explains: [`service ${id}`],

@@ -2,7 +2,7 @@
 import { type DetectedProblem, PROBLEMS } from '../../../../model/problem-codes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
 import type { TaskObject } from '../../../../model/service-model.js';
-import type { ObstacleCode } from '../../../../model/task-reasons.js';
+import { type ObstacleCode, readUnready } from '../../../../model/task-reasons.js';
 import type {
   NodeReport,
   NonListeningTask,
@@ -320,10 +320,15 @@ export const createSwarmProblem = defineProblems({
     text: `the last one failed (${describeEnd(f, f.task)})`,
     remedy: adviseOnFailure(f),
   }),
-  'tasks_missing/starting': ({ service, task: { status } }: OfTask) => ({
-    text: `a task ${status.health === 'starting' ? 'waits for its first health check' : `is still ${status.state}`}`,
-    remedy: `run ${listTasks(service)}`,
-  }),
+  'tasks_missing/starting': (f: OfTask) => {
+    const { state, message, health } = f.task.status;
+    const unready = readUnready(state, message);
+    const wait = health === 'starting' ? 'waits for its first health check' : `is still ${state}`;
+    return {
+      text: unready ? quote(f, unready) : `a task ${wait}`,
+      remedy: `run ${listTasks(f.service)}`,
+    };
+  },
   'tasks_missing/short': (f: OfService & { running: number; task: TaskObject | undefined }) => ({
     text: `${f.service.name} runs ${f.running} of ${counted(f.service.desired, 'task')}${f.task?.status.error ? `: ${quote(f, f.task.status.error)}` : ''}`,
     remedy: `run ${listTasks(f.service)}, and read the leader's log; 'shoal service update --force ${f.service.name}' starts new tasks`,
