@@ -36,6 +36,8 @@ class FakeSwarm {
   requests = 0;
   /** Look-ups at the registry `silent.test`, which get no answer. */
   unanswered = 0;
+  /** So many of the next requests meet an agent that restarts. */
+  resets = 0;
   #next = 1;
 
   answer(method: string, path: string, body: Json): { status: number; value: unknown } {
@@ -92,6 +94,7 @@ async function fakeApi(t: Test): Promise<{ swarm: FakeSwarm; api: SwarmApi }> {
   };
   const server = createServer(async (request, response) => {
     const text = await textOf(request);
+    if (swarm.resets-- > 0) return void request.socket.destroy();
     if (request.url?.startsWith('/distribution/silent.test/')) return void swarm.unanswered++;
     if (request.headers['x-registry-auth'] === 'login') swarm.authorized.add(request.url);
     const { status, value } = swarm.answer(
@@ -433,6 +436,7 @@ t.test('--wait judges this deployment, by all of its services', async (t) => {
   const none = () => {};
   const rows = [
     [running, none, undefined],
+    [running, (swarm: FakeSwarm) => Object.assign(swarm, { resets: 3 }), undefined],
     [[...crashes('1'), ...running], none, undefined],
     [[task('9', web, 'starting')], none, /timeout after .*st_web: 0\/1 running: see/],
     [[...crashes('1', '2'), task('3', web, 'ready')], none, /st_web keeps failing.*: exit 2$/],

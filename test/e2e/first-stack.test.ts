@@ -12,6 +12,7 @@ const skip = cannotRunSshHosts || whyNoDockerd() || whyNoPebble() || whyNoCaddy(
 /** This is the short form of `npm run chaos -- releases`. Its times leave room for a starved machine. */
 const PACE: Pace = {
   perSecond: 40,
+  exposedPort: 8080,
   slowStartSeconds: 2,
   readyTimeout: '4s',
   monitor: { good: '1s', bad: '30s' },
@@ -43,13 +44,21 @@ t.test('three commands lead from empty hosts to HTTPS', { skip, timeout: 900_000
   };
   const folder = scratch(t);
   const shoal = (...args: string[]) => site.run(`cd ${folder}; shoal ${quoteWords(args)}`);
-  const shop = new Shop(t, { folder, addresses, rootFile: pebble.rootFile, shoal, atClient: netns.argv }, PACE);
+  const shop = new Shop(
+    t,
+    { folder, addresses, rootFile: pebble.rootFile, shoal, atClient: netns.argv },
+    PACE,
+  );
 
   await sh('shoal node add root@a root@b root@c');
   await sh(`shoal swarm update ${quoteWords(standIns)}`);
   await shop.deployGood('first');
 
-  t.strictSame(await shop.fetchPages(), ['first', 'first', 'first'], 'each node serves the page at once');
+  t.strictSame(
+    await shop.fetchPages(),
+    ['first', 'first', 'first'],
+    'each node serves the page at once',
+  );
   t.match(pebble.count(), { orders: 1, certificates: 1 });
   const listTasks = () =>
     sh(`shoal service ps shop_web -f desired-state=running --format '{{.Node}} {{.ID}}' | sort`);

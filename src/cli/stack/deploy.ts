@@ -143,7 +143,7 @@ async function runDeployment(
 ): Promise<void> {
   const { stack, ids, hasChanges } = deployment;
   const signal = AbortSignal.any([options.waiting.signal, ...(turn ? [turn.signal] : [])]);
-  const waiting = { ...options.waiting, signal };
+  const waiting = { ...options.waiting, signal, awaitsAgent: true };
   const guarded = { ...waiting, guard: async () => watch?.check() };
   const created = new Set<string>();
   let result: ReleaseResult | undefined;

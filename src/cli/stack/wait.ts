@@ -4,10 +4,12 @@ import { hasObstacle, readReason, readUnready, writeReason } from '../../model/t
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
-import { specError } from '../error.js';
+import { CliError, specError } from '../error.js';
 import { describeNextRun } from '../format/runs.js';
 
 const POLL_MS = 200;
+/** This leaves an agent time to restart, and the managers to elect a leader. */
+const AWAY_MS_MAX = 60_000;
 const STALLED_MS = 15_000;
 
 /** Success means running tasks of the new spec, a requested rollback, or tasks that exit with 0. */
@@ -23,6 +25,8 @@ export interface WaitOptions {
   readonly onStalled?: ((line: string) => void) | undefined;
   /** Runs before each look, and throws if waiting has become pointless. */
   readonly guard?: () => Promise<unknown>;
+  /** The wait goes on while the agent restarts. */
+  readonly awaitsAgent?: boolean;
   /** The error of a timeout ends with this. */
   readonly remedy?: string;
 }
@@ -34,16 +38,28 @@ export const waitingFor = (timeoutMs: number, isQuiet = false): WaitOptions => (
   print: isQuiet ? () => {} : console.error,
 });
 
+const isAway = (error: unknown) =>
+  error instanceof CliError &&
+  (error.detail.code === 'CLI_UNREACHABLE' ||
+    (error.detail.code === 'CLI_REFUSED' && error.detail.status === 503));
+
 /** Calls `look` until it has a result, printing each change of its text. @throws CliError after the timeout. */
 export async function poll<Result>(
-  { timeoutMs, signal, print, onStalled, guard, remedy = "see 'shoal service ps'" }: WaitOptions,
+  options: WaitOptions,
   look: () => Promise<{ readonly result?: Result; readonly text: string }>,
 ): Promise<Result> {
+  const { timeoutMs, signal, print, onStalled, remedy = "see 'shoal service ps'" } = options;
   const deadlineMs = performance.now() + timeoutMs;
+  let answeredAtMs = performance.now();
   let stalledAtMs = Infinity;
   for (let shown = ''; ; await delay(POLL_MS, undefined, { signal })) {
-    await guard?.();
-    const { result, text } = await look();
+    const seen = await (options.guard?.() ?? Promise.resolve()).then(look).catch((error) => {
+      const isAwaited = performance.now() < Math.min(deadlineMs, answeredAtMs + AWAY_MS_MAX);
+      if (!(options.awaitsAgent && isAwaited && isAway(error))) throw error;
+    });
+    if (seen === undefined) continue;
+    answeredAtMs = performance.now();
+    const { result, text } = seen;
     if (text !== shown && text !== '') print(printable(text));
     if (text !== shown) stalledAtMs = performance.now() + STALLED_MS;
     shown = text;

@@ -16,6 +16,8 @@ const LEAD_MS = 2_000;
 export interface Pace {
   readonly perSecond: number;
   readonly slowStartSeconds: number;
+  /** The image listens on this port instead of 80, and only its `EXPOSE` says so. */
+  readonly exposedPort?: number;
   /** The version that never listens gets this limit in a label. */
   readonly readyTimeout?: string;
   /** The file gets this monitor period while a good or a bad version is tried. */
@@ -35,7 +37,7 @@ interface Version {
 
 /** This many requests may be in a task at the moment of its crash. */
 const IN_FLIGHT_MAX = 5;
-const SERVE = 'exec httpd -f -h /www';
+const SERVE = 'exec httpd -f -p $PORT -h /www';
 /** busybox runs this script for a folder without a page. */
 const FAILING_CGI = "#!/bin/sh\nprintf 'Status: 500 Broken\\r\\n\\r\\n'\n";
 const failAt = (...paths: string[]) =>
@@ -45,7 +47,7 @@ const listVersions = ({ slowStartSeconds, readyTimeout }: Pace) =>
   ({
     crash: { script: 'echo no database; exit 2', causes: [/exit \(2\)/, /no database/] },
     'late-crash': {
-      script: 'httpd -h /www; sleep 3; echo lost the database; exit 3',
+      script: 'httpd -p $PORT -h /www; sleep 3; echo lost the database; exit 3',
       causes: [/exit \(3\)/, /lost the database/],
       loses: 'those in flight',
     },
@@ -175,8 +177,10 @@ export class Shop {
     for (const path of [PATH, 'cgi-bin']) mkdirSync(join(folder, 'www', path), { recursive: true });
     writeFileSync(join(folder, 'www/cgi-bin/index.cgi'), FAILING_CGI, { mode: 0o755 });
     for (const path of ['/', PATH]) write(join('www', path, 'index.html'), page);
-    const command = JSON.stringify(['sh', '-c', script]);
-    write('Dockerfile', `FROM ${TEST_IMAGE}\nCOPY www /www\nSTOPSIGNAL SIGKILL\nCMD ${command}\n`);
+    const { exposedPort } = this.#pace;
+    const command = JSON.stringify(['sh', '-c', script.replace('$PORT', `${exposedPort ?? 80}`)]);
+    const head = `FROM ${TEST_IMAGE}\nSTOPSIGNAL SIGKILL\n${exposedPort ? `EXPOSE ${exposedPort}\n` : ''}`;
+    write('Dockerfile', `${head}COPY www /www\nCMD ${command}\n`);
     const update = monitor ? `, update_config: {monitor: ${monitor}}` : '';
     const file = readReadmeFile().replace('replicas: 3', `replicas: ${this.#replicas}${update}`);
     write('compose.yml', label ? file.replace('labels: {', `labels: {${label}, `) : file);

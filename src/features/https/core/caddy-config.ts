@@ -74,8 +74,11 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
   const certified = new Set(sites.flatMap(({ host, certificate }) => (certificate ? host : [])));
   const answer = (route: HttpRoute): Json => {
     const { redirectTo: to, networkId } = route;
-    if (to !== undefined)
-      return certified.has(to) ? redirect('https', to, httpsPort) : redirect('http', to, httpPort);
+    if (to !== undefined) {
+      if (certified.has(to)) return redirect('https', to, httpsPort);
+      const plain = redirect('http', to, httpPort);
+      return route.trustedProxies ? keepHttpsOfCdn(to, plain) : plain;
+    }
     if (!input.networkIds.has(networkId))
       return respond(503, 'The proxy does not reach this service yet.');
     return reverseProxy(route, isGraceful, isH2c(route) && !closesH2c);
@@ -201,6 +204,13 @@ function redirect(scheme: 'http' | 'https', host: string, port: number): Json {
   const origin = `${scheme}://${host}${port === PROXY_PORTS[scheme] ? '' : `:${port}`}`;
   const headers = { Location: [`${origin}{http.request.uri}`] };
   return { handler: 'static_response', status_code: 308, headers };
+}
+
+/** A CDN may end HTTPS itself. The sender needs no check: a forged header changes only the forger's own redirect. */
+function keepHttpsOfCdn(host: string, otherwise: Json): Json {
+  const match = [{ header: { 'X-Forwarded-Proto': ['https'] } }];
+  const secure = { match, handle: [redirect('https', host, PROXY_PORTS.https)] };
+  return { handler: 'subroute', routes: [secure, { handle: [otherwise] }] };
 }
 
 const isH2c = ({ protocol }: HttpRoute) => protocol === 'h2c';

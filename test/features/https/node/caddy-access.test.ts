@@ -44,6 +44,7 @@ const SERVICES = [
   service('office.test', { allow: ALLOWED }),
   service('office.test', { path: '/api', port: '8002', allow: '0.0.0.0/0', ...TRUSTED }),
   service('cdn.test', TRUSTED),
+  service('edge.test', { certificate: 'none', redirect: 'www.edge.test', ...TRUSTED }),
   service('both.test', { allow: ALLOWED, ...TRUSTED }),
   service('login.test', { auth: 'users' }),
   service('login.test', { path: '/api', port: '8002' }),
@@ -116,6 +117,12 @@ for (const caddy of skip ? [] : findCaddies())
         'http://uncertified.test/': 503,
       }))
         t.equal(await outcome(OFFICE, url), expected, url);
+      for (const scheme of ['http', 'https'])
+        t.equal(
+          await outcome(CDN, 'http://www.edge.test/a', '-H', `X-Forwarded-Proto: ${scheme}`),
+          `${scheme}://edge.test/a`,
+          "a redirect keeps the scheme of the CDN's client",
+        );
     });
 
     await t.test('answers challenges at both ports, before any protection', async (t) => {
