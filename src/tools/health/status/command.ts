@@ -52,6 +52,8 @@ export function findObstacle(overview: Overview, ignoresWarnings: boolean): stri
   const busy = overview.services.find((service) => !isSettled(service));
   if (busy !== undefined)
     return `service ${busy.name}: ${describeService(busy)} (${busy.running}/${busy.desired})`;
+  const losing = overview.services.find(({ isLosingClients }) => isLosingClients);
+  if (losing !== undefined) return `service ${losing.name}: most of its clients fail`;
   const fresh = overview.services.find(({ isMonitored }) => isMonitored);
   return (
     fresh && `service ${fresh.name}: its tasks have not yet run for the time of --update-monitor`

@@ -13,6 +13,7 @@ import {
 import { NAMESPACE_LABEL } from '../../../../src/model/service-model.js';
 import { OUTCOME_RULES } from '../../../../src/tools/health/problems/core/outcome-rules.js';
 import {
+  buildOverview,
   findProblems,
   type GuardedClient,
   listFailingPorts,
@@ -20,6 +21,7 @@ import {
   reportOutcomes,
   severityOf,
 } from '../../../../src/tools/health/problems/index.js';
+import { findObstacle } from '../../../../src/tools/health/status/command.js';
 import { ago, makeFacts, makeReport, makeService, makeTask, reporting } from './facts.js';
 
 type Step = readonly [afterMs: number, apply: (tally: OutcomeTally, nowMs: number) => void];
@@ -175,6 +177,20 @@ t.test('the state of the service decides which failures count', async (t) => {
   t.strictSame(judge(25, [makeTask('running', 9), before], 2), PORT_FAILS, 'a new task that fails');
   t.strictSame(judge(25, [makeTask('running', 2), before], 2), [], 'a new task since the failures');
   t.strictSame(judge(25, [before], 1, { updatedAtMs: ago(2) }), [], 'an update since the failures');
+});
+
+t.test('status --wait goes on while a change fails its first clients', async (t) => {
+  const wait = (outcome: FlowOutcome, updatedSeconds: number) => {
+    const services = [
+      makeService([makeTask('running', 900)], 1, { updatedAtMs: ago(updatedSeconds) }),
+    ];
+    const facts = makeFacts({ 2: reporting({ outcomes: failFor(4, outcome) }) }, { services });
+    const { problems, pending } = findProblems(facts);
+    return findObstacle(buildOverview(facts, problems, pending), false);
+  };
+  t.equal(wait('denied', 10), 'service web: most of its clients fail');
+  t.equal(wait('connected', 10), undefined);
+  t.equal(wait('denied', 100), undefined, 'a burst long after the change');
 });
 
 t.test('tasks that keep asking in vain for a service are a failure', async (t) => {

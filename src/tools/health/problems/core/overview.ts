@@ -18,6 +18,9 @@ import { sumRequests } from './request-sums.js';
 import { describeProgress } from './service-rules.js';
 import { byName, formatSpan } from './words.js';
 
+/** For this long after a change of a service, failing clients may be the start of an outage that it has caused. */
+const SUSPECTED_MS = 60_000;
+
 type Judged = Pick<Overview, 'problems' | 'nodes' | 'scope' | 'node'>;
 
 export const describeNodeState = ({ state, answer }: NodeOverview) =>
@@ -60,7 +63,11 @@ export function describeSample({ sampled, nodes }: Overview): string | undefined
   return `Paths, ports and local problems are from a sample: ${sampled} of ${nodes.length} nodes.`;
 }
 
-export function buildOverview(facts: Facts, problems: readonly Problem[]): Overview {
+export function buildOverview(
+  facts: Facts,
+  problems: readonly Problem[],
+  pending?: ReadonlySet<string>,
+): Overview {
   const { scope, state, atMs, staleMs, sampled, self } = facts;
   const down = new Set(facts.nodes.flatMap((node) => (node.state === 'down' ? node.id : [])));
   const byId = new Map(facts.nodes.map((node) => [node.id, node]));
@@ -75,6 +82,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
     for (const { nodeId = '' } of running)
       taskCounts.set(nodeId, (taskCounts.get(nodeId) ?? 0) + 1);
     const requests = requestsOf.get(name);
+    const isSuspected = atMs - (stored?.updatedAtMs ?? 0) < SUSPECTED_MS;
     return {
       id,
       name,
@@ -83,6 +91,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
       desired,
       ...describeProgress(service, atMs),
       ...(notListening.has(name) && tcpPortsOf(service).length > 0 && { isDeaf: true }),
+      ...(isSuspected && pending?.has(`clients ${id}`) && { isLosingClients: true }),
       ...(requests && { requests }),
       ...(stored?.updateStatus && { update: stored.updateStatus.state }),
     };

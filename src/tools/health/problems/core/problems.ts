@@ -42,15 +42,21 @@ export type FirstSeen = ReadonlyMap<string, number>;
  *
  * @param before The times that the previous call returned.
  * @param disclose `Overviews.get` describes it.
+ * @returns `pending` has the conditions of problems that are too young to be listed.
  */
 export function findProblems(
   facts: Facts,
   before: FirstSeen = new Map(),
   disclose?: (error: string) => string,
-): { readonly problems: Problem[]; readonly firstSeen: FirstSeen } {
+): {
+  readonly problems: Problem[];
+  readonly firstSeen: FirstSeen;
+  readonly pending: ReadonlySet<Condition>;
+} {
   const firstSeen = new Map<string, number>();
   const effectsOf = new Map<DetectedProblem, DetectedProblem[]>();
   const explained = new Map<Condition, DetectedProblem>();
+  const pending = new Set<Condition>();
   const findCause = (conditions: readonly Condition[], since?: Age) =>
     conditions
       .map((condition) => explained.get(condition))
@@ -73,7 +79,10 @@ export function findProblems(
       const cause = findCause(problem.causes ?? [], since);
       if (cause !== undefined) effectsOf.get(cause)?.push(problem);
       else if (isDue(problem)) effectsOf.set(problem, []);
-      else continue;
+      else {
+        for (const condition of problem.explains ?? []) pending.add(condition);
+        continue;
+      }
       for (const condition of problem.explains ?? [])
         if (!explained.has(condition)) explained.set(condition, cause ?? problem);
     }
@@ -82,7 +91,7 @@ export function findProblems(
     PROBLEM_CODES.indexOf(a.code) - PROBLEM_CODES.indexOf(b.code) ||
     compareNames(a.object.name, b.object.name);
   const problems = Array.from(effectsOf, ([cause, effects]) => finish(cause, effects, facts.atMs));
-  return { problems: problems.sort(order).slice(0, PROBLEMS_MAX), firstSeen };
+  return { problems: problems.sort(order).slice(0, PROBLEMS_MAX), firstSeen, pending };
 }
 
 const objectOf = ({ object, nodes: [node, other] = [] }: DetectedProblem): Problem['object'] =>

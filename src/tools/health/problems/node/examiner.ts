@@ -52,9 +52,9 @@ export class Examiner {
     const { chosen, disclose } = question;
     const facts = await this.#gather(question);
     if (chosen !== undefined) return this.#answerFor(chosen, facts);
-    const { problems, firstSeen } = findProblems(facts, this.#firstSeen, disclose);
+    const { problems, firstSeen, pending } = findProblems(facts, this.#firstSeen, disclose);
     this.#firstSeen = firstSeen;
-    return buildOverview(facts, problems);
+    return buildOverview(facts, problems, pending);
   }
 
   /** The facts are never older than the call. */

@@ -110,6 +110,8 @@ export interface ServiceOverview {
   readonly isRolledBack?: true;
   /** The service has just changed, or a task has not yet run for the time of `--update-monitor`. */
   readonly isMonitored?: true;
+  /** The service has just changed, and most of its clients fail, but not yet for long enough to be a problem. */
+  readonly isLosingClients?: true;
   /** A task listens on none of the target ports. It may still be starting. */
   readonly isDeaf?: true;
   /** `requests` is absent unless the service has had recent requests by a host name. */
