@@ -16,6 +16,7 @@ import { ago } from '../../src/cli/format/units.js';
 import { viewTasks } from '../../src/cli/format/views.js';
 import { type DeployOptions, deployStack } from '../../src/cli/stack/deploy.js';
 import { findMissingImages } from '../../src/cli/stack/missing-images.js';
+import { rollBackStack } from '../../src/cli/stack/releases.js';
 import { loadDeploySteps } from '../../src/features/cli.js';
 
 type Json = Record<string, unknown>;
@@ -38,12 +39,22 @@ class FakeSwarm {
   unanswered = 0;
   /** So many of the next requests meet an agent that restarts. */
   resets = 0;
+  /** The specs of release 1. Without them, the swarm keeps no releases. */
+  release: unknown[] | undefined;
+  /** The last outcome that a turn has reported. */
+  outcome: unknown;
   #next = 1;
 
   answer(method: string, path: string, body: Json): { status: number; value: unknown } {
     this.requests += 1;
     const { pathname } = new URL(path, 'http://x');
     const [, kind = '', ref = '', verb = ''] = pathname.split('/');
+    if (kind === 'shoal' && this.release) {
+      this.outcome = (body['result'] as Json | undefined)?.['outcome'] ?? this.outcome;
+      const releases = [1, 2].map((number) => ({ number, outcome: 'deployed', images: {} }));
+      const history = { stack: 'st', isKept: true, version: 1, nowMs: 0, releases };
+      return { status: 200, value: { ...history, specs: this.release } };
+    }
     if (kind === 'tasks') return { status: 200, value: this.tasks };
     if (kind === 'distribution')
       return { status: this.digest ? 200 : 500, value: { Descriptor: { digest: this.digest } } };
@@ -124,7 +135,11 @@ function deploy(
   printed: string[],
   options: Partial<DeployOptions> = {},
 ): Promise<void> {
-  return deployStack(api, stack, {
+  return deployStack(api, stack, optionsOf(printed, options));
+}
+
+function optionsOf(printed: string[], options: Partial<DeployOptions> = {}): DeployOptions {
+  return {
     steps,
     variablesOf: () => () => undefined,
     prune: true,
@@ -135,7 +150,7 @@ function deploy(
     authOf: () => undefined,
     warn: () => {},
     ...options,
-  });
+  };
 }
 
 t.test('creates all objects first, then updates the services', async (t) => {
@@ -468,6 +483,98 @@ t.test('--wait judges this deployment, by all of its services', async (t) => {
     if (message) await t.rejects(deployed, { message });
     else t.ok((await deployed.then(() => performance.now())) - startMs >= 300, 'it is monitored');
   }
+});
+
+const taskOf = (ServiceID: string, State: string, Slot = 1) => ({
+  ID: `${ServiceID}-${Slot}`,
+  ServiceID,
+  Slot,
+  DesiredState: State === 'running' ? 'running' : 'shutdown',
+  Spec: {},
+  Status: { State },
+});
+
+/** Deploys two versions of a service and rolls back. Returns its spec then. */
+async function rollBack(t: Test, first: string, second: string, states: readonly string[] = []) {
+  const { swarm, api } = await fakeApi(t);
+  const read = () => swarm.objects['services']?.get('id2')?.['Spec'];
+  await deploy(api, stackOf(`a: {image: old, ${first}}`), []);
+  const release = [read()];
+  await deploy(api, stackOf(`a: {image: new, ${second}}`), []);
+  swarm.release = release;
+  swarm.tasks = states.map((state) => taskOf('id2', state));
+  await rollBackStack(api, 'st', 1, optionsOf([]));
+  return read() as { readonly Labels: Json };
+}
+
+t.test('a rollback returns servers, and runs no old migration', async (t) => {
+  const [never, onFailure] = ['restart: "no"', 'restart: on-failure'];
+  for (const [first, second, states, Image] of [
+    ['', '', ['complete', 'running'], 'old'],
+    [never, never, ['shutdown', 'running'], 'old'],
+    [onFailure, onFailure, ['failed'], 'old'],
+    [never, never, ['complete', 'running'], 'new'],
+    [never, never, ['failed'], 'new'],
+    [onFailure, onFailure, ['complete'], 'new'],
+    ['', 'deploy: {labels: {shoal.stack.spec-hash: x}}', [], 'new'],
+  ] as const)
+    t.match(
+      await rollBack(t, first, second, states),
+      { TaskTemplate: { ContainerSpec: { Image } } },
+      `${second} ${states}`,
+    );
+});
+
+t.test('a rollback does not free pins', async (t) => {
+  const label = (value?: string) => (value ? `deploy: {labels: {shoal.volumes: ${value}}}` : '');
+  for (const now of ['pinned', 'free', undefined]) {
+    const volumes = 'volumes: ["/data:/data"]';
+    const { Labels } = await rollBack(
+      t,
+      `${volumes}, ${label('free')}`,
+      `${volumes}, ${label(now)}`,
+    );
+    t.strictSame([Labels['com.docker.stack.image'], Labels['shoal.volumes']], ['old', now]);
+  }
+});
+
+t.test('a service gets the volume of a pruned one only when that has stopped', async (t) => {
+  for (const [mode, waits] of [
+    ['rw', true],
+    ['ro', false],
+  ] as const) {
+    const { swarm, api } = await fakeApi(t);
+    const volumes = 'volumes: {data: {}}';
+    await deploy(api, stackOf(`db: {image: x, volumes: ["data:/d:${mode}"]}`, volumes), []);
+    swarm.tasks = [taskOf('id2', 'running')];
+    const printed: string[] = [];
+    const print = (line: string) => {
+      printed.push(line);
+      swarm.tasks = [taskOf('id2', 'shutdown')];
+    };
+    const waiting = { timeoutMs: 60_000, signal: new AbortController().signal, print };
+    await deploy(api, stackOf('pg: {image: x, volumes: ["data:/d"]}', volumes), printed, {
+      waiting,
+    });
+    t.strictSame(printed, [
+      'Removing service st_db',
+      ...(waits ? ['st: 1 still to stop'] : []),
+      'Creating service st_pg',
+    ]);
+  }
+});
+
+t.test('--wait goes on while replicas start, and its timeout fails no release', async (t) => {
+  const { swarm, api } = await fakeApi(t);
+  swarm.release = [];
+  // Each look finds one more replica, up to three. Without progress the first look is the last.
+  const print = () => {
+    if (swarm.tasks.length < 3) swarm.tasks.push(taskOf('id2', 'running', swarm.tasks.length + 1));
+  };
+  const waiting = { timeoutMs: 0, signal: new AbortController().signal, print };
+  const stack = stackOf('web: {image: x, deploy: {replicas: 4}}');
+  await t.rejects(deploy(api, stack, [], { wait: true, waiting }), /timeout .* 3\/4 running/);
+  t.equal(swarm.outcome, 'deployed');
 });
 
 t.test('finds compose files as compose does', async (t) => {

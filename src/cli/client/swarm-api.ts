@@ -101,6 +101,10 @@ export class SwarmApi {
     return this.#client.get(`/tasks?${query(filters)}`);
   }
 
+  stackTasks(stack: string, filters: RequestFilters = {}): Promise<readonly TaskJson[]> {
+    return this.tasks({ ...ofStack(stack), ...filters });
+  }
+
   /** Replaces the ids in a text of the agent by the names of their objects. */
   withNames(text: string): Promise<string> {
     return this.#client.withNames(text);

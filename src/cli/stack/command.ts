@@ -3,7 +3,7 @@ import { groupBy } from '../../base/collections.js';
 import { compareNames } from '../../base/compare-names.js';
 import { printable } from '../../base/printable.js';
 import { loadDeploySteps } from '../../features/cli.js';
-import { isTerminal, NAMESPACE_LABEL, type TaskState } from '../../model/service-model.js';
+import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import type { Stack } from '../compose/convert.js';
 import { findComposeFiles } from '../compose/default-files.js';
@@ -39,7 +39,7 @@ import { type ImageOptions, RESOLVE_MODES } from './images.js';
 import { findMissingImages } from './missing-images.js';
 import { formatReleases, requireReleases, rollBackStack } from './releases.js';
 import type { DeployStep } from './step.js';
-import { poll, waitingFor } from './wait.js';
+import { awaitStopped, waitingFor } from './wait.js';
 
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 const WAIT_SECONDS = 300;
@@ -232,15 +232,6 @@ async function ps(name: string, flags: ListFlags): Promise<void> {
   await printTasks(client, tasks, flags);
 }
 
-async function waitForRemoval(api: SwarmApi, name: string): Promise<void> {
-  const waiting = { ...waitingFor(WAIT_SECONDS * 1000), remedy: `see 'shoal stack ps ${name}'` };
-  await poll(waiting, async () => {
-    const tasks = await api.tasks({ label: [labelOf(name)] });
-    const { length } = tasks.filter(({ Status }) => !isTerminal(Status.State as TaskState));
-    return length === 0 ? { text: '', result: true } : { text: `${name}: ${length} still to stop` };
-  });
-}
-
 async function remove(names: readonly string[], flags: StackFlags): Promise<void> {
   const api = new SwarmApi(clientOf(flags));
   for (const name of names) {
@@ -257,7 +248,8 @@ async function remove(names: readonly string[], flags: StackFlags): Promise<void
         await api.remove(kind as keyof typeof parts, id);
       }
   }
-  if (flags.detach === false) for (const name of names) await waitForRemoval(api, name);
+  if (flags.detach !== false) return;
+  for (const name of names) await awaitStopped(api, name, waitingFor(WAIT_SECONDS * 1000));
 }
 
 function showConfig(flags: FileFlags): void {

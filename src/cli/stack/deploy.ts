@@ -23,7 +23,7 @@ import { DeployOrder } from './order.js';
 import type { DeployStep, PlannedService } from './step.js';
 import { awaitFreeStack, DeployTurn, nameClient } from './turn.js';
 import { decideService, deployService, type ServiceDecision } from './update.js';
-import { poll, readDependency, type WaitOptions } from './wait.js';
+import { awaitStopped, poll, readDependency, type WaitOptions } from './wait.js';
 import { DeployWatch } from './watch.js';
 
 export interface DeployOptions extends ImageOptions {
@@ -153,10 +153,8 @@ async function runDeployment(
     result = { outcome: 'deployed' };
     if (watch === undefined) return;
     await turn?.markDeployed();
-    result = undefined;
+    // A timeout, as for a slow start or a missing DNS record, is no reason to avoid the release in a rollback.
     await watch.wait();
-    // A name that is not served yet, as for lack of a DNS record, is no reason to avoid the release in a rollback.
-    result = { outcome: 'deployed' };
     for (const step of options.steps) await step.wait?.(api, stack, guarded);
     result = { outcome: 'succeeded' };
   } catch (error) {
@@ -183,7 +181,7 @@ async function runDeployment(
 /** Creates the networks, secrets and configs, then creates or updates each service as soon as its dependencies are ready. */
 async function writeStack(
   api: SwarmApi,
-  { newNetworks, blobs, ids, pruned, services }: Deployment,
+  { stack, newNetworks, blobs, ids, pruned, services }: Deployment,
   watch: DeployWatch | undefined,
   createdBlobs: Set<string>,
   { print, waiting, steps }: DeployOptions,
@@ -203,6 +201,10 @@ async function writeStack(
       print(`Removing service ${Spec.Name}`);
       await about('', api.remove('services', ID));
     }
+    // A renamed database must not start on its files while the old one still writes them.
+    for (const { ID, Spec } of pruned)
+      if (Spec.TaskTemplate.ContainerSpec.Mounts?.some((one) => one.Source && !one.ReadOnly))
+        await awaitStopped(api, stack.name, waiting, ID);
     for await (const service of whenReady(api, services, waiting)) {
       const spec = await withVersions(service.spec, ids, steps);
       await about(service.where, deployService(api, { ...service, spec }, service.auth, print));

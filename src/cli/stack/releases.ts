@@ -96,7 +96,8 @@ function chooseRelease({ stack, releases }: StackHistory, to: number | undefined
  */
 async function readRelease(api: SwarmApi, name: string, number: number): Promise<Stack> {
   const specs = await api.releaseSpecs(name, number);
-  const all = [...specs, ...(await api.services(name)).map(({ Spec }) => Spec)];
+  const present = new Map((await api.services(name)).map((one) => [one.Spec.Name, one]));
+  const all = [...specs, ...[...present.values()].map(({ Spec }) => Spec)];
   const pending = all.find(({ Labels }) => Labels?.[IMPORT_PENDING_LABEL] !== undefined);
   if (pending !== undefined)
     throw refusedWith(
@@ -104,7 +105,13 @@ async function readRelease(api: SwarmApi, name: string, number: number): Promise
       `service ${pending.Name} waits for its cutover from Docker, now or in release ${number}: deploy a file instead`,
     );
   const where = `release ${number}`;
-  const wanted = specs.filter((spec) => !runsOnlyOnce(spec));
+  const tasks = await api.stackTasks(name);
+  const untouched = specs.filter((spec) => {
+    const { ID, Spec = spec } = present.get(spec.Name) ?? {};
+    const own = tasks.filter(({ ServiceID }) => ServiceID === ID);
+    return runsOnlyOnce(spec, own) || runsOnlyOnce(Spec, own);
+  });
+  const wanted = specs.filter((spec) => !untouched.includes(spec));
   const existing = (
     names: (spec: ServiceSpecJson['TaskTemplate']) => readonly string[] | undefined,
   ) =>
@@ -120,13 +127,16 @@ async function readRelease(api: SwarmApi, name: string, number: number): Promise
     networks: existing(({ Networks }) => Networks?.map(({ Target }) => Target)),
     secrets: existing(({ ContainerSpec }) => ContainerSpec.Secrets?.map((one) => one.SecretName)),
     configs: existing(({ ContainerSpec }) => ContainerSpec.Configs?.map((one) => one.ConfigName)),
-    services: wanted.map((spec) => ({
-      name: spec.Name,
-      where,
-      dependsOn: [],
-      runsOnce: false,
-      spec,
-    })),
-    untouched: specs.filter(runsOnlyOnce).map(({ Name }) => Name),
+    services: wanted
+      .map((spec) => withPresentPinning(spec, present.get(spec.Name)?.Spec))
+      .map((spec) => ({ name: spec.Name, where, dependsOn: [], runsOnce: false, spec })),
+    untouched: untouched.map(({ Name }) => Name),
   };
+}
+
+/** `shoal.volumes=free` deletes the pins that the service has got since the release. */
+function withPresentPinning(spec: ServiceSpecJson, present = spec) {
+  const { 'shoal.volumes': then, ...labels } = spec.Labels ?? {};
+  const now = then === 'free' ? present.Labels?.['shoal.volumes'] : then;
+  return { ...spec, Labels: { ...labels, ...(now && { 'shoal.volumes': now }) } };
 }

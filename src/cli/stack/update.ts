@@ -9,6 +9,7 @@ import {
   type Json,
   type ServiceJson,
   type ServiceSpecJson,
+  type TaskJson,
   withContainer,
 } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
@@ -98,9 +99,14 @@ function toRequest({ spec, present, runsOnce }: PlannedService, hasFailed: boole
 }
 
 /** Returns whether an update of the service would start work that ends: a migration, or a job without a schedule. */
-export function runsOnlyOnce(spec: ServiceSpecJson): boolean {
-  const { Labels: labels = {} } = spec;
-  return !('shoal.schedule' in labels) && (isJob(spec) || SPEC_HASH_LABEL in labels);
+export function runsOnlyOnce(spec: ServiceSpecJson, tasks: readonly TaskJson[]): boolean {
+  const { Labels: labels = {}, TaskTemplate } = spec;
+  if ('shoal.schedule' in labels) return false;
+  if (isJob(spec) || SPEC_HASH_LABEL in labels) return true;
+  // Servers have the same restart policies as migrations, but their tasks run until they are stopped.
+  const { Condition = 'any' } = TaskTemplate.RestartPolicy ?? {};
+  const has = (state: string) => tasks.some(({ Status }) => Status.State === state);
+  return Condition !== 'any' && (has('complete') || (Condition === 'none' && !has('shutdown')));
 }
 
 const isJob = (spec: Json) =>

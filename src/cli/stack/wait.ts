@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { printable } from '../../base/printable.js';
+import { isTerminal, type TaskState } from '../../model/service-model.js';
 import { hasObstacle, readReason, readUnready, writeReason } from '../../model/task-reasons.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
@@ -93,6 +94,15 @@ export async function waitConverged(
       return { text: `${text}${await constraints}` };
     }
     return isShort || state === 'updating' ? { text } : { text, result: true };
+  });
+}
+
+/** Waits until the tasks of a stack have ended, or those of its service `id`. */
+export async function awaitStopped(api: SwarmApi, name: string, options: WaitOptions, id?: string) {
+  await poll({ ...options, remedy: `see 'shoal stack ps ${name}'` }, async () => {
+    const tasks = (await api.stackTasks(name)).filter((one) => !id || one.ServiceID === id);
+    const { length } = tasks.filter(({ Status }) => !isTerminal(Status.State as TaskState));
+    return length === 0 ? { text: '', result: true } : { text: `${name}: ${length} still to stop` };
   });
 }
 

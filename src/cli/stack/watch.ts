@@ -2,7 +2,7 @@
 import { groupBy } from '../../base/collections.js';
 import { printable } from '../../base/printable.js';
 import type { ReleaseResult } from '../../model/releases.js';
-import { isTerminal, NAMESPACE_LABEL, type TaskState } from '../../model/service-model.js';
+import { isTerminal, type TaskState } from '../../model/service-model.js';
 import { findCauses } from '../../model/task-reasons.js';
 import { DOCKER_UPDATE } from '../../model/update-config.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
@@ -32,6 +32,8 @@ interface Watched extends Pick<StackService, 'name' | 'where' | 'runsOnce'> {
   /** The ended tasks that were seen. The managers may keep fewer. */
   readonly failed: Map<string, TaskJson>;
   shown: string;
+  /** The most replicas that have run at once. */
+  peak: number;
 }
 
 interface Verdict {
@@ -70,7 +72,7 @@ export class DeployWatch {
   /** Must be called before the first write. */
   async begin(options: WaitOptions): Promise<void> {
     this.#options = options;
-    for (const { ID, Status } of await this.#readTasks({})) {
+    for (const { ID, Status } of await this.#api.stackTasks(this.#stack)) {
       this.#earlier.add(ID);
       if (isTerminal(Status.State as TaskState)) this.#old.add(ID);
     }
@@ -80,7 +82,16 @@ export class DeployWatch {
   async add({ name, where, runsOnce }: StackService, kept: ServiceJson | undefined): Promise<void> {
     const identity = identify(kept ?? (await this.#api.service(name)));
     const failed = new Map<string, TaskJson>();
-    this.#watched.push({ name, where, runsOnce, identity, isWritten: !kept, failed, shown: '' });
+    this.#watched.push({
+      name,
+      where,
+      runsOnce,
+      identity,
+      isWritten: !kept,
+      failed,
+      shown: '',
+      peak: 0,
+    });
   }
 
   /** @throws CliError once a service is known to have failed. */
@@ -88,10 +99,8 @@ export class DeployWatch {
     if (this.failure) throw this.failure.error;
     if (this.#watched.length === 0) return [];
     // Read the tasks first: the status of an update is written before its first task runs.
-    const tasks = groupBy(
-      await this.#readTasks({ '_up-to-date': ['true'] }),
-      (one) => one.ServiceID,
-    );
+    const current = await this.#api.stackTasks(this.#stack, { '_up-to-date': ['true'] });
+    const tasks = groupBy(current, (one) => one.ServiceID);
     const services = await this.#readServices();
     const verdicts: Verdict[] = [];
     for (const one of this.#watched) {
@@ -102,22 +111,23 @@ export class DeployWatch {
     return verdicts;
   }
 
-  /** Waits until all tasks have run for their monitor period. The timeout begins anew with each service that is done. */
+  /** Waits until all tasks have run for their monitor period. The timeout begins anew with each replica that runs. */
   async wait(): Promise<void> {
+    const countStarted = () => this.#watched.reduce((sum, { peak }) => sum + peak, 0);
     let open = await this.#listOpen();
     for (let least = open.length; open[0] !== undefined; least = Math.min(least, open.length)) {
       const restMs = Math.max(...open.map((one) => one.restMs ?? 0));
       const timeoutMs = this.#options.timeoutMs + Math.ceil(restMs / 1000) * 1000;
       const starting = open.filter((one) => one.restMs === undefined).length;
       const { where } = (open.find((one) => one.restMs === undefined) ?? open[0]).of;
+      const started = countStarted();
       const next = poll({ ...this.#options, timeoutMs, print: () => {} }, async () => {
         const now = await this.#listOpen();
-        const text = now
-          .slice(0, NAMES_SHOWN_MAX)
-          .map((one) => one.text)
-          .join('; ');
+        const texts = now.map((one) => one.text);
+        const text = texts.slice(0, NAMES_SHOWN_MAX).join('; ');
         const isMonitoring = starting > 0 && now.every((one) => one.restMs !== undefined);
-        return now.length < least || isMonitoring ? { text, result: now } : { text };
+        const hasAdvanced = now.length < least || countStarted() > started;
+        return hasAdvanced || isMonitoring ? { text, result: now } : { text };
       });
       open = await about(where, next);
     }
@@ -135,13 +145,10 @@ export class DeployWatch {
 
   async #judge(of: Watched, service: ServiceJson, all: readonly TaskJson[]): Promise<Verdict> {
     const { State: state = '' } = service.UpdateStatus ?? {};
-    const progress = measureProgress(
-      service,
-      all,
-      of.runsOnce ? 'completion' : 'update',
-      this.#old,
-    );
+    const expected = of.runsOnce ? 'completion' : 'update';
+    const progress = measureProgress(service, all, expected, this.#old);
     const { tasks, converged, isPaused, isShort } = progress;
+    of.peak = Math.max(of.peak, converged.length);
     if (isPaused || state.startsWith('rollback')) throw await this.#failUpdate(of, service);
     if (identify(service) !== of.identity)
       throw this.#fail(
@@ -273,10 +280,6 @@ export class DeployWatch {
     if (lines.length > 0)
       print(printable(`${name}: the last lines of task ${task.ID.slice(0, 12)}:`));
     for (const line of lines) print(`  ${printable(line)}`);
-  }
-
-  #readTasks(filters: Readonly<Record<string, readonly string[]>>) {
-    return this.#api.tasks({ label: [`${NAMESPACE_LABEL}=${this.#stack}`], ...filters });
   }
 
   async #readServices(): Promise<ReadonlyMap<string, ServiceJson>> {

@@ -207,13 +207,8 @@ function withNewSpec(row: ServiceObject, spec: ServiceSpec): ServiceObject {
 
 /** Swaps the current and the previous spec. */
 function withSpecsSwapped(row: ServiceObject): ServiceObject {
-  return {
-    ...row,
-    spec: previousOf(row),
-    specVersion: row.previousSpecVersion ?? row.version,
-    previousSpec: row.spec,
-    previousSpecVersion: row.specVersion,
-  };
+  const specVersion = row.previousSpecVersion ?? row.version;
+  return { ...withNewSpec(row, previousOf(row)), specVersion };
 }
 
 /** Registry credentials are kept per spec, and swapped with it. */
