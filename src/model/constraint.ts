@@ -56,15 +56,18 @@ const parsedLists = new WeakMap<readonly string[], readonly Constraint[] | strin
 
 /** @returns The message of the first error, if any. */
 export function parseConstraints(texts: readonly string[]): readonly Constraint[] | string {
-  const parsed = parsedLists.get(texts) ?? parseEach(texts);
+  const parsed = parsedLists.get(texts) ?? parseEachConstraint(texts);
   if (texts.length > 0) parsedLists.set(texts, parsed);
   return parsed;
 }
 
-function parseEach(texts: readonly string[]): readonly Constraint[] | string {
+export function parseEachConstraint(
+  texts: readonly string[],
+  parse: (text: string) => Constraint | string = parseConstraint,
+): readonly Constraint[] | string {
   const parsed: Constraint[] = [];
   for (const text of texts) {
-    const constraint = parseConstraint(text);
+    const constraint = parse(text);
     if (typeof constraint === 'string') return constraint;
     parsed.push(constraint);
   }

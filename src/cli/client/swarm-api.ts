@@ -125,12 +125,7 @@ export class SwarmApi {
   }
 
   async createNetwork(body: unknown): Promise<string> {
-    const made = (await this.#client.call(
-      'POST',
-      '/networks/create',
-      body,
-      this.#writeHeaders,
-    )) as {
+    const made = (await this.#write('POST', '/networks/create', body)) as {
       Id: string;
       Warning?: string;
     };
@@ -152,19 +147,12 @@ export class SwarmApi {
   }
 
   async createBlob(kind: BlobCollection, spec: unknown): Promise<string> {
-    const made = (await this.#client.call('POST', `/${kind}/create`, spec, this.#writeHeaders)) as {
-      ID: string;
-    };
+    const made = (await this.#write('POST', `/${kind}/create`, spec)) as { ID: string };
     return made.ID;
   }
 
   async updateBlob(kind: BlobCollection, { ID, Version }: BlobJson, spec: unknown): Promise<void> {
-    await this.#client.call(
-      'POST',
-      `/${kind}/${ID}/update?version=${Version.Index}`,
-      spec,
-      this.#writeHeaders,
-    );
+    await this.#write('POST', `/${kind}/${ID}/update?version=${Version.Index}`, spec);
   }
 
   /** Asks the image's registry, through the node's container engine. */
@@ -192,11 +180,12 @@ export class SwarmApi {
     await this.#postService(path, Spec);
   }
 
+  #write(method: 'POST' | 'DELETE', path: string, body?: unknown, auth?: string): Promise<unknown> {
+    return this.#client.call(method, path, body, { ...this.#writeHeaders, ...authHeader(auth) });
+  }
+
   async #postService(path: string, spec: unknown, auth?: string): Promise<unknown> {
-    const answer = await this.#client.call('POST', path, spec, {
-      ...this.#writeHeaders,
-      ...authHeader(auth),
-    });
+    const answer = await this.#write('POST', path, spec, auth);
     const { Warnings } = (answer ?? {}) as { Warnings?: readonly string[] | null };
     if (!this.#isQuiet)
       for (const warning of Warnings ?? []) console.error(`WARNING: ${printable(warning)}`);
@@ -204,12 +193,7 @@ export class SwarmApi {
   }
 
   async remove(kind: BlobCollection | 'services' | 'networks', id: string): Promise<void> {
-    await this.#client.call(
-      'DELETE',
-      `/${kind}/${encodeURIComponent(id)}`,
-      undefined,
-      this.#writeHeaders,
-    );
+    await this.#write('DELETE', `/${kind}/${encodeURIComponent(id)}`);
   }
 
   /** Best effort; the managers refuse to remove an object that a service uses. */

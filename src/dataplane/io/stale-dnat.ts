@@ -3,8 +3,10 @@
  * Docker to the agent, a client with a fixed source port would keep going to Docker's target. If the rule still
  * exists, the next datagram makes a new entry.
  */
+
 import { readFileSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
+import { attempt } from '../../base/attempt.js';
 import { deleteEntry, listUdpDnat } from './netlink/conntrack.js';
 import { isLocalAddress } from './netlink/route-lookup.js';
 import { NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
@@ -63,10 +65,8 @@ export class StaleDnat {
   /** A request would load the conntrack modules on a host that does without them. */
   #hasEntries(): boolean {
     const path = '/proc/sys/net/netfilter/nf_conntrack_count';
-    try {
-      return Number(inNetnsOrHere(this.#netns, () => readFileSync(path, 'latin1'))) > 0;
-    } catch {
-      return false;
-    }
+    return (
+      Number(attempt(() => inNetnsOrHere(this.#netns, () => readFileSync(path, 'latin1')))) > 0
+    );
   }
 }

@@ -22,7 +22,6 @@ const TUNSETIFINDEX = 0x4004_54da;
 
 const IFF_TUN = 0x0001;
 const IFF_TAP = 0x0002;
-const IFF_MULTI_QUEUE = 0x0100;
 const IFF_NO_PI = 0x1000;
 const IFF_VNET_HDR = 0x4000;
 
@@ -46,8 +45,6 @@ export interface TapOptions {
   readonly offloads: boolean;
   /** Keep the TAP when its descriptor is closed, as during a restart of the agent. */
   readonly persist: boolean;
-  /** Opens one of several queues; must be set for each. */
-  readonly multiQueue?: boolean | undefined;
 }
 
 /**
@@ -66,8 +63,7 @@ export function openTap(options: TapOptions): number {
 }
 
 function openTapHere(options: TapOptions): number {
-  const queues = options.multiQueue === true ? IFF_MULTI_QUEUE : 0;
-  return openDevice(options, IFF_TAP | IFF_VNET_HDR | queues, (fd) => {
+  return openDevice(options, IFF_TAP | IFF_VNET_HDR, (fd) => {
     check(calls().ioctlPointer(fd, TUNSETVNETHDRSZ, int32(VNET_HEADER_BYTES)), 'TUNSETVNETHDRSZ');
     setOffloads(fd, options.offloads);
     setTapPersistence(fd, options.persist);

@@ -55,10 +55,7 @@ interface MissingWrites {
   readonly have: OwnerVersion | undefined;
 }
 
-interface Session {
-  readonly exchange: number;
-  readonly member: string;
-  readonly initiator: boolean;
+interface Session extends Pick<ExchangeEnd, 'exchange' | 'member' | 'initiator'> {
   /** Expected message, besides pages and `more`. */
   expects: 'digests' | 'vectors' | 'pages';
   deadlineMs: number;

@@ -25,7 +25,6 @@ export class RecordLog {
   /** Tombstones up to this write may be removed: peers with a lower `seq` need the full state. */
   compactedSeq = 0;
   liveCount = 0;
-  liveBytes = 0;
   /** The entries are in ascending order of `seq`: a rewritten key moves to the end. */
   readonly #entries = new Map<string, Entry>();
 
@@ -79,7 +78,6 @@ export class RecordLog {
     if (delta.from === 0) {
       this.#entries.clear();
       this.liveCount = 0;
-      this.liveBytes = 0;
       this.epoch = delta.epoch;
       this.seq = 0;
       this.compactedSeq = delta.to;
@@ -125,7 +123,6 @@ export class RecordLog {
     this.#entries.set(key, { seq, value: own, deletedMs: nowMs });
     if (own === undefined) return;
     this.liveCount += 1;
-    this.liveBytes += own.length;
   }
 
   #drop(key: string): void {
@@ -134,6 +131,5 @@ export class RecordLog {
     this.#entries.delete(key);
     if (entry.value === undefined) return;
     this.liveCount -= 1;
-    this.liveBytes -= entry.value.length;
   }
 }

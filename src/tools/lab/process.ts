@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { attempt } from '../../base/attempt.js';
 import { bootId, startTimeOf, statOf } from '../../base/io/process-stat.js';
 
 /** Identifies a process even if its pid is reused. */
@@ -22,11 +23,7 @@ export function recordProcess(pid: number): ProcessRecord | undefined {
 }
 
 export function commandLineOf(pid: number): readonly string[] {
-  try {
-    return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
-  } catch {
-    return [];
-  }
+  return attempt(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0')) ?? [];
 }
 
 /**

@@ -1,5 +1,7 @@
 /** What the tables are derived from, and the decisions that depend on one input alone. */
+
 import ipaddr from 'ipaddr.js';
+import { attempt } from '../../../base/attempt.js';
 import { compareText } from '../../../base/collections.js';
 import {
   type EncryptionFields,
@@ -213,11 +215,7 @@ export const needsKeys = (plan: SegmentPlan | undefined): boolean =>
 function parseCidr(text: string): [[ipaddr.IPv4 | ipaddr.IPv6, number]] | undefined {
   // ipaddr.js tries IPv6 first, and throws inside for every IPv4 address.
   const family = text.includes(':') ? ipaddr.IPv6 : ipaddr.IPv4;
-  try {
-    return [family.parseCIDR(text)];
-  } catch {
-    return undefined;
-  }
+  return attempt(() => [family.parseCIDR(text)]);
 }
 
 function isWithin(

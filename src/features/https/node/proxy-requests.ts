@@ -2,7 +2,7 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../../../base/attempt.js';
-import { groupBy } from '../../../base/collections.js';
+import { entryOf, groupBy } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Assignments } from '../../../control/index.js';
@@ -189,9 +189,7 @@ export class ProxyRequests {
   }
 
   #counterOf({ serviceName }: HttpRoute): RequestCounter {
-    const counter = this.counters.get(serviceName) ?? new RequestCounter();
-    this.counters.set(serviceName, counter);
-    return counter;
+    return entryOf(this.counters, serviceName, () => new RequestCounter());
   }
 
   #probe(netns: string, route: HttpRoute): Promise<unknown> {

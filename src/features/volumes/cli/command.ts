@@ -1,7 +1,6 @@
 import { type Command, Option } from 'commander';
 import { printable } from '../../../base/printable.js';
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { isNotFound } from '../../../cli/client/agent-client.js';
+import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
 import { findNode } from '../../../cli/node-reference.js';
 import { formatTable, printJson } from '../../../cli/output.js';

@@ -57,8 +57,7 @@ import {
 } from './engine-client.js';
 import { EngineEvents } from './engine-events.js';
 import { readLog } from './engine-log.js';
-import type { PullOptions } from './images.js';
-import { Images, SANDBOX_IMAGE } from './images.js';
+import { Images, type PullOptions, SANDBOX_IMAGE } from './images.js';
 import { NameFiles } from './name-files.js';
 import { handleMissingFields } from './old-engine.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';

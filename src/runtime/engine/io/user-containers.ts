@@ -22,8 +22,7 @@ import {
   ignoreStatuses,
   WORK_MS_MAX,
 } from './engine-client.js';
-import type { EventListener } from './engine-events.js';
-import { EngineEvents } from './engine-events.js';
+import { EngineEvents, type EventListener } from './engine-events.js';
 import type { EngineRuntimeConfig } from './engine-runtime.js';
 import { Images, SANDBOX_IMAGE } from './images.js';
 import { NameFiles } from './name-files.js';

@@ -19,8 +19,6 @@ export const TASK_LABEL = 'com.docker.shoal.task';
 export const OWNER_LABEL = 'com.docker.shoal.owner';
 /** Marks a sandbox, which is hidden from users. */
 export const SANDBOX_LABEL = 'com.docker.shoal.sandbox';
-/** Label by which Docker's tools recognize a task. */
-export const SWARM_TASK_LABEL = 'com.docker.swarm.task.id';
 
 type Json = Readonly<Record<string, unknown>>;
 

@@ -6,7 +6,11 @@ import {
   type JsonValue,
 } from '../../../api/wire/json-values.js';
 import { parseJson } from '../../../base/json.js';
-import { type Constraint, parseConstraint } from '../../../model/constraint.js';
+import {
+  type Constraint,
+  parseConstraint,
+  parseEachConstraint,
+} from '../../../model/constraint.js';
 import { claimsOf, isOnHostNetwork } from '../wire/claims.js';
 import { parseExpression, type Requirements } from './filters.js';
 import { POLICY_LABEL } from './reschedule.js';
@@ -45,9 +49,9 @@ export function parseCreate(body: unknown): CreateRequest | string {
   }
   const error = reschedulePolicyError(texts.reschedule);
   if (error !== undefined) return error;
-  const constraints = parseAll(texts.constraint);
+  const constraints = parseEachConstraint(texts.constraint, parseExpression);
   if (typeof constraints === 'string') return constraints;
-  const affinities = parseAll(texts.affinity);
+  const affinities = parseEachConstraint(texts.affinity, parseExpression);
   if (typeof affinities === 'string') return affinities;
   const mode = asText(hostConfig['NetworkMode']);
   return {
@@ -161,16 +165,6 @@ function split(env: readonly string[]) {
     else rest.push(one);
   }
   return { env: rest, expressions };
-}
-
-function parseAll(texts: readonly string[]): readonly Constraint[] | string {
-  const parsed: Constraint[] = [];
-  for (const text of texts) {
-    const one = parseExpression(text);
-    if (typeof one === 'string') return one;
-    parsed.push(one);
-  }
-  return parsed;
 }
 
 function reschedulePolicyError(policies: readonly string[]): string | undefined {
