@@ -608,6 +608,11 @@ export const LABELS = {
     syntax: PORT_NUMBERS,
     help: 'ports at which the tasks serve HTTP, as managers tell them to nodes',
   },
+  'shoal.http.port-detected': {
+    ...INTERNAL,
+    scopes: ['service'],
+    help: 'tells nodes that a manager has added shoal.http.port',
+  },
   'shoal.bench': {
     ...INTERNAL,
     scopes: ['service', 'network', 'config'],

@@ -40,9 +40,19 @@ export function withTaskPorts(service: {
 }): Labels {
   const { httpPorts } = service;
   const { labels } = service.spec;
-  return httpPorts === undefined
-    ? labels
-    : { ...labels, 'shoal.http.task-ports': httpPorts.join() };
+  if (httpPorts === undefined) return labels;
+  // A proxy of release 0.5 reads only `shoal.http.port`.
+  const detected = labels['shoal.http.port'] === undefined && {
+    'shoal.http.port': `${httpPorts[0]}`,
+    'shoal.http.port-detected': 'true',
+  };
+  return { ...labels, ...detected, 'shoal.http.task-ports': httpPorts.join() };
+}
+
+/** Returns the labels without a `shoal.http.port` that `withTaskPorts` has added. */
+export function withoutDetectedPort(labels: Labels): Labels {
+  const { 'shoal.http.port': _, ...others } = labels;
+  return 'shoal.http.port-detected' in labels ? others : labels;
 }
 
 /** Returns the ports to which requests go. There are several while an update moves the port. */

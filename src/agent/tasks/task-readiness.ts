@@ -1,6 +1,6 @@
 import { withoutPrefix } from '../../base/ip-address.js';
 import { readLabel } from '../../model/labels.js';
-import type { TaskServing } from '../../model/readiness.js';
+import { type TaskServing, withoutDetectedPort } from '../../model/readiness.js';
 import type { Labels } from '../../model/swarm-model.js';
 import {
   chooseHttpPort,
@@ -163,7 +163,8 @@ class WatchedTask {
 
   #plan(): void {
     const { task } = this.#watch;
-    const { labels, ports } = this.#service;
+    const { ports } = this.#service;
+    const labels = withoutDetectedPort(this.#service.labels);
     const httpPort = chooseHttpPort(labels, this.#open.tcp, this.#imagePorts ?? []);
     const routed = this.#deps.routedPortsOf({ ...labels, 'shoal.http.task-ports': `${httpPort}` });
     this.#httpPort = httpPort;
@@ -178,7 +179,7 @@ class WatchedTask {
     const { task, netns } = this.#watch;
     const closed = this.#probes.find(({ port }) => !this.#open.tcp.has(port));
     if (closed !== undefined) return { kind: 'closed', port: closed.port };
-    const usual = readLabel('shoal.http.port', this.#service.labels);
+    const usual = readLabel('shoal.http.port', withoutDetectedPort(this.#service.labels));
     if (this.#httpPort !== usual && this.#probes.some(({ port }) => port === this.#httpPort)) {
       this.#exposedSinceMs ??= this.ageMs;
       if (this.ageMs - this.#exposedSinceMs < EXPOSED_AFTER_MS)

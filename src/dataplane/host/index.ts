@@ -3,7 +3,7 @@ export { type HostItem, isPlainName, isShoalLink, itemName } from './core/items.
 export { EgressBridge } from './io/egress-bridge.js';
 export { GUARD_OWNER, guardDataPort } from './io/guard.js';
 export { HostState, type ItemStatus } from './io/host-state.js';
-export { hasNftables } from './io/nftables.js';
+export { hasNftables, hasNftSampling } from './io/nftables.js';
 export { listOutsideAttempts } from './io/outside-attempts.js';
 export { acceptOnlyReplies, acceptReplies, stopAcceptingReplies } from './io/proxy-replies.js';
 export { type NamespaceReach, ReachFilter } from './io/reach-filter.js';

@@ -2,7 +2,7 @@ import t from 'tap';
 import type { AskErrorCounts } from '../../../src/features/https/manager/update-watch.js';
 import { HttpsManager } from '../../../src/features/https/manager.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import type { ServiceSpec } from '../../../src/model/service-model.js';
+import { NAMESPACE_LABEL, type ServiceSpec } from '../../../src/model/service-model.js';
 import { readReason } from '../../../src/model/task-reasons.js';
 import { type ManagerHost, until, World } from '../../control/manager/managers.js';
 import { networkSpec } from '../../control/support.js';
@@ -23,8 +23,10 @@ t.test(
       const { identity, session } = await world.worker();
       const asked = new Map<string, Set<string>>();
       let errors = 2;
+      const windowsMs = new Map<string, number>();
       const ask: AskErrorCounts = async (_node, updates) =>
-        updates.map(({ service, update }) => {
+        updates.map(({ service, update, runningMs }) => {
+          windowsMs.set(service, runningMs);
           asked.set(service, (asked.get(service) ?? new Set<string>()).add(update));
           return { update, before: intervals(2), after: intervals(errors) };
         });
@@ -59,10 +61,10 @@ t.test(
         },
         WAIT_MS,
       );
-      const startUpdate = async (name: string, more = {}) => {
+      const startUpdate = async (name: string, more = {}, labels = {}) => {
         const spec = specOf(
           name,
-          { 'shoal.http.host': `${name}.test`, 'shoal.http.certificate': 'none' },
+          { 'shoal.http.host': `${name}.test`, 'shoal.http.certificate': 'none', ...labels },
           more,
         );
         const { id } = await manager.createService(spec, {});
@@ -84,6 +86,20 @@ t.test(
       const web = await startUpdate('web');
       await until('the leader asks', () => asked.has('web'), WAIT_MS);
       t.equal(web()?.updateStatus?.state, 'updating');
+
+      const stack = { [NAMESPACE_LABEL]: 'shop' };
+      const shop = await startUpdate('shop', { update: { monitorMs: 10 * WAIT_MS } }, stack);
+      const startShop = () => {
+        const { id = proxy.id, specVersion } = shop() ?? {};
+        const status = { state: 'running', atMs: Date.now(), message: '' } as const;
+        for (const one of manager.tasksOfService(id))
+          if (one.nodeId && one.specVersion === specVersion && one.status.state !== 'running')
+            session.reportTasks([{ taskId: one.id, status }]);
+        return (windowsMs.get('shop') ?? 0) > 0;
+      };
+      await until('the new task of shop is judged', startShop, WAIT_MS);
+      await startUpdate('db', { update: { failureAction: 'pause' } }, stack);
+      await until('its database is away', () => windowsMs.get('shop') === 0, WAIT_MS);
 
       await world.leader.closeManager();
       errors = 40;

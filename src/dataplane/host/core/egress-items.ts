@@ -51,6 +51,7 @@ export interface EgressFacts {
   readonly subnet: string;
   readonly bridgeMac: string;
   readonly hasNftables: boolean;
+  readonly hasSampling: boolean;
   /** The agent's ports and the published ones, which masquerading must not give to tasks. */
   readonly reservedPorts: Readonly<Record<(typeof PROTOCOLS)[number], readonly number[]>>;
   readonly families: readonly FamilyFacts[];
@@ -169,14 +170,15 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
     (protocol, { from, to }) =>
       `${leaving} ${protocol} sport ${from.join('-')} masquerade to :${to.join('-')}`,
   );
+  const isSampled = facts.hasSampling && !family.isV6;
   const body = `
-    ${family.isV6 ? '' : SAMPLE}
+    ${isSampled ? SAMPLE : ''}
     chain prerouting {
       type filter hook prerouting priority -150
       ${family.isV6 ? `iifname "${BRIDGE}" icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept` : ''}
       ${family.isV6 ? `iifname "${BRIDGE}" icmpv6 type { nd-router-advert, nd-redirect } drop` : ''}
       iifname "${BRIDGE}" ${ip} saddr != ${subnet} drop
-      ${family.isV6 ? '' : NOTE_ATTEMPT}
+      ${isSampled ? NOTE_ATTEMPT : ''}
     }
     chain forward {
       type filter hook forward priority 0

@@ -50,7 +50,7 @@ import {
 import type { HostState } from './host-state.js';
 import { hasIptables } from './iptables.js';
 import type { HostReader } from './kernel-items.js';
-import { hasNftables } from './nftables.js';
+import { hasNftables, hasNftSampling } from './nftables.js';
 
 const OWNER = 'egress';
 /** Ports are numbered; a namespace's addresses follow from its port's number. */
@@ -247,6 +247,7 @@ export class EgressBridge {
       subnet,
       bridgeMac: egressMacOf(addressOf(subnet, 0)),
       hasNftables: usesNftables,
+      hasSampling: usesNftables && (await hasNftSampling()),
       reservedPorts: this.#reservedPorts,
       families,
     });

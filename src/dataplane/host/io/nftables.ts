@@ -60,6 +60,13 @@ export async function deleteTable(table: TableItem): Promise<void> {
 const PROBE = `table ip shoal_probe {
   chain postrouting { type nat hook postrouting priority 100; ct state new masquerade; }
 }`;
+const SAMPLING_PROBE = `table ip shoal_probe {
+  set tried { type ipv4_addr . inet_service; size 1; flags dynamic,timeout; timeout 1s; }
+  chain note { limit rate 1/second add @tried { ip daddr . tcp dport }; }
+}`;
+const isLoadable = (table: string) =>
+  runCommand('nft', ['--check', '-f', '-'], table).then(({ code }) => code === 0);
+let isSamplingAvailable: Promise<boolean> | undefined;
 let isAvailable: Promise<boolean> | undefined;
 
 /**
@@ -67,6 +74,12 @@ let isAvailable: Promise<boolean> | undefined;
  * iptables.
  */
 export function hasNftables(): Promise<boolean> {
-  isAvailable ??= runCommand('nft', ['--check', '-f', '-'], PROBE).then(({ code }) => code === 0);
+  isAvailable ??= isLoadable(PROBE);
   return isAvailable;
+}
+
+/** Returns whether the kernel has `limit` and dynamic sets. A table loads as a whole, so its samples must be optional. */
+export function hasNftSampling(): Promise<boolean> {
+  isSamplingAvailable ??= isLoadable(SAMPLING_PROBE);
+  return isSamplingAvailable;
 }

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ManagerParts } from '../../../control/index.js';
-import type { ServiceObject } from '../../../model/service-model.js';
+import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { hasHostName, resolveUpdate } from '../../../model/update-config.js';
 import { type ErrorShares, findErrorRise } from '../core/error-shares.js';
@@ -23,6 +23,7 @@ export type AskErrorCounts = (
 
 const isWatched = (service: ServiceObject | undefined) =>
   service?.updateStatus?.state === 'updating' &&
+  !service.isReturning &&
   service.previousSpec !== undefined &&
   hasHostName(service.spec) &&
   resolveUpdate(service.spec).failureAction === 'rollback';
@@ -123,6 +124,23 @@ export class UpdateWatch {
     );
   }
 
+  /** Returns the time since which the stack's other services that were updated meanwhile have run without a gap. */
+  #findStackUpMs({ id, spec }: ServiceObject, sinceMs: number, nowMs: number): number {
+    const stack = spec.labels[NAMESPACE_LABEL];
+    let upMs = 0;
+    for (const other of stack ? this.#group.replica.state.rows('service') : []) {
+      if (other.id === id || other.spec.labels[NAMESPACE_LABEL] !== stack) continue;
+      const { state, completedAtMs = 0 } = other.updateStatus ?? {};
+      const isChanging = state === 'updating' || state === 'rollback_started';
+      if (!isChanging && completedAtMs < sinceMs) continue;
+      const startsMs = this.#listTasks(other)
+        .filter((task) => task.status.state === 'running' && task.desiredState === 'running')
+        .map(({ runningAtMs = 0 }) => runningAtMs);
+      if (isChanging || startsMs.length > 0) upMs = Math.max(upMs, Math.min(nowMs, ...startsMs));
+    }
+    return upMs;
+  }
+
   #describe(service: ServiceObject): WatchedUpdate {
     const nowMs = this.#group.nowMs();
     const { startedAtMs = nowMs } = service.updateStatus ?? {};
@@ -133,7 +151,7 @@ export class UpdateWatch {
       service: service.spec.name,
       update: nameUpdate(service),
       ageMs: Math.max(0, nowMs - startedAtMs),
-      runningMs: nowMs - runningAtMs,
+      runningMs: nowMs - Math.max(runningAtMs, this.#findStackUpMs(service, startedAtMs, nowMs)),
     };
   }
 

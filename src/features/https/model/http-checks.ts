@@ -84,8 +84,11 @@ export function findPortConflict(
 export function keepProtections(previous: Labels, failed: Labels): Labels {
   if (!('shoal.http.host' in previous && 'shoal.http.host' in failed)) return previous;
   const labels: Record<string, string> = { ...previous };
-  delete labels['shoal.http.trusted-proxies'];
-  for (const name of ['shoal.allow-from', 'shoal.http.auth', 'shoal.http.trusted-proxies'])
+  // The trusted proxies decide which address `shoal.allow-from` tests, so both come from the same spec.
+  const restoresRanges = 'shoal.allow-from' in previous && !('shoal.allow-from' in failed);
+  const ofClients = restoresRanges ? [] : ['shoal.allow-from', 'shoal.http.trusted-proxies'];
+  if (!restoresRanges) delete labels['shoal.http.trusted-proxies'];
+  for (const name of [...ofClients, 'shoal.http.auth'])
     if (failed[name] !== undefined) labels[name] = failed[name];
   return labels;
 }

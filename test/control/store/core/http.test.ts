@@ -166,7 +166,9 @@ t.test('an automatic rollback opens nothing', async (t) => {
   const cdn = { 'shoal.http.trusted-proxies': '192.0.2.0/24' };
   for (const [previous, failed, expected] of [
     [{ a: '1' }, { a: '2', ...auth, ...office, ...cdn }, { a: '1', ...auth, ...office, ...cdn }],
-    [{ ...auth, ...office, ...cdn }, {}, { ...auth, ...office }],
+    [{ ...auth, ...office, ...cdn }, {}, { ...auth, ...office, ...cdn }],
+    [{ ...auth, ...office }, cdn, { ...auth, ...office }],
+    [{ ...auth, ...cdn }, office, { ...auth, ...office }],
     [{ ...auth, 'shoal.allow-from': '0.0.0.0/0' }, office, { ...auth, ...office }],
   ] as const) {
     const bench = benchAt(9);

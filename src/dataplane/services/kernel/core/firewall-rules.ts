@@ -46,7 +46,7 @@ const portSet = (name: string, timeout: string) =>
  *
  * @param ingressLink The name of the host's interface on the ingress network.
  */
-export function firewallRules(family: FirewallFamily, ingressLink: string): string {
+export function firewallRules(family: FirewallFamily, ingressLink: string, hasSampling: boolean) {
   const { addressType, loopback } = ADDRESSES[family];
   const destination = `${family} daddr . th dport`;
   const hash = `jhash ${destination} mod ${CONSTANTS.FIREWALL_HASH_COUNT} seed 0x1 offset ${CONSTANTS.FIREWALL_HASH}`;
@@ -65,7 +65,7 @@ export function firewallRules(family: FirewallFamily, ingressLink: string): stri
       ${PORT} @passed return
       ${PORT_PROBE_MATCH} return
       ${PORT} @admitting ${client} != @clients return
-      limit rate 20/second add @knocked { ${PORT} . th sport }
+      ${hasSampling ? `limit rate 20/second add @knocked { ${PORT} . th sport }` : ''}
     }
     chain note_client {
       ${PORT_PROBE_MATCH} return

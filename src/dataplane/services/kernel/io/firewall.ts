@@ -1,7 +1,7 @@
 /** Declares the table of ../core/firewall-rules.ts, and reads what it has found out about the host's rules. */
 import { existsSync } from 'node:fs';
 import { EXPECTED_MS, OUTCOME_WINDOW_MS } from '../../../../model/outcomes.js';
-import { type HostState, hasNftables, itemName } from '../../../host/index.js';
+import { type HostState, hasNftables, hasNftSampling, itemName } from '../../../host/index.js';
 import { queryNftSet } from '../../../io/index.js';
 import { FIREWALL_FILTER, PORTS_TABLE } from '../../../kernel/io/devices.js';
 import type { Programs } from '../../../kernel/io/programs.js';
@@ -18,8 +18,8 @@ const CACHE_MS = 200;
 
 const OWNER = 'firewall for published ports';
 
-const tableOf = (family: FirewallFamily, ingressLink: string) =>
-  ({ kind: 'table', family, name: PORTS_TABLE, body: firewallRules(family, ingressLink) }) as const;
+const tableOf = (family: FirewallFamily, body = '') =>
+  ({ kind: 'table', family, name: PORTS_TABLE, body }) as const;
 
 /** Pairs protocol and port, combined as in the number of a published port, with the milliseconds until the element expires. */
 const readElements = (family: FirewallFamily, set: string) =>
@@ -55,6 +55,7 @@ export class PortsFirewall {
   /** Declares the filter and the tables, unless that was done. @returns False without nftables. */
   async open(): Promise<boolean> {
     if (this.#state !== 'unused') return this.#state !== 'no_nftables';
+    const hasSampling = await hasNftSampling();
     if (!(await hasNftables())) {
       this.#state = 'no_nftables';
       this.#options.onNoNftables();
@@ -63,7 +64,10 @@ export class PortsFirewall {
     const { rank, hook } = FIREWALL_FILTER;
     const filter = { ...this.#programs.filter('from_firewall', 'lo', rank), hook };
     const tables = FAMILIES.filter((one) => one === 'ip' || existsSync('/proc/net/if_inet6')).map(
-      (family) => ({ ...tableOf(family, this.#options.ingressLink), requires: [itemName(filter)] }),
+      (family) => ({
+        ...tableOf(family, firewallRules(family, this.#options.ingressLink, hasSampling)),
+        requires: [itemName(filter)],
+      }),
     );
     this.#state = 'declared';
     if (await this.#host.want(OWNER, [filter, ...tables])) this.#state = 'failed';
@@ -72,8 +76,7 @@ export class PortsFirewall {
 
   /** Deletes the tables of an earlier process if this one needs none. Those of release 0.2 do not load at boot. */
   async settle(): Promise<void> {
-    if (this.#state === 'unused')
-      await this.#host.discard(FAMILIES.map((one) => tableOf(one, this.#options.ingressLink)));
+    if (this.#state === 'unused') await this.#host.discard(FAMILIES.map((one) => tableOf(one)));
   }
 
   /** Stops repairing the tables and the filter, and leaves them in place. */
