@@ -16,11 +16,13 @@ export type ReleaseOrigin =
 
 /**
  * `deployed`: all services were written, and no update has failed. `succeeded`: `--wait` has confirmed it.
+ * `unconfirmed`: `--wait` has ended without a result, or another update has overtaken one of the release's.
  * `interrupted`: the client ended before it had written all services.
  */
 export const RELEASE_OUTCOMES = [
   'deployed',
   'succeeded',
+  'unconfirmed',
   'interrupted',
   'failed',
   'rolled-back',
@@ -114,10 +116,14 @@ export const isTurnHeld = (turn: StackTurn | undefined, nowMs: number): boolean 
   turn !== undefined && Math.abs(nowMs - turn.renewedAtMs) < TURN_LEASE_MS;
 
 export const hasReleaseFailed = ({ outcome }: ReleaseResult): boolean =>
-  outcome !== 'deployed' && outcome !== 'succeeded';
+  outcome === 'failed' || outcome === 'rolled-back';
+
+/** A rollback returns to no other release unless the user names it. */
+export const isGoodRelease = ({ outcome }: ReleaseResult): boolean =>
+  outcome === 'deployed' || outcome === 'succeeded';
 
 export function describeOutcome(release: ReleaseSummary): string {
-  const isOpen = release.outcome === 'interrupted' || release.outcome === 'deployed';
+  const isOpen = !hasReleaseFailed(release) && release.outcome !== 'succeeded';
   return release.isInProgress && isOpen ? 'in progress' : release.outcome.replace('-', ' ');
 }
 

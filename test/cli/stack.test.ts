@@ -574,7 +574,7 @@ t.test('--wait goes on while replicas start, and its timeout fails no release', 
   const waiting = { timeoutMs: 0, signal: new AbortController().signal, print };
   const stack = stackOf('web: {image: x, deploy: {replicas: 4}}');
   await t.rejects(deploy(api, stack, [], { wait: true, waiting }), /timeout .* 3\/4 running/);
-  t.equal(swarm.outcome, 'deployed');
+  t.equal(swarm.outcome, 'unconfirmed');
 });
 
 t.test('finds compose files as compose does', async (t) => {

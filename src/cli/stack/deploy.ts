@@ -150,10 +150,9 @@ async function runDeployment(
   try {
     await watch?.begin(waiting);
     await writeStack(api, deployment, watch, created, { ...options, waiting: guarded });
-    result = { outcome: 'deployed' };
+    result = { outcome: watch ? 'unconfirmed' : 'deployed' };
     if (watch === undefined) return;
-    await turn?.markDeployed();
-    // A timeout, as for a slow start or a missing DNS record, is no reason to avoid the release in a rollback.
+    await turn?.markWritten();
     await watch.wait();
     for (const step of options.steps) await step.wait?.(api, stack, guarded);
     result = { outcome: 'succeeded' };
@@ -164,7 +163,10 @@ async function runDeployment(
     // The watch explains a failed dependency better than the wait for it does.
     if (isVerdict) await watch?.check().catch(ignoreCliError);
     if (isVerdict)
-      result = watch?.failure?.result ?? result ?? { outcome: 'failed', cause: error.message };
+      result = watch?.failure?.result ?? {
+        outcome: result?.outcome ?? 'failed',
+        cause: error.message,
+      };
     throw watch?.failure?.error ?? error;
   } finally {
     const isWritten = result !== undefined && !hasReleaseFailed(result);

@@ -4,7 +4,7 @@ import {
   describeChange,
   describeOrigin,
   describeOutcome,
-  hasReleaseFailed,
+  isGoodRelease,
   RELEASES_LEVEL,
   type ReleaseSummary,
   type StackHistory,
@@ -79,10 +79,11 @@ export async function rollBackStack(
 function chooseRelease({ stack, releases }: StackHistory, to: number | undefined): ReleaseSummary {
   const found =
     to === undefined
-      ? releases.slice(0, -1).findLast((one) => !hasReleaseFailed(one))
+      ? releases.slice(0, -1).findLast(isGoodRelease)
       : releases.find(({ number }) => number === to);
   if (found !== undefined) return found;
-  const lack = to === undefined ? 'no earlier release that did not fail' : `no release ${to}`;
+  const lack =
+    to === undefined ? 'no earlier release that is known to have worked' : `no release ${to}`;
   throw refusedWith(
     404,
     `stack ${stack} has ${lack}: give --to a number of 'shoal stack history ${stack}'`,

@@ -76,8 +76,8 @@ export class DeployTurn {
     return this.#lost.signal;
   }
 
-  markDeployed(): Promise<void> {
-    return this.#send({ action: 'renew', result: { outcome: 'deployed' } });
+  markWritten(): Promise<void> {
+    return this.#send({ action: 'renew', result: { outcome: 'unconfirmed' } });
   }
 
   /** A turn that cannot be ended expires. */

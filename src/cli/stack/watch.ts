@@ -220,7 +220,7 @@ export class DeployWatch {
     const failed =
       all.find(({ ID }) => message.includes(ID)) ??
       tasks.find(({ Status }) => ['failed', 'rejected'].includes(Status.State));
-    const cause = failed ? describeEnd(failed) : await this.#readCause(state, message);
+    const cause = failed ? describeEnd(failed) : await this.#readCause(of, state, message);
     const isUndone = state.startsWith('rollback');
     if (isUndone)
       (this.#options.notify ?? this.#options.print)(
@@ -262,10 +262,12 @@ export class DeployWatch {
   }
 
   /** The status of a completed rollback no longer has its cause, but the release does. */
-  async #readCause(state: string, message: string): Promise<string> {
+  async #readCause({ name }: Watched, state: string, message: string): Promise<string> {
     const isOver = state === 'rollback_completed';
     const history = isOver ? await this.#api.stackHistory(this.#stack) : undefined;
-    return this.#api.withNames(history?.releases.at(-1)?.cause ?? message);
+    return this.#api.withNames(
+      history?.releases.at(-1)?.cause?.replace(`${name}: `, '') ?? message,
+    );
   }
 
   #fail({ name, where }: Watched, text: string): CliError {

@@ -1,6 +1,6 @@
 export { decodeBalance, encodeBalance } from './balance/config.js';
 export { balanceOfLabels } from './balance/labels.js';
-export { type PublishedPort, type ServicePolicy, type VipOutliers } from './model.js';
+export type { PublishedPort, ServicePolicy, VipOutliers } from './model.js';
 export type { KernelObstacle } from './policy.js';
 export { IngressTasks } from './ports/ingress-tasks.js';
 export type { NodePorts, PortProblem } from './ports/node-ports.js';

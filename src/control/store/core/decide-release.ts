@@ -3,6 +3,7 @@ import { compareText } from '../../../base/collections.js';
 import {
   CAUSE_CHARS_MAX,
   hasReleaseFailed,
+  isGoodRelease,
   isTurnHeld,
   RELEASES_LEVEL,
   type Release,
@@ -100,8 +101,8 @@ export function changeTurn(state: ReadonlyState, command: CommandOf<'stack_turn'
 
 /** A client that does not wait knows nothing of a failed update, and must not erase it. */
 function withResult(release: Release, result: ReleaseResult): Release {
-  const isKnownFailure = release.outcome !== 'interrupted' && hasReleaseFailed(release);
-  return isKnownFailure && result.cause === undefined ? release : { ...release, ...result };
+  const isKept = hasReleaseFailed(release) && !(hasReleaseFailed(result) && result.cause);
+  return isKept ? release : { ...release, ...result };
 }
 
 /** Adds what a command means for the releases of its service's stack. */
@@ -140,6 +141,22 @@ function toChange(
   return isRetry ? { service, action: 'retried', fields } : undefined;
 }
 
+const hasSpec = ({ services }: Release, wanted: ServiceSpec) =>
+  services.some(
+    ({ spec }) => spec.name === wanted.name && isSameSpec({ ...spec, mode: wanted.mode }, wanted),
+  );
+
+/** An update keeps the service's previous spec if it overtakes one whose version has not proved itself. */
+function markOvertaken(row: StackRow, before?: ServiceObject, after?: ServiceObject): StackRow {
+  if (!before || !after?.previousSpec || isSameSpec(after.previousSpec, before.spec)) return row;
+  const releases = row.releases.map((one) =>
+    one.outcome === 'deployed' && hasSpec(one, before.spec)
+      ? { ...one, outcome: 'unconfirmed' as const }
+      : one,
+  );
+  return { ...row, releases };
+}
+
 const toEntry = ({ spec }: ServiceObject) => ({ spec, chars: JSON.stringify(spec).length });
 
 function recordChange(
@@ -161,7 +178,8 @@ function recordChange(
   const isMinor = made?.action === 'changed' && made.fields.every((one) => MINOR_FIELDS.has(one));
   if (made === undefined || (isMinor && turn === undefined && !isOpen)) return undefined;
 
-  const releases = isOpen ? row.releases : withNewRelease(state, row, turn, atMs);
+  const marked = made.action === 'changed' && !isMinor ? markOvertaken(row, before, after) : row;
+  const releases = isOpen ? row.releases : withNewRelease(state, marked, turn, atMs);
   const open = releases.at(-1) as Release;
   const services = [
     ...open.services.filter(({ spec }) => spec.name !== made.service),
@@ -204,7 +222,7 @@ function withinLimits(state: ReadonlyState, row: StackRow, all: readonly Release
   let room = SWARM_CHARS_MAX + row.chars;
   for (const { chars } of state.rows('stack')) room -= chars;
   // The newest release may still fail, so the last good one before it comes next.
-  const good = all.slice(0, -1).findLast((one) => !hasReleaseFailed(one)) ?? [];
+  const good = all.slice(0, -1).findLast(isGoodRelease) ?? [];
   const ranked = new Set(all.slice(-1).concat(good, all.toReversed()));
   const releases: Release[] = [];
   let chars = 0;
@@ -234,15 +252,7 @@ function recordFailure(
   const first = row.releases.findLastIndex(({ changes }) =>
     changes.some(({ service }) => service === name),
   );
-  const hasSpec = ({ services }: Release, wanted: ServiceSpec) =>
-    services.some(
-      ({ spec }) => spec.name === name && isSameSpec({ ...spec, mode: wanted.mode }, wanted),
-    );
-  // A rollback also undoes the releases whose updates the failed one has overtaken.
-  const restored = status.state === 'rollback_started' ? before.previousSpec : undefined;
-  const last = restored ? row.releases.findLastIndex((one) => hasSpec(one, restored)) : -1;
-  const isFailed = (one: Release, at: number) =>
-    at >= first ? hasSpec(one, before.spec) : last >= 0 && at > last && one.outcome === 'deployed';
+  const isFailed = (one: Release, at: number) => at >= first && hasSpec(one, before.spec);
   if (!row.releases.some(isFailed)) return undefined;
   const result: ReleaseResult = {
     outcome: status.state === 'rollback_started' ? 'rolled-back' : 'failed',

@@ -3,7 +3,7 @@ import {
   describeChange,
   describeOrigin,
   describeOutcome,
-  hasReleaseFailed,
+  isGoodRelease,
   type ReleaseSummary,
 } from '../../../model/releases.js';
 import { formatSpan } from '../../health/problems/index.js';
@@ -51,7 +51,7 @@ const listReleases = ({ swarm }: Sources, stack: string) =>
   swarm.manager?.stackHistory(stack).releases.toReversed() ?? [];
 
 function outcomeCell(release: ReleaseSummary): Cell {
-  const tone = hasReleaseFailed(release) ? 'bad' : 'good';
+  const tone = isGoodRelease(release) ? 'good' : 'bad';
   return { text: describeOutcome(release), tone: release.isInProgress ? 'warning' : tone };
 }
 

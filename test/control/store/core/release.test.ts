@@ -155,6 +155,26 @@ t.test('releases are bounded in number and size, and go with the last service', 
   t.throws(() => put(32, 'late', turn), /has lost its turn/);
 });
 
+t.test('a release that nobody has seen working is no good one', async (t) => {
+  const { put, take, end, report, history } = createStore();
+  const more = { update: { parallelism: 1, failureAction: 'rollback' } } as const;
+  const deploy = (image: string, result: ReleaseResult, update: UpdateState) => {
+    const turn = take(image);
+    put(1, image, turn, more);
+    report(1, update);
+    end(turn, result);
+  };
+  deploy('good', { outcome: 'succeeded' }, 'completed');
+  deploy('unserved', { outcome: 'unconfirmed', cause: 'timeout' }, 'completed');
+  deploy('overtaken', { outcome: 'deployed' }, 'updating');
+  deploy('finished', { outcome: 'deployed' }, 'completed');
+  deploy('undone', { outcome: 'unconfirmed', cause: 'timeout' }, 'rollback_started');
+  t.strictSame(
+    history().releases.map(({ outcome }) => outcome),
+    ['succeeded', 'unconfirmed', 'unconfirmed', 'deployed', 'rolled-back'],
+  );
+});
+
 t.test('failed deployments do not evict the last good release', async (t) => {
   const { put, report, history } = createStore();
   put(1, 'good');
