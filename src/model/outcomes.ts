@@ -169,3 +169,35 @@ function deleteLeast<Key, Value>(map: Map<Key, Value>, rank: (value: Value) => n
   const [key] = [...map].reduce((a, b) => (rank(b[1]) < rank(a[1]) ? b : a));
   map.delete(key);
 }
+
+/** This many distinct destinations or outside names must fail, if none of them has worked before. */
+export const DESTINATIONS_MIN = 3;
+const PEERS_MAX = 256;
+
+/** Tells an outage from the failures of a stray peer, such as a scanner or a broken domain. */
+export class StrayFilter {
+  readonly #peersMin: number;
+  readonly #servedMs = new Map<string, number>();
+  readonly #failedMs = new Map<string, number>();
+
+  constructor(peersMin: number) {
+    this.#peersMin = peersMin;
+  }
+
+  addServed(peer: string, nowMs: number): void {
+    keepLatest(this.#servedMs, peer, nowMs, PEERS_MAX);
+  }
+
+  /** Returns whether the failure counts: the peer has worked before, or enough peers fail. */
+  addFailure(peer: string, nowMs: number): boolean {
+    keepLatest(this.#failedMs, peer, nowMs, this.#peersMin);
+    const failing = [...this.#failedMs.values()].filter((ms) => nowMs - ms < OUTCOME_WINDOW_MS);
+    const hasWorked = nowMs - (this.#servedMs.get(peer) ?? -Infinity) < EXPECTED_MS;
+    return hasWorked || failing.length >= this.#peersMin;
+  }
+}
+
+function keepLatest(times: Map<string, number>, key: string, nowMs: number, sizeMax: number) {
+  times.delete(key);
+  if (times.set(key, nowMs).size > sizeMax) times.delete(times.keys().next().value ?? key);
+}

@@ -27,8 +27,8 @@ export type DnsTransport = 'udp' | 'tcp';
 /** What to do with a client's message. */
 export type QueryOutcome =
   | { readonly kind: 'reply'; readonly message: Buffer; readonly rcode: Rcode }
-  /** Ask the upstream servers; if they fail, reply with `failure`. A single label `isLocal`, as a missing service's name is. */
-  | { readonly kind: 'forward'; readonly failure: Buffer; readonly isLocal: boolean }
+  /** Ask the upstream servers; if they fail, reply with `failure`. */
+  | { readonly kind: 'forward'; readonly failure: Buffer; readonly name: string }
   | { readonly kind: 'drop'; readonly reason: DnsDrop };
 
 /** A client has asked for the address of a single label, which is or may be the name of a service. */
@@ -97,7 +97,7 @@ export class Resolver {
       return reply(query, transport, 'NXDOMAIN', []);
     if (this.#hasUpstreams) {
       const failure = reply(query, transport, 'SERVFAIL', []).message;
-      return { kind: 'forward', failure, isLocal: !query.name.includes('.') };
+      return { kind: 'forward', failure, name: canonicalName(query.name) };
     }
     // A single label cannot be a public name. Whether others exist is unknown.
     const rcode = query.name.includes('.') ? 'SERVFAIL' : 'NXDOMAIN';

@@ -4,7 +4,7 @@ import { createServer, type Server } from 'node:net';
 import { literalLookup } from '../../../base/io/literal-lookup.js';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
-import type { OutcomeTable } from '../../../model/outcomes.js';
+import { DESTINATIONS_MIN, type OutcomeTable, StrayFilter } from '../../../model/outcomes.js';
 import type { Names } from '../core/name-table.js';
 import { type DnsTransport, type Lookup, Resolver } from '../core/resolver.js';
 import { type DnsDrop, hasAnswers, isLameResponse } from '../wire/dns.js';
@@ -53,6 +53,7 @@ export class NameServer {
   readonly #resolver: Resolver;
   readonly #log: Logger;
   readonly #outcomes: OutcomeTable | undefined;
+  readonly #strays = new StrayFilter(DESTINATIONS_MIN);
   readonly #onLookup: NameServerConfig['onLookup'];
   readonly #connections = new DnsTcpConnections((query, send) => {
     this.#counters.queriesTcp += 1;
@@ -181,7 +182,7 @@ export class NameServer {
   async #forward(
     message: Buffer,
     transport: DnsTransport,
-    { failure, isLocal }: { failure: Buffer; isLocal: boolean },
+    { failure, name }: { failure: Buffer; name: string },
   ): Promise<Buffer | undefined> {
     this.#counters.forwardsWaiting += 1;
     const { signal } = this.#closing;
@@ -195,7 +196,14 @@ export class NameServer {
     this.#counters.forwardsWaiting -= 1;
     if (signal.aborted) return undefined;
     const outcome = answer === undefined || isLameResponse(answer) ? 'error' : 'answered';
-    if (!isLocal) this.#outcomes?.tally(this.#upstreams.join(', ')).add(outcome, performance.now());
+    const nowMs = performance.now();
+    if (outcome === 'answered') this.#strays.addServed(name, nowMs);
+    // An error reply may be the fault of one domain. A single label is no outside name.
+    if (
+      name.includes('.') &&
+      (!answer || outcome === 'answered' || this.#strays.addFailure(name, nowMs))
+    )
+      this.#outcomes?.tally(this.#upstreams.join(', ')).add(outcome, nowMs);
     if (answer === undefined) {
       this.#counters.forwardsFailed += 1;
       return failure;

@@ -41,7 +41,20 @@ export const SKIP_OLD_UPGRADES = {
   handle: [{ handler: 'vars', skip_log: true }],
 };
 
+/** The proxy's own refusals. The log has no field for who has answered, so the size of the body tells them. */
+export const REFUSALS = {
+  denied: [403, 'Access is denied.'],
+  network: [503, 'The proxy does not reach this service yet.'],
+  certificate: [503, 'The proxy has no certificate for this name.'],
+  passwords: [503, 'The proxy has no usable passwords for this name.'],
+  plainPassword: [503, 'The proxy asks for no password until this name has a certificate.'],
+} as const;
+/** A slower 503 of the same size is a task's. */
+const OWN_503_SECONDS_MAX = 0.001;
+
 export interface LoggedRequest {
+  /** The answer is one of `REFUSALS`. */
+  readonly isRefusal?: true;
   /** The request ended at this Unix time. */
   readonly atMs: number;
   readonly durationMs: number;
@@ -56,7 +69,10 @@ export interface LoggedRequest {
 
 /** Returns `undefined` for anything but an entry of the access log. */
 export function parseAccessEntry(text: string): LoggedRequest | undefined {
-  const { ts, duration, status, request } = (parseJson(text) ?? {}) as Record<string, unknown>;
+  const { ts, duration, status, size, request } = (parseJson(text) ?? {}) as Record<
+    string,
+    unknown
+  >;
   const { client_ip, remote_ip, method, host, uri, tls } = (request ?? {}) as Record<
     string,
     unknown
@@ -64,7 +80,11 @@ export function parseAccessEntry(text: string): LoggedRequest | undefined {
   const client = client_ip ?? remote_ip;
   if (!isAmount(ts) || !isAmount(duration) || !isAmount(status)) return undefined;
   if (!isShort(client) || !isShort(method) || !isShort(host) || !isShort(uri)) return undefined;
+  const isRefusal =
+    Object.values(REFUSALS).some(([code, text]) => code === status && text.length + 1 === size) &&
+    (status !== 503 || duration < OWN_503_SECONDS_MAX);
   return {
+    ...(isRefusal && { isRefusal }),
     atMs: ts * 1000,
     durationMs: duration * 1000,
     // Caddy logs 0 or 499, depending on its version and on the moment.

@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { formatHostPort } from '../../../base/host-port.js';
 import { type HttpRoute, PROXY_PORTS } from '../model/http-routes.js';
-import { ACCESS_LOGGING, SKIP_OLD_UPGRADES } from './access-log.js';
+import { ACCESS_LOGGING, REFUSALS, SKIP_OLD_UPGRADES } from './access-log.js';
 import { formatRange, matchClient, matchRanges } from './address-patterns.js';
 import type { ServedSite } from './served-sites.js';
 
@@ -79,8 +79,7 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
       const plain = redirect('http', to, httpPort);
       return route.trustedProxies ? keepHttpsOfCdn(to, plain) : plain;
     }
-    if (!input.networkIds.has(networkId))
-      return respond(503, 'The proxy does not reach this service yet.');
+    if (!input.networkIds.has(networkId)) return refuse(REFUSALS.network);
     return reverseProxy(route, isGraceful, isH2c(route) && !closesH2c);
   };
   const forward = (site: ServedSite) => [
@@ -96,7 +95,7 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
     // A name with an own certificate is never served without it.
     return typeof site.owner.certificate === 'string'
       ? forward(site)
-      : [{ handle: [respond(503, 'The proxy has no certificate for this name.')] }];
+      : [{ handle: [refuse(REFUSALS.certificate)] }];
   };
   const pems = new Map(
     sites.flatMap(({ certificate: one }) => (one ? [[one.chainPem, one.keyPem]] : [])),
@@ -200,6 +199,8 @@ function respond(status: number, sentence: string): Json {
   return { handler: 'static_response', status_code: status, headers, body: `${sentence}\n` };
 }
 
+const refuse = ([status, sentence]: readonly [number, string]) => respond(status, sentence);
+
 function redirect(scheme: 'http' | 'https', host: string, port: number): Json {
   const origin = `${scheme}://${host}${port === PROXY_PORTS[scheme] ? '' : `:${port}`}`;
   const headers = { Location: [`${origin}{http.request.uri}`] };
@@ -252,7 +253,7 @@ function protect(site: ServedSite): Json[] {
     const allowed = trustedProxies
       ? { header_regexp: { 'X-Real-Ip': { pattern: `(?i)^${matchRanges(allowFrom)}$` } } }
       : { remote_ip: { ranges: allowFrom.map(formatRange) } };
-    const refusal = { match: [{ not: [allowed] }], handle: [respond(403, 'Access is denied.')] };
+    const refusal = { match: [{ not: [allowed] }], handle: [refuse(REFUSALS.denied)] };
     return { ...below(path), handle: [...findClient(route), subroute(refusal)] };
   });
   // A request has one password, and Caddy takes only the first route of a group.
@@ -278,9 +279,9 @@ function refuseAmbiguousPaths({ routes }: ServedSite): Json[] {
 }
 
 function askForPassword({ certificate, owner }: ServedSite, lines: string): Json {
-  if (lines === '') return respond(503, 'The proxy has no usable passwords for this name.');
+  if (lines === '') return refuse(REFUSALS.passwords);
   if (certificate === undefined && owner.certificate !== 'none')
-    return respond(503, 'The proxy asks for no password until this name has a certificate.');
+    return refuse(REFUSALS.plainPassword);
   const accounts = lines.split('\n').map((line) => {
     const [username, password] = line.split(':');
     return { username, password };

@@ -1,3 +1,4 @@
+import { StrayFilter } from '../../../model/outcomes.js';
 import {
   LATENCY_BOUNDS_MS,
   RECENT_REQUESTS_MS,
@@ -14,19 +15,20 @@ import {
 import type { LoggedRequest } from './access-log.js';
 
 const REMEMBERED_MAX = 128;
+const CLIENTS_MIN = 2;
 
 class Tally {
   readonly counts: RequestCounts = { '2xx': 0, '3xx': 0, '4xx': 0, '5xx': 0, unanswered: 0 };
   readonly latency = [...LATENCY_BOUNDS_MS, Infinity].map(() => 0);
   latencySumMs = 0;
   denied = 0;
-  /** This many of the `5xx` went to a client that repeats a request which has not worked lately. */
-  repeated = 0;
+  /** This many of the `5xx` were the proxy's refusals, or went to a client that repeats a request which has not worked lately. */
+  excused = 0;
 
-  add({ status, durationMs }: LoggedRequest, isRepeated: boolean): void {
+  add({ status, durationMs }: LoggedRequest, isExcused: boolean): void {
     this.counts[classifyStatus(status)]++;
     if (status === 403 || status === 429) this.denied++;
-    if (isRepeated) this.repeated++;
+    if (isExcused) this.excused++;
     // The duration of a WebSocket is no latency.
     if (status === undefined || status === 101) return;
     const bucket = LATENCY_BOUNDS_MS.findLastIndex((boundMs) => boundMs < durationMs) + 1;
@@ -61,6 +63,7 @@ const intervalAt = (atMs: number) => Math.floor(atMs / INTERVAL_MS);
 /** Counts one service's requests through the proxy of one node. All times are those of a monotonic clock. */
 export class RequestCounter {
   readonly total = new Tally();
+  readonly #strays = new StrayFilter(CLIENTS_MIN);
   /** The service itself last answered at this time. The proxy may have made a 4xx or 5xx. */
   answeredAtMs = -Infinity;
   /** Only intervals with requests have an entry. */
@@ -81,8 +84,17 @@ export class RequestCounter {
       this.#working.add(target);
       this.answeredAtMs = Math.max(this.answeredAtMs, endMs);
     }
-    this.total.add(request, isRepeated);
-    this.#open(intervalAt(endMs)).add(request, isRepeated);
+    const isExcused = isRepeated || (isError && request.isRefusal === true);
+    this.total.add(request, isExcused);
+    this.#open(intervalAt(endMs)).add(request, isExcused);
+  }
+
+  /** Notes the client, and returns whether it is turned away alone. A limit is meant for a client that was served before. */
+  isStray({ status, client, isRefusal }: LoggedRequest, endMs: number): boolean {
+    if (status === 429) return !this.#strays.addFailure(`limited ${client}`, endMs);
+    if (status === 403 && isRefusal) return !this.#strays.addFailure(client, endMs);
+    this.#strays.addServed(client, endMs);
+    return false;
   }
 
   sumRecent(nowMs: number): Omit<ServiceRequests, 'service' | 'stalled'> {
@@ -98,13 +110,13 @@ export class RequestCounter {
     };
   }
 
-  /** Repeated errors count for the old tasks and not for the new ones, so they never cause a rollback. */
+  /** Excused errors count for the old tasks and not for the new ones, so they never cause a rollback. */
   countErrors({ update, ageMs, runningMs }: WatchedUpdate, nowMs: number): ErrorCounts {
     if (this.#baseline?.update !== update) {
       const before = this.#list(-Infinity, nowMs - ageMs - INTERVAL_MS);
       this.#baseline = { update, before: before.map((one) => toErrors(one, 0)) };
     }
-    const after = this.#list(nowMs - runningMs, nowMs).map((one) => toErrors(one, one?.repeated));
+    const after = this.#list(nowMs - runningMs, nowMs).map((one) => toErrors(one, one?.excused));
     return { ...this.#baseline, after };
   }
 

@@ -18,7 +18,12 @@ import {
   REPORTED_PORTS_MAX,
   type ServiceRequests,
 } from '../../../tools/health/problems/wire/node-report.js';
-import { ACCESS_LOG, findLoggedRoute, parseAccessEntry } from '../core/access-log.js';
+import {
+  ACCESS_LOG,
+  findLoggedRoute,
+  type LoggedRequest,
+  parseAccessEntry,
+} from '../core/access-log.js';
 import { RequestCounter } from '../core/request-counter.js';
 import { listServedSites, type ServedSite } from '../core/served-sites.js';
 import { type HttpRoute, isProxyTask } from '../model/http-routes.js';
@@ -157,16 +162,18 @@ export class ProxyRequests {
     // The entry may have waited for a frozen agent.
     const endMs = performance.now() - Math.max(0, Date.now() - request.atMs);
     this.#counterOf(route).add(request, endMs);
-    this.#addOutcome(route, request.status, endMs);
+    // The log has only the address of a trusted proxy, behind which there are many clients.
+    if (route.trustedProxies || !this.#counterOf(route).isStray(request, endMs))
+      this.#addOutcome(route, request, endMs);
   }
 
   #addOutcome(
     { serviceId, allowFrom }: HttpRoute,
-    status: number | undefined,
+    { status, isRefusal }: LoggedRequest,
     endMs: number,
   ): void {
     const tally = this.outcomes.tally(serviceId);
-    if (allowFrom !== undefined && status === 403) tally.add('denied', endMs);
+    if (allowFrom !== undefined && status === 403 && isRefusal) tally.add('denied', endMs);
     else if (status === 429) tally.add('limited', endMs);
     else {
       tally.add('connected', endMs);

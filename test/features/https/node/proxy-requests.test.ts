@@ -32,15 +32,17 @@ const SERVICES = Object.entries({
   gone: { host: 'gone.test', port: 8003 },
   polls: { host: 'polls.test' },
   hangs: { host: 'hangs.test', port: 8002 },
+  office: { host: 'office.test' },
 }).map(([name, http], index) => ({
   id: name as ServiceId,
   name,
-  labels: Object.fromEntries(
-    Object.entries({ port: 8001, ...http }).map(([key, value]) => [
+  labels: Object.fromEntries([
+    ...Object.entries({ port: 8001, ...http }).map(([key, value]) => [
       `shoal.http.${key}`,
       `${value}`,
     ]),
-  ),
+    ...(name === 'office' ? [['shoal.allow-from', '127.0.0.1/32']] : []),
+  ]) as Record<string, string>,
   networks: [{ target: NETWORK }],
   virtualIps: [{ networkId: NETWORK, address: `127.0.1.${index + 1}/8` }],
 }));
@@ -142,6 +144,8 @@ for (const caddy of skip ? [] : findCaddies())
     for (const path of ['apis', '302', '403', '404', '500', 'API/503?a'])
       await get(`https://SHOP.test./${path}`);
     await get('http://gone.test/', '-H', 'Host: gone.test:80');
+    for (const last of [1, 8, 8, 9])
+      await get('http://office.test/403', '--interface', `127.0.0.${last}`);
     await until('a client has given up', WAIT_MS, async () => {
       await get('https://shop.test/api/wait', '-m', '2');
       return until('it is counted', 3_000, () => total('api')?.counts.unanswered !== 0).catch(
@@ -155,6 +159,7 @@ for (const caddy of skip ? [] : findCaddies())
     t.has(total('api')?.counts, { '2xx': 0, '5xx': 1 });
     t.has(total('gone')?.counts, { '5xx': 1 });
     t.has(requests.outcomes.tally('web').totals, { error: 1, denied: 0, silent: 0 });
+    t.has(requests.outcomes.tally('office').totals, { answered: 1, denied: 1 });
     t.has(requests.outcomes.tally('gone').totals, { error: 1, answered: 0 });
 
     await until(

@@ -2,7 +2,7 @@ import { networkInterfaces } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { listOutsideAttempts, listUnlistedFlows } from '../../../../dataplane/host/index.js';
-import { OutcomeTable, type PortOutcomes } from '../../../../model/outcomes.js';
+import { DESTINATIONS_MIN, OutcomeTable, type PortOutcomes } from '../../../../model/outcomes.js';
 
 /** A report goes out without the outcomes of a data process that takes longer. */
 const WAIT_MS_MAX = 1000;
@@ -16,6 +16,14 @@ export async function gatherOutcomes(swarm: SwarmView<'data'>): Promise<PortOutc
     delay(WAIT_MS_MAX, [], { ref: false }),
   ]);
   return [...ofProcess, ...readOutside(swarm)];
+}
+
+type Attempt = ReturnType<typeof listOutsideAttempts>[number];
+
+/** One destination that has never answered, such as an absent collector, says nothing about the way out. */
+export function withoutStrayAttempts(attempts: readonly Attempt[]): readonly Attempt[] {
+  const failing = new Set(attempts.flatMap((one) => (one.reached === 'since' ? [] : one.address)));
+  return attempts.filter(({ reached }) => reached !== 'never' || failing.size >= DESTINATIONS_MIN);
 }
 
 function readOutside({ data }: SwarmView<'data'>): PortOutcomes[] {
@@ -32,11 +40,14 @@ function readOutside({ data }: SwarmView<'data'>): PortOutcomes[] {
   );
   const table = new OutcomeTable('outside');
   const nowMs = Date.now();
-  for (const { address, port, ageMs, reached } of attempts) {
-    const isDenied = denied.has(`${address} ${port}`);
-    // `shoal.reach` does its job when it denies a destination that tasks have not used before.
-    if (own.has(address) || (isDenied && reached === 'never')) continue;
-    const failure = isDenied ? 'denied' : 'unreachable';
+  const isDenied = ({ address, port }: Attempt) => denied.has(`${address} ${port}`);
+  // `shoal.reach` does its job when it denies a destination that tasks have not used before.
+  const judged = attempts.filter(
+    (one) => !own.has(one.address) && !(isDenied(one) && one.reached === 'never'),
+  );
+  for (const attempt of withoutStrayAttempts(judged)) {
+    const { ageMs, reached } = attempt;
+    const failure = isDenied(attempt) ? 'denied' : 'unreachable';
     table.tally('').add(reached === 'since' ? 'connected' : failure, nowMs - ageMs);
   }
   return table.read(nowMs);
