@@ -5,13 +5,7 @@ export { countTasks } from './core/selection.js';
 export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
 export { type Call, json, type Reply, type Route, readingRoute } from './io/call.js';
-export type {
-  ContainerBackend,
-  ContainerNetworks,
-  ContainerPlan,
-  EngineAnswer,
-  HostContainers,
-} from './io/container-backend.js';
+export type * from './io/container-backend.js';
 export { HOP_HEADER } from './io/gateway.js';
 export { longOperation, watchClose } from './io/long-operation.js';
 export { isLocalPortForward, type TaskPorts } from './io/port-forward.js';
@@ -26,30 +20,7 @@ export { ApiError, attachRefusal, conflict } from './wire/errors.js';
 export { read as readBody } from './wire/fields.js';
 export type { HostContainer } from './wire/host-container-json.js';
 export type { nodeJson } from './wire/node-json.js';
-export type {
-  AttachRequest,
-  AttachTarget,
-  ClientCertificate,
-  ClientCertificateRequest,
-  DetachRequest,
-  FlowsAnswer,
-  FlowsQuery,
-  Freshness,
-  HistoryItem,
-  HostAnswer,
-  HostFacts,
-  InitRequest,
-  JoinRequest,
-  LocalAttachment,
-  LocalSwarm,
-  OverlayEndpoint,
-  PortItem,
-  RecoverRequest,
-  ReloadResult,
-  SwarmEvent,
-  TaskLogQuery,
-  TaskLogRecord,
-} from './wire/records.js';
+export type * from './wire/records.js';
 export type { serviceJson } from './wire/service-json.js';
 export { readServiceSpec } from './wire/service-requests.js';
 export { API_VERSION } from './wire/system-json.js';

@@ -31,12 +31,7 @@ export type {
   ManagerParts,
   RaftReport,
 } from './manager/manager-group.js';
-export {
-  createManager,
-  joinManagers,
-  type ManagerCreation,
-  openManager,
-} from './manager/manager-open.js';
+export * from './manager/manager-open.js';
 export { ManagerSearch } from './manager/manager-search.js';
 export { type Assignments, ManagerSession } from './manager/manager-session.js';
 export {

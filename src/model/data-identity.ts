@@ -2,45 +2,24 @@
  * A pinned replica's data has an identity (ADR 54). The proof is a mark beside the volume's files, and the pin has a
  * claim that the mark must satisfy. The store's rules use these functions, so their results must not change.
  */
+import type { Parsed } from '../base/parsed.js';
+import type * as schemas from './data-schemas.js';
 import type { NodeId } from './swarm-model.js';
 
-/** Containers have the engine's volumes, and host tasks have the agent's. One name can exist in both. */
-export const VOLUME_RUNTIMES = ['engine', 'host'] as const;
-export type VolumeRuntime = (typeof VOLUME_RUNTIMES)[number];
-
 export const IDENTITY_LEVEL = 9;
-/** A pin remembers this many volumes, and a task reports as many. */
-export const CLAIMS_MAX = 256;
 
+export type VolumeRuntime = TaskClaim['runtime'];
 /** Two copies with the same id have a common history. Of these the one with the higher numbers is the newer. */
-export interface DataVersion {
-  readonly id: string;
-  /** Rises with the first start after each move, and after each choice of a user among the copies. */
-  readonly generation: number;
-  /** Counts the tasks that have started on the data. */
-  readonly starts: number;
-}
-
-export interface DataMark extends DataVersion {
-  /** The time at which a task last started or ended on the data, by the clock of its node. */
-  readonly usedAtMs?: number | undefined;
-  /** The volume had files when the agent last looked at it on behalf of a task. */
-  readonly hasFiles: boolean;
-  /** The replica has gone on with another copy, which is written in this generation. */
-  readonly superseded?: { readonly generation: number; readonly hostname: string } | undefined;
-}
-
+export type DataVersion = Parsed<typeof schemas.versionSchema>;
+export type DataMark = Parsed<typeof schemas.markSchema>;
 /** What a replica requires of one volume. Without `version` and `isOpen` the volume only has to exist. */
-export interface DataClaim {
-  readonly name: string;
-  readonly runtime: VolumeRuntime;
-  /** The replica writes in this generation, or in a later one that it finds in the mark. */
-  readonly generation: number;
-  /** The copy must have this id, and must not be older. */
-  readonly version?: DataVersion;
-  /** The replica is new, or a user has agreed that it starts without data. The first start ends that. */
-  readonly isOpen?: true;
-}
+export type DataClaim = Omit<TaskClaim, 'replaces'>;
+export type TaskClaim = TaskClaims['volumes'][number];
+/** The store copies these from a pin into its tasks, so that their node can check them without a manager. */
+export type TaskClaims = Parsed<typeof schemas.taskClaimsSchema>;
+/** What a node reports about the data of a task. */
+export type TaskData = Parsed<typeof schemas.taskDataSchema>;
+export type DataWait = NonNullable<TaskData['wait']>;
 
 export interface PinClaim extends Omit<DataClaim, 'runtime'> {
   /** Unknown if the service was removed before level 9. */
@@ -51,45 +30,10 @@ export interface PinClaim extends Omit<DataClaim, 'runtime'> {
   readonly former?: readonly { readonly nodeId: NodeId; readonly id?: string }[];
 }
 
-export interface TaskClaim extends DataClaim {
-  /** The replica last ran with that other volume in this one's place. */
-  readonly replaces?: string;
-}
-
-/** The store copies these from a pin into its tasks, so that their node can check them without a manager. */
-export interface TaskClaims {
-  readonly volumes: readonly TaskClaim[];
-  readonly sharedWith?: readonly string[];
-}
-
 /** What a node has under a volume's name. `unreadable`: the agent cannot see the volume's folder. */
 export interface DataCopy {
   readonly mark?: DataMark | 'damaged' | 'unreadable' | undefined;
   readonly isEmpty: boolean;
-}
-
-export const WAIT_REASONS = [
-  ...['missing', 'superseded', 'emptied', 'foreign', 'older', 'damaged'],
-  ...['swapped', 'writer', 'unknown'],
-] as const;
-
-export interface DataWait {
-  readonly reason: (typeof WAIT_REASONS)[number];
-  /** The name of the volume, or the path of the bind mount. */
-  readonly volume: string;
-  /** The node of the newer copy, the volume that was replaced, the other writer, or the error, by the reason. */
-  readonly other?: string;
-  /** The writer's service, or its container if it is no task: the name that `shoal.volumes.shared-with` needs. */
-  readonly sharer?: string;
-}
-
-/** What a node reports about the data of a task. */
-export interface TaskData {
-  /** The versions on which the task has started. */
-  readonly versions?: readonly (DataVersion & { readonly name: string })[];
-  readonly wait?: DataWait;
-  /** The paths at which the task has an anonymous volume, as an image's `VOLUME` makes one. */
-  readonly anonymous?: readonly string[];
 }
 
 export const compareVersions = (a: DataVersion, b: DataVersion) =>

@@ -1,48 +1,64 @@
-/** The wire forms of `data-identity.ts`. Nodes send some of them, so their sizes are limited. */
+/** `data-identity.ts` derives its types from these schemas. Nodes send some of them, so their sizes are limited. */
 import * as z from 'zod';
-import {
-  CLAIMS_MAX,
-  type TaskClaims,
-  type TaskData,
-  VOLUME_RUNTIMES,
-  WAIT_REASONS,
-} from './data-identity.js';
+import { CLAIMS_MAX, VOLUME_RUNTIMES } from './data-values.js';
 
 export const WAIT_CHARS_MAX = 1_024;
+const WAIT_REASONS = [
+  ...['missing', 'superseded', 'emptied', 'foreign', 'older', 'damaged'],
+  ...['swapped', 'writer', 'unknown'],
+] as const;
 
 const count = z.int().min(0);
 const name = z.string().max(WAIT_CHARS_MAX);
 
-export const versionSchema = z.object({ id: z.string().max(64), generation: count, starts: count });
+export const versionSchema = z.object({
+  id: z.string().max(64),
+  /** Rises with the first start after each move, and after each choice of a user among the copies. */
+  generation: count,
+  /** Counts the tasks that have started on the data. */
+  starts: count,
+});
 export const supersededSchema = z.object({ generation: count, hostname: name });
 export const markSchema = versionSchema.extend({
+  /** The time at which a task last started or ended on the data, by the clock of its node. */
   usedAtMs: z.number().optional(),
+  /** The volume had files when the agent last looked at it on behalf of a task. */
   hasFiles: z.boolean(),
+  /** The replica has gone on with another copy, which is written in this generation. */
   superseded: supersededSchema.optional(),
 });
 
-export const taskDataSchema: z.ZodType<TaskData> = z.object({
+export const taskDataSchema = z.object({
+  /** The versions on which the task has started. */
   versions: z.array(versionSchema.extend({ name })).max(CLAIMS_MAX).exactOptional(),
+  /** The paths at which the task has an anonymous volume, as an image's `VOLUME` makes one. */
   anonymous: z.array(name).max(CLAIMS_MAX).exactOptional(),
   wait: z
     .object({
       // A later release may know more reasons.
       reason: z.enum(WAIT_REASONS).catch('unknown'),
+      /** The name of the volume, or the path of the bind mount. */
       volume: name,
+      /** The node of the newer copy, the volume that was replaced, the other writer, or the error, by the reason. */
       other: name.exactOptional(),
+      /** The writer's service, or its container if it is no task: the name that `shoal.volumes.shared-with` needs. */
       sharer: name.exactOptional(),
     })
     .exactOptional(),
 });
 
-export const taskClaimsSchema: z.ZodType<TaskClaims> = z.object({
+export const taskClaimsSchema = z.object({
   volumes: z.array(
     z.object({
       name,
       runtime: z.enum(VOLUME_RUNTIMES),
+      /** The replica writes in this generation, or in a later one that it finds in the mark. */
       generation: count,
+      /** The copy must have this id, and must not be older. */
       version: versionSchema.exactOptional(),
+      /** The replica is new, or a user has agreed that it starts without data. The first start ends that. */
       isOpen: z.literal(true).exactOptional(),
+      /** The replica last ran with that other volume in this one's place. */
       replaces: name.exactOptional(),
     }),
   ),

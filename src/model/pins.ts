@@ -2,8 +2,8 @@
 
 import { attempt } from '../base/attempt.js';
 import { parseConstraint } from './constraint.js';
-import type { VolumeRuntime } from './data-identity.js';
-import { CLAIMS_MAX, type DataClaim, type DataVersion, type PinClaim } from './data-identity.js';
+import type { DataClaim, DataVersion, PinClaim, VolumeRuntime } from './data-identity.js';
+import { CLAIMS_MAX } from './data-values.js';
 import { isHostImage } from './host-image.js';
 import { readLabel } from './labels.js';
 import type { Mount, ServiceSpec, TaskObject, TaskSpec } from './service-model.js';

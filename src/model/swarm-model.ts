@@ -1,4 +1,6 @@
 import type { Brand } from '../base/brand.js';
+import type { Parsed } from '../base/parsed.js';
+import type { networkSpecSchema, subnetSpecSchema } from './network-schemas.js';
 
 /**
  * Objects of the control plane and the API, as in Docker.
@@ -145,28 +147,10 @@ export interface ManagerStatus {
 /** A stored node, with the current status if it is a manager. */
 export type NodeView = Omit<NodeObject, 'manager'> & { readonly manager?: ManagerStatus };
 
-export interface SubnetSpec {
-  /** CIDR, for example `10.0.1.0/24`. */
-  readonly subnet: string;
-  readonly gateway?: string;
-  readonly ipRange?: string;
-  readonly auxAddresses?: Readonly<Record<string, string>>;
-}
+export type SubnetSpec = Parsed<typeof subnetSpecSchema>;
 
 /** Desired state of a network, set by the user. An empty `ipam` allocates subnets from the default pool. */
-export interface NetworkSpec {
-  readonly name: string;
-  readonly labels: Labels;
-  readonly driver: string;
-  readonly driverOptions: Labels;
-  readonly attachable: boolean;
-  readonly internal: boolean;
-  readonly ingress: boolean;
-  readonly ipv6: boolean;
-  readonly ipamDriver: string;
-  readonly ipamOptions: Labels;
-  readonly ipam: readonly SubnetSpec[];
-}
+export type NetworkSpec = Parsed<typeof networkSpecSchema>;
 
 /** An allocated subnet. */
 export interface Subnet extends SubnetSpec {

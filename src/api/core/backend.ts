@@ -15,7 +15,6 @@ import type {
   JoinRequest,
   LocalAttachment,
   LocalSwarm,
-  ManageRequest,
   PortItem,
   RecoverRequest,
   ReloadResult,
@@ -23,6 +22,7 @@ import type {
   TaskLogQuery,
   TaskLogRecord,
 } from '../wire/records.js';
+import type { ManageRequest } from '../wire/shoal-requests.js';
 import type { SwarmManager } from './swarm-manager.js';
 
 /**

@@ -1,12 +1,12 @@
 import type { ObjectKind } from '../../model/swarm-error.js';
 import type {
-  AttachmentId,
+  AttachmentObject,
   ClusterObject,
   ClusterSpec,
   GenericResource,
   Labels,
-  NetworkId,
   NodeAvailability,
+  ObjectMeta,
 } from '../../model/swarm-model.js';
 import type { LogRange, LogRecord } from '../../model/task-process.js';
 
@@ -225,17 +225,10 @@ export interface DetachRequest {
 }
 
 /** An attachment on this node. */
-export interface LocalAttachment {
-  readonly id: AttachmentId;
-  readonly networkId: NetworkId;
+export interface LocalAttachment extends Omit<AttachmentObject, keyof ObjectMeta | 'nodeId'> {
   readonly networkName: string;
   readonly target: AttachTarget;
   readonly ifname: string;
-  /** `10.0.1.5/24` */
-  readonly addresses: readonly string[];
-  readonly mac: string;
-  readonly name: string;
-  readonly aliases: readonly string[];
   readonly mtuBytes: number;
   readonly state: 'up' | 'waiting' | 'failed';
   readonly error?: string;
@@ -263,19 +256,6 @@ export interface SwarmEvent {
   /** Includes `name`. */
   readonly attributes: Labels;
   readonly atMs: number;
-}
-
-/** Options of `shoal swarm manage`. */
-export interface ManageRequest {
-  readonly host: string;
-  readonly port: number;
-  /** The endpoint has no TLS. */
-  readonly plain: boolean;
-  readonly strategy: string;
-  /** A group of nodes, `token://…`; empty: all nodes. */
-  readonly discovery: string;
-  /** Paths of PEM files on the agent's host; absent: use the swarm's CA. */
-  readonly files?: { readonly cert: string; readonly key: string; readonly ca: string };
 }
 
 /** Outcome of reloading the agent's configuration. */

@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import type { Parsed } from '../../base/parsed.js';
 import type { EncryptionRequest } from '../../model/encryption.js';
 import {
   CAUSE_CHARS_MAX,
@@ -12,7 +13,6 @@ import type {
   ClientCertificateRequest,
   FlowsQuery,
   HistoryQuery,
-  ManageRequest,
   RecoverRequest,
 } from './records.js';
 
@@ -131,13 +131,18 @@ const file = z.string().max(PATH_CHARS_MAX);
 const manageBody = z.object({
   host: z.string().min(1).max(253),
   port: z.int().min(0).max(65_535),
+  /** The endpoint has no TLS. */
   plain: z.boolean(),
   strategy: z.string().max(16),
+  /** A group of nodes, `token://…`; empty: all nodes. */
   discovery,
+  /** Paths of PEM files on the agent's host; absent: use the swarm's CA. */
   files: z.object({ cert: file, key: file, ca: file }).optional(),
 });
 
+/** Options of `shoal swarm manage`. */
+export type ManageRequest = Parsed<typeof manageBody>;
+
 export function readManage(body: unknown): ManageRequest {
-  const { files, ...rest } = read(manageBody, body);
-  return { ...rest, ...(files && { files }) };
+  return read(manageBody, body);
 }

@@ -1,6 +1,6 @@
 /** Sessions between agents and managers (`shoal-dispatch/1`): assignments, requests, node health. */
 
-export type { AssignmentTables } from './core/assignments.js';
+export type { AssignmentTables, SharedAssignments } from './core/assignments.js';
 export type { MembershipState } from './core/liveness.js';
 export { refuseExpired } from './io/agent-session.js';
 export {

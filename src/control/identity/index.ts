@@ -1,17 +1,9 @@
 /** The swarm's CA, node certificates, join tokens, and the protocol to obtain them (`shoal-ca/1`). */
 
 export { rawPublicKeyOf } from '../../base/io/ed25519.js';
+export { readPeerCertificate } from '../transport/certificates.js';
 export {
-  digestOf,
-  readNodeCertificate,
-  readPeerCertificate,
-  type ShowsCertificate,
-} from '../transport/certificates.js';
-export {
-  cancelRotation,
   finishRotation,
-  graceRoots,
-  issuingRoot,
   rotationDelayMs,
   trustBundle,
 } from './core/ca-state.js';
@@ -19,13 +11,10 @@ export { peerIdOf, publicKeyOfPeer } from './core/peer-id.js';
 export {
   type ApiCertificate,
   type ApiCertificateRequest,
-  type Authority,
   createAuthority,
   initialCaState,
   issueApiCertificate,
   issueCertificate,
-  issueNodeCertificate,
-  issuerFacts,
   newJoinToken,
   publicTrust,
 } from './io/authority.js';
@@ -40,17 +29,12 @@ export {
   makeIdentity,
   type NodeIdentity,
   removeIdentity,
-  renewalAtMs,
   renewalReason,
   type SaveOptions,
   saveIdentity,
-  type Unwrap,
-  type Wrap,
 } from './io/identity.js';
 export {
-  authorizePeer,
   PeerAuthorizer,
-  type PeerRule,
   type PeerStats,
   showsNewRoot,
 } from './io/peer-authorizer.js';

@@ -2,10 +2,10 @@ import type { ServiceEntry } from '../../model/service-model.js';
 import type { ConfigId, NetworkObject, SecretId, Templating } from '../../model/swarm-model.js';
 import {
   type AssignmentTables,
-  type ClusterFacts,
   type NodeEntry,
   Session,
   type SessionConfig,
+  type SharedAssignments,
 } from '../dispatch/index.js';
 import type { NodeIdentity, SaveOptions } from '../identity/index.js';
 import type { AssignedCertificate } from '../wire/certificate-model.js';
@@ -14,12 +14,7 @@ import type { AssignedBlob, AssignedTask } from '../wire/task-model.js';
 import { Renewal } from './renewal.js';
 
 /** Everything an agent needs to run its node, also while no manager is reachable. */
-export interface Assignments {
-  /** Incremented when the swarm is recovered with older state; versions are ordered within an era. */
-  readonly era: number;
-  /** Version of the cluster's state. */
-  readonly version: number;
-  readonly cluster: ClusterFacts;
+export interface Assignments extends Pick<SharedAssignments, 'era' | 'version' | 'cluster'> {
   /** The first key encrypts, all keys decrypt. */
   readonly gossipKeys: readonly { readonly id: number; readonly secret: Uint8Array }[];
   readonly networks: readonly NetworkObject[];

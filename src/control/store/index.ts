@@ -18,13 +18,7 @@ export { isNewStatus } from './core/decide-task.js';
 export { clusterOf } from './core/decision.js';
 export type { HistoryEntry } from './core/history.js';
 export { checkManagerLevel, clusterLevel, levelObstacles, levelRefusal } from './core/level.js';
-export {
-  type ChangeListener,
-  type CommandResult,
-  encodeBatch,
-  inspectSnapshot,
-  StoreMachine,
-} from './core/machine.js';
+export * from './core/machine.js';
 export { shouldMoveIngress } from './core/move-ingress.js';
 export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';
 export { blocksOfNode, subnetConflict, underlayBlocks } from './core/routes.js';

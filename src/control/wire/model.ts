@@ -2,6 +2,7 @@ import * as z from 'zod';
 import type { HostPort } from '../../base/host-port.js';
 import { DEVICE_NAME_CHARS_MAX } from '../../model/device-values.js';
 import { NAMED_DEVICES_MAX } from '../../model/devices.js';
+import { networkSpecSchema, subnetSpecSchema } from '../../model/network-schemas.js';
 import type {
   AttachmentObject,
   NetworkObject,
@@ -97,35 +98,9 @@ export const networkSchema: z.ZodType<NetworkObject> = z.object({
   version: z.number(),
   createdAtMs: z.number(),
   updatedAtMs: z.number(),
-  spec: z.object({
-    name: z.string(),
-    labels: z.record(z.string(), z.string()),
-    driver: z.string(),
-    driverOptions: z.record(z.string(), z.string()),
-    attachable: z.boolean(),
-    internal: z.boolean(),
-    ingress: z.boolean(),
-    ipv6: z.boolean(),
-    ipamDriver: z.string(),
-    ipamOptions: z.record(z.string(), z.string()),
-    ipam: z.array(
-      z.object({
-        subnet: z.string(),
-        gateway: z.string().exactOptional(),
-        ipRange: z.string().exactOptional(),
-        auxAddresses: z.record(z.string(), z.string()).exactOptional(),
-      }),
-    ),
-  }),
+  spec: networkSpecSchema,
   vni: z.int(),
-  subnets: z.array(
-    z.object({
-      subnet: z.string(),
-      gateway: z.string(),
-      ipRange: z.string().exactOptional(),
-      auxAddresses: z.record(z.string(), z.string()).exactOptional(),
-    }),
-  ),
+  subnets: z.array(subnetSpecSchema.extend({ gateway: z.string() })),
   mtuBytes: z.int().exactOptional(),
   isSealed: z.literal(true).exactOptional(),
   encryptionPhase: z.enum(ENCRYPTION_PHASES).exactOptional(),

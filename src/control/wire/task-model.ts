@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import type { Parsed } from '../../base/parsed.js';
 import { taskClaimsSchema, taskDataSchema } from '../../model/data-schemas.js';
 import { predecessorSchema, servingSchema } from '../../model/readiness.js';
 import {
@@ -14,7 +15,7 @@ import {
   taskNetworkSchema,
   taskSpecSchema,
 } from '../../model/service-schemas.js';
-import type { ConfigId, SecretId, TaskId, Templating } from '../../model/swarm-model.js';
+import type { ConfigId, TaskId, Templating } from '../../model/swarm-model.js';
 import {
   configIdSchema,
   genericResourceSchema,
@@ -42,14 +43,7 @@ export interface AssignedBlob<Id extends string> {
   readonly data: string;
 }
 
-/** Older managers send neither field. */
-export interface AssignedSecret extends AssignedBlob<SecretId> {
-  /** Changes with the secret's labels. */
-  readonly version?: number;
-  /** `default`: as `ClusterFacts.savesSecrets` says. Absent: in memory. */
-  readonly storage?: 'disk' | 'memory' | 'default';
-}
-
+export type AssignedSecret = Parsed<typeof assignedSecretSchema>;
 export type AssignedConfig = AssignedBlob<ConfigId>;
 
 /** Status of a task, as reported by its node. */
@@ -136,10 +130,12 @@ const blobFields = {
   templating: z.object({ name: text, options: labels }).exactOptional(),
   data: text,
 };
-export const assignedSecretSchema: z.ZodType<AssignedSecret> = z.object({
+export const assignedSecretSchema = z.object({
   id: secretIdSchema,
   ...blobFields,
+  /** Changes with the secret's labels. Older managers send neither this field nor `storage`. */
   version: number.exactOptional(),
+  /** `default`: as `ClusterFacts.savesSecrets` says. Absent: in memory. */
   storage: z.enum(['disk', 'memory', 'default']).catch('memory').exactOptional(),
 });
 export const assignedConfigSchema: z.ZodType<AssignedConfig> = z.object({

@@ -29,22 +29,9 @@ export {
   setAddress,
   setFloatingAddress,
 } from './netlink/addresses.js';
-export {
-  type NetworkChange,
-  watchAddresses,
-  watchIpsec,
-  watchLinks,
-  watchNetwork,
-} from './netlink/changes.js';
+export * from './netlink/changes.js';
 export { forgetUntranslated } from './netlink/conntrack.js';
-export {
-  decodeFilterQdisc,
-  type FilterQdisc,
-  filterProgramId,
-  hasForeignFilters,
-  removeFilter,
-  setFilter,
-} from './netlink/filters.js';
+export * from './netlink/filters.js';
 export {
   addBridge,
   addExternalVxlan,

@@ -55,14 +55,10 @@ export interface LabUpOptions extends Partial<LabShape>, LabAgentOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface LabNodeStatus {
-  readonly name: string;
+export interface LabNodeStatus
+  extends Pick<LabNode, 'name' | 'address' | 'address6' | 'socket' | 'logFile'> {
   readonly pid: number | undefined;
-  readonly address: string;
-  readonly address6: string | undefined;
-  readonly socket: string;
   readonly namespace: string;
-  readonly logFile: string;
   /** `gone`: no namespace; `stopped`: no agent; `starting`: the agent does not respond; otherwise the swarm's state. */
   readonly state: string;
   /** `manager` or `worker`, as reported by the managers. */

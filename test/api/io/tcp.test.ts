@@ -9,8 +9,8 @@ import {
   createAuthority,
   initialCaState,
   issueApiCertificate,
-  issueNodeCertificate,
 } from '../../../src/control/identity/index.js';
+import { issueNodeCertificate } from '../../../src/control/identity/io/authority.js';
 import { CLIENT_NAME } from '../../../src/control/wire/protocol.js';
 import type { ClusterId, NodeId } from '../../../src/model/swarm-model.js';
 import { serve, temporaryFolder } from '../harness.js';

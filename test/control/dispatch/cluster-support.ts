@@ -6,11 +6,11 @@ import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { newId } from '../../../src/base/io/ids.js';
 import { Dispatcher, Session, type SessionConfig } from '../../../src/control/dispatch/index.js';
 import {
-  type Authority,
   createAuthority,
   type NodeIdentity,
   readPeerCertificate,
 } from '../../../src/control/identity/index.js';
+import type { Authority } from '../../../src/control/identity/io/authority.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { decide } from '../../../src/control/store/core/decide.js';
 import { ONLY_ROW, State, type StoreChange } from '../../../src/control/store/core/state.js';

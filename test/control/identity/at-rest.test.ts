@@ -4,15 +4,14 @@ import { join } from 'node:path';
 import t from 'tap';
 import {
   createAuthority,
-  issueNodeCertificate,
   loadIdentity,
   makeIdentity,
   type NodeIdentity,
   rawPublicKeyOf,
   saveIdentity,
-  type Unwrap,
-  type Wrap,
 } from '../../../src/control/identity/index.js';
+import { issueNodeCertificate } from '../../../src/control/identity/io/authority.js';
+import type { Unwrap, Wrap } from '../../../src/control/identity/io/identity.js';
 import { fc } from '../../support/properties.js';
 import { nodeId, withFolder } from '../support.js';
 import { clusterId, DAY_MS } from './world.js';

@@ -5,15 +5,15 @@ import { createServer, type TLSSocket } from 'node:tls';
 import t from 'tap';
 import {
   createAuthority,
-  digestOf,
-  issueNodeCertificate,
   makeIdentity,
   type NodeIdentity,
   newJoinToken,
   rawPublicKeyOf,
   renewalReason,
 } from '../../../src/control/identity/index.js';
+import { issueNodeCertificate } from '../../../src/control/identity/io/authority.js';
 import { makeRequest } from '../../../src/control/identity/io/keys.js';
+import { digestOf } from '../../../src/control/transport/certificates.js';
 import { Channel } from '../../../src/control/transport/channel.js';
 import { ask, connectTls } from '../../../src/control/transport/connect.js';
 import { encodeControlFrame } from '../../../src/control/wire/frame.js';

@@ -1,10 +1,10 @@
 import { createPrivateKey, generateKeyPairSync, KeyObject, webcrypto } from 'node:crypto';
 import t from 'tap';
+import { issuingRoot } from '../../../src/control/identity/core/ca-state.js';
 import {
   type CaState,
   createAuthority,
   initialCaState,
-  issuingRoot,
   refuseExternalCas,
   startRotation,
 } from '../../../src/control/identity/index.js';

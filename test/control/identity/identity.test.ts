@@ -7,19 +7,17 @@ import { peerIdFromPrivateKey } from '@libp2p/peer-id';
 import t from 'tap';
 import {
   createAuthority,
-  issueNodeCertificate,
-  issuerFacts,
   loadIdentity,
   makeIdentity,
   newJoinToken,
   peerIdOf,
   publicKeyOfPeer,
   rawPublicKeyOf,
-  readNodeCertificate,
   removeIdentity,
-  renewalAtMs,
   saveIdentity,
 } from '../../../src/control/identity/index.js';
+import { issueNodeCertificate, issuerFacts } from '../../../src/control/identity/io/authority.js';
+import { renewalAtMs } from '../../../src/control/identity/io/identity.js';
 import { checkRequest, makeRequest } from '../../../src/control/identity/io/keys.js';
 import { parseCaReply, parseCaRequest } from '../../../src/control/identity/wire/ca-messages.js';
 import {
@@ -27,7 +25,7 @@ import {
   joinSecret,
   parseJoinToken,
 } from '../../../src/control/identity/wire/token.js';
-import { digestOf } from '../../../src/control/transport/certificates.js';
+import { digestOf, readNodeCertificate } from '../../../src/control/transport/certificates.js';
 import type { ClusterId } from '../../../src/model/swarm-model.js';
 import { fc } from '../../support/properties.js';
 import { nodeId, withFolder } from '../support.js';

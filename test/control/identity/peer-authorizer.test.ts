@@ -1,21 +1,20 @@
 import { KeyObject, randomBytes, webcrypto, X509Certificate } from 'node:crypto';
 import t from 'tap';
 import {
-  authorizePeer,
   type CaState,
   createAuthority,
   finishRotation,
   initialCaState,
   issueCertificate,
   makeIdentity,
-  type PeerRule,
   rawPublicKeyOf,
   readPeerCertificate,
-  type ShowsCertificate,
   showsNewRoot,
   startRotation,
   trustBundle,
 } from '../../../src/control/identity/index.js';
+import { authorizePeer, type PeerRule } from '../../../src/control/identity/io/peer-authorizer.js';
+import type { ShowsCertificate } from '../../../src/control/transport/certificates.js';
 import { connectTls } from '../../../src/control/transport/connect.js';
 import { issuerNameOf } from '../../../src/control/wire/der.js';
 import { joinPem, pemBlocks } from '../../../src/control/wire/pem.js';

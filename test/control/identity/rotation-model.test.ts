@@ -3,23 +3,23 @@ import { randomBytes, X509Certificate } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
+import { graceRoots } from '../../../src/control/identity/core/ca-state.js';
 import {
   adoptTrust,
   type CaState,
   createAuthority,
   finishRotation,
-  graceRoots,
   initialCaState,
   issueCertificate,
   makeIdentity,
   type NodeIdentity,
   parseCaState,
   rawPublicKeyOf,
-  readNodeCertificate,
   rotationProgress,
   startRotation,
   trustBundle,
 } from '../../../src/control/identity/index.js';
+import { readNodeCertificate } from '../../../src/control/transport/certificates.js';
 import { pemBlocks } from '../../../src/control/wire/pem.js';
 import type { NodeRole } from '../../../src/model/swarm-model.js';
 import { fc } from '../../support/properties.js';

@@ -1,12 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import {
-  adoptTrust,
   cancelRotation,
-  digestOf,
   graceRoots,
-  issueCertificate,
   issuingRoot,
+} from '../../../src/control/identity/core/ca-state.js';
+import {
+  adoptTrust,
+  issueCertificate,
   makeIdentity,
   type NodeIdentity,
   newJoinToken,
@@ -18,6 +19,7 @@ import {
   rotationProgress,
   trustBundle,
 } from '../../../src/control/identity/index.js';
+import { digestOf } from '../../../src/control/transport/certificates.js';
 import { pemBlocks } from '../../../src/control/wire/pem.js';
 import { CaWorld, clusterId, codeOf, DAY_MS } from './world.js';
 

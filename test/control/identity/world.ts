@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Logger } from '../../../src/base/logger.js';
 import {
-  type Authority,
   CaServer,
   type CaServerBackend,
   type CaState,
@@ -14,7 +13,6 @@ import {
   finishRotation,
   initialCaState,
   issueCertificate,
-  issueNodeCertificate,
   JoinAttempt,
   type Joined,
   makeIdentity,
@@ -26,6 +24,10 @@ import {
   startRotation,
   trustBundle,
 } from '../../../src/control/identity/index.js';
+import {
+  type Authority,
+  issueNodeCertificate,
+} from '../../../src/control/identity/io/authority.js';
 import { connectTls } from '../../../src/control/transport/connect.js';
 import { ALPN_CA, ALPN_DISPATCH } from '../../../src/control/wire/protocol.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../src/model/swarm-model.js';

@@ -1,9 +1,8 @@
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
 import type { Parsed } from '../../../base/parsed.js';
-import type { NodeId } from '../../../model/swarm-model.js';
 import { nodeIdSchema } from '../../../model/value-schemas.js';
-import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
+import { controlAddressSchema } from '../../wire/model.js';
 import { parseTolerantly, type Unsupported } from '../../wire/newer.js';
 import { type Refusal, refusalSchema } from '../../wire/refusal.js';
 
@@ -22,10 +21,7 @@ const ID_CHARS_MAX = 255;
 const REASON_CHARS_MAX = 1_024;
 
 /** The leader according to the responding manager. */
-export interface LeaderHint {
-  readonly nodeId: NodeId;
-  readonly address: ControlAddress;
-}
+export type LeaderHint = Parsed<typeof hintSchema>;
 
 export type ProposeOutcome =
   /** Committed in the log entry `index`. */
@@ -73,7 +69,7 @@ const requestMessageSchema = z.discriminatedUnion('kind', [
 
 export type ForwardRequest = Parsed<typeof requestMessageSchema>;
 
-const hintSchema: z.ZodType<LeaderHint> = z.object({
+const hintSchema = z.object({
   nodeId: nodeIdSchema,
   address: controlAddressSchema,
 });

@@ -12,7 +12,6 @@ import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js'
 import {
   type CertifiedNode,
   certificatesOf,
-  type IssuerFacts,
   publicKeyOf,
   readNodeCertificate,
   rootsOf,
@@ -24,10 +23,7 @@ const SEED_BYTES = 32;
 export const IDENTITY_FOLDER = 'identity';
 
 /** A node's private key, which never changes, and its current certificate. */
-export interface NodeIdentity {
-  readonly nodeId: NodeId;
-  readonly clusterId: ClusterId;
-  readonly role: NodeRole;
+export interface NodeIdentity extends Omit<CertifiedNode, 'publicKey'> {
   /** Ed25519 private key, 32 bytes, for TLS and libp2p. */
   readonly seed: Uint8Array;
   readonly peerId: string;
@@ -36,9 +32,6 @@ export interface NodeIdentity {
   readonly certPem: string;
   /** All trusted root CAs; more than one during a rotation. */
   readonly caPem: string;
-  readonly notBeforeMs: number;
-  readonly expiresAtMs: number;
-  readonly issuer: IssuerFacts;
 }
 
 function certifiedBy(certPem: string, caPem: string): CertifiedNode | undefined {

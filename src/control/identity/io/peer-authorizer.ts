@@ -68,14 +68,11 @@ function reasonToRefuse(node: CertifiedNode, rule: PeerRule): PeerRefusal | unde
   return isManager ? undefined : 'wrong_role';
 }
 
-export interface PeerAuthorizerConfig {
-  readonly clusterId: ClusterId;
+export interface PeerAuthorizerConfig extends Pick<PeerRule, 'clusterId' | 'isRemoved' | 'roleOf'> {
   readonly log: Logger;
   readonly nowMs: () => number;
   /** PEM of all trusted root CAs; see `trustBundle`. */
   readonly trust: () => string;
-  readonly isRemoved: (nodeId: NodeId) => boolean;
-  readonly roleOf?: PeerRule['roleOf'];
 }
 
 export type PeerStats = { readonly accepted: number } & Readonly<Record<PeerRefusal, number>>;

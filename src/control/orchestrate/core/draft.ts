@@ -40,11 +40,8 @@ interface Creation {
   task: NewTask;
 }
 
-export interface TaskOptions {
-  readonly slot: number;
-  readonly nodeId?: NodeId;
-  readonly desiredState: TaskState;
-  readonly startsAtMs?: number;
+export interface TaskOptions
+  extends Pick<TaskObject, 'slot' | 'nodeId' | 'desiredState' | 'startsAtMs'> {
   readonly predecessor?: Predecessor | undefined;
 }
 

@@ -1,26 +1,16 @@
 import type { WalHead, WalRecord } from '../wire/wal-record.js';
 import type { HardState, LogEntry, LogIndex, RaftRestart, SnapshotMeta, Term } from './types.js';
-import type { SegmentEnd } from './wal-scan.js';
+import type { SegmentScan } from './wal-scan.js';
 
 /** A scanned segment that has a head; see `SegmentScan`. */
-export interface RecoveredSegment {
+export interface RecoveredSegment extends SegmentScan {
   readonly file: string;
   readonly sequence: number;
   readonly head: WalHead;
-  readonly records: readonly { readonly offsetBytes: number; readonly record: WalRecord }[];
-  readonly link: number;
-  readonly endCrc: number;
-  readonly usedBytes: number;
-  readonly end: SegmentEnd;
 }
 
 /** End of the log, as written to the head of the next segment. */
-export interface LogState {
-  readonly hardState: HardState;
-  readonly base: SnapshotMeta;
-  readonly lastIndex: LogIndex;
-  readonly lastTerm: Term;
-}
+export type LogState = Omit<WalHead, 'isReset'>;
 
 export type WalRecovery =
   | {

@@ -1,12 +1,12 @@
 /** These rules keep the claims of a pin: what it knows about the identity of the replica's volumes (feature level 9). */
 import { compareText } from '../../../base/collections.js';
 import {
-  CLAIMS_MAX,
   compareVersions,
   type PinClaim,
   type TaskClaims,
   toVersion,
 } from '../../../model/data-identity.js';
+import { CLAIMS_MAX } from '../../../model/data-values.js';
 import {
   type ChosenCopy,
   isClaimOf,

@@ -4,7 +4,7 @@ import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.j
 import { clientOf, SOCKET_FLAG } from '../../../cli/flags.js';
 import { findNode } from '../../../cli/node-reference.js';
 import { formatTable, printJson } from '../../../cli/output.js';
-import { VOLUME_RUNTIMES } from '../../../model/data-identity.js';
+import { VOLUME_RUNTIMES } from '../../../model/data-values.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
 import { exportVolume, importVolume } from './archive.js';
 import { type Choice, explainGap, listRows, refusal } from './inventory.js';

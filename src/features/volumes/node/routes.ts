@@ -17,7 +17,7 @@ import {
 } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
 import { parseJson } from '../../../base/json.js';
-import { VOLUME_RUNTIMES } from '../../../model/data-identity.js';
+import { VOLUME_RUNTIMES } from '../../../model/data-values.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { isHostImage } from '../../../model/host-image.js';
 import { isVolumeName, PINS_LEVEL, type PinChange } from '../../../model/pins.js';

@@ -2,8 +2,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
 import { askAgent, type SwarmNodes } from '../../../api/index.js';
 import type { Manager } from '../../../control/index.js';
-import { VOLUME_RUNTIMES } from '../../../model/data-identity.js';
 import { markSchema } from '../../../model/data-schemas.js';
+import { VOLUME_RUNTIMES } from '../../../model/data-values.js';
 import { askNodes, type NoAnswer } from '../../../model/io/ask-nodes.js';
 import type { NodeVolumes, SwarmVolumes } from '../../../model/volumes.js';
 

@@ -5,7 +5,6 @@ import type { Log } from '../../../agent/host/log.js';
 import { errorMessage } from '../../../base/error.js';
 import { newId } from '../../../base/io/ids.js';
 import {
-  CLAIMS_MAX,
   type DataWait,
   describeWait,
   findOtherWriter,
@@ -15,6 +14,7 @@ import {
   type TaskData,
 } from '../../../model/data-identity.js';
 import { WAIT_CHARS_MAX } from '../../../model/data-schemas.js';
+import { CLAIMS_MAX } from '../../../model/data-values.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import type { TemplateNode } from '../../../model/templates.js';

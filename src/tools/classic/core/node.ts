@@ -1,5 +1,6 @@
 import type { Labels } from '../../../model/swarm-model.js';
 import type { ContainerClaims } from '../wire/claims.js';
+import type { ListOrigin } from '../wire/lists.js';
 
 export interface ClassicContainer extends ContainerClaims {
   readonly id: string;
@@ -17,13 +18,7 @@ export interface ClassicImage {
 }
 
 /** An engine of the cluster, with its containers and images. */
-export interface ClassicNode {
-  readonly id: string;
-  readonly name: string;
-  readonly address: string;
-  readonly labels: Labels;
-  readonly cpus: number;
-  readonly memoryBytes: number;
+export interface ClassicNode extends Omit<ListOrigin, 'ip'> {
   /** Why the node is unhealthy; absent if it is healthy. */
   readonly problem?: string;
   /** The node is neither drained nor paused. */

@@ -2,22 +2,9 @@
 
 export * from '../../../model/problem-codes.js';
 export { GrowthWatch } from './core/counter-watch.js';
-export type {
-  Facts,
-  Labelled,
-  NodeFacts,
-  ServiceFacts,
-} from './core/facts.js';
+export type * from './core/facts.js';
 export { listFailingPorts, reportOutcomes } from './core/outcome-report.js';
-export {
-  buildOverview,
-  describeCertificate,
-  describeNodeState,
-  describeRouteState,
-  describeSample,
-  findUnreadyNodes,
-  judgeHealth,
-} from './core/overview.js';
+export * from './core/overview.js';
 export { type FirstSeen, findProblems } from './core/problems.js';
 export { REQUEST_COLUMNS } from './core/request-columns.js';
 export { distinguishTwins } from './core/twins.js';

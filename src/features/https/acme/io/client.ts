@@ -37,24 +37,10 @@ export class AcmeError extends AgentError<AcmeErrorDetail> {}
 export const acmeError = (reason: string, detail: Omit<AcmeErrorDetail, 'code'> = {}) =>
   new AcmeError({ code: 'ACME_FAILED', ...detail }, toReason(reason));
 
-/** Each method rejects only with an `AcmeError`, or because the leadership has ended. The simulator has another implementation. */
-export interface Issuer {
-  /** Reads the directory, which the other methods need. `onTime` gets the issuer's time, also that of a refusal. */
-  connect(onTime: (nowMs: number) => void): Promise<void>;
-  /** Returns the account's URL. The issuer returns the existing account of a key that it knows. */
-  register(keyPem: string): Promise<string>;
-  updateContact(account: AcmeAccount): Promise<void>;
-  /** Returns the order's URL. */
-  placeOrder(account: AcmeAccount, name: string): Promise<string>;
-  readOrder(
-    account: AcmeAccount,
-    url: string,
-  ): Promise<Order & { retryAfterMs?: number | undefined }>;
-  readAuthorization(account: AcmeAccount, url: string): Promise<Authorization>;
-  acceptChallenge(account: AcmeAccount, url: string): Promise<void>;
-  finalize(account: AcmeAccount, url: string, request: Uint8Array): Promise<void>;
-  download(account: AcmeAccount, url: string): Promise<string>;
-}
+type PolledOrder = Order & { retryAfterMs?: number | undefined };
+
+/** The simulator has another implementation of the client's methods. */
+export type Issuer = Pick<AcmeClient, keyof AcmeClient>;
 
 const retryAfterOf = ({ headers }: FetchedText) =>
   parseRetryAfter(headers['retry-after'], parseHttpDate(headers.date) ?? Date.now());
@@ -72,7 +58,8 @@ function expect<Value>(schema: z.ZodType<Value>, value: unknown, what: string): 
   return parsed.data;
 }
 
-export class AcmeClient implements Issuer {
+/** Each method rejects only with an `AcmeError`, or because the leadership has ended. */
+export class AcmeClient {
   readonly #settings: AcmeSettings;
   readonly #signal: AbortSignal;
   #directory: Directory = { newNonce: '', newAccount: '', newOrder: '' };
@@ -83,6 +70,7 @@ export class AcmeClient implements Issuer {
     this.#signal = signal;
   }
 
+  /** Reads the directory, which the other methods need. `onTime` gets the issuer's time, also that of a refusal. */
   async connect(onTime: (nowMs: number) => void): Promise<void> {
     const reply = await this.#send('GET', this.#settings.directory);
     const nowMs = parseHttpDate(reply.headers.date);
@@ -91,6 +79,7 @@ export class AcmeClient implements Issuer {
     this.#directory = expect(directorySchema, parseJson(reply.text), 'directory');
   }
 
+  /** Returns the account's URL. The issuer returns the existing account of a key that it knows. */
   async register(keyPem: string): Promise<string> {
     const { binding } = this.#settings;
     const url = this.#directory.newAccount;
@@ -106,13 +95,14 @@ export class AcmeClient implements Issuer {
     await this.#post(account, account.registration?.url ?? '', this.#contact());
   }
 
+  /** Returns the order's URL. */
   async placeOrder(account: AcmeAccount, name: string): Promise<string> {
     const payload = { identifiers: [{ type: 'dns', value: name }] };
     const reply = await this.#post(account, this.#directory.newOrder, payload);
     return expect(urlSchema, reply.headers.location, 'order');
   }
 
-  async readOrder(account: AcmeAccount, url: string) {
+  async readOrder(account: AcmeAccount, url: string): Promise<PolledOrder> {
     const reply = await this.#post(account, url);
     return {
       ...expect(orderSchema, parseJson(reply.text), 'order'),
