@@ -22,6 +22,7 @@ const SAMPLES = [
   'ops@example.org',
   '-----BEGIN CERTIFICATE----- -----END CERTIFICATE-----',
   'shop.example.org',
+  'shop.example.org=8080',
 ];
 
 function needsProxy(labels: Record<string, string>): boolean | undefined {

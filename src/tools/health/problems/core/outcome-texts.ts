@@ -84,7 +84,7 @@ export const createOutcomeProblem = defineProblems({
         ? `bring back the service or alias ${f.name}, or correct the name that ${f.service.name} asks for`
         : f.streak.outcome === 'no_task'
           ? advise({ ...f, service: f.target })
-          : `compare the networks in 'shoal service inspect ${f.service.name} ${f.target.name}', and give both a common one with --network-add`,
+          : `compare the networks in 'shoal service inspect ${f.service.name} ${f.target.name}', and give both a common one with --network-add${f.name === f.target.name ? '' : `; ${f.target.name} needs its alias there: --network-add name=NETWORK,alias=${f.name}`}`,
   }),
   egress_failing: (f: Failing) => ({
     text: `most connections from tasks on ${listNodes(f.nodes)} to the outside fail`,
