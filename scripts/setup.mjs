@@ -162,7 +162,7 @@ export function bundleInto(outdir) {
       // V8 keeps each source in memory, and with two bytes a character if one comment has a character beyond Latin-1.
       // Names stay, for stack traces.
       minifyWhitespace: true,
-      lineLimit: 200,
+      lineLimit: 1000,
       platform: 'node',
       // The ES module of a package, if it has one: a dynamic import of a CommonJS module has no named exports.
       mainFields: ['module', 'main'],

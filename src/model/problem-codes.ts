@@ -118,25 +118,25 @@ export const PROBLEM_CODES = Object.keys(PROBLEMS) as readonly ProblemCode[];
 export const isProblemCode = (text: string): text is ProblemCode => Object.hasOwn(PROBLEMS, text);
 
 /** The usual severities of the causes that only `shoal doctor` finds. docs/diagnose.md describes them. */
-const PROBE_SEVERITIES = {
-  port_blocked: 'failure',
-  published_port_blocked: 'warning',
-  docker_user: 'warning',
-  no_egress: 'warning',
-  vmware_nsx: 'failure',
-  nat: 'note',
-  checksum_offload: 'failure',
-  segmentation_offload: 'failure',
-  overlay_broken: 'failure',
-  disk_unwritable: 'failure',
-  engine_untested: 'note',
-  requirement: 'failure',
-  configuration: 'failure',
-  damaged_file: 'failure',
-  not_checked: 'warning',
-} as const satisfies Record<string, Severity>;
+const PROBE_CAUSES = {
+  port_blocked: { severity: 'failure' },
+  published_port_blocked: { severity: 'warning' },
+  docker_user: { severity: 'warning' },
+  no_egress: { severity: 'warning' },
+  vmware_nsx: { severity: 'failure' },
+  nat: { severity: 'note' },
+  checksum_offload: { severity: 'failure' },
+  segmentation_offload: { severity: 'failure' },
+  overlay_broken: { severity: 'failure' },
+  disk_unwritable: { severity: 'failure' },
+  engine_untested: { severity: 'note' },
+  requirement: { severity: 'failure' },
+  configuration: { severity: 'failure' },
+  damaged_file: { severity: 'failure' },
+  not_checked: { severity: 'warning' },
+} as const satisfies Record<string, Pick<Row, 'severity'>>;
 
-export type ProbeCode = keyof typeof PROBE_SEVERITIES;
+export type ProbeCode = keyof typeof PROBE_CAUSES;
 
 /**
  * A condition links an effect to its cause. Nodes and services are given by id.
@@ -179,5 +179,5 @@ export interface DetectedProblem {
 export function severityOf({ code, severity }: DetectedProblem): Severity {
   if (severity !== undefined) return severity;
   if (isProblemCode(code)) return PROBLEMS[code].severity;
-  return Object.hasOwn(PROBE_SEVERITIES, code) ? PROBE_SEVERITIES[code as ProbeCode] : 'warning';
+  return Object.hasOwn(PROBE_CAUSES, code) ? PROBE_CAUSES[code as ProbeCode].severity : 'warning';
 }
