@@ -11,7 +11,12 @@ t.test('a new certificate changes only the part of the digest that covers its na
     digestSites(
       hosts.map((host) => {
         const certificate = host === certified ? { chainPem: 'chain', keyPem: 'key' } : undefined;
-        return { host, routes: [], accounts: new Map(), certificate } as Partial<ServedSite> as ServedSite;
+        return {
+          host,
+          routes: [],
+          accounts: new Map(),
+          certificate,
+        } as Partial<ServedSite> as ServedSite;
       }),
     );
   const before = digestWith();
