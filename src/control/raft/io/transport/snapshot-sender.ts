@@ -148,8 +148,9 @@ export class SnapshotSender {
         const data = await reader.read(sent, CHUNK_BYTES_MAX);
         if (data.length === 0) throw new Error('snapshot ends before its announced size');
         await stream.write(encodeSnapshotFrame({ kind: 'chunk', offsetBytes: sent, data }));
-        if (stream.ended) break;
+        // The receiver may confirm the last chunk, and close the stream, before its write resolves.
         sent += data.length;
+        if (stream.ended) break;
         this.#counts.sentBytes += data.length;
         const aheadMs = ((sent - from) / BYTES_PER_SECOND_MAX) * 1_000 - (nowMs() - startMs);
         if (aheadMs >= 1) await new Promise((resolve) => setTimeout(resolve, aheadMs));
