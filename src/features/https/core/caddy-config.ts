@@ -305,7 +305,7 @@ function reverseProxy(route: HttpRoute, isGraceful: boolean, isPooled: boolean):
   ];
   const set = {
     'X-Real-Ip': client,
-    // Of what a trusted proxy sends, only `X-Forwarded-Proto` remains. A CDN passes on the client's `X-Forwarded-Host`.
+    // Caddy keeps only `X-Forwarded-Proto` of a trusted proxy, because a CDN passes on a forged `X-Forwarded-Host`.
     ...(trustedProxies && {
       'X-Forwarded-For': client,
       'X-Forwarded-Host': ['{http.request.hostport}'],
