@@ -1,0 +1,26 @@
+/** Who calls the API, and with which rights (ADR 66). */
+
+export const ACCESS_LEVEL = 9;
+
+/** Each role has the rights of those before it. */
+export const ROLES = ['viewer', 'deployer', 'admin'] as const;
+export type Role = (typeof ROLES)[number];
+
+export interface Rights {
+  readonly role: Role;
+  /** The stacks that a deployer may change. */
+  readonly stacks: readonly string[];
+  /** What an admin has allowed a deployer beyond its stacks, as `KIND` or `KIND=NAME`. */
+  readonly grants: readonly string[];
+}
+
+export const ADMIN_RIGHTS: Rights = { role: 'admin', stacks: [], grants: [] };
+
+/** The client of a connection. The agent that accepted the connection says who it is, never the client. */
+export interface Caller extends Rights {
+  /** The name of a credential, a user or a service. It is a user's text. */
+  readonly name: string;
+  readonly via: 'socket' | 'tcp' | 'certificate' | 'ssh' | 'task' | 'node';
+  /** The client's address, or empty for a process of this host. */
+  readonly from: string;
+}
