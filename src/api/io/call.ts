@@ -1,9 +1,11 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Caller } from '../../model/access.js';
 import type { TurnRef } from '../../model/releases.js';
 import type { RefusalContext } from '../wire/errors.js';
 
 /** A request, as passed to a route. */
 export interface Call {
+  readonly caller: Caller;
   /** A path parameter of the route, percent-decoded. */
   param(name: string): string;
   readonly query: URLSearchParams;

@@ -15,7 +15,6 @@ import { HostRoutes } from './host-routes.js';
 import { readJson } from './http.js';
 import { OverlayContainers } from './overlay-containers.js';
 import { forwardPort, isPortForward } from './port-forward.js';
-import { refuseCrossSite } from './tcp.js';
 import { forward, optionalJson, requestJson, splice, type Upstream } from './upstream.js';
 
 /** Exec ids on other nodes remembered, to route requests about them. */
@@ -120,7 +119,6 @@ export class Gateway {
 
   /** Handles protocol upgrades: attach, exec, build sessions and forwarded ports. */
   async upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
-    refuseCrossSite(request);
     const ports = this.#containers?.ports;
     if (ports !== undefined && isPortForward(request.url))
       return forwardPort(ports, request, socket, head);

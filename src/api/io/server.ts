@@ -13,6 +13,7 @@ import { attempt } from '../../base/attempt.js';
 import { AgentError, errorCode } from '../../base/error.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
+import type { Caller } from '../../model/access.js';
 import { TURN_HEADER } from '../../model/releases.js';
 import { type ApiBackend, requireManager } from '../core/backend.js';
 import { splitVersion } from '../core/version.js';
@@ -20,6 +21,7 @@ import { ApiError, apiNotFound, badRequest, type RefusalContext } from '../wire/
 import type { Freshness } from '../wire/records.js';
 import { readTurnHeader } from '../wire/shoal-requests.js';
 import { API_VERSION } from '../wire/system-json.js';
+import { type Admission, adminCaller, authorize } from './admission.js';
 import { json, type Route } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
 import { EventStreams } from './events.js';
@@ -81,6 +83,8 @@ export interface ApiDependencies {
   readonly nodes?: SwarmNodes;
   /** Further Shoal routes. */
   readonly routes?: readonly Route[];
+  /** Observes every request and upgrade, after it was admitted or refused and before it is served. */
+  readonly onAdmission?: (admission: Admission) => void;
 }
 
 export interface ApiStats {
@@ -104,6 +108,8 @@ export class ApiServer {
   readonly #headers: Readonly<Record<string, string>>;
   readonly #events: EventStreams;
   readonly #gateway: Gateway;
+  readonly #callers = new WeakMap<Duplex, () => Caller>();
+  readonly #onAdmission: ApiDependencies['onAdmission'];
   readonly #tcpListeners: TcpListener[] = [];
   /** Upgraded connections, which `closeAllConnections` does not close. */
   readonly #upgraded = new Set<Duplex>();
@@ -119,12 +125,13 @@ export class ApiServer {
 
   private constructor(
     { closeGraceMs = CLOSE_GRACE_MS }: ApiConfig,
-    { backend, log, containers, nodes, routes = [] }: ApiDependencies,
+    { backend, log, containers, nodes, routes = [], onAdmission }: ApiDependencies,
   ) {
     // Each stream of logs or events has a listener, and their numbers have limits of their own.
     setMaxListeners(0, this.#closing.signal);
     this.#closeGraceMs = closeGraceMs;
     this.#log = log;
+    this.#onAdmission = onAdmission;
     this.#backend = backend;
     this.#gateway = new Gateway(containers, backend);
     this.#headers = {
@@ -189,6 +196,12 @@ export class ApiServer {
     return { ...this.#stats };
   }
 
+  /** Serves a connection. `caller` is asked at each request, and throws an ApiError for a revoked credential. */
+  accept(socket: Duplex, caller: () => Caller): void {
+    this.#callers.set(socket, caller);
+    this.#server.emit('connection', socket);
+  }
+
   /** Serves a request that another HTTP server received. */
   onRequest(request: IncomingMessage, response: ServerResponse): void {
     this.#server.emit('request', request, response);
@@ -242,7 +255,7 @@ export class ApiServer {
       this.#upgraded.add(socket);
       socket.on('error', () => socket.destroy());
       socket.once('close', () => this.#upgraded.delete(socket));
-      this.#gateway.upgrade(request, socket, head).catch((error) => {
+      this.#upgrade(request, socket, head).catch((error) => {
         this.#stats.refused += 1;
         const { status, message } = toApiRefusal(error, undefined) ?? internalError(error);
         answerRaw(socket, this.#headers, `${status} ${STATUS_CODES[status] ?? ''}`, message);
@@ -252,6 +265,26 @@ export class ApiServer {
       answerRaw(socket, this.#headers, '404 Not Found', 'page not found');
     });
     return server;
+  }
+
+  async #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
+    await this.#admit(request, undefined);
+    await this.#gateway.upgrade(request, socket, head);
+  }
+
+  /** Every request and upgrade passes here. @throws ApiError API_FORBIDDEN */
+  async #admit(request: IncomingMessage, route: Route | undefined): Promise<Caller> {
+    const caller = this.#callers.get(request.socket)?.() ?? adminCaller(request.socket);
+    const admission = { caller, request, route };
+    try {
+      refuseCrossSite(request);
+      authorize(caller);
+    } catch (refusal) {
+      this.#onAdmission?.({ ...admission, refusal });
+      throw refusal;
+    }
+    this.#onAdmission?.(admission);
+    return caller;
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -269,7 +302,7 @@ export class ApiServer {
       const found = this.#find(request.method ?? '', path);
       route = found.route;
       authorizePeerCall(route, request);
-      refuseCrossSite(request);
+      const caller = await this.#admit(request, route);
       const turn = readTurnHeader(request.headers[TURN_HEADER]);
       if (route.readsSwarm || turn) markStale(response, await this.#backend.freshen());
       if (turn) requireManager(this.#backend).checkTurn(turn);
@@ -278,6 +311,7 @@ export class ApiServer {
         for (const text of texts) response.appendHeader('Shoal-Warning', encodeURI(text));
       };
       const reply = await found.route.handle({
+        caller,
         param: (name) => found.params[name] ?? '',
         query: new URLSearchParams(split < 0 ? '' : url.slice(split + 1)),
         header: (name) => String(request.headers[name] ?? ''),
