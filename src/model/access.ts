@@ -24,3 +24,19 @@ export interface Caller extends Rights {
   /** The client's address, or empty for a process of this host. */
   readonly from: string;
 }
+
+/** A client certificate or an ssh key that the swarm lists. It is valid for as long as the store has this row. */
+export interface Credential extends Rights {
+  readonly id: string;
+  /** Several credentials may have one name, such as a certificate and its successor. */
+  readonly name: string;
+  readonly kind: 'certificate' | 'ssh';
+  readonly createdAtMs: number;
+  /** Absent if the credential does not expire. */
+  readonly expiresAtMs?: number;
+  /** The public key of the root CA that signed a certificate, as in `certIssuerPublicKey`. */
+  readonly issuer?: string;
+}
+
+export const hasExpired = ({ expiresAtMs }: Pick<Credential, 'expiresAtMs'>, nowMs: number) =>
+  expiresAtMs !== undefined && nowMs > expiresAtMs;

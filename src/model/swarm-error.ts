@@ -92,7 +92,8 @@ export type ObjectKind =
   | 'service'
   | 'task'
   | 'secret'
-  | 'config';
+  | 'config'
+  | 'credential';
 
 export class SwarmError extends AgentError<SwarmErrorDetail> {}
 

@@ -8,7 +8,14 @@ import { levelRefusal } from '../../src/control/store/core/level.js';
 import { StoreMachine } from '../../src/control/store/core/machine.js';
 import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state.js';
 import { buildReleased } from '../chaos/released.js';
-import { anyCommand, serviceId, serviceSpec, taskId } from '../control/store/core/commands.js';
+import {
+  anyCommand,
+  credential,
+  serviceId,
+  serviceSpec,
+  TRUST,
+  taskId,
+} from '../control/store/core/commands.js';
 import { clusterCreate, node, nodeId } from '../control/support.js';
 import { fc } from '../support/properties.js';
 import { play, writeLogs } from './golden-log.js';
@@ -193,6 +200,19 @@ function* movedPort(state: ReadonlyState): Generator<CommandBody> {
     yield { kind: 'service_ports', id, specVersion, httpPorts };
 }
 
+/** From level 9 on each log revokes a credential, and loses a certificate with its root CA. */
+function* credentials(state: ReadonlyState): Generator<CommandBody> {
+  for (const issuer of ['old', TRUST.certIssuerPublicKey])
+    yield {
+      kind: 'credential_create',
+      credential: credential(issuer, { kind: 'certificate', issuer }),
+    };
+  const { version = 0 } = state.row('cluster', ONLY_ROW) ?? {};
+  const joinTokens = { worker: 'w3', manager: 'm3' };
+  yield { kind: 'ca_rotation_finish', version, ca: {}, trust: TRUST, joinTokens };
+  for (const id of ['old', TRUST.certIssuerPublicKey]) yield { kind: 'credential_revoke', id };
+}
+
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level > 1) yield { kind: 'cluster_level', level, atMs: 0 };
@@ -208,6 +228,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
       yield fitted(state, demanding(withoutDangling(state, command)));
   }
   if (level > 8) for (const body of movedPort(state)) yield { ...body, atMs: COMMANDS };
+  if (level > 8) for (const body of credentials(state)) yield { ...body, atMs: COMMANDS };
 }
 
 const Machine: typeof StoreMachine =

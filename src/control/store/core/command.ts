@@ -1,3 +1,4 @@
+import type { Credential } from '../../../model/access.js';
 import type { EncryptionRequest } from '../../../model/encryption.js';
 import type { PinChange } from '../../../model/pins.js';
 import type { TurnRef, TurnRequest } from '../../../model/releases.js';
@@ -215,6 +216,8 @@ export type CommandBody =
     }
   /** A user asks for a new certificate now. */
   | { readonly kind: 'certificate_request'; readonly name: string }
+  | { readonly kind: 'credential_create'; readonly credential: Omit<Credential, 'createdAtMs'> }
+  | { readonly kind: 'credential_revoke'; readonly id: string }
   /** Creates the task `id` on `nodeId`, to take over from the running task `from`. The orchestrator stops one of the two. */
   | {
       readonly kind: 'task_move';

@@ -1,5 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import type { ClusterObject, ClusterSpec } from '../../../model/swarm-model.js';
+import { dropCredentials } from './decide-credential.js';
 import {
   type CommandOf,
   change,
@@ -90,6 +91,12 @@ export function changeCa(
     changes: [
       change(state, 'cluster', ONLY_ROW, after),
       change(state, 'secrets', ONLY_ROW, { ...secretsOf(state), ca: command.ca }),
+      // Certificates end with their root CA.
+      ...dropCredentials(
+        state,
+        ({ issuer = certIssuerPublicKey }) =>
+          !rootRotationInProgress && issuer !== certIssuerPublicKey,
+      ),
     ],
   };
 }

@@ -3,6 +3,7 @@ import type { Command, CommandBody, SingleCommand } from './command.js';
 import { createBlob, removeBlob, updateBlob } from './decide-blob.js';
 import { putAccount, putCertificate, requestCertificate } from './decide-certificate.js';
 import { changeCa, createCluster, updateCluster } from './decide-cluster.js';
+import { createCredential, revokeCredential } from './decide-credential.js';
 import { advanceEncryption, updateEncryption } from './decide-encryption.js';
 import { attachProxies } from './decide-http.js';
 import { attachNodesToIngress, createIngress } from './decide-ingress.js';
@@ -109,6 +110,8 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   acme_account: putAccount,
   certificate_put: putCertificate,
   certificate_request: requestCertificate,
+  credential_create: createCredential,
+  credential_revoke: revokeCredential,
 };
 
 function isKnown(value: unknown): value is { readonly kind: CommandBody['kind'] } {

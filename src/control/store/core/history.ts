@@ -16,6 +16,7 @@ export type HistoryObjectKind =
   | 'attachment'
   | 'secret'
   | 'config'
+  | 'credential'
   | 'service'
   | 'task';
 
@@ -53,6 +54,7 @@ const OBJECT_KINDS: Readonly<Record<TableName, HistoryObjectKind | undefined>> =
   acme: undefined,
   certificate: undefined,
   stack: undefined,
+  credential: 'credential',
 };
 
 /** The most recent changes; identical on every manager. */

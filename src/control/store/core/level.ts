@@ -1,3 +1,4 @@
+import { ACCESS_LEVEL } from '../../../model/access.js';
 import { IDENTITY_LEVEL } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
@@ -79,6 +80,8 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   acme_account: 8,
   certificate_put: 8,
   certificate_request: 8,
+  credential_create: ACCESS_LEVEL,
+  credential_revoke: ACCESS_LEVEL,
 };
 
 function requiredLevel(command: CommandBody): number {

@@ -1,3 +1,4 @@
+import type { Credential } from '../../../model/access.js';
 import type { ServicePins } from '../../../model/pins.js';
 import type { StackRow } from '../../../model/releases.js';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
@@ -73,6 +74,7 @@ export interface StoreRows {
   readonly certificate: CertificateRow;
   /** The key is the name of a stack. */
   readonly stack: StackRow;
+  readonly credential: Credential;
 }
 
 export type TableName = keyof StoreRows;
@@ -93,4 +95,5 @@ export const TABLE_NAMES: readonly TableName[] = [
   'acme',
   'certificate',
   'stack',
+  'credential',
 ];

@@ -1,4 +1,5 @@
 import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
+import type { Credential } from '../../../../src/model/access.js';
 import type { TurnRef, TurnRequest } from '../../../../src/model/releases.js';
 import {
   NAMESPACE_LABEL,
@@ -31,6 +32,18 @@ export const TRUST = {
   certIssuerPublicKey: 'p',
   rootRotationInProgress: false,
 };
+
+/** A deployer's ssh key. */
+export const credential = (id: string, more: Partial<Credential> = {}) =>
+  ({
+    id,
+    name: 'ci',
+    kind: 'ssh',
+    role: 'deployer',
+    stacks: ['shop'],
+    grants: [],
+    ...more,
+  }) as const;
 
 const few = fc.nat(4);
 /** Small, so that some versions are the latest; most are stale. */
@@ -380,6 +393,18 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
   certificate_request: fc
     .nat(1)
     .map((n) => ({ kind: 'certificate_request', name: `host${n}.test` })),
+  credential_create: fc
+    .tuple(few, maybe(fc.nat(2_000)), fc.constantFrom('p', 'old'))
+    .map(([n, expiresAtMs, issuer]) =>
+      clean({
+        kind: 'credential_create',
+        credential: credential(
+          `c${n}`,
+          expiresAtMs === undefined ? {} : { kind: 'certificate', expiresAtMs, issuer },
+        ),
+      }),
+    ),
+  credential_revoke: few.map((n) => ({ kind: 'credential_revoke', id: `c${n}` })),
   task_remove: fc.nat(9).map((n) => ({ kind: 'task_remove', id: taskId(n) })),
 };
 

@@ -1,0 +1,58 @@
+import t from 'tap';
+import { CREDENTIALS_MAX } from '../../../../src/control/store/core/decide-credential.js';
+import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import { ONLY_ROW } from '../../../../src/control/store/core/state.js';
+import { Bench } from '../../support.js';
+import { credential, TRUST } from './commands.js';
+
+const create = (...row: Parameters<typeof credential>) =>
+  ({ kind: 'credential_create', credential: credential(...row) }) as const;
+const listIds = ({ state }: Bench) => [...state.rows('credential')].map(({ id }) => id);
+
+t.test('credentials need level 9, and are revoked one by one', async (t) => {
+  const bench = new Bench();
+  bench.do({ kind: 'cluster_level', level: 8 });
+  t.match(levelRefusal(bench.state, create('a')), { message: /level 9.*upgrade all managers/ });
+  bench.do({ kind: 'cluster_level', level: 9 });
+  t.equal(levelRefusal(bench.state, create('a')), undefined);
+  for (const id of ['a', 'b']) bench.do(create(id));
+  t.match(bench.refusal(create('a', { role: 'admin' })), { code: 'SWARM_INVALID' });
+  bench.do({ kind: 'credential_revoke', id: 'a' });
+  t.strictSame(listIds(bench), ['b'], 'the other one of that name stays');
+  t.match(bench.refusal({ kind: 'credential_revoke', id: 'a' }), { code: 'SWARM_NOT_FOUND' });
+});
+
+t.test('the table is bounded, and expired credentials make room', async (t) => {
+  const bench = new Bench();
+  for (let n = 1; n < CREDENTIALS_MAX; n++) bench.do(create(`c${n}`));
+  bench.do(create('expired', { expiresAtMs: 1 }));
+  bench.do(create('last', { expiresAtMs: 1e15 }));
+  t.equal(bench.state.row('credential', 'expired'), undefined);
+  t.match(bench.refusal(create('more')), { code: 'SWARM_EXHAUSTED', message: /revoke some/ });
+});
+
+t.test('certificates end with their root CA, and ssh keys stay', async (t) => {
+  const bench = new Bench();
+  const rotateTo = (certIssuerPublicKey: string, rootRotationInProgress: boolean) => {
+    const trust = { ...TRUST, certIssuerPublicKey, rootRotationInProgress };
+    bench.do({ kind: 'ca_rotation_start', ca: {}, trust });
+  };
+  const issue = (issuer: string) => bench.do(create(issuer, { kind: 'certificate', issuer }));
+  bench.do(create('key'));
+  issue('old');
+  rotateTo('cancelled', true);
+  issue('cancelled');
+  rotateTo('old', false);
+  t.strictSame(listIds(bench), ['key', 'old']);
+  rotateTo('new', true);
+  issue('new');
+  t.strictSame(listIds(bench), ['key', 'old', 'new']);
+  bench.do({
+    kind: 'ca_rotation_finish',
+    version: bench.state.row('cluster', ONLY_ROW)?.version ?? 0,
+    ca: {},
+    trust: { ...TRUST, certIssuerPublicKey: 'new' },
+    joinTokens: { worker: 'w', manager: 'm' },
+  });
+  t.strictSame(listIds(bench), ['key', 'new']);
+});
