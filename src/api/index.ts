@@ -4,7 +4,15 @@ export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';
 export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
-export { type Call, json, type Reply, type Route, readingRoute } from './io/call.js';
+export {
+  type Call,
+  json,
+  plainRoute,
+  type Reply,
+  type Route,
+  type RoutePath,
+  readingRoute,
+} from './io/call.js';
 export type * from './io/container-backend.js';
 export { HOP_HEADER } from './io/gateway.js';
 export { longOperation, watchClose } from './io/long-operation.js';

@@ -16,6 +16,9 @@ export interface Rights {
 
 export const ADMIN_RIGHTS: Rights = { role: 'admin', stacks: [], grants: [] };
 
+export const mayChangeStack = ({ role, stacks }: Rights, stack: string | undefined): boolean =>
+  role === 'admin' || (role === 'deployer' && stack !== undefined && stacks.includes(stack));
+
 /** The client of a connection. The agent that accepted the connection says who it is, never the client. */
 export interface Caller extends Rights {
   /** The name of a credential, a user or a service. It is a user's text. */

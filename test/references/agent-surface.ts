@@ -4,12 +4,13 @@ import { join } from 'node:path';
 import { mock } from 'node:test';
 import { runAgent } from '../../src/agent/agent.js';
 import { parseConfig } from '../../src/agent/host/config.js';
-import { ApiServer, type Route } from '../../src/api/index.js';
+import { ApiServer } from '../../src/api/index.js';
+import type { ServedRoute } from '../../src/api/io/call.js';
 import { type MetricSource, Metrics } from '../../src/base/io/metrics.js';
 
 export interface AgentSurface {
   readonly metrics: readonly MetricSource[];
-  readonly routes: readonly Route[];
+  readonly routes: readonly ServedRoute[];
 }
 
 /**
@@ -30,7 +31,7 @@ export async function readAgentSurface(): Promise<AgentSurface> {
   const declared = mock.method(Metrics.prototype, 'add');
   const { listen } = ApiServer;
   const cutShort = new Error('the API listens');
-  let routes: readonly Route[] = [];
+  let routes: readonly ServedRoute[] = [];
   mock.method(ApiServer, 'listen', async (...args: Parameters<typeof listen>) => {
     const api = await listen(...args);
     routes = api.routes();

@@ -20,18 +20,24 @@ t.test('an update keeps descriptions, marks new routes and drops removed ones', 
   const page = (...rows: string[]) =>
     [
       'Before.\n\n<!-- The table below is updated by `npm run docs`. -->\n',
-      '| route | open to other nodes | what it does |\n|---|---|---|',
+      '| route | least role | open to other nodes | what it does |\n|---|---|---|---|',
       ...rows,
       '\n<!-- End of the table. -->\n\nAfter.',
     ].join('\n');
   const routes = [
-    { method: 'POST', path: '/shoal/v1/new' },
-    { method: 'GET', path: '/shoal/v1/kept', peers: 'managers' },
+    { method: 'POST', path: '/shoal/v1/reload' },
+    { method: 'GET', path: '/shoal/v1/host' },
     { method: 'GET', path: '/info' },
   ] as Route[];
-  const before = page('| `GET /kept` | no | Takes a \\| b. |', '| `GET /gone` | no | Is gone. |');
+  const before = page(
+    '| `GET /host` | admin | no | Takes a \\| b. |',
+    '| `GET /gone` | admin | no | Is gone. |',
+  );
   t.equal(
     replaceTable(before, listRoutes({ routes, metrics: [] }, before)),
-    page('| `GET /kept` | managers | Takes a \\| b. |', '| `POST /new` | no | UNDESCRIBED |'),
+    page(
+      '| `GET /host` | viewer | managers | Takes a \\| b. |',
+      '| `POST /reload` | admin | no | UNDESCRIBED |',
+    ),
   );
 });

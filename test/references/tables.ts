@@ -1,5 +1,7 @@
 /** Renders the manual's reference tables. Each page has one, between the two markers. */
+
 import type { Option } from 'commander';
+import { findAgentRule } from '../../src/api/core/route-table.js';
 import { SHOAL_PREFIX } from '../../src/api/index.js';
 import type { AgentSurface } from './agent-surface.js';
 
@@ -47,14 +49,20 @@ export function listMetrics({ metrics }: AgentSurface): string[][] {
 
 /** The code has no descriptions of routes, so they are taken from the page's present table. */
 export function listRoutes({ routes }: AgentSurface, page: string): string[][] {
-  const present = page.matchAll(/^\| (`[A-Z]+ [^`]+`) \| [^|]+ \| (.*) \|$/gm);
+  const present = page.matchAll(/^\| (`[A-Z]+ [^`]+`) \| [^|]+ \| [^|]+ \| (.*) \|$/gm);
   const descriptions = new Map(Array.from(present, ([, name, text = '']) => [name, text]));
   const rows = routes
     .filter(({ path }) => path.startsWith(SHOAL_PREFIX))
     .sort((a, b) => compare(a.path, b.path) || compare(a.method, b.method))
-    .map(({ method, path, peers = 'no' }) => {
+    .map(({ method, path }) => {
+      const { role = 'admin', peers = 'no' } = findAgentRule(`${method} ${path}`) ?? {};
       const name = code(`${method} ${path.slice(SHOAL_PREFIX.length - 1)}`);
-      return [name, peers, descriptions.get(name) ?? UNDESCRIBED];
+      return [
+        name,
+        path.endsWith('*') ? 'that of the route' : role,
+        peers,
+        descriptions.get(name) ?? UNDESCRIBED,
+      ];
     });
-  return [['route', 'open to other nodes', 'what it does'], ...rows];
+  return [['route', 'least role', 'open to other nodes', 'what it does'], ...rows];
 }

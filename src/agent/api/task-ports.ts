@@ -49,7 +49,6 @@ export function taskPortRoutes(node: OwnNode): Route[] {
     {
       method: 'GET',
       path: '/shoal/v1/tasks/:id/ports',
-      peers: 'managers',
       handle(call) {
         const ports = listeningPorts(netnsOf(node, call.param('id')), 'tcp', true);
         return json({ listening: [...ports].sort((a, b) => a - b) });

@@ -71,7 +71,7 @@ const DOCKER_ROUTES = [
 
 /**
  * Answers requests of other nodes. Any member may have facts confirmed and ask for the managers; logs and the Docker
- * API are for managers only. Each Shoal route says itself whom it admits (`Route.peers`).
+ * API are for managers only. The table of routes says whom each Shoal route admits (`RouteRule.peers`).
  */
 export class PeerServer {
   readonly #options: PeerServerOptions;

@@ -1,11 +1,14 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Caller } from '../../model/access.js';
 import type { TurnRef } from '../../model/releases.js';
+import type { AGENT_RULES, RouteRule } from '../core/route-table.js';
 import type { RefusalContext } from '../wire/errors.js';
 
 /** A request, as passed to a route. */
 export interface Call {
   readonly caller: Caller;
+  /** The row of the table by which the request was admitted. */
+  readonly rule: RouteRule;
   /** A path parameter of the route, percent-decoded. */
   param(name: string): string;
   readonly query: URLSearchParams;
@@ -56,28 +59,42 @@ export type Reply =
 
 export type Method = 'GET' | 'HEAD' | 'POST' | 'DELETE' | 'PUT';
 
-export interface Route {
+/** Without a row in the table of roles, a route is for admins. Only the engine's routes may lack one. */
+export interface ServedRoute {
   readonly method: Method;
   /** A find-my-way pattern, without the API version. */
   readonly path: string;
   handle(call: Call): Reply | Promise<Reply>;
   /** Reads the swarm's objects: the server calls `Backend.freshen` first. */
   readonly readsSwarm?: boolean;
-  /** Nodes that may call this Shoal route through a tunnel. Absent: none. */
-  readonly peers?: 'managers' | 'members';
   /** May move a manager's state aside: the server then says where, in the header `Shoal-Warning`. */
   readonly replacesSwarm?: boolean;
   refusalContext?(): RefusalContext;
 }
 
+type PathsIn<M extends Method, Name> = Name extends `${M} ${infer Path}` ? Path : never;
+export type RoutePath<M extends Method> = PathsIn<M, keyof typeof AGENT_RULES>;
+
+/** A route of the agent. It does not compile without a row in `AGENT_RULES`. */
+export type Route = ServedRoute &
+  { [M in Method]: { readonly method: M; readonly path: RoutePath<M> } }[Method];
+
 /** Declares a route without options. */
-export function plainRoute(method: Method, path: string, handle: Route['handle']): Route {
-  return { method, path, handle };
+export function plainRoute<M extends Method>(
+  method: M,
+  path: RoutePath<M>,
+  handle: Route['handle'],
+): Route {
+  return { method, path, handle } as Route;
 }
 
 /** Declares one route that reads the swarm's objects. */
-export function readingRoute(method: Method, path: string, handle: Route['handle']): Route {
-  return { method, path, readsSwarm: true, handle };
+export function readingRoute<M extends Method>(
+  method: M,
+  path: RoutePath<M>,
+  handle: Route['handle'],
+): Route {
+  return { ...plainRoute(method, path, handle), readsSwarm: true };
 }
 
 export const json = (value: unknown, status = 200): Answer => ({ kind: 'json', status, value });

@@ -13,11 +13,12 @@ import {
   mergedPrune,
   mergedVersion,
 } from '../wire/engine-json.js';
-import { conflict } from '../wire/errors.js';
+import { conflict, roleRefusal } from '../wire/errors.js';
+import { hideProxyLogins } from '../wire/hidden-values.js';
 import { asList, asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
 import { API_VERSION_MIN } from '../wire/system-json.js';
-import { type Call, json, type Reply, type Route } from './call.js';
+import { type Call, json, type Reply, type ServedRoute } from './call.js';
 import { isDockerSwarmNetwork, localNetworks, pruneLocalNetworks } from './engine-networks.js';
 import { watchClose } from './long-operation.js';
 import { parseTimeMs } from './time-parameter.js';
@@ -37,10 +38,10 @@ export interface MergeOptions {
   forward(body?: unknown): Reply;
 }
 
-type Merge = (route: Route, call: Call, engine: Upstream) => Reply | Promise<Reply>;
+type Merge = (route: ServedRoute, call: Call, engine: Upstream) => Reply | Promise<Reply>;
 
 /** Adds the engine's part to routes that both the swarm and the engine have: networks, info, events. */
-export function mergeWithEngine(route: Route, options: MergeOptions): Route {
+export function mergeWithEngine(route: ServedRoute, options: MergeOptions): ServedRoute {
   const name = `${route.method} ${route.path}`;
   if (name === 'GET /info') return { ...route, handle: (call) => info(route, call, options) };
   if (name === 'GET /events') return { ...route, handle: (call) => events(route, call, options) };
@@ -74,10 +75,15 @@ const mergesOf = ({
     ),
   'GET /networks/:id': (route, call, engine) =>
     engine.isAway === true ? route.handle(call) : swarmNetworkFirst(route, call, engine, forward),
-  'DELETE /networks/:id': (route, call, engine) => swarmNetworkFirst(route, call, engine, forward),
+  'DELETE /networks/:id': (route, call, engine) =>
+    call.caller.role === 'admin'
+      ? swarmNetworkFirst(route, call, engine, forward)
+      : route.handle(call),
   'POST /networks/create': async (route, call) => {
     const body = engineRequest(await call.body());
     if (isOverlayRequest(body)) return route.handle({ ...call, body: async () => body });
+    if (call.caller.role !== 'admin')
+      throw roleRefusal(call.caller, 'create a network that is no overlay', 'the role admin');
     const name = asObject(body)['Name'];
     if (typeof name === 'string' && hasOverlay(name))
       throw conflict(`network with name ${name} already exists`);
@@ -94,7 +100,7 @@ function oldestVersion(engineVersion: unknown): string {
 }
 
 /** `GET /info`, whose container counts include host tasks and exclude sandboxes, as `docker ps` does. */
-async function info(route: Route, call: Call, options: MergeOptions): Promise<Reply> {
+async function info(route: ServedRoute, call: Call, options: MergeOptions): Promise<Reply> {
   const engine = options.engine();
   const own = await route.handle(call);
   if (own.kind !== 'json') return own;
@@ -106,12 +112,13 @@ async function info(route: Route, call: Call, options: MergeOptions): Promise<Re
   const filters = encodeURIComponent(JSON.stringify({ label: [HIDDEN_SANDBOX_LABEL] }));
   const path = `/containers/json?all=1&filters=${filters}`;
   const sandboxes = await optionalJson(engine, { path });
-  return json(infoWithContainerCounts(mergedInfo(own.value, theirs), tasks, sandboxes));
+  const shown = call.caller.role === 'admin' ? theirs : hideProxyLogins(theirs);
+  return json(infoWithContainerCounts(mergedInfo(own.value, shown), tasks, sandboxes));
 }
 
 /** Tries the swarm's networks, then the engine's local ones. */
 async function swarmNetworkFirst(
-  route: Route,
+  route: ServedRoute,
   call: Call,
   engine: Upstream,
   forward: MergeOptions['forward'],
@@ -126,7 +133,7 @@ async function swarmNetworkFirst(
   }
 }
 
-async function events(route: Route, call: Call, options: MergeOptions): Promise<Reply> {
+async function events(route: ServedRoute, call: Call, options: MergeOptions): Promise<Reply> {
   const own = await route.handle(call);
   if (own.kind !== 'stream') return own;
   return {
@@ -158,7 +165,7 @@ async function followEngine(
         ? undefined
         : await requestStream(engine, { path }, signal).catch(() => undefined);
     if (answer?.statusCode === 200) {
-      await copyEvents(answer, response, signal);
+      await copyEvents(call, answer, response, signal);
       path = pathSince(Date.now());
     } else if (answer !== undefined) {
       answer.destroy();
@@ -171,6 +178,7 @@ async function followEngine(
 }
 
 async function copyEvents(
+  { caller }: Call,
   answer: IncomingMessage,
   response: ServerResponse,
   signal: AbortSignal,
@@ -178,6 +186,8 @@ async function copyEvents(
   try {
     for await (const line of linesOf(answer)) {
       if (isSandboxEvent(line) || !response.writable) continue;
+      // These events quote the command, which may have a password.
+      if (caller.role !== 'admin' && /"Action": ?"exec/.test(line)) continue;
       if (!response.write(`${line}\n`)) await once(response, 'drain', { signal });
     }
   } catch {

@@ -24,7 +24,6 @@ export function execSignalRoute(
   return {
     method: 'POST',
     path: '/shoal/v1/exec/:id/signal',
-    peers: 'managers',
     async handle(call) {
       const id = call.param('id');
       const { signal } = read(request, await call.body());

@@ -1,23 +1,33 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
+import type { Caller } from '../../model/access.js';
 import type { ApiBackend } from '../core/backend.js';
 import { parseStop } from '../core/parameters.js';
 import { compareApiVersions } from '../core/version.js';
-import { ApiError, apiNotFound } from '../wire/errors.js';
+import { ApiError, apiNotFound, conflict } from '../wire/errors.js';
+import { hideValues } from '../wire/hidden-values.js';
 import { API_VERSION } from '../wire/system-json.js';
 import { taskJson } from '../wire/task-json.js';
-import { type Call, empty, json, type Reply, type Route } from './call.js';
+import { type Call, empty, json, type Reply, type Route, type ServedRoute } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
 import { listContainers } from './container-list.js';
 import { mergeWithEngine } from './engine-merge.js';
 import { execSignalRoute } from './exec-signal.js';
+import { readDeployerExec } from './host-exec.js';
 import { HostRoutes } from './host-routes.js';
 import { readJson } from './http.js';
 import { OverlayContainers } from './overlay-containers.js';
 import { forwardPort, isPortForward } from './port-forward.js';
-import { forward, optionalJson, requestJson, splice, type Upstream } from './upstream.js';
+import {
+  forward,
+  optionalJson,
+  requestJson,
+  splice,
+  spliceIfUpgraded,
+  type Upstream,
+} from './upstream.js';
 
-/** Exec ids on other nodes remembered, to route requests about them. */
+/** Exec ids remembered, to route requests about them. */
 const EXECS_MAX = 4_096;
 
 const CONTAINER = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)/;
@@ -34,6 +44,13 @@ const TASK_LABEL = 'com.docker.swarm.task.id';
 /** Marks requests forwarded by another node, which are not forwarded again. */
 export const HOP_HEADER = 'shoal-hop';
 
+interface ExecPlace {
+  /** Absent for this node. */
+  readonly nodeId?: string | undefined;
+  /** Set if a deployer has created the command. */
+  readonly taskId?: string;
+}
+
 interface Inspected {
   readonly Config?: { readonly Labels?: Readonly<Record<string, string>> | null };
 }
@@ -47,8 +64,8 @@ export class Gateway {
   readonly #backend: ApiBackend;
   readonly #host: HostRoutes | undefined;
   readonly #overlays: OverlayContainers | undefined;
-  /** Node id by exec id, oldest first. */
-  readonly #execs = new Map<string, string>();
+  /** Commands on other nodes and those of deployers, by exec id, oldest first. */
+  readonly #execs = new Map<string, ExecPlace>();
   /** Closes attached connections, by the container reference in their path. */
   readonly #attached = new Map<string, Set<() => void>>();
 
@@ -75,7 +92,7 @@ export class Gateway {
   }
 
   /** A route of the swarm, to which the engine may add its part. */
-  swarmRoute(route: Route): Route {
+  swarmRoute(route: ServedRoute): ServedRoute {
     return mergeWithEngine(this.#withAllFields(route), {
       engine: () => this.#engine,
       apiVersion: () => this.apiVersion,
@@ -89,7 +106,7 @@ export class Gateway {
    * Routes of services drop the fields that the client's API version lacks. A client that has the announced version may
    * be newer, and limited only by this host's engine: its services must keep fields such as `NoNewPrivileges`.
    */
-  #withAllFields(route: Route): Route {
+  #withAllFields(route: ServedRoute): ServedRoute {
     if (route.method !== 'POST' || !route.path.startsWith('/services/')) return route;
     return {
       ...route,
@@ -99,26 +116,69 @@ export class Gateway {
   }
 
   /** A route for containers; `route` itself handles requests if there is no engine. */
-  containerRoute(route: Route): Route {
+  containerRoute(route: ServedRoute): ServedRoute {
     if (SWARM_PATHS.test(route.path)) return route;
     return {
       ...route,
-      handle: async (call) =>
-        (await this.#restartTask(route, call)) ??
-        (await this.#serveHostTask(route, call)) ??
-        (await this.#inspectTask(route, call)) ??
-        (this.#isRemote(call) ? this.#forward() : this.#serveLocal(route, call)),
+      handle: async (call) => {
+        const isAdmin = call.caller.role === 'admin';
+        if (!isAdmin && call.rule.owns === 'container') return this.#createDeployerExec(call);
+        const reply =
+          (await this.#restartTask(route, call)) ??
+          (await this.#serveHostTask(route, call)) ??
+          (await this.#inspectTask(route, call)) ??
+          (this.#isRemote(call) ? this.#forward() : await this.#serveLocal(route, call));
+        return !isAdmin && call.rule.hidesValues ? this.#hide(call, reply) : reply;
+      },
     };
   }
 
+  /** Returns the task of a command that a deployer has created. */
+  taskOfExec(id: string): string | undefined {
+    return this.#execs.get(id)?.taskId;
+  }
+
+  /** An answer that would be streamed from an engine or another node is fetched instead. */
+  async #hide({ url }: Call, reply: Reply): Promise<Reply> {
+    if (reply.kind === 'json') return json(hideValues(reply.value), reply.status);
+    const request = { url, headers: {} };
+    const upstream = (await this.#remoteNodeOf(request)) ?? this.#engine;
+    if (upstream === undefined) throw withoutEngine(url);
+    const answer = await requestJson(upstream, { path: request.url });
+    return json(hideValues(answer.json), answer.status);
+  }
+
+  /** The admission has replaced the container by its task, so no name is looked up again. */
+  async #createDeployerExec(call: Call): Promise<Reply> {
+    const body = readDeployerExec(call.caller, await call.body());
+    const task = this.#backend.manager?.task(call.param('id'));
+    const id = task?.status.container?.id;
+    if (task?.nodeId === undefined || !id) throw conflict(`task ${call.param('id')} does not run`);
+    const nodeId = task.nodeId === this.#backend.swarm().nodeId ? undefined : task.nodeId;
+    const place = { nodeId, taskId: task.id };
+    const onHost = nodeId === undefined ? await this.#host?.find(id) : undefined;
+    if (this.#host && onHost)
+      return json(this.#remember(place, this.#host.execs.create(onHost, body)), 201);
+    const path = `/v${call.version}/containers/${encodeURIComponent(id)}/exec`;
+    const upstream = nodeId === undefined ? this.#engine : this.#containers?.node(nodeId);
+    if (upstream === undefined) throw withoutEngine(path);
+    const answer = await requestJson(upstream, { method: 'POST', path, json: body });
+    return json(this.#remember(place, answer.json), answer.status);
+  }
+
   /** Forwards a path without a route to the engine; `undefined` if the engine cannot know it. */
-  unknownRoute(path: string): Route | undefined {
+  unknownRoute(path: string): ServedRoute | undefined {
     if (this.#engine === undefined || SWARM_PATHS.test(path)) return undefined;
     return { method: 'GET', path: '*', handle: () => this.#forward() };
   }
 
   /** Handles protocol upgrades: attach, exec, build sessions and forwarded ports. */
-  async upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
+  async upgrade(
+    caller: Caller,
+    request: IncomingMessage,
+    socket: Duplex,
+    head: Buffer,
+  ): Promise<void> {
     const ports = this.#containers?.ports;
     if (ports !== undefined && isPortForward(request.url))
       return forwardPort(ports, request, socket, head);
@@ -129,7 +189,12 @@ export class Gateway {
     }
     const upstream = (await this.#remoteNodeOf(request)) ?? this.#engine;
     if (upstream === undefined) throw withoutEngine(request.url ?? '');
-    const close = await splice(upstream, request, socket, head);
+    const close = await (caller.role === 'admin' ? splice : spliceIfUpgraded)(
+      upstream,
+      request,
+      socket,
+      head,
+    );
     const [, ref = '', verb] = CONTAINER_VERB.exec(request.url ?? '') ?? [];
     if (verb === 'attach') this.#trackAttached(ref, socket, close);
   }
@@ -156,7 +221,7 @@ export class Gateway {
    * Restarts a running task of this node. If its runtime did that alone, the agent would see the task exit, and the
    * container would run beside its replacement.
    */
-  async #restartTask({ method }: Route, call: Call): Promise<Reply | undefined> {
+  async #restartTask({ method }: ServedRoute, call: Call): Promise<Reply | undefined> {
     const [, ref = '', verb] = CONTAINER_VERB.exec(call.url) ?? [];
     if (method !== 'POST' || verb !== 'restart') return undefined;
     const taskId =
@@ -173,7 +238,7 @@ export class Gateway {
    * `docker inspect` asks for a container first. A 404 would lead it to the task, but `docker exec`, `logs` and `attach`
    * begin with the same request and accept such an id. So the task gets the few fields that these commands read.
    */
-  async #inspectTask({ method }: Route, call: Call): Promise<Reply | undefined> {
+  async #inspectTask({ method }: ServedRoute, call: Call): Promise<Reply | undefined> {
     const [, ref = '', verb] = CONTAINER_VERB.exec(call.url) ?? [];
     if (method !== 'GET' || verb !== 'json' || call.header(HOP_HEADER) !== '') return undefined;
     const task = this.#findRemote(ref)?.task;
@@ -189,7 +254,7 @@ export class Gateway {
     });
   }
 
-  async #serveHostTask(route: Route, call: Call): Promise<Reply | undefined> {
+  async #serveHostTask(route: ServedRoute, call: Call): Promise<Reply | undefined> {
     const host = this.#host;
     if (host === undefined) return undefined;
     const [, exec, execVerb] = EXEC_VERB.exec(call.url) ?? [];
@@ -201,7 +266,7 @@ export class Gateway {
     return container && host.serve(route.method, verb, container, call);
   }
 
-  async #serveLocal(route: Route, call: Call): Promise<Reply> {
+  async #serveLocal(route: ServedRoute, call: Call): Promise<Reply> {
     const engine = this.#engine;
     if (route.path === '/containers/json')
       return listContainers(call, { engine, overlays: this.#overlays, host: this.#host });
@@ -234,7 +299,7 @@ export class Gateway {
     if (call.header(HOP_HEADER) !== '') return false;
     const ref = CONTAINER.exec(call.url)?.[1] ?? '';
     const exec = EXEC.exec(call.url)?.[1] ?? '';
-    return this.#execs.has(exec) || this.#findRemote(ref) !== undefined;
+    return this.#execs.get(exec)?.nodeId !== undefined || this.#findRemote(ref) !== undefined;
   }
 
   #findRemote(ref: string) {
@@ -243,11 +308,13 @@ export class Gateway {
   }
 
   /** The other node that has the request's container. Rewrites the URL to the container's full id. */
-  async #remoteNodeOf(request: IncomingMessage): Promise<Upstream | undefined> {
+  async #remoteNodeOf(
+    request: Pick<IncomingMessage, 'url' | 'headers'>,
+  ): Promise<Upstream | undefined> {
     const containers = this.#containers;
     const url = request.url ?? '/';
     if (request.headers[HOP_HEADER] !== undefined) return undefined;
-    const execNode = this.#execs.get(EXEC.exec(url)?.[1] ?? '');
+    const execNode = this.#execs.get(EXEC.exec(url)?.[1] ?? '')?.nodeId;
     if (execNode !== undefined) return containers?.node(execNode);
     const ref = CONTAINER.exec(url)?.[1] ?? '';
     const remote = this.#findRemote(ref);
@@ -269,7 +336,6 @@ export class Gateway {
     );
   }
 
-  /** Remembers the node of the new exec: later requests have only its id. */
   async #createRemoteExec(
     node: Upstream,
     request: IncomingMessage,
@@ -278,14 +344,17 @@ export class Gateway {
     const body = await readJson(request);
     const path = request.url ?? '/';
     const { status, json: answer } = await requestJson(node, { method: 'POST', path, json: body });
-    const id = (answer as { readonly Id?: unknown } | undefined)?.Id;
-    if (typeof id === 'string' && node.nodeId !== undefined) {
-      this.#execs.set(id, node.nodeId);
-      const [oldest] = this.#execs.keys();
-      if (this.#execs.size > EXECS_MAX && oldest !== undefined) this.#execs.delete(oldest);
-    }
     response.writeHead(status, { 'Content-Type': 'application/json' });
-    response.end(`${JSON.stringify(answer ?? { message: 'the node sent no answer' })}\n`);
+    response.end(`${JSON.stringify(this.#remember({ nodeId: node.nodeId }, answer))}\n`);
+  }
+
+  /** Remembers where a new command is, because later requests have only its id. Returns the answer for the client. */
+  #remember(place: ExecPlace, answer: unknown): unknown {
+    const id = (answer as { readonly Id?: unknown } | undefined)?.Id;
+    if (typeof id === 'string') this.#execs.set(id, place);
+    const [oldest] = this.#execs.keys();
+    if (this.#execs.size > EXECS_MAX && oldest !== undefined) this.#execs.delete(oldest);
+    return answer ?? { message: 'the node sent no answer' };
   }
 }
 

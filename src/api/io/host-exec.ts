@@ -4,18 +4,18 @@ import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import * as z from 'zod';
 import { errorMessage } from '../../base/error.js';
+import type { Caller } from '../../model/access.js';
 import type { ExecProcess, ExecSpec, ExecStreams, TerminalSize } from '../../model/task-process.js';
-import { apiNotFound, badRequest, conflict } from '../wire/errors.js';
+import { apiNotFound, badRequest, conflict, roleRefusal } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
 import { encodeOutput } from '../wire/log-frames.js';
 import { withMemberNames } from '../wire/member-names.js';
 import { type Call, empty, json, type Reply } from './call.js';
 import type { HostContainers } from './container-backend.js';
-import { readUpgradeHead } from './http.js';
+import { readUpgradeBody } from './http.js';
 
 /** Commands remembered, including those that have exited. */
 const EXECS_MAX = 1_024;
-const EXEC_BODY_BYTES_MAX = 65_536;
 /** Exit code of a command that could not be started, as in a shell. */
 const CANNOT_EXECUTE = 126;
 
@@ -32,6 +32,20 @@ const execBody = z.object({
   Privileged: z.boolean().nullish(),
   AttachStdin: z.boolean().nullish(),
 });
+
+const deployerExecBody = execBody.extend({
+  AttachStdout: z.boolean().nullish(),
+  AttachStderr: z.boolean().nullish(),
+  DetachKeys: z.string().nullish(),
+});
+
+/** Returns only the known members of a deployer's request for a command, so an engine reads nothing else. */
+export function readDeployerExec(caller: Caller, body: unknown): object {
+  const { data } = deployerExecBody.safeParse(withMemberNames(deployerExecBody, body));
+  if (data === undefined) throw badRequest('No exec command specified');
+  if (data.Privileged) throw roleRefusal(caller, 'run a privileged command', 'the role admin');
+  return data;
+}
 
 interface Exec {
   readonly container: HostContainer;
@@ -64,7 +78,7 @@ export class HostExecs {
   }
 
   /** `POST /containers/{id}/exec`. */
-  create(container: HostContainer, body: unknown): Reply {
+  create(container: HostContainer, body: unknown): { readonly Id: string } {
     if (container.state !== 'running') throw conflict(`Container ${container.id} is not running`);
     const parsed = execBody.safeParse(withMemberNames(execBody, body));
     if (!parsed.success) throw badRequest('No exec command specified');
@@ -89,7 +103,7 @@ export class HostExecs {
     });
     const [oldest] = this.#execs.keys();
     if (this.#execs.size > EXECS_MAX && oldest !== undefined) this.#execs.delete(oldest);
-    return json({ Id: id }, 201);
+    return { Id: id };
   }
 
   /** Requests about a command that do not carry its input and output. */
@@ -107,16 +121,7 @@ export class HostExecs {
   /** `POST /exec/{id}/start` on a connection that then carries the command's input and output. */
   async attach(id: string, request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
     const exec = this.#get(id);
-    const size = Number(request.headers['content-length'] ?? 0);
-    if (size > EXEC_BODY_BYTES_MAX) throw badRequest('the request body is too large');
-    const input = inputOf(socket, await readUpgradeHead(request, head));
-    // Skip the request's body, which precedes the command's input.
-    let buffered = Buffer.alloc(0);
-    while (buffered.length < size) {
-      const { done, value } = await input.next();
-      if (done === true) break;
-      buffered = Buffer.concat([buffered, value]);
-    }
+    const { input } = await readUpgradeBody(request, socket, head);
     const type = exec.spec.tty ? 'raw' : 'multiplexed';
     socket.write(
       `HTTP/1.1 101 UPGRADED\r\nContent-Type: application/vnd.docker.${type}-stream\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n`,
@@ -128,7 +133,7 @@ export class HostExecs {
       if (!socket.write(encodeOutput(stream, data, !exec.spec.tty)))
         await once(socket, 'drain', { signal: closed.signal }).catch(() => undefined);
     };
-    const stdin = exec.hasInput ? { stdin: concat(buffered.subarray(size), input) } : {};
+    const stdin = exec.hasInput ? { stdin: inputOf(socket, input) } : {};
     try {
       await this.#run(exec, { ...stdin, output }, closed.signal);
     } catch (error) {
@@ -195,9 +200,4 @@ const sizeOf = (query: URLSearchParams): TerminalSize => ({
 async function* inputOf(socket: Duplex, head: Buffer): AsyncGenerator<Buffer> {
   if (head.length > 0) yield head;
   for await (const chunk of socket.iterator({ destroyOnReturn: false })) yield chunk as Buffer;
-}
-
-async function* concat(first: Buffer, rest: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  if (first.length > 0) yield first;
-  yield* rest;
 }

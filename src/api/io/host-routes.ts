@@ -75,7 +75,7 @@ export class HostRoutes {
       case 'POST wait':
         return this.#wait(container);
       case 'POST exec':
-        return this.execs.create(container, await call.body());
+        return json(this.execs.create(container, await call.body()), 201);
       case 'DELETE ':
         if (container.state === 'running' && !flagOf(call.query, 'force'))
           throw conflict(

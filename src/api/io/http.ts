@@ -27,6 +27,8 @@ export const KEEP_ALIVE_TIMEOUT_MS = 600_000;
 /** The largest body of Docker's API is a config: 1,000 kB in base64. */
 export const BODY_BYTES_MAX = 4 * 1024 * 1024;
 
+const UPGRADE_BODY_BYTES_MAX = 65_536;
+
 const tooLarge = () =>
   new ApiError(
     { code: 'API_BODY_TOO_LARGE' },
@@ -48,6 +50,20 @@ export async function readUpgradeHead(request: IncomingMessage, head: Buffer): P
   if (request.headers['transfer-encoding'] === undefined) return Buffer.concat([body, head]);
   const chunk = body.length === 0 ? [] : [`${body.length.toString(16)}\r\n`, body, '\r\n'];
   return Buffer.concat([...chunk, '0\r\n\r\n', head].map((part) => Buffer.from(part)));
+}
+
+/** Separates the body of an upgrade request from the `input` that has already followed it. */
+export async function readUpgradeBody(request: IncomingMessage, socket: Duplex, head: Buffer) {
+  const size = Number(request.headers['content-length'] ?? 0);
+  if (size > UPGRADE_BODY_BYTES_MAX) throw badRequest('the request body is too large');
+  let bytes = await readUpgradeHead(request, head);
+  if (bytes.length < size) {
+    for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
+      bytes = Buffer.concat([bytes, chunk]);
+      if (bytes.length >= size) break;
+    }
+  }
+  return { body: bytes.subarray(0, size), input: bytes.subarray(size) };
 }
 
 /** Reads a JSON body. Like Docker, requires the content type `application/json`. */

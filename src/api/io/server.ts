@@ -16,13 +16,20 @@ import type { Logger } from '../../base/logger.js';
 import type { Caller } from '../../model/access.js';
 import { TURN_HEADER } from '../../model/releases.js';
 import { type ApiBackend, requireManager } from '../core/backend.js';
+import {
+  adminOnly,
+  findAgentRule,
+  matchEngineRule,
+  matchUpgradeRule,
+  type RouteMatch,
+} from '../core/route-table.js';
 import { splitVersion } from '../core/version.js';
 import { ApiError, apiNotFound, badRequest, type RefusalContext } from '../wire/errors.js';
 import type { Freshness } from '../wire/records.js';
 import { readTurnHeader } from '../wire/shoal-requests.js';
 import { API_VERSION } from '../wire/system-json.js';
-import { type Admission, adminCaller, authorize } from './admission.js';
-import { json, type Route } from './call.js';
+import { adminCaller, authorize } from './admission.js';
+import { json, type Route, type ServedRoute } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
 import { EventStreams } from './events.js';
 import { Gateway } from './gateway.js';
@@ -42,7 +49,12 @@ import { blobRoutes } from './routes/blobs.js';
 import { classicRoutes } from './routes/classic.js';
 import { networkRoutes } from './routes/networks.js';
 import { nodeRoutes } from './routes/nodes.js';
-import { authorizePeerCall, otherNodeRoutes, type SwarmNodes } from './routes/other-nodes.js';
+import {
+  OTHER_NODE_PATH,
+  otherNodeRoutes,
+  type SwarmNodes,
+  urlOnOtherNode,
+} from './routes/other-nodes.js';
 import { serviceRoutes } from './routes/services.js';
 import { SHOAL_PREFIX, shoalRoutes } from './routes/shoal.js';
 import { stackRoutes } from './routes/stacks.js';
@@ -83,8 +95,14 @@ export interface ApiDependencies {
   readonly nodes?: SwarmNodes;
   /** Further Shoal routes. */
   readonly routes?: readonly Route[];
-  /** Observes every request and upgrade, after it was admitted or refused and before it is served. */
-  readonly onAdmission?: (admission: Admission) => void;
+}
+
+interface FoundRoute {
+  readonly route: ServedRoute;
+  /** The path of the request, without the version. */
+  readonly path: string;
+  readonly version: string;
+  readonly params: RouteMatch['params'];
 }
 
 export interface ApiStats {
@@ -102,14 +120,13 @@ export interface ApiStats {
 export class ApiServer {
   readonly #server: Server;
   readonly #router = Router({ maxParamLength: PARAM_LENGTH_MAX });
-  readonly #routes = new Map<unknown, Route>();
+  readonly #routes = new Map<unknown, ServedRoute>();
   readonly #log: Logger;
   readonly #backend: ApiBackend;
   readonly #headers: Readonly<Record<string, string>>;
   readonly #events: EventStreams;
   readonly #gateway: Gateway;
   readonly #callers = new WeakMap<Duplex, () => Caller>();
-  readonly #onAdmission: ApiDependencies['onAdmission'];
   readonly #tcpListeners: TcpListener[] = [];
   /** Upgraded connections, which `closeAllConnections` does not close. */
   readonly #upgraded = new Set<Duplex>();
@@ -125,13 +142,12 @@ export class ApiServer {
 
   private constructor(
     { closeGraceMs = CLOSE_GRACE_MS }: ApiConfig,
-    { backend, log, containers, nodes, routes = [], onAdmission }: ApiDependencies,
+    { backend, log, containers, nodes, routes = [] }: ApiDependencies,
   ) {
     // Each stream of logs or events has a listener, and their numbers have limits of their own.
     setMaxListeners(0, this.#closing.signal);
     this.#closeGraceMs = closeGraceMs;
     this.#log = log;
-    this.#onAdmission = onAdmission;
     this.#backend = backend;
     this.#gateway = new Gateway(containers, backend);
     this.#headers = {
@@ -188,7 +204,7 @@ export class ApiServer {
     return listener;
   }
 
-  routes(): Route[] {
+  routes(): ServedRoute[] {
     return [...this.#routes.values()];
   }
 
@@ -268,23 +284,21 @@ export class ApiServer {
   }
 
   async #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
-    await this.#admit(request, undefined);
-    await this.#gateway.upgrade(request, socket, head);
+    const path = request.url?.replace(/\?.*/s, '') ?? '/';
+    const inner = attempt(() => splitVersion(path).route) ?? path;
+    const { caller } = await this.#admit(request, matchUpgradeRule(`${request.method} ${inner}`));
+    await this.#gateway.upgrade(caller, request, socket, head);
   }
 
   /** Every request and upgrade passes here. @throws ApiError API_FORBIDDEN */
-  async #admit(request: IncomingMessage, route: Route | undefined): Promise<Caller> {
+  async #admit(request: IncomingMessage, match: RouteMatch) {
     const caller = this.#callers.get(request.socket)?.() ?? adminCaller(request.socket);
-    const admission = { caller, request, route };
-    try {
-      refuseCrossSite(request);
-      authorize(caller);
-    } catch (refusal) {
-      this.#onAdmission?.({ ...admission, refusal });
-      throw refusal;
-    }
-    this.#onAdmission?.(admission);
-    return caller;
+    refuseCrossSite(request);
+    const sources = {
+      backend: this.#backend,
+      taskOfExec: (id: string) => this.#gateway.taskOfExec(id),
+    };
+    return { caller, params: await authorize(sources, caller, request, match) };
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -297,12 +311,12 @@ export class ApiServer {
     const url = request.url ?? '/';
     const split = url.indexOf('?');
     const path = split < 0 ? url : url.slice(0, split);
-    let route: Route | undefined;
+    let route: ServedRoute | undefined;
     try {
       const found = this.#find(request.method ?? '', path);
       route = found.route;
-      authorizePeerCall(route, request);
-      const caller = await this.#admit(request, route);
+      const match = this.#matchRule(request.method ?? '', found);
+      const { caller, params } = await this.#admit(request, match);
       const turn = readTurnHeader(request.headers[TURN_HEADER]);
       if (route.readsSwarm || turn) markStale(response, await this.#backend.freshen());
       if (turn) requireManager(this.#backend).checkTurn(turn);
@@ -312,7 +326,8 @@ export class ApiServer {
       };
       const reply = await found.route.handle({
         caller,
-        param: (name) => found.params[name] ?? '',
+        rule: match.rule,
+        param: (name) => params[name] ?? '',
         query: new URLSearchParams(split < 0 ? '' : url.slice(split + 1)),
         header: (name) => String(request.headers[name] ?? ''),
         version: found.version,
@@ -341,7 +356,7 @@ export class ApiServer {
     );
   }
 
-  #find(method: string, path: string) {
+  #find(method: string, path: string): FoundRoute {
     const { route: inner, version } = splitVersion(path);
     const found = this.#router.find(method as Router.HTTPMethod, inner);
     const route = found === null ? undefined : this.#routes.get(found.handler);
@@ -349,10 +364,28 @@ export class ApiServer {
       if (attempt(() => decodeURIComponent(inner)) === undefined)
         throw badRequest('the path is not percent-encoded UTF-8');
       const unknown = this.#gateway.unknownRoute(inner);
-      if (unknown !== undefined) return { route: unknown, version, params: {} };
+      if (unknown !== undefined) return { route: unknown, path: inner, version, params: {} };
       throw apiNotFound('page not found');
     }
-    return { route, version, params: found.params };
+    return { route, path: inner, version, params: found.params };
+  }
+
+  #matchRule(method: string, { route, path, params }: FoundRoute): RouteMatch {
+    if (route.path === OTHER_NODE_PATH) return this.#matchOnOtherNode(method, path, params);
+    const name = `${method} ${route.path}`;
+    const rule = findAgentRule(name);
+    if (rule !== undefined) return { name, rule, params };
+    const match = matchEngineRule(`${method} ${path}`);
+    return { ...match, params: { ...params, ...match.params } };
+  }
+
+  /** The other node serves this one as an admin, so the rule of its route applies here. A newer node may have more routes. */
+  #matchOnOtherNode(method: string, path: string, params: RouteMatch['params']): RouteMatch {
+    const found = attempt(() => this.#find(method, urlOnOtherNode(path)));
+    const match = found && this.#matchRule(method, found);
+    if (match?.rule.peers === undefined) return { ...adminOnly(`${method} ${path}`), params };
+    const { peers: _, ...rule } = match.rule;
+    return { ...match, rule, params: { ...match.params, ...params } };
   }
 
   #refuse(

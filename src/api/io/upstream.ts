@@ -12,7 +12,7 @@ import { readBounded } from '../../base/io/read-bounded.js';
 import { parseJson } from '../../base/json.js';
 import { compareApiVersions } from '../core/version.js';
 import { ApiError } from '../wire/errors.js';
-import { readUpgradeHead } from './http.js';
+import { readUpgradeBody, readUpgradeHead } from './http.js';
 import { watchClose } from './long-operation.js';
 
 /** Another server of Docker's API: this host's engine, or the agent of another node. */
@@ -182,11 +182,20 @@ export async function splice(
   head: Buffer,
   connect: (client: Duplex, server: Duplex) => void = join,
 ): Promise<() => void> {
+  return sendUpgrade(upstream, request, socket, await readUpgradeHead(request, head), connect);
+}
+
+async function sendUpgrade(
+  upstream: Upstream,
+  request: IncomingMessage,
+  socket: Duplex,
+  received: Buffer,
+  connect: (client: Duplex, server: Duplex) => void,
+): Promise<() => void> {
   const disconnected = new AbortController();
   const hangUp = () => disconnected.abort();
   socket.once('close', hangUp);
   socket.on('error', () => socket.destroy());
-  const received = await readUpgradeHead(request, head);
   const other = await upstream.connect(disconnected.signal);
   socket.off('close', hangUp);
   const lines = [`${request.method} ${pathFor(upstream, request.url ?? '/')} HTTP/1.1`];
@@ -197,6 +206,36 @@ export async function splice(
   if (received.length > 0) other.write(received);
   connect(socket, other);
   return () => other.destroy();
+}
+
+/**
+ * Forwards an upgrade of a client that is no admin. An engine that refuses an upgrade goes on reading requests, so
+ * nothing but the request reaches it before it has answered 101.
+ */
+export async function spliceIfUpgraded(
+  upstream: Upstream,
+  request: IncomingMessage,
+  socket: Duplex,
+  head: Buffer,
+): Promise<() => void> {
+  const { body, input } = await readUpgradeBody(request, socket, head);
+  return sendUpgrade(upstream, request, socket, body, (client, server) => {
+    const abandon = () => {
+      client.destroy();
+      server.destroy();
+    };
+    client.once('close', abandon);
+    server.on('error', abandon).once('end', abandon).once('close', abandon);
+    server.once('data', (first: Buffer) => {
+      server.off('end', abandon).off('close', abandon);
+      client.write(first);
+      if (first.toString('latin1', 0, 13) === 'HTTP/1.1 101 ') {
+        client.off('close', abandon);
+        server.write(input);
+        join(client, server);
+      } else server.end().pipe(client.resume());
+    });
+  });
 }
 
 /** Half-closed connections stay open: after the end of its input a client still reads the output. */

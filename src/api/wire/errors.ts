@@ -1,5 +1,6 @@
 import { unreachable } from '../../base/assert.js';
 import { AgentError, errorMessage } from '../../base/error.js';
+import type { Rights } from '../../model/access.js';
 import { type ObjectKind, SwarmError, type SwarmErrorDetail } from '../../model/swarm-error.js';
 
 /** Errors of the API layer. */
@@ -59,6 +60,13 @@ export const badRequest = (message: string) => new ApiError({ code: 'API_BAD_REQ
 export const apiNotFound = (message: string) => new ApiError({ code: 'API_NOT_FOUND' }, message);
 
 export const conflict = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
+
+/** @param needed What the caller lacks, such as `the role admin`. */
+export function roleRefusal({ role, stacks }: Rights, action: string, needed: string): ApiError {
+  const held = role === 'deployer' ? `deployer of ${stacks.join(', ')}` : role;
+  const message = `the role ${held} may not ${action}: this needs ${needed}`;
+  return new ApiError({ code: 'API_FORBIDDEN' }, message);
+}
 
 export const controlRefusal = (status: ControlStatus, message: string) =>
   new ApiError({ code: 'API_CONTROL_REFUSED', status }, message);

@@ -104,7 +104,6 @@ const listingRoute = (gatherFacts: AgentParts['gatherFacts']): Route =>
 const errorsRoute = (own: () => ProxyRequests | undefined): Route => ({
   method: 'POST',
   path: ERROR_COUNTS_PATH,
-  peers: 'managers',
   async handle(call) {
     const { updates } = readBody(errorQuestion, await call.body());
     return json({ counts: own()?.countErrors(updates) ?? [] });

@@ -50,7 +50,6 @@ function flowRoutes(node: OwnNode, nodes: SwarmNodes): Route[] {
     {
       method: 'GET',
       path: NODE_FLOWS_PATH,
-      peers: 'managers',
       handle: async ({ query }) =>
         json(await (await load()).readOwnFlows(node.requireActive(), query)),
     },

@@ -23,14 +23,17 @@ t.teardown(() => planes.close());
 await planes.add('a', 'b');
 planes.setMembers();
 
+/** The table of routes opens the first to managers, and the second to all members. */
+const MANAGERS = 'faults/prepare';
+const MEMBERS = 'faults/control';
+
 async function openNode(self: string) {
   const { tunnels } = planes.get(self);
   const socketPath = join(temporaryFolder(t), 'api.sock');
-  const routes = (['managers', 'members'] as const).map(
-    (peers): Route => ({
+  const routes = ([MANAGERS, MEMBERS] as const).map(
+    (path): Route => ({
       method: 'POST',
-      path: `/shoal/v1/${peers}`,
-      peers,
+      path: `/shoal/v1/${path}`,
       handle: async ({ header, query, body }) =>
         json([self, header(PEER_HEADER), query.get('q'), await body()]),
     }),
@@ -70,18 +73,18 @@ const manager = await openNode('a');
 const worker = await openNode('b');
 
 t.test('calls a route on a node named by id or host name', async (t) => {
-  t.strictSame((await manager('host-b/managers?q=1')).body, ['b', 'a', '1', [7]]);
-  t.strictSame((await worker('a/members')).body, ['a', 'b', null, [7]]);
-  t.strictSame((await worker('b/managers')).body, ['b', '', null, [7]], 'on itself');
-  t.match(await manager('x/members'), { status: 404, text: 'node x not found' });
-  t.match(await manager('c/members'), { status: 503, text: 'node host-c cannot be reached' });
+  t.strictSame((await manager(`host-b/${MANAGERS}?q=1`)).body, ['b', 'a', '1', [7]]);
+  t.strictSame((await worker(`a/${MEMBERS}`)).body, ['a', 'b', null, [7]]);
+  t.strictSame((await worker(`b/${MANAGERS}`)).body, ['b', '', null, [7]], 'on itself');
+  t.match(await manager(`x/${MEMBERS}`), { status: 404, text: 'node x not found' });
+  t.match(await manager(`c/${MEMBERS}`), { status: 503, text: 'node host-c cannot be reached' });
 });
 
 t.test('admits only the nodes that a route names', async (t) => {
-  t.match(await worker('a/managers'), { status: 403, text: 'only managers' });
-  t.match(await worker('a/managers', { [PEER_ROLE_HEADER]: 'manager' }), { status: 403 });
+  t.match(await worker(`a/${MANAGERS}`), { status: 403, text: 'only managers' });
+  t.match(await worker(`a/${MANAGERS}`, { [PEER_ROLE_HEADER]: 'manager' }), { status: 403 });
   t.match(await manager('b/reload'), { status: 403, text: 'on that node' });
-  t.match(await worker('a/nodes/b/managers'), { status: 404 }, 'no second hop');
+  t.match(await worker(`a/nodes/b/${MANAGERS}`), { status: 404 }, 'no second hop');
   t.match(await worker('a/../../swarm/leave'), { status: 404 });
 });
 

@@ -8,14 +8,15 @@ import { CONFIG_FILTERS, SECRET_FILTERS, selectBlobs } from '../../core/selectio
 import type { SwarmManager } from '../../core/swarm-manager.js';
 import { configJson, secretJson } from '../../wire/blob-json.js';
 import { readBlob, readBlobUpdate } from '../../wire/blob-requests.js';
-import { empty, json, type Route, readingRoute } from '../call.js';
+import { isOwnObject } from '../../wire/hidden-values.js';
+import { type Call, empty, json, type Route, readingRoute } from '../call.js';
 
 /** Describes what differs between secrets and configs. */
 interface Kind<Blob extends SecretObject | ConfigObject> {
   readonly name: 'secret' | 'config';
   readonly filters: readonly string[];
   list(): readonly Blob[];
-  show(blob: Blob): object;
+  show(blob: Blob, call: Call): object;
   readonly create: SwarmManager['createSecret'];
   readonly update: SwarmManager['updateSecret'];
   readonly remove: SwarmManager['removeSecret'];
@@ -37,7 +38,8 @@ export function blobRoutes(backend: ApiBackend): Route[] {
       name: 'config',
       filters: CONFIG_FILTERS,
       list: () => manager().configs(),
-      show: configJson,
+      show: (config, { caller }) =>
+        configJson(isOwnObject(caller, config.spec.labels) ? config : { ...config, data: '' }),
       create: (spec, data) => manager().createConfig(spec, data),
       update: (id, version, update) => manager().updateConfig(id, version, update),
       remove: (id) => manager().removeConfig(id),
@@ -46,7 +48,7 @@ export function blobRoutes(backend: ApiBackend): Route[] {
 }
 
 function routesOf<Blob extends SecretObject | ConfigObject>(kind: Kind<Blob>): Route[] {
-  const root = `/${kind.name}s`;
+  const root = `/${kind.name}s` as const;
   const find = (ref: string): Blob =>
     resolve(kind.name, ref, kind.list(), ({ spec }) => [spec.name]);
   const describeLabels = (name: string, labels: Labels) =>
@@ -66,9 +68,9 @@ function routesOf<Blob extends SecretObject | ConfigObject>(kind: Kind<Blob>): R
     },
     readingRoute('GET', root, (call) => {
       const filters = parseFilters(call.query.get('filters'), kind.filters);
-      return json(selectBlobs(kind.list(), filters).map(kind.show));
+      return json(selectBlobs(kind.list(), filters).map((blob) => kind.show(blob, call)));
     }),
-    readingRoute('GET', `${root}/:id`, (call) => json(kind.show(find(call.param('id'))))),
+    readingRoute('GET', `${root}/:id`, (call) => json(kind.show(find(call.param('id')), call))),
     {
       method: 'POST',
       path: `${root}/:id/update`,

@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { resolve } from '../../core/references.js';
-import { ApiError, apiNotFound } from '../../wire/errors.js';
+import { apiNotFound } from '../../wire/errors.js';
 import { json, plainRoute, type Route } from '../call.js';
 import { forward, type Upstream } from '../upstream.js';
 import { SHOAL_PREFIX } from './shoal.js';
@@ -15,6 +15,15 @@ export interface SwarmNodes {
   upstream(nodeId: string): Upstream;
 }
 
+export const OTHER_NODE_PATH = '/shoal/v1/nodes/:node/*';
+
+/** @throws ApiError API_NOT_FOUND for a second hop. */
+export function urlOnOtherNode(url: string): string {
+  const rest = /^[^?]*?\/shoal\/v1\/nodes\/[^/]+\/(?!nodes\/)(.*)$/s.exec(url)?.[1];
+  if (rest === undefined) throw apiNotFound('page not found');
+  return SHOAL_PREFIX + rest;
+}
+
 /** `/shoal/v1/nodes/NODE/REST` is `/shoal/v1/REST` on that node, which may be this one. */
 export function otherNodeRoutes(
   nodes: SwarmNodes,
@@ -23,17 +32,16 @@ export function otherNodeRoutes(
   const forwarding = (['GET', 'POST', 'DELETE'] as const).map(
     (method): Route => ({
       method,
-      path: '/shoal/v1/nodes/:node/*',
+      path: OTHER_NODE_PATH,
       handle(call) {
         const node = resolve('node', call.param('node'), nodes.list(), ({ hostname }) => [
           hostname,
         ]);
-        const rest = /^[^?]*?\/shoal\/v1\/nodes\/[^/]+\/(?!nodes\/)(.*)$/s.exec(call.url)?.[1];
-        if (rest === undefined) throw apiNotFound('page not found');
+        const url = urlOnOtherNode(call.url);
         return {
           kind: 'raw',
           async serve(request, response) {
-            request.url = SHOAL_PREFIX + rest;
+            request.url = url;
             if (node.isSelf) return serveHere(request, response);
             const upstream = { ...nodes.upstream(node.id), name: `node ${node.hostname}` };
             await forward(upstream, request, response);
@@ -43,16 +51,4 @@ export function otherNodeRoutes(
     }),
   );
   return [plainRoute('GET', '/shoal/v1/nodes', () => json(nodes.list())), ...forwarding];
-}
-
-/** @throws ApiError API_FORBIDDEN if another node sent the request and the route does not admit it. */
-export function authorizePeerCall({ peers }: Route, { headers }: IncomingMessage): void {
-  if (headers[PEER_HEADER] === undefined || peers === 'members') return;
-  if (peers === 'managers' && headers[PEER_ROLE_HEADER] === 'manager') return;
-  throw new ApiError(
-    { code: 'API_FORBIDDEN' },
-    peers === undefined
-      ? 'other nodes are not allowed to do this: run the command on that node'
-      : 'only managers are allowed to do this: run the command on a manager',
-  );
 }

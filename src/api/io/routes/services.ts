@@ -30,6 +30,7 @@ import {
   withDefaults,
 } from '../../core/service-spec.js';
 import { badRequest } from '../../wire/errors.js';
+import { isOwnObject, refuseHiddenValues, showSpec } from '../../wire/hidden-values.js';
 import { serviceJson } from '../../wire/service-json.js';
 import { readServiceSpec } from '../../wire/service-requests.js';
 import { type Call, empty, json, type Reply, type Route, readingRoute } from '../call.js';
@@ -44,12 +45,22 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   const cache = new JsonCache<ServiceObject>(serviceJson);
   const find = (ref: string): ServiceObject => findService(backend, ref);
 
+  /** The cache has only whole answers. */
+  function textOf({ caller }: Call, service: ServiceObject): string {
+    const { spec, previousSpec = spec } = service;
+    if (isOwnObject(caller, spec.labels) && isOwnObject(caller, previousSpec.labels))
+      return cache.textOf(service);
+    const whole = serviceJson(service);
+    const PreviousSpec = whole.PreviousSpec && showSpec(caller, whole.PreviousSpec);
+    return JSON.stringify({ ...whole, Spec: showSpec(caller, whole.Spec), PreviousSpec });
+  }
+
   function list(call: Call): Reply {
     const filters = parseFilters(call.query.get('filters'), SERVICE_FILTERS);
     const manager = requireManager(backend);
     const services = selectServices(manager.services(), filters);
     if (!flagOf(call.query, 'status'))
-      return listed(services.map((service) => cache.textOf(service)));
+      return listed(services.map((service) => textOf(call, service)));
     return listed(
       services.map((service) => {
         const counts = countTasks(service, manager.tasksOfService(service.id));
@@ -58,7 +69,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
           DesiredTasks: counts.desired,
           CompletedTasks: counts.completed,
         };
-        return `${cache.textOf(service).slice(0, -1)},"ServiceStatus":${JSON.stringify(status)}}`;
+        return `${textOf(call, service).slice(0, -1)},"ServiceStatus":${JSON.stringify(status)}}`;
       }),
     );
   }
@@ -68,14 +79,14 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     if (!['', '0', 'f', 'false', '1', 't', 'true'].includes(inserted.toLowerCase()))
       throw badRequest(`invalid value for insertDefaults: ${inserted}`);
     const service = find(call.param('id'));
-    if (['1', 't', 'true'].includes(inserted.toLowerCase()))
-      return json(serviceJson(withDefaults(service)));
-    return { kind: 'json-text', text: cache.textOf(service) };
+    const hasDefaults = ['1', 't', 'true'].includes(inserted.toLowerCase());
+    return { kind: 'json-text', text: textOf(call, hasDefaults ? withDefaults(service) : service) };
   }
 
   /** Reads the spec of a request and replaces network names by ids. */
   async function specOf(call: Call): Promise<ServiceSpec> {
     const spec = adjustForVersion(readServiceSpec(await call.body()), call.version);
+    refuseHiddenValues(spec);
     requireManager(backend);
     return withNetworkIds(backend, withScheduleDefaults(spec));
   }

@@ -32,38 +32,18 @@ export function shoalRoutes(backend: ApiBackend): Route[] {
       const { caPem, certPem, keyPem } = await backend.clientCertificate(request);
       return json({ caPem, certPem, keyPem }, 201);
     }),
-    {
-      method: 'GET',
-      path: '/shoal/v1/status',
-      peers: 'managers',
-      handle: async () => json(await backend.status()),
-    },
+    plainRoute('GET', '/shoal/v1/status', async () => json(await backend.status())),
     plainRoute('GET', '/shoal/v1/flows', async (call) =>
       json(await backend.flows(readFlowsQuery(call.query))),
     ),
     plainRoute('POST', '/shoal/v1/reload', async () => json(await backend.reload())),
-    {
-      method: 'GET',
-      path: '/shoal/v1/ports',
-      peers: 'managers',
-      handle: async () => json(await backend.publishedPorts()),
-    },
-    {
-      method: 'GET',
-      path: '/shoal/v1/host',
-      peers: 'managers',
-      handle: async () => json(await backend.hostState()),
-    },
-    {
-      method: 'GET',
-      path: '/shoal/v1/metrics',
-      peers: 'managers',
-      handle: async () => ({
-        kind: 'text',
-        type: 'text/plain; version=0.0.4; charset=utf-8',
-        text: await backend.metrics(),
-      }),
-    },
+    plainRoute('GET', '/shoal/v1/ports', async () => json(await backend.publishedPorts())),
+    plainRoute('GET', '/shoal/v1/host', async () => json(await backend.hostState())),
+    plainRoute('GET', '/shoal/v1/metrics', async () => ({
+      kind: 'text',
+      type: 'text/plain; version=0.0.4; charset=utf-8',
+      text: await backend.metrics(),
+    })),
     readingRoute('GET', '/shoal/v1/history', (call) => {
       const query = readHistoryQuery(call.query);
       return json(selectHistory(requireManager(backend).history(), query));

@@ -1,5 +1,6 @@
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { apiNotFound } from '../../wire/errors.js';
+import { showSpec } from '../../wire/hidden-values.js';
 import { serviceSpecJson } from '../../wire/service-json.js';
 import { readTurnRef, readTurnRequest } from '../../wire/shoal-requests.js';
 import { empty, json, plainRoute, type Route, readingRoute } from '../call.js';
@@ -16,7 +17,8 @@ export function stackRoutes(backend: ApiBackend): Route[] {
       const { releases = [] } = stacks.find((one) => one.name === name) ?? {};
       const release = releases.find(({ number }) => String(number) === wanted);
       if (release === undefined) throw apiNotFound(`stack ${name} has no release ${wanted}`);
-      return json({ specs: release.services.map(({ spec }) => serviceSpecJson(spec)) });
+      const specs = release.services.map(({ spec }) => serviceSpecJson(spec));
+      return json({ specs: specs.map((spec) => showSpec(call.caller, spec)) });
     }),
     plainRoute('POST', '/shoal/v1/stacks/:stack/turns/:id', async (call) => {
       const turn = readTurnRef(call.param('stack'), call.param('id'));

@@ -5,6 +5,7 @@ import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { flagOf, requestedVersion } from '../../core/parameters.js';
 import { refuseUnenforceable } from '../../core/policy-refusal.js';
 import { clusterJson } from '../../wire/cluster-json.js';
+import { HIDDEN_MARK } from '../../wire/hidden-values.js';
 import { readClusterSpec, readInit, readJoin, readUnlock } from '../../wire/swarm-requests.js';
 import { empty, json, plainRoute, type Route, readingRoute } from '../call.js';
 import { updateSpec } from '../spec-update.js';
@@ -22,7 +23,12 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
     return cluster;
   };
   return [
-    readingRoute('GET', '/swarm', () => json(clusterJson(requireCluster()))),
+    readingRoute('GET', '/swarm', ({ caller }) => {
+      const hidden = caller.role !== 'admin' && {
+        JoinTokens: { Worker: HIDDEN_MARK, Manager: HIDDEN_MARK },
+      };
+      return json({ ...clusterJson(requireCluster()), ...hidden });
+    }),
     {
       method: 'POST',
       path: '/swarm/update',

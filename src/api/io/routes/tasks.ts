@@ -4,6 +4,7 @@ import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { type Filters, parseFilters } from '../../core/filters.js';
 import { resolve } from '../../core/references.js';
 import { selectTasks, TASK_FILTERS } from '../../core/selection.js';
+import { hideValues, isOwnObject } from '../../wire/hidden-values.js';
 import { taskJson } from '../../wire/task-json.js';
 import { type Call, type Reply, type Route, readingRoute } from '../call.js';
 import { JsonCache, jsonList } from '../json-cache.js';
@@ -15,11 +16,13 @@ export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   let networks: ReadonlyMap<string, NetworkObject> = new Map();
   const networkOf = (id: string) => networks.get(id);
   const cache = new JsonCache<TaskObject>((task) => taskJson(task, networkOf));
-  const textOf = (task: TaskObject) =>
-    cache.textOf(
-      task,
-      task.networks.map(({ networkId }) => networkOf(networkId)),
-    );
+  /** The cache has only whole answers. */
+  const textOf = ({ caller }: Call, task: TaskObject) => {
+    const attached = task.networks.map(({ networkId }) => networkOf(networkId));
+    if (isOwnObject(caller, task.serviceLabels)) return cache.textOf(task, attached);
+    const whole = taskJson(task, networkOf);
+    return JSON.stringify({ ...whole, Spec: hideValues(whole.Spec) });
+  };
   const refreshNetworks = () => {
     networks = new Map(backend.networks().map((network) => [network.id, network]));
   };
@@ -34,14 +37,14 @@ export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     requireManager(backend);
     refreshNetworks();
     const tasks = selectTasks(tasksByReferences(backend, filters), filters);
-    return { kind: 'json-text', text: jsonList(tasks.map(textOf)) };
+    return { kind: 'json-text', text: jsonList(tasks.map((task) => textOf(call, task))) };
   }
 
   return [
     readingRoute('GET', '/tasks', list),
     readingRoute('GET', '/tasks/:id', (call) => {
       refreshNetworks();
-      return { kind: 'json-text', text: textOf(find(call.param('id'))) };
+      return { kind: 'json-text', text: textOf(call, find(call.param('id'))) };
     }),
     readingRoute('GET', '/tasks/:id/logs', (call) => {
       const task = find(call.param('id'));

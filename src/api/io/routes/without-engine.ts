@@ -1,6 +1,6 @@
 import { BUILT_HOST } from '../../../model/images.js';
 import { ApiError, apiNotFound } from '../../wire/errors.js';
-import { type Call, json, type Method, plainRoute, type Reply, type Route } from '../call.js';
+import { type Call, json, type Method, type Reply, type Route, type ServedRoute } from '../call.js';
 
 const VERBS: readonly Method[] = ['POST', 'PUT', 'DELETE', 'GET', 'HEAD'];
 const USAGE = { LayersSize: 0, Images: [], Containers: [], Volumes: [], BuildCache: [] };
@@ -10,10 +10,10 @@ const USAGE = { LayersSize: 0, Images: [], Containers: [], Volumes: [], BuildCac
  * and requests about one object return 404, so that `docker inspect`, which tries all kinds of objects, and `docker
  * system prune` work. All other requests return 501.
  */
-export function routesWithoutEngine(): Route[] {
+export function routesWithoutEngine(): ServedRoute[] {
   return [
     // `docker service create` asks for an image's digest, and warns if this fails.
-    plainRoute('GET', '/distribution/*', (call) => {
+    route('GET', '/distribution/*', (call) => {
       const name = call.param('*').replace(/\/json$/, '');
       throw new ApiError(
         { code: 'API_UNSUPPORTED' },
@@ -31,21 +31,21 @@ export function routesWithoutEngine(): Route[] {
     ...missing('/exec/:name', (id) => `No such exec instance: ${id}`),
     ...unsupportedBelow('/exec'),
     fixed('/images/json', [], 'GET'),
-    plainRoute('GET', '/images/*', (call) => {
+    route('GET', '/images/*', (call) => {
       const [, name] = /^(.*)\/json$/s.exec(call.param('*')) ?? [];
       return name === undefined ? unsupported() : notFound(`No such image: ${name}`);
     }),
-    plainRoute('DELETE', '/images/*', (call) => notFound(`No such image: ${call.param('*')}`)),
+    route('DELETE', '/images/*', (call) => notFound(`No such image: ${call.param('*')}`)),
     ...unsupportedBelow('/images').filter(({ method }) => method !== 'GET' && method !== 'DELETE'),
     fixed('/volumes', { Volumes: [], Warnings: null }, 'GET'),
     ...missing('/volumes/:name', (name) => `get ${name}: no such volume`),
     ...unsupportedBelow('/volumes'),
     fixed('/plugins', [], 'GET'),
-    plainRoute('GET', '/plugins/:name/json', (call) =>
+    route('GET', '/plugins/:name/json', (call) =>
       notFound(`plugin "${call.param('name')}" not found`),
     ),
-    plainRoute('POST', '/networks/:id/connect', unsupported),
-    plainRoute('POST', '/networks/:id/disconnect', unsupported),
+    route('POST', '/networks/:id/connect', unsupported),
+    route('POST', '/networks/:id/disconnect', unsupported),
   ];
 }
 
@@ -53,23 +53,21 @@ export function routesWithoutEngine(): Route[] {
  * No registry has built images, or the pseudo image `host`, which stands for commands of the host itself. Without a digest
  * in the answer the CLI keeps the name as it is and does not warn.
  */
-export const unregisteredImageRoutes: readonly Route[] = [
-  ':image(^host$|^host:.+$)',
-  `${BUILT_HOST}/:image(^.+:[0-9a-f]{64}$)`,
-].map((image) => ({
+export const unregisteredImageRoutes: readonly Route[] = (
+  [':image(^host$|^host:.+$)', `${BUILT_HOST}/:image(^.+:[0-9a-f]{64}$)`] as const
+).map((image) => ({
   method: 'GET',
   path: `/distribution/${image}/json`,
   handle: () => json({ Descriptor: { mediaType: '', digest: '', size: 0 }, Platforms: [] }),
 }));
 
-const fixed = (path: string, value: object, method: Method = 'POST'): Route => ({
-  method,
-  path,
-  handle: () => json(value),
-});
+const route = (method: Method, path: string, handle: Route['handle']) => ({ method, path, handle });
+
+const fixed = (path: string, value: object, method: Method = 'POST') =>
+  route(method, path, () => json(value));
 
 /** Answers all requests about one object with "not found". Clients such as Terraform take its absence for success. */
-const missing = (path: string, message: (name: string) => string): Route[] =>
+const missing = (path: string, message: (name: string) => string): ServedRoute[] =>
   // HEAD keeps its released answer, 501: without a body, a 404 looks like a missing route.
   VERBS.filter((method) => method !== 'HEAD').flatMap((method) =>
     // `POST /containers/create` and the like are about no object.
@@ -80,7 +78,7 @@ const missing = (path: string, message: (name: string) => string): Route[] =>
     })),
   );
 
-const unsupportedBelow = (root: string): Route[] =>
+const unsupportedBelow = (root: string): ServedRoute[] =>
   VERBS.flatMap((method) => [
     { method, path: `${root}/*`, handle: unsupported },
     ...(method === 'POST' ? [{ method, path: root, handle: unsupported }] : []),

@@ -17,25 +17,13 @@ const TICK_MS = 60_000;
 
 export function imageRoutes(open: () => Promise<ImageExchange>): Route[] {
   const paths = { ...UPLOAD_PATHS, ...PEER_PATHS };
-  const route = (name: keyof typeof paths, more: Partial<Route>): Route => ({
+  const reading = new Set(['missing', 'commit', 'sources', 'grant', 'pulled']);
+  return (Object.keys(paths) as (keyof typeof paths)[]).map((name) => ({
     method: 'POST',
     path: paths[name],
+    readsSwarm: reading.has(name),
     handle: async (call) => (await open())[name](call),
-    ...more,
-  });
-  return [
-    route('missing', { readsSwarm: true }),
-    route('blob', {}),
-    route('commit', { readsSwarm: true }),
-    route('sources', { peers: 'members', readsSwarm: true }),
-    route('grant', { peers: 'members', readsSwarm: true }),
-    route('kept', { peers: 'members' }),
-    route('pulled', { peers: 'members', readsSwarm: true }),
-    route('manifests', { peers: 'members' }),
-    route('offer', { peers: 'members' }),
-    route('content', { peers: 'members' }),
-    route('copy', { peers: 'managers' }),
-  ];
+  }));
 }
 
 /** Connects the exchange of images to the agent. Nothing of it is loaded before the swarm uses it. */

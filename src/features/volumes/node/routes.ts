@@ -9,8 +9,10 @@ import {
   conflict,
   json,
   longOperation,
+  plainRoute,
   type Reply,
   type Route,
+  type RoutePath,
   readBody,
   readingRoute,
   watchClose,
@@ -32,6 +34,7 @@ import { NODE_VOLUMES_PATH, surveyPins, surveyVolumes } from './survey.js';
 /** Writing a mark waits for a disk that may just have received a copy. */
 const MARK_MS_MAX = 20_000;
 const SHARERS_MAX = 4_096;
+const VOLUME_PATH = `${NODE_VOLUMES_PATH}/:runtime/:name` as const;
 
 const volumeId = z.object({
   runtime: z.enum(VOLUME_RUNTIMES),
@@ -88,20 +91,17 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
     timer.refresh();
   };
   const timer = setTimeout(supersede, SUPERSEDE_MS).unref();
-  const ofVolume = (
-    method: Route['method'],
-    suffix: string,
+  const ofVolume = <M extends 'GET' | 'POST'>(
+    method: M,
+    path: RoutePath<M>,
     handle: (id: VolumeId, call: Call) => Reply | Promise<Reply>,
-  ): Route => ({
-    method,
-    path: `${NODE_VOLUMES_PATH}/:runtime/:name${suffix}`,
-    peers: 'managers',
-    handle: (call) =>
+  ) =>
+    plainRoute(method, path, (call) =>
       handle(
         readBody(volumeId, { runtime: call.param('runtime'), name: call.param('name') }),
         call,
       ),
-  });
+    );
   const routes: Route[] = [
     readingRoute('GET', '/shoal/v1/volumes', async () => json(await survey())),
     readingRoute('GET', '/shoal/v1/pins', () =>
@@ -115,20 +115,15 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
       await handover.changePins(node.manager, changes);
       return json({});
     }),
-    {
-      method: 'GET',
-      path: NODE_VOLUMES_PATH,
-      peers: 'managers',
-      handle: async () => json(await list()),
-    },
-    ofVolume('POST', '/mark', async (id, call) =>
+    plainRoute('GET', NODE_VOLUMES_PATH, async () => json(await list())),
+    ofVolume('POST', `${VOLUME_PATH}/mark`, async (id, call) =>
       json(await local.mark(id, readBody(markRequest, await call.body()))),
     ),
-    ofVolume('POST', '/summary', (id, { query }) => {
+    ofVolume('POST', `${VOLUME_PATH}/summary`, (id, { query }) => {
       const { format } = readBody(digestFormat, Object.fromEntries(query));
       return longOperation((signal) => local.summarize(id, signal, format));
     }),
-    ofVolume('GET', '/archive', (id, { query }) => {
+    ofVolume('GET', `${VOLUME_PATH}/archive`, (id, { query }) => {
       const expected = readBody(summary, Object.fromEntries(query));
       return {
         kind: 'raw',
@@ -147,7 +142,7 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
         },
       };
     }),
-    ofVolume('POST', '/archive', (id, { query }) => {
+    ofVolume('POST', `${VOLUME_PATH}/archive`, (id, { query }) => {
       const options = {
         labels: readBody(labels, parseJson(query.get('labels') ?? '{}')),
         replace: query.get('replace') === 'true',
@@ -159,7 +154,7 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
         return result;
       });
     }),
-    ofVolume('POST', '/remove', (id) =>
+    ofVolume('POST', `${VOLUME_PATH}/remove`, (id) =>
       longOperation(async () => {
         await local.remove(id);
         log.info(id, 'volume removed');

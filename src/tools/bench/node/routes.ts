@@ -11,7 +11,6 @@ export function benchRoutes(node: OwnNode): Route[] {
   return (['run', 'endpoint', 'trial', 'control'] as const).map((name) => ({
     method: 'POST',
     path: `/shoal/v1/bench/${name}`,
-    peers: 'managers',
     async handle(call) {
       const body = await call.body();
       server ??= import('./server.js').then((module) => module.openBenchServer(node, runs));

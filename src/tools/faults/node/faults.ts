@@ -71,7 +71,7 @@ export function faultRoutes(
     { method: 'GET', path, handle: handler('list') },
     { method: 'GET', path: `${path}/nodes`, handle: handler('nodes') },
     { method: 'DELETE', path, handle: handler('remove') },
-    { method: 'POST', path: `${path}/prepare`, peers: 'managers', handle: handler('prepare') },
-    { method: 'POST', path: `${path}/control`, peers: 'members', handle: handler('control') },
+    { method: 'POST', path: `${path}/prepare`, handle: handler('prepare') },
+    { method: 'POST', path: `${path}/control`, handle: handler('control') },
   ];
 }

@@ -2,7 +2,7 @@ import { uptime } from 'node:os';
 import type { StaticFacts } from '../../../agent/host/facts.js';
 import type { LogOutput } from '../../../agent/host/log.js';
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
-import { json, type Route } from '../../../api/index.js';
+import { json, plainRoute, type Route } from '../../../api/index.js';
 import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { Overview } from '../problems/index.js';
@@ -17,19 +17,13 @@ export interface InspectSources {
 
 /** Returns the routes from which `shoal top` and `shoal report` learn about one node. */
 export function inspectRoutes({ node, facts, output, publicOverview }: InspectSources): Route[] {
-  const route = (name: string, handle: Route['handle']): Route => ({
-    method: 'GET',
-    peers: 'managers',
-    handle,
-    path: `/shoal/v1/${name}`,
-  });
   return [
-    route('usage', async () => {
+    plainRoute('GET', '/shoal/v1/usage', async () => {
       const { tasks } = node.requireActive();
       if (tasks !== undefined) return json(await tasks.usage.sample());
       throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is starting: try again');
     }),
-    route('versions', () =>
+    plainRoute('GET', '/shoal/v1/versions', () =>
       json({
         shoal: FULL_VERSION,
         nodejs: process.versions.node,
@@ -40,7 +34,7 @@ export function inspectRoutes({ node, facts, output, publicOverview }: InspectSo
         agentUptimeMs: Math.round(process.uptime() * 1000),
       }),
     ),
-    route('log', async () => json({ text: await output.readRecent() })),
-    route('public-overview', async () => json(await publicOverview())),
+    plainRoute('GET', '/shoal/v1/log', async () => json({ text: await output.readRecent() })),
+    plainRoute('GET', '/shoal/v1/public-overview', async () => json(await publicOverview())),
   ];
 }

@@ -14,6 +14,6 @@ export const VIEWS = {
 /** The HTML of the status page on the agent's API. */
 export const PAGE_PATH = '/shoal/v1/ui';
 /** The content of a view, as a `Page`; the query has `view` and `filter`. */
-export const VIEW_PATH = `${PAGE_PATH}/view`;
+export const VIEW_PATH = `${PAGE_PATH}/view` as const;
 /** A manager asks here for the use of resources and the history that it shows in a node's view. */
-export const LOAD_PATH = `${PAGE_PATH}/load`;
+export const LOAD_PATH = `${PAGE_PATH}/load` as const;

@@ -80,13 +80,11 @@ export class StatusPage {
       {
         method: 'GET',
         path: VIEW_PATH,
-        peers: 'managers',
         handle: async ({ query }) => json(await this.view(query, true)),
       },
       {
         method: 'GET',
         path: LOAD_PATH,
-        peers: 'managers',
         handle: async () => {
           const swarm = this.#node.requireActive();
           await this.#sample(swarm);

@@ -12,7 +12,6 @@ export function diagnoseRoutes(context: DiagnoseContext): Route[] {
     {
       method: 'POST',
       path: '/shoal/v1/diagnose/:step',
-      peers: 'managers',
       handle: async (call) => (await load()).perform(call.param('step'), await call.body()),
     },
     {
@@ -23,7 +22,6 @@ export function diagnoseRoutes(context: DiagnoseContext): Route[] {
     {
       method: 'GET',
       path: '/shoal/v1/capture',
-      peers: 'managers',
       handle: async (call) => (await load()).capture(call.query.get('request') ?? ''),
     },
   ];

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { json, type Route } from '../../../../api/index.js';
+import { json, plainRoute, type Route, type RoutePath } from '../../../../api/index.js';
 import type { PartState } from '../../../faults/index.js';
 import type { Facts, NodeReport, Overview, ProblemList } from '../index.js';
 import type { Examiner, Question } from './examiner.js';
@@ -49,20 +49,16 @@ export class Overviews {
   }
 
   routes(): Route[] {
-    const get = (path: string, answer: (query: URLSearchParams) => Promise<unknown>): Route => ({
-      method: 'GET',
-      path: `/shoal/v1/${path}`,
-      peers: 'managers',
-      handle: async ({ query }) => json(await answer(query)),
-    });
+    const get = (path: RoutePath<'GET'>, answer: (query: URLSearchParams) => Promise<unknown>) =>
+      plainRoute('GET', path, async ({ query }) => json(await answer(query)));
     return [
-      get('overview', (query) => {
+      get('/shoal/v1/overview', (query) => {
         const ids = query.get('nodes')?.split(',');
         const isThorough = query.get('thorough') === 'true';
         return this.#answer({ isThorough, chosen: ids && new Set(ids) });
       }),
-      get('problems', () => this.#list()),
-      get('node-report', (query) => this.reportNode(query.get('brief') === 'true')),
+      get('/shoal/v1/problems', () => this.#list()),
+      get('/shoal/v1/node-report', (query) => this.reportNode(query.get('brief') === 'true')),
     ];
   }
 

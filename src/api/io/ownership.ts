@@ -1,0 +1,111 @@
+/** Decides whether the object in a deployer's request belongs to one of its stacks (ADR 66). */
+import { errorCode } from '../../base/error.js';
+import { type Caller, mayChangeStack } from '../../model/access.js';
+import { NAMESPACE_LABEL, type TaskObject, taskName } from '../../model/service-model.js';
+import { SwarmError } from '../../model/swarm-error.js';
+import type { Labels } from '../../model/swarm-model.js';
+import { type ApiBackend, requireManager } from '../core/backend.js';
+import { resolve } from '../core/references.js';
+import type { OwnedKind, RouteMatch } from '../core/route-table.js';
+import { roleRefusal } from '../wire/errors.js';
+import { isOwnObject } from '../wire/hidden-values.js';
+import { findService } from './routes/services.js';
+
+export interface OwnerSources {
+  readonly backend: ApiBackend;
+  /** Returns the task in which a deployer has created this command through this agent. */
+  taskOfExec(id: string): string | undefined;
+}
+
+interface StackObject {
+  readonly id: string;
+  readonly version: number;
+  readonly spec: { readonly name: string; readonly labels: Labels };
+}
+
+/** @throws ApiError API_FORBIDDEN */
+export function requireOwnStack(caller: Caller, stack: string): void {
+  if (!mayChangeStack(caller, stack))
+    throw roleRefusal(caller, `change stack ${stack}`, `the role deployer of ${stack}`);
+}
+
+/**
+ * Resolves the reference in a request, once.
+ *
+ * @param version The version that an update names.
+ * @returns The full id of the object, on which the route then acts. For a container it is the id of its task.
+ * @throws ApiError API_FORBIDDEN; SwarmError if the object does not exist.
+ */
+export function resolveOwned(
+  { backend, taskOfExec }: OwnerSources,
+  caller: Caller,
+  kind: OwnedKind,
+  { id: ref = '', stack = '' }: RouteMatch['params'],
+  version: number,
+): string {
+  const manager = requireManager(backend);
+  const requireOwn = (what: string, labels: Labels) => {
+    if (isOwnObject(caller, labels)) return;
+    const owner = labels[NAMESPACE_LABEL];
+    throw roleRefusal(
+      caller,
+      `change ${what}`,
+      `the role ${owner ? `deployer of ${owner}` : 'admin'}`,
+    );
+  };
+  const ofObject = (noun: string, { id, spec, version: judged }: StackObject) => {
+    requireOwn(`${noun} ${spec.name}`, spec.labels);
+    // The store would accept the next version, which may belong to another stack.
+    if (version > judged)
+      throw new SwarmError({ code: 'SWARM_OUT_OF_SEQUENCE' }, 'update out of sequence');
+    return id;
+  };
+  const ofNamed = (noun: 'network' | 'secret' | 'config', objects: readonly StackObject[]) =>
+    ofObject(
+      noun,
+      resolve(noun, ref, objects, ({ spec }) => [spec.name]),
+    );
+  const ofTask = (task: TaskObject | undefined) => {
+    const service = task && manager.service(task.serviceId);
+    if (task === undefined || service === undefined)
+      throw roleRefusal(caller, `use ${kind} ${ref}, which is not of its stacks`, 'the role admin');
+    ofObject('service', service);
+    // A task keeps the labels and the spec with which it was created.
+    requireOwn(`task ${taskName(task)}`, task.serviceLabels);
+    return task.id;
+  };
+  switch (kind) {
+    case 'stack':
+      requireOwnStack(caller, stack);
+      return ref;
+    case 'service':
+    case 'plain service':
+      return ofObject('service', findService(backend, ref));
+    case 'network':
+      return ofNamed(kind, backend.networks());
+    case 'secret':
+      return ofNamed(kind, manager.secrets());
+    case 'config':
+      return ofNamed(kind, manager.configs());
+    case 'task':
+      return ofTask(manager.task(ref));
+    case 'container':
+      return ofTask(findByContainer(manager.tasks(), ref));
+    case 'exec':
+      ofTask(manager.task(taskOfExec(ref) ?? ''));
+      return ref;
+  }
+}
+
+/** Only the store says which container is a task: an image or a spec can give a container any label. */
+function findByContainer(tasks: readonly TaskObject[], ref: string): TaskObject | undefined {
+  try {
+    return resolve('task', ref, tasks, (task) => [
+      taskName(task),
+      task.status.container?.id.slice(0, ref.length) ?? '',
+    ]);
+  } catch (error) {
+    if (errorCode(error) === 'SWARM_NOT_FOUND') return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,54 @@
+/** Removes from Docker's JSON what only admins and the deployers of a stack may read (ADR 66). */
+import { type Caller, mayChangeStack } from '../../model/access.js';
+import { NAMESPACE_LABEL } from '../../model/service-model.js';
+import type { Labels } from '../../model/swarm-model.js';
+import { badRequest } from './errors.js';
+import { asObject, asTexts } from './json-values.js';
+
+export const HIDDEN_MARK = '(hidden by Shoal)';
+
+const isMap = (value: unknown) => asObject(value) === value;
+
+const mapValues = (map: unknown, change: (value: unknown, key: string) => unknown) =>
+  Object.fromEntries(Object.entries(asObject(map)).map(([key, one]) => [key, change(one, key)]));
+
+const hideVariable = (entry: string) =>
+  entry.includes('=') ? `${entry.slice(0, entry.indexOf('='))}=${HIDDEN_MARK}` : entry;
+
+/**
+ * Hides the values of the environment, and of the options of log and volume drivers, which hold tokens and passwords.
+ * The layers of an image are left out, because their digests prove that a client has the image.
+ *
+ * @param value A spec, or an engine's answer about containers, images, volumes or plugins.
+ */
+export function hideValues(value: unknown, key = '', parentKey = ''): unknown {
+  if (Array.isArray(value))
+    return key === 'Env' ? asTexts(value).map(hideVariable) : value.map((one) => hideValues(one));
+  if (!isMap(value)) return value;
+  if (key === 'RootFS') return {};
+  if (key === 'Options' || (key === 'Config' && parentKey === 'LogConfig'))
+    return mapValues(value, () => HIDDEN_MARK);
+  return mapValues(value, (member, name) => hideValues(member, name, key));
+}
+
+/** @param labels The labels of a service, network, secret or config. */
+export const isOwnObject = (caller: Caller, labels: Labels): boolean =>
+  mayChangeStack(caller, labels[NAMESPACE_LABEL]);
+
+/** Returns the JSON of a service's spec as the caller may see it. */
+export const showSpec = (caller: Caller, spec: { readonly Labels: Labels }): unknown =>
+  isOwnObject(caller, spec.Labels) ? spec : hideValues(spec);
+
+/** Podman and older Docker engines report the URL of their proxy with its password. */
+export const hideProxyLogins = (info: unknown): unknown =>
+  mapValues(info, (value, key) =>
+    /^Https?Proxy$/i.test(key) && String(value).includes('@') ? HIDDEN_MARK : value,
+  );
+
+/** @throws ApiError API_BAD_REQUEST, also for an admin: the mark would replace the real value. */
+export function refuseHiddenValues(spec: object): void {
+  if (JSON.stringify(spec).includes(HIDDEN_MARK))
+    throw badRequest(
+      `the spec has the value '${HIDDEN_MARK}', so it was read without the right to see it: give the real values`,
+    );
+}
