@@ -130,7 +130,13 @@ async function readRelease(api: SwarmApi, name: string, number: number): Promise
     configs: existing(({ ContainerSpec }) => ContainerSpec.Configs?.map((one) => one.ConfigName)),
     services: wanted
       .map((spec) => withPresentPinning(spec, present.get(spec.Name)?.Spec))
-      .map((spec) => ({ name: spec.Name, where, dependsOn: [], runsOnce: false, spec })),
+      .map((spec) => ({
+        name: spec.Name,
+        where: `${where}: ${spec.Name}`,
+        dependsOn: [],
+        runsOnce: false,
+        spec,
+      })),
     untouched: untouched.map(({ Name }) => Name),
   };
 }
