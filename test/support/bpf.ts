@@ -29,6 +29,9 @@ export function instruction(opcode: number, { to = 0, from = 0, offset = 0, valu
 export const OPCODES = {
   add: 0x07,
   set: 0xb7,
+  set64: 0x18,
+  atomicAdd: 0xdb,
+  jump: 0x05,
   copy: 0xbf,
   load32: 0x61,
   store32: 0x62,

@@ -88,15 +88,17 @@ export function frameOf(segment: Segment): Buffer {
 
 /** The programs with one attachment, `CLIENT`, and the cores of an agent. Frames go between them by BPF_PROG_TEST_RUN. */
 export class FlowRig {
-  readonly programs = new Programs();
+  readonly programs: Programs;
   /** Frames that have left the programs. */
   readonly out: Buffer[] = [];
-  agent = this.#newAgent();
-  readonly #ring = new EventRing(this.programs.maps.events.fd, MAPS.events.entriesMax);
+  agent: ReturnType<typeof createAgent>;
+  readonly #ring: EventRing;
   readonly #socket = openUdpSocket('127.0.0.1', 0);
 
-  constructor(t: Test, flags = 0) {
-    const { maps } = this.programs;
+  constructor(t: Test, flags = 0, programs = new Programs()) {
+    this.programs = programs;
+    const { maps } = programs;
+    this.#ring = new EventRing(maps.events.fd, MAPS.events.entriesMax);
     t.teardown(() => {
       closeSync(this.#socket);
       this.#ring.close();
@@ -133,7 +135,7 @@ export class FlowRig {
   startAgent(): void {
     this.programs.maps.sockets.set(indexKey(0), indexKey(this.#socket));
     this.loseEvents();
-    this.agent = this.#newAgent();
+    this.agent = createAgent(this, (frame) => this.#run('from_balancer', frame));
   }
 
   setBackends(ready: readonly number[], balance = {}, draining: readonly number[] = []): void {
@@ -236,20 +238,23 @@ export class FlowRig {
       this.agent.upcalls.answer(frame, this.nowMs);
     }
   }
+}
 
-  #newAgent() {
-    const tables = new ServiceTables(this.programs.maps);
-    const accounting = new FlowAccounting(tables, 0);
-    const sender = new FlowSender((frame) => this.#run('from_balancer', frame));
-    const parts = { tables, accounting, sender, store: new FlowStore(this.programs.maps) };
-    const sweep = new FlowSweep(parts, this.programs.flowsMax);
-    const vips: KernelVips = new KernelVips(1, {
-      set: (service): void => {
-        sweep.removed(service, tables.set(service, this.nowMs), this.nowMs);
-        accounting.place(service);
-      },
-      remove: (id) => tables.remove(id),
-    });
-    return { ...parts, sweep, vips, upcalls: new Upcalls(parts) };
-  }
+function createAgent(
+  rig: { readonly programs: Programs; readonly nowMs: number },
+  send: (frame: Buffer) => void,
+) {
+  const tables = new ServiceTables(rig.programs.maps);
+  const accounting = new FlowAccounting(tables, 0);
+  const sender = new FlowSender(send);
+  const parts = { tables, accounting, sender, store: new FlowStore(rig.programs.maps) };
+  const sweep = new FlowSweep(parts, rig.programs.flowsMax);
+  const vips: KernelVips = new KernelVips(1, {
+    set: (service): void => {
+      sweep.removed(service, tables.set(service, rig.nowMs), rig.nowMs);
+      accounting.place(service);
+    },
+    remove: (id) => tables.remove(id),
+  });
+  return { ...parts, sweep, vips, upcalls: new Upcalls(parts) };
 }

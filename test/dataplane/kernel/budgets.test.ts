@@ -1,0 +1,141 @@
+// What a packet costs, in figures that no machine changes. `npm run bench -- cost` has the times.
+
+import { strictEqual } from 'node:assert';
+import t, { type Test } from 'tap';
+import { runProgram } from '../../../src/dataplane/kernel/io/bpf.js';
+import { BpfPolicyMaps } from '../../../src/dataplane/kernel/io/policy-maps.js';
+import type { ProgramName } from '../../../src/dataplane/kernel/io/programs.js';
+import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
+import { CONSTANTS, encode, indexKey, PRESENT } from '../../../src/dataplane/kernel/wire/layout.js';
+import { addressWords } from '../../../src/dataplane/services/ports/client-address.js';
+import { skipWithoutBpf } from '../../support/bpf.js';
+import { loadCountedPrograms } from '../../support/counted-programs.js';
+import { bytes, ethernet, ipv4, mac, udp } from '../../support/frames.js';
+import { CLIENT, FlowRig, frameOf, macOf, VIP } from '../../support/kernel-flows.js';
+import { toUpdate } from '../../support/policy-paths.js';
+import { ACK, SYN } from '../../support/vips.js';
+
+const INSTRUCTIONS_MAX: Record<string, number> = {
+  from_balancer: 2600,
+  from_firewall: 2400,
+  from_outside: 7500,
+  from_ethernet: 5000,
+  from_ip: 800,
+  from_device: 4200,
+  select_socket: 120,
+  from_endpoint: 8600,
+  from_agent: 5000,
+  probe: 40,
+};
+
+t.test('each program stays within its budget of instructions', async (t) => {
+  for (const [name, { code }] of Object.entries(BYTECODE)) {
+    const count = Buffer.from(code, 'base64').length / 8;
+    t.ok(count <= (INSTRUCTIONS_MAX[name] ?? 0), `${name}: ${count} of ${INSTRUCTIONS_MAX[name]}`);
+  }
+});
+
+const VNI = 7;
+const PEER = 3;
+const macNumber = (n: number) => mac(macOf(n)).readUIntBE(0, 6);
+const [OWN_HOST, PEER_HOST] = ['192.0.2.1', '192.0.2.2'];
+
+/** The client is local, and its peer, the only backend of the VIP, is on another node. */
+function openNode(t: Test, hasPolicy: boolean) {
+  const { programs, count } = loadCountedPrograms(t);
+  const { maps, features, fds } = programs;
+  const rig = new FlowRig(t, 0, programs);
+  rig.setBackends([PEER]);
+  const { moved } = rig.connect(1000);
+  maps.settings.set(indexKey(0), encode('settings', { udp_port: 4789, flags: features }));
+  maps.addresses.set(encode('address', { words: [...addressWords(OWN_HOST)] }), PRESENT);
+  const setEndpoint = (n: number, fields: object) =>
+    maps.endpoints.set(
+      encode('endpoint_key', { vni: VNI, mac: macNumber(n) }),
+      encode('endpoint', { ifindex: 1, mtu: 1450, mac: macNumber(n), ...fields }),
+    );
+  setEndpoint(CLIENT, { flags: CONSTANTS.IS_LOCAL });
+  setEndpoint(PEER, { flags: CONSTANTS.SEND_DIRECT, vtep: [...addressWords(PEER_HOST)] });
+  const identitiesSet = [CLIENT, PEER].map((n) => ({
+    vni: VNI,
+    mac: macNumber(n),
+    identity: `service:${n}`,
+  }));
+  const rules = [
+    { source: `service:${PEER}`, ports: { protocol: 'tcp' as const, from: 80, to: 80 } },
+  ];
+  const policy = {
+    vni: VNI,
+    identity: `service:${CLIENT}`,
+    mode: 'enforce' as const,
+    rules,
+    vips: [],
+  };
+  new BpfPolicyMaps(programs).apply(
+    toUpdate({ identitiesSet, policiesSet: hasPolicy ? [policy] : [] }),
+  );
+
+  /** Returns the calls for a frame, which the programs must forward by themselves. */
+  const pass = (program: ProgramName, counter: 'tx_frames' | 'rx_frames', frame: Buffer) => {
+    const before = programs.counters()[counter];
+    const { lookups, updates = 0, deletions = 0 } = count(() => runProgram(fds[program], frame));
+    strictEqual(programs.counters()[counter], before + 1, 'the frame is forwarded');
+    return [lookups, updates + deletions];
+  };
+  const encapsulate = (frame: Buffer) => {
+    const datagram = udp(50_000, 4789, Buffer.concat([bytes('08000000 00000700'), frame]));
+    const packet = ipv4({ source: PEER_HOST, destination: OWN_HOST, protocol: 17 }, datagram);
+    return ethernet('00:00:00:00:00:00', macOf(9), 0x0800, packet);
+  };
+  return {
+    moved,
+    send: (to: number, ports: [number, number], flags: number) =>
+      pass(
+        'from_endpoint',
+        'tx_frames',
+        frameOf({ from: CLIENT, to, ports, flags, sequence: 100 }),
+      ),
+    receive: (ports: [number, number], flags: number) =>
+      pass(
+        'from_ethernet',
+        'rx_frames',
+        encapsulate(frameOf({ from: PEER, to: CLIENT, ports, flags, sequence: 500 })),
+      ),
+  };
+}
+
+/** Look-ups and writes of maps. A lower figure is a gain to write down here. */
+const PLAIN = {
+  firstSyn: [15, 2],
+  receivedSyn: [14, 0],
+  sentSynAck: [8, 0],
+  received: [9, 0],
+  sent: [8, 0],
+  sentSyn: [14, 0],
+  sentToVip: [7, 0],
+  receivedFromVip: [10, 0],
+};
+const CALLS = { plain: PLAIN, policy: { ...PLAIN, receivedSyn: [15, 0], firstSyn: [16, 2] } };
+
+for (const [kind, calls] of Object.entries(CALLS))
+  t.test(
+    `the calls of map helpers for a packet, ${kind}`,
+    { skip: skipWithoutBpf() },
+    async (t) => {
+      const node = openNode(t, kind === 'policy');
+      t.strictSame(
+        {
+          // The first datagram also checks its address, and creates the count of its flows.
+          firstSyn: node.receive([1999, 80], SYN),
+          receivedSyn: node.receive([2000, 80], SYN),
+          sentSynAck: node.send(PEER, [80, 2000], SYN | ACK),
+          received: node.receive([2000, 80], ACK),
+          sent: node.send(PEER, [80, 2000], ACK),
+          sentSyn: node.send(PEER, [3000, 80], SYN),
+          sentToVip: node.send(VIP, [1000, 80], ACK),
+          receivedFromVip: node.receive([80, node.moved], ACK),
+        },
+        calls,
+      );
+    },
+  );

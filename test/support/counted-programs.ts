@@ -1,0 +1,55 @@
+/** Loads the eBPF programs with a counter at each call of a map helper. */
+import { closeSync } from 'node:fs';
+import type { Test } from 'tap';
+import { BpfMap, createMap } from '../../src/dataplane/kernel/io/bpf.js';
+import { Programs } from '../../src/dataplane/kernel/io/programs.js';
+import { BYTECODE } from '../../src/dataplane/kernel/wire/bytecode.js';
+import { indexKey } from '../../src/dataplane/kernel/wire/layout.js';
+import { instruction, OPCODES } from './bpf.js';
+
+/** By their numbers in `enum bpf_func_id`, from 1. None of them has a fifth argument, so r5 is free before the call. */
+const HELPERS = ['lookups', 'updates', 'deletions'];
+const COUNTERS = { type: 'array', keyBytes: 4, valueBytes: 24, entriesMax: 1 } as const;
+const BPF_PSEUDO_MAP_VALUE = 2;
+
+/** Replaces each call by a jump to added code, so no other instruction moves. */
+function instrument(base64: string, counterFd: number) {
+  const code = Buffer.from(base64, 'base64');
+  const length = code.length / 8;
+  const added = [];
+  for (let at = 0; at < length; at++) {
+    const helper = code.readInt32LE(at * 8 + 4);
+    if (code.readUInt16LE(at * 8) !== OPCODES.call || HELPERS[helper - 1] === undefined) continue;
+    instruction(OPCODES.jump, { offset: length + added.length - at - 1 }).copy(code, at * 8);
+    added.push(
+      instruction(OPCODES.set64, { from: BPF_PSEUDO_MAP_VALUE, value: counterFd }),
+      instruction(0),
+      instruction(OPCODES.set, { to: 5, value: 1 }),
+      instruction(OPCODES.atomicAdd, { from: 5, offset: (helper - 1) * 8 }),
+      instruction(OPCODES.call, { value: helper }),
+    );
+    added.push(instruction(OPCODES.jump, { offset: at - length - added.length }));
+  }
+  return Buffer.concat([code, ...added]).toString('base64');
+}
+
+export function loadCountedPrograms(t: Test) {
+  const counters = new BpfMap(createMap('test_calls', COUNTERS), COUNTERS);
+  t.teardown(() => closeSync(counters.fd));
+  const bytecode = Object.fromEntries(
+    Object.entries(BYTECODE).map(([name, { code, maps }]) => [
+      name,
+      { code: instrument(code, counters.fd), maps },
+    ]),
+  );
+  return {
+    programs: new Programs(undefined, {}, bytecode as typeof BYTECODE),
+    /** Returns the calls that the programs make during `action`. */
+    count(action: () => void) {
+      counters.set(indexKey(0), Buffer.alloc(COUNTERS.valueBytes));
+      action();
+      const value = counters.get(indexKey(0)) as Buffer;
+      return Object.fromEntries(HELPERS.map((name, at) => [name, value.readUInt32LE(at * 8)]));
+    },
+  };
+}
