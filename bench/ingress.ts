@@ -30,11 +30,18 @@ import {
   ownVersions,
   panelsOf,
   printFigures,
+  printRatios,
   versionOf,
   writeReport,
 } from './support/report.js';
 import { type Running, startIn } from './support/run.js';
-import { pairedRatioOf } from './support/statistics.js';
+import {
+  dropIntervals,
+  mapValues,
+  type PairedRatio,
+  type PairedRatios,
+  pairRatio,
+} from './support/statistics.js';
 import { compileLoad, requireRoot, requireTools } from './support/tools.js';
 
 const PATH_NAMES = Object.keys(PATHS) as PathName[];
@@ -57,8 +64,8 @@ Needs root, ethtool, gcc and every proxy of --paths.
   --json FILE         write all results as JSON, with ratios of Shoal (native driver) to HAProxy
   --html FILE         write a page with plots
   --svg FILE          write a plot
-  --rounds N          rounds (default 3); results are medians
-  --seconds N         duration of each measurement (default 1.5)
+  --rounds N          rounds (default 9); results are medians, and six or more give each ratio an interval
+  --seconds N         duration of each measurement (default 0.5)
   --latency-seconds N duration of the measurements at a fixed rate (default 6); the p99 of a shorter one depends on
                       single pauses of the machine
   --paths LIST        ${PATH_NAMES.join(',')}
@@ -109,8 +116,8 @@ function readFlags() {
     json: { type: 'string' },
     html: { type: 'string' },
     svg: { type: 'string' },
-    rounds: { type: 'string', default: '3' },
-    seconds: { type: 'string', default: '1.5' },
+    rounds: { type: 'string', default: '9' },
+    seconds: { type: 'string', default: '0.5' },
     'latency-seconds': { type: 'string', default: '6' },
     paths: { type: 'string' },
     other: { type: 'string' },
@@ -152,14 +159,16 @@ function ratiosOf(
   figures: ReadonlyMap<string, Figures<Round>>,
   driver: string,
   peers: readonly string[] = HAPROXY,
-): Record<string, number> {
-  const ratios: Record<string, number> = {};
+): PairedRatios {
+  const ratios: Record<string, PairedRatio> = {};
   for (const [name, metric] of Object.entries(RATIOS)) {
     const each = peers.flatMap(
-      (peer) => pairedRatioOf(figures.get(driver)?.[metric], figures.get(peer)?.[metric]) ?? [],
+      (peer) => pairRatio(figures.get(driver)?.[metric], figures.get(peer)?.[metric]) ?? [],
     );
-    if (each.length > 0)
-      ratios[name] = HIGHER_IS_BETTER.has(metric) ? Math.min(...each) : Math.max(...each);
+    const worst = each
+      .sort((a, b) => a.median - b.median)
+      .at(HIGHER_IS_BETTER.has(metric) ? 0 : -1);
+    if (worst !== undefined) ratios[name] = worst;
   }
   return ratios;
 }
@@ -236,11 +245,9 @@ async function main(): Promise<number> {
       );
     const driver = options.paths.includes('native') ? 'native' : 'portable';
     const ratios = ratiosOf(figures, driver);
-    if (Object.keys(ratios).length > 0)
-      process.stdout.write(`${driver} / haproxy: ${JSON.stringify(ratios)}\n`);
     const kernelRatios = kernelRatiosOf(figures);
-    for (const [pair, values] of Object.entries(kernelRatios))
-      process.stdout.write(`${pair}: ${JSON.stringify(values)}\n`);
+    const intervals = { [`${driver} / haproxy`]: ratios, ...kernelRatios };
+    printRatios(intervals);
     const report = {
       bench: 'ingress',
       machine,
@@ -251,8 +258,9 @@ async function main(): Promise<number> {
       flags: options.flags,
       other: options.other?.dir,
       units: UNITS,
-      ratios,
-      kernelRatios,
+      ratios: dropIntervals(ratios),
+      kernelRatios: mapValues(kernelRatios, dropIntervals),
+      intervals,
       idle: { connections: options.idle, bytes: idle },
       figures: Object.fromEntries(figures),
     };

@@ -42,6 +42,7 @@ import {
   ownVersions,
   panelsOf,
   printFigures,
+  printRatios,
   versionOf,
   writeReport,
 } from './support/report.js';
@@ -57,8 +58,8 @@ Needs root, iperf3, ethtool and gcc.
   --json FILE       write all results as JSON, with ratios to the kernel's vxlan
   --html FILE       write a page with plots
   --svg FILE        write a plot
-  --rounds N        rounds per wire (default 3); results are medians
-  --seconds N       duration of each measurement, rounded up for TCP (default 2)
+  --rounds N        rounds per wire (default 9); results are medians, and six or more give each ratio an interval
+  --seconds N       duration of each measurement, rounded up for TCP (default 1)
   --paths LIST      by default veth,kernel,kernel-path,kernel-path-sealed,native,native-sealed,portable
                     kernel is the kernel's vxlan with bridge and veth; kernel-path is Shoal's eBPF path;
                     a path that ends with -sealed has an encrypted network. Further paths:
@@ -124,8 +125,8 @@ function readFlags() {
     json: { type: 'string' },
     html: { type: 'string' },
     svg: { type: 'string' },
-    rounds: { type: 'string', default: '3' },
-    seconds: { type: 'string', default: '2' },
+    rounds: { type: 'string', default: '9' },
+    seconds: { type: 'string', default: '1' },
     paths: { type: 'string' },
     other: { type: 'string' },
     loads: { type: 'string', default: DEFAULT_LOADS.join(',') },
@@ -317,8 +318,7 @@ async function main(): Promise<number> {
       process.stdout.write(`\n${wire}:\n`);
       printFigures(columns, UNITS, figures);
       wires[wire] = summaryOf(figures);
-      for (const [pair, ratios] of Object.entries(wires[wire].pairs))
-        process.stdout.write(`${pair}: ${JSON.stringify(ratios)}\n`);
+      printRatios(wires[wire].intervals);
       for (const panel of panelsOf(columns, UNITS, figures))
         panels.push({ ...panel, title: `${wire}: ${panel.title}` });
     }

@@ -17,7 +17,7 @@ import {
   writeReport,
 } from './support/report.js';
 import { run } from './support/run.js';
-import { figureOf, pairedRatioOf } from './support/statistics.js';
+import { figureOf, formatPairedRatio, pairRatio } from './support/statistics.js';
 import { requireRoot } from './support/tools.js';
 
 const HELP = `node dist/bench/start.js: the processor time that commands and nodes need to start
@@ -106,8 +106,8 @@ async function main(): Promise<void> {
     const figures = builds.map(({ rounds }) =>
       figureOf(rounds.map((round) => round[name as keyof Round])),
     );
-    const ratio = pairedRatioOf(figures[0], figures[1]);
-    return [title, ...figures.map(formatFigure), ratio?.toFixed(2) ?? ''];
+    const ratio = pairRatio(figures[0], figures[1]);
+    return [title, ...figures.map(formatFigure), ratio ? formatPairedRatio(ratio) : ''];
   });
   const about = { machine: machineInfo(), versions: ownVersions() };
   console.log(describe(about.machine, about.versions));

@@ -30,11 +30,13 @@ const START_MS = 30_000;
 
 const inNetns = (netns: string, ...argv: string[]) => [`--net=/run/netns/${netns}`, '--', ...argv];
 
-function serverArgv({ tcpPort, lifetimeMs }: PathContext): string[] {
+export type MeshContext = Omit<PathContext, 'hosts' | 'udpPort' | 'flags'>;
+
+export function serverArgv({ tcpPort, lifetimeMs }: MeshContext): string[] {
   return [compileLoad('tcp-load'), 'serve', String(tcpPort), String(lifetimeMs / 1000)];
 }
 
-function addOutsideClient(client: string, node: string, { wire }: PathContext): void {
+function addOutsideClient(client: string, node: string, { wire }: MeshContext): void {
   addNetns(client);
   joinByVeth(
     { netns: client, device: 'outside', address: '10.94.0.2/24' },
@@ -131,7 +133,7 @@ export async function openHaproxyMesh(context: PathContext, port: number): Promi
 
 /** Two agents with the kernel driver, and a service with its task on the second. */
 export async function openShoalMesh(
-  context: PathContext,
+  context: MeshContext,
   port: number,
   entry: Entry,
   { isEncrypted = false, isOther = false, hasPolicy = false }: MeshVariant,

@@ -1,6 +1,12 @@
 import { OTHER } from '../support/other-build.js';
 import type { Figures } from '../support/report.js';
-import { pairedRatioOf } from '../support/statistics.js';
+import {
+  dropIntervals,
+  mapValues,
+  type PairedRatio,
+  type PairedRatios,
+  pairRatio,
+} from '../support/statistics.js';
 import type { Round } from './measure.js';
 import type { ShoalPathName } from './shoal-path.js';
 
@@ -42,10 +48,10 @@ function ratiosOf(
   figures: ReadonlyMap<string, Figures<Round>>,
   path: string,
   baseline: string,
-): Record<string, number> {
-  const ratios: Record<string, number> = {};
+): PairedRatios {
+  const ratios: Record<string, PairedRatio> = {};
   for (const metric of RATIOS) {
-    const ratio = pairedRatioOf(figures.get(path)?.[metric], figures.get(baseline)?.[metric]);
+    const ratio = pairRatio(figures.get(path)?.[metric], figures.get(baseline)?.[metric]);
     if (ratio !== undefined) ratios[metric] = ratio;
   }
   return ratios;
@@ -53,13 +59,15 @@ function ratiosOf(
 
 /** Returns the part of the JSON for one wire. */
 export function summaryOf(figures: ReadonlyMap<string, Figures<Round>>) {
+  const intervals = pairRatios(figures);
   return {
     figures: Object.fromEntries(figures),
-    ratios: ratiosOf(figures, 'native', 'kernel'),
-    ratiosKernelPath: ratiosOf(figures, 'kernel-path', 'kernel'),
-    ratiosPortable: ratiosOf(figures, 'portable', 'kernel'),
-    ratiosSealed: ratiosOf(figures, 'native-sealed', 'native'),
-    pairs: pairRatios(figures),
+    ratios: dropIntervals(ratiosOf(figures, 'native', 'kernel')),
+    ratiosKernelPath: dropIntervals(ratiosOf(figures, 'kernel-path', 'kernel')),
+    ratiosPortable: dropIntervals(ratiosOf(figures, 'portable', 'kernel')),
+    ratiosSealed: dropIntervals(ratiosOf(figures, 'native-sealed', 'native')),
+    pairs: mapValues(intervals, dropIntervals),
+    intervals,
   };
 }
 

@@ -6,7 +6,7 @@ import { ratioCell } from '../../src/tools/bench/cli/ratio.js';
 import { type Block, type Page, pageHtml } from '../../src/tools/page/index.js';
 import { progress } from './command-line.js';
 import { type Panel, plotSvg } from './plot.js';
-import { type Figure, figureOf } from './statistics.js';
+import { type Figure, figureOf, formatPairedRatio, type PairedRatios } from './statistics.js';
 
 export interface Machine {
   readonly processor: string;
@@ -78,7 +78,8 @@ interface Measured {
 export type Figures<Round> = Readonly<Partial<Record<keyof Round, Figure>>>;
 
 /**
- * Measures every path once per round, in turn, so that a slow minute of the machine affects all of them.
+ * Measures every path once per round, in turn, so that a slow minute of the machine affects all of them. Every
+ * second round goes backwards, so that no path always runs before its peer.
  *
  * @param label Printed with each step.
  */
@@ -91,7 +92,7 @@ export async function measureRounds<Path extends Measured, Round extends object>
 ): Promise<ReadonlyMap<string, Figures<Round>>> {
   const samples = new Map<string, Round[]>(paths.map(({ name }) => [name, []]));
   for (let round = 1; round <= rounds; round++)
-    for (const path of paths) {
+    for (const path of round % 2 === 1 ? paths : paths.toReversed()) {
       if (signal.aborted) break;
       progress(`${label}round ${round} of ${rounds}, ${path.title}`);
       samples.get(path.name)?.push(await measure(path));
@@ -122,6 +123,14 @@ export function printFigures<Round>(
       ...paths.map(({ name }) => formatFigure(figures.get(name)?.[metric])),
     ]),
   ]);
+}
+
+/** Prints a row for each ratio. @param pairs By names such as `native / kernel`. */
+export function printRatios(pairs: Readonly<Record<string, PairedRatios>>): void {
+  const rows = Object.entries(pairs).flatMap(([pair, ratios]) =>
+    Object.entries(ratios).map(([metric, ratio]) => [pair, metric, formatPairedRatio(ratio)]),
+  );
+  if (rows.length > 0) printTable([['ratio', '', 'median (95 % interval)'], ...rows]);
 }
 
 /** The same as bars: a panel for each metric. */

@@ -23,6 +23,7 @@ const COMMANDS = {
   MAP_LOOKUP_BATCH: 24,
   MAP_LOOKUP_AND_DELETE_BATCH: 25,
   LINK_CREATE: 28,
+  ENABLE_STATS: 32,
   PROG_BIND_MAP: 35,
 } as const;
 
@@ -77,7 +78,7 @@ function syscall(command: keyof typeof COMMANDS, packed: Buffer): number {
 const call = (command: keyof typeof COMMANDS, packed: Buffer) =>
   check(syscall(command, packed), `BPF_${command}`);
 
-const bpf = (command: keyof typeof COMMANDS, ...attributes: Attribute[]) =>
+export const bpf = (command: keyof typeof COMMANDS, ...attributes: Attribute[]) =>
   call(command, pack(attributes));
 
 /** @returns False if there is no such entry, which is too common for an exception. */

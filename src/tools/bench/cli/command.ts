@@ -10,6 +10,7 @@ import type { BenchFlags } from './settings.js';
 const PROGRAMS: Readonly<Record<string, string>> = {
   overlay: 'Compare overlay throughput, packet rate and latency with the kernel',
   ingress: 'Compare published ports with HAProxy, nginx and kernel DNAT',
+  cost: 'Measure the processor time of a packet and of a new flow',
   services: 'Compare creating, scaling, updating and healing services with Docker Swarm',
   scale: 'Measure the cost of changes in large swarms, and of an agent at rest',
   gossip: 'Compare failure detection and propagation with serf and memberlist',
