@@ -91,7 +91,7 @@ export class FlowRig {
   readonly programs: Programs;
   /** Frames that have left the programs. */
   readonly out: Buffer[] = [];
-  agent: ReturnType<typeof createAgent>;
+  agent!: ReturnType<typeof createAgent>;
   readonly #ring: EventRing;
   readonly #socket = openUdpSocket('127.0.0.1', 0);
 
