@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
-import type { HistoryItem } from '../api/index.js';
 import { nearestWord } from '../base/nearest-word.js';
 import { printable } from '../base/printable.js';
+import { describeActor, describeDetails, type HistoryItem } from '../model/history.js';
 import { readReason } from '../model/task-reasons.js';
 import type { AgentClient } from './client/agent-client.js';
 import { addOptions, checkLimit, clientOf, type FlagValues, SOCKET_FLAG } from './flags.js';
@@ -10,20 +10,20 @@ import { describeTerminal, paint } from './terminal/lines.js';
 
 const HISTORY_FLAGS = [
   ['--limit <n>', 'maximum number of changes, up to 10000', '100'],
-  ['--object <ref>', 'show only this kind of object, id or name; a service with its tasks'],
+  ['--object <ref>', 'show only this kind of object, id, name, caller or role'],
   ['--all', "also show attachments, ids, the store's commands and whole errors, as in a pipe"],
   ['--json', 'print all of it as JSON'],
   SOCKET_FLAG,
 ] as const;
 type HistoryFlags = FlagValues<typeof HISTORY_FLAGS>;
 
-/** The managers keep no more changes than this. */
+/** The API returns no more entries than this. */
 const LIMIT_MAX = '10000';
 const OBJECT_KINDS = [
   ...['cluster', 'node', 'network', 'attachment'],
-  ...['secret', 'config', 'service', 'task'],
+  ...['secret', 'config', 'service', 'task', 'request'],
 ];
-const ACTIONS = { create: 'created', update: 'updated', remove: 'removed' } as const;
+const ACTIONS = { create: 'created', update: 'updated', remove: 'removed', refuse: 'refused' };
 
 /** These commands of the store say more than their action. An empty text hides a step that no user has asked for. */
 const CHANGES: ReadonlyMap<string, string> = new Map([
@@ -39,6 +39,7 @@ const CHANGES: ReadonlyMap<string, string> = new Map([
   ['node_role', 'role changed'],
   ['ingress_move', 'moved to another subnet'],
   ['job_run', 'run started'],
+  ['task_move', 'started by a move'],
   ['service_remove', 'removed'],
   ['service_ports', ''],
   ['service_purge', ''],
@@ -58,22 +59,32 @@ export function historyPathOf(flags: Pick<HistoryFlags, 'limit' | 'object'>) {
 export function formatHistory(items: readonly HistoryItem[]): string {
   return formatTable(
     ['TIME', 'VERSION', 'ACTION', 'OBJECT', 'ID', 'NAME', 'COMMAND', 'NOTE'],
-    items.map(({ atMs, version, action, objectKind, id, name, kind, note, by }) => [
-      new Date(atMs).toISOString(),
-      String(version),
-      action,
-      objectKind,
-      id.slice(0, 12),
-      name,
-      by === undefined ? kind : `${kind} by ${by}`,
-      note ?? '',
+    items.map((item) => [
+      new Date(item.atMs).toISOString(),
+      String(item.version),
+      item.action,
+      item.objectKind,
+      item.id.slice(0, 12),
+      item.name,
+      item.by === undefined ? item.kind : `${item.kind} by ${describeActor(item)}`,
+      describeDetails(item),
     ]),
   );
 }
 
 /** The name of a task ends with its id. */
 const shortName = ({ objectKind, name, id }: HistoryItem) =>
-  objectKind === 'task' ? name.replace(`.${id}`, '') : name;
+  id !== '' && ['task', 'request'].includes(objectKind) ? name.replace(`.${id}`, '') : name;
+
+/** Returns an empty text for a step that no user has asked for. */
+function describeEntry(item: HistoryItem): string {
+  const { kind, action, objectKind, note } = item;
+  if (note !== undefined && objectKind !== 'request') return note;
+  const verb =
+    action === 'access' ? kind.replaceAll('_', ' ') : (CHANGES.get(kind) ?? ACTIONS[action]);
+  const details = describeDetails(item);
+  return verb && details ? `${verb}: ${details}` : verb;
+}
 
 function describeFailure(note: string, count: number): string {
   const failure = readReason('taskNote', note);
@@ -93,7 +104,14 @@ export function summarizeHistory(
   limit: number,
   showsAttachments: boolean,
 ): string {
-  type Row = { atMs: number; kind: string; name: string; change: string; count: number };
+  type Row = {
+    atMs: number;
+    kind: string;
+    name: string;
+    by: string;
+    change: string;
+    count: number;
+  };
   const rows = new Set<Row>();
   const latest = new Map<string, Row>();
   const nodeNames = new Map(
@@ -101,7 +119,7 @@ export function summarizeHistory(
   );
   for (const item of items) {
     const { atMs, objectKind: kind } = item;
-    const change = item.note ?? CHANGES.get(item.kind) ?? ACTIONS[item.action];
+    const change = describeEntry(item);
     if (change === '' || (kind === 'attachment' && !showsAttachments)) continue;
     // The task of a global service is named after its node's id.
     const name =
@@ -109,17 +127,25 @@ export function summarizeHistory(
     const before = latest.get(`${kind} ${name}`);
     const repeated = kind === 'task' && before?.change === change ? before : undefined;
     if (repeated !== undefined) rows.delete(repeated);
-    const row = { atMs, kind, name, change, count: (repeated?.count ?? 0) + 1 };
+    const row = {
+      atMs,
+      kind,
+      name,
+      by: describeActor(item),
+      change,
+      count: (repeated?.count ?? 0) + 1,
+    };
     rows.add(row);
     latest.set(`${kind} ${name}`, row);
   }
   return formatTable(
-    ['TIME (UTC)', 'OBJECT', 'CHANGE'],
+    ['TIME (UTC)', 'OBJECT', 'BY', 'CHANGE'],
     [...rows]
       .slice(-limit)
-      .map(({ atMs, kind, name, change, count }) => [
+      .map(({ atMs, kind, name, by, change, count }) => [
         new Date(atMs).toISOString().slice(0, 19).replace('T', ' '),
         kind === 'cluster' ? 'swarm' : `${kind} ${name}`,
+        by,
         kind === 'task' ? describeFailure(change, count) : change,
       ]),
   );
@@ -159,7 +185,7 @@ async function history(flags: HistoryFlags): Promise<void> {
 /** Declares `shoal history`. */
 export function addHistoryCommand(program: Command): void {
   addOptions(program.command('history'), HISTORY_FLAGS)
-    .description('Show the latest changes of the swarm (on a manager)')
+    .description('Show who changed or accessed what in the swarm (on a manager)')
     .addHelpText(
       'after',
       `

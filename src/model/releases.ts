@@ -9,10 +9,13 @@ export const TURN_LEASE_MS = 15_000;
 export const CAUSE_CHARS_MAX = 500;
 
 /** `other`: commands that take no turn, such as `docker stack deploy` and `service update`. */
-export type ReleaseOrigin =
-  | { readonly kind: 'deploy'; readonly by: string }
-  | { readonly kind: 'rollback'; readonly by: string; readonly to: number }
-  | { readonly kind: 'other' };
+export type ReleaseOrigin = (
+  | { readonly kind: 'deploy' | 'other' }
+  | { readonly kind: 'rollback'; readonly to: number }
+) & {
+  /** The store sets the authenticated caller, as `NAME@ADDRESS` or `NAME@NODE`. */
+  readonly by?: string;
+};
 
 /**
  * `deployed`: all services were written, and no update has failed. `succeeded`: `--wait` has confirmed it.
@@ -128,8 +131,9 @@ export function describeOutcome(release: ReleaseSummary): string {
 }
 
 export function describeOrigin(origin: ReleaseOrigin): string {
-  if (origin.kind === 'other') return 'other commands';
-  return `${origin.kind === 'deploy' ? 'deployment' : `rollback to ${origin.to}`} by ${origin.by}`;
+  const by = origin.by === undefined ? '' : ` by ${origin.by}`;
+  if (origin.kind === 'rollback') return `rollback to ${origin.to}${by}`;
+  return `${origin.kind === 'deploy' ? 'deployment' : 'other commands'}${by}`;
 }
 
 export function describeChange({ service, action, fields }: ReleaseChange): string {

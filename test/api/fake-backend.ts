@@ -7,7 +7,6 @@ import type {
   FlowsAnswer,
   FlowsQuery,
   Freshness,
-  HistoryItem,
   HostAnswer,
   HostFacts,
   InitRequest,
@@ -21,6 +20,7 @@ import type {
   TaskLogQuery,
   TaskLogRecord,
 } from '../../src/api/index.js';
+import type { HistoryItem, RequestItem } from '../../src/model/history.js';
 import type { StackHistory, StackRow, TurnRef, TurnRequest } from '../../src/model/releases.js';
 import type {
   ServiceObject,
@@ -102,6 +102,7 @@ export class FakeBackend implements ApiBackend, SwarmManager {
   /** Message of `refusal`. */
   refusalMessage: string | undefined;
   historyItems: HistoryItem[] = [];
+  requestItems: RequestItem[] = [];
   openFlows: FlowsAnswer['flows'] = [];
   key = '';
   freshness: Freshness = {};
@@ -357,6 +358,14 @@ export class FakeBackend implements ApiBackend, SwarmManager {
       await new Promise<void>((resolve) => {
         signal.addEventListener('abort', () => resolve(), { once: true });
       });
+  }
+
+  recordRequest(item: RequestItem): void {
+    this.requestItems.push(item);
+  }
+
+  wholeHistory(): readonly HistoryItem[] {
+    return this.historyItems;
   }
 
   history(): readonly HistoryItem[] {

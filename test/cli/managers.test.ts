@@ -7,6 +7,7 @@ import { formatFlows } from '../../src/cli/flows.js';
 import { formatHistory, historyPathOf, summarizeHistory } from '../../src/cli/history.js';
 import { formatRecovery } from '../../src/cli/recover.js';
 import { explainRestore, formatSnapshot, type SnapshotInfo } from '../../src/cli/snapshot.js';
+import type { HistoryItem } from '../../src/model/history.js';
 import { startOnTerminal } from './pty.js';
 import { fakeAgent, scratch, shoal } from './shoal.js';
 
@@ -215,7 +216,7 @@ t.test('queries the history with the given flags', async (t) => {
 });
 
 t.test('tells the history in few words, and refuses an unknown object', async (t) => {
-  const item = (kind: string, action: 'create' | 'update' | 'remove', name: string, more = {}) => ({
+  const item = (kind: string, action: HistoryItem['action'], name: string, more = {}) => ({
     version: 1,
     atMs: 0,
     kind,
@@ -225,6 +226,8 @@ t.test('tells the history in few words, and refuses an unknown object', async (t
     objectKind: kind.split('_')[0] ?? '',
     ...more,
   });
+  const ci = { by: 'ci', role: 'deployer', via: 'ssh', from: '::1', on: 'a' };
+  const request = { ...ci, objectKind: 'request' };
   const crash = (id: string, atMs: number) =>
     item('task_status', 'update', `web.1.${id}`, {
       id,
@@ -238,15 +241,24 @@ t.test('tells the history in few words, and refuses an unknown object', async (t
     item('service_status', 'update', 'web'),
     item('node_observe', 'update', 'node2', { note: 'ready → down' }),
     crash('b', 2000),
+    item('service_update', 'update', 'web', { ...ci, fields: ['image', 'labels.a'] }),
+    item('service_rollback', 'update', 'web', { by: 'shoal', fields: ['image'] }),
+    item('exec', 'access', 'web.1.b', { ...request, id: 'b', note: 'POST /containers/b/exec' }),
+    item('refusal', 'refuse', '', { ...request, id: '', by: '\x1b[2J', note: 'GET /x: no' }),
     item('service_remove', 'update', 'web'),
     item('service_purge', 'remove', 'web'),
   ];
-  t.strictSame(summarizeHistory(items, 100, false).split('\n'), [
-    'TIME (UTC)            OBJECT        CHANGE',
-    '1970-01-01 00:00:00   service web   created',
-    '1970-01-01 00:00:00   node node2    ready → down',
-    '1970-01-01 00:00:02   task web.1    failed 2 times: non-zero exit (3)',
-    '1970-01-01 00:00:00   service web   removed',
+  const details = '(deployer, ssh, ::1 to a)';
+  t.strictSame(summarizeHistory(items, 100, false).replace(/ {3,}/g, ' | ').split('\n'), [
+    'TIME (UTC) | OBJECT | BY | CHANGE',
+    '1970-01-01 00:00:00 | service web | created',
+    '1970-01-01 00:00:00 | node node2 | ready → down',
+    '1970-01-01 00:00:02 | task web.1 | failed 2 times: non-zero exit (3)',
+    `1970-01-01 00:00:00 | service web | ci ${details} | updated: image, labels.a`,
+    '1970-01-01 00:00:00 | service web | shoal | rolled back after a failure: image',
+    `1970-01-01 00:00:00 | request web.1 | ci ${details} | exec: POST /containers/b/exec`,
+    `1970-01-01 00:00:00 | request | \\x1b[2J ${details} | refused: GET /x: no`,
+    '1970-01-01 00:00:00 | service web | removed',
   ]);
   t.equal(summarizeHistory(items, 1, false).split('\n').length, 2, 'the limit counts shown rows');
   const agent = await fakeAgent(t, ({ path }) => ({
@@ -259,7 +271,7 @@ t.test('tells the history in few words, and refuses an unknown object', async (t
     stderr: 'warning: the history has no change of wep: did you mean web?\n',
   });
   const terminal = startOnTerminal(t, '$SHOAL history', { SHOAL_SOCKET: agent.socket });
-  t.match(await terminal.finished, { code: 0, output: /^TIME \(UTC\) +OBJECT +CHANGE/ });
+  t.match(await terminal.finished, { code: 0, output: /^TIME \(UTC\) +OBJECT +BY +CHANGE/ });
   t.match(await ask('secret'), { code: 0, stderr: /^$/ }, 'a kind is always known');
 });
 

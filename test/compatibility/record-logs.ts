@@ -9,6 +9,7 @@ import { StoreMachine } from '../../src/control/store/core/machine.js';
 import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state.js';
 import { buildReleased } from '../chaos/released.js';
 import {
+  ACTOR,
   anyCommand,
   credential,
   serviceId,
@@ -166,7 +167,7 @@ function* releases(state: ReadonlyState): Generator<CommandBody> {
   yield { kind: 'service_create', id, spec: specOf(0) };
   for (let n = 1; n < 14; n++) {
     const turn = { stack: 'shop', id: `turn${n}` };
-    const origin = { kind: 'deploy', by: 'ci' } as const;
+    const origin = { kind: 'deploy' } as const;
     const { version = 0 } = state.row('stack', 'shop') ?? {};
     yield { kind: 'stack_turn', turn, action: 'take', version, origin };
     for (const spec of [specOf(n), specOf(n)]) {
@@ -219,9 +220,9 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   if (level > 5) for (const body of runningTasks(state)) yield { ...body, atMs: 0 };
   if (level > 6) for (const body of pinnedReplicas(state)) yield { ...body, atMs: 0 };
   if (level > 6) for (const body of scheduledRuns(state)) yield { ...body, atMs: 0 };
-  if (level > 8) for (const body of releases(state)) yield { ...body, atMs: 0 };
+  if (level > 8) for (const body of releases(state)) yield { ...body, atMs: 0, actor: ACTOR };
   for (const [atMs, body] of fc.sample(anyCommand, { seed, numRuns: COMMANDS }).entries()) {
-    const command = { ...body, atMs } as Command;
+    const command = { ...body, atMs, ...(level > 8 && atMs % 3 && { actor: ACTOR }) } as Command;
     if (levelRefusal(state, command) || JSON.stringify(command).includes('cluster_level')) continue;
     if (atMs % 4 === 0) yield command;
     else if (!command.kind.endsWith('_remove'))

@@ -12,7 +12,7 @@ import {
   writeObstacle,
   writeReason,
 } from '../../src/model/task-reasons.js';
-import { redactObject, redactStatus } from '../../src/tools/health/report/redact.js';
+import { redactObject, redactStatus } from '../../src/tools/health/report/core/redact.js';
 import { publicReason } from '../../src/tools/page/core/disclosure.js';
 
 /** Every field that a user can influence is filled with `§`. */

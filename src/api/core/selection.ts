@@ -1,3 +1,4 @@
+import type { HistoryItem } from '../../model/history.js';
 import {
   type ServiceObject,
   TASK_STATES,
@@ -12,7 +13,7 @@ import type {
 } from '../../model/swarm-model.js';
 import { badRequest } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
-import type { HistoryItem, HistoryQuery } from '../wire/records.js';
+import type { HistoryQuery } from '../wire/records.js';
 import {
   booleanFilter,
   type Filters,
@@ -184,15 +185,17 @@ export function selectHistory(
   { object, limit }: HistoryQuery,
 ): readonly HistoryItem[] {
   if (object === undefined) return history.slice(-limit);
-  const isNamed = ({ objectKind, id, name }: HistoryItem) =>
-    [objectKind, name, id].includes(object) || (object.length >= 12 && id.startsWith(object));
+  const isNamed = ({ objectKind, id, name, by, role }: HistoryItem) =>
+    [objectKind, name, id, by, role].includes(object) ||
+    (object.length >= 12 && id.startsWith(object));
   // A service's tasks belong to it. Their names begin with its name and their slot.
   const service = history.find(
     (item) => item.objectKind === 'service' && item.id.startsWith(object) && object.length >= 12,
   );
+  const isOfTask = ({ objectKind }: HistoryItem) => ['task', 'request'].includes(objectKind);
   const prefix = `${service?.name ?? object}.`;
   return history
-    .filter((item) => isNamed(item) || (item.objectKind === 'task' && item.name.startsWith(prefix)))
+    .filter((item) => isNamed(item) || (isOfTask(item) && item.name.startsWith(prefix)))
     .slice(-limit);
 }
 

@@ -1,4 +1,5 @@
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
+import type { HistoryItem, RequestItem } from '../../model/history.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import type { StackHistory, StackRow, TurnRef, TurnRequest } from '../../model/releases.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.js';
@@ -20,7 +21,6 @@ import type {
   ServiceAnswer,
   ServiceUpdate,
 } from '../../model/swarm-requests.js';
-import type { HistoryItem } from '../wire/records.js';
 
 /**
  * The swarm's objects on a manager. The control plane's `Manager` has this interface.
@@ -32,8 +32,12 @@ export interface SwarmManager {
   updateCluster(version: number, spec: ClusterSpec, rotation: Rotation): Promise<void>;
   /** `undefined` while autolock is off. */
   unlockKey(): string | undefined;
-  /** Changes of objects, oldest first. */
+  /** The latest changes of objects without a gap, oldest first. */
   history(): readonly HistoryItem[];
+  /** Those changes, the older ones that are kept, and requests. */
+  wholeHistory(): readonly HistoryItem[];
+  /** Never waits, and never throws. */
+  recordRequest(item: RequestItem): void;
 
   nodes(): readonly NodeView[];
   updateNode(id: string, version: number, spec: NodeSpec): Promise<void>;

@@ -1,6 +1,6 @@
 /** Admits or refuses a request by its row in the table of routes (ADR 66). */
 import type { IncomingMessage } from 'node:http';
-import type { Socket } from 'node:net';
+import { Socket } from 'node:net';
 import { ADMIN_RIGHTS, type Caller, ROLES } from '../../model/access.js';
 import { TURN_HEADER } from '../../model/releases.js';
 import { requireManager } from '../core/backend.js';
@@ -17,7 +17,10 @@ const NODE_HEADERS = [PEER_HEADER, PEER_ROLE_HEADER, HOP_HEADER];
 const NAME_CHARS_MAX = 200;
 
 /** Returns the caller of a connection without a credential: whoever can open it is root on this host. */
-export function adminCaller({ remoteAddress }: Socket): Caller {
+export function adminCaller(socket: Socket): Caller {
+  // Another node's request arrives through a tunnel.
+  if (!(socket instanceof Socket)) return { ...ADMIN_RIGHTS, name: '', via: 'node', from: '' };
+  const { remoteAddress } = socket;
   const via = remoteAddress === undefined ? 'socket' : 'tcp';
   return { ...ADMIN_RIGHTS, name: '', via, from: remoteAddress ?? '' };
 }

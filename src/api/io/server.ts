@@ -29,7 +29,7 @@ import type { Freshness } from '../wire/records.js';
 import { readTurnHeader } from '../wire/shoal-requests.js';
 import { API_VERSION } from '../wire/system-json.js';
 import { adminCaller, authorize } from './admission.js';
-import { json, type Route, type ServedRoute } from './call.js';
+import { type Call, json, type Route, type ServedRoute } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
 import { EventStreams } from './events.js';
 import { Gateway } from './gateway.js';
@@ -45,6 +45,7 @@ import {
   toApiRefusal,
 } from './http.js';
 import { LogStreams } from './logs.js';
+import { RequestRecorder } from './recorder.js';
 import { blobRoutes } from './routes/blobs.js';
 import { classicRoutes } from './routes/classic.js';
 import { networkRoutes } from './routes/networks.js';
@@ -127,6 +128,7 @@ export class ApiServer {
   readonly #events: EventStreams;
   readonly #gateway: Gateway;
   readonly #callers = new WeakMap<Duplex, () => Caller>();
+  readonly #recorder: RequestRecorder;
   readonly #tcpListeners: TcpListener[] = [];
   /** Upgraded connections, which `closeAllConnections` does not close. */
   readonly #upgraded = new Set<Duplex>();
@@ -148,6 +150,7 @@ export class ApiServer {
     setMaxListeners(0, this.#closing.signal);
     this.#closeGraceMs = closeGraceMs;
     this.#log = log;
+    this.#recorder = new RequestRecorder(backend, log);
     this.#backend = backend;
     this.#gateway = new Gateway(containers, backend);
     this.#headers = {
@@ -233,6 +236,7 @@ export class ApiServer {
     if (!this.#server.listening) return;
     this.#closing.abort();
     this.#events.close();
+    this.#recorder.endPeriod();
     const closed = new Promise<void>((resolve) => {
       this.#server.close(() => resolve());
     });
@@ -274,6 +278,7 @@ export class ApiServer {
       this.#upgrade(request, socket, head).catch((error) => {
         this.#stats.refused += 1;
         const { status, message } = toApiRefusal(error, undefined) ?? internalError(error);
+        this.#recorder.end(request, status, message);
         answerRaw(socket, this.#headers, `${status} ${STATUS_CODES[status] ?? ''}`, message);
       });
     });
@@ -287,12 +292,14 @@ export class ApiServer {
     const path = request.url?.replace(/\?.*/s, '') ?? '/';
     const inner = attempt(() => splitVersion(path).route) ?? path;
     const { caller } = await this.#admit(request, matchUpgradeRule(`${request.method} ${inner}`));
-    await this.#gateway.upgrade(caller, request, socket, head);
+    await this.#recorder.run(request, () => this.#gateway.upgrade(caller, request, socket, head));
+    this.#recorder.end(request, 101);
   }
 
   /** Every request and upgrade passes here. @throws ApiError API_FORBIDDEN */
   async #admit(request: IncomingMessage, match: RouteMatch) {
     const caller = this.#callers.get(request.socket)?.() ?? adminCaller(request.socket);
+    this.#recorder.begin(request, caller, match.name);
     refuseCrossSite(request);
     const sources = {
       backend: this.#backend,
@@ -324,7 +331,7 @@ export class ApiServer {
       const warn = (texts: readonly string[]) => {
         for (const text of texts) response.appendHeader('Shoal-Warning', encodeURI(text));
       };
-      const reply = await found.route.handle({
+      const call: Call = {
         caller,
         rule: match.rule,
         param: (name) => params[name] ?? '',
@@ -337,11 +344,13 @@ export class ApiServer {
         body: () => readJson(request),
         stream: request,
         warn,
-      });
+      };
+      const reply = await this.#recorder.run(request, () => found.route.handle(call));
       if (unused)
         warn(this.#backend.unusedState?.().filter((text) => !unused.includes(text)) ?? []);
       if (reply.kind === 'raw') await reply.serve(request, response);
       else send(response, request.method === 'HEAD', reply, this.#closing.signal);
+      this.#recorder.end(request, response.statusCode);
     } catch (error) {
       this.#refuse(request, response, error, path, route?.refusalContext?.bind(route));
     }
@@ -404,6 +413,7 @@ export class ApiServer {
     const refusal = toApiRefusal(error, context);
     if (refusal === undefined) this.#log.error({ err: error, path }, 'API request failed');
     const { status, message, retryAfterSeconds } = refusal ?? internalError(error);
+    this.#recorder.end(request, status, message);
     if (retryAfterSeconds !== undefined && !response.headersSent)
       response.setHeader('Retry-After', retryAfterSeconds);
     if (status >= 500) this.#stats.failed += 1;

@@ -98,7 +98,7 @@ export interface Freshness {
 export interface HistoryQuery {
   /** Maximum number of entries; the latest are returned. */
   readonly limit: number;
-  /** Kind, id or name of an object. */
+  /** Kind, id or name of an object, or the name or role of a caller. */
   readonly object?: string;
 }
 
@@ -153,20 +153,6 @@ export interface PortItem {
    */
   readonly path?: 'kernel' | 'proxy';
   readonly pathReason?: string;
-}
-
-/** A change of an object. */
-export interface HistoryItem {
-  readonly version: number;
-  readonly atMs: number;
-  /** Kind of the store's command. */
-  readonly kind: string;
-  readonly action: 'create' | 'update' | 'remove';
-  readonly objectKind: string;
-  readonly id: string;
-  readonly name: string;
-  readonly note?: string;
-  readonly by?: string;
 }
 
 export interface RecoverRequest {

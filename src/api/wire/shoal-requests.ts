@@ -64,14 +64,13 @@ export function readEncryptionRequest(body: unknown): EncryptionRequest {
 }
 
 const turnPart = z.string().regex(/^[\w.-]{1,64}$/, 'expected letters, digits, . - and _');
-const by = z.string().max(128);
 const turnBody = z.discriminatedUnion('action', [
   z.object({
     action: z.literal('take'),
     version: z.int().min(0),
     origin: z.discriminatedUnion('kind', [
-      z.object({ kind: z.literal('deploy'), by }),
-      z.object({ kind: z.literal('rollback'), by, to: z.int().min(1) }),
+      z.object({ kind: z.literal('deploy') }),
+      z.object({ kind: z.literal('rollback'), to: z.int().min(1) }),
     ]),
   }),
   z.object({

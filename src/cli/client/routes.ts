@@ -3,7 +3,6 @@ import type { RecoveryReport } from '../../agent/swarm/recovery-report.js';
 import type {
   ClientCertificate,
   FlowsAnswer,
-  HistoryItem,
   HostAnswer,
   LocalAttachment,
   PortItem,
@@ -13,6 +12,7 @@ import type { NodeEntry } from '../../control/index.js';
 import type { CheckAnswer } from '../../features/policy/core/check.js';
 import type { SwarmFlows } from '../../features/policy/wire/flows.js';
 import type { EncryptionStatus } from '../../model/encryption.js';
+import type { HistoryItem } from '../../model/history.js';
 import type { PathStatus } from '../../model/path-status.js';
 import type { RebalancePlan } from '../../model/rebalance.js';
 import type { StackHistory } from '../../model/releases.js';

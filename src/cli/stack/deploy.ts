@@ -21,7 +21,7 @@ import { planStack } from './check.js';
 import { type ImageOptions, ImageResolver } from './images.js';
 import { DeployOrder } from './order.js';
 import type { DeployStep, PlannedService } from './step.js';
-import { awaitFreeStack, DeployTurn, nameClient } from './turn.js';
+import { awaitFreeStack, DeployTurn } from './turn.js';
 import { decideService, deployService, type ServiceDecision } from './update.js';
 import { awaitStopped, poll, readDependency, type WaitOptions } from './wait.js';
 import { DeployWatch } from './watch.js';
@@ -50,7 +50,7 @@ type Deployment = Awaited<ReturnType<typeof planDeployment>>;
 type BlobIds = Readonly<Record<BlobCollection, Map<string, BlobId>>>;
 
 export async function deployStack(api: SwarmApi, stack: Stack, options: DeployOptions) {
-  const origin = { kind: 'deploy', by: nameClient() } as const;
+  const origin = { kind: 'deploy' } as const;
   await changeStack(api, stack.name, async () => ({ stack, origin }), options);
 }
 

@@ -16,7 +16,6 @@ import { refusedWith } from '../error.js';
 import { ago } from '../format/units.js';
 import { formatTable } from '../output.js';
 import { changeStack, type DeployOptions } from './deploy.js';
-import { nameClient } from './turn.js';
 import { runsOnlyOnce } from './update.js';
 
 /** @throws CliError if the swarm keeps no releases, or the stack has none. */
@@ -70,7 +69,7 @@ export async function rollBackStack(
     const stack = await readRelease(api, name, number);
     options.print(`Returning ${name} to release ${number}`);
     for (const one of stack.untouched ?? []) options.print(`Skipping ${one}: it runs once`);
-    return { stack, origin: { kind: 'rollback', by: nameClient(), to: number } as const };
+    return { stack, origin: { kind: 'rollback', to: number } as const };
   };
   if (!(await changeStack(api, name, source, { ...options, prune: true, resolveImage: 'never' })))
     options.print(`${name} is as in release ${number} already: for another one, give --to`);

@@ -1,5 +1,4 @@
 /** One deployment at a time changes a stack: the one that has its turn (ADR 64). */
-import { hostname } from 'node:os';
 import { newId } from '../../base/io/ids.js';
 import {
   CAUSE_CHARS_MAX,
@@ -15,9 +14,6 @@ import { CliError, ignoreCliError } from '../error.js';
 import { poll, type WaitOptions } from './wait.js';
 
 const RENEW_MS = TURN_LEASE_MS / 4;
-
-/** Names this client to others that wait for it, and in the history. */
-export const nameClient = () => `${process.env['USER'] ?? 'user'}@${hostname()}`.slice(0, 128);
 
 const isRefused = (error: unknown, code: string) =>
   error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.refusal === code;

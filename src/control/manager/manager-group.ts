@@ -5,6 +5,8 @@ import { assert } from '../../base/assert.js';
 import { formatHostPort, parseHostPort } from '../../base/host-port.js';
 import type { Logger } from '../../base/logger.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
+import type { Actor } from '../../model/history.js';
+import { currentRequest } from '../../model/io/writing-request.js';
 import { invalidRequest, SwarmError } from '../../model/swarm-error.js';
 import type { ClusterId, ClusterObject, NodeId, NodeObject } from '../../model/swarm-model.js';
 import {
@@ -72,7 +74,7 @@ export interface ManagerOptions {
 
 export type ManagerParts = Pick<
   ManagerGroup,
-  'replica' | 'cluster' | 'options' | 'log' | 'nowMs' | 'propose'
+  'replica' | 'cluster' | 'options' | 'log' | 'nowMs' | 'propose' | 'proposeForCaller'
 >;
 
 /** Called once for each manager that has the complete state. @param wake Asks for a call of `settle` soon. */
@@ -357,11 +359,19 @@ export class ManagerGroup {
   }
 
   /** Resolves when the command is committed and applied here. @throws SwarmError */
-  propose(body: CommandBody | Transaction): Promise<{ readonly id: string }> {
+  propose(body: CommandBody | Transaction, actor?: Actor): Promise<{ readonly id: string }> {
     // An older leader would not notice a new field.
     const refusal = levelRefusal(this.replica.state, body);
     if (refusal !== undefined) return Promise.reject(refusal);
-    return this.leader.propose({ ...body, atMs: this.nowMs() });
+    const origin = actor && { by: actor.by, actor, proposer: this.replica.id };
+    return this.leader.propose({ ...body, atMs: this.nowMs(), ...origin });
+  }
+
+  /** Proposes in the name of the client whose request is being served. Work of Shoal's own must call `propose`. */
+  proposeForCaller(body: CommandBody | Transaction): Promise<{ readonly id: string }> {
+    const request = currentRequest();
+    if (request !== undefined) request.isRecorded = true;
+    return this.propose(body, request?.actor);
   }
 
   /** Applies to new connections only. */

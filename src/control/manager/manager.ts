@@ -7,6 +7,7 @@ import { newId } from '../../base/io/ids.js';
 import { waitAtMost } from '../../base/io/wait-at-most.js';
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
+import type { HistoryItem, RequestItem } from '../../model/history.js';
 import { labelRefusal } from '../../model/label-problems.js';
 import type { LabelScope } from '../../model/labels.js';
 import type { PinChange, ServicePins } from '../../model/pins.js';
@@ -88,11 +89,11 @@ import {
   describeStack,
   findEncryptionWaits,
   findStoredNetwork,
-  type HistoryEntry,
   levelObstacles,
   ONLY_ROW,
   serviceProblem,
   subnetConflict,
+  type Transaction,
   underlayBlocks,
   withNodeProblem,
 } from '../store/index.js';
@@ -106,6 +107,7 @@ import type { ManagerGroup } from './manager-group.js';
 import { ManagerLock } from './manager-lock.js';
 import { StoreView } from './orchestrate-store.js';
 import { LeaderOrchestrator } from './orchestrator.js';
+import { RequestQueue } from './request-queue.js';
 import type { StateCheckResult } from './state-checks.js';
 
 /** Time to wait for a quorum before a read is served from the local state. */
@@ -144,6 +146,7 @@ export class Manager {
   readonly #leaderTasks: LeaderTasks;
   readonly #orchestrator: LeaderOrchestrator;
   readonly #lock: ManagerLock;
+  readonly #requests: RequestQueue;
   readonly #timer: NodeJS.Timeout;
   /** Cached per service version: each waiting CLI asks five times a second. */
   readonly #outdated = new WeakMap<ServiceObject, Outdated>();
@@ -170,6 +173,7 @@ export class Manager {
     this.#leaderTasks = new LeaderTasks(group, this.#features);
     this.#orchestrator = new LeaderOrchestrator(group);
     this.#lock = new ManagerLock(group, unlockKey);
+    this.#requests = new RequestQueue(group);
     group.serve(
       {
         onCa: (socket, remoteAddress) => this.#caServer.serve(socket, remoteAddress),
@@ -364,8 +368,16 @@ export class Manager {
     return this.group.replica.watch(listener);
   }
 
-  history(): readonly HistoryEntry[] {
+  history(): readonly HistoryItem[] {
     return this.group.replica.history();
+  }
+
+  wholeHistory(): readonly HistoryItem[] {
+    return this.group.replica.wholeHistory();
+  }
+
+  recordRequest(item: RequestItem): void {
+    this.#requests.add(item);
   }
 
   /** Returns `undefined` while autolock is off. */
@@ -412,10 +424,9 @@ export class Manager {
       forceRotate: spec.ca?.forceRotate ?? 0,
       given: rotation.givenRoot,
     });
-    await this.group.leader.propose({
+    await this.#propose({
       kind: 'transaction',
       commands: [update, { kind: 'ca_rotation_start', ca, trust: await publicTrust(ca) }],
-      atMs: this.group.nowMs(),
     });
   }
 
@@ -512,7 +523,7 @@ export class Manager {
       ...(turn && { turn }),
     };
     const before = this.#features.flatMap((feature) => feature.beforeCreate?.(spec) ?? []);
-    const { id } = await this.group.propose(
+    const id = await this.#propose(
       before.length > 0 ? { kind: 'transaction', commands: [...before, create] } : create,
     );
     return this.#answerFor(id);
@@ -630,7 +641,7 @@ export class Manager {
   /** Makes all changes or none. @throws SwarmError as `changePin` of the store, `SWARM_UNSUPPORTED` below feature level 7. */
   async changePins(changes: readonly PinChange[]): Promise<void> {
     const commands = changes.map((one) => ({ kind: 'volume_pin' as const, ...one }));
-    await this.group.propose({ kind: 'transaction', commands });
+    await this.#propose({ kind: 'transaction', commands });
   }
 
   /**
@@ -684,8 +695,8 @@ export class Manager {
     return this.group.replica.state;
   }
 
-  async #propose(body: CommandBody): Promise<string> {
-    return (await this.group.propose(body)).id;
+  async #propose(body: CommandBody | Transaction): Promise<string> {
+    return (await this.group.proposeForCaller(body)).id;
   }
 
   /** A write that would change nothing stays out of the log, but only a current state can tell that. */
@@ -844,7 +855,7 @@ export class Manager {
       const own = this.#state.row('node', nodeId)?.manager;
       if (own === undefined || (own.raftId === raftId && own.address === address)) return;
       try {
-        await this.#propose({
+        await this.group.propose({
           kind: 'node_observe',
           nodeId,
           observation: { manager: { raftId, address } },

@@ -1,6 +1,8 @@
 import type { Duplex } from 'node:stream';
 import { assert } from '../../base/assert.js';
+import { newId } from '../../base/io/ids.js';
 import type { Logger } from '../../base/logger.js';
+import { type HistoryItem, RECORD_MESSAGE, toLogFields } from '../../model/history.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { NodeId } from '../../model/swarm-model.js';
 import {
@@ -17,7 +19,6 @@ import {
   type Command,
   type CommandResult,
   encodeBatch,
-  type HistoryEntry,
   levelRefusal,
   ONLY_ROW,
   type ReadonlyState,
@@ -67,6 +68,8 @@ interface EntryResult {
 
 /** This manager's replica of the cluster's state: the store as raft's state machine. */
 export class Replica {
+  /** New at each start. A replica logs only the commands that carry its id, and so none at a replay. */
+  readonly id: string;
   readonly #machine: StoreMachine;
   readonly raft: RaftNode;
   readonly #waiters: AppliedWaiters;
@@ -74,11 +77,13 @@ export class Replica {
   #waiting: Waiting[] = [];
 
   private constructor(
+    id: string,
     machine: StoreMachine,
     raft: RaftNode,
     waiters: AppliedWaiters,
     restoredListeners: Set<() => void>,
   ) {
+    this.id = id;
     this.#machine = machine;
     this.raft = raft;
     this.#waiters = waiters;
@@ -88,8 +93,12 @@ export class Replica {
   /** @throws RaftError, RaftStorageError or ControlError if the files are damaged or unsupported. */
   static async open(config: ReplicaConfig): Promise<Replica> {
     const { log, onFatal } = config;
+    const id = newId<string>().slice(0, 8);
     const machine = new StoreMachine({
       onFatal,
+      onRecord: (entry, { proposer }) => {
+        if (proposer === id) log.info(toLogFields(entry), RECORD_MESSAGE);
+      },
       onCheck: (index, state) => config.onCheck?.(index, state),
       onFault: (error, command) =>
         log.error(
@@ -128,7 +137,7 @@ export class Replica {
       },
       onFatal,
     });
-    return new Replica(machine, raft, waiters, restoredListeners);
+    return new Replica(id, machine, raft, waiters, restoredListeners);
   }
 
   get state(): ReadonlyState {
@@ -144,8 +153,12 @@ export class Replica {
     return this.raft.status();
   }
 
-  history(): readonly HistoryEntry[] {
+  history(): readonly HistoryItem[] {
     return this.#machine.history();
+  }
+
+  wholeHistory(): readonly HistoryItem[] {
+    return this.#machine.wholeHistory();
   }
 
   capture(): Iterable<Uint8Array> {
@@ -171,7 +184,8 @@ export class Replica {
    * log entry.
    * @throws RaftError as `RaftNode.propose`; SwarmError the store's refusal.
    */
-  propose(item: BatchItem<Command>): Promise<AppliedCommand> {
+  propose({ dedupe, command }: BatchItem<Command>): Promise<AppliedCommand> {
+    const item = { dedupe, command: { proposer: this.id, ...command } };
     const refusal = levelRefusal(this.state, item.command);
     if (refusal !== undefined) return Promise.reject(refusal);
     return new Promise((resolve, reject) => {

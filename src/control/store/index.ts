@@ -16,7 +16,6 @@ export { findStoredNetwork } from './core/decide-network.js';
 export { checkTurn, describeStack } from './core/decide-release.js';
 export { isNewStatus } from './core/decide-task.js';
 export { clusterOf } from './core/decision.js';
-export type { HistoryEntry } from './core/history.js';
 export { checkManagerLevel, clusterLevel, levelObstacles, levelRefusal } from './core/level.js';
 export * from './core/machine.js';
 export { shouldMoveIngress } from './core/move-ingress.js';

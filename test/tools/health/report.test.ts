@@ -2,7 +2,6 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { gatherReport } from '../../../src/tools/health/report/gather.js';
 import {
   HIDDEN,
   redactHistory,
@@ -10,7 +9,8 @@ import {
   redactObject,
   redactStatus,
   redactText,
-} from '../../../src/tools/health/report/redact.js';
+} from '../../../src/tools/health/report/core/redact.js';
+import { gatherReport } from '../../../src/tools/health/report/gather.js';
 import { makeOverview } from '../../cli/overviews.js';
 import { fakeAgent, scratch, shoal } from '../../cli/shoal.js';
 import { fc } from '../../support/properties.js';

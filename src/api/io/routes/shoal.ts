@@ -46,7 +46,7 @@ export function shoalRoutes(backend: ApiBackend): Route[] {
     })),
     readingRoute('GET', '/shoal/v1/history', (call) => {
       const query = readHistoryQuery(call.query);
-      return json(selectHistory(requireManager(backend).history(), query));
+      return json(selectHistory(requireManager(backend).wholeHistory(), query));
     }),
     plainRoute('GET', '/shoal/v1/snapshot', async () => {
       requireManager(backend);

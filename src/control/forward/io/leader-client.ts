@@ -76,6 +76,10 @@ export class LeaderClient {
     this.#unsubscribe = config.onLeaderChange(() => this.#wake());
   }
 
+  get isClosed(): boolean {
+    return this.#closing.signal.aborted;
+  }
+
   stats(): LeaderClientStats {
     return { waiting: this.#requests, retries: this.#retries };
   }
@@ -85,8 +89,7 @@ export class LeaderClient {
    * @throws SwarmError the store's refusal; `SWARM_NO_QUORUM` if nothing was changed;
    *   `SWARM_OUTCOME_UNKNOWN` if the command may have been committed.
    */
-  async propose(command: object): Promise<{ readonly id: string; readonly index: number }> {
-    const dedupe = newId<string>();
+  async propose(command: object, dedupe = newId<string>()) {
     const done = await this.#request<Extract<ProposeOutcome, { kind: 'done' }>>(
       (leader, options) =>
         leader.local

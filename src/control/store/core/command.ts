@@ -1,5 +1,6 @@
 import type { Credential } from '../../../model/access.js';
 import type { EncryptionRequest } from '../../../model/encryption.js';
+import type { Actor, RequestItem } from '../../../model/history.js';
 import type { PinChange } from '../../../model/pins.js';
 import type { TurnRef, TurnRequest } from '../../../model/releases.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
@@ -90,6 +91,8 @@ export type CommandBody =
   | { readonly kind: 'cluster_level'; readonly level: number }
   /** Changes nothing: marks a position in the log at which the managers compare their states. */
   | { readonly kind: 'state_check' }
+  /** Changes no row, and adds requests to the history. */
+  | { readonly kind: 'request_record'; readonly items: readonly RequestItem[] }
   /** Starts replacing the root CA; see `ClusterSecrets.ca`. */
   | {
       readonly kind: 'ca_rotation_start';
@@ -239,6 +242,10 @@ interface CommandContext {
   readonly atMs: number;
   /** Initiator, for the history. */
   readonly by?: string;
+  /** The caller who asked for the command. Below feature level 9 it is ignored. */
+  readonly actor?: Actor;
+  /** The `Replica.id` of the manager that writes the command's log lines. */
+  readonly proposer?: string;
 }
 
 export type SingleCommand = CommandBody & CommandContext;

@@ -8,6 +8,7 @@ import {
   RELEASES_LEVEL,
   type Release,
   type ReleaseChange,
+  type ReleaseOrigin,
   type ReleaseResult,
   type StackHistory,
   type StackRow,
@@ -19,7 +20,7 @@ import {
   type ServiceObject,
   type ServiceSpec,
 } from '../../../model/service-model.js';
-import { isSameSpec, listChangedFields } from '../../../model/spec-changes.js';
+import { isSameSpec, listChangedSettings } from '../../../model/spec-changes.js';
 import type { SingleCommand } from './command.js';
 import { type CommandOf, change, checkVersion, type Decision } from './decision.js';
 import { clusterLevel } from './level.js';
@@ -39,6 +40,10 @@ const MINOR_FIELDS: ReadonlySet<string> = new Set(['replicas', 'force_update']);
 
 const stackOf = (row: ServiceObject | undefined) =>
   row?.pendingDelete === true ? undefined : row?.spec.labels[NAMESPACE_LABEL];
+
+function signed(origin: ReleaseOrigin, { actor }: Pick<SingleCommand, 'actor'>): ReleaseOrigin {
+  return actor ? { ...origin, by: `${actor.by}@${actor.from ?? actor.on}` } : origin;
+}
 
 function listServices(state: ReadonlyState, stack: string): ServiceObject[] {
   return [...state.rows('service')]
@@ -87,7 +92,12 @@ export function changeTurn(state: ReadonlyState, command: CommandOf<'stack_turn'
       .map(({ name }) => change(state, 'stack', name, undefined));
     if (state.size('stack') - abandoned.length >= STACKS_MAX)
       throw exhausted('stack', `the swarm has ${STACKS_MAX} stacks, and no room for more`);
-    const turn = { id, origin: command.origin, startedAtMs: atMs, renewedAtMs: atMs };
+    const turn = {
+      id,
+      origin: signed(command.origin, command),
+      startedAtMs: atMs,
+      renewedAtMs: atMs,
+    };
     return { id, changes: [...abandoned, putRow(state, { ...row, turn })] };
   }
   const turn = { ...checkTurn(state, command.turn), renewedAtMs: atMs };
@@ -135,7 +145,7 @@ function toChange(
   const service = (after ?? before)?.spec.name ?? '';
   if (before === undefined || after === undefined)
     return { service, action: after ? 'added' : 'removed', fields: [] };
-  const fields = listChangedFields(before.spec, after.spec);
+  const fields = listChangedSettings({ spec: before.spec }, { spec: after.spec });
   if (fields.length > 0) return { service, action: 'changed', fields };
   const isRetry = before.updateStatus?.state.endsWith('paused');
   return isRetry ? { service, action: 'retried', fields } : undefined;
@@ -169,10 +179,12 @@ function recordChange(
   const { atMs } = command;
   const turn = 'turn' in command && command.turn.stack === row.name ? row.turn : undefined;
   const made = toChange(before, after);
+  const origin = turn?.origin ?? signed({ kind: 'other' }, command);
   const last = row.releases.at(-1);
   const isOpen =
     last !== undefined &&
     last.turnId === turn?.id &&
+    last.origin.by === origin.by &&
     (turn !== undefined || Math.abs(atMs - last.changedAtMs) < GROUP_MS) &&
     last.changes.every(({ service }) => service !== made?.service);
   const isMinor = made?.action === 'changed' && made.fields.every((one) => MINOR_FIELDS.has(one));
@@ -188,7 +200,7 @@ function recordChange(
   // `docker stack rm` removes only the services. A deployment may prune the last one before it creates the next.
   if (services.length === 0 && turn === undefined)
     return state.row('stack', row.name) && change(state, 'stack', row.name, undefined);
-  const filled = { ...open, services, changes: [...open.changes, made], changedAtMs: atMs };
+  const filled = { ...open, origin, services, changes: [...open.changes, made], changedAtMs: atMs };
   return putRow(state, withinLimits(state, row, releases.with(-1, filled)));
 }
 
@@ -213,8 +225,7 @@ function withNewRelease(
   const foundAtMs = present.reduce((latest, one) => Math.max(latest, one.updatedAtMs), 0);
   const earlier = releases.length === 0 && present.length > 0 ? [create([], foundAtMs)] : releases;
   // The outcome holds if the client never reports another.
-  const ofTurn =
-    turn && ({ turnId: turn.id, origin: turn.origin, outcome: 'interrupted' } as const);
+  const ofTurn = turn && ({ turnId: turn.id, outcome: 'interrupted' } as const);
   return [...earlier, { ...create(earlier, atMs), ...ofTurn }];
 }
 

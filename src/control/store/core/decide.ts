@@ -61,6 +61,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   cluster_update: updateCluster,
   cluster_level: raiseLevel,
   state_check: () => ({ id: '', changes: [] }),
+  request_record: () => ({ id: '', changes: [] }),
   ca_rotation_start: changeCa,
   ca_rotation_finish: changeCa,
   gossip_keys_rotate: rotateGossipKeys,

@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.js';
 import type { ObjectMeta } from '../../../model/swarm-model.js';
-import type { CommandBody } from './command.js';
+import type { CommandBody, SingleCommand } from './command.js';
 import { refuse } from './refuse.js';
 import type { StoreRows, TableName } from './rows.js';
 import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
@@ -14,7 +14,8 @@ export interface Decision {
 export type CommandOf<Kind extends CommandBody['kind']> = Extract<
   CommandBody,
   { readonly kind: Kind }
-> & { readonly atMs: number };
+> &
+  Pick<SingleCommand, 'atMs' | 'actor'>;
 
 export function change<Name extends TableName>(
   state: ReadonlyState,

@@ -1,7 +1,9 @@
+import { type HistoryItem, RECORD_LEVEL } from '../../../model/history.js';
 import { type TaskObject, taskName } from '../../../model/service-model.js';
+import { listChangedSettings } from '../../../model/spec-changes.js';
 import type { NodeObject } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
-import type { CommandBody, SingleCommand } from './command.js';
+import type { SingleCommand } from './command.js';
 import type { TableName } from './rows.js';
 import type { StoreChange } from './state.js';
 
@@ -9,36 +11,16 @@ const HISTORY_MAX = 10_000;
 /** Trimming copies the array, so it waits for this many entries beyond the limit. */
 const HISTORY_SLACK = 500;
 
-export type HistoryObjectKind =
-  | 'cluster'
-  | 'node'
-  | 'network'
-  | 'attachment'
-  | 'secret'
-  | 'config'
-  | 'credential'
-  | 'service'
-  | 'task';
+/**
+ * Older entries stay while they are among the latest of their group and role. So neither orchestration nor refusals
+ * displace a change, and no caller displaces an entry of a higher role.
+ */
+const KEPT_MAX = { change: 4_000, access: 2_000, refuse: 500 } as const;
 
-/** One object changed by one command. Never contains secrets or keys. */
-export interface HistoryEntry {
-  /** The store's version after the command. */
-  readonly version: number;
-  readonly atMs: number;
-  readonly kind: CommandBody['kind'];
-  readonly action: 'create' | 'update' | 'remove';
-  readonly objectKind: HistoryObjectKind;
-  readonly id: string;
-  readonly name: string;
-  /**
-   * State change of a node (`ready → down (heartbeat failure)`), or the reason a task failed.
-   */
-  readonly note?: string;
-  /** Initiator of the command, if known. */
-  readonly by?: string;
-}
+const SHOAL = { by: 'shoal' } as const;
+const SPEC_UPDATE = /^(?:cluster|node|service|secret|config)_update$/;
 
-const OBJECT_KINDS: Readonly<Record<TableName, HistoryObjectKind | undefined>> = {
+const OBJECT_KINDS: Readonly<Record<TableName, string | undefined>> = {
   cluster: 'cluster',
   secrets: 'cluster',
   node: 'node',
@@ -57,58 +39,113 @@ const OBJECT_KINDS: Readonly<Record<TableName, HistoryObjectKind | undefined>> =
   credential: 'credential',
 };
 
-/** The most recent changes; identical on every manager. */
+/** The most recent changes and requests; identical on every manager. */
 export class History {
-  #entries: HistoryEntry[] = [];
+  #entries: HistoryItem[] = [];
+  #trimAt = HISTORY_MAX + HISTORY_SLACK;
 
-  add(version: number, command: SingleCommand, changes: readonly StoreChange[]): void {
-    for (const change of changes) {
-      const entry = entryOf(version, command, change);
+  /** @returns The new changes that a shipped log should have. */
+  add(
+    version: number,
+    command: SingleCommand,
+    changes: readonly StoreChange[],
+    level: number,
+  ): HistoryItem[] {
+    if (command.kind === 'request_record')
+      this.#entries.push(...command.items.map((item) => ({ version, ...item })));
+    const added: HistoryItem[] = [];
+    for (const [change, entry] of listEntries(version, command, changes, level)) {
       // The cluster and its secrets are two rows but one object.
       const last = this.#entries.at(-1);
-      if (entry === undefined || (entry.objectKind === 'cluster' && isSameChange(entry, last)))
-        continue;
-      this.#entries.push(entry);
+      if (entry.objectKind === 'cluster' && isSameChange(entry, last)) continue;
+      const whole = level < RECORD_LEVEL ? entry : withAuthor(entry, command, change);
+      this.#entries.push(whole);
+      if (groupOf(whole) !== undefined) added.push(whole);
     }
-    if (this.#entries.length >= HISTORY_MAX + HISTORY_SLACK)
-      this.#entries = this.#entries.slice(-HISTORY_MAX);
+    if (this.#entries.length >= this.#trimAt) this.replace(this.#entries);
+    return added;
   }
 
-  /** Oldest first. */
-  entries(): readonly HistoryEntry[] {
-    return this.#entries.slice(-HISTORY_MAX);
+  /** The latest changes without a gap, oldest first. */
+  entries(): readonly HistoryItem[] {
+    return this.#entries.filter(isChange).slice(-HISTORY_MAX);
   }
 
-  replace(entries: readonly HistoryEntry[]): void {
-    this.#entries = entries.slice(-HISTORY_MAX);
+  /** Oldest first. The result does not depend on when the array was trimmed. */
+  all(): HistoryItem[] {
+    const counts = new Map<string, number>();
+    let changes = 0;
+    const isKept = (entry: HistoryItem) => {
+      const isRecent = isChange(entry) && ++changes <= HISTORY_MAX;
+      const group = groupOf(entry);
+      if (group === undefined) return isRecent;
+      const key = `${group} ${entry.role}`;
+      const count = (counts.get(key) ?? 0) + 1;
+      counts.set(key, count);
+      return isRecent || count <= KEPT_MAX[group];
+    };
+    return this.#entries.toReversed().filter(isKept).reverse();
+  }
+
+  replace(entries: readonly HistoryItem[]): void {
+    this.#entries = [...entries];
+    this.#entries = this.all();
+    this.#trimAt = Math.max(this.#entries.length, HISTORY_MAX) + HISTORY_SLACK;
   }
 }
 
-function isSameChange(entry: HistoryEntry, last: HistoryEntry | undefined): boolean {
+const isChange = ({ objectKind }: HistoryItem) => objectKind !== 'request';
+
+/** Returns `undefined` for the steps of orchestration, and for writes without effect. */
+function groupOf(entry: HistoryItem): keyof typeof KEPT_MAX | undefined {
+  const { action, kind, objectKind, fields, role } = entry;
+  if (action === 'access' || action === 'refuse') return action;
+  if (fields !== undefined) return fields.length > 0 ? 'change' : undefined;
+  const isJoin = kind === 'node_create' && entry.by === SHOAL.by;
+  return (role !== undefined || isJoin) && objectKind !== 'attachment' ? 'change' : undefined;
+}
+
+function isSameChange(entry: HistoryItem, last: HistoryItem | undefined): boolean {
   return last?.objectKind === entry.objectKind && last.version === entry.version;
 }
 
-function entryOf(
+function listEntries(
   version: number,
   command: SingleCommand,
-  change: StoreChange,
-): HistoryEntry | undefined {
-  const objectKind = OBJECT_KINDS[change.table];
+  changes: readonly StoreChange[],
+  level: number,
+): (readonly [StoreChange, HistoryItem])[] {
   // A frequent job would displace all other entries.
-  const isOfRun = ['job_due', 'job_rewind', 'job_end'].includes(command.kind);
-  if (objectKind === undefined || isOfRun || !isRecorded(change)) return undefined;
-  const note = noteOf(change);
-  return {
-    version,
-    atMs: command.atMs,
-    kind: command.kind,
-    action:
-      change.before === undefined ? 'create' : change.after === undefined ? 'remove' : 'update',
-    objectKind,
-    ...identityOf(change),
-    ...(note !== undefined && { note }),
-    ...(command.by !== undefined && { by: command.by }),
-  };
+  if (['job_due', 'job_rewind', 'job_end'].includes(command.kind)) return [];
+  const toEntry = (change: StoreChange, note?: string): readonly [StoreChange, HistoryItem] => [
+    change,
+    {
+      version,
+      atMs: command.atMs,
+      kind: command.kind,
+      action:
+        change.before === undefined ? 'create' : change.after === undefined ? 'remove' : 'update',
+      objectKind: OBJECT_KINDS[change.table] ?? change.table,
+      ...identityOf(change),
+      ...(note !== undefined && { note }),
+      ...(command.by !== undefined && { by: command.by }),
+    },
+  ];
+  const usual = changes.filter((one) => OBJECT_KINDS[one.table] !== undefined && isRecorded(one));
+  if (usual.length > 0 || level < RECORD_LEVEL || command.actor === undefined)
+    return usual.map((change) => toEntry(change, noteOf(change)));
+  // A caller's command has an entry whichever table it changes. A deployment's turn is in its release.
+  const others = changes.filter(({ table }) => table !== 'stack' && table !== 'cursor');
+  return others.slice(-1).map((change) => toEntry(change));
+}
+
+function withAuthor(entry: HistoryItem, command: SingleCommand, change: StoreChange): HistoryItem {
+  const { before, after } = change;
+  const hasSpec = before && after && 'spec' in before && 'spec' in after && change.table !== 'task';
+  const fields = hasSpec ? listChangedSettings(before, after) : [];
+  if (command.kind === 'cluster_update' && command.unlockKey) fields.push('unlock_key');
+  const hasFields = fields.length > 0 || SPEC_UPDATE.test(command.kind);
+  return { ...SHOAL, ...entry, ...command.actor, ...(hasFields && { fields }) };
 }
 
 /**
@@ -144,7 +181,10 @@ function identityOf(change: StoreChange): { readonly id: string; readonly name: 
     const hostname = 'description' in row ? row.description.hostname : '';
     return { id: 'id' in row ? row.id : change.key, name: row.spec.name || hostname };
   }
-  return { id: change.key, name: 'name' in row ? row.name : '' };
+  return {
+    id: change.key,
+    name: 'name' in row ? row.name : change.table === 'pin' ? change.key : '',
+  };
 }
 
 function noteOf(change: StoreChange): string | undefined {

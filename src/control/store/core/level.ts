@@ -1,6 +1,7 @@
 import { ACCESS_LEVEL } from '../../../model/access.js';
 import { IDENTITY_LEVEL } from '../../../model/data-identity.js';
 import { levelOf } from '../../../model/feature-level.js';
+import { RECORD_LEVEL } from '../../../model/history.js';
 import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
 import { READINESS_LEVEL } from '../../../model/readiness.js';
 import { RELEASES_LEVEL } from '../../../model/releases.js';
@@ -30,6 +31,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   // `levelRefusal` asks the managers' levels instead.
   cluster_level: 1,
   state_check: 2,
+  request_record: RECORD_LEVEL,
   ca_rotation_start: 1,
   ca_rotation_finish: 1,
   gossip_keys_rotate: 1,

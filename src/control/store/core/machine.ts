@@ -1,4 +1,5 @@
 import { entryOf } from '../../../base/collections.js';
+import type { HistoryItem } from '../../../model/history.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
 import { ControlError } from '../../core/control-error.js';
 import { errorOf, refusalOf } from '../../wire/refusal.js';
@@ -6,7 +7,7 @@ import { type BatchItem, decodeItems, encodeItems } from '../wire/batch.js';
 import { decodeSnapshot, encodeSnapshot, type SnapshotLine } from '../wire/snapshot.js';
 import type { Command } from './command.js';
 import { apply, isCommand } from './decide.js';
-import { History, type HistoryEntry } from './history.js';
+import { History } from './history.js';
 import { clusterLevel } from './level.js';
 import { type Outcome, Outcomes } from './outcomes.js';
 import { TABLE_NAMES, type TableName } from './rows.js';
@@ -35,6 +36,8 @@ export interface StoreMachineConfig {
   onFatal(error: ControlError): void;
   /** Called when a command failed because of a bug. Every manager refuses it in the same way. */
   onFault?(error: unknown, command: Command): void;
+  /** Called for each change of a caller, and each setting that Shoal has changed, also when the log is replayed. */
+  onRecord?(entry: HistoryItem, command: Command): void;
   /** Called with the state at each `state_check`. */
   onCheck?(index: number, state: StateSnapshot): void;
 }
@@ -79,8 +82,12 @@ export class StoreMachine {
   }
 
   /** Oldest first. */
-  history(): readonly HistoryEntry[] {
+  history(): readonly HistoryItem[] {
     return this.#history.entries();
+  }
+
+  wholeHistory(): readonly HistoryItem[] {
+    return this.#history.all();
   }
 
   stats(): StoreMachineStats {
@@ -122,7 +129,7 @@ export class StoreMachine {
     const { version, rows } = this.#state.snapshot();
     return encodeSnapshot(
       version,
-      linesOf(rows, this.#outcomes.entries(), this.history()),
+      linesOf(rows, this.#outcomes.entries(), this.wholeHistory()),
       clusterLevel(this.#state),
     );
   }
@@ -158,8 +165,10 @@ export class StoreMachine {
     this.#stats.commands++;
     try {
       const parts = apply(this.#state, command);
+      const level = clusterLevel(this.#state);
       for (const part of parts) {
-        this.#history.add(part.version, part.command, part.changes);
+        for (const entry of this.#history.add(part.version, part.command, part.changes, level))
+          this.#config.onRecord?.(entry, command);
         if (this.#listeners.size > 0) this.#pendingChanges.push(...part.changes);
       }
       return { ids: parts.map(({ id }) => id) };
@@ -201,7 +210,7 @@ function resultOf(outcome: Outcome): CommandResult | SwarmError {
 function* linesOf(
   rows: StateSnapshot['rows'],
   outcomes: readonly (readonly [string, Outcome])[],
-  history: readonly HistoryEntry[],
+  history: readonly HistoryItem[],
 ): Generator<SnapshotLine, void, undefined> {
   for (const table of TABLE_NAMES)
     for (const [key, row] of rows[table] ?? []) yield [table, key, row];
@@ -215,7 +224,7 @@ interface SnapshotParts {
   readonly schema: number;
   readonly state: StateSnapshot;
   readonly outcomes: readonly (readonly [string, Outcome])[];
-  readonly history: readonly HistoryEntry[];
+  readonly history: readonly HistoryItem[];
 }
 
 /** @throws ControlError `CONTROL_STORE_CORRUPT`, `CONTROL_STORE_SCHEMA`. */
@@ -254,7 +263,7 @@ function partsOf(data: Uint8Array): SnapshotParts {
       ) as unknown as StateSnapshot['rows'],
     },
     outcomes: (tables.get('=outcome') ?? []) as [string, Outcome][],
-    history: (tables.get('=history') ?? []).map(([, entry]) => entry as HistoryEntry),
+    history: (tables.get('=history') ?? []).map(([, entry]) => entry as HistoryItem),
   };
 }
 

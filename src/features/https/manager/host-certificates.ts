@@ -70,7 +70,7 @@ export class HostCertificates {
         { code: 'SWARM_PRECONDITION' },
         `the swarm orders no certificate, because ${fault}: see 'shoal status'`,
       );
-    await this.#group.propose({ kind: 'certificate_request', name });
+    await this.#group.proposeForCaller({ kind: 'certificate_request', name });
   }
 
   /**
@@ -83,11 +83,11 @@ export class HostCertificates {
     if (account === undefined) return [];
     const { revision, failure } = account;
     const fresh = { ...generateKey(), ...(failure && { failure }) };
-    await this.#group.propose({ kind: 'acme_account', revision, account: fresh });
+    await this.#group.proposeForCaller({ kind: 'acme_account', revision, account: fresh });
     // An unused name gets a new certificate when a service uses it again.
     const all = [...this.#group.replica.state.rows('certificate')];
     await mapConcurrently(all, REQUESTS_MAX, ({ name }) =>
-      this.#group.propose({ kind: 'certificate_request', name }),
+      this.#group.proposeForCaller({ kind: 'certificate_request', name }),
     );
     return names;
   }

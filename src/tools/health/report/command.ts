@@ -20,8 +20,8 @@ import {
 import { write } from '../../../cli/standard-streams.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
 import { counted, listWords } from '../problems/index.js';
+import { redactLog } from './core/redact.js';
 import { type Gathered, gatherReport } from './gather.js';
-import { redactLog } from './redact.js';
 
 const REPORT_FLAGS = [
   ['--out <file>', "file to create, or '-' (default: shoal-report-TIME.tar.gz)"],

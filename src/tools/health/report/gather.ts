@@ -15,7 +15,7 @@ import {
   redactStatus,
   redactText,
   redactTexts,
-} from './redact.js';
+} from './core/redact.js';
 
 const REQUEST_MS_MAX = 10_000;
 /** With the archive's folder and a file's name, a node's folder must fit the 100 bytes of a tar header. */

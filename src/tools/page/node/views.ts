@@ -1,5 +1,6 @@
 import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { levelOf } from '../../../model/feature-level.js';
+import { describeActor, describeDetails, type HistoryItem } from '../../../model/history.js';
 import {
   describeSample,
   formatSpan,
@@ -40,6 +41,8 @@ const EVENTS_MAX = 2000;
 
 /** Attributes of events that hold only names, ids and numbers. */
 const PUBLIC_ATTRIBUTES = ['container', 'type', 'by', 'for', 'planes'];
+/** Requests and credentials need a login. */
+const PUBLIC_OBJECTS = ['cluster', 'node', 'network', 'secret', 'config', 'service', 'task'];
 
 const BLOCKS: Readonly<
   Record<keyof typeof VIEWS, (sources: Sources, filter: string) => Block[] | Promise<Block[]>>
@@ -158,9 +161,12 @@ async function overviewView(sources: Sources): Promise<Block[]> {
   ];
 }
 
-/** The note of a node has only the managers' own words. */
-const historyNote = ({ isAdministrator }: Sources, objectKind: string, note: string) =>
-  isAdministrator || objectKind === 'node' ? note : publicTaskNote(note);
+/** Only a client with a login learns who has acted, and which settings have changed. The note of a node has only the managers' own words. */
+function historyDetails({ isAdministrator }: Sources, item: HistoryItem): string {
+  const { objectKind, note = '', by } = item;
+  if (!isAdministrator) return objectKind === 'node' ? note : publicTaskNote(note);
+  return [describeDetails(item), by && `by ${describeActor(item)}`].filter(Boolean).join('; ');
+}
 
 /** @param skipsRepeats Only the latest of equal events is shown, so that a crashing task does not fill a short list. */
 function eventBlocks(sources: Sources, limit: number, skipsRepeats = false): Block[] {
@@ -168,16 +174,17 @@ function eventBlocks(sources: Sources, limit: number, skipsRepeats = false): Blo
   // Each task has attachments, which would crowd out the rest.
   const history =
     swarm.manager
-      ?.history()
+      ?.wholeHistory()
       .filter(({ objectKind }) => objectKind !== 'attachment')
+      .filter(({ objectKind }) => isAdministrator || PUBLIC_OBJECTS.includes(objectKind))
       .slice(skipsRepeats ? -SEARCHED_REPEATS_MAX : -limit) ?? [];
   const all = [
-    ...history.map(({ atMs, objectKind, name, action, note = '' }) => ({
-      atMs,
+    ...history.map((item) => ({
+      atMs: item.atMs,
       cells: [
-        `${objectKind} ${objectKind === 'task' ? name.replace(TASK_ID, '') : name}`,
-        action,
-        historyNote(sources, objectKind, note),
+        `${item.objectKind} ${item.objectKind === 'task' ? item.name.replace(TASK_ID, '') : item.name}`,
+        item.action === 'access' ? item.kind : item.action,
+        historyDetails(sources, item),
       ],
     })),
     ...events.map(({ atMs, kind, action, attributes: { name = '', ...more } }) => ({

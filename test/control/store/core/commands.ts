@@ -157,6 +157,8 @@ const blob = (kind: 'secret' | 'config', idOf: (n: number) => string): fc.Arbitr
   );
 
 /** Random commands of each kind on few objects, so that about half are refused. */
+export const ACTOR = { by: 'ci', role: 'deployer', via: 'ssh', from: '::1', on: 'a' } as const;
+
 export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBody>>> = {
   cluster_create: fc.constant(clusterCreate()),
   cluster_update: fc
@@ -274,12 +276,16 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     .tuple(
       make<TurnRef>({ stack: fc.constantFrom('a', 'b'), id: fc.constantFrom('one', 'two') }),
       fc.constantFrom<TurnRequest>(
-        { action: 'take', version: 0, origin: { kind: 'deploy', by: 'ci' } },
+        { action: 'take', version: 0, origin: { kind: 'deploy' } },
         { action: 'renew' },
         { action: 'end', result: { outcome: 'succeeded' } },
       ),
     )
     .map(([turn, request]) => ({ kind: 'stack_turn', turn, ...request })),
+  request_record: fc.constantFrom('access', 'refuse').map((action) => ({
+    kind: 'request_record',
+    items: [{ atMs: 1, kind: 'exec', action, objectKind: 'request', id: '', name: '', ...ACTOR }],
+  })),
   service_purge: few.map((n) => ({ kind: 'service_purge', id: serviceId(n) })),
   service_status: fc.tuple(few, specVersion, updateStatus).map(([n, at, status]) => ({
     kind: 'service_status',

@@ -175,7 +175,7 @@ function readHistory({ manager }: SwarmView) {
     if (objectKind === 'node' && readReason('nodeNote', note)?.before === 'ready')
       awayAtMs.set(id, atMs);
     // A task's name is that of its service, its slot and its id.
-    if (objectKind === 'task')
+    if (objectKind === 'task' && note !== undefined)
       entryOf(taskFailures, name.split('.').slice(0, -2).join('.'), () => []).push(atMs);
   }
   const recordedFromMs = entries.length < LONG_HISTORY ? 0 : (entries[0]?.atMs ?? 0);

@@ -4,14 +4,14 @@
  * kind. Keys and tokens are never asked for.
  */
 
-import type { HistoryItem } from '../../../api/index.js';
-import { parseJson } from '../../../base/json.js';
-import { printableJson } from '../../../base/printable.js';
-import { TEXT } from '../../../model/label-values.js';
-import { isLabelName, LABELS } from '../../../model/labels.js';
-import { findQuotedLabelValue, readWarnedTask } from '../../../model/older-texts.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import { publicReason, publicTaskNote } from '../../page/core/disclosure.js';
+import { parseJson } from '../../../../base/json.js';
+import { printableJson } from '../../../../base/printable.js';
+import { type HistoryItem, RECORD_MESSAGE } from '../../../../model/history.js';
+import { TEXT } from '../../../../model/label-values.js';
+import { isLabelName, LABELS } from '../../../../model/labels.js';
+import { findQuotedLabelValue, readWarnedTask } from '../../../../model/older-texts.js';
+import { NAMESPACE_LABEL } from '../../../../model/service-model.js';
+import { publicReason, publicTaskNote } from '../../../page/core/disclosure.js';
 
 export const HIDDEN = '(hidden)';
 
@@ -151,12 +151,18 @@ export function redactStatus(status: unknown): unknown {
 
 export function redactHistory(items: unknown): unknown {
   if (!Array.isArray(items)) return HIDDEN;
-  return redactTexts(
-    items.map((item: HistoryItem) => {
-      if (item.objectKind !== 'task' || item.note === undefined) return item;
-      return { ...item, note: publicTaskNote(item.note, HIDDEN) };
-    }),
-  );
+  return redactTexts(items.map(redactEntry));
+}
+
+/** The names of credentials and the addresses of clients identify people. The path of a request is any text. */
+function redactEntry(entry: Fields): Fields {
+  const { objectKind, via } = entry as Partial<HistoryItem>;
+  const isPrivate = objectKind === 'request' || objectKind === 'credential';
+  return mapFields(entry, (value, key) => {
+    if (via !== undefined && (key === 'by' || key === 'from')) return HIDDEN;
+    if (isPrivate && (key === 'name' || key === 'note')) return HIDDEN;
+    return objectKind === 'task' && key === 'note' ? publicTaskNote(String(value), HIDDEN) : value;
+  });
 }
 
 /** Lines that are no JSON objects were not written by the agent's logger, and are left out. */
@@ -165,7 +171,8 @@ export function redactLog(text: string): string {
     const fields = parseJson(line);
     if (!isFields(fields) || typeof fields['msg'] !== 'string') return [];
     const isAboutTask = TASK_FIELDS.some((key) => key in fields);
-    const redacted = mapFields(fields, (value, key) => {
+    const entry = fields['msg'] === RECORD_MESSAGE ? redactEntry(fields) : fields;
+    const redacted = mapFields(entry, (value, key) => {
       if (key === 'output' || (isAboutTask && ['err', 'stack', 'target'].includes(key)))
         return HIDDEN;
       if (key === 'url') return String(value).split('?', 1)[0];

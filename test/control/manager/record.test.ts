@@ -1,0 +1,48 @@
+import t from 'tap';
+import type { RequestItem } from '../../../src/model/history.js';
+import { runAsRequest } from '../../../src/model/io/writing-request.js';
+import { until, World } from './managers.js';
+
+const WAIT_MS = 60_000;
+const actor = { by: 'ci\u202e', role: 'admin', via: 'certificate', on: 'a' } as const;
+const exec: RequestItem = {
+  atMs: 5,
+  kind: 'exec',
+  action: 'access',
+  objectKind: 'request',
+  id: '',
+  name: 'web',
+  ...actor,
+};
+
+t.test('the record outlasts an outage, and is logged once', { timeout: 180_000 }, async (t) => {
+  await World.run({ managers: 2, featureLevel: 9 }, async (world) => {
+    await world.settled();
+    const [leader, follower] = [world.leader, world.followers[0]!];
+    await until('level 9', () => follower.manager.cluster().featureLevel === 9, WAIT_MS);
+    const create = (name: string) => follower.manager.createConfig({ name, labels: {} }, 'eA==');
+    const request = { actor, isRecorded: false };
+    const { afterwards } = await runAsRequest(request, async () => {
+      await create('asked');
+      return { afterwards: new Promise(setImmediate).then(() => create('later')) };
+    });
+    await afterwards;
+    t.ok(request.isRecorded);
+
+    await leader.close();
+    follower.manager.recordRequest(exec);
+    await t.rejects(create('refused'));
+    await leader.reopen();
+    const findExecs = () => leader.manager.wholeHistory().filter(({ kind }) => kind === 'exec');
+    await until('the exec is in the history', () => findExecs().length > 0, WAIT_MS);
+
+    await Promise.all(world.hosts.map((host) => host.close()));
+    await Promise.all(world.hosts.map((host) => host.reopen()));
+    await until('a quorum', async () => (await leader.manager.fresh()) === undefined, WAIT_MS);
+    t.match(findExecs(), { length: 1, 0: exec });
+    const configs = leader.manager.wholeHistory().filter(({ kind }) => kind === 'config_create');
+    t.match(configs, [actor, { name: 'later', by: 'shoal', role: undefined }]);
+    const lines = world.logged(/config_create.*history entry recorded/);
+    t.match(lines, { length: 1, 0: { level: 'info', line: '"by":"ci\\\\u202e"' } });
+  });
+});

@@ -1,0 +1,131 @@
+import t from 'tap';
+import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
+import { describeStack } from '../../../../src/control/store/core/decide-release.js';
+import { encodeBatch, StoreMachine } from '../../../../src/control/store/core/machine.js';
+import { ONLY_ROW } from '../../../../src/control/store/core/state.js';
+import type { Actor, HistoryItem } from '../../../../src/model/history.js';
+import { describeOrigin } from '../../../../src/model/releases.js';
+import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.js';
+import { listChangedSettings } from '../../../../src/model/spec-changes.js';
+import { clusterCreate } from '../../support.js';
+import { ACTOR, secretId, serviceId, serviceSpec } from './commands.js';
+
+const ADMIN = { by: 'ann', role: 'admin', via: 'socket', on: 'b' } as const;
+const id = serviceId(1);
+const specOf = (container: object = {}, labels = {}): ServiceSpec =>
+  serviceSpec('web', {
+    labels: { [NAMESPACE_LABEL]: 'shop', ...labels },
+    task: { container: { image: 'web', ...container } },
+  });
+
+function createStore(level = 9) {
+  const logged: HistoryItem[] = [];
+  const machine = new StoreMachine({ onFatal: t.error, onRecord: (one) => logged.push(one) });
+  const run = (body: CommandBody, actor?: Actor) => {
+    const command = { ...body, atMs: 0, ...(actor && { by: actor.by, actor }) } as Command;
+    const [result] = machine.apply({ index: 1, data: encodeBatch([{ dedupe: '', command }]) });
+    if (result instanceof Error) throw result;
+    return result;
+  };
+  const row = () => machine.state.row('service', id);
+  const update = (spec: ServiceSpec, actor?: Actor) =>
+    run(
+      { kind: 'service_update', id, version: row()?.version ?? 0, authFrom: 'spec', spec },
+      actor,
+    );
+  run(clusterCreate());
+  run({ kind: 'cluster_level', level });
+  run({ kind: 'service_create', id, spec: specOf() }, ADMIN);
+  return { machine, logged, run, row, update, last: () => machine.wholeHistory().at(-1) };
+}
+
+t.test('a change has its caller and the names of its settings, and no value', async (t) => {
+  const { machine, logged, run, row, update, last } = createStore();
+  update(specOf({ env: ['KEY=hunter2'], labels: { b: 'hunter2' } }, { a: 'hunter2' }), ACTOR);
+  t.match(last(), { ...ACTOR, name: 'web' });
+  t.strictSame(last()?.fields, ['environment', 'labels.a', 'container_labels.b']);
+  const updateStatus = { state: 'rollback_started', message: '' } as const;
+  run({ kind: 'service_rollback', id, specVersion: row()?.specVersion ?? 0, updateStatus });
+  t.match(last(), { by: 'shoal', role: undefined, fields: { length: 3 } });
+
+  const spec = { name: 'key', labels: {} };
+  run({ kind: 'secret_create', id: secretId(1), spec, data: 'aHVudGVyMg==' }, ACTOR);
+  const { version } = machine.state;
+  run({ kind: 'secret_update', id: secretId(1), version, labels: { c: '' } }, ACTOR);
+  t.strictSame(last()?.fields, ['labels.c']);
+  const cluster = machine.state.row('cluster', ONLY_ROW)!;
+  const keys = { joinTokens: { worker: 'hunter2' }, unlockKey: 'hunter2' };
+  const locked = { ...cluster.spec, autolock: true };
+  run({ kind: 'cluster_update', version: cluster.version, spec: locked, ...keys }, ADMIN);
+  t.strictSame(last()?.fields, ['autolock', 'join_tokens', 'unlock_key']);
+
+  t.notMatch(JSON.stringify(machine.wholeHistory()), /hunter2|aHVu/);
+  t.strictSame(logged, machine.wholeHistory().slice(2), 'each has one line');
+  t.strictSame(
+    describeStack(machine.state, 'shop', 0).releases.map(({ origin }) => describeOrigin(origin)),
+    ['other commands by ann@b', 'other commands by ci@::1'],
+  );
+});
+
+t.test('a deployment is named after its caller, whatever it claims', async (t) => {
+  const { machine, run } = createStore();
+  const { version } = describeStack(machine.state, 'shop', 0);
+  const [turn, origin] = [{ stack: 'shop', id: 'a' }, { kind: 'deploy', by: 'root' } as const];
+  run({ kind: 'stack_turn', turn, action: 'take', version, origin }, ACTOR);
+  t.equal(describeStack(machine.state, 'shop', 0).turn?.origin.by, 'ci@::1');
+  t.equal(machine.wholeHistory().at(-1)?.kind, 'service_create', 'a turn has no entry');
+});
+
+t.test('below level 9 an entry has only the name, as on an older manager', async (t) => {
+  const { update, last, logged } = createStore(8);
+  update(specOf({ env: ['A=1'] }), ACTOR);
+  t.match(last(), { by: 'ci', role: undefined, fields: undefined });
+  t.strictSame(logged, []);
+});
+
+t.test('floods displace no change, and a snapshot keeps the same entries', async (t) => {
+  const { machine, logged, run, update } = createStore();
+  const request = (action: 'access' | 'refuse', actor: Actor, length = 200) => {
+    const item = { atMs: 0, kind: 'k', action, objectKind: 'request', id: '', name: '', ...actor };
+    run({ kind: 'request_record', items: Array.from({ length }, () => item) });
+  };
+  request('access', ADMIN, 1);
+  update(specOf({ env: ['A=1'] }), ACTOR);
+  for (let n = 0; n < 10_600; n++) update(specOf({ env: ['A=1'] }), ACTOR);
+  for (let n = 0; n < 60; n++) {
+    request('access', ACTOR);
+    request('refuse', { ...ACTOR, role: 'viewer' });
+  }
+  const all = machine.wholeHistory();
+  t.match(all.slice(0, 3), [
+    { kind: 'service_create', by: 'ann' },
+    { action: 'access', by: 'ann' },
+    { fields: ['environment'] },
+  ]);
+  t.equal(all.length, 3 + 10_000 + 2_000 + 500);
+  t.equal(logged.length, 2, 'a write without effect has no line');
+  t.equal(machine.history().length, 10_000);
+  t.equal(machine.history()[0]?.version, machine.state.version - 9_999, 'without a gap');
+  const restored = new StoreMachine({ onFatal: t.error });
+  restored.restore(Buffer.concat([...machine.capture()]));
+  t.ok(JSON.stringify(restored.wholeHistory()) === JSON.stringify(all));
+});
+
+t.test("another client's form of a setting is no change", async (t) => {
+  const changed = (spec: ServiceSpec) => listChangedSettings({ spec: specOf() }, { spec });
+  const ofDocker = { image: 'web:latest', privileges: { noNewPrivileges: false } };
+  t.strictSame(changed(specOf(ofDocker, { 'com.docker.stack.image': 'web' })), []);
+  t.strictSame(changed(specOf({ ...ofDocker, env: ['A=1'] })), ['environment']);
+  t.strictSame(changed(specOf({ image: 'web:2', privileges: { noNewPrivileges: true } })), [
+    'image',
+    'privileges',
+  ]);
+});
+
+t.test('many long labels hide no other change', async (t) => {
+  const labels = Array.from({ length: 100 }, (_, n) => [`${n}${'x'.repeat(300)}`, '']);
+  const spec = specOf({ user: 'root' }, { ...Object.fromEntries(labels), 'shoal.accept': 'all' });
+  const names = listChangedSettings({ spec: specOf() }, { spec });
+  t.match(names, { length: 25, 0: 'user', 1: 'labels.shoal.accept', 24: 'and 78 more' });
+  t.equal(names[2]?.length, 100);
+});
