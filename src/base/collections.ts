@@ -19,6 +19,13 @@ export function setOrDelete<Key, Value>(
   else map.set(key, value);
 }
 
+/** Changes the count of `key`. A count of zero takes no memory. @returns The new count. */
+export function addCount<Key>(counts: Map<Key, number>, key: Key, by = 1): number {
+  const count = (counts.get(key) ?? 0) + by;
+  setOrDelete(counts, key, count === 0 ? undefined : count);
+  return count;
+}
+
 /** Adds `text` to a sorted list without duplicates, or removes it. @returns Whether the list changed. */
 export function setSorted(list: string[], text: string, isPresent: boolean): boolean {
   let low = 0;

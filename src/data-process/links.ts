@@ -1,8 +1,8 @@
 import { closeSync } from 'node:fs';
 import { INGRESS_IFNAME } from '../agent/host/interfaces.js';
 import { currentIdentityOf } from '../agent/host/namespaces.js';
-import { OperationQueue } from '../agent/host/operation-queue.js';
 import { errorMessage } from '../base/error.js';
+import { OperationQueue } from '../base/io/operation-queue.js';
 import type { Logger } from '../base/logger.js';
 import type { HostItem, HostState } from '../dataplane/host/index.js';
 import { deleteLink, duplicate, linkNames, openTap } from '../dataplane/io/index.js';
@@ -148,7 +148,7 @@ export class Links {
 
   /** Resolves when no step is under way. */
   idle(): Promise<void> {
-    return this.#steps.run(async () => {});
+    return this.#steps.idle();
   }
 
   /** Closes the descriptors, and leaves the interfaces in place. */

@@ -10,6 +10,7 @@ import type {
 } from '../../api/index.js';
 import { AgentError, errorMessage } from '../../base/error.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
+import { OperationQueue } from '../../base/io/operation-queue.js';
 import { QueueLimits } from '../../base/io/queue-limits.js';
 import { untilAborted } from '../../base/io/until-aborted.js';
 import type { ManagerSession } from '../../control/index.js';
@@ -21,7 +22,6 @@ import type { AttachmentId, AttachmentObject, NetworkId } from '../../model/swar
 import { writeReason } from '../../model/task-reasons.js';
 import type { Log } from '../host/log.js';
 import { currentIdentityOf, identifyNamespace } from '../host/namespaces.js';
-import { OperationQueue } from '../host/operation-queue.js';
 import type { SavedAttachment, StateFile } from '../host/state-file.js';
 import { type Assigned, type Attachment, matches, netnsOf, viewAttachment } from './attachment.js';
 import { Convoy } from './convoy.js';

@@ -1,6 +1,7 @@
 import type { InitRequest, JoinRequest, LocalSwarm } from '../../api/index.js';
 import { formatHostPort, type HostPort } from '../../base/host-port.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
+import { OperationQueue } from '../../base/io/operation-queue.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import { waitAtMost } from '../../base/io/wait-at-most.js';
 import {
@@ -104,7 +105,7 @@ export class SwarmNode implements OwnNode {
   readonly #local: LocalManager;
   readonly #clones: CloneGuard;
   #phase: Phase;
-  #lastOperation: Promise<unknown> = Promise.resolve();
+  readonly #operations = new OperationQueue();
   readonly #role: ManagerRole;
   /** The latest session; it exists before the swarm is active. */
   #session: ManagerSession | undefined;
@@ -127,7 +128,7 @@ export class SwarmNode implements OwnNode {
       log,
       state: options.state,
       local: this.#local,
-      queue: (work) => this.#queue(work),
+      queue: (work) => this.#operations.run(work),
       isActive: (swarm) => this.active === swarm,
     });
     const saved = options.state.swarm;
@@ -183,7 +184,7 @@ export class SwarmNode implements OwnNode {
 
   /** Resolves when the node has reconnected to its swarm after a restart, or after `timeoutMs`. */
   async returned(timeoutMs: number): Promise<void> {
-    if (this.#phase.kind === 'returning') await waitAtMost(timeoutMs, this.#lastOperation);
+    if (this.#phase.kind === 'returning') await waitAtMost(timeoutMs, this.#operations.idle());
   }
 
   /** Reconnects to the swarm that this node was in when the agent stopped. */
@@ -198,14 +199,16 @@ export class SwarmNode implements OwnNode {
       }
       return endProxies(config.dataDir);
     }
-    await this.#queue(async () => {
-      if (saved.manager && (await this.#local.isLocked())) {
-        log.warn('swarm is locked: run docker swarm unlock');
-        this.#phase = { kind: 'locked' };
-        return;
-      }
-      await this.#reconnect(saved);
-    }).catch((error) => this.#onDamage(error));
+    await this.#operations
+      .run(async () => {
+        if (saved.manager && (await this.#local.isLocked())) {
+          log.warn('swarm is locked: run docker swarm unlock');
+          this.#phase = { kind: 'locked' };
+          return;
+        }
+        await this.#reconnect(saved);
+      })
+      .catch((error) => this.#onDamage(error));
   }
 
   /** The agent keeps running, because the remedies are requests to it. @throws The error, if it has another cause. */
@@ -219,7 +222,7 @@ export class SwarmNode implements OwnNode {
 
   /** @throws SwarmError SWARM_NOT_LOCKED, SWARM_UNLOCK_KEY_REFUSED */
   unlock(key: string): Promise<void> {
-    return this.#queue(async () => {
+    return this.#operations.run(async () => {
       const saved = this.#options.state.swarm;
       if (this.#phase.kind !== 'locked')
         throw new SwarmError({ code: 'SWARM_NOT_LOCKED' }, 'swarm is not locked');
@@ -270,16 +273,18 @@ export class SwarmNode implements OwnNode {
       const host = hostAddresses();
       if (this.active === swarm && lacksAddress(updateAddresses(saved, host), host)) return;
       clearInterval(timer);
-      this.#queue(async () => {
-        if (this.active !== swarm) return;
-        await this.#suspend();
-        await this.#reconnect(state.swarm ?? saved);
-      }).catch(onFatal);
+      this.#operations
+        .run(async () => {
+          if (this.active !== swarm) return;
+          await this.#suspend();
+          await this.#reconnect(state.swarm ?? saved);
+        })
+        .catch(onFatal);
     }, ADDRESS_POLL_MS).unref();
   }
 
   init(request: InitRequest): Promise<string> {
-    return this.#queue(async () => {
+    return this.#operations.run(async () => {
       if (request.forceNewCluster && this.#options.state.swarm !== undefined)
         return this.#forceNew();
       if (request.forceNewCluster && this.#phase.kind === 'locked') throw lockedError();
@@ -328,7 +333,7 @@ export class SwarmNode implements OwnNode {
     const cancel = new AbortController();
     this.#phase = { kind: 'pending', cancel, remotes };
     this.#joinReason = `connecting to ${remotes.map(formatHostPort).join(', ')}`;
-    const attempt = this.#queue(() => this.#join(request, remotes, addresses, cancel));
+    const attempt = this.#operations.run(() => this.#join(request, remotes, addresses, cancel));
     // After the timeout the caller no longer sees the result.
     attempt.catch((error: Error) =>
       this.#options.log.warn({ error: error.message }, 'joining the swarm failed'),
@@ -352,7 +357,7 @@ export class SwarmNode implements OwnNode {
       this.#phase = { kind: 'inactive' };
       return;
     }
-    await this.#queue(async () => {
+    await this.#operations.run(async () => {
       if (this.#phase.kind === 'active') {
         await this.#leaveActive(this.#phase.swarm, force);
       } else if (this.#options.state.swarm?.manager === true && !force) {
@@ -375,7 +380,7 @@ export class SwarmNode implements OwnNode {
   /** Stops without leaving the swarm. */
   async close(): Promise<void> {
     if (this.#phase.kind === 'pending') this.#phase.cancel.abort();
-    await this.#queue(async () => {
+    await this.#operations.run(async () => {
       if (this.#phase.kind !== 'active') return;
       const { swarm } = this.#phase;
       this.#phase = { kind: 'inactive' };
@@ -435,12 +440,6 @@ export class SwarmNode implements OwnNode {
   health(): { readonly ok: boolean; readonly detail: object } {
     const { state, error } = this.describe();
     return { ok: state !== 'error', detail: { state, ...(error === '' ? {} : { error }) } };
-  }
-
-  #queue<Result>(work: () => Promise<Result>): Promise<Result> {
-    const result = this.#lastOperation.then(work);
-    this.#lastOperation = result.catch(() => undefined);
-    return result;
   }
 
   #refuseIfMember(): void {
@@ -581,7 +580,7 @@ export class SwarmNode implements OwnNode {
 
   #follow(swarm: ActiveSwarm, saved: SavedSwarm): void {
     swarm.session.onEnd((end) => {
-      if (end === 'removed') void this.#queue(() => this.#onRemoved(swarm));
+      if (end === 'removed') void this.#operations.run(() => this.#onRemoved(swarm));
     });
     this.#role.follow(swarm, saved);
     const { log, onFatal } = this.#options;
@@ -589,7 +588,7 @@ export class SwarmNode implements OwnNode {
       watchNodeAddresses(
         saved,
         log,
-        (moved) => void this.#queue(() => this.#move(swarm, moved)).catch(onFatal),
+        (moved) => void this.#operations.run(() => this.#move(swarm, moved)).catch(onFatal),
       ),
     );
   }
@@ -635,12 +634,12 @@ export class SwarmNode implements OwnNode {
 
   /** @returns This node's id. @throws SwarmError SWARM_INVALID, SWARM_LOCKED */
   forceNewCluster(): Promise<string> {
-    return this.#queue(() => this.#forceNew());
+    return this.#operations.run(() => this.#forceNew());
   }
 
   /** Restores the cluster state from a snapshot, with this node as the only manager. @returns This node's id. */
   restoreSnapshot(bytes: Uint8Array): Promise<string> {
-    return this.#queue(async () => {
+    return this.#operations.run(async () => {
       const { state } = this.#options;
       parseSnapshotFile(bytes);
       const automatic = { listenAddress: '', advertiseAddress: '', dataPathAddress: '' };

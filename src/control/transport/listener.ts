@@ -1,5 +1,7 @@
+import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
+import { addCount } from '../../base/collections.js';
 import { errorCode } from '../../base/error.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
@@ -78,14 +80,8 @@ export class Listener {
     // 0.0.0.0 includes IPv6, as in Docker. Without a host, Node binds `::` where IPv6 exists.
     const host = address === '0.0.0.0' ? undefined : address;
     try {
-      await new Promise<void>((resolve, reject) => {
-        listener.#server.once('error', reject);
-        listener.#server.listen({ host, port, backlog: 1024 }, () => {
-          listener.#server.removeListener('error', reject);
-          limitSegments(listener.#server);
-          resolve();
-        });
-      });
+      await once(listener.#server.listen({ host, port, backlog: 1024 }), 'listening');
+      limitSegments(listener.#server);
     } catch (error) {
       throw listenError(error, port);
     }
@@ -128,16 +124,14 @@ export class Listener {
     }
     this.#sockets.add(socket);
     this.#handshakeCount++;
-    this.#handshakes.set(address, fromAddress + 1);
+    addCount(this.#handshakes, address);
     const remote = remoteOf(socket);
     let isPending = true;
     const settled = () => {
       if (!isPending) return;
       isPending = false;
       this.#handshakeCount--;
-      const left = (this.#handshakes.get(address) ?? 1) - 1;
-      if (left === 0) this.#handshakes.delete(address);
-      else this.#handshakes.set(address, left);
+      addCount(this.#handshakes, address, -1);
     };
     this.#settlers.set(remote, settled);
     socket.once('close', () => {

@@ -3,7 +3,8 @@ import { decryptAead, encryptAead } from '../../base/io/aead.js';
 import { type EncryptionKey, KEY_SALT_BYTES } from '../core/encryption.js';
 import { ENCRYPTED_HEADER_BYTES } from '../wire/encrypted.js';
 
-const SHAPE = { headerBytes: ENCRYPTED_HEADER_BYTES, authenticatedBytes: ENCRYPTED_HEADER_BYTES };
+const TEXT = ENCRYPTED_HEADER_BYTES;
+const headerOf = (datagram: Buffer) => datagram.subarray(0, TEXT);
 
 /** AES-256-GCM for datagrams as in wire/encrypted.ts: 12 authenticated bytes that end with the counter, text, tag. */
 export interface AeadKey {
@@ -16,9 +17,11 @@ export interface AeadKey {
 export function openAeadKey(key: EncryptionKey): AeadKey {
   const secret = createSecretKey(key.secret);
   const nonceOf = (datagram: Buffer) =>
-    Buffer.concat([key.salt, datagram.subarray(KEY_SALT_BYTES, ENCRYPTED_HEADER_BYTES)]);
+    Buffer.concat([key.salt, datagram.subarray(KEY_SALT_BYTES, TEXT)]);
   return {
-    encrypt: (datagram, plain) => encryptAead(datagram, SHAPE, secret, nonceOf(datagram), plain),
-    decrypt: (datagram) => decryptAead(datagram, SHAPE, secret, nonceOf(datagram)),
+    encrypt: (datagram, plain) =>
+      encryptAead(datagram, TEXT, secret, nonceOf(datagram), headerOf(datagram), [plain]),
+    decrypt: (datagram) =>
+      decryptAead(secret, nonceOf(datagram), headerOf(datagram), datagram.subarray(TEXT)),
   };
 }

@@ -1,7 +1,7 @@
 import { EventEmitter, once } from 'node:events';
 import type { Duplex } from 'node:stream';
 import type { Connection, PeerId } from '@libp2p/interface';
-import { setOrDelete } from '../../base/collections.js';
+import { addCount } from '../../base/collections.js';
 import { newPrng } from '../../base/io/ids.js';
 import type { Logger } from '../../base/logger.js';
 import type { RecordInput, RecordMember } from '../core/record-core.js';
@@ -185,8 +185,7 @@ export class Connections {
   /** Keeps the connection open even if no ring needs it. @returns Ends that; call it once. */
   pin(member: string): () => void {
     const change = (by: number) => {
-      const count = (this.#pins.get(member) ?? 0) + by;
-      setOrDelete(this.#pins, member, count === 0 ? undefined : count);
+      const count = addCount(this.#pins, member, by);
       this.#config.input({ kind: 'pinned', member, isPinned: count > 0 });
     };
     change(1);

@@ -33,7 +33,6 @@ const MAGIC = 0x51;
 const NONCE_OFFSET = 2;
 const NONCE_BYTES = 12;
 const HEADER_BYTES = NONCE_OFFSET + NONCE_BYTES;
-const SHAPE = { headerBytes: HEADER_BYTES, authenticatedBytes: NONCE_OFFSET };
 
 /** Size of header and tag. */
 export const ENCRYPTION_BYTES = HEADER_BYTES + AEAD_TAG_BYTES;
@@ -80,7 +79,8 @@ export class PacketCipher {
     this.#counter = BigInt.asUintN(64, this.#counter + 1n);
     this.#nonce.writeBigUInt64BE(this.#counter, NONCE_BYTES - 8);
     datagram.set(this.#nonce, NONCE_OFFSET);
-    encryptAead(datagram, SHAPE, this.#ring.primary, this.#nonce, plain);
+    const aad = datagram.subarray(0, NONCE_OFFSET);
+    encryptAead(datagram, HEADER_BYTES, this.#ring.primary, this.#nonce, aad, [plain]);
     return datagram;
   }
 
@@ -97,6 +97,7 @@ export class PacketCipher {
     if (drop !== undefined) return drop;
     const key = this.#ring.byId.get(datagram.readUInt8(1)) as KeyObject;
     const nonce = datagram.subarray(NONCE_OFFSET, HEADER_BYTES);
-    return decryptAead(datagram, SHAPE, key, nonce) ?? 'seal_broken';
+    const aad = datagram.subarray(0, NONCE_OFFSET);
+    return decryptAead(key, nonce, aad, datagram.subarray(HEADER_BYTES)) ?? 'seal_broken';
   }
 }

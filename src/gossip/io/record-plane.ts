@@ -2,6 +2,7 @@ import { createHash, randomInt } from 'node:crypto';
 import type { Message, PublishResult, TopicValidatorResult } from '@libp2p/gossipsub';
 import type { Connection, PeerId, Stream } from '@libp2p/interface';
 import { utf8Bytes } from '../../base/bytes.js';
+import { addCount } from '../../base/collections.js';
 import { withTimeLimit } from '../../base/io/abort-with.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { Logger } from '../../base/logger.js';
@@ -225,7 +226,7 @@ export class RecordPlane {
     this.#links = new RoundLinks(this.#connections, signal, {
       onMessage: (member, message) =>
         this.#driver.input({ kind: 'round_message', member, message }),
-      onMalformed: () => this.#count('round_malformed'),
+      onMalformed: () => addCount(this.#counters, 'round_malformed'),
       onFailed: (member) => this.#driver.input({ kind: 'round_link_failed', member }),
     });
     this.peerId = node.peerId.toString();
@@ -284,10 +285,11 @@ export class RecordPlane {
   }
 
   stats(): RecordPlaneStats {
-    const counters: Record<string, number> = {};
-    for (const [name, count] of this.#core.counters) counters[name] = count;
-    for (const [name, count] of this.#counters) counters[name] = count;
-    Object.assign(counters, this.#connections.counters, this.#relay.counters);
+    const counters = {
+      ...Object.fromEntries([...this.#core.counters, ...this.#counters]),
+      ...this.#connections.counters,
+      ...this.#relay.counters,
+    };
     const { count: connections } = this.#connections;
     const tunnels = this.tunnels.count + this.portTunnels.count;
     return { counters, connections, tunnels, ...this.#core.table.counts() };
@@ -417,11 +419,11 @@ export class RecordPlane {
   #onGossip(topic: string, { data }: Message): TopicValidatorResult {
     const delta = decodeGossip(data);
     if (typeof delta === 'string') {
-      this.#count(delta);
+      addCount(this.#counters, delta);
       return 'reject' as TopicValidatorResult;
     }
     if (delta.topic !== topic) {
-      this.#count('gossip_topic_mismatch');
+      addCount(this.#counters, 'gossip_topic_mismatch');
       return 'reject' as TopicValidatorResult;
     }
     this.#driver.input({ kind: 'gossip', delta });
@@ -438,7 +440,7 @@ export class RecordPlane {
       const { recipients } = await gossip.publish(name, encodeGossip(delta), { floodPublish });
       if (recipients.length > 0) return;
     } catch (error) {
-      this.#count('publish_failed');
+      addCount(this.#counters, 'publish_failed');
       this.#log.debug({ error, topic: delta.topic }, 'gossip message not sent');
     }
     this.#driver.input({ kind: 'undelivered', topic: delta.topic });
@@ -477,15 +479,11 @@ export class RecordPlane {
   #newStream(exchange: number): ExchangeStream {
     const stream = new ExchangeStream({
       onMessage: (message) => this.#driver.input({ kind: 'exchange_message', exchange, message }),
-      onDrop: (reason) => this.#count(reason),
+      onDrop: (reason) => addCount(this.#counters, reason),
       onClosed: () => this.#driver.input({ kind: 'exchange_closed', exchange }),
     });
     this.#streams.set(exchange, stream);
     return stream;
-  }
-
-  #count(counter: ShellCounter): void {
-    this.#counters.set(counter, (this.#counters.get(counter) ?? 0) + 1);
   }
 }
 

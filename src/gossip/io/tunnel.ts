@@ -1,5 +1,6 @@
 import { Duplex } from 'node:stream';
 import type { Connection, Stream } from '@libp2p/interface';
+import { addCount } from '../../base/collections.js';
 import { withTimeLimit } from '../../base/io/abort-with.js';
 import { SwarmError } from '../../model/swarm-error.js';
 
@@ -141,9 +142,7 @@ export class Tunnels {
     return () => {
       if (!isOpen) return;
       isOpen = false;
-      const left = (counts.get(member) ?? 1) - 1;
-      if (left > 0) counts.set(member, left);
-      else counts.delete(member);
+      addCount(counts, member, -1);
       unpin?.();
     };
   }

@@ -1,4 +1,4 @@
-import { entryOf } from '../../../base/collections.js';
+import { addCount, entryOf } from '../../../base/collections.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
 import type { GenericResource, NodeId, NodeObject, ServiceId } from '../../../model/swarm-model.js';
 
@@ -37,16 +37,17 @@ export class NodeLoad {
     if (isActive(task)) {
       this.activeTasks += sign;
       const byNode = entryOf(this.#active, task.serviceId, () => new Map<NodeLoad, number>());
-      count(byNode, this, sign);
+      addCount(byNode, this, sign);
       if (byNode.size === 0) this.#active.delete(task.serviceId);
     }
     const { nanoCpus = 0, memoryBytes = 0 } = task.spec.resources?.reservations ?? {};
     this.nanoCpus += sign * nanoCpus;
     this.memoryBytes += sign * memoryBytes;
-    for (const key of hostPortsOf(task)) count(this.hostPorts, key, sign);
+    for (const key of hostPortsOf(task)) addCount(this.hostPorts, key, sign);
     for (const resource of task.assignedResources ?? []) {
-      if (resource.kind === 'named') count(this.#named, `${resource.name}=${resource.value}`, sign);
-      else count(this.#discrete, resource.name, sign * resource.value);
+      if (resource.kind === 'named')
+        addCount(this.#named, `${resource.name}=${resource.value}`, sign);
+      else addCount(this.#discrete, resource.name, sign * resource.value);
     }
   }
 
@@ -182,10 +183,4 @@ export function hostPortsOf(task: Pick<TaskObject, 'ports'>): readonly string[] 
 
 function failureKey({ serviceId, specVersion }: TaskObject): string {
   return `${serviceId} ${specVersion}`;
-}
-
-function count<Key>(counts: Map<Key, number>, key: Key, by: number): void {
-  const sum = (counts.get(key) ?? 0) + by;
-  if (sum === 0) counts.delete(key);
-  else counts.set(key, sum);
 }

@@ -1,5 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { attempt } from '../../../base/attempt.js';
+import { OperationQueue } from '../../../base/io/operation-queue.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
 import {
   address6Of,
@@ -103,7 +104,7 @@ export class EgressBridge {
   /** The key is the number of the port. */
   readonly #members = new Map<number, Member>();
   /** Serializes all changes. */
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #changes = new OperationQueue();
   #reservedPorts: EgressFacts['reservedPorts'] = { tcp: [], udp: [] };
   #freePorts: number[] = [];
   /** Once this is true it stays so, because tasks keep their addresses. */
@@ -127,7 +128,7 @@ export class EgressBridge {
    * anew.
    */
   adopt(): Promise<void> {
-    return this.#enqueue(async () => {
+    return this.#changes.run(async () => {
       const subnet = await existingSubnet();
       const links = await withNetlink(undefined, listLinks);
       const ports = links.filter(({ name }) => isPort(name));
@@ -156,7 +157,7 @@ export class EgressBridge {
    * @throws SysError LINK_CHANGE_FAILED, SYS_CALL_FAILED
    */
   join(netns: string, overlayCount = 0): Promise<void> {
-    return this.#enqueue(async () => {
+    return this.#changes.run(async () => {
       const [, pid] = /^\/proc\/(\d+)\/ns\/net$/.exec(netns) ?? [];
       if (pid === undefined || (await withNetlink(netns, findEgressLink))) return;
       const subnet = this.subnet ?? (await this.#open());
@@ -177,7 +178,7 @@ export class EgressBridge {
 
   /** Returns the port of each namespace, or `undefined` for one that has not joined or is gone. */
   findPorts(namespaces: readonly Namespace[]): Promise<(BridgePort | undefined)[]> {
-    return this.#enqueue(async () => {
+    return this.#changes.run(async () => {
       const ports: (BridgePort | undefined)[] = [];
       for (const namespace of namespaces) ports.push(await this.#findPort(namespace));
       return ports;
@@ -185,14 +186,8 @@ export class EgressBridge {
   }
 
   /** Resolves when no change is under way. */
-  async idle(): Promise<void> {
-    await this.#queue;
-  }
-
-  #enqueue<Result>(change: () => Promise<Result>): Promise<Result> {
-    const done = this.#queue.then(change);
-    this.#queue = done.catch(() => undefined);
-    return done;
+  idle(): Promise<void> {
+    return this.#changes.idle();
   }
 
   /**
@@ -230,7 +225,7 @@ export class EgressBridge {
     this.#hasIpv6 = wantsIpv6 && obstacle === undefined;
     if (this.#hasIpv6 && !hadIpv6)
       for (const [number, member] of this.#members)
-        void this.#enqueue(() => this.#addIpv6(number, member));
+        void this.#changes.run(() => this.#addIpv6(number, member));
     const families = [];
     for (const isV6 of this.#hasIpv6 ? [false, true] : [false])
       families.push(await readFamily(kernel, isV6, recorded, this.#options.overlayLinks));
@@ -294,7 +289,7 @@ export class EgressBridge {
 
   #declarePort(number: number): Promise<string | undefined> {
     const name = portName(number);
-    const recreate = () => this.#enqueue(() => this.#reconnect(number));
+    const recreate = () => this.#changes.run(() => this.#reconnect(number));
     return this.#host.want(portOwner(number), [
       { kind: 'link', name, portOf: EGRESS_BRIDGE, recreate },
     ]);

@@ -1,3 +1,4 @@
+import { OperationQueue } from '../../../base/io/operation-queue.js';
 import { type ReachPolicy, reachItems } from '../core/reach-items.js';
 import type { EgressBridge } from './egress-bridge.js';
 import type { HostState } from './host-state.js';
@@ -15,7 +16,7 @@ export class ReachFilter {
   readonly #host: HostState;
   readonly #bridge: Pick<EgressBridge, 'findPorts'>;
   readonly #namespaces: () => readonly NamespaceReach[];
-  #running: Promise<string | undefined> = Promise.resolve(undefined);
+  readonly #updates = new OperationQueue();
   /** Callers share this update until it begins. */
   #queued: Promise<string | undefined> | undefined;
 
@@ -31,17 +32,16 @@ export class ReachFilter {
 
   /** Follows changed rules or ports. @returns Why the tables are not in place, if they are not. It never rejects. */
   update(): Promise<string | undefined> {
-    this.#queued ??= this.#running.then(() => {
+    this.#queued ??= this.#updates.run(() => {
       this.#queued = undefined;
       return this.#declare().catch(({ message }: Error) => message);
     });
-    this.#running = this.#queued;
     return this.#queued;
   }
 
   /** Resolves when no update is under way. */
-  async idle(): Promise<void> {
-    await this.#running;
+  idle(): Promise<void> {
+    return this.#updates.idle();
   }
 
   async #declare(): Promise<string | undefined> {

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { closeSync, openSync } from 'node:fs';
 import { errorMessage } from '../../../base/error.js';
+import { OperationQueue } from '../../../base/io/operation-queue.js';
 import type { HostState } from '../../host/index.js';
 import {
   boundPort,
@@ -129,7 +130,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   /** Underlays whose filters are about to be listed. */
   readonly #unchecked = new Set<number>();
   #agentPorts = { agent_port4: 0, agent_port6: 0 };
-  #work: Promise<void> = Promise.resolve();
+  readonly #steps = new OperationQueue();
   #groDevice: Promise<void> | undefined;
   #settling: NodeJS.Timeout | undefined;
   #settleCheck: NodeJS.Timeout | undefined;
@@ -330,7 +331,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#writeSettings();
     this.#host.release(OWNER);
     for (const stop of this.#stops.splice(0)) stop();
-    await Promise.all([this.#work, this.veths.removed()]);
+    await Promise.all([this.#steps.idle(), this.veths.removed()]);
     this.#lastCounters = this.counters();
     this.#lastDrops = this.drops();
     this.flows.close();
@@ -398,14 +399,9 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
    * Queues a step like `#queue`, but its error does not fail the kernel path: the host's state reports it and retries.
    */
   #change(step: (netlink: Netlink) => Promise<unknown>): Promise<boolean> {
-    const done = this.#work.then(() =>
+    return this.#steps.run(async () =>
       this.#isFrozen ? false : withNetlink(undefined, step).then(() => true),
     );
-    this.#work = done.then(
-      () => {},
-      () => {},
-    );
-    return done;
   }
 
   #refreshSoon(...families: boolean[]): void {
@@ -455,7 +451,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   }
 
   #queue(step: (netlink: Netlink) => Promise<unknown>): void {
-    this.#work = this.#work.then(async () => {
+    void this.#steps.run(async () => {
       if (!this.#isFrozen)
         await withNetlink(undefined, step).catch((error) => this.fail(error.message));
     });

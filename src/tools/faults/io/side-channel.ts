@@ -27,7 +27,8 @@ import { onReadable, openExemptSocket } from './sys.js';
 
 /** `shf?` and `shf!`. */
 const MAGIC = { request: 0x7368_663f, answer: 0x7368_6621 };
-const SHAPE = { headerBytes: 16, authenticatedBytes: 4 };
+/** The header has the magic number, which is authenticated, and the nonce. */
+const HEADER_BYTES = 16;
 const RETRY_MS = 150;
 const DATAGRAM_BYTES_MAX = 65_000;
 
@@ -41,21 +42,22 @@ export function sideChannelKeys(secrets: readonly Uint8Array[], nodeId: string):
   );
 }
 
-const nonceOf = (datagram: Buffer) =>
-  datagram.subarray(SHAPE.authenticatedBytes, SHAPE.headerBytes);
+const magicOf = (datagram: Buffer) => datagram.subarray(0, 4);
+const nonceOf = (datagram: Buffer) => datagram.subarray(4, HEADER_BYTES);
 
 function encode(magic: number, key: KeyObject, value: unknown): Buffer {
   const plain = Buffer.from(JSON.stringify(value));
-  const datagram = Buffer.alloc(SHAPE.headerBytes + plain.length + AEAD_TAG_BYTES);
+  const datagram = Buffer.alloc(HEADER_BYTES + plain.length + AEAD_TAG_BYTES);
   datagram.writeUInt32BE(magic);
-  encryptAead(datagram, SHAPE, key, randomFillSync(nonceOf(datagram)), plain);
+  const nonce = randomFillSync(nonceOf(datagram));
+  encryptAead(datagram, HEADER_BYTES, key, nonce, magicOf(datagram), [plain]);
   return datagram;
 }
 
 function decode<Value>(datagram: Buffer, keys: readonly KeyObject[], schema: z.ZodType<Value>) {
-  if (datagram.length < SHAPE.headerBytes + AEAD_TAG_BYTES) return undefined;
+  const encrypted = datagram.subarray(HEADER_BYTES);
   for (const key of keys) {
-    const plain = decryptAead(datagram, SHAPE, key, nonceOf(datagram));
+    const plain = decryptAead(key, nonceOf(datagram), magicOf(datagram), encrypted);
     const value = plain && schema.safeParse(parseJson(plain.toString())).data;
     if (value !== undefined) return { ...value, key };
   }

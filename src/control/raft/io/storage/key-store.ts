@@ -1,11 +1,13 @@
 import { hkdfSync, randomBytes } from 'node:crypto';
 import { dirname } from 'node:path';
+import { decryptStored, encryptStored } from '../../../../base/io/aead.js';
 import {
   makePrivateFolder,
   readFileIfAny,
   removeTemporaries,
   writeFileAtomic,
 } from '../../../../base/io/durable-files.js';
+import { OperationQueue } from '../../../../base/io/operation-queue.js';
 import { corrupt, diskFull, locked, newerSchema, wrongKey } from '../../core/errors.js';
 import {
   decodeKeyFile,
@@ -17,7 +19,7 @@ import {
   type StoredKey,
   UNLOCK_KEY_BYTES,
 } from '../../wire/key-file.js';
-import { decrypt, encrypt, type KeySource, type StorageKey } from './encryption.js';
+import type { KeySource, StorageKey } from './encryption.js';
 import { isSpaceError } from './files.js';
 
 const KEY_BYTES = 32;
@@ -58,8 +60,7 @@ export class KeyStore implements KeySource {
   #file: KeyFile;
   #keys: DecryptedKeys | undefined;
   #lock: Lock | undefined;
-  /** Serializes changes. */
-  #changing: Promise<unknown> = Promise.resolve();
+  readonly #changes = new OperationQueue();
 
   private constructor(
     path: string,
@@ -175,7 +176,7 @@ export class KeyStore implements KeySource {
    */
   wrapSecret(purpose: string, secret: Uint8Array): string {
     const { id, secret: key } = newestOf(this.#opened().nodeKeys);
-    return `${id}.${encrypt(key, secretAad(purpose), secret).toString('base64')}`;
+    return `${id}.${encryptStored(key, secretAad(purpose), secret).toString('base64')}`;
   }
 
   /** @throws RaftStorageError RAFT_STORAGE_KEY: wrapped by another manager, or for another purpose. */
@@ -183,7 +184,8 @@ export class KeyStore implements KeySource {
     const [id = '', encrypted = ''] = wrapped.split('.');
     const key = this.#opened().nodeKeys.find((one) => one.id === id);
     const bytes = Buffer.from(encrypted, 'base64');
-    const secret = key === undefined ? undefined : decrypt(key.bytes, secretAad(purpose), bytes);
+    const secret =
+      key === undefined ? undefined : decryptStored(key.bytes, secretAad(purpose), bytes);
     if (secret === undefined)
       throw wrongKey(
         this.#path,
@@ -217,7 +219,7 @@ export class KeyStore implements KeySource {
       keys: DecryptedKeys,
     ) => { readonly keys: DecryptedKeys; readonly lock: Lock | undefined } | undefined,
   ): Promise<void> {
-    const done = this.#changing.then(async () => {
+    return this.#changes.run(async () => {
       const next = decide(this.#opened());
       if (next === undefined) return;
       const file = encryptKeys(next.keys, next.lock);
@@ -226,13 +228,11 @@ export class KeyStore implements KeySource {
       this.#keys = next.keys;
       this.#lock = next.lock;
     });
-    this.#changing = done.catch(() => {});
-    return done;
   }
 
   #decryptKeys(kind: KeyKind, encrypted: readonly StoredKey[], lock: Lock): StoredKey[] {
     return encrypted.map(({ id, bytes }) => {
-      const key = decrypt(lock.keyEncryptionKey, keyAad(kind, id), bytes);
+      const key = decryptStored(lock.keyEncryptionKey, keyAad(kind, id), bytes);
       if (key === undefined) throw wrongKey(this.#path, 'invalid key');
       return { id, bytes: key };
     });
@@ -265,7 +265,7 @@ function encryptKeys(keys: DecryptedKeys, lock: Lock | undefined): KeyFile {
   const encryptAll = (kind: KeyKind, list: readonly StoredKey[]) =>
     list.map(({ id, bytes }) => ({
       id,
-      bytes: encrypt(lock.keyEncryptionKey, keyAad(kind, id), bytes),
+      bytes: encryptStored(lock.keyEncryptionKey, keyAad(kind, id), bytes),
     }));
   return {
     salt: lock.salt,

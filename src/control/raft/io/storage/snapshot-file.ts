@@ -1,5 +1,6 @@
 import { createHash, type Hash, randomBytes } from 'node:crypto';
 import { crc32 } from 'node:zlib';
+import { decryptStored, encryptStored } from '../../../../base/io/aead.js';
 import { corrupt, newerSchema, wrongKey } from '../../core/errors.js';
 import type { SnapshotMeta } from '../../core/types.js';
 import {
@@ -17,7 +18,7 @@ import {
   TRAILER_BYTES,
 } from '../../wire/snapshot-file.js';
 import { SALT_BYTES, WAL_ENCRYPTION_OVERHEAD_BYTES } from '../../wire/wal-frame.js';
-import { decrypt, encrypt, fileKey, type KeySource, type StorageKey } from './encryption.js';
+import { fileKey, type KeySource, type StorageKey } from './encryption.js';
 import type { FileLayer, StorageFile } from './files.js';
 import type { SnapshotReader } from './storage.js';
 
@@ -47,7 +48,7 @@ async function readHead(file: StorageFile, path: string, keys: KeySource): Promi
     throw wrongKey(path, `this manager does not have the key ${keyId} of ${path}`);
   const key = contentKey(dataKey, salt);
   const encrypted = await file.read(SNAPSHOT_HEADER_BYTES, descriptionBytes);
-  const plain = decrypt(key, partAad('description', 0), encrypted);
+  const plain = decryptStored(key, partAad('description', 0), encrypted);
   const description = plain === undefined ? undefined : decodeDescription(plain);
   if (description === undefined)
     throw corrupt(path, SNAPSHOT_HEADER_BYTES, 'the description of the snapshot is damaged');
@@ -92,7 +93,11 @@ export class SnapshotFileWriter {
     const salt = randomBytes(SALT_BYTES);
     const partKey = contentKey(key, salt);
     // Nonces are random: a resumed file may get other content at the same position, so a counter could repeat.
-    const encrypted = encrypt(partKey, partAad('description', 0), encodeDescription(description));
+    const encrypted = encryptStored(
+      partKey,
+      partAad('description', 0),
+      encodeDescription(description),
+    );
     const header = { descriptionBytes: encrypted.length, keyId: key.id, salt };
     const file = await files.open(path, 'create');
     try {
@@ -159,7 +164,7 @@ export class SnapshotFileWriter {
     const start = this.#startBytes + (this.#chunks - 1) * ENCRYPTED_CHUNK_BYTES;
     const lastBytes = sizeBytes - (this.#chunks - 1) * CHUNK_BYTES + WAL_ENCRYPTION_OVERHEAD_BYTES;
     const at = this.#chunks === 0 ? this.#startBytes : start + lastBytes;
-    await this.#file.write(encrypt(this.#key, partAad('trailer', this.#chunks), trailer), at);
+    await this.#file.write(encryptStored(this.#key, partAad('trailer', this.#chunks), trailer), at);
     await this.#file.sync();
     await this.close();
     return digest;
@@ -174,7 +179,7 @@ export class SnapshotFileWriter {
   async #writeChunk(): Promise<void> {
     const plain = this.#buffer.subarray(0, this.#buffered);
     this.#hash.update(plain);
-    const encrypted = encrypt(this.#key, partAad('chunk', this.#chunks), plain);
+    const encrypted = encryptStored(this.#key, partAad('chunk', this.#chunks), plain);
     await this.#file.write(encrypted, this.#startBytes + this.#chunks * ENCRYPTED_CHUNK_BYTES);
     this.#chunks++;
     this.#buffered = 0;
@@ -195,7 +200,7 @@ async function readCompleteChunks(
     const encrypted = await file.read(at, ENCRYPTED_CHUNK_BYTES);
     const plain =
       encrypted.length === ENCRYPTED_CHUNK_BYTES
-        ? decrypt(head.key, partAad('chunk', chunks), encrypted)
+        ? decryptStored(head.key, partAad('chunk', chunks), encrypted)
         : undefined;
     if (plain === undefined) break;
     hash.update(plain);
@@ -249,7 +254,7 @@ export class SnapshotFileReader implements SnapshotReader {
         TRAILER_BYTES + WAL_ENCRYPTION_OVERHEAD_BYTES,
       );
       const chunks = Math.ceil((content ?? 0) / CHUNK_BYTES);
-      const plain = decrypt(head.key, partAad('trailer', chunks), encrypted);
+      const plain = decryptStored(head.key, partAad('trailer', chunks), encrypted);
       const trailer = plain === undefined ? undefined : decodeTrailer(plain);
       if (trailer === undefined || trailer.sizeBytes !== content)
         throw corrupt(path, Math.max(0, trailerAt), 'the end of the snapshot is damaged');
@@ -293,7 +298,7 @@ export class SnapshotFileReader implements SnapshotReader {
     const plainBytes = Math.min(CHUNK_BYTES, this.sizeBytes - number * CHUNK_BYTES);
     const at = this.#head.startBytes + number * ENCRYPTED_CHUNK_BYTES;
     const encrypted = await this.#file.read(at, plainBytes + WAL_ENCRYPTION_OVERHEAD_BYTES);
-    const plain = decrypt(this.#head.key, partAad('chunk', number), encrypted);
+    const plain = decryptStored(this.#head.key, partAad('chunk', number), encrypted);
     if (plain === undefined) throw corrupt(this.#path, at, 'the snapshot is damaged');
     this.#chunk = { number, plain };
     return plain;

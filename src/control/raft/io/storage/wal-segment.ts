@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
+import { decryptAead, encryptAead } from '../../../../base/io/aead.js';
 import {
   encodeSegmentHeader,
   FRAME_AAD_BYTES,
@@ -12,13 +13,7 @@ import {
   WAL_FRAME_HEADER_BYTES,
   writeFrameHeader,
 } from '../../wire/wal-frame.js';
-import {
-  decryptWithNonce,
-  encryptInto,
-  fileKey,
-  frameNonce,
-  type StorageKey,
-} from './encryption.js';
+import { fileKey, frameNonce, type StorageKey } from './encryption.js';
 import { type FileLayer, isSpaceError, type StorageFile } from './files.js';
 
 export function segmentKey(key: StorageKey, salt: Uint8Array, sequence: number): Buffer {
@@ -29,7 +24,7 @@ export function decryptFrame(bytes: Buffer, frame: Frame, key: Uint8Array): Buff
   const { offset, counter, endOffset } = frame;
   const aad = bytes.subarray(offset, offset + FRAME_AAD_BYTES);
   const encrypted = bytes.subarray(offset + WAL_FRAME_HEADER_BYTES, endOffset);
-  return decryptWithNonce(key, frameNonce(counter), aad, encrypted);
+  return decryptAead(key, frameNonce(counter), aad, encrypted);
 }
 
 /** The segment being written. Appends frames one at a time: each is durable before the next is written. */
@@ -114,7 +109,7 @@ export class WalSegment {
     writeFrameHeader(target, offset, plainBytes, counter, this.#endCrc);
     const aad = target.subarray(offset, offset + FRAME_AAD_BYTES);
     const at = offset + WAL_FRAME_HEADER_BYTES;
-    encryptInto(target, at, this.#key, frameNonce(counter), aad, plain);
+    encryptAead(target, at, this.#key, frameNonce(counter), aad, plain);
     return finishFrame(target, offset, this.sequence, crc32);
   }
 

@@ -1,4 +1,5 @@
 import type { Duplex } from 'node:stream';
+import { addCount } from '../../../../base/collections.js';
 import type { Prng } from '../../../../base/prng.js';
 import { discardStream } from '../../../transport/channel.js';
 import type { Member, Membership, RaftId, RaftMessage } from '../../core/types.js';
@@ -239,6 +240,6 @@ export class RaftTransport {
   }
 
   #count(reason: TransportDrop, count = 1): void {
-    this.#dropped.set(reason, (this.#dropped.get(reason) ?? 0) + count);
+    addCount(this.#dropped, reason, count);
   }
 }

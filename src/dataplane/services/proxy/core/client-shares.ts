@@ -1,3 +1,4 @@
+import { addCount } from '../../../../base/collections.js';
 import { addressWords, reduceToClient } from '../../ports/client-address.js';
 
 /** Limits each client (IPv4 address or IPv6 /64) to half of all flows. */
@@ -19,10 +20,7 @@ export class ClientShares {
   }
 
   release(address: string): void {
-    const client = clientOf(address);
-    const count = (this.#counts.get(client) ?? 1) - 1;
-    if (count === 0) this.#counts.delete(client);
-    else this.#counts.set(client, count);
+    addCount(this.#counts, clientOf(address), -1);
   }
 
   isSameClient(a: string, b: string): boolean {

@@ -31,4 +31,9 @@ export class OperationQueue {
     this.#lanes[lane] = settled;
     return result;
   }
+
+  /** Resolves when all earlier operations have ended. */
+  idle(): Promise<void> {
+    return this.run(async () => {});
+  }
 }
