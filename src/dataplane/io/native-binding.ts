@@ -80,12 +80,6 @@ export interface NativeBinding extends ProxyBinding {
   performIngress(handle: NativeHandle, outputs: number): void;
   /** Writes the finished frames of an egress output, each after its length (32 bits, big-endian). @returns Bytes written. */
   finishOutput(handle: NativeHandle, output: number, to: Uint8Array): number;
-  /** Segments and encapsulates a frame with virtio-net header. Only tests use it. */
-  segment(frame: Uint8Array, vni: number): Uint8Array[];
-  /** Returns the frames, with virtio-net headers, that one batch of datagrams is joined to. Only tests use it. */
-  coalesce(datagrams: readonly Uint8Array[], acceptsUdpGso?: boolean): Uint8Array[];
-  /** Returns the one's complement sum folded to 16 bits, in host byte order. Only tests use it. */
-  checksum(bytes: Uint8Array): number;
 }
 
 const ADDON = 'shoal-native.node';

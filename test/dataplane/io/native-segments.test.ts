@@ -1,6 +1,7 @@
 import t from 'tap';
-import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
+import { nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
 import { fc } from '../../support/properties.js';
+import { loadSegmentsAddon } from '../../support/segments-addon.js';
 import {
   ACK,
   CWR,
@@ -18,7 +19,7 @@ import {
   VXLAN_BYTES,
 } from '../../support/super-frames.js';
 
-const native = loadNative();
+const native = loadSegmentsAddon();
 const skip = native === undefined ? nativeUnavailableReason() : false;
 const runs = 150 * Number(process.env['FUZZ_FACTOR'] ?? 1);
 

@@ -29,9 +29,11 @@ import {
 import { keysOf } from '../../sim/paths-world.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { fc } from '../../support/properties.js';
+import { loadSegmentsAddon } from '../../support/segments-addon.js';
 import { frames, superFrame, TCP, VNET_BYTES, VXLAN_BYTES } from '../../support/super-frames.js';
 
 const native = loadNative();
+const segments = loadSegmentsAddon();
 const skip =
   native === undefined ? nativeUnavailableReason() : process.getuid?.() !== 0 && 'needs root';
 /** `far` is reached through `near`, and `other` directly. The position is the index of the VTEP. */
@@ -51,7 +53,7 @@ const untagged = (seed: number, count: number) =>
     return { ...frame, tagged: false, gsoSize, payload };
   });
 const segmentsOf = (frame: Buffer) =>
-  native!.segment(frame, VNI).map((one) => Buffer.from(one.subarray(VXLAN_BYTES)));
+  segments!.segment(frame, VNI).map((one) => Buffer.from(one.subarray(VXLAN_BYTES)));
 
 function readAll(fd: number): { bytes: Buffer; port: number }[] {
   const [all, buffer, from] = [[], Buffer.alloc(70_000), Buffer.alloc(28)] as [

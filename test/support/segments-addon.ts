@@ -1,0 +1,37 @@
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { packageRoot } from '../../src/base/io/package-root.js';
+import { loadNative } from '../../src/dataplane/io/native-binding.js';
+
+/** The functions of segments-addon.cc. */
+interface SegmentsAddon {
+  /** Segments and encapsulates a frame with virtio-net header. */
+  segment(frame: Uint8Array, vni: number): Uint8Array[];
+  /** Returns the frames, with virtio-net headers, that one batch of datagrams is joined to. */
+  coalesce(datagrams: readonly Uint8Array[], acceptsUdpGso?: boolean): Uint8Array[];
+  /** Returns the one's complement sum folded to 16 bits, in host byte order. */
+  checksum(bytes: Uint8Array): number;
+}
+
+const NATIVE = 'src/dataplane/native';
+const SOURCES = ['checksum', 'coalesce', 'segment'].map((name) => `${NATIVE}/packets/${name}.cc`);
+/** The native driver is built with the same optimization. */
+const FLAGS = ['-std=c++17', '-fno-exceptions', '-O3', '-fPIC', '-fvisibility=hidden', '-shared'];
+
+/** Compiles and loads the addon. Returns `undefined` where the native driver is not built. */
+export function loadSegmentsAddon(): SegmentsAddon | undefined {
+  if (loadNative() === undefined) return undefined;
+  const folder = mkdtempSync(join(tmpdir(), 'shoal-segments-'));
+  const output = join(folder, 'segments.node');
+  const includes = ['-I', NATIVE, '-I', 'node_modules/node-api-headers/include'];
+  const sources = ['test/support/segments-addon.cc', ...SOURCES];
+  try {
+    execFileSync('g++', [...FLAGS, ...includes, ...sources, '-o', output], { cwd: packageRoot() });
+    return createRequire(import.meta.url)(output);
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+}
