@@ -185,6 +185,18 @@ export class ByteReader {
     }
   }
 
+  /** Reads `count` items. More than `countMax`, or an item that `read` does not return, is an error. */
+  list<Item>(count: number, countMax: number, read: () => Item | undefined): Item[] {
+    const items: Item[] = [];
+    if (count > countMax) this.fail();
+    while (items.length < count && !this.#failed) {
+      const item = read();
+      if (item === undefined) this.fail();
+      else items.push(item);
+    }
+    return items;
+  }
+
   /** Skips the next `count` bytes and returns a reader limited to them. */
   part(count: number): ByteReader {
     const start = this.#offset;

@@ -97,8 +97,8 @@ export function encodeExchange(message: ExchangeMessage): Buffer {
   return bytes;
 }
 
-const READERS = new Map<number, (reader: ByteReader) => ExchangeMessage | undefined>([
-  [TYPE.digests, readDigests],
+const READERS = new Map<number, (reader: ByteReader) => ExchangeMessage>([
+  [TYPE.digests, (reader) => readDigests(reader, reader.u16())],
   [TYPE.vectors, readVectors],
   [TYPE.page, readPage],
   [TYPE.more, () => ({ kind: 'more' })],
@@ -111,7 +111,7 @@ export function decodeExchange(bytes: Uint8Array): ExchangeMessage | ExchangeDro
   const read = READERS.get(reader.u8());
   if (read === undefined) return 'exchange_type';
   const message = read(reader);
-  return message !== undefined && reader.done ? message : 'exchange_malformed';
+  return reader.done ? message : 'exchange_malformed';
 }
 
 function writeVectors(writer: ByteWriter, topics: readonly TopicVector[], partial: boolean): void {
@@ -128,52 +128,34 @@ function writeVectors(writer: ByteWriter, topics: readonly TopicVector[], partia
   }
 }
 
-function readDigests(reader: ByteReader): ExchangeMessage | undefined {
-  const count = reader.u16();
-  if (count > EXCHANGE_TOPICS_MAX) return undefined;
-  const topics: TopicDigest[] = [];
-  for (let i = 0; i < count && !reader.failed; i++) {
-    const topic = reader.text8();
-    topics.push({ topic, digest: reader.bytes(DIGEST_BYTES) });
-  }
-  return !reader.failed ? { kind: 'digests', topics } : undefined;
+export function readDigests(reader: ByteReader, count: number) {
+  const read = () => ({ topic: reader.text8(), digest: reader.bytes(DIGEST_BYTES) });
+  return { kind: 'digests', topics: reader.list(count, EXCHANGE_TOPICS_MAX, read) } as const;
 }
 
-function readVectors(reader: ByteReader): ExchangeMessage | undefined {
+function readVectors(reader: ByteReader): ExchangeMessage {
   const partial = reader.u8() === 1;
-  const count = reader.u16();
-  if (count > EXCHANGE_TOPICS_MAX) return undefined;
-  const topics: TopicVector[] = [];
   let ownersLeft = VECTOR_OWNERS_MAX;
-  for (let i = 0; i < count && !reader.failed; i++) {
+  const topics = reader.list(reader.u16(), EXCHANGE_TOPICS_MAX, () => {
     const topic = reader.text8();
-    const ownerCount = reader.u32();
-    if (ownerCount > ownersLeft) return undefined;
-    ownersLeft -= ownerCount;
-    const owners: OwnerVersion[] = [];
-    for (let j = 0; j < ownerCount && !reader.failed; j++) {
-      const owner = reader.text8();
-      const epoch = reader.u48();
-      const seq = reader.u48();
-      if (reader.failed || !namesFit(topic, owner)) return undefined;
-      owners.push({ owner, epoch, seq });
-    }
-    topics.push({ topic, owners });
-  }
-  return !reader.failed ? { kind: 'vectors', topics, partial } : undefined;
+    const owners = reader.list(reader.u32(), ownersLeft, () => {
+      const version = { owner: reader.text8(), epoch: reader.u48(), seq: reader.u48() };
+      return namesFit(topic, version.owner) ? version : undefined;
+    });
+    ownersLeft -= owners.length;
+    return { topic, owners };
+  });
+  return { kind: 'vectors', topics, partial };
 }
 
-function readPage(reader: ByteReader): ExchangeMessage | undefined {
+function readPage(reader: ByteReader): ExchangeMessage {
   const last = reader.u8() === 1;
-  const count = reader.u32();
-  if (count > PAGE_PARTS_MAX) return undefined;
-  const parts: DeltaPart[] = [];
-  for (let i = 0; i < count; i++) {
+  const parts = reader.list(reader.u32(), PAGE_PARTS_MAX, () => {
     const final = reader.u8() === 1;
     const delta = readDelta(reader);
     if (delta === undefined) return undefined;
     const { events, ...head } = delta;
-    parts.push({ head, events, final });
-  }
+    return { head, events, final };
+  });
   return { kind: 'page', parts, last };
 }

@@ -1,6 +1,6 @@
 import { ByteReader, ByteWriter } from '../../base/bytes.js';
 import { type Delta, readDelta, writeDelta } from './record-delta.js';
-import { DIGEST_BYTES, EXCHANGE_TOPICS_MAX, type TopicDigest } from './record-exchange.js';
+import { readDigests, type TopicDigest } from './record-exchange.js';
 
 /** This holds the largest tree with the longest names, the largest delta, and the longest facts. */
 export const ROUND_MESSAGE_BYTES_MAX = 2 << 20;
@@ -127,14 +127,9 @@ export function decodeRound(bytes: Uint8Array): RoundMessage | undefined {
   let message: RoundMessage | undefined;
   if (type === TYPE.request) message = readRequest(reader);
   else if (type === TYPE.report) message = readReport(reader);
-  else if (type === TYPE.digests) message = readDigests(reader);
+  else if (type === TYPE.digests) message = readDigests(reader, reader.varint());
   if (!reader.done || (message?.kind === 'request' && !isTree(message.tree))) return undefined;
   return message;
-}
-
-function readDigests(reader: ByteReader): DigestNotice {
-  const read = () => ({ topic: reader.text8(), digest: reader.bytes(DIGEST_BYTES) });
-  return { kind: 'digests', topics: readList(reader, EXCHANGE_TOPICS_MAX, read) };
 }
 
 function readRequest(reader: ByteReader): RoundRequest {
@@ -144,13 +139,13 @@ function readRequest(reader: ByteReader): RoundRequest {
     round: reader.varint(),
     origin: reader.text8(),
     incarnation: readIncarnation(),
-    silent: readList(reader, SILENT_MEMBERS_MAX, () => ({
+    silent: reader.list(reader.varint(), SILENT_MEMBERS_MAX, () => ({
       id: reader.text8(),
       incarnation: readIncarnation(),
     })),
-    deltas: readList(reader, DELTAS_MAX, () => readDelta(reader)),
-    facts: readList(reader, ROUND_FACTS_MAX, () => reader.text8()),
-    tree: readList(reader, TREE_MEMBERS_MAX, () => ({
+    deltas: reader.list(reader.varint(), DELTAS_MAX, () => readDelta(reader)),
+    facts: reader.list(reader.varint(), ROUND_FACTS_MAX, () => reader.text8()),
+    tree: reader.list(reader.varint(), TREE_MEMBERS_MAX, () => ({
       id: reader.text8(),
       size: reader.varint(TREE_MEMBERS_MAX),
       isAsked: reader.flag(),
@@ -160,29 +155,14 @@ function readRequest(reader: ByteReader): RoundRequest {
 
 function readReport(reader: ByteReader): RoundReport {
   const round = reader.varint();
-  const runs = readList(reader, TREE_MEMBERS_MAX, () => {
+  const runs = reader.list(reader.varint(), TREE_MEMBERS_MAX, () => {
     const first = reader.varint(TREE_MEMBERS_MAX);
     const count = reader.varint(TREE_MEMBERS_MAX);
     const verdict = VERDICTS[reader.u8()];
-    const lacking = readList(reader, ROUND_FACTS_MAX, () => reader.u8());
+    const lacking = reader.list(reader.varint(), ROUND_FACTS_MAX, () => reader.u8());
     return verdict && { first, count, verdict, lacking };
   });
   return { kind: 'report', round, runs };
-}
-
-/** An item that `read` does not return fails the reader. */
-function readList<Item>(
-  reader: ByteReader,
-  countMax: number,
-  read: () => Item | undefined,
-): Item[] {
-  const items: Item[] = [];
-  for (let left = reader.varint(countMax); left > 0 && !reader.failed; left--) {
-    const item = read();
-    if (item === undefined) reader.fail();
-    else items.push(item);
-  }
-  return items;
 }
 
 /** Returns whether the first member's subtree is the whole list, and each other lies within its parent's. */

@@ -72,9 +72,7 @@ export function encodeMessages(messages: readonly RaftMessage[]): Uint8Array {
 export function decodeMessages(bytes: Uint8Array): RaftMessage[] | undefined {
   const reader = new ByteReader(bytes);
   if (reader.u8() !== VERSION) return undefined;
-  const count = reader.varint(MESSAGES_MAX);
-  const messages: RaftMessage[] = [];
-  for (let i = 0; i < count && !reader.failed; i++) messages.push(readMessage(reader));
+  const messages = reader.list(reader.varint(), MESSAGES_MAX, () => readMessage(reader));
   return reader.done ? messages : undefined;
 }
 
