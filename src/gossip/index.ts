@@ -101,7 +101,8 @@ export class Gossip {
           if (gossip !== undefined) gossip.#onConnection(member, isOpen);
         },
         onUnreachable: (member) => gossip?.verify(member),
-        onDatagram: (datagram) => swim.receiveFromStream(datagram),
+        onDatagram: (datagram) =>
+          swim.input({ kind: 'datagram', datagram: new Uint8Array(datagram) }),
       });
     } catch (error) {
       await swim.close();
@@ -118,11 +119,6 @@ export class Gossip {
     this.#plane = plane;
     members.onChange(() => this.#scheduleUpdate());
     this.#scheduleUpdate();
-  }
-
-  /** libp2p peer id. */
-  get peerId(): string {
-    return this.#plane.peerId;
   }
 
   get records(): Records {
@@ -215,7 +211,7 @@ export class Gossip {
 
   /** One to three keys. The first encrypts, all decrypt. */
   setKeys(keys: readonly GossipKey[]): void {
-    this.#swim.setKeys(keys);
+    this.#swim.input({ kind: 'keys', keys });
   }
 
   /** All members, including this one. Dead and left members are listed for a day. */

@@ -7,6 +7,7 @@ import { parseHostPort } from '../../base/host-port.js';
 import { groupIdOf } from '../../base/io/groups.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import { nearestWord } from '../../base/nearest-word.js';
+import { splitPair } from '../../base/split-pair.js';
 import { decodeText } from '../../base/text-encoding.js';
 import { proxyThreads } from '../../dataplane/services/proxy/index.js';
 import { isEgressSubnet, SUBNET_WANTED } from '../../model/egress-subnet.js';
@@ -348,12 +349,7 @@ function fromKeys(keys: Parsed, configFile: string) {
     busyPollMicros: keys['busy-poll-micros'],
     sourcePorts: keys['source-ports'],
     receiveBufferBytes: keys['receive-buffer-bytes'],
-    labels: Object.fromEntries(
-      keys.label.map((text) => [
-        text.slice(0, text.indexOf('=')),
-        text.slice(text.indexOf('=') + 1),
-      ]),
-    ),
+    labels: Object.fromEntries(keys.label.map((text) => splitPair(text, ''))),
     genericResources: genericResourcesOf(keys),
     cdiFolders: keys['cdi-spec-dir'],
     staticVteps: keys['static-vteps'],

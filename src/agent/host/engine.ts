@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { existsSync, realpathSync } from 'node:fs';
 import { request } from 'node:http';
 import { connect } from 'node:net';
@@ -136,15 +137,10 @@ function apiVersionAt(socketPath: string, timeoutMs: number): Promise<string | u
   });
 }
 
-export function connectUnix(path: string, signal: AbortSignal): Promise<Duplex> {
-  return new Promise((resolve, reject) => {
-    const socket = connect({ path, allowHalfOpen: true, signal });
-    socket.once('error', reject);
-    socket.once('connect', () => {
-      socket.off('error', reject);
-      resolve(socket);
-    });
-  });
+export async function connectUnix(path: string, signal: AbortSignal): Promise<Duplex> {
+  const socket = connect({ path, allowHalfOpen: true, signal });
+  await once(socket, 'connect');
+  return socket;
 }
 
 /** Excludes the agent's own socket, which may be installed at the path of an engine's. */

@@ -1,4 +1,4 @@
-import { randomBytes } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { arch, availableParallelism, release, totalmem } from 'node:os';
 import { join } from 'node:path';
@@ -34,11 +34,7 @@ function agentId(dataDir: string): string {
       `${path} is damaged: write the id into it that this node's containers have as the label ${OWNER_LABEL}, or delete it if there are none`,
     );
   }
-  const hex = randomBytes(16).toString('hex');
-  const id = [8, 12, 16, 20].reduce(
-    (text, at, i) => `${text.slice(0, at + i)}-${text.slice(at + i)}`,
-    hex,
-  );
+  const id = randomUUID();
   writeFileAtomically(path, `${id}\n`);
   return id;
 }

@@ -5,9 +5,9 @@ import { isShoalLink } from '../../dataplane/host/index.js';
 import {
   findLinkOfAddress,
   type Link,
-  Netlink,
   queryLink,
   watchLinks,
+  withNetlink,
 } from '../../dataplane/io/index.js';
 
 /** Container engines add and remove links in bursts. */
@@ -50,10 +50,9 @@ export class OwnLinks {
   }
 
   /** Leaves out an address that this host was never seen to have, such as that of its NAT. */
-  async list(): Promise<AddressLink[]> {
-    const netlink = new Netlink();
-    const found: AddressLink[] = [];
-    try {
+  list(): Promise<AddressLink[]> {
+    return withNetlink(undefined, async (netlink) => {
+      const found: AddressLink[] = [];
       for (const [address, seen] of this.#seen) {
         const link = isIP(address) ? await findLinkOfAddress(netlink, address) : undefined;
         if (link !== undefined) found.push({ address, name: link.name, link });
@@ -66,9 +65,7 @@ export class OwnLinks {
           });
       }
       return found;
-    } finally {
-      netlink.close();
-    }
+    });
   }
 
   close(): void {

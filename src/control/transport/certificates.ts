@@ -1,4 +1,6 @@
 import { createHash, X509Certificate } from 'node:crypto';
+import { attempt } from '../../base/attempt.js';
+import { splitPair } from '../../base/split-pair.js';
 import type { ClusterId, NodeId, NodeRole } from '../../model/swarm-model.js';
 import { issuerNameOf } from '../wire/der.js';
 import { pemBlocks } from '../wire/pem.js';
@@ -31,12 +33,8 @@ export interface CertifiedNode {
 
 /** The certificates in `pem`; `undefined` if there are none or one is invalid. */
 export function certificatesOf(pem: string): readonly X509Certificate[] | undefined {
-  try {
-    const certificates = pemBlocks(pem).map((block) => new X509Certificate(block));
-    return certificates.length === 0 ? undefined : certificates;
-  } catch {
-    return undefined;
-  }
+  const certificates = attempt(() => pemBlocks(pem).map((block) => new X509Certificate(block)));
+  return certificates?.length ? certificates : undefined;
 }
 
 const parsedBundles = new Map<string, readonly X509Certificate[]>();
@@ -111,12 +109,7 @@ export function readNodeCertificate(
     const issuer = trustedIssuerOf(certificate, intermediates, rootsOf(caPem));
     const issuerName = issuerNameOf(certificate.raw);
     if (issuer === undefined || issuerName === undefined) return undefined;
-    const subject = new Map(
-      certificate.subject.split('\n').map((line) => {
-        const at = line.indexOf('=');
-        return [line.slice(0, at), line.slice(at + 1)] as const;
-      }),
-    );
+    const subject = new Map(certificate.subject.split('\n').map((line) => splitPair(line, '')));
     const unit = subject.get('OU');
     if (unit !== MANAGER_NAME && unit !== WORKER_NAME) return undefined;
     const spki = certificate.publicKey;

@@ -1,3 +1,4 @@
+import { attempt } from '../../base/attempt.js';
 import { FRAME_HEADER_BYTES } from '../../base/frames.js';
 
 /** Largest message on the control port, except assignments. */
@@ -19,9 +20,5 @@ export function encodeControlFrame(message: unknown): Uint8Array {
 
 /** Returns `undefined` if the body is not valid JSON. */
 export function decodeJson(body: Uint8Array): unknown {
-  try {
-    return JSON.parse(decoder.decode(body)) as unknown;
-  } catch {
-    return undefined;
-  }
+  return attempt(() => JSON.parse(decoder.decode(body)));
 }

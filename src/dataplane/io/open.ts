@@ -1,19 +1,8 @@
-import { unreachable } from '../../base/assert.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { PacketIo, PacketIoConfig, PacketIoKind } from '../core/packet-io.js';
-import { NativePacketIo } from './native.js';
+import { type NativeDependencies, NativePacketIo } from './native.js';
 import { loadNative, nativeUnavailableReason } from './native-binding.js';
 import { PortablePacketIo } from './portable.js';
-
-const CONFIGURED = 'selected by the configuration';
-
-export interface PacketIoDependencies {
-  /** See `NativeDependencies.poll`; only called by drivers with a `wakeFd`. */
-  readonly poll: () => boolean;
-  readonly sleepMs?: () => number;
-  /** One number per `STATS_FIELDS`, possibly in shared memory. */
-  readonly stats?: Float64Array;
-}
 
 export interface OpenedPacketIo {
   readonly io: PacketIo;
@@ -35,41 +24,16 @@ export interface OpenedPacketIo {
 export function openPacketIo(
   kind: PacketIoKind | 'auto',
   config: PacketIoConfig,
-  dependencies: PacketIoDependencies,
+  dependencies: Omit<NativeDependencies, 'binding'>,
 ): OpenedPacketIo {
-  switch (kind) {
-    case 'auto':
-      return (
-        openNative(config, dependencies, 'the native packet driver is available') ??
-        openPortable(config, dependencies, nativeUnavailableReason())
-      );
-    case 'native': {
-      const opened = openNative(config, dependencies, CONFIGURED);
-      if (opened !== undefined) return opened;
-      throw new SwarmError({ code: 'SWARM_UNSUPPORTED' }, nativeUnavailableReason());
-    }
-    case 'portable':
-      return openPortable(config, dependencies, CONFIGURED);
-    default:
-      return unreachable(kind);
+  const binding = kind === 'portable' ? undefined : loadNative();
+  const explain = (cause: string) => (kind === 'auto' ? cause : 'selected by the configuration');
+  if (binding !== undefined) {
+    const io = new NativePacketIo(config, { binding, ...dependencies });
+    return { io, reason: explain('the native packet driver is available'), wakeFd: io.wakeFd };
   }
-}
-
-function openNative(
-  config: PacketIoConfig,
-  dependencies: PacketIoDependencies,
-  reason: string,
-): OpenedPacketIo | undefined {
-  const binding = loadNative();
-  if (binding === undefined) return undefined;
-  const io = new NativePacketIo(config, { binding, ...dependencies });
-  return { io, reason, wakeFd: io.wakeFd };
-}
-
-function openPortable(
-  config: PacketIoConfig,
-  { stats }: PacketIoDependencies,
-  reason: string,
-): OpenedPacketIo {
-  return { io: new PortablePacketIo(config, stats), reason, wakeFd: undefined };
+  if (kind === 'native')
+    throw new SwarmError({ code: 'SWARM_UNSUPPORTED' }, nativeUnavailableReason());
+  const io = new PortablePacketIo(config, dependencies.stats);
+  return { io, reason: explain(nativeUnavailableReason()), wakeFd: undefined };
 }

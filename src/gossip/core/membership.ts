@@ -71,8 +71,6 @@ export interface MembershipChange {
   readonly forgotten: boolean;
 }
 
-export type SwimStats = ReturnType<SwimMembership['stats']>;
-
 /**
  * Limits refutations against another process with the same member id: a burst, then one per period.
  */

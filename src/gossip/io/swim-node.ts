@@ -12,7 +12,6 @@ import {
   type SwimInput,
   SwimMembership,
   type SwimReady,
-  type SwimStats,
 } from '../core/membership.js';
 import type { Connect, Send } from '../core/outbox.js';
 import type { RoundTrip } from '../core/probe.js';
@@ -59,21 +58,7 @@ export type DropReason =
   /** The source sent many invalid packets during a flood, see `FloodGuard`. */
   | 'source_throttled';
 
-/** Counts since the start, except `awareness` and `broadcastsQueued`. */
-export interface SwimNodeStats {
-  readonly packetsReceived: number;
-  readonly bytesReceived: number;
-  readonly packetsSent: number;
-  readonly bytesSent: number;
-  readonly sendErrors: number;
-  /** Skipped messages of unknown types, sent by a newer version. */
-  readonly messagesUnknown: number;
-  readonly drops: Readonly<Record<DropReason, number>>;
-  /** Local health score; 0 is healthy. */
-  readonly awareness: number;
-  readonly broadcastsQueued: number;
-  readonly swim: SwimStats;
-}
+export type SwimNodeStats = ReturnType<SwimNode['stats']>;
 
 const DATAGRAM_BYTES_MAX = 1_500;
 /** Room for the packets that arrive between two reads of the socket. */
@@ -96,7 +81,6 @@ export class SwimNode {
   #indirect: ReadonlySet<string>;
   #tcpProbes = 0;
   #hasLeft: (() => void) | undefined;
-  #isClosed = false;
   readonly #drops: Record<DropReason, number> = {
     packet_truncated: 0,
     packet_version: 0,
@@ -114,6 +98,7 @@ export class SwimNode {
     packetsSent: 0,
     bytesSent: 0,
     sendErrors: 0,
+    /** Skipped messages of unknown types, sent by a newer version. */
     messagesUnknown: 0,
   };
 
@@ -151,7 +136,7 @@ export class SwimNode {
     this.#core = new SwimMembership(swim, identity, swim.packetBytesMax - ENCRYPTION_BYTES, prng);
     this.#indirect = this.#core.takeReady().indirect;
     this.#driver = new CoreDriver(this.#core, (ready) => this.#perform(ready));
-    socket.on('message', (datagram, remote) => this.#onDatagram(datagram, remote));
+    socket.on('message', (datagram, remote) => this.receive(datagram, remote));
     // Errors of `send` go to its callback; other socket errors need no action.
     socket.on('error', () => {
       this.#counts.sendErrors += 1;
@@ -163,18 +148,16 @@ export class SwimNode {
     this.#driver.input(command);
   }
 
-  receiveFromStream(datagram: Uint8Array): void {
-    this.#onDatagram(Buffer.from(datagram));
-  }
-
   setKeys(keys: readonly GossipKey[]): void {
     this.#cipher.setKeys(keys);
   }
 
-  stats(): SwimNodeStats {
+  /** Returns counts since the start, except `awareness` and `broadcastsQueued`. */
+  stats() {
     return {
       ...this.#counts,
       drops: { ...this.#drops },
+      /** Local health score; 0 is healthy. */
       awareness: this.#core.awarenessScore,
       broadcastsQueued: this.#core.broadcastsQueued,
       swim: this.#core.stats(),
@@ -189,18 +172,8 @@ export class SwimNode {
     });
   }
 
-  async close(): Promise<void> {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
-    this.#driver.stop();
-    const closed = once(this.#socket, 'close');
-    this.#socket.close();
-    await closed;
-  }
-
   /** @param remote Absent for a datagram from a stream. */
-  #onDatagram(datagram: Buffer, remote?: RemoteInfo): void {
-    if (this.#isClosed) return;
+  receive(datagram: Buffer, remote?: RemoteInfo): void {
     this.#counts.packetsReceived += 1;
     this.#counts.bytesReceived += datagram.length;
     if (datagram.length > DATAGRAM_BYTES_MAX) {

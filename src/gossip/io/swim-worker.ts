@@ -88,7 +88,7 @@ async function run(): Promise<void> {
   port?.on('message', (message: ToSwimWorker) => {
     switch (message.kind) {
       case 'datagram':
-        return shell.receiveFromStream(message.datagram);
+        return shell.receive(Buffer.from(message.datagram));
       case 'keys':
         return shell.setKeys(message.keys);
       case 'leave':

@@ -2,8 +2,7 @@ import { Worker } from 'node:worker_threads';
 import { portHolder } from '../../base/io/port-holder.js';
 import { SharedJson } from '../../base/io/shared-json.js';
 import { SwarmError } from '../../model/swarm-error.js';
-import type { GossipKey } from './packet-cipher.js';
-import type { SwimCommand, SwimEvents, SwimNodeConfig, SwimNodeStats } from './swim-node.js';
+import type { SwimEvents, SwimNodeConfig, SwimNodeStats } from './swim-node.js';
 import type { FromSwimWorker, ToSwimWorker } from './swim-worker.js';
 
 /** Limit for starting the worker, which loads only a few small modules. */
@@ -53,16 +52,8 @@ export class Swim {
     });
   }
 
-  input(command: SwimCommand): void {
-    this.#post(command);
-  }
-
-  receiveFromStream(datagram: Uint8Array): void {
-    this.#post({ kind: 'datagram', datagram: new Uint8Array(datagram) });
-  }
-
-  setKeys(keys: readonly GossipKey[]): void {
-    this.#post({ kind: 'keys', keys });
+  input(message: ToSwimWorker): void {
+    if (!this.#isClosed) this.#worker.postMessage(message);
   }
 
   /** The counts are about one second old, and up to six while the members do not change. */
@@ -74,7 +65,7 @@ export class Swim {
   leave(isRestart: boolean): Promise<void> {
     return new Promise((resolve) => {
       this.#hasLeft = resolve;
-      this.#post({ kind: 'leave', isRestart });
+      this.input({ kind: 'leave', isRestart });
     });
   }
 
@@ -82,10 +73,6 @@ export class Swim {
     if (this.#isClosed) return;
     this.#isClosed = true;
     await this.#worker.terminate();
-  }
-
-  #post(message: ToSwimWorker): void {
-    if (!this.#isClosed) this.#worker.postMessage(message);
   }
 
   #onMessage(message: FromSwimWorker): void {

@@ -10,10 +10,10 @@ import type {
   Term,
 } from '../core/types.js';
 import type { StateMachine } from './applier.js';
-import type { SnapshotterStats } from './snapshotter.js';
+import type { Snapshotter } from './snapshotter.js';
 import type { RaftStorage, StorageStats } from './storage/storage.js';
-import type { SnapshotReceiverStats } from './transport/snapshot-receiver.js';
-import type { SnapshotSenderStats } from './transport/snapshot-sender.js';
+import type { SnapshotReceiver } from './transport/snapshot-receiver.js';
+import type { SnapshotSender } from './transport/snapshot-sender.js';
 import type { TransportDrop } from './transport/transport.js';
 
 /** Purpose of a connection between members: messages, or one snapshot. */
@@ -54,9 +54,9 @@ export interface RaftNodeStatus extends RaftStatus {
   /** Pending proposals and reads. */
   readonly proposals: number;
   readonly reads: number;
-  readonly snapshots: SnapshotterStats & {
-    readonly sending: SnapshotSenderStats;
-    readonly receiving: SnapshotReceiverStats;
+  readonly snapshots: ReturnType<Snapshotter['stats']> & {
+    readonly sending: ReturnType<SnapshotSender['stats']>;
+    readonly receiving: ReturnType<SnapshotReceiver['stats']>;
   };
   /** Unsent messages and closed connections by reason. */
   readonly dropped: Readonly<Partial<Record<TransportDrop, number>>>;

@@ -28,13 +28,6 @@ export interface SnapshotterConfig {
   readonly onSaved: (meta: SnapshotMeta) => void;
 }
 
-export interface SnapshotterStats {
-  readonly saved: number;
-  readonly failed: number;
-  readonly lastIndex: LogIndex;
-  readonly lastDurationMs: number;
-}
-
 /**
  * Takes snapshots of the state machine in the background: captures the state at once, encodes and writes it in
  * slices.
@@ -55,7 +48,7 @@ export class Snapshotter {
     this.#stats.lastIndex = config.lastIndex;
   }
 
-  stats(): SnapshotterStats {
+  stats() {
     return { ...this.#stats };
   }
 

@@ -60,11 +60,6 @@ export class Resolver {
     return this.#index.nameCount;
   }
 
-  /** Names and addresses omitted from the table. */
-  get omittedCount(): number {
-    return this.#index.omittedCount;
-  }
-
   /** Never throws, for any bytes. */
   resolve(message: Buffer, transport: DnsTransport): QueryOutcome & { lookup?: Lookup } {
     const request = decodeRequest(message);

@@ -1,6 +1,7 @@
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
 import { assert } from '../../../base/assert.js';
+import { attempt } from '../../../base/attempt.js';
 import { isDottedDecimal } from '../../../base/ip-address.js';
 import { parseAddress } from '../../wire/address.js';
 import { formatMac, MAC_GROUP_BIT_HIGH, macHigh, parseMac } from '../../wire/ethernet.js';
@@ -109,12 +110,7 @@ export function encodeEndpointRecord(record: EndpointRecord): Uint8Array {
 /** @returns `undefined` if the bytes are no valid record of version 1; never throws. */
 export function decodeEndpointRecord(bytes: Uint8Array): EndpointRecord | undefined {
   if (bytes.length > ENDPOINT_RECORD_BYTES_MAX) return undefined;
-  try {
-    const parsed = schema.safeParse(JSON.parse(decoder.decode(bytes)));
-    return parsed.success ? parsed.data : undefined;
-  } catch {
-    return undefined;
-  }
+  return attempt(() => schema.safeParse(JSON.parse(decoder.decode(bytes))).data);
 }
 
 function isCanonicalAddress(text: string): boolean {

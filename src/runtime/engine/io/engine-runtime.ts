@@ -3,6 +3,7 @@ import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { WorkSlots } from '../../../base/io/work-slots.js';
 import type { Logger } from '../../../base/logger.js';
+import { splitPair } from '../../../base/split-pair.js';
 import { listTcpPorts } from '../../../model/container-ports.js';
 import type { Health } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
@@ -160,12 +161,7 @@ export class EngineRuntime implements Runtime {
       plugins: Object.entries(info.Plugins).flatMap(([type, names]) =>
         (names ?? []).map((name) => ({ type, name })),
       ),
-      labels: Object.fromEntries(
-        (info.Labels ?? []).map((label) => {
-          const equals = label.indexOf('=');
-          return equals < 0 ? [label, ''] : [label.slice(0, equals), label.slice(equals + 1)];
-        }),
-      ),
+      labels: Object.fromEntries((info.Labels ?? []).map((label) => splitPair(label, ''))),
       engineSocket: this.#client.socketPath(),
     };
   }

@@ -87,10 +87,6 @@ export class WalWriter {
     this.#link = config.link;
   }
 
-  get full(): boolean {
-    return this.#full;
-  }
-
   /** Returns `undefined` before the first write. */
   get segment(): WalSegment | undefined {
     return this.#segment;

@@ -68,10 +68,6 @@ export class RaftConnection {
     if (stream.destroyed) queueMicrotask(() => this.end('closed'));
   }
 
-  get ended(): boolean {
-    return this.#ended;
-  }
-
   /** Written bytes that the stream has not sent yet. */
   get backlogBytes(): number {
     return this.#stream.writableLength;

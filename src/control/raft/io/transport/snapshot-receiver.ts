@@ -24,14 +24,6 @@ export interface SnapshotReceiverConfig {
   readonly onReceived: (from: RaftId, term: Term, meta: SnapshotMeta) => Promise<void>;
 }
 
-export interface SnapshotReceiverStats {
-  readonly received: number;
-  readonly failed: number;
-  readonly receivedBytes: number;
-  /** Bytes kept from interrupted attempts. */
-  readonly resumedBytes: number;
-}
-
 type Offer = Extract<SnapshotFrame, { readonly kind: 'offer' }>;
 
 /** Receives snapshots from leaders, one at a time. A newer sender replaces an older one. */
@@ -42,13 +34,14 @@ export class SnapshotReceiver {
     | { readonly stream: SnapshotStream; readonly term: Term; readonly done: Promise<void> }
     | undefined;
   #stopped = false;
+  /** `resumedBytes` were kept from interrupted attempts. */
   readonly #counts = { received: 0, failed: 0, receivedBytes: 0, resumedBytes: 0 };
 
   constructor(config: SnapshotReceiverConfig) {
     this.#config = config;
   }
 
-  stats(): SnapshotReceiverStats {
+  stats() {
     return { ...this.#counts };
   }
 

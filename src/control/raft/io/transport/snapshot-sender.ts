@@ -24,12 +24,6 @@ export interface SnapshotSenderConfig {
   readonly onSent: (to: RaftId, ok: boolean) => void;
 }
 
-export interface SnapshotSenderStats {
-  readonly sent: number;
-  readonly failed: number;
-  readonly sentBytes: number;
-}
-
 interface Transmission {
   readonly abort: AbortController;
   stream?: SnapshotStream;
@@ -47,7 +41,7 @@ export class SnapshotSender {
     this.#config = config;
   }
 
-  stats(): SnapshotSenderStats {
+  stats() {
     return { ...this.#counts };
   }
 

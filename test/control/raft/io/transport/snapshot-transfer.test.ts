@@ -4,7 +4,6 @@ import {
   encodeHello,
   encodeSnapshotFrame,
 } from '../../../../../src/control/raft/io/transport/frames.js';
-import type { SnapshotReceiverStats } from '../../../../../src/control/raft/io/transport/snapshot-receiver.js';
 import { Cluster, type Host, idOf, until } from '../cluster.js';
 import { Pipe } from '../pipe.js';
 
@@ -32,7 +31,7 @@ async function leftBehind(cluster: Cluster, count: number) {
   return { leader, late };
 }
 
-const received = (host: Host): SnapshotReceiverStats => host.running.status().snapshots.receiving;
+const received = (host: Host) => host.running.status().snapshots.receiving;
 
 t.test('takes a snapshot after enough entries, and compacts the log', async (t) => {
   const cluster = await three(t, { snapshotEntries: 50, keepEntries: 10 });
