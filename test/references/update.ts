@@ -2,6 +2,7 @@
  * `npm run docs` brings the manual's tables of agent options, metrics and routes up to date with the code. With
  * `--check` it writes nothing. It exits with 1, and says what to do, if a page is left out of date.
  */
+import { AGENT_RULES } from '../../src/api/core/route-table.js';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
@@ -18,6 +19,9 @@ async function update(isCheck: boolean): Promise<string[]> {
     'docs/metrics.md': () => listMetrics(surface),
     'docs/api.md': (page) => listRoutes(surface, page),
   };
+  const served = new Set(surface.routes.map(({ method, path }) => `${method} ${path}`));
+  const stale = Object.keys(AGENT_RULES).filter((name) => !served.has(name));
+  if (stale.length > 0) return [`the table of roles has rows without a route: ${stale.join(', ')}`];
   return Object.entries(tables).flatMap(([name, list]) => {
     const path = join(packageRoot(), name);
     const before = readFileSync(path, 'utf8');
