@@ -55,7 +55,9 @@ t.test('the table lets a viewer only read, and checks what goes to other nodes',
     ['POST /shoal/v1/swarm-flows'],
   );
   t.strictSame(
-    namesOf(({ role }, name) => role !== 'admin' && /snapshot|key|capture|fault|bench|diag/.test(name)),
+    namesOf(
+      ({ role }, name) => role !== 'admin' && /snapshot|key|capture|fault|bench|diag/.test(name),
+    ),
     [],
   );
   t.strictSame(
@@ -79,7 +81,8 @@ for (const role of ROLES)
       const request = requestFor(name, 'shop', exec);
       const ways = [request, request.replace(' /', ' /v1.45/')];
       if (rule.peers)
-        for (const node of ['here', 'there']) ways.push(request.replace('/v1/', `/v1/nodes/${node}/`));
+        for (const node of ['here', 'there'])
+          ways.push(request.replace('/v1/', `/v1/nodes/${node}/`));
       for (const way of ways) {
         const before = [bed.backend.asked, bed.engine.asked, bed.node.asked].flat().length;
         const { status, text } = await bed.ask(role, way);
@@ -101,10 +104,17 @@ t.test('a deployer reaches no object of another stack, on any node', async (t) =
   for (const [name, { peers }] of RULES.filter(([, { owns }]) => owns !== undefined)) {
     const request = requestFor(name, 'blog', exec);
     for (const way of peers ? [request, request.replace('/v1/', '/v1/nodes/there/')] : [request])
-      t.match(await bed.ask('deployer', way), { status: 403, text: 'deployer of shop may not' }, way);
+      t.match(
+        await bed.ask('deployer', way),
+        { status: 403, text: 'deployer of shop may not' },
+        way,
+      );
   }
   for (const name of Object.keys(UPGRADE_RULES))
-    for (const [role, stack] of [['deployer', 'blog'], ['viewer', 'shop']] as const)
+    for (const [role, stack] of [
+      ['deployer', 'blog'],
+      ['viewer', 'shop'],
+    ] as const)
       t.match(await bed.upgrade(role, requestFor(name, stack, exec)), /^HTTP\/1.1 403/, name);
   const turn = { 'shoal-turn': 'blog/abcdef0123456789' };
   t.match(await bed.ask('deployer', 'DELETE /services/shop_web', undefined, turn), {
@@ -119,8 +129,12 @@ t.test('what the table does not list is for admins', async (t) => {
   const own = containerOf('shop', 1);
   for (const role of RESTRICTED) {
     for (const request of [
-      ...['top', 'archive', 'export', 'changes', 'attach/ws'].map((one) => `GET /containers/${own}/${one}`),
-      ...['stop', 'kill', 'restart', 'update', 'rename'].map((one) => `POST /containers/${own}/${one}`),
+      ...['top', 'archive', 'export', 'changes', 'attach/ws'].map(
+        (one) => `GET /containers/${own}/${one}`,
+      ),
+      ...['stop', 'kill', 'restart', 'update', 'rename'].map(
+        (one) => `POST /containers/${own}/${one}`,
+      ),
       ...[`HEAD /containers/${own}/archive`, `HEAD /containers/${own}/json`],
       ...[`PUT /containers/${own}/archive`, `DELETE /containers/${own}`, 'POST /containers/create'],
       ...['GET /images/get', 'GET /images/web/get', 'GET /images/web/history', 'GET /system/df'],
@@ -136,7 +150,13 @@ t.test('what the table does not list is for admins', async (t) => {
       'GET /shoal/v1/nodes/there/nodes/here/status',
     ])
       t.equal((await ask(role, request)).status, 403, `${role}: ${request}`);
-    for (const request of [`POST /containers/${own}/attach`, 'POST /session', 'POST /grpc', 'GET /_ping', 'GET /containers/json'])
+    for (const request of [
+      `POST /containers/${own}/attach`,
+      'POST /session',
+      'POST /grpc',
+      'GET /_ping',
+      'GET /containers/json',
+    ])
       t.match(await upgrade(role, request), /^HTTP\/1.1 403/, `${role}: upgrade of ${request}`);
     for (const headers of [
       { 'shoal-peer': 'n', 'shoal-peer-role': 'manager' },

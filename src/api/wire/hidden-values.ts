@@ -17,7 +17,7 @@ const hideVariable = (entry: string) =>
 
 /**
  * Hides the values of the environment, and of the options of log and volume drivers, which hold tokens and passwords.
- * The layers of an image are left out, because their digests prove that a client has the image.
+ * An image loses its layers, whose digests prove that a client has the image, and its last step with the build's arguments.
  *
  * @param value A spec, or an engine's answer about containers, images, volumes or plugins.
  */
@@ -25,7 +25,7 @@ export function hideValues(value: unknown, key = '', parentKey = ''): unknown {
   if (Array.isArray(value))
     return key === 'Env' ? asTexts(value).map(hideVariable) : value.map((one) => hideValues(one));
   if (!isMap(value)) return value;
-  if (key === 'RootFS') return {};
+  if (key === 'RootFS' || key === 'ContainerConfig') return {};
   if (key === 'Options' || (key === 'Config' && parentKey === 'LogConfig'))
     return mapValues(value, () => HIDDEN_MARK);
   return mapValues(value, (member, name) => hideValues(member, name, key));
