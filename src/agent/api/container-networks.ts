@@ -33,6 +33,7 @@ import {
   type RequestedNetwork,
 } from './container-records.js';
 import { listHostPorts, localTask } from './local-tasks.js';
+import { KeyedQueue } from '../../base/io/operation-queue.js';
 
 /** Id of the task to which a container or sandbox of the engine runtime belongs. */
 const TASK_LABEL = 'com.docker.shoal.task';
@@ -61,8 +62,8 @@ export class EngineNetworks implements ContainerNetworks {
   readonly #engine: UserContainers;
   readonly #records: ContainerRecords;
   readonly #interfaces: ContainerInterfaces;
-  /** Last operation of each container; operations on one container are serialized. */
-  readonly #lastOperations = new Map<string, Promise<unknown>>();
+  /** Operations on one container are serialized. */
+  readonly #operations = new KeyedQueue<string>();
   readonly #retries = new Map<string, NodeJS.Timeout>();
   /** Sandboxes whose containers are being created, and have no record yet. */
   readonly #planned = new Set<string>();
@@ -137,7 +138,7 @@ export class EngineNetworks implements ContainerNetworks {
           return answer;
         }
         const record = { id: created.id, name: created.name, sandbox, ports, wishes };
-        await this.#queue(record.id, async () => {
+        await this.#operations.run(record.id, async () => {
           this.#records.set(record);
           await this.#engine.ensureSandbox(name, sandbox.token ?? record.id, said);
           await this.#interfaces.joinEngineNetworks(record);
@@ -157,7 +158,7 @@ export class EngineNetworks implements ContainerNetworks {
   }
 
   start(id: string, start: () => Promise<EngineAnswer>): Promise<EngineAnswer> {
-    return this.#queue(id, async () => {
+    return this.#operations.run(id, async () => {
       const record = this.#records.get(id);
       if (record === undefined) return start();
       try {
@@ -178,7 +179,7 @@ export class EngineNetworks implements ContainerNetworks {
     const container = await this.#mustFind(ref);
     const network = this.overlay(networkId);
     if (network === undefined) throw networkNotFound(networkId);
-    await this.#queue(container.id, async () => {
+    await this.#operations.run(container.id, async () => {
       const before = this.#records.get(container.id);
       if (before?.sandbox === undefined && SHARED_NAMESPACE.test(container.networkMode))
         throw new ApiError(
@@ -206,7 +207,7 @@ export class EngineNetworks implements ContainerNetworks {
 
   async disconnect(ref: string, networkId: string): Promise<void> {
     const container = await this.#mustFind(ref);
-    await this.#queue(container.id, async () => {
+    await this.#operations.run(container.id, async () => {
       const record = this.#records.get(container.id);
       if (!record?.wishes.some((requested) => requested.networkId === networkId))
         throw new ApiError(
@@ -334,13 +335,15 @@ export class EngineNetworks implements ContainerNetworks {
   #reconcileLater(id: string): Promise<void> {
     clearTimeout(this.#retries.get(id));
     this.#retries.delete(id);
-    return this.#queue(id, () => this.#reconcile(id)).catch((error: Error) => {
-      // After a reboot the managers may return later than the engine.
-      if (!this.#isClosed && !this.#retries.has(id))
-        this.#retries.set(id, setTimeout(() => void this.#reconcileLater(id), RETRY_MS).unref());
-      const detail = { container: id, error: error.message };
-      this.#options.log.warn(detail, 'updating the networks of a container failed');
-    });
+    return this.#operations
+      .run(id, () => this.#reconcile(id))
+      .catch((error: Error) => {
+        // After a reboot the managers may return later than the engine.
+        if (!this.#isClosed && !this.#retries.has(id))
+          this.#retries.set(id, setTimeout(() => void this.#reconcileLater(id), RETRY_MS).unref());
+        const detail = { container: id, error: error.message };
+        this.#options.log.warn(detail, 'updating the networks of a container failed');
+      });
   }
 
   /** Runs after each connection to the engine, because events may have been missed. */
@@ -358,17 +361,6 @@ export class EngineNetworks implements ContainerNetworks {
       const detail = { error: errorMessage(error) };
       this.#options.log.warn(detail, 'removing unused sandboxes failed');
     }
-  }
-
-  #queue<Result>(id: string, operation: () => Promise<Result>): Promise<Result> {
-    const previous = this.#lastOperations.get(id) ?? Promise.resolve();
-    const result = previous.then(operation);
-    const settled = result.catch(() => undefined);
-    this.#lastOperations.set(id, settled);
-    void settled.then(() => {
-      if (this.#lastOperations.get(id) === settled) this.#lastOperations.delete(id);
-    });
-    return result;
   }
 }
 

@@ -37,3 +37,21 @@ export class OperationQueue {
     return this.run(async () => {});
   }
 }
+
+/** Runs the operations of each key in order. Those of different keys never wait for each other. */
+export class KeyedQueue<Key> {
+  readonly #last = new Map<Key, Promise<unknown>>();
+
+  run<Result>(key: Key, operation: () => Promise<Result>): Promise<Result> {
+    const result = Promise.resolve(this.#last.get(key)).then(operation);
+    const forget = () => this.#last.get(key) === done && this.#last.delete(key);
+    const done: Promise<unknown> = result.then(forget, forget);
+    this.#last.set(key, done);
+    return result;
+  }
+
+  /** Resolves when all earlier operations have ended. */
+  async idle(): Promise<void> {
+    await Promise.all(this.#last.values());
+  }
+}

@@ -8,6 +8,7 @@ import { parseJson } from '../../../base/json.js';
 import type { DataCopy, DataMark } from '../../../model/data-identity.js';
 import { markSchema } from '../../../model/data-schemas.js';
 import type { StoredVolume } from './stores.js';
+import { KeyedQueue } from '../../../base/io/operation-queue.js';
 
 const storedMark = markSchema.extend({
   schema: z.literal(1),
@@ -79,15 +80,11 @@ export const readStoredMark = ({ mark }: StoredCopy) =>
 
 /** The marks of one node. The simulator replaces the three methods that touch the disk. */
 export class Marks {
-  readonly #last = new Map<string, Promise<unknown>>();
+  readonly #changes = new KeyedQueue<string>();
 
   /** Runs one change of each volume's mark at a time. */
   lock<Result>(folder: string, work: () => Promise<Result>): Promise<Result> {
-    const result = Promise.resolve(this.#last.get(folder)).then(work);
-    const forget = () => this.#last.get(folder) === done && this.#last.delete(folder);
-    const done: Promise<unknown> = result.then(forget, forget);
-    this.#last.set(folder, done);
-    return result;
+    return this.#changes.run(folder, work);
   }
 
   async read({ folder, isForeign }: Place): Promise<StoredCopy> {

@@ -63,6 +63,7 @@ import { NameFiles } from './name-files.js';
 import { handleMissingFields } from './old-engine.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
 import { TaskFiles } from './task-files.js';
+import { KeyedQueue } from '../../../base/io/operation-queue.js';
 
 /** Concurrent inspect requests of `list`. */
 const INSPECTS_MAX = 16;
@@ -121,8 +122,8 @@ export class EngineRuntime implements Runtime {
   readonly #creations = new WorkSlots(CREATIONS_MAX, CREATION_SLOT_MS);
   readonly #listeners = new Set<(event: RuntimeEvent) => void>();
   readonly #reported = new Map<TaskId, Reported>();
-  /** Last queued operation of each task: they run one by one, so events stay in order. */
-  readonly #operations = new Map<TaskId, Promise<void>>();
+  /** The operations of a task run one by one, so events stay in order. */
+  readonly #operations = new KeyedQueue<TaskId>();
 
   constructor(config: EngineRuntimeConfig, log: Logger) {
     this.#config = config;
@@ -186,7 +187,7 @@ export class EngineRuntime implements Runtime {
 
   async start(id: TaskId): Promise<RunningTask> {
     // Serialized with refreshes, so that a failed start is reported by its error only, without an event.
-    const started = await this.#serialize(id, () => withRuntimeErrors(() => this.#start(id)));
+    const started = await this.#operations.run(id, () => withRuntimeErrors(() => this.#start(id)));
     void this.#refresh(id);
     return started;
   }
@@ -317,7 +318,7 @@ export class EngineRuntime implements Runtime {
     this.#events.close();
     this.#images.close();
     this.#client.close();
-    await Promise.all(this.#operations.values());
+    await this.#operations.idle();
   }
 
   async #prepare(
@@ -512,23 +513,11 @@ export class EngineRuntime implements Runtime {
 
   /** Emits events for changes of a task since its last report. */
   #refresh(id: TaskId): Promise<void> {
-    return this.#serialize(id, () => this.#emitChanges(id)).catch((error: Error) => {
-      this.#log.warn({ task: id, error: error.message }, 'task state not refreshed');
-    });
-  }
-
-  #serialize<Result>(id: TaskId, work: () => Promise<Result>): Promise<Result> {
-    const before = this.#operations.get(id) ?? Promise.resolve();
-    const result = before.then(work);
-    const settled = result.then(
-      () => undefined,
-      () => undefined,
-    );
-    this.#operations.set(id, settled);
-    void settled.then(() => {
-      if (this.#operations.get(id) === settled) this.#operations.delete(id);
-    });
-    return result;
+    return this.#operations
+      .run(id, () => this.#emitChanges(id))
+      .catch((error: Error) => {
+        this.#log.warn({ task: id, error: error.message }, 'task state not refreshed');
+      });
   }
 
   async #emitChanges(id: TaskId): Promise<void> {
