@@ -37,3 +37,15 @@ export interface ListenAddress {
   readonly host: string;
   readonly port: number;
 }
+
+/** The last three carry IPv4 addresses of the internet. */
+const PUBLIC_RANGES = ['unicast', '6to4', 'teredo', 'rfc6052'];
+
+/**
+ * Returns whether the internet routes the address. Those of carrier-grade NAT, which Tailscale uses too, are not public,
+ * and nor are those for documentation and benchmarks.
+ */
+export function isPublicAddress(text: string): boolean {
+  const address = canonicalAddress(text);
+  return address !== undefined && PUBLIC_RANGES.includes(ipaddr.parse(address).range());
+}

@@ -76,6 +76,23 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     t.strictSame(await listAgents(), before);
   });
 
+  await t.test('a public address brings a warning, or encryption to a new swarm', async (t) => {
+    const d = await site.add('d');
+    await d.sh('ip address add 11.0.0.4/32 dev eth0');
+    const command = 'node add --advertise-addr 11.0.0.4 root@d';
+    t.match(await site.run(`shoal ${command} --dry-run`), {
+      code: 0,
+      stderr: /^warning: 11.0.0.4 is public, .*'shoal swarm update --require-encryption'/m,
+    });
+    const alone = `shoal -H ssh://root@d ${command}`;
+    const declined = await site.run(`${alone} --dry-run --no-require-encryption`);
+    t.match(declined.stderr, /^warning: 11.0.0.4 is public/m);
+    t.match(await site.run(alone), { code: 0, stderr: /will encrypt all networks/ });
+    const ingress = `shoal network inspect -f '{{index .Options "shoal.encryption"}}' ingress`;
+    t.equal(await d.sh(ingress), 'on');
+    t.not(await a.sh(ingress), 'on');
+  });
+
   await t.test(
     'tasks run without the native parts, and not on a node without runtimes',
     async (t) => {

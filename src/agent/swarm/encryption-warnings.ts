@@ -1,5 +1,5 @@
-import ipaddr from 'ipaddr.js';
 import { parseHostPort } from '../../base/host-port.js';
+import { isPublicAddress } from '../../base/ip-address.js';
 import type { NodeEntry } from '../../control/index.js';
 import { isSwitching, sendsEncrypted } from '../../model/encryption.js';
 import type { PathStatus } from '../../model/path-status.js';
@@ -27,9 +27,6 @@ export interface EncryptionFacts {
   readonly encryption: { readonly obstacles: NodeEncryption };
 }
 
-const isPublic = (address: string) =>
-  ipaddr.isValid(address) && ipaddr.process(address).range() === 'unicast';
-
 /** Names the networks and peers whose plain VXLAN goes to or from a public address. */
 export function plainPathWarnings(facts: EncryptionFacts): DetectedProblem[] {
   const { assignments, underlay, dataplane, paths } = facts;
@@ -37,14 +34,14 @@ export function plainPathWarnings(facts: EncryptionFacts): DetectedProblem[] {
   const enveloped = new Set(paths.aliases().keys());
   for (const { transport, endpoint = '' } of paths.list())
     if (transport === 'vxlan') enveloped.delete(parseHostPort(endpoint)?.address ?? '');
-  const isOwnPublic = isPublic(underlay.address);
+  const isOwnPublic = isPublicAddress(underlay.address);
   const exposed = new Set<string>();
   const names = assignments.networks.flatMap((network) => {
     const peers = sendsEncrypted(network)
       ? []
       : dataplane.tables.segments.get(network.vni)?.senders;
     const open = (peers ?? []).filter(
-      (address) => !enveloped.has(address) && (isOwnPublic || isPublic(address)),
+      (address) => !enveloped.has(address) && (isOwnPublic || isPublicAddress(address)),
     );
     for (const address of open) exposed.add(address);
     return open.length > 0 ? network.spec.name : [];

@@ -3,7 +3,8 @@ import { formatHostPort } from '../../base/host-port.js';
 import { quoteWord } from '../../base/shell-words.js';
 import type { NodeJson } from '../../cli/client/docker-json.js';
 import { parseDestination } from '../../cli/client/ssh-words.js';
-import { usage } from '../../cli/error.js';
+import { changeEncryption } from '../../cli/encryption.js';
+import { ignoreCliError, usage } from '../../cli/error.js';
 import { formatTable } from '../../cli/output.js';
 import { counted } from '../health/problems/index.js';
 import { chooseByRoute, chooseFirstAddress, selectAddresses } from './core/addresses.js';
@@ -14,7 +15,14 @@ import {
   hostnameOf,
   warnOfEngines,
 } from './core/checks.js';
-import { countPromotions, findUnready, isManagerNode, nodeName, versionOf } from './core/plan.js';
+import {
+  countPromotions,
+  findUnready,
+  isManagerNode,
+  nodeName,
+  planEncryption,
+  versionOf,
+} from './core/plan.js';
 import type { Host } from './host.js';
 import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
 import { CONTROL_PORT } from './scripts.js';
@@ -23,6 +31,7 @@ import { findSwarm, Swarm } from './swarm.js';
 interface AddFlags extends RolloutFlags {
   readonly managers?: string;
   readonly advertiseAddr?: string;
+  readonly requireEncryption?: boolean;
 }
 
 const REPEAT = 'correct that, and repeat the command';
@@ -57,6 +66,12 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
     host === first || promoted.includes(host) || host.agent?.isManager === true;
   printPlan(rollout, hosts, addresses, isOrBecomesManager);
   rollout.warnOfPackages(packages);
+  const encryption = planEncryption(
+    [...addresses.values(), ...nodes.map(({ Status }) => Status.Addr ?? '')],
+    await readEncryptionState(existing, hosts),
+    flags.requireEncryption === false,
+  );
+  if (encryption.text !== undefined) rollout.progress.event(encryption.text);
   if (flags.dryRun) return rollout.progress.event(DRY_RUN_END);
 
   await rollout.stage(packages);
@@ -66,6 +81,7 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   });
   rollout.stopAtObstacles(REPEAT);
   const swarm = existing ?? (await createSwarm(rollout, first as Host, addresses));
+  if (encryption.isRequired) await changeEncryption(swarm.client, { required: true, networks: [] });
   await joinSwarm(rollout, swarm, hosts, addresses);
   await promote(rollout, swarm, promoted, probers);
   await conclude(rollout, swarm, hosts);
@@ -78,6 +94,14 @@ function parseFlags({ managers, advertiseAddr }: AddFlags) {
   if (advertiseAddr !== undefined && wantedAddresses === undefined)
     throw usage(`--advertise-addr must be ${BIND_WANTED}, not '${advertiseAddr}'`);
   return { wantedManagers: managers === undefined ? undefined : Number(managers), wantedAddresses };
+}
+
+async function readEncryptionState(swarm: Swarm | undefined, hosts: readonly Host[]) {
+  if (swarm === undefined) return 'new';
+  if (hosts.every(isMember)) return 'kept';
+  // A manager of 0.2 lacks the route.
+  const status = await swarm.client.call('GET', '/shoal/v1/encryption').catch(ignoreCliError);
+  return status?.required ? 'kept' : 'plain';
 }
 
 function checkHosts(rollout: Rollout, hosts: readonly Host[], nodes: readonly NodeJson[]): void {

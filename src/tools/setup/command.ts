@@ -24,6 +24,7 @@ export function addSetupCommands(node: Command): void {
       '--advertise-addr <list>',
       "interfaces, subnets or addresses among which each host's address is chosen",
     )
+    .option('--no-require-encryption', 'create a swarm without encryption on public addresses too')
     .addHelpText(
       'after',
       `

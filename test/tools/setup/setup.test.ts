@@ -26,6 +26,7 @@ import {
   countPromotions,
   findUnready,
   nodeName,
+  planEncryption,
   runsVersion,
   sortForUpgrade,
 } from '../../../src/tools/setup/core/plan.js';
@@ -270,8 +271,30 @@ const probeOf = (
   interfaceName: 'eth0',
 });
 
+t.test('a new swarm with a public address is encrypted, and a plain one is warned', async (t) => {
+  const closed = ['10.0.0.1', '172.31.0.5', '100.64.0.1', '169.254.0.1', 'fd00::1', 'fe80::1%eth0'];
+  for (const swarm of ['new', 'plain'] as const)
+    t.strictSame(planEncryption([...closed, '192.0.2.1', '2001:db8::1', ''], swarm, false), {
+      isRequired: false,
+    });
+  for (const address of [
+    '11.0.0.1',
+    '100.128.0.1',
+    '2a00::1',
+    '::ffff:11.0.0.1',
+    '2002:b00:1::1',
+  ]) {
+    const warning = { isRequired: false, text: /^warning: .*swarm update --require-encryption/ };
+    t.match(planEncryption([address], 'new', false), { isRequired: true, text: address });
+    t.match(planEncryption([...closed, address], 'new', false), { isRequired: true });
+    t.match(planEncryption([address], 'new', true), warning);
+    t.match(planEncryption([...closed, address], 'plain', false), warning);
+    t.strictSame(planEncryption([address], 'kept', false), { isRequired: false });
+  }
+});
+
 t.test("the first manager's address is the safest one that the others reach", async (t) => {
-  const [world, world6, lan, vpn] = ['198.51.100.1', '2001:db8::1', '10.0.0.1', '100.64.0.1'];
+  const [world, world6, lan, vpn] = ['11.0.0.1', '2a00::1', '10.0.0.1', '100.64.0.1'];
   const addresses = [world6, world, `${vpn}@wg0`, `${lan}@eth1`].map(addressOf);
   const reaching = (...reached: string[]) =>
     addresses.map(({ address }) => probeOf(address, reached.includes(address) ? 'closed' : 'lost'));

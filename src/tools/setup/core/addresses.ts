@@ -1,10 +1,10 @@
 // Chooses the addresses that new nodes advertise.
 import ipaddr from 'ipaddr.js';
 import { type BindTo, rangesInclude } from '../../../base/address-ranges.js';
+import { isPublicAddress } from '../../../base/ip-address.js';
 import type { SetupAddress, SetupFacts, SetupProbe } from '../wire/facts.js';
 
 const isIpv6 = (address: string) => address.includes(':');
-const PRIVATE_RANGES = ['private', 'uniqueLocal', 'carrierGradeNat'];
 
 /** @param wanted The value of `--advertise-addr`. */
 export function selectAddresses(
@@ -38,8 +38,8 @@ export function chooseByRoute(
 }
 
 /**
- * Chooses the address of a new swarm's first manager among those that most other hosts reach. Overlays are not encrypted by
- * default, so a private network comes first, then a VPN, then the internet. Without other hosts, only ssh's address is
+ * Chooses the address of a new swarm's first manager among those that most other hosts reach. Overlays are faster without
+ * encryption, so a private network comes first, then a VPN, then the internet. Without other hosts, only ssh's address is
  * known to be reachable.
  *
  * @param others Each other host's probes of these addresses.
@@ -51,8 +51,7 @@ export function chooseFirstAddress(
   const rank = ({ address, isTunnel, hasDefaultRoute }: SetupAddress) => {
     // A host that has the address too, as guests behind a hypervisor's NAT do, has only reached itself.
     const cutOff = others.filter((probes) => !probes.some((one) => reaches(one, address)));
-    const isPrivate = PRIVATE_RANGES.includes(ipaddr.parse(address).range());
-    const exposure = isPrivate ? Number(isTunnel) : 2;
+    const exposure = isPublicAddress(address) ? 2 : Number(isTunnel);
     const first = others.length > 0 ? [cutOff.length, exposure, isIpv6(address)] : [];
     return [...first, address !== sshAddress, isIpv6(address), !hasDefaultRoute].map(Number);
   };

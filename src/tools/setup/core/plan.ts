@@ -1,6 +1,8 @@
 // Decides which nodes become managers, and in which order nodes are upgraded.
 import { compareNames } from '../../../base/compare-names.js';
+import { isPublicAddress } from '../../../base/ip-address.js';
 import type { NodeJson } from '../../../cli/client/docker-json.js';
+import { listWords } from '../../health/problems/index.js';
 import { compareReleases, releaseOf } from './checks.js';
 
 export const nodeName = (node: NodeJson) => node.Description.Hostname ?? node.ID;
@@ -22,6 +24,32 @@ export function countPromotions(
   const lacking = Math.max(0, (wanted ?? Math.max(3, managers | 1)) - managers);
   if (lacking <= candidates) return lacking;
   return wanted === undefined ? 0 : undefined;
+}
+
+/**
+ * Decides about the swarm's encryption. Only advertised addresses count: nodes behind a cloud's NAT talk over their private
+ * network, and a path through NAT is always encrypted.
+ *
+ * @param addresses The nodes advertise these after the change.
+ * @param swarm `kept` is a swarm that requires encryption already, or that gets no new node.
+ */
+export function planEncryption(
+  addresses: readonly string[],
+  swarm: 'new' | 'plain' | 'kept',
+  isDeclined: boolean,
+): { readonly isRequired: boolean; readonly text?: string } {
+  const exposed = [...new Set(addresses.filter(isPublicAddress))];
+  if (exposed.length === 0 || swarm === 'kept') return { isRequired: false };
+  const cause = `${listWords(exposed)} ${exposed.length === 1 ? 'is' : 'are'} public`;
+  if (swarm === 'new' && !isDeclined)
+    return {
+      isRequired: true,
+      text: `The swarm will encrypt all networks, because ${cause}; --no-require-encryption declines that.`,
+    };
+  return {
+    isRequired: false,
+    text: `warning: ${cause}, so networks without encryption will cross the internet in plain text: 'shoal swarm update --require-encryption' switches all of them`,
+  };
 }
 
 /** A package whose commit is not known counts as any commit of its release. */
