@@ -83,6 +83,7 @@ export const PROBLEMS = {
   port_failing: { severity: 'failure', title: 'connections to a published port fail' },
   host_unreached: { severity: 'failure', title: 'a host name does not lead to the swarm' },
   order_failed: { severity: 'failure', title: 'a host name gets no certificate' },
+  old_account_active: { severity: 'warning', title: 'a replaced key can still get certificates' },
   host_certificate_expiry: {
     severity: 'warning',
     title: 'the certificate of a host name expires soon',

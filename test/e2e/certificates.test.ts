@@ -147,6 +147,7 @@ t.test(
       ...nodes.map(({ logFile }) => readFileSync(logFile, 'utf8')),
     ].join('');
     t.match(visible, 'certificate obtained');
+    t.match(visible, 'old account at certificate issuer deactivated');
     // Every key of P-256 in PKCS #8 begins with this.
     t.notMatch(visible, 'MIGHAgEAMBMGByqGSM49');
   },

@@ -4,6 +4,7 @@ import { Prng } from '../../src/base/prng.js';
 import type { CommandBody } from '../../src/control/store/core/command.js';
 import { apply } from '../../src/control/store/core/decide.js';
 import { ONLY_ROW, State } from '../../src/control/store/core/state.js';
+import { replaceKey } from '../../src/features/https/acme/core/accounts.js';
 import type { NameCheckResult } from '../../src/features/https/acme/core/check.js';
 import type { AcmeView } from '../../src/features/https/acme/core/plan.js';
 import { readAcmeSettings } from '../../src/features/https/acme/core/settings.js';
@@ -67,6 +68,8 @@ export class CertificateWorld {
   /** The issuer answers a new order with this error. */
   refusal: Error | undefined;
   isStalled = false;
+  /** The issuers have validated a name for the accounts with these URLs, and have not deactivated them. */
+  readonly validated = new Set<string>();
   deaths = 0;
   writes = 0;
   requests = 0;
@@ -97,6 +100,7 @@ export class CertificateWorld {
       settings: { ...SETTINGS, directory: this.directory },
       settingsId: this.directory,
       names: this.names,
+      canHold: true,
       account: this.state.row('acme', ONLY_ROW),
       rows: new Map([...this.state.rows('certificate')].map((row) => [row.name, row])),
     };
@@ -113,6 +117,14 @@ export class CertificateWorld {
 
   request(name = 'a.test'): void {
     apply(this.state, { kind: 'certificate_request', name, atMs: 0 });
+  }
+
+  rotate(): void {
+    const view = this.view();
+    const account = replaceKey(view, { keyPem: `key${this.#keys++}`, thumbprint: '' });
+    const revision = view.account?.revision ?? 0;
+    apply(this.state, { kind: 'acme_account', revision, account, atMs: 0 });
+    for (const name of this.names) this.request(name);
   }
 
   changeLeader(): void {
@@ -230,6 +242,12 @@ export class CertificateWorld {
       connect: (onTime) => serve(undefined, () => onTime(this.nowMs - (this.nowMs % 1_000))),
       register: (keyPem) => serve('', () => `${directory}${keyPem}`),
       updateContact: () => serve('', () => {}),
+      deactivate: ({ keyPem, url }) =>
+        serve('', () => {
+          if (url !== `${directory}${keyPem}`) this.violations.push(`${url} has another key`);
+          if (keyPem === this.view().account?.keyPem) this.violations.push(`${url} is in use`);
+          this.validated.delete(url);
+        }),
       placeOrder: (_, name) =>
         serve(name, () => {
           if (this.refusal) throw this.refusal;
@@ -274,8 +292,9 @@ export class CertificateWorld {
             },
           ],
         })),
-      acceptChallenge: (_, url) =>
+      acceptChallenge: ({ registration }, url) =>
         onOrder(url, (order) => {
+          this.validated.add(registration?.url ?? '');
           order.isAccepted = true;
           if (this.isStalled) return;
           order.status = this.broken.has(order.name) ? 'invalid' : 'ready';

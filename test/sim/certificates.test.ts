@@ -230,3 +230,34 @@ t.test('a failed check is repeated while many other names are ordered', async (t
   t.equal(world.status()?.unreached, undefined);
   t.ok(world.count('certificate') < 50, 'the other orders have not ended');
 });
+
+t.test('rotations leave no account of an old key at any issuer, whatever fails', async (t) => {
+  for (const seed of seeds(12)) {
+    const world = new CertificateWorld(seed);
+    world.conditions = { death: 0.08, loss: 0.1, overload: 0, skewMs: 0 };
+    for (let round = 0; round < 4; round++) {
+      world.directory = world.prng.chance(0.5) ? STAGING : PRODUCTION;
+      await world.run(DAY);
+      for (let count = world.prng.nextBelow(3); count > 0; count--) {
+        world.rotate();
+        await world.run(world.prng.nextBelow(3_000));
+      }
+    }
+    await world.run(8 * DAY);
+    t.ok(world.validated.size > 0);
+    world.rotate();
+    world.names = [];
+    world.conditions.loss = 1;
+    const before = world.requests;
+    await world.run(HOUR);
+    t.ok(world.requests - before < 100, 'an absent issuer is asked ever more rarely');
+    world.conditions.loss = 0.1;
+    await world.run(DAY);
+    t.strictSame([[...world.validated], world.view().account?.held], [[], []], `seed ${seed}`);
+    // A rotation abandons the open orders of its account.
+    t.strictSame(
+      world.violations.filter((text) => !text.startsWith('a second order')),
+      [],
+    );
+  }
+});

@@ -17,6 +17,17 @@ export interface AcmeFailure {
   readonly cause: string;
 }
 
+/** An account that an issuer has for the swarm's present key, or for an earlier one. */
+export interface HeldAccount {
+  readonly keyPem: string;
+  readonly directory: string;
+  readonly url: string;
+  /** These roots have verified the issuer. The swarm's label may have changed since. */
+  readonly rootPem?: string;
+  /** The last attempt to deactivate the account has failed. */
+  readonly failure?: AcmeFailure;
+}
+
 /** The swarm has one account key, which it uses with every issuer. */
 export interface AcmeAccount {
   readonly keyPem: string;
@@ -31,6 +42,8 @@ export interface AcmeAccount {
   };
   /** The failure concerns the issuer or the account, so it delays all names. */
   readonly failure?: AcmeFailure;
+  /** From feature level 9. An account of an earlier key stays until its issuer has confirmed its deactivation. */
+  readonly held?: readonly HeldAccount[];
 }
 
 export interface IssuedCertificate {

@@ -61,7 +61,7 @@ export const httpsOnNode: NodeFeature = {
           },
           async facts() {
             const { gatherCertificates, gatherHttp } = await import('./node/http-facts.js');
-            return { http: gatherHttp(swarm), certificates: gatherCertificates(swarm) };
+            return { http: gatherHttp(swarm), ...gatherCertificates(swarm) };
           },
           close(forget) {
             proxies.close(forget);
@@ -116,7 +116,7 @@ function certificateRoutes(node: OwnNode): Route[] {
   return [
     readingRoute('GET', '/shoal/v1/certificates', () => json(certificates().list())),
     readingRoute('POST', '/shoal/v1/certificates/rotate', async () =>
-      json({ names: await certificates().rotate() }, 202),
+      json(await certificates().rotate(), 202),
     ),
     readingRoute('POST', '/shoal/v1/certificates/:name/renew', async (call) => {
       await certificates().request(call.param('name'));

@@ -1,5 +1,9 @@
 import t from 'tap';
-import { formatCertificates, selectOrdered } from '../../../src/features/https/cli/command.js';
+import {
+  describeRotation,
+  formatCertificates,
+  selectOrdered,
+} from '../../../src/features/https/cli/command.js';
 import type { CertificateStatus } from '../../../src/features/https/core/certificate-status.js';
 import { findProblems } from '../../../src/tools/health/problems/index.js';
 import { ago, makeFacts, NOW_MS } from '../../tools/health/problems/facts.js';
@@ -108,4 +112,22 @@ t.test('the list shows each state, and a mistyped name gets advice', async (t) =
   t.equal(selectOrdered(all, ' Shop.Test. '), all[0]);
   t.throws(() => selectOrdered(all, 'shpo.test'), /did you mean shop.test\?/);
   t.throws(() => selectOrdered(all, 'own.test'), /has an own certificate/);
+});
+
+t.test('an old account is named until its issuer has deactivated it', async (t) => {
+  const pending = { issuer: 'https://ca.test/dir', isInUse: true, reason: 'it is away' };
+  const findOf = (isInUse: boolean, disclose?: () => string) =>
+    findProblems(makeFacts({}, { deactivations: [{ ...pending, isInUse }] }), undefined, disclose)
+      .problems;
+  t.match(findOf(true), [
+    { code: 'old_account_active', severity: 'warning', summary: /ca.test\/dir: it is away/ },
+  ]);
+  t.match(findOf(false), [{ severity: 'note' }]);
+  t.notMatch(JSON.stringify(findOf(true, () => '')), 'ca.test');
+  t.match(describeRotation({ names: [], pending: [pending] }), /still active \(it is away\)/);
+  t.match(describeRotation({ names: [], pending: [] }), 'No old account is active');
+  t.match(describeRotation({ names: [] }), 'The old account stays active');
+  t.match(find([{ ...NEW, ...failed('unauthorized: Account has been deactivated', true) }]), [
+    { remedy: /shoal https rotate/ },
+  ]);
 });

@@ -79,7 +79,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   task_remove: 1,
   task_move: 6,
   volume_pin: ({ volumes, sharedWith }) => (volumes || sharedWith ? IDENTITY_LEVEL : 7),
-  acme_account: 8,
+  acme_account: ({ account }) => (account?.held ? ACCESS_LEVEL : 8),
   certificate_put: 8,
   certificate_request: 8,
   credential_create: ACCESS_LEVEL,

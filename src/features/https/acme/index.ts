@@ -1,5 +1,6 @@
 /** The leader's orders of certificates for host names (RFC 8555, HTTP-01). */
 
+export { listRetired, replaceKey } from './core/accounts.js';
 export type { AcmeView as IssuanceView } from './core/plan.js';
 export { readAcmeSettings } from './core/settings.js';
 export { describeOrdered } from './core/status.js';

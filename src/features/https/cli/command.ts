@@ -7,7 +7,7 @@ import { CliError, usage } from '../../../cli/error.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { formatUtc } from '../../../model/cron.js';
-import type { CertificateStatus } from '../core/certificate-status.js';
+import type { AccountRotation, CertificateStatus } from '../core/certificate-status.js';
 import { canonicalHost } from '../model/http-values.js';
 import type { RouteStatus } from '../wire/route-status.js';
 import { addRoutesCommand } from './routes.js';
@@ -15,7 +15,7 @@ import { addRoutesCommand } from './routes.js';
 declare module '../../../cli/client/routes.js' {
   interface ShoalAnswers {
     'GET certificates': CertificateStatus[];
-    'POST certificates/rotate': { readonly names: readonly string[] };
+    'POST certificates/rotate': AccountRotation;
     'GET https/routes': RouteStatus[];
   }
 }
@@ -95,6 +95,19 @@ async function renew(wanted: string, flags: HttpsFlags): Promise<void> {
   }
 }
 
+export function describeRotation({ names, pending }: AccountRotation): string {
+  const waits = pending?.map(
+    ({ issuer, reason = 'no answer yet' }) =>
+      `The old account at ${printable(issuer)} is still active (${printable(reason)}). The leader goes on trying: see 'shoal status'.`,
+  ) ?? [
+    'The old account stays active at its issuer: only managers that all run 0.6 deactivate it.',
+  ];
+  return [
+    `Certificates to replace: ${names.length}. 'shoal https ls' shows the progress.`,
+    ...(waits.length > 0 ? waits : ['No old account is active any more.']),
+  ].join('\n');
+}
+
 const RENEW_HELP = `
 The leader renews certificates by itself. This command ends its wait after a failure, and replaces
 a valid certificate and its key. Rate limits still apply.
@@ -135,7 +148,6 @@ export function addHttpsCommands(program: Command): void {
     .addHelpText('after', '\nExamples:\n  shoal https rotate')
     .action(async (flags: HttpsFlags) => {
       const answer = await clientOf(flags).call('POST', '/shoal/v1/certificates/rotate');
-      const { names } = answer;
-      console.log(`Certificates to replace: ${names.length}. 'shoal https ls' shows the progress.`);
+      console.log(describeRotation(answer));
     });
 }

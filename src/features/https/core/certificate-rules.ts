@@ -9,11 +9,16 @@ import {
   SWARM,
 } from '../../../tools/health/problems/core/rule.js';
 import { formatSpan, listWords } from '../../../tools/health/problems/core/words.js';
-import { type CertificateStatus, expiryNoticeMs } from './certificate-status.js';
+import {
+  type CertificateStatus,
+  expiryNoticeMs,
+  type PendingDeactivation,
+} from './certificate-status.js';
 
 declare module '../../../tools/health/problems/core/facts.js' {
   interface Facts {
     readonly certificates?: readonly CertificateStatus[] | undefined;
+    readonly deactivations?: readonly PendingDeactivation[] | undefined;
   }
 }
 
@@ -35,6 +40,8 @@ const ISSUER_REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/^externalAccountRequired/, BINDING_REMEDY],
   [/^(invalid|unsupported)Contact/, "correct the swarm's label shoal.acme.email"],
   [/^rateLimited/, 'wait: the leader tries again when the issuer allows it'],
+  // Another swarm from the same snapshot has rotated the key, or this one was restored from before a rotation.
+  [/^unauthorized.*deactivated/, "run 'shoal https rotate' for a new account"],
   [/^caa/, "allow the issuer in the domain's CAA records"],
   [
     /^rejectedIdentifier/,
@@ -89,6 +96,13 @@ const createProblem = defineProblems({
       adviseOnOrder(f.failure?.reason ?? 'rateLimited') +
       (f.nextAttemptMs === undefined ? '' : retry(f)),
   }),
+  old_account_active: (f: PendingDeactivation & Pick<RuleContext, 'isPublic'>) => ({
+    object: SWARM,
+    severity: f.isInUse ? 'warning' : 'note',
+    text: `a replaced key can still get certificates${f.isPublic ? '' : ` from ${f.issuer}: ${f.reason ?? 'the issuer has not answered yet'}`}`,
+    remedy:
+      'let the managers reach that issuer, because the leader goes on trying; if it refuses the key, ask its operator to deactivate the account',
+  }),
   host_certificate_expiry: (f: CertificateStatus & { notAfterMs: number; leftMs: number }) => ({
     object: objectOf(f),
     severity: f.leftMs > 0 ? 'warning' : 'failure',
@@ -136,6 +150,11 @@ export const CERTIFICATE_RULES: Rules = {
         explains: conditions,
       };
     });
+  },
+
+  old_account_active({ deactivations = [], isPublic }) {
+    const first = deactivations.find(({ isInUse }) => isInUse) ?? deactivations[0];
+    return [first && createProblem('old_account_active', { ...first, isPublic })];
   },
 
   host_certificate_expiry: ({ certificates = [], atMs }) =>

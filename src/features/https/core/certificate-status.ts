@@ -23,6 +23,23 @@ export interface CertificateStatus {
   readonly limit?: string;
 }
 
+/** An account of an earlier key, whose deactivation the issuer has not confirmed yet. */
+export interface PendingDeactivation {
+  readonly issuer: string;
+  /** The swarm orders its certificates from this issuer. */
+  readonly isInUse: boolean;
+  /** The last attempt has failed for this reason. */
+  readonly reason?: string;
+}
+
+/** The answer of `POST /shoal/v1/certificates/rotate`. */
+export interface AccountRotation {
+  /** These names get a new certificate. */
+  readonly names: readonly string[];
+  /** The list is absent if the swarm cannot deactivate accounts, because a manager runs 0.5. */
+  readonly pending?: readonly PendingDeactivation[];
+}
+
 /** A renewal begins when a third of the lifetime is left, so it has failed for long when only this share remains. */
 const EXPIRY_SHARE = 1 / 6;
 const EXPIRY_NOTICE_MS_MAX = 30 * 86_400_000;

@@ -1,16 +1,24 @@
 import { createHash } from 'node:crypto';
+import { setTimeout as delay } from 'node:timers/promises';
 import { compareNames } from '../../../base/compare-names.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import type { ManagerParts } from '../../../control/index.js';
 import { clusterLevel, ONLY_ROW, type StoreChange } from '../../../control/store/index.js';
+import { ACCESS_LEVEL } from '../../../model/access.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import {
   describeOrdered,
   generateKey,
   type IssuanceView,
+  listRetired,
   readAcmeSettings,
+  replaceKey,
 } from '../acme/index.js';
-import type { CertificateStatus } from '../core/certificate-status.js';
+import type {
+  AccountRotation,
+  CertificateStatus,
+  PendingDeactivation,
+} from '../core/certificate-status.js';
 import {
   deriveSites,
   HTTP_LEVEL,
@@ -24,6 +32,10 @@ import { listOwnSites } from './own-certificates.js';
 /** For this time after the creation of the proxy, orders wait for all its tasks, because the issuer may ask any of them. */
 const PROXY_START_MS = 30_000;
 const REQUESTS_MAX = 32;
+const ROTATION_ATTEMPTS_MAX = 8;
+/** A rotation answers after this time if an issuer has not. */
+const DEACTIVATION_WAIT_MS = 5_000;
+const POLL_MS = 100;
 
 const concernsSites = (change: StoreChange) =>
   change.table === 'service'
@@ -73,23 +85,46 @@ export class HostCertificates {
     await this.#group.proposeForCaller({ kind: 'certificate_request', name });
   }
 
+  pendingDeactivations(): PendingDeactivation[] {
+    return listRetired(this.#group.replica.state.row('acme', ONLY_ROW)).map((one) => ({
+      issuer: one.directory,
+      isInUse: one.directory === this.view().settings.directory,
+      ...(one.failure && { reason: one.failure.reason }),
+    }));
+  }
+
   /**
-   * Replaces the account's key, for which the proxies answer every challenge, and asks for new certificates.
-   *
-   * @returns The names that get a new certificate.
+   * Replaces the account's key, for which the proxies answer every challenge, and asks for new certificates. The leader
+   * then deactivates the accounts of the old key.
    */
-  async rotate(): Promise<readonly string[]> {
-    const { account, names } = this.view();
-    if (account === undefined) return [];
-    const { revision, failure } = account;
-    const fresh = { ...generateKey(), ...(failure && { failure }) };
-    await this.#group.proposeForCaller({ kind: 'acme_account', revision, account: fresh });
+  async rotate(): Promise<AccountRotation> {
+    const { account, names, canHold } = this.view();
+    if (account === undefined) return { names: [], pending: [] };
+    await this.#replaceKey();
     // An unused name gets a new certificate when a service uses it again.
     const all = [...this.#group.replica.state.rows('certificate')];
     await mapConcurrently(all, REQUESTS_MAX, ({ name }) =>
       this.#group.proposeForCaller({ kind: 'certificate_request', name }),
     );
-    return names;
+    const endMs = performance.now() + DEACTIVATION_WAIT_MS;
+    const isUntried = () => this.pendingDeactivations().some(({ reason }) => !reason);
+    while (isUntried() && performance.now() < endMs) await delay(POLL_MS);
+    return { names, ...(canHold && { pending: this.pendingDeactivations() }) };
+  }
+
+  /** The leader writes the row too, above all just after an earlier rotation. */
+  async #replaceKey(): Promise<void> {
+    for (let attempt = 1; ; attempt++) {
+      const view = this.view();
+      const [revision, account] = [view.account?.revision ?? 0, replaceKey(view, generateKey())];
+      try {
+        return void (await this.#group.proposeForCaller({ kind: 'acme_account', revision, account }));
+      } catch (error) {
+        const isLate = error instanceof SwarmError && error.code === 'SWARM_OUT_OF_SEQUENCE';
+        if (!isLate || attempt === ROTATION_ATTEMPTS_MAX) throw error;
+        await delay(POLL_MS);
+      }
+    }
   }
 
   view(): IssuanceView {
@@ -103,6 +138,7 @@ export class HostCertificates {
       settings,
       settingsId: createHash('sha256').update(JSON.stringify(settings)).digest('hex').slice(0, 16),
       names: this.names(),
+      canHold: clusterLevel(state) >= ACCESS_LEVEL,
       account: state.row('acme', ONLY_ROW),
       rows: new Map([...state.rows('certificate')].map((row) => [row.name, row])),
     };

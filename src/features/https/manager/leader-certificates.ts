@@ -5,14 +5,20 @@ import type { CommandBody } from '../../../control/store/index.js';
 import { loadIssuance } from '../acme/index.js';
 import type { HostCertificates } from './host-certificates.js';
 
-const WAKING_TABLES: ReadonlySet<string> = new Set(['cluster', 'service', 'secret', 'certificate']);
+const WAKING_TABLES: ReadonlySet<string> = new Set([
+  'cluster',
+  'service',
+  'secret',
+  'certificate',
+  'acme',
+]);
 /** Changes within this time cause one step. */
 const SETTLE_MS = 50;
 const STORE_RETRY_MS = 10_000;
 /** A timer cannot be longer than 24 days. */
 const SLEEP_MS_MAX = 86_400_000;
 
-/** Orders certificates while this manager is the leader and a name needs one. The next leader continues from the store. */
+/** Orders certificates and deactivates old accounts while this manager is the leader. The next leader continues from the store. */
 export class LeaderCertificates {
   readonly #group: ManagerParts;
   readonly #certificates: HostCertificates;
@@ -56,7 +62,10 @@ export class LeaderCertificates {
 
   #check(): void {
     const { term } = this.#group.replica.current;
-    const isNeeded = this.#isLeader() && this.#certificates.names().length > 0;
+    const certificates = this.#certificates;
+    const isNeeded =
+      this.#isLeader() &&
+      (certificates.names().length > 0 || certificates.pendingDeactivations().length > 0);
     if (isNeeded && this.#run?.term === term) return;
     this.#run?.abort.abort();
     this.#wake?.();

@@ -51,8 +51,10 @@ function reportProxies(proxies: NodeProxies, { assignments, tasks }: SwarmView<'
   return all.length === 0 ? {} : { httpProxies: all.slice(0, LISTED_MAX) };
 }
 
-export const gatherCertificates = ({ manager }: SwarmView) =>
-  manager?.feature(HttpsManager).certificates.list();
+export function gatherCertificates({ manager }: SwarmView) {
+  const own = manager?.feature(HttpsManager).certificates;
+  return { certificates: own?.list(), deactivations: own?.pendingDeactivations() };
+}
 
 /** Returns `undefined` on a worker, and in a swarm without routes. */
 export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | undefined {

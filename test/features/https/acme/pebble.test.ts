@@ -6,6 +6,7 @@ import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { AcmeClient } from '../../../../src/features/https/acme/io/client.js';
 import { HttpsManager } from '../../../../src/features/https/manager.js';
 import { SUPPORTED_LEVEL } from '../../../../src/model/feature-level.js';
 import type { Labels } from '../../../../src/model/swarm-model.js';
@@ -251,3 +252,40 @@ t.test(
     });
   },
 );
+
+t.test('rotations deactivate the old account, also under a later leader', { skip }, async (t) => {
+  const bed = new Bed();
+  await bed.listen(t);
+  const pebble = await bed.startPebble(t);
+  await pebble.setAddresses('shop.test', [bed.address]);
+  await bed.run(3, pebble.labels, async (world) => {
+    const certificates = () => bed.manager.feature(HttpsManager).certificates;
+    await bed.deploy('shop.test');
+    const first = await bed.untilNew('shop.test');
+    const { account, settings } = certificates().view();
+    const [held] = account?.held ?? [];
+    if (account === undefined || held === undefined) throw new Error('the swarm has no account');
+    const client = new AcmeClient(settings, new AbortController().signal);
+    await client.connect(() => {});
+    await client.updateContact(account);
+
+    // Without its root the leader cannot talk to the issuer.
+    const { version, spec } = bed.manager.cluster();
+    const { 'shoal.acme.root': _, ...labels } = spec.labels;
+    await bed.manager.updateCluster(version, { ...spec, labels });
+    await certificates().rotate();
+    const { pending } = await certificates().rotate();
+    t.match(pending, { length: 1, 0: { issuer: pebble.directory, isInUse: true } });
+    await until('the failure is stored', () =>
+      /self.signed/.test(certificates().pendingDeactivations()[0]?.reason ?? ''),
+    );
+    await world.leader.closeManager();
+    await world.settled();
+    await bed.setLabels(pebble.labels);
+    await until('the issuer confirms', () => certificates().pendingDeactivations().length === 0);
+    await t.rejects(client.placeOrder(account, 'shop.test'), /^unauthorized.*deactivated/);
+    await t.resolves(client.deactivate(held), 'a repetition counts as confirmed');
+    await bed.untilNew('shop.test', first);
+    t.notMatch(JSON.stringify(certificates().view().account), JSON.stringify(account.keyPem));
+  });
+});

@@ -83,6 +83,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       // The labs of host names produce the next two.
       'http_proxy_unconfigured',
       'route_unserved',
+      // The tests with pebble produce its facts.
+      'old_account_active',
       'policy_unenforced',
       'flows_uncounted',
       'unencrypted_path',

@@ -2,8 +2,10 @@
 import type {
   AccountRow,
   CertificateRow,
+  HeldAccount,
   NameCheck,
 } from '../../../../control/wire/certificate-model.js';
+import { type AccountView, listRetired } from './accounts.js';
 import {
   dueTimeMs,
   endOf,
@@ -17,10 +19,8 @@ import {
   waitForAccount,
   waitForName,
 } from './limits.js';
-import type { AcmeSettings } from './settings.js';
 
-export interface AcmeView {
-  readonly settings: AcmeSettings;
+export interface AcmeView extends AccountView {
   /** This value changes with the settings. It is stored, so it does not reveal them. */
   readonly settingsId: string;
   /** Services need certificates for these names. */
@@ -39,6 +39,7 @@ export interface IssuanceMemory {
 
 export type AcmeStep =
   | { readonly kind: 'connect' }
+  | { readonly kind: 'deactivate'; readonly retired: HeldAccount }
   | { readonly kind: 'check'; readonly rows: readonly CertificateRow[] }
   | { readonly kind: 'place' | 'advance' | 'remove'; readonly row: CertificateRow }
   | { readonly kind: 'wait'; readonly untilMs: number };
@@ -133,13 +134,19 @@ function findRemovable({ names, rows }: AcmeView, nowMs: number): CertificateRow
 
 export function planStep(view: AcmeView, memory: IssuanceMemory, nowMs: number): AcmeStep {
   const { settings, names, account } = view;
-  if (names.length === 0 || settings.fault !== undefined)
-    return { kind: 'wait', untilMs: Infinity };
   let untilMs = Infinity;
   const hasCome = (atMs: number) => {
     if (atMs > nowMs) untilMs = Math.min(untilMs, atMs);
     return atMs <= nowMs;
   };
+  for (const retired of listRetired(account)) {
+    const circumstances = { ...circumstancesOf(view), directory: retired.directory };
+    const waits = [retired.failure, account?.failure].map((failure) =>
+      waitAfterFailure(failure, circumstances, BACKOFFS.issuer, nowMs),
+    );
+    if (hasCome(longest(...waits).untilMs)) return { kind: 'deactivate', retired };
+  }
+  if (names.length === 0 || settings.fault !== undefined) return { kind: 'wait', untilMs };
   const isIssuerFree = hasCome(waitForIssuer(view, nowMs).untilMs);
   const { connected } = memory;
   // Without the issuer's time, no stored time can be judged.

@@ -3,13 +3,14 @@ import type * as z from 'zod';
 import { AgentError } from '../../../../base/error.js';
 import { describeError, type FetchedText, fetchText } from '../../../../base/io/fetch-text.js';
 import { parseJson } from '../../../../base/json.js';
-import type { AcmeAccount } from '../../../../control/wire/certificate-model.js';
+import type { AcmeAccount, HeldAccount } from '../../../../control/wire/certificate-model.js';
 import { writeReason } from '../../../../model/task-reasons.js';
 import type { AcmeSettings } from '../core/settings.js';
 import {
   type Authorization,
   authorizationSchema,
   type Directory,
+  deactivatedSchema,
   directorySchema,
   type Order,
   orderSchema,
@@ -93,6 +94,19 @@ export class AcmeClient {
 
   async updateContact(account: AcmeAccount): Promise<void> {
     await this.#post(account, account.registration?.url ?? '', this.#contact());
+  }
+
+  /** Resolves when the issuer has confirmed that it accepts no request of the account any more (§7.3.6). */
+  async deactivate({ keyPem, directory, url }: HeldAccount): Promise<void> {
+    try {
+      const signer = { keyPem, registration: { directory, url } };
+      const { text } = await this.#post(signer, url, { status: 'deactivated' });
+      expect(deactivatedSchema, parseJson(text), 'deactivated account');
+    } catch (error) {
+      // A deactivated account gets `unauthorized`, as after a request whose answer was lost.
+      const type = error instanceof AcmeError ? error.detail.type : undefined;
+      if (type !== 'unauthorized' && type !== 'accountDoesNotExist') throw error;
+    }
   }
 
   /** Returns the order's URL. */

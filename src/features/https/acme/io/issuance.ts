@@ -10,8 +10,10 @@ import type {
   AcmeFailure,
   CertificateRow,
   CertificateState,
+  HeldAccount,
   OpenOrder,
 } from '../../../../control/wire/certificate-model.js';
+import { holdRegistration, isSameAccount, replaceKey } from '../core/accounts.js';
 import { type NameCheckResult, recordCheck } from '../core/check.js';
 import { HOUR_MS, keepCounted, MINUTE_MS } from '../core/limits.js';
 import {
@@ -97,6 +99,7 @@ export class Issuance {
     const step = planStep(view, this.#memory, this.#nowMs());
     if (step.kind === 'wait') return Math.max(step.untilMs - this.#nowMs(), 1);
     if (step.kind === 'connect') await this.#connect(view);
+    else if (step.kind === 'deactivate') await this.#deactivate(view, step.retired);
     else if (step.kind === 'check') await this.#check(view, step.rows);
     else if (step.kind === 'remove') await this.#remove(step.row);
     else await this.#work(view, step.row, step.kind);
@@ -144,11 +147,18 @@ export class Issuance {
 
   #failure(view: AcmeView, error: Error, row?: CertificateRow): AcmeFailure {
     const before = (row ?? view.account)?.failure;
-    const circumstances = circumstancesOf(view, row);
-    const atMs = this.#nowMs();
-    const delayMs = error instanceof AcmeError ? error.detail.retryAfterMs : undefined;
     const fields = { ...(row && { name: row.name }), reason: error.message };
     this.#host.log.warn(fields, row ? 'certificate order failed' : 'certificate issuer failed');
+    return this.#nextFailure(before, circumstancesOf(view, row), error);
+  }
+
+  #nextFailure(
+    before: AcmeFailure | undefined,
+    circumstances: Pick<AcmeFailure, 'directory' | 'cause'>,
+    error: Error,
+  ): AcmeFailure {
+    const atMs = this.#nowMs();
+    const delayMs = error instanceof AcmeError ? error.detail.retryAfterMs : undefined;
     return {
       ...circumstances,
       atMs,
@@ -164,13 +174,11 @@ export class Issuance {
     const known = view.account?.registration;
     // An issuer would return the key's old account, and ignore the new binding.
     const isRebound = known?.directory === directory && binding && binding.id !== known.bindingId;
-    if (view.account === undefined || isRebound) {
-      const { revision = 0, failure } = view.account ?? {};
-      await this.#host.saveAccount(revision, {
-        ...this.#host.generateKey(),
-        ...(failure && { failure }),
-      });
-    }
+    if (view.account === undefined || isRebound)
+      await this.#host.saveAccount(
+        view.account?.revision ?? 0,
+        replaceKey(view, this.#host.generateKey()),
+      );
     if (this.#memory.connected?.settingsId !== settingsId) this.#memory.checkedAtMs.clear();
     const issuer = this.#host.openIssuer(settings);
     try {
@@ -191,14 +199,43 @@ export class Issuance {
       }
       // A user may have replaced the key meanwhile.
       if (this.#account().keyPem !== account.keyPem) return;
-      if (registration !== account.registration || account.failure !== undefined)
-        await this.#saveAccount({ registration, failure: undefined });
+      // An account of 0.5 is not among the held ones yet.
+      const held = [account.registration, registration].reduce(
+        (before, one) =>
+          holdRegistration({
+            ...view,
+            account: patch(account, { registration: one, held: before }),
+          }),
+        account.held,
+      );
+      if (registration !== account.registration || account.failure || held !== account.held)
+        await this.#saveAccount({ registration, held, failure: undefined });
       this.#issuer = issuer;
       this.#memory.connected = { atMs: this.#nowMs(), settingsId };
     } catch (error) {
       if (!(error instanceof AcmeError)) throw error;
       await this.#saveAccount({ failure: this.#failure(view, error), ...forgetIfUnknown(error) });
     }
+  }
+
+  async #deactivate(view: AcmeView, retired: HeldAccount): Promise<void> {
+    const { directory } = retired;
+    const isPresent = directory === view.settings.directory;
+    const { rootPem } = isPresent ? view.settings : retired;
+    const issuer = this.#host.openIssuer({ ...view.settings, directory, rootPem });
+    let kept: HeldAccount[] = [];
+    try {
+      await issuer.connect(() => {});
+      await issuer.deactivate(retired);
+      this.#host.log.info({ directory }, 'old account at certificate issuer deactivated');
+    } catch (error) {
+      if (!(error instanceof AcmeError)) throw error;
+      this.#host.log.warn({ directory, reason: error.message }, 'deactivating old account failed');
+      const circumstances = { ...circumstancesOf(view), directory };
+      kept = [{ ...retired, failure: this.#nextFailure(retired.failure, circumstances, error) }];
+    }
+    const held = this.#account().held?.flatMap((one) => (isSameAccount(one, retired) ? kept : one));
+    await this.#saveAccount({ held });
   }
 
   async #check({ settings }: AcmeView, rows: readonly CertificateRow[]): Promise<void> {

@@ -20,6 +20,8 @@ export const directorySchema = z.object({
 
 export type Directory = z.output<typeof directorySchema>;
 
+export const deactivatedSchema = z.object({ status: z.literal('deactivated') });
+
 const text = z.string().catch('');
 const problemSchema = z.object({
   type: text,
