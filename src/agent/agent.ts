@@ -127,6 +127,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   const docker = {
     onRequest: (...request: Parameters<ApiServer['onRequest']>) => api.onRequest(...request),
     onUpgrade: (...request: Parameters<ApiServer['onUpgrade']>) => api.onUpgrade(...request),
+    accept: (...connection: Parameters<ApiServer['accept']>) => api.accept(...connection),
   };
   const throttle = config.transfers && new Throttle(config.transfers.bytesPerSecond);
   const node: SwarmNode = new SwarmNode({

@@ -14,3 +14,7 @@ export const runtimeOfImage = (image: string) => (isHostImage(image) ? 'host' : 
 /** Every release announces the runtimes that can start tasks now, so a node that names none has none. */
 export const hasRuntime = ({ description }: NodeObject, runtime: 'host' | 'engine'): boolean =>
   description.plugins.some(({ type, name }) => type === RUNTIME_PLUGIN && name === runtime);
+
+/** A task of the image `host` without a user is root too. */
+export const runsAsRoot = ({ user = '' }: { readonly user?: string }) =>
+  /^(?:root|0*)(?::|$)/.test(user);

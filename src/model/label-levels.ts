@@ -21,6 +21,11 @@ const LEVELLED = LABEL_NAMES.flatMap((name) => {
   return label.level === undefined ? [] : { ...label, name, level: label.level };
 }).sort((a, b) => b.level - a.level);
 
+function isInUse(label: Label & LevelNeed, scope: LabelScope, labels: Labels): boolean {
+  const text = labels[label.name]?.trim();
+  return text !== undefined && label.scopes.includes(scope) && !label.olderValues?.includes(text);
+}
+
 /**
  * Returns the level that the swarm needs before an object may get these labels.
  *
@@ -32,19 +37,17 @@ export function swarmLevelNeed(
   stored: Labels = {},
 ): LevelNeed | undefined {
   return LEVELLED.find(
-    ({ name, scopes }) =>
-      scopes.includes(scope) && labels[name] !== undefined && labels[name] !== stored[name],
+    (label) => isInUse(label, scope, labels) && labels[label.name] !== stored[label.name],
   );
 }
 
 /** Returns the level that a node needs for tasks under these labels. An older node applies the default. */
 export function nodeLevelNeed(scope: LabelScope, labels: Labels): LevelNeed | undefined {
   return LEVELLED.find(
-    ({ name, scopes, isAppliedByNode }) =>
-      isAppliedByNode === true &&
-      scopes.includes(scope) &&
-      labels[name] !== undefined &&
-      readLabel(name, labels) !== readLabel(name),
+    (label) =>
+      label.isAppliedByNode === true &&
+      isInUse(label, scope, labels) &&
+      readLabel(label.name, labels) !== readLabel(label.name),
   );
 }
 

@@ -40,7 +40,8 @@ export function labelRefusal(
   labels: Labels,
   stored: Labels = {},
 ): string | undefined {
-  const isKept = (one: LabelName) => find(one).level !== undefined && labels[one] === stored[one];
+  const isKept = (one: LabelName) =>
+    find(one).level !== undefined && !find(one).olderValues && labels[one] === stored[one];
   const name = invalidLabels(labels).find(
     (one) => find(one).refusedOn.includes(scope) && !isKept(one),
   );

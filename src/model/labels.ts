@@ -16,6 +16,7 @@ import {
   TASK_PORT,
   TASK_PROTOCOL,
 } from '../features/https/model/http-values.js';
+import { ACCESS_LEVEL } from './access.js';
 import { CRON_PATTERN, TIME_ZONE } from './cron.js';
 import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.js';
 import { ADDRESS_MODES, FLOATING_ADDRESSES } from './floating-addresses.js';
@@ -64,6 +65,8 @@ export interface Label<Value = unknown> {
   readonly refusedOn: readonly LabelScope[];
   /** Below this feature level the swarm refuses to set or change the label. */
   readonly level?: number;
+  /** Releases below `level` know these values, so they need no level. */
+  readonly olderValues?: readonly string[];
   /** The task's node applies the label, so the scheduler keeps the task off nodes below `level`. */
   readonly isAppliedByNode?: true;
   /** On a service with a host name the HTTP proxy applies the label, which needs nodes of `ROUTE_LEVEL`. */
@@ -494,9 +497,12 @@ export const LABELS = {
     scopes: ['service'],
     refusedOn: ['service'],
     isKernelCapable: true,
-    syntax: oneOfSyntax('agent', 'engine'),
+    level: ACCESS_LEVEL,
+    olderValues: ['agent', 'engine'],
+    isAppliedByNode: true,
+    syntax: oneOfSyntax('viewer', 'deployer', 'agent', 'engine'),
     default: 'agent',
-    help: 'the API that new tasks get if they mount /var/run/docker.sock',
+    help: 'the role or the API that tasks get if they mount /var/run/docker.sock',
   },
   'shoal.ssh': {
     scopes: ['node'],

@@ -6,6 +6,7 @@ import {
   type TaskObject,
   taskName,
 } from './service-model.js';
+import { OLD_NODE_GUARD } from './task-socket.js';
 import type { NodeId, ServiceId, TaskId } from './swarm-model.js';
 
 /** Node properties available in templates. */
@@ -155,7 +156,7 @@ export function expandContainer(task: TemplatedTask, node: TemplateNode): Contai
     ...container,
     ...(env !== undefined && {
       env: withErrorContext('expanding env failed', () =>
-        env.map((one) => expandVariable(one, expand)),
+        env.filter((one) => one !== OLD_NODE_GUARD).map((one) => expandVariable(one, expand)),
       ),
     }),
     ...(mounts !== undefined && {

@@ -1,6 +1,7 @@
-import { cpSync, mkdirSync, realpathSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync, realpathSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { buildReleased, hasReleasedSource } from '../chaos/released.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
 import { scratch, skipUnless, TestLab } from './support/lab.js';
 import { hasTool, must, run, until } from './support/process.js';
@@ -9,7 +10,7 @@ const skip = whyNoDockerd() ?? skipUnless('docker', 'curl');
 const WAIT_MS = 60_000;
 const TRAEFIK_IMAGE = 'shoal-test/traefik:3';
 
-/** Traefik's manual has this stack. */
+/** Traefik's manual has this stack, without the role. */
 const STACK = `
 services:
   traefik:
@@ -21,7 +22,9 @@ services:
       - --entrypoints.web.address=:80
     ports: ["80:80"]
     volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro"]
-    deploy: {placement: {constraints: [node.role == manager]}}
+    deploy:
+      labels: [shoal.docker-socket=viewer]
+      placement: {constraints: [node.role == manager]}
   app:
     image: ${TEST_IMAGE}
     command: [sh, -c, "echo $$WORD > /tmp/index.html; exec httpd -f -h /tmp"]
@@ -34,6 +37,12 @@ services:
         - traefik.http.routers.app.rule=Host(\`app.example\`)
         - traefik.http.services.app.loadbalancer.server.port=80
 `;
+
+/** Returns the status of a request on a task's view of a socket. */
+async function askThrough(pid: number, path: string, ...request: string[]): Promise<string> {
+  const curl = ['curl', '-s', '-m5', '-o/dev/null', '-w%{http_code}', '--unix-socket'];
+  return (await run([...curl, `/proc/${pid}/root${path}`, ...request])).stdout;
+}
 
 t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t) => {
   const engine = await Dockerd.raise();
@@ -73,6 +82,7 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
       `tar -C ${root} -c . | docker -H unix://${engine.socket} import - ${image}`,
     ]);
     const member = ['--read-only', '--user', '65534', '--group', `${statSync(socket).gid}`];
+    const viewer = ['--user', '65534', '-l', 'shoal.docker-socket=viewer'];
     const cases = [
       { name: 'usual', image, source: '/var/run/docker.sock', flags: [] },
       { name: 'member', image, source: '/run/docker.sock', flags: member, option: ',readonly' },
@@ -80,6 +90,9 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
       { name: 'own', image, source: socket, flags: [] },
       { name: 'host-usual', image: 'host', source: '/var/run/docker.sock', flags: [] },
       { name: 'host-member', image: 'host', source: socket, flags: member, option: ',readonly' },
+      { name: 'viewer', image, source: '/var/run/docker.sock', flags: viewer, option: ',readonly' },
+      { name: 'viewer-own', image, source: socket, flags: viewer },
+      { name: 'host-viewer', image: 'host', source: '/run/docker.sock', flags: viewer },
       {
         name: 'bare',
         image,
@@ -97,7 +110,7 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
     const allPids = () => Promise.all(cases.map(({ name }) => pidOf(name)));
     const pids = await allPids();
     /** Connects as the user of `member`, through the task's view of the socket. */
-    const statusIn = async (pid: number) => {
+    const statusIn = async (pid: number, path = 'services') => {
       const user = [
         'setpriv',
         '--reuid=65534',
@@ -109,12 +122,12 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
         ...(pid === pids.at(-1) ? [] : user),
         ...curl,
         'docker.sock',
-        'http://a/services',
+        `http://a/${path}`,
       ];
       return (await run(['env', '-C', `/proc/${pid}/root/run/api`, ...argv])).stdout;
     };
     const wanted = cases.map(({ name }) => (name === 'bare' ? '503' : '200'));
-    t.strictSame(await Promise.all(pids.map(statusIn)), wanted);
+    t.strictSame(await Promise.all(pids.map((pid) => statusIn(pid))), wanted);
 
     for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
       // What an agent leaves that dies in the middle of a repair.
@@ -128,6 +141,10 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
           async () => (await statusIn(pid)) === wanted[at],
         );
       t.strictSame(await allPids(), pids, 'no task was replaced');
+      t.strictSame(
+        await Promise.all(pids.slice(0, -1).map((pid) => statusIn(pid, 'swarm/unlockkey'))),
+        cases.slice(0, -1).map(({ flags }) => (flags === viewer ? '403' : '200')),
+      );
     }
     for (const [at, { name, option }] of cases.entries()) {
       const mounts = await must(['grep', ' /run/api/docker.sock ', `/proc/${pids[at]}/mountinfo`]);
@@ -159,7 +176,10 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
 
   await t.test('an invalid label is refused', async (t) => {
     const create = ['service', 'create', '-d', '-l', 'shoal.docker-socket=bare', 'host', 'true'];
-    t.match(await lab.docker('node1', ...create), { code: 1, stderr: /must be agent or engine/ });
+    t.match(await lab.docker('node1', ...create), {
+      code: 1,
+      stderr: /must be viewer, deployer, agent or engine/,
+    });
   });
 
   const noTraefik = !hasTool('traefik') && 'needs traefik';
@@ -195,5 +215,84 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
     curl[4] = 'Host: new.example';
     await untilAnswers('second');
     t.equal(await pidOf('s_traefik'), pid, 'Traefik was not replaced');
+    const ask = (...request: string[]) => askThrough(pid, '/var/run/docker.sock', ...request);
+    t.equal(await ask('http://a/shoal/v1/snapshot'), '403');
+    for (const kind of ['services', 'networks', 'secrets', 'containers', 'volumes'])
+      t.equal(await ask('--json', '{"Name":"s_x"}', `http://a/${kind}/create`), '403', kind);
+  });
+});
+
+t.test("a socket's role", { skip: skipUnless('curl'), timeout: 900_000 }, async (t) => {
+  const released = hasReleasedSource('0.5') && buildReleased('0.5');
+  const lab = await TestLab.up(t, { nodes: 2, managers: 1 });
+  const shoal = async (...args: string[]) => {
+    const { code, stderr } = await lab.shoal('node1', ...args);
+    if (code !== 0) throw new Error(stderr);
+    return stderr;
+  };
+  const target = '/run/api/docker.sock';
+  const create = (name: string, node: string, ...flags: string[]) =>
+    shoal(
+      ...['service', 'create', '-d', '--name', name, '--constraint', `node.hostname==${node}`],
+      ...['--user', '65534', '--group', `${statSync(lab.lab.node(node).socket).gid}`, ...flags],
+      ...['--mount', `type=bind,src=/var/run/docker.sock,dst=${target}`, 'host', 'sleep', '1000'],
+    );
+  const statusesOf = async (service: string) => {
+    const tasks = (await lab.call('node1', 'GET', `/tasks?filters={"service":["${service}"]}`)) as {
+      readonly Status: { State: string; Err?: string; ContainerStatus?: { PID: number } };
+    }[];
+    return tasks.map(({ Status }) => Status);
+  };
+  /** Waits until the service's only running task gets this status, and returns its process. */
+  const untilStatus = (service: string, status: string, ...request: string[]) =>
+    until(`${service} gets ${status} for ${request.join(' ')}`, WAIT_MS, async () => {
+      const running = (await statusesOf(service)).filter(({ State }) => State === 'running');
+      const pid = running.length === 1 && running[0]?.ContainerStatus?.PID;
+      return pid && (await askThrough(pid, target, ...request)) === status && pid;
+    });
+  const secret = 'http://a/swarm/unlockkey';
+
+  await t.test('follows the label', async (t) => {
+    const stack = ['--label', 'com.docker.stack.namespace=shop'];
+    t.match(await create('shop_a', 'node1', ...stack), /set the label shoal.docker-socket=viewer/);
+    await untilStatus('shop_a', '200', secret);
+    const update = (...flags: string[]) => shoal('service', 'update', '-d', ...flags, 'shop_a');
+    t.equal(await update('--label-add', 'shoal.docker-socket=viewer'), '');
+    await untilStatus('shop_a', '403', secret);
+    t.match(await update('--rollback'), 'has lost shoal.docker-socket=viewer');
+    await untilStatus('shop_a', '200', secret);
+
+    await update('--label-add', 'shoal.docker-socket=deployer');
+    const pid = await untilStatus('shop_a', '403', secret);
+    await create('shop_b', 'node1', ...stack);
+    await create('other', 'node1');
+    const remove = (name: string) =>
+      askThrough(pid, target, '-XDELETE', `http://a/services/${name}`);
+    t.strictSame([await remove('other'), await remove('shop_b')], ['403', '200']);
+    const { ID } = (await lab.call('node1', 'GET', '/nodes/node1')) as { ID: string };
+    const asNobody = ['setpriv', '--reuid=65534', '--regid=65534', '--clear-groups'];
+    const listed = await run([...asNobody, 'env', 'LC_ALL=C', 'ls', `/run/shoal/sockets/${ID}/.`]);
+    t.match(listed.stderr, 'Permission denied', 'a user of the host does not reach the socket');
+  });
+
+  await t.test('is not lost on 0.5', { skip: !released && "needs git's history" }, async (t) => {
+    await create('w', 'node2', '--label', 'shoal.docker-socket=viewer');
+    const pid = await untilStatus('w', '403', secret);
+    // The older agent starts from the saved assignments.
+    await lab.lab.stopAgent('node1', 'SIGTERM');
+    await lab.lab.stopAgent('node2', 'SIGTERM');
+    const command = [process.execPath, join(`${released}`, 'dist/main.js')];
+    await lab.lab.startAgent('node2', { command });
+    await until('the older agent has tried to mount its socket', WAIT_MS, () =>
+      /needs Shoal 0.6/.test(readFileSync(lab.lab.node('node2').logFile, 'utf8')),
+    );
+    t.equal(await askThrough(pid, target, 'http://a/_ping'), '000');
+    await lab.lab.startAgent('node1');
+    process.kill(pid, 'SIGKILL');
+    await until('the next task stays off the node', WAIT_MS, async () =>
+      (await statusesOf('w').catch(() => [])).some(
+        ({ State, Err }) => State === 'pending' && /shoal.docker-socket/.test(Err ?? ''),
+      ),
+    );
   });
 });

@@ -26,6 +26,7 @@ import { PeerClient } from '../peers/peer-client.js';
 import { type NodeDocker, PeerServer } from '../peers/peer-server.js';
 import { EgressTasks } from '../tasks/egress-tasks.js';
 import type { NodeTasks } from '../tasks/node-tasks.js';
+import type { AcceptCaller } from '../tasks/role-sockets.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS } from '../tasks/task-interfaces.js';
@@ -55,7 +56,7 @@ export interface ActiveSwarmOptions extends PlaneOptions {
   readonly manager: () => Manager | undefined;
   readonly session: ManagerSession;
   /** This node's Docker API, served to managers. */
-  readonly docker: NodeDocker;
+  readonly docker: NodeDocker & { readonly accept: AcceptCaller };
   readonly throttle?: Throttle | undefined;
   readonly runtimes: Runtimes;
   readonly features: readonly AgentHooks[];

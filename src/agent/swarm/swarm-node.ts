@@ -43,6 +43,7 @@ import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import { inWorkingFamily } from '../host/working-family.js';
 import type { NodeDocker } from '../peers/peer-server.js';
+import type { AcceptCaller } from '../tasks/role-sockets.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { ActiveSwarm } from './active-swarm.js';
 import { CloneGuard } from './clone-guard.js';
@@ -71,7 +72,7 @@ export interface SwarmNodeOptions {
   readonly log: Log;
   readonly onFatal: (error: Error) => void;
   /** This node's Docker API, served to managers. */
-  readonly docker: NodeDocker;
+  readonly docker: NodeDocker & { readonly accept: AcceptCaller };
   readonly throttle?: Throttle | undefined;
   readonly pinImage?: (image: string) => Promise<string>;
   /** The runtimes and the features are opened after the node, and before its first operation. */

@@ -16,6 +16,7 @@ import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import { EgressRuntime } from '../tasks/egress-runtime.js';
 import type { EgressTasks } from '../tasks/egress-tasks.js';
 import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.js';
+import type { AcceptCaller } from '../tasks/role-sockets.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { askTask, NodeChecks } from '../tasks/task-checks.js';
 import { TaskInterfaces } from '../tasks/task-interfaces.js';
@@ -33,6 +34,13 @@ interface TaskSwarm
   readonly egressTasks: EgressTasks;
   readonly features: readonly SwarmHooks[];
   hasEgress(networkIds: readonly string[]): boolean;
+}
+
+interface TaskParts {
+  readonly config: AgentConfig;
+  readonly runtimes: Runtimes;
+  readonly docker: { readonly accept: AcceptCaller };
+  readonly log: Log;
 }
 
 const findService = ({ assignments }: SwarmView, id: string) =>
@@ -59,7 +67,7 @@ export function openChecks(swarm: TaskSwarm, log: Log): NodeChecks {
 
 export function openTasks(
   swarm: TaskSwarm,
-  { config, runtimes, log }: { config: AgentConfig; runtimes: Runtimes; log: Log },
+  { config, runtimes, docker, log }: TaskParts,
   onUnwire: (taskId: string) => void,
 ): NodeTasks {
   const { hostname, dataDir } = config;
@@ -87,6 +95,7 @@ export function openTasks(
       agent: config.socket,
       configuredEngine: config.engineSocket,
       engine: () => runtimes.descriptions.find((one) => one.engineSocket)?.engineSocket,
+      accept: docker.accept,
     },
     networks: new TaskInterfaces({
       attachments: swarm.attachments,

@@ -103,7 +103,7 @@ export class NodeTasks {
             (inner, one) => one.adapt?.(inner, task) ?? inner,
             runtimeTaskOf(task, node, this.#assignments),
           );
-          return this.#socketMounts.mapSources(withHello(adapted, node), task.serviceLabels);
+          return this.#socketMounts.mapSources(withHello(adapted, node), task);
         },
         onRunning: (pids) => void this.#socketMounts.repair(this.#assignments.tasks, pids),
         checkData: (check) =>
@@ -158,6 +158,7 @@ export class NodeTasks {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     for (const hooks of this.#options.hooks) hooks.close?.();
     await this.#worker.close();
+    this.#socketMounts.roles.update([]);
   }
 
   /** Stops the tasks because the host shuts down, and starts no others. */
@@ -178,6 +179,7 @@ export class NodeTasks {
   async leave(timeoutMs: number): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     await this.#worker.leave(timeoutMs);
+    this.#socketMounts.roles.update([]);
     for (const hooks of this.#options.hooks) hooks.close?.();
   }
 
@@ -193,6 +195,7 @@ export class NodeTasks {
     const [before, after] = [levelOf(this.#assignments.cluster), levelOf(assignments.cluster)];
     if (before < READINESS_LEVEL && after >= READINESS_LEVEL) this.#reportServing(assignments);
     this.#assignments = assignments;
+    this.#socketMounts.roles.update(assignments.tasks);
     const { isConfirmed } = this.#options.session;
     const tasks = assignments.tasks.map((task) => {
       // Tasks that need a secret that was not saved wait for a manager.

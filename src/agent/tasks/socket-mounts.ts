@@ -10,9 +10,12 @@ import { readLabel } from '../../model/labels.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { createProblem } from '../../model/problem-texts.js';
 import { type Mount, type TaskObject, taskName } from '../../model/service-model.js';
-import type { Labels, TaskId } from '../../model/swarm-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
+import { canonicalSource, readSocketRights } from '../../model/task-socket.js';
 import { expandContainer, type TemplateNode } from '../../model/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
+import { SERVICE_FOLDER } from '../host/locations.js';
+import { type AcceptCaller, RoleSockets } from './role-sockets.js';
 
 const DOCKER_SOCKET = '/run/docker.sock';
 const REMOUNT_MS_MAX = 20_000;
@@ -25,9 +28,11 @@ export interface SocketPaths {
   readonly configuredEngine: string | undefined;
   /** Returns the socket of the engine that the agent uses, if it has found one. */
   engine(): string | undefined;
+  readonly accept: AcceptCaller;
 }
 
 export class SocketMounts {
+  readonly roles: RoleSockets;
   readonly #paths: SocketPaths;
   readonly #agent: string;
   readonly #node: TemplateNode;
@@ -42,16 +47,17 @@ export class SocketMounts {
     this.#agent = resolve(paths.agent);
     this.#node = node;
     this.#log = log;
+    this.roles = new RoleSockets(join(SERVICE_FOLDER, 'sockets', node.id), paths.accept, log);
   }
 
   /** Returns the task with the real sources of its mounts of Docker's socket. */
-  mapSources(task: RuntimeTask, serviceLabels: Labels): RuntimeTask {
-    const mounts = task.container.mounts?.map((mount) => this.#map(mount, serviceLabels));
+  mapSources(task: RuntimeTask, assigned: TaskObject): RuntimeTask {
+    const mounts = task.container.mounts?.map((mount) => this.#map(mount, assigned));
     return mounts === undefined ? task : { ...task, container: { ...task.container, mounts } };
   }
 
   /**
-   * Mounts this agent's socket in running tasks that should have it and have another file, such as the deleted socket of
+   * Mounts this agent's sockets in running tasks that should have one and have another file, such as the deleted socket of
    * the previous agent. Never rejects.
    *
    * @param pids Process of each running task that is to be checked.
@@ -77,28 +83,37 @@ export class SocketMounts {
     return [...this.#problems.values()];
   }
 
-  #map(mount: Mount, serviceLabels: Labels): Mount {
+  #socketOf({ id, serviceLabels }: TaskObject): string {
+    return readSocketRights(serviceLabels) === undefined ? this.#agent : this.roles.pathOf(id);
+  }
+
+  #map(mount: Mount, task: TaskObject): Mount {
     if (mount.type !== 'bind' || mount.source?.startsWith('/') !== true) return mount;
     const { configuredEngine, engine } = this.#paths;
-    const path = canonical(mount.source);
+    const path = canonicalSource(mount.source);
     const isDockers =
       path === DOCKER_SOCKET ||
-      (configuredEngine !== undefined && path === canonical(configuredEngine));
-    if (!isDockers && path !== canonical(this.#agent)) return mount;
-    const wantsEngine = isDockers && readLabel('shoal.docker-socket', serviceLabels) === 'engine';
+      (configuredEngine !== undefined && path === canonicalSource(resolve(configuredEngine)));
+    if (!isDockers && path !== canonicalSource(this.#agent)) return mount;
+    const wantsEngine =
+      isDockers && readLabel('shoal.docker-socket', task.serviceLabels) === 'engine';
     // A folder in the place of a missing socket would keep its server from starting.
     const { createMountpoint: _, ...bind } = mount.bind ?? {};
-    return { ...mount, bind, source: wantsEngine ? (engine() ?? mount.source) : this.#agent };
+    return {
+      ...mount,
+      bind,
+      source: wantsEngine ? (engine() ?? mount.source) : this.#socketOf(task),
+    };
   }
 
   async #repairTask(task: TaskObject, pid: number): Promise<void> {
+    const socket = this.#socketOf(task);
     try {
       for (const requested of expandContainer(task, this.#node).mounts ?? []) {
-        const mount = this.#map(requested, task.serviceLabels);
-        if (mount.type !== 'bind' || mount.source !== this.#agent) continue;
-        if (await isSameFile(this.#agent, await resolveIn(`/proc/${pid}/root`, mount.target)))
-          continue;
-        await remount(pid, this.#agent, mount);
+        const mount = this.#map(requested, task);
+        if (mount.type !== 'bind' || mount.source !== socket) continue;
+        if (await isSameFile(socket, await resolveIn(`/proc/${pid}/root`, mount.target))) continue;
+        await remount(pid, socket, mount);
         this.#log.info({ task: task.id, target: mount.target }, 'API socket mounted again');
       }
       this.#problems.delete(task.id);
@@ -112,9 +127,6 @@ export class SocketMounts {
     }
   }
 }
-
-/** On all current distributions `/var/run` is a link to `/run`. */
-const canonical = (path: string) => resolve(path).replace(/^\/var\/run\//, '/run/');
 
 async function isSameFile(one: string, other: string): Promise<boolean> {
   const [a, b] = await Promise.all([stat(one, { bigint: true }), stat(other, { bigint: true })]);

@@ -1,7 +1,7 @@
 import { errorMessage } from '../../base/error.js';
 import { readCheck } from '../../model/check-labels.js';
 import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model/constraint.js';
-import { isHostImage } from '../../model/host-image.js';
+import { isHostImage, runsAsRoot } from '../../model/host-image.js';
 import { bindWarnings, labelRefusal, labelWarnings } from '../../model/label-problems.js';
 import { readLabel } from '../../model/labels.js';
 import { isPolicyLabel } from '../../model/policy-rules.js';
@@ -20,6 +20,7 @@ import { resolveUpdate, type UpdateKind } from '../../model/update-config.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
 import { protectionRefusal, protectionWarnings } from './name-protection.js';
 import { scheduleRefusal, scheduleWarnings } from './schedule-spec.js';
+import { socketRefusal, socketWarnings } from './socket-spec.js';
 import { compareApiVersions } from './version.js';
 
 const STOP_GRACE_MS = 10_000;
@@ -70,6 +71,7 @@ export function checkServiceSpec(spec: ServiceSpec, stored?: ServiceSpec): void 
     labelRefusal('container', task.container.labels ?? {}, stored?.task.container.labels) ??
     portlessCheckRefusal(spec) ??
     protectionRefusal(spec, stored) ??
+    socketRefusal(spec) ??
     scheduleRefusal(spec, stored);
   if (problem !== undefined) throw controlRefusal('InvalidArgument', problem);
   const texts = task.placement?.constraints ?? [];
@@ -114,6 +116,7 @@ export function serviceWarnings(spec: ServiceSpec, interfaces: readonly string[]
     ...hostNetworkWarnings(spec),
     ...labelWarnings('container', Object.fromEntries(ofContainer)),
     ...protectionWarnings(spec),
+    ...socketWarnings(spec),
     ...scheduleWarnings(spec),
   ];
   return [...ofLabels.map((text) => `service ${spec.name}: ${text}`), ...rootWarnings(spec)];
@@ -129,9 +132,8 @@ function hostNetworkWarnings({ labels, task }: ServiceSpec): string[] {
 }
 
 function rootWarnings({ name, task: { container }, endpoint }: ServiceSpec): string[] {
-  const [user = ''] = (container.user ?? '').split(':', 1);
-  const isRoot = user === 'root' || /^0*$/.test(user);
-  if (!isHostImage(container.image) || !isRoot || !endpoint?.ports?.length) return [];
+  if (!isHostImage(container.image) || !runsAsRoot(container) || !endpoint?.ports?.length)
+    return [];
   return [
     `service ${name} publishes a port and runs as root with the files of its nodes, so a flaw in its program gives clients the host: set another user, such as with '--user nobody' or 'user: nobody' in a compose file`,
   ];

@@ -29,6 +29,7 @@ import {
   serviceWarnings,
   withDefaults,
 } from '../../core/service-spec.js';
+import { lostRoleWarnings } from '../../core/socket-spec.js';
 import { badRequest } from '../../wire/errors.js';
 import { isOwnObject, refuseHiddenValues, showSpec } from '../../wire/hidden-values.js';
 import { serviceJson } from '../../wire/service-json.js';
@@ -140,6 +141,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       ...cutoverWarnings(service.spec, applied),
       ...importWarnings(service.spec, applied),
       ...lostProtectionWarnings(applied.name, service.spec.labels, applied.labels),
+      ...lostRoleWarnings(applied.name, service.spec.labels, applied.labels),
       ...lostPolicyWarnings(applied.name, service.spec.labels, applied.labels),
     ];
     return json({ Warnings: warningsJson(all, applied) });

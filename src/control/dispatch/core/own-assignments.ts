@@ -1,3 +1,4 @@
+import { guardFromOldNodes } from '../../../model/task-socket.js';
 import { readLabel } from '../../../model/labels.js';
 import {
   compareTaskStates,
@@ -65,8 +66,9 @@ export interface OwnSource {
 /** @param before Assignments sent last; unchanged entries are reused. */
 export function projectOwn(source: OwnSource, before: OwnAssignments): OwnAssignments {
   const tasks = new Map<TaskId, AssignedTask>();
-  for (const task of source.tasks) {
-    if (!isAssigned(task)) continue;
+  for (const stored of source.tasks) {
+    if (!isAssigned(stored)) continue;
+    const task = guardFromOldNodes(stored);
     const known = before.tasks.get(task.id);
     const isUnchanged = known !== undefined && !differsForNode(known, task);
     tasks.set(task.id, isUnchanged ? known : assignedTask(task, source.service(task.serviceId)));

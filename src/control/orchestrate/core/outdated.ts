@@ -2,6 +2,7 @@ import { parseConstraints, satisfies } from '../../../model/constraint.js';
 import { isUnplugged } from '../../../model/devices.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import type { NodeObject } from '../../../model/swarm-model.js';
+import { readSocketRights } from '../../../model/task-socket.js';
 import type { Draft } from './draft.js';
 
 type Difference = 'none' | 'placement' | 'task';
@@ -35,6 +36,9 @@ export class Outdated {
     const { placement: before, ...old } = task.spec;
     const { placement: after, ...now } = service.spec.task;
     if (!isSame(old, now) || !isSame(task.ports, service.endpoint.ports)) return 'task';
+    // A task keeps the socket with which it has started, and the connections on it.
+    if (!isSame(readSocketRights(task.serviceLabels), readSocketRights(service.spec.labels)))
+      return 'task';
     return isSame(before, after) ? 'none' : 'placement';
   }
 }

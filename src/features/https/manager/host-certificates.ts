@@ -118,7 +118,11 @@ export class HostCertificates {
       const view = this.view();
       const [revision, account] = [view.account?.revision ?? 0, replaceKey(view, generateKey())];
       try {
-        return void (await this.#group.proposeForCaller({ kind: 'acme_account', revision, account }));
+        return void (await this.#group.proposeForCaller({
+          kind: 'acme_account',
+          revision,
+          account,
+        }));
       } catch (error) {
         const isLate = error instanceof SwarmError && error.code === 'SWARM_OUT_OF_SEQUENCE';
         if (!isLate || attempt === ROTATION_ATTEMPTS_MAX) throw error;

@@ -1,0 +1,64 @@
+/** These checks keep a service's mount of Docker's socket from giving more rights than its author meant. */
+import { isHostImage, runsAsRoot } from '../../model/host-image.js';
+import { findMeantLabel, quote } from '../../model/label-problems.js';
+import type { ServiceSpec } from '../../model/service-model.js';
+import type { Labels } from '../../model/swarm-model.js';
+import { canonicalSource, readSocketRights } from '../../model/task-socket.js';
+
+const LABEL = 'shoal.docker-socket';
+/** A node replaces these mounts by the socket of the role. */
+const REPLACED = ['/run/docker.sock', '/run/shoal/docker.sock'];
+const FULL_SOCKETS = [...REPLACED, '/run/podman/podman.sock'];
+/** Comparing a key with all names is slow, so only this many labels are looked at. */
+const CANDIDATES_MAX = 64;
+
+/** Refuses a role that would have no effect, because its label is misspelt or on the container. */
+export function socketRefusal({ labels, task }: ServiceSpec): string | undefined {
+  const rights = readSocketRights(labels);
+  if (rights?.role === 'deployer' && rights.stacks.length === 0)
+    return `label ${LABEL}=deployer needs a service of a stack: deploy it with a stack, or use viewer`;
+  if (LABEL in labels) return undefined;
+  const [key, role] =
+    Object.entries({ ...labels, ...task.container.labels })
+      .filter(([, value]) => /^(viewer|deployer)$/i.test(value))
+      .slice(0, CANDIDATES_MAX)
+      .find(([one]) => findMeantLabel(one) === LABEL) ?? [];
+  if (key === undefined) return undefined;
+  return `label ${quote(key)} ${key === LABEL ? 'has no effect on a container' : 'is unknown'}, so the socket would have all rights: set ${LABEL}=${role} on the service, with '--label' or under 'deploy.labels' in a compose file`;
+}
+
+/** Names each way in which the tasks get a socket with all rights, unless the label asks for one. */
+export function socketWarnings({ labels, task: { container } }: ServiceSpec): string[] {
+  const role = readSocketRights(labels)?.role;
+  if (role === undefined && LABEL in labels) return [];
+  const sources = (container.mounts ?? []).flatMap(({ type, source, volume }) => {
+    const path = type === 'bind' ? source : volume?.driver?.options?.['device'];
+    if (!path?.startsWith('/')) return [];
+    const real = canonicalSource(path);
+    const isReplaced = type === 'bind' && REPLACED.includes(real);
+    const folder = real === '/' ? real : `${real}/`;
+    return FULL_SOCKETS.some((one) => `${one}/`.startsWith(folder)) ? { path, isReplaced } : [];
+  });
+  const socket = sources.find(({ isReplaced }) => isReplaced);
+  const other = sources.find(({ isReplaced }) => !isReplaced);
+  return [
+    socket &&
+      !role &&
+      `the mount of ${quote(socket.path)} makes its tasks root on their nodes, and on a manager on all nodes: set the label ${LABEL}=viewer if they only read, or ${LABEL}=agent to keep all rights`,
+    other &&
+      `the mount of ${quote(other.path)} includes a socket with all rights, also if it is read-only, and the label ${LABEL} does not restrict it: mount only what the tasks need${role ? '' : `, or set ${LABEL}=agent to accept that`}`,
+    role &&
+      isHostImage(container.image) &&
+      runsAsRoot(container) &&
+      `label ${LABEL}=${role} does not confine root on the host: set another user, such as with '--user nobody'`,
+  ].filter((text) => typeof text === 'string');
+}
+
+/** A rollback, or an older version of a stack file, removes the role without naming it. */
+export function lostRoleWarnings(name: string, before: Labels, after: Labels): string[] {
+  const role = readSocketRights(before)?.role;
+  if (role === undefined || readSocketRights(after) !== undefined) return [];
+  return [
+    `service ${name} has lost ${LABEL}=${role}, so its socket has all rights: if you did not intend that, set it again`,
+  ];
+}

@@ -1,0 +1,76 @@
+import t from 'tap';
+import { checkServiceSpec } from '../../../src/api/core/service-spec.js';
+import { lostRoleWarnings, socketWarnings } from '../../../src/api/core/socket-spec.js';
+import { nodeLevelNeed, swarmLevelNeed } from '../../../src/model/label-levels.js';
+import type { ContainerSpec, ServiceSpec } from '../../../src/model/service-model.js';
+import type { Labels } from '../../../src/model/swarm-model.js';
+import { readSocketRights } from '../../../src/model/task-socket.js';
+
+const LABEL = 'shoal.docker-socket';
+const STACK = { 'com.docker.stack.namespace': 'shop' };
+const labelled = (value: string | undefined): Labels => (value ? { [LABEL]: value } : {});
+const specOf = (labels: Labels, container: Partial<ContainerSpec> = {}): ServiceSpec => ({
+  name: 'web',
+  labels,
+  mode: { kind: 'global' },
+  task: { container: { image: 'web', ...container } },
+});
+
+t.test('the label gives a role, and a deployer only its own stack', async (t) => {
+  for (const [value, rights] of [
+    [undefined, undefined],
+    ['agent', undefined],
+    ['engine', undefined],
+    ['viewer', { role: 'viewer', stacks: [], grants: [] }],
+    ['deployer', { role: 'deployer', stacks: ['shop'], grants: [] }],
+  ] as const) {
+    const labels = { ...STACK, ...labelled(value) };
+    t.strictSame(readSocketRights(labels), rights, `${value}`);
+    t.equal(swarmLevelNeed('service', labels)?.level, rights && 9);
+    t.equal(nodeLevelNeed('service', labels)?.level, rights && 9);
+    t.equal(lostRoleWarnings('web', labelled('viewer'), labels).length, rights ? 0 : 1);
+    t.strictSame(lostRoleWarnings('web', {}, labels), []);
+  }
+});
+
+t.test('a role that would have no effect is refused', async (t) => {
+  for (const [spec, error] of [
+    [specOf(labelled('veiwer')), /must be viewer, deployer, agent or engine/],
+    [specOf(labelled('deployer')), /needs a service of a stack/],
+    [specOf({ 'shoal.docker_socket': 'viewer' }), /is unknown, so the socket would have all/],
+    [specOf({}, { labels: labelled('Viewer') }), /has no effect on a container/],
+  ] as const)
+    t.throws(() => checkServiceSpec(spec, spec), error);
+  for (const spec of [
+    specOf({ ...STACK, ...labelled('deployer') }),
+    specOf(labelled('viewer'), { labels: labelled('viewer') }),
+    specOf({ role: 'viewer' }, { labels: labelled('engine') }),
+  ])
+    t.doesNotThrow(() => checkServiceSpec(spec));
+});
+
+t.test('each way to a socket with all rights is named', async (t) => {
+  const warn = (value: string | undefined, source: string, more: Partial<ContainerSpec> = {}) =>
+    socketWarnings(
+      specOf(labelled(value), { mounts: [{ type: 'bind', source, target: '/x' }], ...more }),
+    ).join('\n');
+  for (const source of [
+    '/var/run/docker.sock',
+    '//run/x/../docker.sock',
+    '/run/shoal/docker.sock',
+  ]) {
+    t.match(warn(undefined, source), /^the mount of \S+ makes its tasks root.*socket=viewer/);
+    for (const value of ['viewer', 'agent', 'engine']) t.equal(warn(value, source), '');
+  }
+  for (const source of ['/', '/run', '/var/run/', '/run/shoal', '/run/podman/podman.sock']) {
+    for (const value of [undefined, 'viewer'])
+      t.match(warn(value, source), `the mount of ${source} includes a socket with all rights`);
+    t.equal(warn('agent', source), '');
+  }
+  for (const source of ['/runner', '/run/lock', '/run/docker', '/srv', 'run'])
+    t.equal(warn(undefined, source), '', source);
+  const volume = { driver: { options: { o: 'bind', device: '/run/docker.sock' } } };
+  t.match(warn('viewer', '', { mounts: [{ type: 'volume', target: '/x', volume }] }), 'includes');
+  t.match(warn('viewer', '/run/docker.sock', { image: 'host' }), 'does not confine root');
+  t.equal(warn('viewer', '/run/docker.sock', { image: 'host', user: '10:0' }), '');
+});
