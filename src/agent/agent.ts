@@ -148,7 +148,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     feature.open({ config, log, node, nodes, engine, throttle, gatherFacts }),
   );
   const provided: FeatureServices = Object.assign({}, ...features.map(({ provides }) => provides));
-  const { imagePeers, prepareService } = provided;
+  const { imagePeers } = provided;
   const runtimes = await Runtimes.open(
     config,
     facts,
@@ -185,7 +185,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   });
   const metrics = createMetrics(node, overviews, features);
   const backend = createBackend({
-    prepareService,
+    provided,
     facts,
     plannedDriver: () => plannedDataPathDriver(config),
     ingressDriver: plannedIngressDriver(config),

@@ -1,4 +1,9 @@
-export { type ApiBackend, type ClassicCommands, requireManager } from './core/backend.js';
+export {
+  type ApiBackend,
+  type ClassicCommands,
+  type FeatureBackend,
+  requireManager,
+} from './core/backend.js';
 export { isSameRequest } from './core/equal-spec.js';
 export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';
@@ -14,6 +19,7 @@ export {
   readingRoute,
 } from './io/call.js';
 export type * from './io/container-backend.js';
+export { admitPins } from './io/deployer.js';
 export { HOP_HEADER } from './io/gateway.js';
 export { longOperation, watchClose } from './io/long-operation.js';
 export { isLocalPortForward, type TaskPorts } from './io/port-forward.js';

@@ -77,3 +77,6 @@ export function parseArchiveHead(start: Uint8Array): ArchiveHead | undefined {
 
 /** An engine gives an anonymous volume a random name of this form. */
 export const isAnonymous = (name: string) => /^[0-9a-f]{64}$/.test(name);
+
+/** `shop_x_db` may be the volume `x_db` of the stack `shop`, or the volume `db` of `shop_x`. */
+export const isAmbiguousVolume = (name: string) => name.indexOf('_') !== name.lastIndexOf('_');

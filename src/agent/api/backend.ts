@@ -1,6 +1,7 @@
 import { readFile, stat } from 'node:fs/promises';
 import type {
   ApiBackend,
+  FeatureBackend,
   HostFacts,
   LocalAttachment,
   LocalSwarm,
@@ -34,7 +35,7 @@ export interface BackendOptions
   /** Printed by `docker info`. */
   readonly warnings: readonly string[];
   readonly node: SwarmNode;
-  readonly prepareService: ApiBackend['prepareService'];
+  readonly provided: FeatureBackend;
 }
 
 /** Connects the API to this node. */
@@ -74,7 +75,7 @@ export function createBackend(
     reload,
     status,
     metrics,
-    ...(options.prepareService && { prepareService: options.prepareService }),
+    ...options.provided,
     get manager() {
       return node.active?.manager;
     },

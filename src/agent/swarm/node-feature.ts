@@ -1,5 +1,5 @@
 /** How a feature attaches to a node. The hooks of several features run in the order of `features/node.ts`. */
-import type { ApiBackend, Route, SwarmNodes } from '../../api/index.js';
+import type { FeatureBackend, Route, SwarmNodes } from '../../api/index.js';
 import type { Metrics } from '../../base/io/metrics.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
@@ -49,7 +49,7 @@ export interface AgentHooks {
 }
 
 /** What other parts of the agent can use. Each service has at most one provider, and its user works without it. */
-export interface FeatureServices extends Pick<ApiBackend, 'prepareService'> {
+export interface FeatureServices extends FeatureBackend {
   readonly imagePeers?: ImagePeers;
   /** Adds its registry's digest to an image, if this node can learn it. Never rejects. */
   pinImage?(image: string): Promise<string>;

@@ -1,3 +1,4 @@
+import type { Caller } from '../../model/access.js';
 import type { ServiceSpec } from '../../model/service-model.js';
 import { managerStarting, SwarmError } from '../../model/swarm-error.js';
 import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
@@ -39,6 +40,10 @@ export interface ApiBackend {
   unusedState?(): readonly string[];
   /** Runs before a service gets this spec, and returns warnings. It refuses a spec whose data is in doubt. */
   prepareService?(spec: ServiceSpec): Promise<readonly string[]>;
+  /** Returns whether the caller has sent this built image, or a registry gives the image to this login. Never rejects. */
+  hasOwnCopy?(caller: Caller, image: string, auth: string | undefined): Promise<boolean>;
+  /** Returns the stacks that the labels of the volumes with this name have, on the nodes that answer. */
+  stacksOfVolume?(name: string): Promise<readonly string[]>;
   swarm(): LocalSwarm;
   /**
    * Called before the swarm's objects are read. On a manager, waits a bounded time until the local
@@ -132,3 +137,6 @@ export function requireManager(backend: Pick<ApiBackend, 'manager' | 'swarm'>): 
     throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
   throw new SwarmError({ code: 'SWARM_NOT_MANAGER' }, 'this node is not a manager');
 }
+
+/** Features provide these methods. */
+export type FeatureBackend = Pick<ApiBackend, 'prepareService' | 'hasOwnCopy' | 'stacksOfVolume'>;

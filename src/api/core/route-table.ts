@@ -10,6 +10,7 @@ export type OwnedKind =
   | 'network'
   | 'secret'
   | 'config'
+  | 'volume'
   /** These three name a task of such a service. */
   | 'task'
   | 'container'
@@ -153,13 +154,13 @@ export const AGENT_RULES = {
 
   'GET /shoal/v1/volumes': viewer,
   'GET /shoal/v1/pins': viewer,
-  'POST /shoal/v1/pins': admin,
+  'POST /shoal/v1/pins': deployer,
   'GET /shoal/v1/node-volumes': forManagers(viewer),
   'POST /shoal/v1/node-volumes/:runtime/:name/mark': forManagers(admin),
-  'POST /shoal/v1/node-volumes/:runtime/:name/summary': forManagers(admin),
-  'GET /shoal/v1/node-volumes/:runtime/:name/archive': forManagers(admin),
-  'POST /shoal/v1/node-volumes/:runtime/:name/archive': forManagers(admin),
-  'POST /shoal/v1/node-volumes/:runtime/:name/remove': forManagers(admin),
+  'POST /shoal/v1/node-volumes/:runtime/:name/summary': forManagers(owner('volume')),
+  'GET /shoal/v1/node-volumes/:runtime/:name/archive': forManagers(owner('volume')),
+  'POST /shoal/v1/node-volumes/:runtime/:name/archive': forManagers(owner('volume')),
+  'POST /shoal/v1/node-volumes/:runtime/:name/remove': forManagers(owner('volume')),
 
   'POST /shoal/v1/diagnose/:step': forManagers(admin),
   'GET /shoal/v1/capture': forManagers(admin),

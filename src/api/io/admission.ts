@@ -1,4 +1,5 @@
 /** Admits or refuses a request by its row in the table of routes (ADR 66). */
+import { admitVolume } from './deployer.js';
 import type { IncomingMessage } from 'node:http';
 import { Socket } from 'node:net';
 import { ADMIN_RIGHTS, type Caller, ROLES } from '../../model/access.js';
@@ -47,6 +48,8 @@ export async function authorize(
   requireManager(sources.backend);
   if (rule.owns === undefined) return params;
   await sources.backend.freshen();
+  if (rule.owns === 'volume')
+    return admitVolume(sources.backend, caller, params).then(() => params);
   const query = new URLSearchParams(/\?.*/s.exec(request.url ?? '')?.[0]);
   const version = Number(query.get('version'));
   return { ...params, id: resolveOwned(sources, caller, rule.owns, params, version) };

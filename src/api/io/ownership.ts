@@ -1,4 +1,5 @@
 /** Decides whether the object in a deployer's request belongs to one of its stacks (ADR 66). */
+import { requirePlainTasks } from './deployer.js';
 import { errorCode } from '../../base/error.js';
 import { type Caller, mayChangeStack } from '../../model/access.js';
 import { NAMESPACE_LABEL, type TaskObject, taskName } from '../../model/service-model.js';
@@ -39,7 +40,7 @@ export function requireOwnStack(caller: Caller, stack: string): void {
 export function resolveOwned(
   { backend, taskOfExec }: OwnerSources,
   caller: Caller,
-  kind: OwnedKind,
+  kind: Exclude<OwnedKind, 'volume'>,
   { id: ref = '', stack = '' }: RouteMatch['params'],
   version: number,
 ): string {
@@ -72,6 +73,8 @@ export function resolveOwned(
     ofObject('service', service);
     // A task keeps the labels and the spec with which it was created.
     requireOwn(`task ${taskName(task)}`, task.serviceLabels);
+    const { serviceName: name, serviceLabels: labels, spec } = task;
+    requirePlainTasks(backend, caller, { name, labels, task: spec });
     return task.id;
   };
   switch (kind) {
@@ -79,8 +82,12 @@ export function resolveOwned(
       requireOwnStack(caller, stack);
       return ref;
     case 'service':
-    case 'plain service':
-      return ofObject('service', findService(backend, ref));
+    case 'plain service': {
+      const service = findService(backend, ref);
+      const id = ofObject('service', service);
+      if (kind === 'plain service') requirePlainTasks(backend, caller, service.spec);
+      return id;
+    }
     case 'network':
       return ofNamed(kind, backend.networks());
     case 'secret':

@@ -6,7 +6,11 @@ export const imagesOnNode: NodeFeature = {
     const images = new NodeImages({ ...agent, log: agent.log.child({ part: 'images' }) });
     return {
       routes: images.routes,
-      provides: { imagePeers: images, pinImage: (image) => images.pin(image) },
+      provides: {
+        imagePeers: images,
+        pinImage: (image) => images.pin(image),
+        hasOwnCopy: (caller, image, auth) => images.hasOwnCopy(caller, image, auth),
+      },
       warnings: () => images.problems(),
       close: () => images.close(),
     };

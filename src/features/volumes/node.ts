@@ -1,4 +1,5 @@
 import type { NodeFeature } from '../../agent/swarm/node-feature.js';
+import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import { describeUse } from './core/data-use.js';
 import { prepareService } from './node/existing-data.js';
 import { openVolumes } from './node/routes.js';
@@ -14,6 +15,10 @@ export const volumesOnNode: NodeFeature = {
       routes,
       provides: {
         prepareService: (spec) => prepareService(node.manager, spec, survey),
+        stacksOfVolume: async (name) =>
+          (await survey()).nodes
+            .flatMap(({ volumes }) => volumes.filter((one) => one.name === name))
+            .flatMap(({ labels }) => labels[NAMESPACE_LABEL] ?? []),
       },
       join({ identity }) {
         const self = { id: identity.nodeId, hostname: config.hostname };

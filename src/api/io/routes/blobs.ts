@@ -1,6 +1,7 @@
 import { labelWarnings } from '../../../model/label-problems.js';
 import type { ConfigObject, Labels, SecretObject } from '../../../model/swarm-model.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
+import { blobExcesses } from '../../core/deployer/objects.js';
 import { parseFilters } from '../../core/filters.js';
 import { requestedVersion } from '../../core/parameters.js';
 import { resolve } from '../../core/references.js';
@@ -10,6 +11,7 @@ import { configJson, secretJson } from '../../wire/blob-json.js';
 import { readBlob, readBlobUpdate } from '../../wire/blob-requests.js';
 import { isOwnObject } from '../../wire/hidden-values.js';
 import { type Call, empty, json, type Route, readingRoute } from '../call.js';
+import { refuseExcess } from '../deployer.js';
 
 /** Describes what differs between secrets and configs. */
 interface Kind<Blob extends SecretObject | ConfigObject> {
@@ -25,7 +27,7 @@ interface Kind<Blob extends SecretObject | ConfigObject> {
 export function blobRoutes(backend: ApiBackend): Route[] {
   const manager = () => requireManager(backend);
   return [
-    ...routesOf<SecretObject>({
+    ...routesOf<SecretObject>(backend, {
       name: 'secret',
       filters: SECRET_FILTERS,
       list: () => manager().secrets(),
@@ -34,7 +36,7 @@ export function blobRoutes(backend: ApiBackend): Route[] {
       update: (id, version, update) => manager().updateSecret(id, version, update),
       remove: (id) => manager().removeSecret(id),
     }),
-    ...routesOf<ConfigObject>({
+    ...routesOf<ConfigObject>(backend, {
       name: 'config',
       filters: CONFIG_FILTERS,
       list: () => manager().configs(),
@@ -47,7 +49,10 @@ export function blobRoutes(backend: ApiBackend): Route[] {
   ];
 }
 
-function routesOf<Blob extends SecretObject | ConfigObject>(kind: Kind<Blob>): Route[] {
+function routesOf<Blob extends SecretObject | ConfigObject>(
+  backend: ApiBackend,
+  kind: Kind<Blob>,
+): Route[] {
   const root = `/${kind.name}s` as const;
   const find = (ref: string): Blob =>
     resolve(kind.name, ref, kind.list(), ({ spec }) => [spec.name]);
@@ -60,6 +65,7 @@ function routesOf<Blob extends SecretObject | ConfigObject>(kind: Kind<Blob>): R
       path: `${root}/create`,
       handle: async (call) => {
         const { spec, data } = readBlob(await call.body());
+        refuseExcess(backend, call.caller, (scope) => blobExcesses(scope, spec));
         const id = await kind.create(spec, data);
         call.warn(describeLabels(spec.name, spec.labels));
         return json({ ID: id }, 201);
@@ -79,6 +85,8 @@ function routesOf<Blob extends SecretObject | ConfigObject>(kind: Kind<Blob>): R
         const update = readBlobUpdate(await call.body());
         const version = requestedVersion(call.query, kind.name);
         const { id, spec } = find(call.param('id'));
+        const changed = { ...spec, labels: update.labels };
+        refuseExcess(backend, call.caller, (scope) => blobExcesses(scope, changed, spec));
         await kind.update(id, version, update);
         call.warn(describeLabels(spec.name, update.labels));
         return empty();

@@ -4,6 +4,7 @@ import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
+import { networkExcesses } from '../../core/deployer/objects.js';
 import { parseFilters } from '../../core/filters.js';
 import { flagOf } from '../../core/parameters.js';
 import { resolve } from '../../core/references.js';
@@ -28,6 +29,7 @@ import {
   type Route,
   readingRoute,
 } from '../call.js';
+import { refuseExcess } from '../deployer.js';
 import { parseTimeMs } from '../time-parameter.js';
 
 export function networkRoutes(backend: ApiBackend): Route[] {
@@ -84,6 +86,7 @@ export function networkRoutes(backend: ApiBackend): Route[] {
       handle: async (call) => {
         const spec = readNetworkSpec(await call.body());
         const manager = requireManager(backend);
+        refuseExcess(backend, call.caller, (scope) => networkExcesses(scope, spec));
         const network = await manager.createNetwork(spec);
         const warnings = [
           ...manager.subnetConflicts([network]).map(formatProblem),

@@ -35,6 +35,7 @@ import { isOwnObject, refuseHiddenValues, showSpec } from '../../wire/hidden-val
 import { serviceJson } from '../../wire/service-json.js';
 import { readServiceSpec } from '../../wire/service-requests.js';
 import { type Call, empty, json, type Reply, type Route, readingRoute } from '../call.js';
+import { admitService, admitUpdate } from '../deployer.js';
 import { JsonCache, jsonList } from '../json-cache.js';
 import type { LogStreams } from '../logs.js';
 import { updateSpec } from '../spec-update.js';
@@ -99,6 +100,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     for (let attempt = 1; ; attempt++) {
       const named = spec.name === '' ? { ...spec, name: randomName(randomInt) } : spec;
       checkServiceSpec(named);
+      await admitService(backend, call.caller, named, auth.encoded);
       const ofData = (await backend.prepareService?.(named)) ?? [];
       try {
         const { id, warnings } = await requireManager(backend).createService(
@@ -119,8 +121,9 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     const version = requestedVersion(call.query, 'service');
     const service = find(call.param('id'));
     const spec = withStoredForm(requested, service);
-    const change = updateOf(call, spec, service);
+    const asked = updateOf(call, spec, service);
     checkServiceSpec(spec, service.spec);
+    const change = await admitUpdate(backend, call.caller, service, asked);
     const manager = requireManager(backend);
     const applied = change.rollback ? (service.previousSpec ?? spec) : spec;
     refuseUnenforceable(

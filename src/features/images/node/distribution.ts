@@ -7,18 +7,20 @@ import { isBuiltImage, PIN_MS_MAX } from '../../../model/images.js';
 import { EngineError, type EngineImages, type ImageDistribution } from '../../../runtime/index.js';
 
 const LOOK_UP_MS_MAX = 50_000;
+/** A client waits meanwhile for the answer to its update. */
+const PROOF_MS_MAX = 15_000;
 
 async function lookUp(
-  engine: EngineImages,
+  engine: EngineImages | undefined,
   image: string,
   auth: string | undefined,
   msMax: number,
 ): Promise<ImageDistribution> {
   const signal = timeoutSignal(msMax);
-  const answer = await engine.distribution(image, auth, msMax);
+  const answer = await engine?.distribution(image, auth, msMax);
   if (answer !== undefined) return answer;
   const { fetchDistribution } = await import('./registry.js');
-  return fetchDistribution({ image, auth, signal, config: await engine.registryConfig() });
+  return fetchDistribution({ image, auth, signal, config: (await engine?.registryConfig()) ?? {} });
 }
 
 /** Adds the digest to a tag that a registry may have. @throws Error if the registry does not tell it in time. */
@@ -27,6 +29,9 @@ export async function pinImage(engine: EngineImages, image: string): Promise<str
   const { Descriptor } = await lookUp(engine, image, undefined, PIN_MS_MAX);
   return `${familiarImageName(image)}@${Descriptor.digest}`;
 }
+
+export const canPull = (engine: EngineImages | undefined, image: string, auth?: string) =>
+  lookUp(engine, image, auth, PROOF_MS_MAX).then(Boolean, () => false);
 
 /** Docker's clients pin images by this route. Its pattern takes precedence over the wildcard that leads to the engine. */
 export const distributionRoute = (findEngine: () => EngineImages | undefined): Route => ({

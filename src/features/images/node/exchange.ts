@@ -12,6 +12,7 @@ import {
 import { untilAborted } from '../../../base/io/until-aborted.js';
 import { waitAtMost } from '../../../base/io/wait-at-most.js';
 import { WorkSlots } from '../../../base/io/work-slots.js';
+import type { Caller } from '../../../model/access.js';
 import { levelOf } from '../../../model/feature-level.js';
 import {
   digestSchema,
@@ -36,6 +37,9 @@ import { decodeBlob, type ImageSwarm, watchPauses } from './swarm.js';
 /** A node receives this many blobs from other nodes at a time. */
 const DOWNLOADS_MAX = 2;
 const DOWNLOAD_SLOT_MS = 3_600_000;
+const SHOWN_MAX = 16_384;
+
+const shownKey = ({ stacks }: Caller, digest: string) => `${stacks.join()} ${digest}`;
 
 const missingRequest = z.object({ digests: z.array(digestSchema).max(LAYERS_MAX + 1) });
 const builtRequest = z.object({
@@ -64,6 +68,8 @@ export class ImageExchange {
   readonly #closing = new AbortController();
   /** All tasks that need an image share one job. The key is the target and the image. */
   readonly #jobs = new Map<string, Job>();
+  /** The blobs that deployers have named in uploads, oldest first. */
+  readonly #shown = new Set<string>();
 
   constructor({ swarm, engine, manifestsFolder, ...disk }: ExchangeOptions) {
     const { signal } = this.#closing;
@@ -108,10 +114,28 @@ export class ImageExchange {
     for (const { ending } of this.#jobs.values()) ending.abort();
   }
 
+  /** Every viewer sees the name of a built image, but only who has the image knows the digests of its layers. */
+  async hasShown(caller: Caller, image: string): Promise<boolean> {
+    const digest = parseBuiltImage(image) ?? '';
+    const config = await this.#parts.local.store.readConfig(digest).catch(() => undefined);
+    const blobs = config && [digest, ...config.layers];
+    return blobs?.every((one) => this.#shown.has(shownKey(caller, one))) ?? false;
+  }
+
+  #noteShown(caller: Caller, digests: readonly string[]): void {
+    for (const key of digests.map((digest) => shownKey(caller, digest))) {
+      this.#shown.delete(key);
+      this.#shown.add(key);
+    }
+    for (const key of this.#shown) if (this.#shown.size > SHOWN_MAX) this.#shown.delete(key);
+  }
+
   async missing(call: Call): Promise<Reply> {
     this.#requireUploads();
     const { store } = this.#parts.local;
-    const digests = await store.findMissing(readBody(missingRequest, await call.body()).digests);
+    const named = readBody(missingRequest, await call.body()).digests;
+    if (call.caller.role !== 'admin') this.#noteShown(call.caller, named);
+    const digests = await store.findMissing(named);
     const missing = digests.map(async (digest) => ({
       digest,
       offset: await store.partialBytes(digest),

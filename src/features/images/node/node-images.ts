@@ -4,13 +4,14 @@ import { onLinkTest } from '../../../agent/host/interfaces.js';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import type { Route } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
+import type { Caller } from '../../../model/access.js';
 import { isBuiltImage, UPLOAD_PATHS } from '../../../model/images.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { isTerminal } from '../../../model/service-model.js';
 import { EngineImages, type ImageOrder, type ImagePeers } from '../../../runtime/index.js';
 import type { ImagePeer } from '../core/choices.js';
 import { PEER_PATHS, TIMES } from '../wire/protocol.js';
-import { distributionRoute, pinImage } from './distribution.js';
+import { canPull, distributionRoute, pinImage } from './distribution.js';
 import type { ImageExchange } from './exchange.js';
 
 const TICK_MS = 60_000;
@@ -63,6 +64,11 @@ export class NodeImages implements ImagePeers {
       this.#options.log.info({ image, error: message }, 'image not pinned');
       return image;
     });
+  }
+
+  async hasOwnCopy(caller: Caller, image: string, auth: string | undefined): Promise<boolean> {
+    if (!isBuiltImage(image)) return canPull(this.#engine(), image, auth);
+    return (await this.#open()).hasShown(caller, image);
   }
 
   async problems(): Promise<readonly DetectedProblem[]> {

@@ -4,6 +4,7 @@ import * as z from 'zod';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
 import {
+  admitPins,
   askAgent,
   type Call,
   conflict,
@@ -112,7 +113,14 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
     ),
     readingRoute('POST', '/shoal/v1/pins', async (call) => {
       const changes = readBody(pinChanges, await call.body()) as PinChange[];
-      await handover.changePins(node.manager, changes);
+      const { manager } = node;
+      const swarm = { manager, swarm: () => node.describe(), networks: () => manager.networks() };
+      admitPins(
+        swarm,
+        call.caller,
+        changes.map(({ service }) => service),
+      );
+      await handover.changePins(manager, changes);
       return json({});
     }),
     plainRoute('GET', NODE_VOLUMES_PATH, async () => json(await list())),

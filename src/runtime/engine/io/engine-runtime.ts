@@ -64,6 +64,7 @@ import { handleMissingFields } from './old-engine.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
 import { TaskFiles } from './task-files.js';
 import { KeyedQueue } from '../../../base/io/operation-queue.js';
+import { checkVolumeOwners } from './volume-owner.js';
 
 /** Concurrent inspect requests of `list`. */
 const INSPECTS_MAX = 16;
@@ -179,6 +180,7 @@ export class EngineRuntime implements Runtime {
       if (existing === undefined) {
         await handleMissingFields(this.#client, task, this.#log);
         image = await this.#images.ensure(task, signal, onPull);
+        await checkVolumeOwners(this.#client, task.container.mounts);
       }
       const local = { ...task, container: { ...task.container, image } };
       return this.#creations.run(() => this.#prepare(local, existing, signal));
@@ -494,7 +496,9 @@ export class EngineRuntime implements Runtime {
   }
 
   async #containers(label: string, id: string): Promise<string[]> {
-    return (await this.#listOwn([`${label}=${id}`], { all: '1' })).map(({ Id }) => Id);
+    const labelled = await this.#listOwn([`${label}=${id}`], { all: '1' });
+    // An image can give its containers the label of another task's sandbox.
+    return labelled.flatMap(({ Id, Labels }) => (taskOf(Labels) === id ? Id : []));
   }
 
   async #container(label: string, id: string): Promise<string | undefined> {

@@ -1,0 +1,106 @@
+/** What belongs to a deployer, and how a spec is compared with a list of what it may contain. */
+import type { Rights } from '../../../model/access.js';
+import type { Grant } from '../../../model/grants.js';
+import type { StackRow } from '../../../model/releases.js';
+import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
+import type * as model from '../../../model/swarm-model.js';
+import type { Labels } from '../../../model/swarm-model.js';
+
+interface SwarmObjects {
+  readonly cluster: model.ClusterObject;
+  readonly nodes: readonly model.NodeView[];
+  readonly networks: readonly model.NetworkObject[];
+  readonly secrets: readonly model.SecretObject[];
+  readonly configs: readonly model.ConfigObject[];
+  readonly services: readonly ServiceObject[];
+  readonly stacks: readonly StackRow[];
+  /** Returns whether a subnet overlaps a node's address or route, or a reserved subnet. */
+  isUnderlay(subnet: string): boolean;
+}
+
+/** Something in a spec that goes beyond the deployer's stacks. */
+export interface Excess {
+  /** Completes "may not use", and names the field. */
+  readonly what: string;
+  /** Any of these allows it. The first is the narrowest. */
+  readonly grants: readonly Grant[];
+}
+
+/** No object has a longer name. */
+const NAME_CHARS_MAX = 255;
+
+export const excess = (what: string, ...grants: Grant[]): Excess[] => [{ what, grants }];
+
+export const stackOf = (labels: Labels = {}) => labels[NAMESPACE_LABEL];
+
+export class DeployerScope {
+  readonly rights: Rights;
+  readonly swarm: SwarmObjects;
+  #knownStacks: ReadonlySet<string | undefined> | undefined;
+
+  constructor(rights: Rights, swarm: SwarmObjects) {
+    this.rights = rights;
+    this.swarm = swarm;
+  }
+
+  isOwn(stack: string | undefined): boolean {
+    return stack !== undefined && this.rights.stacks.includes(stack);
+  }
+
+  /** A name belongs to the longest known stack with which it begins: `shop_x_db` to `shop_x` rather than to `shop`. */
+  ownerOf(name: string): string | undefined {
+    const { swarm } = this;
+    this.#knownStacks ??= new Set([
+      ...this.rights.stacks,
+      ...swarm.stacks.map((row) => row.name),
+      ...[swarm.services, swarm.networks, swarm.secrets, swarm.configs]
+        .flat()
+        .map(({ spec }) => stackOf(spec.labels)),
+    ]);
+    for (let end = Math.min(name.length, NAME_CHARS_MAX); end > 0; end--)
+      if (name[end] === '_' && this.#knownStacks.has(name.slice(0, end))) return name.slice(0, end);
+    return undefined;
+  }
+
+  findUngranted(excesses: readonly Excess[]): Excess | undefined {
+    return excesses.find(({ grants }) => !grants.some((one) => this.rights.grants.includes(one)));
+  }
+}
+
+type Plain = string | number | boolean | readonly string[];
+type Rule<Value> = (value: Value, field: string) => readonly Excess[];
+
+/** Only a plain value can be `free`, so that a new field at any depth does not compile until it has a rule. */
+type Rules<Fields> = {
+  readonly [Name in keyof Fields]-?:
+    | Rule<NonNullable<Fields[Name]>>
+    | (NonNullable<Fields[Name]> extends Plain ? 'free' : never);
+};
+
+export const freeFields = <Name extends string>(...names: Name[]) =>
+  Object.fromEntries(names.map((name) => [name, 'free'])) as Record<Name, 'free'>;
+
+export const refuseField = (_value: unknown, field: string) => excess(`the field ${field}`);
+
+/** Returns the rule of an object. A field that is not listed is refused. */
+export const fieldRules =
+  <Fields extends object>(rules: NoInfer<Rules<Fields>>): Rule<Fields> =>
+  (fields, path) =>
+    Object.entries(fields).flatMap(([name, value]) => {
+      const rule = Object.hasOwn(rules, name) ? rules[name as keyof Fields] : refuseField;
+      if (rule === 'free' || value === undefined) return [];
+      return (rule as Rule<unknown>)(value, path === '' ? name : `${path}.${name}`);
+    });
+
+export const eachItem =
+  <Item>(rule: Rule<Item>): Rule<readonly Item[]> =>
+  (items, field) =>
+    items.flatMap((item) => rule(item, field));
+
+/** Returns the rule of a map whose keys must match. */
+export const keyRule =
+  (allowed: RegExp, grantOf?: (key: string) => Grant): Rule<Labels> =>
+  (map, field) =>
+    Object.keys(map).flatMap((key) =>
+      allowed.test(key) ? [] : excess(`${key} in ${field}`, ...(grantOf ? [grantOf(key)] : [])),
+    );

@@ -1,0 +1,163 @@
+/** What a deployer's services may have and claim. */
+import { isHostImage } from '../../../model/host-image.js';
+import { familiarImageName } from '../../../model/image-name.js';
+import { isBuiltImage } from '../../../model/images.js';
+import { readLabel } from '../../../model/labels.js';
+import {
+  listNetworks,
+  type PortConfig,
+  type ServiceSpec,
+  type UpdateConfig,
+} from '../../../model/service-model.js';
+import type { Labels } from '../../../model/swarm-model.js';
+import { labelExcesses } from './labels.js';
+import { identityExcesses } from './objects.js';
+import {
+  type DeployerScope,
+  type Excess,
+  eachItem,
+  excess,
+  fieldRules,
+  freeFields,
+  stackOf,
+} from './scope.js';
+import { networkRule, objectExcesses, taskRule } from './task.js';
+
+/** Lower ports are the host's own, and include those of the HTTP proxy. */
+const FREE_PORT_FIRST = 1024;
+/** The default ports of the API, the managers and the metrics. */
+const AGENT_PORTS = [2375, 2376, 2377, 9477];
+
+const updateRule = fieldRules<UpdateConfig>(
+  freeFields('parallelism', 'delayMs', 'failureAction', 'monitorMs', 'maxFailureRatio', 'order'),
+);
+
+/** @param stored The spec that an update replaces. Its claims stay valid when another stack comes to share them. */
+export function serviceExcesses(scope: DeployerScope, spec: ServiceSpec, stored?: ServiceSpec) {
+  const others = scope.swarm.services.flatMap((one) =>
+    scope.isOwn(stackOf(one.spec.labels)) ? [] : one.spec,
+  );
+  const fields = fieldRules<ServiceSpec>({
+    name: 'free',
+    labels: labelExcesses(scope, stackOf(spec.labels)),
+    task: taskRule(scope, spec),
+    mode: () => [],
+    update: updateRule,
+    rollback: updateRule,
+    networks: eachItem(networkRule(scope)),
+    endpoint: fieldRules({ mode: 'free', ports: eachItem(portRule(scope)) }),
+  });
+  return [
+    ...identityExcesses(scope, spec, stored),
+    ...fields(spec, ''),
+    ...hostNameExcesses(spec, stored, others),
+    ...labelSecretExcesses(scope, spec),
+    ...aliasExcesses(scope, spec, stored, others),
+  ];
+}
+
+function portRule({ swarm }: DeployerScope) {
+  const ofNodes = swarm.nodes.flatMap(({ gossipPort, manager }) => [
+    gossipPort,
+    Number(manager?.address.split(':').pop()),
+  ]);
+  const reserved = new Set([...AGENT_PORTS, swarm.cluster.dataPathPort, ...ofNodes]);
+  return ({ publishMode, publishedPort: port = 0 }: PortConfig, field: string) => {
+    if (publishMode === 'host') return excess(`the mode host in ${field}`, `host-port=${port}`);
+    const isFree = port === 0 || (port >= FREE_PORT_FIRST && !reserved.has(port));
+    return isFree ? [] : excess(`port ${port} in ${field}`, `port=${port}`);
+  };
+}
+
+const listHostNames = (labels: Labels) => [
+  ...(readLabel('shoal.http.host', labels) ?? []),
+  ...(readLabel('shoal.http.redirect', labels)?.keys() ?? []),
+];
+
+/** The paths of a name share its cookies and its certificate, and a name takes precedence over its wildcard. */
+function hostNameExcesses(
+  { labels }: ServiceSpec,
+  stored: ServiceSpec | undefined,
+  others: readonly ServiceSpec[],
+): Excess[] {
+  const path = readLabel('shoal.http.path', labels);
+  const isSamePath = stored !== undefined && readLabel('shoal.http.path', stored.labels) === path;
+  const kept = new Set(isSamePath ? listHostNames(stored.labels) : []);
+  const taken = new Set(others.flatMap((one) => listHostNames(one.labels)));
+  return listHostNames(labels).flatMap((host) => {
+    const wildcard = host.replace(/^[^.]*/, '*');
+    if (kept.has(host) || !(host === wildcard || taken.has(host) || taken.has(wildcard))) return [];
+    const why = host === wildcard ? 'is a wildcard' : 'a service outside its stacks has';
+    return excess(`the host name ${host} in labels, which ${why}`, `hostname=${host}`);
+  });
+}
+
+/** Both secrets that a name can mean count, because the stack's own may be removed before a rollback. */
+function labelSecretExcesses(scope: DeployerScope, { labels }: ServiceSpec): Excess[] {
+  return (['shoal.http.auth', 'shoal.http.certificate'] as const).flatMap((label) => {
+    const names = label in labels ? [readLabel(label, labels) ?? []].flat() : [];
+    const meant = names.flatMap((name) => [name, `${stackOf(labels)}_${name}`]);
+    return scope.swarm.secrets
+      .filter(({ spec }) => meant.includes(spec.name))
+      .flatMap(({ spec }) => objectExcesses(scope, 'secret', spec, label));
+  });
+}
+
+/** On a network that others use, an alias would also answer for their services, or for a name on the internet. */
+function aliasExcesses(
+  scope: DeployerScope,
+  spec: ServiceSpec,
+  stored: ServiceSpec | undefined,
+  others: readonly ServiceSpec[],
+): Excess[] {
+  const listNames = (one: ServiceSpec, id: string) =>
+    listNetworks(one)
+      .flatMap(({ target, aliases = [] }) => (target === id ? [one.name, ...aliases] : []))
+      .map((name) => name.toLowerCase());
+  const ids = new Set(listNetworks(spec).map(({ target }) => target));
+  return scope.swarm.networks.flatMap(({ id, spec: network }) => {
+    if (!ids.has(id)) return [];
+    const taken = new Set(others.flatMap((one) => listNames(one, id)));
+    if (taken.size === 0 && scope.isOwn(stackOf(network.labels))) return [];
+    const kept = new Set(stored && listNames(stored, id));
+    return listNames(spec, id).flatMap((name) => {
+      const owner = scope.ownerOf(name);
+      const isForeign = taken.has(name) || !/^[\w-]+$/.test(name) || (owner && !scope.isOwn(owner));
+      if (!isForeign || kept.has(name)) return [];
+      return excess(`the alias ${name} on the shared network ${network.name}`, `name=${name}`);
+    });
+  });
+}
+
+const repositoryOf = (image: string) =>
+  familiarImageName(image.split('@')[0] ?? '').replace(/:[^:/]*$/, '');
+
+export const isSameRepository = (one: string, other: string) =>
+  repositoryOf(one) === repositoryOf(other);
+
+/**
+ * A node starts any image that it has or that another node has, whoever pulled or built it. So an image that is new to the
+ * deployer's stacks is an excess, unless the deployer can get it without the swarm.
+ */
+export function imageExcesses(scope: DeployerScope, image: string) {
+  const specs = [
+    ...scope.swarm.services.flatMap(({ spec, previousSpec }) => [spec, previousSpec ?? spec]),
+    ...scope.swarm.stacks.flatMap(({ releases }) => releases.flatMap((one) => one.services)),
+  ].map((one) => ('spec' in one ? one.spec : one));
+  const isKept = ({ labels, task }: ServiceSpec) =>
+    task.container.image === image && scope.isOwn(stackOf(labels));
+  if (isHostImage(image) || specs.some(isKept)) return { excesses: [], isProvable: true };
+  // Nodes find a copy by its digest, which the deployer's own registry could confirm for any name.
+  const [, digest] = image.split('@');
+  const isProvable = !specs.some(
+    ({ labels, task: { container } }) =>
+      container.image.endsWith(`@${digest}`) &&
+      !scope.isOwn(stackOf(labels)) &&
+      !isSameRepository(container.image, image),
+  );
+  const why = isBuiltImage(image)
+    ? 'it has not sent to this manager'
+    : 'no registry gives to it (see --with-registry-auth)';
+  const excesses = excess(`the image ${image}, which ${why}`, `image=${repositoryOf(image)}`);
+  return { excesses, isProvable };
+}

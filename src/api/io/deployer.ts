@@ -1,0 +1,132 @@
+/** Refuses the specs that would give a deployer more than its stacks (ADR 66). An admin passes each check. */
+
+import type { Caller } from '../../model/access.js';
+import type { ServiceObject, ServiceSpec } from '../../model/service-model.js';
+import { notManager } from '../../model/swarm-error.js';
+import type { NetworkObject } from '../../model/swarm-model.js';
+import type { ServiceUpdate } from '../../model/swarm-requests.js';
+import { isAmbiguousVolume } from '../../model/volumes.js';
+import { type ApiBackend, requireManager } from '../core/backend.js';
+import { DeployerScope, type Excess, excess, stackOf } from '../core/deployer/scope.js';
+import { imageExcesses, isSameRepository, serviceExcesses } from '../core/deployer/service.js';
+import { taskRule } from '../core/deployer/task.js';
+import { roleRefusal } from '../wire/errors.js';
+
+/** An empty login: the JSON `{}` in base64. */
+const NO_LOGIN = 'e30=';
+
+type SwarmSource = Pick<ApiBackend, 'manager' | 'swarm' | 'networks'>;
+
+function openScope(backend: SwarmSource, caller: Caller): DeployerScope {
+  const manager = requireManager(backend);
+  const { cluster } = backend.swarm();
+  if (cluster === undefined) throw notManager();
+  const isUnderlay = (subnet: string) => {
+    const network = { spec: { name: '' }, subnets: [{ subnet }] } as unknown as NetworkObject;
+    return manager.subnetConflicts([network]).length > 0;
+  };
+  return new DeployerScope(caller, {
+    cluster,
+    isUnderlay,
+    networks: backend.networks(),
+    services: manager.services(),
+    secrets: manager.secrets(),
+    configs: manager.configs(),
+    stacks: manager.stacks(),
+    nodes: manager.nodes(),
+  });
+}
+
+/** @throws ApiError API_FORBIDDEN for the first excess that the caller has no grant for. */
+export function refuseExcess(
+  backend: SwarmSource,
+  caller: Caller,
+  list: (scope: DeployerScope) => readonly Excess[],
+  action = 'use',
+): void {
+  if (caller.role === 'admin') return;
+  const scope = openScope(backend, caller);
+  const found = scope.findUngranted(list(scope));
+  if (found === undefined) return;
+  const [grant] = found.grants;
+  const needed = grant === undefined ? 'the role admin' : `the grant ${grant}`;
+  throw roleRefusal(caller, `${action} ${found.what}`, needed);
+}
+
+/** A deployer may only remove a service whose tasks have more than it could give them. */
+export function requirePlainTasks(
+  backend: ApiBackend,
+  caller: Caller,
+  spec: Pick<ServiceSpec, 'name' | 'labels' | 'task'>,
+): void {
+  const list = (scope: DeployerScope) => taskRule(scope, spec)(spec.task, 'task');
+  refuseExcess(backend, caller, list, `change or enter service ${spec.name}, which has`);
+}
+
+/** @param auth The registry's login with which the tasks will pull. */
+export async function admitService(
+  backend: ApiBackend,
+  caller: Caller,
+  spec: ServiceSpec,
+  auth: string | undefined,
+  stored?: ServiceSpec,
+): Promise<void> {
+  if (caller.role === 'admin') return;
+  refuseExcess(backend, caller, (scope) => serviceExcesses(scope, spec, stored));
+  const scope = openScope(backend, caller);
+  const { image } = spec.task.container;
+  const { excesses, isProvable } = imageExcesses(scope, image);
+  if (scope.findUngranted(excesses) === undefined) return;
+  if (isProvable && (await backend.hasOwnCopy?.(caller, image, auth))) return;
+  refuseExcess(backend, caller, () => excesses);
+}
+
+/** @returns The update to make. It keeps no stored login for another repository, whose registry would get it. */
+export async function admitUpdate(
+  backend: ApiBackend,
+  caller: Caller,
+  service: ServiceObject,
+  update: ServiceUpdate,
+): Promise<ServiceUpdate> {
+  if (caller.role === 'admin') return update;
+  const { spec: stored, previousSpec: previous = stored, updateStatus } = service;
+  // If this update fails, the service returns to the last spec whose own update has ended.
+  const isUnfinished = updateStatus?.state === 'updating' || updateStatus?.state === 'paused';
+  requirePlainTasks(backend, caller, stored);
+  if (isUnfinished) requirePlainTasks(backend, caller, previous);
+  const spec = update.rollback ? previous : update.spec;
+  const [source, login] =
+    update.rollback || update.authFrom === 'previous-spec'
+      ? [previous, service.previousRegistryAuth]
+      : [stored, service.registryAuth];
+  const isKept = isSameRepository(source.task.container.image, spec.task.container.image);
+  const encoded = update.auth.encoded ?? (isKept || login === undefined ? undefined : NO_LOGIN);
+  await admitService(backend, caller, spec, encoded ?? login, stored);
+  return encoded === undefined ? update : { ...update, auth: { encoded } };
+}
+
+/** The node that has the volume takes the request for an admin's, so the client's own agent calls this. */
+export async function admitVolume(
+  backend: ApiBackend,
+  caller: Caller,
+  { name = '', runtime }: Readonly<Record<string, string | undefined>>,
+): Promise<void> {
+  const labelled = isAmbiguousVolume(name) ? await backend.stacksOfVolume?.(name) : [];
+  refuseExcess(backend, caller, (scope) => [
+    ...(runtime === 'engine' ? [] : excess('the volumes of host tasks', 'host')),
+    ...([scope.ownerOf(name), ...(labelled ?? [undefined])].every((one) => scope.isOwn(one))
+      ? []
+      : excess(`the volume ${name}, which is outside its stacks`, `volume=${name}`)),
+  ]);
+}
+
+/** Pins outlive their service, whose name then says whose they are. */
+export function admitPins(backend: SwarmSource, caller: Caller, names: readonly string[]): void {
+  refuseExcess(backend, caller, (scope) =>
+    [...new Set(names)].flatMap((service) => {
+      const spec = scope.swarm.services.find((one) => one.spec.name === service)?.spec;
+      if (scope.isOwn(spec ? stackOf(spec.labels) : scope.ownerOf(service))) return [];
+      return excess(`the pins of service ${service}, which is outside its stacks`);
+    }),
+  );
+}

@@ -1,0 +1,213 @@
+import t from 'tap';
+import { blobExcesses, networkExcesses } from '../../src/api/core/deployer/objects.js';
+import {
+  admitPins,
+  admitService,
+  admitUpdate,
+  admitVolume,
+  refuseExcess,
+} from '../../src/api/io/deployer.js';
+import { readNetworkSpec } from '../../src/api/wire/network-requests.js';
+import type { Caller } from '../../src/model/access.js';
+import { parseGrant } from '../../src/model/grants.js';
+import type { ServiceObject, ServiceSpec } from '../../src/model/service-model.js';
+import {
+  BLOG_BUILT,
+  BLOG_DIGEST,
+  convertShop,
+  deployer,
+  ORDINARY_FILE,
+  SharedSwarm,
+  STACK,
+} from './deployer-swarm.js';
+import type { Json } from './recorded.js';
+
+const folder = t.testdir();
+const own = { [STACK]: 'shop' };
+type Attempt = (caller: Caller) => unknown;
+
+/** Returns the refusal's message, or an empty text. */
+async function refusalOf(attempt: Attempt, ...grants: string[]): Promise<string> {
+  try {
+    await attempt(deployer(...grants));
+    return '';
+  } catch (error) {
+    if ((error as { code?: string }).code !== 'API_FORBIDDEN') throw error;
+    return (error as Error).message;
+  }
+}
+
+/** The refusal must name the grant, and that grant must be valid and enough. An empty one stands for the role admin. */
+async function expectNeeds(attempt: Attempt, grant: string, title: string): Promise<void> {
+  const needed = grant === '' ? 'the role admin' : `the grant ${grant}`;
+  const message = await refusalOf(attempt);
+  t.match(message, /^the role deployer of shop may not /, title);
+  t.equal(message.split(': this needs ')[1], needed, title);
+  if (grant !== '') t.equal(await refusalOf(attempt, parseGrant(grant) ?? ''), '', title);
+}
+
+const swarm = await SharedSwarm.create();
+const create = (spec: ServiceSpec, on = swarm) => {
+  return (caller: Caller) => admitService(on, caller, spec, undefined);
+};
+const createNetwork = (body: Json) => (caller: Caller) =>
+  refuseExcess(swarm, caller, (scope) => networkExcesses(scope, readNetworkSpec(body)));
+
+function specOf(keys: string, rest = '', on = swarm): Promise<ServiceSpec> {
+  const image = keys.startsWith('image') ? '' : 'image: nginx:1, ';
+  const [service] = convertShop(folder, `services: {a: {${image}${keys}}}\n${rest}`).services;
+  return on.read(service?.spec);
+}
+
+for (const { name, spec } of convertShop(folder, ORDINARY_FILE).services)
+  t.equal(await refusalOf(create(await swarm.read(spec))), '', `${name} is ordinary`);
+for (const { name, body } of convertShop(folder, ORDINARY_FILE).networks)
+  t.equal(await refusalOf(createNetwork(body)), '', `${name} is ordinary`);
+
+const labelled = (labels: string) => `deploy: {labels: {${labels}}}`;
+const volume = (definition: string) => ['volumes: [v:/v]', `volumes: {v: {${definition}}}`];
+const external = (kind: string, name: string) => [
+  `${kind}: [${name}]`,
+  `${kind}: {${name}: {external: true}}`,
+];
+
+/** Each row has the grant, the keys of a service, and the rest of the file. */
+const SERVICES: readonly (readonly string[])[] = [
+  ['host', 'image: host'],
+  ['host', 'image: docker.io/library/host:1'],
+  ['bind=/srv/shop', 'volumes: [/srv/shop:/x]'],
+  ['bind-ro=/var/run/docker.sock', 'volumes: ["/var/run/docker.sock:/x:ro"]'],
+  ['volume-driver=local', ...volume('driver_opts: {type: none, o: bind, device: /}')],
+  ['volume-driver=plugin', ...volume('driver: plugin')],
+  ['volume=blog_db', ...volume('name: blog_db')],
+  ['volume=shop_x_db', ...volume('name: shop_x_db')],
+  ['volume=shop_new_db', ...volume('name: shop_new_db, external: true')],
+  ['', ...volume(`name: 'shop_{{.Service.Labels.a}}'`)],
+  ['', ...volume(`name: 'shop_{{.Node.Hostname}}_db'`)],
+  ['', 'volumes: [{type: volume, target: "/x,type=bind,source=/"}]'],
+  ['network=host', 'network_mode: host'],
+  ['network=blog_default', ...external('networks', 'blog_default')],
+  ['network=shop_x_default', ...external('networks', 'shop_x_default')],
+  ['secret=blog_key', ...external('secrets', 'blog_key')],
+  ['config=tls', ...external('configs', 'tls')],
+  ['secret=tls', labelled('shoal.http.host: a.org, shoal.http.certificate: tls')],
+  ['secret=shop_x_key', labelled('shoal.http.host: a.org, shoal.http.auth: x_key')],
+  ['', 'secrets: [{source: key, mode: 04755}]', 'secrets: {key: {file: content}}'],
+  ['privileged', 'privileged: true'],
+  ['privileged', 'security_opt: ["seccomp=unconfined"]'],
+  ['privileged', 'security_opt: ["label=disable"]'],
+  ['privileged', 'oom_score_adj: -1000'],
+  ['cap=NET_ADMIN', 'cap_add: [cap_net_admin]'],
+  ['cap=ALL', 'cap_add: [ALL]'],
+  ['device=/dev/sda', 'devices: [/dev/sda]'],
+  ['device=*/gpu', 'gpus: all'],
+  ['sysctl=kernel.core_pattern', 'sysctls: {kernel.core_pattern: x}'],
+  ['ulimit=rtprio', 'ulimits: {rtprio: 99}'],
+  ['log-driver=syslog', 'logging: {driver: syslog}'],
+  ['log-driver=json-file', 'logging: {driver: json-file, options: {path: /etc/x}}'],
+  ['label=com.docker.swarm.task.id', 'labels: {com.docker.swarm.task.id: x}'],
+  ['label=shoal.http.proxy', labelled('shoal.http.proxy: "true"')],
+  ['label=shoal.docker-socket', labelled('shoal.docker-socket: engine')],
+  ['label=shoal.of-tomorrow', labelled('shoal.of-tomorrow: x')],
+  ...[22, 443, 2377, 4789, 7946].map((port) => [`port=${port}`, `ports: ['${port}:80']`]),
+  ['host-port=8080', 'ports: [{target: 80, published: 8080, mode: host}]'],
+  ['address=192.0.2.9', labelled('shoal.address: 192.0.2.9')],
+  [
+    'hostname=blog.example.org',
+    labelled('shoal.http.host: Blog.example.org., shoal.http.path: /a'),
+  ],
+  ['hostname=a.blogs.org', labelled('shoal.http.host: a.org, shoal.http.redirect: a.blogs.org')],
+  ['hostname=*.example.org', labelled('shoal.http.host: "*.example.org"')],
+  ['image=shoal.invalid/shop_a', `image: ${BLOG_BUILT.replace('blog_web', 'shop_a')}`],
+  ['image=private.example.org/api', 'image: private.example.org/api:1'],
+  ['image=own.example.org/api', `image: own.example.org/api@${BLOG_DIGEST}`],
+  ['image=on-the-node', 'image: on-the-node'],
+];
+for (const [grant = '', keys = '', rest] of SERVICES)
+  await expectNeeds(create(await specOf(keys, rest)), grant, `${keys} ${rest ?? ''}`);
+
+const plain = await specOf('init: true');
+await expectNeeds(create({ ...plain, name: 'shoal-http' }), 'name=shoal-http', 'the proxy');
+await expectNeeds(create({ ...plain, name: 'shop_x_db' }), 'name=shop_x_db', 'a longer stack');
+await expectNeeds(create({ ...plain, labels: {} }), '', 'no stack');
+await expectNeeds(create({ ...plain, labels: { [STACK]: 'blog' } }), '', 'another stack');
+await expectNeeds(create({ ...plain, novel: 1 } as ServiceSpec), '', 'a field that is not listed');
+
+for (const alias of ['a', 'API', 'traefik', 'blog_db', 'bank.example.org']) {
+  const keys = `networks: {proxy: {aliases: [${alias}]}}`;
+  const attempt = create(await specOf(keys, 'networks: {proxy: {external: true}}'));
+  const granted = (caller: Caller) =>
+    attempt({ ...caller, grants: [...caller.grants, 'network=proxy'] });
+  if (alias === 'a') t.equal(await refusalOf(granted), '', 'a free alias on a shared network');
+  else await expectNeeds(granted, `name=${alias.toLowerCase()}`, alias);
+}
+
+const strict = await SharedSwarm.create({
+  'shoal.reach': 'none',
+  'shoal.secret-storage': 'memory',
+});
+for (const label of ['shoal.policy: "off"', 'shoal.policy: audit', 'shoal.reach: any']) {
+  const spec = await specOf(labelled(label));
+  t.equal(await refusalOf(create(spec)), '', `${label} in an open swarm`);
+  await expectNeeds(create(spec, strict), 'policy', label);
+}
+const onDisk = { name: 'shop_a', labels: { ...own, 'shoal.secret-storage': 'disk' } };
+await expectNeeds(
+  (caller) => refuseExcess(strict, caller, (scope) => blobExcesses(scope, onDisk)),
+  'policy',
+  'a secret on disk',
+);
+
+for (const [grant, body] of [
+  ['name=host', { Name: 'host' }],
+  ['', { Ingress: true }],
+  ['', { Options: { 'com.docker.network.driver.overlay.vxlanid_list': '42' } }],
+  ['label=shoal.bench', { Labels: { ...own, 'shoal.bench': 'x' } }],
+  ['subnet=198.51.100.0/24', { IPAM: { Config: [{ Subnet: '198.51.100.0/24' }] } }],
+  ['subnet=172.16.0.0/12', { IPAM: { Config: [{ Subnet: '172.16.0.0/12' }] } }],
+] as const)
+  await expectNeeds(createNetwork({ Name: 'shop_n', Labels: own, ...body }), grant, grant);
+
+const bound = await specOf('volumes: [/srv:/x]');
+function update(service: Partial<ServiceObject>, spec: ServiceSpec, rollback = false) {
+  const change = { spec, rollback, auth: {}, authFrom: 'spec' } as const;
+  const row = { spec: plain, ...service } as ServiceObject;
+  return (caller: Caller) => admitUpdate(swarm, caller, row, change);
+}
+const paused = { state: 'paused', startedAtMs: 0, message: '' } as const;
+await expectNeeds(update({}, bound), 'bind=/srv', 'an update');
+await expectNeeds(update({ spec: bound }, plain), 'bind=/srv', 'an update that may be rolled back');
+await expectNeeds(update({ previousSpec: bound }, plain, true), 'bind=/srv', 'a rollback');
+await expectNeeds(
+  update({ previousSpec: bound, updateStatus: paused }, plain),
+  'bind=/srv',
+  'an update that overtakes another',
+);
+await expectNeeds(update({}, { ...plain, labels: { [STACK]: 'blog' } }), '', 'a move');
+t.equal(await refusalOf(update({ previousSpec: bound }, plain)), '', 'an old spec does not count');
+
+for (const [image, auth] of [
+  ['nginx:2', {}],
+  ['own.example.org/app:1', { encoded: btoa('{}') }],
+] as const) {
+  const made = await update({ registryAuth: 'admin' }, await specOf(`image: ${image}`))(deployer());
+  t.strictSame(made.auth, auth, `a stored login stays with its repository: ${image}`);
+}
+
+const useVolume = (name: string, runtime = 'engine') => {
+  return (caller: Caller) => admitVolume(swarm, caller, { name, runtime });
+};
+t.equal(await refusalOf(useVolume('shop_db_data')), '', 'its own volume');
+for (const name of ['blog_db', 'shop_x_db', 'shop_gone_db'])
+  await expectNeeds(useVolume(name), `volume=${name}`, name);
+await expectNeeds(useVolume('shop_db', 'host'), 'host', 'a volume of host tasks');
+t.equal(await refusalOf((caller) => admitPins(swarm, caller, ['shop_db'])), '', 'its own pins');
+for (const name of ['blog_web', 'shop_x_db'])
+  await expectNeeds(
+    (caller) => admitPins(swarm, caller, ['shop_db', name]),
+    '',
+    `the pins of ${name}`,
+  );
+
+for (const text of ['', 'root', 'host=x', 'bind', 'bind=x', 'bind=/{{.Node.ID}}', 'port=022'])
+  t.equal(parseGrant(text), undefined, `'${text}' is no grant`);
