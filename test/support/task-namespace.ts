@@ -93,6 +93,14 @@ export function ask(netns: Netns, ...requests: readonly string[]): string[] {
     .split('\n');
 }
 
+/** Asks as a user without privileges, who should get no answer. */
+export function askAsUser(netns: Netns, ...requests: readonly string[]): string[] {
+  const client = CLIENT.replace('import sys', 'import os, sys\nos.setuid(65534)');
+  return inside(netns.name, 'python3', '-c', client, '0.3', ...requests)
+    .trim()
+    .split('\n');
+}
+
 /** For requests that should get no answer. */
 export function askBriefly(netns: Netns, ...requests: readonly string[]): string[] {
   return inside(netns.name, 'python3', '-c', CLIENT, '0.1', ...requests)

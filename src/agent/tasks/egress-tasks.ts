@@ -8,7 +8,7 @@ export interface EgressHooks {
   remove(taskId: string): void;
   /** Resolves when the task's rules are in force. @throws Error if they cannot be enforced, so that it does not start. */
   confirm(taskId: string): Promise<void>;
-  isEnforced(taskId: string): boolean;
+  isRestricted(taskId: string): boolean;
 }
 
 export interface EgressTasksDependencies {
@@ -52,10 +52,10 @@ export class EgressTasks {
     return ranges.some((range) => range === 'loopback' || range === 'unspecified');
   }
 
-  /** Returns the namespaces of the running tasks that may reach everything. */
+  /** Returns the namespaces of the running tasks whose flows to the outside are neither denied nor audited. */
   namespaces(): string[] {
     const open = [...this.#running].filter(
-      (id) => !this.#deps.hooks.some((one) => one.isEnforced(id)),
+      (id) => !this.#deps.hooks.some((one) => one.isRestricted(id)),
     );
     return open.flatMap((id) => this.#tasks.get(id)?.netns ?? []);
   }

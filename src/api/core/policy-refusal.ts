@@ -1,5 +1,10 @@
 import { levelOf } from '../../model/feature-level.js';
 import { LABELS, readLabel } from '../../model/labels.js';
+import {
+  describeWeakening,
+  listPolicyModes,
+  type PolicyDefaults,
+} from '../../model/policy-modes.js';
 import { isPolicyLabel } from '../../model/policy-rules.js';
 import { compareTaskStates, type TaskObject } from '../../model/service-model.js';
 import type { Labels, NodeObject } from '../../model/swarm-model.js';
@@ -41,14 +46,41 @@ export function refuseUnenforceable(
 }
 
 /** A stack that is deployed without the file of its policy loses the labels, and nothing else would show that. */
-export function lostPolicyWarnings(name: string, before: Labels, after: Labels): string[] {
-  if ([before, after].some((labels) => readLabel('shoal.policy', labels) === 'off')) return [];
-  const groups = [['shoal.accept', 'shoal.policy'], ['shoal.reach']];
+export function lostPolicyWarnings(
+  name: string,
+  before: Labels,
+  after: Labels,
+  defaults: PolicyDefaults,
+): string[] {
+  const isOff = [before, after].some((labels) => readLabel('shoal.policy', labels) === 'off');
+  const groups = isOff ? [] : [['shoal.accept', 'shoal.policy'], ['shoal.reach']];
   const lost = groups.flatMap((group) =>
     group.some((label) => label in after) ? [] : (group.find((label) => label in before) ?? []),
   );
-  if (lost.length === 0) return [];
+  const ofLoss = `service ${name} has lost ${lost.join(' and ')}, so it is open unless a default applies: if you did not intend that, deploy it again with the file that has its policy`;
+  // The loss has its own warning, so only the labels that remain are compared.
+  const compared = lost.length > 0 ? { ...before, ...after } : after;
   return [
-    `service ${name} has lost ${lost.join(' and ')}, so it is open unless a default applies: if you did not intend that, deploy it again with the file that has its policy`,
+    ...(lost.length > 0 ? [ofLoss] : []),
+    ...weakerModeWarnings(
+      `service ${name}`,
+      listPolicyModes(before, defaults),
+      listPolicyModes(compared, defaults),
+    ),
   ];
+}
+
+export function weakerDefaultWarnings(before: Labels, after: Labels): string[] {
+  const modesOf = (swarm: Labels) => listPolicyModes({}, { networks: [], swarm });
+  return weakerModeWarnings("the swarm's default", modesOf(before), modesOf(after));
+}
+
+function weakerModeWarnings(
+  subject: string,
+  ...modes: Parameters<typeof describeWeakening>
+): string[] {
+  return describeWeakening(...modes).map(
+    (change) =>
+      `${subject} changes the mode of ${change}, in which flows without a rule pass: if you did not intend that, restore its labels of policy`,
+  );
 }

@@ -123,12 +123,10 @@ export function serviceWarnings(spec: ServiceSpec, interfaces: readonly string[]
 }
 
 function hostNetworkWarnings({ labels, task }: ServiceSpec): string[] {
-  const name = usesHostNetwork(task) ? Object.keys(labels).find(isPolicyLabel) : undefined;
-  return name === undefined
-    ? []
-    : [
-        `label ${name} has no effect on the network host: use an overlay network, or the host's firewall`,
-      ];
+  return (usesHostNetwork(task) ? Object.keys(labels).filter(isPolicyLabel) : []).map(
+    (name) =>
+      `label ${name} has no effect on the network host: use an overlay network, or the host's firewall`,
+  );
 }
 
 function rootWarnings({ name, task: { container }, endpoint }: ServiceSpec): string[] {

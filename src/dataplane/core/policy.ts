@@ -98,12 +98,23 @@ export const FLOW_COUNTS_MAX = 8192;
 export const SESSIONS_MAX = 16_384;
 /** A session in use is evaluated and noted in the counts again after this time. */
 export const SESSION_CHECK_MS = 10_000;
-/** A session of datagrams ends after this time without a verdict. */
+/** A session of datagrams ends after this time without a frame in either direction. */
 export const SESSION_IDLE_MS = 180_000;
 /** Frames whose transport header cannot be found have this in place of an IP protocol. */
 export const SESSION_UNREADABLE = 256;
 /** Echo replies have this in place of ICMP, so that a session for them admits no requests. */
 export const SESSION_ECHO_REPLY = 257;
+
+/**
+ * A SYN of Shoal's own probes has this sequence number, plus any of `PROBE_SEQUENCE_BITS`. It is evaluated and not counted.
+ * Only a privileged sender can choose the number, and one in 8 million connections draws it.
+ */
+export const PROBE_SEQUENCE = 0x5348_4c00;
+export const PROBE_SEQUENCE_BITS = 0x3fe;
+
+/** @param random Tells probes apart that run at the same time. */
+export const markProbeSequence = (random: number) =>
+  PROBE_SEQUENCE | (random & PROBE_SEQUENCE_BITS);
 
 export const REFUSALS_PER_SECOND = 4096;
 /** A reset for a denied flow has this window, which receivers ignore. It tells balancers that the backend has not failed. */

@@ -48,6 +48,9 @@ for line in sys.stdin:
     except TimeoutError: print('silent', flush=True)
     except OSError: print('refused', flush=True)`;
 
+const asUser = (program: string) =>
+  program.replace(/^import .*/m, '$&, encodings.idna, os\nos.setuid(65534)');
+
 t.test('a restricted task reaches what its rules name', { skip }, async (t) => {
   const { host, client, server, task, startAgent, leave } = await makeSite(t);
   const python = ({ name }: typeof host, program: string) => {
@@ -55,8 +58,8 @@ t.test('a restricted task reaches what its rules name', { skip }, async (t) => {
     t.teardown(() => child.kill('SIGKILL'));
     return child;
   };
-  const clientIn = (netns: typeof host) => {
-    const child = python(netns, CLIENT);
+  const clientIn = (netns: typeof host, program = CLIENT) => {
+    const child = python(netns, program);
     const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
     return async (line: string) => child.stdin.write(`${line}\n`) && (await lines.next()).value;
   };
@@ -65,8 +68,11 @@ t.test('a restricted task reaches what its rules name', { skip }, async (t) => {
     // Linux before 6.17 forwards IPv6 for all links or none.
     shell(netns, 'sysctl -qw net.ipv6.conf.all.forwarding=1');
   }
+  shell(host, 'sysctl -qw net.ipv4.ip_unprivileged_port_start=0');
   await Promise.all(
-    [host, client, server, task].map((one) => once(python(one, SERVER).stdout, 'data')),
+    [host, client, server, task].map((one) =>
+      once(python(one, one === host ? asUser(SERVER) : SERVER).stdout, 'data'),
+    ),
   );
   const agent = await startAgent({ SUBNET: '172.31.0.0/21' });
   const probe = clientIn(task);
@@ -107,6 +113,30 @@ t.test('a restricted task reaches what its rules name', { skip }, async (t) => {
   await restrict('10.1.0.2:81');
   t.equal(await probe('again'), 'refused', 'and ends with its permission');
   t.equal(await clientIn(host)('172.31.0.2 tcp 80'), 'open', 'the host still reaches the task');
+  shell(host, 'ip address add fe80::1/64 dev shoal-out nodad');
+  const scoped = CLIENT.replace(
+    '(address, int(rest[1]))',
+    'socket.getaddrinfo(address, rest[1])[0][4]',
+  );
+  const [root, user] = [
+    clientIn(host, scoped),
+    clientIn(host, asUser(scoped.replace('else 10', 'else 0.3'))),
+  ];
+  for (const address of ['172.31.0.2', 'fd53:686f:616c:1::2'])
+    for (const protocol of ['tcp', 'udp']) {
+      t.equal(await root(`${address} ${protocol} 80`), 'open', `root reaches ${address}`);
+      t.not(await user(`${address} ${protocol} 80`), 'open', 'other users do not');
+    }
+  t.equal(
+    await user('fe80::2%shoal-out udp 80'),
+    'refused',
+    'nor may they send to a link-local address',
+  );
+  t.equal(
+    await clientIn(host, asUser(CLIENT))('10.1.0.2 tcp 80'),
+    'open',
+    'they reach other hosts',
+  );
 
   shell(task, 'ip address add 172.31.0.77/21 dev eth0');
   t.equal(await probe('10.1.0.2 udp 80 172.31.0.77'), 'silent', 'another address does not help');

@@ -3,6 +3,7 @@ import { replyFilter } from '../../../src/dataplane/host/core/reply-filter.js';
 import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
 import {
   ask,
+  askAsUser,
   askBriefly,
   configure,
   serve,
@@ -53,6 +54,11 @@ for (const [host, task, other, bits] of [
       ask(ofHost, `tcp ${toTask}`, `udp ${toTask}`, `udp ${toTask} 4000`, `udp ${toTask} second`),
       [host, host, host, host],
       'replies arrive, also in fragments and from a second port',
+    );
+    t.strictSame(
+      askAsUser(ofHost, `tcp ${toTask}`, `udp ${toTask}`),
+      ['-', '-'],
+      'but only for root',
     );
     t.strictSame(
       ['1', '0'].map((isTransparent) =>

@@ -3,6 +3,7 @@
 import { deepStrictEqual as same } from 'node:assert';
 import t, { type Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
+import { markProbeSequence } from '../../../src/dataplane/core/policy.js';
 import { KernelPolicy } from '../../../src/dataplane/kernel/core/kernel-policy.js';
 import { BpfPolicyMaps } from '../../../src/dataplane/kernel/io/policy-maps.js';
 import {
@@ -205,7 +206,8 @@ function randomTraffic(prng: Prng, from: number, to: number): Buffer {
   const is6 = prng.chance(0.4);
   const [a, b] = [pick(prng, [53, 80, 5432]), pick(prng, [53, 80, 5432])];
   const flags = pick(prng, [SYN, SYN, SYN | ACK, ACK, ACK, RST, 0, SYN | 1]);
-  const tcp = segment(from, a, to, b, { flags }).subarray(34);
+  const sequence = pick(prng, [1, 1, markProbeSequence(a)]);
+  const tcp = segment(from, a, to, b, { flags, sequence }).subarray(34);
   const fragmentWord = pick(prng, [0x2000, 0x2001, 0x10]);
   const extension = Buffer.concat([
     bytes(pick(prng, ['0600 0001', '0600 0010', '3c00 0000'])),
@@ -213,7 +215,7 @@ function randomTraffic(prng: Prng, from: number, to: number): Buffer {
   ]);
   return pick(prng, [
     () => segment(from, a, to, b, { is6, flags }),
-    () => segment(from, a, to, b, { is6, flags }),
+    () => segment(from, a, to, b, { is6, flags, sequence }),
     () => segment(from, a, to, b, { is6 }),
     () => segment(from, a, to, b, { is6 }),
     () => icmp(from, to, pick(prng, is6 ? [1, 128, 129, 134, 143] : [0, 3, 5, 8, 13]), a % 2, is6),
@@ -238,6 +240,10 @@ t.test('random conversations have the same outcome on both paths', { skip }, asy
       const identity = identityOf(peer, pick(prng, [...NAMES.values()]));
       const update = pick(prng, [{ identitiesSet: [identity] }, { identitiesRemoved: [identity] }]);
       if (step % 40 === 0) applyRandomPolicy(prng, paths);
+      if (step % 40 === 20) {
+        const rules = pick(prng, [[], [{ source: DB }], [{ ...fromApi('udp', 53), source: DB }]]);
+        each((path) => path.apply(policyOf(rules, { identity: 'service:shop_api' })));
+      }
       if (prng.chance(0.04)) each((path) => path.apply(update));
       // Each wait is longer than SESSION_CHECK_MS, and no sum of them is near SESSION_IDLE_MS.
       if (prng.chance(0.05)) each((path) => path.wait(70_000));
@@ -347,6 +353,68 @@ onBothPaths(
     t.ok(path.receive(data(5432)).isDelivered, 'a client that has ended may still close');
   },
 );
+
+for (const sender of ['both', 'the server', 'the client'])
+  onBothPaths(`a revoked UDP flow stays revoked while ${sender} sends`, (t, path) => {
+    const [up, down] = [segment(3, 5004, 1, 5004), segment(1, 5004, 3, 5004)];
+    path.apply(policyOf([fromApi('udp', 5004)]));
+    t.ok(path.receive(up).isDelivered);
+    path.apply(policyOf([]));
+    for (let ms = 0; ms < 3 * SESSION_IDLE_MS; ms += 70_000) {
+      path.wait(70_000);
+      if (sender !== 'the client') path.send(down);
+      if (sender !== 'the server') t.notOk(path.receive(up).isDelivered);
+    }
+    path.send(down);
+    t.notOk(path.receive(up).isDelivered);
+    path.apply(policyOf([fromApi('udp', 5004)]));
+    t.ok(path.receive(up).isDelivered, 'until it is allowed again');
+
+    path.apply({ ...policyOf([]), identitiesSet: [identityOf(3, 'service:next')] });
+    path.wait(SESSION_CHECK_MS + 1000);
+    t.notOk(path.receive(up).isDelivered);
+    path.send(down);
+    t.ok(path.receive(up).isDelivered, 'the next holder of the address may answer');
+  });
+
+onBothPaths('a flow that its destination denies has no answers', (t, path) => {
+  const ofApi = (rules: readonly PolicyRule[], mode: IdentityPolicy['mode'] = 'enforce') =>
+    path.apply(policyOf(rules, { identity: 'service:shop_api', mode }));
+  const answers = () => {
+    path.send(segment(1, 7000, 3, 7946));
+    path.send(icmp(1, 3, 8, 7));
+    return [segment(3, 7946, 1, 7000), icmp(3, 1, 0, 7)].map(
+      (one) => path.receive(one).isDelivered,
+    );
+  };
+  path.apply(policyOf([]));
+  ofApi([]);
+  t.same(answers(), [false, false], 'two closed services do not open each other');
+  ofApi([{ source: 'stack:shop', ports: { protocol: 'udp', from: 7946, to: 7946 } }]);
+  t.same(answers(), [true, false]);
+  ofApi([{ source: DB, ports: { protocol: 'icmp', from: 0, to: 0 } }]);
+  t.same(answers(), [false, true], 'the answers end with the permission');
+  ofApi([], 'audit');
+  t.same(answers(), [true, true]);
+});
+
+onBothPaths("Shoal's own probes get their verdict, and are not counted", (t, path) => {
+  path.apply(policyOf([fromApi('tcp', 80)]));
+  const passes = (port: number, fields: Fields) =>
+    path.receive(segment(3, 40_000, 1, port, fields)).isDelivered;
+  for (const is6 of [false, true]) {
+    const probe = { is6, flags: SYN, sequence: markProbeSequence(is6 ? 0 : -1) };
+    t.same([passes(80, probe), passes(81, probe)], [true, false]);
+    path.wait(SESSION_CHECK_MS + 1000);
+    t.ok(passes(80, { is6, flags: ACK }));
+    t.same(path.takeCounts().flows, []);
+  }
+  passes(80, { flags: SYN, sequence: markProbeSequence(0) + 1 });
+  t.same(describe(path.takeCounts()), [`service:shop_api ${DB} 80/tcp allowed 1`]);
+  passes(80, { flags: SYN, sequence: markProbeSequence(0) });
+  path.apply(policyOf([]));
+  t.notOk(passes(80, { flags: ACK }), 'the mark does not outlast a permission');
+});
 
 onBothPaths('flows are counted without any rule, and long ones stay visible', (t, path) => {
   const traffic = [segment(3, 40_000, 1, 5432, { flags: ACK }), segment(4, 40_000, 1, 53)];

@@ -1,8 +1,17 @@
 import t from 'tap';
 import type { SwarmView } from '../../../src/agent/swarm/swarm-view.js';
-import { findUnprotected } from '../../../src/features/policy/node/flow-report.js';
+import { checkFlow } from '../../../src/features/policy/index.js';
+import { checkPolicies, findUnprotected } from '../../../src/features/policy/node/flow-report.js';
+import type { Labels } from '../../../src/model/swarm-model.js';
+import { checkedSwarmOf } from '../../../src/tools/health/diagnose/node/policy-check.js';
 import { findProblems, type RefusedFlow } from '../../../src/tools/health/problems/index.js';
-import { makeFacts, makeTask, reporting } from '../../tools/health/problems/facts.js';
+import {
+  ago,
+  makeFacts,
+  makeService,
+  makeTask,
+  reporting,
+} from '../../tools/health/problems/facts.js';
 
 const refused = (more: Partial<RefusedFlow> = {}): RefusedFlow => ({
   service: 'db',
@@ -88,4 +97,105 @@ t.test('a task that enforces rules on an old node is a failure', async (t) => {
       remedy: /drain node4'/,
     },
   });
+});
+
+t.test('status and check know the networks that the proxy joins', async (t) => {
+  const service = (name: string, labels: Labels, ...ids: string[]) => ({
+    id: name,
+    name,
+    labels,
+    networks: ids.map((target) => ({ target })),
+    virtualIps: [],
+  });
+  const rule = { 'shoal.accept': 'service:shoal-http:80' };
+  const swarm = {
+    manager: { service: () => undefined },
+    assignments: {
+      cluster: {},
+      nodes: [],
+      networks: ['front', 'back'].map((id) => ({
+        id,
+        spec: { name: id, labels: {}, internal: true },
+        subnets: [],
+      })),
+      services: [
+        service('shoal-http', { 'shoal.http.proxy': 'true' }),
+        service('web', { ...rule, 'shoal.http.host': 'shop.test' }, 'front', 'back'),
+        service('db', rule, 'back'),
+        service('agent', { 'shoal.reach': 'none' }, 'host'),
+      ],
+    },
+  } as unknown as SwarmView;
+  t.strictSame(
+    checkPolicies(swarm).map(({ name }) => name),
+    ['agent', 'db'],
+  );
+  for (const [from, to, verdict] of [
+    ['shoal-http', 'web:80', 'allowed'],
+    ['shoal-http', 'web:81', 'denied'],
+    ['shoal-http', 'db:80', 'unreachable'],
+    ['shoal-http', '192.0.2.1:443', 'allowed'],
+    ['agent', '192.0.2.1:443', 'allowed'],
+  ] as const)
+    t.match(checkFlow(checkedSwarmOf(swarm.assignments), from, to), { rulings: [{ verdict }] }, to);
+});
+
+t.test('an automatic rollback says what it has done to the policy', async (t) => {
+  const find = (labels: Labels, serviceLabels: Labels, state = 'rollback_completed') => {
+    const tasks = [
+      makeTask('running', 900),
+      makeTask('failed', 50, { specVersion: 2, serviceLabels }),
+    ];
+    const updateStatus = {
+      state,
+      startedAtMs: ago(60),
+      completedAtMs: ago(40),
+      message: '',
+    } as never;
+    const service = { ...makeService(tasks, 1, { specVersion: 1, updateStatus }), labels };
+    return findProblems(makeFacts({}, { services: [service] })).problems.find(({ code }) =>
+      code.startsWith('update_'),
+    );
+  };
+  const rule = { 'shoal.accept': 'api' };
+  t.match(find(rule, rule), { severity: 'note', summary: /rolled back$/ });
+  t.match(find({}, rule), {
+    severity: 'warning',
+    summary: /rolled back together with its network policy$/,
+    evidence: [
+      /a new task failed/,
+      /change of shoal.accept$/,
+      /incoming flows from enforce to off/,
+    ],
+  });
+  t.match(find({ 'shoal.accept': 'any' }, rule), { severity: 'note', summary: /policy$/ });
+  t.match(find({}, rule, 'rollback_paused')?.evidence.join(), /from enforce to off/);
+});
+
+t.test('an absent agent names the services that drop new clients meanwhile', async (t) => {
+  const service = (name: string, labels: Labels, node: number) => ({
+    ...makeService([makeTask('running', 900, { node })], 1, {}, name),
+    labels,
+  });
+  const services = [
+    service('db', { 'shoal.accept': 'api' }, 4),
+    service('cache', {}, 4),
+    service('watched', { 'shoal.policy': 'audit' }, 4),
+    service('elsewhere', { 'shoal.accept': 'api' }, 5),
+  ];
+  const away = {
+    state: 'disconnected',
+    answer: 'not_asked',
+    report: undefined,
+    isForwarding: true,
+    awaySinceMs: ago(60),
+  } as const;
+  const find = (labels: Labels) =>
+    findProblems(
+      makeFacts({ 4: away }, { services, labelled: [{ scope: 'swarm', name: 'swarm', labels }] }),
+    )
+      .problems.find(({ code }) => code === 'agent_down')
+      ?.evidence.join();
+  t.match(find({}), /policy of db drops flows from tasks that have started since/);
+  t.match(find({ 'shoal.policy': 'enforce' }), /policy of (db and cache|cache and db) drops/);
 });

@@ -1,9 +1,14 @@
 import t from 'tap';
-import { lostPolicyWarnings, refuseUnenforceable } from '../../../src/api/core/policy-refusal.js';
+import {
+  lostPolicyWarnings,
+  refuseUnenforceable,
+  weakerDefaultWarnings,
+} from '../../../src/api/core/policy-refusal.js';
 import { serviceWarnings } from '../../../src/api/core/service-spec.js';
 import { Prng } from '../../../src/base/prng.js';
 import { formatCheck } from '../../../src/features/policy/cli/check.js';
 import {
+  type CheckedService,
   type CheckedSwarm,
   checkFlow,
   readIngressPolicy,
@@ -150,7 +155,7 @@ t.test('policy check names the deciding rule', async (t) => {
       [back, ['10.0.2.0/24']],
     ]),
     nodes: new Map([['192.0.2.9', 'node2']]),
-    services: new Map([
+    services: new Map<string, CheckedService>([
       service('shop_db', { 'shoal.accept': 'api:5432,cron,stack:mon:icmp,container:debug:udp' }),
       service('shop_api', { 'shoal.reach': 'internet:443,host:53/udp' }, [mesh, back]),
       service('blog_web'),
@@ -159,6 +164,7 @@ t.test('policy check names the deciding rule', async (t) => {
       service('api'),
       service('cron'),
       service('vault', {}, [back]),
+      ['agent', { ...service('agent', { 'shoal.reach': 'none' }, [])[1], isOnHost: true }],
     ]),
   };
   for (const [question, expected] of Object.entries({
@@ -188,6 +194,8 @@ t.test('policy check names the deciding rule', async (t) => {
     'shop_api 192.0.2.9:53/udp': /^allowed.*on node2, the rule host.*\ndenied.*on other nodes/s,
     'shop_api 192.0.2.9:443': /^denied.*on node2, no rule.*\nallowed.*other nodes, the rule inter/s,
     'shop_api 192.0.2.9:22': /^denied.*\n {2}no rule allows it.*\n.*$/,
+    'agent 192.0.2.1:443': /^allowed.*no effect on agent, which is on the network host/s,
+    'api agent:9100': /^agent is on the network host.*write host:PORT/,
     'web db:1': /^several stacks.*blog_web or shop_web/,
     'shop_apo db:1': /did you mean shop_api/,
     'cron db': /not a destination with one port/,
@@ -235,11 +243,31 @@ t.test('an update that drops the labels of policy gives a warning', async (t) =>
     [rule, mode('enforce')],
     [{ ...rule, ...mode('audit') }, rule],
     [{ ...rule, ...mode('off') }, {}],
-    [reach, mode('off')],
+    [
+      reach,
+      mode('off'),
+      /^service db changes the mode of flows to the outside from enforce to off,/,
+    ],
+    [rule, { ...rule, ...mode('audit') }, /incoming flows from enforce to audit/],
+    [{ ...rule, ...reach }, { ...rule, ...mode('audit') }, /lost shoal.reach.*incoming flows from/],
+    [{}, { ...rule, ...mode('audit') }],
     [{}, rule],
   ];
   for (const [before, after, warning] of cases)
-    t.match(lostPolicyWarnings('db', before, after).join(), warning ?? /^$/);
+    t.match(
+      lostPolicyWarnings('db', before, after, { networks: [], swarm: {} }).join(),
+      warning ?? /^$/,
+    );
+  for (const defaults of [
+    { networks: [{}, mode('enforce')], swarm: {} },
+    { networks: [], swarm: rule },
+    { networks: [], swarm: reach },
+  ]) {
+    t.match(lostPolicyWarnings('db', {}, mode('audit'), defaults), [/from enforce to audit/]);
+    t.strictSame(lostPolicyWarnings('db', {}, rule, defaults), []);
+  }
+  t.match(weakerDefaultWarnings(rule, {}), [/^the swarm's default .* from enforce to off/]);
+  t.strictSame(weakerDefaultWarnings(mode('audit'), rule), []);
 });
 
 t.test('a rule on the network host gives a warning', async (t) => {

@@ -4,8 +4,10 @@ import { formatOverride } from '../../../src/features/policy/cli/suggest.js';
 import {
   evaluatePolicy,
   findPolicyFlaws,
+  isUsersFlow,
   parsePolicyIdentity,
   readPolicy,
+  readReach,
   type SwarmEdge,
   suggestLabels,
 } from '../../../src/features/policy/index.js';
@@ -28,6 +30,7 @@ const makeLabels = (db: Labels = {}, more: Record<string, Labels> = {}) => ({
   ]),
   networks: new Map([['watched', { 'shoal.accept': 'service:api:9100' }]]),
   swarm: {},
+  networksOf: new Map<string, string[]>(),
 });
 const toDb = (from: string, port: number, more?: Partial<SwarmEdge>) =>
   makeEdge(from, 'shop_db', port, more);
@@ -67,7 +70,7 @@ t.test('keeps the rules that exist, and says what needs a look', async (t) => {
       [toDb('shop_api', 1), toDb('api', 2)],
       'night,api,service:api:2/tcp',
       undefined,
-      { 'shoal.accept': 'night, api' },
+      { 'shoal.accept': 'night, api', 'shoal.policy': 'audit' },
     ],
     [[toDb('shop_api', 1), toDb('shop_api', 0)], 'api:tcp', /port scan/],
     [[toDb('shop_api', 1), toDb('shop_api', 0, { protocol: 'other' })], 'api', /another protocol/],
@@ -93,7 +96,11 @@ t.test('keeps the rules that exist, and says what needs a look', async (t) => {
 });
 
 t.test('a flow that passed and was denied goes by its last verdict', async (t) => {
-  const all = makeLabels({ 'shoal.accept': 'none', 'shoal.reach': 'none' });
+  const all = makeLabels({
+    'shoal.accept': 'none',
+    'shoal.reach': 'none',
+    'shoal.policy': 'audit',
+  });
   const flows = [
     [toDb('shop_api', 1), 'shoal.accept', 'api:1/tcp'],
     [makeEdge('shop_db', 'outside:host', 1), 'shoal.reach', 'host:1/tcp'],
@@ -113,6 +120,76 @@ t.test('a flow that passed and was denied goes by its last verdict', async (t) =
   const covered = [toDb('shop_api', 0), toDb('shop_api', 1, { verdict: 'denied' })];
   t.notMatch(suggestLabels('shop_db', covered, all).notes.join(), /stay denied/);
 });
+
+t.test('no suggestion opens what is enforced, and --audit denies nothing new', async (t) => {
+  const label = (name: string, ...values: string[]): Labels[] => [
+    {},
+    ...values.map((one) => ({ [name]: one })),
+  ];
+  const join = (a: Labels[], b: Labels[]) =>
+    a.flatMap((one) => b.map((other) => ({ ...one, ...other })));
+  const ofNetwork = join(label('shoal.policy', 'enforce', 'audit'), label('shoal.accept', 'none'));
+  const ofService = join(ofNetwork, label('shoal.reach', 'none'));
+  // These flows passed, and may have lost their rules since.
+  const edges = [
+    toDb('shop_api', 1, { network: 'a' }),
+    makeEdge('shop_db', 'outside:host', 1, { verdict: 'audited' }),
+  ];
+  const attempt = {
+    source: parsePolicyIdentity('service:shop_api'),
+    protocol: 'tcp',
+    port: 1,
+  } as const;
+  const wrong: unknown[] = [];
+  for (const own of ofService)
+    for (const network of ofNetwork)
+      for (const swarm of ofService)
+        for (const audit of [false, true]) {
+          const all = {
+            ...makeLabels(own),
+            networks: new Map([['a', network]]),
+            networksOf: new Map([['shop_db', ['a']]]),
+            swarm,
+          };
+          const listDenials = (labels: Labels) => {
+            const service = { ...SHOP, ...labels };
+            const [policy, reach] = [
+              readPolicy({ service, network, swarm }),
+              readReach(service, swarm),
+            ];
+            return [
+              policy?.mode === 'enforce',
+              evaluatePolicy(policy, attempt, (name) => all.services.get(name)).verdict ===
+                'denied',
+              reach?.mode === 'enforce',
+              reach?.mode === 'enforce' && reach.rules.length === 0,
+            ];
+          };
+          // The stack's own file may have no label, so the result must stand alone.
+          const after = listDenials(suggestLabels('shop_db', edges, all, { audit }).labels);
+          if (listDenials(own).some((was, at) => was !== after[at] && (was || audit)))
+            wrong.push({ own, network, swarm, audit });
+        }
+  t.strictSame(wrong.slice(0, 3), []);
+  const locked = suggestLabels('shop_db', [], makeLabels({ 'shoal.accept': 'api' }), {
+    audit: true,
+  });
+  t.match(locked, { labels: { 'shoal.policy': 'enforce' }, notes: [/keeps the mode enforce/] });
+  const onHost = { ...makeLabels(), networksOf: new Map([['shop_db', ['host']]]) };
+  t.strictSame(suggestLabels('shop_db', [], onHost).labels, {});
+});
+
+t.test(
+  'the load of shoal bench is no flow, and a sender cannot hide behind its name',
+  async (t) => {
+    const edges = [
+      makeEdge('attachment:shoal-bench-7-0', 'attachment:shoal-bench-7-1', 1),
+      makeEdge('ingress', 'shoal-bench-7', 1),
+      toDb('shoal-bench-7', 1),
+    ];
+    t.strictSame(edges.map(isUsersFlow), [false, false, true]);
+  },
+);
 
 t.test('prints an override with its period and its nodes', async (t) => {
   const nodes = [...makeAnswer([]).nodes, { id: 'b', name: 'b\nservices: x', error: 'is down' }];
@@ -159,6 +236,8 @@ t.test('finds rules that name nothing, and labels in the wrong place', async (t)
       }),
       service('shop_api', {}, ['front', 'back'], { 'shoal.accept': 'web', other: '' }),
       service('shop_web', {}, ['front']),
+      service('shop_agent', { 'shoal.reach': 'none' }, ['host']),
+      service('shop_exempt', { 'shoal.policy': 'off' }, ['host']),
     ],
     [{ scope: 'swarm', name: 'swarm', labels: { 'shoal.accept': 'web,all' } }],
   );
@@ -166,6 +245,7 @@ t.test('finds rules that name nothing, and labels in the wrong place', async (t)
     flaws.map(({ name, text, remedy, isMistake }) => `${isMistake} ${name}: ${text}; ${remedy}`),
     [
       /^true shop_api: shoal.accept is a label of its containers/,
+      /^true shop_agent: it is on the network host, where shoal.reach cannot protect it/,
       /^true shop_db: the rule 'apu:1\/tcp' names no service that exists; did you mean api\?/,
       /^false shop_db: the rule 'web' has no effect, because shop_web shares no network/,
       /^false shop_db: the rule 'nightly' names no service that exists; deploy nightly/,
@@ -174,5 +254,5 @@ t.test('finds rules that name nothing, and labels in the wrong place', async (t)
       /^true swarm: the rule 'all' names no service that exists; did you mean any\?/,
     ],
   );
-  t.equal(flaws.length, 7);
+  t.equal(flaws.length, 8);
 });

@@ -7,6 +7,7 @@ import {
   NO_NODE,
 } from '../../../model/import-pin.js';
 import {
+  listNetworks,
   PREDEFINED_NETWORKS,
   type ServiceObject,
   type ServiceSpec,
@@ -145,7 +146,12 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       ...importWarnings(service.spec, applied),
       ...lostProtectionWarnings(applied.name, service.spec.labels, applied.labels),
       ...lostRoleWarnings(applied.name, service.spec.labels, applied.labels),
-      ...lostPolicyWarnings(applied.name, service.spec.labels, applied.labels),
+      ...lostPolicyWarnings(applied.name, service.spec.labels, applied.labels, {
+        networks: listNetworks(applied).map(
+          ({ target }) => backend.networks().find(({ id }) => id === target)?.spec.labels ?? {},
+        ),
+        swarm: backend.swarm().cluster?.spec.labels ?? {},
+      }),
     ];
     return json({ Warnings: warningsJson(all, applied) });
   }

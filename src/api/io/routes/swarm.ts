@@ -3,7 +3,7 @@ import { SwarmError } from '../../../model/swarm-error.js';
 import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { flagOf, requestedVersion } from '../../core/parameters.js';
-import { refuseUnenforceable } from '../../core/policy-refusal.js';
+import { refuseUnenforceable, weakerDefaultWarnings } from '../../core/policy-refusal.js';
 import { clusterJson } from '../../wire/cluster-json.js';
 import { HIDDEN_MARK } from '../../wire/hidden-values.js';
 import { readClusterSpec, readInit, readJoin, readUnlock } from '../../wire/swarm-requests.js';
@@ -38,8 +38,9 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
         const version = requestedVersion(call.query, 'swarm');
         const { spec, root } = readClusterSpec(body, requireCluster().spec);
         const manager = requireManager(backend);
+        const before = requireCluster().spec.labels;
         refuseUnenforceable(
-          { before: requireCluster().spec.labels, after: spec.labels },
+          { before, after: spec.labels },
           () => manager.nodes(),
           () => manager.tasks(),
         );
@@ -52,7 +53,10 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
         await updateSpec(backend, version, requireCluster, (current) =>
           manager.updateCluster(current, spec, rotation),
         );
-        call.warn(labelWarnings('swarm', spec.labels));
+        call.warn([
+          ...labelWarnings('swarm', spec.labels),
+          ...weakerDefaultWarnings(before, spec.labels),
+        ]);
         return empty();
       },
       refusalContext: () => ({ byControlPlane: true }),

@@ -1,4 +1,5 @@
 /** This file has the store's rules for the labels `shoal.http.*` (ADR 58). */
+import { findRouteNetwork } from '../../../model/route-networks.js';
 import {
   findPortConflict,
   findProxyPort,
@@ -7,7 +8,6 @@ import {
 } from '../../../features/https/model/http-checks.js';
 import {
   findInStack,
-  findRouteNetwork,
   HTTP_LEVEL,
   isProxy,
   isProxyTask,

@@ -7,6 +7,7 @@
  * one is missing.
  */
 import { addressOf, BRIDGE_ADDRESS6, SUBNET6 } from '../../../model/egress-subnet.js';
+import { DROP_USERS, EGRESS_LINKS_PREFIX } from './guard-items.js';
 import {
   type ChainItem,
   type HostItem,
@@ -183,6 +184,11 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
     chain forward {
       type filter hook forward priority 0
       ${forward.join('\n')}
+    }
+    chain output {
+      type filter hook output priority -150
+      oifname "${EGRESS_LINKS_PREFIX}*" ct direction reply accept
+      oifname "${EGRESS_LINKS_PREFIX}*" ct state != untracked ${DROP_USERS}
     }
     chain postrouting {
       type nat hook postrouting priority 99

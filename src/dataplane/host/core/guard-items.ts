@@ -6,10 +6,13 @@
  * The port is closed towards all destinations. A list of nodes would miss their other addresses, and the nodes that join
  * while no agent runs. A test of the payload would see only the first datagram of a segmented send (UDP_SEGMENT).
  */
+import { SUBNET6 } from '../../../model/egress-subnet.js';
 import { type HostItem, isPlainName } from './items.js';
 
 /** Matches the egress bridge and its ports. The host receives frames to link-local MACs (01:80:c2:…) on the port itself. */
 export const EGRESS_LINKS_PREFIX = 'shoal-o';
+/** Network policy does not see the host's own packets to tasks, so only root may send them. The kernel's have no owner. */
+export const DROP_USERS = 'meta skuid != 0 drop';
 /**
  * The priority of `mangle`: after defragmentation, and before NAT and the rules of other programs that accept.
  */
@@ -40,10 +43,15 @@ export function guardItems(
   const rules = [`${EGRESS_LINKS_PREFIX}*`, ...links].map(
     (name) => `iifname "${name}" udp dport ${port} drop`,
   );
+  // Tasks have link-local addresses also on a host without IPv6 egress. The egress tables cover their other addresses.
   const body = `
     chain prerouting {
       type filter hook prerouting priority ${PRIORITY}
       ${rules.join('\n')}
+    }
+    chain output {
+      type filter hook output priority ${PRIORITY}
+      oifname "${EGRESS_LINKS_PREFIX}*" ip6 daddr != ${SUBNET6} ${DROP_USERS}
     }`;
   return [{ kind: 'table', family: 'inet', name: 'shoal_guard', body }];
 }

@@ -1,9 +1,11 @@
 import { withoutPrefix } from '../../../base/ip-address.js';
+import { DROP_USERS } from './guard-items.js';
 import type { TableItem } from './items.js';
 
 /**
  * Closes the host's own ports towards the ingress network, where only replies to the proxy belong. Each task has such a
- * filter too, but a packet socket passes it, and a task with NET_ADMIN can delete it.
+ * filter too, but a packet socket passes it, and a task with NET_ADMIN can delete it. Closes that network towards the host's
+ * users too, whom the tasks would take for the proxy.
  *
  * The rules need no conntrack. The proxy's sockets towards tasks are transparent, or have the host's address on the link;
  * the rules therefore also admit packets for a server that binds to that address.
@@ -17,6 +19,10 @@ export function replyFilter(link: string, cidr: string): TableItem {
     chain input {
       type filter hook input priority -150
       iifname "${link}" goto from_tasks
+    }
+    chain output {
+      type filter hook output priority -150
+      oifname "${link}" ${DROP_USERS}
     }
     chain from_tasks {
       ${family === 'ip6' ? 'frag frag-off != 0 accept' : ''}

@@ -145,7 +145,8 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   flow_store(&new_flows, &new_replies, key, &flow);
   // Without its entry the frame would come back for ever.
   if (!bpf_map_lookup_elem(&new_flows, key)) return drop(DROP_FLOW_TABLE_FULL);
-  if (is_vip_mac(&flow.mac)) count_hairpin(port, key);
+  if (is_vip_mac(&flow.mac) && (is_udp(&segment) || !is_probe_sequence(segment.header.sequence)))
+    count_hairpin(port, key);
   keep_first_frame(skb, flow.id);
   if (!is_direct) flow_report(key, &flow, EVENT_OPENED);
   return resend(skb, port, VIP_MAC);

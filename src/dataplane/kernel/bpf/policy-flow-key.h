@@ -15,7 +15,13 @@ enum frame_kind {
 struct policy_flow_key {
   struct session_key session;
   __u32 kind;
+  /** Only that of a SYN has a meaning. */
+  __be32 sequence;
 };
+
+INLINE bool is_probe_sequence(__be32 sequence) {
+  return (sequence & ~be32(PROBE_SEQUENCE_BITS)) == be32(PROBE_SEQUENCE);
+}
 
 #define ICMP_ECHO_REPLY 0
 #define ICMP_ECHO_REQUEST 8
@@ -87,7 +93,8 @@ INLINE __u32 classify_icmp(struct session_key* key, const __be16* header, bool i
                                                                           : FRAME_DATAGRAM;
 }
 
-INLINE __u32 classify(Skb skb, struct session_key* key, __be16 type, bool is_sent) {
+INLINE __u32 classify(Skb skb, struct policy_flow_key* flow_key, __be16 type, bool is_sent) {
+  struct session_key* key = &flow_key->session;
   struct {
     __u32 protocol, offset, end;
   } found = {.end = skb->len};
@@ -100,6 +107,7 @@ INLINE __u32 classify(Skb skb, struct session_key* key, __be16 type, bool is_sen
     __be16 header[TCP_BYTES / 2];
     if (offset + sizeof header > end || !LOAD(skb, offset, &header)) goto unreadable;
     key->port = header[!is_sent];
+    flow_key->sequence = header[2] | (__u32)header[3] << 16;
     return classify_tcp(be16(header[6]));
   }
   if (protocol == IPPROTO_UDP || protocol == IPPROTO_ICMP || protocol == IPPROTO_ICMPV6) {
@@ -146,6 +154,7 @@ INLINE bool read_common(Skb skb, bool is_sent, struct policy_flow_key* flow_key)
   words[1] = *(__u32*)peer;
   words[2] = peer->words[2] | protocol << 16;
   words[3] = numbers;
+  flow_key->sequence = head->header.sequence;
   return true;
 }
 
@@ -157,7 +166,7 @@ INLINE void read_flow_key(Skb skb, __u32 veth, bool is_sent, struct policy_flow_
   *flow_key = (struct policy_flow_key){.session.veth = veth};
   if (LOAD(skb, 0, &ethernet)) {
     flow_key->session.peer = is_sent ? ethernet.destination : ethernet.source;
-    flow_key->kind = classify(skb, &flow_key->session, ethernet.type, is_sent);
+    flow_key->kind = classify(skb, flow_key, ethernet.type, is_sent);
   }
   FORGET_FROM(skb, flow_key, session.peer);
 }

@@ -80,18 +80,22 @@ struct session_key {
 
 /** Only flows that have passed have a session. */
 struct session {
-  /** The time of the last verdict, in nanoseconds of CLOCK_MONOTONIC. */
+  /** The time of the last verdict or renewal, in nanoseconds of CLOCK_MONOTONIC. */
   __u64 checked;
   __u64 peer_number;
   __u64 peer_group;
   __u32 generation;
   /** The local endpoint has sent first. */
-  __u32 is_outgoing;
+  __u16 is_outgoing;
+  /** The last SYN was one of Shoal's own probes. */
+  __u16 is_probe;
 };
 
 // The packet thread has the same values in core/policy.ts, which explains them.
 #define SESSION_CHECK_MS 10000
 #define SESSION_IDLE_MS 180000
+#define PROBE_SEQUENCE 0x53484c00
+#define PROBE_SEQUENCE_BITS 0x3fe
 #define REFUSALS_PER_SECOND 4096
 #define REFUSAL_WINDOW 0x5348
 #define REFUSAL_MAC 0x0253484f414dull

@@ -91,6 +91,23 @@ INLINE void store_session(const struct policy_flow_key* flow_key, const struct s
   else bpf_map_update_elem(&tcp_peers, &flow_key->session, next, BPF_ANY);
 }
 
+/** Keeps a session from ending, and has its next frame evaluated. */
+INLINE void renew(struct session* session, const struct policy_setup* setup) {
+  session->checked = now();
+  session->generation = setup->generation - 1;
+}
+
+/** Whether the peer's policy denies the flow that the local endpoint has opened. @param flow Scratch space. */
+INLINE bool is_denied_by_peer(const struct port* port, const struct session_key* key, __u64 peer,
+                              struct count_key* flow) {
+  struct identity* own = find_identity(port->vni, &port->mac);
+  if (!own) return false;
+  *flow = (struct count_key){own->number, peer, port->vni, .protocol = protocol_of(key)};
+  if (key->protocol == IPPROTO_UDP) flow->port = key->peer_port;
+  decide(flow, own->group);
+  return flow->verdict == VERDICT_DENIED;
+}
+
 /**
  * Evaluates a frame that has no current session. The calls of `forget` let the verifier follow each step once.
  *
@@ -112,16 +129,20 @@ INLINE int evaluate(Skb skb, struct policy_flow_key* flow_key, struct session* s
     session->peer_group = from->group;
   }
   forget(skb, session, sizeof *session);
-  if (!session->is_outgoing) {
-    struct count_key flow = {.source = session->peer_number, .vni = port->vni, .port = key->port};
+  struct count_key flow;
+  if (!session->is_outgoing || is_denied_by_peer(port, key, session->peer_number, &flow)) {
+    flow = (struct count_key){.source = session->peer_number, .vni = port->vni, .port = key->port};
     flow.destination = number_of(port);
     flow.protocol = protocol_of(key);
     forget(skb, &flow, sizeof flow);
     decide(&flow, session->peer_group);
     forget(skb, &flow, sizeof flow);
-    count_flow(&flow, !session->checked || flow.verdict == VERDICT_DENIED);
-    if (flow.verdict == VERDICT_DENIED)
+    if (!session->is_probe) count_flow(&flow, !session->checked || flow.verdict == VERDICT_DENIED);
+    if (flow.verdict == VERDICT_DENIED) {
+      struct session* kept = session->checked ? find_session(flow_key) : 0;
+      if (kept && kept->peer_number == flow.source) renew(kept, setup);
       return flow.source ? refuse(skb, port) : drop(DROP_POLICY_DENIED);
+    }
   }
   session->checked = now();
   store_session(flow_key, session);
@@ -139,6 +160,7 @@ INLINE int check_received(Skb skb, __u32 veth, __u16 flags) {
   struct session* found = flow_key.kind == FRAME_SYN ? 0 : find_session(&flow_key);
   if (!found && flow_key.kind == FRAME_SEGMENT) return CONTINUE;
   struct session session = {};
+  session.is_probe = flow_key.kind == FRAME_SYN && is_probe_sequence(flow_key.sequence);
   if (found) {
     struct policy_setup* setup = lookup(&policy, 0);
     __s64 elapsed = age(found->checked);
@@ -163,17 +185,19 @@ INLINE void note_sent(Skb skb, const struct port* port) {
     bpf_map_delete_elem(&tcp_peers, &flow_key.session);
   if (flow_key.kind != FRAME_DATAGRAM || is_group(&flow_key.session.peer)) return;
   struct session* session = bpf_map_lookup_elem(&udp_peers, &flow_key.session);
-  if (session && age(session->checked) <=
-                     (session->is_outgoing ? SESSION_CHECK_MS : SESSION_IDLE_MS) * MILLISECOND)
-    return;
+  if (session && age(session->checked) <= SESSION_CHECK_MS * MILLISECOND) return;
   struct policy_setup* setup = lookup(&policy, 0);
   if (!setup) return;
-  struct session next = {.checked = now(), .generation = setup->generation, .is_outgoing = true};
+  struct session next = {.is_outgoing = true};
   struct identity* to = find_identity(port->vni, &flow_key.session.peer);
   if (to) {
     next.peer_number = to->number;
     next.peer_group = to->group;
   }
+  if (session && !session->is_outgoing && (!to || session->peer_number == to->number) &&
+      age(session->checked) <= SESSION_IDLE_MS * MILLISECOND)
+    return renew(session, setup);
+  renew(&next, setup);
   bpf_map_update_elem(&udp_peers, &flow_key.session, &next, BPF_ANY);
 }
 

@@ -68,6 +68,8 @@ export const CONSTANTS = {
   SESSION_ECHO_REPLY: 257,
   SESSION_CHECK_MS: 10000,
   SESSION_IDLE_MS: 180000,
+  PROBE_SEQUENCE: 0x53484c00,
+  PROBE_SEQUENCE_BITS: 0x3fe,
   REFUSALS_PER_SECOND: 4096,
   REFUSAL_WINDOW: 0x5348,
   REFUSAL_MAC: 0x0253484f414d,
@@ -124,5 +126,5 @@ export const STRUCTS = {
   rule: { prefix_bits: 'u32', vni: 'u32', destination: 'u64', source: 'u64', protocol: 'be16', port: 'be16', zero: 'u32' },
   count_key: { source: 'u64', destination: 'u64', vni: 'u32', verdict: 'u32', protocol: 'u32', port: 'be16', zero: 'u16' },
   session_key: { veth: 'u32', peer: 'mac', protocol: 'u16', port: 'be16', peer_port: 'be16' },
-  session: { checked: 'u64', peer_number: 'u64', peer_group: 'u64', generation: 'u32', is_outgoing: 'u32' },
+  session: { checked: 'u64', peer_number: 'u64', peer_group: 'u64', generation: 'u32', is_outgoing: 'u16', is_probe: 'u16' },
 } as const;

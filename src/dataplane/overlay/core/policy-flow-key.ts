@@ -1,4 +1,9 @@
-import { SESSION_ECHO_REPLY, SESSION_UNREADABLE } from '../../core/policy.js';
+import {
+  PROBE_SEQUENCE,
+  PROBE_SEQUENCE_BITS,
+  SESSION_ECHO_REPLY,
+  SESSION_UNREADABLE,
+} from '../../core/policy.js';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -60,6 +65,8 @@ export class PolicyFlowKey {
   port = 0;
   /** For an echo this is its identifier. */
   peerPort = 0;
+  /** The frame is the SYN of one of Shoal's own probes. */
+  isProbe = false;
   /** The arena offsets of the transport header and of the end of the IP packet. */
   transport = 0;
   end = 0;
@@ -71,6 +78,7 @@ export class PolicyFlowKey {
     this.peerLow = view.getInt32(peer + 2);
     this.port = 0;
     this.peerPort = 0;
+    this.isProbe = false;
     this.end = end;
     const protocol = this.#findTransport(view, offset, end);
     if (protocol === NO_TRANSPORT) return FRAME_EXEMPT;
@@ -81,7 +89,9 @@ export class PolicyFlowKey {
       this.port = view.getUint16(isSent ? transport : transport + 2);
       const flags = view.getUint8(transport + TCP_FLAGS_OFFSET);
       if ((flags & TCP_RST) !== 0) return FRAME_EXEMPT;
-      return (flags & (TCP_SYN | TCP_ACK)) === TCP_SYN ? FRAME_SYN : FRAME_SEGMENT;
+      if ((flags & (TCP_SYN | TCP_ACK)) !== TCP_SYN) return FRAME_SEGMENT;
+      this.isProbe = (view.getInt32(transport + 4) & ~PROBE_SEQUENCE_BITS) === PROBE_SEQUENCE;
+      return FRAME_SYN;
     }
     if (protocol === PROTOCOL_UDP || protocol === PROTOCOL_ICMP || protocol === PROTOCOL_ICMPV6) {
       if (transport + UDP_HEADER_BYTES > this.end) return this.#giveUp(isSent);

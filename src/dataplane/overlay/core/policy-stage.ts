@@ -11,7 +11,7 @@ import {
   UNKNOWN_IDENTITY,
 } from '../../core/policy.js';
 import { MAC_GROUP_BIT_HIGH, macHigh, macLow, macOf } from '../../wire/ethernet.js';
-import { PROTOCOL_TCP } from '../../wire/ipv4.js';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
 import { PORT_INDEXES_MAX } from './diff.js';
 import {
   FRAME_DATAGRAM,
@@ -36,6 +36,9 @@ export type SavedSession = SessionKey & {
   readonly peer: SessionPeer | undefined;
 };
 
+/** The tables never have this generation, so a session with it is evaluated at its next frame. */
+const STALE = 0;
+
 /** Says who evaluates the frames to a port. */
 export type PolicyEvaluator = 'thread' | 'kernel' | 'none';
 
@@ -49,7 +52,9 @@ export type PolicyEvaluator = 'thread' | 'kernel' | 'none';
  *
  * - TCP: every SYN is evaluated. All connections of a peer to one port share a session. Segments without a session belong
  *   to the endpoint's own connections and pass, so no connection depends on this state.
- * - Other protocols: the side that sends first owns the session. The answers in an outgoing session pass.
+ * - Other protocols: the side that sends first owns the session. The answers in an outgoing session pass while the peer's
+ *   policy allows the flow. Sent and denied frames renew a session too, so a revoked flow does not return with its
+ *   server as the owner.
  */
 export class PolicyStage {
   readonly counts = new FlowCounts();
@@ -148,11 +153,14 @@ export class PolicyStage {
       return;
     }
     if ((flowKey.peerHigh & MAC_GROUP_BIT_HIGH) !== 0) return;
-    if (session !== -1) {
-      const keptMs = sessions.isOutgoing[session] === 1 ? SESSION_CHECK_MS : SESSION_IDLE_MS;
-      if (!this.#isOlder(sessions, session, keptMs)) return;
-    }
-    this.#store(port, flowKey, session, this.#identifyPeer(segment), true);
+    if (session !== -1 && !this.#isOlder(sessions, session, SESSION_CHECK_MS)) return;
+    const peer = this.#identifyPeer(segment);
+    const isIncoming =
+      session !== -1 &&
+      sessions.isOutgoing[session] === 0 &&
+      (peer === undefined || sessions.peer[session]?.identity === peer.identity) &&
+      !this.#isOlder(sessions, session, SESSION_IDLE_MS);
+    this.#renew(sessions, isIncoming ? session : this.#store(port, flowKey, session, peer, true));
   }
 
   /**
@@ -266,7 +274,7 @@ export class PolicyStage {
       const known = sessions.find(location >>> 1, each);
       const session = this.#store(location >>> 1, each, known, each.peer, each.isOutgoing);
       sessions.checkedMs[session] = clock.nowMs - each.ageMs;
-      sessions.generation[session] = 0;
+      sessions.generation[session] = STALE;
     }
   }
 
@@ -280,21 +288,38 @@ export class PolicyStage {
   ): boolean {
     const flowKey = this.#flowKey;
     const sessions = this.#sessionsOf(flowKey.protocol);
-    if (isOpen && sessions.isOutgoing[session] === 1) {
-      // The MAC may have passed to another identity.
-      const asked = sessions.peer[session];
-      if (asked === undefined || asked.identity === peer?.identity) {
-        this.#store(port, flowKey, session, peer, true);
-        return true;
-      }
+    // The MAC may have passed to another identity.
+    const known = isOpen ? sessions.peer[session] : undefined;
+    const isSamePeer = isOpen && known?.identity === peer?.identity;
+    const isOutgoing =
+      isOpen && sessions.isOutgoing[session] === 1 && (isSamePeer || known === undefined);
+    if (isOpen) flowKey.isProbe = sessions.isProbe[session] === 1;
+    if (!isOutgoing || this.#isDeniedByPeer(segment, port, peer)) {
+      const destination = this.#identifyPort(segment, port);
+      const protocol = nameFlowProtocol(flowKey.protocol);
+      const verdict = this.#table.decide(segment.vni, peer, destination, protocol, flowKey.port);
+      this.#count(segment.vni, peer, destination, verdict, isOpen && verdict !== 'denied' ? 0 : 1);
+      if (verdict === 'denied' && isSamePeer) this.#renew(sessions, session);
+      if (verdict === 'denied') return false;
     }
-    const destination = this.#identifyPort(segment, port);
-    const protocol = nameFlowProtocol(flowKey.protocol);
-    const verdict = this.#table.decide(segment.vni, peer, destination, protocol, flowKey.port);
-    this.#count(segment.vni, peer, destination, verdict, isOpen && verdict !== 'denied' ? 0 : 1);
-    if (verdict === 'denied') return false;
-    this.#store(port, flowKey, session, peer, false);
+    const stored = this.#store(port, flowKey, session, peer, isOutgoing);
+    sessions.isProbe[stored] = Number(flowKey.isProbe);
     return true;
+  }
+
+  /** Returns whether the peer's policy denies the flow that the port has opened, and that the current frame answers. */
+  #isDeniedByPeer({ vni }: SegmentState, port: number, peer: SessionPeer | undefined): boolean {
+    const { protocol, peerPort } = this.#flowKey;
+    const own = this.#table.identify(vni, this.#parts.tables.portMac(port));
+    if (own === undefined || peer === undefined) return false;
+    const to = protocol === PROTOCOL_UDP ? peerPort : 0;
+    return this.#table.decide(vni, own, peer.identity, nameFlowProtocol(protocol), to) === 'denied';
+  }
+
+  /** Keeps a session from ending, and has its next frame evaluated. */
+  #renew(sessions: Sessions, session: number): void {
+    sessions.checkedMs[session] = this.#parts.clock.nowMs;
+    sessions.generation[session] = STALE;
   }
 
   #count(
@@ -304,7 +329,8 @@ export class PolicyStage {
     verdict: FlowVerdict,
     count: number,
   ) {
-    const { protocol: number, port } = this.#flowKey;
+    const { protocol: number, port, isProbe } = this.#flowKey;
+    if (isProbe) return;
     const [source, protocol] = [peer?.identity ?? UNKNOWN_IDENTITY, nameFlowProtocol(number)];
     this.counts.add({ vni, source, destination, protocol, port, verdict, count });
   }
@@ -322,6 +348,7 @@ export class PolicyStage {
     sessions.checkedMs[session] = this.#parts.clock.nowMs;
     sessions.generation[session] = this.#generation;
     sessions.isOutgoing[session] = Number(isOutgoing);
+    sessions.isProbe[session] = 0;
     sessions.peer[session] = peer;
     return session;
   }

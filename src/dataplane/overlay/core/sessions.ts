@@ -14,11 +14,13 @@ export type SessionPeer = Pick<EndpointPolicyIdentity, 'identity' | 'group'>;
 
 /** A set-associative table of what local ports exchange with their peers. A session is the index of its slot. */
 export class Sessions {
-  /** The time of the last verdict. */
+  /** The time of the last verdict or renewal. */
   readonly checkedMs = new Float64Array(SESSIONS_MAX);
   readonly generation = new Int32Array(SESSIONS_MAX);
   /** The local endpoint has sent first. */
   readonly isOutgoing = new Uint8Array(SESSIONS_MAX);
+  /** The last SYN was one of Shoal's own probes. */
+  readonly isProbe = new Uint8Array(SESSIONS_MAX);
   readonly peer = new Array<SessionPeer | undefined>(SESSIONS_MAX).fill(undefined);
   /** The first word is the index of the port plus 1, and 0 in a free slot. */
   readonly #keys = new Int32Array(SESSIONS_MAX * KEY_WORDS);

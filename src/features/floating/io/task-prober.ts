@@ -1,5 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { CoreDriver } from '../../../base/io/driver.js';
+import { markProbeSequence } from '../../../dataplane/core/policy.js';
 import { RawSocket } from '../../../dataplane/io/index.js';
 import {
   ETHERNET_SOURCE_OFFSET,
@@ -30,7 +31,7 @@ export class TaskProber {
   readonly #core = new TaskProbes();
   readonly #driver: CoreDriver<ProbeInput, ProbeTarget[]>;
   readonly #onChange: () => void;
-  readonly #sequence = randomInt(2 ** 31);
+  readonly #sequence = markProbeSequence(randomInt(2 ** 31));
   #source: ProbeSource | undefined;
   #socket: RawSocket | undefined;
   #ids: readonly string[] = [];

@@ -1,15 +1,9 @@
 /** The store and `shoal stack deploy` share these rules. Those of a released level must not change. */
+import { findRouteNetwork } from '../../../model/route-networks.js';
 import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
 import { listNetworks, type ServiceSpec } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
-import {
-  findRouteNetwork,
-  isProxy,
-  isWildcard,
-  listClaimedHosts,
-  mapRedirects,
-  PROXY_PORTS,
-} from './http-routes.js';
+import { isProxy, isWildcard, listClaimedHosts, mapRedirects, PROXY_PORTS } from './http-routes.js';
 
 /** Returns why the names of a service cannot be served, whatever other services there are. */
 export function findSpecFault(spec: ServiceSpec, level: number): string | undefined {

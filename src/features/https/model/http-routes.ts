@@ -3,11 +3,10 @@ import type { AddressRange } from '../../../base/address-ranges.js';
 import { compareText } from '../../../base/collections.js';
 import { LABELS, readLabel } from '../../../model/labels.js';
 import { readHttpPorts, withTaskPorts } from '../../../model/readiness.js';
+import { findRouteNetwork } from '../../../model/route-networks.js';
 import {
   listNetworks,
   NAMESPACE_LABEL,
-  type NetworkTarget,
-  PREDEFINED_NETWORKS,
   type ServiceEntry,
   type ServiceObject,
   type TaskObject,
@@ -106,11 +105,6 @@ export function mapRedirects(labels: Labels): ReadonlyMap<string, string> {
 export function listClaimedHosts(labels: Labels): string[] {
   const hosts = readLabel('shoal.http.host', labels);
   return hosts === undefined ? [] : [...hosts, ...mapRedirects(labels).keys()];
-}
-
-/** The proxy reaches a service on the first of its overlay networks. */
-export function findRouteNetwork(networks: readonly NetworkTarget[]): NetworkId | undefined {
-  return networks.find(({ target }) => !PREDEFINED_NETWORKS.has(target))?.target;
 }
 
 /** Returns the stored services that have host names. */

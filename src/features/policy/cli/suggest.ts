@@ -11,6 +11,8 @@ import { refusedWith, usage } from '../../../cli/error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../../../cli/flags.js';
 import { formatAge } from '../../../cli/terminal/units.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
+import type { NetworkId } from '../../../model/swarm-model.js';
+import { withRouteNetworks } from '../../../model/route-networks.js';
 import {
   coveredFromMs,
   describeGaps,
@@ -149,8 +151,21 @@ async function suggest(flags: SuggestFlags): Promise<void> {
     client.get('/networks'),
     client.get('/swarm'),
   ]);
+  const names = new Map<string, string>(networks.map(({ Id, Name }) => [Id, Name]));
+  const specs = withRouteNetworks(
+    services.map(({ Spec: { Name: name, Labels: labels = {}, TaskTemplate, Networks } }) => ({
+      name,
+      labels,
+      networks: (TaskTemplate.Networks ?? Networks ?? []).map(({ Target }) => ({
+        target: Target as NetworkId,
+      })),
+    })),
+  );
   const labels = {
-    services: new Map(services.map(({ Spec }) => [Spec.Name, Spec.Labels ?? {}])),
+    services: new Map(specs.map(({ name, labels }) => [name, labels])),
+    networksOf: new Map(
+      specs.map((one) => [one.name, one.networks.map(({ target }) => names.get(target) ?? target)]),
+    ),
     networks: new Map(networks.map(({ Name, Labels }) => [Name, Labels ?? {}])),
     swarm: swarm.Spec.Labels ?? {},
   };
@@ -201,7 +216,7 @@ export function addSuggestCommand(policy: Command): void {
       collect,
     )
     .option('--since <duration>', 'use only the flows of this time, up to 1h (default: 1h)')
-    .option('--audit', 'set the mode audit, which only reports what enforce would deny')
+    .option('--audit', 'only report what enforce would deny, in services that enforce nothing yet')
     .option('--denied', 'allow also the flows that were denied')
     .option(...SOCKET_FLAG)
     .addHelpText(

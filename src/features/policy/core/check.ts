@@ -1,6 +1,7 @@
 /** Answers `shoal policy check`, and gives `shoal trace` its sentence about policy. */
 import { canonicalAddress } from '../../../base/ip-address.js';
 import { nearestWord } from '../../../base/nearest-word.js';
+import type { PolicyScope } from '../../../model/policy-modes.js';
 import {
   formatAcceptRule,
   formatPorts,
@@ -11,14 +12,9 @@ import {
 } from '../../../model/policy-rules.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
+import { readLabel } from '../../../model/labels.js';
 import { formatIdentity, type Identity } from './identity.js';
-import {
-  evaluatePolicy,
-  type FlowAttempt,
-  type PolicyScope,
-  readPolicy,
-  type Verdict,
-} from './policy.js';
+import { evaluatePolicy, type FlowAttempt, readPolicy, type Verdict } from './policy.js';
 import { coversAddress, findReachRule, readReach } from './reach.js';
 
 export interface CheckedNetwork {
@@ -32,6 +28,8 @@ export interface CheckedService {
   readonly labels: Labels;
   /** `networks` is its overlay networks, without the ingress network. */
   readonly networks: readonly CheckedNetwork[];
+  /** Its tasks have the network of their host, where no label of policy has an effect. */
+  readonly isOnHost?: boolean;
   /** `addresses` is its virtual IPs, without prefix lengths. */
   readonly addresses: readonly string[];
 }
@@ -115,11 +113,23 @@ export function ruleOn(
 
 function ruleOutside(
   swarm: CheckedSwarm,
-  { name, labels, networks }: CheckedService,
+  { name, labels, networks, isOnHost }: CheckedService,
   target: string,
   ports: Ports,
 ): Ruling[] {
-  if (networks.length > 0 && networks.every(({ internal }) => internal))
+  if (isOnHost)
+    return [
+      {
+        verdict: 'allowed',
+        reason: `shoal.reach has no effect on ${name}, which is on the network host`,
+      },
+    ];
+  // A proxy keeps its way out when it joins the networks of routes.
+  if (
+    networks.length > 0 &&
+    networks.every(({ internal }) => internal) &&
+    !readLabel('shoal.http.proxy', labels)
+  )
     return [{ verdict: 'unreachable', reason: `all networks of ${name} are internal` }];
   const reach = readReach(labels, swarm.labels);
   if (reach === undefined)
@@ -224,6 +234,8 @@ export function checkFlow(swarm: CheckedSwarm, from: string, to: string): CheckA
   const server = serviceOf(destination);
   if (client === undefined && server === undefined)
     return 'one of the two must be a service, because the networks of containers are not known here';
+  if (server?.isOnHost)
+    return `${server.name} is on the network host, where shoal.accept has no effect: write host:PORT or the address of its node`;
   const rulings = sharedNetworks(client, server).map((network) =>
     ruleOn(swarm, network, { source, destination, ports }),
   );

@@ -46,6 +46,15 @@ export function findPolicyFlaws(
           "make it a label of the service: '--label' in place of '--container-label', or 'deploy.labels' in a compose file",
       })),
   );
+  for (const { name, labels, networkIds } of services) {
+    const unused = networkIds.includes('host') ? Object.keys(labels).filter(isPolicyLabel) : [];
+    if (unused.length > 0 && readLabel('shoal.policy', labels) !== 'off')
+      flaws.push({
+        ...({ scope: 'service', name, isMistake: true } as const),
+        text: `it is on the network host, where ${unused.join(' and ')} cannot protect it`,
+        remedy: "put it on an overlay network, or remove the labels and use the host's firewall",
+      });
+  }
   const objects = [...services.map((one) => ({ ...one, scope: 'service' as const })), ...others];
   for (const { scope, name, labels } of objects)
     for (const rule of readLabel('shoal.accept', labels) ?? []) {

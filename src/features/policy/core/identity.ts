@@ -1,3 +1,5 @@
+import { BENCH_NAME } from '../../../tools/bench/wire/objects.js';
+
 /**
  * Who sends or receives a packet. All tasks of a service have one identity. Identities are made of names, as rules are,
  * so a service that is removed and deployed again keeps its permissions.
@@ -32,4 +34,9 @@ export function identifyEndpoint(
 ): Identity {
   if (endpoint.service !== undefined) return { kind: 'service', name: endpoint.service.name };
   return isOnIngressNetwork ? { kind: 'ingress' } : { kind: 'attachment', name: endpoint.name };
+}
+
+/** Returns false for the load of `shoal bench`. A sender cannot hide behind that name, because the destination decides. */
+export function isUsersFlow({ destination }: { readonly destination: IdentityKey }): boolean {
+  return !destination.startsWith(`${BENCH_NAME}-`, destination.indexOf(':') + 1);
 }

@@ -1,5 +1,11 @@
 /** This file defines what the labels of policy mean. All executors must agree with `evaluatePolicy`. */
 import { readLabel } from '../../../model/labels.js';
+import {
+  findAcceptMode,
+  POLICY_SCOPES,
+  type PolicyLabels,
+  type PolicyScope,
+} from '../../../model/policy-modes.js';
 import type { AcceptRule, Ports, RuleProtocol, RuleSource } from '../../../model/policy-rules.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
@@ -8,15 +14,6 @@ import type { Identity } from './identity.js';
 export type PolicyMode = 'audit' | 'enforce';
 /** An `audited` flow passes, but would be denied in the mode `enforce`. */
 export type Verdict = 'allowed' | 'audited' | 'denied';
-export type PolicyScope = 'service' | 'network' | 'swarm';
-
-/** The labels that bear on one destination on one network. */
-export interface PolicyLabels {
-  /** An attachment has none. */
-  readonly service?: Labels | undefined;
-  readonly network: Labels;
-  readonly swarm: Labels;
-}
 
 export interface ScopedRule extends AcceptRule {
   readonly scope: PolicyScope;
@@ -50,25 +47,11 @@ export interface PolicyDecision {
   readonly rule?: ScopedRule;
 }
 
-const SCOPES: readonly PolicyScope[] = ['service', 'network', 'swarm'];
-
-/** Returns whether an object's own labels say anything about incoming flows. */
-export function setsPolicy(labels: Labels | undefined): boolean {
-  return labels?.['shoal.policy'] !== undefined || labels?.['shoal.accept'] !== undefined;
-}
-
-/**
- * Returns `undefined` for a destination that is open. The nearest object with a label of policy sets the mode, so a
- * swarm in the mode `audit` never weakens a service that has rules. The rules of all three objects add up.
- */
+/** Returns `undefined` for a destination that is open. The rules of service, network and swarm add up. */
 export function readPolicy(labels: PolicyLabels): Policy | undefined {
-  const scope = SCOPES.find((each) => setsPolicy(labels[each]));
-  // The networks of `shoal bench` carry only its own traffic, which the swarm's default would stop.
-  if (scope === undefined || (scope === 'swarm' && 'shoal.bench' in labels.network))
-    return undefined;
-  const mode = readLabel('shoal.policy', labels[scope] ?? {}) ?? 'enforce';
+  const { mode, scope } = findAcceptMode(labels);
   if (mode === 'off') return undefined;
-  const rules = SCOPES.flatMap((each) => {
+  const rules = POLICY_SCOPES.flatMap((each) => {
     const own = labels[each] ?? {};
     const stack = own[NAMESPACE_LABEL];
     return (readLabel('shoal.accept', own) ?? []).map((rule) => ({ ...rule, scope: each, stack }));

@@ -1,5 +1,6 @@
 import ipaddr from 'ipaddr.js';
 import { readLabel } from '../../../model/labels.js';
+import { findReachMode } from '../../../model/policy-modes.js';
 import { INTERNET6, NOT_INTERNET, type ReachRule } from '../../../model/policy-rules.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import { coversPort, type FlowAttempt, type PolicyMode } from './policy.js';
@@ -12,10 +13,9 @@ export interface Reach {
 
 /** Returns `undefined` if the tasks may reach everything. Modes and rules combine as in `readPolicy`. */
 export function readReach(service: Labels, swarm: Labels): Reach | undefined {
-  const [own, shared] = [service, swarm].map((labels) => readLabel('shoal.reach', labels));
-  if (own === undefined && shared === undefined) return undefined;
-  const mode = readLabel('shoal.policy', service, own === undefined ? swarm : {}) ?? 'enforce';
-  return mode === 'off' ? undefined : { mode, rules: [...(own ?? []), ...(shared ?? [])] };
+  const mode = findReachMode(service, swarm);
+  if (mode === 'off') return undefined;
+  return { mode, rules: [service, swarm].flatMap((one) => readLabel('shoal.reach', one) ?? []) };
 }
 
 /** The reference for the firewall's rules. @param destination An address, or `host` for the task's own node. */

@@ -1,11 +1,13 @@
 /** This file turns counted flows into rules. */
 import { compareNames } from '../../../base/compare-names.js';
 import { readLabel } from '../../../model/labels.js';
+import { findAcceptMode, findReachMode, listPolicyModes } from '../../../model/policy-modes.js';
 import {
   ACCEPT_RULES,
   type AcceptRule,
   formatAcceptRule,
   formatReachRule,
+  isPolicyLabel,
   isRuleKeyword,
   joinRules,
   type Ports,
@@ -26,15 +28,17 @@ export interface SwarmLabels {
   readonly services: ReadonlyMap<string, Labels>;
   readonly networks: ReadonlyMap<string, Labels>;
   readonly swarm: Labels;
+  /** The names of each service's networks, of which one may be `host`. */
+  readonly networksOf: ReadonlyMap<string, readonly string[]>;
 }
 
 const UNKNOWN_NOTE =
   "No rule but 'any' allows the flows of unknown senders. A few are normal: they are the first packets of new tasks, which TCP repeats.";
 
 export interface SuggestOptions {
-  /** The labels set the mode `audit`, and otherwise `enforce`. */
+  /** The labels set the mode `audit` for services that enforce nothing yet, and otherwise `enforce`. */
   readonly audit?: boolean;
-  /** The rules allow also the flows that were denied. */
+  /** The rules allow also the flows that were denied, or would be now. */
   readonly denied?: boolean;
 }
 
@@ -55,10 +59,26 @@ export function suggestLabels(
   const labels = all.services.get(service) ?? {};
   if (readLabel('shoal.policy', labels) === 'off')
     return { labels: {}, notes: ['It is left out, because it has the label shoal.policy=off.'] };
+  const networks = all.networksOf.get(service) ?? [];
+  // The result replaces an earlier one, which may be the source of the present labels.
+  const keep = (reason: string) => ({
+    labels: Object.fromEntries(Object.entries(labels).filter(([name]) => isPolicyLabel(name))),
+    notes: [`Its labels stay as they are, because ${reason}.`],
+  });
+  if (networks.includes('host')) return keep('policy has no effect on the network host');
+  const [outgoing, ...incoming] = listPolicyModes(labels, {
+    networks: networks.map((name) => all.networks.get(name) ?? {}),
+    swarm: all.swarm,
+  });
+  const modes = new Set(outgoing === 'off' ? incoming : [outgoing, ...incoming]);
+  const isAudited = options.audit && !modes.has('enforce');
+  if (options.audit && !isAudited && modes.size > 1)
+    return keep('the mode audit would open what it enforces, and enforce would deny more');
   const find = (name: string) => all.services.get(name);
   const unruled = listUnruled(edges, labels, all);
-  const denied = options.denied ? new Set<Edge>() : findDenied(unruled);
+  const denied = options.denied ? new Set<Edge>() : findDenied(unruled, labels, all);
   const notes = new Set<string>();
+  if (options.audit && !isAudited) notes.add('It keeps the mode enforce, which it has already.');
   const accepted: AcceptRule[] = [];
   const reached: ReachRule[] = [];
   for (const edge of unruled.filter((one) => !denied.has(one))) {
@@ -91,18 +111,16 @@ export function suggestLabels(
     ([name, rules]) => [name, [...new Set(rules)]] as const,
   );
   if (entries.some(([, rules]) => rules.length > RULES_MAX))
-    return {
-      labels: {},
-      notes: [`It is left out, because it would need more than ${RULES_MAX} rules.`],
-    };
+    return keep(`it would need more than ${RULES_MAX} rules`);
   const suggested = Object.fromEntries(entries.map(([name, rules]) => [name, joinRules(rules)]));
   // A rule for a whole protocol may also allow a flow that was denied.
   const left = listUnruled([...denied], { ...labels, ...suggested }, all).map(
     (edge) => `${formatPeer(edge)} (${formatEdgePort(edge)})`,
   );
-  if (left.length > 0) notes.add(`These flows stay denied: ${listFlowNames([...new Set(left)])}.`);
+  const fate = isAudited ? 'get no rule, and pass in the mode audit' : 'stay denied';
+  if (left.length > 0) notes.add(`These flows ${fate}: ${listFlowNames([...new Set(left)])}.`);
   return {
-    labels: { 'shoal.policy': options.audit ? 'audit' : 'enforce', ...suggested },
+    labels: { 'shoal.policy': isAudited ? 'audit' : 'enforce', ...suggested },
     notes: [...notes],
   };
 }
@@ -132,13 +150,27 @@ function listUnruled<One extends Edge>(
   });
 }
 
-/** Returns the denied edges, and those that passed only before a denial: a permission that was taken away must not return. */
-function findDenied(edges: readonly SwarmEdge[]): Set<Edge> {
+/**
+ * Returns the edges that the present labels deny, or that passed only before a denial: a permission that was taken away
+ * must not return.
+ *
+ * @param edges No rule allows these.
+ */
+function findDenied(edges: readonly SwarmEdge[], service: Labels, all: SwarmLabels): Set<Edge> {
+  const { networks, swarm } = all;
+  const modeOf = (edge: Edge) =>
+    isOutside(edge)
+      ? findReachMode(service, swarm)
+      : findAcceptMode({ service, network: networks.get(edge.network) ?? {}, swarm }).mode;
   const keyOf = (edge: Edge) => formatEdgeKey({ ...edge, verdict: 'denied' });
   const deniedAtMs = new Map(
     edges.flatMap((edge) => (edge.verdict === 'denied' ? [[keyOf(edge), edge.lastMs]] : [])),
   );
-  return new Set(edges.filter((edge) => edge.lastMs <= (deniedAtMs.get(keyOf(edge)) ?? -1)));
+  return new Set(
+    edges.filter(
+      (edge) => modeOf(edge) === 'enforce' || edge.lastMs <= (deniedAtMs.get(keyOf(edge)) ?? -1),
+    ),
+  );
 }
 
 /** Returns whether a rule allows an edge to the outside. Only `any` is sure to cover many addresses. */

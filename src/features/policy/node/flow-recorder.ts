@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import type { Logger } from '../../../base/logger.js';
 import type { CountedFlows } from '../../../dataplane/overlay/index.js';
-import { type Edge, FlowHistory, FlowTotals, type NodeFlows } from '../index.js';
+import { type Edge, FlowHistory, FlowTotals, isUsersFlow, type NodeFlows } from '../index.js';
 import { FlowFile } from './flow-file.js';
 import type { OutsideFlows } from './outside-flows.js';
 
@@ -102,7 +102,7 @@ export class FlowRecorder {
   #add({ flows, overflow }: CountedFlows): void {
     const before = this.#networkNames;
     this.#networkNames = new Map(this.#options.networks().map(({ vni, spec }) => [vni, spec.name]));
-    const edges = flows.map(({ vni, ...flow }) => ({
+    const edges = flows.filter(isUsersFlow).map(({ vni, ...flow }) => ({
       network: this.#networkNames.get(vni) ?? before.get(vni) ?? `vni-${vni}`,
       ...flow,
     }));

@@ -12,6 +12,7 @@ import {
   REPORTED_OUTCOMES_MAX,
   type RefusedFlow,
 } from '../../../tools/health/problems/index.js';
+import { withRouteNetworks } from '../../../model/route-networks.js';
 import { createEvaluator } from '../core/verdicts.js';
 import {
   type Edge,
@@ -116,7 +117,7 @@ export function checkPolicies({ manager, assignments }: SwarmView): PolicyFlaw[]
   if (manager === undefined) return [];
   const { services, networks, cluster } = assignments;
   return findPolicyFlaws(
-    services.map(({ id, name, labels, networks }) => ({
+    withRouteNetworks(services).map(({ id, name, labels, networks }) => ({
       name,
       labels,
       networkIds: networks.map(({ target }) => target),

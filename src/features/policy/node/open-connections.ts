@@ -14,6 +14,7 @@ import {
   formatEdgeKey,
   formatIdentity,
   identifyEndpoint,
+  isUsersFlow,
 } from '../index.js';
 
 /**
@@ -71,7 +72,7 @@ export async function listOpenEdges({
       edges.set(formatEdgeKey(edge), { ...edge, count: 0, open, firstAgeMs: 0, lastAgeMs: 0 });
     }
   }
-  return [...edges.values()].slice(0, EDGES_MAX);
+  return [...edges.values()].filter(isUsersFlow).slice(0, EDGES_MAX);
 }
 
 /** Returns none if the task has just ended. */

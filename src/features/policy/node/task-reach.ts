@@ -40,8 +40,8 @@ export class TaskReach implements EgressHooks {
     void this.#deps.apply();
   }
 
-  isEnforced(id: string): boolean {
-    return this.#deps.data.rows.of('reach').get(id)?.mode === 'enforce';
+  isRestricted(id: string): boolean {
+    return this.#deps.data.rows.of('reach').has(id);
   }
 
   /** Follows the assignments. */

@@ -4,6 +4,7 @@ import { EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js';
 import { clientOf } from '../../../../cli/flags.js';
 import { findNode } from '../../../../cli/node-reference.js';
 import { printJson } from '../../../../cli/output.js';
+import { markProbeSequence } from '../../../../dataplane/core/policy.js';
 import {
   explainTrace,
   sightings,
@@ -46,7 +47,7 @@ export async function trace(target: string, flags: TraceFlags): Promise<number> 
   const asked = isManager(nodes)
     ? nodes.filter((node) => node === from || node.state === 'ready')
     : [from];
-  const watch = { run: newRun(), service, sequence: 2 * randomInt(1, 2 ** 31) };
+  const watch = { run: newRun(), service, sequence: markProbeSequence(randomInt(2 ** 31)) };
   await onEach(asked, async (node) => {
     node.tasks = await perform(client, node, 'watch', watch, watched);
   });

@@ -1,18 +1,23 @@
 import { json, type Reply } from '../../../../api/index.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
 import type { Assignments } from '../../../../control/index.js';
+import { withRouteNetworks } from '../../../../model/route-networks.js';
 import { type CheckedSwarm, checkFlow } from '../../../../features/policy/index.js';
+import { usesHostNetwork } from '../../../../model/service-model.js';
 import { invalidRequest } from '../../../../model/swarm-error.js';
 
 /** Returns the labels and networks as this node knows them. */
 export function checkedSwarmOf({ cluster, networks, nodes, services }: Assignments): CheckedSwarm {
   const overlays = new Map(networks.flatMap(({ id, spec }) => (spec.ingress ? [] : [[id, spec]])));
-  const checked = services.map(({ name, labels, networks: targets, virtualIps }) => ({
-    name,
-    labels,
-    networks: targets.flatMap(({ target }) => overlays.get(target) ?? []),
-    addresses: virtualIps.flatMap(({ address }) => (address ? withoutPrefix(address) : [])),
-  }));
+  const checked = withRouteNetworks(services).map(
+    ({ name, labels, networks: targets, virtualIps }) => ({
+      name,
+      labels,
+      networks: targets.flatMap(({ target }) => overlays.get(target) ?? []),
+      isOnHost: usesHostNetwork({ networks: targets }),
+      addresses: virtualIps.flatMap(({ address }) => (address ? withoutPrefix(address) : [])),
+    }),
+  );
   return {
     labels: cluster.policyLabels ?? {},
     services: new Map(checked.map((one) => [one.name, one])),

@@ -65,6 +65,8 @@ export interface ServiceFacts
 
 export interface Labelled {
   readonly scope: Extract<LabelScope, 'node' | 'swarm' | 'network'>;
+  /** Only a network has it. */
+  readonly id?: string;
   readonly name: string;
   readonly labels: Labels;
 }

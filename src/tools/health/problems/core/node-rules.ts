@@ -4,6 +4,7 @@ import { readFaultNodes } from '../../../../model/older-texts.js';
 import type { Condition } from '../../../../model/problem-codes.js';
 import type { ReportedFault } from '../wire/node-report.js';
 import type { NodeFacts } from './facts.js';
+import { listProtectedOn } from './policy-facts.js';
 import {
   earliest,
   exactly,
@@ -168,7 +169,12 @@ function findMargin({ nodes, self }: RuleContext, lost: readonly NodeFacts[]) {
 
 const lostAgents: Rule = (context) =>
   context.nodes.filter(hasLostAgent).map((node) => ({
-    ...createSwarmProblem('agent_down', { ...context, node, margin: findMargin(context, [node]) }),
+    ...createSwarmProblem('agent_down', {
+      ...context,
+      node,
+      margin: findMargin(context, [node]),
+      guarded: listProtectedOn(context, node),
+    }),
     ...aboutAway(context, [node]),
     severity: node.state === 'down' && !isRetired(node) ? 'failure' : 'warning',
   }));

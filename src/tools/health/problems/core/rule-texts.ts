@@ -10,6 +10,7 @@ import type {
   ReportedPath,
 } from '../wire/node-report.js';
 import type { Facts, Labelled, NodeFacts, ServiceFacts } from './facts.js';
+import { findUndonePolicy } from './policy-facts.js';
 import type { RuleContext } from './rule.js';
 import { adviseOnMemory, adviseOnTask } from './task-advice.js';
 import {
@@ -57,6 +58,16 @@ const withoutQuorum = ({ staleMs }: View) => [
   ...(staleMs === undefined ? [] : [`this node's state is ${formatSpan(staleMs)} old`]),
 ];
 const when = (isTrue: unknown, sentence: string) => (isTrue ? [sentence] : []);
+function describeUndonePolicy({ context, service }: OfService) {
+  const { labels, weakened } = findUndonePolicy(context, service);
+  const evidence = [
+    ...when(labels.length > 0, `the rollback has undone the change of ${listWords(labels)}`),
+    ...weakened.map(
+      (change) => `it has changed the mode of ${change}, in which flows without a rule pass`,
+    ),
+  ];
+  return { evidence: context.isPublic ? [] : evidence, isWeaker: weakened.length > 0 };
+}
 const describeMargin = ({ margin }: Margin) =>
   when(
     margin,
@@ -188,12 +199,19 @@ export const createSwarmProblem = defineProblems({
     evidence: describeMargin(f),
     remedy: `start or reconnect ${f.node.name} (${f.node.address}); if it is gone for good, ${adviseOnRemoval(f)}`,
   }),
-  agent_down: ({ node, ...f }: View & Margin & { node: NodeFacts }) => ({
+  agent_down: ({
+    node,
+    ...f
+  }: View & Margin & { node: NodeFacts; guarded: readonly string[] }) => ({
     text: `the agent of ${node.name} is away${node.isForwarding ? ', while its data process still forwards' : ''}`,
     evidence: [
       node.state === 'down'
         ? `${node.name} counts as down, so other nodes send its tasks nothing, and replace them`
         : `the tasks of ${node.name} run on, but nothing restarts them, and its tables grow old`,
+      ...when(
+        f.guarded.length > 0 && node.state !== 'down',
+        `the network policy of ${listWords(f.guarded)} drops flows from tasks that have started since, also of allowed clients, because ${node.name} does not know them`,
+      ),
       ...when(
         f.hasEncryption,
         `'shoal node rm' of another node would now cut ${node.name} off from encrypted networks until its agent is back`,
@@ -343,18 +361,22 @@ export const createSwarmProblem = defineProblems({
   }),
   'update_paused/failed': (f: OfService & { state: string; message: string }) => ({
     text: `the ${f.state === 'paused' ? 'update' : 'rollback'} of ${f.service.name} is paused`,
-    evidence: [quote(f, f.message)],
+    evidence: [quote(f, f.message), ...describeUndonePolicy(f).evidence],
     remedy: `${f.state === 'paused' ? `run 'shoal service rollback ${f.service.name}', or ` : ''}correct the service and update it again; ${listTasks(f.service)} shows the failed task`,
   }),
   'update_paused/unplaced': (f: Unplaced) => ({
     text: `the update of ${f.service.name} waits: ${quote(f, f.task.status.error)}`,
     remedy: `run 'shoal service rollback ${f.service.name}', or ${adviseOnPlacement(f, f.obstacles)}`,
   }),
-  update_rolled_back: (f: OfService & { task: TaskObject | undefined }) => ({
-    text: `the update of ${f.service.name} failed, and was rolled back`,
-    evidence: f.task ? [`a new task failed: ${describeEnd(f, f.task)}`] : [],
-    remedy: `correct the update and repeat it; ${listTasks(f.service)} shows the failed task`,
-  }),
+  update_rolled_back(f: OfService & { task: TaskObject | undefined }) {
+    const { evidence, isWeaker } = describeUndonePolicy(f);
+    return {
+      severity: isWeaker ? 'warning' : undefined,
+      text: `the update of ${f.service.name} failed, and was rolled back${evidence.length > 0 ? ' together with its network policy' : ''}`,
+      evidence: [...(f.task ? [`a new task failed: ${describeEnd(f, f.task)}`] : []), ...evidence],
+      remedy: `correct the update and repeat it; ${listTasks(f.service)} shows the failed task`,
+    };
+  },
   tasks_unhealthy(f: Sick & { name: string; nodes: Nodes }) {
     const setting = f.isOfLabel
       ? `the labels shoal.check in 'shoal service inspect ${f.name}' with what the program serves, and correct them with --label-add`

@@ -229,7 +229,7 @@ function localServices({ assignments, tasks: runtime }: SwarmView<'tasks'>): Ser
 
 function listLabelled({ manager, assignments }: SwarmView): Labelled[] {
   const networks = assignments.networks.map(
-    ({ spec: { name, labels } }): Labelled => ({ scope: 'network', name, labels }),
+    ({ id, spec: { name, labels } }): Labelled => ({ scope: 'network', id, name, labels }),
   );
   if (manager === undefined) return networks;
   const nodes = manager.nodes().map(

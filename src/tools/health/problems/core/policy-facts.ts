@@ -1,0 +1,50 @@
+/** Says what a problem of a node or a service means for network policy. */
+import { describeWeakening, listPolicyModes } from '../../../../model/policy-modes.js';
+import { isPolicyLabel } from '../../../../model/policy-rules.js';
+import { listNetworks } from '../../../../model/service-model.js';
+import type { Labels } from '../../../../model/swarm-model.js';
+import type { Facts, NodeFacts, ServiceFacts } from './facts.js';
+
+function listModes({ labelled }: Facts, { stored }: ServiceFacts, labels: Labels) {
+  const targets = stored === undefined ? [] : listNetworks(stored.spec);
+  return listPolicyModes(labels, {
+    networks: targets.map(({ target }) => labelled.find(({ id }) => id === target)?.labels ?? {}),
+    swarm: labelled.find(({ scope }) => scope === 'swarm')?.labels ?? {},
+  });
+}
+
+/** Returns the names of the services that deny unknown senders, and run on the node. */
+export function listProtectedOn(facts: Facts, { id }: NodeFacts): string[] {
+  return facts.services
+    .filter(({ tasks }) =>
+      tasks.some((task) => task.nodeId === id && task.status.state === 'running'),
+    )
+    .filter((service) => listModes(facts, service, service.labels).includes('enforce', 1))
+    .map(({ name }) => name);
+}
+
+export interface UndonePolicy {
+  /** These labels of policy were different in the failed update. */
+  readonly labels: readonly string[];
+  readonly weakened: readonly string[];
+}
+
+/** An automatic rollback keeps no spec of the failed update, but its tasks have their service's labels. */
+export function findUndonePolicy(facts: Facts, service: ServiceFacts): UndonePolicy {
+  const { stored, tasks, labels } = service;
+  const [newest] = tasks.toSorted((a, b) => b.specVersion - a.specVersion);
+  const isUndone =
+    stored?.previousSpec === undefined &&
+    newest !== undefined &&
+    newest.specVersion > (stored?.specVersion ?? 0);
+  const failed = isUndone ? newest.serviceLabels : labels;
+  return {
+    labels: Object.keys({ ...failed, ...labels }).filter(
+      (name) => isPolicyLabel(name) && failed[name] !== labels[name],
+    ),
+    weakened: describeWeakening(
+      listModes(facts, service, failed),
+      listModes(facts, service, labels),
+    ),
+  };
+}
