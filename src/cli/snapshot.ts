@@ -122,6 +122,11 @@ export function explainRestore(snapshot: SnapshotInfo): string {
     '  - changes made after the snapshot are lost, and the swarm state of this node is replaced;',
     `  - the ${managers} managers in the snapshot become workers; promote them again afterwards;`,
     '  - nodes reconnect if this node has the address of a manager they know; others must join again;',
+    ...(snapshot.objects['credential']
+      ? [
+          "  - revoked credentials return, unless this node is a running manager of that swarm: check 'shoal access ls';",
+        ]
+      : []),
     '  - stop all other managers of that swarm first: otherwise two swarms with the same id run.',
   ].join('\n');
 }

@@ -50,4 +50,4 @@ export type { StoreChange } from './store/index.js';
 export { blocksOfNode, subnetConflict } from './store/index.js';
 export type { AssignedCertificate } from './wire/certificate-model.js';
 export type { ControlAddress, NodeRegistration } from './wire/model.js';
-export { CLIENT_NAME } from './wire/protocol.js';
+export { CLIENT_NAME, RESTRICTED_NAME } from './wire/protocol.js';

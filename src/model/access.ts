@@ -43,3 +43,21 @@ export interface Credential extends Rights {
 
 export const hasExpired = ({ expiresAtMs }: Pick<Credential, 'expiresAtMs'>, nowMs: number) =>
   expiresAtMs !== undefined && nowMs > expiresAtMs;
+
+/** Only a certificate has a lifetime. */
+export type CredentialRequest = Rights &
+  Pick<Credential, 'name'> &
+  ({ readonly kind: 'ssh' } | { readonly kind: 'certificate'; readonly lifeMs: number });
+
+/** A certificate has the contents of the three files that the docker CLI needs for TLS. */
+export interface IssuedCredential {
+  /** Absent for an admin's certificate below `ACCESS_LEVEL`, which the swarm does not list. */
+  readonly id?: string;
+  readonly caPem?: string;
+  readonly certPem?: string;
+  readonly keyPem?: string;
+}
+
+/** The forced command of an ssh key narrows its connection with this route, whose answer has this header. */
+export const SSH_LOGIN_PATH = '/shoal/v1/ssh-login';
+export const SSH_LOGIN_HEADER = 'Shoal-Login';

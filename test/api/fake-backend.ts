@@ -1,8 +1,7 @@
+import type { Credential, CredentialRequest, IssuedCredential } from '../../src/model/access.js';
 import type {
   ApiBackend,
   AttachRequest,
-  ClientCertificate,
-  ClientCertificateRequest,
   DetachRequest,
   FlowsAnswer,
   FlowsQuery,
@@ -79,6 +78,8 @@ const INACTIVE: LocalSwarm = {
 
 /** An in-memory swarm with just enough behaviour for all routes. */
 export class FakeBackend implements ApiBackend, SwarmManager {
+  readonly credentialRows = new Map<string, Credential>();
+  hasQuorum = true;
   /** Arguments of each write, in order. */
   readonly asked: unknown[][] = [];
   /** Error of the next write. */
@@ -385,9 +386,28 @@ export class FakeBackend implements ApiBackend, SwarmManager {
     return { restored: path };
   }
 
-  async clientCertificate(request: ClientCertificateRequest): Promise<ClientCertificate> {
-    this.#ask('clientCertificate', request);
-    return { caPem: PEM, certPem: PEM, keyPem: PEM };
+  async fresh(): Promise<number | undefined> {
+    return this.hasQuorum ? undefined : 1;
+  }
+
+  credentials(): Credential[] {
+    return [...this.credentialRows.values()];
+  }
+
+  credential(id: string): Credential | undefined {
+    return this.credentialRows.get(id);
+  }
+
+  async createCredential(request: CredentialRequest): Promise<IssuedCredential> {
+    this.#ask('createCredential', request);
+    const id = `credential${this.asked.length}`;
+    this.credentialRows.set(id, { ...request, id, createdAtMs: 0 });
+    return request.kind === 'ssh' ? { id } : { id, caPem: PEM, certPem: PEM, keyPem: PEM };
+  }
+
+  async revokeCredential(id: string): Promise<void> {
+    this.#ask('revokeCredential', id);
+    this.credentialRows.delete(id);
   }
 
   async explainRecovery(): Promise<unknown> {

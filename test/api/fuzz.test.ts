@@ -201,6 +201,7 @@ t.test('accepts or refuses random bodies', async (t) => {
     '/shoal/v1/attachments',
     '/shoal/v1/detach',
     '/shoal/v1/client-certificate',
+    '/shoal/v1/credentials',
   ];
   await fc.assert(
     fc.asyncProperty(fc.constantFrom(...routes), body, async (route, content) => {

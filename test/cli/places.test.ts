@@ -14,6 +14,7 @@ import { root, scratch, shoal } from './shoal.js';
  */
 const EXPECTED: Readonly<Record<CommandPlace, string>> = {
   any: `status; top; top services; ui; flows; address ls; history; port-forward; certificate; recover; import; reload;
+    access ssh-key ls revoke;
     service create update scale rollback ls ps inspect rm logs exec rebalance run; stack deploy history rollback ls services ps rm;
     secret create ls inspect rm; config create ls inspect rm; volume ls export import move pin release rm;
     network attachments create ls inspect rm prune connect disconnect move-ingress; policy check suggest;

@@ -1,6 +1,8 @@
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch, skipUnless, TestLab } from './support/lab.js';
+import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, run, start, until } from './support/process.js';
 
 const skip = skipUnless('docker');
 
@@ -32,3 +34,69 @@ t.test(
     t.not((await from(lab.lab.node('node2').address, ...tls)).code, 0, 'on a worker');
   },
 );
+
+const STACK = `
+services:
+  web:
+    image: host
+    command: [sh, -c, 'while echo tick; do sleep 1; done']
+    stop_grace_period: 1s`;
+
+t.test('a revoked certificate fails on all managers', { skip, timeout: 240_000 }, async (t) => {
+  const extraFlags = ['--tls-address', '0.0.0.0:2376'];
+  const lab = await TestLab.up(t, { nodes: 3, managers: 3, extraFlags });
+  const folder = scratch(t);
+  const admin = async (line: string) => {
+    const { code, stdout, stderr } = await lab.shoal('node1', ...line.split(' '));
+    if (code !== 0) throw new Error(`${line}: ${stderr}`);
+    return stdout;
+  };
+  /** Returns the arguments of `run` for a client on that node, which uses its TLS port. */
+  const holding = (name: string, node: string, line: string) => {
+    const [program = '', ...words] = line.split(' ');
+    const argv = [...(program === 'shoal' ? shoalArgv : [program]), ...words];
+    const tls = { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: join(folder, name) };
+    const env = { ...tls, DOCKER_HOST: 'tcp://127.0.0.1:2376', SHOAL_SOCKET: '', HOME: folder };
+    return [lab.lab.commandIn(node, argv), { env }] as const;
+  };
+  await admin(`certificate --out ${folder}/ci --name ci --role deployer --stack shop --grant host`);
+  await admin(`certificate --out ${folder}/eye --name eye --role viewer`);
+  t.match(await admin('access ls'), / ci +certificate +deployer .* shop +host\n.* eye /);
+  writeFileSync(join(folder, 'stack.yml'), STACK);
+  const deploy = `shoal stack deploy -c ${folder}/stack.yml --wait shop`;
+  t.match(await run(...holding('ci', 'node2', deploy)), { code: 0 });
+  t.match(await run(...holding('ci', 'node3', `shoal certificate --out ${folder}/more`)), {
+    code: 1,
+    stderr: /deployer.*admin/,
+  });
+
+  const streams = [
+    ['node1', 'docker events --since 0', /./],
+    ['node2', 'docker service logs -f shop_web', /tick/],
+    ['node3', 'shoal service exec shop_web tail -f /etc/passwd', /root/],
+  ] as const;
+  const running = streams.map(([node, line]) => start(t, ...holding('ci', node, line)));
+  await admin('service update --detach --label-add a=1 shop_web');
+  await until('the streams are open', 3 * EVENT_TIMEOUT_MS, () =>
+    streams.every(([, , pattern], at) => pattern.test(running[at]?.output() ?? '')),
+  );
+  await admin(`snapshot save ${folder}/before`);
+  t.ok(running.every(({ child }) => child.exitCode === null));
+  const startMs = performance.now();
+  await lab.call('node1', 'DELETE', '/shoal/v1/credentials/ci');
+  await Promise.all(running.map(({ finished }) => finished));
+  t.comment(`all clients ended ${Math.round(performance.now() - startMs)} ms after the request`);
+  const listNodes = (name: string, node: string) => run(...holding(name, node, 'docker node ls'));
+  for (const [node] of streams)
+    t.match(await listNodes('ci', node), { code: 1, stderr: /is revoked/ }, node);
+  t.match(await listNodes('eye', 'node3'), { code: 0 });
+  const history = await admin('history');
+  t.match(history, /service +shop_web .*\bci\b/);
+  t.match(history, /is revoked/);
+
+  for (const node of ['node2', 'node3']) await lab.lab.stopAgent(node);
+  t.match(await listNodes('eye', 'node1'), { code: 1, stderr: /a manager with a quorum/ });
+  await admin(`snapshot restore --force ${folder}/before`);
+  t.notMatch(await admin('access ls'), / ci /, 'a snapshot does not undo the revocation');
+  t.match(await listNodes('eye', 'node1'), { code: 0 });
+});

@@ -140,6 +140,30 @@ t.test('a laptop uses a swarm', { skip, timeout: 900_000 }, async (t) => {
     });
   });
 
+  await t.test('an ssh key has its role with both clients, until it is revoked', async (t) => {
+    const keys = readFileSync(file('user.pub'), 'utf8');
+    const line = await sh('shoal access ssh-key --name eye --role viewer other.pub');
+    writeFileSync(file('user.pub'), keys + line);
+    // The host `closed` is reached with that key.
+    const limited = url.replace('@node', '@closed');
+    const isOld = /version 2[0-7]\./.test(await sh('docker --version'));
+    // An older docker refuses a path, which the forced command does not need.
+    const docker = `docker -H ${isOld ? 'ssh://root@closed' : limited}`;
+    const clients = [`shoal -H ${limited}`, docker];
+    const streams = [];
+    for (const client of clients) {
+      t.match(await sh(`${client} service ls`), /shop_web/);
+      t.match(await attempt(`${client} service rm shop_web`), { code: 1, stderr: /viewer/ });
+      streams.push(await background(`${client} service logs -f --tail 1 shop_db`, /tick/));
+    }
+    t.match(await attempt('ssh closed id </dev/null'), { code: 0, stdout: /^$/ });
+    t.equal(await sh('shoal access revoke eye'), 'eye\n');
+    t.match(JSON.parse(await sh('shoal history --json eye')).at(-1), { by: 'root', via: 'ssh' });
+    await Promise.all(streams.map(({ finished }) => finished));
+    for (const client of clients)
+      t.match(await attempt(`${client} service ls`), { code: 1, stderr: /is revoked/ }, client);
+  });
+
   await t.test('a command waits for an agent that was killed', async (t) => {
     await lab.lab.stopAgent('node1', 'SIGKILL');
     t.match(await attempt('shoal doctor'), { code: 1, stderr: /^shoal: on root@node: no agent/ });

@@ -135,9 +135,6 @@ export function createBackend(
     explainRecovery: () => explainRecovery(node.manager),
     recover: async () => ({ nodeId: await node.forceNewCluster() }),
 
-    clientCertificate: async ({ name, lifeMs }) =>
-      node.manager.apiCertificate({ use: 'client', name, names: [], addresses: [], lifeMs }),
-
     flows: (query) => listFlows(active(), query),
     publishedPorts: async () => {
       await active().data.refresh();

@@ -1,9 +1,14 @@
-import type { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
-import type { ApiServer, TcpListener, TlsMaterial } from '../../api/index.js';
+import {
+  type ApiServer,
+  admitCredential,
+  admitUnlisted,
+  type TcpListener,
+  type TlsMaterial,
+} from '../../api/index.js';
 import { errorMessage } from '../../base/error.js';
-import { CLIENT_NAME, type Manager } from '../../control/index.js';
+import { CLIENT_NAME, type Manager, RESTRICTED_NAME } from '../../control/index.js';
 import { type AgentConfig, type ApiTls, ConfigError } from '../host/config.js';
 import type { Log } from '../host/log.js';
 import type { Reloader } from '../host/reloader.js';
@@ -63,18 +68,17 @@ export function configureTls(
   files: ApiTls['files'],
   listener: Pick<TcpListener, 'useTls'>,
 ): () => void {
-  if (files === undefined) return useSwarmCa(options, (material) => listener.useTls(material));
-  useFiles(files, listener);
-  return options.reloader.handle([], () => useFiles(files, listener));
+  const identify = identifyClients(options.node, files === undefined);
+  const use = (material: TlsMaterial) => listener.useTls({ ...material, identify });
+  if (files === undefined) return useSwarmCa(options, use);
+  useFiles(files, use);
+  return options.reloader.handle([], () => useFiles(files, use));
 }
 
-function useFiles(
-  files: NonNullable<ApiTls['files']>,
-  listener: Pick<TcpListener, 'useTls'>,
-): void {
+function useFiles(files: NonNullable<ApiTls['files']>, use: (material: TlsMaterial) => void): void {
   const read = (path: string) => readFileSync(path, 'utf8');
   try {
-    listener.useTls({ certPem: read(files.cert), keyPem: read(files.key), caPem: read(files.ca) });
+    use({ certPem: read(files.cert), keyPem: read(files.key), caPem: read(files.ca) });
   } catch (error) {
     throw new ConfigError(
       { code: 'CONFIG_INVALID', key: 'tls-cert' },
@@ -91,9 +95,8 @@ function useSwarmCa(
   let isStopped = false;
   const renew = (manager: Manager | undefined = node.active?.manager) => {
     if (manager === undefined || isStopped) return;
-    issueMaterial(manager, config, (certificate) => isClient(certificate, node)).then(
-      use,
-      (error) => log.error({ error: errorMessage(error) }, 'issuing the API certificate failed'),
+    issueMaterial(manager, config).then(use, (error) =>
+      log.error({ error: errorMessage(error) }, 'issuing the API certificate failed'),
     );
   };
   node.onManager((manager) => {
@@ -111,11 +114,7 @@ function useSwarmCa(
   };
 }
 
-async function issueMaterial(
-  manager: Manager,
-  config: AgentConfig,
-  accepts: (certificate: X509Certificate) => boolean,
-): Promise<TlsMaterial> {
+async function issueMaterial(manager: Manager, config: AgentConfig): Promise<TlsMaterial> {
   const interfaces = Object.values(networkInterfaces()).flatMap((all) => all ?? []);
   const addresses = interfaces.map(({ address }) => address.split('%', 1)[0] ?? '');
   const material = await manager.apiCertificate({
@@ -125,16 +124,26 @@ async function issueMaterial(
     addresses: [...new Set(['127.0.0.1', '::1', ...addresses])],
     lifeMs: CERTIFICATE_LIFE_MS,
   });
-  return { ...material, accepts };
+  return { ...material, caPem: material.caPem + (await manager.restrictedRoots()) };
 }
 
-/** Whether this swarm issued the certificate to an API client. Nodes have certificates of the same CA. */
-function isClient(certificate: X509Certificate, node: OwnNode): boolean {
-  const manager = node.active?.manager;
-  const lines = certificate.subject.split('\n');
-  return (
-    manager !== undefined &&
-    lines.includes(`OU=${CLIENT_NAME}`) &&
-    lines.includes(`O=${manager.group.clusterId}`)
-  );
+/** @param isSwarmCa Nodes have certificates of that CA too, so only those issued to clients count. */
+function identifyClients(node: OwnNode, isSwarmCa: boolean): NonNullable<TlsMaterial['identify']> {
+  const findManager = () => node.active?.manager;
+  return async (socket, certificate) => {
+    // The attributes are not escaped here, and one that is repeated is an array.
+    const {
+      O,
+      OU,
+      UID: id,
+    } = { ...certificate.toLegacyObject().subject } as Record<string, unknown>;
+    const isOwn = O !== undefined && O === findManager()?.group.clusterId;
+    if (isOwn && (OU === CLIENT_NAME || OU === RESTRICTED_NAME) && typeof id === 'string') {
+      const from = socket.remoteAddress ?? '';
+      return admitCredential(socket, { id, kind: 'certificate', from }, findManager);
+    }
+    if (!isSwarmCa) return OU === RESTRICTED_NAME ? undefined : admitUnlisted(socket, certificate);
+    if (!isOwn || OU !== CLIENT_NAME || id !== undefined) return undefined;
+    return admitUnlisted(socket, certificate, () => findManager()?.trusts(certificate) ?? true);
+  };
 }

@@ -4,8 +4,6 @@ import { managerStarting, SwarmError } from '../../model/swarm-error.js';
 import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
 import type {
   AttachRequest,
-  ClientCertificate,
-  ClientCertificateRequest,
   DetachRequest,
   FlowsAnswer,
   FlowsQuery,
@@ -76,9 +74,6 @@ export interface ApiBackend {
    * `follow` when `signal` aborts; new tasks of a followed service are included.
    */
   logs(query: TaskLogQuery, signal: AbortSignal): AsyncIterable<readonly TaskLogRecord[]>;
-
-  /** A certificate for TCP clients, issued by the swarm's CA. Managers only. */
-  clientCertificate(request: ClientCertificateRequest): Promise<ClientCertificate>;
 
   /** The classic Swarm API, if enabled. */
   readonly classic?: ClassicCommands;

@@ -27,6 +27,7 @@ const RULES = [
     'read',
     /^POST \/(?:images\/(?:blob|missing|commit)|bench\/(?:control|endpoint|trial)|session)$/,
   ],
+  ['read', /^POST \/ssh-login$/],
   // These only read.
   ['read', /^POST \/(?:swarm-flows|rebalance\/plan|snapshot\/inspect|discovery\/list|auth)$/],
   ['read', /^POST \/(?:diagnose\/[^/]+|node-volumes\/[^/]+\/[^/]+\/summary)$/],

@@ -105,6 +105,10 @@ export const AGENT_RULES = {
   'GET /shoal/v1/ui/load': forManagers(admin),
 
   'POST /shoal/v1/client-certificate': admin,
+  'GET /shoal/v1/credentials': admin,
+  'POST /shoal/v1/credentials': admin,
+  'DELETE /shoal/v1/credentials/:id': admin,
+  'POST /shoal/v1/ssh-login': admin,
   'POST /shoal/v1/reload': admin,
   'GET /shoal/v1/snapshot': admin,
   'POST /shoal/v1/snapshot/inspect': admin,

@@ -1,3 +1,4 @@
+import type { Credential, CredentialRequest, IssuedCredential } from '../../model/access.js';
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
 import type { HistoryItem, RequestItem } from '../../model/history.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
@@ -38,6 +39,13 @@ export interface SwarmManager {
   wholeHistory(): readonly HistoryItem[];
   /** Never waits, and never throws. */
   recordRequest(item: RequestItem): void;
+  /** Resolves to `undefined` once a quorum has confirmed that the local state is current, or else to its age in milliseconds. */
+  fresh(): Promise<number | undefined>;
+
+  credentials(): readonly Credential[];
+  credential(id: string): Credential | undefined;
+  createCredential(request: CredentialRequest): Promise<IssuedCredential>;
+  revokeCredential(id: string): Promise<void>;
 
   nodes(): readonly NodeView[];
   updateNode(id: string, version: number, spec: NodeSpec): Promise<void>;

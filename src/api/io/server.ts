@@ -31,6 +31,7 @@ import { API_VERSION } from '../wire/system-json.js';
 import { adminCaller, authorize } from './admission.js';
 import { type Call, json, type Route, type ServedRoute } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
+import { CredentialRefusal } from './credentials.js';
 import { EventStreams } from './events.js';
 import { Gateway } from './gateway.js';
 import {
@@ -48,6 +49,7 @@ import { LogStreams } from './logs.js';
 import { RequestRecorder } from './recorder.js';
 import { blobRoutes } from './routes/blobs.js';
 import { classicRoutes } from './routes/classic.js';
+import { credentialRoutes } from './routes/credentials.js';
 import { networkRoutes } from './routes/networks.js';
 import { nodeRoutes } from './routes/nodes.js';
 import {
@@ -172,6 +174,7 @@ export class ApiServer {
       ...taskRoutes(backend, logs),
       ...unregisteredImageRoutes,
       ...shoalRoutes(backend),
+      ...credentialRoutes(backend, (socket, caller) => this.#callers.set(socket, caller)),
       ...this.#gateway.routes(),
       ...(nodes ? otherNodeRoutes(nodes, (...request) => this.onRequest(...request)) : []),
       ...routes,
@@ -202,7 +205,7 @@ export class ApiServer {
 
   /** Serves the API on a TCP port too. @throws ApiError API_SOCKET_TAKEN, API_SOCKET_REFUSED */
   async openTcp(address: ListenAddress, security: 'tls' | 'none'): Promise<TcpListener> {
-    const listener = await openTcp(this.#server, address, security, this.#log);
+    const listener = await openTcp(this.accept.bind(this), address, security, this.#log);
     this.#tcpListeners.push(listener);
     return listener;
   }
@@ -298,7 +301,7 @@ export class ApiServer {
 
   /** Every request and upgrade passes here. @throws ApiError API_FORBIDDEN */
   async #admit(request: IncomingMessage, match: RouteMatch) {
-    const caller = this.#callers.get(request.socket)?.() ?? adminCaller(request.socket);
+    const caller = this.#findCaller(request);
     this.#recorder.begin(request, caller, match.name);
     refuseCrossSite(request);
     const sources = {
@@ -306,6 +309,15 @@ export class ApiServer {
       taskOfExec: (id: string) => this.#gateway.taskOfExec(id),
     };
     return { caller, params: await authorize(sources, caller, request, match) };
+  }
+
+  #findCaller({ socket }: IncomingMessage): Caller {
+    try {
+      return this.#callers.get(socket)?.() ?? adminCaller(socket);
+    } catch (error) {
+      if (error instanceof CredentialRefusal) this.#recorder.reject(error.holder, error.message);
+      throw error;
+    }
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {

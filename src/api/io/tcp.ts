@@ -1,5 +1,5 @@
 import type { X509Certificate } from 'node:crypto';
-import type { Server as HttpServer, IncomingMessage } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import { createServer as createTcpServer, type Server, type Socket } from 'node:net';
 import {
   createServer as createTlsServer,
@@ -9,7 +9,10 @@ import {
 import { portHolder } from '../../base/io/port-holder.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
+import type { Caller } from '../../model/access.js';
 import { ApiError } from '../wire/errors.js';
+import { adminCaller } from './admission.js';
+import { admitUnlisted } from './credentials.js';
 
 /** Open connections on the port; further ones are dropped. */
 export const TCP_CONNECTIONS_MAX = 512;
@@ -20,8 +23,8 @@ export interface TlsMaterial {
   readonly keyPem: string;
   /** CAs of client certificates. */
   readonly caPem: string;
-  /** Further checks of a client certificate. */
-  accepts?(certificate: X509Certificate): boolean;
+  /** Says who holds a certificate of those CAs; `undefined` rejects it. By default an admin does. */
+  identify?(socket: Socket, certificate: X509Certificate): Promise<(() => Caller) | undefined>;
 }
 
 export interface TcpListener {
@@ -32,23 +35,29 @@ export interface TcpListener {
 }
 
 /**
- * Listens on a TCP port and passes accepted connections to `server`. TLS requires a client certificate.
+ * Listens on a TCP port and passes accepted connections to `serve`. TLS requires a client certificate.
  * Without TLS every client that reaches the port has root access to this host.
  *
  * @throws ApiError API_SOCKET_TAKEN, API_SOCKET_REFUSED
  */
 export async function openTcp(
-  server: HttpServer,
+  serve: (socket: Socket, caller: () => Caller) => void,
   { host, port }: ListenAddress,
   security: 'tls' | 'none',
   log: Logger,
 ): Promise<TcpListener> {
   const open = new Set<Socket>();
   let material: TlsMaterial | undefined;
-  const accept = (socket: Socket) => {
+  const accept = async (socket: Socket) => {
     open.add(socket);
-    socket.once('close', () => open.delete(socket));
-    server.emit('connection', socket);
+    socket.once('close', () => open.delete(socket)).on('error', () => socket.destroy());
+    const admin = adminCaller(socket);
+    const caller =
+      security === 'none' ? () => admin : await identify(socket as TLSSocket, material);
+    if (caller === undefined) {
+      log.warn({ remote: admin.from }, 'API client certificate rejected');
+      socket.destroy();
+    } else if (!socket.destroyed) serve(socket, caller);
   };
   const listener: Server =
     security === 'none'
@@ -62,13 +71,7 @@ export async function openTcp(
             minVersion: 'TLSv1.2',
             handshakeTimeout: HANDSHAKE_MS_MAX,
           },
-          (socket) => {
-            if (isAuthorized(socket, material)) accept(socket);
-            else {
-              log.warn({ remote: socket.remoteAddress }, 'API client certificate rejected');
-              socket.destroy();
-            }
-          },
+          accept,
         );
   listener.maxConnections = TCP_CONNECTIONS_MAX;
   listener.on('tlsClientError', (error: Error, socket: TLSSocket) => {
@@ -110,10 +113,10 @@ export function refuseCrossSite({ socket, method, headers }: IncomingMessage): v
     throw new ApiError({ code: 'API_FORBIDDEN' }, 'requests of other web sites are not allowed');
 }
 
-function isAuthorized(socket: TLSSocket, material: TlsMaterial | undefined): boolean {
+function identify(socket: TLSSocket, material: TlsMaterial | undefined) {
   const certificate = socket.getPeerX509Certificate();
-  if (!socket.authorized || certificate === undefined || material === undefined) return false;
-  return material.accepts?.(certificate) ?? true;
+  if (!socket.authorized || certificate === undefined || material === undefined) return undefined;
+  return (material.identify ?? admitUnlisted)(socket, certificate);
 }
 
 function listenOn(listener: Server, host: string, port: number): Promise<void> {

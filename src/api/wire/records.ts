@@ -160,19 +160,6 @@ export interface RecoverRequest {
   readonly force: boolean;
 }
 
-export interface ClientCertificateRequest {
-  /** Common name of the certificate. */
-  readonly name: string;
-  readonly lifeMs: number;
-}
-
-/** Contents of the three files that the docker CLI needs for TLS. */
-export interface ClientCertificate {
-  readonly caPem: string;
-  readonly certPem: string;
-  readonly keyPem: string;
-}
-
 export type AttachTarget =
   | { readonly kind: 'netns'; readonly path: string }
   | { readonly kind: 'pid'; readonly pid: number }

@@ -9,12 +9,7 @@ import {
 } from '../../model/releases.js';
 import { badRequest } from './errors.js';
 import { flag, read } from './fields.js';
-import type {
-  ClientCertificateRequest,
-  FlowsQuery,
-  HistoryQuery,
-  RecoverRequest,
-} from './records.js';
+import type { FlowsQuery, HistoryQuery, RecoverRequest } from './records.js';
 
 const HISTORY_LIMIT_MAX = 10_000;
 const FLOWS_LIMIT_MAX = 10_000;
@@ -63,7 +58,7 @@ export function readEncryptionRequest(body: unknown): EncryptionRequest {
   return read(encryptionBody, body);
 }
 
-const turnPart = z.string().regex(/^[\w.-]{1,64}$/, 'expected letters, digits, . - and _');
+export const turnPart = z.string().regex(/^[\w.-]{1,64}$/, 'expected letters, digits, . - and _');
 const turnBody = z.discriminatedUnion('action', [
   z.object({
     action: z.literal('take'),
@@ -96,19 +91,6 @@ export function readTurnHeader(header: string | string[] | undefined): TurnRef |
   if (header === undefined) return undefined;
   const [stack, id] = String(header).split('/');
   return readTurnRef(stack, id);
-}
-
-const CERTIFICATE_DAYS_MAX = 3_650;
-const DAY_MS = 86_400_000;
-
-const certificateBody = z.object({
-  name: z.string().regex(/^[\w][\w.@-]{0,62}$/, 'expected a name of letters, digits, . @ - and _'),
-  days: z.int().min(1).max(CERTIFICATE_DAYS_MAX),
-});
-
-export function readClientCertificate(body: unknown): ClientCertificateRequest {
-  const { name, days } = read(certificateBody, body);
-  return { name, lifeMs: days * DAY_MS };
 }
 
 const DISCOVERY_CHARS_MAX = 512;

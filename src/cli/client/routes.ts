@@ -1,7 +1,6 @@
 /** What the agent's routes answer. All imports are types, so a command loads nothing through this file. */
 import type { RecoveryReport } from '../../agent/swarm/recovery-report.js';
 import type {
-  ClientCertificate,
   FlowsAnswer,
   HostAnswer,
   LocalAttachment,
@@ -11,6 +10,7 @@ import type {
 import type { NodeEntry } from '../../control/index.js';
 import type { CheckAnswer } from '../../features/policy/core/check.js';
 import type { SwarmFlows } from '../../features/policy/wire/flows.js';
+import type { Credential, IssuedCredential } from '../../model/access.js';
 import type { EncryptionStatus } from '../../model/encryption.js';
 import type { HistoryItem } from '../../model/history.js';
 import type { PathStatus } from '../../model/path-status.js';
@@ -41,7 +41,9 @@ export interface ShoalAnswers {
   'GET flows': FlowsAnswer;
   'GET history': readonly HistoryItem[];
   'POST reload': ReloadResult;
-  'POST client-certificate': ClientCertificate;
+  'POST client-certificate': IssuedCredential;
+  'POST credentials': IssuedCredential;
+  'GET credentials': readonly Credential[];
   'GET recover': RecoveryReport;
   'POST recover': { readonly nodeId?: string };
 

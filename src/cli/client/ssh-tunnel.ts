@@ -1,5 +1,5 @@
 import { dirname } from 'node:path/posix';
-import type { Duplex, Readable } from 'node:stream';
+import { type Duplex, PassThrough, type Readable } from 'node:stream';
 import { quoteWord } from '../../base/shell-words.js';
 import { lacksDialStdio } from '../../model/older-texts.js';
 import { CliError } from '../error.js';
@@ -39,9 +39,12 @@ export class SshTunnel {
     const session = await this.#ssh.start(dialScript(this.#path));
     const failed = session.exit.then((exit) => Promise.reject(this.#explainExit(exit)));
     const timer = setTimeout(session.kill, GREETING_MS_MAX);
-    await Promise.race([awaitGreeting(session.stdout), failed]).finally(() => clearTimeout(timer));
-    const tunnel = new Tunnel(session.stdout, session.stdin);
+    // The tunnel speaks first: that tells the forced command of an ssh key that its client is not docker.
+    const input = new PassThrough();
+    const tunnel = new Tunnel(input, session.stdin);
     failed.catch((error) => tunnel.destroy(error));
+    await Promise.race([awaitGreeting(session.stdout), failed]).finally(() => clearTimeout(timer));
+    session.stdout.pipe(input);
     return tunnel;
   }
 

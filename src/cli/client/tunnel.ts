@@ -7,7 +7,6 @@ import {
   createServer,
   type Http2Session,
 } from 'node:http2';
-import { connect } from 'node:net';
 import { Duplex, type Readable, type Writable } from 'node:stream';
 import { joinStreams } from '../../base/io/join-streams.js';
 
@@ -47,39 +46,37 @@ function joinPipes(input: Readable, output: Writable): Duplex {
 const widen = (session: Http2Session) => session.setLocalWindowSize(4 * STREAM_WINDOW_BYTES);
 
 /**
- * Connects each stream of the tunnel to a unix socket, until `input` ends.
+ * Connects each stream of the tunnel to a socket of its own, until `input` ends.
  *
  * @param explain Says why a connection failed.
  */
 export function serveTunnel(
   input: Readable,
   output: Writable,
-  path: string,
+  open: () => Promise<Duplex>,
   explain: (error: NodeJS.ErrnoException) => Promise<string>,
 ): Promise<void> {
   const server = createServer(OPTIONS).on('session', widen);
   server.on('stream', (stream) => {
-    const socket = connect({ path, allowHalfOpen: true });
     const refuse = async (error: NodeJS.ErrnoException) => {
       const reason = encodeURI(await explain(error));
       if (stream.closed || stream.destroyed) return;
       stream.respond({ ':status': 502, reason, code: error.code }, { endStream: true });
     };
     stream.on('error', () => {});
-    socket.once('error', refuse).once('connect', () => {
-      socket.off('error', refuse);
+    open().then((socket) => {
       if (stream.closed || stream.destroyed) return void socket.destroy();
       stream.respond({ ':status': 200 });
       // `close` first sends what the socket has answered.
       joinStreams(stream, socket, (side) => (side === socket ? socket.destroy() : stream.close()));
-    });
+    }, refuse);
   });
   output.write(GREETING);
   server.emit('connection', joinPipes(input, output));
   return new Promise((resolve) => input.on('end', resolve).on('error', () => resolve()));
 }
 
-/** The near end of a tunnel, after the greeting. */
+/** The near end of a tunnel. Its input begins after the greeting. */
 export class Tunnel {
   readonly #session: ClientHttp2Session;
 

@@ -17,6 +17,7 @@ export {
   issueCertificate,
   newJoinToken,
   publicTrust,
+  restrictedRoots,
 } from './io/authority.js';
 export { JoinAttempt, type Joined, renewIdentity } from './io/ca-client.js';
 export { CaServer, type CaServerBackend, type CaServerStats } from './io/ca-service.js';

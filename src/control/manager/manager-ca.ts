@@ -1,16 +1,18 @@
 import { assert } from '../../base/assert.js';
 import { newId } from '../../base/io/ids.js';
+import { ACCESS_LEVEL, type CredentialRequest, type IssuedCredential } from '../../model/access.js';
 import type { NodeId, NodeObject, NodeSpec } from '../../model/swarm-model.js';
 import {
   type CaServerBackend,
   type CaState,
+  issueApiCertificate,
   issueCertificate,
   makeIdentity,
   type NodeIdentity,
   publicTrust,
   rawPublicKeyOf,
 } from '../identity/index.js';
-import type { CommandBody } from '../store/index.js';
+import { type CommandBody, clusterLevel } from '../store/index.js';
 import type { NodeRegistration } from '../wire/model.js';
 import { certifiedRoleOf, type ManagerGroup } from './manager-group.js';
 
@@ -43,6 +45,36 @@ export function caBackend(group: ManagerGroup): CaServerBackend {
       return { nodeId: id as NodeId, role: row === undefined ? role : certifiedRoleOf(row) };
     },
   };
+}
+
+/** @throws SwarmError `SWARM_UNSUPPORTED` below `ACCESS_LEVEL`, except for an admin's certificate. */
+export async function issueCredential(
+  group: ManagerGroup,
+  request: CredentialRequest,
+  propose: (command: CommandBody) => Promise<string>,
+): Promise<IssuedCredential> {
+  const id = newId();
+  if (request.kind === 'ssh')
+    return { id: await propose({ kind: 'credential_create', credential: { ...request, id } }) };
+  const { lifeMs, ...holder } = request;
+  const { ca, clusterId } = group;
+  const atMs = group.nowMs();
+  const use = holder.role === 'admin' ? 'client' : 'restricted';
+  const leaf = {
+    use,
+    clusterId,
+    name: holder.name,
+    names: [],
+    addresses: [],
+    atMs,
+    lifeMs,
+  } as const;
+  if (use === 'client' && clusterLevel(group.replica.state) < ACCESS_LEVEL)
+    return issueApiCertificate(ca, leaf);
+  const files = await issueApiCertificate(ca, { ...leaf, credentialId: id });
+  const { certIssuerPublicKey: issuer } = await publicTrust(ca);
+  const credential = { ...holder, id, issuer, expiresAtMs: atMs + lifeMs };
+  return { ...files, id: await propose({ kind: 'credential_create', credential }) };
 }
 
 /** Issues a manager's certificate for the private key `seed` of this node. */

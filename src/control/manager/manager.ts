@@ -1,3 +1,4 @@
+import type { X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
 import { assert } from '../../base/assert.js';
@@ -5,6 +6,7 @@ import { formatHostPort } from '../../base/host-port.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
 import { waitAtMost } from '../../base/io/wait-at-most.js';
+import type { Credential, CredentialRequest, IssuedCredential } from '../../model/access.js';
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import type { HistoryItem, RequestItem } from '../../model/history.js';
@@ -73,6 +75,7 @@ import {
   publicTrust,
   readPeerCertificate,
   refuseExternalCas,
+  restrictedRoots,
   startRotation,
   trustBundle,
 } from '../identity/index.js';
@@ -97,10 +100,11 @@ import {
   underlayBlocks,
   withNodeProblem,
 } from '../store/index.js';
+import { rootsOf } from '../transport/certificates.js';
 import type { ListenerStats } from '../transport/listener.js';
 import { parseMemberContext } from '../wire/member-context.js';
 import { LeaderTasks } from './leader-tasks.js';
-import { caBackend } from './manager-ca.js';
+import { caBackend, issueCredential } from './manager-ca.js';
 import { dispatchBackend } from './manager-dispatch.js';
 import type { ManagerHooks } from './manager-feature.js';
 import type { ManagerGroup } from './manager-group.js';
@@ -361,6 +365,31 @@ export class Manager {
   ): Promise<ApiCertificate> {
     const { ca, clusterId } = this.group;
     return issueApiCertificate(ca, { ...request, clusterId, atMs: this.group.nowMs() });
+  }
+
+  restrictedRoots(): Promise<string> {
+    return restrictedRoots(this.group.ca);
+  }
+
+  /** Returns whether the issuer of a verified certificate is still a root CA of the swarm. */
+  trusts(certificate: X509Certificate): boolean {
+    return rootsOf(trustBundle(this.group.ca)).some((root) => certificate.checkIssued(root));
+  }
+
+  credentials(): Credential[] {
+    return [...this.#state.rows('credential')];
+  }
+
+  credential(id: string): Credential | undefined {
+    return this.#state.row('credential', id);
+  }
+
+  createCredential(request: CredentialRequest): Promise<IssuedCredential> {
+    return issueCredential(this.group, request, (command) => this.#propose(command));
+  }
+
+  async revokeCredential(id: string): Promise<void> {
+    await this.#propose({ kind: 'credential_revoke', id });
   }
 
   /** Called after each log entry with its changes. @returns Unsubscribes. */

@@ -10,3 +10,5 @@ export const WORKER_NAME = 'swarm-worker';
 /** Organizational units (OU) of client and server certificates for the Docker API over TCP. */
 export const CLIENT_NAME = 'swarm-client';
 export const API_NAME = 'swarm-api';
+/** The OU of the certificates of viewers and deployers, and the common name of their issuer. */
+export const RESTRICTED_NAME = 'swarm-restricted';

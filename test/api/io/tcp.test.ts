@@ -4,6 +4,7 @@ import { request } from 'node:http';
 import { request as requestTls } from 'node:https';
 import { join } from 'node:path';
 import t from 'tap';
+import { admitUnlisted } from '../../../src/api/index.js';
 import { privateKeyOf, rawPublicKeyOf } from '../../../src/base/io/ed25519.js';
 import {
   createAuthority,
@@ -97,7 +98,10 @@ t.test('TLS accepts only clients with a valid certificate', async (t) => {
   t.type(await get(port, client), 'string', 'nobody, before the port has a certificate');
   entrance.useTls({
     ...ca.server,
-    accepts: ({ subject }) => subject.split('\n').includes(`OU=${CLIENT_NAME}`),
+    identify: async (socket, certificate) =>
+      certificate.toLegacyObject().subject.OU === CLIENT_NAME
+        ? admitUnlisted(socket, certificate)
+        : undefined,
   });
   t.equal(await get(port, client), 200);
   t.type(await get(port, trusted), 'string', 'none');

@@ -2,7 +2,6 @@ import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { selectHistory } from '../../core/selection.js';
 import { readAttach, readDetach } from '../../wire/attach-requests.js';
 import {
-  readClientCertificate,
   readFlowsQuery,
   readHistoryQuery,
   readPath,
@@ -26,12 +25,6 @@ export function shoalRoutes(backend: ApiBackend): Route[] {
     plainRoute('POST', '/shoal/v1/detach', async (call) =>
       json(await backend.detach(readDetach(await call.body()))),
     ),
-    plainRoute('POST', '/shoal/v1/client-certificate', async (call) => {
-      const request = readClientCertificate(await call.body());
-      requireManager(backend);
-      const { caPem, certPem, keyPem } = await backend.clientCertificate(request);
-      return json({ caPem, certPem, keyPem }, 201);
-    }),
     plainRoute('GET', '/shoal/v1/status', async () => json(await backend.status())),
     plainRoute('GET', '/shoal/v1/flows', async (call) =>
       json(await backend.flows(readFlowsQuery(call.query))),

@@ -4,7 +4,14 @@ import { assert } from '../../../base/assert.js';
 import { spkiOf } from '../../../base/io/ed25519.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
 import { BACKDATE_MS, digestOf, type IssuerFacts } from '../../transport/certificates.js';
-import { API_NAME, CLIENT_NAME, MANAGER_NAME, WORKER_NAME } from '../../wire/protocol.js';
+import { joinPem } from '../../wire/pem.js';
+import {
+  API_NAME,
+  CLIENT_NAME,
+  MANAGER_NAME,
+  RESTRICTED_NAME,
+  WORKER_NAME,
+} from '../../wire/protocol.js';
 import { issuerChain, issuingRoot, trustBundle } from '../core/ca-state.js';
 import type { CaState } from '../wire/ca-state.js';
 import { formatJoinToken, joinSecret } from '../wire/token.js';
@@ -13,6 +20,8 @@ import { loadX509, pemOf, signerOf, wholeSeconds, type X509 } from './x509.js';
 const CA_LIFE_MS = 20 * 365 * 86_400_000;
 const CA_KEY = { name: 'ECDSA', namedCurve: 'P-256' } as const;
 const SIGNING = { name: 'ECDSA', hash: 'SHA-256' } as const;
+/** RFC 4519 §2.39. */
+const UID = '0.9.2342.19200300.100.1.1';
 
 export interface Authority {
   readonly caPem: string;
@@ -59,15 +68,22 @@ export function initialCaState({ caPem, caKeyPem }: Authority): CaState {
 /**
  * Cross-signs the root CA `caPem` with `by`, so that peers that trust `by` accept it. Valid as long as both
  * root CAs are.
+ *
+ * @param commonName Replaces the names of both.
  */
-export async function crossSign(by: Authority, caPem: string): Promise<string> {
+export async function crossSign(
+  by: Authority,
+  caPem: string,
+  commonName?: string,
+): Promise<string> {
   const x509 = await loadX509();
   const issuer = new x509.X509Certificate(by.caPem);
   const root = new x509.X509Certificate(caPem);
+  const name = commonName === undefined ? undefined : nameOf(x509, [['CN', commonName]]);
   const crossSigned = await x509.X509CertificateGenerator.create(
     {
-      issuer: issuer.subjectName,
-      subject: root.subjectName,
+      issuer: name ?? issuer.subjectName,
+      subject: name ?? root.subjectName,
       publicKey: root.publicKey,
       notBefore: new Date(Math.max(issuer.notBefore.getTime(), root.notBefore.getTime())),
       notAfter: new Date(Math.min(issuer.notAfter.getTime(), root.notAfter.getTime())),
@@ -81,6 +97,21 @@ export async function crossSign(by: Authority, caPem: string): Promise<string> {
     webcrypto,
   );
   return pemOf(crossSigned);
+}
+
+/**
+ * Returns the root CA's key under another name. No chain leads from the root CA to what this one issues, so a server
+ * that trusts the root CA and knows no roles, such as an agent of release 0.5, refuses restricted certificates.
+ */
+function restrictedRoot(root: Pick<CaState, 'rootPem' | 'rootKeyPem'>): Promise<string> {
+  const caPem = root.rootPem;
+  return crossSign({ caPem, caKeyPem: root.rootKeyPem }, caPem, RESTRICTED_NAME);
+}
+
+/** Returns the PEM of the CAs of restricted certificates: one for each root CA of `trustBundle`. */
+export async function restrictedRoots(state: CaState): Promise<string> {
+  const roots = state.rotation === undefined ? [state] : [state, state.rotation];
+  return joinPem(await Promise.all(roots.map(restrictedRoot)));
 }
 
 /** The key id from the CA's certificate; RFC 5280 §4.2.1.2 allows several ways to derive it. */
@@ -144,6 +175,7 @@ export async function issueNodeCertificate(
 interface Leaf extends Pick<NodeCertificateRequest, 'clusterId' | 'atMs' | 'lifeMs'> {
   readonly unit: string;
   readonly name: string;
+  readonly credentialId?: string;
   readonly publicKey: PublicKeyType;
   readonly uses: string[];
   readonly alternativeNames: JsonGeneralName[] | undefined;
@@ -159,6 +191,7 @@ async function issueLeaf(x509: X509, authority: Authority, leaf: Leaf): Promise<
         ['O', leaf.clusterId],
         ['OU', leaf.unit],
         ['CN', leaf.name],
+        ...(leaf.credentialId === undefined ? [] : [[UID, leaf.credentialId] as const]),
       ]),
       notBefore: wholeSeconds(atMs - BACKDATE_MS),
       notAfter: wholeSeconds(Math.min(atMs + leaf.lifeMs, ca.notAfter.getTime())),
@@ -179,7 +212,10 @@ async function issueLeaf(x509: X509, authority: Authority, leaf: Leaf): Promise<
 }
 
 export interface ApiCertificateRequest {
-  readonly use: 'server' | 'client';
+  /** A `client` is an admin. */
+  readonly use: 'server' | 'client' | 'restricted';
+  /** The row of the store that has a client's rights. */
+  readonly credentialId?: string;
   readonly clusterId: ClusterId;
   /** Common name. */
   readonly name: string;
@@ -204,7 +240,9 @@ export async function issueApiCertificate(
   request: ApiCertificateRequest,
 ): Promise<ApiCertificate> {
   const x509 = await loadX509();
-  const { rootPem: caPem, rootKeyPem: caKeyPem } = issuingRoot(state);
+  const root = issuingRoot(state);
+  const isRestricted = request.use === 'restricted';
+  const caPem = isRestricted ? await restrictedRoot(root) : root.rootPem;
   const keys = await webcrypto.subtle.generateKey(CA_KEY, true, ['sign', 'verify']);
   const isServer = request.use === 'server';
   const names = [
@@ -213,14 +251,14 @@ export async function issueApiCertificate(
   ];
   const leaf: Leaf = {
     ...request,
-    unit: isServer ? API_NAME : CLIENT_NAME,
+    unit: { server: API_NAME, client: CLIENT_NAME, restricted: RESTRICTED_NAME }[request.use],
     publicKey: keys.publicKey,
     uses: [x509.ExtendedKeyUsage[isServer ? 'serverAuth' : 'clientAuth']],
     alternativeNames: isServer ? names : undefined,
   };
-  const certPem = await issueLeaf(x509, { caPem, caKeyPem }, leaf);
+  const certPem = await issueLeaf(x509, { caPem, caKeyPem: root.rootKeyPem }, leaf);
   return {
-    certPem: certPem + issuerChain(state, 'worker', request.atMs),
+    certPem: isRestricted ? certPem : certPem + issuerChain(state, 'worker', request.atMs),
     keyPem: KeyObject.from(keys.privateKey).export({ format: 'pem', type: 'pkcs8' }).toString(),
     caPem: trustBundle(state),
   };

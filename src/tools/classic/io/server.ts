@@ -23,6 +23,8 @@ import { badRequest } from '../../../api/wire/errors.js';
 import { engineRequest } from '../../../api/wire/member-names.js';
 import { API_VERSION } from '../../../api/wire/system-json.js';
 import type { ListenAddress } from '../../../base/ip-address.js';
+import { attempt } from '../../../base/attempt.js';
+import type { Caller } from '../../../model/access.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Prng } from '../../../base/prng.js';
 import type { ClassicStrategy } from '../core/scheduler.js';
@@ -115,7 +117,12 @@ export class ClassicServer {
   }
 
   async #listen(address: ListenAddress, security: 'tls' | 'none'): Promise<void> {
-    this.#listener = await openTcp(this.#server, address, security, this.#log);
+    // The classic API knows no roles.
+    const serve = (socket: Duplex, caller: () => Caller) => {
+      if (attempt(caller)?.role === 'admin') this.#server.emit('connection', socket);
+      else answerRaw(socket, {}, '403 Forbidden', 'the classic endpoint needs the role admin');
+    };
+    this.#listener = await openTcp(serve, address, security, this.#log);
   }
 
   get port(): number {

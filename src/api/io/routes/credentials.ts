@@ -1,0 +1,54 @@
+import type { Duplex } from 'node:stream';
+import { type Caller, SSH_LOGIN_HEADER, SSH_LOGIN_PATH } from '../../../model/access.js';
+import { type ApiBackend, requireManager } from '../../core/backend.js';
+import { resolve } from '../../core/references.js';
+import {
+  readClientCertificate,
+  readCredential,
+  readSshLogin,
+} from '../../wire/credential-requests.js';
+import { conflict } from '../../wire/errors.js';
+import { empty, json, plainRoute, type Route, readingRoute } from '../call.js';
+import { admitCredential } from '../credentials.js';
+
+/** @param setCaller Sets the caller of a connection's further requests. */
+export function credentialRoutes(
+  backend: ApiBackend,
+  setCaller: (socket: Duplex, caller: () => Caller) => void,
+): Route[] {
+  const manager = () => requireManager(backend);
+  return [
+    plainRoute('POST', '/shoal/v1/client-certificate', async (call) => {
+      const request = readClientCertificate(await call.body());
+      return json(await manager().createCredential(request), 201);
+    }),
+    // Release 0.5 would ignore a role on the route above, and issue an admin's certificate.
+    plainRoute('POST', '/shoal/v1/credentials', async (call) => {
+      const request = readCredential(await call.body());
+      return json(await manager().createCredential(request), 201);
+    }),
+    readingRoute('GET', '/shoal/v1/credentials', () => json(manager().credentials())),
+    readingRoute('DELETE', '/shoal/v1/credentials/:id', async (call) => {
+      const all = manager().credentials();
+      const { id } = resolve('credential', call.param('id'), all, ({ name }) => [name]);
+      await manager().revokeCredential(id);
+      return empty(204);
+    }),
+    plainRoute('POST', SSH_LOGIN_PATH, ({ caller, query }) => {
+      if (caller.via !== 'socket')
+        throw conflict("only a new connection to the agent's socket can log in");
+      const { credential: id, user: name, from } = readSshLogin(query);
+      return {
+        kind: 'raw',
+        async serve({ socket }, response) {
+          const next =
+            id === undefined
+              ? (): Caller => ({ ...caller, name, via: 'ssh', from })
+              : await admitCredential(socket, { id, kind: 'ssh', from }, () => backend.manager);
+          setCaller(socket, next);
+          response.writeHead(204, { [SSH_LOGIN_HEADER]: 'done' }).end();
+        },
+      };
+    }),
+  ];
+}

@@ -1,0 +1,58 @@
+import * as z from 'zod';
+import { ADMIN_RIGHTS, type CredentialRequest, ROLES } from '../../model/access.js';
+import { GRANT_WANTED, parseGrant } from '../../model/grants.js';
+import { badRequest } from './errors.js';
+import { read } from './fields.js';
+import { turnPart } from './shoal-requests.js';
+
+const CERTIFICATE_DAYS_MAX = 3_650;
+const DAY_MS = 86_400_000;
+const STACKS_MAX = 64;
+const GRANTS_MAX = 128;
+
+const name = z
+  .string()
+  .regex(/^[\w][\w.@-]{0,62}$/, 'expected a name of letters, digits, . @ - and _');
+const days = z.int().min(1).max(CERTIFICATE_DAYS_MAX);
+const role = z.literal('admin', 'POST /shoal/v1/credentials issues the other roles').optional();
+
+export function readClientCertificate(body: unknown): CredentialRequest {
+  const asked = read(z.object({ name, days, role }), body);
+  return { ...ADMIN_RIGHTS, kind: 'certificate', name: asked.name, lifeMs: asked.days * DAY_MS };
+}
+
+const credentialBody = z.strictObject({
+  kind: z.enum(['certificate', 'ssh']),
+  name,
+  role: z.enum(ROLES),
+  stacks: z.array(turnPart).max(STACKS_MAX).default([]),
+  grants: z.array(z.string()).max(GRANTS_MAX).default([]),
+  days: days.optional(),
+});
+
+function readGrant(text: string): string {
+  const grant = parseGrant(text);
+  if (grant !== undefined) return grant;
+  throw badRequest(`'${text.slice(0, 80)}' is no grant: write ${GRANT_WANTED}`);
+}
+
+export function readCredential(body: unknown): CredentialRequest {
+  const { kind, days, ...asked } = read(credentialBody, body);
+  const { role, stacks, grants } = asked;
+  if (role === 'deployer' && stacks.length === 0)
+    throw badRequest('a deployer needs a stack: name one with --stack');
+  if (role !== 'deployer' && stacks.length + grants.length > 0)
+    throw badRequest(`the role ${role} has no stacks or grants: use --role deployer`);
+  const common = { ...asked, grants: grants.map(readGrant) };
+  if (kind === 'ssh' && days === undefined) return { ...common, kind };
+  if (kind === 'certificate' && days) return { ...common, kind, lifeMs: days * DAY_MS };
+  throw badRequest('a certificate needs days, and an ssh key has none');
+}
+
+const loginQuery = z.strictObject({
+  credential: z.string().min(1).max(64).optional(),
+  user: z.string().max(256).default(''),
+  from: z.string().max(64).default(''),
+});
+
+export const readSshLogin = (query: URLSearchParams) => read(loginQuery, Object.fromEntries(query));

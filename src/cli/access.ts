@@ -1,0 +1,156 @@
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import type { Command } from 'commander';
+import { attempt } from '../base/attempt.js';
+import { quoteWords } from '../base/shell-words.js';
+import { type Credential, hasExpired } from '../model/access.js';
+import { parseAgentAddress, SOCKET_DEFAULT } from './client/address.js';
+import { forEachArgument } from './each.js';
+import { usage } from './error.js';
+import {
+  addOptions,
+  clientOf,
+  type FlagValues,
+  repeatable,
+  SOCKET_FLAG,
+  type SocketFlags,
+} from './flags.js';
+import { shortId } from './format/units.js';
+import { formatTable, printJson } from './output.js';
+
+const ROLE_FLAG = ['--role <role>', 'viewer, deployer or admin'] as const;
+const COMMON_FLAGS = [
+  ['--name <name>', "name of the client, shown by 'shoal access ls' and in the history", 'client'],
+  repeatable('--stack <name>', 'stack that a deployer may change'),
+  repeatable('--grant <kind=name>', 'what a deployer may use beyond its stacks, such as port=8080'),
+  SOCKET_FLAG,
+] as const;
+
+type IssueFlags = FlagValues<typeof COMMON_FLAGS> & { readonly role: string };
+
+/** The type and the key of a line in an OpenSSH `.pub` file. */
+const PUBLIC_KEY = /^(?:ssh|ecdsa|sk)-[\w.@-]+ [A-Za-z0-9+/]+={0,2}(?=\s|$)/;
+
+const describeHolder = ({ name, role, stack = [], grant = [] }: IssueFlags) => ({
+  name,
+  role,
+  stacks: stack,
+  grants: grant,
+});
+
+/** Writes the files under the names that the docker CLI expects in `DOCKER_CERT_PATH`. */
+async function issueCertificate(flags: IssueFlags & { out: string; days: string }): Promise<void> {
+  const days = Number(flags.days);
+  if (!Number.isInteger(days) || days < 1)
+    throw usage(`--days must be a positive integer, not '${flags.days}'`);
+  const isAdmin = flags.role === 'admin' && !flags.stack && !flags.grant;
+  // Older agents have only the first route, on which they would ignore the role.
+  const path = isAdmin ? '/shoal/v1/client-certificate' : '/shoal/v1/credentials';
+  const body = { ...describeHolder(flags), kind: 'certificate', days };
+  const {
+    id,
+    caPem = '',
+    certPem = '',
+    keyPem = '',
+  } = await clientOf(flags).call('POST', path, body);
+  const folder = resolve(flags.out);
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  writeFileSync(join(folder, 'ca.pem'), caPem);
+  writeFileSync(join(folder, 'cert.pem'), certPem);
+  writeFileSync(join(folder, 'key.pem'), keyPem, { mode: 0o600 });
+  console.log(`Wrote ca.pem, cert.pem and key.pem to ${folder}, valid for ${days} days. To use them:
+
+  export DOCKER_HOST=tcp://MANAGER:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=${quoteWords([folder])}
+
+Keep key.pem secret: it grants ${isAdmin ? 'root access to' : `the role ${flags.role} on`} every manager that runs with --tls-address.
+${id ? `To revoke it: shoal access revoke ${shortId(id)}` : 'Only a rotation of the CA revokes it, because some managers run an older release.'}`);
+}
+
+async function addSshKey(file: string, flags: IssueFlags): Promise<void> {
+  const [key] = PUBLIC_KEY.exec(attempt(() => readFileSync(file, 'utf8')) ?? '') ?? [];
+  if (key === undefined)
+    throw usage(`cannot read a public key from '${file}': name a file such as id_ed25519.pub`);
+  const client = clientOf(flags);
+  const endpoint = parseAgentAddress(client.socketPath, process.env);
+  const path = endpoint.kind === 'tcp' ? SOCKET_DEFAULT : endpoint.path;
+  if (/\p{Cc}/u.test(path)) throw usage("the socket's path has a control character: rename it");
+  const body = { ...describeHolder(flags), kind: 'ssh' };
+  const { id = '' } = await client.call('POST', '/shoal/v1/credentials', body);
+  const command = quoteWords(['shoal', 'dial-stdio', '--credential', id, '--socket', path]);
+  // Within quotes, sshd knows only this one escape (sshd(8), AUTHORIZED_KEYS FILE FORMAT).
+  console.log(`restrict,command="${command.replaceAll('"', '\\"')}" ${key} ${flags.name}`);
+  console.error(
+    `Add this line to ~/.ssh/authorized_keys on each manager, for a user who may open the agent's socket.\nTo revoke it: shoal access revoke ${shortId(id)}`,
+  );
+}
+
+function formatCredentials(credentials: readonly Credential[], nowMs: number): string {
+  const day = (ms?: number) => (ms === undefined ? '-' : new Date(ms).toISOString().slice(0, 10));
+  return formatTable(
+    ['ID', 'NAME', 'KIND', 'ROLE', 'CREATED', 'EXPIRES', 'STACKS', 'GRANTS'],
+    credentials.map((one) => [
+      ...[shortId(one.id), one.name, one.kind, one.role, day(one.createdAtMs)],
+      hasExpired(one, nowMs) ? 'expired' : day(one.expiresAtMs),
+      ...[one.stacks, one.grants].map((list) => list.join(',') || '-'),
+    ]),
+  );
+}
+
+/** Declares `shoal certificate` and `shoal access …`. */
+export function addAccessCommands(program: Command): void {
+  const certificate = program
+    .command('certificate')
+    .description('Issue a client certificate for the Docker API over TLS')
+    .requiredOption('--out <folder>', 'folder for ca.pem, cert.pem and key.pem')
+    .option('--days <n>', 'validity in days', '365')
+    .option(...ROLE_FLAG, 'admin');
+  addOptions(certificate, COMMON_FLAGS)
+    .addHelpText(
+      'after',
+      `
+The certificate is valid for all managers whose agent runs with --tls-address, for example 0.0.0.0:2376.
+
+Examples:
+  shoal certificate --out ~/.docker/swarm
+  shoal certificate --out ./ci --name ci --role deployer --stack shop --days 30`,
+    )
+    .action(issueCertificate);
+  const access = program
+    .command('access')
+    .description('Add ssh keys with a role, and list and revoke keys and certificates');
+  const sshKey = access
+    .command('ssh-key')
+    .argument('<file>', 'public key')
+    .description('Give an ssh key a role, and print its line for authorized_keys')
+    .requiredOption(...ROLE_FLAG);
+  addOptions(sshKey, COMMON_FLAGS)
+    .addHelpText(
+      'after',
+      '\nExamples:\n  shoal access ssh-key --name ci --role deployer --stack shop ci.pub',
+    )
+    .action(addSshKey);
+  access
+    .command('ls')
+    .alias('list')
+    .description('List the client certificates and ssh keys')
+    .option('--json', 'print JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal access ls')
+    .action(async (flags: SocketFlags<'json'>) => {
+      const credentials = await clientOf(flags).call('GET', '/shoal/v1/credentials');
+      if (flags.json) printJson(credentials);
+      else console.log(formatCredentials(credentials, Date.now()));
+    });
+  access
+    .command('revoke')
+    .argument('<credential...>', 'id or name')
+    .description('Revoke client certificates or ssh keys, and close their connections')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal access revoke ci')
+    .action((refs: string[], flags: SocketFlags) =>
+      forEachArgument(refs, async (ref) => {
+        await clientOf(flags).call('DELETE', `/shoal/v1/credentials/${encodeURIComponent(ref)}`);
+        console.log(ref);
+      }),
+    );
+}

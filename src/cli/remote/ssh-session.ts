@@ -1,0 +1,94 @@
+// This file is the host's end of `ssh://`. It says who the client is on each connection, before any of the client's bytes.
+import { once } from 'node:events';
+import { connect, type Socket } from 'node:net';
+import { userInfo } from 'node:os';
+import type { Readable } from 'node:stream';
+import { attempt } from '../../base/attempt.js';
+import { SSH_LOGIN_HEADER, SSH_LOGIN_PATH } from '../../model/access.js';
+import { serveTunnel, TunnelRefusal } from '../client/tunnel.js';
+import { explainUnreachable, OVER_SSH } from '../client/unreachable.js';
+import { CliError } from '../error.js';
+
+/** A client of release 0.5 is silent until it is greeted, whereas docker sends its request at once. */
+const SILENCE_MS = 2_000;
+const HEAD_CHARS_MAX = 16_384;
+
+async function connectTo(path: string): Promise<Socket> {
+  const socket = connect({ path, allowHalfOpen: true });
+  await once(socket, 'connect');
+  return socket.on('error', () => {});
+}
+
+/** Resolves to a connection that has the new caller, or to `undefined` if the server has not confirmed that. */
+async function logIn(path: string, query: URLSearchParams): Promise<Socket | undefined> {
+  const socket = await connectTo(path);
+  socket.write(
+    `POST ${SSH_LOGIN_PATH}?${query} HTTP/1.1\r\nHost: shoal\r\nContent-Length: 0\r\n\r\n`,
+  );
+  let head = '';
+  for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
+    head += chunk.toString('latin1');
+    if (head.includes('\r\n\r\n') || head.length > HEAD_CHARS_MAX) break;
+  }
+  if (head.startsWith('HTTP/1.1 204 ') && head.includes(`\r\n${SSH_LOGIN_HEADER}: `)) return socket;
+  socket.destroy();
+  return undefined;
+}
+
+/** Returns the function that opens a connection for the client. Only a user who needs no credential does without a login. */
+function createOpener(path: string, credential: string | undefined): () => Promise<Socket> {
+  const [from = ''] = (process.env['SSH_CONNECTION'] ?? '').split(' ');
+  const user = process.env['SUDO_USER'] ?? attempt(() => userInfo().username) ?? '';
+  const query = new URLSearchParams(
+    credential === undefined ? { user, from } : { credential, from },
+  );
+  return async () => {
+    const socket = await logIn(path, query);
+    if (socket !== undefined) return socket;
+    if (credential === undefined) return connectTo(path);
+    throw new TunnelRefusal(
+      `the server on ${path} cannot restrict this ssh key: upgrade Shoal on this host, and restart its agent`,
+      'ENOTSUP',
+    );
+  };
+}
+
+/** Tells Shoal's tunnel, which begins with the preface of HTTP/2 (RFC 9113 §3.4), from docker's plain HTTP. */
+function wantsTunnel(input: Readable): Promise<boolean> {
+  return new Promise((resolve) => {
+    // Bytes that wait in the pipe are read before the immediate runs.
+    const timer = setTimeout(() => setImmediate(decide, true), SILENCE_MS);
+    const onData = (chunk: Buffer) => {
+      decide(chunk.toString('latin1').startsWith('PRI '));
+      input.pause().unshift(chunk);
+    };
+    function decide(isTunnel: boolean) {
+      clearTimeout(timer);
+      input.off('data', onData);
+      resolve(isTunnel);
+    }
+    input.on('data', onData).once('end', () => decide(false));
+  });
+}
+
+/** Serves standard input and output until one side ends. The command that the client has asked ssh to run is ignored. */
+export async function serveSshSession(path: string, credential: string | undefined): Promise<void> {
+  const { stdin, stdout } = process;
+  const open = createOpener(path, credential);
+  const explain = async (error: Error) =>
+    error instanceof TunnelRefusal
+      ? error.message
+      : explainUnreachable(path, error, undefined, OVER_SSH);
+  if (credential === undefined || (await wantsTunnel(stdin)))
+    return serveTunnel(stdin, stdout, open, explain);
+  try {
+    const socket = await open();
+    stdin.pipe(socket).pipe(stdout);
+    await new Promise((resolve) => socket.once('end', resolve).once('close', resolve));
+    socket.destroy();
+  } catch (error) {
+    throw new CliError({ code: 'CLI_UNREACHABLE', socket: path }, await explain(error as Error));
+  } finally {
+    stdin.destroy();
+  }
+}

@@ -1,0 +1,131 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { Agent, createServer, type IncomingMessage, request } from 'node:http';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { setTimeout as delay } from 'node:timers/promises';
+import t from 'tap';
+import { awaitGreeting } from '../../../src/cli/client/ssh-tunnel.js';
+import { Tunnel } from '../../../src/cli/client/tunnel.js';
+import { SSH_LOGIN_PATH } from '../../../src/model/access.js';
+import { shoalCommand } from '../../cli/shoal.js';
+import { serve, temporaryFolder } from '../harness.js';
+
+const PATH = '/shoal/v1/credentials';
+const VIEWER = { kind: 'ssh', name: 'ci', role: 'viewer' };
+
+/** Returns a function that sends its requests over one connection. */
+function connectOnce(socketPath: string) {
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  return async (method: string, path: string, readsBody = true) => {
+    const outgoing = request({ socketPath, agent, method, path }).end();
+    const [response] = (await once(outgoing, 'response')) as [IncomingMessage];
+    return { status: response.statusCode, response, text: readsBody ? await text(response) : '' };
+  };
+}
+
+t.test('a request for a credential is checked as a whole', async (t) => {
+  const { call, backend } = await serve(t);
+  const deployer = { ...VIEWER, role: 'deployer', stacks: ['shop'] };
+  const refused: readonly (readonly [object, RegExp])[] = [
+    [{ ...VIEWER, role: 'root' }, /role/],
+    [{ ...VIEWER, role: undefined }, /role/],
+    [{ ...VIEWER, readOnly: true }, /readOnly/],
+    [{ ...VIEWER, role: 'admin', stacks: ['shop'] }, /use --role deployer/],
+    [{ ...VIEWER, grants: ['host'] }, /use --role deployer/],
+    [{ ...VIEWER, days: 1 }, /an ssh key has none/],
+    [{ ...VIEWER, kind: 'certificate' }, /needs days/],
+    [{ ...deployer, stacks: [] }, /needs a stack/],
+    [{ ...deployer, stacks: ['*'] }, /expected letters/],
+    [{ ...deployer, grants: ['all'] }, /'all' is no grant/],
+    ...['a,OU=b', 'a\nb', 'a\n', 'a"b', "a'b", 'a b', '-a', ''].map(
+      (name) => [{ ...VIEWER, name }, /expected a name/] as const,
+    ),
+  ];
+  for (const [body, text] of refused)
+    t.match(await call('POST', PATH, body), { status: 400, text }, JSON.stringify(body));
+  const old = (body: object) => call('POST', '/shoal/v1/client-certificate', { days: 1, ...body });
+  t.match(await old(VIEWER), { status: 400 }, 'the older route ignores no role');
+  t.strictSame(backend.credentials(), []);
+
+  t.match(await old({ name: 'ci' }), { status: 201, body: { keyPem: String } });
+  await call('POST', PATH, { ...deployer, grants: ['cap=cap_net_raw'] });
+  t.match((await call('GET', PATH)).body, [{ role: 'admin' }, { grants: ['cap=NET_RAW'] }]);
+  t.match(await call('DELETE', `${PATH}/ci`), { status: 400, text: /ambiguous/ });
+  t.match(await call('DELETE', `${PATH}/credential1`), { status: 204 });
+  t.match(await call('DELETE', `${PATH}/ci`), { status: 204 });
+  t.match(await call('DELETE', `${PATH}/ci`), { status: 404 });
+});
+
+t.test('a login narrows its connection for good, and a revocation closes it', async (t) => {
+  const { call, socketPath } = await serve(t);
+  const { id } = (await call('POST', PATH, VIEWER)).body as { id: string };
+  const made = await call('POST', PATH, { ...VIEWER, kind: 'certificate', days: 1 });
+  const logIn = async (query: string) => {
+    const send = connectOnce(socketPath);
+    t.match(await send('POST', `${SSH_LOGIN_PATH}?${query}`), { status: 204 });
+    return send;
+  };
+  const viewer = await logIn(`credential=${id}`);
+  t.match(await viewer('GET', '/nodes'), { status: 200 });
+  for (const path of [PATH, '/shoal/v1/client-certificate', `${SSH_LOGIN_PATH}?user=root`])
+    t.match(await viewer('POST', path), { status: 403, text: /viewer/ }, path);
+  const admin = await logIn('user=anna&from=192.0.2.7');
+  t.match(await admin('GET', PATH), { status: 200 });
+  t.match(await admin('POST', `${SSH_LOGIN_PATH}?user=bob`), { status: 409 });
+  t.match(await call('POST', `${SSH_LOGIN_PATH}?credential=`), { status: 400 });
+
+  const { response } = await viewer('GET', '/events', false);
+  const closed = new Promise((resolve) => response.on('error', resolve).resume());
+  await call('DELETE', `${PATH}/${id}`);
+  // Both timers are this process's, so their order holds on a starved machine too.
+  const late = delay(900).then(() => delay(100, 'open'));
+  t.not(await Promise.race([closed, late]), 'open');
+  for (const other of [id, 'unknown', (made.body as { id: string }).id])
+    t.match(await (await logIn(`credential=${other}`))('GET', '/_ping'), {
+      status: 403,
+      text: /is revoked, expired or unknown/,
+    });
+});
+
+t.test('the forced command of an ssh key', { timeout: 120_000 }, async (t) => {
+  const { call, socketPath } = await serve(t);
+  const { id } = (await call('POST', PATH, VIEWER)).body as { id: string };
+  const force = (socket: string) => {
+    const [program = '', ...words] = shoalCommand;
+    const env = { ...process.env, SSH_ORIGINAL_COMMAND: 'shoal dial-stdio' };
+    return spawn(program, [...words, 'dial-stdio', '--credential', id, '--socket', socket], {
+      env,
+    });
+  };
+  const get = (path: string) => `GET ${path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n`;
+  const asDocker = async (socket: string, path: string) => {
+    const child = force(socket);
+    child.stdin.on('error', () => {}).write(get(path));
+    const outputs = [text(child.stdout), text(child.stderr), once(child, 'exit')] as const;
+    const [stdout, stderr, [code]] = await Promise.all(outputs);
+    return { stdout, stderr, code };
+  };
+  t.match(await asDocker(socketPath, '/nodes'), { code: 0, stdout: /^HTTP\/1.1 200 .*mn1/s });
+  t.match(await asDocker(socketPath, PATH), { code: 0, stdout: /^HTTP\/1.1 403 / });
+
+  // The client of release 0.5 waits for the greeting.
+  const child = force(socketPath);
+  await awaitGreeting(child.stdout);
+  const stream = new Tunnel(child.stdout, child.stdin).connect();
+  stream.write(get(PATH));
+  t.match(await text(stream), /^HTTP\/1.1 403 /);
+  child.stdin.end();
+  await once(child, 'exit');
+
+  const seen: string[] = [];
+  const other = createServer(({ url = '' }, response) => {
+    seen.push(url.replace(/\?.*/, ''));
+    response.writeHead(204).end();
+  });
+  const otherPath = join(temporaryFolder(t), 'other.sock');
+  await once(other.listen(otherPath), 'listening');
+  t.teardown(() => other.close());
+  t.match(await asDocker(otherPath, '/nodes'), { code: 1, stderr: /cannot restrict this ssh key/ });
+  t.strictSame(seen, [SSH_LOGIN_PATH], "a server without roles gets none of the client's bytes");
+});
