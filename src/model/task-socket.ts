@@ -21,6 +21,9 @@ export function readSocketRights(labels: Labels): Rights | undefined {
   return { role, stacks: stack ? [stack] : [], grants: [] };
 }
 
+export const findLostRole = (before: Labels, after: Labels) =>
+  readSocketRights(after) === undefined ? readSocketRights(before)?.role : undefined;
+
 /**
  * Releases before 0.6 ignore the role, and would mount the full socket, also in a running task. Each of them first expands
  * the task's templates, and gives up at this variable. Later releases drop it.

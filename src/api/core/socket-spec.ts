@@ -3,7 +3,7 @@ import { isHostImage, runsAsRoot } from '../../model/host-image.js';
 import { findMeantLabel, quote } from '../../model/label-problems.js';
 import type { ServiceSpec } from '../../model/service-model.js';
 import type { Labels } from '../../model/swarm-model.js';
-import { canonicalSource, readSocketRights } from '../../model/task-socket.js';
+import { canonicalSource, findLostRole, readSocketRights } from '../../model/task-socket.js';
 
 const LABEL = 'shoal.docker-socket';
 /** A node replaces these mounts by the socket of the role. */
@@ -56,8 +56,8 @@ export function socketWarnings({ labels, task: { container } }: ServiceSpec): st
 
 /** A rollback, or an older version of a stack file, removes the role without naming it. */
 export function lostRoleWarnings(name: string, before: Labels, after: Labels): string[] {
-  const role = readSocketRights(before)?.role;
-  if (role === undefined || readSocketRights(after) !== undefined) return [];
+  const role = findLostRole(before, after);
+  if (role === undefined) return [];
   return [
     `service ${name} has lost ${LABEL}=${role}, so its socket has all rights: if you did not intend that, set it again`,
   ];

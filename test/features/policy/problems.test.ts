@@ -169,6 +169,11 @@ t.test('an automatic rollback says what it has done to the policy', async (t) =>
     ],
   });
   t.match(find({ 'shoal.accept': 'any' }, rule), { severity: 'note', summary: /policy$/ });
+  t.match(find({}, { 'shoal.docker-socket': 'viewer' }), {
+    severity: 'warning',
+    summary: /together with its socket's role$/,
+    evidence: [/a new task failed/, /viewer is undone, so the socket has all rights/],
+  });
   t.match(find({}, rule, 'rollback_paused')?.evidence.join(), /from enforce to off/);
 });
 

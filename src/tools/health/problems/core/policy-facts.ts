@@ -1,8 +1,10 @@
 /** Says what a problem of a node or a service means for network policy. */
+import type { Role } from '../../../../model/access.js';
 import { describeWeakening, listPolicyModes } from '../../../../model/policy-modes.js';
 import { isPolicyLabel } from '../../../../model/policy-rules.js';
 import { listNetworks } from '../../../../model/service-model.js';
 import type { Labels } from '../../../../model/swarm-model.js';
+import { findLostRole } from '../../../../model/task-socket.js';
 import type { Facts, NodeFacts, ServiceFacts } from './facts.js';
 
 function listModes({ labelled }: Facts, { stored }: ServiceFacts, labels: Labels) {
@@ -27,6 +29,8 @@ export interface UndonePolicy {
   /** These labels of policy were different in the failed update. */
   readonly labels: readonly string[];
   readonly weakened: readonly string[];
+  /** The failed update gave the socket this role, and now it has none. */
+  readonly lostRole: Role | undefined;
 }
 
 /** An automatic rollback keeps no spec of the failed update, but its tasks have their service's labels. */
@@ -42,6 +46,7 @@ export function findUndonePolicy(facts: Facts, service: ServiceFacts): UndonePol
     labels: Object.keys({ ...failed, ...labels }).filter(
       (name) => isPolicyLabel(name) && failed[name] !== labels[name],
     ),
+    lostRole: findLostRole(failed, labels),
     weakened: describeWeakening(
       listModes(facts, service, failed),
       listModes(facts, service, labels),

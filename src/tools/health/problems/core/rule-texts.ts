@@ -59,14 +59,17 @@ const withoutQuorum = ({ staleMs }: View) => [
 ];
 const when = (isTrue: unknown, sentence: string) => (isTrue ? [sentence] : []);
 function describeUndonePolicy({ context, service }: OfService) {
-  const { labels, weakened } = findUndonePolicy(context, service);
+  const { labels, weakened, lostRole } = findUndonePolicy(context, service);
   const evidence = [
     ...when(labels.length > 0, `the rollback has undone the change of ${listWords(labels)}`),
     ...weakened.map(
       (change) => `it has changed the mode of ${change}, in which flows without a rule pass`,
     ),
+    ...when(lostRole, `shoal.docker-socket=${lostRole} is undone, so the socket has all rights`),
   ];
-  return { evidence: context.isPublic ? [] : evidence, isWeaker: weakened.length > 0 };
+  const subject = lostRole ? "its socket's role" : 'its network policy';
+  const isWeaker = weakened.length > 0 || lostRole !== undefined;
+  return { evidence: context.isPublic ? [] : evidence, subject, isWeaker };
 }
 const describeMargin = ({ margin }: Margin) =>
   when(
@@ -369,10 +372,10 @@ export const createSwarmProblem = defineProblems({
     remedy: `run 'shoal service rollback ${f.service.name}', or ${adviseOnPlacement(f, f.obstacles)}`,
   }),
   update_rolled_back(f: OfService & { task: TaskObject | undefined }) {
-    const { evidence, isWeaker } = describeUndonePolicy(f);
+    const { evidence, subject, isWeaker } = describeUndonePolicy(f);
     return {
       severity: isWeaker ? 'warning' : undefined,
-      text: `the update of ${f.service.name} failed, and was rolled back${evidence.length > 0 ? ' together with its network policy' : ''}`,
+      text: `the update of ${f.service.name} failed, and was rolled back${evidence.length > 0 ? ` together with ${subject}` : ''}`,
       evidence: [...(f.task ? [`a new task failed: ${describeEnd(f, f.task)}`] : []), ...evidence],
       remedy: `correct the update and repeat it; ${listTasks(f.service)} shows the failed task`,
     };
