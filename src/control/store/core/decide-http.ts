@@ -1,5 +1,5 @@
 /** This file has the store's rules for the labels `shoal.http.*` (ADR 58). */
-import { findRouteNetwork } from '../../../model/route-networks.js';
+
 import {
   findPortConflict,
   findProxyPort,
@@ -19,6 +19,7 @@ import {
   toRoutedServices,
 } from '../../../features/https/model/http-routes.js';
 import { LABELS, ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
+import { findRouteNetwork } from '../../../model/route-networks.js';
 import {
   isTerminal,
   NAMESPACE_LABEL,

@@ -1,6 +1,7 @@
 /** The store and `shoal stack deploy` share these rules. Those of a released level must not change. */
-import { findRouteNetwork } from '../../../model/route-networks.js';
+
 import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
+import { findRouteNetwork } from '../../../model/route-networks.js';
 import { listNetworks, type ServiceSpec } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import { isProxy, isWildcard, listClaimedHosts, mapRedirects, PROXY_PORTS } from './http-routes.js';

@@ -10,9 +10,9 @@ import { readYamlFile } from '../../../cli/compose/yaml-file.js';
 import { refusedWith, usage } from '../../../cli/error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../../../cli/flags.js';
 import { formatAge } from '../../../cli/terminal/units.js';
+import { withRouteNetworks } from '../../../model/route-networks.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { NetworkId } from '../../../model/swarm-model.js';
-import { withRouteNetworks } from '../../../model/route-networks.js';
 import {
   coveredFromMs,
   describeGaps,

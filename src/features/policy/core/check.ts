@@ -1,6 +1,7 @@
 /** Answers `shoal policy check`, and gives `shoal trace` its sentence about policy. */
 import { canonicalAddress } from '../../../base/ip-address.js';
 import { nearestWord } from '../../../base/nearest-word.js';
+import { readLabel } from '../../../model/labels.js';
 import type { PolicyScope } from '../../../model/policy-modes.js';
 import {
   formatAcceptRule,
@@ -12,7 +13,6 @@ import {
 } from '../../../model/policy-rules.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
-import { readLabel } from '../../../model/labels.js';
 import { formatIdentity, type Identity } from './identity.js';
 import { evaluatePolicy, type FlowAttempt, readPolicy, type Verdict } from './policy.js';
 import { coversAddress, findReachRule, readReach } from './reach.js';

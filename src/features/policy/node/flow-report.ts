@@ -5,6 +5,7 @@ import { LABELS } from '../../../model/labels.js';
 import { OUTCOME_WINDOW_MS } from '../../../model/outcomes.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem } from '../../../model/problem-texts.js';
+import { withRouteNetworks } from '../../../model/route-networks.js';
 import {
   type Facts,
   type GuardedClient,
@@ -12,7 +13,6 @@ import {
   REPORTED_OUTCOMES_MAX,
   type RefusedFlow,
 } from '../../../tools/health/problems/index.js';
-import { withRouteNetworks } from '../../../model/route-networks.js';
 import { createEvaluator } from '../core/verdicts.js';
 import {
   type Edge,

@@ -1,8 +1,8 @@
 import { json, type Reply } from '../../../../api/index.js';
 import { withoutPrefix } from '../../../../base/ip-address.js';
 import type { Assignments } from '../../../../control/index.js';
-import { withRouteNetworks } from '../../../../model/route-networks.js';
 import { type CheckedSwarm, checkFlow } from '../../../../features/policy/index.js';
+import { withRouteNetworks } from '../../../../model/route-networks.js';
 import { usesHostNetwork } from '../../../../model/service-model.js';
 import { invalidRequest } from '../../../../model/swarm-error.js';
 
