@@ -1,3 +1,4 @@
+import { containerOf, openRoles } from './roles-bed.js';
 import t from 'tap';
 import { blobExcesses, networkExcesses } from '../../src/api/core/deployer/objects.js';
 import {
@@ -10,7 +11,7 @@ import {
 import { readNetworkSpec } from '../../src/api/wire/network-requests.js';
 import type { Caller } from '../../src/model/access.js';
 import { parseGrant } from '../../src/model/grants.js';
-import type { ServiceObject, ServiceSpec } from '../../src/model/service-model.js';
+import type { ServiceObject, ServiceSpec, TaskObject } from '../../src/model/service-model.js';
 import {
   BLOG_BUILT,
   BLOG_DIGEST,
@@ -21,6 +22,8 @@ import {
   STACK,
 } from './deployer-swarm.js';
 import type { Json } from './recorded.js';
+
+t.setTimeout(180_000);
 
 const folder = t.testdir();
 const own = { [STACK]: 'shop' };
@@ -211,3 +214,32 @@ for (const name of ['blog_web', 'shop_x_db'])
 
 for (const text of ['', 'root', 'host=x', 'bind', 'bind=x', 'bind=/{{.Node.ID}}', 'port=022'])
   t.equal(parseGrant(text), undefined, `'${text}' is no grant`);
+
+t.test('each route checks its body, and answers 403', async (t) => {
+  const { ask, backend } = await openRoles(t);
+  const [stored] = backend.serviceObjects as [ServiceObject];
+  const [secret] = backend.secrets();
+  const TaskTemplate = { ContainerSpec: { Image: 'nginx', CapabilityAdd: ['SYS_ADMIN'] } };
+  const foreign = { Name: 'blog_two', Labels: { [STACK]: 'blog' }, Data: 'eA==' };
+  const before = backend.asked.length;
+  for (const [request, body] of [
+    ['POST /services/create', { Name: 'shop_two', Labels: own, TaskTemplate }],
+    [
+      `POST /services/shop_web/update?version=${stored.version}`,
+      { Name: 'shop_web', Labels: own, TaskTemplate },
+    ],
+    ['POST /networks/create', foreign],
+    ['POST /secrets/create', foreign],
+    ['POST /configs/create', foreign],
+    [`POST /secrets/shop_one/update?version=${secret?.version}`, { ...foreign, Name: 'shop_one' }],
+  ] as const)
+    t.match(await ask('deployer', request, body), { status: 403, text: /may not use/ }, request);
+  t.equal(backend.asked.length, before, 'nothing was written');
+
+  const [task] = backend.taskObjects as [TaskObject];
+  backend.taskObjects[0] = { ...task, spec: bound.task };
+  t.match(await ask('deployer', `POST /containers/${containerOf('shop', 1)}/exec`, { Cmd: ['id'] }), {
+    status: 403,
+    text: /the grant bind=\/srv/,
+  });
+});

@@ -82,6 +82,35 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
     }
   });
 
+  await t.test('keeps apart the volumes of two stacks that derive the same name', async (t) => {
+    const label = 'com.docker.stack.namespace';
+    engine.docker('volume', 'create', '--label', `${label}=shop_x`, 'shop_x_db');
+    const mounting = (id: string, labels: Record<string, string>) =>
+      taskOf(id, {
+        mounts: [{ type: 'volume', source: 'shop_x_db', target: '/d', volume: { labels } }],
+      });
+    await t.rejects(
+      runtime.prepare(mounting('claims', { [label]: 'shop' }), never),
+      /volume shop_x_db belongs to stack shop_x/,
+    );
+    for (const task of [mounting('owns', { [label]: 'shop_x' }), mounting('external', {})]) {
+      await t.resolves(runtime.prepare(task, never));
+      await runtime.remove(task.id);
+    }
+  });
+
+  await t.test("takes no image's label for the sandbox of another task", async (t) => {
+    const made = engine.docker('create', TEST_IMAGE).trim();
+    engine.docker('commit', '-c', 'LABEL com.docker.shoal.sandbox=second', made, 'labelled:1');
+    engine.docker('rm', made);
+    const [first, second] = [taskOf('first', { image: 'labelled:1' }), taskOf('second', {})];
+    const { containerId } = await runtime.prepare(first, never);
+    await t.resolves(runtime.prepare(second, never));
+    await runtime.remove(second.id);
+    t.match(engine.docker('ps', '-aq', '--no-trunc'), containerId);
+    await runtime.remove(first.id);
+  });
+
   await t.test('prepares, starts, restarts and removes a task', async (t) => {
     const id = 'life' as TaskId;
     const task = taskOf(id, {

@@ -1,3 +1,5 @@
+import type { Call } from '../../../../src/api/index.js';
+import type { Caller } from '../../../../src/model/access.js';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -203,6 +205,19 @@ t.test('what cannot work says why', async (t) => {
   t.match(await bed.post('w1', `${UPLOAD_PATHS.commit}?image=${BUILT}`), { message: /manager/ });
   bed.state.level = 7;
   t.match(await bed.post('m1', `${UPLOAD_PATHS.commit}?image=${BUILT}`), { message: /upgrade/ });
+});
+
+t.test('a deployer has shown a built image when it has named all its layers', async (t) => {
+  const bed = await Bed.open(t, { m1: {} });
+  const { exchange } = bed.node('m1');
+  await bed.upload('m1', v1);
+  const of = (stack: string) => ({ role: 'deployer', stacks: [stack] }) as unknown as Caller;
+  const show = (stack: string, digests: readonly string[]) =>
+    exchange.missing({ caller: of(stack), body: async () => ({ digests }) } as Call);
+  await show('blog', [v1.digest]);
+  await show('shop', [v1.digest, ...v1.layers.map((layer) => digestOf(layer))]);
+  t.equal(await exchange.hasShown(of('blog'), BUILT), false, 'every viewer knows the name');
+  t.equal(await exchange.hasShown(of('shop'), BUILT), true);
 });
 
 t.test('an upload resumes, is verified, and succeeds only with a second copy', async (t) => {
