@@ -22,7 +22,7 @@ const ROLE_FLAG = ['--role <role>', 'viewer, deployer or admin'] as const;
 const COMMON_FLAGS = [
   ['--name <name>', "name of the client, shown by 'shoal access ls' and in the history", 'client'],
   repeatable('--stack <name>', 'stack that a deployer may change'),
-  repeatable('--grant <kind=name>', 'what a deployer may use beyond its stacks, such as port=8080'),
+  repeatable('--grant <kind=name>', 'what a deployer may use beyond its stacks, such as port=25'),
   SOCKET_FLAG,
 ] as const;
 

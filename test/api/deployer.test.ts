@@ -221,6 +221,7 @@ t.test('each route checks its body, and answers 403', async (t) => {
   const [secret] = backend.secrets();
   const TaskTemplate = { ContainerSpec: { Image: 'nginx', CapabilityAdd: ['SYS_ADMIN'] } };
   const foreign = { Name: 'blog_two', Labels: { [STACK]: 'blog' }, Data: 'eA==' };
+  const overlay = { ...foreign, Driver: 'overlay' };
   const before = backend.asked.length;
   for (const [request, body] of [
     ['POST /services/create', { Name: 'shop_two', Labels: own, TaskTemplate }],
@@ -228,7 +229,7 @@ t.test('each route checks its body, and answers 403', async (t) => {
       `POST /services/shop_web/update?version=${stored.version}`,
       { Name: 'shop_web', Labels: own, TaskTemplate },
     ],
-    ['POST /networks/create', foreign],
+    ['POST /networks/create', overlay],
     ['POST /secrets/create', foreign],
     ['POST /configs/create', foreign],
     [`POST /secrets/shop_one/update?version=${secret?.version}`, { ...foreign, Name: 'shop_one' }],
@@ -238,8 +239,11 @@ t.test('each route checks its body, and answers 403', async (t) => {
 
   const [task] = backend.taskObjects as [TaskObject];
   backend.taskObjects[0] = { ...task, spec: bound.task };
-  t.match(await ask('deployer', `POST /containers/${containerOf('shop', 1)}/exec`, { Cmd: ['id'] }), {
-    status: 403,
-    text: /the grant bind=\/srv/,
-  });
+  t.match(
+    await ask('deployer', `POST /containers/${containerOf('shop', 1)}/exec`, { Cmd: ['id'] }),
+    {
+      status: 403,
+      text: /the grant bind=\/srv/,
+    },
+  );
 });

@@ -27,75 +27,94 @@ services:
 volumes: {db_data: {}}
 secrets: {key: {file: Dockerfile}}`;
 
-t.test("a deployer's key deploys its stack, and no other", { skip, timeout: 900_000 }, async (t) => {
-  const [builder, engine] = await Promise.all([Dockerd.raise(), Dockerd.raise()]);
-  for (const one of [builder, engine]) t.teardown(() => one.remove());
-  importCaddyImage([engine.socket]);
-  const lab = await TestLab.up(t, { nodes: 1 }, () => ['--engine-socket', engine.socket]);
-  const { socket, address } = lab.lab.node('node1');
-  const laptop = await lab.addHost(t, `${address.replace(/\d+$/, '200')}/24`);
-  const sshd = setUpSshd(t);
-  const file = (name: string) => join(sshd.folder, name);
-  writeFileSync(file('local/shoal'), `#!/bin/sh\nexec ${quoteWords(shoalArgv)} "$@"`, {
-    mode: 0o700,
-  });
-  writeFileSync(file('compose.yml'), README_FILE);
-  const env = { PATH: sshd.PATH, HOME: sshd.folder, SHOAL_BUILDER: `unix://${builder.socket}` };
-  const attempt = (line: string) =>
-    run(laptop.argv(['sh', '-ec', `cd; ${line}`]), { env, timeoutMs: 300_000 });
-  const sh = async (line: string) => {
-    const { code, stdout, stderr } = await attempt(line);
-    if (code !== 0) throw new Error(`${line}: exit ${code}: ${stderr}${stdout}`);
-    return stdout;
-  };
-  const expectRefusal = async (line: string, pattern: RegExp) => {
-    const { code, stdout, stderr } = await attempt(line);
-    t.match({ hasFailed: code !== 0, output: stdout + stderr }, { hasFailed: true, output: pattern }, line);
-  };
-  // The host `closed` is reached with the key `other`.
-  const [admin, shoal, docker] = [
-    `shoal -H unix://${socket}`,
-    'shoal -H ssh://root@closed',
-    'docker -H ssh://root@closed',
-  ];
-  await sh(`${admin} swarm update --label-add shoal.http.image=${CADDY_IMAGE}`);
-  const line = await sh(`${admin} access ssh-key --name ci --role deployer --stack shop other.pub`);
-  appendFileSync(file('user.pub'), line);
-  const deploy = (page: string) => {
-    writeFileSync(file('Dockerfile'), dockerfile(page));
-    return sh(`${shoal} stack deploy --wait shop`);
-  };
-  const fetchPage = () => sh(`curl -sS --noproxy '*' -H 'Host: shop.example.org' ${address}`);
+t.test(
+  "a deployer's key deploys its stack, and no other",
+  { skip, timeout: 900_000 },
+  async (t) => {
+    const [builder, engine] = await Promise.all([Dockerd.raise(), Dockerd.raise()]);
+    for (const one of [builder, engine]) t.teardown(() => one.remove());
+    importCaddyImage([engine.socket]);
+    const lab = await TestLab.up(t, { nodes: 1 }, () => ['--engine-socket', engine.socket]);
+    const { socket, address } = lab.lab.node('node1');
+    const laptop = await lab.addHost(t, `${address.replace(/\d+$/, '200')}/24`);
+    const sshd = setUpSshd(t);
+    const file = (name: string) => join(sshd.folder, name);
+    writeFileSync(file('local/shoal'), `#!/bin/sh\nexec ${quoteWords(shoalArgv)} "$@"`, {
+      mode: 0o700,
+    });
+    writeFileSync(file('compose.yml'), README_FILE);
+    const env = { PATH: sshd.PATH, HOME: sshd.folder, SHOAL_BUILDER: `unix://${builder.socket}` };
+    const attempt = (line: string) =>
+      run(laptop.argv(['sh', '-ec', `cd; ${line}`]), { env, timeoutMs: 300_000 });
+    const sh = async (line: string) => {
+      const { code, stdout, stderr } = await attempt(line);
+      if (code !== 0) throw new Error(`${line}: exit ${code}: ${stderr}${stdout}`);
+      return stdout;
+    };
+    const expectRefusal = async (line: string, pattern: RegExp) => {
+      const { code, stdout, stderr } = await attempt(line);
+      t.match(
+        { hasFailed: code !== 0, output: stdout + stderr },
+        { hasFailed: true, output: pattern },
+        line,
+      );
+    };
+    // The host `closed` is reached with the key `other`.
+    const [admin, shoal, docker] = [
+      `shoal -H unix://${socket}`,
+      'shoal -H ssh://root@closed',
+      'docker -H ssh://root@closed',
+    ];
+    await sh(`${admin} swarm update --label-add shoal.http.image=${CADDY_IMAGE}`);
+    const line = await sh(
+      `${admin} access ssh-key --name ci --role deployer --stack shop other.pub`,
+    );
+    appendFileSync(file('user.pub'), line);
+    const deploy = (page: string) => {
+      writeFileSync(file('Dockerfile'), dockerfile(page));
+      return sh(`${shoal} stack deploy --wait shop`);
+    };
+    const fetchPage = () => sh(`curl -sS --noproxy '*' -H 'Host: shop.example.org' ${address}`);
 
-  t.match(await deploy('one'), /shop\.example\.org: served/, 'the leader has created the proxy');
-  await deploy('two');
-  t.equal(await fetchPage(), 'two\n');
-  t.match(await sh(`${shoal} stack history shop`), /\bci\b/);
-  await sh(`${shoal} stack rollback --wait shop`);
-  t.equal(await fetchPage(), 'one\n');
-  await expectRefusal(`${shoal} stack deploy blog`, /already routed|role deployer of shop may not/);
+    t.match(await deploy('one'), /shop\.example\.org: served/, 'the leader has created the proxy');
+    await deploy('two');
+    t.equal(await fetchPage(), 'two\n');
+    t.match(await sh(`${shoal} stack history shop`), /\bci\b/);
+    await sh(`${shoal} stack rollback --wait shop`);
+    t.equal(await fetchPage(), 'one\n');
+    await expectRefusal(
+      `${shoal} stack deploy blog`,
+      /already routed|role deployer of shop may not/,
+    );
 
-  const template = '{{.Spec.TaskTemplate.ContainerSpec.Image}}';
-  const image = (await sh(`${admin} service inspect -f '${template}' shop_web`)).trim();
-  const deployPlain = `${docker} stack deploy --resolve-image never -c plain.yml`;
-  writeFileSync(file('plain.yml'), plainFile(image, '/'));
-  await expectRefusal(`${deployPlain} shop`, /task\.container\.mounts: this needs the grant bind=\//);
-  writeFileSync(file('plain.yml'), plainFile(image, 'db_data'));
-  await expectRefusal(`${deployPlain} blog`, /deployer of shop may not use the stack blog/);
-  await expectRefusal(`${shoal} stack deploy -c plain.yml blog`, /deployer of shop may not/);
-  await sh(`${deployPlain} shop`);
-  await sh(`${docker} service scale shop_db=1`);
-  await expectRefusal(`${docker} service rm shoal-http`, /needs the role admin/);
+    const template = '{{.Spec.TaskTemplate.ContainerSpec.Image}}';
+    const image = (await sh(`${admin} service inspect -f '${template}' shop_web`)).trim();
+    const deployPlain = `${docker} stack deploy --resolve-image never -c plain.yml`;
+    writeFileSync(file('plain.yml'), plainFile(image, '/'));
+    await expectRefusal(
+      `${deployPlain} shop`,
+      /task\.container\.mounts: this needs the grant bind=\//,
+    );
+    writeFileSync(file('plain.yml'), plainFile(image, 'db_data'));
+    await expectRefusal(`${deployPlain} blog`, /deployer of shop may not use the stack blog/);
+    await expectRefusal(`${shoal} stack deploy -c plain.yml blog`, /deployer of shop may not/);
+    await sh(`${deployPlain} shop`);
+    await sh(`${docker} service scale shop_db=1`);
+    await expectRefusal(`${docker} service rm shoal-http`, /needs the role admin/);
 
-  await sh(`${docker} stack rm shop`);
-  await until('the task has released its volume', 120_000, () => {
-    return engine.docker('ps', '-aq', '-f', 'volume=shop_db_data').trim() === '';
-  });
-  engine.docker('volume', 'create', '--label', 'com.docker.stack.namespace=shop_x', 'shop_x_db');
-  await expectRefusal(`${shoal} volume export shop_x_db x.tar`, /needs the grant volume=shop_x_db/);
-  await sh(`${shoal} volume export shop_db_data db.tar; ${shoal} volume import shop_copy db.tar`);
-  await sh(`${shoal} volume rm shop_copy`);
-  await deploy('one');
-  await sh(`${shoal} stack rm shop`);
-  t.notMatch(await sh(`${admin} service ls`), /shop|blog/);
-});
+    await sh(`${docker} stack rm shop`);
+    await until('the task has released its volume', 120_000, () => {
+      return engine.docker('ps', '-aq', '-f', 'volume=shop_db_data').trim() === '';
+    });
+    engine.docker('volume', 'create', '--label', 'com.docker.stack.namespace=shop_x', 'shop_x_db');
+    await expectRefusal(
+      `${shoal} volume export shop_x_db x.tar`,
+      /needs the grant volume=shop_x_db/,
+    );
+    await sh(`${shoal} volume export shop_db_data db.tar; ${shoal} volume import shop_copy db.tar`);
+    await sh(`${shoal} volume rm shop_copy`);
+    await deploy('one');
+    await sh(`${shoal} stack rm shop`);
+    t.notMatch(await sh(`${admin} service ls`), /shop|blog/);
+  },
+);

@@ -34,6 +34,7 @@ function openScope(backend: SwarmSource, caller: Caller): DeployerScope {
     configs: manager.configs(),
     stacks: manager.stacks(),
     nodes: manager.nodes(),
+    credentials: manager.credentials(),
   });
 }
 

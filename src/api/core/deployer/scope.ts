@@ -14,6 +14,7 @@ interface SwarmObjects {
   readonly configs: readonly model.ConfigObject[];
   readonly services: readonly ServiceObject[];
   readonly stacks: readonly StackRow[];
+  readonly credentials: readonly Rights[];
   /** Returns whether a subnet overlaps a node's address or route, or a reserved subnet. */
   isUnderlay(subnet: string): boolean;
 }
@@ -51,7 +52,7 @@ export class DeployerScope {
   ownerOf(name: string): string | undefined {
     const { swarm } = this;
     this.#knownStacks ??= new Set([
-      ...this.rights.stacks,
+      ...[this.rights, ...swarm.credentials].flatMap(({ stacks }) => stacks),
       ...swarm.stacks.map((row) => row.name),
       ...[swarm.services, swarm.networks, swarm.secrets, swarm.configs]
         .flat()
