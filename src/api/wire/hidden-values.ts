@@ -5,7 +5,7 @@ import type { Labels } from '../../model/swarm-model.js';
 import { badRequest } from './errors.js';
 import { asObject, asTexts } from './json-values.js';
 
-export const HIDDEN_MARK = '(hidden by Shoal)';
+export const HIDDEN_MARK = '(hidden-by-shoal)';
 
 const isMap = (value: unknown) => asObject(value) === value;
 
