@@ -10,7 +10,7 @@ import type {
   ReportedPath,
 } from '../wire/node-report.js';
 import type { Facts, Labelled, NodeFacts, ServiceFacts } from './facts.js';
-import { findUndonePolicy } from './policy-facts.js';
+import type { UndonePolicy } from './policy-facts.js';
 import type { RuleContext } from './rule.js';
 import { adviseOnMemory, adviseOnTask } from './task-advice.js';
 import {
@@ -33,6 +33,7 @@ type Margin = { margin: { left: number; total: number } | undefined };
 /** The nodes in `agentless` would lose their keys by a removal. */
 type Lost = Margin & Pick<Facts, 'scope'> & { node: NodeFacts; agentless: Nodes };
 type OfService = { context: RuleContext; service: ServiceFacts };
+type Undone = OfService & { undone: UndonePolicy };
 type OfTask = OfService & { task: TaskObject };
 type Unplaced = OfTask & { obstacles: ObstacleCode[] };
 type Count = { running: number; wanted: number };
@@ -58,8 +59,8 @@ const withoutQuorum = ({ staleMs }: View) => [
   ...(staleMs === undefined ? [] : [`this node's state is ${formatSpan(staleMs)} old`]),
 ];
 const when = (isTrue: unknown, sentence: string) => (isTrue ? [sentence] : []);
-function describeUndonePolicy({ context, service }: OfService) {
-  const { labels, weakened, lostRole } = findUndonePolicy(context, service);
+function describeUndonePolicy({ context, undone }: Undone) {
+  const { labels, weakened, lostRole } = undone;
   const evidence = [
     ...when(labels.length > 0, `the rollback has undone the change of ${listWords(labels)}`),
     ...weakened.map(
@@ -204,6 +205,7 @@ export const createSwarmProblem = defineProblems({
   }),
   agent_down: ({
     node,
+    guarded,
     ...f
   }: View & Margin & { node: NodeFacts; guarded: readonly string[] }) => ({
     text: `the agent of ${node.name} is away${node.isForwarding ? ', while its data process still forwards' : ''}`,
@@ -212,8 +214,8 @@ export const createSwarmProblem = defineProblems({
         ? `${node.name} counts as down, so other nodes send its tasks nothing, and replace them`
         : `the tasks of ${node.name} run on, but nothing restarts them, and its tables grow old`,
       ...when(
-        f.guarded.length > 0 && node.state !== 'down',
-        `the network policy of ${listWords(f.guarded)} drops flows from tasks that have started since, also of allowed clients, because ${node.name} does not know them`,
+        guarded.length > 0 && node.state !== 'down',
+        `the network policy of ${listWords(guarded)} drops flows from tasks that have started since, also of allowed clients, because ${node.name} does not know them`,
       ),
       ...when(
         f.hasEncryption,
@@ -362,7 +364,7 @@ export const createSwarmProblem = defineProblems({
     text: `${f.service.name} runs no task: ${f.isConstrained ? 'no active node satisfies its constraints' : 'no node is available'}`,
     remedy: adviseOnPlacement(f, f.isConstrained ? ['constraints'] : []),
   }),
-  'update_paused/failed': (f: OfService & { state: string; message: string }) => ({
+  'update_paused/failed': (f: Undone & { state: string; message: string }) => ({
     text: `the ${f.state === 'paused' ? 'update' : 'rollback'} of ${f.service.name} is paused`,
     evidence: [quote(f, f.message), ...describeUndonePolicy(f).evidence],
     remedy: `${f.state === 'paused' ? `run 'shoal service rollback ${f.service.name}', or ` : ''}correct the service and update it again; ${listTasks(f.service)} shows the failed task`,
@@ -371,7 +373,7 @@ export const createSwarmProblem = defineProblems({
     text: `the update of ${f.service.name} waits: ${quote(f, f.task.status.error)}`,
     remedy: `run 'shoal service rollback ${f.service.name}', or ${adviseOnPlacement(f, f.obstacles)}`,
   }),
-  update_rolled_back(f: OfService & { task: TaskObject | undefined }) {
+  update_rolled_back(f: Undone & { task: TaskObject | undefined }) {
     const { evidence, subject, isWeaker } = describeUndonePolicy(f);
     return {
       severity: isWeaker ? 'warning' : undefined,

@@ -13,6 +13,7 @@ import { DOCKER_UPDATE, resolveUpdate } from '../../../../model/update-config.js
 import type { Age } from '../wire/node-report.js';
 import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
+import { findUndonePolicy } from './policy-facts.js';
 import { exactly, isAway, type Rule, type RuleContext, type Rules, serviceRule } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
 import { byName } from './words.js';
@@ -321,8 +322,9 @@ const pausedUpdates = serviceRule((service, context) => {
   const { state, message = '' } = stored?.updateStatus ?? {};
   if (state === 'updating') return findStuckUpdate(context, service);
   if (stored === undefined || (state !== 'paused' && state !== 'rollback_paused')) return undefined;
+  const undone = findUndonePolicy(context, service);
   return {
-    ...createSwarmProblem('update_paused/failed', { context, service, state, message }),
+    ...createSwarmProblem('update_paused/failed', { context, service, state, message, undone }),
     // The pause was the last change of the service, because any update resumes.
     since: exactly(context, stored.updatedAtMs),
     causes: [`service ${id}`],
@@ -353,7 +355,8 @@ const rolledBackUpdates = serviceRule((service, context) => {
     (task) => hasFailed(task) && !service.isCurrent(task) && endOf(task) >= startedAtMs,
   );
   const since = exactly(context, completedAtMs);
-  return { ...createSwarmProblem('update_rolled_back', { context, service, task }), since };
+  const undone = findUndonePolicy(context, service);
+  return { ...createSwarmProblem('update_rolled_back', { context, service, task, undone }), since };
 });
 
 /** Says how far a service has come, where the count of its running tasks does not. */
