@@ -104,21 +104,14 @@ export function summarizeHistory(
   limit: number,
   showsAttachments: boolean,
 ): string {
-  type Row = {
-    atMs: number;
-    kind: string;
-    name: string;
-    by: string;
-    change: string;
-    count: number;
-  };
+  type Row = { item: HistoryItem; name: string; change: string; count: number };
   const rows = new Set<Row>();
   const latest = new Map<string, Row>();
   const nodeNames = new Map(
     items.flatMap((one) => (one.objectKind === 'node' ? [[one.id, one.name]] : [])),
   );
   for (const item of items) {
-    const { atMs, objectKind: kind } = item;
+    const kind = item.objectKind;
     const change = describeEntry(item);
     if (change === '' || (kind === 'attachment' && !showsAttachments)) continue;
     // The task of a global service is named after its node's id.
@@ -127,14 +120,7 @@ export function summarizeHistory(
     const before = latest.get(`${kind} ${name}`);
     const repeated = kind === 'task' && before?.change === change ? before : undefined;
     if (repeated !== undefined) rows.delete(repeated);
-    const row = {
-      atMs,
-      kind,
-      name,
-      by: describeActor(item),
-      change,
-      count: (repeated?.count ?? 0) + 1,
-    };
+    const row = { item, name, change, count: (repeated?.count ?? 0) + 1 };
     rows.add(row);
     latest.set(`${kind} ${name}`, row);
   }
@@ -142,11 +128,11 @@ export function summarizeHistory(
     ['TIME (UTC)', 'OBJECT', 'BY', 'CHANGE'],
     [...rows]
       .slice(-limit)
-      .map(({ atMs, kind, name, by, change, count }) => [
-        new Date(atMs).toISOString().slice(0, 19).replace('T', ' '),
-        kind === 'cluster' ? 'swarm' : `${kind} ${name}`,
-        by,
-        kind === 'task' ? describeFailure(change, count) : change,
+      .map(({ item, name, change, count }) => [
+        new Date(item.atMs).toISOString().slice(0, 19).replace('T', ' '),
+        item.objectKind === 'cluster' ? 'swarm' : `${item.objectKind} ${name}`,
+        describeActor(item),
+        item.objectKind === 'task' ? describeFailure(change, count) : change,
       ]),
   );
 }

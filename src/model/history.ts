@@ -50,11 +50,7 @@ export const describeDetails = ({ note, fields }: HistoryItem): string =>
   note ?? (fields?.length === 0 ? 'no change' : fields?.join(', ')) ?? '';
 
 /** Returns the fields of an entry's log line. JSON alone would leave some control characters in users' texts. */
-export function toLogFields({ version: _, ...item }: Partial<HistoryItem>): object {
-  const clean = (value: unknown) => (typeof value === 'string' ? printable(value) : value);
-  const fields = Object.entries(item).map(([key, value]) => [
-    key,
-    Array.isArray(value) ? value.map(clean) : clean(value),
-  ]);
-  return Object.fromEntries(fields);
+export function toLogFields(item: RequestItem): object {
+  const clean = (_: string, value: unknown) => (typeof value === 'string' ? printable(value) : value);
+  return JSON.parse(JSON.stringify(item, clean));
 }

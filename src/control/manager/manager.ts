@@ -398,11 +398,11 @@ export class Manager {
   }
 
   history(): readonly HistoryItem[] {
-    return this.group.replica.history();
+    return this.group.replica.store.history();
   }
 
   wholeHistory(): readonly HistoryItem[] {
-    return this.group.replica.wholeHistory();
+    return this.group.replica.store.wholeHistory();
   }
 
   recordRequest(item: RequestItem): void {

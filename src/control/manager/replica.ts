@@ -2,7 +2,7 @@ import type { Duplex } from 'node:stream';
 import { assert } from '../../base/assert.js';
 import { newId } from '../../base/io/ids.js';
 import type { Logger } from '../../base/logger.js';
-import { type HistoryItem, RECORD_MESSAGE, toLogFields } from '../../model/history.js';
+import { RECORD_MESSAGE, toLogFields } from '../../model/history.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { NodeId } from '../../model/swarm-model.js';
 import {
@@ -71,6 +71,7 @@ export class Replica {
   /** New at each start. A replica logs only the commands that carry its id, and so none at a replay. */
   readonly id: string;
   readonly #machine: StoreMachine;
+  readonly store: Pick<StoreMachine, 'history' | 'wholeHistory'>;
   readonly raft: RaftNode;
   readonly #waiters: AppliedWaiters;
   readonly #restoredListeners: Set<() => void>;
@@ -85,6 +86,7 @@ export class Replica {
   ) {
     this.id = id;
     this.#machine = machine;
+    this.store = machine;
     this.raft = raft;
     this.#waiters = waiters;
     this.#restoredListeners = restoredListeners;
@@ -151,14 +153,6 @@ export class Replica {
 
   get status(): RaftNodeStatus {
     return this.raft.status();
-  }
-
-  history(): readonly HistoryItem[] {
-    return this.#machine.history();
-  }
-
-  wholeHistory(): readonly HistoryItem[] {
-    return this.#machine.wholeHistory();
   }
 
   capture(): Iterable<Uint8Array> {

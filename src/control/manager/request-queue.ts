@@ -10,10 +10,10 @@ const RETRY_MS = 2_000;
 
 /** Adds requests to the history without delaying them. Without a quorum they wait in memory; the log has them already. */
 export class RequestQueue {
-  readonly #group: Pick<ManagerGroup, 'leader' | 'replica' | 'nowMs'>;
+  readonly #group: ManagerGroup;
   readonly #waiting: RequestItem[] = [];
 
-  constructor(group: Pick<ManagerGroup, 'leader' | 'replica' | 'nowMs'>) {
+  constructor(group: ManagerGroup) {
     this.#group = group;
   }
 

@@ -106,7 +106,7 @@ t.test("agrees with the store's own commands", async (t) => {
     const command = { ...body, atMs: (state.version + 1) * 1000 } as SingleCommand;
     const { changes } = decide(state, command);
     state.commit(changes);
-    history.add(state.version, command, changes, 9);
+    history.add({ version: state.version, command, changes }, 9);
   };
   apply(clusterCreate());
   const id = serviceId(1);

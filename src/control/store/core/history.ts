@@ -1,9 +1,10 @@
 import { type HistoryItem, RECORD_LEVEL } from '../../../model/history.js';
 import { type TaskObject, taskName } from '../../../model/service-model.js';
-import { listChangedSettings } from '../../../model/spec-changes.js';
+import { canonicalJson, listChangedSettings } from '../../../model/spec-changes.js';
 import type { NodeObject } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import type { SingleCommand } from './command.js';
+import type { Applied } from './decide.js';
 import type { TableName } from './rows.js';
 import type { StoreChange } from './state.js';
 
@@ -45,23 +46,18 @@ export class History {
   #trimAt = HISTORY_MAX + HISTORY_SLACK;
 
   /** @returns The new changes that a shipped log should have. */
-  add(
-    version: number,
-    command: SingleCommand,
-    changes: readonly StoreChange[],
-    level: number,
-  ): HistoryItem[] {
+  add({ version, command, changes }: Omit<Applied, 'id'>, level: number): HistoryItem[] {
     if (command.kind === 'request_record')
       this.#entries.push(...command.items.map((item) => ({ version, ...item })));
-    const added: HistoryItem[] = [];
-    for (const [change, entry] of listEntries(version, command, changes, level)) {
+    const start = this.#entries.length;
+    const hasAuthor = level >= RECORD_LEVEL;
+    for (const change of selectChanges(command, changes, hasAuthor)) {
+      const entry = entryOf(version, command, change);
       // The cluster and its secrets are two rows but one object.
-      const last = this.#entries.at(-1);
-      if (entry.objectKind === 'cluster' && isSameChange(entry, last)) continue;
-      const whole = level < RECORD_LEVEL ? entry : withAuthor(entry, command, change);
-      this.#entries.push(whole);
-      if (groupOf(whole) !== undefined) added.push(whole);
+      if (entry.objectKind === 'cluster' && isSameChange(entry, this.#entries.at(-1))) continue;
+      this.#entries.push(hasAuthor ? withAuthor(entry, command, change) : entry);
     }
+    const added = this.#entries.slice(start).filter(groupOf);
     if (this.#entries.length >= this.#trimAt) this.replace(this.#entries);
     return added;
   }
@@ -109,34 +105,29 @@ function isSameChange(entry: HistoryItem, last: HistoryItem | undefined): boolea
   return last?.objectKind === entry.objectKind && last.version === entry.version;
 }
 
-function listEntries(
-  version: number,
-  command: SingleCommand,
-  changes: readonly StoreChange[],
-  level: number,
-): (readonly [StoreChange, HistoryItem])[] {
+function selectChanges(command: SingleCommand, all: readonly StoreChange[], hasAuthor: boolean) {
   // A frequent job would displace all other entries.
   if (['job_due', 'job_rewind', 'job_end'].includes(command.kind)) return [];
-  const toEntry = (change: StoreChange, note?: string): readonly [StoreChange, HistoryItem] => [
-    change,
-    {
-      version,
-      atMs: command.atMs,
-      kind: command.kind,
-      action:
-        change.before === undefined ? 'create' : change.after === undefined ? 'remove' : 'update',
-      objectKind: OBJECT_KINDS[change.table] ?? change.table,
-      ...identityOf(change),
-      ...(note !== undefined && { note }),
-      ...(command.by !== undefined && { by: command.by }),
-    },
-  ];
-  const usual = changes.filter((one) => OBJECT_KINDS[one.table] !== undefined && isRecorded(one));
-  if (usual.length > 0 || level < RECORD_LEVEL || command.actor === undefined)
-    return usual.map((change) => toEntry(change, noteOf(change)));
+  const usual = all.filter((one) => OBJECT_KINDS[one.table] !== undefined && isRecorded(one));
+  if (usual.length > 0 || !hasAuthor || command.actor === undefined) return usual;
   // A caller's command has an entry whichever table it changes. A deployment's turn is in its release.
-  const others = changes.filter(({ table }) => table !== 'stack' && table !== 'cursor');
-  return others.slice(-1).map((change) => toEntry(change));
+  const isReal = ({ before, after }: StoreChange) => canonicalJson(before) !== canonicalJson(after);
+  return all.filter((one) => !['stack', 'cursor'].includes(one.table) && isReal(one)).slice(-1);
+}
+
+function entryOf(version: number, command: SingleCommand, change: StoreChange): HistoryItem {
+  const note = noteOf(change);
+  return {
+    version,
+    atMs: command.atMs,
+    kind: command.kind,
+    action:
+      change.before === undefined ? 'create' : change.after === undefined ? 'remove' : 'update',
+    objectKind: OBJECT_KINDS[change.table] ?? change.table,
+    ...identityOf(change),
+    ...(note !== undefined && { note }),
+    ...(command.by !== undefined && { by: command.by }),
+  };
 }
 
 function withAuthor(entry: HistoryItem, command: SingleCommand, change: StoreChange): HistoryItem {
@@ -170,26 +161,17 @@ function withoutSession(node: NodeObject): string {
 }
 
 function identityOf(change: StoreChange): { readonly id: string; readonly name: string } {
-  if (change.table === 'secrets') return { id: change.key, name: '' };
-  if (change.table === 'task') {
-    const task = change.after ?? change.before;
-    return { id: change.key, name: task === undefined ? '' : taskName(task) };
-  }
-  const row = change.after ?? change.before;
-  if (row === undefined) return { id: change.key, name: '' };
-  if ('spec' in row) {
-    const hostname = 'description' in row ? row.description.hostname : '';
-    return { id: 'id' in row ? row.id : change.key, name: row.spec.name || hostname };
-  }
-  return {
-    id: change.key,
-    name: 'name' in row ? row.name : change.table === 'pin' ? change.key : '',
-  };
+  const { table, key, before, after } = change;
+  const row = after ?? before;
+  if (table === 'secrets' || row === undefined) return { id: key, name: '' };
+  if ('desiredState' in row) return { id: key, name: taskName(row) };
+  if (!('spec' in row)) return { id: key, name: 'name' in row ? row.name : key };
+  return { id: row.id, name: row.spec.name || ('description' in row ? row.description.hostname : '') };
 }
 
 function noteOf(change: StoreChange): string | undefined {
   if (change.table === 'node') return nodeNoteOf(change.before, change.after);
-  if (change.table !== 'task' || change.after === undefined) return undefined;
+  if (change.table !== 'task' || change.after === undefined || !hasFailed(change.after)) return undefined;
   const { state, message, error = message } = change.after.status;
   return writeReason('taskNote', { state, error });
 }
