@@ -21,7 +21,7 @@ type HistoryFlags = FlagValues<typeof HISTORY_FLAGS>;
 const LIMIT_MAX = '10000';
 const OBJECT_KINDS = [
   ...['cluster', 'node', 'network', 'attachment'],
-  ...['secret', 'config', 'service', 'task', 'request'],
+  ...['secret', 'config', 'service', 'task', 'credential', 'request'],
 ];
 const ACTIONS = { create: 'created', update: 'updated', remove: 'removed', refuse: 'refused' };
 
@@ -79,7 +79,7 @@ const shortName = ({ objectKind, name, id }: HistoryItem) =>
 /** Returns an empty text for a step that no user has asked for. */
 function describeEntry(item: HistoryItem): string {
   const { kind, action, objectKind, note } = item;
-  if (note !== undefined && objectKind !== 'request') return note;
+  if (note !== undefined && ['node', 'task'].includes(objectKind)) return note;
   const verb =
     action === 'access' ? kind.replaceAll('_', ' ') : (CHANGES.get(kind) ?? ACTIONS[action]);
   const details = describeDetails(item);

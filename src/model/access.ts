@@ -24,6 +24,8 @@ export interface Caller extends Rights {
   /** The name of a credential, a user or a service. It is a user's text. */
   readonly name: string;
   readonly via: 'socket' | 'tcp' | 'certificate' | 'ssh' | 'task' | 'node';
+  /** The id of a credential that the swarm lists. */
+  readonly credential?: string;
   /** The client's address, or empty for a process of this host. */
   readonly from: string;
 }

@@ -12,6 +12,8 @@ export interface Actor {
   /** Absent if the credential was rejected. */
   readonly role?: Role;
   readonly via?: Caller['via'];
+  /** The id of a credential that the swarm lists. */
+  readonly credential?: string;
   /** The client's address, unless it is a process of the host. */
   readonly from?: string;
   /** The host name of the node that took the request. */
@@ -51,6 +53,7 @@ export const describeDetails = ({ note, fields }: HistoryItem): string =>
 
 /** Returns the fields of an entry's log line. JSON alone would leave some control characters in users' texts. */
 export function toLogFields(item: RequestItem): object {
-  const clean = (_: string, value: unknown) => (typeof value === 'string' ? printable(value) : value);
+  const clean = (_: string, value: unknown) =>
+    typeof value === 'string' ? printable(value) : value;
   return JSON.parse(JSON.stringify(item, clean));
 }

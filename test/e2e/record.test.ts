@@ -33,7 +33,12 @@ t.test('the record says who did what', { skip, timeout: 400_000 }, async (t) => 
   const file = join(folder, 'compose.yml');
   const write = (labels: object) => {
     const deploy = { labels, placement: { constraints: ['node.hostname == node2'] } };
-    const web = { image: 'host', command: ['sleep', '1000'], environment: { A: 'hunter2' }, deploy };
+    const web = {
+      image: 'host',
+      command: ['sleep', '1000'],
+      environment: { A: 'hunter2' },
+      deploy,
+    };
     writeFileSync(file, JSON.stringify({ version: '3.8', services: { web } }));
   };
 

@@ -18,7 +18,7 @@ const NAME_CHARS_MAX = 256;
 
 /** The credential of a connection is not valid, or no longer. */
 export class CredentialRefusal extends ApiError {
-  readonly holder: Pick<Caller, 'name' | 'via' | 'from'>;
+  readonly holder: Pick<Caller, 'name' | 'via' | 'credential' | 'from'>;
 
   constructor(holder: CredentialRefusal['holder'], message: string) {
     super({ code: 'API_FORBIDDEN' }, message);
@@ -106,10 +106,10 @@ export async function admitCredential(
     }
     if (known?.kind !== kind || hasExpired(known, Date.now()))
       throw new CredentialRefusal(
-        { name: known?.name ?? id, via: kind, from },
+        { name: known?.name ?? id, via: kind, credential: id, from },
         `credential ${id} is revoked, expired or unknown: ask an admin for a new one`,
       );
     const { name, role, stacks, grants } = known;
-    return { name, role, stacks, grants, via: kind, from };
+    return { name, role, stacks, grants, via: kind, credential: id, from };
   });
 }

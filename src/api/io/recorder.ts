@@ -17,7 +17,7 @@ const REPEATS_MAX = 1_000;
 const TEXT_CHARS_MAX = 300;
 
 /** A client without a role has a credential that was rejected. */
-export type RecordedCaller = Pick<Caller, 'name' | 'via' | 'from'> & Partial<Pick<Caller, 'role'>>;
+export type RecordedCaller = Pick<Caller, 'name' | 'via' | 'from'> & Partial<Caller>;
 
 interface Trail extends WritingRequest {
   readonly kind: RequestKind;
@@ -93,10 +93,17 @@ export class RequestRecorder {
     this.#repeats.clear();
   }
 
-  #toActor({ name, role, via, from }: RecordedCaller): Actor {
+  #toActor({ name, role, via, credential, from }: RecordedCaller): Actor {
     const by = name.slice(0, TEXT_CHARS_MAX) || (via === 'socket' ? 'local' : 'unknown');
     const on = this.#backend.facts().hostname;
-    return { by, ...(role && { role }), via, ...(from && { from }), on };
+    return {
+      by,
+      ...(role && { role }),
+      via,
+      ...(credential && { credential }),
+      ...(from && { from }),
+      on,
+    };
   }
 
   #addAccess(trail: Trail): void {

@@ -205,7 +205,9 @@ export class ApiServer {
 
   /** Serves the API on a TCP port too. @throws ApiError API_SOCKET_TAKEN, API_SOCKET_REFUSED */
   async openTcp(address: ListenAddress, security: 'tls' | 'none'): Promise<TcpListener> {
-    const listener = await openTcp(this.accept.bind(this), address, security, this.#log);
+    const reject = (from: string, reason: string) =>
+      this.#recorder.reject({ name: '', via: 'certificate', from }, reason);
+    const listener = await openTcp(this.accept.bind(this), address, security, this.#log, reject);
     this.#tcpListeners.push(listener);
     return listener;
   }

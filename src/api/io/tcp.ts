@@ -45,6 +45,8 @@ export async function openTcp(
   { host, port }: ListenAddress,
   security: 'tls' | 'none',
   log: Logger,
+  onRejected = (remote: string, _reason: string) =>
+    log.warn({ remote }, 'API client certificate rejected'),
 ): Promise<TcpListener> {
   const open = new Set<Socket>();
   let material: TlsMaterial | undefined;
@@ -55,7 +57,7 @@ export async function openTcp(
     const caller =
       security === 'none' ? () => admin : await identify(socket as TLSSocket, material);
     if (caller === undefined) {
-      log.warn({ remote: admin.from }, 'API client certificate rejected');
+      onRejected(admin.from, 'the certificate was not issued to a client of this API');
       socket.destroy();
     } else if (!socket.destroyed) serve(socket, caller);
   };
@@ -74,7 +76,12 @@ export async function openTcp(
           accept,
         );
   listener.maxConnections = TCP_CONNECTIONS_MAX;
-  listener.on('tlsClientError', (error: Error, socket: TLSSocket) => {
+  // Node closes a connection with an invalid certificate before it reports that. The TCP socket keeps an address that was read.
+  listener.on('connection', (socket) => void socket.remoteAddress);
+  listener.on('tlsClientError', (error: Error, socket: TLSSocket & { _parent?: Socket }) => {
+    const reason = socket.authorizationError;
+    if (reason)
+      onRejected(socket._parent?.remoteAddress ?? '', `the certificate is invalid: ${reason}`);
     log.debug({ remote: socket.remoteAddress, error: error.message }, 'API TLS handshake failed');
   });
   await listenOn(listener, host, port);

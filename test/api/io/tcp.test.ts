@@ -88,7 +88,7 @@ t.test("other web sites cannot use a browser's client certificate", async (t) =>
 });
 
 t.test('TLS accepts only clients with a valid certificate', async (t) => {
-  const { api } = await serve(t);
+  const { api, backend } = await serve(t);
   const ca = await swarmCa();
   const other = await swarmCa();
   const entrance = await api.openTcp({ host: '127.0.0.1', port: 0 }, 'tls');
@@ -127,6 +127,11 @@ t.test('TLS accepts only clients with a valid certificate', async (t) => {
     await get(port, { ...trusted, cert: ca.server.certPem, key: ca.server.keyPem }),
     'string',
     'a server certificate',
+  );
+  const rejected = (note: RegExp) => ({ action: 'refuse', from: '127.0.0.1', note });
+  t.match(
+    backend.requestItems,
+    [/invalid/, /CERT_HAS_EXPIRED/, /not issued to a client/, /certificate/].map(rejected),
   );
   entrance.useTls(undefined);
   t.type(await get(port, client), 'string', 'nobody, when there is no swarm any more');

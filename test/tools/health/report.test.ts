@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
+import { RECORD_MESSAGE } from '../../../src/model/history.js';
 import t from 'tap';
 import {
   HIDDEN,
@@ -61,6 +62,7 @@ t.test('texts that may quote a secret are reduced', async (t) => {
       msg: 'published port or label ignored',
       reason: `label shoal.drain=a is ignored ${MARK} is ignored`,
     },
+    { msg: RECORD_MESSAGE, objectKind: 'request', via: 'ssh', by: MARK, from: MARK, note: MARK },
     { msg: 'cluster API request failed', url: `/build?buildargs=${MARK}` },
     {
       msg: 'failed',
@@ -75,7 +77,10 @@ t.test('texts that may quote a secret are reduced', async (t) => {
   const all = [
     log,
     redactStatus({ serviceProblems: { web: error }, warnings: [`task web.1 mounts /${MARK}`] }),
-    redactHistory([{ objectKind: 'task', note: `rejected (${error})` }]),
+    redactHistory([
+      { objectKind: 'task', note: `rejected (${error})` },
+      { objectKind: 'credential', via: 'ssh', by: MARK, from: MARK, name: MARK },
+    ]),
     redactObject({ Status: { Err: error, Message: error } }),
   ].map((value) => JSON.stringify(value));
   t.notMatch(all.join(), MARK);

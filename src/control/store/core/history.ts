@@ -166,12 +166,17 @@ function identityOf(change: StoreChange): { readonly id: string; readonly name: 
   if (table === 'secrets' || row === undefined) return { id: key, name: '' };
   if ('desiredState' in row) return { id: key, name: taskName(row) };
   if (!('spec' in row)) return { id: key, name: 'name' in row ? row.name : key };
-  return { id: row.id, name: row.spec.name || ('description' in row ? row.description.hostname : '') };
+  return {
+    id: row.id,
+    name: row.spec.name || ('description' in row ? row.description.hostname : ''),
+  };
 }
 
 function noteOf(change: StoreChange): string | undefined {
   if (change.table === 'node') return nodeNoteOf(change.before, change.after);
-  if (change.table !== 'task' || change.after === undefined || !hasFailed(change.after)) return undefined;
+  if (change.table === 'credential') return (change.after ?? change.before)?.role;
+  if (change.table !== 'task' || change.after === undefined || !hasFailed(change.after))
+    return undefined;
   const { state, message, error = message } = change.after.status;
   return writeReason('taskNote', { state, error });
 }

@@ -167,8 +167,7 @@ export class StoreMachine {
       const parts = apply(this.#state, command);
       const level = clusterLevel(this.#state);
       for (const part of parts) {
-        for (const entry of this.#history.add(part, level))
-          this.#config.onRecord?.(entry, command);
+        for (const entry of this.#history.add(part, level)) this.#config.onRecord?.(entry, command);
         if (this.#listeners.size > 0) this.#pendingChanges.push(...part.changes);
       }
       return { ids: parts.map(({ id }) => id) };
