@@ -109,7 +109,7 @@ function findCalls(line: string): string[][] {
 }
 
 const PARSED = new Error('the command line is valid');
-const program = (await makeProgram(['help', 'agent'], () => {})).hook('preAction', () => {
+const program = (await makeProgram(['help', 'agent'])).hook('preAction', () => {
   throw PARSED;
 });
 const listCommands = (command: Command): Command[] => [

@@ -80,7 +80,7 @@ function fileTexts(): { source: string; text: string }[] {
     .map((source) => ({ source, text: readFileSync(source, 'utf8') }));
 }
 
-const texts = [...fileTexts(), ...helpTexts(await makeProgram(['help', 'agent'], () => {}))];
+const texts = [...fileTexts(), ...helpTexts(await makeProgram(['help', 'agent']))];
 const examples = texts.flatMap(({ source, text }) => {
   const blocks = /\.ya?ml$/.test(source)
     ? [text]

@@ -65,7 +65,7 @@ export async function stageProgram(tree) {
   );
 
   const { makeProgram } = await import(pathToFileURL(join(root, 'dist/src/cli/program.js')).href);
-  const program = await makeProgram(['help', 'agent'], () => {});
+  const program = await makeProgram(['help', 'agent']);
   put(join(tree, 'packaging/shoal.1'), manPage(program, version));
   return { version, description, ...readJson(join(root, 'dist/build-info.json')) };
 }

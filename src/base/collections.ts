@@ -104,6 +104,9 @@ export function syncRows<Row>(
   return changes;
 }
 
+export const sumOf = <Item>(items: readonly Item[], read: (item: Item) => number | undefined) =>
+  items.reduce((total, item) => total + (read(item) ?? 0), 0);
+
 /** The sum for each name. */
 export function addCounts<Name extends string>(
   counts: Readonly<Record<Name, number>>,
@@ -112,6 +115,13 @@ export function addCounts<Name extends string>(
   const sums: Record<string, number> = { ...counts };
   for (const [name, count] of Object.entries(more)) sums[name] = (sums[name] ?? 0) + count;
   return sums;
+}
+
+/** Splits a list into parts of at most `size` items. */
+export function chunks<Item>(items: readonly Item[], size: number): Item[][] {
+  return Array.from({ length: Math.ceil(items.length / size) }, (_, index) =>
+    items.slice(index * size, (index + 1) * size),
+  );
 }
 
 /** Like `Map.groupBy`, which Node 20 lacks. */

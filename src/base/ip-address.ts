@@ -49,3 +49,10 @@ export function isPublicAddress(text: string): boolean {
   const address = canonicalAddress(text);
   return address !== undefined && PUBLIC_RANGES.includes(ipaddr.parse(address).range());
 }
+
+/** Says whether both are valid, and the address lies in the subnet. */
+export function isInSubnet(address: string, cidr: string): boolean {
+  if (!ipaddr.isValid(address) || !ipaddr.isValidCIDR(cidr)) return false;
+  const [parsed, subnet] = [ipaddr.parse(address), ipaddr.parseCIDR(cidr)];
+  return parsed.kind() === subnet[0].kind() && parsed.match(subnet);
+}

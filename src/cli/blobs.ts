@@ -1,12 +1,13 @@
-import type { Command } from 'commander';
 import { compareNames } from '../base/compare-names.js';
 import { printable } from '../base/printable.js';
 import { readReason } from '../model/task-reasons.js';
 import type { BlobCollection } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
+import type { ShoalCommand } from './command-tree.js';
 import { readBytes } from './compose/read-text.js';
 import { removeEach } from './each.js';
 import { CliError, specError, usage } from './error.js';
+import type { SocketFlags } from './flags.js';
 import { clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
 import { parseFilterFlags } from './format/filters.js';
 import { blobType } from './format/go-types.js';
@@ -21,12 +22,7 @@ import { prettyBlob } from './format/pretty.js';
 import { viewBlobs } from './format/views.js';
 import { FILE_BYTES_MAX } from './stack/blobs.js';
 
-interface CreateFlags {
-  readonly socket?: string;
-  readonly label?: readonly string[];
-  readonly driver?: string;
-  readonly templateDriver?: string;
-}
+type CreateFlags = SocketFlags<never, 'driver' | 'templateDriver'> & { readonly label?: string[] };
 
 function readData(file: string | undefined, { driver }: CreateFlags): string {
   if (driver !== undefined) {
@@ -94,14 +90,18 @@ function inspect(
 }
 
 const EXAMPLES = {
-  secret: `  head -c 24 /dev/urandom | base64 | shoal secret create db-password -
-  shoal service update --secret-add db-password web   # the tasks read /run/secrets/db-password`,
-  config: `  shoal config create site ./site.conf
-  shoal service update --config-add source=site,target=/etc/site.conf web`,
+  secret: [
+    'head -c 24 /dev/urandom | base64 | shoal secret create db-password -',
+    'shoal service update --secret-add db-password web   # the tasks read /run/secrets/db-password',
+  ],
+  config: [
+    'shoal config create site ./site.conf',
+    'shoal service update --config-add source=site,target=/etc/site.conf web',
+  ],
 };
 
 /** Declares `shoal secret …` and `shoal config …`. */
-export function addBlobCommands(program: Command): void {
+export function addBlobCommands(program: ShoalCommand): void {
   for (const noun of ['secret', 'config'] as const) {
     const kind = `${noun}s` as const;
     const group = program
@@ -122,7 +122,7 @@ export function addBlobCommands(program: Command): void {
         "'golang' expands the content as a template for each task",
       )
       .option(...SOCKET_FLAG)
-      .addHelpText('after', `\nExamples:\n${EXAMPLES[noun]}`)
+      .examples(...EXAMPLES[noun])
       .action((name, file, flags) => create(kind, name, file, flags));
     if (noun === 'secret')
       make.option('-d, --driver <driver>', "secret driver; Shoal's managers refuse all drivers");

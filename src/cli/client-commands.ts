@@ -1,6 +1,5 @@
-import type { Command } from 'commander';
 import { FEATURE_COMMANDS } from '../features/cli.js';
-import type { CommandModules } from './command-tree.js';
+import type { CommandModules, ShoalCommand } from './command-tree.js';
 
 /** All commands except `agent`, `version` and those of the features. */
 const MODULES: CommandModules = {
@@ -38,13 +37,9 @@ const MODULES: CommandModules = {
 };
 
 /** Loads only the modules of the command `name`, for a faster start. Another word loads all modules. */
-export async function addClientCommands(
-  program: Command,
-  setExitCode: (code: number) => void,
-  name = '',
-): Promise<void> {
+export async function addClientCommands(program: ShoalCommand, name = ''): Promise<void> {
   const all = [...Object.entries(MODULES), ...Object.entries(FEATURE_COMMANDS)];
   const named = all.filter(([names]) => names.split(' ').includes(name));
   const modules = await Promise.all((named.length > 0 ? named : all).map(([, load]) => load()));
-  for (const add of modules) add(program, setExitCode);
+  for (const add of modules) add(program);
 }

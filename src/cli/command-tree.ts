@@ -1,9 +1,9 @@
 import { Command, type ParseOptionsResult } from 'commander';
 
-type AddCommands = (program: Command, setExitCode: (code: number) => void) => void;
-
 /** Each key lists the commands that its module adds or extends. */
-export type CommandModules = Readonly<Record<string, () => Promise<AddCommands>>>;
+export type CommandModules = Readonly<
+  Record<string, () => Promise<(program: ShoalCommand) => void>>
+>;
 
 const SWITCH = /^(--[^=]+)=(?:(true|1)|false|0)$/i;
 
@@ -12,8 +12,28 @@ export class ShoalCommand extends Command {
   /** The first argument ends this command's flags. */
   passesFlagsOn = false;
 
-  override createCommand(name?: string): Command {
+  /** The number that the action has returned, if any. */
+  exitCode: number | undefined;
+
+  override createCommand(name?: string): ShoalCommand {
     return new ShoalCommand(name);
+  }
+
+  /** Adds a paragraph to the help, below the flags. */
+  notes(text: string): this {
+    return this.addHelpText('after', `\n${text}`);
+  }
+
+  examples(...lines: readonly string[]): this {
+    return this.notes(['Examples:', ...lines].join('\n  '));
+  }
+
+  /** @param work It may return the exit code. */
+  override action(work: (...args: Parameters<Parameters<Command['action']>[0]>) => unknown): this {
+    return super.action(async (...args) => {
+      const result = await work(...args);
+      if (typeof result === 'number') this.exitCode = result;
+    });
   }
 
   override passThroughOptions(passThrough = true): this {

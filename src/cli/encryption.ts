@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { printable } from '../base/printable.js';
 import { type EncryptionRequest, listNames } from '../model/encryption.js';
 import type { AgentClient } from './client/agent-client.js';
-import { CliError } from './error.js';
+import { unfinished } from './error.js';
 
 const PATH = '/shoal/v1/encryption';
 /** Longer than the default restart grace, after which a node without an agent counts as down. */
@@ -18,10 +18,7 @@ export async function changeEncryption(
   if (!request.required && request.networks.length === 0) return;
   for (const endMs = performance.now() + WAIT_MS_MAX; status.pending.length > 0; ) {
     if (performance.now() > endMs)
-      throw new CliError(
-        { code: 'CLI_UNFINISHED' },
-        `the switch is not complete, and goes on; ${status.pending.join('; ')}`,
-      );
+      throw unfinished(`the switch is not complete, and goes on; ${status.pending.join('; ')}`);
     await delay(POLL_MS);
     status = await client.call('GET', PATH);
   }

@@ -48,6 +48,14 @@ export function refusedWith(status: number, message: string): CliError {
   return new CliError({ code: 'CLI_REFUSED', status, refusal: undefined }, message);
 }
 
+export const toolFailed = (tool: string, message: string) =>
+  new CliError({ code: 'CLI_TOOL_FAILED', tool }, message);
+
+export const runFailed = (message: string, options?: ErrorOptions) =>
+  new CliError({ code: 'CLI_RUN_FAILED' }, message, options);
+
+export const unfinished = (message: string) => new CliError({ code: 'CLI_UNFINISHED' }, message);
+
 /** An error in a compose file or a flag. @param where Path or flag, such as `services.web.ports[0]`. */
 export function specError(where: string, message: string): CliError {
   return new CliError({ code: 'CLI_SPEC', where }, where === '' ? message : `${where}: ${message}`);
@@ -88,14 +96,7 @@ export function exitCodeOf(error: AgentError<{ readonly code: string }>): number
   // The service unit does not restart the agent after this exit code.
   if (error.code === 'CONFIG_INVALID' || error.code === 'PREFLIGHT_CLONED') return EXIT_USAGE;
   if (!(error instanceof CliError)) return EXIT_FAILURE;
-  switch (error.detail.code) {
-    case 'CLI_USAGE':
-      return EXIT_USAGE;
-    case 'CLI_RUN_FAILED':
-      return EXIT_RUN_FAILED;
-    case 'CLI_INTERRUPTED':
-      return error.detail.exitCode;
-    default:
-      return EXIT_FAILURE;
-  }
+  if (error.detail.code === 'CLI_INTERRUPTED') return error.detail.exitCode;
+  if (error.code === 'CLI_USAGE') return EXIT_USAGE;
+  return error.code === 'CLI_RUN_FAILED' ? EXIT_RUN_FAILED : EXIT_FAILURE;
 }

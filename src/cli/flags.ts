@@ -13,10 +13,10 @@ export const SOCKET_FLAG = [
   'unix socket or URL of the agent (default: $SHOAL_SOCKET, $SHOAL_HOST, $DOCKER_HOST, /run/shoal/docker.sock or the swarm of node add)',
 ] as const;
 
-/** The flags of a command that has `SOCKET_FLAG` and these switches. */
-export type SocketFlags<Switch extends string = never> = { readonly socket?: string } & {
-  readonly [Name in Switch]?: boolean;
-};
+/** The flags of a command that has `SOCKET_FLAG`, these switches, and these flags with a value. */
+export type SocketFlags<Switch extends string = never, Text extends string = never> = Readonly<
+  Partial<Record<Switch, boolean> & Record<Text | 'socket', string>>
+>;
 
 /** Client of the agent selected by `--socket` or the environment. */
 export function clientOf(
@@ -37,7 +37,7 @@ type Flag = readonly [flags: string, description: string, more?: typeof collect 
 export const repeatable = <Flags extends string>(flags: Flags, description: string) =>
   [flags, `${description}; repeatable`, collect] as const;
 
-export function addOptions(command: Command, table: readonly Flag[]): Command {
+export function addOptions<One extends Command>(command: One, table: readonly Flag[]): One {
   for (const [flags, description, more] of table)
     if (typeof more === 'function') command.option(flags, description, more);
     else command.option(flags, description, more);
@@ -52,6 +52,9 @@ type KeyOf<Text> = Text extends `${infer Names} <${string}`
     : Text extends `${infer Word}-${infer Rest}`
       ? KeyOf<`${Word}${Capitalize<Rest>}`>
       : Text & string;
+
+/** The reverse of `KeyOf`. */
+export const flagOfKey = (key: string) => `--${key.replace(/[A-Z]/g, '-$&').toLowerCase()}`;
 
 /** What commander passes to an action for a table of flags. Only a flag with a default is always set. */
 export type FlagValues<Table extends readonly Flag[]> = {
@@ -116,4 +119,10 @@ export function parseDurationFlag(flag: string, text: string, least: string, mos
   const [ms = -1, leastMs = 0, mostMs = 0] = [text, least, most].map(parseDurationMs);
   if (ms >= leastMs && ms <= mostMs) return Math.round(ms);
   throw usage(`${flag} must be a duration from ${least} to ${most}, not '${text}'`);
+}
+
+/** Throws a usage error unless `text` is a whole number of at most so many digits. */
+export function parseNumberFlag(flag: string, text: string, digitsMax: number): number {
+  if (/^\d+$/.test(text) && text.length <= digitsMax) return Number(text);
+  throw usage(`${flag} must be a number, not '${text}'`);
 }

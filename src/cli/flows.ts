@@ -1,10 +1,10 @@
-import type { Command } from 'commander';
 import type { FlowsAnswer } from '../api/index.js';
 import { formatHostPort } from '../base/host-port.js';
 import { nearestWord } from '../base/nearest-word.js';
 import { printable } from '../base/printable.js';
 import { type SwarmFlowsFlags, showSwarmFlows } from '../features/policy/cli/flows.js';
 import type { AgentClient } from './client/agent-client.js';
+import type { ShoalCommand } from './command-tree.js';
 import { usage } from './error.js';
 import { checkLimit, clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
@@ -75,7 +75,7 @@ async function flows(flags: FlowsFlags): Promise<void> {
 }
 
 /** Declares `shoal flows`. */
-export function addFlowsCommand(program: Command): void {
+export function addFlowsCommand(program: ShoalCommand): void {
   program
     .command('flows')
     .description('Show who has talked to whom in the last hour, or the clients of published ports')
@@ -93,9 +93,11 @@ export function addFlowsCommand(program: Command): void {
     .option('--limit <n>', 'maximum number of lines, up to 10000', '100')
     .option('--json', 'print JSON; with --follow, one object a line')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      '\nExamples:\n  shoal flows\n  shoal flows --follow --verdict denied,audited\n  shoal flows --swarm --service shop_db --json\n  shoal flows --open --service web --limit 20',
+    .examples(
+      'shoal flows',
+      'shoal flows --follow --verdict denied,audited',
+      'shoal flows --swarm --service shop_db --json',
+      'shoal flows --open --service web --limit 20',
     )
     .action(flows);
 }

@@ -1,7 +1,7 @@
 import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import { statOf } from '../base/io/process-stat.js';
-import { CliError } from './error.js';
+import { CliError, toolFailed } from './error.js';
 
 /** Signals forwarded to the command. */
 const FORWARDED = [
@@ -28,6 +28,14 @@ export function interruptedBy(signal: NodeJS.Signals, message: string, options?:
     message,
     options,
   );
+}
+
+/** Returns a controller that the first of these signals aborts, with the error of `interruptedBy`. */
+export function stopOnSignals(...signals: readonly NodeJS.Signals[]): AbortController {
+  const stop = new AbortController();
+  for (const signal of signals)
+    process.once(signal, () => stop.abort(interruptedBy(signal, `interrupted by ${signal}`)));
+  return stop;
 }
 
 /** Process group and terminal of this process: fields 5, 7 and 8 of proc_pid_stat(5). */
@@ -93,7 +101,7 @@ export function exitOf(child: ChildProcess): Promise<number> {
 
 function cannotStart(tool: string, error: NodeJS.ErrnoException): CliError {
   const reason = error.code === 'ENOENT' ? 'not installed' : error.message;
-  return new CliError({ code: 'CLI_TOOL_FAILED', tool }, `cannot run ${tool}: ${reason}`);
+  return toolFailed(tool, `cannot run ${tool}: ${reason}`);
 }
 
 /** Runs a command in the foreground; returns and throws like `exitOf`. */

@@ -1,5 +1,6 @@
-import type { Command } from 'commander';
 import type { HostAnswer } from '../api/index.js';
+import type { ShoalCommand } from './command-tree.js';
+import { EXIT_FAILURE, EXIT_OK } from './error.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 
@@ -28,7 +29,7 @@ export function formatHostFacts({ items, notes }: HostAnswer, showsAll: boolean)
 }
 
 /** Declares `shoal host show`. */
-export function addHostCommands(program: Command, setExitCode: (code: number) => void): void {
+export function addHostCommands(program: ShoalCommand): void {
   program
     .command('host')
     .description('Inspect what Shoal keeps on this host')
@@ -37,14 +38,12 @@ export function addHostCommands(program: Command, setExitCode: (code: number) =>
     .option('--all', 'also list the links and filters of each task')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      '\nExits with 1 if something is missing.\n\nExamples:\n  shoal host show\n  shoal host show --all --json',
-    )
+    .notes('Exits with 1 if something is missing.')
+    .examples('shoal host show', 'shoal host show --all --json')
     .action(async (flags: HostFlags) => {
       const answer = await clientOf(flags).call('GET', '/shoal/v1/host');
       if (flags.json) printJson(answer);
       else console.log(formatHostFacts(answer, flags.all === true));
-      if (answer.items.some(({ state }) => state !== 'present')) setExitCode(1);
+      return answer.items.some(({ state }) => state !== 'present') ? EXIT_FAILURE : EXIT_OK;
     });
 }

@@ -1,12 +1,12 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type { Command } from 'commander';
 import { errorMessage } from '../base/error.js';
 import { packageRoot } from '../base/io/package-root.js';
 import { findInstallMark } from '../model/older-texts.js';
+import type { ShoalCommand } from './command-tree.js';
 import { installCompletion, uninstallCompletion } from './completion/scripts.js';
-import { CliError } from './error.js';
+import { toolFailed } from './error.js';
 import { addOptions, type FlagValues } from './flags.js';
 
 const UNIT = 'shoal.service';
@@ -23,21 +23,22 @@ const AGENT_FLAGS = [
 type AgentFlags = FlagValues<typeof AGENT_FLAGS>;
 
 /** Declares `shoal install`, `shoal uninstall` and `shoal shutdown`. */
-export function addInstallCommands(program: Command): void {
+export function addInstallCommands(program: ShoalCommand): void {
   program
     .command('install')
     .description("Run this host's agent as a systemd service, now and at every boot")
-    .addHelpText('after', '\nExamples:\n  npm install -g ./shoal-*.tgz && shoal install')
+    .examples('npm install -g ./shoal-*.tgz && shoal install')
     .action(install);
   addOptions(program.command('uninstall'), AGENT_FLAGS)
     .description(
       "Stop this host's agent and its tasks; remove its service, interfaces and rules; keep its data",
     )
-    .addHelpText('after', '\nExamples:\n  shoal uninstall && npm uninstall -g shoal')
+    .examples('shoal uninstall && npm uninstall -g shoal')
     .action(uninstall);
   addOptions(program.command('shutdown'), AGENT_FLAGS)
     .description("Stop this host's agent, tasks and proxy before the host goes down")
-    .addHelpText('after', '\nUnder systemd this is automatic.\n\nExamples:\n  shoal shutdown')
+    .notes('Under systemd this is automatic.')
+    .examples('shoal shutdown')
     .action(shutdown);
 }
 
@@ -136,8 +137,7 @@ const property = (unit: string, name: string) =>
 const unitFile = (unit: string) => `/etc/systemd/system/${unit}`;
 const isUnitOurs = (unit: string) =>
   existsSync(unitFile(unit)) && findInstallMark(readFileSync(unitFile(unit), 'utf8')) === 0;
-const failed = (message: string) =>
-  new CliError({ code: 'CLI_TOOL_FAILED', tool: 'systemctl' }, message);
+const failed = (message: string) => toolFailed('systemctl', message);
 
 function requireRoot(): void {
   if (process.getuid?.() !== 0) throw failed('this command needs root: run it with sudo');

@@ -1,9 +1,9 @@
-import type { Command } from 'commander';
-import ipaddr from 'ipaddr.js';
 import { compareNames } from '../base/compare-names.js';
+import { isInSubnet } from '../base/ip-address.js';
 import { printable } from '../base/printable.js';
-import { isNotFound } from './client/agent-client.js';
+import { ignoreNotFound } from './client/agent-client.js';
 import { query, SwarmApi } from './client/swarm-api.js';
+import type { ShoalCommand } from './command-tree.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
 import {
@@ -58,24 +58,18 @@ type ForceFlags = ListFlags & { readonly force?: boolean };
 
 const pathOf = (network: string) => `/networks/${encodeURIComponent(network)}` as const;
 
-function isInside(address: string, subnet: string): boolean {
-  if (!ipaddr.isValid(address) || !ipaddr.isValidCIDR(subnet)) return false;
-  const [ip, range] = [ipaddr.parse(address), ipaddr.parseCIDR(subnet)];
-  return ip.kind() === range[0].kind() && ip.match(range);
-}
-
 function subnetsOf({ subnet = [], gateway = [], ipRange = [], auxAddress }: CreateFlags) {
   if (gateway.length > subnet.length || ipRange.length > subnet.length)
     throw usage('each --gateway and --ip-range needs a --subnet, given in the same order');
   const reserved = Object.entries(mappingOf(auxAddress));
-  const stray = reserved.find(([, address]) => !subnet.some((one) => isInside(address, one)));
+  const stray = reserved.find(([, address]) => !subnet.some((one) => isInSubnet(address, one)));
   if (stray) throw usage(`--aux-address ${stray[0]} must be NAME=ADDRESS, inside a --subnet`);
   return subnet.map((one, at) => ({
     Subnet: one,
     ...(gateway[at] !== undefined && { Gateway: gateway[at] }),
     ...(ipRange[at] !== undefined && { IPRange: ipRange[at] }),
     ...(reserved.length > 0 && {
-      AuxiliaryAddresses: Object.fromEntries(reserved.filter(([, ip]) => isInside(ip, one))),
+      AuxiliaryAddresses: Object.fromEntries(reserved.filter(([, ip]) => isInSubnet(ip, one))),
     }),
   }));
 }
@@ -124,12 +118,8 @@ function inspect(refs: readonly string[], flags: InspectFlags & { readonly verbo
 function remove(refs: readonly string[], flags: ForceFlags): Promise<void> {
   const client = clientOf(flags);
   return forEachArgument(refs, async (ref) => {
-    try {
-      await client.call('DELETE', pathOf(ref));
-      console.log(ref);
-    } catch (error) {
-      if (!flags.force || !isNotFound(error)) throw error;
-    }
+    const removal = client.call('DELETE', pathOf(ref)).then(() => console.log(ref));
+    await (flags.force ? removal.catch(ignoreNotFound) : removal);
   });
 }
 
@@ -165,11 +155,11 @@ async function disconnect(network: string, container: string, flags: ForceFlags)
 }
 
 /** Declares the commands that `docker network` has too, and `move-ingress`. */
-export function addNetworkObjectCommands(network: Command): void {
+export function addNetworkObjectCommands(network: ShoalCommand): void {
   addOptions(network.command('create'), NETWORK_FLAGS)
     .argument('<name>')
     .description('Create a network')
-    .addHelpText('after', '\nExamples:\n  shoal network create --attachable mesh')
+    .examples('shoal network create --attachable mesh')
     .action(create);
   addListFlags(network.command('ls').alias('list'), 'network')
     .description('List networks')

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path';
-import type { Command } from 'commander';
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../api/index.js';
+import type { ShoalCommand } from './command-tree.js';
 import { usage } from './error.js';
 import {
   addOptions,
@@ -28,12 +28,11 @@ type TargetFlags = FlagValues<typeof TARGET_FLAGS>;
  * is made absolute, because the agent has another working directory.
  */
 export function targetOf(flags: TargetFlags): AttachTarget {
-  const given = [flags.netns, flags.pid, flags.host].filter(
-    (flag) => flag !== undefined && flag !== false,
+  const given = [flags.netns, flags.pid, flags.host || undefined].filter(
+    (one) => one !== undefined,
   );
-  if (given.length !== 1) {
+  if (given.length !== 1)
     throw usage('select one network namespace: --netns PATH, --pid N or --host');
-  }
   if (flags.netns !== undefined) {
     const isName = /^[^/]+$/.test(flags.netns) && flags.netns !== '.' && flags.netns !== '..';
     return { kind: 'netns', path: isName ? `/run/netns/${flags.netns}` : resolve(flags.netns) };
@@ -87,18 +86,13 @@ function describe(a: LocalAttachment): string {
 
 /** Without a target flag, `ref` is the id of an attachment. */
 export function detachRequestOf(ref: string, flags: TargetFlags): DetachRequest {
-  const hasTarget =
-    flags.netns !== undefined || flags.pid !== undefined || flags.host !== undefined;
-  if (!hasTarget) return { id: ref };
+  if ((flags.netns ?? flags.pid ?? flags.host) === undefined) return { id: ref };
   const target = targetOf(flags);
-  switch (target.kind) {
-    case 'netns':
-      return { network: ref, netns: target.path };
-    case 'pid':
-      return { network: ref, pid: target.pid };
-    case 'host':
-      return { network: ref, host: true };
-  }
+  if (target.kind === 'host') return { network: ref, host: true };
+  return {
+    network: ref,
+    ...(target.kind === 'pid' ? { pid: target.pid } : { netns: target.path }),
+  };
 }
 
 async function detach(ref: string, flags: AttachFlags): Promise<void> {
@@ -112,14 +106,8 @@ async function detach(ref: string, flags: AttachFlags): Promise<void> {
 }
 
 function formatTarget(target: AttachTarget): string {
-  switch (target.kind) {
-    case 'netns':
-      return target.path.replace(/^\/(var\/)?run\/netns\//, '');
-    case 'pid':
-      return `pid ${target.pid}`;
-    case 'host':
-      return 'host';
-  }
+  if (target.kind === 'netns') return target.path.replace(/^\/(var\/)?run\/netns\//, '');
+  return target.kind === 'pid' ? `pid ${target.pid}` : 'host';
 }
 
 async function list(flags: AttachFlags): Promise<void> {
@@ -145,20 +133,17 @@ async function list(flags: AttachFlags): Promise<void> {
 }
 
 /** Declares `shoal network …`. */
-export function addNetworkCommands(program: Command): void {
+export function addNetworkCommands(program: ShoalCommand): void {
   const network = program
     .command('network')
     .description('Manage networks and attachments of this host');
   addOptions(network.command('attach'), ATTACH_FLAGS)
     .argument('<network>', 'name or id of an attachable overlay network')
     .description('Attach a network namespace to a network')
-    .addHelpText(
-      'after',
-      `
-Examples:
-  ip netns add blue && shoal network attach mesh --netns blue --name blue
-  shoal network attach mesh --pid 4711 --ip 10.0.1.9 --alias db
-  shoal network attach mesh --host`,
+    .examples(
+      'ip netns add blue && shoal network attach mesh --netns blue --name blue',
+      'shoal network attach mesh --pid 4711 --ip 10.0.1.9 --alias db',
+      'shoal network attach mesh --host',
     )
     .action(attach);
   addOptions(network.command('detach'), TARGET_FLAGS)
@@ -169,12 +154,9 @@ Examples:
     .description('Detach a network namespace from a network')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-Examples:
-  shoal network detach mesh --netns blue
-  shoal network detach 3f2a9c   # id from 'shoal network attachments'`,
+    .examples(
+      'shoal network detach mesh --netns blue',
+      "shoal network detach 3f2a9c   # id from 'shoal network attachments'",
     )
     .action(detach);
   network
@@ -182,10 +164,7 @@ Examples:
     .description('List the attachments of this host')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      '\nExamples:\n  shoal network attachments\n  shoal network attachments --json',
-    )
+    .examples('shoal network attachments', 'shoal network attachments --json')
     .action(list);
   addNetworkObjectCommands(network);
 }

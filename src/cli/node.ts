@@ -27,9 +27,7 @@ import { prettyNode } from './format/pretty.js';
 import { addTaskListFlags, printTasks, taskFilters } from './format/swarm-lists.js';
 import { viewNodes } from './format/views.js';
 
-interface NodeFlags extends SocketFlags<'force'> {
-  readonly availability?: string;
-  readonly role?: string;
+interface NodeFlags extends SocketFlags<'force', 'availability' | 'role'> {
   readonly labelAdd?: readonly string[];
   readonly labelRm?: readonly string[];
 }

@@ -1,8 +1,8 @@
 import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import type { Command } from 'commander';
 import { BUILD_INFO } from '../base/io/build-info.js';
 import { dockerFolder } from './client/docker-context.js';
+import type { ShoalCommand } from './command-tree.js';
 
 /** Argument with which the docker CLI queries a plugin. */
 const METADATA_COMMAND = 'docker-cli-plugin-metadata';
@@ -38,7 +38,7 @@ function pluginFolder(flag: string | undefined): string {
 }
 
 /** Declares `shoal plugin …`. */
-export function addPluginCommands(program: Command): void {
+export function addPluginCommands(program: ShoalCommand): void {
   const plugin = program
     .command('plugin')
     .description("Manage the docker CLI plugin 'docker shoal'");
@@ -46,7 +46,7 @@ export function addPluginCommands(program: Command): void {
     .command('install')
     .description('Install the docker CLI plugin')
     .option('--dir <path>', 'plugin folder (default: cli-plugins in $DOCKER_CONFIG or ~/.docker)')
-    .addHelpText('after', '\nExamples:\n  shoal plugin install && docker shoal status')
+    .examples('shoal plugin install && docker shoal status')
     .action((flags: { readonly dir?: string }) => {
       const folder = pluginFolder(flags.dir);
       const path = join(folder, PLUGIN_NAME);
@@ -64,7 +64,7 @@ export function addPluginCommands(program: Command): void {
     .command('uninstall')
     .description('Remove the docker CLI plugin')
     .option('--dir <path>', 'plugin folder')
-    .addHelpText('after', '\nExamples:\n  shoal plugin uninstall')
+    .examples('shoal plugin uninstall')
     .action((flags: { readonly dir?: string }) => {
       rmSync(join(pluginFolder(flags.dir), PLUGIN_NAME), { force: true });
     });

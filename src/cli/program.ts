@@ -1,4 +1,4 @@
-import { type Command, CommanderError } from 'commander';
+import { CommanderError } from 'commander';
 import { AssertionFailed } from '../base/assert.js';
 import { AgentError } from '../base/error.js';
 import { BUILD_INFO } from '../base/io/build-info.js';
@@ -32,22 +32,22 @@ import { checkCommand, explainUsage, unknownWord } from './usage-error.js';
 export async function runCli(line: readonly string[]): Promise<number> {
   let argv = line;
   let exitCode = EXIT_OK;
-  let program: Command | undefined;
+  let program: ShoalCommand | undefined;
   try {
     const { address, rest } = takeHostFlags(line);
     const words = pluginArguments(rest);
     if (words === undefined) return EXIT_OK;
     argv = words;
     if (argv[0] === '__complete') return await printCompletions(argv.slice(1));
-    program = await makeProgram(argv, (code) => {
-      exitCode = code;
-    });
+    program = await makeProgram(argv);
     argv = expandHelp(program, argv);
     // The advice may name a command of another module.
-    if (unknownWord(program, argv) !== undefined)
-      checkCommand(await makeProgram([], () => {}), argv);
+    if (unknownWord(program, argv) !== undefined) checkCommand(await makeProgram([]), argv);
     program.hook('preAction', (_, command) => checkPlace(command, address, words));
-    program.hook('postAction', (_, command) => followRoles(command));
+    program.hook('postAction', (_, command) => {
+      exitCode = (command as ShoalCommand).exitCode ?? EXIT_OK;
+      return followRoles(command);
+    });
     await program.parseAsync([...argv], { from: 'user' });
     return exitCode;
   } catch (error) {
@@ -58,7 +58,7 @@ export async function runCli(line: readonly string[]): Promise<number> {
 async function printCompletions(args: readonly string[]): Promise<number> {
   const { complete } = await import('./completion/complete.js');
   const needsAgent = args.some((text) => text.includes('agent'));
-  const program = await makeProgram(needsAgent ? ['help', 'agent'] : [], () => {});
+  const program = await makeProgram(needsAgent ? ['help', 'agent'] : []);
   console.log((await complete(program, args)).join('\n'));
   return EXIT_OK;
 }
@@ -88,7 +88,7 @@ function oneLine(text: string): string {
 /** commander also throws after it printed help or the version: exit code 0. */
 function reportUsage(
   error: CommanderError,
-  program: Command | undefined,
+  program: ShoalCommand | undefined,
   argv: readonly string[],
 ): number {
   if (error.exitCode === 0 || error.code === 'commander.help') return EXIT_OK;
@@ -97,10 +97,7 @@ function reportUsage(
 }
 
 /** Builds the part of the command tree that `argv` needs, for a faster start; all of it for `help agent`. */
-export async function makeProgram(
-  argv: readonly string[],
-  setExitCode: (code: number) => void,
-): Promise<Command> {
+export async function makeProgram(argv: readonly string[]): Promise<ShoalCommand> {
   const program = new ShoalCommand('shoal')
     .description(SUMMARY)
     .version(versionText(), '-v, --version', 'print the version')
@@ -115,9 +112,9 @@ export async function makeProgram(
       writeErr: (text) => process.stdout.write(text),
     });
   addHostFlags(program);
-  await addAgentCommand(program, argv, setExitCode);
+  await addAgentCommand(program, argv);
   const isOwn = ['agent', 'version', '--version', '-v'].includes(argv[0] ?? '');
-  if (!isOwn) await addClientCommands(program, setExitCode, argv[0]);
+  if (!isOwn) await addClientCommands(program, argv[0]);
   program
     .command('version')
     .description('Print the version')
@@ -132,24 +129,16 @@ function versionText(): string {
   return `shoal ${version} (${platform}, commit ${commit || 'unknown'}, feature level ${SUPPORTED_LEVEL})`;
 }
 
-async function addAgentCommand(
-  program: Command,
-  argv: readonly string[],
-  setExitCode: (code: number) => void,
-): Promise<void> {
+async function addAgentCommand(program: ShoalCommand, argv: readonly string[]): Promise<void> {
   const agent = program.command('agent').description('Run the agent on this host');
   if (!argv.includes('agent')) return;
   const { addAgentFlags, runAgentCommand } = await import('../agent/command.js');
-  addAgentFlags(agent)
-    .addHelpText(
-      'after',
-      `
-Examples:
-  shoal agent
-  shoal agent --data-dir /srv/shoal --socket /run/shoal/docker.sock --log-level debug
-  shoal agent --config /etc/shoal/agent.json`,
+  addAgentFlags(agent);
+  agent
+    .examples(
+      'shoal agent',
+      'shoal agent --data-dir /srv/shoal --socket /run/shoal/docker.sock --log-level debug',
+      'shoal agent --config /etc/shoal/agent.json',
     )
-    .action(async (options: Readonly<Record<string, unknown>>) => {
-      setExitCode(await runAgentCommand(options));
-    });
+    .action(runAgentCommand);
 }

@@ -6,7 +6,7 @@ import { isHostImage } from '../model/host-image.js';
 import { familiarImageName } from '../model/image-name.js';
 import { dockerFolder } from './client/docker-context.js';
 import { readText } from './compose/read-text.js';
-import { CliError, specError } from './error.js';
+import { specError, toolFailed } from './error.js';
 
 export const REGISTRY_AUTH_FLAG = [
   '--with-registry-auth',
@@ -125,10 +125,7 @@ function fromHelper(helper: string, server: string, env: NodeJS.ProcessEnv): Log
     timeout: HELPER_TIMEOUT_MS,
   });
   const failed = (why: string) =>
-    new CliError(
-      { code: 'CLI_TOOL_FAILED', tool },
-      `${tool} gave no credentials for ${server}: ${why}`,
-    );
+    toolFailed(tool, `${tool} gave no credentials for ${server}: ${why}`);
   if (status === null) throw failed(error?.message ?? 'it was killed');
   if (status !== 0 && stdout.includes('credentials not found')) return undefined;
   if (status !== 0) throw failed(stderr || stdout);

@@ -1,14 +1,14 @@
-import type { Command } from 'commander';
-import { EXIT_FAILURE } from './error.js';
+import type { ShoalCommand } from './command-tree.js';
+import { EXIT_FAILURE, EXIT_OK } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 
 /** Declares `shoal reload`. */
-export function addReloadCommand(program: Command, setExitCode: (code: number) => void): void {
+export function addReloadCommand(program: ShoalCommand): void {
   program
     .command('reload')
     .description("Apply the configuration file to this host's running agent")
     .option(...SOCKET_FLAG)
-    .addHelpText('after', '\nExamples:\n  shoal reload')
+    .examples('shoal reload')
     .action(async (flags: { readonly socket?: string }) => {
       const result = await clientOf(flags).call('POST', '/shoal/v1/reload');
       const { applied, needRestart, errors } = result;
@@ -16,6 +16,6 @@ export function addReloadCommand(program: Command, setExitCode: (code: number) =
       if (needRestart.length > 0)
         console.log(`Restart the agent to apply: ${needRestart.join(', ')}`);
       for (const error of errors) console.error(`shoal: ${error}`);
-      if (errors.length > 0) setExitCode(EXIT_FAILURE);
+      return errors.length > 0 ? EXIT_FAILURE : EXIT_OK;
     });
 }

@@ -1,19 +1,17 @@
 import {
   chmodSync,
-  closeSync,
   createReadStream,
   createWriteStream,
   existsSync,
-  fsyncSync,
   openSync,
   renameSync,
   rmSync,
 } from 'node:fs';
 import { resolve } from 'node:path';
-import type { Command } from 'commander';
 import type { describeSnapshot } from '../control/index.js';
 import { isOnThisHost } from './client/address.js';
 import type { AgentClient } from './client/agent-client.js';
+import type { ShoalCommand } from './command-tree.js';
 import { CliError, usage } from './error.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
@@ -37,7 +35,8 @@ async function save(file: string, flags: SnapshotFlags): Promise<void> {
   let shown = 0;
   try {
     rmSync(partial, { force: true });
-    const sink = createWriteStream(partial, { fd: openSync(partial, 'wx', 0o600) });
+    // The file reaches the disk before the rename: a snapshot must survive a power failure.
+    const sink = createWriteStream(partial, { fd: openSync(partial, 'wx', 0o600), flush: true });
     await clientOf(flags, TIMEOUT_MS).download('/shoal/v1/snapshot', sink, (bytes) => {
       size = bytes;
       if (bytes - shown < PROGRESS_BYTES) return;
@@ -45,7 +44,6 @@ async function save(file: string, flags: SnapshotFlags): Promise<void> {
       console.error(`snapshot: ${Math.floor(bytes / PROGRESS_BYTES)} MiB`);
     });
     chmodSync(partial, 0o600);
-    sync(partial);
     renameSync(partial, path);
   } catch (error) {
     rmSync(partial, { force: true });
@@ -54,16 +52,6 @@ async function save(file: string, flags: SnapshotFlags): Promise<void> {
   console.log(
     `${path}: ${size} bytes; contains all secrets of the swarm unencrypted: store it safely`,
   );
-}
-
-/** Writes the file to disk before the rename: a snapshot must survive a power failure. */
-function sync(path: string): void {
-  const fd = openSync(path, 'r');
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
 }
 
 /** An agent on this host reads the file itself, as those before 0.5 must. */
@@ -80,6 +68,8 @@ async function send(client: AgentClient, verb: 'inspect' | 'restore', file: stri
 
 const inspectAt = (client: AgentClient, file: string) =>
   send(client, 'inspect', file) as Promise<SnapshotInfo>;
+
+const listOf = (names: readonly string[]) => (names.length === 0 ? 'none' : names.join(', '));
 
 /** The contents of a snapshot as text. */
 export function formatSnapshot(snapshot: SnapshotInfo): string {
@@ -100,10 +90,6 @@ export function formatSnapshot(snapshot: SnapshotInfo): string {
     ),
   ];
   return lines.join('\n');
-}
-
-function listOf(names: readonly string[]): string {
-  return names.length === 0 ? 'none' : names.join(', ');
 }
 
 async function inspect(file: string, flags: SnapshotFlags): Promise<void> {
@@ -145,7 +131,7 @@ async function restore(file: string, flags: SnapshotFlags): Promise<void> {
 }
 
 /** Declares `shoal snapshot …`. */
-export function addSnapshotCommands(program: Command): void {
+export function addSnapshotCommands(program: ShoalCommand): void {
   const snapshot = program
     .command('snapshot')
     .description('Save and restore the state of the swarm');
@@ -155,14 +141,10 @@ export function addSnapshotCommands(program: Command): void {
     .description('Save the state of the swarm to a file (on a running manager)')
     .option('--force', 'overwrite an existing file')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-The file contains all secrets unencrypted; only its owner can read it.
-
-Examples:
-  shoal snapshot save /var/backups/swarm.snapshot
-  shoal snapshot save --force swarm.snapshot`,
+    .notes('The file contains all secrets unencrypted; only its owner can read it.')
+    .examples(
+      'shoal snapshot save /var/backups/swarm.snapshot',
+      'shoal snapshot save --force swarm.snapshot',
     )
     .action(save);
   snapshot
@@ -171,9 +153,9 @@ Examples:
     .description('Show the contents of a snapshot file, without secret values')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      '\nExamples:\n  shoal snapshot inspect swarm.snapshot\n  shoal snapshot inspect swarm.snapshot --json',
+    .examples(
+      'shoal snapshot inspect swarm.snapshot',
+      'shoal snapshot inspect swarm.snapshot --json',
     )
     .action(inspect);
   snapshot
@@ -183,14 +165,10 @@ Examples:
     .option('--force', 'restore instead of only showing the effects')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-Without --force the command only shows the effects of the restore.
-
-Examples:
-  shoal snapshot restore swarm.snapshot
-  shoal snapshot restore swarm.snapshot --force`,
+    .notes('Without --force the command only shows the effects of the restore.')
+    .examples(
+      'shoal snapshot restore swarm.snapshot',
+      'shoal snapshot restore swarm.snapshot --force',
     )
     .action(restore);
 }

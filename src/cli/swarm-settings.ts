@@ -5,7 +5,7 @@ import type { Json, SwarmJson } from './client/docker-json.js';
 import { readText } from './compose/read-text.js';
 import { parseDuration } from './compose/units.js';
 import { usage } from './error.js';
-import { addOptions, clientOf, type FlagValues, SOCKET_FLAG } from './flags.js';
+import { addOptions, clientOf, type FlagValues, flagOfKey, SOCKET_FLAG } from './flags.js';
 import { poll, waitingFor } from './stack/wait.js';
 
 const PEM_BYTES_MAX = 1 << 20;
@@ -17,37 +17,18 @@ const parseCount = (text: string, flag: string) => {
 };
 
 /** Each of these flags sets one field in a section of the swarm's spec. */
-const SETTINGS = [
-  {
-    key: 'taskHistoryLimit',
-    flag: ['--task-history-limit <n>', 'tasks to keep for each slot, with the ended ones'],
-    path: ['Orchestration', 'TaskHistoryRetentionLimit'],
-    parse: parseCount,
-  },
-  {
-    key: 'dispatcherHeartbeat',
-    flag: ['--dispatcher-heartbeat <duration>', 'time between the heartbeats of a node'],
-    path: ['Dispatcher', 'HeartbeatPeriod'],
-    parse: parseDuration,
-  },
-  {
-    key: 'certExpiry',
-    flag: ['--cert-expiry <duration>', 'validity of node certificates, such as 2160h'],
-    path: ['CAConfig', 'NodeCertExpiry'],
-    parse: parseDuration,
-  },
-  {
-    key: 'maxSnapshots',
-    flag: ['--max-snapshots <n>', 'older raft snapshots to keep'],
-    path: ['Raft', 'KeepOldSnapshots'],
-    parse: parseCount,
-  },
-  {
-    key: 'snapshotInterval',
-    flag: ['--snapshot-interval <n>', 'log entries between raft snapshots'],
-    path: ['Raft', 'SnapshotInterval'],
-    parse: parseCount,
-  },
+const SETTINGS = {
+  taskHistoryLimit: ['Orchestration', 'TaskHistoryRetentionLimit', parseCount],
+  dispatcherHeartbeat: ['Dispatcher', 'HeartbeatPeriod', parseDuration],
+  certExpiry: ['CAConfig', 'NodeCertExpiry', parseDuration],
+  maxSnapshots: ['Raft', 'KeepOldSnapshots', parseCount],
+  snapshotInterval: ['Raft', 'SnapshotInterval', parseCount],
+} as const;
+const SETTING_KEYS = Object.keys(SETTINGS) as (keyof typeof SETTINGS)[];
+
+const CERT_EXPIRY_FLAG = [
+  '--cert-expiry <duration>',
+  'validity of node certificates, such as 2160h',
 ] as const;
 
 /** The flags that `swarm init` and `swarm update` share. */
@@ -56,20 +37,24 @@ export const SETTING_FLAGS = [
     '--autolock',
     "encrypt the managers' state with an unlock key, required after each restart; --autolock=false ends that",
   ],
-  ...SETTINGS.map(({ flag }) => flag),
+  ['--task-history-limit <n>', 'tasks to keep for each slot, with the ended ones'],
+  ['--dispatcher-heartbeat <duration>', 'time between the heartbeats of a node'],
+  CERT_EXPIRY_FLAG,
+  ['--max-snapshots <n>', 'older raft snapshots to keep'],
+  ['--snapshot-interval <n>', 'log entries between raft snapshots'],
 ] as const;
 type SettingFlags = FlagValues<typeof SETTING_FLAGS>;
 
 export const hasSettings = (flags: SettingFlags) =>
-  flags.autolock !== undefined || SETTINGS.some(({ key }) => flags[key] !== undefined);
+  flags.autolock !== undefined || SETTING_KEYS.some((key) => flags[key] !== undefined);
 
 export function withSettings(spec: Json, flags: SettingFlags): Json {
   const after = { ...spec };
-  for (const { key, flag, path, parse } of SETTINGS) {
+  for (const key of SETTING_KEYS) {
+    const [section, field, parse] = SETTINGS[key];
     const text = flags[key];
     if (text === undefined) continue;
-    const value = parse(text, flag[0].split(' ')[0] ?? '');
-    after[path[0]] = { ...(after[path[0]] as Json), [path[1]]: value };
+    after[section] = { ...(after[section] as Json), [field]: parse(text, flagOfKey(key)) };
   }
   if (flags.autolock !== undefined)
     after['EncryptionConfig'] = { AutoLockManagers: flags.autolock };
@@ -91,7 +76,7 @@ const CA_FLAGS = [
   ['--rotate', 'replace the root CA, all node certificates and the join tokens'],
   ['--ca-cert <file>', 'new root certificate as PEM (default: a generated one)'],
   ['--ca-key <file>', 'private key of --ca-cert'],
-  SETTINGS[2].flag,
+  CERT_EXPIRY_FLAG,
   ['-d, --detach', 'do not wait for the nodes to renew their certificates'],
   ['-q, --quiet', 'print nothing during and after a rotation'],
   SOCKET_FLAG,

@@ -1,6 +1,6 @@
-import type { Command } from 'commander';
 import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from '../tools/classic/cli.js';
 import type { AgentClient } from './client/agent-client.js';
+import type { ShoalCommand } from './command-tree.js';
 import { changeEncryption } from './encryption.js';
 import { specError, usage } from './error.js';
 import {
@@ -10,6 +10,7 @@ import {
   LABEL_ADD_FLAG,
   LABEL_RM_FLAG,
   labelsAfter,
+  parseNumberFlag,
   repeatable,
   SOCKET_FLAG,
   type SocketFlags,
@@ -68,20 +69,16 @@ const SWARM_UPDATE_FLAGS = [
 type UpdateFlags = FlagValues<typeof SWARM_UPDATE_FLAGS>;
 type SwarmFlags = SocketFlags<'force' | 'rotate' | 'quiet'>;
 
-function numberOf(flag: string, text: string): number {
-  if (/^\d{1,5}$/.test(text)) return Number(text);
-  throw usage(`${flag} must be a number, not '${text}'`);
-}
-
 async function init(flags: FlagValues<typeof INIT_FLAGS>): Promise<void> {
+  const { defaultAddrPoolMaskLength: maskLength } = flags;
   const client = clientOf(flags);
   const id = await client.call('POST', '/swarm/init', {
     ListenAddr: flags.listenAddr,
     AdvertiseAddr: flags.advertiseAddr ?? '',
     DataPathAddr: flags.dataPathAddr ?? '',
-    DataPathPort: numberOf('--data-path-port', flags.dataPathPort ?? '0'),
+    DataPathPort: parseNumberFlag('--data-path-port', flags.dataPathPort ?? '0', 5),
     DefaultAddrPool: flags.defaultAddrPool ?? [],
-    SubnetSize: numberOf('--default-addr-pool-mask-length', flags.defaultAddrPoolMaskLength),
+    SubnetSize: parseNumberFlag('--default-addr-pool-mask-length', maskLength, 5),
     ForceNewCluster: flags.forceNewCluster === true,
     AutoLockManagers: flags.autolock === true,
     Availability: flags.availability,
@@ -207,7 +204,7 @@ async function unlock(given: string | undefined, flags: SwarmFlags): Promise<voi
 }
 
 /** Declares `shoal swarm …`. */
-export function addSwarmCommands(program: Command): void {
+export function addSwarmCommands(program: ShoalCommand): void {
   const swarm = program.command('swarm').description('Manage the swarm');
   addOptions(swarm.command('init'), INIT_FLAGS)
     .description('Initialize a swarm with this node as its first manager')

@@ -80,7 +80,7 @@ t.test('completes commands, flags, values and names', async (t) => {
 });
 
 t.test('completes a command that is added later', async (t) => {
-  const program = await makeProgram([], () => {});
+  const program = await makeProgram([]);
   program.command('new').argument('<service[.slot]>').option('--node <name>');
   t.equal(expectedAt(program, ['new'], '').objects?.kind, 'service');
   t.equal(expectedAt(program, ['new', '--node'], '').objects?.kind, 'node');

@@ -41,7 +41,7 @@ async function both(t: Test) {
 const ABSENT = ['--credential-spec', '--external-ca', '--gw-priority'];
 
 t.test("has docker's commands, aliases and flags", { skip }, async (t) => {
-  const program = await makeProgram([], () => {});
+  const program = await makeProgram([]);
   // Without a server, docker hides no flag for the API's version.
   const env = { PATH, DOCKER_HOST: `unix://${join(scratch(t), 'none')}` };
   const help = async (...path: string[]) =>

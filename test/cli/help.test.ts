@@ -8,7 +8,7 @@ import { SUMMARY } from '../../src/cli/help.js';
 import { makeProgram } from '../../src/cli/program.js';
 import { startRunner } from './shoal.js';
 
-const program = await makeProgram(['help', 'agent'], () => {});
+const program = await makeProgram(['help', 'agent']);
 const allBelow = (command: Command): Command[] =>
   command.commands.flatMap((one) => [one, ...allBelow(one)]);
 
@@ -69,7 +69,7 @@ t.test('takes true and false for flags without a value, but not in a command', a
 t.test('each command is loaded without those of other modules', async (t) => {
   for (const name of program.commands.map((command) => command.name())) {
     if (name === 'version') continue;
-    const names = (await makeProgram([name], () => {})).commands.map((one) => one.name());
+    const names = (await makeProgram([name])).commands.map((one) => one.name());
     t.ok(names.includes(name) && names.length < program.commands.length / 2, name);
   }
 });

@@ -30,7 +30,7 @@ const EXPECTED: Readonly<Record<CommandPlace, string>> = {
 const hasAction = (command: Command) => Reflect.get(command, '_actionHandler') !== null;
 const allBelow = (command: Command): Command[] =>
   command.commands.flatMap((one) => [one, ...allBelow(one)]);
-const commands = allBelow(await makeProgram(['help', 'agent'], () => {})).filter(hasAction);
+const commands = allBelow(await makeProgram(['help', 'agent'])).filter(hasAction);
 
 t.test('each command has a place', async (t) => {
   const expected = Object.entries(EXPECTED).flatMap(([place, text]) =>

@@ -226,7 +226,7 @@ t.test('parses quoted fields and rejects malformed ones', async (t) => {
   fc.assert(
     fc.property(fc.string(), (text) => {
       try {
-        return parseFields(text, '--x').size > 0;
+        return parseFields(text, '--x').length > 0;
       } catch (error) {
         return error instanceof CliError;
       }

@@ -56,7 +56,7 @@ function signatures(command: Command, path = ''): Map<string, readonly string[]>
 }
 
 t.test('commands, arguments and flags exist', async (t) => {
-  const found = signatures(await makeProgram(['help', 'agent'], () => {}));
+  const found = signatures(await makeProgram(['help', 'agent']));
   for (const [path, wanted] of ofAll(({ commands }) => Object.entries(commands))) {
     const now = found.get(path);
     if (now === undefined) t.fail(`shoal ${path} is missing`);

@@ -137,7 +137,7 @@ t.test('every command writes all its output to a slow reader', { skip }, async (
   const lab = await theLab();
   const lines = GROUPS.flatMap(Object.keys);
   // The others would change this host or end the swarm. They print their help.
-  const others = leavesOf(await makeProgram([], () => {}))
+  const others = leavesOf(await makeProgram([]))
     .filter((leaf) => !lines.some((line) => `${line} `.startsWith(`${leaf} `)))
     .map(
       (leaf) =>

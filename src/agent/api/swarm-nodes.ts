@@ -1,15 +1,13 @@
 import type { SwarmNodes } from '../../api/index.js';
-import { SwarmError } from '../../model/swarm-error.js';
 import type { OwnNode } from '../swarm/swarm-view.js';
+import { requireSwarm } from '../swarm/swarm-view.js';
 import { nodeUpstream } from './containers.js';
 
 /** The nodes of the swarm and their Shoal routes. */
 export function swarmNodes(node: OwnNode): SwarmNodes {
   return {
     list() {
-      const { active } = node;
-      if (active === undefined)
-        throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
+      const active = requireSwarm(node);
       const self = active.identity.nodeId;
       return active.assignments.nodes.map((entry) => ({ ...entry, isSelf: entry.id === self }));
     },

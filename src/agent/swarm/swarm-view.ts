@@ -5,6 +5,7 @@ import type { DataClient } from '../../data-process/client.js';
 import type { NameTotals } from '../../data-process/name-servers.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
+import { SwarmError } from '../../model/swarm-error.js';
 import type { Facts, NodeReport } from '../../tools/health/problems/index.js';
 import type { OwnLinks } from '../host/own-links.js';
 import type { Attachments } from '../network/attachments.js';
@@ -104,4 +105,10 @@ export interface OwnNode {
     | undefined;
   /** Returns a problem for each manager's state in the data folder that is not in use. */
   unusedState(): DetectedProblem[];
+}
+
+/** Unlike `requireActive`, this gives one refusal for all states. @throws SwarmError SWARM_INACTIVE */
+export function requireSwarm({ active }: OwnNode): SwarmParts {
+  if (active !== undefined) return active;
+  throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
 }

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import {
   type ClientRequest,
   type IncomingMessage,
@@ -7,6 +8,9 @@ import {
 import { createInterface } from 'node:readline';
 import { type Duplex, Readable, type Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { errorCode } from '../../base/error.js';
+import { readBounded } from '../../base/io/read-bounded.js';
+import { parseJson } from '../../base/json.js';
 import { printable } from '../../base/printable.js';
 import { readDockerRefusal } from '../../model/older-texts.js';
 import { CliError } from '../error.js';
@@ -31,6 +35,10 @@ export function refusalStatus(error: unknown): number {
 
 export const isNotFound = (error: unknown) => refusalStatus(error) === 404;
 
+/** The agent restarts, or has no leader. */
+export const isAgentAway = (error: unknown) =>
+  errorCode(error) === 'CLI_UNREACHABLE' || refusalStatus(error) === 503;
+
 /** A handler for `catch`, which turns status 404 into `undefined`. */
 export function ignoreNotFound(error: unknown): undefined {
   if (!isNotFound(error)) throw error;
@@ -38,7 +46,7 @@ export function ignoreNotFound(error: unknown): undefined {
 
 /** Client of the agent's HTTP API. */
 export class AgentClient {
-  readonly #socketPath: string;
+  readonly socketPath: string;
   readonly #dialer: AgentDialer;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal | undefined;
@@ -50,7 +58,7 @@ export class AgentClient {
    * @param signal Aborts requests.
    */
   constructor(socketPath: string, timeoutMs = 60_000, signal?: AbortSignal) {
-    this.#socketPath = socketPath;
+    this.socketPath = socketPath;
     this.#dialer = dialerOf(socketPath);
     this.#timeoutMs = timeoutMs;
     this.#signal = signal;
@@ -59,10 +67,6 @@ export class AgentClient {
   /** Says how long the manager had been without a quorum, if one of this client's answers was stale. */
   get staleMs(): number | undefined {
     return this.#staleMs;
-  }
-
-  get socketPath(): string {
-    return this.#socketPath;
   }
 
   /**
@@ -99,7 +103,7 @@ export class AgentClient {
   }
 
   readonly #lookUp: LookUp = <Value>(path: string) =>
-    new AgentClient(this.#socketPath, LOOK_UP_MS_MAX, this.#signal).#exchange('GET', path).then(
+    new AgentClient(this.socketPath, LOOK_UP_MS_MAX, this.#signal).#exchange('GET', path).then(
       ({ response, value }) => (isSuccess(response) ? (value as Value) : undefined),
       () => undefined,
     );
@@ -111,7 +115,7 @@ export class AgentClient {
       code?: unknown;
     };
     const refused = {
-      socket: this.#socketPath,
+      socket: this.socketPath,
       path,
       status,
       message: typeof message === 'string' && message !== '' ? message : `HTTP status ${status}`,
@@ -123,10 +127,17 @@ export class AgentClient {
     return new CliError({ code: 'CLI_REFUSED', status, refusal }, text);
   }
 
+  async #read(response: IncomingMessage): Promise<Answer> {
+    const tooLarge = () => new Error('response too large');
+    const body = await readBounded(response, RESPONSE_BYTES_MAX, tooLarge).catch(
+      this.#throwUnreachable,
+    );
+    return { response, value: parseBody(body.toString()) };
+  }
+
   /** Reads an error response, and rejects with its error. */
   async #throwRefusal(response: IncomingMessage, path: string): Promise<never> {
-    const text = await textOf(response).catch((error) => this.#throwUnreachable(error));
-    throw await this.#refused({ response, value: parseBody(text) }, path);
+    throw await this.#refused(await this.#read(response), path);
   }
 
   /**
@@ -134,16 +145,9 @@ export class AgentClient {
    *
    * @throws CliError CLI_UNREACHABLE, CLI_REFUSED.
    */
-  upgrade(path: string, body?: unknown): Promise<Duplex> {
+  async upgrade(path: string, body?: unknown): Promise<Duplex> {
+    const outgoing = this.#request('POST', path, { connection: 'Upgrade', upgrade: 'tcp' });
     return new Promise((resolve, reject) => {
-      const payload = body === undefined ? '' : JSON.stringify(body);
-      const outgoing = this.#request('POST', path, {
-        connection: 'Upgrade',
-        upgrade: 'tcp',
-        'content-type': 'application/json',
-        'content-length': Buffer.byteLength(payload),
-      });
-      outgoing.on('timeout', () => outgoing.destroy(this.#timeoutError()));
       outgoing.on('upgrade', (_response, socket, head) => {
         socket.setTimeout(0);
         // The caller learns of an error when the socket closes.
@@ -151,9 +155,7 @@ export class AgentClient {
         if (head.length > 0) socket.unshift(head);
         resolve(socket);
       });
-      outgoing.on('response', (response) => this.#throwRefusal(response, path).catch(reject));
-      outgoing.on('error', (error) => this.#throwUnreachable(error).catch(reject));
-      outgoing.end(payload);
+      this.#send(outgoing, body, (response) => this.#throwRefusal(response, path)).catch(reject);
     });
   }
 
@@ -163,34 +165,22 @@ export class AgentClient {
    * @param onBytes Called with the number of bytes received so far.
    * @throws CliError CLI_UNREACHABLE, also if the response is truncated; CLI_REFUSED.
    */
-  download(path: string, sink: Writable, onBytes: (bytes: number) => void): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const outgoing = this.#request('GET', path);
-      outgoing.on('response', (response) => {
-        if (!isSuccess(response)) {
-          this.#throwRefusal(response, path).catch(reject);
-          return;
-        }
-        let bytes = 0;
-        response.on('data', (chunk: Buffer) => {
-          bytes += chunk.length;
-          onBytes(bytes);
-        });
-        pipeline(response, sink).then(resolve, (error: NodeJS.ErrnoException) =>
-          // Write errors of the sink are reported as they are.
-          error.syscall === 'write' ? reject(error) : this.#throwUnreachable(error).catch(reject),
-        );
+  async download(path: string, sink: Writable, onBytes?: (bytes: number) => void): Promise<void> {
+    // While the sink is busy, as when a pager waits for its user, the silence is not the agent's.
+    const outgoing = this.#request('GET', path, {}, () => sink.writableLength > 0);
+    return this.#send(outgoing, undefined, (response) => {
+      if (!isSuccess(response)) return this.#throwRefusal(response, path);
+      let bytes = 0;
+      response.on('data', (chunk: Buffer) => {
+        bytes += chunk.length;
+        onBytes?.(bytes);
       });
-      // The request's own event is emitted only once.
-      outgoing.on('socket', (socket) =>
-        socket.on('timeout', () => {
-          // While the sink is busy, as when a pager waits for its user, the silence is not the agent's.
-          if (sink.writableLength > 0) socket.setTimeout(this.#timeoutMs);
-          else outgoing.destroy(this.#timeoutError());
-        }),
+      return pipeline(response, sink).catch((error: NodeJS.ErrnoException) =>
+        // Write errors of the sink are reported as they are.
+        /^(?:write|fsync)$/.test(error.syscall ?? '')
+          ? Promise.reject(error)
+          : this.#throwUnreachable(error),
       );
-      outgoing.on('error', (error) => this.#throwUnreachable(error).catch(reject));
-      outgoing.end();
     });
   }
 
@@ -200,29 +190,18 @@ export class AgentClient {
    * @param onClose Called when a successful response ends.
    * @returns The first line, as `call` does.
    */
-  hold(path: string, body: unknown, onClose: () => void): Promise<unknown> {
-    return new Promise((resolve, reject) => {
-      const outgoing = this.#request('POST', path, { 'content-type': 'application/json' });
-      const fail = (error: Error) => void this.#throwUnreachable(error).catch(reject);
-      outgoing.on('response', (response) => {
-        if (!isSuccess(response)) {
-          this.#throwRefusal(response, path).catch(reject);
-          return;
-        }
-        response.once('close', () => {
-          fail(new Error('empty response'));
-          onClose();
-        });
-        createInterface(response)
-          .on('error', fail)
-          .once('line', (line) => {
-            outgoing.setTimeout(0);
-            resolve(parseBody(line));
-          });
+  async hold(path: string, body: unknown, onClose: () => void): Promise<unknown> {
+    const outgoing = this.#request('POST', path);
+    return this.#send(outgoing, body, async (response) => {
+      if (!isSuccess(response)) return this.#throwRefusal(response, path);
+      const lines = createInterface(response).on('error', () => {});
+      response.once('close', () => {
+        lines.emit('error', new Error('empty response'));
+        onClose();
       });
-      outgoing.on('timeout', () => outgoing.destroy(this.#timeoutError()));
-      outgoing.on('error', fail);
-      outgoing.end(JSON.stringify(body));
+      const [line] = await once(lines, 'line').catch(this.#throwUnreachable);
+      outgoing.setTimeout(0);
+      return parseBody(line);
     });
   }
 
@@ -244,7 +223,6 @@ export class AgentClient {
           .on('error', () => resolve(undefined))
           .on('line', (line) => line !== '' && resolve(parseBody(line)));
       });
-      outgoing.on('timeout', () => outgoing.destroy(this.#timeoutError()));
       outgoing.on('error', (error) => hasResponse || this.#throwUnreachable(error).catch(reject));
       Readable.from(source ?? [])
         .on('error', reject)
@@ -253,9 +231,9 @@ export class AgentClient {
     return answer.finally(() => outgoing.destroy());
   }
 
-  /** The request has a connection of its own, which emits `timeout` after that much silence. */
-  #request(method: string, path: string, headers: OutgoingHttpHeaders = {}): ClientRequest {
-    return request({
+  /** The request has a connection of its own, and fails after the timeout's silence, unless `isBusy` explains that. */
+  #request(method: string, path: string, headers: OutgoingHttpHeaders = {}, isBusy = () => false) {
+    const outgoing = request({
       method,
       path,
       headers: { host: 'shoal', connection: 'close', ...headers },
@@ -267,52 +245,48 @@ export class AgentClient {
         return connection;
       },
     });
+    // The request's own event is emitted only once.
+    return outgoing.on('socket', (socket) =>
+      socket.on('timeout', () => {
+        if (isBusy()) return void socket.setTimeout(this.#timeoutMs);
+        const error = new Error(`no response within ${this.#timeoutMs / 1000} s`);
+        outgoing.destroy(Object.assign(error, { code: 'ETIMEDOUT' }));
+      }),
+    );
   }
 
-  #timeoutError(): Error {
-    const error = new Error(`no response within ${this.#timeoutMs / 1000} s`);
-    return Object.assign(error, { code: 'ETIMEDOUT' });
-  }
-
-  #exchange(
-    method: string,
-    path: string,
-    body?: unknown,
-    headers: OutgoingHttpHeaders = {},
-  ): Promise<Answer> {
+  /** Ends the request with `body` as JSON. An error of the connection rejects, also while `read` has the response. */
+  #send<Result>(
+    outgoing: ClientRequest,
+    body: unknown,
+    read: (response: IncomingMessage) => Promise<Result>,
+  ): Promise<Result> {
     return new Promise((resolve, reject) => {
-      const payload = body === undefined ? undefined : JSON.stringify(body);
-      const outgoing = this.#request(method, path, {
-        ...headers,
-        ...(payload === undefined
-          ? {}
-          : {
-              'content-type': 'application/json',
-              'content-length': Buffer.byteLength(payload),
-            }),
-      });
-      outgoing.on('response', (response) => {
-        const staleMs = Number(response.headers['shoal-stale']);
-        if (staleMs >= 0) this.#staleMs = staleMs;
-        for (const warning of response.headersDistinct['shoal-warning'] ?? [])
-          console.error(`warning: ${printable(decodeURI(warning))}`);
-        textOf(response).then(
-          (text) => resolve({ response, value: parseBody(text) }),
-          (error) => this.#throwUnreachable(error).catch(reject),
-        );
-      });
-      outgoing.on('timeout', () => outgoing.destroy(this.#timeoutError()));
+      outgoing.on('response', (response) => read(response).then(resolve, reject));
       outgoing.on('error', (error) => this.#throwUnreachable(error).catch(reject));
-      outgoing.end(payload);
+      if (body === undefined) return void outgoing.end();
+      const payload = JSON.stringify(body);
+      outgoing.setHeader('content-type', 'application/json');
+      outgoing.setHeader('content-length', Buffer.byteLength(payload)).end(payload);
     });
   }
 
-  async #throwUnreachable(error: NodeJS.ErrnoException): Promise<never> {
+  async #exchange(method: string, path: string, body?: unknown, headers: OutgoingHttpHeaders = {}) {
+    return this.#send(this.#request(method, path, headers), body, (response) => {
+      const staleMs = Number(response.headers['shoal-stale']);
+      if (staleMs >= 0) this.#staleMs = staleMs;
+      for (const warning of response.headersDistinct['shoal-warning'] ?? [])
+        console.error(`warning: ${printable(decodeURI(warning))}`);
+      return this.#read(response);
+    });
+  }
+
+  readonly #throwUnreachable = async (error: NodeJS.ErrnoException): Promise<never> => {
     if (isLasting(error)) throw error;
-    const socket = this.#socketPath;
+    const socket = this.socketPath;
     const message = await this.#dialer.explain(error);
     throw new CliError({ code: 'CLI_UNREACHABLE', socket }, message, { cause: error });
-  }
+  };
 }
 
 /** Commands wait for an agent that is unreachable. A wrong host key, login or installation does not mend by waiting. */
@@ -324,24 +298,7 @@ function isLasting(error: Error): boolean {
 
 const isSuccess = ({ statusCode = 500 }: IncomingMessage) => statusCode < 400;
 
-function textOf(response: IncomingMessage): Promise<string> {
-  return new Promise((resolve, reject) => {
-    let text = '';
-    response.setEncoding('utf8');
-    response.on('data', (chunk: string) => {
-      text += chunk;
-      if (text.length > RESPONSE_BYTES_MAX) response.destroy(new Error('response too large'));
-    });
-    response.on('end', () => resolve(text));
-    response.on('error', reject);
-  });
-}
-
 function parseBody(text: string): unknown {
-  if (text === '') return undefined;
-  try {
-    return JSON.parse(text);
-  } catch {
-    return text;
-  }
+  const json = parseJson(text);
+  return json === undefined ? text || undefined : json;
 }

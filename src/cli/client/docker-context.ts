@@ -23,9 +23,7 @@ export const dockerFolder = (env: NodeJS.ProcessEnv): string =>
   env['DOCKER_CONFIG'] || join(homedir(), '.docker');
 
 /** Like the docker CLI, this goes on without a file that it cannot read. */
-function readJson<Value>(path: string): Value | undefined {
-  return parseJson(readOrEmpty(path)) as Value | undefined;
-}
+const readJson = <Value>(path: string) => parseJson(readOrEmpty(path)) as Value | undefined;
 
 export function readCurrentContext(env: NodeJS.ProcessEnv): string | undefined {
   const config = readJson<{ currentContext?: unknown }>(join(dockerFolder(env), 'config.json'));

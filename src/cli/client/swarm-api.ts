@@ -1,7 +1,7 @@
 import { printable } from '../../base/printable.js';
 import { type StackHistory, TURN_HEADER } from '../../model/releases.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
-import type { Overview, ProblemList } from '../../tools/health/problems/index.js';
+import type { Overview } from '../../tools/health/problems/index.js';
 import { ignoreCliError } from '../error.js';
 import { AgentClient, ignoreNotFound } from './agent-client.js';
 import type {
@@ -15,7 +15,7 @@ import type {
 } from './docker-json.js';
 import type { AgentStatus } from './routes.js';
 
-const authHeader = (auth: string | undefined) =>
+export const authHeader = (auth: string | undefined) =>
   auth === undefined ? {} : { 'x-registry-auth': auth };
 
 export type RequestFilters = Readonly<Record<string, readonly string[]>>;
@@ -33,7 +33,8 @@ function ofStack(stack: string): RequestFilters {
 
 /** Typed calls of Docker's API. */
 export class SwarmApi {
-  readonly #client: AgentClient;
+  /** A feature calls its own routes through it. */
+  readonly client: AgentClient;
   readonly #isQuiet: boolean;
   readonly #writeHeaders: Readonly<Record<string, string>>;
 
@@ -42,30 +43,21 @@ export class SwarmApi {
    * @param turn All writes belong to this turn of a stack, as `STACK/ID`.
    */
   constructor(client: AgentClient, { isQuiet = false, turn = '' } = {}) {
-    this.#client = client;
+    this.client = client;
     this.#isQuiet = isQuiet;
     this.#writeHeaders = turn === '' ? {} : { [TURN_HEADER]: turn };
   }
 
-  /** A feature calls its own routes through it. */
-  get client(): AgentClient {
-    return this.#client;
-  }
-
   /** Returns the problems, nodes, services and ports of the swarm; on a worker, those that it knows. */
   overview(): Promise<Overview> {
-    return this.#client.call('GET', '/shoal/v1/overview');
-  }
-
-  problems(): Promise<ProblemList> {
-    return this.#client.call('GET', '/shoal/v1/problems');
+    return this.client.call('GET', '/shoal/v1/overview');
   }
 
   /** Returns the node's whole status with `problems` as the first key, which agents before 0.5 do not have. */
   async status(): Promise<AgentStatus> {
     const [list, status] = await Promise.all([
-      this.problems().catch(ignoreNotFound),
-      this.#client.call('GET', '/shoal/v1/status'),
+      this.client.call('GET', '/shoal/v1/problems').catch(ignoreNotFound),
+      this.client.call('GET', '/shoal/v1/status'),
     ]);
     return { ...(list && { problems: list.problems }), ...status };
   }
@@ -73,32 +65,32 @@ export class SwarmApi {
   /** @param stack `undefined`: services of all stacks. */
   services(stack: string | undefined): Promise<readonly ServiceJson[]> {
     const filters = stack === undefined ? { label: [NAMESPACE_LABEL] } : ofStack(stack);
-    return this.#client.get(`/services?${query(filters, { status: 'true' })}`);
+    return this.client.get(`/services?${query(filters, { status: 'true' })}`);
   }
 
   /** Returns `undefined` if the agent or the swarm's feature level has no releases. */
   async stackHistory(stack: string): Promise<StackHistory | undefined> {
     const path = `/shoal/v1/stacks/${stack}/releases` as const;
-    const history = await this.#client.call('GET', path).catch(ignoreNotFound);
+    const history = await this.client.call('GET', path).catch(ignoreNotFound);
     return history?.isKept ? history : undefined;
   }
 
   async releaseSpecs(stack: string, number: number): Promise<readonly ServiceSpecJson[]> {
-    const answer = await this.#client.call('GET', `/shoal/v1/stacks/${stack}/releases/${number}`);
+    const answer = await this.client.call('GET', `/shoal/v1/stacks/${stack}/releases/${number}`);
     return (answer as { readonly specs: readonly ServiceSpecJson[] }).specs;
   }
 
   allServices(): Promise<readonly ServiceJson[]> {
-    return this.#client.get('/services?status=true');
+    return this.client.get('/services?status=true');
   }
 
   /** @param id Id, name or unique id prefix. */
   service(id: string): Promise<ServiceJson> {
-    return this.#client.get(`/services/${encodeURIComponent(id)}`);
+    return this.client.get(`/services/${encodeURIComponent(id)}`);
   }
 
   tasks(filters: RequestFilters): Promise<readonly TaskJson[]> {
-    return this.#client.get(`/tasks?${query(filters)}`);
+    return this.client.get(`/tasks?${query(filters)}`);
   }
 
   stackTasks(stack: string, filters: RequestFilters = {}): Promise<readonly TaskJson[]> {
@@ -107,21 +99,21 @@ export class SwarmApi {
 
   /** Replaces the ids in a text of the agent by the names of their objects. */
   withNames(text: string): Promise<string> {
-    return this.#client.withNames(text);
+    return this.client.withNames(text);
   }
 
   async nodeNames(): Promise<ReadonlyMap<string, string>> {
-    const nodes = await this.#client.get('/nodes');
+    const nodes = await this.client.get('/nodes');
     return new Map(nodes.map((node) => [node.ID, node.Description.Hostname ?? '']));
   }
 
   networks(stack: string): Promise<readonly NetworkJson[]> {
-    return this.#client.get(`/networks?${query(ofStack(stack))}`);
+    return this.client.get(`/networks?${query(ofStack(stack))}`);
   }
 
   /** `undefined` if it does not exist. */
   network(name: string): Promise<NetworkJson | undefined> {
-    return this.#client.find(`/networks/${encodeURIComponent(name)}`);
+    return this.client.find(`/networks/${encodeURIComponent(name)}`);
   }
 
   async createNetwork(body: unknown): Promise<string> {
@@ -134,16 +126,16 @@ export class SwarmApi {
   }
 
   blobs(kind: BlobCollection, stack: string): Promise<readonly BlobJson[]> {
-    return this.#client.get(`/${kind}?${query(ofStack(stack))}`);
+    return this.client.get(`/${kind}?${query(ofStack(stack))}`);
   }
 
   blob(kind: BlobCollection, name: string): Promise<BlobJson | undefined> {
-    return this.#client.find(`/${kind}/${encodeURIComponent(name)}`);
+    return this.client.find(`/${kind}/${encodeURIComponent(name)}`);
   }
 
   /** Unlike `blob`, this throws an error that names the nearest name. */
   existingBlob(kind: BlobCollection, name: string): Promise<BlobJson> {
-    return this.#client.get(`/${kind}/${encodeURIComponent(name)}`);
+    return this.client.get(`/${kind}/${encodeURIComponent(name)}`);
   }
 
   async createBlob(kind: BlobCollection, spec: unknown): Promise<string> {
@@ -161,7 +153,7 @@ export class SwarmApi {
     auth: string | undefined,
     signal: AbortSignal,
   ): Promise<DistributionJson> {
-    const client = new AgentClient(this.#client.socketPath, undefined, signal);
+    const client = new AgentClient(this.client.socketPath, undefined, signal);
     const path = `/distribution/${image}/json`;
     return (await client.call('GET', path, undefined, authHeader(auth))) as DistributionJson;
   }
@@ -181,7 +173,7 @@ export class SwarmApi {
   }
 
   #write(method: 'POST' | 'DELETE', path: string, body?: unknown, auth?: string): Promise<unknown> {
-    return this.#client.call(method, path, body, { ...this.#writeHeaders, ...authHeader(auth) });
+    return this.client.call(method, path, body, { ...this.#writeHeaders, ...authHeader(auth) });
   }
 
   async #postService(path: string, spec: unknown, auth?: string): Promise<unknown> {

@@ -1,3 +1,4 @@
+import { attempt } from '../../base/attempt.js';
 import { splitWords } from '../compose/words.js';
 
 // Bash splits its words at `=` and `:`, keeps their quotes, and inserts a candidate as it is. So its script passes the whole
@@ -32,12 +33,6 @@ export function readBashLine(line: string, replaced: string): BashLine | undefin
 
 /** Returns `undefined` unless `quote` closes the line's open quote. */
 function splitToCursor(line: string, quote: string): readonly string[] | undefined {
-  try {
-    const words = splitWords(line + CURSOR + quote, '');
-    return words.at(-1)?.endsWith(CURSOR)
-      ? words.map((word) => word.replace(CURSOR, ''))
-      : undefined;
-  } catch {
-    return undefined;
-  }
+  const words = attempt(() => splitWords(line + CURSOR + quote, ''));
+  return words?.at(-1)?.endsWith(CURSOR) ? words.map((one) => one.replace(CURSOR, '')) : undefined;
 }

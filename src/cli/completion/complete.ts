@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { attempt } from '../../base/attempt.js';
 import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import { chooseAddress } from '../client/address.js';
@@ -26,7 +27,9 @@ export async function complete(program: Command, [shell, ...args]: readonly stri
   const words = shell === 'bash' ? (bash?.words ?? []) : args;
   const typed = words.at(-1);
   if (typed === undefined) return ['words'];
-  const { address, rest } = splitLine(words.slice(0, -1));
+  const before = words.slice(0, -1);
+  // The value of a flag may be wrong, or is being typed.
+  const { address, rest = before } = attempt(() => takeHostFlags(before)) ?? {};
   const expected = expectedAt(program, rest, typed);
   if (expected.isFile) return ['files'];
   const { objects, socket = address, prefix = '' } = expected;
@@ -46,15 +49,6 @@ export async function complete(program: Command, [shell, ...args]: readonly stri
       return `${prefix}${word}${description ? `\t${printable(description)}` : ''}`;
     });
   return ['words', ...lines];
-}
-
-function splitLine(words: readonly string[]): ReturnType<typeof takeHostFlags> {
-  try {
-    return takeHostFlags(words);
-  } catch {
-    // The value of the flag is being typed, or is wrong.
-    return { address: undefined, rest: words };
-  }
 }
 
 async function readNames(

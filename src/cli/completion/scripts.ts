@@ -1,8 +1,9 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { Argument, type Command } from 'commander';
+import { Argument } from 'commander';
 import { packageRoot } from '../../base/io/package-root.js';
 import { findInstallMark } from '../../model/older-texts.js';
+import type { ShoalCommand } from '../command-tree.js';
 
 const HEADER = "# Written by 'shoal install'.\n";
 
@@ -35,20 +36,16 @@ export function uninstallCompletion(root = '/'): void {
 }
 
 /** Declares `shoal completion`. */
-export function addCompletionCommand(program: Command): void {
+export function addCompletionCommand(program: ShoalCommand): void {
   program
     .command('completion')
     .addArgument(new Argument('<shell>').choices(Object.keys(PLACES)))
     .description('Print the completion script for bash, zsh or fish')
-    .addHelpText(
-      'after',
-      `
-The .deb and 'shoal install' install these scripts for all users.
-
-Examples:
-  source <(shoal completion bash)   # in ~/.bashrc
-  source <(shoal completion zsh)    # in ~/.zshrc, after compinit
-  shoal completion fish | source    # in ~/.config/fish/config.fish`,
+    .notes("The .deb and 'shoal install' install these scripts for all users.")
+    .examples(
+      'source <(shoal completion bash)   # in ~/.bashrc',
+      'source <(shoal completion zsh)    # in ~/.zshrc, after compinit',
+      'shoal completion fish | source    # in ~/.config/fish/config.fish',
     )
     .action((shell: string) => void process.stdout.write(readScript(shell)));
 }

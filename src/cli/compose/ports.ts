@@ -1,18 +1,13 @@
 import { isIP } from 'node:net';
 import { entryOf } from '../../base/collections.js';
 import { listTcpPorts } from '../../model/container-ports.js';
+import type { PortsJson } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
 import type { ComposePort, ComposeService } from './model.js';
 
 /** A port in Docker's API. */
-export interface PortJson {
-  readonly Name?: string;
-  readonly Protocol: string;
-  readonly TargetPort: number;
-  readonly PublishedPort?: number;
-  readonly PublishMode: string;
-}
+export type PortJson = PortsJson[number];
 
 const PORT_MAX = 65_535;
 const RANGE_PORTS_MAX = 16_384;

@@ -72,13 +72,9 @@ function splitFilter(pair: string): [key: string, value: string] {
   return [pair.slice(0, at).trim().toLowerCase(), pair.slice(at + 1).trim()];
 }
 
-export function parseFilterFlags({
-  filter = [],
-}: {
-  readonly filter?: readonly string[];
-}): RequestFilters {
+export function parseFilterFlags(flags: { readonly filter?: readonly string[] }): RequestFilters {
   const filters = new Map<string, string[]>();
-  for (const [key, value] of filter.filter((text) => text !== '').map(splitFilter))
+  for (const [key, value] of (flags.filter ?? []).filter(Boolean).map(splitFilter))
     filters.set(key, [...(filters.get(key) ?? []), value]);
   return Object.fromEntries(filters);
 }

@@ -3,16 +3,13 @@ import { printableJson } from '../../base/printable.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { forEachArgument } from '../each.js';
 import { usage } from '../error.js';
+import type { SocketFlags } from '../flags.js';
 import { SOCKET_FLAG } from '../flags.js';
 import { Template } from '../template/execute.js';
 import { encodeTemplateOutput, type GoType } from './go-types.js';
 import { blamingFormat, warnIfStale } from './list.js';
 
-export interface InspectFlags {
-  readonly socket?: string;
-  readonly format?: string;
-  readonly pretty?: boolean;
-}
+export type InspectFlags = SocketFlags<'pretty', 'format'>;
 
 interface Inspected<Item> {
   readonly type: GoType;

@@ -2,6 +2,7 @@ import { type Command, Option } from 'commander';
 import { printable } from '../../base/printable.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { usage } from '../error.js';
+import type { SocketFlags } from '../flags.js';
 import { SOCKET_FLAG } from '../flags.js';
 import { printJson } from '../output.js';
 import { Template } from '../template/execute.js';
@@ -20,14 +21,8 @@ import { formatGoDuration } from './units.js';
 const CELL_CHARS_MIN = 10;
 const GAP_CHARS = 3;
 
-export interface ListFlags {
-  readonly socket?: string;
+export interface ListFlags extends SocketFlags<'quiet' | 'json' | 'trunc' | 'resolve', 'format'> {
   readonly filter?: readonly string[];
-  readonly format?: string;
-  readonly quiet?: boolean;
-  readonly json?: boolean;
-  readonly trunc?: boolean;
-  readonly resolve?: boolean;
 }
 
 /** Says how a list shows its items. */
@@ -45,7 +40,7 @@ export interface ListView<Item> {
 }
 
 /** Adds the flags of a list. @param filters Selects the keys of `--filter`; a list without them has only `--format`. */
-export function addListFlags(command: Command, filters?: FilterKind): Command {
+export function addListFlags<One extends Command>(command: One, filters?: FilterKind): One {
   if (filters !== undefined)
     command
       .addOption(new FilterOption('-f, --filter', filters))

@@ -1,4 +1,6 @@
 // Lists show the runs of scheduled jobs in the time zone of each job.
+
+import { attempt } from '../../base/attempt.js';
 import type { ServiceJson } from '../client/docker-json.js';
 import type { ListView } from './list.js';
 
@@ -24,12 +26,10 @@ function findFormat(timeZone: string): Intl.DateTimeFormat {
     ...({ year: 'numeric', month: '2-digit', day: '2-digit', timeZoneName: 'longOffset' } as const),
     ...({ hour: '2-digit', minute: '2-digit', second: '2-digit', hourCycle: 'h23' } as const),
   };
-  try {
-    return new Intl.DateTimeFormat('en', { ...options, timeZone });
-  } catch {
-    // The managers may know a zone that this Node.js does not.
-    return new Intl.DateTimeFormat('en', { ...options, timeZone: 'UTC' });
-  }
+  // The managers may know a zone that this Node.js does not.
+  return (
+    attempt(() => new Intl.DateTimeFormat('en', { ...options, timeZone })) ?? findFormat('UTC')
+  );
 }
 
 export function describeNextRun(service: ServiceJson, nowMs: number): string {

@@ -1,19 +1,17 @@
-import type { Command } from 'commander';
+import type { ShoalCommand } from '../command-tree.js';
 import { HELLO_PORT, serveHello } from './responder.js';
 
-export function addHelloCommand(program: Command): void {
+export function addHelloCommand(program: ShoalCommand): void {
   program
     .command('hello')
     .description("Answer HTTP requests with the task, the node and the client's address")
     .argument('[port]', 'port to listen on', `${HELLO_PORT}`)
-    .addHelpText(
-      'after',
-      `
-As the command of a task of the image 'host', it runs on every node and as any user, wherever Shoal is installed.
-
-Examples:
-  shoal service create --name hi --replicas 3 --user nobody -p 8080:8080 host shoal hello
-  shoal run --network mesh --name web -- shoal hello 80`,
+    .notes(
+      "As the command of a task of the image 'host', it runs on every node and as any user, wherever Shoal is installed.",
+    )
+    .examples(
+      'shoal service create --name hi --replicas 3 --user nobody -p 8080:8080 host shoal hello',
+      'shoal run --network mesh --name web -- shoal hello 80',
     )
     .action((port: string) => serveHello([port]));
 }

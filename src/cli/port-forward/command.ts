@@ -7,11 +7,11 @@ import {
   type Server,
   type Socket,
 } from 'node:net';
-import type { Command } from 'commander';
 import { formatHostPort } from '../../base/host-port.js';
 import { joinStreams } from '../../base/io/join-streams.js';
 import { resetSocket } from '../../base/io/reset-socket.js';
 import { printable } from '../../base/printable.js';
+import type { ShoalCommand } from '../command-tree.js';
 import { CliError, usage } from '../error.js';
 import { addOptions, clientOf, type FlagValues, SOCKET_FLAG } from '../flags.js';
 import { TaskFollower } from './task-follower.js';
@@ -32,7 +32,7 @@ export interface PortPair {
 }
 
 /** Declares `shoal port-forward`. */
-export function addPortForwardCommand(program: Command): void {
+export function addPortForwardCommand(program: ShoalCommand): void {
   addOptions(program.command('port-forward'), FORWARD_FLAGS)
     .description('Forward local TCP ports to a task, on whichever node it runs')
     .argument(
@@ -40,16 +40,9 @@ export function addPortForwardCommand(program: Command): void {
       'a service, or one of its tasks by slot or node: web, web.2, web.node1',
     )
     .argument('<port...>', "LOCAL:PORT, or PORT for both; ':PORT' chooses a free local port")
-    .addHelpText(
-      'after',
-      `
-The ports need not be published. The command runs until it is interrupted or the service is removed,
-and follows the service when its task is replaced.
-
-Examples:
-  shoal port-forward web 8080:80
-  shoal port-forward db.1 5432 :9187`,
-    )
+    .notes(`The ports need not be published. The command runs until it is interrupted or the service is removed,
+and follows the service when its task is replaced.`)
+    .examples('shoal port-forward web 8080:80', 'shoal port-forward db.1 5432 :9187')
     .action(portForward);
 }
 

@@ -1,5 +1,5 @@
-import type { Command } from 'commander';
 import { splitPair } from '../../base/split-pair.js';
+import type { ShoalCommand } from '../command-tree.js';
 import { usage } from '../error.js';
 import {
   addOptions,
@@ -75,27 +75,23 @@ export function runRequestOf(
 }
 
 /** Declares `shoal run`. */
-export function addRunCommand(program: Command, setExitCode: (code: number) => void): void {
+export function addRunCommand(program: ShoalCommand): void {
   addOptions(program.command('run'), RUN_FLAGS)
     .description('Run a command of this host on overlay networks')
     .argument('<command...>', "command and arguments, after '--'")
     .passThroughOptions()
-    .addHelpText(
-      'after',
-      `
-The command runs in its own network, mount, UTS and IPC namespaces; it shares files, processes and
+    .notes(`The command runs in its own network, mount, UTS and IPC namespaces; it shares files, processes and
 users with this host. It starts when its addresses and DNS names work.
 
 Exit code: that of the command; 128+n if signal n ended it; 127 if the command was not found; 126 if
-it is not executable; 125 if shoal failed.
-
-Examples:
-  shoal run --network mesh --name web -- shoal hello 80
-  shoal run --network mesh -- curl http://web/
-  shoal run --network mesh --network back --hostname box -- bash`,
+it is not executable; 125 if shoal failed.`)
+    .examples(
+      'shoal run --network mesh --name web -- shoal hello 80',
+      'shoal run --network mesh -- curl http://web/',
+      'shoal run --network mesh --network back --hostname box -- bash',
     )
     .action(async (command: readonly string[], flags: RunFlags) => {
       const request = runRequestOf(command, flags, process.env);
-      setExitCode(await runOnNetworks(clientOf(flags), request));
+      return runOnNetworks(clientOf(flags), request);
     });
 }

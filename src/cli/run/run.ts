@@ -3,9 +3,8 @@ import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
 import type { LocalAttachment } from '../../api/index.js';
 import { AgentError } from '../../base/error.js';
-import { takeOriginalSoftLimit } from '../../base/io/descriptor-limits.js';
 import { type AgentClient, isNotFound } from '../client/agent-client.js';
-import { CliError } from '../error.js';
+import { CliError, runFailed } from '../error.js';
 import { exitOf, forwardSignals, interruptedBy, spawnForeground } from '../foreground.js';
 import { makeSandboxFiles, type SandboxFiles, sandboxCommandLine } from './sandbox.js';
 
@@ -27,10 +26,6 @@ const READY_TIMEOUT_MS = 20_000;
 /** Signals that cancel the start of the command. */
 const ENDING = new Set<NodeJS.Signals>(['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT']);
 
-function failed(message: string): CliError {
-  return new CliError({ code: 'CLI_RUN_FAILED' }, message);
-}
-
 /**
  * Runs a command on overlay networks, in its own network, mount, UTS and IPC namespaces. It starts when its addresses
  * and DNS names work; the namespaces are removed when it exits.
@@ -48,9 +43,7 @@ async function runInSandbox(client: AgentClient, request: RunRequest, files: San
   const name = request.name ?? request.hostname ?? randomBytes(6).toString('hex');
   const hostname = request.hostname ?? name;
   const { workdir, command } = request;
-  const descriptors = takeOriginalSoftLimit();
-  const sandbox = { hostname, workdir, descriptors, command };
-  const [program = '', ...args] = sandboxCommandLine(files, sandbox);
+  const [program = '', ...args] = sandboxCommandLine(files, hostname, workdir, command);
   const child = spawnForeground(program, args, {
     stdio: ['inherit', 'inherit', 'inherit', 'pipe'],
     env: { ...process.env, HOSTNAME: hostname, ...request.env },
@@ -98,7 +91,7 @@ async function runInSandbox(client: AgentClient, request: RunRequest, files: San
     child.kill('SIGKILL');
     await exited.catch(() => {});
     if (interruptedBy !== undefined) throw interrupted(interruptedBy);
-    throw error instanceof AgentError ? failed(error.message) : error;
+    throw error instanceof AgentError ? runFailed(error.message) : error;
   } finally {
     signals.stop();
     await detachAll(client, attachments);
@@ -117,7 +110,7 @@ async function untilReady(gate: Duplex, exited: Promise<number>): Promise<void> 
   const early = exited.then(() => false);
   if (await Promise.race([ready, early])) return;
   const remedy = process.getuid?.() === 0 ? '' : ': run as root';
-  throw failed(`cannot create the namespaces of the command${remedy}`);
+  throw runFailed(`cannot create the namespaces of the command${remedy}`);
 }
 
 /** The agent also detects the end of the process: a failure here only delays the release of the addresses. */
@@ -125,14 +118,11 @@ async function detachAll(
   client: AgentClient,
   attachments: readonly LocalAttachment[],
 ): Promise<void> {
-  for (const { id, networkName } of attachments) {
-    try {
-      await client.call('POST', '/shoal/v1/detach', { id });
-    } catch (error) {
+  for (const { id, networkName } of attachments)
+    await client.call('POST', '/shoal/v1/detach', { id }).catch((error) => {
       if (!(error instanceof CliError)) throw error;
       // The agent has already detached it.
-      if (isNotFound(error)) continue;
+      if (isNotFound(error)) return;
       console.error(`shoal: warning: cannot detach from ${networkName}: ${error.message}`);
-    }
-  }
+    });
 }

@@ -12,6 +12,7 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { takeOriginalSoftLimit } from '../../base/io/descriptor-limits.js';
 import { overlayResolvConf } from '../../model/resolv-conf.js';
 
 /**
@@ -78,32 +79,22 @@ export function formatHosts(hostname: string, addresses: readonly string[]): str
   );
 }
 
-export interface SandboxCommand {
-  readonly hostname: string;
-  readonly workdir: string | undefined;
-  /** Soft limit of file descriptors; `undefined`: inherited. */
-  readonly descriptors: number | undefined;
-  readonly command: readonly string[];
-}
-
 /**
  * The command line that creates the namespaces and executes the command, all in one process with one pid. With a
  * suitable `setpriv` the kernel kills it when this process is killed.
  */
 export function sandboxCommandLine(
   files: SandboxFiles,
-  { hostname, workdir, descriptors, command }: SandboxCommand,
+  hostname: string,
+  workdir: string | undefined,
+  command: readonly string[],
 ): readonly string[] {
   const namespaces = ['--net', '--mount', '--uts', '--ipc', '--propagation', 'private'];
   const gate = ['/bin/sh', '-c', GATE_SCRIPT, 'shoal', hostname, files.resolvConf, files.hosts];
-  const args = [workdir ?? '', `${descriptors ?? ''}`, ...command];
+  const args = [workdir ?? '', `${takeOriginalSoftLimit() ?? ''}`, ...command];
   const whole = ['unshare', ...namespaces, '--', ...gate, ...args];
-  return hasParentDeathSignal() ? ['setpriv', '--pdeathsig', 'KILL', '--', ...whole] : whole;
-}
-
-/** busybox's `setpriv` lacks the option, and some hosts have no `setpriv`. */
-function hasParentDeathSignal(): boolean {
-  return (
-    spawnSync('setpriv', ['--pdeathsig', 'KILL', '--', 'true'], { stdio: 'ignore' }).status === 0
-  );
+  const guard = ['--pdeathsig', 'KILL', '--'];
+  // busybox's `setpriv` lacks the option, and some hosts have no `setpriv`.
+  const canGuard = spawnSync('setpriv', [...guard, 'true'], { stdio: 'ignore' }).status === 0;
+  return canGuard ? ['setpriv', ...guard, ...whole] : whole;
 }

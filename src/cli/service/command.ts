@@ -1,10 +1,17 @@
-import type { Command } from 'commander';
 import { containerOf, type Json } from '../client/docker-json.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
+import type { ShoalCommand } from '../command-tree.js';
 import { splitWords } from '../compose/words.js';
 import { removeEach } from '../each.js';
 import { usage } from '../error.js';
-import { addOptions, clientOf, repeatable, SOCKET_FLAG, type SocketFlags } from '../flags.js';
+import {
+  addOptions,
+  clientOf,
+  flagOfKey,
+  repeatable,
+  SOCKET_FLAG,
+  type SocketFlags,
+} from '../flags.js';
 import { parseFilterFlags } from '../format/filters.js';
 import { serviceType } from '../format/go-types.js';
 import {
@@ -23,7 +30,6 @@ import { waitConverged, waitingFor } from '../stack/wait.js';
 import { addExecCommand } from './exec.js';
 import {
   CREATE_FLAGS,
-  listFlagOf,
   type ServiceFlags,
   UPDATE_FLAGS,
   UPDATE_LISTS,
@@ -168,19 +174,16 @@ const WAITING_FLAGS = [
 ] as const;
 
 /** Declares `shoal service …`. */
-export function addServiceCommands(program: Command, setExitCode: (code: number) => void): void {
+export function addServiceCommands(program: ShoalCommand): void {
   const service = program.command('service').description('Manage services');
   addOptions(service.command('create'), [...CREATE_FLAGS, ...WAITING_FLAGS])
     .argument('<image>', "image, or 'host' to run a command of the host without a container")
     .argument('[command...]', 'command and arguments')
     .passThroughOptions()
     .description('Create a service')
-    .addHelpText(
-      'after',
-      `
-Examples:
-  shoal service create --name web --replicas 3 -p 8080:80 --network mesh nginx:1.27
-  shoal service create --name hi --user nobody -p 8081:8080 host shoal hello`,
+    .examples(
+      'shoal service create --name web --replicas 3 -p 8080:80 --network mesh nginx:1.27',
+      'shoal service create --name hi --user nobody -p 8081:8080 host shoal hello',
     )
     .action(create);
 
@@ -189,8 +192,8 @@ Examples:
     .description('Update a service');
   for (const [list, item] of Object.entries(UPDATE_LISTS))
     change
-      .option(...repeatable(`${listFlagOf(list)}-add <value>`, `add or update ${item}`))
-      .option(...repeatable(`${listFlagOf(list)}-rm <name>`, `remove ${item}`));
+      .option(...repeatable(`${flagOfKey(list)}-add <value>`, `add or update ${item}`))
+      .option(...repeatable(`${flagOfKey(list)}-rm <name>`, `remove ${item}`));
   addOptions(change, WAITING_FLAGS).action(update);
 
   addOptions(service.command('scale'), WAITING_FLAGS)
@@ -203,10 +206,7 @@ Examples:
     .action((name, flags) => update(name, { ...flags, rollback: true }));
   addListFlags(service.command('ls').alias('list'), 'service')
     .description('List services')
-    .addHelpText(
-      'after',
-      "\nExamples:\n  shoal service ls --filter mode=global --format 'table {{.Name}}\\t{{.Replicas}}'",
-    )
+    .examples("shoal service ls --filter mode=global --format 'table {{.Name}}\\t{{.Replicas}}'")
     .action(list);
   addTaskListFlags(service.command('ps'))
     .argument('<service...>')
@@ -227,6 +227,6 @@ Examples:
     .argument('<service|task>')
     .description('Fetch the logs of a service or task')
     .action(followLogs);
-  addExecCommand(service, setExitCode);
+  addExecCommand(service);
   addRebalanceCommand(service);
 }

@@ -1,9 +1,9 @@
 import { type Duplex, Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Command } from 'commander';
 import type { AgentClient } from '../client/agent-client.js';
-import { CliError, usage } from '../error.js';
+import type { ShoalCommand } from '../command-tree.js';
+import { CliError, runFailed, usage } from '../error.js';
 import { addOptions, clientOf, type FlagValues, repeatable, SOCKET_FLAG } from '../flags.js';
 import { exitCodeOfSignal, interruptedBy } from '../foreground.js';
 import { isReaderGone, write } from '../standard-streams.js';
@@ -29,7 +29,7 @@ const EXEC_FLAGS = [
 type ExecFlags = FlagValues<typeof EXEC_FLAGS>;
 
 /** Declares `shoal service exec`. */
-export function addExecCommand(service: Command, setExitCode: (code: number) => void): void {
+export function addExecCommand(service: ShoalCommand): void {
   addOptions(service.command('exec'), EXEC_FLAGS)
     .description('Run a command in a task, on whichever node it runs')
     .argument(
@@ -38,22 +38,14 @@ export function addExecCommand(service: Command, setExitCode: (code: number) => 
     )
     .argument('<command...>', 'command and arguments')
     .passThroughOptions()
-    .addHelpText(
-      'after',
-      `
-Exit code: that of the command; 128+n if signal n ended it; 127 if the command was not found; 126 if
-it is not executable, or --user or --workdir is wrong; 125 if the task was not reached or was lost.
-
-Examples:
-  shoal service exec web hostname
-  shoal service exec -it web.2 sh`,
-    )
-    .action(async (target: string, words: readonly string[], flags: ExecFlags) => {
-      setExitCode(await exec(target, words[0] === '--' ? words.slice(1) : words, flags));
-    });
+    .notes(`Exit code: that of the command; 128+n if signal n ended it; 127 if the command was not found; 126 if
+it is not executable, or --user or --workdir is wrong; 125 if the task was not reached or was lost.`)
+    .examples('shoal service exec web hostname', 'shoal service exec -it web.2 sh')
+    .action(exec);
 }
 
-async function exec(target: string, command: readonly string[], flags: ExecFlags): Promise<number> {
+async function exec(target: string, words: readonly string[], flags: ExecFlags): Promise<number> {
+  const command = words[0] === '--' ? words.slice(1) : words;
   if (command.length === 0) throw usage("the command is missing: see 'shoal service exec --help'");
   if (command[0]?.startsWith('-'))
     throw usage(`'${command[0]}' is no command: give options before the service`);
@@ -69,7 +61,7 @@ async function exec(target: string, command: readonly string[], flags: ExecFlags
   } catch (error) {
     // The other exit codes belong to the command.
     if (!(error instanceof CliError) || error.code === 'CLI_INTERRUPTED') throw error;
-    throw new CliError({ code: 'CLI_RUN_FAILED' }, error.message, { cause: error });
+    throw runFailed(error.message, { cause: error });
   }
 }
 
@@ -142,7 +134,7 @@ async function copyOutput(socket: Duplex, isTerminal: boolean): Promise<void> {
     : new LogDemultiplexer((stream, bytes) => write(process[stream], bytes));
   socket.once('close', () => sink.end()).pipe(sink);
   await finished(sink).catch((error: Error) => {
-    throw 'code' in error ? error : new CliError({ code: 'CLI_RUN_FAILED' }, error.message);
+    throw 'code' in error ? error : runFailed(error.message);
   });
 }
 
@@ -182,8 +174,7 @@ async function readExitCode({ client, task, id }: Session): Promise<number> {
     if (!exec.Running && exec.ExitCode !== null) return exec.ExitCode;
     await delay(EXIT_CODE_POLL_MS);
   } while (performance.now() < deadlineMs);
-  throw new CliError(
-    { code: 'CLI_RUN_FAILED' },
+  throw runFailed(
     `the connection to ${task.name} ended without an exit code: check the agents here and on ${task.hostname}`,
   );
 }

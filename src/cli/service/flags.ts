@@ -123,8 +123,6 @@ export const UPDATE_LISTS = {
 
 export type ListName = keyof typeof UPDATE_LISTS;
 
-export const listFlagOf = (list: string) => `--${list.replace(/[A-Z]/g, '-$&').toLowerCase()}`;
-
 export type ServiceFlags = FlagValues<typeof CREATE_FLAGS>;
 export type UpdateFlags = FlagValues<typeof UPDATE_FLAGS> &
   Partial<Record<`${ListName}${'Add' | 'Rm'}`, readonly string[]>>;

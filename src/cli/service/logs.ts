@@ -1,4 +1,5 @@
 import { Writable } from 'node:stream';
+import { entryOf } from '../../base/collections.js';
 import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
 import { suggestName } from '../client/advice.js';
@@ -99,7 +100,7 @@ export async function readLastLines(socketPath: string, { ID, Spec }: TaskJson, 
       })
     : new LogDemultiplexer((_stream, bytes) => add(bytes));
   await new AgentClient(socketPath, LAST_LINES_MS)
-    .download(`/tasks/${ID}/logs?stdout=1&stderr=1&tail=${count}`, sink, () => {})
+    .download(`/tasks/${ID}/logs?stdout=1&stderr=1&tail=${count}`, sink)
     .catch(ignoreCliError);
   return text.split(/\r?\n/).filter(Boolean).slice(-count);
 }
@@ -112,18 +113,14 @@ export async function followLogs(ref: string, flags: FlagValues<typeof LOG_FLAGS
   const isService = (await api.service(ref).catch(ignoreNotFound)) !== undefined;
   const nodes = await api.nodeNames();
   const services = new Map((await api.allServices()).map(({ ID, Spec }) => [ID, Spec.Name]));
-  const slots = new Map<string, string>();
+  const taskNames = new Map<string, Promise<string>>();
   const nameTask = async (taskId: string, serviceId: string, nodeId: string) => {
-    const known = slots.get(taskId);
-    if (known !== undefined) return known;
     const [task] = await api.tasks({ id: [taskId] });
     const named = (names: ReadonlyMap<string, string>, id: string) =>
       (flags.resolve !== false && names.get(id)) || id;
     const shownId = flags.trunc === false ? taskId : taskId.slice(0, 12);
     const name = `${named(services, serviceId)}.${task?.Slot || nodeId}${flags.taskIds === false ? '' : `.${shownId}`}`;
-    const whole = printable(`${name}@${named(nodes, nodeId)}`);
-    slots.set(taskId, whole);
-    return whole;
+    return printable(`${name}@${named(nodes, nodeId)}`);
   };
   const query = new URLSearchParams({
     stdout: '1',
@@ -138,7 +135,9 @@ export async function followLogs(ref: string, flags: FlagValues<typeof LOG_FLAGS
     if (flags.raw) return write(process[stream], bytes);
     const { details, line } = splitDetails(bytes.toString('utf8'), flags.timestamps === true);
     const id = (key: string) => details.get(`com.docker.swarm.${key}`) ?? '';
-    const name = await nameTask(id('task.id'), id('service.id'), id('node.id'));
+    const name = await entryOf(taskNames, id('task.id'), () =>
+      nameTask(id('task.id'), id('service.id'), id('node.id')),
+    );
     const others = [...details].filter(([key]) => !/^com\.docker\.swarm\.\w+\.id$/.test(key));
     const extra = flags.details
       ? `${printable(others.map((pair) => pair.join('=')).join(','))} `
@@ -147,14 +146,12 @@ export async function followLogs(ref: string, flags: FlagValues<typeof LOG_FLAGS
   });
   const reader = clientOf(flags, flags.follow ? FOLLOW_MS : READ_MS);
   const path = `/${isService ? 'services' : 'tasks'}/${encodeURIComponent(ref)}/logs?${query}`;
-  await reader
-    .download(path, sink, () => {})
-    .catch((error) => {
-      if (isReaderGone(error)) return;
-      if (isService || !isNotFound(error)) throw error;
-      const remedy = suggestName('service', ref, [...services.values()]);
-      throw new CliError(error.detail, `no service or task is named ${ref}: ${remedy}`);
-    });
+  await reader.download(path, sink).catch((error) => {
+    if (isReaderGone(error)) return;
+    if (isService || !isNotFound(error)) throw error;
+    const remedy = suggestName('service', ref, [...services.values()]);
+    throw new CliError(error.detail, `no service or task is named ${ref}: ${remedy}`);
+  });
 }
 
 /** Unix time in seconds. @param text Relative (`10m` ago), in seconds, or a date. */

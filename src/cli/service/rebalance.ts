@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Command } from 'commander';
+import { errorMessage } from '../../base/error.js';
 import { printable } from '../../base/printable.js';
 import type {
   PlannedMove,
@@ -9,9 +9,11 @@ import type {
 } from '../../model/rebalance.js';
 import { isTerminal, type TaskState } from '../../model/service-model.js';
 import type { AgentClient } from '../client/agent-client.js';
+import { refusalStatus } from '../client/agent-client.js';
 import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
-import { CliError, usage } from '../error.js';
+import type { ShoalCommand } from '../command-tree.js';
+import { unfinished, usage } from '../error.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from '../flags.js';
 import { interruptedBy } from '../foreground.js';
 import { formatTable, printJson } from '../output.js';
@@ -33,7 +35,7 @@ const WHY_SKIPPED: Readonly<Record<SkipReason, string>> = {
 type RebalanceFlags = SocketFlags<'dryRun' | 'withVolumes' | 'json'>;
 
 /** Declares `shoal service rebalance`. */
-export function addRebalanceCommand(service: Command): void {
+export function addRebalanceCommand(service: ShoalCommand): void {
   service
     .command('rebalance')
     .description('Spread running tasks over the nodes again, one task at a time')
@@ -45,16 +47,9 @@ export function addRebalanceCommand(service: Command): void {
     )
     .option('--json', 'with --dry-run, print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-Each task stops only after its successor has run on the other node for the service's --update-monitor.
-The command may be interrupted at any time.
-
-Examples:
-  shoal service rebalance --dry-run
-  shoal service rebalance web`,
-    )
+    .notes(`Each task stops only after its successor has run on the other node for the service's --update-monitor.
+The command may be interrupted at any time.`)
+    .examples('shoal service rebalance --dry-run', 'shoal service rebalance web')
     .action(rebalance);
 }
 
@@ -88,7 +83,7 @@ async function planAfterEarlierMoves(readPlan: () => Promise<RebalancePlan>) {
     const plan = await readPlan();
     if (plan.moving.length === 0) return plan;
     if (isFirst) console.error(`waiting for the move of ${plan.moving.join(', ')}`);
-    if (performance.now() > deadlineMs) throw unfinished(plan.moving.join(', '));
+    if (performance.now() > deadlineMs) throw overdue(plan.moving.join(', '));
     await delay(PLAN_POLL_MS);
   }
 }
@@ -114,8 +109,7 @@ async function moveAll(client: AgentClient, moves: readonly PlannedMove[]): Prom
     failed.add(one.service);
   }
   if (failed.size > 0)
-    throw new CliError(
-      { code: 'CLI_UNFINISHED' },
+    throw unfinished(
       `not all tasks were moved: see 'shoal service ps ${[...failed].join(' ')}', then run the command again`,
     );
   console.log(`Moved ${moves.length} ${moves.length === 1 ? 'task' : 'tasks'}.`);
@@ -131,9 +125,8 @@ async function move(client: AgentClient, planned: PlannedMove): Promise<string |
     successorId = made.taskId;
   } catch (error) {
     // The swarm has changed since the plan. Other errors would meet every move.
-    const isOutdated =
-      error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.status < 500;
-    if (isOutdated) return error.message;
+    const status = refusalStatus(error);
+    if (status > 0 && status < 500) return errorMessage(error);
     throw error;
   }
   const find = (id: string) => client.find(`/tasks/${id}`);
@@ -146,7 +139,7 @@ async function move(client: AgentClient, planned: PlannedMove): Promise<string |
     }
     if (successor.Status.State === 'running' && !(await mayRun(client, original))) return undefined;
   }
-  throw unfinished(nameOf(planned));
+  throw overdue(nameOf(planned));
 }
 
 /** A node that is down does not report the end of its task. */
@@ -156,8 +149,7 @@ async function mayRun(client: AgentClient, task: TaskJson | undefined): Promise<
   return (await client.find(`/nodes/${task.NodeID}`))?.Status.State === 'ready';
 }
 
-const unfinished = (name: string) =>
-  new CliError(
-    { code: 'CLI_UNFINISHED' },
+const overdue = (name: string) =>
+  unfinished(
     `the move of ${name} has not ended within ${MOVE_MS_MAX / 60_000} minutes: see 'shoal status'`,
   );

@@ -2,8 +2,8 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Json } from '../client/docker-json.js';
 import { isTree } from '../compose/merge.js';
 import { usage } from '../error.js';
-import { labelsAfter, mappingOf } from '../flags.js';
-import { type ListName, listFlagOf, UPDATE_LISTS, type UpdateFlags } from './flags.js';
+import { flagOfKey, labelsAfter, mappingOf } from '../flags.js';
+import { type ListName, UPDATE_LISTS, type UpdateFlags } from './flags.js';
 import { containerSpec, convertRestart, logDriverOf, resourcesOf, updateOf } from './spec.js';
 import {
   fileOf,
@@ -60,11 +60,6 @@ const portKey = (port: Json) => `${port['TargetPort']}/${port['Protocol'] ?? 'tc
 
 const constraintKey = (constraint: string) => constraint.replaceAll(' ', '');
 
-/** Ports are removed by target: `80`, `80/tcp` and `8080:80` name the same port. */
-function portRemovals(remove: readonly string[] | undefined): readonly string[] {
-  return (remove ?? []).flatMap((value) => publishOf(value).map((port) => portKey({ ...port })));
-}
-
 /** Deep merge: fields of `after` replace those of `before`. */
 function merge(before: Json | undefined, after: Json | undefined): Json | undefined {
   if (after === undefined) return before;
@@ -84,12 +79,10 @@ export function updatedSpec(
 ): Json {
   const template = objectAt(spec, 'TaskTemplate') ?? {};
   const endpoint = objectAt(spec, 'EndpointSpec');
-  const ports = changed(
-    listAt(endpoint, 'Ports'),
-    portRemovals(flags.publishRm),
-    (flags.publishAdd ?? []).flatMap((value) => publishOf(value).map((port) => ({ ...port }))),
-    portKey,
-  );
+  // Ports are removed by target: `80`, `80/tcp` and `8080:80` name the same port.
+  const removed = flags.publishRm?.flatMap(publishOf).map(portKey);
+  const added = flags.publishAdd?.flatMap(publishOf) ?? [];
+  const ports = changed(listAt(endpoint, 'Ports'), removed, added, portKey);
   const force = Number(template['ForceUpdate'] ?? 0) + (flags.force ? 1 : 0);
   const after: Json = {
     ...spec,
@@ -259,7 +252,7 @@ export function removalWarnings(spec: Json, flags: UpdateFlags): string[] {
     const remedy = list === 'publish' ? describePorts(spec) : "see 'shoal service inspect'";
     return (flags[`${list}Rm`] ?? [])
       .filter((value) => isSame(without([]), without([value])))
-      .map((value) => `${listFlagOf(list)}-rm ${value} removes nothing: ${remedy}`);
+      .map((value) => `${flagOfKey(list)}-rm ${value} removes nothing: ${remedy}`);
   });
 }
 

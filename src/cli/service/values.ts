@@ -19,11 +19,9 @@ const warnOfAddress = (address: string) =>
 export function publishOf(value: string): readonly PortJson[] {
   const where = '--publish';
   if (!value.includes('=')) return convertPort(value, where, warnOfAddress);
-  const fields = parseFields(value, where);
-  checkKeys(fields, ['published', 'target', 'protocol', 'mode'], where);
-  const target = fields.get('target');
+  const fields = readFields(value, where, ['published', 'target', 'protocol', 'mode']);
+  const { target, published, protocol = 'tcp', mode = 'ingress' } = fields;
   if (target === undefined) throw specError(where, `target is missing in '${value}'`);
-  const { published, protocol = 'tcp', mode = 'ingress' } = Object.fromEntries(fields);
   const numbers = published === undefined ? target : `${published}:${target}`;
   return convertPort(`${numbers}/${protocol}`, where, warnOfAddress).map((port) => ({
     ...port,
@@ -35,8 +33,7 @@ export function publishOf(value: string): readonly PortJson[] {
 export function parseNetworkFlag(value: string): Json {
   const where = '--network';
   if (!value.includes('=')) return { Target: value };
-  const entries = parseEntries(value, where);
-  checkKeys(new Map(entries), ['name', 'alias', 'driver-opt'], where);
+  const entries = parseFields(value, where, ['name', 'alias', 'driver-opt']);
   const valuesOf = (key: string) => entries.flatMap(([name, text]) => (name === key ? [text] : []));
   const [name] = valuesOf('name');
   const aliases = valuesOf('alias');
@@ -68,21 +65,23 @@ const MOUNT_FIELDS = [
 /** `type=volume,source=NAME,target=/path,readonly`. */
 export function mountOf(value: string): Json {
   const where = '--mount';
-  const fields = parseFields(value, where);
-  checkKeys(fields, MOUNT_FIELDS, where);
-  const type = fields.get('type') ?? 'volume';
-  const source = fields.get('source') ?? fields.get('src');
-  const target = fields.get('target') ?? fields.get('dst') ?? fields.get('destination');
+  const fields = readFields(value, where, MOUNT_FIELDS);
+  const {
+    type = 'volume',
+    source = fields.src,
+    target = fields.dst ?? fields.destination,
+  } = fields;
   if (target === undefined) throw specError(where, `target is missing in '${value}'`);
-  const readOnly = fields.get('readonly') ?? fields.get('ro');
-  const [size, mode] = [fields.get('tmpfs-size'), fields.get('tmpfs-mode')];
+  const { readonly: readOnly = fields.ro, 'tmpfs-size': size, 'tmpfs-mode': mode } = fields;
   const tmpfs = fieldsIfAny({
     SizeBytes: size === undefined ? undefined : parseBytes(size, where),
     Mode: mode === undefined ? undefined : Number.parseInt(mode, 8),
   });
-  const propagation = fields.get('bind-propagation');
-  const driver = fields.get('volume-driver');
-  const noCopy = fields.get('volume-nocopy');
+  const {
+    'bind-propagation': propagation,
+    'volume-driver': driver,
+    'volume-nocopy': noCopy,
+  } = fields;
   return {
     Type: type,
     ...(source !== undefined && { Source: source }),
@@ -102,11 +101,10 @@ export function mountOf(value: string): Json {
 /** `NAME` or `source=NAME,target=FILE,uid=0,gid=0,mode=0400`; the id is added later. */
 export function fileOf(value: string, kind: 'secret' | 'config'): Json {
   const where = `--${kind}`;
-  const fields = value.includes('=') ? parseFields(value, where) : new Map([['source', value]]);
-  checkKeys(fields, ['source', 'src', 'target', 'uid', 'gid', 'mode'], where);
-  const source = fields.get('source') ?? fields.get('src');
+  if (!value.includes('=')) return convertFileReference(kind, value, { source: value });
+  const fields = readFields(value, where, ['source', 'src', 'target', 'uid', 'gid', 'mode']);
+  const { source = fields.src, target, uid, gid, mode: octal } = fields;
   if (source === undefined) throw specError(where, `source is missing in '${value}'`);
-  const { target, uid, gid, mode: octal } = Object.fromEntries(fields);
   const mode = octal === undefined ? undefined : Number.parseInt(octal, 8);
   return convertFileReference(kind, source, { source, target, uid, gid, mode });
 }
@@ -165,22 +163,26 @@ export function numberOf(value: string, flag: string): number {
   throw specError(`--${flag}`, `'${value}' is not a number`);
 }
 
-/** Fields of a docker flag in CSV form, such as `type=bind,source=/a,target=/b,readonly`; keys in lower case. */
-export type CsvFields = ReadonlyMap<string, string>;
-
-/** Fields that contain commas may be quoted, as in CSV. */
-export function parseFields(text: string, where: string): CsvFields {
-  return new Map(parseEntries(text, where));
-}
-
-function parseEntries(text: string, where: string): readonly (readonly [string, string])[] {
-  return splitCsv(text, where).map((field) => {
+/**
+ * Reads a docker flag in CSV form, such as `type=bind,source=/a,target=/b,readonly`. Keys are in lower case, and fields
+ * that contain commas may be quoted.
+ *
+ * @param known Other keys are refused.
+ */
+export function parseFields(text: string, where: string, known?: readonly string[]) {
+  const entries = splitCsv(text, where).map((field) => {
     const [name, value] = splitPair(field, 'true');
     const key = name.trim().toLowerCase();
     if (key === '') throw specError(where, `'${text}' has an empty field`);
-    return [key, value];
+    return [key, value] as const;
   });
+  const [stray] = entries.find(([key]) => known?.includes(key) === false) ?? [];
+  if (stray) throw specError(where, `unknown field '${stray}': use ${known?.join(', ')}`);
+  return entries;
 }
+
+const readFields = <Key extends string>(text: string, where: string, known: readonly Key[]) =>
+  Object.fromEntries(parseFields(text, where, known)) as Partial<Record<Key, string>>;
 
 function splitCsv(text: string, where: string): readonly string[] {
   const fields: string[] = [];
@@ -195,11 +197,4 @@ function splitCsv(text: string, where: string): readonly string[] {
     rest = rest.slice(match[0].length);
     if (next !== ',') return fields;
   }
-}
-
-/** Rejects unknown keys. */
-export function checkKeys(fields: CsvFields, known: readonly string[], where: string): void {
-  for (const key of fields.keys())
-    if (!known.includes(key))
-      throw specError(where, `unknown field '${key}': use ${known.join(', ')}`);
 }

@@ -2,10 +2,11 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { printable } from '../../base/printable.js';
 import { isTerminal, type TaskState } from '../../model/service-model.js';
 import { hasObstacle, readReason, readUnready, writeReason } from '../../model/task-reasons.js';
+import { isAgentAway } from '../client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
-import { CliError, specError } from '../error.js';
+import { specError } from '../error.js';
 import { describeNextRun } from '../format/runs.js';
 
 const POLL_MS = 200;
@@ -39,11 +40,6 @@ export const waitingFor = (timeoutMs: number, isQuiet = false): WaitOptions => (
   print: isQuiet ? () => {} : console.error,
 });
 
-const isAway = (error: unknown) =>
-  error instanceof CliError &&
-  (error.detail.code === 'CLI_UNREACHABLE' ||
-    (error.detail.code === 'CLI_REFUSED' && error.detail.status === 503));
-
 /** Calls `look` until it has a result, printing each change of its text. @throws CliError after the timeout. */
 export async function poll<Result>(
   options: WaitOptions,
@@ -56,7 +52,7 @@ export async function poll<Result>(
   for (let shown = ''; ; await delay(POLL_MS, undefined, { signal })) {
     const seen = await (options.guard?.() ?? Promise.resolve()).then(look).catch((error) => {
       const isAwaited = performance.now() < Math.min(deadlineMs, answeredAtMs + AWAY_MS_MAX);
-      if (!(options.awaitsAgent && isAwaited && isAway(error))) throw error;
+      if (!(options.awaitsAgent && isAwaited && isAgentAway(error))) throw error;
     });
     if (seen === undefined) continue;
     answeredAtMs = performance.now();

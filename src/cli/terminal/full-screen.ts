@@ -1,6 +1,6 @@
 import { writeSync } from 'node:fs';
-import { constants } from 'node:os';
 import { emitKeypressEvents, type Key } from 'node:readline';
+import { exitCodeOfSignal } from '../foreground.js';
 import { describeTerminal, type Line, paint, type Size } from './lines.js';
 
 /** These switch to xterm's alternate screen, hide the cursor and turn line wrapping off, and undo it. */
@@ -82,7 +82,7 @@ export class FullScreen {
   }
 
   #endBy(signal: NodeJS.Signals): void {
-    this.#end(128 + constants.signals[signal]);
+    this.#end(exitCodeOfSignal(signal));
   }
 
   #suspend(): void {

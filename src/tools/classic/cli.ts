@@ -1,23 +1,25 @@
 import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
-import type { Command } from 'commander';
 import { parseHostPort } from '../../base/host-port.js';
 import type { ListenAddress } from '../../base/ip-address.js';
+import type { ShoalCommand } from '../../cli/command-tree.js';
 import { CliError, usage } from '../../cli/error.js';
-import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
+import type { FlagValues, SocketFlags } from '../../cli/flags.js';
+import { addOptions, clientOf, SOCKET_FLAG } from '../../cli/flags.js';
 
 const TOKEN_BYTES = 16;
 const MANAGE_PORT = 3376;
 
-interface ClassicFlags {
-  readonly socket?: string;
-  readonly host: string;
-  readonly strategy: string;
-  readonly tls?: boolean;
-  readonly tlscacert?: string;
-  readonly tlscert?: string;
-  readonly tlskey?: string;
-}
+const MANAGE_FLAGS = [
+  ['-H, --host <address>', 'listen address', `tcp://0.0.0.0:${MANAGE_PORT}`],
+  ['--strategy <strategy>', 'placement strategy: spread, binpack or random', 'spread'],
+  ['--no-tls', 'serve without TLS, only on a loopback address'],
+  ['--tlsverify', 'ignored: client certificates are always required with TLS'],
+  ['--tlscacert <file>', "CA that issues client certificates (default: the swarm's CA)"],
+  ['--tlscert <file>', "server certificate (default: issued by the swarm's CA)"],
+  ['--tlskey <file>', 'private key of --tlscert'],
+  SOCKET_FLAG,
+] as const;
 
 export const isDiscovery = (text: string): boolean => text.includes('://');
 
@@ -39,38 +41,32 @@ export async function joinGroup(
   console.log(`This node joined ${discovery} as ${address}.`);
 }
 
-export async function leaveGroup(
-  discovery: string,
-  flags: { readonly socket?: string },
-): Promise<void> {
+export async function leaveGroup(discovery: string, flags: SocketFlags): Promise<void> {
   await clientOf(flags).call('POST', '/shoal/v1/discovery/leave', { discovery });
   console.log(`This node left ${discovery}.`);
 }
 
-async function list(discovery: string, flags: { readonly socket?: string }): Promise<void> {
+async function list(discovery: string, flags: SocketFlags): Promise<void> {
   const client = clientOf(flags);
   const addresses = await client.call('POST', '/shoal/v1/discovery/list', { discovery });
   for (const address of addresses) console.log(address);
 }
 
 /** Serves the classic endpoint for as long as this command runs: the agent closes it with the connection. */
-async function manage(discovery: string, flags: ClassicFlags): Promise<void> {
+async function manage(discovery: string, flags: FlagValues<typeof MANAGE_FLAGS>): Promise<void> {
   const { host, port } = parseHost(flags.host);
   const files = { ca: flags.tlscacert, cert: flags.tlscert, key: flags.tlskey };
   const given = Object.values(files).filter((file) => file !== undefined);
   if (given.length !== 0 && given.length !== 3)
     throw usage('give --tlscacert, --tlscert and --tlskey together, or none of them');
+  const paths = Object.entries(files).map(([name, file = '']) => [name, resolve(file)]);
   const body = {
     host,
     port,
     discovery,
     strategy: flags.strategy,
     plain: flags.tls === false,
-    ...(given.length === 0
-      ? {}
-      : {
-          files: Object.fromEntries(Object.entries(files).map(([k, v]) => [k, resolve(v ?? '')])),
-        }),
+    files: given.length === 0 ? undefined : Object.fromEntries(paths),
   };
   const client = clientOf(flags);
   await new Promise<void>((onClose, reject) => {
@@ -90,7 +86,7 @@ function parseHost(text: string): ListenAddress {
 }
 
 /** Declares the commands of the classic (standalone) Swarm. */
-export function addClassicCommands(swarm: Command): void {
+export function addClassicCommands(swarm: ShoalCommand): void {
   swarm
     .command('create')
     .description('Create a node group and print its token (classic Swarm)')
@@ -101,29 +97,16 @@ export function addClassicCommands(swarm: Command): void {
     .description('List the nodes of a node group (classic Swarm)')
     .option(...SOCKET_FLAG)
     .action(list);
-  swarm
-    .command('manage')
+  addOptions(swarm.command('manage'), MANAGE_FLAGS)
     .argument('[discovery]', 'token://TOKEN to include only the nodes of this group', '')
     .description(
       'Serve all engines of the swarm as one Docker endpoint until interrupted (classic Swarm)',
     )
-    .option('-H, --host <address>', 'listen address', `tcp://0.0.0.0:${MANAGE_PORT}`)
-    .option('--strategy <strategy>', 'placement strategy: spread, binpack or random', 'spread')
-    .option('--no-tls', 'serve without TLS, only on a loopback address')
-    .option('--tlsverify', 'ignored: client certificates are always required with TLS')
-    .option('--tlscacert <file>', "CA that issues client certificates (default: the swarm's CA)")
-    .option('--tlscert <file>', "server certificate (default: issued by the swarm's CA)")
-    .option('--tlskey <file>', 'private key of --tlscert')
-    .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-To serve the endpoint permanently, start the agent with --classic-address.
-
-Examples:
-  shoal swarm manage                                 # then: docker -H tcp://MANAGER:3376 --tlsverify info
-  shoal swarm manage --strategy binpack token://TOKEN
-  shoal swarm manage --no-tls -H tcp://127.0.0.1:3376`,
+    .notes('To serve the endpoint permanently, start the agent with --classic-address.')
+    .examples(
+      'shoal swarm manage                                 # then: docker -H tcp://MANAGER:3376 --tlsverify info',
+      'shoal swarm manage --strategy binpack token://TOKEN',
+      'shoal swarm manage --no-tls -H tcp://127.0.0.1:3376',
     )
     .action(manage);
 }

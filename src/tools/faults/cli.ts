@@ -1,18 +1,15 @@
-import type { Command } from 'commander';
 import { printable } from '../../base/printable.js';
 import type { AgentClient } from '../../cli/client/agent-client.js';
+import type { ShoalCommand } from '../../cli/command-tree.js';
 import { refusedWith, usage } from '../../cli/error.js';
+import type { SocketFlags } from '../../cli/flags.js';
 import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
 import { formatTable, printJson } from '../../cli/output.js';
 import type { FaultList, FaultRequest, ListedFault } from './wire/messages.js';
 
 const PATH = '/shoal/v1/faults';
 
-interface Flags {
-  readonly json?: boolean;
-  readonly socket?: string;
-}
-
+type Flags = SocketFlags<'json'>;
 type AddFlags = Flags &
   Pick<FaultRequest, 'for' | 'after' | 'flap' | 'plane'> & { readonly oneWay?: boolean };
 
@@ -121,7 +118,7 @@ Examples:
   shoal fault add pause @leader --for 10s`;
 
 /** Declares `shoal fault …`. */
-export function addFaultCommands(program: Command): void {
+export function addFaultCommands(program: ShoalCommand): void {
   const fault = program
     .command('fault')
     .description('Inject faults into the swarm for a limited time');
@@ -147,7 +144,7 @@ export function addFaultCommands(program: Command): void {
     .description('List the faults of all nodes')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText('after', '\nExamples:\n  shoal fault ls')
+    .examples('shoal fault ls')
     .action(list);
   fault
     .command('rm')
@@ -155,6 +152,6 @@ export function addFaultCommands(program: Command): void {
     .argument('[id...]')
     .option('--all', 'end all faults')
     .option(...SOCKET_FLAG)
-    .addHelpText('after', '\nExamples:\n  shoal fault rm 5c1e09ab\n  shoal fault rm --all')
+    .examples('shoal fault rm 5c1e09ab', 'shoal fault rm --all')
     .action(remove);
 }

@@ -1,9 +1,9 @@
-import type { Command } from 'commander';
+import type { ShoalCommand } from '../../cli/command-tree.js';
 import { collect, SOCKET_FLAG } from '../../cli/flags.js';
 import { REGISTRY_AUTH_FLAG } from '../../cli/registry-auth.js';
 
 /** Declares `shoal import`. */
-export function addImportCommand(program: Command): void {
+export function addImportCommand(program: ShoalCommand): void {
   program
     .command('import')
     .description(
@@ -28,13 +28,10 @@ export function addImportCommand(program: Command): void {
     .option('--wait-timeout <seconds>', 'timeout for each step of a cutover', '300')
     .option(...REGISTRY_AUTH_FLAG)
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-Examples:
-  shoal import --dry-run
-  shoal import --secrets ./secrets     # changes nothing in Docker
-  shoal import --cutover db web`,
+    .examples(
+      'shoal import --dry-run',
+      'shoal import --secrets ./secrets     # changes nothing in Docker',
+      'shoal import --cutover db web',
     )
     .action(async (flags) => (await import('./import.js')).runImport(flags));
 }

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '../../base/error.js';
 import type { AgentClient } from '../../cli/client/agent-client.js';
+import { isAgentAway } from '../../cli/client/agent-client.js';
 import type { TaskJson } from '../../cli/client/docker-json.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { CliError, ignoreCliError, specError } from '../../cli/error.js';
@@ -30,7 +31,6 @@ const RETURN_TIMEOUT_MS_MIN = 60_000;
 const FAILURES_PER_TASK_MAX = 3;
 /** A node checks the data of a task that waits every 2 s. */
 const DATA_WAIT_MS_MAX = 6_000;
-const SERVICE_UNAVAILABLE = 503;
 
 export interface Sockets {
   readonly docker: AgentClient;
@@ -40,7 +40,6 @@ export interface Sockets {
 /** Moves one imported service from Docker's swarm to this one, or back. Every step can be repeated. */
 export class Cutover {
   readonly move: ServiceMove;
-  readonly #sockets: Sockets;
   readonly #docker: SwarmApi;
   readonly #here: SwarmApi;
   readonly #name: string;
@@ -54,7 +53,6 @@ export class Cutover {
 
   constructor(sockets: Sockets, move: ServiceMove, wait: WaitOptions) {
     this.move = move;
-    this.#sockets = sockets;
     this.#docker = new SwarmApi(sockets.docker);
     // The agent warns of each update that starts a service which waits for its cutover.
     this.#here = new SwarmApi(sockets.here, { isQuiet: true });
@@ -82,7 +80,7 @@ export class Cutover {
     if (ports.length > 0) {
       await this.#release();
       // On a shared host the agent can bind a port only after dockerd has closed it.
-      await waitPorts(this.#sockets.here, this.#name, ports, this.#wait, () => 'wait');
+      await waitPorts(this.#here.client, this.#name, ports, this.#wait, () => 'wait');
     }
     await this.#persist(() => changeService(this.#here, this.#name, completed));
     this.#wait.print(`${this.#name}: moved`);
@@ -155,7 +153,7 @@ export class Cutover {
   }
 
   explain(error: unknown): string {
-    const { socketPath } = this.#sockets.docker;
+    const { socketPath } = this.#docker.client;
     const detail = error instanceof CliError ? error.detail : undefined;
     return detail?.code === 'CLI_UNREACHABLE' && detail.socket === socketPath
       ? `Docker does not answer on ${socketPath}`
@@ -253,19 +251,16 @@ export class Cutover {
     await poll(wait, async () => {
       const { ID } = await api.service(this.#name);
       const tasks = await api.tasks({ service: [ID] });
-      if (api === this.#docker) await this.#checkStoppable(tasks);
+      if (api === this.#docker) {
+        // A node of Docker may fail after the plan was made.
+        const obstacle = whyUnstoppable(tasks, await api.client.get('/nodes'));
+        if (obstacle !== undefined) throw specError('', obstacle);
+      }
       const { length } = tasks.filter(isActiveTask);
       return length === 0
         ? { text: `${this.#name}: stopped ${where}`, result: true }
         : { text: `${this.#name}: ${length} still running ${where}` };
     });
-  }
-
-  /** A node of Docker may fail after the plan was made. */
-  async #checkStoppable(tasks: readonly TaskJson[]): Promise<void> {
-    const nodes = await this.#sockets.docker.get('/nodes');
-    const obstacle = whyUnstoppable(tasks, nodes);
-    if (obstacle !== undefined) throw specError('', obstacle);
   }
 
   /** Repeats a step while a daemon restarts or has no leader. */
@@ -274,19 +269,10 @@ export class Cutover {
       try {
         return { text: '', result: { value: await step() } };
       } catch (error) {
-        if (!isPassing(error)) throw error;
+        if (!isAgentAway(error)) throw error;
         return { text: `${this.#name}: ${this.explain(error)}` };
       }
     });
     return value;
   }
-}
-
-function isPassing(error: unknown): boolean {
-  if (!(error instanceof CliError)) return false;
-  const { detail } = error;
-  return (
-    detail.code === 'CLI_UNREACHABLE' ||
-    (detail.code === 'CLI_REFUSED' && detail.status === SERVICE_UNAVAILABLE)
-  );
 }

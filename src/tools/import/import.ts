@@ -7,7 +7,9 @@ import {
   type ServiceSpecJson,
   withContainer,
 } from '../../cli/client/docker-json.js';
+import { authHeader } from '../../cli/client/swarm-api.js';
 import { CliError, specError, usage } from '../../cli/error.js';
+import type { SocketFlags } from '../../cli/flags.js';
 import { clientOf } from '../../cli/flags.js';
 import { formatTable } from '../../cli/output.js';
 import { registryAuthOf } from '../../cli/registry-auth.js';
@@ -18,22 +20,18 @@ import { areTied, selectMoves, tiedTo, waitingOf } from './core/moves.js';
 import { type ImportStep, planImport, type ServiceMove } from './core/plan.js';
 import { Cutover, type Sockets } from './cutover.js';
 import { warnOfDockerUser } from './firewall.js';
-import { Preflight } from './preflight.js';
+import { checkMoves } from './preflight.js';
 import { readInventory, readPins } from './read-inventory.js';
 
 const SECRET_BYTES_MAX = 500 * 1024;
 
 type LoginOf = (image: string) => string | undefined;
 
-interface ImportFlags {
+interface ImportFlags extends SocketFlags<'dryRun' | 'withRegistryAuth', 'secrets'> {
   readonly from: string;
-  readonly secrets?: string;
   readonly exclusive?: readonly string[];
-  readonly dryRun?: boolean;
   readonly cutover?: true | readonly string[];
   readonly waitTimeout: string;
-  readonly withRegistryAuth?: boolean;
-  readonly socket?: string;
 }
 
 /** Runs `shoal import`. @throws CliError */
@@ -100,7 +98,7 @@ export async function runImport(flags: ImportFlags): Promise<void> {
       );
   }
   const wait = { timeoutMs, signal: watchInterrupts(), print: console.log };
-  await new Preflight(here, source, wait).check(moves);
+  await checkMoves(here, source, moves, wait);
   await moveAll({ docker, here }, moves, wait);
 }
 
@@ -218,13 +216,8 @@ async function apply(
       else if (request) {
         created ??= await readInventory(here);
         const spec = request.body as ServiceSpecJson;
-        const auth = loginOf(spec.TaskTemplate.ContainerSpec.Image);
-        await here.call(
-          'POST',
-          request.path,
-          withBlobIds(spec, created),
-          auth ? { 'x-registry-auth': auth } : {},
-        );
+        const auth = authHeader(loginOf(spec.TaskTemplate.ContainerSpec.Image));
+        await here.call('POST', request.path, withBlobIds(spec, created), auth);
       }
       if (pins.length > 0) await here.call('POST', '/shoal/v1/pins', pins);
     } catch (error) {

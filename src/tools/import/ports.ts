@@ -3,13 +3,10 @@ import { type AgentClient, isNotFound } from '../../cli/client/agent-client.js';
 import type { NodeJson, PortsJson } from '../../cli/client/docker-json.js';
 import { specError } from '../../cli/error.js';
 import { poll, type WaitOptions } from '../../cli/stack/wait.js';
+import type { PortStats } from '../../dataplane/services/index.js';
 import type { PortFault } from './core/readiness.js';
 
-interface ServicePort {
-  /** `tcp/80`. */
-  readonly key: string;
-  readonly serviceName: string;
-}
+type ServicePort = Pick<PortStats, 'key' | 'serviceName'>;
 
 /** `shoal status` reports the published ports in this form. */
 interface IngressStatus {
@@ -61,14 +58,9 @@ export async function waitPorts(
 }
 
 /** A text if the node cannot be asked now; `undefined` if its agent is too old for the question. */
-async function readIngress(
-  here: AgentClient,
-  nodeId: string,
-): Promise<IngressStatus | string | undefined> {
-  try {
-    const status = await here.call('GET', `/shoal/v1/nodes/${nodeId}/status`);
-    return (status as { ingress?: IngressStatus }).ingress ?? 'its agent is starting';
-  } catch (error) {
-    return isNotFound(error) ? undefined : errorMessage(error);
-  }
+function readIngress(here: AgentClient, nodeId: string) {
+  return here.call('GET', `/shoal/v1/nodes/${nodeId}/status`).then(
+    (status) => (status as { ingress?: IngressStatus }).ingress ?? 'its agent is starting',
+    (error) => (isNotFound(error) ? undefined : errorMessage(error)),
+  );
 }

@@ -2,7 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { errorMessage } from '../../base/error.js';
-import { type AgentClient, isNotFound } from '../../cli/client/agent-client.js';
+import { type AgentClient, ignoreNotFound } from '../../cli/client/agent-client.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { specError } from '../../cli/error.js';
 import { poll, type WaitOptions } from '../../cli/stack/wait.js';
@@ -19,100 +19,92 @@ const PROBE = 'shoal-import-port-check';
 /** The orchestrator creates the tasks of a global service well within this time, if any node suits it. */
 const SCHEDULING_MS = 5000;
 
-export class Preflight {
-  readonly #client: AgentClient;
-  readonly #api: SwarmApi;
-  readonly #source: Inventory;
-  readonly #wait: WaitOptions;
-
-  constructor(here: AgentClient, source: Inventory, wait: WaitOptions) {
-    this.#client = here;
-    this.#api = new SwarmApi(here, { isQuiet: true });
-    this.#source = source;
-    this.#wait = wait;
-  }
-
-  /** @throws CliError if one of the services could not take over. Docker is not changed. */
-  async check(moves: readonly ServiceMove[]): Promise<void> {
-    // A command that was killed may have left it.
-    await this.#removeProbe();
-    for (const move of moves.filter(({ isResumed }) => !isResumed)) {
-      const { name, pending } = move;
-      this.#wait.print(`${name}: checking`);
-      try {
-        this.#wait.signal.throwIfAborted();
-        await this.#tryPorts(move);
-        if (pending.isExclusive) await this.#rehearse(move);
-        // The service may fail until a service that it needs has moved.
-        else await this.#waitTasks(name, !moves.some((other) => areTied(move, other)));
-      } catch (error) {
-        if (this.#wait.signal.aborted) throw specError('nothing was moved', 'interrupted');
-        throw specError(`nothing was moved: ${name} cannot run here`, errorMessage(error));
-      }
-    }
-  }
-
-  async #tryPorts({ name, pending }: ServiceMove): Promise<void> {
-    const Ports = ingressPorts(pending.ports);
-    const { Spec, Endpoint } = await this.#api.service(name);
-    // After an interrupted cutover the service has them itself.
-    if (Ports.length === 0 || (Endpoint?.Ports ?? []).length > 0) return;
-    const bind = Spec.Labels?.['shoal.bind'];
-    const isDockerNode = (hostname: string) =>
-      this.#source.nodes.some(({ Description }) => Description.Hostname === hostname);
+/** @throws CliError if one of the services could not take over. Docker is not changed. */
+export async function checkMoves(
+  here: AgentClient,
+  source: Inventory,
+  moves: readonly ServiceMove[],
+  wait: WaitOptions,
+): Promise<void> {
+  const api = new SwarmApi(here, { isQuiet: true });
+  // A command that was killed may have left it.
+  await removeProbe(api);
+  for (const move of moves.filter(({ isResumed }) => !isResumed)) {
+    const { name, pending } = move;
+    wait.print(`${name}: checking`);
     try {
-      await this.#api.createService({
-        Name: PROBE,
-        Labels: bind === undefined ? {} : { 'shoal.bind': bind },
-        Mode: { Replicated: { Replicas: 0 } },
-        TaskTemplate: { ContainerSpec: { Image: Spec.TaskTemplate.ContainerSpec.Image } },
-        EndpointSpec: { Ports },
-      });
-      await waitPorts(this.#client, PROBE, Ports, this.#wait, (problem, hostname) =>
-        isHeldByDocker(problem, isDockerNode(hostname)) ? 'accept' : 'refuse',
-      );
-    } finally {
-      await this.#removeProbe();
+      wait.signal.throwIfAborted();
+      await tryPorts(api, source, move, wait);
+      if (pending.isExclusive) await rehearse(api, move, wait);
+      // The service may fail until a service that it needs has moved.
+      else await waitTasks(api, name, wait, !moves.some((other) => areTied(move, other)));
+    } catch (error) {
+      if (wait.signal.aborted) throw specError('nothing was moved', 'interrupted');
+      throw specError(`nothing was moved: ${name} cannot run here`, errorMessage(error));
     }
   }
+}
 
-  async #removeProbe(): Promise<void> {
-    await this.#api.remove('services', PROBE).catch((error) => {
-      if (!isNotFound(error)) throw error;
+async function tryPorts(api: SwarmApi, source: Inventory, move: ServiceMove, wait: WaitOptions) {
+  const Ports = ingressPorts(move.pending.ports);
+  const { Spec, Endpoint } = await api.service(move.name);
+  // After an interrupted cutover the service has them itself.
+  if (Ports.length === 0 || (Endpoint?.Ports ?? []).length > 0) return;
+  const bind = Spec.Labels?.['shoal.bind'];
+  const isDockerNode = (hostname: string) =>
+    source.nodes.some(({ Description }) => Description.Hostname === hostname);
+  try {
+    await api.createService({
+      Name: PROBE,
+      Labels: bind === undefined ? {} : { 'shoal.bind': bind },
+      Mode: { Replicated: { Replicas: 0 } },
+      TaskTemplate: { ContainerSpec: { Image: Spec.TaskTemplate.ContainerSpec.Image } },
+      EndpointSpec: { Ports },
     });
+    await waitPorts(api.client, PROBE, Ports, wait, (problem, hostname) =>
+      isHeldByDocker(problem, isDockerNode(hostname)) ? 'accept' : 'refuse',
+    );
+  } finally {
+    await removeProbe(api);
   }
+}
 
-  /** The service itself is changed, because only it has the registry's login. */
-  async #rehearse({ name, pending }: ServiceMove): Promise<void> {
-    try {
-      await changeService(this.#api, name, (spec) => rehearsal(spec, pending, randomUUID()));
-      const { spec, tasks } = await this.#waitTasks(name, false, new Set());
-      const refusal = whyCrowded(spec, tasks);
-      if (refusal !== undefined) throw specError('', refusal);
-    } finally {
-      await changeService(this.#api, name, (_, service) =>
-        staged(withoutRehearsal(service), pending),
-      );
-    }
-  }
+const removeProbe = (api: SwarmApi) => api.remove('services', PROBE).catch(ignoreNotFound);
 
-  /** @param ended Tasks whose failure does not count; by default those that have ended by now. */
-  async #waitTasks(name: string, mustRun: boolean, ended?: ReadonlySet<string>) {
-    const spec = (await this.#api.service(name)).Spec;
-    const read = () => this.#api.tasks({ service: [name], '_up-to-date': ['true'] });
-    const earlier = ended ?? new Set((await read()).filter(hasFailed).map(({ ID }) => ID));
-    const startedMs = performance.now();
-    const tasks = await poll({ ...this.#wait, print: () => {} }, async () => {
-      const tasks = await read();
-      const { isReady, refusal } = judgeTasks(spec, tasks, earlier, mustRun);
-      if (refusal !== undefined) throw specError('', refusal);
-      if (isReady) return { text: '', result: tasks };
-      const isUnplaced = tasks.length === 0 && replicasOf(spec.Mode) === undefined;
-      if (isUnplaced && performance.now() - startedMs > SCHEDULING_MS)
-        throw specError('', 'no suitable node: compare its constraints with the nodes here');
-      const error = tasks.find(({ ID }) => earlier.has(ID))?.Status.Err;
-      return { text: error ?? 'its tasks are not ready' };
-    });
-    return { spec, tasks };
+/** The service itself is changed, because only it has the registry's login. */
+async function rehearse(api: SwarmApi, { name, pending }: ServiceMove, wait: WaitOptions) {
+  try {
+    await changeService(api, name, (spec) => rehearsal(spec, pending, randomUUID()));
+    const { spec, tasks } = await waitTasks(api, name, wait, false, new Set());
+    const refusal = whyCrowded(spec, tasks);
+    if (refusal !== undefined) throw specError('', refusal);
+  } finally {
+    await changeService(api, name, (_, service) => staged(withoutRehearsal(service), pending));
   }
+}
+
+/** @param ended Tasks whose failure does not count; by default those that have ended by now. */
+async function waitTasks(
+  api: SwarmApi,
+  name: string,
+  wait: WaitOptions,
+  mustRun: boolean,
+  ended?: ReadonlySet<string>,
+) {
+  const spec = (await api.service(name)).Spec;
+  const read = () => api.tasks({ service: [name], '_up-to-date': ['true'] });
+  const earlier = ended ?? new Set((await read()).filter(hasFailed).map(({ ID }) => ID));
+  const startedMs = performance.now();
+  const tasks = await poll({ ...wait, print: () => {} }, async () => {
+    const tasks = await read();
+    const { isReady, refusal } = judgeTasks(spec, tasks, earlier, mustRun);
+    if (refusal !== undefined) throw specError('', refusal);
+    if (isReady) return { text: '', result: tasks };
+    const isUnplaced = tasks.length === 0 && replicasOf(spec.Mode) === undefined;
+    if (isUnplaced && performance.now() - startedMs > SCHEDULING_MS)
+      throw specError('', 'no suitable node: compare its constraints with the nodes here');
+    const error = tasks.find(({ ID }) => earlier.has(ID))?.Status.Err;
+    return { text: error ?? 'its tasks are not ready' };
+  });
+  return { spec, tasks };
 }

@@ -7,11 +7,18 @@ import { builtProgram } from '../../base/io/package-root.js';
 import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { silentLogger } from '../../base/logger.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
-import { CliError } from '../../cli/error.js';
+import { CliError, ignoreCliError, toolFailed } from '../../cli/error.js';
 import { endProxies } from '../../data-process/processes.js';
-import { isLabProcessRunning, type ProcessRecord, recordProcess } from './process.js';
+import {
+  commandLineOf,
+  hasArguments,
+  isLabProcessRunning,
+  type ProcessRecord,
+  recordProcess,
+} from './process.js';
 import type { LabNode } from './state.js';
 import { netnsPath } from './tools.js';
+import { pidsIn } from './wire.js';
 
 export type LabDriver = 'auto' | 'kernel' | 'native' | 'portable';
 
@@ -34,6 +41,13 @@ export function identifyingArguments(node: Pick<LabNode, 'dataDir'>): readonly s
 
 export function agentRuns(node: LabNode): boolean {
   return node.agent !== undefined && isLabProcessRunning(node.agent, identifyingArguments(node));
+}
+
+/** Finds agents by namespace and data directory, also those that a crash has left unrecorded. */
+export async function findAgents(node: Pick<LabNode, 'netns' | 'dataDir'>) {
+  return (await pidsIn(node.netns))
+    .filter((pid) => hasArguments(commandLineOf(pid), identifyingArguments(node)))
+    .flatMap((pid) => recordProcess(pid) ?? []);
 }
 
 function outputFileOf(node: LabNode): string {
@@ -86,8 +100,7 @@ export function startAgent(node: LabNode, options: LabAgentOptions): ProcessReco
 function builtMain(): string {
   const path = builtProgram('main.js');
   if (existsSync(path)) return path;
-  const message = `${path} is missing: run 'npm run build'`;
-  throw new CliError({ code: 'CLI_TOOL_FAILED', tool: 'shoal' }, message);
+  throw toolFailed('shoal', `${path} is missing: run 'npm run build'`);
 }
 
 function agentError(node: LabNode, what: string): CliError {
@@ -113,12 +126,9 @@ export async function untilAgentAnswers(node: LabNode, signal?: AbortSignal): Pr
   const deadlineMs = performance.now() + START_TIMEOUT_MS;
   while (performance.now() < deadlineMs) {
     signal?.throwIfAborted();
-    try {
-      // A failed request costs far more than this check, and the agents share the processor with it.
-      if (existsSync(node.socket)) return void (await client.call('GET', '/_ping'));
-    } catch (error) {
-      if (!(error instanceof CliError)) throw error;
-    }
+    // A failed request costs far more than this check, and the agents share the processor with it.
+    const ping = existsSync(node.socket) && client.call('GET', '/_ping');
+    if (ping && (await ping.then(() => true, ignoreCliError))) return;
     if (!agentRuns(node)) throw agentError(node, 'the agent exited');
     await delay(POLL_INTERVAL_MS);
   }

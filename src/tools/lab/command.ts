@@ -1,8 +1,10 @@
 import { join } from 'node:path';
-import type { Command } from 'commander';
 import { packageRoot } from '../../base/io/package-root.js';
 import { quoteWord } from '../../base/shell-words.js';
+import type { ShoalCommand } from '../../cli/command-tree.js';
 import { usage } from '../../cli/error.js';
+import type { FlagValues } from '../../cli/flags.js';
+import { addOptions, parseNumberFlag } from '../../cli/flags.js';
 import { interruptedBy, runForeground } from '../../cli/foreground.js';
 import { formatTable, printJson } from '../../cli/output.js';
 import type { LabDriver } from './agent.js';
@@ -17,20 +19,25 @@ interface LabFlags {
   readonly json?: boolean;
 }
 
-export interface UpFlags extends LabFlags {
-  readonly nodes?: string;
-  readonly managers?: string;
-  readonly swarm: boolean;
-  readonly mtu: string;
-  readonly ipv6?: boolean;
-  readonly driver: string;
-  readonly logLevel: string;
-}
+const DRIVER_FLAG = [
+  '--driver <driver>',
+  'packet driver: auto, kernel, native or portable',
+  'auto',
+] as const;
 
-function numberOf(flag: string, text: string): number {
-  if (/^\d{1,6}$/.test(text)) return Number(text);
-  throw usage(`${flag} must be a number, not '${text}'`);
-}
+const UP_FLAGS = [
+  ['--nodes <n>', 'number of nodes (default: 3)'],
+  ['--managers <n>', 'number of managers, 1 to 7 (default: 1)'],
+  ['--no-swarm', 'start the agents without a swarm'],
+  ['--mtu <bytes>', 'MTU of the network between the nodes', '1500'],
+  ['--ipv6', 'assign IPv6 addresses to the nodes'],
+  DRIVER_FLAG,
+  ['--log-level <level>', 'log level of the agents', 'info'],
+  ['--json', 'print JSON'],
+] as const;
+export type UpFlags = LabFlags & FlagValues<typeof UP_FLAGS>;
+
+const numberOf = (flag: string, text: string) => parseNumberFlag(flag, text, 6);
 
 function driverOf(text: string): LabDriver {
   if (text === 'auto' || text === 'kernel' || text === 'native' || text === 'portable') return text;
@@ -79,11 +86,8 @@ async function up(flags: UpFlags): Promise<void> {
   }
 }
 
-function printStatus(status: LabStatus, flags: LabFlags): void {
-  if (flags.json) {
-    printJson(status);
-    return;
-  }
+function printStatus(status: LabStatus, flags: LabFlags) {
+  if (flags.json) return printJson(status);
   const rows = status.nodes.map((node) => [
     node.name,
     node.state,
@@ -110,62 +114,6 @@ async function exec(name: string, command: readonly string[], flags: LabFlags): 
   return runForeground(program, args, { env: { ...process.env, PATH, ...lab.envOf(name) } });
 }
 
-/** Declares `shoal lab …`. */
-export function addLabCommands(program: Command, setExitCode: (code: number) => void): void {
-  const lab = program
-    .command('lab')
-    .description('Run a test cluster in network namespaces of this machine')
-    .addHelpText(
-      'after',
-      `
-Examples:
-  shoal lab up --nodes 3
-  shoal lab exec node1 -- docker network create -d overlay --attachable mesh
-  shoal lab exec node2 -- shoal run --network mesh --name web -- shoal hello 80
-  shoal lab partition node1,node2 node3 && shoal lab heal
-  shoal lab kill node1 && shoal lab start node1
-  shoal lab down`,
-    );
-  addUpCommand(lab);
-  addAgentCommands(lab);
-  addUseCommands(lab, setExitCode);
-  addWireCommands(lab);
-  for (const one of lab.commands)
-    one.option('--dir <dir>', 'directory of the lab', LAB_DIR_DEFAULT);
-}
-
-function addUpCommand(lab: Command): void {
-  lab
-    .command('up')
-    .description('Start a lab, or add missing nodes and agents')
-    .option('--nodes <n>', 'number of nodes (default: 3)')
-    .option('--managers <n>', 'number of managers, 1 to 7 (default: 1)')
-    .option('--no-swarm', 'start the agents without a swarm')
-    .option('--mtu <bytes>', 'MTU of the network between the nodes', '1500')
-    .option('--ipv6', 'assign IPv6 addresses to the nodes')
-    .option('--driver <driver>', 'packet driver: auto, kernel, native or portable', 'auto')
-    .option('--log-level <level>', 'log level of the agents', 'info')
-    .option('--json', 'print JSON')
-    .addHelpText(
-      'after',
-      `
-Run it again to add nodes, restart stopped agents or promote workers to managers; running nodes are
-not changed. Each lab needs its own directory (--dir).
-
-Examples:
-  shoal lab up
-  shoal lab up --nodes 3 --managers 3
-  shoal lab up --nodes 5 --mtu 9000 --dir /tmp/lab5
-  shoal lab up --nodes 2 --no-swarm --driver portable`,
-    )
-    .action(up);
-  lab
-    .command('down')
-    .description("Stop a lab and what 'lab exec' started; delete its namespaces and data")
-    .addHelpText('after', '\nExamples:\n  shoal lab down\n  shoal lab down --dir /tmp/lab5')
-    .action((flags: LabFlags) => labOf(flags).down());
-}
-
 function signalOf(text: string): LabSignal {
   const name = text.toUpperCase().replace(/^(SIG)?/, 'SIG');
   const found = LAB_SIGNALS.find((signal) => signal === name);
@@ -173,21 +121,45 @@ function signalOf(text: string): LabSignal {
   throw usage(`--signal must be one of ${LAB_SIGNALS.join(', ')}, not '${text}'`);
 }
 
-function addAgentCommands(lab: Command): void {
+/** Declares `shoal lab …`. */
+export function addLabCommands(program: ShoalCommand): void {
+  const lab = program
+    .command('lab')
+    .description('Run a test cluster in network namespaces of this machine')
+    .examples(
+      'shoal lab up --nodes 3',
+      'shoal lab exec node1 -- docker network create -d overlay --attachable mesh',
+      'shoal lab exec node2 -- shoal run --network mesh --name web -- shoal hello 80',
+      'shoal lab partition node1,node2 node3 && shoal lab heal',
+      'shoal lab kill node1 && shoal lab start node1',
+      'shoal lab down',
+    );
+  addOptions(lab.command('up'), UP_FLAGS)
+    .description('Start a lab, or add missing nodes and agents')
+    .notes(`Run it again to add nodes, restart stopped agents or promote workers to managers; running nodes are
+not changed. Each lab needs its own directory (--dir).`)
+    .examples(
+      'shoal lab up',
+      'shoal lab up --nodes 3 --managers 3',
+      'shoal lab up --nodes 5 --mtu 9000 --dir /tmp/lab5',
+      'shoal lab up --nodes 2 --no-swarm --driver portable',
+    )
+    .action(up);
+  lab
+    .command('down')
+    .description("Stop a lab and what 'lab exec' started; delete its namespaces and data")
+    .examples('shoal lab down', 'shoal lab down --dir /tmp/lab5')
+    .action((flags: LabFlags) => labOf(flags).down());
   lab
     .command('kill')
     .description('Send a signal to the agent of a node (default: KILL)')
     .argument('<node>')
     .option('--signal <name>', 'signal: KILL, TERM, INT, QUIT, ABRT, STOP or CONT', 'KILL')
-    .addHelpText(
-      'after',
-      `
-The network and data of the node are kept: restart the agent with 'shoal lab start'.
-
-Examples:
-  shoal lab kill node1
-  shoal lab kill node1 --signal TERM
-  shoal lab kill node2 --signal STOP && sleep 5 && shoal lab kill node2 --signal CONT`,
+    .notes("The network and data of the node are kept: restart the agent with 'shoal lab start'.")
+    .examples(
+      'shoal lab kill node1',
+      'shoal lab kill node1 --signal TERM',
+      'shoal lab kill node2 --signal STOP && sleep 5 && shoal lab kill node2 --signal CONT',
     )
     .action(async (node: string, flags: LabFlags & { readonly signal: string }) => {
       const signal = signalOf(flags.signal);
@@ -198,28 +170,18 @@ Examples:
     .command('start')
     .description('Start the agent of a node')
     .argument('<node>')
-    .option('--driver <driver>', 'packet driver: auto, kernel, native or portable', 'auto')
+    .option(...DRIVER_FLAG)
     .option('--log-level <level>', 'log level of the agent', 'info')
-    .addHelpText(
-      'after',
-      `
-
-Examples:
-  shoal lab start node1
-  shoal lab start node1 --log-level debug`,
-    )
+    .examples('shoal lab start node1', 'shoal lab start node1 --log-level debug')
     .action(async (node: string, flags: LabFlags & Pick<UpFlags, 'driver' | 'logLevel'>) => {
       const options = { driver: driverOf(flags.driver), logLevel: flags.logLevel };
       await labOf(flags).startAgent(node, options);
     });
-}
-
-function addUseCommands(lab: Command, setExitCode: (code: number) => void): void {
   lab
     .command('status')
     .description('List the nodes of a lab')
     .option('--json', 'print JSON')
-    .addHelpText('after', '\nExamples:\n  shoal lab status\n  shoal lab status --json')
+    .examples('shoal lab status', 'shoal lab status --json')
     .action(async (flags: LabFlags) => printStatus(await labOf(flags).status(), flags));
   lab
     .command('exec')
@@ -228,42 +190,32 @@ function addUseCommands(lab: Command, setExitCode: (code: number) => void): void
     )
     .argument('<node>')
     .argument('<command...>', "command and arguments, after '--'")
-    .addHelpText(
-      'after',
-      `
-Examples:
-  shoal lab exec node1 -- docker node ls
-  shoal lab exec node2 -- ip -br addr
-  shoal lab exec node3 -- bash`,
+    .examples(
+      'shoal lab exec node1 -- docker node ls',
+      'shoal lab exec node2 -- ip -br addr',
+      'shoal lab exec node3 -- bash',
     )
-    .action(async (node: string, command: readonly string[], flags: LabFlags) => {
-      setExitCode(await exec(node, command, flags));
-    });
+    .action(exec);
   lab
     .command('env')
     .description('Print shell commands that connect docker and shoal to the agent of a node')
     .argument('<node>')
-    .addHelpText('after', '\nExamples:\n  eval "$(shoal lab env node1)" && docker node ls')
+    .examples('eval "$(shoal lab env node1)" && docker node ls')
     .action((node: string, flags: LabFlags) => {
       for (const [key, value] of Object.entries(labOf(flags).envOf(node))) {
         console.log(`export ${key}=${quoteWord(value)}`);
       }
     });
-}
-
-function addWireCommands(lab: Command): void {
   lab
     .command('partition')
     .description('Partition the network between groups of nodes')
     .argument('<group...>', 'comma-separated node names; the remaining nodes form another group')
-    .addHelpText(
-      'after',
-      `
-Nodes reach only nodes of their own group, until 'shoal lab heal' or the next partition.
-
-Examples:
-  shoal lab partition node3                  # isolate node3
-  shoal lab partition node1,node2 node3      # with five nodes, node4 and node5 form a third group`,
+    .notes(
+      "Nodes reach only nodes of their own group, until 'shoal lab heal' or the next partition.",
+    )
+    .examples(
+      'shoal lab partition node3                  # isolate node3',
+      'shoal lab partition node1,node2 node3      # with five nodes, node4 and node5 form a third group',
     )
     .action(async (groups: readonly string[], flags: LabFlags) => {
       console.log(`partitioned: ${formatGroups(await labOf(flags).partition(groups))}`);
@@ -271,6 +223,8 @@ Examples:
   lab
     .command('heal')
     .description('Remove all partitions')
-    .addHelpText('after', '\nExamples:\n  shoal lab heal')
+    .examples('shoal lab heal')
     .action((flags: LabFlags) => labOf(flags).heal());
+  for (const one of lab.commands)
+    one.option('--dir <dir>', 'directory of the lab', LAB_DIR_DEFAULT);
 }

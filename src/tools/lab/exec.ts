@@ -1,5 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, readlinkSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { attempt } from '../../base/attempt.js';
 import { endProcess, parentPid, recordProcess } from './process.js';
 import { pidsIn } from './wire.js';
 
@@ -37,14 +38,8 @@ export async function endCommands(dir: string, namespaces: readonly string[]): P
   rmSync(folder, { recursive: true, force: true });
 }
 
-function utsNamespaceOf(pid: number): string {
-  try {
-    return readlinkSync(`/proc/${pid}/ns/uts`);
-  } catch {
-    // The process has exited.
-    return '';
-  }
-}
+/** A process that has exited has none. */
+const utsNamespaceOf = (pid: number) => attempt(() => readlinkSync(`/proc/${pid}/ns/uts`)) ?? '';
 
 /** Descendants may have namespaces of their own, as those of `shoal run` do. */
 function withDescendants(pids: readonly number[]): Set<number> {

@@ -1,26 +1,22 @@
 import { rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { CliError, usage } from '../../cli/error.js';
+import { attempt } from '../../base/attempt.js';
+import { chunks } from '../../base/collections.js';
+import { CliError, ignoreCliError, usage } from '../../cli/error.js';
 import {
   agentRuns,
   endTasks,
+  findAgents,
   identifyingArguments,
   type LabAgentOptions,
   startAgent,
   untilAgentAnswers,
 } from './agent.js';
 import { endCommands } from './exec.js';
+import { endProcess, untilEnded } from './process.js';
 import {
-  commandLineOf,
-  endProcess,
-  hasArguments,
-  type ProcessRecord,
-  recordProcess,
-  untilEnded,
-} from './process.js';
-import {
-  batchesOf,
+  BATCH_NODES,
   type LabNode,
   type LabShape,
   type LabState,
@@ -29,12 +25,12 @@ import {
   planLab,
   prefixOf,
   readState,
-  removeLabState,
+  stateFileOf,
   writeState,
 } from './state.js';
-import { formSwarm, localState, type NodeAtManager, nodesAtManagers } from './swarm.js';
+import { formSwarm, localState, nodesAtManagers } from './swarm.js';
 import { netnsExists, netnsNames, netnsPath } from './tools.js';
-import { createWire, healWire, partitionWire, pidsIn, removeWire } from './wire.js';
+import { createWire, healWire, partitionWire, removeWire } from './wire.js';
 
 export interface LabConfig {
   /** Directory for state, data and logs; identifies the lab. */
@@ -55,24 +51,8 @@ export interface LabUpOptions extends Partial<LabShape>, LabAgentOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface LabNodeStatus
-  extends Pick<LabNode, 'name' | 'address' | 'address6' | 'socket' | 'logFile'> {
-  readonly pid: number | undefined;
-  readonly namespace: string;
-  /** `gone`: no namespace; `stopped`: no agent; `starting`: the agent does not respond; otherwise the swarm's state. */
-  readonly state: string;
-  /** `manager` or `worker`, as reported by the managers. */
-  readonly role: string | undefined;
-  /** `leader`, `reachable` or `unreachable`; `undefined` for workers. */
-  readonly manager: string | undefined;
-}
-
-export interface LabStatus {
-  readonly dir: string;
-  readonly prefix: string;
-  readonly partition: readonly (readonly string[])[];
-  readonly nodes: readonly LabNodeStatus[];
-}
+export type LabStatus = Awaited<ReturnType<Lab['status']>>;
+export type LabNodeStatus = LabStatus['nodes'][number];
 
 /** Docker's recommended maximum. */
 const LAB_MANAGERS_MAX = 7;
@@ -146,11 +126,11 @@ export class Lab {
   /** Second part of `up`: starts missing agents and waits until all respond. */
   async startAgents(options: LabUpOptions = {}): Promise<void> {
     const { signal } = options;
-    for (const nodes of batchesOf(this.nodes)) {
+    for (const nodes of chunks(this.nodes, BATCH_NODES)) {
       for (const node of nodes) {
         signal?.throwIfAborted();
         if (agentRuns(node)) continue;
-        const [unrecorded] = await this.#unrecordedAgents(node);
+        const [unrecorded] = await findAgents(node);
         if (unrecorded === undefined) this.#start(node, options);
         else this.#replaceNode({ ...node, agent: unrecorded });
       }
@@ -268,12 +248,13 @@ export class Lab {
     writeState(this.dir, { ...state, partition: [] });
   }
 
-  async status(): Promise<LabStatus> {
+  async status() {
     const state = this.#state();
     const running = state.nodes.filter(agentRuns);
     const known = await nodesAtManagers(running);
-    const nodes = await Promise.all(
-      state.nodes.map(async (node) => ({
+    const describe = async (node: LabNode) => {
+      const { Status, Spec, ManagerStatus } = known.get(node.name) ?? {};
+      return {
         name: node.name,
         pid: agentRuns(node) ? node.agent?.pid : undefined,
         address: node.address,
@@ -281,11 +262,12 @@ export class Lab {
         socket: node.socket,
         namespace: node.netns,
         logFile: node.logFile,
-        state: await stateOf(node, known),
-        role: known.get(node.name)?.role,
-        manager: known.get(node.name)?.manager,
-      })),
-    );
+        state: await stateOf(node, Status?.State),
+        role: Spec?.Role,
+        manager: ManagerStatus?.Leader ? 'leader' : ManagerStatus?.Reachability,
+      };
+    };
+    const nodes = await Promise.all(state.nodes.map(describe));
     return { dir: this.dir, prefix: state.prefix, partition: state.partition, nodes };
   }
 
@@ -309,12 +291,9 @@ export class Lab {
       rmSync(node.socket, { force: true });
       removeFeatureFiles(node.dataDir);
     }
-    removeLabState(this.dir);
-    try {
-      rmdirSync(this.dir);
-    } catch {
-      // The directory has other files or does not exist.
-    }
+    rmSync(stateFileOf(this.dir), { force: true });
+    // The directory may have other files, or may not exist.
+    attempt(() => rmdirSync(this.dir));
   }
 
   /**
@@ -324,19 +303,9 @@ export class Lab {
   async #stopUnrecordedAgents(): Promise<void> {
     for (const netns of netnsNames(`${this.#prefix}-`)) {
       const node = { netns, dataDir: join(this.dir, netns.slice(this.#prefix.length + 1)) };
-      for (const record of await this.#unrecordedAgents(node))
+      for (const record of await findAgents(node))
         await endProcess(record, identifyingArguments(node));
     }
-  }
-
-  /** Agents that were started but not recorded because of a crash: found by namespace and data directory. */
-  async #unrecordedAgents(
-    node: Pick<LabNode, 'netns' | 'dataDir'>,
-  ): Promise<readonly ProcessRecord[]> {
-    const args = identifyingArguments(node);
-    return (await pidsIn(node.netns))
-      .filter((pid) => hasArguments(commandLineOf(pid), args))
-      .flatMap((pid) => recordProcess(pid) ?? []);
   }
 
   #state(): LabState {
@@ -362,15 +331,9 @@ function checkManagers(managers: number | undefined, nodes: number): void {
     throw usage(`--managers ${managers} exceeds the number of nodes (${nodes})`);
 }
 
-async function stateOf(node: LabNode, known: ReadonlyMap<string, NodeAtManager>): Promise<string> {
+/** `gone`: no namespace; `stopped`: no agent; `starting`: the agent does not respond; otherwise the swarm's state. */
+async function stateOf(node: LabNode, reported: string | undefined): Promise<string> {
   if (!netnsExists(node.netns)) return 'gone';
   if (!agentRuns(node)) return 'stopped';
-  const reported = known.get(node.name);
-  if (reported !== undefined) return reported.state;
-  try {
-    return await localState(node, 2_000);
-  } catch (error) {
-    if (error instanceof CliError) return 'starting';
-    throw error;
-  }
+  return reported ?? (await localState(node, 2_000).catch(ignoreCliError)) ?? 'starting';
 }

@@ -1,6 +1,8 @@
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
+import { parseJson } from '../../base/json.js';
 import { CliError, usage } from '../../cli/error.js';
 import type { ProcessRecord } from './process.js';
 
@@ -60,12 +62,8 @@ export function stateFileOf(dir: string): string {
 export function readState(dir: string): LabState | undefined {
   const path = stateFileOf(dir);
   if (!existsSync(path)) return undefined;
-  try {
-    const state = JSON.parse(readFileSync(path, 'utf8')) as LabState;
-    if (state.version === 1) return state;
-  } catch {
-    // The error below covers this case.
-  }
+  const state = parseJson(readOrEmpty(path)) as LabState | null | undefined;
+  if (state?.version === 1) return state;
   throw labStateError(
     `${path} is corrupt or from another version: delete it, then run 'shoal lab down'`,
   );
@@ -77,10 +75,6 @@ export function writeState(dir: string, state: LabState): void {
   const path = stateFileOf(dir);
   writeFileSync(`${path}.new`, `${JSON.stringify(state, null, 2)}\n`);
   renameSync(`${path}.new`, path);
-}
-
-export function removeLabState(dir: string): void {
-  rmSync(stateFileOf(dir), { force: true });
 }
 
 /** @param index The first node has index 0. */
@@ -157,8 +151,4 @@ export function parseGroups(
 }
 
 /** Nodes that start or join at the same time: all share one machine, and each step has a timeout. */
-const BATCH_NODES = 8;
-
-export function* batchesOf(nodes: readonly LabNode[]): Iterable<readonly LabNode[]> {
-  for (let at = 0; at < nodes.length; at += BATCH_NODES) yield nodes.slice(at, at + BATCH_NODES);
-}
+export const BATCH_NODES = 8;

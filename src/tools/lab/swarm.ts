@@ -1,8 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { chunks } from '../../base/collections.js';
 import { AgentClient } from '../../cli/client/agent-client.js';
 import type { InfoJson, NodeJson } from '../../cli/client/docker-json.js';
 import { CliError, ignoreCliError } from '../../cli/error.js';
-import { batchesOf, type LabNode, labStateError } from './state.js';
+import { BATCH_NODES, type LabNode, labStateError } from './state.js';
 
 const CONTROL_PORT = 2377;
 const POLL_INTERVAL_MS = 100;
@@ -10,15 +11,6 @@ const POLL_INTERVAL_MS = 100;
 const REQUEST_TIMEOUT_MS = 60_000;
 /** Time until all nodes are ready. */
 const READY_TIMEOUT_MS = 60_000;
-
-/** Status of a node as reported by a manager. */
-export interface NodeAtManager {
-  /** `ready`, `down`, … */
-  readonly state: string;
-  readonly role: string;
-  /** `leader`, `reachable` or `unreachable`; `undefined` for workers. */
-  readonly manager: string | undefined;
-}
 
 async function swarmOf(node: LabNode, timeoutMs: number): Promise<Partial<InfoJson['Swarm']>> {
   const client = new AgentClient(node.socket, timeoutMs);
@@ -64,7 +56,7 @@ export async function formSwarm(
   const { Worker, Manager } = (await client.get('/swarm')).JoinTokens;
   const managerNodes = nodes.slice(0, managers ?? 1);
   const newcomers = nodes.filter((node) => node !== manager && isInactive(node));
-  for (const batch of batchesOf(newcomers))
+  for (const batch of chunks(newcomers, BATCH_NODES))
     await Promise.all(
       batch.map((node) =>
         join(node, manager, managerNodes.includes(node) ? Manager : Worker, signal),
@@ -113,7 +105,7 @@ async function join(node: LabNode, manager: LabNode, token: string, signal?: Abo
 async function promote(client: AgentClient, nodes: readonly LabNode[], signal?: AbortSignal) {
   await waitFor('managers', nodes, signal, async () => {
     const all = await client.get('/nodes');
-    const known = byName(all);
+    const known = nodesByName(all);
     for (const node of nodes) {
       const found = known.get(node.name);
       if (found?.Spec.Role !== 'worker') continue;
@@ -124,35 +116,21 @@ async function promote(client: AgentClient, nodes: readonly LabNode[], signal?: 
   });
 }
 
-/** Status of the nodes as reported by a manager, by hostname. */
-export async function nodesAt(manager: LabNode): Promise<ReadonlyMap<string, NodeAtManager>> {
-  const nodes = await new AgentClient(manager.socket, 5_000).get('/nodes');
-  return new Map(
-    [...byName(nodes)].map(([name, { Spec, Status, ManagerStatus }]) => [
-      name,
-      {
-        state: Status.State,
-        role: Spec.Role,
-        manager: ManagerStatus?.Leader === true ? 'leader' : ManagerStatus?.Reachability,
-      },
-    ]),
+/** Returns the nodes by hostname, as one of the managers among `nodes` reports them. It prefers a manager that has a leader. */
+export async function nodesAtManagers(nodes: readonly LabNode[]) {
+  const ask = ({ socket }: LabNode) => new AgentClient(socket, 5_000).get('/nodes');
+  const answers = await Promise.all(
+    nodes.map((node) => ask(node).then(nodesByName, ignoreCliError)),
   );
-}
-
-/** Status of the nodes as reported by one of the managers among `nodes`; prefers a manager that has a leader. */
-export async function nodesAtManagers(
-  nodes: readonly LabNode[],
-): Promise<ReadonlyMap<string, NodeAtManager>> {
-  const answers = await Promise.all(nodes.map((node) => nodesAt(node).catch(ignoreCliError)));
   const known = answers.filter((answer) => answer !== undefined);
   const withLeader = known.find((all) =>
-    [...all.values()].some(({ manager }) => manager === 'leader'),
+    [...all.values()].some((one) => one.ManagerStatus?.Leader),
   );
-  return withLeader ?? known[0] ?? new Map();
+  return withLeader ?? known[0] ?? nodesByName([]);
 }
 
 /** Nodes by hostname. After a reset a node joins with a new id; the ready object wins. */
-function byName(nodes: readonly NodeJson[]): ReadonlyMap<string, NodeJson> {
+export function nodesByName(nodes: readonly NodeJson[]): ReadonlyMap<string, NodeJson> {
   const found = new Map<string, NodeJson>();
   for (const node of nodes) {
     const name = node.Description.Hostname ?? node.ID;
@@ -163,7 +141,7 @@ function byName(nodes: readonly NodeJson[]): ReadonlyMap<string, NodeJson> {
 
 async function untilReady(client: AgentClient, nodes: readonly LabNode[], signal?: AbortSignal) {
   await waitFor('ready', nodes, signal, async () => {
-    const known = byName(await client.get('/nodes'));
+    const known = nodesByName(await client.get('/nodes'));
     return (node) => {
       const found = known.get(node.name);
       if (found === undefined) return 'not joined';

@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
 import { errorCode } from '../../base/error.js';
-import { CliError } from '../../cli/error.js';
+import { toolFailed } from '../../cli/error.js';
 
 const OUTPUT_BYTES_MAX = 16 << 20;
 const NETNS_FOLDER = '/run/netns';
@@ -32,8 +32,7 @@ export function runTool(tool: string, args: readonly string[], input?: string): 
       if (error === null) return resolve(stdout);
       const missing = errorCode(error) === 'ENOENT';
       const why = missing ? 'not installed' : stderr.trim() || error.message;
-      const message = `${tool} ${args.join(' ')}: ${why}`;
-      reject(new CliError({ code: 'CLI_TOOL_FAILED', tool }, message));
+      reject(toolFailed(tool, `${tool} ${args.join(' ')}: ${why}`));
     });
     // The program may exit before it has read all input; its exit code is checked above.
     child.stdin?.on('error', () => {});

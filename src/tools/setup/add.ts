@@ -4,7 +4,7 @@ import { quoteWord } from '../../base/shell-words.js';
 import type { NodeJson } from '../../cli/client/docker-json.js';
 import { parseDestination } from '../../cli/client/ssh-words.js';
 import { changeEncryption } from '../../cli/encryption.js';
-import { ignoreCliError, usage } from '../../cli/error.js';
+import { ignoreCliError, unfinished, usage } from '../../cli/error.js';
 import { formatTable } from '../../cli/output.js';
 import { counted } from '../health/problems/index.js';
 import { chooseByRoute, chooseFirstAddress, selectAddresses } from './core/addresses.js';
@@ -24,7 +24,7 @@ import {
   versionOf,
 } from './core/plan.js';
 import type { Host } from './host.js';
-import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
+import { DRY_RUN_END, Rollout, type RolloutFlags } from './rollout.js';
 import { CONTROL_PORT } from './scripts.js';
 import { findSwarm, Swarm } from './swarm.js';
 

@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { BUILD_INFO } from '../../base/io/build-info.js';
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
 import type { SshDestination } from '../../cli/client/ssh-words.js';
-import { CliError, usage } from '../../cli/error.js';
+import { CliError, unfinished, usage } from '../../cli/error.js';
 import { parseDurationFlag } from '../../cli/flags.js';
 import { exitCodeOfSignal } from '../../cli/foreground.js';
 import { formatBytes } from '../../cli/terminal/units.js';
@@ -24,8 +24,6 @@ export interface RolloutFlags {
 export const DRY_RUN_END = 'All checks have passed, and nothing was changed.';
 const HOSTS_AT_ONCE = 8;
 const POLL_MS = 500;
-
-export const unfinished = (message: string) => new CliError({ code: 'CLI_UNFINISHED' }, message);
 
 /** One run of a command over many hosts. It collects the obstacles of all of them, so that one run names them all. */
 export class Rollout {

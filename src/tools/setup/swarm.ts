@@ -14,7 +14,7 @@ import {
   parseManagerUrl,
 } from '../../cli/client/known-swarms.js';
 import { formatDestination, type SshDestination } from '../../cli/client/ssh-words.js';
-import { CliError, EXIT_OK, ignoreCliError } from '../../cli/error.js';
+import { CliError, EXIT_OK, ignoreCliError, unfinished } from '../../cli/error.js';
 import {
   chooseManager,
   findDefaultSwarm,
@@ -25,7 +25,7 @@ import { doctor } from '../health/diagnose/cli/doctor.js';
 import { compareReleases } from './core/checks.js';
 import { isManagerNode, versionOf } from './core/plan.js';
 import type { Host } from './host.js';
-import { type Rollout, type RolloutFlags, unfinished } from './rollout.js';
+import type { Rollout, RolloutFlags } from './rollout.js';
 
 const SSH_LABEL = 'shoal.ssh';
 /** Earlier managers warn that the label is unknown. */

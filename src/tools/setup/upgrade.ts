@@ -1,6 +1,6 @@
 import type { NodeJson } from '../../cli/client/docker-json.js';
 import { parseDestination } from '../../cli/client/ssh-words.js';
-import { CliError } from '../../cli/error.js';
+import { CliError, unfinished } from '../../cli/error.js';
 import { counted } from '../health/problems/index.js';
 import { findObstacle } from '../health/status/command.js';
 import { readOverview } from '../health/status/read-overview.js';
@@ -15,7 +15,7 @@ import {
 } from './core/plan.js';
 import type { Host } from './host.js';
 import type { Package } from './package.js';
-import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
+import { DRY_RUN_END, Rollout, type RolloutFlags } from './rollout.js';
 import { findSwarm, type Swarm } from './swarm.js';
 
 interface UpgradeFlags extends RolloutFlags {

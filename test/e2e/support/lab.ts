@@ -6,7 +6,7 @@ import { builtProgram } from '../../../src/base/io/package-root.js';
 import { AgentClient } from '../../../src/cli/client/agent-client.js';
 import type { PathStatus } from '../../../src/model/path-status.js';
 import { Lab, type LabUpOptions } from '../../../src/tools/lab/lab.js';
-import { nodesAt } from '../../../src/tools/lab/swarm.js';
+import { nodesByName } from '../../../src/tools/lab/swarm.js';
 import { keepLabLogs } from '../../support/logs.js';
 import { addLabHost } from './lab-host.js';
 import { Netns } from './netns.js';
@@ -281,7 +281,8 @@ export class TestLab {
   async nodeStates(): Promise<ReadonlyMap<string, string>> {
     const [manager] = this.lab.nodes;
     if (manager === undefined) throw new Error('the lab has no nodes');
-    return new Map([...(await nodesAt(manager))].map(([name, { state }]) => [name, state]));
+    const nodes = nodesByName(await new AgentClient(manager.socket, 5_000).get('/nodes'));
+    return new Map([...nodes].map(([name, { Status }]) => [name, Status.State]));
   }
 
   /** The gossip member of a node, as listed by another node. */

@@ -1,7 +1,7 @@
-import type { Command } from 'commander';
 import { printable } from '../../../base/printable.js';
 import { isNotFound, refusalStatus } from '../../../cli/client/agent-client.js';
-import { EXIT_FAILURE, usage } from '../../../cli/error.js';
+import type { ShoalCommand } from '../../../cli/command-tree.js';
+import { EXIT_FAILURE, EXIT_OK, usage } from '../../../cli/error.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { printJson } from '../../../cli/output.js';
 import type { CheckAnswer } from '../index.js';
@@ -23,7 +23,7 @@ function asUsage(error: Error): never {
 }
 
 /** Declares `shoal policy check`. */
-export function addCheckCommand(policy: Command, setExitCode: (code: number) => void): void {
+export function addCheckCommand(policy: ShoalCommand): void {
   policy
     .command('check')
     .description('Say whether a flow is allowed, and which rule decides')
@@ -31,16 +31,18 @@ export function addCheckCommand(policy: Command, setExitCode: (code: number) => 
     .argument('<destination>', 'a service, container:NAME, an outside address or host, with :PORT')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      '\nNo packet is sent. Exits with 1 if the flow passes on no network.\n\nExamples:\n  shoal policy check shop_web shop_db:5432\n  shoal policy check container:debug dns:53/udp\n  shoal policy check shop_api 192.0.2.7:443',
+    .notes('No packet is sent. Exits with 1 if the flow passes on no network.')
+    .examples(
+      'shoal policy check shop_web shop_db:5432',
+      'shoal policy check container:debug dns:53/udp',
+      'shoal policy check shop_api 192.0.2.7:443',
     )
     .action(async (from: string, to: string, flags: SocketFlags<'json'>) => {
       const path = `/shoal/v1/policy/check?${new URLSearchParams({ from, to })}` as const;
       const answer = await clientOf(flags).call('GET', path).catch(asUsage);
       if (flags.json) printJson(answer);
       else console.log(formatCheck(answer));
-      if (!answer.rulings.some(({ verdict }) => verdict === 'allowed' || verdict === 'audited'))
-        setExitCode(EXIT_FAILURE);
+      const passes = answer.rulings.some(({ verdict }) => ['allowed', 'audited'].includes(verdict));
+      return passes ? EXIT_OK : EXIT_FAILURE;
     });
 }

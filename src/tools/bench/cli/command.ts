@@ -1,11 +1,10 @@
 import { existsSync } from 'node:fs';
-import type { Command } from 'commander';
 import { builtProgram } from '../../../base/io/package-root.js';
-import { CliError } from '../../../cli/error.js';
+import type { ShoalCommand } from '../../../cli/command-tree.js';
+import { toolFailed } from '../../../cli/error.js';
 import { collect, SOCKET_FLAG } from '../../../cli/flags.js';
 import { runForeground } from '../../../cli/foreground.js';
 import { BENCH_NAMES, BENCHES, PORT_DEFAULT } from '../core/metrics.js';
-import type { BenchFlags } from './settings.js';
 
 const PROGRAMS: Readonly<Record<string, string>> = {
   overlay: 'Compare overlay throughput, packet rate and latency with the kernel',
@@ -22,9 +21,9 @@ const PROGRAMS: Readonly<Record<string, string>> = {
 };
 
 /** Declares `shoal bench …`. Those of `PROGRAMS` are separate programs that receive the remaining arguments unchanged. */
-export function addBenchCommands(program: Command, setExitCode: (code: number) => void): void {
+export function addBenchCommands(program: ShoalCommand): void {
   const bench = program.command('bench').description('Run benchmarks against a baseline');
-  addSwarmBenches(bench.commandsGroup('On the running swarm:'), setExitCode);
+  addSwarmBenches(bench.commandsGroup('On the running swarm:'));
   bench.commandsGroup('Only in a source checkout:');
   for (const [name, description] of Object.entries(PROGRAMS)) {
     bench
@@ -34,7 +33,7 @@ export function addBenchCommands(program: Command, setExitCode: (code: number) =
       .helpOption(false)
       .allowUnknownOption()
       .passThroughOptions()
-      .action(async (args: readonly string[]) => setExitCode(await runBench(name, args)));
+      .action((args: readonly string[]) => runBench(name, args));
   }
 }
 
@@ -42,13 +41,13 @@ async function runBench(name: string, args: readonly string[]): Promise<number> 
   const path = builtProgram(`bench/${name}.js`);
   if (!existsSync(path)) {
     const message = `${path} is missing: benchmarks run from a source checkout, after 'npm run build'`;
-    throw new CliError({ code: 'CLI_TOOL_FAILED', tool: name }, message);
+    throw toolFailed(name, message);
   }
   return runForeground(process.execPath, [path, ...args]);
 }
 
 /** Declares the benchmarks that run on the swarm. */
-function addSwarmBenches(parent: Command, setExitCode: (code: number) => void): void {
+function addSwarmBenches(parent: ShoalCommand): void {
   for (const name of BENCH_NAMES) {
     const { description, metrics, expect, paths } = BENCHES[name];
     const command = parent
@@ -87,13 +86,11 @@ function addSwarmBenches(parent: Command, setExitCode: (code: number) => void): 
       .option('--compare <file>', 'compare with the JSON of an earlier run')
       .option('--expect <conditions>', 'exit with 1 unless every row meets them', collect)
       .option(...SOCKET_FLAG)
-      .addHelpText(
-        'after',
-        `\nMetrics:\n${list.join('\n')}\n\nExamples:\n  shoal bench ${name} --html ${name}.html\n  shoal bench ${name} --expect "${expect}"`,
+      .notes(['Metrics:', ...list].join('\n'))
+      .examples(
+        `shoal bench ${name} --html ${name}.html`,
+        `shoal bench ${name} --expect "${expect}"`,
       )
-      .action(async (flags: BenchFlags) => {
-        const { runSwarmBench } = await import('./run.js');
-        setExitCode(await runSwarmBench(name, flags));
-      });
+      .action(async (flags) => (await import('./run.js')).runSwarmBench(name, flags));
   }
 }

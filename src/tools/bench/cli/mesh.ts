@@ -1,3 +1,4 @@
+import { sumOf } from '../../../base/collections.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { usage } from '../../../cli/error.js';
 import type { BenchNode } from './nodes.js';
@@ -66,18 +67,10 @@ export async function benchMesh(session: BenchSession, nodes: readonly BenchNode
   const pathsOf = (some: typeof pairs) =>
     some.flatMap(({ paths }) => paths).filter(({ figures }) => figures.problem === undefined);
   const streamsMs = (paths: readonly Path[]) =>
-    paths.reduce(
-      (sum, path) => sum + 2 * phasesOf(durationMs, path.figures.values['p50']).totalMs,
-      0,
-    );
+    sumOf(paths, ({ figures }) => 2 * phasesOf(durationMs, figures.values['p50']).totalMs);
+  const floodsMs = 2 * FLOOD_SHARE * durationMs;
   const loadedMs = (from: number) =>
-    rounds
-      .slice(from)
-      .reduce(
-        (sum, round) =>
-          sum + streamsMs(pathsOf(round)) / round.length + 2 * FLOOD_SHARE * durationMs,
-        0,
-      );
+    sumOf(rounds.slice(from), (round) => streamsMs(pathsOf(round)) / round.length + floodsMs);
   session.needsTime(
     idleRounds.length * durationMs + loadedMs(0),
     'use --parallel, fewer --nodes or --seconds',

@@ -1,4 +1,4 @@
-import { entryOf } from '../../../base/collections.js';
+import { groupBy } from '../../../base/collections.js';
 import { printable } from '../../../base/printable.js';
 import { medianOf } from '../../../base/quantile.js';
 import { formatTable } from '../../../cli/output.js';
@@ -15,7 +15,6 @@ import { BENCHES, betterOf, type Metric } from '../core/metrics.js';
 import { type Distribution, QUANTILES } from '../wire/protocol.js';
 import type { ExpectationVerdict } from './expect.js';
 import { formatQuantity, scaleOf } from './quantities.js';
-import { ratioCell } from './ratio.js';
 import { type Figures, percentOf, type Result, type ResultRow, resultLabel } from './result.js';
 
 const LISTED_MAX = 6;
@@ -110,26 +109,18 @@ export class Report {
     const add = (tone: Tone, text: string) => notices.push({ tone, text });
     if (stoppedBy !== undefined) add('bad', `Incomplete: ${stoppedBy}`);
     for (const [i, path] of this.#paths.entries()) {
-      const byProblem = new Map<string, string[]>();
-      for (const row of rows) {
-        const problem = path.of(row)?.problem;
-        if (problem !== undefined) entryOf(byProblem, problem, () => []).push(resultLabel(row));
+      for (const [problem, same] of groupBy(rows, (row) => path.of(row)?.problem)) {
+        if (problem === undefined) continue;
+        const what = `${listOf(same.map(resultLabel))}: ${problem}`;
+        const need = `They need TCP and UDP port ${settings['port']} (--port) open between the nodes.`;
+        if (i === 0) add('bad', `Not measured: ${what}`);
+        else add('warning', `No ${path.name} figures for ${what}. ${need}`);
       }
-      for (const [problem, labels] of byProblem)
-        if (i === 0) add('bad', `Not measured: ${listOf(labels)}: ${problem}`);
-        else
-          add(
-            'warning',
-            `No ${path.name} figures for ${listOf(labels)}: ${problem}. They need TCP and UDP port ${settings['port']} (--port) open between the nodes.`,
-          );
     }
     for (const note of notes) add('warning', note);
     const before = this.#earlier?.settings ?? settings;
-    if (
-      (['durationMs', 'bitsPerSecond', 'parallel', 'network'] as const).some(
-        (key) => before[key] !== settings[key],
-      )
-    )
+    const compared = ['durationMs', 'bitsPerSecond', 'parallel', 'network'] as const;
+    if (compared.some((key) => before[key] !== settings[key]))
       add('warning', `The earlier run had other settings: ${describeSettings(before)}.`);
     for (const { condition, failures } of this.#verdicts)
       if (failures.length === 0) add('good', `Passed: ${condition}`);
@@ -256,13 +247,9 @@ export class Report {
       bars: this.#result.rows.flatMap((row) =>
         paths.flatMap((path, i) => {
           const value = path.of(row)?.values[name];
-          return value === undefined
-            ? []
-            : {
-                name: i === 0 ? (row.to ?? row.from) : path.name,
-                value: value / factor,
-                isReference: i > 0,
-              };
+          const caption = i === 0 ? (row.to ?? row.from) : path.name;
+          if (value === undefined) return [];
+          return { name: caption, value: value / factor, isReference: i > 0 };
         }),
       ),
     }));
@@ -309,4 +296,21 @@ function describeSettings(settings: Result['settings']): string {
   ]
     .filter(Boolean)
     .join(', ');
+}
+
+/** Runs differ by this factor without a cause, so a smaller one gets no colour. */
+const NOISE_FACTOR = 1.1;
+
+/** Says how `own` compares with `other`. The factor is never below 1, so a rate and a time read the same way. */
+export function ratioCell(
+  own: number,
+  other: number,
+  better: 'higher' | 'lower',
+): { text: string; tone?: Tone } {
+  const factor = Math.max(own, other) / Math.min(own, other);
+  if (own === other || formatNumber(factor) === '1') return { text: 'same' };
+  const isBetter = own > other === (better === 'higher');
+  const word = isBetter ? 'better' : 'worse';
+  const text = Number.isFinite(factor) ? `${formatNumber(factor)}× ${word}` : word;
+  return factor < NOISE_FACTOR ? { text } : { text, tone: isBetter ? 'good' : 'bad' };
 }

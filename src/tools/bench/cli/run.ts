@@ -1,10 +1,11 @@
 import { writeFileSync } from 'node:fs';
-import { createInterface } from 'node:readline/promises';
 import { FULL_VERSION } from '../../../base/io/build-info.js';
+import { untilAborted } from '../../../base/io/until-aborted.js';
 import { printable, printableJson } from '../../../base/printable.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
 import { checkWritable, clientOf } from '../../../cli/flags.js';
-import { interruptedBy } from '../../../cli/foreground.js';
+import { stopOnSignals } from '../../../cli/foreground.js';
+import { askUser } from '../../../cli/prompt.js';
 import { formatNumber, pageHtml } from '../../page/index.js';
 import { BENCHES, type BenchName } from '../core/metrics.js';
 import { benchControl } from './control.js';
@@ -56,9 +57,7 @@ async function measure(bench: BenchName, flags: BenchFlags) {
   );
   // A run takes minutes, and its user may want other nodes.
   for (const note of notes) console.error(printable(note));
-  const stop = new AbortController();
-  for (const signal of ['SIGINT', 'SIGTERM'] as const)
-    process.once(signal, () => stop.abort(interruptedBy(signal, `interrupted by ${signal}`)));
+  const stop = stopOnSignals('SIGINT', 'SIGTERM');
   const volume: Volume = new Volume((bytes) => {
     session.progress('');
     return warnOfVolume(bytes, flags, stop);
@@ -103,15 +102,7 @@ async function warnOfVolume(
     `warning: this run will send about ${formatNumber(Math.round(bytes / 1e9))} GB; --bandwidth limits it`,
   );
   if (yes || !process.stdin.isTTY || !process.stderr.isTTY) return;
-  const terminal = createInterface({
-    input: process.stdin,
-    output: process.stderr,
-    terminal: false,
-  });
-  const answer = await new Promise<string>((resolve, reject) => {
-    terminal.once('close', () => resolve(''));
-    terminal.question('Continue? [y/N] ', { signal: stop.signal }).then(resolve, reject);
-  }).finally(() => terminal.close());
-  if (!/^y(es)?$/i.test(answer.trim())) stop.abort(benchFailure('the volume was not confirmed'));
+  const answer = await untilAborted(askUser('Continue? [y/N] '), stop.signal);
+  if (!/^y(es)?$/i.test(answer)) stop.abort(benchFailure('the volume was not confirmed'));
   stop.signal.throwIfAborted();
 }

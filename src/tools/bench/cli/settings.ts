@@ -1,27 +1,22 @@
 import { parseDurationMs } from '../../../base/duration.js';
 import { usage } from '../../../cli/error.js';
+import type { SocketFlags } from '../../../cli/flags.js';
+import { parseDurationFlag } from '../../../cli/flags.js';
 import { PORT_DEFAULT } from '../core/metrics.js';
 import { LIFE_MS_MAX, PORT_MIN, TRIAL_MS_MAX } from '../wire/protocol.js';
 import { parseQuantity } from './quantities.js';
 
 const BITS_PER_SECOND_MIN = 100_000;
 
-export interface BenchFlags {
-  readonly nodes?: string;
-  readonly network?: string;
+export interface BenchFlags
+  extends SocketFlags<
+    'failover' | 'yes',
+    'nodes' | 'network' | 'bandwidth' | 'parallel' | 'port' | 'publish' | 'html' | 'compare'
+  > {
   readonly seconds: string;
   readonly timeLimit: string;
-  readonly bandwidth?: string;
-  readonly parallel?: string;
-  readonly port?: string;
-  readonly publish?: string;
-  readonly failover?: boolean;
-  readonly yes?: boolean;
   readonly json?: string | true;
-  readonly html?: string;
-  readonly compare?: string;
   readonly expect?: readonly string[];
-  readonly socket?: string;
 }
 
 export type BenchSettings = ReturnType<typeof readSettings>;
@@ -34,9 +29,7 @@ export function readSettings(flags: BenchFlags) {
     throw usage(
       `--bandwidth must be a rate of at least 100kbit, such as 1Gbit, not '${bandwidth}'`,
     );
-  const lifeMs = Math.round(parseDurationMs(timeLimit) ?? 0);
-  if (lifeMs < 1000 || lifeMs > LIFE_MS_MAX)
-    throw usage(`--time-limit must be a duration from 1s to 3h, not '${timeLimit}'`);
+  const lifeMs = parseDurationFlag('--time-limit', timeLimit, '1s', `${LIFE_MS_MAX / 3_600_000}h`);
   const durationMs = Math.round(parseDurationMs(seconds) ?? 1000 * Number(seconds));
   if (!(durationMs >= 50 && durationMs <= TRIAL_MS_MAX))
     throw usage(`--seconds must be a number from 0.05 to 60, not '${seconds}'`);

@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http';
 import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
+import { requireSwarm } from '../../../agent/swarm/swarm-view.js';
 import { readBody } from '../../../api/index.js';
-import { SwarmError } from '../../../model/swarm-error.js';
 import { controlRequest, endpointRequest, runRequest, trialRequest } from '../wire/protocol.js';
 import { controlTrial } from './control.js';
 import { BenchEndpoints } from './endpoints.js';
@@ -21,9 +21,7 @@ export function openBenchServer(node: OwnNode, runs: BenchRuns) {
 
     async endpoint(body: unknown, response: ServerResponse): Promise<void> {
       const request = readBody(endpointRequest, body);
-      const swarm = node.active;
-      if (swarm === undefined)
-        throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
+      const swarm = requireSwarm(node);
       await answer(response, request.lifeMs, (ended) => endpoints.open(swarm, request, ended));
     },
 

@@ -98,30 +98,19 @@ function withExpression(
 
 /** Removes node names from references to containers and networks: the engine knows only its own. */
 export function localBody(body: JsonValue, localName: (ref: string) => string): JsonValue {
-  const hostConfig = asObject(body['HostConfig']);
-  const mode = asText(hostConfig['NetworkMode']);
-  const local = (value: unknown) => asTexts(value).map((ref) => withLocalName(ref, localName));
+  const HostConfig = { ...asObject(body['HostConfig']) };
+  for (const key of ['VolumesFrom', 'Links'])
+    if (HostConfig[key])
+      HostConfig[key] = asTexts(HostConfig[key]).map((ref) => withLocalName(ref, localName));
+  const mode = asText(HostConfig['NetworkMode']);
+  if (mode !== '') HostConfig['NetworkMode'] = localMode(mode, localName);
   const networking = asObject(body['NetworkingConfig']);
   const endpoints = Object.entries(asObject(networking['EndpointsConfig']));
-  return {
-    ...body,
-    HostConfig: {
-      ...hostConfig,
-      ...(hostConfig['VolumesFrom'] ? { VolumesFrom: local(hostConfig['VolumesFrom']) } : {}),
-      ...(hostConfig['Links'] ? { Links: local(hostConfig['Links']) } : {}),
-      ...(mode === '' ? {} : { NetworkMode: localMode(mode, localName) }),
-    },
-    ...(endpoints.length === 0
-      ? {}
-      : {
-          NetworkingConfig: {
-            ...networking,
-            EndpointsConfig: Object.fromEntries(
-              endpoints.map(([name, endpoint]) => [localName(name), endpoint]),
-            ),
-          },
-        }),
-  };
+  if (endpoints.length === 0) return { ...body, HostConfig };
+  const EndpointsConfig = Object.fromEntries(
+    endpoints.map(([name, one]) => [localName(name), one]),
+  );
+  return { ...body, HostConfig, NetworkingConfig: { ...networking, EndpointsConfig } };
 }
 
 const CONTAINER_MODE = 'container:';

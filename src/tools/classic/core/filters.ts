@@ -32,14 +32,10 @@ export function filterNodes<Node extends ClassicNode>(
   requirements: Requirements,
   isSoft: boolean,
 ): Outcome<Node> {
-  const steps = [byAffinity, byHealth, byConstraint, byPort, byDependency];
-  let left = nodes;
-  for (const step of steps) {
-    const outcome = step(left, requirements, isSoft);
-    if (typeof outcome === 'string') return outcome;
-    left = outcome as readonly Node[];
-  }
-  return left;
+  let left: Outcome<ClassicNode> = nodes;
+  for (const step of [byAffinity, byHealth, byConstraint, byPort, byDependency])
+    if (typeof left !== 'string') left = step(left, requirements, isSoft);
+  return left as Outcome<Node>;
 }
 
 function byExpressions(

@@ -1,3 +1,4 @@
+import { sumOf } from '../../../base/collections.js';
 import { sizeText } from '../../../base/docker-units.js';
 import { FILTERS } from './filters.js';
 import { type ClassicNode, reservedOf } from './node.js';
@@ -56,15 +57,13 @@ export function clusterInfo(
     containers.filter(({ state }) => matches(state)).length;
   const running = count((state) => state === 'running' || state === 'restarting');
   const paused = count((state) => state === 'paused');
-  const sum = (of: (node: ClassicNode) => number) =>
-    nodes.reduce((total, node) => total + of(node), 0);
   return {
     ID: facts.id,
     Containers: containers.length,
     ContainersRunning: running,
     ContainersPaused: paused,
     ContainersStopped: containers.length - running - paused,
-    Images: sum(({ images }) => images.length),
+    Images: sumOf(nodes, ({ images }) => images.length),
     SystemStatus: rows,
     Driver: '',
     DriverStatus: null,
@@ -85,8 +84,8 @@ export function clusterInfo(
     OperatingSystem: 'linux',
     OSType: 'linux',
     Architecture: facts.architecture,
-    NCPU: sum(({ cpus }) => cpus),
-    MemTotal: sum(({ memoryBytes }) => memoryBytes),
+    NCPU: sumOf(nodes, ({ cpus }) => cpus),
+    MemTotal: sumOf(nodes, ({ memoryBytes }) => memoryBytes),
     Name: facts.name,
     ServerVersion: facts.version,
     Swarm: { LocalNodeState: 'inactive' },

@@ -1,3 +1,4 @@
+import { sumOf } from '../../../base/collections.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import type { ContainerClaims } from '../wire/claims.js';
 import type { ListOrigin } from '../wire/lists.js';
@@ -30,12 +31,7 @@ export interface ClassicNode extends Omit<ListOrigin, 'ip'> {
 }
 
 /** CPUs and memory that the node's containers reserve. */
-export function reservedOf({ containers }: Pick<ClassicNode, 'containers'>) {
-  let cpus = 0;
-  let memoryBytes = 0;
-  for (const container of containers) {
-    cpus += container.cpus;
-    memoryBytes += container.memoryBytes;
-  }
-  return { cpus, memoryBytes };
-}
+export const reservedOf = ({ containers }: Pick<ClassicNode, 'containers'>) => ({
+  cpus: sumOf(containers, (one) => one.cpus),
+  memoryBytes: sumOf(containers, (one) => one.memoryBytes),
+});

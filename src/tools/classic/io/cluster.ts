@@ -1,4 +1,5 @@
 import { requestJson, type Upstream, type UpstreamRequest } from '../../../api/io/upstream.js';
+import { ApiError, badRequest } from '../../../api/wire/errors.js';
 import {
   asList,
   asNumber,
@@ -10,13 +11,14 @@ import {
 } from '../../../api/wire/json-values.js';
 import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { splitPair } from '../../../base/split-pair.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
 import { bodyOf } from '../core/create-request.js';
+import type { ClassicClusterFacts } from '../core/info.js';
 import type { ClassicContainer, ClassicImage, ClassicNode } from '../core/node.js';
 import { hasPolicy } from '../core/reschedule.js';
 import { type ContainerClaims, claimsOf } from '../wire/claims.js';
 import type { ListOrigin } from '../wire/lists.js';
-import type { ClassicBackend, ClassicMember } from './backend.js';
 
 /** Response timeout, after which a node counts as unhealthy. */
 const ANSWER_MS_MAX = 5_000;
@@ -149,6 +151,11 @@ export class ClassicCluster {
     );
   }
 
+  /** Like `requestAll`. @throws ApiError if no node succeeded. */
+  async requireAny(request: UpstreamRequest, timeoutMs?: number): Promise<NodeAnswer[]> {
+    return requireSuccess(await this.requestAll(request, timeoutMs));
+  }
+
   async #refreshNode(member: ClassicMember): Promise<ClassicNodeState> {
     const cached = this.#cache.get(member.id) ?? EMPTY;
     if (member.problem !== undefined) return stateOf(member, cached);
@@ -205,6 +212,16 @@ export class ClassicCluster {
   }
 }
 
+/** @throws ApiError with the first node's message, if no node succeeded. */
+export function requireSuccess(answers: NodeAnswer[]): NodeAnswer[] {
+  const [first] = answers;
+  if (first === undefined || answers.some(({ status }) => status < 400)) return answers;
+  const message = asText(asObject(first.json)['message']) || `status ${first.status}`;
+  if (first.status === 404) throw new ApiError({ code: 'API_NOT_FOUND' }, message);
+  if (first.status === 409) throw new ApiError({ code: 'API_CONFLICT' }, message);
+  throw first.status < 500 ? badRequest(message) : new ApiError({ code: 'API_REFUSED' }, message);
+}
+
 async function get(upstream: Upstream, path: string): Promise<unknown> {
   const { status, json } = await requestJson(upstream, { path, timeoutMs: ANSWER_MS_MAX });
   if (status === 200) return json;
@@ -214,10 +231,7 @@ async function get(upstream: Upstream, path: string): Promise<unknown> {
 /** Derives the classic Swarm's labels from an engine's info. */
 function engineOf(info: JsonValue): Engine {
   const driver = asText(info['Driver']);
-  const engineLabels = asTexts(info['Labels']).map((text) => {
-    const at = text.indexOf('=');
-    return at < 0 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)];
-  });
+  const engineLabels = asTexts(info['Labels']).map((text) => splitPair(text, ''));
   const facts = {
     storagedriver: driver,
     executiondriver: asText(info['DefaultRuntime']),
@@ -273,4 +287,27 @@ function stateOf(member: ClassicMember, cached: CachedNode, problem?: string): C
 
 function originOf(member: ClassicMember, { labels }: Engine): ClassicMember {
   return { ...member, labels: { ...member.labels, ...labels } };
+}
+
+/** A node of the swarm, as its managers see it. */
+export interface ClassicMember extends ListOrigin {
+  /** Why the node cannot be reached; absent if it can. */
+  readonly problem?: string;
+  /** The node is neither drained nor paused. */
+  readonly isActive: boolean;
+  /** Only the node's agent is away: its containers still run. */
+  readonly isRestarting?: boolean;
+}
+
+/** The agent, as the classic endpoint needs it. */
+export interface ClassicBackend {
+  /** Id of this node. */
+  readonly self: string;
+  /** All nodes. @throws SwarmError SWARM_INACTIVE, SWARM_NOT_MANAGER */
+  members(): readonly ClassicMember[];
+  /** Docker's API of one node, which may be this one. */
+  upstream(id: string): Upstream;
+  /** Returns true on one endpoint of the swarm, which reschedules containers before the others do. */
+  isFirst(): boolean;
+  facts(): Omit<ClassicClusterFacts, 'time'>;
 }

@@ -6,12 +6,6 @@ import type { ClassicCluster, ClassicNodeState } from './cluster.js';
 const LOCATIONS_MAX = 8_192;
 const FULL_ID = /^[0-9a-f]{64}$/;
 
-export interface ContainerLocation {
-  readonly nodeId: string;
-  /** The container's full id. */
-  readonly id: string;
-}
-
 /** Finds the node of a container or exec, and remembers it. */
 export class ContainerLocations {
   readonly #cluster: ClassicCluster;
@@ -22,8 +16,8 @@ export class ContainerLocations {
     this.#cluster = cluster;
   }
 
-  /** @throws ApiError API_NOT_FOUND, API_BAD_REQUEST, API_REFUSED */
-  async ofContainer(ref: string): Promise<ContainerLocation> {
+  /** Returns the container's node and its full id. @throws ApiError API_NOT_FOUND, API_BAD_REQUEST, API_REFUSED */
+  async ofContainer(ref: string): Promise<{ readonly nodeId: string; readonly id: string }> {
     const known = FULL_ID.test(ref) ? this.#nodes.get(ref) : undefined;
     if (known !== undefined) return { nodeId: known, id: ref };
     const { node, container } = requireContainer(await this.#cluster.refresh(), ref);

@@ -3,7 +3,7 @@ import { flagOf } from '../../../api/core/parameters.js';
 import { json, type Reply } from '../../../api/io/call.js';
 import { asNumber, asObject, asText, type JsonValue } from '../../../api/wire/json-values.js';
 import { splitNodeName } from '../core/references.js';
-import { byCreation, clusterContainer, clusterInspect, lostContainer } from '../wire/lists.js';
+import { byCreation, clusterContainer, clusterInspect } from '../wire/lists.js';
 import type { ClassicCluster } from './cluster.js';
 import { type ContainerLocations, requireContainer } from './container-locations.js';
 import type { ClassicPlacer } from './placer.js';
@@ -15,7 +15,6 @@ import {
   classicRoute,
   forwardTo,
   pruneRoute,
-  requireSuccess,
   withQuery,
 } from './route.js';
 
@@ -54,18 +53,14 @@ export function containerRoutes(
     classicRoute('GET', /^\/containers\/(?:json|ps)$/, async ({ query }) =>
       json(await listContainers(cluster, query)),
     ),
-    classicRoute(
-      'POST',
-      /^\/containers\/create$/,
-      async ({ body, query, request, disconnected }) => {
-        const headers = pullHeadersOf(request);
-        const made = await placer.create(await body(), query, headers, disconnected);
-        const id = asText(asObject(made.json)['Id']);
-        if (id !== '') locations.remember(id, made.nodeId);
-        if (made.hasPolicy) rescheduler.refreshSoon();
-        return json(made.json, made.status);
-      },
-    ),
+    classicRoute('POST', /^\/containers\/create$/, async (call) => {
+      const headers = pullHeadersOf(call.request);
+      const made = await placer.create(await call.body(), call.query, headers, call.disconnected);
+      const id = asText(asObject(made.json)['Id']);
+      if (id !== '') locations.remember(id, made.nodeId);
+      if (made.hasPolicy) rescheduler.refreshSoon();
+      return json(made.json, made.status);
+    }),
     pruneRoute(cluster, 'containers', 'ContainersDeleted'),
     classicRoute('GET', /^\/containers\/(?<ref>.+)\/json$/, async ({ ref, query }) => {
       const { nodeId, id } = await locations.ofContainer(ref);
@@ -124,8 +119,7 @@ async function listContainers(
   if (flagOf(query, 'size')) engineQuery.set('size', '1');
   const engineFilters = [...filters].filter(([key]) => ENGINE_FILTERS.includes(key));
   if (engineFilters.length > 0) engineQuery.set('filters', filtersText(engineFilters));
-  const answers = await cluster.requestAll({ path: withQuery('/containers/json', engineQuery) });
-  requireSuccess(answers);
+  const answers = await cluster.requireAny({ path: withQuery('/containers/json', engineQuery) });
   const current = answers.flatMap(({ origin, status, json: list }) =>
     status === 200 && Array.isArray(list)
       ? list.map((one) => ({ node: origin.name, one: clusterContainer(one, origin) }))
@@ -135,7 +129,7 @@ async function listContainers(
   const unreachable = all && engineFilters.length === 0 ? cluster.lost(answered) : [];
   const lost = unreachable.map(({ origin, one }) => ({
     node: origin.name,
-    one: lostContainer(clusterContainer(one, origin)),
+    one: { ...clusterContainer(one, origin), Status: 'Host Down' },
   }));
   const list = await applyClusterFilters(cluster, filters, [...current, ...lost]);
   list.sort(byCreation);

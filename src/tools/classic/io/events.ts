@@ -1,6 +1,7 @@
 import type { ServerResponse } from 'node:http';
 import { EVENT_BACKLOG_BYTES_MAX } from '../../../api/io/events.js';
 import { linesOf, requestStream } from '../../../api/io/upstream.js';
+import { attempt } from '../../../base/attempt.js';
 import { clusterEvent, type ListOrigin } from '../wire/lists.js';
 import type { ClassicCluster } from './cluster.js';
 
@@ -30,10 +31,10 @@ export function followCluster(
     if (response.writableLength > EVENT_BACKLOG_BYTES_MAX) response.destroy();
   };
   const connect = () => {
-    for (const member of membersOf(cluster)) {
+    // If this node is no longer a manager, open streams continue.
+    for (const member of attempt(() => cluster.members()) ?? []) {
       if (member.problem !== undefined || streams.has(member.id)) continue;
-      const isSelf = member.id === cluster.backend.self;
-      const done = follow(cluster, member, isSelf, path, write, signal).finally(() => {
+      const done = follow(cluster, member, path, write, signal).finally(() => {
         // With `until`, each node is queried once.
         if (!isBounded) streams.delete(member.id);
       });
@@ -51,30 +52,18 @@ export function followCluster(
   if (isBounded) void Promise.all(streams.values()).then(end);
 }
 
-function membersOf(cluster: ClassicCluster) {
-  try {
-    return cluster.members();
-  } catch {
-    // No longer a manager: open streams continue.
-    return [];
-  }
-}
-
 /** Never rejects. */
 async function follow(
   cluster: ClassicCluster,
   origin: ListOrigin,
-  isSelf: boolean,
   path: string,
   write: (line: string) => void,
   signal: AbortSignal,
 ): Promise<void> {
   try {
+    const isSelf = origin.id === cluster.backend.self;
     const answer = await requestStream(cluster.upstream(origin.id), { path }, signal);
-    if (answer.statusCode !== 200) {
-      answer.destroy();
-      return;
-    }
+    if (answer.statusCode !== 200) return void answer.destroy();
     for await (const line of linesOf(answer)) {
       const event = clusterEvent(line, origin);
       if (event !== undefined) write(event);

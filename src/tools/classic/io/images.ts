@@ -5,7 +5,8 @@ import { asList } from '../../../api/wire/json-values.js';
 import { errorMessage } from '../../../base/error.js';
 import { isImage } from '../wire/image-name.js';
 import { mergeImages } from '../wire/lists.js';
-import type { ClassicCluster, ClassicNodeState } from './cluster.js';
+import type { ClassicCluster } from './cluster.js';
+import { requireSuccess } from './cluster.js';
 import { type PullHeaders, pull, pullHeadersOf } from './pull.js';
 import {
   type ClassicRoute,
@@ -13,14 +14,22 @@ import {
   forwardTo,
   PRUNE_MS_MAX,
   pruneRoute,
-  requireSuccess,
   withQuery,
 } from './route.js';
 
 const LIST_FILTERS = ['before', 'dangling', 'label', 'reference', 'since', 'until'];
+const READ_OR_PUSH = /^\/images\/(?<ref>.+)\/(?<verb>json|history|get|push)$/;
 
 /** `/images` of the cluster. Each engine has its own images. */
 export function classicImageRoutes(cluster: ClassicCluster): ClassicRoute[] {
+  const findHolder = async (refs: readonly string[], missing: string) => {
+    const node = (await cluster.refresh()).find(
+      ({ problem, images }) =>
+        problem === undefined && refs.every((ref) => images.some((one) => isImage(ref, one))),
+    );
+    if (node === undefined) throw new ApiError({ code: 'API_NOT_FOUND' }, missing);
+    return cluster.upstream(node.id);
+  };
   return [
     classicRoute('GET', /^\/images\/json$/, async ({ query }) =>
       json(await listImages(cluster, query)),
@@ -36,39 +45,22 @@ export function classicImageRoutes(cluster: ClassicCluster): ClassicRoute[] {
     pruneRoute(cluster, 'images', 'ImagesDeleted'),
     classicRoute('GET', /^\/images\/get$/, async (call) => {
       const names = call.query.getAll('names');
-      const node = (await cluster.refresh()).find(
-        (node) => node.problem === undefined && names.every((name) => hasImage(node, name)),
-      );
-      if (node === undefined)
-        throw new ApiError(
-          { code: 'API_NOT_FOUND' },
-          `Unable to find a healthy engine containing all images: ${names.join(', ')}`,
-        );
-      return forwardTo(cluster.upstream(node.id), call, '/images/get');
+      const missing = `Unable to find a healthy engine containing all images: ${names.join(', ')}`;
+      return forwardTo(await findHolder(names, missing), call, '/images/get');
     }),
     classicRoute('POST', /^\/images\/(?<ref>.+)\/(?<verb>tag)$/, async ({ ref, query }) => {
-      const outgoing = { method: 'POST', path: withQuery(`/images/${ref}/tag`, query) };
-      const answers = await cluster.requestAll(outgoing);
-      requireSuccess(answers);
+      await cluster.requireAny({ method: 'POST', path: withQuery(`/images/${ref}/tag`, query) });
       return json(null, 201);
     }),
-    classicRoute(
-      'GET POST',
-      /^\/images\/(?<ref>.+)\/(?<verb>json|history|get|push)$/,
-      async (call) => {
-        const nodes = await cluster.refresh();
-        const node = nodes.find((one) => one.problem === undefined && hasImage(one, call.ref));
-        if (node === undefined)
-          throw new ApiError({ code: 'API_NOT_FOUND' }, `No such image: ${call.ref}`);
-        return forwardTo(cluster.upstream(node.id), call, `/images/${call.ref}/${call.verb}`);
-      },
-    ),
+    classicRoute('GET POST', READ_OR_PUSH, async (call) => {
+      const holder = await findHolder([call.ref], `No such image: ${call.ref}`);
+      return forwardTo(holder, call, `/images/${call.ref}/${call.verb}`);
+    }),
     classicRoute('DELETE', /^\/images\/(?<ref>.+)$/, async ({ ref, query }) => {
       const outgoing = { method: 'DELETE', path: withQuery(`/images/${ref}`, query) };
       const answers = await cluster.requestAll(outgoing, PRUNE_MS_MAX);
       // Nodes without the image do not count as failures, unless all lack it.
-      const failed = answers.filter(({ status }) => status >= 400 && status !== 404);
-      if (failed.length > 0) requireSuccess(failed);
+      requireSuccess(answers.filter(({ status }) => status >= 400 && status !== 404));
       requireSuccess(answers);
       const removed = answers.flatMap(({ status, json: list }) =>
         status === 200 ? asList(list) : [],
@@ -86,16 +78,12 @@ async function listImages(cluster: ClassicCluster, query: URLSearchParams) {
     const rest = [...filters].filter(([key]) => key !== 'node');
     engineQuery.set('filters', JSON.stringify(Object.fromEntries(rest)));
   }
-  const answers = await cluster.requestAll({ path: withQuery('/images/json', engineQuery) });
-  requireSuccess(answers);
+  const answers = await cluster.requireAny({ path: withQuery('/images/json', engineQuery) });
   const wanted = answers.filter(
     ({ status, origin }) => status === 200 && (nodes?.includes(origin.name) ?? true),
   );
   return mergeImages(wanted.map(({ json: list }) => list));
 }
-
-const hasImage = ({ images }: ClassicNodeState, ref: string) =>
-  images.some((one) => isImage(ref, one));
 
 function imageOf(query: URLSearchParams): string {
   const image = query.get('fromImage') ?? '';

@@ -12,7 +12,6 @@ import {
   classicRoute,
   forwardTo,
   PRUNE_MS_MAX,
-  requireSuccess,
   withQuery,
 } from './route.js';
 
@@ -23,8 +22,7 @@ export function classicNetworkRoutes(
   locations: ContainerLocations,
 ): ClassicRoute[] {
   const all = async (query: URLSearchParams) => {
-    const answers = await cluster.requestAll({ path: withQuery('/networks', query) });
-    requireSuccess(answers);
+    const answers = await cluster.requireAny({ path: withQuery('/networks', query) });
     const ofSwarm = answers
       .filter(({ origin }) => origin.id === cluster.backend.self)
       .flatMap(({ json: list }) => asList(list).map(asObject))
@@ -67,8 +65,7 @@ export function classicNetworkRoutes(
     }),
     classicRoute('POST', /^\/networks\/prune$/, async ({ query }) => {
       const path = withQuery('/networks/prune', query);
-      const answers = await cluster.requestAll({ method: 'POST', path }, PRUNE_MS_MAX);
-      requireSuccess(answers);
+      const answers = await cluster.requireAny({ method: 'POST', path }, PRUNE_MS_MAX);
       const deleted = answers.flatMap(({ json: one }) =>
         asList(asObject(one)['NetworksDeleted']).map(String),
       );
@@ -102,12 +99,8 @@ async function createOn(cluster: ClassicCluster, id: string, body: JsonValue): P
 const ID_PREFIX_CHARS_MIN = 4;
 
 function isNetwork(network: JsonValue, ref: string): boolean {
-  const id = asText(network['Id']);
-  return (
-    network['Name'] === ref ||
-    id === ref ||
-    (ref.length >= ID_PREFIX_CHARS_MIN && id.startsWith(ref))
-  );
+  const isId = ref.length >= ID_PREFIX_CHARS_MIN && asText(network['Id']).startsWith(ref);
+  return isId || network['Name'] === ref || network['Id'] === ref;
 }
 
 const nameOnNode = (network: JsonValue) => asText(network['Name']).replace(/^[^/]*\//, '');

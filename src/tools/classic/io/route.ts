@@ -1,9 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { json, type Reply } from '../../../api/io/call.js';
 import { forward, type Upstream } from '../../../api/io/upstream.js';
-import { ApiError, badRequest } from '../../../api/wire/errors.js';
-import { asList, asNumber, asObject, asText } from '../../../api/wire/json-values.js';
-import type { ClassicCluster, NodeAnswer } from './cluster.js';
+import { asList, asNumber, asObject } from '../../../api/wire/json-values.js';
+import type { ClassicCluster } from './cluster.js';
 
 /** A request to the cluster, as passed to a route. */
 export interface ClassicCall {
@@ -53,17 +52,6 @@ export function forwardTo(upstream: Upstream, call: ClassicCall, path: string) {
   };
 }
 
-/** @throws ApiError with the first node's message, if no node succeeded. */
-export function requireSuccess(answers: readonly NodeAnswer[]): void {
-  const [first] = answers;
-  if (first === undefined || answers.some(({ status }) => status < 400)) return;
-  const message = asText(asObject(first.json)['message']) || `status ${first.status}`;
-  if (first.status === 404) throw new ApiError({ code: 'API_NOT_FOUND' }, message);
-  if (first.status === 409) throw new ApiError({ code: 'API_CONFLICT' }, message);
-  if (first.status < 500) throw badRequest(message);
-  throw new ApiError({ code: 'API_REFUSED' }, message);
-}
-
 /**
  * `POST /{objects}/prune` on all nodes, with the sum of their answers. It fails only if all nodes refuse.
  *
@@ -72,8 +60,7 @@ export function requireSuccess(answers: readonly NodeAnswer[]): void {
 export function pruneRoute(cluster: ClassicCluster, objects: string, key: string): ClassicRoute {
   return classicRoute('POST', new RegExp(`^/${objects}/prune$`), async ({ query }) => {
     const path = withQuery(`/${objects}/prune`, query);
-    const answers = await cluster.requestAll({ method: 'POST', path }, PRUNE_MS_MAX);
-    requireSuccess(answers);
+    const answers = await cluster.requireAny({ method: 'POST', path }, PRUNE_MS_MAX);
     const good = answers.filter(({ status }) => status < 400).map((one) => asObject(one.json));
     const deleted = good.flatMap((one) => asList(one[key]));
     const space = good.reduce((sum, one) => sum + asNumber(one['SpaceReclaimed']), 0);

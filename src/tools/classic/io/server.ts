@@ -28,7 +28,7 @@ import type { Caller } from '../../../model/access.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Prng } from '../../../base/prng.js';
 import type { ClassicStrategy } from '../core/scheduler.js';
-import type { ClassicBackend } from './backend.js';
+import type { ClassicBackend } from './cluster.js';
 import { ClassicCluster } from './cluster.js';
 import { ContainerLocations } from './container-locations.js';
 import { containerRoutes } from './containers.js';
@@ -206,10 +206,9 @@ export class ClassicServer {
 }
 
 function partsOf(url: string) {
-  const split = url.indexOf('?');
-  const whole = split < 0 ? url : url.slice(0, split);
+  const [whole = '', search] = url.split(/\?(.*)/s);
   const version = VERSION.exec(whole)?.[0] ?? '';
-  const query = new URLSearchParams(split < 0 ? '' : url.slice(split + 1));
+  const query = new URLSearchParams(search);
   return { version, path: whole.slice(version.length), query };
 }
 

@@ -5,14 +5,14 @@ import { asList, asObject, asText } from '../../../api/wire/json-values.js';
 import { splitNodeName } from '../core/references.js';
 import { clusterVolumes } from '../wire/lists.js';
 import type { ClassicCluster } from './cluster.js';
-import { type ClassicRoute, classicRoute, pruneRoute, requireSuccess, withQuery } from './route.js';
+import { requireSuccess } from './cluster.js';
+import { type ClassicRoute, classicRoute, pruneRoute, withQuery } from './route.js';
 
 /** `/volumes` of the cluster. Local volumes are named `node/name`. */
 export function volumeRoutes(cluster: ClassicCluster): ClassicRoute[] {
   const splitName = (ref: string) => splitNodeName(ref, cluster.members());
   const list = async (query: URLSearchParams) => {
-    const answers = await cluster.requestAll({ path: withQuery('/volumes', query) });
-    requireSuccess(answers);
+    const answers = await cluster.requireAny({ path: withQuery('/volumes', query) });
     const good = answers.filter(({ status }) => status === 200);
     return good.map(({ origin, json: value }) => ({ origin, value }));
   };
@@ -24,11 +24,7 @@ export function volumeRoutes(cluster: ClassicCluster): ClassicRoute[] {
       const wanted = asObject(await body());
       // Generated here, so that the volume has the same name on all nodes.
       const { node, name } = splitName(asText(wanted['Name']) || randomBytes(32).toString('hex'));
-      const outgoing = {
-        method: 'POST',
-        path: '/volumes/create',
-        json: { ...wanted, Name: name },
-      };
+      const outgoing = { method: 'POST', path: '/volumes/create', json: { ...wanted, Name: name } };
       const answers = await cluster.requestAll(outgoing, undefined, node);
       const withEngine = answers.filter(({ status }) => status !== 501);
       requireSuccess(withEngine.length > 0 ? withEngine : answers);
@@ -53,8 +49,7 @@ export function volumeRoutes(cluster: ClassicCluster): ClassicRoute[] {
       const answers = await cluster.requestAll(outgoing, undefined, node);
       const owners = answers.filter(({ status }) => status !== 404 && status !== 501);
       if (owners.length === 0) throw noVolume(ref);
-      const failed = owners.filter(({ status }) => status >= 400);
-      if (failed.length > 0) requireSuccess(failed);
+      requireSuccess(owners.filter(({ status }) => status >= 400));
       return { kind: 'empty', status: 204 };
     }),
   ];

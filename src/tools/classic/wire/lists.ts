@@ -37,11 +37,6 @@ export function clusterContainer(one: unknown, { name, ip }: ListOrigin): JsonVa
   };
 }
 
-/** The last known entry of a container on an unreachable node. */
-export function lostContainer(container: JsonValue): JsonValue {
-  return { ...container, Status: 'Host Down' };
-}
-
 /** `GET /containers/{id}/json` with the classic Swarm's `Node` section. */
 export function clusterInspect(inspected: unknown, origin: ListOrigin): JsonValue {
   const { id, name, ip, address, cpus, memoryBytes, labels } = origin;

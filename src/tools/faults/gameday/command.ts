@@ -1,6 +1,5 @@
-import type { Command } from 'commander';
+import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { collect, SOCKET_FLAG } from '../../../cli/flags.js';
-import type { GamedayFlags } from './gameday.js';
 
 const HELP = `
 Run it on a manager, with allow-faults set on the nodes. The exit code is 1 if an assertion fails.
@@ -23,7 +22,7 @@ Examples:
   shoal gameday --print slow-disk > mine.yaml`;
 
 /** Declares `shoal gameday`. */
-export function addGamedayCommand(program: Command, setExitCode: (code: number) => void): void {
+export function addGamedayCommand(program: ShoalCommand): void {
   program
     .command('gameday')
     .description('Run scenarios of faults under load, and check assertions')
@@ -43,8 +42,5 @@ export function addGamedayCommand(program: Command, setExitCode: (code: number) 
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
     .addHelpText('after', HELP)
-    .action(async (references: readonly string[], flags: GamedayFlags) => {
-      const { runGameday } = await import('./gameday.js');
-      setExitCode(await runGameday(references, flags));
-    });
+    .action(async (names, flags) => (await import('./gameday.js')).runGameday(names, flags));
 }

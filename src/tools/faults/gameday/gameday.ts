@@ -5,8 +5,9 @@ import { printable } from '../../../base/printable.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../../../cli/error.js';
+import type { SocketFlags } from '../../../cli/flags.js';
 import { checkWritable, clientOf } from '../../../cli/flags.js';
-import { interruptedBy } from '../../../cli/foreground.js';
+import { stopOnSignals } from '../../../cli/foreground.js';
 import { formatTable, printJson } from '../../../cli/output.js';
 import { GAMEDAY_SERVICE } from '../../../model/fault-names.js';
 import { pageHtml } from '../../page/index.js';
@@ -16,7 +17,6 @@ import { pageMarkdown } from './markdown.js';
 import { failureReasons, hasPassed, reportJson, reportPage } from './report.js';
 import {
   faultsLengthMs,
-  type Overrides,
   readScenario,
   type Scenario,
   scenarioPath,
@@ -30,16 +30,10 @@ import { faultNodes } from './watch.js';
 const LEASE_MARGIN_MS = 60_000;
 const CLEANUP_MS_MAX = 15_000;
 
-export interface GamedayFlags extends Omit<Overrides, 'variables'> {
-  readonly list?: boolean;
-  readonly print?: boolean;
-  readonly check?: boolean;
-  readonly set?: readonly string[];
-  readonly html?: string;
-  readonly markdown?: string;
-  readonly json?: boolean;
-  readonly socket?: string;
-}
+export type GamedayFlags = SocketFlags<
+  'list' | 'print' | 'check' | 'short' | 'json',
+  'url' | 'service' | 'html' | 'markdown'
+> & { readonly set?: readonly string[] };
 
 /** @returns The exit code. */
 export async function runGameday(
@@ -75,9 +69,7 @@ export async function runGameday(
   }
   if (flags.check) return print('scenario OK');
 
-  const stop = new AbortController();
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
-    process.once(signal, () => stop.abort(interruptedBy(signal, `interrupted by ${signal}`)));
+  const stop = stopOnSignals('SIGINT', 'SIGTERM', 'SIGHUP');
   const startedAt = new Date().toISOString().replace(/\.\d+/, '');
   const longestMs = Math.max(
     ...scenarios.flatMap(({ steps }) => steps.map(({ faults }) => faultsLengthMs(faults))),

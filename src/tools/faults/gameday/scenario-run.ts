@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { AgentError } from '../../../base/error.js';
 import { environmentFor } from '../../../cli/client/address.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { CliError } from '../../../cli/error.js';
+import { toolFailed } from '../../../cli/error.js';
 import { exitOf } from '../../../cli/foreground.js';
 import { addFaults } from '../cli.js';
 import {
@@ -61,8 +61,7 @@ export interface ScenarioOutcome {
   readonly stoppedBy: string | undefined;
 }
 
-const failure = (message: string) =>
-  new CliError({ code: 'CLI_TOOL_FAILED', tool: 'gameday' }, message);
+const failure = (message: string) => toolFailed('gameday', message);
 
 /** The variable takes an id, because a host name may mean something to the shell. */
 const withNode = (step: ScenarioStep, variable: string, id: string): ScenarioStep => ({

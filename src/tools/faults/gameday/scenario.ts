@@ -8,7 +8,7 @@ import { Budget } from '../../../cli/compose/budget.js';
 import { formatPath, located } from '../../../cli/compose/locations.js';
 import { nameOfFile, readYamlFile } from '../../../cli/compose/yaml-file.js';
 import { specError, usage } from '../../../cli/error.js';
-import { type Assertion, parseAssertion } from '../core/assertions.js';
+import { parseAssertion } from '../core/assertions.js';
 import { FAULTS_MAX, type FaultRequest, faultRequestSchema } from '../wire/messages.js';
 import { durationOf, parseFault } from '../wire/syntax.js';
 
@@ -41,9 +41,12 @@ const schema = z.strictObject({
     .default({}),
   load: z
     .strictObject({
+      /** Without a URL, the load goes to the service that the run creates. */
       url: text.optional(),
+      /** The service whose tasks are watched. */
       service: text.optional(),
       via: text.default('@all'),
+      /** Requests per second. */
       rate: z.number().min(1).max(1000).default(50),
       timeout: text.default('2s'),
     })
@@ -52,38 +55,10 @@ const schema = z.strictObject({
   expect,
 });
 
-/** Faults, command and wait run at the same time. */
-export interface ScenarioStep {
-  readonly faults: readonly FaultRequest[];
-  readonly run: string | undefined;
-  readonly waitMs: number;
-  /** Repeats the step for these nodes. */
-  readonly each: string | undefined;
-  readonly expect: readonly Assertion[];
-}
+/** Faults, command and wait run at the same time. `each` repeats the step for its nodes. */
+export type ScenarioStep = ReturnType<typeof parseStep>;
 
-export interface ScenarioLoad {
-  /** Without a URL, the load goes to the service that the run creates. */
-  readonly url?: string | undefined;
-  /** The service whose tasks are watched. */
-  readonly service?: string | undefined;
-  readonly via: string;
-  /** Requests per second. */
-  readonly rate: number;
-  readonly timeoutMs: number;
-}
-
-export interface Scenario {
-  readonly name: string;
-  readonly description: string;
-  /** Names of the variables that it declares. */
-  readonly variables: readonly string[];
-  /** These variables are declared as `null`, and `--set` has not given them a value. */
-  readonly unset: readonly string[];
-  readonly load: ScenarioLoad;
-  readonly steps: readonly ScenarioStep[];
-  readonly expect: readonly Assertion[];
-}
+export type Scenario = ReturnType<typeof parseScenario>;
 
 export interface Overrides {
   readonly variables?: ReadonlyMap<string, string>;
@@ -114,7 +89,7 @@ export function readScenario(path: string, overrides: Overrides = {}): Scenario 
 }
 
 /** @throws CliError CLI_SPEC */
-export function parseScenario(tree: unknown, fileName: string, overrides: Overrides): Scenario {
+export function parseScenario(tree: unknown, fileName: string, overrides: Overrides) {
   const declared = validate(tree, fileName);
   const values = new Map(
     Object.entries(declared.variables).map(([name, value]) => [
@@ -138,6 +113,7 @@ export function parseScenario(tree: unknown, fileName: string, overrides: Overri
     name: file.name ?? basename(fileName).replace(/\.\w+$/, ''),
     description: file.description.trim().replaceAll('\n', ' '),
     variables: [...values.keys()],
+    /** These variables are declared as `null`, and `--set` has not given them a value. */
     unset: [...values].flatMap(([name, value]) => (value === null ? name : [])),
     load: { url, service, via: file.load.via, rate: file.load.rate, timeoutMs },
     steps: file.steps.map((step, i) => parseStep(step, `steps[${i}]`, short)),
@@ -169,16 +145,10 @@ function validate(tree: unknown, fileName: string) {
   );
 }
 
-function parseStep(
-  step: z.infer<typeof stepSchema>,
-  where: string,
-  isShort: boolean,
-): ScenarioStep {
+function parseStep(step: z.infer<typeof stepSchema>, where: string, isShort: boolean) {
   const { fault, faults: listed, wait, run, each, expect: assertions, ...flags } = step;
-  const faults = [...(fault === undefined ? [] : [{ fault }]), ...listed].map((one) => ({
-    ...flags,
-    ...one,
-  }));
+  const given = fault === undefined ? listed : [{ fault }, ...listed];
+  const faults: FaultRequest[] = given.map((one) => ({ ...flags, ...one }));
   const [flag] = Object.keys(flags);
   if (faults.length === 0 && flag !== undefined)
     throw specError(`${where}.${flag}`, "needs 'fault' or 'faults'");

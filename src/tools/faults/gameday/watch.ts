@@ -75,16 +75,11 @@ export class SwarmWatch {
 
   async #askNode(id: string, faultIds: readonly string[]): Promise<string | undefined> {
     const path = `/shoal/v1/nodes/${id}` as const;
-    const parts = await this.#client.call('POST', `${path}/faults/control`, {
-      op: 'list',
-    });
+    const parts = await this.#client.call('POST', `${path}/faults/control`, { op: 'list' });
     if (parts.some(({ fault }) => faultIds.includes(fault.id))) return 'still has the fault';
-    const {
-      managerReachable,
-      members = [],
-      paths = [],
-    } = await this.#client.call('GET', `${path}/status`);
-    if (!managerReachable) return 'has no session with a manager';
+    const status = await this.#client.call('GET', `${path}/status`);
+    const { members = [], paths = [] } = status;
+    if (!status.managerReachable) return 'has no session with a manager';
     const alive = new Set(
       members.filter(({ state }) => state === 'alive').map((member) => member.id),
     );

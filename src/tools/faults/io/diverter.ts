@@ -1,4 +1,5 @@
 import { randomInt } from 'node:crypto';
+import { attempt } from '../../../base/attempt.js';
 import { entryOf } from '../../../base/collections.js';
 import { Prng } from '../../../base/prng.js';
 import {
@@ -149,13 +150,8 @@ export class Diverter {
 const keyOf = ({ id, netnsId, scope }: TaskLink) => `${id} ${netnsId} ${scope}`;
 
 /** A path with a pid may lead to the namespace of another process by now. */
-function exists({ netns, netnsId }: TaskLink): boolean {
-  try {
-    return netns === undefined || netnsIdentity(netns) === netnsId;
-  } catch {
-    return false;
-  }
-}
+const exists = ({ netns, netnsId }: TaskLink) =>
+  netns === undefined || attempt(() => netnsIdentity(netns)) === netnsId;
 
 /** Removes the filters that a killed injector leaves on the host's links on a kernel before 6.6. */
 export function removeDiverterFilters(): Promise<void> {

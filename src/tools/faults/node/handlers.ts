@@ -1,5 +1,6 @@
 import { finished } from 'node:stream/promises';
 import * as z from 'zod';
+import { requireSwarm } from '../../../agent/swarm/swarm-view.js';
 import {
   type ApiBackend,
   json,
@@ -7,7 +8,6 @@ import {
   requireManager,
   type SwarmNodes,
 } from '../../../api/index.js';
-import { SwarmError } from '../../../model/swarm-error.js';
 import type { FaultNode } from '../core/selectors.js';
 import { addRequestSchema, controlSchema, FAULTS_MAX, partSchema } from '../wire/messages.js';
 import { invalidFault } from '../wire/syntax.js';
@@ -30,11 +30,7 @@ export function openHandlers(options: HandlerOptions): Handlers {
   const { node, nodes, backend } = options;
   const local = new NodeFaults(options);
   void local.control({ op: 'list' });
-  const active = () => {
-    if (node.active === undefined)
-      throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
-    return node.active;
-  };
+  const active = () => requireSwarm(node);
   const swarm = () => new SwarmFaults(active(), local, nodes);
   const faultNodes = (): FaultNode[] =>
     requireManager(backend)

@@ -2,13 +2,13 @@ import { lstatSync } from 'node:fs';
 import { open, rm } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { gzipSync } from 'node:zlib';
-import type { Command } from 'commander';
 import { locateAgent } from '../../../agent/host/locations.js';
 import { readJournalTail } from '../../../agent/host/log-tail.js';
 import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { printable } from '../../../base/printable.js';
 import { encodeTar } from '../../../base/tar.js';
 import { chooseAddress } from '../../../cli/client/address.js';
+import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { CliError, usage } from '../../../cli/error.js';
 import {
   addOptions,
@@ -126,12 +126,10 @@ async function report(flags: ReportFlags): Promise<void> {
 }
 
 /** Declares `shoal report`. */
-export function addReportCommand(program: Command): void {
+export function addReportCommand(program: ShoalCommand): void {
   addOptions(program.command('report'), REPORT_FLAGS)
     .description('Write an archive for a bug report, from all nodes and without secrets')
-    .addHelpText(
-      'after',
-      `\n${CONTENTS}\n\nExamples:\n  shoal report\n  shoal report --out outage.tar.gz --timeout 5m`,
-    )
+    .notes(CONTENTS)
+    .examples('shoal report', 'shoal report --out outage.tar.gz --timeout 5m')
     .action(report);
 }

@@ -38,6 +38,7 @@ export interface Gathered {
   readonly isWholeSwarm: boolean;
 }
 
+type Member = Pick<SwarmMember, 'id' | 'hostname' | 'isSelf'>;
 type Part = readonly [file: string, path: string, render: (answer: unknown) => string];
 
 const asJson = (redact: (answer: unknown) => unknown) => (answer: unknown) =>
@@ -123,11 +124,7 @@ class Gatherer {
     return kept;
   }
 
-  async addNode({
-    id,
-    hostname: name,
-    isSelf,
-  }: Pick<SwarmMember, 'id' | 'hostname' | 'isSelf'>): Promise<void> {
+  async addNode({ id, hostname: name, isSelf }: Member): Promise<void> {
     const folder = this.#chooseFolder(name);
     const prefix = isSelf ? '' : `nodes/${encodeURIComponent(id)}/`;
     for (const [at, [file, path, render]] of NODE_PARTS.entries()) {

@@ -1,8 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { type Command, Option } from 'commander';
+import { Option } from 'commander';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../cli/client/swarm-api.js';
-import { CliError, EXIT_FAILURE, usage } from '../../../cli/error.js';
+import type { ShoalCommand } from '../../../cli/command-tree.js';
+import { CliError, EXIT_FAILURE, EXIT_OK, unfinished, usage } from '../../../cli/error.js';
 import { clientOf, parseDurationFlag, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { formatValue, printJson } from '../../../cli/output.js';
 import { describeTerminal, paint } from '../../../cli/terminal/lines.js';
@@ -17,10 +18,10 @@ import { layOutStatus } from './screen.js';
 import { describeService, isSettled } from './tables.js';
 import { annotateStatus } from './tree.js';
 
-interface StatusFlags extends SocketFlags<'all' | 'brief' | 'json' | 'check' | 'wait'> {
-  readonly timeout?: string;
-  readonly ignoreWarnings?: boolean;
-}
+type StatusFlags = SocketFlags<
+  'all' | 'brief' | 'json' | 'check' | 'wait' | 'ignoreWarnings',
+  'timeout'
+>;
 
 /** An agent answers within a few seconds even without a quorum, so one that takes longer is frozen. */
 const ANSWER_MS_MAX = 15_000;
@@ -122,15 +123,12 @@ async function showStatus(flags: StatusFlags): Promise<boolean> {
   };
   if (!wait || overview !== undefined) await printStatus(client, flags, getOverview);
   if (waited.obstacle !== undefined)
-    throw new CliError(
-      { code: 'CLI_UNFINISHED' },
-      `not healthy after ${timeout}: ${waited.obstacle}`,
-    );
+    throw unfinished(`not healthy after ${timeout}: ${waited.obstacle}`);
   return !check || findProblem(await getOverview(), ignoreWarnings) === undefined;
 }
 
 /** Declares `shoal status`. */
-export function addStatusCommand(program: Command, setExitCode: (code: number) => void): void {
+export function addStatusCommand(program: ShoalCommand): void {
   program
     .command('status')
     .description('Say on one screen whether the swarm is well')
@@ -147,19 +145,13 @@ export function addStatusCommand(program: Command, setExitCode: (code: number) =
     .option('--timeout <duration>', `time limit of --wait (default: ${TIMEOUT_DEFAULT})`)
     .option('--ignore-warnings', 'let only failures count for --check and --wait')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-A manager answers for the whole swarm, any other node for itself.
-Without a terminal the output is the tree, with exact numbers and ids.
-
-Examples:
-  shoal status
-  shoal status --all
-  shoal status --check --brief
-  shoal status --wait --timeout 2m`,
+    .notes(`A manager answers for the whole swarm, any other node for itself.
+Without a terminal the output is the tree, with exact numbers and ids.`)
+    .examples(
+      'shoal status',
+      'shoal status --all',
+      'shoal status --check --brief',
+      'shoal status --wait --timeout 2m',
     )
-    .action(async (flags: StatusFlags) => {
-      if (!(await showStatus(flags))) setExitCode(EXIT_FAILURE);
-    });
+    .action(async (flags) => ((await showStatus(flags)) ? EXIT_OK : EXIT_FAILURE));
 }

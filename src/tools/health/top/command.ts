@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Argument, type Command, Option } from 'commander';
 import type { PortItem } from '../../../api/index.js';
+import type { ShoalCommand } from '../../../cli/command-tree.js';
 import { CliError, EXIT_OK, refusedWith } from '../../../cli/error.js';
 import { clientOf, parseDurationFlag, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
 import { formatTable, printJson } from '../../../cli/output.js';
@@ -138,7 +139,7 @@ const sortOption = () => new Option('--sort <column>', 'order of the rows').choi
 const intervalOption = () => new Option('--interval <duration>', 'time between samples');
 
 /** Declares `shoal top` and `shoal top services`. */
-export function addTopCommand(program: Command, setExitCode: (code: number) => void): void {
+export function addTopCommand(program: ShoalCommand): void {
   program
     .command('top')
     .description('Watch the load of services, tasks and nodes, and HTTP requests')
@@ -152,22 +153,16 @@ export function addTopCommand(program: Command, setExitCode: (code: number) => v
     .option('--once', 'print one sample, as without a terminal')
     .option('--json', 'print one sample as JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-Keys: 1 to 4 or Tab switch the table; c, m, f, e, b and n sort it, r reverses it; q quits.
+    .notes(`Keys: 1 to 4 or Tab switch the table; c, m, f, e, b and n sort it, r reverses it; q quits.
 Flows are those of published ports, not those to VIPs.
-The CPU of a task is in % of a core, that of a node in % of all.
-
-Examples:
-  shoal top
-  shoal top tasks --sort memory
-  shoal top requests --once
-  shoal top services`,
+The CPU of a task is in % of a core, that of a node in % of all.`)
+    .examples(
+      'shoal top',
+      'shoal top tasks --sort memory',
+      'shoal top requests --once',
+      'shoal top services',
     )
-    .action(async (table: TopTableName | undefined, flags: TopFlags) => {
-      setExitCode(await top(table, flags));
-    })
+    .action(top)
     .command('services')
     .description("List this node's published ports with their totals and addresses")
     .option('--once', 'print one sample of the load and requests of all services instead')
@@ -175,6 +170,6 @@ Examples:
     .addOption(sortOption().implies({ once: true }))
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText('after', '\nExamples:\n  shoal top services\n  shoal top services --once')
+    .examples('shoal top services', 'shoal top services --once')
     .action(topServices);
 }

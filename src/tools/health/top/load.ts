@@ -1,6 +1,6 @@
 /** Turns two samples into the rows of `shoal top`. A figure that no node gave is absent, and not zero. */
 import type { Usage } from '../../../model/usage.js';
-import type { Overview, RequestOverview } from '../problems/index.js';
+import type { Overview } from '../problems/index.js';
 import type { TopSample } from './sample.js';
 
 /** The flows are those of published ports. */
@@ -14,24 +14,7 @@ export interface LoadRow extends LoadFigures {
   readonly name: string;
 }
 
-export interface Load {
-  readonly services: readonly (LoadRow & { readonly running: number; readonly desired: number })[];
-  readonly tasks: readonly (LoadRow & {
-    readonly id: string;
-    readonly node: string;
-    readonly memoryLimitBytes?: number;
-  })[];
-  readonly nodes: readonly (LoadRow & {
-    readonly state: string;
-    readonly tasks?: number;
-    readonly cpuCount?: number;
-    readonly memoryTotalBytes?: number;
-  })[];
-  /** The services that have had requests through the HTTP proxy of late. */
-  readonly requests: readonly (LoadRow & RequestOverview)[];
-  /** These nodes are up, but their processor, memory and traffic are missing. */
-  readonly unmeasured: readonly string[];
-}
+export type Load = ReturnType<typeof computeLoad>;
 
 const FIGURES = [
   ...['cpuCores', 'memoryBytes', 'rxBytesPerSecond', 'txBytesPerSecond'],
@@ -49,7 +32,7 @@ export function addFigures(parts: readonly LoadFigures[]): LoadFigures {
 }
 
 /** @param before Without it the rows have no rates of flows. */
-export function computeLoad({ overview, usages }: TopSample, before: Overview | undefined): Load {
+export function computeLoad({ overview, usages }: TopSample, before: Overview | undefined) {
   const ports = ratePorts(overview, before);
   const hostnames = new Map(overview.nodes.map(({ id, name }) => [id, name]));
   const ofService = new Map<string, LoadFigures[]>(overview.services.map(({ name }) => [name, []]));
@@ -91,9 +74,11 @@ export function computeLoad({ overview, usages }: TopSample, before: Overview | 
         ...addFigures([usage ?? {}, ...(ofNode.get(id) ?? [])]),
       };
     }),
+    /** The services that have had requests through the HTTP proxy of late. */
     requests: overview.services.flatMap(({ name, requests }) =>
       requests ? { name, ...requests } : [],
     ),
+    /** These nodes are up, but their processor, memory and traffic are missing. */
     unmeasured: nodes.flatMap(({ id, name, state }) =>
       state === 'down' || usages.has(id) ? [] : name,
     ),

@@ -1,3 +1,4 @@
+import { sumOf } from '../../../base/collections.js';
 import { compareNames } from '../../../base/compare-names.js';
 import type { FullScreenView } from '../../../cli/terminal/full-screen.js';
 import {
@@ -178,7 +179,7 @@ export function layOutSummary(overview: Overview, load: Load): Line[] {
   const problem = overview.problems.find(({ severity }) => severity !== 'note');
   const total = addFigures(load.nodes);
   const sum = (key: 'cpuCount' | 'memoryTotalBytes') =>
-    load.nodes.reduce((all, node) => all + (node[key] ?? 0), 0) || undefined;
+    sumOf(load.nodes, (node) => node[key]) || undefined;
   const totals = [
     `${formatCount(total.flowsPerSecond)} flows/s, ${formatCount(total.failuresPerSecond)} failures/s, CPU `,
     shareCell(total.cpuCores, sum('cpuCount')),

@@ -5,6 +5,7 @@ import type {
   NodeJson,
   ServiceJson,
   ServiceSpecJson,
+  StoredJson,
 } from '../../../cli/client/docker-json.js';
 import { isEncryptedHere } from '../../../cli/client/docker-json.js';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
@@ -73,6 +74,8 @@ export interface PlanInput extends Swarms {
 
 type Decision = Omit<ImportStep, 'kind' | 'name'>;
 
+const step = (kind: ImportStep['kind'], name: string, rest: Decision) => ({ kind, name, ...rest });
+
 /** Decides what to create, in an order that satisfies references. Objects that exist here are kept. */
 export function planImport(input: PlanInput): ImportStep[] {
   const { source } = input;
@@ -81,11 +84,6 @@ export function planImport(input: PlanInput): ImportStep[] {
     ({ Id }) => !source.networks.some((one) => one.Id === Id),
   );
   const target = { ...input.target, networks: own };
-  const step = (kind: ImportStep['kind'], name: string, decision: Decision) => ({
-    kind,
-    name,
-    ...decision,
-  });
   const networks = source.networks
     .filter(({ Ingress, Name }) => !Ingress && !PREDEFINED_NETWORKS.has(Name))
     // An automatically chosen subnet must not take one that a later network keeps.
@@ -114,17 +112,9 @@ function create(collection: string, body: object, notes: string[] = []): Decisio
   return { action: 'create', notes, request: { path: `/${collection}/create`, body } };
 }
 
-function update(
-  collection: string,
-  { ID, Version }: NodeJson | ServiceJson,
-  body: object,
-  notes: string[],
-): Decision {
-  return {
-    action: 'update',
-    notes,
-    request: { path: `/${collection}/${ID}/update?version=${Version.Index}`, body },
-  };
+function update(collection: string, old: StoredJson, body: object, notes: string[]): Decision {
+  const path = `/${collection}/${old.ID}/update?version=${old.Version.Index}`;
+  return { action: 'update', notes, request: { path, body } };
 }
 
 function planNode({ ID, Spec }: NodeJson, input: PlanInput): Decision {

@@ -4,12 +4,6 @@ import type { NodeJson, ServiceSpecJson, TaskJson } from '../../../cli/client/do
 import { readOlderPortHolder } from '../../../model/older-texts.js';
 import { isActiveTask } from './inventory.js';
 
-export interface Readiness {
-  readonly isReady: boolean;
-  /** Says why it is of no use to wait. */
-  readonly refusal?: string | undefined;
-}
-
 /** A task in one of these states has had a node, its image and its mounts. */
 const PREPARED_STATES = ['starting', 'running', 'complete', 'failed'];
 const RUNNING_STATES = ['running', 'complete'];
@@ -24,13 +18,14 @@ export const replicasOf = (mode: ServiceSpecJson['Mode']) =>
  * @param tasks Those of the present spec.
  * @param earlier Ids of tasks that had ended before the check: their cause may be gone.
  * @param mustRun False if it is enough that the tasks could be started.
+ * @returns `refusal` says why it is of no use to wait.
  */
 export function judgeTasks(
   spec: ServiceSpecJson,
   tasks: readonly TaskJson[],
   earlier: ReadonlySet<string>,
   mustRun: boolean,
-): Readiness {
+): { readonly isReady: boolean; readonly refusal?: string } {
   const bad = tasks.find(
     ({ ID, Status: { State, Err } }) =>
       (State === 'pending' && Err) ||

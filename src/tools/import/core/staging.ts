@@ -73,13 +73,8 @@ export function withDataConstraint(
 export function withPinLabel(spec: ServiceSpecJson): ServiceSpecJson {
   const { [IMPORT_CONSTRAINT_LABEL]: before, ...others } = spec.Labels ?? {};
   const pinned = { ...spec, Labels: { ...others, 'shoal.volumes': 'pinned' } };
-  const constraints = spec.TaskTemplate.Placement?.Constraints ?? [];
-  return before === undefined
-    ? pinned
-    : withConstraints(
-        pinned,
-        constraints.filter((one) => one !== before),
-      );
+  const kept = (spec.TaskTemplate.Placement?.Constraints ?? []).filter((one) => one !== before);
+  return before === undefined ? pinned : withConstraints(pinned, kept);
 }
 
 /** Returns the spec without ports, and for an exclusive service also without tasks. */

@@ -95,7 +95,7 @@ function listRemedies(row: (fields: never) => { remedy: string }): string[] {
 }
 
 const PARSED = new Error('the command line is valid');
-const tree = (await makeProgram(['help', 'agent'], () => {})).hook('preAction', () => {
+const tree = (await makeProgram(['help', 'agent'])).hook('preAction', () => {
   throw PARSED;
 });
 

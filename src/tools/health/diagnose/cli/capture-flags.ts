@@ -1,6 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { parseBytes, parseDuration } from '../../../../cli/compose/units.js';
 import { usage } from '../../../../cli/error.js';
+import type { SocketFlags } from '../../../../cli/flags.js';
 import {
   CAPTURE_MS_MAX,
   type CaptureRequest,
@@ -8,17 +9,12 @@ import {
   SNAP_BYTES_MAX,
 } from '../index.js';
 
-export interface CaptureFlags {
+export interface CaptureFlags
+  extends SocketFlags<never, 'out' | 'nodes' | 'filter' | 'count' | 'snapLength'> {
   readonly network: string;
-  readonly out?: string;
-  readonly nodes?: string;
   readonly endpoint?: string[];
-  readonly filter?: string;
   readonly for: string;
-  readonly count?: string;
   readonly maxSize: string;
-  readonly snapLength?: string;
-  readonly socket?: string;
 }
 
 const PACKETS_MAX = 1e9;

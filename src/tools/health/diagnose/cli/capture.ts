@@ -4,8 +4,9 @@ import { Writable } from 'node:stream';
 import { parseJson } from '../../../../base/json.js';
 import { printable } from '../../../../base/printable.js';
 import { AgentClient } from '../../../../cli/client/agent-client.js';
-import { CliError, EXIT_FAILURE, EXIT_OK } from '../../../../cli/error.js';
+import { EXIT_FAILURE, EXIT_OK, specError } from '../../../../cli/error.js';
 import { clientOf } from '../../../../cli/flags.js';
+import { stopOnSignals } from '../../../../cli/foreground.js';
 import { isReaderGone } from '../../../../cli/standard-streams.js';
 import { CaptureFile } from '../core/capture-file.js';
 import { BATCH_BYTES_MAX, type CaptureBatch, captureBatch } from '../index.js';
@@ -78,9 +79,8 @@ export async function capture(flags: CaptureFlags): Promise<number> {
   const { request, limits, path } = readCaptureFlags(flags);
   const local = clientOf(flags);
   const nodes = nodesOf(await fetchNodes(local), flags.nodes);
-  const stop = new AbortController();
+  const stop = stopOnSignals('SIGINT', 'SIGTERM', 'SIGHUP');
   setMaxListeners(0, stop.signal);
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => stop.abort());
   const client = new AgentClient(local.socketPath, STEP_MS_MAX, stop.signal);
   const query = new URLSearchParams({ request: JSON.stringify(request) });
   const file = new CaptureFile(limits);
@@ -105,13 +105,11 @@ export async function capture(flags: CaptureFlags): Promise<number> {
       if (output.error === undefined) answered(node);
       if (file.isFull || output.error !== undefined) stop.abort();
     });
-    await client
-      .download(`/shoal/v1/nodes/${node.id}/capture?${query}`, reader, () => {})
-      .catch((error) => {
-        if (stop.signal.aborted) return;
-        answered(node);
-        throw error;
-      });
+    await client.download(`/shoal/v1/nodes/${node.id}/capture?${query}`, reader).catch((error) => {
+      if (stop.signal.aborted) return;
+      answered(node);
+      throw error;
+    });
   });
   if (started.size === 0) {
     for (const error of errors.values()) throw error;
@@ -120,10 +118,7 @@ export async function capture(flags: CaptureFlags): Promise<number> {
   await output.write(file.finish());
   if (isReaderGone(output.error)) return EXIT_OK;
   if (output.error !== undefined)
-    throw new CliError(
-      { code: 'CLI_SPEC', where: '--out' },
-      `cannot write the capture (${output.error.message}): choose another --out`,
-    );
+    throw specError('', `cannot write the capture (${output.error.message}): choose another --out`);
   for (const [{ hostname }, { message }] of errors)
     tell(`Packets of ${hostname} are missing: ${message}`);
   if (file.links === 0) tell('No endpoint was captured: check --network, --nodes and --endpoint.');

@@ -1,14 +1,14 @@
-import { type Command, Option } from 'commander';
+import { Option } from 'commander';
+import type { ShoalCommand } from '../../../../cli/command-tree.js';
 import { collect, SOCKET_FLAG } from '../../../../cli/flags.js';
 
 const NODES_FLAG = [
   '--nodes <list>',
   'only these nodes: names or ids, separated by commas',
 ] as const;
-const examples = (...lines: string[]) => `\nExamples:\n  ${lines.join('\n  ')}`;
 
 /** Declares `shoal doctor`, `shoal trace` and `shoal capture`. */
-export function addDiagnoseCommands(program: Command, setExitCode: (code: number) => void): void {
+export function addDiagnoseCommands(program: ShoalCommand): void {
   program
     .command('doctor')
     .description('Find problems of nodes and of the paths between them, and name the remedies')
@@ -19,8 +19,8 @@ export function addDiagnoseCommands(program: Command, setExitCode: (code: number
     .option('--data-dir <path>', "the agent's data folder, if no agent runs")
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText('after', examples('shoal doctor', 'shoal doctor --nodes node1,node4 --json'))
-    .action(async (flags) => setExitCode(await (await import('./doctor.js')).doctor(flags)));
+    .examples('shoal doctor', 'shoal doctor --nodes node1,node4 --json')
+    .action(async (flags) => (await import('./doctor.js')).doctor(flags));
   program
     .command('trace')
     .description('Follow one TCP connection to a service through name, VIP, node and task')
@@ -37,13 +37,8 @@ export function addDiagnoseCommands(program: Command, setExitCode: (code: number
     .option('--http <path>', 'also send an HTTP GET request')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      examples('shoal trace web --from node2', 'shoal trace web:8080 --published --http /health'),
-    )
-    .action(async (service, flags) =>
-      setExitCode(await (await import('./trace.js')).trace(service, flags)),
-    );
+    .examples('shoal trace web --from node2', 'shoal trace web:8080 --published --http /health')
+    .action(async (service, flags) => (await import('./trace.js')).trace(service, flags));
   program
     .command('capture')
     .description("Write a network's packets on all nodes to a pcapng file, with names")
@@ -60,12 +55,9 @@ export function addDiagnoseCommands(program: Command, setExitCode: (code: number
     .option('--max-size <size>', 'stop at this size', '1g')
     .option('--snap-length <bytes>', 'keep only the start of each packet')
     .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      examples(
-        'shoal capture --network mesh --for 10s -w mesh.pcapng',
-        "shoal capture --network mesh --filter 'tcp port 80' -w - | tshark -N n -r -",
-      ),
+    .examples(
+      'shoal capture --network mesh --for 10s -w mesh.pcapng',
+      "shoal capture --network mesh --filter 'tcp port 80' -w - | tshark -N n -r -",
     )
-    .action(async (flags) => setExitCode(await (await import('./capture.js')).capture(flags)));
+    .action(async (flags) => (await import('./capture.js')).capture(flags));
 }

@@ -6,6 +6,7 @@ import { parseAgentAddress } from '../../../../cli/client/address.js';
 import { type AgentClient, ignoreNotFound } from '../../../../cli/client/agent-client.js';
 import { adviseOnUnreachable } from '../../../../cli/client/unreachable.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js';
+import type { SocketFlags } from '../../../../cli/flags.js';
 import { clientOf } from '../../../../cli/flags.js';
 import { printJson } from '../../../../cli/output.js';
 import { createProblem } from '../../../../model/problem-texts.js';
@@ -36,15 +37,7 @@ import {
   selectProbedNodes,
 } from './nodes.js';
 
-interface DoctorFlags {
-  readonly nodes?: string;
-  readonly local?: boolean;
-  readonly strict?: boolean;
-  readonly config?: string;
-  readonly dataDir?: string;
-  readonly json?: boolean;
-  readonly socket?: string;
-}
+type DoctorFlags = SocketFlags<'local' | 'strict' | 'json', 'nodes' | 'config' | 'dataDir'>;
 
 export interface DoctorReport {
   /** The list that `shoal status` shows. Each entry is also among the findings, or among their effects. */

@@ -1,6 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { printable } from '../../../../base/printable.js';
 import { EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js';
+import type { SocketFlags } from '../../../../cli/flags.js';
 import { clientOf } from '../../../../cli/flags.js';
 import { findNode } from '../../../../cli/node-reference.js';
 import { printJson } from '../../../../cli/output.js';
@@ -25,15 +26,7 @@ import {
   type SwarmMember,
 } from './nodes.js';
 
-interface TraceFlags {
-  readonly from?: string;
-  readonly as?: string;
-  readonly network?: string;
-  readonly published?: boolean;
-  readonly http?: string;
-  readonly json?: boolean;
-  readonly socket?: string;
-}
+type TraceFlags = SocketFlags<'published' | 'json', 'from' | 'as' | 'network' | 'http'>;
 
 export async function trace(target: string, flags: TraceFlags): Promise<number> {
   const [, service, port] = /^([^:]+)(?::([1-9]\d*))?$/.exec(target) ?? [];

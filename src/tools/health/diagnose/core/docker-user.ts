@@ -1,9 +1,5 @@
-/**
- * Docker's published ports pass FORWARD, where operators close them in the chain DOCKER-USER. Shoal's pass INPUT. This
- * module runs the first packets of some clients through both chains, and words the rules that INPUT lacks.
- */
-import ipaddr from 'ipaddr.js';
-import { entryOf } from '../../../../base/collections.js';
+import { chunks, entryOf } from '../../../../base/collections.js';
+import { isInSubnet } from '../../../../base/ip-address.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
 import type { ExposedPort } from '../wire/doctor.js';
@@ -122,7 +118,7 @@ function clientsOf({ program, table, link }: DockerUserFacts): Client[] {
         source: read('-s')?.split('/')[0] ?? stranger.source,
         traits: met.filter(({ option }) => option !== '-i' && option !== '-s').map(traitOf),
       };
-      if (!CONTAINER_LINKS.test(client.link) && !isInSubnet(client.source, CONTAINER_RANGE))
+      if (!CONTAINER_LINKS.test(client.link) && !isAmong(client.source, CONTAINER_RANGE))
         clients.set(JSON.stringify(client), client);
     }
   return [...clients.values()];
@@ -130,12 +126,10 @@ function clientsOf({ program, table, link }: DockerUserFacts): Client[] {
 
 const traitOf = ({ option, values }: RuleMatch) => [option, ...values].join(' ');
 
-function isInSubnet(address: string, cidr: string): boolean {
+function isAmong(address: string, cidr: string): boolean {
   // Most rules of a large table block single addresses, and parsing is slow.
   if (cidr.endsWith('/32') && !cidr.includes(':')) return cidr === `${address}/32`;
-  if (!ipaddr.isValid(address) || !ipaddr.isValidCIDR(cidr)) return false;
-  const [parsed, subnet] = [ipaddr.parse(address), ipaddr.parseCIDR(cidr)];
-  return parsed.kind() === subnet[0].kind() && parsed.match(subnet);
+  return isInSubnet(address, cidr);
 }
 
 const isLink = (name: string, pattern: string) =>
@@ -156,7 +150,7 @@ const hasState: Test = ({ isForwarded }, list) =>
 /** The conditions that do not depend on the client. */
 const PACKET_TESTS = new Map<string, Test>([
   ['-p', ({ protocol }, name) => name === protocol],
-  ['-d', ({ destination }, cidr) => isInSubnet(destination, cidr)],
+  ['-d', ({ destination }, cidr) => isAmong(destination, cidr)],
   [
     '-o',
     ({ isForwarded }, name) =>
@@ -187,7 +181,7 @@ function matchesClient({ conditions }: IptablesRule, { link, source, traits }: C
   return conditions.filter(isAboutClient).every((condition) => {
     const { option, values, isNegated, module } = condition;
     if (option === '-i') return isLink(link, values[0] ?? '') !== isNegated;
-    if (option === '-s') return isInSubnet(source, values[0] ?? '') !== isNegated;
+    if (option === '-s') return isAmong(source, values[0] ?? '') !== isNegated;
     // A single packet is within every rate.
     return module === 'limit' || traits.includes(traitOf(condition)) !== isNegated;
   });
@@ -266,10 +260,4 @@ function commandsOf(
     ...rules.map((rule) => `${program} -A ${chain} ${rule.join(' ')}`),
     ...insert(['-j', chain]),
   ];
-}
-
-function chunks<Item>(items: readonly Item[], size: number): Item[][] {
-  return Array.from({ length: Math.ceil(items.length / size) }, (_, index) =>
-    items.slice(index * size, (index + 1) * size),
-  );
 }

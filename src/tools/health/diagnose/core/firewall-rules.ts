@@ -29,66 +29,57 @@ export function allowRemedy(blocker: Blocker, traffic: Traffic): string {
       ? `allow the traffic in the zone or policy of firewalld that has the chain ${chain}`
       : run([...changes, '--reload'].map((one) => `firewall-cmd ${one}`));
   }
+  const matches = matchesOf(traffic);
+  const ufw = (verb: string) =>
+    run([`ufw ${traffic.kind === 'egress' ? 'route ' : ''}${verb} ${matches.ufw}`]);
   // ufw appends a rule, which would follow the operator's own rule that drops.
   if (manager === 'ufw' && /^ufw6?-user-/.test(chain))
-    return `${run([ufwCommand(traffic, true)])}; if ufw skips it because a rule denies exactly this, leave out "prepend"`;
-  if (manager === 'ufw') return run([ufwCommand(traffic, false)]);
+    return `${ufw('prepend allow')}; if ufw skips it because a rule denies exactly this, leave out "prepend"`;
+  if (manager === 'ufw') return ufw('allow');
   // Append the rule if possible, so that the operator's exceptions still apply.
   if (program !== undefined) {
     const start = `${program}${table === 'filter' ? '' : ` -t ${table}`} ${isPolicy ? '-A' : '-I'}`;
-    const rules = iptablesMatches(traffic).map((one) => `${start} ${word(chain)} ${one} -j ACCEPT`);
+    const rules = matches.iptables.map((one) => `${start} ${word(chain)} ${one} -j ACCEPT`);
     return `${run(rules)}, and save the rules`;
   }
   const start = `nft ${isPolicy ? 'add' : 'insert'} rule ${family} ${word(table)} ${word(chain)}`;
-  const rules = nftMatches(traffic).map((match) => `${start} ${match} accept`);
+  const rules = matches.nft.map((match) => `${start} ${match} accept`);
   return `${run(rules)}, and add the same to that chain in nftables.conf`;
 }
 
 /** A name with characters that a shell interprets is left for the operator to fill in. */
 export const word = (name: string) => (/^[\w./:-]+$/.test(name) ? name : 'NAME');
 
-function nftMatches(traffic: Traffic): string[] {
-  const replies = 'ct state established,related';
-  switch (traffic.kind) {
-    case 'egress':
-      return [`iifname ${EGRESS}`, `oifname ${EGRESS} ${replies}`];
-    case 'to_tasks':
-      return [`oifname ${INGRESS}`];
-    case 'from_tasks':
-      return [`iifname ${INGRESS} ${replies}`];
-    default:
-      return [`${traffic.protocol} dport ${traffic.port}`];
-  }
-}
+const NFT_REPLIES = 'ct state established,related';
 
-function iptablesMatches(traffic: Traffic): string[] {
-  const replies = '-m conntrack --ctstate ESTABLISHED,RELATED';
-  switch (traffic.kind) {
-    case 'egress':
+/** Returns the traffic in the terms of each program. ufw and firewalld allow replies by themselves. */
+function matchesOf(traffic: Traffic): { nft: string[]; iptables: string[]; ufw: string } {
+  if ('port' in traffic) {
+    const { kind, protocol, port } = traffic;
+    return {
+      nft: [`${protocol} dport ${port}`],
+      iptables: [`-p ${protocol} --dport ${port}`],
+      ufw: `${kind === 'out' ? 'out ' : ''}${port}/${protocol}`,
+    };
+  }
+  return {
+    egress: {
+      nft: [`iifname ${EGRESS}`, `oifname ${EGRESS} ${NFT_REPLIES}`],
       // Shoal's own rules drop all but replies, and a rule without matches can be saved by nft too.
-      return [`-i ${EGRESS}`, `-o ${EGRESS}`];
-    case 'to_tasks':
-      return [`-o ${INGRESS}`];
-    case 'from_tasks':
-      return [`-i ${INGRESS} ${replies}`];
-    default:
-      return [`-p ${traffic.protocol} --dport ${traffic.port}`];
-  }
-}
-
-/** ufw and firewalld allow replies by themselves. */
-function ufwCommand(traffic: Traffic, isFirst: boolean): string {
-  const allow = isFirst ? 'prepend allow' : 'allow';
-  switch (traffic.kind) {
-    case 'egress':
-      return `ufw route ${allow} in on ${EGRESS}`;
-    case 'to_tasks':
-      return `ufw ${allow} out on ${INGRESS}`;
-    case 'from_tasks':
-      return `ufw ${allow} in on ${INGRESS}`;
-    default:
-      return `ufw ${allow} ${traffic.kind === 'out' ? 'out ' : ''}${traffic.port}/${traffic.protocol}`;
-  }
+      iptables: [`-i ${EGRESS}`, `-o ${EGRESS}`],
+      ufw: `in on ${EGRESS}`,
+    },
+    to_tasks: {
+      nft: [`oifname ${INGRESS}`],
+      iptables: [`-o ${INGRESS}`],
+      ufw: `out on ${INGRESS}`,
+    },
+    from_tasks: {
+      nft: [`iifname ${INGRESS} ${NFT_REPLIES}`],
+      iptables: [`-i ${INGRESS} -m conntrack --ctstate ESTABLISHED,RELATED`],
+      ufw: `in on ${INGRESS}`,
+    },
+  }[traffic.kind];
 }
 
 /** A zone's own chain ends with its target. Other chains hold rules that the operator wrote in order to drop. */

@@ -55,11 +55,11 @@ export function idleChecks({ dataDir, gossipPort }: AgentConfig, mayHoldPorts: b
       if (mayHoldPorts) return [];
       const control =
         swarm?.manager === false ? undefined : (swarm?.listen.port ?? CONTROL_PORT_DEFAULT);
-      return takenPorts({
-        data: (await savedDataPathPort(dataDir)) ?? DATA_PORT_DEFAULT,
-        gossip: gossipPort,
+      return takenPorts(
+        (await savedDataPathPort(dataDir)) ?? DATA_PORT_DEFAULT,
+        gossipPort,
         control,
-      });
+      );
     },
     async certificates() {
       const identity = await loadIdentity(dataDir, { unwrap: undefined });

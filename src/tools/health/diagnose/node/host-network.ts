@@ -128,19 +128,8 @@ async function isTaken(protocol: 'tcp' | 'udp', port: number): Promise<boolean> 
   }
 }
 
-export interface AgentPorts {
-  readonly data: number;
-  readonly gossip: number;
-  /** A worker has no control port. */
-  readonly control: number | undefined;
-}
-
-/** Finds other users of the agent's ports, on a host whose agent has not opened them. */
-export async function takenPorts({
-  data,
-  gossip,
-  control,
-}: AgentPorts): Promise<DetectedProblem[]> {
+/** Finds other users of the agent's ports, on a host whose agent has not opened them. A worker has no control port. */
+export async function takenPorts(data: number, gossip: number, control: number | undefined) {
   const devices = (await ip('-details link show up type vxlan')).filter(
     ({ linkinfo }) => linkinfo?.info_data?.port === data,
   );

@@ -1,11 +1,12 @@
 import type * as z from 'zod';
 import type { Log } from '../../../../agent/host/log.js';
 import type { SwarmParts } from '../../../../agent/swarm/swarm-view.js';
+import { requireSwarm } from '../../../../agent/swarm/swarm-view.js';
 import { json, type Reply } from '../../../../api/index.js';
 import { AgentError } from '../../../../base/error.js';
 import { parseJson } from '../../../../base/json.js';
 import { createProblem } from '../../../../model/problem-texts.js';
-import { invalidRequest, SwarmError } from '../../../../model/swarm-error.js';
+import { invalidRequest } from '../../../../model/swarm-error.js';
 import type { Overviews } from '../../problems/node/overviews.js';
 import {
   captureRequest,
@@ -131,8 +132,6 @@ export class Steps {
   }
 
   get #swarm(): SwarmParts {
-    const { active } = this.#context.node;
-    if (active !== undefined) return active;
-    throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
+    return requireSwarm(this.#context.node);
   }
 }

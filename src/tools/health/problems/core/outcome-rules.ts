@@ -22,6 +22,7 @@ export const UNPROVEN_MS = 3_600_000;
 
 /** A `verdict` takes the place of slices if the node has judged: the ports of release 0.5, and the proxy's stalled requests. */
 type Entry = ReportedOutcomes & { readonly node: NodeFacts; readonly verdict?: Streak };
+type Judged = Omit<Streak, 'lastAgeMs' | 'lead'>;
 type Found = { readonly node: NodeFacts; readonly streak: Streak };
 type Entries = readonly [Entry, ...Entry[]];
 
@@ -31,7 +32,7 @@ function listEntries({ nodes, services }: RuleContext): Entry[] {
     name: string,
     way: Way,
     port: number,
-    streak: Omit<Streak, 'lastAgeMs' | 'lead'>,
+    streak: Judged,
   ): Entry => {
     const subject = services.find((service) => service.name === name)?.id ?? '';
     const verdict = { ...streak, lastAgeMs: -Infinity, lead: Infinity };
@@ -126,11 +127,9 @@ function judgeWay(
     ({ node, streak }) =>
       (node.reportAtMs ?? atMs) - streak.lastAgeMs >= changedMs || changedMs > atMs,
   );
+  const direct = all.filter(({ way }) => way !== 'name');
   const isStarting =
-    !hasSeen(
-      all.filter(({ way }) => way !== 'name'),
-      'connected',
-    ) &&
+    !hasSeen(direct, 'connected') &&
     service.desired > 0 &&
     startsMs.every((ms) => atMs - ms < START.ranMs);
   const problem = conclude(context, found, word, isStarting ? START.ms : undefined);
@@ -193,14 +192,9 @@ const failingPorts = outcomeRule((context, service, all) =>
         published && task && protocol === 'tcp' && published.publishMode === 'ingress'
           ? { ...published, ...explainMismatch({ name: service.name, port: published, task }) }
           : undefined;
+      const fields = { ...failing, service, key, port, mismatch };
       return {
-        ...createOutcomeProblem('port_failing', {
-          ...failing,
-          service,
-          key,
-          port,
-          mismatch,
-        }),
+        ...createOutcomeProblem('port_failing', fields),
         explains: [`clients ${service.id}`],
       };
     }),

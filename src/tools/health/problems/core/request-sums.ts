@@ -10,20 +10,17 @@ import type { Facts } from './facts.js';
 /** Returns the recent requests through all proxies, by the name of their service. */
 export function sumRequests({ nodes }: Pick<Facts, 'nodes'>): Map<string, RequestOverview> {
   const all = nodes.flatMap(({ report }) => report?.requests ?? []);
-  return new Map(
-    Array.from(
-      groupBy(all, ({ service }) => service),
-      ([service, parts]) => {
-        const { counts, denied, stalled, latency } = parts.reduce(addRequests);
-        const perSecond = (1000 * sum(Object.values(counts))) / RECENT_REQUESTS_MS;
-        const quantiles = sum(latency) > 0 && {
-          p50Ms: estimateQuantileMs(latency, 0.5),
-          p99Ms: estimateQuantileMs(latency, 0.99),
-        };
-        return [service, { counts, denied, stalled, perSecond, ...quantiles }];
-      },
-    ),
-  );
+  const sums = new Map<string, RequestOverview>();
+  for (const [service, parts] of groupBy(all, (one) => one.service)) {
+    const { counts, denied, stalled, latency } = parts.reduce(addRequests);
+    const perSecond = (1000 * sum(Object.values(counts))) / RECENT_REQUESTS_MS;
+    const quantiles = sum(latency) > 0 && {
+      p50Ms: estimateQuantileMs(latency, 0.5),
+      p99Ms: estimateQuantileMs(latency, 0.99),
+    };
+    sums.set(service, { counts, denied, stalled, perSecond, ...quantiles });
+  }
+  return sums;
 }
 
 const sum = (counts: readonly number[]) => counts.reduce((a, b) => a + b, 0);

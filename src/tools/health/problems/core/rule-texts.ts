@@ -313,14 +313,8 @@ export const createSwarmProblem = defineProblems({
   }),
   'tasks_missing/given_up': (f: OfTask) =>
     givenUp(f.service, `failed (${describeEnd(f, f.task)})`, adviseOnFailure(f)),
-  'tasks_missing/stopped': ({
-    service,
-    hasDevices,
-  }: {
-    service: ServiceFacts;
-    hasDevices: boolean;
-  }) =>
-    hasDevices
+  'tasks_missing/stopped': ({ service, ...f }: { service: ServiceFacts; hasDevices: boolean }) =>
+    f.hasDevices
       ? givenUp(
           service,
           'was stopped, as for the loss of a device',

@@ -244,7 +244,7 @@ const missingTasks = serviceRule((service, context) => {
     .flatMap((slot) => findGap(context, service, slot, isDue) ?? [])
     .sort((a, b) => a.sinceMs - b.sinceMs);
   const [first] = gaps;
-  if (first === undefined) return findShortage(context, service, slots);
+  if (first === undefined) return findShortage(context, service, slots, empty);
   const wanted = Math.max(desired, running + gaps.length);
   return {
     ...createSwarmProblem('tasks_missing/gaps', { service, running, wanted, gaps }),
@@ -260,11 +260,11 @@ function findShortage(
   context: RuleContext,
   service: ServiceFacts,
   slots: readonly Slot[],
+  empty: readonly Slot[],
 ): DetectedProblem | undefined {
   const { id, stored, desired } = service;
   if (stored?.spec.mode.kind !== 'replicated' || context.findCause([`service ${id}`]))
     return undefined;
-  const empty = slots.filter((slot) => !slot.some((task) => isServing(context, task)));
   const short = empty.filter(([last]) => last.status.state !== 'complete' || hasFailed(last));
   const starts = short.map((slot) => {
     const ran = slot.find((task) => task.runningAtMs !== undefined);
@@ -281,14 +281,9 @@ function findShortage(
   // Times from a clock that was ahead say nothing, so the first sighting counts.
   const isDated = sinceMs - context.atMs < SKEW_MS_MAX;
   if (isDated && context.atMs - sinceMs < DURATION_MS_MIN.start) return undefined;
-  const running = slots.length - empty.length;
+  const [running, task] = [slots.length - empty.length, short[0]?.[0]];
   return {
-    ...createSwarmProblem('tasks_missing/short', {
-      context,
-      service,
-      running,
-      task: short[0]?.[0],
-    }),
+    ...createSwarmProblem('tasks_missing/short', { context, service, running, task }),
     severity: judgeLoss(service, running),
     since: isDated ? exactly(context, sinceMs) : undefined,
     durationMsMin: DURATION_MS_MIN.start,

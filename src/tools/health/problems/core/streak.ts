@@ -1,5 +1,5 @@
 /** Decides whether clients mostly fail. Every way to a service, and everything that tasks need, is judged here (ADR 63). */
-import { addCounts, groupBy } from '../../../../base/collections.js';
+import { addCounts, groupBy, sumOf } from '../../../../base/collections.js';
 import {
   FAILED_EXCHANGES,
   FAILED_OPENINGS,
@@ -75,7 +75,7 @@ function findInStage(
     .map(({ ageMs, counts }) => ({
       ageMs,
       counts,
-      failures: sum(failed, (outcome) => counts[outcome]),
+      failures: sumOf(failed, (outcome) => counts[outcome]),
       served: countServed(counts),
     }))
     .filter(({ failures, served }) => failures + served > 0);
@@ -86,15 +86,15 @@ function findInStage(
     if (votes <= lead - SEPARATING_SLICES) break;
   }
   const streak = slices.slice(0, length);
-  const failures = sum(streak, (slice) => slice.failures);
+  const failures = sumOf(streak, (slice) => slice.failures);
   if (failures < FAILURES_MIN) return undefined;
   const lastAgeMs = streak.find((slice) => slice.failures > slice.served)?.ageMs ?? 0;
   if (lastAgeMs > OVER_MS[streak[0]?.served ? 'served' : 'idle']) return undefined;
-  const total = (outcome: FailedOutcome) => sum(streak, ({ counts }) => counts[outcome]);
+  const total = (outcome: FailedOutcome) => sumOf(streak, ({ counts }) => counts[outcome]);
   return {
     outcome: failed.reduce((a, b) => (total(b) > total(a) ? b : a)),
     failures,
-    attempts: failures + sum(streak, ({ served }) => served),
+    attempts: failures + sumOf(streak, ({ served }) => served),
     firstAgeMs: streak.at(-1)?.ageMs ?? 0,
     lastAgeMs,
     lead,
@@ -115,6 +115,3 @@ export const joinStreaks = (streaks: readonly Streak[]): Streak =>
 /** A burst of failures, as in a restart or a scan, is no outage. */
 export const isLasting = ({ firstAgeMs, lastAgeMs, lead }: Streak, spanMsMin = LASTING.ms) =>
   lead >= LASTING.lead && firstAgeMs - lastAgeMs >= spanMsMin;
-
-const sum = <Item>(items: readonly Item[], read: (item: Item) => number | undefined) =>
-  items.reduce((total, item) => total + (read(item) ?? 0), 0);

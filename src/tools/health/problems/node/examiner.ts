@@ -11,16 +11,14 @@ import { NodeReporter } from './node-report.js';
 import { NodeSample } from './node-sample.js';
 import type { ReportSources } from './sources.js';
 import { SURVEY_MS_MAX, Survey, type SurveyRequest } from './survey.js';
+import type { Gathering } from './swarm-facts.js';
 import { gatherFacts } from './swarm-facts.js';
 
 const SHARED_MS = 1000;
 
-export interface Question {
+export interface Question extends Pick<Gathering, 'isThorough' | 'chosen'> {
   /** The paths and ports of the answer may be incomplete. Its problems are the same. */
   readonly isBrief?: boolean;
-  /** `Gathering` describes these two. */
-  readonly isThorough?: boolean;
-  readonly chosen?: ReadonlySet<string> | undefined;
   /** `Overviews.get` describes it. */
   readonly disclose?: ((error: string) => string) | undefined;
 }
@@ -62,17 +60,10 @@ export class Examiner {
     return this.#gatherAnew({ isBrief: true });
   }
 
-  #gatherAnew({ isBrief = false, isThorough = false, chosen }: Question): Promise<Facts> {
-    const { survey } = isBrief ? this.#brief : this.#full;
-    const own = this.reporter.report(isBrief);
-    return gatherFacts({
-      sources: this.#sources,
-      own,
-      survey,
-      sample: this.#sample,
-      isThorough,
-      chosen,
-    });
+  #gatherAnew(question: Question): Promise<Facts> {
+    const { survey } = question.isBrief ? this.#brief : this.#full;
+    const own = this.reporter.report(question.isBrief === true);
+    return gatherFacts({ ...question, sources: this.#sources, own, survey, sample: this.#sample });
   }
 
   #gather(question: Question): Promise<Facts> {

@@ -1,10 +1,12 @@
 import { existsSync } from 'node:fs';
+import type { AddressLink } from '../../../../agent/host/own-links.js';
 import { NATIVE_PARTS, nativePart } from '../../../../base/io/package-root.js';
 import { labelWarnings } from '../../../../model/label-problems.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
 import { diskProblems, engineProblems, nativeProblems } from '../../diagnose/index.js';
 import { measureRoom } from '../../diagnose/node/disk.js';
+import { isPlainWord } from '../index.js';
 import { checkApiCertificate } from './certificates.js';
 import type { ReportSources } from './sources.js';
 
@@ -48,4 +50,15 @@ function checkState({ node }: ReportSources): DetectedProblem | undefined {
   const { state, error } = node.describe();
   if (state === 'inactive' || state === 'locked') return createProblem(`swarm_state/${state}`);
   return node.failure?.problem ?? createProblem('swarm_state/pending', { error });
+}
+
+/** Says why the link with one of this node's addresses carries no packet. */
+export function checkLink({ address, name, link, lostCidr }: AddressLink): DetectedProblem[] {
+  const fields = { name, address, word: isPlainWord(name) ? name : 'LINK' };
+  if (link === undefined) return [createProblem('link_down/gone', fields)];
+  // The address is checked last: a link that goes down loses its IPv6 addresses, and DHCP follows the carrier.
+  if (!link.isUp) return [createProblem('link_down/down', fields)];
+  if (!link.hasCarrier) return [createProblem('link_down/no_carrier', fields)];
+  if (lostCidr === undefined) return [];
+  return [createProblem('link_down/no_address', { ...fields, lostCidr })];
 }

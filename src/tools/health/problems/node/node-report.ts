@@ -16,8 +16,7 @@ import {
   reportOutcomes,
   reportPort,
 } from '../index.js';
-import { findHostProblems } from './host-problems.js';
-import { checkLink } from './link-problems.js';
+import { checkLink, findHostProblems } from './host-problems.js';
 import { ListenWatch } from './listen-watch.js';
 import { OomWatch } from './oom-watch.js';
 import { gatherOutcomes } from './outcomes.js';

@@ -1,6 +1,6 @@
 import { networkInterfaces } from 'node:os';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
+import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import { listOutsideAttempts, listUnlistedFlows } from '../../../../dataplane/host/index.js';
 import { DESTINATIONS_MIN, OutcomeTable, type PortOutcomes } from '../../../../model/outcomes.js';
 
@@ -11,11 +11,8 @@ const PENDING_MS = 1000;
 
 /** Returns what the clients on this node have got lately, and what its tasks have got from the outside. */
 export async function gatherOutcomes(swarm: SwarmView<'data'>): Promise<PortOutcomes[]> {
-  const ofProcess = await Promise.race([
-    swarm.data.call('outcomes').catch(() => []),
-    delay(WAIT_MS_MAX, [], { ref: false }),
-  ]);
-  return [...ofProcess, ...readOutside(swarm)];
+  const asked = swarm.data.call('outcomes').catch(() => []);
+  return [...((await waitAtMost(WAIT_MS_MAX, asked)) ?? []), ...readOutside(swarm)];
 }
 
 type Attempt = ReturnType<typeof listOutsideAttempts>[number];

@@ -63,14 +63,8 @@ export class Overviews {
   }
 
   async #list(): Promise<ProblemList> {
-    const {
-      state: _,
-      nodes,
-      services,
-      ports,
-      addresses,
-      ...list
-    } = await this.#answer({ isBrief: true });
+    const overview = await this.#answer({ isBrief: true });
+    const { state: _, nodes, services, ports, addresses, ...list } = overview;
     this.#last = { list, atMs: performance.now() };
     return list;
   }

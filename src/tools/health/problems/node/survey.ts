@@ -1,4 +1,5 @@
-import { setTimeout as delay } from 'node:timers/promises';
+import { entryOf } from '../../../../base/collections.js';
+import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import { askNodes } from '../../../../model/io/ask-nodes.js';
 import { type NodeFacts, nodeReport, readOlderStatus } from '../index.js';
 
@@ -40,11 +41,9 @@ export class Survey {
   async ask(nodeIds: readonly string[], isThorough = false): Promise<Map<string, SurveyAnswer>> {
     clearTimeout(this.#forget);
     this.#forget = setTimeout(() => this.#entries.clear(), 4 * KEEP_MS).unref();
-    const entries = nodeIds.map((id) => {
-      const entry = this.#entries.get(id) ?? { isSilent: false };
-      this.#entries.set(id, entry);
-      return [id, entry] as const;
-    });
+    const entries = nodeIds.map(
+      (id) => [id, entryOf(this.#entries, id, (): Entry => ({ isSilent: false }))] as const,
+    );
     const ageOf = ({ answer }: Entry) => performance.now() - (answer?.atMs ?? -Infinity);
     const due = entries
       .filter(([, entry]) => entry.pending === undefined && (isThorough || ageOf(entry) > REUSE_MS))
@@ -53,22 +52,11 @@ export class Survey {
     const starts = due.map(([id, entry]) => ({ id, start: this.#prepare(id, entry) }));
     void askNodes(starts, ({ start }) => start());
     const awaited = entries.flatMap(([, entry]) => (isThorough || !entry.isSilent ? entry : []));
-    await Promise.race([
-      Promise.all(awaited.map(({ pending }) => pending)),
-      delay(WAIT_MS_MAX, undefined, { ref: false }),
-    ]);
+    await waitAtMost(WAIT_MS_MAX, Promise.all(awaited.map(({ pending }) => pending)));
     for (const entry of awaited) entry.isSilent = entry.pending !== undefined;
-    return new Map(
-      entries.map(([id, entry]) => {
-        const ageMs = ageOf(entry);
-        return [
-          id,
-          entry.answer && ageMs < KEEP_MS
-            ? { ...entry.answer, ageMs }
-            : { answer: 'none', ageMs: 0 },
-        ];
-      }),
-    );
+    const recall = (entry: Entry, ageMs = ageOf(entry)): SurveyAnswer =>
+      entry.answer && ageMs < KEEP_MS ? { ...entry.answer, ageMs } : { answer: 'none', ageMs: 0 };
+    return new Map(entries.map(([id, entry]) => [id, recall(entry)]));
   }
 
   /** Marks the request as pending while it waits for its turn. @returns Sends it. */

@@ -1,7 +1,7 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import type { SwarmParts, SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { countTasks } from '../../../../api/index.js';
-import { entryOf } from '../../../../base/collections.js';
+import { entryOf, groupBy } from '../../../../base/collections.js';
+import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import type { NodeEntry } from '../../../../control/index.js';
 import type { GossipMember } from '../../../../gossip/index.js';
 import { listVolumesAtRisk } from '../../../../model/pins.js';
@@ -36,7 +36,7 @@ export interface Gathering {
   /** Nodes outside it are judged by their state and by the paths to them. */
   readonly sample: NodeSample;
   /** `doctor` asks for this: no answer is reused, and nodes on metered links are asked too. */
-  readonly isThorough: boolean;
+  readonly isThorough?: boolean;
   /** Only the nodes with these ids are asked. */
   readonly chosen?: ReadonlySet<string> | undefined;
 }
@@ -46,18 +46,19 @@ export async function gatherFacts(gathering: Gathering): Promise<Facts> {
   const swarm = node.active;
   if (swarm !== undefined) return gatherSwarm(swarm, gathering);
   const { state } = node.describe();
-  const self: NodeFacts = {
-    id: '',
-    name: config.hostname,
-    address: '',
-    role: 'worker',
-    state: 'unknown',
-    availability: 'active',
-    answer: 'full',
-    report: await gathering.own,
-  };
+  const self = describeOutsider('', 'unknown', config.hostname, await gathering.own);
   const none = { services: [], labelled: [], taskFailures: new Map(), recordedFromMs: 0 };
   return { scope: 'node', state, atMs: Date.now(), self, nodes: [self], ...none };
+}
+
+function describeOutsider(
+  id: string,
+  state: NodeState,
+  name: string,
+  report: NodeReport,
+): NodeFacts {
+  const rest = { address: '', role: 'worker', availability: 'active', answer: 'full' } as const;
+  return { id, name, state, report, ...rest };
 }
 
 async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Facts> {
@@ -95,14 +96,10 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     isForwarding: forwarding.has(entry.id),
   }));
   const nodes = distinguishTwins(described, identity.nodeId);
-  const self = nodes.find(({ id }) => id === identity.nodeId) ?? {
-    // The managers have removed this node.
-    id: identity.nodeId,
-    name: gathering.sources.config.hostname,
-    address: '',
-    ...({ role: 'worker', state: 'down', availability: 'active', answer: 'full' } as const),
-    report: own,
-  };
+  // The managers may have removed this node.
+  const self =
+    nodes.find(({ id }) => id === identity.nodeId) ??
+    describeOutsider(identity.nodeId, 'down', gathering.sources.config.hostname, own);
   const facts: Facts = {
     scope: manager ? 'swarm' : 'node',
     state: 'active',
@@ -130,7 +127,7 @@ async function findForwarding({ data }: SwarmView<'data'>, nodes: readonly NodeE
   const pings = nodes.map(async ({ id }) => {
     if (await data.call('ping', id, PING_MS).catch(() => false)) ids.add(id);
   });
-  await Promise.race([Promise.all(pings), delay(2 * PING_MS, undefined, { ref: false })]);
+  await waitAtMost(2 * PING_MS, Promise.all(pings));
   return ids;
 }
 
@@ -211,11 +208,11 @@ function listAddressUse(manager: NonNullable<SwarmView['manager']>): Facts['addr
 }
 
 function localServices({ assignments, tasks: runtime }: SwarmView<'tasks'>): ServiceFacts[] {
-  const byService = new Map<string, TaskObject[]>();
-  for (const task of assignments.tasks) {
-    const status = runtime?.status(task.id) ?? task.status;
-    entryOf(byService, task.serviceId, () => []).push({ ...task, status });
-  }
+  const tasks = assignments.tasks.map((one) => ({
+    ...one,
+    status: runtime?.status(one.id) ?? one.status,
+  }));
+  const byService = groupBy(tasks, ({ serviceId }) => serviceId);
   return assignments.services.map(({ id, name, labels, ports }) => {
     const tasks = byService.get(id) ?? [];
     const newest = tasks.reduce((max, { specVersion }) => Math.max(max, specVersion), 0);

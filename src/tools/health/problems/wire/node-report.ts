@@ -224,18 +224,21 @@ export const nodeReport = z.object({
 });
 export type NodeReport = z.infer<typeof nodeReport>;
 
-/** Selects the counters of an entry of `ingress.ports` in a node's status. */
-export function reportPort(port: {
-  readonly key: string;
-  readonly serviceName: string;
-  readonly accepted: number;
-  readonly active: number;
-  readonly bytesUp: number;
-  readonly bytesDown: number;
-  readonly ends: Readonly<Record<string, number>>;
-  readonly refusals: Readonly<Record<string, number>>;
-  readonly backends: { readonly ready: number };
-}): PortCounters {
+const counts = z.record(z.string(), z.number());
+/** An entry of `ingress.ports` in a node's status has these fields. */
+export const statusPort = z.object({
+  key: z.string(),
+  serviceName: z.string(),
+  accepted: z.number(),
+  active: z.number(),
+  bytesUp: z.number(),
+  bytesDown: z.number(),
+  ends: counts,
+  refusals: counts,
+  backends: z.object({ ready: z.number() }),
+});
+
+export function reportPort(port: z.infer<typeof statusPort>): PortCounters {
   const { no_backend = 0, unreachable = 0, limit = 0 } = port.ends;
   return {
     port: port.key,

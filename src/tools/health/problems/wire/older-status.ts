@@ -8,12 +8,12 @@ import {
   REPORTED_PATHS_MAX,
   REPORTED_PORTS_MAX,
   reportPort,
+  statusPort,
 } from './node-report.js';
 
 /** That release keeps no trend of a path, so its average has to do. */
 const LOSSY_SHARE = 0.2;
 
-const counts = z.record(z.string(), z.number());
 const status = z.object({
   version: z.string(),
   managerReachable: z.boolean(),
@@ -22,19 +22,7 @@ const status = z.object({
   paths: z.array(z.looseObject({ loss: z.number().optional() })).default([]),
   ingress: z.object({
     problems: z.array(z.object({ key: z.string(), serviceName: z.string(), message: z.string() })),
-    ports: z.array(
-      z.object({
-        key: z.string(),
-        serviceName: z.string(),
-        accepted: z.number(),
-        active: z.number(),
-        bytesUp: z.number(),
-        bytesDown: z.number(),
-        ends: counts,
-        refusals: counts,
-        backends: z.object({ ready: z.number() }),
-      }),
-    ),
+    ports: z.array(statusPort),
   }),
 });
 

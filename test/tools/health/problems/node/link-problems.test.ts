@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { Link } from '../../../../../src/dataplane/io/index.js';
-import { checkLink } from '../../../../../src/tools/health/problems/node/link-problems.js';
+import { checkLink } from '../../../../../src/tools/health/problems/node/host-problems.js';
 
 function advise(state: Partial<Link> | undefined, lost?: { lostCidr: string }, name = 'eth0') {
   const link = state && ({ isUp: true, hasCarrier: true, ...state } as Link);
