@@ -7,8 +7,7 @@ import type { ShoalCommand } from './command-tree.js';
 import { readBytes } from './compose/read-text.js';
 import { removeEach } from './each.js';
 import { CliError, specError, usage } from './error.js';
-import type { SocketFlags } from './flags.js';
-import { clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
+import { clientOf, collect, mappingOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
 import { parseFilterFlags } from './format/filters.js';
 import { blobType } from './format/go-types.js';
 import {

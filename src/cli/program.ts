@@ -6,14 +6,7 @@ import { printable } from '../base/printable.js';
 import { SUPPORTED_LEVEL } from '../model/feature-level.js';
 import { addClientCommands } from './client-commands.js';
 import { ShoalCommand } from './command-tree.js';
-import {
-  EXIT_BUG,
-  EXIT_FAILURE,
-  EXIT_OK,
-  EXIT_USAGE,
-  exitCodeOf,
-  explainSystemError,
-} from './error.js';
+import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, exitCodeOf, explainSystemError, usage } from './error.js';
 import { arrangeHelp, expandHelp, SUMMARY } from './help.js';
 import { pluginArguments } from './plugin.js';
 import { addHostFlags, takeHostFlags } from './remote/host-flags.js';
@@ -51,7 +44,10 @@ export async function runCli(line: readonly string[]): Promise<number> {
     await program.parseAsync([...argv], { from: 'user' });
     return exitCode;
   } catch (error) {
-    return error instanceof CommanderError ? reportUsage(error, program, argv) : report(error);
+    if (!(error instanceof CommanderError)) return report(error);
+    // commander also throws after it has printed help or the version.
+    if (error.exitCode === 0 || error.code === 'commander.help') return EXIT_OK;
+    return report(usage(explainUsage(error, program, argv)));
   }
 }
 
@@ -83,17 +79,6 @@ export function reportBug(error: unknown): number {
 
 function oneLine(text: string): string {
   return printable(text.trim().replaceAll(/\s+/g, (space) => (space.includes('\n') ? ' ' : space)));
-}
-
-/** commander also throws after it printed help or the version: exit code 0. */
-function reportUsage(
-  error: CommanderError,
-  program: ShoalCommand | undefined,
-  argv: readonly string[],
-): number {
-  if (error.exitCode === 0 || error.code === 'commander.help') return EXIT_OK;
-  console.error(`shoal: ${oneLine(explainUsage(error, program, argv))}`);
-  return EXIT_USAGE;
 }
 
 /** Builds the part of the command tree that `argv` needs, for a faster start; all of it for `help agent`. */

@@ -1,6 +1,5 @@
 import type { SwarmNodes } from '../../api/index.js';
-import type { OwnNode } from '../swarm/swarm-view.js';
-import { requireSwarm } from '../swarm/swarm-view.js';
+import { type OwnNode, requireSwarm } from '../swarm/swarm-view.js';
 import { nodeUpstream } from './containers.js';
 
 /** The nodes of the swarm and their Shoal routes. */

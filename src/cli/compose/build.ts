@@ -1,12 +1,18 @@
 import { familiarImageName } from '../../model/image-name.js';
 import { specError } from '../error.js';
-import { type BlobSource, sourceOf } from './blob-source.js';
 import type { Budget } from './budget.js';
 import { isFolder, SERVICE_PREFIX } from './build-paths.js';
 import type { Variables } from './interpolate.js';
-import { type ComposeBuild, type ComposeFile, type ComposeService, checkBuild } from './model.js';
+import {
+  type BlobSource,
+  type ComposeBuild,
+  type ComposeFile,
+  type ComposeService,
+  checkBuild,
+  sourceOf,
+} from './model.js';
 import { type ConvertContext, labelsOf } from './names.js';
-import { resolveIn } from './resolve-path.js';
+import { resolveIn } from './read-text.js';
 import { parseBytes } from './units.js';
 
 const NO_ATTESTATIONS = 'the swarm gets only the layers and the configuration of an image';

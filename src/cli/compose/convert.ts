@@ -1,11 +1,16 @@
 import { toComponent } from '../../model/images.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
-import { type BlobSource, sourceOf } from './blob-source.js';
 import { Budget } from './budget.js';
 import { convertBuilds, type StackBuild } from './build.js';
 import { warnIgnored } from './ignored.js';
-import type { ComposeBlob, ComposeFile, ComposeNetwork } from './model.js';
+import {
+  type BlobSource,
+  type ComposeBlob,
+  type ComposeFile,
+  type ComposeNetwork,
+  sourceOf,
+} from './model.js';
 import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { convertNetworks, ServiceConverter } from './service.js';
 import { fieldsIfAny } from './spec-parts.js';

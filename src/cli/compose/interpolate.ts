@@ -106,18 +106,11 @@ function braced(text: string, context: Context, depth: number): Interpolated {
   if (!alternative.rest.startsWith('}'))
     throw specError(context.where, `missing '}' after '\${${name}'`);
   const rest = alternative.rest.slice(1);
-  switch (operator.at(-1)) {
-    case '-':
-      return { value: isSet ? value : alternative.value, rest };
-    case '+':
-      return { value: isSet ? alternative.value : '', rest };
-    default:
-      if (isSet) return { value, rest };
-      throw specError(
-        context.where,
-        `required variable ${name} is missing a value${alternative.value === '' ? '' : `: ${alternative.value}`}`,
-      );
+  if (isUsed && operator.endsWith('?')) {
+    const hint = alternative.value === '' ? '' : `: ${alternative.value}`;
+    throw specError(context.where, `required variable ${name} is missing a value${hint}`);
   }
+  return { value: isUsed ? alternative.value : (value ?? ''), rest };
 }
 
 /** The text after an operator. `docker stack deploy` takes it literally, so files have unescaped hashes there. */

@@ -12,19 +12,13 @@ export type PortJson = PortsJson[number];
 const PORT_MAX = 65_535;
 const RANGE_PORTS_MAX = 16_384;
 
-/** Published ports of a service, with the value of the label that binds them. */
-export interface PublishedPorts {
-  readonly ports: readonly PortJson[];
-  /** Value for `BIND_LABEL`; `undefined` without addresses in the file. */
-  readonly bind: string | undefined;
-}
-
 /** Listen addresses of all published ports of a service, on each node. */
 export const BIND_LABEL = 'shoal.bind';
 const WILDCARDS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 
 /**
  * @param label Value of `BIND_LABEL` in the file, which takes precedence over addresses of ports.
+ * @returns `bind` is the value for `BIND_LABEL`, or `undefined` without addresses in the file.
  * @throws CliError CLI_SPEC if the ports need different addresses: the label applies to all ports of a service.
  */
 export function convertPorts(
@@ -32,7 +26,7 @@ export function convertPorts(
   label: string | undefined,
   where: string,
   { budget, warn }: { readonly budget: Budget; readonly warn: (message: string) => void },
-): PublishedPorts {
+) {
   const found = new Map<string, { readonly json: PortJson; readonly addresses: Set<string> }>();
   for (const [at, port] of ports.entries()) {
     const own: string[] = [];

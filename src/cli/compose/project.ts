@@ -7,7 +7,7 @@ import { interpolate, interpolateTree, metered, type Variables } from './interpo
 import { type Locator, located } from './locations.js';
 import { isTree, type Layer, mergeLayers, replacedBelow, type Tree } from './merge.js';
 import { checkIncludes } from './model.js';
-import { resolveIn } from './resolve-path.js';
+import { resolveIn } from './read-text.js';
 import { seccompFileOf } from './security.js';
 import { nameOfFile, readYamlFile } from './yaml-file.js';
 

@@ -1,6 +1,8 @@
 import { closeSync, openSync, readSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { errorCode } from '../../base/error.js';
 import { decodeText } from '../../base/text-encoding.js';
+import { PATH_CHARS_MAX } from '../../model/service-model.js';
 import { specError } from '../error.js';
 
 const FIRST_READ_BYTES = 16_384;
@@ -61,4 +63,14 @@ function readSome(fd: number, target: Buffer): number {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, PIPE_RETRY_MS);
     }
   }
+}
+
+/** Makes a path of a compose file absolute. @throws CliError CLI_SPEC if it is too long for Linux. */
+export function resolveIn(folder: string, path: string): string {
+  if (path.length > PATH_CHARS_MAX)
+    throw specError(
+      '',
+      `the path '${path.slice(0, 40)}…' has more than ${PATH_CHARS_MAX} characters`,
+    );
+  return resolve(folder, path);
 }

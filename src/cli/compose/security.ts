@@ -3,8 +3,7 @@ import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import type { EnvFileReading } from './env-file.js';
 import { aboutKey } from './locations.js';
-import { readText } from './read-text.js';
-import { resolveIn } from './resolve-path.js';
+import { readText, resolveIn } from './read-text.js';
 
 const PROFILE_BYTES_MAX = 1 << 20;
 const SECCOMP_MODES = new Map([

@@ -1,3 +1,4 @@
+import { withoutUndefined } from '../../base/collections.js';
 import { isHostImage } from '../../model/host-image.js';
 import { PREDEFINED_NETWORKS } from '../../model/service-model.js';
 import type { Json } from '../client/docker-json.js';
@@ -6,7 +7,7 @@ import type { Budget } from './budget.js';
 import { convertDevices } from './devices.js';
 import type { ComposeFile, ComposeService, ComposeUpdate } from './model.js';
 import { type ConvertContext, IMAGE_LABEL, labelsOf, nameInSwarm, stackLabels } from './names.js';
-import { BIND_LABEL, convertPorts, findExposedHttpPort, type PublishedPorts } from './ports.js';
+import { BIND_LABEL, convertPorts, findExposedHttpPort } from './ports.js';
 import { convertResources } from './resources.js';
 import { convertSecurity } from './security.js';
 import { convertFileReference, convertMode, fieldsIfAny } from './spec-parts.js';
@@ -46,10 +47,8 @@ export class ServiceConverter {
   readonly #context: ServiceContext;
 
   constructor(name: string, file: ComposeFile, context: ServiceContext) {
-    const service = file.services[name];
-    if (service === undefined) throw specError('services', `no service '${name}' is defined`);
     this.#name = name;
-    this.#service = service;
+    this.#service = file.services[name]!;
     this.#file = file;
     this.#context = context;
   }
@@ -81,13 +80,11 @@ export class ServiceConverter {
         ContainerSpec: this.#container(image),
         Resources: convertResources(this.#service, this.#at(''), this.#context.warn),
         ...this.#restart(),
-        Placement: {
-          ...fieldsIfAny({
-            Constraints: placement?.constraints,
-            Preferences: spread?.length ? spread : undefined,
-            MaxReplicas: placement?.max_replicas_per_node,
-          }),
-        },
+        Placement: withoutUndefined({
+          Constraints: placement?.constraints,
+          Preferences: spread?.length ? spread : undefined,
+          MaxReplicas: placement?.max_replicas_per_node,
+        }),
         Networks: this.#networks(),
         ...(logging && {
           LogDriver: { Name: logging.driver ?? '', Options: labelsOf(logging.options) },
@@ -242,16 +239,14 @@ export class ServiceConverter {
         this.#at('healthcheck.test'),
         'a list must start with CMD, CMD-SHELL or NONE: put CMD before the program',
       );
-    return {
-      ...fieldsIfAny({
-        Test: typeof test === 'string' ? ['CMD-SHELL', test] : test,
-        Interval: this.#duration('healthcheck.interval', healthcheck.interval),
-        Timeout: this.#duration('healthcheck.timeout', healthcheck.timeout),
-        StartPeriod: this.#duration('healthcheck.start_period', healthcheck.start_period),
-        StartInterval: this.#duration('healthcheck.start_interval', healthcheck.start_interval),
-        Retries: healthcheck.retries,
-      }),
-    };
+    return withoutUndefined({
+      Test: typeof test === 'string' ? ['CMD-SHELL', test] : test,
+      Interval: this.#duration('healthcheck.interval', healthcheck.interval),
+      Timeout: this.#duration('healthcheck.timeout', healthcheck.timeout),
+      StartPeriod: this.#duration('healthcheck.start_period', healthcheck.start_period),
+      StartInterval: this.#duration('healthcheck.start_interval', healthcheck.start_interval),
+      Retries: healthcheck.retries,
+    });
   }
 
   #references(kind: 'secrets' | 'configs'): Json {
@@ -293,14 +288,12 @@ export class ServiceConverter {
     const policy = deploy?.restart_policy;
     if (policy === undefined) return restart ? this.#shortRestart(restart) : undefined;
     if (restart) this.#ignore('restart', 'deploy.restart_policy applies');
-    return {
-      ...fieldsIfAny({
-        Condition: policy.condition,
-        Delay: this.#duration('deploy.restart_policy.delay', policy.delay),
-        MaxAttempts: policy.max_attempts,
-        Window: this.#duration('deploy.restart_policy.window', policy.window),
-      }),
-    };
+    return withoutUndefined({
+      Condition: policy.condition,
+      Delay: this.#duration('deploy.restart_policy.delay', policy.delay),
+      MaxAttempts: policy.max_attempts,
+      Window: this.#duration('deploy.restart_policy.window', policy.window),
+    });
   }
 
   #shortRestart(restart: string): Json {
@@ -357,7 +350,7 @@ export class ServiceConverter {
     });
   }
 
-  #published(): PublishedPorts | undefined {
+  #published() {
     const { ports, deploy } = this.#service;
     if (ports === undefined) return undefined;
     const mode = networkModeOf(this.#service);

@@ -1,4 +1,6 @@
 // Compose files and the flags of `service create` both become these parts of a service spec.
+
+import { withoutUndefined } from '../../base/collections.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import type { ComposeFileReference } from './model.js';
@@ -7,8 +9,8 @@ const FILE_MODE = 0o444;
 
 /** Returns the fields that have a value, or `undefined` if none has. */
 export function fieldsIfAny(fields: Json): Json | undefined {
-  const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
-  return entries.length === 0 ? undefined : Object.fromEntries(entries);
+  const given = withoutUndefined(fields);
+  return Object.keys(given).length === 0 ? undefined : given;
 }
 
 export function convertMode(
@@ -19,21 +21,19 @@ export function convertMode(
 ): Json {
   if (replicas !== undefined && mode.startsWith('global'))
     throw specError(whereReplicas, `replicas cannot be used with mode ${mode}`);
-  switch (mode) {
-    case 'replicated':
-      return { Replicated: { Replicas: replicas ?? 1 } };
-    case 'global':
-      return { Global: {} };
-    case 'replicated-job':
-      return { ReplicatedJob: { MaxConcurrent: replicas ?? 1, TotalCompletions: replicas ?? 1 } };
-    case 'global-job':
-      return { GlobalJob: {} };
-    default:
-      throw specError(
-        where,
-        `invalid mode '${mode}': use replicated, global, replicated-job or global-job`,
-      );
-  }
+  const count = replicas ?? 1;
+  const modes = new Map<string, Json>([
+    ['replicated', { Replicated: { Replicas: count } }],
+    ['global', { Global: {} }],
+    ['replicated-job', { ReplicatedJob: { MaxConcurrent: count, TotalCompletions: count } }],
+    ['global-job', { GlobalJob: {} }],
+  ]);
+  const converted = modes.get(mode);
+  if (converted !== undefined) return converted;
+  throw specError(
+    where,
+    `invalid mode '${mode}': use replicated, global, replicated-job or global-job`,
+  );
 }
 
 /** Refers to a secret or config by its name in the swarm. The id is added later. */

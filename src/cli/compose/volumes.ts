@@ -3,7 +3,7 @@ import { specError } from '../error.js';
 import { mountPointOf } from './merge.js';
 import type { ComposeFile, ComposeVolume } from './model.js';
 import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.js';
-import { resolveIn } from './resolve-path.js';
+import { resolveIn } from './read-text.js';
 import { fieldsIfAny } from './spec-parts.js';
 import { parseBytes } from './units.js';
 
@@ -36,16 +36,10 @@ export function convertVolume(volume: ComposeVolume, context: VolumeContext, whe
   for (const key of ['bind', 'volume', 'tmpfs', 'image'] as const)
     if (key !== long.type && long[key] !== undefined)
       context.warn(`${where}.${key} is ignored: the mount has the type ${long.type}`);
-  switch (long.type) {
-    case 'bind':
-      return bindMount(long, context, where);
-    case 'volume':
-      return volumeMount(long, context, where);
-    case 'tmpfs':
-      return tmpfsMount(long, where);
-    default:
-      throw specError(where, `invalid type '${long.type}': use bind, volume or tmpfs`);
-  }
+  if (long.type === 'bind') return bindMount(long, context, where);
+  if (long.type === 'volume') return volumeMount(long, context, where);
+  if (long.type === 'tmpfs') return tmpfsMount(long, where);
+  throw specError(where, `invalid type '${long.type}': use bind, volume or tmpfs`);
 }
 
 /** Refuses the targets that a node would refuse only when the task starts. */

@@ -1,6 +1,12 @@
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import type { Duplex } from 'node:stream';
+import type { LocalAttachment } from '../../api/index.js';
+import { AgentError } from '../../base/error.js';
 import { splitPair } from '../../base/split-pair.js';
+import { type AgentClient, isNotFound } from '../client/agent-client.js';
 import type { ShoalCommand } from '../command-tree.js';
-import { usage } from '../error.js';
+import { CliError, runFailed, usage } from '../error.js';
 import {
   addOptions,
   checkIp,
@@ -10,7 +16,8 @@ import {
   repeatable,
   SOCKET_FLAG,
 } from '../flags.js';
-import { type RunRequest, runOnNetworks } from './run.js';
+import { exitOf, forwardSignals, interruptedBy, spawnForeground } from '../foreground.js';
+import { makeSandboxFiles, type SandboxFiles, sandboxCommandLine } from './sandbox.js';
 
 const RUN_FLAGS = [
   repeatable('--network <network>', 'network to attach to'),
@@ -42,11 +49,7 @@ export function parseEnv(
 }
 
 /** Validates the flags. */
-export function runRequestOf(
-  command: readonly string[],
-  flags: RunFlags,
-  own: NodeJS.ProcessEnv,
-): RunRequest {
+export function runRequestOf(command: readonly string[], flags: RunFlags, own: NodeJS.ProcessEnv) {
   const networks = flags.network ?? [];
   if (networks.length === 0)
     throw usage('--network is required: list networks with "shoal network ls"');
@@ -93,5 +96,114 @@ it is not executable; 125 if shoal failed.`)
     .action(async (command: readonly string[], flags: RunFlags) => {
       const request = runRequestOf(command, flags, process.env);
       return runOnNetworks(clientOf(flags), request);
+    });
+}
+
+type RunRequest = ReturnType<typeof runRequestOf>;
+
+/** Normally the namespaces are ready within a few milliseconds. */
+const READY_TIMEOUT_MS = 20_000;
+
+/** Signals that cancel the start of the command. */
+const ENDING = new Set<NodeJS.Signals>(['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT']);
+
+/**
+ * Runs a command on overlay networks, in its own network, mount, UTS and IPC namespaces. It starts when its addresses
+ * and DNS names work; the namespaces are removed when it exits.
+ *
+ * @returns The exit code as in `docker run`: that of the command, 128 + n after signal n, 127 if not found, 126 if not
+ *   executable.
+ * @throws CliError CLI_RUN_FAILED (exit 125), CLI_INTERRUPTED.
+ */
+async function runOnNetworks(client: AgentClient, request: RunRequest): Promise<number> {
+  const files = makeSandboxFiles();
+  return runInSandbox(client, request, files).finally(files.close);
+}
+
+async function runInSandbox(client: AgentClient, request: RunRequest, files: SandboxFiles) {
+  const name = request.name ?? request.hostname ?? randomBytes(6).toString('hex');
+  const hostname = request.hostname ?? name;
+  const { workdir, command } = request;
+  const [program = '', ...args] = sandboxCommandLine(files, hostname, workdir, command);
+  const child = spawnForeground(program, args, {
+    stdio: ['inherit', 'inherit', 'inherit', 'pipe'],
+    env: { ...process.env, HOSTNAME: hostname, ...request.env },
+  });
+  let interruptedBy: NodeJS.Signals | undefined;
+  let isStarted = false;
+  const signals = forwardSignals(child, (signal) => {
+    if (isStarted || !ENDING.has(signal)) return;
+    interruptedBy = signal;
+    // The gate script has no state to clean up.
+    child.kill('SIGKILL');
+  });
+  const exited = exitOf(child);
+  exited.catch(() => {});
+  const attachments: LocalAttachment[] = [];
+  try {
+    const gate = child.stdio[3] as Duplex;
+    gate.on('error', () => {});
+    await untilReady(gate, exited);
+    files.unlink();
+    for (const [index, network] of request.networks.entries()) {
+      const made = await client.call('POST', '/shoal/v1/attachments', {
+        network,
+        target: { kind: 'pid', pid: child.pid },
+        aliases: request.aliases,
+        // Egress comes with the last network, so that the overlays take the lower interface numbers.
+        egress: index === request.networks.length - 1,
+        name,
+        ip: request.ip,
+      });
+      attachments.push(made);
+    }
+    files.writeHosts(
+      hostname,
+      attachments.flatMap((a) => a.addresses),
+    );
+    if (interruptedBy === undefined) {
+      isStarted = true;
+      gate.end('go\n');
+    }
+    const code = await exited;
+    if (interruptedBy === undefined) return code;
+    throw interrupted(interruptedBy);
+  } catch (error) {
+    child.kill('SIGKILL');
+    await exited.catch(() => {});
+    if (interruptedBy !== undefined) throw interrupted(interruptedBy);
+    throw error instanceof AgentError ? runFailed(error.message) : error;
+  } finally {
+    signals.stop();
+    await detachAll(client, attachments);
+  }
+}
+
+function interrupted(signal: NodeJS.Signals): CliError {
+  return interruptedBy(signal, `${signal} received before the command started`);
+}
+
+async function untilReady(gate: Duplex, exited: Promise<number>): Promise<void> {
+  const ready = once(gate, 'data', { signal: AbortSignal.timeout(READY_TIMEOUT_MS) }).then(
+    () => true,
+    () => false,
+  );
+  const early = exited.then(() => false);
+  if (await Promise.race([ready, early])) return;
+  const remedy = process.getuid?.() === 0 ? '' : ': run as root';
+  throw runFailed(`cannot create the namespaces of the command${remedy}`);
+}
+
+/** The agent also detects the end of the process: a failure here only delays the release of the addresses. */
+async function detachAll(
+  client: AgentClient,
+  attachments: readonly LocalAttachment[],
+): Promise<void> {
+  for (const { id, networkName } of attachments)
+    await client.call('POST', '/shoal/v1/detach', { id }).catch((error) => {
+      if (!(error instanceof CliError)) throw error;
+      // The agent has already detached it.
+      if (isNotFound(error)) return;
+      console.error(`shoal: warning: cannot detach from ${networkName}: ${error.message}`);
     });
 }

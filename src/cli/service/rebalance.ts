@@ -8,8 +8,7 @@ import type {
   SkipReason,
 } from '../../model/rebalance.js';
 import { isTerminal, type TaskState } from '../../model/service-model.js';
-import type { AgentClient } from '../client/agent-client.js';
-import { refusalStatus } from '../client/agent-client.js';
+import { type AgentClient, refusalStatus } from '../client/agent-client.js';
 import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import type { ShoalCommand } from '../command-tree.js';

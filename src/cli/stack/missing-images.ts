@@ -9,7 +9,7 @@ import type { SwarmApi } from '../client/swarm-api.js';
 import { isFolder } from '../compose/build-paths.js';
 import { isTree } from '../compose/merge.js';
 import type { ComposeFile, ComposeService } from '../compose/model.js';
-import { resolveIn } from '../compose/resolve-path.js';
+import { resolveIn } from '../compose/read-text.js';
 import { ignoreCliError } from '../error.js';
 import { type ImageOptions, STATUS_NO_ENGINE } from './images.js';
 

@@ -4,8 +4,13 @@ import { parseHostPort } from '../../base/host-port.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { CliError, usage } from '../../cli/error.js';
-import type { FlagValues, SocketFlags } from '../../cli/flags.js';
-import { addOptions, clientOf, SOCKET_FLAG } from '../../cli/flags.js';
+import {
+  addOptions,
+  clientOf,
+  type FlagValues,
+  SOCKET_FLAG,
+  type SocketFlags,
+} from '../../cli/flags.js';
 
 const TOKEN_BYTES = 16;
 const MANAGE_PORT = 3376;

@@ -2,8 +2,7 @@ import { printable } from '../../base/printable.js';
 import type { AgentClient } from '../../cli/client/agent-client.js';
 import type { ShoalCommand } from '../../cli/command-tree.js';
 import { refusedWith, usage } from '../../cli/error.js';
-import type { SocketFlags } from '../../cli/flags.js';
-import { clientOf, SOCKET_FLAG } from '../../cli/flags.js';
+import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../cli/flags.js';
 import { formatTable, printJson } from '../../cli/output.js';
 import type { FaultList, FaultRequest, ListedFault } from './wire/messages.js';
 

@@ -1,7 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '../../base/error.js';
-import type { AgentClient } from '../../cli/client/agent-client.js';
-import { isAgentAway } from '../../cli/client/agent-client.js';
+import { type AgentClient, isAgentAway } from '../../cli/client/agent-client.js';
 import type { TaskJson } from '../../cli/client/docker-json.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { CliError, ignoreCliError, specError } from '../../cli/error.js';

@@ -9,8 +9,7 @@ import {
 } from '../../cli/client/docker-json.js';
 import { authHeader } from '../../cli/client/swarm-api.js';
 import { CliError, specError, usage } from '../../cli/error.js';
-import type { SocketFlags } from '../../cli/flags.js';
-import { clientOf } from '../../cli/flags.js';
+import { clientOf, type SocketFlags } from '../../cli/flags.js';
 import { formatTable } from '../../cli/output.js';
 import { registryAuthOf } from '../../cli/registry-auth.js';
 import { timeoutOf } from '../../cli/stack/command.js';

@@ -23,18 +23,7 @@ export interface LabShape {
   readonly ipv6: boolean;
 }
 
-export interface LabNode {
-  readonly name: string;
-  /** Name of its network namespace. */
-  readonly netns: string;
-  readonly address: string;
-  readonly address6: string | undefined;
-  readonly dataDir: string;
-  readonly socket: string;
-  readonly logFile: string;
-  /** `agent` is absent if the agent was not started. */
-  readonly agent: ProcessRecord | undefined;
-}
+export type LabNode = ReturnType<typeof planNode>;
 
 /** State file of a lab, written before anything is created, so that `down` finds everything after a crash. */
 export interface LabState {
@@ -78,7 +67,7 @@ export function writeState(dir: string, state: LabState): void {
 }
 
 /** @param index The first node has index 0. */
-export function planNode(dir: string, prefix: string, index: number, ipv6: boolean): LabNode {
+export function planNode(dir: string, prefix: string, index: number, ipv6: boolean) {
   const name = `node${index + 1}`;
   const dataDir = join(dir, name);
   const local = join(dataDir, 'docker.sock');
@@ -95,7 +84,8 @@ export function planNode(dir: string, prefix: string, index: number, ipv6: boole
     dataDir,
     socket,
     logFile: join(dataDir, 'agent.log'),
-    agent: undefined,
+    /** `agent` is absent if the agent was not started. */
+    agent: undefined as ProcessRecord | undefined,
   };
 }
 

@@ -1,6 +1,6 @@
 import { parseComparison } from '../../../cli/comparison.js';
 import { usage } from '../../../cli/error.js';
-import type { Bench, Metric, Unit } from '../core/metrics.js';
+import type { Bench, Unit } from '../core/metrics.js';
 import { formatQuantity, parseQuantity } from './quantities.js';
 import { percentOf, type ResultRow, resultLabel } from './result.js';
 
@@ -12,22 +12,12 @@ const EXAMPLES: Readonly<Record<Unit, string>> = {
   '%': '0.1%',
 };
 
-export interface Expectation {
-  readonly text: string;
-  readonly metric: Metric;
-  /** The value is a percentage of the baseline. */
-  readonly isRelative: boolean;
-  holds(value: number): boolean;
-}
+export type Expectation = ReturnType<typeof parseExpectations>[number];
 
-export interface ExpectationVerdict {
-  readonly condition: string;
-  /** Rows that do not meet it, with their values. */
-  readonly failures: readonly string[];
-}
+export type ExpectationVerdict = ReturnType<typeof judgeExpectation>;
 
 /** Parses `tcp1>=5Gbit,p99<=2ms,tcp4>=90%`. @throws CliError CLI_USAGE */
-export function parseExpectations(list: string, bench: Bench): Expectation[] {
+export function parseExpectations(list: string, bench: Bench) {
   return list
     .trimEnd()
     .replace(/,$/, '')
@@ -45,21 +35,22 @@ export function parseExpectations(list: string, bench: Bench): Expectation[] {
         throw usage(
           `--expect: unknown metric '${name}': use ${bench.metrics.map((one) => one.name).join(', ')}`,
         );
+      // A relative value is a percentage of the baseline.
       const isRelative = bench.paths !== undefined && metric.unit !== '%' && quantity.endsWith('%');
       const limit = parseQuantity(quantity, isRelative ? '%' : metric.unit);
       if (limit === undefined)
         throw usage(
           `--expect: ${name} takes a value such as ${EXAMPLES[metric.unit]}, not '${quantity}'`,
         );
-      return { text, metric, isRelative, holds: (value) => compare(value, limit) };
+      return { text, metric, isRelative, holds: (value: number) => compare(value, limit) };
     });
 }
 
-/** A value that was not measured fails. */
+/** Lists the rows that do not meet the condition, with their values. A value that was not measured fails. */
 export function judgeExpectation(
   { text, metric, isRelative, holds }: Expectation,
   rows: readonly ResultRow[],
-): ExpectationVerdict {
+) {
   const measured = rows.filter(({ values }) => values[metric.name] !== undefined);
   const failures = (metric.isSparse && measured.length > 0 ? measured : rows).flatMap((row) => {
     const own = row.values[metric.name];

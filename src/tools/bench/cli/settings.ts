@@ -1,7 +1,6 @@
 import { parseDurationMs } from '../../../base/duration.js';
 import { usage } from '../../../cli/error.js';
-import type { SocketFlags } from '../../../cli/flags.js';
-import { parseDurationFlag } from '../../../cli/flags.js';
+import { parseDurationFlag, type SocketFlags } from '../../../cli/flags.js';
 import { PORT_DEFAULT } from '../core/metrics.js';
 import { LIFE_MS_MAX, PORT_MIN, TRIAL_MS_MAX } from '../wire/protocol.js';
 import { parseQuantity } from './quantities.js';

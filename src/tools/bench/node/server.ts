@@ -1,6 +1,5 @@
 import type { ServerResponse } from 'node:http';
-import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
-import { requireSwarm } from '../../../agent/swarm/swarm-view.js';
+import { type OwnNode, requireSwarm } from '../../../agent/swarm/swarm-view.js';
 import { readBody } from '../../../api/index.js';
 import { controlRequest, endpointRequest, runRequest, trialRequest } from '../wire/protocol.js';
 import { controlTrial } from './control.js';

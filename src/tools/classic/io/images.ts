@@ -5,8 +5,7 @@ import { asList } from '../../../api/wire/json-values.js';
 import { errorMessage } from '../../../base/error.js';
 import { isImage } from '../wire/image-name.js';
 import { mergeImages } from '../wire/lists.js';
-import type { ClassicCluster } from './cluster.js';
-import { requireSuccess } from './cluster.js';
+import { type ClassicCluster, requireSuccess } from './cluster.js';
 import { type PullHeaders, pull, pullHeadersOf } from './pull.js';
 import {
   type ClassicRoute,

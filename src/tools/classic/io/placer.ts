@@ -150,10 +150,8 @@ export class ClassicPlacer {
     const answers = await this.#cluster.requestAll({ path: '/networks' });
     // Overlays are available on every node.
     if (answers.some(({ json }) => isOverlay(json, request.network))) return request;
-    const { node, name } = splitNodeName(
-      request.network,
-      answers.map(({ origin }) => origin),
-    );
+    const origins = answers.map(({ origin }) => origin);
+    const { node, name } = splitNodeName(request.network, origins);
     const owner = answers.find(
       ({ origin, json }) =>
         (node === undefined || origin.name === node) &&

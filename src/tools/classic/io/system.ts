@@ -1,10 +1,14 @@
+import type { ServerResponse } from 'node:http';
 import { json } from '../../../api/io/call.js';
+import { EVENT_BACKLOG_BYTES_MAX } from '../../../api/io/events.js';
+import { linesOf, requestStream } from '../../../api/io/upstream.js';
 import { asList, asNumber, asObject, type JsonValue } from '../../../api/wire/json-values.js';
 import { formatTimeMs } from '../../../api/wire/time.js';
+import { attempt } from '../../../base/attempt.js';
 import { clusterInfo, systemStatus } from '../core/info.js';
 import type { ClassicStrategy } from '../core/scheduler.js';
+import { clusterEvent, type ListOrigin } from '../wire/lists.js';
 import type { ClassicCluster } from './cluster.js';
-import { followCluster } from './events.js';
 import { type ClassicRoute, classicRoute, PRUNE_MS_MAX, withQuery } from './route.js';
 
 /** `/info`, `/version`, `/events` and `/system/df` of the cluster. */
@@ -48,4 +52,73 @@ function usageOf(usages: readonly JsonValue[]): JsonValue {
   ]);
   const size = usages.reduce((sum, one) => sum + asNumber(one['LayersSize']), 0);
   return { LayersSize: size, ...Object.fromEntries(lists) };
+}
+
+/** Interval at which new and recovered nodes are connected. */
+const CONNECT_INTERVAL_MS = 2_000;
+
+/**
+ * Streams the events of all nodes, with each node's name added.
+ *
+ * @param path Path and query of the request to each node.
+ */
+export function followCluster(
+  cluster: ClassicCluster,
+  path: string,
+  response: ServerResponse,
+  closing: AbortSignal,
+): void {
+  const disconnected = new AbortController();
+  const signal = AbortSignal.any([disconnected.signal, closing]);
+  const isBounded = /[?&]until=[^&]/.test(path);
+  const streams = new Map<string, Promise<void>>();
+  response.writeHead(200, { 'Content-Type': 'application/json' });
+  // The CLI waits for the response head.
+  response.flushHeaders();
+  const write = (line: string) => {
+    if (response.writable) response.write(`${line}\n`);
+    if (response.writableLength > EVENT_BACKLOG_BYTES_MAX) response.destroy();
+  };
+  const connect = () => {
+    // If this node is no longer a manager, open streams continue.
+    for (const member of attempt(() => cluster.members()) ?? []) {
+      if (member.problem !== undefined || streams.has(member.id)) continue;
+      const done = follow(cluster, member, path, write, signal).finally(() => {
+        // With `until`, each node is queried once.
+        if (!isBounded) streams.delete(member.id);
+      });
+      streams.set(member.id, done);
+    }
+  };
+  connect();
+  const timer = isBounded ? undefined : setInterval(connect, CONNECT_INTERVAL_MS);
+  const end = () => response.end();
+  signal.addEventListener('abort', end, { once: true });
+  response.once('close', () => {
+    clearInterval(timer);
+    disconnected.abort();
+  });
+  if (isBounded) void Promise.all(streams.values()).then(end);
+}
+
+/** Never rejects. */
+async function follow(
+  cluster: ClassicCluster,
+  origin: ListOrigin,
+  path: string,
+  write: (line: string) => void,
+  signal: AbortSignal,
+): Promise<void> {
+  try {
+    const isSelf = origin.id === cluster.backend.self;
+    const answer = await requestStream(cluster.upstream(origin.id), { path }, signal);
+    if (answer.statusCode !== 200) return void answer.destroy();
+    for await (const line of linesOf(answer)) {
+      const event = clusterEvent(line, origin);
+      if (event !== undefined) write(event);
+      else if (isSelf) write(line);
+    }
+  } catch {
+    // The node is unreachable, or the client has disconnected.
+  }
 }

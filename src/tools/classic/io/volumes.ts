@@ -4,8 +4,7 @@ import { ApiError } from '../../../api/wire/errors.js';
 import { asList, asObject, asText } from '../../../api/wire/json-values.js';
 import { splitNodeName } from '../core/references.js';
 import { clusterVolumes } from '../wire/lists.js';
-import type { ClassicCluster } from './cluster.js';
-import { requireSuccess } from './cluster.js';
+import { type ClassicCluster, requireSuccess } from './cluster.js';
 import { type ClassicRoute, classicRoute, pruneRoute, withQuery } from './route.js';
 
 /** `/volumes` of the cluster. Local volumes are named `node/name`. */

@@ -75,27 +75,17 @@ const METRICS: readonly Metric[] = [
   ...(['writes.lost', 'tasks.replaced', 'nodes.down', 'leader.changes'] as const).map(ofChanges),
 ];
 
-export interface Assertion {
-  readonly text: string;
-  readonly metric: string;
-  holds(value: number): boolean;
-}
+export type Assertion = ReturnType<typeof parseAssertion>;
 
 /** Maps a name to a percentage, milliseconds or a count. A value is absent if there was nothing to measure. */
 export type Measurements = Readonly<Record<string, number | undefined>>;
 
-export interface AssertionVerdict {
-  readonly assertion: string;
-  readonly measured: string;
-  readonly passed: boolean;
-  /** A failed assertion about `healed` says here what the slowest step waited for. */
-  readonly reason?: string;
-}
+export type AssertionVerdict = ReturnType<typeof judgeAssertion>;
 
 const unitOf = (metric: string) => METRICS.find(([name]) => name === metric)?.[1];
 
 /** @throws CliError */
-export function parseAssertion(text: string): Assertion {
+export function parseAssertion(text: string) {
   const comparison = parseComparison(text);
   if (comparison === undefined)
     throw usage(
@@ -108,7 +98,7 @@ export function parseAssertion(text: string): Assertion {
   const limit = UNITS[unit].parse(quantity.replace(/ (?=\D)/, ''));
   if (limit === undefined)
     throw usage(`${metric} needs a value such as ${UNITS[unit].example}, not '${quantity}'`);
-  return { text, metric, holds: (value) => compare(value, limit) };
+  return { text, metric, holds: (value: number) => compare(value, limit) };
 }
 
 export function measureAssertion(
@@ -141,7 +131,8 @@ function describeWaits({ text, waits }: StepRecord): string {
 }
 
 /**
- * An assertion about something that was not measured fails.
+ * An assertion about something that was not measured fails. A failed one about `healed` has a `reason`: what the
+ * slowest step waited for.
  *
  * @param steps The measurements were taken during these steps.
  */
@@ -149,7 +140,7 @@ export function judgeAssertion(
   { text, metric, holds }: Assertion,
   measurements: Measurements,
   steps: readonly StepRecord[],
-): AssertionVerdict {
+) {
   const value = measurements[metric];
   const passed = value !== undefined && holds(value);
   const slowest = metric === 'healed' && !passed ? slowestToHeal(steps) : undefined;

@@ -8,7 +8,6 @@ import { exitOf } from '../../../cli/foreground.js';
 import { addFaults } from '../cli.js';
 import {
   type Assertion,
-  type AssertionVerdict,
   formatMs,
   judgeAssertion,
   type Measurements,
@@ -51,15 +50,7 @@ export interface RunContext {
   progress(text: string): void;
 }
 
-export interface ScenarioOutcome {
-  readonly scenario: Scenario;
-  readonly url: string;
-  readonly recording: Recording;
-  readonly measurements: Measurements;
-  readonly verdicts: readonly AssertionVerdict[];
-  /** Why the scenario did not run to its end. */
-  readonly stoppedBy: string | undefined;
-}
+export type ScenarioOutcome = Awaited<ReturnType<ScenarioRun['run']>>;
 
 const failure = (message: string) => toolFailed('gameday', message);
 
@@ -127,7 +118,8 @@ export class ScenarioRun {
     );
   }
 
-  async run(): Promise<ScenarioOutcome> {
+  /** @returns `stoppedBy` says why the scenario did not run to its end. */
+  async run() {
     const scenario = this.#scenario;
     const recording = this.#recording;
     let steps: ScenarioStep[] = [];
@@ -152,7 +144,7 @@ export class ScenarioRun {
     } finally {
       await stopLoad();
     }
-    const measured = (window?: Window) => ({
+    const measured = (window?: Window): Measurements => ({
       ...measureAssertion(recording, window),
       ...(!this.#hasTasks && { 'tasks.replaced': undefined }),
     });

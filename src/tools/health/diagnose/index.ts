@@ -1,7 +1,6 @@
 /** Messages and conclusions of `shoal doctor`, `shoal trace` and `shoal capture`. `tools/health/diagnose/node` gathers the facts. */
 export { DOCKER_USER, dockerUserProblems } from './core/docker-user.js';
-export { type EgressProbe, egressProblems } from './core/egress-rules.js';
-export { BUILT_IN_CHAINS } from './core/firewall-rules.js';
+export { BUILT_IN_CHAINS, type EgressProbe, egressProblems } from './core/firewall-rules.js';
 export * from './core/host-rules.js';
 export { countLosses, type Examined, type ProbeLoss, pairFindings } from './core/pair-rules.js';
 export { explainTrace, type TraceStep, type Witness } from './core/trace.js';

@@ -29,12 +29,7 @@ interface Row {
   readonly tone: Color | undefined;
 }
 
-export interface StatusTable {
-  readonly noun: string;
-  readonly header: readonly string[];
-  readonly numbers: readonly string[];
-  readonly rows: readonly Row[];
-}
+export type StatusTable = ReturnType<typeof buildTables>[number];
 
 const PATH_TONES: Readonly<Record<PathOverview['state'], Color | undefined>> = {
   cut: 'bad',
@@ -48,7 +43,7 @@ const rank = (tone: Color | undefined) => (tone === 'bad' ? 2 : tone === 'warnin
 const worse = (a: Color | undefined, b: Color | undefined) => (rank(b) > rank(a) ? b : a);
 const worstFirst = (rows: readonly Row[]) => rows.toSorted((a, b) => rank(b.tone) - rank(a.tone));
 
-export function buildTables(overview: Overview): StatusTable[] {
+export function buildTables(overview: Overview) {
   const tones = new Map<string, Color>();
   for (const { object, severity, nodes } of overview.problems.toReversed()) {
     if (severity === 'note') continue;
@@ -74,31 +69,19 @@ export function buildTables(overview: Overview): StatusTable[] {
   const routes = (overview.routes ?? []).map((route) =>
     routeRow(route, overview.atMs, tones.get(`service ${route.service}`)),
   );
-  const tables: StatusTable[] = [
-    {
-      noun: 'node',
-      header: ['NODE', 'ROLE', 'STATE', 'TASKS', 'PATHS'],
-      numbers: ['TASKS'],
-      rows: worstFirst(nodes),
-    },
-    {
-      noun: 'service',
-      header: ['SERVICE', isLocal ? 'TASKS HERE' : 'TASKS', 'STATE'],
-      numbers: ['TASKS', 'TASKS HERE'],
-      rows: worstFirst(services),
-    },
-    {
-      noun: 'port',
-      header: ['PORT', 'SERVICE', 'READY', 'OPEN', 'FLOWS', 'FAILED', 'BYTES'],
-      numbers: ['READY', 'OPEN', 'FLOWS', 'FAILED', 'BYTES'],
-      rows: worstFirst(ports),
-    },
-    {
-      noun: 'host name',
-      header: ['HOST NAME', 'SERVICE', 'STATE', 'CERTIFICATE'],
-      numbers: [],
-      rows: worstFirst(routes),
-    },
+  const tasks = isLocal ? 'TASKS HERE' : 'TASKS';
+  const counters = ['READY', 'OPEN', 'FLOWS', 'FAILED', 'BYTES'];
+  const table = (noun: string, header: string[], numbers: string[], rows: Row[]) => ({
+    noun,
+    header,
+    numbers,
+    rows: worstFirst(rows),
+  });
+  const tables = [
+    table('node', ['NODE', 'ROLE', 'STATE', 'TASKS', 'PATHS'], ['TASKS'], nodes),
+    table('service', ['SERVICE', tasks, 'STATE'], [tasks], services),
+    table('port', ['PORT', 'SERVICE', ...counters], counters, ports),
+    table('host name', ['HOST NAME', 'SERVICE', 'STATE', 'CERTIFICATE'], [], routes),
   ];
   return tables.filter(({ rows }) => rows.length > 0);
 }

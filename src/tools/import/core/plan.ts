@@ -1,13 +1,13 @@
 import ipaddr from 'ipaddr.js';
-import type {
-  BlobJson,
-  NetworkJson,
-  NodeJson,
-  ServiceJson,
-  ServiceSpecJson,
-  StoredJson,
+import {
+  type BlobJson,
+  isEncryptedHere,
+  type NetworkJson,
+  type NodeJson,
+  type ServiceJson,
+  type ServiceSpecJson,
+  type StoredJson,
 } from '../../../cli/client/docker-json.js';
-import { isEncryptedHere } from '../../../cli/client/docker-json.js';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
 import { placeNearData } from './data-placement.js';
 import {

@@ -1,8 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { printable } from '../../../../base/printable.js';
 import { EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js';
-import type { SocketFlags } from '../../../../cli/flags.js';
-import { clientOf } from '../../../../cli/flags.js';
+import { clientOf, type SocketFlags } from '../../../../cli/flags.js';
 import { findNode } from '../../../../cli/node-reference.js';
 import { printJson } from '../../../../cli/output.js';
 import { markProbeSequence } from '../../../../dataplane/core/policy.js';

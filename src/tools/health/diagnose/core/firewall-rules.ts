@@ -1,4 +1,7 @@
 /** Names the place where a host's firewall drops packets, and words the rule that allows them. */
+
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { createProblem } from '../../../../model/problem-texts.js';
 import type { Blocker, Traffic } from '../wire/doctor.js';
 
 const EGRESS = 'shoal-out';
@@ -98,4 +101,34 @@ function firewalldChanges(chain: string, traffic: Traffic): string[] | undefined
   if (traffic.kind !== 'in') return undefined;
   const zone = /^(?:filter_)?IN_([\w-]+)$/.exec(chain)?.[1];
   return [`${zone ? `--zone=${zone} ` : ''}--add-port=${traffic.port}/${traffic.protocol}`];
+}
+
+/** How far a connection from a task to an address outside the host got. */
+export interface EgressProbe {
+  readonly address: string;
+  /**
+   * `sent`: the host has not seen the request. `received`: it has not passed it on. `unmasqueraded`: the request left
+   * with the task's address. `left`: no answer came, which says nothing about this host. `answered`: the host has not
+   * passed the answer on.
+   */
+  readonly stage: 'sent' | 'received' | 'unmasqueraded' | 'left' | 'answered' | 'complete';
+  readonly blocker: Blocker | undefined;
+}
+
+/** One target that tasks can reach is enough: the operator may have closed the others on purpose. */
+export function egressProblems(probes: readonly EgressProbe[]): DetectedProblem[] {
+  if (probes.some(({ stage }) => stage === 'complete')) return [];
+  const lost = probes.find(({ stage }) => stage === 'answered');
+  if (lost === undefined && probes.some(({ stage }) => stage === 'left')) return [];
+  const {
+    address = '',
+    stage,
+    blocker,
+  } = lost ?? probes.find((one) => one.blocker) ?? probes[0] ?? {};
+  if (stage === undefined || stage === 'left' || stage === 'complete') return [];
+  const drop =
+    blocker === undefined || stage === 'sent' || stage === 'unmasqueraded'
+      ? undefined
+      : { place: describeBlocker(blocker), remedy: allowRemedy(blocker, { kind: 'egress' }) };
+  return [createProblem('no_egress/lost', { address, stage, drop })];
 }

@@ -1,7 +1,6 @@
 import type * as z from 'zod';
 import type { Log } from '../../../../agent/host/log.js';
-import type { SwarmParts } from '../../../../agent/swarm/swarm-view.js';
-import { requireSwarm } from '../../../../agent/swarm/swarm-view.js';
+import { requireSwarm, type SwarmParts } from '../../../../agent/swarm/swarm-view.js';
 import { json, type Reply } from '../../../../api/index.js';
 import { AgentError } from '../../../../base/error.js';
 import { parseJson } from '../../../../base/json.js';

@@ -11,8 +11,7 @@ import { NodeReporter } from './node-report.js';
 import { NodeSample } from './node-sample.js';
 import type { ReportSources } from './sources.js';
 import { SURVEY_MS_MAX, Survey, type SurveyRequest } from './survey.js';
-import type { Gathering } from './swarm-facts.js';
-import { gatherFacts } from './swarm-facts.js';
+import { type Gathering, gatherFacts } from './swarm-facts.js';
 
 const SHARED_MS = 1000;
 

@@ -8,8 +8,14 @@ import { listVolumesAtRisk } from '../../../../model/pins.js';
 import type { TaskObject } from '../../../../model/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeState } from '../../../../model/swarm-model.js';
 import { readReason } from '../../../../model/task-reasons.js';
-import type { Facts, Labelled, NodeFacts, NodeReport, ServiceFacts } from '../index.js';
-import { distinguishTwins } from '../index.js';
+import {
+  distinguishTwins,
+  type Facts,
+  type Labelled,
+  type NodeFacts,
+  type NodeReport,
+  type ServiceFacts,
+} from '../index.js';
 import type { NodeSample } from './node-sample.js';
 import type { ReportSources } from './sources.js';
 import type { Survey, SurveyAnswer } from './survey.js';
