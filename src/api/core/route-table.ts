@@ -220,21 +220,30 @@ export interface RouteMatch {
 
 export const adminOnly = (name: string): RouteMatch => ({ name, rule: admin, params: {} });
 
-/** Returns a function that finds the row for a method and a path without version, such as `GET /volumes/data`. */
-function createMatcher(rules: Readonly<Record<string, RouteRule>>) {
-  const rows = Object.entries(rules).map(([name, rule]) => {
-    const source = name.replace('*', '.+').replace(/:(\w+)/g, '(?<$1>[^/]+)');
-    return { name, rule, pattern: new RegExp(`^${source}$`) };
-  });
-  return (request: string): RouteMatch => {
-    const row = rows.find(({ pattern }) => pattern.test(request));
-    if (row === undefined) return adminOnly(request);
-    return { name: row.name, rule: row.rule, params: { ...row.pattern.exec(request)?.groups } };
-  };
+/** A `:name` stands for one segment, and a `*` for one or more. */
+function readParams(name: string, request: string): RouteMatch['params'] | undefined {
+  const [head = '', tail] = name.split('*');
+  if (tail !== undefined)
+    return request.startsWith(head) && request.slice(head.length + 1).endsWith(tail)
+      ? {}
+      : undefined;
+  const [wanted, given] = [name.split('/'), request.split('/')];
+  const params: Record<string, string> = {};
+  for (const [at, part] of wanted.entries()) {
+    if (part.startsWith(':') && given[at]) params[part.slice(1)] = given[at];
+    else if (part !== given[at]) return undefined;
+  }
+  return given.length === wanted.length ? params : undefined;
 }
 
-export const matchEngineRule = createMatcher(ENGINE_RULES);
-export const matchUpgradeRule = createMatcher(UPGRADE_RULES);
+/** @param request A method and a path without version, such as `GET /volumes/data`. */
+export function matchRoute(rules: typeof ENGINE_RULES, request: string): RouteMatch {
+  for (const [name, rule] of Object.entries(rules)) {
+    const params = readParams(name, request);
+    if (params !== undefined) return { name, rule, params };
+  }
+  return adminOnly(request);
+}
 
 export const findAgentRule = (name: string): RouteRule | undefined =>
   (AGENT_RULES as Readonly<Record<string, RouteRule>>)[name];

@@ -19,8 +19,9 @@ import { type ApiBackend, requireManager } from '../core/backend.js';
 import {
   adminOnly,
   findAgentRule,
-  matchEngineRule,
-  matchUpgradeRule,
+  ENGINE_RULES,
+  matchRoute,
+  UPGRADE_RULES,
   type RouteMatch,
 } from '../core/route-table.js';
 import { splitVersion } from '../core/version.js';
@@ -296,7 +297,10 @@ export class ApiServer {
   async #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
     const path = request.url?.replace(/\?.*/s, '') ?? '/';
     const inner = attempt(() => splitVersion(path).route) ?? path;
-    const { caller } = await this.#admit(request, matchUpgradeRule(`${request.method} ${inner}`));
+    const { caller } = await this.#admit(
+      request,
+      matchRoute(UPGRADE_RULES, `${request.method} ${inner}`),
+    );
     await this.#recorder.run(request, () => this.#gateway.upgrade(caller, request, socket, head));
     this.#recorder.end(request, 101);
   }
@@ -398,7 +402,7 @@ export class ApiServer {
     const name = `${method} ${route.path}`;
     const rule = findAgentRule(name);
     if (rule !== undefined) return { name, rule, params };
-    const match = matchEngineRule(`${method} ${path}`);
+    const match = matchRoute(ENGINE_RULES, `${method} ${path}`);
     return { ...match, params: { ...params, ...match.params } };
   }
 
