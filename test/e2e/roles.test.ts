@@ -23,9 +23,8 @@ CMD ["sh", "-c", "echo ${page} >/index.html; exec httpd -f -p 80 -h /"]`;
 
 const plainFile = (image: string, volume: string) => `version: '3.8'
 services:
-  db: {image: '${image}', volumes: ['${volume}:/data'], secrets: [key], ports: ['8080:80']}
-volumes: {db_data: {}}
-secrets: {key: {file: Dockerfile}}`;
+  db: {image: '${image}', volumes: ['${volume}:/data'], ports: ['8080:80']}
+volumes: {db_data: {}}`;
 
 t.test(
   "a deployer's key deploys its stack, and no other",
@@ -72,7 +71,7 @@ t.test(
     appendFileSync(file('user.pub'), line);
     const deploy = (page: string) => {
       writeFileSync(file('Dockerfile'), dockerfile(page));
-      return sh(`${shoal} stack deploy --wait shop`);
+      return sh(`${shoal} stack deploy --wait shop 2>&1`);
     };
     const fetchPage = () => sh(`curl -sS --noproxy '*' -H 'Host: shop.example.org' ${address}`);
 
@@ -100,6 +99,7 @@ t.test(
     await expectRefusal(`${shoal} stack deploy -c plain.yml blog`, /deployer of shop may not/);
     await sh(`${deployPlain} shop`);
     await sh(`${docker} service scale shop_db=1`);
+    await sh(`${docker} secret create -l com.docker.stack.namespace=shop shop_key Dockerfile`);
     await expectRefusal(`${docker} service rm shoal-http`, /needs the role admin/);
 
     await sh(`${docker} stack rm shop`);
