@@ -19,8 +19,8 @@ export {
   readingRoute,
 } from './io/call.js';
 export type * from './io/container-backend.js';
-export { admitPins } from './io/deployer.js';
 export { admitCredential, admitUnlisted } from './io/credentials.js';
+export { admitPins } from './io/deployer.js';
 export { HOP_HEADER } from './io/gateway.js';
 export { longOperation, watchClose } from './io/long-operation.js';
 export { isLocalPortForward, type TaskPorts } from './io/port-forward.js';

@@ -6,8 +6,8 @@ import {
   type TaskObject,
   taskName,
 } from './service-model.js';
-import { OLD_NODE_GUARD } from './task-socket.js';
 import type { NodeId, ServiceId, TaskId } from './swarm-model.js';
+import { OLD_NODE_GUARD } from './task-socket.js';
 
 /** Node properties available in templates. */
 export interface TemplateNode {

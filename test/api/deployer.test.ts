@@ -1,4 +1,3 @@
-import { containerOf, openRoles } from './roles-bed.js';
 import t from 'tap';
 import { blobExcesses, networkExcesses } from '../../src/api/core/deployer/objects.js';
 import {
@@ -22,6 +21,7 @@ import {
   STACK,
 } from './deployer-swarm.js';
 import type { Json } from './recorded.js';
+import { containerOf, openRoles } from './roles-bed.js';
 
 t.setTimeout(180_000);
 

@@ -1,4 +1,3 @@
-import type { Credential, CredentialRequest, IssuedCredential } from '../../src/model/access.js';
 import type {
   ApiBackend,
   AttachRequest,
@@ -19,6 +18,7 @@ import type {
   TaskLogQuery,
   TaskLogRecord,
 } from '../../src/api/index.js';
+import type { Credential, CredentialRequest, IssuedCredential } from '../../src/model/access.js';
 import type { HistoryItem, RequestItem } from '../../src/model/history.js';
 import type { StackHistory, StackRow, TurnRef, TurnRequest } from '../../src/model/releases.js';
 import type {

@@ -2,11 +2,12 @@
  * `npm run docs` brings the manual's tables of agent options, metrics and routes up to date with the code. With
  * `--check` it writes nothing. It exits with 1, and says what to do, if a page is left out of date.
  */
-import { AGENT_RULES } from '../../src/api/core/route-table.js';
+
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { addAgentFlags } from '../../src/agent/command.js';
+import { AGENT_RULES } from '../../src/api/core/route-table.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { readAgentSurface } from './agent-surface.js';
 import { listMetrics, listOptions, listRoutes, replaceTable, UNDESCRIBED } from './tables.js';

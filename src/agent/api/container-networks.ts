@@ -10,6 +10,7 @@ import {
 } from '../../api/index.js';
 import { attempt } from '../../base/attempt.js';
 import { errorMessage } from '../../base/error.js';
+import { KeyedQueue } from '../../base/io/operation-queue.js';
 import { networkNotFound } from '../../model/swarm-error.js';
 import {
   type EngineSocket,
@@ -33,7 +34,6 @@ import {
   type RequestedNetwork,
 } from './container-records.js';
 import { listHostPorts, localTask } from './local-tasks.js';
-import { KeyedQueue } from '../../base/io/operation-queue.js';
 
 /** Id of the task to which a container or sandbox of the engine runtime belongs. */
 const TASK_LABEL = 'com.docker.shoal.task';

@@ -1,5 +1,5 @@
 /** Admits or refuses a request by its row in the table of routes (ADR 66). */
-import { admitVolume } from './deployer.js';
+
 import type { IncomingMessage } from 'node:http';
 import { Socket } from 'node:net';
 import { ADMIN_RIGHTS, type Caller, ROLES } from '../../model/access.js';
@@ -8,6 +8,7 @@ import { requireManager } from '../core/backend.js';
 import type { RouteMatch, RouteRule } from '../core/route-table.js';
 import { ApiError, roleRefusal } from '../wire/errors.js';
 import { readTurnHeader } from '../wire/shoal-requests.js';
+import { admitVolume } from './deployer.js';
 import { HOP_HEADER } from './gateway.js';
 import { type OwnerSources, requireOwnStack, resolveOwned } from './ownership.js';
 import { PEER_HEADER, PEER_ROLE_HEADER } from './routes/other-nodes.js';

@@ -1,5 +1,5 @@
 /** Decides whether the object in a deployer's request belongs to one of its stacks (ADR 66). */
-import { requirePlainTasks } from './deployer.js';
+
 import { errorCode } from '../../base/error.js';
 import { type Caller, mayChangeStack } from '../../model/access.js';
 import { NAMESPACE_LABEL, type TaskObject, taskName } from '../../model/service-model.js';
@@ -10,6 +10,7 @@ import { resolve } from '../core/references.js';
 import type { OwnedKind, RouteMatch } from '../core/route-table.js';
 import { roleRefusal } from '../wire/errors.js';
 import { isOwnObject } from '../wire/hidden-values.js';
+import { requirePlainTasks } from './deployer.js';
 import { findService } from './routes/services.js';
 
 export interface OwnerSources {

@@ -18,11 +18,11 @@ import { TURN_HEADER } from '../../model/releases.js';
 import { type ApiBackend, requireManager } from '../core/backend.js';
 import {
   adminOnly,
-  findAgentRule,
   ENGINE_RULES,
+  findAgentRule,
   matchRoute,
-  UPGRADE_RULES,
   type RouteMatch,
+  UPGRADE_RULES,
 } from '../core/route-table.js';
 import { splitVersion } from '../core/version.js';
 import { ApiError, apiNotFound, badRequest, type RefusalContext } from '../wire/errors.js';

@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { RECORD_MESSAGE } from '../../../src/model/history.js';
 import t from 'tap';
+import { RECORD_MESSAGE } from '../../../src/model/history.js';
 import {
   HIDDEN,
   redactHistory,

@@ -4,7 +4,6 @@ import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { NetworkSpec, SecretSpec, SubnetSpec } from '../../../model/swarm-model.js';
 import { labelExcesses } from './labels.js';
 import {
-  refuseField,
   type DeployerScope,
   type Excess,
   eachItem,
@@ -12,6 +11,7 @@ import {
   fieldRules,
   freeFields,
   keyRule,
+  refuseField,
   stackOf,
 } from './scope.js';
 

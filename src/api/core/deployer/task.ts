@@ -15,7 +15,6 @@ import type { SecretSpec } from '../../../model/swarm-model.js';
 import { isAmbiguousVolume } from '../../../model/volumes.js';
 import { labelExcesses } from './labels.js';
 import {
-  refuseField,
   type DeployerScope,
   type Excess,
   eachItem,
@@ -23,6 +22,7 @@ import {
   fieldRules,
   freeFields,
   keyRule,
+  refuseField,
   stackOf,
 } from './scope.js';
 

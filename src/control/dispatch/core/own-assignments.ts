@@ -1,4 +1,3 @@
-import { guardFromOldNodes } from '../../../model/task-socket.js';
 import { readLabel } from '../../../model/labels.js';
 import {
   compareTaskStates,
@@ -13,6 +12,7 @@ import type {
   TaskId,
   Templating,
 } from '../../../model/swarm-model.js';
+import { guardFromOldNodes } from '../../../model/task-socket.js';
 import type { AssignedCertificate } from '../../wire/certificate-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import type {

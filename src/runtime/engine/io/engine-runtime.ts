@@ -1,6 +1,7 @@
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { KeyedQueue } from '../../../base/io/operation-queue.js';
 import { WorkSlots } from '../../../base/io/work-slots.js';
 import type { Logger } from '../../../base/logger.js';
 import { splitPair } from '../../../base/split-pair.js';
@@ -63,7 +64,6 @@ import { NameFiles } from './name-files.js';
 import { handleMissingFields } from './old-engine.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
 import { TaskFiles } from './task-files.js';
-import { KeyedQueue } from '../../../base/io/operation-queue.js';
 import { checkVolumeOwners } from './volume-owner.js';
 
 /** Concurrent inspect requests of `list`. */

@@ -1,5 +1,3 @@
-import type { Call } from '../../../../src/api/index.js';
-import type { Caller } from '../../../../src/model/access.js';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -7,7 +5,9 @@ import type { ClientRequest } from 'node:http';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import t from 'tap';
+import type { Call } from '../../../../src/api/index.js';
 import { PEER_PATHS } from '../../../../src/features/images/wire/protocol.js';
+import type { Caller } from '../../../../src/model/access.js';
 import { digestHex, formatBuiltImage, UPLOAD_PATHS } from '../../../../src/model/images.js';
 import { until } from '../../../e2e/support/process.js';
 import { Bed } from './bed.js';
