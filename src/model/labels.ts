@@ -647,6 +647,10 @@ export type LabelValue<Name extends LabelName> =
 
 export const isLabelName = (name: string): name is LabelName => Object.hasOwn(LABELS, name);
 
+/** These labels have a hash that covers the environment of a spec or an image, so they would confirm a guessed password. */
+export const isHashLabel = (name: string) =>
+  /^(?:shoal\.stack\.(?:spec|image)-hash|com\.docker\.shoal\.import)$/.test(name);
+
 /** Returns the value in the first of `sources` that has the label, or else its default. Never throws. */
 export function readLabel<Name extends LabelName>(
   name: Name,

@@ -1,10 +1,12 @@
 /** Mutates real specs. The oracle shares no code with the check: it reads what the engine would be asked to create. */
 import t from 'tap';
 import { checkServiceSpec } from '../../src/api/core/service-spec.js';
-import { admitService } from '../../src/api/io/deployer.js';
+import { admitService, requirePlainTasks } from '../../src/api/io/deployer.js';
 import { AgentError } from '../../src/base/error.js';
 import { checkStoredSpec } from '../../src/control/store/index.js';
+import { NameIndex } from '../../src/dataplane/names/core/name-table.js';
 import type { ServiceSpec } from '../../src/model/service-model.js';
+import type { NetworkId } from '../../src/model/swarm-model.js';
 import { expandContainer } from '../../src/model/templates.js';
 import { containerJson } from '../../src/runtime/engine/wire/container-json.js';
 import { fc } from '../support/properties.js';
@@ -17,6 +19,7 @@ import {
   SharedSwarm,
   STACK,
 } from './deployer-swarm.js';
+import { serviceObject } from './fake-backend.js';
 import { type Json, recordedSpecs } from './recorded.js';
 
 const swarm = await SharedSwarm.create({ 'shoal.policy': 'enforce', 'shoal.reach': 'internet' });
@@ -158,6 +161,19 @@ function judgeSwarm({ name, labels, task, endpoint }: ServiceSpec): string[] {
   }).flatMap(([what, isFound]) => (isFound ? what : []));
 }
 
+/** These faults give a task nothing that a command in it could use. */
+const OUTSIDE_TASKS = ['identity', 'image', 'port', 'hostName', 'secret'];
+
+function mayEnter(spec: ServiceSpec): boolean {
+  try {
+    requirePlainTasks(swarm, deployer(), spec);
+    return true;
+  } catch (error) {
+    if (error instanceof AgentError && error.code === 'API_FORBIDDEN') return false;
+    throw error;
+  }
+}
+
 t.setTimeout(600_000);
 t.test(
   'no spec that a deployer may create touches the host or another stack',
@@ -183,6 +199,9 @@ t.test(
           );
           counts[isAdmitted ? 'admitted' : 'refused']++;
           if (isAdmitted && found.length > 0) throw new Error(`admitted with ${found}`);
+          // An admin may have created the spec.
+          if (found.some((one) => !OUTSIDE_TASKS.includes(one)) && mayEnter(spec))
+            throw new Error(`entered with ${found}`);
           if (found.length === 1) caught.add(found.join());
         },
       ),
@@ -192,6 +211,75 @@ t.test(
     t.ok(caught.size >= 20, `mutants with a single fault: ${[...caught].sort()}`);
   },
 );
+
+t.test("no alias changes another stack's answers, except among short names", async (t) => {
+  const shared = await SharedSwarm.create();
+  const [proxy = '', back = ''] = ['proxy', 'blog_default'].map(
+    (name) => shared.networks().find(({ spec }) => spec.name === name)?.id,
+  );
+  const WORDS = ['web', 'postgres'];
+  const serviceOf = (stacks: string[], networks: string[]) =>
+    fc
+      .tuple(
+        fc.constantFrom(...stacks),
+        fc.constantFrom(...WORDS, 'app'),
+        fc.subarray(networks, { minLength: 1 }),
+        fc.subarray(WORDS, { maxLength: 1 }),
+      )
+      .map(
+        ([stack, short, targets, more]): ServiceSpec => ({
+          name: stack ? `${stack}_${short}` : short,
+          labels: stack ? { [STACK]: stack } : {},
+          mode: { kind: 'replicated', replicas: 1 },
+          task: {
+            container: { image: 'nginx:1' },
+            networks: targets.map((id) => ({ target: id as NetworkId, aliases: [short, ...more] })),
+          },
+        }),
+      );
+  /** Asks the real resolver. The address of a service is its place in the list. */
+  const resolveFor = (client: ServiceSpec, all: ServiceSpec[], name: string, only?: string) => {
+    const table = (client.task.networks ?? []).map(({ target: network }) => ({
+      network,
+      entries: all.flatMap(({ name, labels: { [STACK]: stack }, task }, at) =>
+        (task.networks ?? [])
+          .filter(({ target }) => target === network && target === (only ?? target))
+          .map(({ aliases = [] }) => ({
+            name,
+            aliases,
+            addresses: [`10.0.0.${at}`],
+            ...(stack && { stack }),
+          })),
+      ),
+    }));
+    const found = new NameIndex(table, client.labels[STACK]).lookup(name)?.v4 ?? [];
+    return found.map((address) => all[Number(address.slice('10.0.0.'.length))] as ServiceSpec);
+  };
+  const counts = { refused: 0, shared: 0 };
+  const foreign = fc.array(serviceOf(['blog', 'wiki', ''], [proxy, back]), { maxLength: 3 });
+  await fc.assert(
+    fc.asyncProperty(foreign, serviceOf(['shop'], [proxy]), async (others, spec) => {
+      const rows = others.map((one, at) => serviceObject(`s${at}` as never, one));
+      shared.serviceObjects.splice(0, Infinity, ...rows);
+      const refusal = await admitService(shared, deployer('network=proxy'), spec, undefined).catch(
+        (error) => (error.code === 'API_FORBIDDEN' ? error : Promise.reject(error)),
+      );
+      if (refusal) return void counts.refused++;
+      for (const client of others)
+        for (const name of WORDS) {
+          const found = resolveFor(client, [...others, spec], name);
+          if (!found.includes(spec) || found.length === 1) continue;
+          counts.shared++;
+          if (!found.every((one) => one.name.endsWith(`_${name}`)))
+            throw new Error(`${name} is not the short name of all`);
+          if (resolveFor(client, others, name, back).length > 0)
+            throw new Error(`${client.name} reaches ${name} on its other network`);
+        }
+    }),
+    { numRuns: 3_000 },
+  );
+  t.ok(counts.refused > 100 && counts.shared > 5, JSON.stringify(counts));
+});
 
 /** Returns `undefined` for a spec that is refused to an admin too. */
 async function readValid(json: Json): Promise<ServiceSpec | undefined> {

@@ -6,6 +6,7 @@ import {
   admitUpdate,
   admitVolume,
   refuseExcess,
+  requirePlainTasks,
 } from '../../src/api/io/deployer.js';
 import { readNetworkSpec } from '../../src/api/wire/network-requests.js';
 import type { Caller } from '../../src/model/access.js';
@@ -130,6 +131,19 @@ for (const [grant = '', keys = '', rest] of SERVICES)
   await expectNeeds(create(await specOf(keys, rest)), grant, `${keys} ${rest ?? ''}`);
 
 const plain = await specOf('init: true');
+for (const name of ['shop_gone_db', 'wiki_gone_db'])
+  for (const stack of ['shop', 'wiki']) {
+    const labels = { [STACK]: stack };
+    const mounts = [{ type: 'volume', source: name, target: '/v', volume: { labels } }] as const;
+    const task = { container: { image: 'nginx:1', mounts } };
+    const attempt = (caller: Caller) =>
+      create({ ...plain, name: `${stack}_a`, labels, task })({
+        ...caller,
+        stacks: ['shop', 'wiki'],
+      });
+    const needed = name.startsWith(stack) ? /^$/ : `the grant volume=${name}`;
+    t.match(await refusalOf(attempt), needed, `${name} in ${stack}, for a deployer of both`);
+  }
 await expectNeeds(create({ ...plain, name: 'shoal-http' }), 'name=shoal-http', 'the proxy');
 await expectNeeds(create({ ...plain, name: 'shop_x_db' }), 'name=shop_x_db', 'a longer stack');
 await expectNeeds(create({ ...plain, labels: {} }), '', 'no stack');
@@ -145,6 +159,16 @@ for (const alias of ['a', 'API', 'traefik', 'blog_db', 'bank.example.org']) {
   else await expectNeeds(granted, `name=${alias.toLowerCase()}`, alias);
 }
 
+for (const [name, needed] of [
+  ['web', /^$/],
+  ['traefik', 'name=traefik'],
+  ['blog_web', 'name=blog_web'],
+] as const) {
+  const file = `services: {${name}: {image: 'nginx:1', networks: [proxy]}}\nnetworks: {proxy: {external: true}}`;
+  const spec = await swarm.read(convertShop(folder, file).services[0]?.spec);
+  t.match(await refusalOf(create(spec), 'network=proxy'), needed, `the short name ${name}`);
+}
+
 const strict = await SharedSwarm.create({
   'shoal.reach': 'none',
   'shoal.secret-storage': 'memory',
@@ -153,6 +177,23 @@ for (const label of ['shoal.policy: "off"', 'shoal.policy: audit', 'shoal.reach:
   const spec = await specOf(labelled(label));
   t.equal(await refusalOf(create(spec)), '', `${label} in an open swarm`);
   await expectNeeds(create(spec, strict), 'policy', label);
+}
+for (const [grant, label, value] of [
+  ['label=shoal.http.proxy', 'shoal.http.proxy', 'true'],
+  ['label=shoal.docker-socket', 'shoal.docker-socket', 'agent'],
+  ['policy', 'shoal.reach', 'any'],
+  ['policy', 'shoal.policy', 'off'],
+  ['privileged', 'shoal.privileged', 'true'],
+  ['device=/dev/sda', 'shoal.devices', '/dev/sda'],
+] as const) {
+  const spec = { ...plain, labels: { ...own, [label]: value } };
+  const change = { spec: plain, rollback: false, auth: {}, authFrom: 'spec' } as const;
+  await expectNeeds((caller) => requirePlainTasks(strict, caller, spec), grant, `enter ${label}`);
+  await expectNeeds(
+    (caller) => admitUpdate(strict, caller, { spec } as unknown as ServiceObject, change),
+    grant,
+    `drop ${label}`,
+  );
 }
 const onDisk = { name: 'shop_a', labels: { ...own, 'shoal.secret-storage': 'disk' } };
 await expectNeeds(
@@ -238,12 +279,15 @@ t.test('each route checks its body, and answers 403', async (t) => {
   t.equal(backend.asked.length, before, 'nothing was written');
 
   const [task] = backend.taskObjects as [TaskObject];
+  const exec = () =>
+    ask('deployer', `POST /containers/${containerOf('shop', 1)}/exec`, { Cmd: ['id'] });
+  const labels = { ...own, 'shoal.http.proxy': 'true' };
+  const refusal = { status: 403, text: /the grant label=shoal.http.proxy/ };
+  backend.serviceObjects[0] = { ...stored, spec: { ...stored.spec, labels } };
+  t.match(await exec(), refusal, 'a label that the service has got since');
+  backend.serviceObjects[0] = stored;
+  backend.taskObjects[0] = { ...task, serviceLabels: labels };
+  t.match(await exec(), refusal, 'a label that only the task still has');
   backend.taskObjects[0] = { ...task, spec: bound.task };
-  t.match(
-    await ask('deployer', `POST /containers/${containerOf('shop', 1)}/exec`, { Cmd: ['id'] }),
-    {
-      status: 403,
-      text: /the grant bind=\/srv/,
-    },
-  );
+  t.match(await exec(), { status: 403, text: /the grant bind=\/srv/ });
 });

@@ -8,6 +8,7 @@ import { AGENT_RULES } from '../../src/api/core/route-table.js';
 import { ApiServer, json, type Route, type Upstream } from '../../src/api/index.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { ROLES, type Role } from '../../src/model/access.js';
+import { IMPORT_PENDING_LABEL } from '../../src/model/import-pin.js';
 import type { StackRow } from '../../src/model/releases.js';
 import { NAMESPACE_LABEL, type ServiceSpec, taskName } from '../../src/model/service-model.js';
 import type { NodeId, ServiceId } from '../../src/model/swarm-model.js';
@@ -95,7 +96,12 @@ function specOf(stack: string, age: string): ServiceSpec {
   } as const;
   return {
     name: `${stack}_web`,
-    labels: { [NAMESPACE_LABEL]: stack },
+    labels: {
+      [NAMESPACE_LABEL]: stack,
+      'shoal.stack.spec-hash': value('hash'),
+      'shoal.stack.image-hash': value('hash'),
+      ...(stack !== 'shop' && { [IMPORT_PENDING_LABEL]: value('hash') }),
+    },
     mode: { kind: 'replicated', replicas: 2 },
     task: {
       // The deployer of `shop` must be able to enter its tasks, so they have no options of drivers.
@@ -121,7 +127,7 @@ async function addStack(backend: FakeBackend, socketPath: string, stack: string)
       status: { state: 'running', atMs: 0, message: 'started', container },
     });
   }
-  const named = { Name: `${stack}_one`, Labels: spec.labels };
+  const named = { Name: `${stack}_one`, Labels: { [NAMESPACE_LABEL]: stack } };
   await call(socketPath, 'POST', '/networks/create', { ...named, Driver: 'overlay' });
   await call(socketPath, 'POST', '/secrets/create', { ...named, Data: btoa(`${MARKER}-secret`) });
   await call(socketPath, 'POST', '/configs/create', {

@@ -246,13 +246,48 @@ t.test("no answer to a viewer has a secret, and a deployer's have only its own",
   // The admin goes first, and so fills the caches.
   t.strictSame(await collect('admin'), [
     ...['', 'command', 'config-blog', 'config-shop', 'container', 'key', 'layer', 'log', 'mount'],
-    ...['new-env-blog', 'new-env-shop', 'new-log-blog', 'new-mount-blog'],
-    ...['old-env-blog', 'old-env-shop', 'old-log-blog', 'old-mount-blog'],
+    ...[
+      'new-env-blog',
+      'new-env-shop',
+      'new-hash-blog',
+      'new-hash-shop',
+      'new-log-blog',
+      'new-mount-blog',
+    ],
+    ...[
+      'old-env-blog',
+      'old-env-shop',
+      'old-hash-blog',
+      'old-hash-shop',
+      'old-log-blog',
+      'old-mount-blog',
+    ],
     ...['proxy', 'token', 'volume'],
   ]);
   t.strictSame(await collect('viewer'), []);
-  t.strictSame(await collect('deployer'), ['config-shop', 'new-env-shop', 'old-env-shop']);
+  t.strictSame(await collect('deployer'), [
+    'config-shop',
+    'new-env-shop',
+    'new-hash-shop',
+    'old-env-shop',
+    'old-hash-shop',
+  ]);
   t.notMatch((await ask('admin', 'GET /tasks')).text, HIDDEN_MARK, 'nothing hidden was cached');
+});
+
+t.test('a filter confirms no hidden value', async (t) => {
+  const { ask } = await openRoles(t);
+  for (const path of ['services', 'tasks'])
+    for (const label of ['shoal.stack.spec-hash', 'shoal.stack.image-hash']) {
+      const found: string[] = [];
+      for (const role of ROLES)
+        for (const stack of ['shop', 'blog']) {
+          const filters = JSON.stringify({ label: [`${label}=${MARKER}-new-hash-${stack}`] });
+          const { body } = await ask(role, `GET /${path}?${new URLSearchParams({ filters })}`);
+          if ((body as unknown[]).length > 0) found.push(`${role} ${stack}`);
+        }
+      t.strictSame(found, ['deployer shop', 'admin shop', 'admin blog'], `${path} by ${label}`);
+    }
 });
 
 t.test('a spec with hidden values is never written back', async (t) => {

@@ -23,10 +23,7 @@ const RULES = [
   ['update', /^POST \/stacks\/[^/]+\/turns\/[^/]+$/],
   // These are steps of a request that has its own entry.
   ['read', /^POST \/(?:exec\/[^/]+\/(?:start|resize|signal)|containers\/[^/]+\/(?:resize|wait))$/],
-  [
-    'read',
-    /^POST \/(?:images\/(?:blob|missing|commit)|bench\/(?:control|endpoint|trial)|session)$/,
-  ],
+  ['read', /^POST \/(?:images\/(?:blob|missing)|bench\/(?:control|endpoint|trial)|session)$/],
   ['read', /^POST \/ssh-login$/],
   // These only read.
   ['read', /^POST \/(?:swarm-flows|rebalance\/plan|snapshot\/inspect|discovery\/list|auth)$/],

@@ -7,6 +7,7 @@ import {
 } from '../../model/service-model.js';
 import type {
   AttachmentObject,
+  Labels,
   NetworkObject,
   NodeView,
   SecretSpec,
@@ -208,6 +209,7 @@ export const byId = (a: { readonly id: string }, b: { readonly id: string }) =>
 export function selectServices(
   services: readonly ServiceObject[],
   filters: Filters,
+  show: (labels: Labels) => Labels,
 ): ServiceObject[] {
   return services
     .filter(
@@ -216,7 +218,7 @@ export function selectServices(
         matchesAny(filters, 'name', (value) => spec.name.startsWith(value)) &&
         matchesAny(filters, 'mode', (value) => spec.mode.kind === value) &&
         matchesAny(filters, 'runtime', (value) => value === 'container') &&
-        matchesLabels(filters, 'label', spec.labels),
+        matchesLabels(filters, 'label', show(spec.labels)),
     )
     .sort(byId);
 }
@@ -244,7 +246,11 @@ export const TASK_FILTERS = [
 ];
 
 /** Applies all filters except `service`, `node` and `_up-to-date`, which involve other objects. */
-export function selectTasks(tasks: readonly TaskObject[], filters: Filters): TaskObject[] {
+export function selectTasks(
+  tasks: readonly TaskObject[],
+  filters: Filters,
+  show: (labels: Labels) => Labels,
+): TaskObject[] {
   for (const value of filters.get('desired-state') ?? []) {
     if (!(TASK_STATES as readonly string[]).includes(value.toLowerCase()))
       throw badRequest(`Invalid desired-state filter: '${value}'`);
@@ -260,7 +266,7 @@ export function selectTasks(tasks: readonly TaskObject[], filters: Filters): Tas
           (value) => task.desiredState === value.toLowerCase(),
         ) &&
         matchesAny(filters, 'runtime', (value) => value === 'container' || value === '') &&
-        matchesLabels(filters, 'label', task.serviceLabels),
+        matchesLabels(filters, 'label', show(task.serviceLabels)),
     )
     .sort(byId);
 }

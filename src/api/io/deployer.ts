@@ -7,6 +7,7 @@ import type { NetworkObject } from '../../model/swarm-model.js';
 import type { ServiceUpdate } from '../../model/swarm-requests.js';
 import { isAmbiguousVolume } from '../../model/volumes.js';
 import { type ApiBackend, requireManager } from '../core/backend.js';
+import { labelExcesses } from '../core/deployer/labels.js';
 import { DeployerScope, type Excess, excess, stackOf } from '../core/deployer/scope.js';
 import { imageExcesses, isSameRepository, serviceExcesses } from '../core/deployer/service.js';
 import { taskRule } from '../core/deployer/task.js';
@@ -54,13 +55,16 @@ export function refuseExcess(
   throw roleRefusal(caller, `${action} ${found.what}`, needed);
 }
 
-/** A deployer may only remove a service whose tasks have more than it could give them. */
+/** A deployer may only remove a service whose tasks have more than it could give them, by their spec or by its labels. */
 export function requirePlainTasks(
   backend: ApiBackend,
   caller: Caller,
   spec: Pick<ServiceSpec, 'name' | 'labels' | 'task'>,
 ): void {
-  const list = (scope: DeployerScope) => taskRule(scope, spec)(spec.task, 'task');
+  const list = (scope: DeployerScope) => [
+    ...labelExcesses(scope, stackOf(spec.labels))(spec.labels, 'labels'),
+    ...taskRule(scope, spec)(spec.task, 'task'),
+  ];
   refuseExcess(backend, caller, list, `change or enter service ${spec.name}, which has`);
 }
 

@@ -76,6 +76,8 @@ export function resolveOwned(
     requireOwn(`task ${taskName(task)}`, task.serviceLabels);
     const { serviceName: name, serviceLabels: labels, spec } = task;
     requirePlainTasks(backend, caller, { name, labels, task: spec });
+    // Labels such as those of the policy also apply to the tasks that already run.
+    requirePlainTasks(backend, caller, { name, labels: service.spec.labels, task: spec });
     return task.id;
   };
   switch (kind) {

@@ -1,5 +1,6 @@
 /** Removes from Docker's JSON what only admins and the deployers of a stack may read (ADR 66). */
 import { type Caller, mayChangeStack } from '../../model/access.js';
+import { isHashLabel } from '../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import type { Labels } from '../../model/swarm-model.js';
 import { badRequest } from './errors.js';
@@ -24,7 +25,7 @@ const hideVariable = (entry: string) =>
 export function hideValues(value: unknown, key = '', parentKey = ''): unknown {
   if (Array.isArray(value))
     return key === 'Env' ? asTexts(value).map(hideVariable) : value.map((one) => hideValues(one));
-  if (!isMap(value)) return value;
+  if (!isMap(value)) return isHashLabel(key) ? HIDDEN_MARK : value;
   if (key === 'RootFS' || key === 'ContainerConfig') return {};
   if (key === 'Options' || (key === 'Config' && parentKey === 'LogConfig'))
     return mapValues(value, () => HIDDEN_MARK);
@@ -34,6 +35,10 @@ export function hideValues(value: unknown, key = '', parentKey = ''): unknown {
 /** @param labels The labels of a service, network, secret or config. */
 export const isOwnObject = (caller: Caller, labels: Labels): boolean =>
   mayChangeStack(caller, labels[NAMESPACE_LABEL]);
+
+/** Returns the labels of a service as the caller may see them. Filters must compare these. */
+export const showLabels = (caller: Caller, labels: Labels): Labels =>
+  isOwnObject(caller, labels) ? labels : (hideValues(labels) as Labels);
 
 /** Returns the JSON of a service's spec as the caller may see it. */
 export const showSpec = (caller: Caller, spec: { readonly Labels: Labels }): unknown =>

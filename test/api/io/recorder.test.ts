@@ -2,6 +2,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { classifyRequest } from '../../../src/api/core/recorded-requests.js';
+import { AGENT_RULES } from '../../../src/api/core/route-table.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { ADMIN_RIGHTS, type Caller } from '../../../src/model/access.js';
 import { RECORD_MESSAGE } from '../../../src/model/history.js';
@@ -48,6 +49,18 @@ t.test('each request has a kind, and an unknown write is recorded', async (t) =>
     'GET /services': 'read',
   };
   for (const [line, kind] of Object.entries(kinds)) t.equal(classifyRequest(line), kind, line);
+  t.strictSame(
+    Object.entries(AGENT_RULES)
+      .filter(([name, { role }]) => role === 'deployer' && !name.startsWith('GET '))
+      .flatMap(([name]) => (classifyRequest(name) === 'read' ? name : [])),
+    [
+      'POST /shoal/v1/exec/:id/signal',
+      'POST /shoal/v1/images/missing',
+      'POST /shoal/v1/images/blob',
+      'POST /shoal/v1/node-volumes/:runtime/:name/summary',
+    ],
+    'all other requests of a deployer are recorded, such as the last step of an upload',
+  );
 });
 
 t.test('an access has one entry and one line, without its query', async (t) => {

@@ -102,7 +102,8 @@ function show(
   const overview = { ...makeOverview(1, 3), ...more };
   const services = overview.services.map(({ id, name }, at) => ({
     ...{ id, name, ports: [] },
-    labels: at < 2 ? { [NAMESPACE_LABEL]: STACK } : {},
+    labels:
+      at < 2 ? { [NAMESPACE_LABEL]: STACK } : { team: 'blue', 'shoal.stack.spec-hash': 'c0ffee' },
   }));
   return viewPage(view, '', {
     swarm: {
@@ -132,6 +133,13 @@ t.test('a stack has its services, and their worst problem', async (t) => {
     ['service2', '2 of 2', 'bad'],
   ]);
   t.equal((await show('stacks/other', {})).title, 'Not found');
+});
+
+t.test('a service has its labels, but no hash of its environment', async (t) => {
+  const { id = '' } = makeOverview(1, 3).services[2] ?? {};
+  const page = JSON.stringify(await show(`services/${id}`, {}, true));
+  t.match(page, 'blue');
+  t.notMatch(page, 'c0ffee');
 });
 
 t.test('a stack has its releases, whose details need a login', async (t) => {

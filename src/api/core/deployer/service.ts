@@ -1,4 +1,5 @@
 /** What a deployer's services may have and claim. */
+import { groupBy } from '../../../base/collections.js';
 import { isHostImage } from '../../../model/host-image.js';
 import { familiarImageName } from '../../../model/image-name.js';
 import { isBuiltImage } from '../../../model/images.js';
@@ -103,6 +104,20 @@ function labelSecretExcesses(scope: DeployerScope, { labels }: ServiceSpec): Exc
   });
 }
 
+/** Returns each name of a service on each of its networks. Both CLIs add the short name, which lacks `STACK_`. */
+function listDnsNames(spec: ServiceSpec) {
+  const stack = stackOf(spec.labels);
+  return listNetworks(spec).flatMap(({ target, aliases = [] }) =>
+    [spec.name, ...aliases].map((written) => {
+      const isShort = stack !== undefined && spec.name === `${stack}_${written}`;
+      return { name: written.toLowerCase(), target, stack, isShort };
+    }),
+  );
+}
+
+const isOnNetwork = (spec: ServiceSpec, id: string) =>
+  listNetworks(spec).some(({ target }) => target === id);
+
 /** On a network that others use, an alias would also answer for their services, or for a name on the internet. */
 function aliasExcesses(
   scope: DeployerScope,
@@ -110,20 +125,25 @@ function aliasExcesses(
   stored: ServiceSpec | undefined,
   others: readonly ServiceSpec[],
 ): Excess[] {
-  const listNames = (one: ServiceSpec, id: string) =>
-    listNetworks(one)
-      .flatMap(({ target, aliases = [] }) => (target === id ? [one.name, ...aliases] : []))
-      .map((name) => name.toLowerCase());
-  const ids = new Set(listNetworks(spec).map(({ target }) => target));
+  const foreign = groupBy(others.flatMap(listDnsNames), ({ name }) => name);
+  const kept = new Set(stored && listDnsNames(stored).map((one) => `${one.target} ${one.name}`));
+  const own = groupBy(listDnsNames(spec), ({ target }) => target);
   return scope.swarm.networks.flatMap(({ id, spec: network }) => {
-    if (!ids.has(id)) return [];
-    const taken = new Set(others.flatMap((one) => listNames(one, id)));
-    if (taken.size === 0 && scope.isOwn(stackOf(network.labels))) return [];
-    const kept = new Set(stored && listNames(stored, id));
-    return listNames(spec, id).flatMap((name) => {
+    const clients = own.has(id) ? others.filter((one) => isOnNetwork(one, id)) : [];
+    if (clients.length === 0 && scope.isOwn(stackOf(network.labels))) return [];
+    return (own.get(id) ?? []).flatMap(({ name, isShort }) => {
+      const holders = foreign.get(name) ?? [];
+      // A resolver merges all networks of its task, but a name of the task's own stack hides all others.
+      const isCaptured = (client: ServiceSpec) => {
+        const seen = holders.filter(({ target }) => isOnNetwork(client, target));
+        const isHidden = seen.some(({ stack }) => stack && stack === stackOf(client.labels));
+        return !isHidden && seen.some((one) => !(isShort && one.isShort && own.has(one.target)));
+      };
+      const isTaken = holders.some((one) => one.target === id && !(isShort && one.isShort));
       const owner = scope.ownerOf(name);
-      const isForeign = taken.has(name) || !/^[\w-]+$/.test(name) || (owner && !scope.isOwn(owner));
-      if (!isForeign || kept.has(name)) return [];
+      const isForeign = !/^[\w-]+$/.test(name) || (owner && !scope.isOwn(owner));
+      if (kept.has(`${id} ${name}`) || !(isForeign || isTaken || clients.some(isCaptured)))
+        return [];
       return excess(`the alias ${name} on the shared network ${network.name}`, `name=${name}`);
     });
   });

@@ -81,8 +81,9 @@ function mountRules(scope: DeployerScope, { name, labels }: Pick<ServiceSpec, 'n
     // A value before an underscore could complete the name of another stack.
     const sample = expand(source).replace(/\?(?=[^_]{0,255}$)/g, '0');
     if (type === 'tmpfs' || !isVolumeName(sample)) return excess(what);
-    // The node compares this label with that of the volume, which may have outlived another stack.
-    const isClaimed = !isAmbiguousVolume(sample) || stackOf(volume?.labels) !== undefined;
+    // The volume may have outlived another stack. The node compares the labels, if the name begins with this one's stack.
+    const isClaimed =
+      !isAmbiguousVolume(sample) || sample.startsWith(`${stackOf(volume?.labels) ?? ''}_`);
     if (scope.isOwn(scope.ownerOf(sample)) && isClaimed) return [];
     return excess(`${what}, which may be outside its stacks`, `volume=${sample}`);
   };

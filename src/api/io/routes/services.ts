@@ -32,7 +32,7 @@ import {
 } from '../../core/service-spec.js';
 import { lostRoleWarnings } from '../../core/socket-spec.js';
 import { badRequest } from '../../wire/errors.js';
-import { isOwnObject, refuseHiddenValues, showSpec } from '../../wire/hidden-values.js';
+import { isOwnObject, refuseHiddenValues, showLabels, showSpec } from '../../wire/hidden-values.js';
 import { serviceJson } from '../../wire/service-json.js';
 import { readServiceSpec } from '../../wire/service-requests.js';
 import { type Call, empty, json, type Reply, type Route, readingRoute } from '../call.js';
@@ -61,7 +61,9 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   function list(call: Call): Reply {
     const filters = parseFilters(call.query.get('filters'), SERVICE_FILTERS);
     const manager = requireManager(backend);
-    const services = selectServices(manager.services(), filters);
+    const services = selectServices(manager.services(), filters, (one) =>
+      showLabels(call.caller, one),
+    );
     if (!flagOf(call.query, 'status'))
       return listed(services.map((service) => textOf(call, service)));
     return listed(

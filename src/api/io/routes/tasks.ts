@@ -4,7 +4,7 @@ import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { type Filters, parseFilters } from '../../core/filters.js';
 import { resolve } from '../../core/references.js';
 import { selectTasks, TASK_FILTERS } from '../../core/selection.js';
-import { hideValues, isOwnObject } from '../../wire/hidden-values.js';
+import { hideValues, isOwnObject, showLabels } from '../../wire/hidden-values.js';
 import { taskJson } from '../../wire/task-json.js';
 import { type Call, type Reply, type Route, readingRoute } from '../call.js';
 import { JsonCache, jsonList } from '../json-cache.js';
@@ -36,7 +36,9 @@ export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     const filters = parseFilters(call.query.get('filters'), TASK_FILTERS);
     requireManager(backend);
     refreshNetworks();
-    const tasks = selectTasks(tasksByReferences(backend, filters), filters);
+    const tasks = selectTasks(tasksByReferences(backend, filters), filters, (one) =>
+      showLabels(call.caller, one),
+    );
     return { kind: 'json-text', text: jsonList(tasks.map((task) => textOf(call, task))) };
   }
 

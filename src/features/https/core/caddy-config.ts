@@ -100,6 +100,11 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
   const pems = new Map(
     sites.flatMap(({ certificate: one }) => (one ? [[one.chainPem, one.keyPem]] : [])),
   );
+  const loaded = [...pems].map(([certificate, key]) => ({
+    certificate,
+    key,
+    tags: deriveTags(certificate),
+  }));
   const marker = isGraceful ? deriveMarker(input) : undefined;
   return {
     admin: {
@@ -112,7 +117,7 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
     storage: { module: 'file_system', root: `${runFolder}/storage` },
     apps: {
       tls: {
-        certificates: { load_pem: [...pems].map(([certificate, key]) => ({ certificate, key })) },
+        certificates: { load_pem: loaded },
         // Stapling would make each reload wait for the issuer.
         disable_ocsp_stapling: true,
       },
@@ -135,12 +140,25 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
               ...sites.map((site) => routeOf(site, site.certificate ? forward(site) : [])),
             ]),
             ...stalls,
-            tls_connection_policies: [{}],
+            tls_connection_policies: [...sites.flatMap(selectCertificate), {}],
           },
         },
       },
     },
   };
+}
+
+/** Caddy keeps a certificate with its tags through reloads, so a tag depends only on the certificate. */
+const deriveTags = (chainPem: string) => [createHash('sha256').update(chainPem).digest('hex')];
+
+/**
+ * Without this policy Caddy would serve any certificate that lists the name, also one of another stack. Caddy takes the
+ * first policy that matches, and the sites have exact names before wildcards.
+ */
+function selectCertificate({ host, certificate }: ServedSite): Json[] {
+  if (certificate === undefined) return [];
+  const selection = { any_tag: deriveTags(certificate.chainPem) };
+  return [{ match: { sni: [host] }, certificate_selection: selection }];
 }
 
 /**

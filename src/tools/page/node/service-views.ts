@@ -1,4 +1,5 @@
 import { decodeEndpointRecord } from '../../../dataplane/overlay/index.js';
+import { isHashLabel } from '../../../model/labels.js';
 import {
   isTerminal,
   NAMESPACE_LABEL,
@@ -220,7 +221,10 @@ export async function serviceView(
   const ended = tasks
     .filter(({ status }) => isTerminal(status.state))
     .sort((a, b) => b.status.atMs - a.status.atMs);
-  const labelRows = Object.entries(labels).map(([key, value]) => [key, valueFor(sources, value)]);
+  // A viewer with a login gets the same page as an admin.
+  const labelRows = Object.entries(labels)
+    .filter(([key]) => !isHashLabel(key))
+    .map(([key, value]) => [key, valueFor(sources, value)]);
   const stack = labels[NAMESPACE_LABEL];
   const chosen = tasks.find(({ id }) => id === taskId);
   const running = tasks.find(({ status }) => status.state === 'running');

@@ -186,4 +186,77 @@ for (const caddy of skip ? [] : findCaddies())
     t.notMatch(readdirSync(home, { recursive: true }).join(), 'autosave', 'no key is saved');
   });
 
+/** Prints the subject of the certificate and the protocol for each name, or `none`. The empty name sends no SNI. */
+const HANDSHAKES = `(async () => { for (const servername of process.argv.slice(1)) console.log(await new Promise((done) => {
+  const options = { servername, rejectUnauthorized: false, ALPNProtocols: ['h2', 'http/1.1'] };
+  const socket = require('node:tls').connect(443, '127.0.0.1', options, () => {
+    done(socket.getPeerCertificate().subject.CN + ' ' + socket.alpnProtocol);
+    socket.destroy();
+  }).on('error', () => done('none'));
+})); })()`;
+
+for (const caddy of skip ? [] : findCaddies())
+  t.test(`Caddy ${caddy.version} serves each name with its own certificate`, async (t) => {
+    const folder = scratch(t);
+    const netns = await Netns.make(t);
+    await netns.must(['ip', 'link', 'set', 'lo', 'up']);
+    const by = issue(folder, 'root');
+    const leaf = (subject: string, ...names: string[]) => {
+      const { certificate: chainPem, key: keyPem } = issue(folder, subject, { by, names });
+      return { chainPem, keyPem };
+    };
+    const listed = ['shop.test', 'www.shop.test', '*.apps.test', 'a.apps.test', 'z.apps.test'];
+    const shop = leaf('shop', 'shop.test', 'www.shop.test');
+    const certificates = new Map([
+      ['a.test', leaf('first', 'a.test', ...listed)],
+      ['shop.test', shop],
+      ['www.shop.test', shop],
+      ['*.apps.test', leaf('wild', '*.apps.test')],
+      ['z.apps.test', leaf('exact', '*.apps.test')],
+      ['z.test', leaf('last', 'z.test', ...listed)],
+    ]);
+    const expected = {
+      'a.test': 'first h2',
+      'shop.test': 'shop h2',
+      'SHOP.test': 'shop h2',
+      'www.shop.test': 'shop h2',
+      'a.apps.test': 'wild h2',
+      'b.apps.test': 'wild h2',
+      'z.apps.test': 'exact h2',
+      'z.test': 'last h2',
+      'a.b.apps.test': 'none',
+      'unknown.test': 'none',
+      '': 'none',
+    };
+    const configOf = (...more: string[]) => {
+      const services = [
+        service('shop.test', 8001, { redirect: 'www.shop.test' }),
+        ...['a.test', '*.apps.test', 'z.apps.test', 'z.test', ...more].map((host) =>
+          service(host, 8001, { certificate: 'own' }),
+        ),
+      ];
+      const all = new Map([...certificates, ...more.map((host) => [host, shop] as const)]);
+      const sites = listServedSites(services, all);
+      const input = { sites, networkIds: new Set(['net']), httpsPort: 443, runFolder: folder };
+      return JSON.stringify(buildCaddyConfig({ ...input, acmeThumbprint: undefined }, []));
+    };
+    // The proxy outlives an upgrade from a release whose configuration had no tags.
+    const untagged = JSON.parse(configOf(), (key, value) =>
+      key === 'tags' ? undefined : key === 'tls_connection_policies' ? [{}] : value,
+    );
+    const file = join(folder, 'caddy.json');
+    writeFileSync(file, JSON.stringify(untagged));
+    const env = { HOME: folder, XDG_CONFIG_HOME: folder, XDG_DATA_HOME: folder };
+    netns.start(t, [caddy.path, 'run', '--config', file], { env });
+    const shake = async (...names: string[]) =>
+      (await netns.must([process.execPath, '-e', HANDSHAKES, ...names])).trim().split('\n');
+    await until('Caddy serves', 30_000, async () => (await shake('a.test'))[0] !== 'none');
+    // Caddy indexes its policies if it has more than 30.
+    for (const length of [0, 40]) {
+      const config = configOf(...Array.from({ length }, (_, at) => `n${at}.test`));
+      t.equal((await loadCaddyConfig(join(folder, ADMIN_SOCKET), config)).kind, 'loaded');
+      t.strictSame(await shake(...Object.keys(expected)), Object.values(expected));
+    }
+  });
+
 if (skip) t.test('Caddy serves the routes', { skip }, async () => {});
