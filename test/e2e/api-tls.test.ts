@@ -42,7 +42,7 @@ services:
     command: [sh, -c, 'while echo tick; do sleep 1; done']
     stop_grace_period: 1s`;
 
-t.test('a revoked certificate fails on all managers', { skip, timeout: 240_000 }, async (t) => {
+t.test('a revoked certificate fails on all managers', { skip, timeout: 480_000 }, async (t) => {
   const extraFlags = ['--tls-address', '0.0.0.0:2376'];
   const lab = await TestLab.up(t, { nodes: 3, managers: 3, extraFlags });
   const folder = scratch(t);
@@ -71,15 +71,21 @@ t.test('a revoked certificate fails on all managers', { skip, timeout: 240_000 }
   });
 
   const streams = [
-    ['node1', 'docker events --since 0', /./],
+    ['node1', 'docker events', /config create/],
     ['node2', 'docker service logs -f shop_web', /tick/],
-    ['node3', 'shoal service exec shop_web tail -f /etc/passwd', /root/],
+    ['node3', 'shoal service exec shop_web tail -n +1 -f /etc/passwd', /root/],
   ] as const;
   const running = streams.map(([node, line]) => start(t, ...holding('ci', node, line)));
-  await admin('service update --detach --label-add a=1 shop_web');
-  await until('the streams are open', 3 * EVENT_TIMEOUT_MS, () =>
-    streams.every(([, , pattern], at) => pattern.test(running[at]?.output() ?? '')),
-  );
+  let events = 0;
+  for (const [at, [, line, pattern]] of streams.entries())
+    await until(line, 3 * EVENT_TIMEOUT_MS, async () => {
+      const { child, output } = running[at]!;
+      if (child.exitCode !== null) throw new Error(`${line}: ${output()}`);
+      if (pattern.test(output())) return true;
+      const config = { Name: `event${events++}`, Data: 'eA==' };
+      if (at === 0) await lab.call('node1', 'POST', '/configs/create', config);
+      return false;
+    });
   await admin(`snapshot save ${folder}/before`);
   t.ok(running.every(({ child }) => child.exitCode === null));
   const startMs = performance.now();
