@@ -31,7 +31,7 @@ export class ShoalCommand extends Command {
   /** @param work It may return the exit code. */
   override action(work: (...args: Parameters<Parameters<Command['action']>[0]>) => unknown): this {
     return super.action(async (...args) => {
-      const result = await work(...args);
+      const result = await work.apply(this, args);
       if (typeof result === 'number') this.exitCode = result;
     });
   }

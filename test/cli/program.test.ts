@@ -243,3 +243,9 @@ t.test('aligns table columns', async (t) => {
   t.equal(formatTable(['A', 'LONG'], [['wide', 'x']]), 'A      LONG\nwide   x');
   t.equal(formatTable(['A', 'B'], []), 'A   B');
 });
+
+t.test('an action gets its command as `this`, and reads its flags from it', async (t) => {
+  const { code, stderr } = await shoal(['volume', 'ls', '--socket', '/nonexistent/shoal.sock']);
+  t.match(stderr, /^shoal: .*\/nonexistent\/shoal\.sock/);
+  t.equal(code, 1);
+});

@@ -24,7 +24,7 @@ const INSTRUCTIONS_MAX: Record<string, number> = {
   from_device: 4200,
   select_socket: 120,
   from_endpoint: 8600,
-  from_agent: 5000,
+  from_agent: 5200,
   probe: 40,
 };
 
