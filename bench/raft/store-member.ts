@@ -3,7 +3,7 @@ import { newId } from '../../src/base/io/ids.js';
 import {
   type ControlAddress,
   createManager,
-  JoinAttempt,
+  joinSwarm,
   joinManagers,
   type Manager,
   type NodeRegistration,
@@ -84,7 +84,7 @@ async function join({
 }: Extract<StoreRequest, { kind: 'join' }>): Promise<Manager> {
   const remotes = [remote];
   const node = registration(at.address);
-  const { identity } = await JoinAttempt.start({ token, remotes, node, dataDir: dir, log }).done;
+  const { identity } = await joinSwarm({ token, remotes, node, dataDir: dir, log });
   const signal = AbortSignal.timeout(30_000);
   return joinManagers({
     dataDir: dir,

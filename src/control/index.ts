@@ -8,7 +8,7 @@ export type { ClusterFacts, NodeEntry } from './dispatch/index.js';
 export { findOtherAgent, savedDataPathPort, savedTasks } from './dispatch/index.js';
 export {
   identityPath,
-  JoinAttempt,
+  joinSwarm,
   loadIdentity,
   type NodeIdentity,
   publicKeyOfPeer,

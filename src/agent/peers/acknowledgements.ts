@@ -91,15 +91,6 @@ export interface AcknowledgementDependencies {
   readonly log: Log;
 }
 
-export interface AcknowledgementStats {
-  readonly waits: number;
-  readonly acknowledged: number;
-  /** Waits that timed out. */
-  readonly expired: number;
-  /** Sum over the acknowledged waits. */
-  readonly waitedMsTotal: number;
-}
-
 /**
  * Waits until the live nodes of a network have applied the records that this node published, and confirms the
  * same to other nodes. See docs/adr/0020 and 0051.
@@ -119,9 +110,13 @@ export class NodeAcknowledgements {
   #silent: readonly string[] = [];
   #drains = 0;
   #waitCount = 0;
-  #acknowledged = 0;
-  #expired = 0;
-  #waitedMsTotal = 0;
+  readonly #counts = {
+    acknowledged: 0,
+    /** Waits that timed out. */
+    expired: 0,
+    /** Sum over the acknowledged waits. */
+    waitedMsTotal: 0,
+  };
 
   constructor(dependencies: AcknowledgementDependencies) {
     this.#deps = dependencies;
@@ -212,13 +207,8 @@ export class NodeAcknowledgements {
     return (await this.#wait(wait)).missing.length === 0;
   }
 
-  stats(): AcknowledgementStats {
-    return {
-      waits: this.#core.waitCount,
-      acknowledged: this.#acknowledged,
-      expired: this.#expired,
-      waitedMsTotal: this.#waitedMsTotal,
-    };
+  stats() {
+    return { waits: this.#core.waitCount, ...this.#counts };
   }
 
   tablesPublished(): void {
@@ -281,10 +271,10 @@ export class NodeAcknowledgements {
     const outcome = await this.#settled(wait);
     if (outcome === DONE) return outcome;
     if (outcome.missing.length === 0) {
-      this.#acknowledged += 1;
-      this.#waitedMsTotal += performance.now() - startedMs;
+      this.#counts.acknowledged += 1;
+      this.#counts.waitedMsTotal += performance.now() - startedMs;
     } else if (wait.facts.some((fact) => decodeFact(fact)?.has)) {
-      this.#expired += 1;
+      this.#counts.expired += 1;
       const detail = { nodes: outcome.missing, waitedMs: wait.forMs };
       this.#deps.log.warn(detail, 'nodes did not acknowledge in time');
     }

@@ -7,7 +7,7 @@ import { waitAtMost } from '../../base/io/wait-at-most.js';
 import {
   foldersSetAside,
   hasStore,
-  JoinAttempt,
+  joinSwarm,
   type Manager,
   ManagerSession,
   type NodeIdentity,
@@ -477,7 +477,7 @@ export class SwarmNode implements OwnNode {
     try {
       await this.#local.forget();
       this.#clones.trust();
-      const attempt = JoinAttempt.start({
+      const { identity, managers } = await joinSwarm({
         token: request.joinToken,
         remotes: [...remotes],
         node: this.#registration(addresses, request.availability),
@@ -488,7 +488,6 @@ export class SwarmNode implements OwnNode {
           this.#joinReason = reason;
         },
       });
-      const { identity, managers } = await attempt.done;
       const manager = identity.role === 'manager';
       // The given addresses are kept: a name, or one of the other family, may work when the advertised ones do not.
       const known = [

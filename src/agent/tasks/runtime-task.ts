@@ -1,13 +1,15 @@
 import { withoutPrefix } from '../../base/ip-address.js';
-import { type ContainerSpec, type TaskObject, taskName } from '../../model/service-model.js';
+import {
+  type ContainerSpec,
+  type TaskObject,
+  taskName,
+  PREDEFINED_NETWORKS,
+} from '../../model/service-model.js';
 import { writeReason } from '../../model/task-reasons.js';
 import { expandContainer, type TemplateNode } from '../../model/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
 import { resourceVariables } from '../host/generic-resources.js';
 import { type Blobs, expandBlobs } from './task-templates.js';
-
-/** Predefined networks of each node, referred to by name instead of an id. */
-const LOCAL_NETWORKS = new Set(['host', 'bridge', 'none']);
 
 /**
  * Converts a task to the form that runtimes run, with its templates expanded.
@@ -57,7 +59,7 @@ function withVariables(container: ContainerSpec, variables: readonly string[]): 
 function networkOf(task: TaskObject): RuntimeTask['network'] {
   if (task.networks.length > 0) return 'resolver';
   const [first] = (task.spec.networks ?? []).map(({ target }) => target as string);
-  if (first !== undefined && !LOCAL_NETWORKS.has(first)) return 'resolver';
+  if (first !== undefined && !PREDEFINED_NETWORKS.has(first)) return 'resolver';
   return first === 'host' ? 'host' : 'isolated';
 }
 

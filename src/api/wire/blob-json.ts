@@ -1,30 +1,16 @@
-import type {
-  ConfigObject,
-  ObjectMeta,
-  SecretObject,
-  SecretSpec,
-} from '../../model/swarm-model.js';
-import { formatTimeMs } from './time.js';
+import { metaJson } from './go-json.js';
+import type { ConfigObject, SecretObject, SecretSpec } from '../../model/swarm-model.js';
 
 /** Omits the secret's contents. */
-export function secretJson({ id, spec, ...meta }: SecretObject) {
-  return { ...metaJson(id, meta), Spec: specJson(spec) };
+export function secretJson({ spec, ...meta }: SecretObject) {
+  return { ...metaJson(meta), Spec: specJson(spec) };
 }
 
-export function configJson({ id, spec, data, ...meta }: ConfigObject) {
+export function configJson({ spec, data, ...meta }: ConfigObject) {
   const { Templating, ...named } = specJson(spec);
   return {
-    ...metaJson(id, meta),
+    ...metaJson(meta),
     Spec: { ...named, Data: data, ...(Templating !== undefined && { Templating }) },
-  };
-}
-
-function metaJson(id: string, { version, createdAtMs, updatedAtMs }: ObjectMeta) {
-  return {
-    ID: id,
-    Version: { Index: version },
-    CreatedAt: formatTimeMs(createdAtMs),
-    UpdatedAt: formatTimeMs(updatedAtMs),
   };
 }
 

@@ -1,16 +1,14 @@
+import { metaJson } from './go-json.js';
 import type { ClusterObject, ClusterSpec } from '../../model/swarm-model.js';
 import { DEFAULT_CLUSTER_CA } from '../../model/swarm-model.js';
 import type { LocalSwarm } from './records.js';
-import { formatTimeMs, nanosecondsOf } from './time.js';
+import { nanosecondsOf } from './time.js';
 
 /** The cluster in `GET /info`: without join tokens. */
 export function clusterInfoJson(cluster: ClusterObject) {
   const { spec } = cluster;
   return {
-    ID: cluster.id,
-    Version: { Index: cluster.version },
-    CreatedAt: formatTimeMs(cluster.createdAtMs),
-    UpdatedAt: formatTimeMs(cluster.updatedAtMs),
+    ...metaJson(cluster),
     Spec: {
       Name: spec.name,
       Labels: spec.labels,

@@ -244,6 +244,7 @@ export function swarmRefusal(
     case 'SWARM_PRECONDITION':
       return { status: 400, message: `rpc error: code = FailedPrecondition desc = ${message}` };
     case 'SWARM_INTERNAL':
+    case 'SWARM_EXHAUSTED':
     case 'SWARM_OUTCOME_UNKNOWN':
       return { status: 500, message };
     case 'SWARM_UNSUPPORTED':
@@ -253,8 +254,6 @@ export function swarmRefusal(
           ? `rpc error: code = Unimplemented desc = ${message}`
           : message,
       };
-    case 'SWARM_EXHAUSTED':
-      return { status: 500, message };
     case 'SWARM_UNREACHABLE':
       return { status: 503, message };
     case 'SWARM_PORT_TAKEN':

@@ -1,4 +1,5 @@
-import { nanosecondsOf } from './time.js';
+import type { ObjectMeta } from '../../model/swarm-model.js';
+import { nanosecondsOf, formatTimeMs } from './time.js';
 
 /**
  * Go's `omitempty`: maps empty values to `undefined`, which `JSON.stringify` omits. Go does not omit empty
@@ -25,3 +26,11 @@ export const sorted = (value: Readonly<Record<string, string>>) =>
 /** A duration behind a pointer, without `omitempty` for zero. */
 export const nanoseconds = (ms: number | undefined) =>
   ms === undefined ? undefined : Math.round(nanosecondsOf(ms));
+
+/** The members with which every object of the swarm begins. */
+export const metaJson = (object: ObjectMeta & { readonly id: string }) => ({
+  ID: object.id,
+  Version: { Index: object.version },
+  CreatedAt: formatTimeMs(object.createdAtMs),
+  UpdatedAt: formatTimeMs(object.updatedAtMs),
+});

@@ -1,17 +1,13 @@
 import { RUNTIME_PLUGIN } from '../../model/host-image.js';
 import type { NodeView } from '../../model/swarm-model.js';
-import { list } from './go-json.js';
+import { list, metaJson } from './go-json.js';
 import { genericResourceJson } from './spec-parts.js';
-import { formatTimeMs } from './time.js';
 
 /** `GET /nodes/{id}`. Omits the empty fields that Go omits. */
 export function nodeJson(node: NodeView) {
   const { spec, description, manager } = node;
   return {
-    ID: node.id,
-    Version: { Index: node.version },
-    CreatedAt: formatTimeMs(node.createdAtMs),
-    UpdatedAt: formatTimeMs(node.updatedAtMs),
+    ...metaJson(node),
     Spec: {
       ...(spec.name === '' ? {} : { Name: spec.name }),
       Labels: spec.labels,

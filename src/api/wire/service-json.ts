@@ -11,7 +11,7 @@ import type {
 } from '../../model/service-model.js';
 import { withDockerOrder } from '../../model/update-config.js';
 import { containerCodec } from './container-spec.js';
-import { goText, list, number, sorted } from './go-json.js';
+import { goText, list, number, sorted, metaJson } from './go-json.js';
 import { byFamily } from './network-json.js';
 import {
   endpointCodec,
@@ -100,10 +100,7 @@ const scheduleJson = ({ isRunning, failedRuns }: JobSchedule, nextMs: number | u
 
 /** `GET /services/{id}` */
 export const serviceJson = (service: ServiceObject) => ({
-  ID: service.id,
-  Version: { Index: service.version },
-  CreatedAt: formatTimeMs(service.createdAtMs),
-  UpdatedAt: formatTimeMs(service.updatedAtMs),
+  ...metaJson(service),
   Spec: serviceSpecJson(service.spec),
   PreviousSpec: service.previousSpec && serviceSpecJson(service.previousSpec),
   Endpoint: endpointJson(service.endpoint),

@@ -1,3 +1,4 @@
+import { PATH_CHARS_MAX } from '../../model/service-model.js';
 import * as z from 'zod';
 import type { Parsed } from '../../base/parsed.js';
 import type { EncryptionRequest } from '../../model/encryption.js';
@@ -14,8 +15,6 @@ import type { FlowsQuery, HistoryQuery, RecoverRequest } from './records.js';
 const HISTORY_LIMIT_MAX = 10_000;
 const FLOWS_LIMIT_MAX = 10_000;
 const LIMIT_DEFAULT = 100;
-/** Linux's `PATH_MAX`. */
-const PATH_CHARS_MAX = 4_096;
 
 function limitOf(query: URLSearchParams, max: number): number {
   const limit = query.get('limit') ?? String(LIMIT_DEFAULT);

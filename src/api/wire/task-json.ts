@@ -1,7 +1,7 @@
 import { nextAttemptAtMs } from '../../model/restart-delay.js';
 import type { TaskObject, TaskStatus } from '../../model/service-model.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
-import { goFlag, goText, list, map, number, sorted } from './go-json.js';
+import { goFlag, goText, list, map, number, sorted, metaJson } from './go-json.js';
 import { byFamily, VNI_OPTION } from './network-json.js';
 import { taskSpecJson } from './service-json.js';
 import { genericResourceJson, portsCodec } from './spec-parts.js';
@@ -9,10 +9,7 @@ import { formatTimeMs } from './time.js';
 
 /** A task's copy of a network, whose format is not that of `GET /networks`. */
 export const taskNetworkJson = (network: NetworkObject) => ({
-  ID: network.id,
-  Version: { Index: network.version },
-  CreatedAt: formatTimeMs(network.createdAtMs),
-  UpdatedAt: formatTimeMs(network.updatedAtMs),
+  ...metaJson(network),
   Spec: {
     Name: network.spec.name,
     Labels: sorted(network.spec.labels),
@@ -69,10 +66,7 @@ const slotOf = ({ slot, jobIteration }: TaskObject) =>
 export function taskJson(task: TaskObject, networkOf: (id: string) => NetworkObject | undefined) {
   const attemptAtMs = nextAttemptAtMs(task);
   return {
-    ID: task.id,
-    Version: { Index: task.version },
-    CreatedAt: formatTimeMs(task.createdAtMs),
-    UpdatedAt: formatTimeMs(task.updatedAtMs),
+    ...metaJson(task),
     Labels: {},
     Spec: taskSpecJson(task.spec),
     ServiceID: goText(task.serviceId),

@@ -19,8 +19,8 @@ export {
   publicTrust,
   restrictedRoots,
 } from './io/authority.js';
-export { JoinAttempt, type Joined, renewIdentity } from './io/ca-client.js';
-export { CaServer, type CaServerBackend, type CaServerStats } from './io/ca-service.js';
+export { type Joined, joinSwarm, renewIdentity } from './io/ca-client.js';
+export { CaServer, type CaServerBackend } from './io/ca-service.js';
 export {
   adoptTrust,
   IDENTITY_FOLDER,
@@ -34,11 +34,7 @@ export {
   type SaveOptions,
   saveIdentity,
 } from './io/identity.js';
-export {
-  PeerAuthorizer,
-  type PeerStats,
-  showsNewRoot,
-} from './io/peer-authorizer.js';
-export { refuseExternalCas, rotationProgress, startRotation } from './io/rotation.js';
+export { PeerAuthorizer, showsNewRoot } from './io/peer-authorizer.js';
+export { refuseExternalCas, listUnrotated, startRotation } from './io/rotation.js';
 export { createSigningRequest } from './io/x509.js';
 export { type CaState, parseCaState } from './wire/ca-state.js';

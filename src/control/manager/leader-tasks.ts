@@ -4,7 +4,7 @@ import { newId } from '../../base/io/ids.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../model/service-model.js';
 import type { NetworkId, NodeId } from '../../model/swarm-model.js';
-import { finishRotation, newJoinToken, publicTrust, rotationProgress } from '../identity/index.js';
+import { finishRotation, newJoinToken, publicTrust, listUnrotated } from '../identity/index.js';
 import { type Member, RaftError } from '../raft/index.js';
 import {
   type CommandBody,
@@ -289,7 +289,7 @@ export class LeaderTasks {
       nodeId: id as NodeId,
       issuerPublicKey: description.certIssuerPublicKey,
     }));
-    if (rotationProgress(ca, nodes).waiting.length > 0) return;
+    if (listUnrotated(ca, nodes).length > 0) return;
     const { version } = this.#group.cluster;
     const finished = finishRotation(ca, this.#group.nowMs());
     const { rootPem } = finished;

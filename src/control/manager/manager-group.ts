@@ -93,28 +93,7 @@ const joinSchema = z.object({
   featureLevel: z.int().min(1).exactOptional(),
 });
 
-/** State of one manager's log, to compare managers before a recovery. */
-export interface RaftReport {
-  readonly nodeId: NodeId;
-  readonly address: string;
-  readonly raftId: number;
-  readonly role: string;
-  readonly term: number;
-  /** 0 if unknown. */
-  readonly leader: number;
-  readonly lastIndex: number;
-  readonly lastTerm: number;
-  readonly commitIndex: number;
-  readonly appliedIndex: number;
-  /** Version of the store. */
-  readonly version: number;
-  readonly members: readonly {
-    readonly raftId: number;
-    readonly voter: boolean;
-    readonly nodeId?: NodeId;
-    readonly address?: string;
-  }[];
-}
+export type RaftReport = ReturnType<ManagerGroup['raftReport']>;
 
 /** A demoted manager keeps a manager's certificate until it has left the raft group. */
 export function certifiedRoleOf(node: NodeObject): 'manager' | 'worker' {
@@ -433,7 +412,8 @@ export class ManagerGroup {
       .call('raft.removed', { raftId: member.id }, { timeoutMs: NOTIFY_MS_MAX });
   }
 
-  raftReport(): RaftReport {
+  /** Returns the state of this manager's log, to compare managers before a recovery. */
+  raftReport() {
     const { id, term, role, leader, commitIndex, appliedIndex, lastIndex, lastTerm, members } =
       this.replica.status;
     return {
@@ -442,6 +422,7 @@ export class ManagerGroup {
       raftId: id,
       role,
       term,
+      /** 0 if unknown. */
       leader,
       lastIndex,
       lastTerm,
@@ -496,12 +477,7 @@ export class ManagerGroup {
     this.member = { ...this.member, era };
     await writeMember(this.options.dataDir, this.member);
     // An earlier state may show this node's last demotion, which would end the new manager.
-    const isCurrent = () =>
-      this.replica.raft.read().then(
-        () => true,
-        () => false,
-      );
-    while (!(await isCurrent()) && !signal.aborted) await delay(10);
+    while (!(await this.replica.catchUp()) && !signal.aborted) await delay(10);
     if (this.replica.state.row('cluster', ONLY_ROW) === undefined) throw joinCancelled();
   }
 

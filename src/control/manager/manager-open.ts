@@ -50,16 +50,11 @@ export interface ManagerCreation extends ManagerOptions {
   readonly node: NodeRegistration;
 }
 
-export interface OpenedManager {
-  readonly manager: Manager;
-  readonly identity: NodeIdentity;
-}
-
 /**
  * Creates a swarm with this node as its only manager. Removes its files on failure.
  * @throws SwarmError `SWARM_INVALID`, `SWARM_UNSUPPORTED`, `SWARM_PORT_TAKEN`, `SWARM_BAD_ADDRESS`.
  */
-export async function createManager(o: ManagerCreation): Promise<OpenedManager> {
+export async function createManager(o: ManagerCreation) {
   const now = o.now ?? Date.now;
   const spec = { ...DEFAULT_CLUSTER_SPEC, ...o.clusterSpec };
   checkClusterSpec(spec);
@@ -152,7 +147,7 @@ export async function openManager(
     readonly vault: KeyStore;
     readonly unlockKey?: string | undefined;
   },
-): Promise<OpenedManager> {
+) {
   const member = await readMember(o.dataDir);
   const group = await ManagerGroup.open(o, { vault: o.vault, member, identity: o.identity });
   try {

@@ -56,22 +56,15 @@ import type {
   ServiceUpdate,
 } from '../../model/swarm-requests.js';
 import { writeReason } from '../../model/task-reasons.js';
-import {
-  Dispatcher,
-  type DispatcherStats,
-  type MembershipState,
-  refuseExpired,
-} from '../dispatch/index.js';
-import { type LeaderClientStats, NotLeader } from '../forward/index.js';
+import { Dispatcher, type MembershipState, refuseExpired } from '../dispatch/index.js';
+import { NotLeader } from '../forward/index.js';
 import {
   type ApiCertificate,
   type ApiCertificateRequest,
   CaServer,
-  type CaServerStats,
   issueApiCertificate,
   type NodeIdentity,
   newJoinToken,
-  type PeerStats,
   publicTrust,
   readPeerCertificate,
   refuseExternalCas,
@@ -80,7 +73,7 @@ import {
   trustBundle,
 } from '../identity/index.js';
 import { Outdated, planRebalance, satisfiesAll } from '../orchestrate/index.js';
-import { generateUnlockKey, type RaftNodeStatus } from '../raft/index.js';
+import { generateUnlockKey } from '../raft/index.js';
 import {
   addressShortage,
   type ChangeListener,
@@ -101,7 +94,6 @@ import {
   withNodeProblem,
 } from '../store/index.js';
 import { rootsOf } from '../transport/certificates.js';
-import type { ListenerStats } from '../transport/listener.js';
 import { parseMemberContext } from '../wire/member-context.js';
 import { LeaderTasks } from './leader-tasks.js';
 import { caBackend, issueCredential } from './manager-ca.js';
@@ -112,7 +104,6 @@ import { ManagerLock } from './manager-lock.js';
 import { StoreView } from './orchestrate-store.js';
 import { LeaderOrchestrator } from './orchestrator.js';
 import { RequestQueue } from './request-queue.js';
-import type { StateCheckResult } from './state-checks.js';
 
 /** Time to wait for a quorum before a read is served from the local state. */
 const FRESH_MS_MAX = 1_500;
@@ -125,16 +116,6 @@ const ADDRESS_RETRY_MS = 1_000;
 const PLAN_SLICE_MS = 5;
 
 const removedSchema = z.object({ raftId: z.int().min(1) });
-
-export interface ManagerStats {
-  readonly listener: ListenerStats;
-  readonly dispatcher: DispatcherStats;
-  readonly raft: RaftNodeStatus;
-  readonly ca: CaServerStats;
-  readonly peers: PeerStats;
-  readonly leader: LeaderClientStats;
-  readonly stateCheck: StateCheckResult | undefined;
-}
 
 /**
  * A manager of the swarm: serves agents, joining nodes and the API from its replica of the state.
@@ -247,11 +228,7 @@ export class Manager {
    * @returns `undefined` if it does; without a quorum, the age of the local state in milliseconds.
    */
   async fresh(): Promise<number | undefined> {
-    const read = this.group.replica.raft.read().then(
-      () => true,
-      () => false,
-    );
-    if (await waitAtMost(FRESH_MS_MAX, read)) {
+    if (await waitAtMost(FRESH_MS_MAX, this.group.replica.catchUp())) {
       this.#freshAtMs = performance.now();
       return undefined;
     }
@@ -414,14 +391,13 @@ export class Manager {
     return this.group.secrets.unlockKey;
   }
 
-  stats(): ManagerStats {
+  stats() {
     return {
       listener: this.group.listener.stats(),
       dispatcher: this.#dispatcher.stats(),
       raft: this.group.replica.status,
       ca: this.#caServer.stats(),
       peers: this.group.managerAuthorizer.stats(),
-      leader: this.group.leader.stats(),
       stateCheck: this.group.stateChecks.result,
     };
   }
@@ -447,7 +423,7 @@ export class Manager {
       return;
     }
     // The rotation is computed from the CA's current state.
-    await this.group.replica.raft.read().catch(() => {});
+    await this.group.replica.catchUp();
     const ca = await startRotation(this.group.ca, {
       atMs: this.group.nowMs(),
       forceRotate: spec.ca?.forceRotate ?? 0,

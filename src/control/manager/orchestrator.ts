@@ -5,12 +5,7 @@ import { newId } from '../../base/io/ids.js';
 import { Prng } from '../../base/prng.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { TaskId } from '../../model/swarm-model.js';
-import {
-  type CommandGroup,
-  type CommandRefusal,
-  Orchestrator,
-  type OrchestratorStats,
-} from '../orchestrate/index.js';
+import { type CommandGroup, type CommandRefusal, Orchestrator } from '../orchestrate/index.js';
 import { RaftError } from '../raft/index.js';
 import type { ManagerGroup } from './manager-group.js';
 import { commandOf, StoreView, viewChanges } from './orchestrate-store.js';
@@ -24,7 +19,6 @@ type Driver = CoreDriver<Parameters<Orchestrator['step']>[0], { groups: readonly
 /** One uninterrupted leadership of this manager. */
 interface Leadership {
   readonly term: number;
-  readonly core: Orchestrator;
   readonly driver: Driver;
 }
 
@@ -57,11 +51,6 @@ export class LeaderOrchestrator {
       replica.onStatus(() => this.#check()),
     ];
     this.#check();
-  }
-
-  /** Returns `undefined` unless this manager is the leader. */
-  stats(): OrchestratorStats | undefined {
-    return this.#leadership?.core.stats();
   }
 
   close(): void {
@@ -108,7 +97,7 @@ export class LeaderOrchestrator {
       },
       clock,
     );
-    this.#leadership = { term, core, driver };
+    this.#leadership = { term, driver };
     driver.start();
   }
 

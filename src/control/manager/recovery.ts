@@ -48,7 +48,7 @@ export type SnapshotHead = z.infer<typeof headSchema>;
 export function saveSnapshotFile(manager: Manager): Uint8Array {
   const { replica, member } = manager.group;
   const { appliedIndex: index, term } = replica.status;
-  return encodeSnapshotFile(replica, { era: member.era, index, term });
+  return encodeSnapshotFile(replica.store, { era: member.era, index, term });
 }
 
 /**

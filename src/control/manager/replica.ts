@@ -70,8 +70,7 @@ interface EntryResult {
 export class Replica {
   /** New at each start. A replica logs only the commands that carry its id, and so none at a replay. */
   readonly id: string;
-  readonly #machine: StoreMachine;
-  readonly store: Pick<StoreMachine, 'history' | 'wholeHistory'>;
+  readonly store: Omit<StoreMachine, 'apply' | 'applied' | 'restore'>;
   readonly raft: RaftNode;
   readonly #waiters: AppliedWaiters;
   readonly #restoredListeners: Set<() => void>;
@@ -79,14 +78,13 @@ export class Replica {
 
   private constructor(
     id: string,
-    machine: StoreMachine,
+    store: StoreMachine,
     raft: RaftNode,
     waiters: AppliedWaiters,
     restoredListeners: Set<() => void>,
   ) {
     this.id = id;
-    this.#machine = machine;
-    this.store = machine;
+    this.store = store;
     this.raft = raft;
     this.#waiters = waiters;
     this.#restoredListeners = restoredListeners;
@@ -143,7 +141,7 @@ export class Replica {
   }
 
   get state(): ReadonlyState {
-    return this.#machine.state;
+    return this.store.state;
   }
 
   /** Role, leader and members; cheap enough for every command. */
@@ -155,12 +153,8 @@ export class Replica {
     return this.raft.status();
   }
 
-  capture(): Iterable<Uint8Array> {
-    return this.#machine.capture();
-  }
-
   watch(listener: ChangeListener): () => void {
-    return this.#machine.watch(listener);
+    return this.store.watch(listener);
   }
 
   /** Called after the state was replaced by a snapshot. `watch` listeners receive the differences, too. */
@@ -186,6 +180,14 @@ export class Replica {
       this.#waiting.push({ item, resolve, reject });
       if (this.#waiting.length === 1) queueMicrotask(() => this.#flush());
     });
+  }
+
+  /** Resolves to true when the local state includes everything committed before the call, and to false without a quorum. */
+  catchUp(): Promise<boolean> {
+    return this.raft.read().then(
+      () => true,
+      () => false,
+    );
   }
 
   /** Resolves when the local state includes entry `index`, or when `signal` aborts. */

@@ -65,13 +65,7 @@ t.test('an encrypted private key needs the right key to decrypt', async (t) => {
     t.notOk(text.includes(Buffer.from(identity.seed).toString('base64')));
     t.equal((await stat(fileIn(dir))).mode & 0o777, 0o600);
     t.strictSame(await loadIdentity(dir, { unwrap }), identity);
-    const locked = {
-      locked: true,
-      nodeId: nodeId(7),
-      clusterId,
-      role: 'manager',
-      expiresAtMs: identity.expiresAtMs,
-    };
+    const locked = { locked: true };
     t.strictSame(await loadIdentity(dir, { unwrap: undefined }), locked);
     t.strictSame(await loadIdentity(dir, { unwrap: newCipher().unwrap }), locked, 'wrong key');
     await t.rejects(loadIdentity(dir), /locked/, 'an unexpected encrypted key is an error');

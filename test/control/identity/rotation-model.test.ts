@@ -15,7 +15,7 @@ import {
   type NodeIdentity,
   parseCaState,
   rawPublicKeyOf,
-  rotationProgress,
+  listUnrotated,
   startRotation,
   trustBundle,
 } from '../../../src/control/identity/index.js';
@@ -96,7 +96,7 @@ class Model {
       nodeId,
       issuerPublicKey: issuer.publicKey,
     }));
-    return rotationProgress(this.state, nodes).waiting;
+    return listUnrotated(this.state, nodes);
   }
 
   check(): string | undefined {

@@ -16,15 +16,15 @@ import {
   rawPublicKeyOf,
   renewalReason,
   rotationDelayMs,
-  rotationProgress,
+  listUnrotated,
   trustBundle,
 } from '../../../src/control/identity/index.js';
 import { digestOf } from '../../../src/control/transport/certificates.js';
 import { pemBlocks } from '../../../src/control/wire/pem.js';
 import { CaWorld, clusterId, codeOf, DAY_MS } from './world.js';
 
-const progress = (world: CaWorld, ...nodes: NodeIdentity[]) =>
-  rotationProgress(
+const waiting = (world: CaWorld, ...nodes: NodeIdentity[]) =>
+  listUnrotated(
     world.state,
     nodes.map(({ nodeId, issuer }) => ({ nodeId, issuerPublicKey: issuer.publicKey })),
   );
@@ -46,7 +46,7 @@ t.test('all nodes stay connected during a rotation', async (t) => {
     await world.startRotation();
     t.equal(world.state.rootPem, firstRoot, 'the old root CA until the end of the rotation');
     t.equal(pemBlocks(trustBundle(world.state)).length, 2);
-    t.match(progress(world, world.identity, early, late), { done: 1, total: 3 });
+    t.equal(waiting(world, world.identity, early, late).length, 2);
     t.match(await publicTrust(world.state), {
       rootCaPem: firstRoot,
       certIssuerPublicKey: world.identity.issuer.publicKey,
@@ -61,14 +61,14 @@ t.test('all nodes stay connected during a rotation', async (t) => {
     t.equal(renewed.caPem, trustBundle(world.state), 'the node trusts both root CAs');
     t.equal(reasonToRenew(renewed, world), undefined);
     t.equal(await world.visit(renewed), `worker ${early.nodeId}`);
-    t.strictSame(progress(world, world.identity, renewed, late).waiting, [late.nodeId]);
+    t.strictSame(waiting(world, world.identity, renewed, late), [late.nodeId]);
     t.ok(
       makeIdentity(renewed.seed, renewed.certPem, firstRoot),
       'accepted by peers that trust only the old root CA',
     );
 
     const lateRenewed = await world.renew(late);
-    t.strictSame(progress(world, world.identity, renewed, lateRenewed).waiting, []);
+    t.strictSame(waiting(world, world.identity, renewed, lateRenewed), []);
     world.finishRotation();
     await world.renewManager();
     t.not(world.state.rootPem, firstRoot);
@@ -189,9 +189,9 @@ t.test('a rotation can be replaced or cancelled', async (t) => {
       'its certificates are accepted through the cross-signed root CA',
     );
     t.equal(reasonToRenew(replaced, world), 'root');
-    t.strictSame(progress(world, replaced).waiting, [first.nodeId]);
+    t.strictSame(waiting(world, replaced), [first.nodeId]);
     const second = await world.renew(replaced);
-    t.strictSame(progress(world, second).waiting, []);
+    t.strictSame(waiting(world, second), []);
 
     await world.startRotation({ certPem: firstRoot, keyPem: world.state.rootKeyPem });
     t.equal(world.state.rotation, undefined, 'the current root CA as `given` cancels the rotation');

@@ -13,7 +13,7 @@ import {
   finishRotation,
   initialCaState,
   issueCertificate,
-  JoinAttempt,
+  joinSwarm,
   type Joined,
   makeIdentity,
   type NodeIdentity,
@@ -174,7 +174,7 @@ export class CaWorld {
   }
 
   join(token = this.tokens.worker, more: { seed?: Uint8Array; signal?: AbortSignal } = {}) {
-    const attempt = JoinAttempt.start({
+    return joinSwarm({
       token,
       remotes: [this.remote],
       node: REGISTRATION,
@@ -184,7 +184,6 @@ export class CaWorld {
       signal: AbortSignal.timeout(20_000),
       ...more,
     });
-    return attempt.done;
   }
 
   async joined(token?: string): Promise<NodeIdentity> {

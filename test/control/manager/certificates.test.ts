@@ -67,7 +67,7 @@ t.test('a swarm restarts after all its certificates have expired', async (t) => 
       log: silent,
     }).within(5_000);
     const { nodeId, clusterId, seed } = joined.identity;
-    // `JoinAttempt` uses the current time, so the expired certificate is issued here.
+    // `joinSwarm` uses the current time, so the expired certificate is issued here.
     const { certPem, caPem } = await issueCertificate(manager.group.ca, {
       nodeId,
       clusterId,

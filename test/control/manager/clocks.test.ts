@@ -4,7 +4,7 @@ import {
   createAuthority,
   issueNodeCertificate,
 } from '../../../src/control/identity/io/authority.js';
-import { createManager, type JoinAttempt } from '../../../src/control/index.js';
+import { createManager, type joinSwarm } from '../../../src/control/index.js';
 import { connectTls } from '../../../src/control/transport/connect.js';
 import { Listener } from '../../../src/control/transport/listener.js';
 import { REGISTRATION, silent } from '../support.js';
@@ -16,7 +16,7 @@ const DAY_MS = 86_400_000;
 async function joinSkewed(
   world: World,
   days: number,
-  work: (joined: JoinAttempt['done']) => Promise<unknown>,
+  work: (joined: ReturnType<typeof joinSwarm>) => Promise<unknown>,
 ) {
   world.aheadMs = days * DAY_MS;
   const { manager } = await createManager({

@@ -26,7 +26,7 @@ t.test('feature level', async (t) => {
     const other = world.hostAt(1);
     const worker = await world.worker();
     const schema = () =>
-      inspectSnapshot(Buffer.concat([...manager.group.replica.capture()])).schema;
+      inspectSnapshot(Buffer.concat([...manager.group.replica.store.capture()])).schema;
 
     await t.test('an older manager keeps new commands out of the log', async (t) => {
       await upgrade(world.first);

@@ -25,8 +25,8 @@ t.test('three managers replicate the state; each reads its own writes', async (t
       t.equal(await host.manager.fresh(), undefined, 'fresh');
       t.equal(overlaysOf(host.manager).length, 3, 'includes the writes of the other managers');
       t.same(
-        Buffer.concat([...host.manager.group.replica.capture()]),
-        Buffer.concat([...world.first.manager.group.replica.capture()]),
+        Buffer.concat([...host.manager.group.replica.store.capture()]),
+        Buffer.concat([...world.first.manager.group.replica.store.capture()]),
       );
       const views = host.manager.nodes().map(({ manager }) => manager);
       t.equal(views.filter((view) => view?.leader === true).length, 1);

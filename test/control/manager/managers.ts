@@ -6,7 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import {
   type ControlAddress,
   createManager,
-  JoinAttempt,
+  joinSwarm,
   joinManagers,
   type Logger,
   loadedBy,
@@ -388,8 +388,10 @@ export async function filesBelow(
 }
 
 /** `within` rejects with `SWARM_JOIN_TIMEOUT` after a time, and the join continues. */
-export function startJoin(options: Parameters<typeof JoinAttempt.start>[0]) {
-  const { done } = JoinAttempt.start(options);
+export function startJoin(options: Parameters<typeof joinSwarm>[0]) {
+  const done = joinSwarm(options);
+  // A test may stop waiting.
+  done.catch(() => {});
   const within = (timeoutMs: number) =>
     new Promise<Awaited<typeof done>>((resolve, reject) => {
       const late = Object.assign(new Error('not joined yet'), { code: 'SWARM_JOIN_TIMEOUT' });

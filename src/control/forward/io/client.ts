@@ -34,16 +34,6 @@ export interface ForwardClientConfig {
   readonly idleMsMax?: number;
 }
 
-export interface ForwardClientStats {
-  readonly connected: boolean;
-  readonly outstanding: number;
-  readonly waiting: number;
-  /** Connections opened so far. */
-  readonly connections: number;
-  /** Requests rejected because the queue was full. */
-  readonly overflows: number;
-}
-
 export interface RequestOptions {
   /** Includes the time to connect. */
   readonly timeoutMs: number;
@@ -88,21 +78,17 @@ export class ForwardClient {
   #retry: NodeJS.Timeout | undefined;
   #pinging: NodeJS.Timeout | undefined;
   #receivedAtMs = 0;
-  #connections = 0;
-  #overflows = 0;
   #closed = false;
 
   constructor(config: ForwardClientConfig) {
     this.#config = config;
   }
 
-  stats(): ForwardClientStats {
+  stats() {
     return {
       connected: this.#channel !== undefined,
       outstanding: this.#outstanding.size,
       waiting: this.#waiting.size,
-      connections: this.#connections,
-      overflows: this.#overflows,
     };
   }
 
@@ -182,7 +168,6 @@ export class ForwardClient {
     if (signal?.aborted === true) return 'cancelled';
     if (this.#waiting.size < WAITING_MAX && this.#waitingBytes + frame.length <= WAITING_BYTES_MAX)
       return undefined;
-    this.#overflows++;
     return 'too many requests are queued';
   }
 
@@ -257,7 +242,6 @@ export class ForwardClient {
       this.#flushLater();
       return;
     }
-    this.#connections++;
     this.#stream = stream;
     this.#channel = new Channel(stream, {
       receiveBytesMax: FORWARD_BYTES_MAX,

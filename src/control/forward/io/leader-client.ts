@@ -42,12 +42,6 @@ export interface LeaderClientConfig extends ForwardMethods {
   readonly attemptMsMax?: number;
 }
 
-export interface LeaderClientStats {
-  readonly waiting: number;
-  /** Attempts after the first one of each request. */
-  readonly retries: number;
-}
-
 type Send<Done> = (
   leader: LeaderLocation,
   options: RequestOptions & { readonly signal: AbortSignal },
@@ -69,7 +63,6 @@ export class LeaderClient {
   readonly #watchers = new Set<() => void>();
   readonly #unsubscribe: () => void;
   #requests = 0;
-  #retries = 0;
 
   constructor(config: LeaderClientConfig) {
     this.#config = config;
@@ -78,10 +71,6 @@ export class LeaderClient {
 
   get isClosed(): boolean {
     return this.#closing.signal.aborted;
-  }
-
-  stats(): LeaderClientStats {
-    return { waiting: this.#requests, retries: this.#retries };
   }
 
   /**
@@ -156,7 +145,6 @@ export class LeaderClient {
       const leftMs = endsAtMs - performance.now();
       if (leader === undefined || leftMs <= 0 || this.#closing.signal.aborted)
         throw unknown ? outcomeUnknown() : noQuorum(reason);
-      if (attempt > 0) this.#retries++;
       const outcome: Awaited<ReturnType<Send<Done>>> = await this.#attempt(send, leader, leftMs);
       if (outcome.kind === 'done' || outcome.kind === 'result') return outcome;
       if (outcome.kind === 'refused') throw errorOf(outcome.refusal);

@@ -23,16 +23,6 @@ export interface ForwardServerConfig extends ForwardMethods {
   readonly propose: Propose;
 }
 
-export interface ForwardServerStats {
-  readonly connections: number;
-  readonly proposals: number;
-  readonly calls: number;
-  /** Requests answered `busy` because too many were unanswered. */
-  readonly overflows: number;
-  /** Connections closed because of an invalid message or because there were too many. */
-  readonly refusedConnections: number;
-}
-
 interface Connection {
   readonly from: NodeId;
   readonly stream: Duplex;
@@ -55,13 +45,14 @@ type Request = Extract<ForwardRequest, { kind: 'propose' | 'call' }>;
 export class ForwardServer {
   readonly #config: ForwardServerConfig;
   readonly #connections = new Map<NodeId, Connection>();
-  readonly #counts = { proposals: 0, calls: 0, overflows: 0, refusedConnections: 0 };
+  /** A connection is refused for an invalid message, or because there are too many. */
+  readonly #counts = { proposals: 0, refusedConnections: 0 };
 
   constructor(config: ForwardServerConfig) {
     this.#config = config;
   }
 
-  stats(): ForwardServerStats {
+  stats() {
     return { connections: this.#connections.size, ...this.#counts };
   }
 
@@ -119,7 +110,6 @@ export class ForwardServer {
   async #execute(connection: Connection, message: Request): Promise<void> {
     const { request } = message;
     if (connection.open.size >= REQUESTS_MAX) {
-      this.#counts.overflows++;
       this.#send(connection, { kind: 'busy', request, reason: 'too many requests at once' });
       return;
     }
@@ -138,7 +128,6 @@ export class ForwardServer {
     open: OpenRequest,
   ): Promise<ProposeOutcome | CallOutcome> {
     if (message.kind === 'propose') return this.#propose(message.dedupe, message.command, from);
-    this.#counts.calls++;
     open.controller = new AbortController();
     const { signal } = open.controller;
     return callMethod(this.#config, message.method, message.params, from, signal);

@@ -67,27 +67,6 @@ export function cancelRotation(state: CaState): CaState {
   return rest;
 }
 
-export interface RotationProgress {
-  readonly done: number;
-  readonly total: number;
-  /** Nodes without a certificate of the new root CA. */
-  readonly waiting: readonly string[];
-}
-
-/** @param wanted Public key of the new root CA, in the format of `issuerPublicKey`. */
-export function progressOf(
-  wanted: string,
-  nodes: Iterable<{ readonly nodeId: string; readonly issuerPublicKey: string }>,
-): RotationProgress {
-  let total = 0;
-  const waiting: string[] = [];
-  for (const { nodeId, issuerPublicKey } of nodes) {
-    total++;
-    if (issuerPublicKey !== wanted) waiting.push(nodeId);
-  }
-  return { done: total - waiting.length, total, waiting };
-}
-
 /** Target rate of renewals during a rotation, over all managers. */
 const ROTATION_RENEWALS_PER_SECOND = 250;
 const ROTATION_SPREAD_MS_MAX = 60_000;

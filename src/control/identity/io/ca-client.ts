@@ -44,32 +44,17 @@ export interface Joined {
   readonly managers: readonly ControlAddress[];
 }
 
-/** A join that retries all managers in turn until one responds or `signal` aborts. */
-export class JoinAttempt {
-  /**
-   * Resolves when the identity is saved. Rejects with a SwarmError: a refusal, or `SWARM_NO_MANAGER` when
-   * cancelled.
-   */
-  readonly done: Promise<Joined>;
-
-  private constructor(done: Promise<Joined>) {
-    this.done = done;
-    // The caller may stop waiting after a timeout.
-    done.catch(() => {});
-  }
-
-  /** @throws SwarmError `SWARM_TOKEN_MALFORMED`, `SWARM_INVALID`. */
-  static start(options: JoinOptions): JoinAttempt {
-    const token = parseJoinToken(options.token);
-    if (token === undefined)
-      throw new SwarmError({ code: 'SWARM_TOKEN_MALFORMED' }, 'invalid join token');
-    if (options.remotes.length === 0)
-      throw new SwarmError({ code: 'SWARM_INVALID' }, 'name at least one manager to join');
-    return new JoinAttempt(joinUntilAnswered(options, token));
-  }
-}
-
-async function joinUntilAnswered(options: JoinOptions, token: JoinToken): Promise<Joined> {
+/**
+ * Tries all managers in turn until one responds, and resolves when the identity is saved.
+ *
+ * @throws SwarmError `SWARM_TOKEN_MALFORMED`, `SWARM_INVALID`, a refusal, or `SWARM_NO_MANAGER` when cancelled.
+ */
+export async function joinSwarm(options: JoinOptions): Promise<Joined> {
+  const token = parseJoinToken(options.token);
+  if (token === undefined)
+    throw new SwarmError({ code: 'SWARM_TOKEN_MALFORMED' }, 'invalid join token');
+  if (options.remotes.length === 0)
+    throw new SwarmError({ code: 'SWARM_INVALID' }, 'name at least one manager to join');
   // All attempts use one key: if a response is lost, the managers recognise the node by it.
   const seed = options.seed ?? randomBytes(32);
   const backoff = new Backoff(RETRY_FIRST_MS, RETRY_MAX_MS, newPrng());
@@ -130,10 +115,6 @@ async function joinAt(
   return accept(await exchange(socket, request, options.signal), seed);
 }
 
-export interface RenewOptions extends SaveOptions {
-  readonly signal?: AbortSignal;
-}
-
 /**
  * Renews the certificate for the same key and saves it, with the node's current role and the current root CAs.
  * @throws SwarmError a refusal; other errors if the manager could not be reached.
@@ -142,7 +123,7 @@ export async function renewIdentity(
   identity: NodeIdentity,
   remote: ControlAddress,
   dataDir: string,
-  options: RenewOptions = {},
+  options: SaveOptions = {},
 ): Promise<NodeIdentity> {
   const { caPem, keyPem, certPem, seed } = identity;
   const socket = await connectTls({
@@ -152,10 +133,9 @@ export async function renewIdentity(
     keyPem,
     certPem,
     timeoutMs: CONNECT_MS_MAX,
-    ...(options.signal !== undefined && { signal: options.signal }),
   });
   const request = makeRequest(seed, digestOf(caPem) ?? '');
-  const reply = await exchange(socket, { kind: 'renew', request }, options.signal);
+  const reply = await exchange(socket, { kind: 'renew', request });
   const renewed = accept(reply, seed).identity;
   if (renewed.nodeId !== identity.nodeId || renewed.clusterId !== identity.clusterId)
     throw new Error('the certificate is for a different node');

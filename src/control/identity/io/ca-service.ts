@@ -1,3 +1,4 @@
+import { addCount } from '../../../base/collections.js';
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from '../../../base/logger.js';
@@ -72,20 +73,6 @@ export type CaRefusal =
   /** Refused by the store. */
   | 'backend';
 
-export interface CaServerStats {
-  readonly conversations: number;
-  readonly joins: number;
-  readonly renewals: number;
-  /** Connections closed because there were too many. */
-  readonly overflows: number;
-  readonly timeouts: number;
-  /** Connections closed because of an invalid request, or one before the previous response. */
-  readonly malformed: number;
-  /** Connections that ended without a response: closed by the client, or an oversized frame. */
-  readonly abandoned: number;
-  readonly refused: Readonly<Record<CaRefusal, number>>;
-}
-
 /** A refusal with its reason for the statistics. */
 class Refused extends Error {
   readonly reason: CaRefusal;
@@ -115,9 +102,12 @@ export class CaServer {
   readonly #counts = {
     joins: 0,
     renewals: 0,
+    /** Connections closed because there were too many. */
     overflows: 0,
     timeouts: 0,
+    /** Connections closed because of an invalid request, or one before the previous response. */
     malformed: 0,
+    /** Connections that ended without a response: closed by the client, or an oversized frame. */
     abandoned: 0,
   };
   readonly #refused: Record<CaRefusal, number> = {
@@ -141,7 +131,7 @@ export class CaServer {
     this.#conversationMs = conversationMs;
   }
 
-  stats(): CaServerStats {
+  stats() {
     return { conversations: this.#open, ...this.#counts, refused: { ...this.#refused } };
   }
 
@@ -153,12 +143,10 @@ export class CaServer {
       return;
     }
     this.#open++;
-    this.#conversations.set(remoteAddress, fromAddress + 1);
+    addCount(this.#conversations, remoteAddress);
     this.#converse(socket, remoteAddress, () => {
       this.#open--;
-      const left = (this.#conversations.get(remoteAddress) ?? 1) - 1;
-      if (left === 0) this.#conversations.delete(remoteAddress);
-      else this.#conversations.set(remoteAddress, left);
+      addCount(this.#conversations, remoteAddress, -1);
     });
   }
 

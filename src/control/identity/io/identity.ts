@@ -8,7 +8,7 @@ import {
 } from '../../../base/io/durable-files.js';
 import { privateKeyOf, rawPublicKeyOf } from '../../../base/io/ed25519.js';
 import { parseJson } from '../../../base/json.js';
-import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
+import type { NodeRole } from '../../../model/swarm-model.js';
 import {
   type CertifiedNode,
   certificatesOf,
@@ -101,13 +101,7 @@ export async function saveIdentity(
 }
 
 /** An identity whose private key is still encrypted. */
-export interface LockedIdentity {
-  readonly locked: true;
-  readonly nodeId: NodeId;
-  readonly clusterId: ClusterId;
-  readonly role: NodeRole;
-  readonly expiresAtMs: number;
-}
+type LockedIdentity = { readonly locked: true };
 
 export interface IdentityLoadOptions {
   readonly unwrap: Unwrap | undefined;
@@ -136,10 +130,9 @@ export async function loadIdentity(
   const seed = wrappedSeed === undefined ? stored.seed : options?.unwrap?.(wrappedSeed);
   if (seed !== undefined)
     return (seed.length === SEED_BYTES && makeIdentity(seed, certPem, caPem)) || damaged();
-  const certified = certifiedBy(certPem, caPem) ?? damaged();
+  if (certifiedBy(certPem, caPem) === undefined) damaged();
   if (options === undefined) throw new Error('the private key of this node is locked');
-  const { nodeId, clusterId, role, expiresAtMs } = certified;
-  return { locked: true, nodeId, clusterId, role, expiresAtMs };
+  return { locked: true };
 }
 
 function storedIdentity(bytes: Buffer) {

@@ -75,8 +75,6 @@ export interface PeerAuthorizerConfig extends Pick<PeerRule, 'clusterId' | 'isRe
   readonly trust: () => string;
 }
 
-export type PeerStats = { readonly accepted: number } & Readonly<Record<PeerRefusal, number>>;
-
 /** Authorizes the peers of one port. Counts refusals, and logs each peer and reason once. */
 export class PeerAuthorizer {
   readonly #config: PeerAuthorizerConfig;
@@ -116,7 +114,7 @@ export class PeerAuthorizer {
     return undefined;
   }
 
-  stats(): PeerStats {
+  stats() {
     return { ...this.#stats };
   }
 }

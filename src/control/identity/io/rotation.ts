@@ -5,7 +5,7 @@ import type { ExternalCa } from '../../../model/swarm-model.js';
 import type { GivenRoot } from '../../../model/swarm-requests.js';
 import { certificatesOf, publicKeyOf } from '../../transport/certificates.js';
 import { pemBlocks } from '../../wire/pem.js';
-import { cancelRotation, progressOf, type RotationProgress } from '../core/ca-state.js';
+import { cancelRotation } from '../core/ca-state.js';
 import type { CaState } from '../wire/ca-state.js';
 import { type Authority, createAuthority, crossSign } from './authority.js';
 import { canSign, loadX509 } from './x509.js';
@@ -43,16 +43,17 @@ export async function startRotation(state: CaState, request: RotationRequest): P
 }
 
 /**
- * Progress of a rotation. When no node is waiting, `finishRotation` is due.
+ * Returns the nodes without a certificate of the new root CA. When there is none, `finishRotation` is due.
  * @param nodes All nodes, including those that are down.
  */
-export function rotationProgress(
+export function listUnrotated(
   state: CaState,
-  nodes: Iterable<{ readonly nodeId: string; readonly issuerPublicKey: string }>,
-): RotationProgress {
+  nodes: readonly { readonly nodeId: string; readonly issuerPublicKey: string }[],
+): string[] {
   const [root] = certificatesOf(state.rotation?.rootPem ?? '') ?? [];
   assert(root !== undefined, 'a rotation is in progress');
-  return progressOf(publicKeyOf(root), nodes);
+  const wanted = publicKeyOf(root);
+  return nodes.filter((node) => node.issuerPublicKey !== wanted).map(({ nodeId }) => nodeId);
 }
 
 /**

@@ -26,11 +26,6 @@ const CURVES: Readonly<Record<string, { readonly namedCurve: string; readonly ha
   secp521r1: { namedCurve: 'P-521', hash: 'SHA-512' },
 };
 
-export interface Signer {
-  readonly signingKey: webcrypto.CryptoKey;
-  readonly signingAlgorithm: { readonly name: string; readonly hash: string };
-}
-
 function algorithmOf(
   key: KeyObject,
 ): { name: string; hash: string; namedCurve?: string } | undefined {
@@ -47,7 +42,7 @@ export function canSign(key: KeyObject): boolean {
 }
 
 /** @throws Error unless `canSign` accepts the key. */
-export async function signerOf(keyPem: string): Promise<Signer> {
+export async function signerOf(keyPem: string) {
   const key = createPrivateKey(keyPem);
   const algorithm = algorithmOf(key);
   if (algorithm === undefined) throw new Error('unsupported CA key');

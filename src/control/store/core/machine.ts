@@ -42,14 +42,6 @@ export interface StoreMachineConfig {
   onCheck?(index: number, state: StateSnapshot): void;
 }
 
-export interface StoreMachineStats {
-  readonly commands: number;
-  readonly refused: number;
-  /** Retried commands, answered with their first outcome. */
-  readonly repeated: number;
-  readonly faults: number;
-}
-
 /** Called after each batch of log entries with all changes in order. */
 export type ChangeListener = (changes: readonly StoreChange[]) => void;
 
@@ -68,7 +60,8 @@ export class StoreMachine {
   readonly #outcomes = new Outcomes();
   readonly #history = new History();
   readonly #listeners = new Set<ChangeListener>();
-  readonly #stats = { commands: 0, refused: 0, repeated: 0, faults: 0 };
+  /** A repeated command is answered with its first outcome. */
+  readonly #stats = { repeated: 0, faults: 0 };
   #pendingChanges: StoreChange[] = [];
   #failure: ControlError | undefined;
 
@@ -90,7 +83,7 @@ export class StoreMachine {
     return this.#history.all();
   }
 
-  stats(): StoreMachineStats {
+  stats() {
     return { ...this.#stats };
   }
 
@@ -162,7 +155,6 @@ export class StoreMachine {
   }
 
   #execute(command: Command): Outcome {
-    this.#stats.commands++;
     try {
       const parts = apply(this.#state, command);
       const level = clusterLevel(this.#state);
@@ -172,7 +164,6 @@ export class StoreMachine {
       }
       return { ids: parts.map(({ id }) => id) };
     } catch (error) {
-      this.#stats.refused++;
       const refusal = refusalOf(error);
       if (refusal !== undefined) return { refusal };
       // Refused instead of thrown: the entry stays in the log, and would crash every manager at
@@ -219,15 +210,8 @@ function* linesOf(
 
 const LINE_NAMES: ReadonlySet<string> = new Set([...TABLE_NAMES, '=outcome', '=history']);
 
-interface SnapshotParts {
-  readonly schema: number;
-  readonly state: StateSnapshot;
-  readonly outcomes: readonly (readonly [string, Outcome])[];
-  readonly history: readonly HistoryItem[];
-}
-
 /** @throws ControlError `CONTROL_STORE_CORRUPT`, `CONTROL_STORE_SCHEMA`. */
-function partsOf(data: Uint8Array): SnapshotParts {
+function partsOf(data: Uint8Array) {
   const decoded = decodeSnapshot(data);
   const file = 'snapshot';
   if ('fault' in decoded) {
@@ -283,19 +267,8 @@ function differences(before: StateSnapshot, after: StateSnapshot): StoreChange[]
   return changes;
 }
 
-/** Summary of a snapshot for diagnostics. */
-export interface SnapshotSummary {
-  readonly schema: number;
-  readonly version: number;
-  readonly rows: Readonly<Record<TableName, number>>;
-  readonly outcomes: number;
-  readonly history: number;
-}
-
-/** @throws ControlError `CONTROL_STORE_CORRUPT`, `CONTROL_STORE_SCHEMA`. */
-export function inspectSnapshot(
-  data: Uint8Array,
-): SnapshotSummary & { readonly state: ReadonlyState } {
+/** Sums up a snapshot for diagnostics. @throws ControlError `CONTROL_STORE_CORRUPT`, `CONTROL_STORE_SCHEMA`. */
+export function inspectSnapshot(data: Uint8Array) {
   const { schema, state, outcomes, history } = partsOf(data);
   const counts = TABLE_NAMES.map((name) => [name, state.rows[name]?.length ?? 0] as const);
   return {

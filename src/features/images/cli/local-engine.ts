@@ -53,13 +53,6 @@ export interface RunOptions {
   readonly timeoutMs?: number;
 }
 
-export interface Ended {
-  readonly isOk: boolean;
-  readonly isInstalled: boolean;
-  readonly stdout: string;
-  readonly stderr: string;
-}
-
 /** Runs the user's `docker` or `podman`, always with one engine. */
 export class LocalEngine {
   readonly program: 'docker' | 'podman';
@@ -175,7 +168,7 @@ export class LocalEngine {
   }
 
   /** Rejects only if the signal aborts. */
-  async run(args: readonly string[], options: RunOptions = {}): Promise<Ended> {
+  async run(args: readonly string[], options: RunOptions = {}) {
     const { input, stdout = 'pipe', stderr = 'pipe', timeoutMs: timeout } = options;
     const stdin = input === undefined ? undefined : openText(input);
     const stdio: StdioOptions = [stdin ?? 'ignore', stdout, stderr];
@@ -214,6 +207,7 @@ function openText(text: string): number {
   }
 }
 
-export const lastLine = ({ stderr }: Ended) => stderr.trim().split('\n').at(-1) || 'no answer';
+export const lastLine = ({ stderr }: { readonly stderr: string }) =>
+  stderr.trim().split('\n').at(-1) || 'no answer';
 
 export const platformOf = ({ Os, Architecture }: BuiltImage) => `${Os}/${Architecture}`;

@@ -161,7 +161,7 @@ t.test(
         manager.secrets(),
       ];
       t.notMatch(JSON.stringify(visible) + readFileSync(join(dataDir, 'assignments.json')), secret);
-      const snapshot = Buffer.concat([...manager.group.replica.capture()]).toString();
+      const snapshot = Buffer.concat([...manager.group.replica.store.capture()]).toString();
       t.ok(snapshot.includes(secret), 'a backup has the key');
 
       await manager.removeService(
