@@ -3,8 +3,8 @@ import { newId } from '../../src/base/io/ids.js';
 import {
   type ControlAddress,
   createManager,
-  joinSwarm,
   joinManagers,
+  joinSwarm,
   type Manager,
   type NodeRegistration,
 } from '../../src/control/index.js';

@@ -2,20 +2,7 @@ import { invalidLabels, readLabel } from './labels.js';
 import type { Labels } from './swarm-model.js';
 
 /** Active checks of a service's tasks by their nodes, in addition to container health checks. */
-export interface CheckConfig {
-  readonly kind: 'tcp' | 'http';
-  /** Port of the task. */
-  readonly port: number;
-  readonly path: string;
-  /** Ranges of successful HTTP status codes. */
-  readonly status: readonly (readonly [number, number])[];
-  readonly intervalMs: number;
-  readonly timeoutMs: number;
-  /** Consecutive successes that re-admit a task to load balancing. */
-  readonly rise: number;
-  /** Consecutive failures that remove a task from load balancing. */
-  readonly fall: number;
-}
+export type CheckConfig = NonNullable<ReturnType<typeof readCheck>>;
 
 interface TargetPort {
   readonly protocol: string;
@@ -30,7 +17,7 @@ export function readCheck(
   labels: Labels,
   ports: readonly TargetPort[],
   httpPort = readLabel('shoal.http.port', labels),
-): CheckConfig | undefined {
+) {
   const kind = readLabel('shoal.check', labels);
   const published = ports.find(({ protocol }) => protocol === 'tcp')?.targetPort;
   const servesHttp = 'shoal.http.host' in labels || 'shoal.http.port' in labels;
@@ -38,12 +25,16 @@ export function readCheck(
   if (kind === undefined || !port || hasInvalidCheckLabel(labels)) return undefined;
   return {
     kind,
+    /** Port of the task. */
     port,
     path: readLabel('shoal.check.path', labels),
+    /** Ranges of successful HTTP status codes. */
     status: readLabel('shoal.check.status', labels),
     intervalMs: readLabel('shoal.check.interval', labels),
     timeoutMs: readLabel('shoal.check.timeout', labels),
+    /** Consecutive successes that re-admit a task to load balancing. */
     rise: readLabel('shoal.check.rise', labels),
+    /** Consecutive failures that remove a task from load balancing. */
     fall: readLabel('shoal.check.fall', labels),
   };
 }

@@ -1,9 +1,9 @@
 import { withoutPrefix } from '../../base/ip-address.js';
 import {
   type ContainerSpec,
+  PREDEFINED_NETWORKS,
   type TaskObject,
   taskName,
-  PREDEFINED_NETWORKS,
 } from '../../model/service-model.js';
 import { writeReason } from '../../model/task-reasons.js';
 import { expandContainer, type TemplateNode } from '../../model/templates.js';

@@ -1,5 +1,5 @@
-import { metaJson } from './go-json.js';
 import type { ConfigObject, SecretObject, SecretSpec } from '../../model/swarm-model.js';
+import { metaJson } from './go-json.js';
 
 /** Omits the secret's contents. */
 export function secretJson({ spec, ...meta }: SecretObject) {

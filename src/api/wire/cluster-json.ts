@@ -1,6 +1,6 @@
-import { metaJson } from './go-json.js';
 import type { ClusterObject, ClusterSpec } from '../../model/swarm-model.js';
 import { DEFAULT_CLUSTER_CA } from '../../model/swarm-model.js';
+import { metaJson } from './go-json.js';
 import type { LocalSwarm } from './records.js';
 import { nanosecondsOf } from './time.js';
 

@@ -1,5 +1,5 @@
 import type { ObjectMeta } from '../../model/swarm-model.js';
-import { nanosecondsOf, formatTimeMs } from './time.js';
+import { formatTimeMs, nanosecondsOf } from './time.js';
 
 /**
  * Go's `omitempty`: maps empty values to `undefined`, which `JSON.stringify` omits. Go does not omit empty

@@ -11,7 +11,7 @@ import type {
 } from '../../model/service-model.js';
 import { withDockerOrder } from '../../model/update-config.js';
 import { containerCodec } from './container-spec.js';
-import { goText, list, number, sorted, metaJson } from './go-json.js';
+import { goText, list, metaJson, number, sorted } from './go-json.js';
 import { byFamily } from './network-json.js';
 import {
   endpointCodec,

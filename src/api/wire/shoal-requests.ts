@@ -1,4 +1,3 @@
-import { PATH_CHARS_MAX } from '../../model/service-model.js';
 import * as z from 'zod';
 import type { Parsed } from '../../base/parsed.js';
 import type { EncryptionRequest } from '../../model/encryption.js';
@@ -8,6 +7,7 @@ import {
   type TurnRef,
   type TurnRequest,
 } from '../../model/releases.js';
+import { PATH_CHARS_MAX } from '../../model/service-model.js';
 import { badRequest } from './errors.js';
 import { flag, read } from './fields.js';
 import type { FlowsQuery, HistoryQuery, RecoverRequest } from './records.js';

@@ -1,7 +1,7 @@
 import { nextAttemptAtMs } from '../../model/restart-delay.js';
 import type { TaskObject, TaskStatus } from '../../model/service-model.js';
 import type { NetworkObject } from '../../model/swarm-model.js';
-import { goFlag, goText, list, map, number, sorted, metaJson } from './go-json.js';
+import { goFlag, goText, list, map, metaJson, number, sorted } from './go-json.js';
 import { byFamily, VNI_OPTION } from './network-json.js';
 import { taskSpecJson } from './service-json.js';
 import { genericResourceJson, portsCodec } from './spec-parts.js';

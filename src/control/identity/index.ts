@@ -35,6 +35,6 @@ export {
   saveIdentity,
 } from './io/identity.js';
 export { PeerAuthorizer, showsNewRoot } from './io/peer-authorizer.js';
-export { refuseExternalCas, listUnrotated, startRotation } from './io/rotation.js';
+export { listUnrotated, refuseExternalCas, startRotation } from './io/rotation.js';
 export { createSigningRequest } from './io/x509.js';
 export { type CaState, parseCaState } from './wire/ca-state.js';

@@ -4,7 +4,7 @@ import { newId } from '../../base/io/ids.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../model/service-model.js';
 import type { NetworkId, NodeId } from '../../model/swarm-model.js';
-import { finishRotation, newJoinToken, publicTrust, listUnrotated } from '../identity/index.js';
+import { finishRotation, listUnrotated, newJoinToken, publicTrust } from '../identity/index.js';
 import { type Member, RaftError } from '../raft/index.js';
 import {
   type CommandBody,

@@ -11,11 +11,11 @@ import {
   finishRotation,
   initialCaState,
   issueCertificate,
+  listUnrotated,
   makeIdentity,
   type NodeIdentity,
   parseCaState,
   rawPublicKeyOf,
-  listUnrotated,
   startRotation,
   trustBundle,
 } from '../../../src/control/identity/index.js';

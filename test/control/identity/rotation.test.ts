@@ -8,6 +8,7 @@ import {
 import {
   adoptTrust,
   issueCertificate,
+  listUnrotated,
   makeIdentity,
   type NodeIdentity,
   newJoinToken,
@@ -16,7 +17,6 @@ import {
   rawPublicKeyOf,
   renewalReason,
   rotationDelayMs,
-  listUnrotated,
   trustBundle,
 } from '../../../src/control/identity/index.js';
 import { digestOf } from '../../../src/control/transport/certificates.js';

@@ -6,8 +6,8 @@ import { setTimeout as pause } from 'node:timers/promises';
 import {
   type ControlAddress,
   createManager,
-  joinSwarm,
   joinManagers,
+  joinSwarm,
   type Logger,
   loadedBy,
   loadIdentity,

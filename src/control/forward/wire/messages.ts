@@ -4,7 +4,7 @@ import type { Parsed } from '../../../base/parsed.js';
 import { nodeIdSchema } from '../../../model/value-schemas.js';
 import { controlAddressSchema } from '../../wire/model.js';
 import { parseTolerantly, type Unsupported } from '../../wire/newer.js';
-import { type Refusal, refusalSchema } from '../../wire/refusal.js';
+import { refusalSchema } from '../../wire/refusal.js';
 
 /**
  * ALPN name of requests between managers, mainly to the raft leader. Requests are pipelined and
@@ -23,25 +23,14 @@ const REASON_CHARS_MAX = 1_024;
 /** The leader according to the responding manager. */
 export type LeaderHint = Parsed<typeof hintSchema>;
 
-export type ProposeOutcome =
-  /** Committed in the log entry `index`. */
-  | { readonly kind: 'done'; readonly id: string; readonly index: number }
-  /** Rejected by the store; nothing was changed. Final. */
-  | { readonly kind: 'refused'; readonly refusal: Refusal }
-  /** The command was not proposed, because this manager is not the leader. */
-  | { readonly kind: 'not_leader'; readonly leader?: LeaderHint }
-  /** The command was not proposed, because of overload or a full disk. A retry may succeed. */
-  | { readonly kind: 'busy'; readonly reason: string }
-  /** May have been committed, or may be later. Only a retry with the same `dedupe` is safe. */
-  | { readonly kind: 'unknown' };
+export type ForwardResponse = Parsed<typeof responseMessageSchema>;
 
-export type CallOutcome =
-  | { readonly kind: 'result'; readonly result: unknown }
-  | Exclude<ProposeOutcome, { readonly kind: 'done' }>;
-
-export type ForwardResponse =
-  | ((ProposeOutcome | CallOutcome) & { readonly request: number })
-  | { readonly kind: 'pong' };
+/** A response without the number of its request. */
+type Outcome<Response = ForwardResponse> = Response extends { readonly request: number }
+  ? Omit<Response, 'request'>
+  : never;
+export type ProposeOutcome = Exclude<Outcome, { readonly kind: 'result' }>;
+export type CallOutcome = Exclude<Outcome, { readonly kind: 'done' }>;
 
 const requestSchema = z.int().min(0);
 const nameSchema = z.string().min(1).max(NAME_CHARS_MAX);
@@ -74,20 +63,25 @@ const hintSchema = z.object({
   address: controlAddressSchema,
 });
 
-const responseMessageSchema: z.ZodType<ForwardResponse> = z.discriminatedUnion('kind', [
+const responseMessageSchema = z.discriminatedUnion('kind', [
+  /** Committed in the log entry `index`. */
   z.object({
     kind: z.literal('done'),
     request: requestSchema,
     id: z.string().max(ID_CHARS_MAX),
     index: z.int().min(0),
   }),
+  /** Rejected by the store; nothing was changed. Final. */
   z.object({ kind: z.literal('refused'), request: requestSchema, refusal: refusalSchema }),
+  /** The command was not proposed, because this manager is not the leader. */
   z.object({
     kind: z.literal('not_leader'),
     request: requestSchema,
     leader: hintSchema.exactOptional(),
   }),
+  /** The command was not proposed, because of overload or a full disk. A retry may succeed. */
   z.object({ kind: z.literal('busy'), request: requestSchema, reason: reasonSchema }),
+  /** May have been committed, or may be later. Only a retry with the same `dedupe` is safe. */
   z.object({ kind: z.literal('unknown'), request: requestSchema }),
   z.object({ kind: z.literal('result'), request: requestSchema, result: z.unknown() }),
   z.object({ kind: z.literal('pong') }),

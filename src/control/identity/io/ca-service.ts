@@ -1,6 +1,6 @@
-import { addCount } from '../../../base/collections.js';
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
+import { addCount } from '../../../base/collections.js';
 import type { Logger } from '../../../base/logger.js';
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';

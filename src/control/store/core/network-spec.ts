@@ -14,13 +14,6 @@ export const OPTION_MTU = 'com.docker.network.driver.mtu';
 export const OPTION_VNI_LIST = 'com.docker.network.driver.overlay.vxlanid_list';
 export const OPTION_ENCRYPTED = 'encrypted';
 
-/** Parsed driver options. */
-export interface NetworkOptions {
-  readonly mtuBytes?: number;
-  readonly vni?: number;
-  readonly isEncrypted?: true;
-}
-
 /**
  * Values of Go's `strconv.ParseBool`. An option without a value arrives as an empty string and
  * means true.
@@ -29,10 +22,10 @@ const ON = new Set(['', '1', 't', 'T', 'true', 'TRUE', 'True']);
 const OFF = new Set(['0', 'f', 'F', 'false', 'FALSE', 'False']);
 
 /**
- * Validates everything that does not depend on other networks.
+ * Validates everything that does not depend on other networks, and returns the parsed driver options.
  * @throws SwarmError `SWARM_INVALID`, `SWARM_UNSUPPORTED`.
  */
-export function checkNetworkSpec(spec: NetworkSpec): NetworkOptions {
+export function checkNetworkSpec(spec: NetworkSpec) {
   checkSpecSize(spec, 'the description of the network is too large: use fewer or shorter labels');
   if (spec.name === '') throw invalid('name must be provided');
   if (spec.name.length > NAME_CHARS_MAX)

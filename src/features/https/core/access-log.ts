@@ -52,23 +52,10 @@ export const REFUSALS = {
 /** A slower 503 of the same size is a task's. */
 const OWN_503_SECONDS_MAX = 0.001;
 
-export interface LoggedRequest {
-  /** The answer is one of `REFUSALS`. */
-  readonly isRefusal?: true;
-  /** The request ended at this Unix time. */
-  readonly atMs: number;
-  readonly durationMs: number;
-  /** `status` is absent if the client gave up before the answer began. */
-  readonly status: number | undefined;
-  readonly client: string;
-  readonly method: string;
-  readonly host: string;
-  readonly path: string;
-  readonly isTls: boolean;
-}
+export type LoggedRequest = NonNullable<ReturnType<typeof parseAccessEntry>>;
 
 /** Returns `undefined` for anything but an entry of the access log. */
-export function parseAccessEntry(text: string): LoggedRequest | undefined {
+export function parseAccessEntry(text: string) {
   const { ts, duration, status, size, request } = (parseJson(text) ?? {}) as Record<
     string,
     unknown
@@ -84,10 +71,12 @@ export function parseAccessEntry(text: string): LoggedRequest | undefined {
     Object.values(REFUSALS).some(([code, text]) => code === status && text.length + 1 === size) &&
     (status !== 503 || duration < OWN_503_SECONDS_MAX);
   return {
+    /** The answer is one of `REFUSALS`. */
     ...(isRefusal && { isRefusal }),
+    /** The request ended at this Unix time. */
     atMs: ts * 1000,
     durationMs: duration * 1000,
-    // Caddy logs 0 or 499, depending on its version and on the moment.
+    /** Absent if the client gave up before the answer began. Caddy then logs 0 or 499, by its version and the moment. */
     status: status === 0 || status === 499 ? undefined : status,
     client,
     method,

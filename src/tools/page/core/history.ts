@@ -16,13 +16,7 @@ export interface HistorySample {
 }
 
 /** Each value belongs to the interval that ends at the age with the same index. `null` is a gap. */
-export interface PageTimeline {
-  readonly agesMs: readonly number[];
-  readonly series: readonly {
-    readonly name: string;
-    readonly values: readonly (number | null)[];
-  }[];
-}
+export type PageTimeline = ReturnType<SampleHistory['read']>;
 
 /** The ages are counted from the Unix time `atMs`. */
 export interface DatedTimeline extends PageTimeline {
@@ -51,7 +45,7 @@ export class SampleHistory {
     this.#samples = kept;
   }
 
-  read(nowMs: number): PageTimeline {
+  read(nowMs: number) {
     const samples = this.#samples;
     const ends = samples.slice(1);
     const namesOf = (kind: 'counters' | 'gauges') => [

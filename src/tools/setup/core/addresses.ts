@@ -8,9 +8,9 @@ const isIpv6 = (address: string) => address.includes(':');
 
 /** @param wanted The value of `--advertise-addr`. */
 export function selectAddresses(
-  addresses: readonly SetupAddress[],
+  addresses: SetupAddress[],
   wanted: BindTo | undefined,
-): readonly SetupAddress[] {
+): SetupAddress[] {
   if (wanted === undefined) return addresses;
   return addresses.filter(
     ({ address, interfaceName }) =>

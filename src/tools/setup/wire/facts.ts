@@ -4,49 +4,9 @@ import { canonicalAddress } from '../../../base/ip-address.js';
 import { parseJson } from '../../../base/json.js';
 import { findInstallMark } from '../../../model/older-texts.js';
 
-export interface SetupAddress {
-  readonly address: string;
-  readonly interfaceName: string;
-  /** The interface is that of a VPN. */
-  readonly isTunnel: boolean;
-  readonly hasDefaultRoute: boolean;
-}
+export type SetupAddress = ReturnType<typeof parseAddresses>[number];
 
-export interface SetupFacts {
-  readonly system: string;
-  /** The processor as `uname -m` names it. */
-  readonly machine: string;
-  readonly hostname: string;
-  /** The version is empty if the host has another C library. */
-  readonly glibc: string;
-  /** The identity differs between running hosts, also between clones of one disk and between containers of one kernel. */
-  readonly identity: string;
-  /** ssh has connected to this address of the host. */
-  readonly sshAddress: string;
-  readonly missingPrograms: readonly string[];
-  /** The list is empty if the loader's cache cannot be read. */
-  readonly missingLibraries: readonly string[];
-  readonly hasSystemd: boolean;
-  readonly hasTun: boolean;
-  readonly hasApt: boolean;
-  /** The socket of an engine exists. */
-  readonly hasEngine: boolean;
-  readonly installedEngine: 'docker' | 'podman' | 'none';
-  readonly readOnlyFolders: readonly string[];
-  readonly freeBytes: { readonly '/opt': number; readonly '/var/lib': number };
-  /** A program listens on these ports of Shoal. */
-  readonly takenPorts: readonly string[];
-  /** `own` is a service that `shoal install` wrote. `foreign` is one that was written by hand, or an agent outside of it. */
-  readonly installation: 'none' | 'own' | 'deb' | 'foreign';
-  readonly isAgentRunning: boolean;
-  readonly socket: string;
-  /** Earlier runs have left verified packages at these paths. */
-  readonly staged: readonly string[];
-  /** The default data folder has the identity of a swarm's member. */
-  readonly hasSwarmState: boolean;
-  /** Other hosts may be able to reach these, and they last. */
-  readonly addresses: readonly SetupAddress[];
-}
+export type SetupFacts = ReturnType<typeof parseFacts>;
 
 /** A connection from one host to the control port of an address. */
 export interface SetupProbe {
@@ -71,7 +31,7 @@ const linksSchema = z.array(
   }),
 );
 
-export function parseFacts(text: string): SetupFacts {
+export function parseFacts(text: string) {
   const lines = text.split('\n').map((line) => /^([\w-]+)=(.*)$/s.exec(line) ?? []);
   const values = new Map(lines.map(([, key, value = '']) => [key, value.trim()]));
   const read = (key: string) => values.get(key) ?? '';
@@ -85,32 +45,43 @@ export function parseFacts(text: string): SetupFacts {
   const defaults = words('default').filter((_, at, all) => all[at - 1] === 'dev');
   return {
     system: read('system'),
+    /** The processor as `uname -m` names it. */
     machine: read('machine'),
     hostname: read('hostname'),
+    /** The version is empty if the host has another C library. */
     glibc: /^glibc (\S+)/.exec(read('glibc'))?.[1] ?? '',
+    /** The identity differs between running hosts, also between clones of one disk and between containers of one kernel. */
     identity: read('identity'),
+    /** ssh has connected to this address of the host. */
     sshAddress: canonicalAddress(words('connection')[2] ?? '') ?? '',
     missingPrograms: words('missing'),
+    /** The list is empty if the loader's cache cannot be read. */
     missingLibraries: words('missing-libraries'),
     hasSystemd: has('systemd'),
     hasTun: has('tun'),
     hasApt: has('apt'),
+    /** The socket of an engine exists. */
     hasEngine: has('engine'),
     installedEngine: has('dockerd') ? 'docker' : has('podman') ? 'podman' : 'none',
     readOnlyFolders: words('read-only'),
     freeBytes: { '/opt': free('free-opt'), '/var/lib': free('free-data') },
+    /** A program listens on these ports of Shoal. */
     takenPorts: [...new Set(words('listening'))].sort(),
+    /** `own` is a service that `shoal install` wrote. `foreign` is one that was written by hand, or an agent outside of it. */
     installation: isForeign ? 'foreign' : has('unit') ? 'own' : isDeb ? 'deb' : 'none',
     isAgentRunning: has('pid'),
+    /** Earlier runs have left verified packages at these paths. */
     staged: words('staged'),
     socket: read('socket'),
+    /** The default data folder has the identity of a swarm's member. */
     hasSwarmState: has('state'),
+    /** Other hosts may be able to reach these, and they last. */
     addresses: parseAddresses(read('addresses'), defaults),
-  };
+  } as const;
 }
 
 /** @param json What `ip -j address` prints. A floating address is `deprecated` there. */
-function parseAddresses(json: string, defaults: readonly string[]): SetupAddress[] {
+function parseAddresses(json: string, defaults: readonly string[]) {
   const links = linksSchema.safeParse(parseJson(json)).data ?? [];
   return links
     .filter(({ ifname, flags }) => flags.includes('LOWER_UP') && !LOCAL_LINK.test(ifname))
@@ -121,6 +92,7 @@ function parseAddresses(json: string, defaults: readonly string[]): SetupAddress
         .map((address) => ({
           address,
           interfaceName: ifname,
+          /** The interface is that of a VPN. */
           isTunnel: flags.includes('POINTOPOINT') || /^(zt|tap)/.test(ifname),
           hasDefaultRoute: defaults.includes(ifname),
         })),

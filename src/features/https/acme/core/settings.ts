@@ -2,16 +2,7 @@ import { readLabel } from '../../../../model/labels.js';
 import type { Labels } from '../../../../model/swarm-model.js';
 import { writeReason } from '../../../../model/task-reasons.js';
 
-export interface AcmeSettings {
-  readonly directory: string;
-  readonly rootPem: string | undefined;
-  readonly email: string | undefined;
-  /** The external account binding (RFC 8555 §7.3.4). Its key is in base64url. */
-  readonly binding: { readonly id: string; readonly key: string } | undefined;
-  readonly resolver: string | undefined;
-  /** The leader contacts no issuer while this says what is wrong with the settings. */
-  readonly fault: string | undefined;
-}
+export type AcmeSettings = ReturnType<typeof readAcmeSettings>;
 
 /**
  * @param labels These are the swarm's labels.
@@ -21,7 +12,7 @@ export function readAcmeSettings(
   labels: Labels,
   defaultDirectory: string,
   readSecret: (name: string) => string | undefined,
-): AcmeSettings {
+) {
   const directory =
     readLabel('shoal.acme.directory', labels, { 'shoal.acme.directory': defaultDirectory }) ??
     'none';
@@ -40,8 +31,10 @@ export function readAcmeSettings(
     directory,
     rootPem: readLabel('shoal.acme.root', labels),
     email: readLabel('shoal.acme.email', labels),
+    /** The external account binding (RFC 8555 §7.3.4). Its key is in base64url. */
     binding,
     resolver: readLabel('shoal.acme.resolver', labels),
+    /** The leader contacts no issuer while this says what is wrong with the settings. */
     fault,
   };
 }
