@@ -4,7 +4,7 @@ import t from 'tap';
 import { createManager, forgetSwarm, loadIdentity } from '../../../src/control/index.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import { networkSpec, REGISTRATION, silent, withFolder } from '../support.js';
-import { attachRequest, filesBelow, HOST, refusalOf, until, World } from './managers.js';
+import { attachRequest, filesBelow, HOST, until, World } from './managers.js';
 
 t.test('a worker joins, receives assignments, allocates addresses, and leaves', async (t) => {
   await World.run({}, async (world) => {
@@ -94,10 +94,7 @@ t.test('join tokens: wrong, rotated, malformed, of another swarm, for managers',
     });
     const tookMs = performance.now() - startedMs;
     t.ok(tookMs < 1_000, `refused after ${tookMs} ms`);
-    t.match(
-      refusalOf(() => world.join('nonsense')),
-      { code: 'SWARM_TOKEN_MALFORMED' },
-    );
+    await t.rejects(world.join('nonsense').done, { code: 'SWARM_TOKEN_MALFORMED' });
     const foreign = `${worker.slice(0, 9)}0aaaaaa${worker.slice(16)}`;
     await t.rejects(world.join(foreign).within(5_000), {
       code: 'SWARM_CA_MISMATCH',
