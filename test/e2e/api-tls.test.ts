@@ -97,7 +97,7 @@ t.test('a revoked certificate fails on all managers', { skip, timeout: 480_000 }
     t.match(await listNodes('ci', node), { code: 1, stderr: /is revoked/ }, node);
   t.match(await listNodes('eye', 'node3'), { code: 0 });
   const history = await admin('history');
-  t.match(history, /service +shop_web .*\bci\b/);
+  t.match(history, /service_create by ci \(deployer, certificate, /);
   t.match(history, /is revoked/);
 
   for (const node of ['node2', 'node3']) await lab.lab.stopAgent(node);

@@ -92,9 +92,8 @@ export async function admitCredential(
     return known?.role !== 'admin';
   };
   const isStale = () => performance.now() - confirmedAtMs > UNCONFIRMED_MS_MAX;
-  await confirm();
   // One read waits less than an election may take.
-  if (needsQuorum() && isStale()) await confirm();
+  for (let reads = 0; reads < 2 && needsQuorum() && isStale(); reads++) await confirm();
   return closeWhenRefused(socket, () => {
     if (needsQuorum()) {
       if (isStale() || findManager() === undefined)

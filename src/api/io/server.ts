@@ -297,24 +297,21 @@ export class ApiServer {
   async #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
     const path = request.url?.replace(/\?.*/s, '') ?? '/';
     const inner = attempt(() => splitVersion(path).route) ?? path;
-    const { caller } = await this.#admit(
-      request,
-      matchRoute(UPGRADE_RULES, `${request.method} ${inner}`),
-    );
+    const caller = this.#findCaller(request);
+    await this.#admit(caller, request, matchRoute(UPGRADE_RULES, `${request.method} ${inner}`));
     await this.#recorder.run(request, () => this.#gateway.upgrade(caller, request, socket, head));
     this.#recorder.end(request, 101);
   }
 
   /** Every request and upgrade passes here. @throws ApiError API_FORBIDDEN */
-  async #admit(request: IncomingMessage, match: RouteMatch) {
-    const caller = this.#findCaller(request);
+  async #admit(caller: Caller, request: IncomingMessage, match: RouteMatch) {
     this.#recorder.begin(request, caller, match.name);
     refuseCrossSite(request);
     const sources = {
       backend: this.#backend,
       taskOfExec: (id: string) => this.#gateway.taskOfExec(id),
     };
-    return { caller, params: await authorize(sources, caller, request, match) };
+    return authorize(sources, caller, request, match);
   }
 
   #findCaller({ socket }: IncomingMessage): Caller {
@@ -338,10 +335,12 @@ export class ApiServer {
     const path = split < 0 ? url : url.slice(0, split);
     let route: ServedRoute | undefined;
     try {
+      // A refused credential comes first: after a failed ping, docker asks for a version that is too new.
+      const caller = this.#findCaller(request);
       const found = this.#find(request.method ?? '', path);
       route = found.route;
       const match = this.#matchRule(request.method ?? '', found);
-      const { caller, params } = await this.#admit(request, match);
+      const params = await this.#admit(caller, request, match);
       const turn = readTurnHeader(request.headers[TURN_HEADER]);
       if (route.readsSwarm || turn) markStale(response, await this.#backend.freshen());
       if (turn) requireManager(this.#backend).checkTurn(turn);

@@ -82,7 +82,7 @@ t.test('a login narrows its connection for good, and a revocation closes it', as
   const late = delay(900).then(() => delay(100, 'open'));
   t.not(await Promise.race([closed, late]), 'open');
   for (const other of [id, 'unknown', (made.body as { id: string }).id])
-    t.match(await (await logIn(`credential=${other}`))('GET', '/_ping'), {
+    t.match(await (await logIn(`credential=${other}`))('GET', '/v1.99/nodes'), {
       status: 403,
       text: /is revoked, expired or unknown/,
     });
