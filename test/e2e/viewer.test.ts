@@ -1,9 +1,9 @@
-import { VIEWS } from '../../src/tools/page/core/views.js';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { AGENT_RULES, ENGINE_RULES, type RouteRule } from '../../src/api/core/route-table.js';
 import { NAMESPACE_LABEL } from '../../src/model/service-model.js';
+import { VIEWS } from '../../src/tools/page/core/views.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
 import { succeeded } from './support/assertions.js';
 import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';

@@ -64,7 +64,7 @@ async function manage(discovery: string, flags: FlagValues<typeof MANAGE_FLAGS>)
   const given = Object.values(files).filter((file) => file !== undefined);
   if (given.length !== 0 && given.length !== 3)
     throw usage('give --tlscacert, --tlscert and --tlskey together, or none of them');
-  const paths = Object.entries(files).map(([name, file = '']) => [name, resolve(file)]);
+  const paths = Object.entries(files).map(([name, file]) => [name, file && resolve(file)]);
   const body = {
     host,
     port,

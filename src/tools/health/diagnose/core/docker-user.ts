@@ -1,3 +1,7 @@
+/**
+ * Docker's published ports pass FORWARD, where operators close them in the chain DOCKER-USER. Shoal's pass INPUT. This
+ * module runs the first packets of some clients through both chains, and words the rules that INPUT lacks.
+ */
 import { chunks, entryOf } from '../../../../base/collections.js';
 import { isInSubnet } from '../../../../base/ip-address.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
