@@ -5,6 +5,7 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
 import { enterSwarm, type KnownSwarm } from '../../src/cli/client/known-swarms.js';
+import { SSH_LOGIN_PATH } from '../../src/model/access.js';
 import { scratch, startShoal } from './shoal.js';
 import { cannotRunSshd, setUpSshd } from './sshd.js';
 
@@ -50,7 +51,7 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
       const send = (body: unknown) => response.end(JSON.stringify(body));
       response.setHeader('server', name === 'e' ? 'Docker/28' : 'Shoal/0');
       if (name === 's') response.setHeader('shoal-stale', 9000);
-      if (method !== 'GET') writes.push(name);
+      if (method !== 'GET' && !url.startsWith(SSH_LOGIN_PATH)) writes.push(name);
       if (url.includes('/cut') && method !== 'GET') socket.destroy();
       else if (name === 'd') t.teardown(() => socket.destroy());
       else if (url === '/swarm') send({ ID: name === 'x' ? 'other' : 'ours' });
