@@ -31,7 +31,12 @@ export type GrantKind = keyof typeof GRANT_KINDS;
 export type Grant = GrantKind | `${GrantKind}=${string}`;
 
 const FORMS = Object.entries(GRANT_KINDS).map(([kind, form]) => (form ? `${kind}=${form}` : kind));
-export const GRANT_WANTED = `one of ${FORMS.join(', ')}`;
+
+/** Says how to write a grant of the text's kind, or lists all kinds if it has none. */
+export function describeGrantForm(text: string): string {
+  const form = FORMS.find((one) => one.split('=')[0] === text.split('=', 1)[0]);
+  return form?.replace('=PATH', '=/PATH') ?? `one of ${FORMS.join(', ')}`;
+}
 
 /** A name has no braces, because a template would let the deployer choose its value. */
 const NAME_FORMS: Readonly<Record<string, RegExp>> = {

@@ -146,7 +146,18 @@ for (const name of ['shop_gone_db', 'wiki_gone_db'])
   }
 await expectNeeds(create({ ...plain, name: 'shoal-http' }), 'name=shoal-http', 'the proxy');
 await expectNeeds(create({ ...plain, name: 'shop_x_db' }), 'name=shop_x_db', 'a longer stack');
-await expectNeeds(create({ ...plain, labels: {} }), '', 'no stack');
+t.equal(
+  await refusalOf(create({ ...plain, labels: {} })),
+  `the role deployer of shop may not use shop_a without a stack: this needs --label ${STACK}=shop`,
+);
+const greedy = create(await specOf(`cap_add: [NET_ADMIN], ports: ['25:25', '25:25/udp', '26:26']`));
+t.match(
+  await refusalOf(greedy),
+  /this needs the grant cap=NET_ADMIN; other fields need the grant port=25, the grant port=26$/,
+);
+t.match(await refusalOf(greedy, 'cap=NET_ADMIN', 'port=25'), /this needs the grant port=26$/);
+t.match(await refusalOf(create(await specOf(`ports: ['1-20:1-20']`))), /port=9 and 11 more$/);
+t.match(await refusalOf(create(await specOf('image: on-the-node'))), /check the name and the tag/);
 await expectNeeds(create({ ...plain, labels: { [STACK]: 'blog' } }), '', 'another stack');
 await expectNeeds(create({ ...plain, novel: 1 } as ServiceSpec), '', 'a field that is not listed');
 

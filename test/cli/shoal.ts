@@ -120,7 +120,8 @@ export function startRunner(
     env,
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });
-  t.teardown(() => child.kill());
+  // A command may have left a handler for SIGTERM.
+  t.teardown(() => child.kill('SIGKILL'));
   return async (args) => {
     child.send(args);
     return (await once(child, 'message'))[0];

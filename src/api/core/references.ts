@@ -1,4 +1,9 @@
+import { listSome } from '../../base/list-some.js';
+import type { Credential } from '../../model/access.js';
 import { type ObjectKind, SwarmError } from '../../model/swarm-error.js';
+import { apiNotFound, badRequest } from '../wire/errors.js';
+
+const LISTED_IDS_MAX = 8;
 
 /**
  * Finds an object as Docker does: by full id, else by exact name, else by a unique prefix of the id.
@@ -27,4 +32,16 @@ export function resolve<T extends { readonly id: string }>(
     );
   }
   return match;
+}
+
+/** Returns the id for a name, an id, or the id as lists print it. A shorter prefix could be a name that was just revoked. */
+export function resolveCredential(ref: string, all: readonly Credential[]): string {
+  const shorten = ({ id }: Credential) => id.slice(0, 12);
+  const byId = all.filter((one) => one.id === ref || shorten(one) === ref);
+  const matches = byId.length > 0 ? byId : all.filter(({ name }) => name === ref);
+  if (matches[0] === undefined)
+    throw apiNotFound(`no credential has the name or id ${ref}: see 'shoal access ls'`);
+  if (matches.length === 1) return matches[0].id;
+  const ids = listSome(matches.map(shorten), LISTED_IDS_MAX);
+  throw badRequest(`credential ${ref} is ambiguous: give one of the ids ${ids}`);
 }

@@ -186,8 +186,12 @@ export function selectHistory(
   { object, limit }: HistoryQuery,
 ): readonly HistoryItem[] {
   if (object === undefined) return history.slice(-limit);
-  const isNamed = ({ objectKind, id, name, by, role }: HistoryItem) =>
+  // An attempt with a revoked credential has only its id.
+  const named = history.filter((one) => one.objectKind === 'credential' && one.name === object);
+  const credentials = new Set<string | undefined>(named.map(({ id }) => id));
+  const isNamed = ({ objectKind, id, name, by, role, credential }: HistoryItem) =>
     [objectKind, name, id, by, role].includes(object) ||
+    credentials.has(credential) ||
     (object.length >= 12 && id.startsWith(object));
   // A service's tasks belong to it. Their names begin with its name and their slot.
   const service = history.find(

@@ -1,5 +1,6 @@
 /** Refuses the specs that would give a deployer more than its stacks (ADR 66). An admin passes each check. */
 
+import { listSome } from '../../base/list-some.js';
 import type { Caller } from '../../model/access.js';
 import type { ServiceObject, ServiceSpec } from '../../model/service-model.js';
 import { notManager } from '../../model/swarm-error.js';
@@ -15,6 +16,7 @@ import { roleRefusal } from '../wire/errors.js';
 
 /** An empty login: the JSON `{}` in base64. */
 const NO_LOGIN = 'e30=';
+const LISTED_NEEDS_MAX = 8;
 
 type SwarmSource = Pick<ApiBackend, 'manager' | 'swarm' | 'networks'>;
 
@@ -39,7 +41,10 @@ function openScope(backend: SwarmSource, caller: Caller): DeployerScope {
   });
 }
 
-/** @throws ApiError API_FORBIDDEN for the first excess that the caller has no grant for. */
+const describeNeed = ({ grants: [grant], remedy = 'the role admin' }: Excess) =>
+  grant === undefined ? remedy : `the grant ${grant}`;
+
+/** @throws ApiError API_FORBIDDEN for the first excess that the caller has no grant for, with the needs of the others. */
 export function refuseExcess(
   backend: SwarmSource,
   caller: Caller,
@@ -48,11 +53,12 @@ export function refuseExcess(
 ): void {
   if (caller.role === 'admin') return;
   const scope = openScope(backend, caller);
-  const found = scope.findUngranted(list(scope));
-  if (found === undefined) return;
-  const [grant] = found.grants;
-  const needed = grant === undefined ? 'the role admin' : `the grant ${grant}`;
-  throw roleRefusal(caller, `${action} ${found.what}`, needed);
+  const all = scope.listUngranted(list(scope));
+  const [first] = all;
+  if (first === undefined) return;
+  const [needed, ...others] = new Set((first.grants.length > 0 ? all : [first]).map(describeNeed));
+  const rest = others.length > 0 ? `; other fields need ${listSome(others, LISTED_NEEDS_MAX)}` : '';
+  throw roleRefusal(caller, `${action} ${first.what}`, needed + rest);
 }
 
 /** A deployer may only remove a service whose tasks have more than it could give them, by their spec or by its labels. */
@@ -81,7 +87,7 @@ export async function admitService(
   const scope = openScope(backend, caller);
   const { image } = spec.task.container;
   const { excesses, isProvable } = imageExcesses(scope, image);
-  if (scope.findUngranted(excesses) === undefined) return;
+  if (scope.listUngranted(excesses).length === 0) return;
   if (isProvable && (await backend.hasOwnCopy?.(caller, image, auth))) return;
   refuseExcess(backend, caller, () => excesses);
 }

@@ -1,6 +1,6 @@
 import * as z from 'zod';
 import { ADMIN_RIGHTS, type CredentialRequest, ROLES } from '../../model/access.js';
-import { GRANT_WANTED, parseGrant } from '../../model/grants.js';
+import { describeGrantForm, parseGrant } from '../../model/grants.js';
 import { badRequest } from './errors.js';
 import { read } from './fields.js';
 import { turnPart } from './shoal-requests.js';
@@ -33,7 +33,7 @@ const credentialBody = z.strictObject({
 function readGrant(text: string): string {
   const grant = parseGrant(text);
   if (grant !== undefined) return grant;
-  throw badRequest(`'${text.slice(0, 80)}' is no grant: write ${GRANT_WANTED}`);
+  throw badRequest(`'${text.slice(0, 80)}' is no grant: write ${describeGrantForm(text)}`);
 }
 
 export function readCredential(body: unknown): CredentialRequest {
@@ -43,6 +43,9 @@ export function readCredential(body: unknown): CredentialRequest {
     throw badRequest('a deployer needs a stack: name one with --stack');
   if (role !== 'deployer' && stacks.length + grants.length > 0)
     throw badRequest(`the role ${role} has no stacks or grants: use --role deployer`);
+  // An admin's certificate could always have any name.
+  if (['local', 'shoal'].includes(asked.name) && (role !== 'admin' || kind === 'ssh'))
+    throw badRequest(`the history uses the name ${asked.name} itself: give another --name`);
   const common = { ...asked, grants: grants.map(readGrant) };
   if (kind === 'ssh' && days === undefined) return { ...common, kind };
   if (kind === 'certificate' && days) return { ...common, kind, lifeMs: days * DAY_MS };

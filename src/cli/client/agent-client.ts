@@ -34,6 +34,7 @@ export function refusalStatus(error: unknown): number {
 }
 
 export const isNotFound = (error: unknown) => refusalStatus(error) === 404;
+export const isForbidden = (error: unknown) => refusalStatus(error) === 403;
 
 /** The agent restarts, or has no leader. */
 export const isAgentAway = (error: unknown) =>
@@ -95,6 +96,14 @@ export class AgentClient {
     if (isSuccess(answer.response)) return answer.value as ApiResources[Path];
     if (answer.response.statusCode === 404) return undefined;
     throw await this.#refused(answer, path);
+  }
+
+  /** Explains a broken stream: a revocation closes it without a word. @throws CliError CLI_REFUSED */
+  async throwIfRevoked(): Promise<void> {
+    const client = new AgentClient(this.socketPath, LOOK_UP_MS_MAX, this.#signal);
+    await client.call('GET', '/_ping').catch((error) => {
+      if (isForbidden(error)) throw error;
+    });
   }
 
   /** Replaces the ids in a text of the agent by the names of their objects. */

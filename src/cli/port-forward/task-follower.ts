@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { type AgentClient, refusalStatus } from '../client/agent-client.js';
+import { type AgentClient, isForbidden, refusalStatus } from '../client/agent-client.js';
 import { CliError, refusedWith } from '../error.js';
 import { type ChosenTask, findRunningTask, isNotRunning } from '../service/running-task.js';
 
@@ -56,14 +56,14 @@ export class TaskFollower {
     }
   }
 
-  /** Rejects when the service has been removed. An agent that restarts or has no quorum does not end the wait. */
+  /** Rejects when the service is removed or the credential revoked. An agent that restarts or has no quorum does not end the wait. */
   async watchService({ service }: ChosenTask): Promise<never> {
     // A manager that has just started may not know the service yet, so one answer is not enough.
     for (let misses = 0; misses < 2; ) {
       await delay(REMOVAL_POLL_MS, undefined, { ref: false });
       const found = await this.#client
         .find(`/services/${encodeURIComponent(service)}`)
-        .catch(() => 'unknown');
+        .catch((error) => (isForbidden(error) ? Promise.reject(error) : 'unknown'));
       misses = found === undefined ? misses + 1 : 0;
     }
     throw refusedWith(404, `service ${service} was removed, so its ports are no longer forwarded`);

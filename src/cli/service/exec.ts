@@ -174,6 +174,7 @@ async function readExitCode({ client, task, id }: Session): Promise<number> {
     if (!exec.Running && exec.ExitCode !== null) return exec.ExitCode;
     await delay(EXIT_CODE_POLL_MS);
   } while (performance.now() < deadlineMs);
+  await client.throwIfRevoked();
   throw runFailed(
     `the connection to ${task.name} ended without an exit code: check the agents here and on ${task.hostname}`,
   );

@@ -3,7 +3,7 @@ import { entryOf } from '../../base/collections.js';
 import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
 import { suggestName } from '../client/advice.js';
-import { AgentClient, ignoreNotFound, isNotFound } from '../client/agent-client.js';
+import { AgentClient, ignoreNotFound, isAgentAway, isNotFound } from '../client/agent-client.js';
 import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, ignoreCliError, usage } from '../error.js';
@@ -146,8 +146,9 @@ export async function followLogs(ref: string, flags: FlagValues<typeof LOG_FLAGS
   });
   const reader = clientOf(flags, flags.follow ? FOLLOW_MS : READ_MS);
   const path = `/${isService ? 'services' : 'tasks'}/${encodeURIComponent(ref)}/logs?${query}`;
-  await reader.download(path, sink).catch((error) => {
+  await reader.download(path, sink).catch(async (error) => {
     if (isReaderGone(error)) return;
+    if (isAgentAway(error)) await reader.throwIfRevoked();
     if (isService || !isNotFound(error)) throw error;
     const remedy = suggestName('service', ref, [...services.values()]);
     throw new CliError(error.detail, `no service or task is named ${ref}: ${remedy}`);

@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import { awaitGreeting } from '../../../src/cli/client/ssh-tunnel.js';
 import { Tunnel } from '../../../src/cli/client/tunnel.js';
-import { SSH_LOGIN_PATH } from '../../../src/model/access.js';
+import { ADMIN_RIGHTS, SSH_LOGIN_PATH } from '../../../src/model/access.js';
 import { shoalCommand } from '../../cli/shoal.js';
 import { serve, temporaryFolder } from '../harness.js';
 
@@ -37,7 +37,12 @@ t.test('a request for a credential is checked as a whole', async (t) => {
     [{ ...VIEWER, kind: 'certificate' }, /needs days/],
     [{ ...deployer, stacks: [] }, /needs a stack/],
     [{ ...deployer, stacks: ['*'] }, /expected letters/],
-    [{ ...deployer, grants: ['all'] }, /'all' is no grant/],
+    [{ ...deployer, grants: ['all'] }, /'all' is no grant: write one of network=NAME, /],
+    [{ ...deployer, grants: ['port=80-90'] }, /is no grant: write port=NUMBER"/],
+    [{ ...deployer, grants: ['bind=srv/'] }, /is no grant: write bind=\/PATH"/],
+    [{ ...deployer, grants: ['host=x'] }, /is no grant: write host"/],
+    [{ ...VIEWER, role: 'admin', name: 'local' }, /give another --name/],
+    [{ ...VIEWER, kind: 'certificate', days: 1, name: 'shoal' }, /give another --name/],
     ...['a,OU=b', 'a\nb', 'a\n', 'a"b', "a'b", 'a b', '-a', ''].map(
       (name) => [{ ...VIEWER, name }, /expected a name/] as const,
     ),
@@ -51,10 +56,31 @@ t.test('a request for a credential is checked as a whole', async (t) => {
   t.match(await old({ name: 'ci' }), { status: 201, body: { keyPem: String } });
   await call('POST', PATH, { ...deployer, grants: ['cap=cap_net_raw'] });
   t.match((await call('GET', PATH)).body, [{ role: 'admin' }, { grants: ['cap=NET_RAW'] }]);
-  t.match(await call('DELETE', `${PATH}/ci`), { status: 400, text: /ambiguous/ });
+  t.match(await call('DELETE', `${PATH}/ci`), {
+    status: 400,
+    text: /ambiguous: give one of the ids credential1, credential2"/,
+  });
   t.match(await call('DELETE', `${PATH}/credential1`), { status: 204 });
   t.match(await call('DELETE', `${PATH}/ci`), { status: 204 });
   t.match(await call('DELETE', `${PATH}/ci`), { status: 404 });
+  t.match(await old({ name: 'local' }), { status: 201 }, 'the older route takes any name');
+});
+
+t.test('a revocation takes a whole name, or an id as it is listed', async (t) => {
+  const { call, backend } = await serve(t);
+  const [first, second] = ['ad'.padEnd(25, '0'), 'ad'.padEnd(25, '1')];
+  for (const [id, name] of [
+    [first, 'ci'],
+    [second, 'cd'],
+    ['other', 'ad'],
+  ] as const)
+    backend.credentialRows.set(id, { ...ADMIN_RIGHTS, id, name, kind: 'ssh', createdAtMs: 0 });
+  const revoke = async (ref: string) => (await call('DELETE', `${PATH}/${ref}`)).status;
+  t.equal(await revoke('ad'), 204);
+  t.equal(await revoke(second), 204);
+  for (const ref of ['ad', 'c', first.slice(0, 11)]) t.equal(await revoke(ref), 404, ref);
+  t.equal(await revoke(first.slice(0, 12)), 204);
+  t.strictSame(backend.credentials(), []);
 });
 
 t.test('a login narrows its connection for good, and a revocation closes it', async (t) => {

@@ -63,6 +63,7 @@ t.test('texts that may quote a secret are reduced', async (t) => {
       reason: `label shoal.drain=a is ignored ${MARK} is ignored`,
     },
     { msg: RECORD_MESSAGE, objectKind: 'request', via: 'ssh', by: MARK, from: MARK, note: MARK },
+    { msg: RECORD_MESSAGE, objectKind: 'credential', via: 'ssh', note: MARK },
     { msg: 'cluster API request failed', url: `/build?buildargs=${MARK}` },
     {
       msg: 'failed',
@@ -79,7 +80,7 @@ t.test('texts that may quote a secret are reduced', async (t) => {
     redactStatus({ serviceProblems: { web: error }, warnings: [`task web.1 mounts /${MARK}`] }),
     redactHistory([
       { objectKind: 'task', note: `rejected (${error})` },
-      { objectKind: 'credential', via: 'ssh', by: MARK, from: MARK, name: MARK },
+      { objectKind: 'credential', via: 'ssh', by: MARK, from: MARK, name: MARK, note: MARK },
     ]),
     redactObject({ Status: { Err: error, Message: error } }),
   ].map((value) => JSON.stringify(value));

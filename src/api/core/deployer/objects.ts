@@ -28,10 +28,14 @@ export function identityExcesses(scope: DeployerScope, spec: Named, stored?: Nam
   const stack = stackOf(labels);
   if (stored !== undefined && stackOf(stored.labels) !== stack)
     return excess(`another value of the label ${NAMESPACE_LABEL}`);
-  if (!scope.isOwn(stack))
+  if (!scope.isOwn(stack)) {
+    const { stacks } = scope.rights;
+    const remedy = `--label ${NAMESPACE_LABEL}=${stacks.length === 1 ? stacks[0] : 'STACK'}`;
+    if (stack === undefined) return [{ what: `${name} without a stack`, grants: [], remedy }];
     return excess(
-      `${stack === undefined ? 'no stack' : `the stack ${stack}`} in the label ${NAMESPACE_LABEL} (its stacks are ${scope.rights.stacks.join(', ')})`,
+      `the stack ${stack} in the label ${NAMESPACE_LABEL} (its stacks are ${stacks.join(', ')})`,
     );
+  }
   const owner = scope.ownerOf(name);
   if (stored?.name === name || (name.startsWith(`${stack}_`) && scope.isOwn(owner))) return [];
   const why = owner && owner !== stack ? `belongs to the stack ${owner}` : `lacks ${stack}_`;

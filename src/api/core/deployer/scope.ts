@@ -25,6 +25,8 @@ export interface Excess {
   readonly what: string;
   /** Any of these allows it. The first is the narrowest. */
   readonly grants: readonly Grant[];
+  /** Completes "this needs", if the deployer can mend the spec without an admin. */
+  readonly remedy?: string;
 }
 
 /** No object has a longer name. */
@@ -63,8 +65,8 @@ export class DeployerScope {
     return undefined;
   }
 
-  findUngranted(excesses: readonly Excess[]): Excess | undefined {
-    return excesses.find(({ grants }) => !grants.some((one) => this.rights.grants.includes(one)));
+  listUngranted(excesses: readonly Excess[]): Excess[] {
+    return excesses.filter(({ grants }) => !grants.some((one) => this.rights.grants.includes(one)));
   }
 }
 

@@ -177,7 +177,7 @@ export function imageExcesses(scope: DeployerScope, image: string) {
   );
   const why = isBuiltImage(image)
     ? 'it has not sent to this manager'
-    : 'no registry gives to it (see --with-registry-auth)';
+    : 'no registry gives to it (check the name and the tag; a private image needs --with-registry-auth)';
   const excesses = excess(`the image ${image}, which ${why}`, `image=${repositoryOf(image)}`);
   return { excesses, isProvable };
 }

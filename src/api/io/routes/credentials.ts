@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { type Caller, SSH_LOGIN_HEADER, SSH_LOGIN_PATH } from '../../../model/access.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { resolve } from '../../core/references.js';
+import { resolveCredential } from '../../core/references.js';
 import {
   readClientCertificate,
   readCredential,
@@ -29,9 +29,9 @@ export function credentialRoutes(
     }),
     readingRoute('GET', '/shoal/v1/credentials', () => json(manager().credentials())),
     readingRoute('DELETE', '/shoal/v1/credentials/:id', async (call) => {
-      const all = manager().credentials();
-      const { id } = resolve('credential', call.param('id'), all, ({ name }) => [name]);
-      await manager().revokeCredential(id);
+      await manager().revokeCredential(
+        resolveCredential(call.param('id'), manager().credentials()),
+      );
       return empty(204);
     }),
     plainRoute('POST', SSH_LOGIN_PATH, ({ caller, query }) => {

@@ -1,3 +1,5 @@
+import { listSome } from '../../../base/list-some.js';
+import type { Rights } from '../../../model/access.js';
 import { type HistoryItem, RECORD_LEVEL } from '../../../model/history.js';
 import { type TaskObject, taskName } from '../../../model/service-model.js';
 import { canonicalJson, listChangedSettings } from '../../../model/spec-changes.js';
@@ -17,6 +19,8 @@ const HISTORY_SLACK = 500;
  * displace a change, and no caller displaces an entry of a higher role.
  */
 const KEPT_MAX = { change: 4_000, access: 2_000, refuse: 500 } as const;
+
+const LISTED_RIGHTS_MAX = 24;
 
 const SHOAL = { by: 'shoal' } as const;
 const SPEC_UPDATE = /^(?:cluster|node|service|secret|config)_update$/;
@@ -174,11 +178,18 @@ function identityOf(change: StoreChange): { readonly id: string; readonly name: 
 
 function noteOf(change: StoreChange): string | undefined {
   if (change.table === 'node') return nodeNoteOf(change.before, change.after);
-  if (change.table === 'credential') return (change.after ?? change.before)?.role;
+  if (change.table === 'credential')
+    return change.after ? describeRights(change.after) : change.before?.role;
   if (change.table !== 'task' || change.after === undefined || !hasFailed(change.after))
     return undefined;
   const { state, message, error = message } = change.after.status;
   return writeReason('taskNote', { state, error });
+}
+
+function describeRights({ role, stacks, grants }: Rights): string {
+  const list = (word: string, all: readonly string[]) =>
+    all.length > 0 ? ` ${word} ${listSome(all, LISTED_RIGHTS_MAX)}` : '';
+  return role + list('of', stacks) + list('with', grants);
 }
 
 function nodeNoteOf(

@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
 import { printable, printableJson } from '../../../base/printable.js';
-import { AgentClient, isNotFound, refusalStatus } from '../../../cli/client/agent-client.js';
+import { AgentClient, isForbidden, isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError } from '../../../cli/error.js';
 import { paint } from '../../../cli/terminal/lines.js';
 import { askNodes } from '../../../model/io/ask-nodes.js';
@@ -168,9 +168,8 @@ class Gatherer {
 
   #explain(error: CliError): string {
     if (this.#deadline.aborted) return 'the time limit has passed: raise --timeout';
-    return isNotFound(error) || refusalStatus(error) === 403
-      ? 'the agent is too old to give it'
-      : redactText(error.message);
+    if (isForbidden(error)) return 'it needs the role admin, or the agent is too old to give it';
+    return isNotFound(error) ? 'the agent is too old to give it' : redactText(error.message);
   }
 
   /** Host names are chosen by the nodes: they may repeat, and may hold any character. */

@@ -1,5 +1,10 @@
 import t from 'tap';
-import { CREDENTIALS_MAX } from '../../../../src/control/store/core/decide-credential.js';
+import { selectHistory } from '../../../../src/api/core/selection.js';
+import {
+  CREDENTIALS_MAX,
+  createCredential,
+} from '../../../../src/control/store/core/decide-credential.js';
+import { History } from '../../../../src/control/store/core/history.js';
 import { levelRefusal } from '../../../../src/control/store/core/level.js';
 import { ONLY_ROW } from '../../../../src/control/store/core/state.js';
 import { Bench } from '../../support.js';
@@ -55,4 +60,33 @@ t.test('certificates end with their root CA, and ssh keys stay', async (t) => {
     joinTokens: { worker: 'w', manager: 'm' },
   });
   t.strictSame(listIds(bench), ['key', 'new']);
+});
+
+t.test('the history has the rights of a credential, and finds its attempts by name', async (t) => {
+  const ports = Array.from({ length: 30 }, (_, port) => `port=${port}`);
+  const history = new History();
+  const rows = [
+    credential('a', { name: 'ci', role: 'deployer', stacks: ['shop', 'blog'], grants: ports }),
+    credential('b', { name: 'eye', role: 'viewer', stacks: [], grants: [] }),
+  ];
+  for (const row of rows) {
+    const command = { kind: 'credential_create', credential: row, atMs: 0 } as const;
+    history.add({ version: 1, command, ...createCredential(new Bench().state, command) }, 9);
+  }
+  t.strictSame(
+    history.all().map(({ note }) => note),
+    [`deployer of shop, blog with ${ports.slice(0, 24).join(', ')} and 6 more`, 'viewer'],
+  );
+  const refusal = {
+    version: 2,
+    atMs: 0,
+    kind: 'refusal',
+    action: 'refuse',
+    objectKind: 'request',
+    id: '',
+    name: '',
+  } as const;
+  const attempts = ['a', 'b'].map((id) => ({ ...refusal, by: id, credential: id }));
+  const found = selectHistory([...history.all(), ...attempts], { object: 'ci', limit: 9 });
+  t.strictSame(found, [history.all()[0], attempts[0]]);
 });

@@ -3,7 +3,11 @@ import { compareNames } from '../../../../base/compare-names.js';
 import { errorCode, toError } from '../../../../base/error.js';
 import { printable } from '../../../../base/printable.js';
 import { parseAgentAddress } from '../../../../cli/client/address.js';
-import { type AgentClient, ignoreNotFound } from '../../../../cli/client/agent-client.js';
+import {
+  type AgentClient,
+  ignoreNotFound,
+  isForbidden,
+} from '../../../../cli/client/agent-client.js';
 import { adviseOnUnreachable } from '../../../../cli/client/unreachable.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../../../../cli/error.js';
 import { clientOf, type SocketFlags } from '../../../../cli/flags.js';
@@ -171,6 +175,9 @@ async function examineSwarm(
     node.network = answer.network;
     for (const finding of answer.findings) findings.push({ node: node.hostname, ...finding });
   });
+  // If all nodes refuse, the cause is the caller's role.
+  const refusals = [...unexamined.values()].filter(isForbidden);
+  if (refusals.length > 0 && refusals.length === asked.length) throw refusals[0];
   const watching = asked.filter(({ network }) => network !== undefined);
   const unsent = await onEach(watching, async (node) => {
     const request = { run, sender: nodes.indexOf(node), targets: targetsOf(node, nodes, watching) };
