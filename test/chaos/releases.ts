@@ -36,7 +36,7 @@ deployed with 'shoal stack deploy --wait'. A bad one must end rolled back, with 
   errors       answers the clients' path with 500      requests may fail for ${PACE.failingMsMax / 1000} s
   only-errors  answers all paths with 500              no request may fail
 
-${ALONE.join(' and ')} are then tried with one replica. The load needs two idle processors.
+${ALONE.join(' and ')} are then tried with one replica, at a third of the rate. The load needs two idle processors.
 
   --only LIST    ${VERSIONS.join(',')}
 ${COMMON_HELP}

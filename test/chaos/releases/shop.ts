@@ -202,7 +202,9 @@ export class Shop {
   async #underLoad<Result>(work: () => Promise<Result>) {
     const { addresses, rootFile, atClient } = this.#place;
     const ca = readFileSync(rootFile, 'utf8');
-    const options = { addresses, host: SHOP_HOST, path: PATH, ca, perSecond: this.#pace.perSecond };
+    // busybox listens with a backlog of 9, which overflows if one task gets the load of three.
+    const perSecond = (this.#pace.perSecond * this.#replicas) / 3;
+    const options = { addresses, host: SHOP_HOST, path: PATH, ca, perSecond };
     const program = join(packageRoot(), 'test/fixtures/https-rate.mjs');
     const running = start(
       this.#owner,
