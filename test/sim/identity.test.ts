@@ -110,7 +110,7 @@ class Node {
     this.publisher?.close();
     this.data.adopt();
     const { isIngress } = this.#scenario;
-    const spec = { name: 'app', ingress: isIngress };
+    const spec = { name: 'app', labels: {}, ingress: isIngress };
     const assignments = {
       cluster: { dataPathPort: 4789 },
       networks: [{ id: NETWORK_ID, vni: 4097, subnets: [{ subnet: '10.0.1.0/24' }], spec }],
