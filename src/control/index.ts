@@ -38,6 +38,7 @@ export {
   describeSnapshot,
   forceNewGroup,
   parseSnapshotFile,
+  recallRevocations,
   recoverIdentity,
   restoreGroup,
   salvageSnapshotFile,

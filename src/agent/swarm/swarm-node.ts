@@ -13,6 +13,7 @@ import {
   type NodeIdentity,
   type NodeRegistration,
   parseSnapshotFile,
+  recallRevocations,
 } from '../../control/index.js';
 import { endProxies } from '../../data-process/processes.js';
 import { HostState } from '../../dataplane/host/index.js';
@@ -648,15 +649,15 @@ export class SwarmNode implements OwnNode {
   }
 
   async #restore(bytes: Uint8Array, addresses: NodeAddresses): Promise<string> {
-    const identity = this.active?.identity;
-    const valid = this.active?.manager?.credentials().map(({ id }) => id);
+    const { identity, manager } = this.active ?? {};
+    const isRevoked = manager && recallRevocations(manager, parseSnapshotFile(bytes).head);
     await this.#suspend();
     const registration = this.#registration(addresses, 'active');
     const used = await this.#local.restore(bytes, addresses, identity, registration);
     // The snapshot must not bring back a credential that this manager knew to be revoked.
-    if (valid !== undefined && used.clusterId === identity?.clusterId)
+    if (isRevoked !== undefined && used.clusterId === identity?.clusterId)
       for (const { id } of this.#local.manager?.credentials() ?? [])
-        if (!valid.includes(id)) await this.#local.manager?.revokeCredential(id);
+        if (isRevoked(id)) await this.#local.manager?.revokeCredential(id);
     const saved = { ...addresses, managers: [addresses.advertise], manager: true };
     this.#options.state.setSwarm(saved);
     await this.#activate(saved, used);

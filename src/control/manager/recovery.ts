@@ -126,6 +126,18 @@ export function parseSnapshotFile(bytes: Uint8Array): SnapshotFile {
   return { head, data };
 }
 
+/**
+ * Returns a test of whether the manager knows that a credential of the snapshot has ended. A credential that it lacks
+ * may also be newer than its state, unless that state follows from the snapshot's.
+ */
+export function recallRevocations(manager: Manager, head: SnapshotHead): (id: string) => boolean {
+  const { member, replica } = manager.group;
+  const isAhead = member.era === head.era && replica.state.version >= head.version;
+  const valid = new Set(manager.credentials().map(({ id }) => id));
+  const seen = manager.wholeHistory().filter(({ objectKind }) => objectKind === 'credential');
+  return (id) => !valid.has(id) && (isAhead || seen.some((one) => one.id === id));
+}
+
 /** Summary of a snapshot file without secrets, for display. */
 export function describeSnapshot({ head, data }: SnapshotFile) {
   const { state, rows } = inspectSnapshot(data);

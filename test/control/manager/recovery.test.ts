@@ -6,6 +6,7 @@ import {
   openManager,
   openVault,
   parseSnapshotFile,
+  recallRevocations,
   recoverIdentity,
   removeState,
   restoreGroup,
@@ -14,6 +15,7 @@ import {
   settleRecovered,
   storedEra,
 } from '../../../src/control/index.js';
+import { ACCESS_LEVEL, ADMIN_RIGHTS } from '../../../src/model/access.js';
 import { networkSpec, REGISTRATION } from '../support.js';
 import { HOST, type ManagerHost, overlaysOf, refusalOf, until, World } from './managers.js';
 
@@ -210,5 +212,37 @@ t.test('a manager refuses to open the state of another swarm', async (t) => {
       }),
       { code: 'FILE_DAMAGED', message: /member.json is missing/ },
     );
+  });
+});
+
+t.test('a credential that is newer than a restored state does not count as revoked', async (t) => {
+  await World.run({ featureLevel: ACCESS_LEVEL }, async (world) => {
+    await world.settled();
+    const host = world.first;
+    await host.openSession();
+    await until(
+      'the level is raised',
+      () => host.manager.cluster().featureLevel === ACCESS_LEVEL,
+      30_000,
+    );
+    const issue = async (name: string) =>
+      (await host.manager.createCredential({ ...ADMIN_RIGHTS, kind: 'ssh', name })).id ?? '';
+    const save = () => parseSnapshotFile(saveSnapshotFile(host.manager));
+    const [kept, revoked] = [await issue('kept'), await issue('revoked')];
+    const monday = save();
+    const between = await issue('between');
+    const friday = save();
+    const listRevoked = (ids: string[]) => ids.filter(recallRevocations(host.manager, friday.head));
+    t.strictSame(listRevoked([kept, between, 'forgotten']), ['forgotten'], 'needs no history');
+
+    await host.close();
+    await removeState(host.dataDir);
+    await restoreGroup(await optionsOf(world, host), monday, 0);
+    await host.reopen();
+    await until('leader', () => host.isLeader);
+    await settle(host);
+    await host.manager.revokeCredential(revoked);
+    while (save().head.version <= friday.head.version) await issue('later');
+    t.strictSame(listRevoked([kept, revoked, between]), [revoked]);
   });
 });
