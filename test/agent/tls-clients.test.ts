@@ -50,7 +50,12 @@ function ask(socket: TLSSocket): Promise<string> {
   });
 }
 
-async function listen(t: Test, manager: Manager | undefined, files?: ApiTls['files']) {
+async function listen(
+  t: Test,
+  manager: Manager | undefined,
+  files?: ApiTls['files'],
+  local: object = { state: 'active' },
+) {
   const address = { host: '127.0.0.1', port: 0 };
   const listener = await openTcp(
     (socket, caller) =>
@@ -68,7 +73,11 @@ async function listen(t: Test, manager: Manager | undefined, files?: ApiTls['fil
   let renewals = 0;
   const options = {
     config: { hostname: 'a' },
-    node: { active: { manager }, onManager: (use: (one?: Manager) => void) => use(manager) },
+    node: {
+      active: { manager },
+      describe: () => local,
+      onManager: (use: (one?: Manager) => void) => use(manager),
+    },
     log: silentLogger,
     reloader: { handle: () => () => {} },
   };
@@ -174,6 +183,21 @@ t.test("--tls-ca with the swarm's CA takes no restricted certificate for an admi
     }
     await manager.revokeCredential(admin.id ?? '');
     t.match(await onManager.ask(admin), /is revoked/);
+    const old = await issueUnlisted(manager);
+    for (const local of [
+      { state: 'pending', isManagerStarting: true },
+      { state: 'locked' },
+      { state: 'error' },
+    ]) {
+      const port = await listen(t, undefined, { cert, key, ca }, local);
+      t.match(
+        await port.ask(admin),
+        /^only a manager .* plain ssh login or the node's socket/,
+        local.state,
+      );
+      t.equal(await port.ask(old), 'admin old');
+      t.equal(await port.ask(foreign), 'admin a,b');
+    }
   });
 });
 

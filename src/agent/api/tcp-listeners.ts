@@ -127,6 +127,10 @@ async function issueMaterial(manager: Manager, config: AgentConfig): Promise<Tls
   return { ...material, caPem: material.caPem + (await manager.restrictedRoots()) };
 }
 
+/** A manager that is starting, locked or damaged knows neither its swarm's id nor what was revoked. */
+const isStoreClosed = ({ state, isManagerStarting }: ReturnType<OwnNode['describe']>) =>
+  isManagerStarting === true || state === 'locked' || state === 'error';
+
 /** @param isSwarmCa Nodes have certificates of that CA too, so only those issued to clients count. */
 function identifyClients(node: OwnNode, isSwarmCa: boolean): NonNullable<TlsMaterial['identify']> {
   const findManager = () => node.active?.manager;
@@ -138,7 +142,8 @@ function identifyClients(node: OwnNode, isSwarmCa: boolean): NonNullable<TlsMate
       UID: id,
     } = { ...certificate.toLegacyObject().subject } as Record<string, unknown>;
     const isOwn = O !== undefined && O === findManager()?.group.clusterId;
-    if (isOwn && (OU === CLIENT_NAME || OU === RESTRICTED_NAME) && typeof id === 'string') {
+    const isListed = (OU === CLIENT_NAME || OU === RESTRICTED_NAME) && typeof id === 'string';
+    if (isListed && (isOwn || isStoreClosed(node.describe()))) {
       const from = socket.remoteAddress ?? '';
       return admitCredential(socket, { id, kind: 'certificate', from }, findManager);
     }

@@ -99,7 +99,7 @@ export async function admitCredential(
       if (isStale() || findManager() === undefined)
         throw new ApiError(
           { code: 'API_UNAVAILABLE' },
-          'only a manager with a quorum can check this credential: try again, or use another manager',
+          "only a manager with a quorum can check this credential: try again, or use another manager; if this one is locked or damaged, use a plain ssh login or the node's socket",
         );
       if (performance.now() - askedAtMs > CONFIRM_INTERVAL_MS) void confirm();
     }
