@@ -4,7 +4,7 @@ import { quoteWord } from '../../base/shell-words.js';
 import type { NodeJson } from '../../cli/client/docker-json.js';
 import { parseDestination } from '../../cli/client/ssh-words.js';
 import { changeEncryption } from '../../cli/encryption.js';
-import { ignoreCliError, unfinished, usage } from '../../cli/error.js';
+import { unfinished, usage } from '../../cli/error.js';
 import { formatTable } from '../../cli/output.js';
 import { counted } from '../health/problems/index.js';
 import { chooseByRoute, chooseFirstAddress, selectAddresses } from './core/addresses.js';
@@ -68,7 +68,7 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   rollout.warnOfPackages(packages);
   const encryption = planEncryption(
     [...addresses.values(), ...nodes.map(({ Status }) => Status.Addr ?? '')],
-    await readEncryptionState(existing, hosts),
+    await (existing?.readEncryption(hosts, nodes) ?? 'new'),
     flags.requireEncryption === false,
   );
   if (encryption.text !== undefined) rollout.progress.event(encryption.text);
@@ -94,14 +94,6 @@ function parseFlags({ managers, advertiseAddr }: AddFlags) {
   if (advertiseAddr !== undefined && wantedAddresses === undefined)
     throw usage(`--advertise-addr must be ${BIND_WANTED}, not '${advertiseAddr}'`);
   return { wantedManagers: managers === undefined ? undefined : Number(managers), wantedAddresses };
-}
-
-async function readEncryptionState(swarm: Swarm | undefined, hosts: readonly Host[]) {
-  if (swarm === undefined) return 'new';
-  if (hosts.every(isMember)) return 'kept';
-  // A manager of 0.2 lacks the route.
-  const status = await swarm.client.call('GET', '/shoal/v1/encryption').catch(ignoreCliError);
-  return status?.required ? 'kept' : 'plain';
 }
 
 function checkHosts(rollout: Rollout, hosts: readonly Host[], nodes: readonly NodeJson[]): void {

@@ -64,6 +64,20 @@ export class Swarm {
     }
   }
 
+  /** Returns the state for `planEncryption`. An unused swarm is still new until `node add` has ended and labelled its node. */
+  async readEncryption(hosts: readonly Pick<Host, 'nodeId'>[], nodes: readonly NodeJson[]) {
+    // A manager of 0.2 lacks the route.
+    const status = await this.client.call('GET', '/shoal/v1/encryption').catch(ignoreCliError);
+    if (status?.required) return 'kept';
+    const isNew =
+      status !== undefined &&
+      nodes.every(({ ID, Spec }) => ID === hosts[0]?.nodeId && !Spec.Labels?.[SSH_LABEL]) &&
+      (await this.client.get('/services')).length === 0 &&
+      (await this.client.get('/networks')).every((one) => one.Scope !== 'swarm' || one.Ingress);
+    if (isNew) return 'new';
+    return hosts.every(({ nodeId }) => nodes.some(({ ID }) => ID === nodeId)) ? 'kept' : 'plain';
+  }
+
   async rememberDestinations(hosts: readonly Host[]): Promise<void> {
     const nodes = await this.nodes();
     if (

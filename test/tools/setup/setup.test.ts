@@ -33,6 +33,7 @@ import {
 import { readPackages } from '../../../src/tools/setup/package.js';
 import { SetupProgress } from '../../../src/tools/setup/progress.js';
 import * as scripts from '../../../src/tools/setup/scripts.js';
+import { Swarm } from '../../../src/tools/setup/swarm.js';
 import {
   parseFacts,
   parseProbes,
@@ -290,6 +291,39 @@ t.test('a new swarm with a public address is encrypted, and a plain one is warne
     t.match(planEncryption([address], 'new', true), warning);
     t.match(planEncryption([...closed, address], 'plain', false), warning);
     t.strictSame(planEncryption([address], 'kept', false), { isRequired: false });
+  }
+});
+
+t.test('a swarm that an interrupted command has left is still new', async (t) => {
+  const node = (ID: string, Labels = {}) => ({ ID, Spec: { Labels } }) as NodeJson;
+  const read = (ids: string[], nodes: NodeJson[], changed: object = {}) => {
+    const answers: Record<string, unknown> = {
+      '/shoal/v1/encryption': { required: false },
+      '/services': [],
+      '/networks': [{ Scope: 'local' }, { Scope: 'swarm', Ingress: true }],
+      ...changed,
+    };
+    const get = async (path: string) => answers[path];
+    const client = { get, call: (_: string, path: string) => get(path) };
+    return new Swarm({ client } as never).readEncryption(
+      ids.map((nodeId) => ({ nodeId })),
+      nodes,
+    );
+  };
+  const alone = [node('a')];
+  t.equal(await read(['a'], alone), 'new');
+  t.equal(await read(['a', ''], alone), 'new');
+  t.equal(await read([''], alone), 'plain');
+  t.equal(await read(['a', ''], alone, { '/shoal/v1/encryption': { required: true } }), 'kept');
+  for (const [nodes, changed] of [
+    [[node('a', { 'shoal.ssh': 'root@a' })], {}],
+    [[node('a'), node('b')], {}],
+    [alone, { '/services': [{}] }],
+    [alone, { '/networks': [{ Scope: 'swarm' }] }],
+    [alone, { '/shoal/v1/encryption': undefined }],
+  ] as const) {
+    t.equal(await read(['a'], [...nodes], changed), 'kept');
+    t.equal(await read(['a', ''], [...nodes], changed), 'plain');
   }
 });
 
