@@ -189,9 +189,13 @@ export function selectHistory(
   // An attempt with a revoked credential has only its id.
   const named = history.filter((one) => one.objectKind === 'credential' && one.name === object);
   const credentials = new Set<string | undefined>(named.map(({ id }) => id));
+  // The entries of a caller or role would displace those of an object with the same name.
+  const isObject = history.some(
+    ({ objectKind, name }) => name === object && !['credential', 'request'].includes(objectKind),
+  );
   const isNamed = ({ objectKind, id, name, by, role, credential }: HistoryItem) =>
-    [objectKind, name, id, by, role].includes(object) ||
-    credentials.has(credential) ||
+    [objectKind, name, id].includes(object) ||
+    (!isObject && ([by, role].includes(object) || credentials.has(credential))) ||
     (object.length >= 12 && id.startsWith(object));
   // A service's tasks belong to it. Their names begin with its name and their slot.
   const service = history.find(

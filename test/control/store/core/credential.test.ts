@@ -90,3 +90,20 @@ t.test('the history has the rights of a credential, and finds its attempts by na
   const found = selectHistory([...history.all(), ...attempts], { object: 'ci', limit: 9 });
   t.strictSame(found, [history.all()[0], attempts[0]]);
 });
+
+t.test('an object hides the callers and the role of its name', async (t) => {
+  const base = { version: 1, atMs: 0, kind: 'service_create', action: 'create', id: 'a' } as const;
+  const other = {
+    ...base,
+    objectKind: 'service',
+    name: 'web',
+    by: 'local',
+    role: 'admin',
+  } as const;
+  for (const object of ['local', 'admin']) {
+    const own = { ...base, objectKind: 'service', name: object };
+    t.strictSame(selectHistory([own, other], { object, limit: 1 }), [own]);
+    for (const objectKind of ['credential', 'request'])
+      t.strictSame(selectHistory([{ ...own, objectKind }, other], { object, limit: 1 }), [other]);
+  }
+});
