@@ -104,7 +104,7 @@ export function describeRotation({ names, pending }: AccountRotation): string {
   ];
   return [
     `Certificates to replace: ${names.length}. 'shoal https ls' shows the progress.`,
-    ...(waits.length > 0 ? waits : ['No old account is active any more.']),
+    ...(waits.length > 0 ? waits : ['The swarm knows of no old account that is still active.']),
   ].join('\n');
 }
 
