@@ -27,8 +27,10 @@ export type TemplateValue =
   | string
   | Readonly<Record<string, string>>
   | { readonly [name: string]: TemplateValue };
+/** Returns what an error may say of a part of the template. */
+type Quote = (part: string) => string;
 /** Functions with one string argument, by name. */
-export type TemplateFunctions = ReadonlyMap<string, (name: string) => string>;
+export type TemplateFunctions = ReadonlyMap<string, (name: string, quote: Quote) => string>;
 
 /** A few actions that print all labels would otherwise make gigabytes of a small spec. */
 const INSERTED_CHARS_MAX = 2 << 20;
@@ -60,6 +62,7 @@ export function templateContext(task: TemplatedTask, node: TemplateNode): Templa
  * Expands a subset of Go templates: fields, `index`, string literals and the given functions. As in Go, `{{- … -}}`
  * trims adjacent whitespace.
  *
+ * @param secrecy Viewers read the errors of tasks, so those of a `hidden` text have its line in place of a quote.
  * @param budget Characters that actions may still insert; several texts can share it.
  * @throws Error for unsupported or malformed actions.
  */
@@ -67,18 +70,22 @@ export function expandTemplate(
   text: string,
   context: TemplateValue,
   functions: TemplateFunctions,
+  secrecy: 'hidden' | 'public' = 'hidden',
   budget = { chars: INSERTED_CHARS_MAX },
 ): string {
   let filled = '';
   let rest = text;
   for (let open = rest.indexOf('{{'); open >= 0; open = rest.indexOf('{{')) {
+    const findLine = () => text.slice(0, text.length - rest.length + open).split('\n').length;
+    const quote: Quote = (part) => (secrecy === 'public' ? part : `(hidden, line ${findLine()})`);
     const close = rest.indexOf('}}', open + 2);
-    if (close < 0) throw new Error('missing }} after {{');
+    if (close < 0) throw new Error(`missing }} after ${quote('{{')}`);
     const action = rest.slice(open + 2, close);
     const trimsBefore = /^-\s/.test(action);
     const tail = action.slice(trimsBefore ? 2 : 0);
     const trimsAfter = /\s-$/.test(tail);
-    const value = evaluate((trimsAfter ? tail.slice(0, -2) : tail).trim(), context, functions);
+    const body = (trimsAfter ? tail.slice(0, -2) : tail).trim();
+    const value = evaluate(body, context, functions, quote);
     budget.chars -= value.length;
     if (budget.chars < 0)
       throw new Error(`templates insert more than ${INSERTED_CHARS_MAX} characters`);
@@ -88,35 +95,36 @@ export function expandTemplate(
   return filled + rest;
 }
 
-function evaluate(body: string, context: TemplateValue, functions: TemplateFunctions): string {
+function evaluate(body: string, context: TemplateValue, known: TemplateFunctions, quote: Quote) {
   if (COMMENT.test(body)) return '';
-  if (LITERAL.test(body)) return literal(body);
-  if (FIELDS.test(body)) return print(fieldOf(context, body));
+  if (LITERAL.test(body)) return literal(body, quote);
+  if (FIELDS.test(body)) return print(fieldOf(context, body, quote));
   const index = INDEX.exec(body)?.groups;
   if (index !== undefined) {
-    const table = fieldOf(context, index['fields'] ?? '');
-    if (typeof table === 'string') throw new Error(`{{${body}}}: the field is not a map`);
-    const key = literal(index['key'] ?? '');
+    const table = fieldOf(context, index['fields'] ?? '', quote);
+    if (typeof table === 'string')
+      throw new Error(`${quote(`{{${body}}}`)}: the field is not a map`);
+    const key = literal(index['key'] ?? '', quote);
     return print(Object.hasOwn(table, key) ? (table[key] ?? '') : '');
   }
   const call = CALL.exec(body)?.groups;
-  const known = functions.get(call?.['name'] ?? '');
-  if (known !== undefined) return known(literal(call?.['argument'] ?? ''));
+  const run = known.get(call?.['name'] ?? '');
+  if (run !== undefined) return run(literal(call?.['argument'] ?? '', quote), quote);
   throw new Error(
-    `{{${body}}} is not supported: use fields such as {{.Task.Slot}} or {{index .Service.Labels "key"}}`,
+    `${quote(`{{${body}}}`)} is not supported: use fields such as {{.Task.Slot}} or {{index .Service.Labels "key"}}`,
   );
 }
 
-function literal(quoted: string): string {
+function literal(quoted: string, quote: Quote): string {
   if (quoted.startsWith('`')) return quoted.slice(1, -1);
   try {
     return JSON.parse(quoted) as string;
   } catch {
-    throw new Error(`invalid string ${quoted}: use \`…\` for a raw string`);
+    throw new Error(`invalid string ${quote(quoted)}: use \`…\` for a raw string`);
   }
 }
 
-function fieldOf(context: TemplateValue, path: string): TemplateValue {
+function fieldOf(context: TemplateValue, path: string, quote: Quote): TemplateValue {
   let value = context;
   const names = path.slice(1).split('.');
   for (const [at, name] of names.entries()) {
@@ -125,7 +133,7 @@ function fieldOf(context: TemplateValue, path: string): TemplateValue {
     } else if (names[at - 1] === 'Labels') {
       // Missing labels are empty, as in Go.
       return '';
-    } else throw new Error(`unknown field ${path}`);
+    } else throw new Error(`unknown field ${quote(path)}`);
   }
   return value;
 }
@@ -150,13 +158,14 @@ export function expandContainer(task: TemplatedTask, node: TemplateNode): Contai
   const { container } = task.spec;
   const context = templateContext(task, node);
   const budget = { chars: INSERTED_CHARS_MAX };
-  const expand = (text: string) => expandTemplate(text, context, new Map(), budget);
+  const expand = (text: string) => expandTemplate(text, context, new Map(), 'public', budget);
+  const expandHidden = (text: string) => expandTemplate(text, context, new Map(), 'hidden', budget);
   const { env, mounts, hostname } = container;
   return {
     ...container,
     ...(env !== undefined && {
       env: withErrorContext('expanding env failed', () =>
-        env.filter((one) => one !== OLD_NODE_GUARD).map((one) => expandVariable(one, expand)),
+        env.filter((one) => one !== OLD_NODE_GUARD).map((one) => expandVariable(one, expandHidden)),
       ),
     }),
     ...(mounts !== undefined && {
@@ -173,7 +182,8 @@ export function expandContainer(task: TemplatedTask, node: TemplateNode): Contai
 /** Expands the value, not the name. */
 function expandVariable(entry: string, expand: (text: string) => string): string {
   const at = entry.indexOf('=');
-  return at < 0 ? entry : `${entry.slice(0, at)}=${expand(entry.slice(at + 1))}`;
+  const name = entry.slice(0, at);
+  return at < 0 ? entry : `${name}=${withErrorContext(name, () => expand(entry.slice(at + 1)))}`;
 }
 
 function expandMount(mount: Mount, expand: (text: string) => string): Mount {

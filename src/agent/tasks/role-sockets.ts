@@ -1,6 +1,6 @@
 /** Listens on a socket of its own for each task whose mount of Docker's socket has a role (ADR 39). */
 import { mkdirSync, rmSync } from 'node:fs';
-import { createServer, type Server, type Socket } from 'node:net';
+import { createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { errorMessage } from '../../base/error.js';
 import type { Logger } from '../../base/logger.js';
@@ -18,7 +18,7 @@ export class RoleSockets {
   readonly #folder: string;
   readonly #accept: AcceptCaller;
   readonly #log: Logger;
-  readonly #servers = new Map<TaskId, Server>();
+  readonly #servers = new Map<TaskId, { close(): void }>();
 
   /** Deletes the sockets that a killed agent has left in `folder`. */
   constructor(folder: string, accept: AcceptCaller, log: Logger) {
@@ -53,11 +53,19 @@ export class RoleSockets {
   #listen(id: TaskId, caller: Caller): void {
     const onError = (error: unknown) =>
       this.#log.warn({ task: id, error: errorMessage(error) }, 'API socket of a task failed');
-    const server = createServer({ allowHalfOpen: true }, (socket) =>
-      this.#accept(socket, () => caller),
-    );
+    const open = new Set<Socket>();
+    const server = createServer({ allowHalfOpen: true }, (socket) => {
+      open.add(socket.once('close', () => open.delete(socket)));
+      this.#accept(socket, () => caller);
+    });
     server.maxConnections = CONNECTIONS_MAX;
-    this.#servers.set(id, server.on('error', onError));
+    server.on('error', onError);
+    const close = () => {
+      server.close();
+      // The task may have passed a connection to a process that outlives it.
+      for (const socket of open) socket.destroy();
+    };
+    this.#servers.set(id, { close });
     try {
       mkdirSync(this.#folder, { recursive: true, mode: 0o700 });
       server.listen({ path: this.pathOf(id), readableAll: true, writableAll: true });

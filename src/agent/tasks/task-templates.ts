@@ -38,8 +38,8 @@ export function expandBlobs(
   const secretFiles = secrets.map((s) => [s.file?.name, blobs.secrets.get(s.secretId)] as const);
   const configFiles = configs.map((c) => [c.file?.name, blobs.configs.get(c.configId)] as const);
   const functions: TemplateFunctions = new Map([
-    ['secret', (name) => textNamed('secret', name, secretFiles)],
-    ['config', (name) => textNamed('config', name, configFiles)],
+    ['secret', (name, quote) => textNamed('secret', name, secretFiles, quote)],
+    ['config', (name, quote) => textNamed('config', name, configFiles, quote)],
     ['env', (name) => env.find((e) => e.startsWith(`${name}=`))?.slice(name.length + 1) ?? ''],
   ]);
   const expand = (kind: string, name: string, blob: Blob | undefined): Uint8Array => {
@@ -78,8 +78,9 @@ function textNamed(
   kind: string,
   name: string,
   files: readonly (readonly [string | undefined, Blob | undefined])[],
+  quote: (part: string) => string,
 ): string {
   const found = files.find(([file]) => file === name)?.[1];
-  if (found === undefined) throw new Error(`${kind} target ${name} not found`);
+  if (found === undefined) throw new Error(`${kind} target ${quote(name)} not found`);
   return Buffer.from(found.data).toString('utf8');
 }

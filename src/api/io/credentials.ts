@@ -26,15 +26,20 @@ export class CredentialRefusal extends ApiError {
   }
 }
 
+/** Refuses all requests of a connection, and closes it soon. */
+export function refuseConnection(socket: Duplex, error: unknown): () => never {
+  setTimeout(() => socket.destroy(), REFUSAL_MS).unref();
+  return () => {
+    throw error;
+  };
+}
+
 /** Closes the connection as soon as `caller` throws, and with it all its streams. */
 function closeWhenRefused(socket: Duplex, caller: () => Caller): () => Caller {
   try {
     caller();
   } catch (error) {
-    setTimeout(() => socket.destroy(), REFUSAL_MS).unref();
-    return () => {
-      throw error;
-    };
+    return refuseConnection(socket, error);
   }
   const timer = setInterval(() => {
     if (!socket.destroyed && attempt(caller) !== undefined) return;

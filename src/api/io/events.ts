@@ -5,6 +5,7 @@ import { ApiError, badRequest } from '../wire/errors.js';
 import type { SwarmEvent } from '../wire/records.js';
 import { eventLine } from '../wire/system-json.js';
 import type { Call, Reply } from './call.js';
+import { shareLimit } from './shares.js';
 import { parseTimeMs } from './time-parameter.js';
 
 export const EVENT_STREAMS_MAX = 64;
@@ -44,6 +45,7 @@ function matches(filters: Filters, event: SwarmEvent): boolean {
 export class EventStreams {
   readonly #backend: ApiBackend;
   readonly #open = new Set<ServerResponse>();
+  readonly #takeShare = shareLimit('event streams', EVENT_STREAMS_MAX);
 
   /** Past events, oldest first. */
   readonly #kept: SwarmEvent[] = [];
@@ -81,7 +83,8 @@ export class EventStreams {
     }
     return {
       kind: 'stream',
-      open: (response, closing, more) =>
+      open: (response, closing, more) => {
+        this.#takeShare(call.caller, response);
         this.#run(
           response,
           closing,
@@ -89,7 +92,8 @@ export class EventStreams {
           this.#past(filters, sinceMs, untilMs),
           untilMs === undefined ? undefined : untilMs - call.nowMs,
           more?.(),
-        ),
+        );
+      },
     };
   }
 

@@ -9,6 +9,7 @@ import { ApiError, badRequest } from '../wire/errors.js';
 import { encodeLines, encodeOutput, type LogFormat } from '../wire/log-frames.js';
 import type { TaskLogQuery } from '../wire/records.js';
 import type { Call, Reply } from './call.js';
+import { shareLimit } from './shares.js';
 import { parseTimeMs } from './time-parameter.js';
 
 export const LOG_STREAMS_MAX = 256;
@@ -19,6 +20,7 @@ const MULTIPLEXED = 'application/vnd.docker.multiplexed-stream';
 /** Serves `GET /services/{id}/logs` and `GET /tasks/{id}/logs`. */
 export class LogStreams {
   readonly #backend: ApiBackend;
+  readonly #takeShare = shareLimit('log streams', LOG_STREAMS_MAX);
   #open = 0;
 
   constructor(backend: ApiBackend) {
@@ -43,6 +45,7 @@ export class LogStreams {
     return {
       kind: 'stream',
       open: (response, closing) => {
+        this.#takeShare(call.caller, response);
         response.writeHead(200, { 'Content-Type': isMultiplexed ? MULTIPLEXED : RAW });
         // The client waits for the head, even if no task writes anything.
         response.flushHeaders();

@@ -1,4 +1,4 @@
-import { setMaxListeners } from 'node:events';
+import { once, setMaxListeners } from 'node:events';
 import {
   createServer,
   type IncomingMessage,
@@ -32,7 +32,7 @@ import { API_VERSION } from '../wire/system-json.js';
 import { adminCaller, authorize } from './admission.js';
 import { type Call, json, type Route, type ServedRoute } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
-import { CredentialRefusal } from './credentials.js';
+import { CredentialRefusal, refuseConnection } from './credentials.js';
 import { EventStreams } from './events.js';
 import { Gateway } from './gateway.js';
 import {
@@ -66,11 +66,14 @@ import { swarmRoutes } from './routes/swarm.js';
 import { systemRoutes } from './routes/system.js';
 import { taskRoutes } from './routes/tasks.js';
 import { routesWithoutEngine, unregisteredImageRoutes } from './routes/without-engine.js';
+import { shareLimit } from './shares.js';
 import { listenOnSocket } from './socket.js';
-import { openTcp, refuseCrossSite, type TcpListener } from './tcp.js';
+import { openTcp, refuseCrossSite, TCP_CONNECTIONS_MAX, type TcpListener } from './tcp.js';
 
 /** Open connections on the socket; further ones are dropped. */
 export const CONNECTIONS_MAX = 1024;
+/** Refused connections that stay open to be told the reason; further ones are dropped. */
+const REFUSED_MAX = 64;
 export const CLOSE_GRACE_MS = 2_000;
 /** Image names with a registry exceed find-my-way's default of 100. */
 const PARAM_LENGTH_MAX = 4096;
@@ -131,6 +134,9 @@ export class ApiServer {
   readonly #events: EventStreams;
   readonly #gateway: Gateway;
   readonly #callers = new WeakMap<Duplex, () => Caller>();
+  readonly #takeShare = shareLimit('connections', Math.min(CONNECTIONS_MAX, TCP_CONNECTIONS_MAX));
+  readonly #refused = new Set<Duplex>();
+  readonly #waiting = new WeakSet<Duplex>();
   readonly #recorder: RequestRecorder;
   readonly #tcpListeners: TcpListener[] = [];
   /** Upgraded connections, which `closeAllConnections` does not close. */
@@ -175,7 +181,7 @@ export class ApiServer {
       ...taskRoutes(backend, logs),
       ...unregisteredImageRoutes,
       ...shoalRoutes(backend),
-      ...credentialRoutes(backend, (socket, caller) => this.#callers.set(socket, caller)),
+      ...credentialRoutes(backend, (socket, caller) => this.#setCaller(socket, caller)),
       ...this.#gateway.routes(),
       ...(nodes ? otherNodeRoutes(nodes, (...request) => this.onRequest(...request)) : []),
       ...routes,
@@ -223,7 +229,7 @@ export class ApiServer {
 
   /** Serves a connection. `caller` is asked at each request, and throws an ApiError for a revoked credential. */
   accept(socket: Duplex, caller: () => Caller): void {
-    this.#callers.set(socket, caller);
+    this.#setCaller(socket, caller);
     this.#server.emit('connection', socket);
   }
 
@@ -314,6 +320,17 @@ export class ApiServer {
     return authorize(sources, caller, request, match);
   }
 
+  #setCaller(socket: Duplex, caller: () => Caller): void {
+    try {
+      this.#takeShare(caller(), socket);
+      this.#callers.set(socket, caller);
+    } catch (error) {
+      this.#callers.set(socket, refuseConnection(socket, error));
+      if (socket.destroyed || this.#refused.size >= REFUSED_MAX) socket.destroy();
+      else this.#refused.add(socket.once('close', () => this.#refused.delete(socket)));
+    }
+  }
+
   #findCaller({ socket }: IncomingMessage): Caller {
     try {
       return this.#callers.get(socket)?.() ?? adminCaller(socket);
@@ -335,6 +352,14 @@ export class ApiServer {
     const path = split < 0 ? url : url.slice(0, split);
     let route: ServedRoute | undefined;
     try {
+      // A response that queues behind another gets no `close`, so its stream would never end. Keep-alive queues one at most.
+      if (response.socket === null && this.#findCaller(request).role !== 'admin') {
+        if (this.#waiting.has(request.socket)) request.socket.destroy();
+        this.#waiting.add(request.socket);
+        await once(response, 'socket');
+        if (request.socket.destroyed) return;
+        this.#waiting.delete(request.socket);
+      }
       // A refused credential comes first: after a failed ping, docker asks for a version that is too new.
       const caller = this.#findCaller(request);
       const found = this.#find(request.method ?? '', path);

@@ -139,8 +139,33 @@ t.test('expands secrets and configs that are templates', async (t) => {
     configs: new Map([[configId, { templating: golang, data: bytes('{{secret "x"}}') }]]),
   };
   t.throws(() => runtimeTaskOf(task, NODE, bad), {
-    message: 'failed to expand templated config conf: secret target x not found',
+    message: 'failed to expand templated config conf: secret target (hidden, line 1) not found',
   });
+  for (const [action, fault] of [
+    ['{{hunter2}}', '(hidden, line 3) is not supported'],
+    ['{{.hunter2}}', 'unknown field (hidden, line 3)'],
+    ['{{"hunter2\\x"}}', 'invalid string (hidden, line 3)'],
+    ['{{index .Task.ID "hunter2"}}', '(hidden, line 3): the field is not a map'],
+    ['{{hunter2', 'missing }} after (hidden, line 3)'],
+  ] as const) {
+    const text = `{{.Task.Slot -}}\n\npassword=${action}\n`;
+    const secrets = new Map(blobs.secrets).set(secretId, {
+      templating: golang,
+      data: bytes(text),
+    } as never);
+    const withVariable = taskObject({ container: { env: [`A=${text}`] } });
+    for (const [start, expand] of [
+      [
+        'failed to expand templated secret key',
+        () => runtimeTaskOf(task, NODE, { ...blobs, secrets }),
+      ],
+      ['expanding env failed: A', () => runtimeTaskOf(withVariable, NODE, blobs)],
+    ] as const) {
+      const { message } = t.throws(expand) as Error;
+      t.match(message, `${start}: ${fault}`);
+      t.notMatch(message, 'hunter2');
+    }
+  }
   const odd = {
     ...blobs,
     configs: new Map([[configId, { templating: { name: 'perl' }, data: bytes('') }]]),

@@ -68,7 +68,7 @@ const cases: readonly (readonly [string, ServiceSpec, string])[] = [
   [
     'a variable with an unterminated template',
     task({}, { env: ['GOOD={{.Task.Slot}}', 'BAD={{.Task.Slot'] }),
-    'expanding env failed: missing }} after {{',
+    'expanding env failed: BAD: missing }} after (hidden, line 1)',
   ],
   [
     'a mount with an unknown template field',
