@@ -158,10 +158,10 @@ t.test('a laptop uses a swarm', { skip, timeout: 900_000 }, async (t) => {
     }
     t.match(await attempt('ssh closed id </dev/null'), { code: 0, stdout: /^$/ });
     t.equal(await sh('shoal access revoke eye'), 'eye\n');
-    t.match(JSON.parse(await sh('shoal history --json --object eye')).at(-1), {
-      by: 'root',
-      via: 'ssh',
-    });
+    // The refusals of the streams' clients may follow the revocation.
+    const history: { action: string }[] = JSON.parse(await sh('shoal history --json --object eye'));
+    const revocation = history.find(({ action }) => action === 'remove');
+    t.match(revocation, { objectKind: 'credential', by: 'root', via: 'ssh' });
     await Promise.all(streams.map(({ finished }) => finished));
     for (const client of clients)
       t.match(await attempt(`${client} service ls`), { code: 1, stderr: /is revoked/ }, client);
