@@ -18,7 +18,7 @@ const PLAIN_SEGMENT = /^\w[\w.:@+-]*$/;
 const NODE_HEADERS = [PEER_HEADER, PEER_ROLE_HEADER, HOP_HEADER];
 const NAME_CHARS_MAX = 200;
 
-/** Returns the caller of a connection without a credential: whoever can open it is root on this host. */
+/** Returns the caller of a connection without a credential: any client that can open it is root on this host. */
 export function adminCaller(socket: Socket): Caller {
   // Another node's request arrives through a tunnel.
   if (!(socket instanceof Socket)) return { ...ADMIN_RIGHTS, name: '', via: 'node', from: '' };

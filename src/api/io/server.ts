@@ -72,7 +72,7 @@ import { openTcp, refuseCrossSite, TCP_CONNECTIONS_MAX, type TcpListener } from 
 
 /** Open connections on the socket; further ones are dropped. */
 export const CONNECTIONS_MAX = 1024;
-/** Refused connections that stay open to be told the reason; further ones are dropped. */
+/** Refused connections that stay open to receive the refusal; further ones are dropped. */
 const REFUSED_MAX = 64;
 export const CLOSE_GRACE_MS = 2_000;
 /** Image names with a registry exceed find-my-way's default of 100. */

@@ -156,7 +156,7 @@ export const isSameRepository = (one: string, other: string) =>
   repositoryOf(one) === repositoryOf(other);
 
 /**
- * A node starts any image that it has or that another node has, whoever pulled or built it. So an image that is new to the
+ * A node starts any image that it has or that another node has, also one of another stack. So an image that is new to the
  * deployer's stacks is an excess, unless the deployer can get it without the swarm.
  */
 export function imageExcesses(scope: DeployerScope, image: string) {
