@@ -12,7 +12,7 @@ const homes = ['src/features', 'src/tools'].flatMap((parent) =>
     .filter((entry) => entry.isDirectory())
     .map(({ name }) => join(parent, name)),
 );
-const pages = ['.', 'bench', 'docs', 'docs/adr', ...homes]
+const pages = ['.', 'bench', 'docs', 'docs/adr', 'docs/internals', 'docs/reference', ...homes]
   .flatMap((folder) => readdirSync(join(root, folder)).map((name) => join(folder, name)))
   .filter((path) => path.endsWith('.md'))
   .map((path) => {
@@ -55,11 +55,10 @@ t.test('links lead to files and headings that exist', async (t) => {
 
 t.test("the README's table leads to every page of docs", async (t) => {
   const readme = read('README.md');
-  const formats = ['docs/task-folder.md', 'docs/wal-format.md'];
   const missing = pages
     .map(({ path }) => path)
     .filter((path) => dirname(path) === 'docs' && !readme.includes(`](${path})`));
-  t.strictSame(missing, formats, 'except the formats, which compatibility.md leads to');
+  t.strictSame(missing, []);
 });
 
 t.test('source files that the pages name exist', async (t) => {
@@ -172,7 +171,7 @@ t.test('every example of a help text is a valid command line', async (t) => {
 t.test('commands and flags that sentences name exist', async (t) => {
   // The texts that begin with "shoal" in wal-format.md are part of the format.
   const lines = pages
-    .filter(({ path }) => path !== 'docs/wal-format.md')
+    .filter(({ path }) => path !== 'docs/internals/wal-format.md')
     .flatMap(({ path, spans }) => spans.map((span) => ({ path, line: span.replace(/ …$/, '') })));
   // A sentence may name a command or a flag without its arguments.
   const incomplete = [

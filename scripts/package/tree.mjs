@@ -37,7 +37,9 @@ const COPIED = [
  * @returns {Promise<{ version: string, description: string, commit: string, builtAtMs: number }>}
  */
 export async function stageProgram(tree) {
-  const pages = readdirSync(join(root, 'docs')).filter((name) => /\.(md|svg|png)$/.test(name));
+  const pages = readdirSync(join(root, 'docs'), { encoding: 'utf8', recursive: true }).filter(
+    (name) => /\.(md|svg|png)$/.test(name),
+  );
   for (const path of [...COPIED, ...pages.map((name) => join('docs', name))])
     put(join(tree, path), readFileSync(join(root, path)));
   put(join(tree, 'bin/shoal'), readFileSync(join(root, 'bin/shoal')), 0o755);

@@ -66,7 +66,7 @@ t.test("has docker's commands, aliases and flags", { skip }, async (t) => {
     }
   t.strictSame(missing, []);
   t.ok(flags > 250, `${flags} flags were compared`);
-  for (const flag of ABSENT) t.match(readFileSync('docs/cli.md', 'utf8'), flag);
+  for (const flag of ABSENT) t.match(readFileSync('docs/reference/cli.md', 'utf8'), flag);
 });
 
 const RICH_FLAGS = `--label com.docker.stack.namespace=shop --label tier=front --label empty --replicas 2

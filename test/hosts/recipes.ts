@@ -11,11 +11,11 @@ export interface Recipe {
   readonly ruleset: string;
 }
 
-/** Reads the code blocks under a heading of docs/hosts.md. */
+/** Reads the code blocks under a heading of docs/firewalls.md. */
 export function readRecipe(heading: string): Recipe {
-  const page = readFileSync(join(packageRoot(), 'docs/hosts.md'), 'utf8');
+  const page = readFileSync(join(packageRoot(), 'docs/firewalls.md'), 'utf8');
   const section = page.split(/^#{2,3} /m).find((text) => text.startsWith(`${heading}\n`));
-  if (section === undefined) throw new Error(`docs/hosts.md has no section '${heading}'`);
+  if (section === undefined) throw new Error(`docs/firewalls.md has no section '${heading}'`);
   const textOf = (language: string) =>
     section
       .split('```')

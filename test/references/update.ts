@@ -16,9 +16,9 @@ import { listMetrics, listOptions, listRoutes, replaceTable, UNDESCRIBED } from 
 async function update(isCheck: boolean): Promise<string[]> {
   const surface = await readAgentSurface();
   const tables: Readonly<Record<string, (page: string) => string[][]>> = {
-    'docs/agent.md': () => listOptions(addAgentFlags(new Command()).options),
-    'docs/metrics.md': () => listMetrics(surface),
-    'docs/api.md': (page) => listRoutes(surface, page),
+    'docs/reference/options.md': () => listOptions(addAgentFlags(new Command()).options),
+    'docs/reference/metrics.md': () => listMetrics(surface),
+    'docs/reference/api.md': (page) => listRoutes(surface, page),
   };
   const served = new Set(surface.routes.map(({ method, path }) => `${method} ${path}`));
   const stale = Object.keys(AGENT_RULES).filter((name) => !served.has(name));

@@ -9,7 +9,7 @@ import {
 } from './wal-frame.js';
 
 /**
- * Layout of a snapshot file (docs/wal-format.md). Integers are big-endian. An encrypted part is a random nonce (12),
+ * Layout of a snapshot file (docs/internals/wal-format.md). Integers are big-endian. An encrypted part is a random nonce (12),
  * ciphertext and tag (16); its kind and number are authenticated as associated data.
  *
  *   header       0 "SHOALSNP" | 8 u32 version | 12 u32 n, size of the encrypted description | 16 key id (8)

@@ -1,5 +1,5 @@
 /**
- * Layout of a log segment: a header, then frames, then zeros to the end of the file (docs/wal-format.md). Integers are
+ * Layout of a log segment: a header, then frames, then zeros to the end of the file (docs/internals/wal-format.md). Integers are
  * big-endian.
  *
  *   header  0 "SHOALWAL" | 8 u32 version | 12 u48 sequence | 18 u16 0 | 20 key id (8) | 28 salt (32)

@@ -42,7 +42,7 @@ export function logNumbers(names: readonly string[]): number[] {
     .sort((a, b) => a - b);
 }
 
-/** Files and pipes shared by a task's supervisor and the agent; see `docs/task-folder.md`. */
+/** Files and pipes shared by a task's supervisor and the agent; see `docs/internals/task-folder.md`. */
 export class TaskFolder {
   /** Is in memory for an attempt of a crash loop, and else the same as `diskPath`. */
   readonly path: string;
