@@ -21,6 +21,7 @@ import { fileURLToPath } from 'node:url';
 import { checkNode, NODE_MIN } from '../bin/check-node.mjs';
 import { buildBytecode } from './bpf.mjs';
 import { writeBuildInfo } from './build-info.mjs';
+import { writeBuilder } from './package/builder.mjs';
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
@@ -137,6 +138,7 @@ const CACHED_PROGRAMS = [
 const PLAIN_PROGRAMS = [
   'main.js',
   'agent/tasks/remount.js',
+  'runtime/host/io/portable-shim.js',
   'tools/faults/io/fault-injector.js',
   'cli/hello/shoal-hello.js',
 ];
@@ -231,6 +233,10 @@ function bundle() {
     writeFileSync(main, "import './src/main.js';\n");
     writeFileSync(join(root, 'dist/remount.js'), "import './src/agent/tasks/remount.js';\n");
     writeFileSync(
+      join(root, 'dist/portable-shim.js'),
+      "import './src/runtime/host/io/portable-shim.js';\n",
+    );
+    writeFileSync(
       join(root, 'dist/shoal-proxy.js'),
       "import './src/data-process/shoal-proxy.js';\n",
     );
@@ -247,7 +253,7 @@ function bundle() {
 /** @param {unknown} error */
 const messageOf = (error) => (error instanceof Error ? error.message : String(error));
 
-function compiler() {
+export function compiler() {
   for (const name of [process.env['CXX'], 'g++', 'c++', 'clang++']) {
     if (name && spawnSync(name, ['--version'], { stdio: 'ignore' }).status === 0) return name;
   }
@@ -438,6 +444,8 @@ export function setup({ native = true, typescript = true } = {}) {
       buildTypeScript();
       bundle();
       writeBuildInfo(root);
+      const sources = NATIVE.flatMap(({ folder }) => filesUnder(join(root, folder), /\.(cc|h)$/));
+      writeBuilder(root, sources.flatMap(withHeaders));
     }
     if (native) for (const part of NATIVE) buildNative(part);
   });

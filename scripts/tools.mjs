@@ -21,6 +21,7 @@ const RELEASE_PACKAGES = 'dbus firewalld mmdebstrap qemu-system-x86';
 
 /** @type {Record<string, Tool>} */
 const TOOLS = {
+  actionlint: { conda: ['actionlint'] },
   caddy: { conda: ['caddy'] },
   traefik: { conda: ['traefik'] },
   'podman-5': { conda: ['podman=5'] },

@@ -82,6 +82,7 @@ shoal \\- ${roff(program.description())}
 ${notesOf(program).join('\n')}
 ${commands.join('\n')}
 .SH ENVIRONMENT
+${item('SHOAL_RELEASE_URL', 'The address or folder of the release from which shoal node add and shoal node upgrade take the packages of hosts. If it is empty, they build them.')}
 ${item('SHOAL_SOCKET, SHOAL_HOST, DOCKER_HOST', "The first of them that is set names the agent, as unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT, unless a flag does. Without them, a machine that is no node follows docker's context, or else uses the swarm in ~/.config/shoal/swarms.json.")}
 .SH FILES
 ${item('/etc/shoal/agent.json', "Configuration: a JSON object with the flags of 'shoal agent' as keys.")}

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { buildNative, bundleInto, NATIVE, root } from '../setup.mjs';
+import { buildNative, bundleInto, compiler, NATIVE, root } from '../setup.mjs';
 import { put, readJson, runTool } from './files.mjs';
 import { manPage } from './manual.mjs';
 
@@ -15,11 +15,11 @@ const COPIED = [
   'CHANGELOG.md',
   'bin/check-node.mjs',
   'dist/build-info.json',
+  'dist/build-binaries.mjs',
   'packaging/shoal.service',
   'packaging/shoal-shutdown.service',
   'packaging/agent.json',
   ...['bash', 'zsh', 'fish'].map((shell) => `packaging/shoal.${shell}`),
-  ...readdirSync(join(root, 'packaging/gameday')).map((name) => join('packaging/gameday', name)),
   'packaging/routing/bird.conf',
   'packaging/routing/frr.conf',
   'packaging/monitoring/alerts.yml',
@@ -40,7 +40,10 @@ export async function stageProgram(tree) {
   const pages = readdirSync(join(root, 'docs'), { encoding: 'utf8', recursive: true }).filter(
     (name) => /\.(md|svg|png)$/.test(name),
   );
-  for (const path of [...COPIED, ...pages.map((name) => join('docs', name))])
+  const gamedays = readdirSync(join(root, 'packaging/gameday')).map((name) =>
+    join('packaging/gameday', name),
+  );
+  for (const path of [...COPIED, ...gamedays, ...pages.map((name) => join('docs', name))])
     put(join(tree, path), readFileSync(join(root, path)));
   put(join(tree, 'bin/shoal'), readFileSync(join(root, 'bin/shoal')), 0o755);
   // Bundled again: `dist` also holds caches, and files of earlier builds.
@@ -87,6 +90,13 @@ function licensesOf(inputs) {
   return notices.join('\n');
 }
 
+/** @param {import('./architectures.mjs').Architecture} architecture */
+export function hasCompiler({ name, triplet }) {
+  if (process.platform !== 'linux') return false;
+  if (name === process.arch) return compiler() !== undefined;
+  return spawnSync(`${triplet}-g++`, ['--version']).status === 0;
+}
+
 /**
  * Writes the addon, the supervisor and koffi's binary.
  *
@@ -109,6 +119,16 @@ export function stageArchitecture(tree, { name, triplet }) {
       built,
     ]);
   }
+  return addKoffi(tree, name);
+}
+
+/**
+ * Writes koffi's binary, without which no agent starts.
+ *
+ * @param {string} tree
+ * @param {string} name The architecture.
+ */
+export function addKoffi(tree, name) {
   const binary = `linux_${name}/koffi.node`;
   put(
     join(tree, KOFFI, 'build/koffi', binary),

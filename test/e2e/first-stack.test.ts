@@ -1,13 +1,21 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from 'tap';
-import { quoteWords } from '../../src/base/shell-words.js';
-import { type Pace, SHOP_HOST, Shop } from '../chaos/releases/shop.js';
-import { CADDY_IMAGE, importCaddyImage, whyNoCaddy } from '../support/caddy.js';
-import { Dockerd, whyNoDockerd } from '../support/dockerd.js';
-import { Pebble, whyNoPebble } from '../support/pebble.js';
+import { BUILD_INFO } from '../../src/base/io/build-info.js';
+import { packageRoot } from '../../src/base/io/package-root.js';
+import { packOwnProgram } from '../../src/tools/setup/package.js';
+import type { Pace } from '../chaos/releases/shop.js';
 import { scratch } from './support/lab.js';
-import { cannotRunSshHosts, LAPTOP_ADDRESS, SshHosts } from './support/ssh-hosts.js';
+import {
+  cannotRunNewcomer,
+  createHome,
+  openShop,
+  raiseBuilder,
+  readInstallLine,
+} from './support/newcomer.js';
+import { SshHosts } from './support/ssh-hosts.js';
 
-const skip = cannotRunSshHosts || whyNoDockerd() || whyNoPebble() || whyNoCaddy() || false;
+const options = { skip: cannotRunNewcomer, timeout: 900_000 };
 
 /** This is the short form of `npm run chaos -- releases`. Its times leave room for a starved machine. */
 const PACE: Pace = {
@@ -19,39 +27,39 @@ const PACE: Pace = {
   failingMsMax: 30_000,
 };
 
-t.test('three commands lead from empty hosts to HTTPS', { skip, timeout: 900_000 }, async (t) => {
+/** Writes the file of a release that the hosts need. `npm run test:release` has a whole release, and other laptops. */
+async function writeRelease(folder: string): Promise<void> {
+  const name = `shoal-${BUILD_INFO.version}+node-linux-${process.arch}.tar.gz`;
+  const { bytes, sha256 } = await packOwnProgram()!.pack();
+  writeFileSync(join(folder, name), bytes);
+  writeFileSync(join(folder, 'SHA256SUMS'), `${sha256}  ${name}\n`);
+}
+
+t.test('three commands lead from a Mac and empty hosts to HTTPS', options, async (t) => {
   const site = await SshHosts.boot(t);
   const hosts = await Promise.all(
     ['a', 'b', 'c'].map((name) => site.add(name, { hasEngine: true })),
   );
-  const builder = await Dockerd.raise(['--bridge=none', '--iptables=false', '-s', 'vfs']);
-  t.teardown(() => builder.remove());
-  await site.laptop.sh(`ln -s ${builder.socket} /run/docker.sock`);
-
-  // The hosts have no internet, so these stand in for Docker Hub, Let's Encrypt and the public DNS.
-  importCaddyImage(hosts.map(({ system }) => `/proc/${system.pid}/root/run/docker.sock`));
-  const enter = ['nsenter', `--target=${site.laptop.pid}`, '--net'];
-  const netns = { argv: (command: readonly string[]) => [...enter, ...command] };
-  const pebble = await Pebble.start(t, { netns, address: LAPTOP_ADDRESS });
-  const addresses = hosts.map(({ address }) => address);
-  await pebble.setAddresses(SHOP_HOST, addresses);
-  const standIns = [...pebble.flags, '--label-add', `shoal.http.image=${CADDY_IMAGE}`];
-
+  const release = scratch(t);
+  const [{ exports }] = await Promise.all([
+    createHome(t, { isMac: true }),
+    raiseBuilder(t, site),
+    writeRelease(release),
+    site.laptop.sh(`busybox httpd -p 127.0.0.1:8000 -h ${release}`),
+  ]);
   const sh = async (script: string) => {
-    const { code, stdout, stderr } = await site.run(script);
+    const { code, stdout, stderr } = await site.run(`${exports}; ${script}`);
     if (code !== 0) throw new Error(`${script}: exit ${code}: ${stderr}${stdout}`);
     return stdout;
   };
-  const folder = scratch(t);
-  const shoal = (...args: string[]) => site.run(`cd ${folder}; shoal ${quoteWords(args)}`);
-  const shop = new Shop(
-    t,
-    { folder, addresses, rootFile: pebble.rootFile, shoal, atClient: netns.argv },
-    PACE,
-  );
 
-  await sh('shoal node add root@a root@b root@c');
-  await sh(`shoal swarm update ${quoteWords(standIns)}`);
+  await sh(`cd ${packageRoot()}; ${readInstallLine('./install.sh')}`);
+  t.match(await sh('shoal --version'), ' darwin ');
+  const added = await sh(
+    'SHOAL_RELEASE_URL=http://127.0.0.1:8000 shoal node add root@a root@b root@c',
+  );
+  t.notMatch(added, 'native_missing');
+  const { shop, pebble } = await openShop(t, site, hosts, exports, PACE);
   await shop.deployGood('first');
 
   t.strictSame(

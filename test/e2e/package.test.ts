@@ -1,11 +1,14 @@
+import { appendFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { BUILD_INFO } from '../../src/base/io/build-info.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { unitText } from '../../src/cli/install.js';
+import { serveFolder } from '../support/file-server.js';
 import { scratch, skipUnless } from './support/lab.js';
 import { Machine } from './support/machine.js';
-import { must, until } from './support/process.js';
+import { createHome } from './support/newcomer.js';
+import { must, run, until } from './support/process.js';
 
 const skip = skipUnless('dpkg', 'deb-systemd-helper', 'g++', 'curl', 'nft', 'setpriv');
 const out = scratch(t);
@@ -147,3 +150,41 @@ t.test('npm installs the package on macOS, and its client runs', { skip }, async
   t.match(await must([join(prefix, 'bin/shoal'), 'version'], { env }), /darwin arm64/);
   t.match(await must([join(prefix, 'bin/shoal'), 'gameday', '--list'], { env }), /leader-lost/);
 });
+
+t.test(
+  'install.sh takes a release from any address, if its checksum is right',
+  { skip },
+  async (t) => {
+    const { home, exports } = await createHome(t);
+    const folder = scratch(t);
+    await must([
+      'sh',
+      '-c',
+      `cp ${out}/*.tgz ${out}/SHA256SUMS ${packageRoot()}/install.sh ${folder}`,
+    ]);
+    const address = await serveFolder(t, folder);
+    const sh = (script: string) =>
+      run(['sh', '-c', `${exports}; ${script}`], { timeoutMs: 120_000 });
+    const pipe = `curl -fsSL ${address}/install.sh | sh`;
+    const readSource = async () => (await sh('cat ~/.local/lib/shoal/RELEASE_URL')).stdout;
+
+    t.match(await sh(pipe), { code: 1, stderr: /^shoal: give the release's address too/ });
+    t.match(await sh(`${pipe} -s ${address}/none`), { code: 1, stderr: /cannot get SHA256SUMS/ });
+    t.has(await sh(`${pipe} -s ${address}/`), {
+      code: 0,
+      stdout: `Installed shoal ${BUILD_INFO.version} as ${home}/.local/bin/shoal.\n`,
+    });
+    t.equal(await readSource(), `${address}\n`);
+    t.match(await sh(`SHOAL_PREFIX="$HOME/a b" ${folder}/install.sh`), {
+      code: 0,
+      stdout: `export PATH="${home}/a b/bin:$PATH"`,
+    });
+    t.match(await sh(`sh ${folder}/install.sh`), { code: 0 }, 'a second time replaces the first');
+    t.equal(await readSource(), `${folder}\n`);
+
+    appendFileSync(join(folder, `shoal-${BUILD_INFO.version}.tgz`), 'x');
+    t.match(await sh(`${pipe} -s ${address}`), { code: 1, stderr: /SHA-256 of \S+ is wrong/ });
+    t.strictSame(readdirSync(join(home, '.local/lib')), ['shoal']);
+    t.match(await sh('shoal --version'), { code: 0 }, 'the installed command stays');
+  },
+);

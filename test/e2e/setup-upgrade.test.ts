@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { readPackages } from '../../src/tools/setup/package.js';
+import { packOwnProgram } from '../../src/tools/setup/package.js';
 import { buildReleased, hasReleasedSource } from '../chaos/released.js';
 import { scratch, skipUnless } from './support/lab.js';
 import { must, start, until } from './support/process.js';
@@ -115,7 +115,7 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) =>
 
   // The newer release is an installed tarball, which then packs itself.
   const newer = scratch(t);
-  writeFileSync(join(newer, 'own.tar.gz'), (await readPackages()[0]?.pack())?.bytes ?? '');
+  writeFileSync(join(newer, 'own.tar.gz'), (await packOwnProgram()?.pack())?.bytes ?? '');
   await site.laptop.sh(`cd ${newer}; tar -xf own.tar.gz
     sed -i 's/"version": ".*"/"version": "99.0.0"/' shoal/package.json`);
   const upgrade = (rest = '') =>

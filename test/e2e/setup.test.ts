@@ -35,8 +35,10 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     t.match(stderr, /^Checking 1 host\nerror: root@a lacks libstdc\+\+.so.6, .*\nshoal: 1 problem/);
   });
 
-  // From here on, the laptop's checkout was built without a compiler. The lab of upgrades ships the native parts.
-  await site.laptop.sh(`mount -t tmpfs none ${quoteWord(`${packageRoot()}/build`)}`);
+  // From here on, the laptop's checkout was built without a compiler, and no engine can make up for that.
+  await site.laptop.sh(
+    `rm -f /usr/{,local/}bin/{docker,podman}; mount -t tmpfs none ${quoteWord(`${packageRoot()}/build`)}`,
+  );
   // Each host has a private address that leads nowhere, as behind a hypervisor's NAT.
   await onAll('ip link add nat up type veth peer name out; ip link set out up');
   await onAll('ip address add 10.0.2.15/24 dev nat');
@@ -51,7 +53,10 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     const { code, stdout, stderr } = await site.run(add);
     t.equal(code, 0, stderr);
     t.match(stderr, /^ {2}admin@b +b +192\.0\.2\.2 +manager +empty$/m);
-    t.match(stderr, /^warning: the agent was built without .*shoal-shim.*: install g\+\+/m);
+    t.match(
+      stderr,
+      /^warning: the agent was built without .*shoal-shim.*: start Docker or podman/m,
+    );
     t.match(stdout, /^NOTE .*built without .*\[native_missing\]$/m);
     t.match(stdout, /Examined 3 nodes and 6 paths: 0 failures/);
     t.match(stdout, /now go to this swarm.*\nexport SHOAL_HOST=ssh:\/\/root@a\n$/);

@@ -17,8 +17,6 @@ export function builtProgram(name: string): string {
 }
 
 export const NATIVE_PARTS = ['shoal-native.node', 'shoal-shim', 'shoal-load'];
-/** The supervisor that replaces `shoal-shim` in a build without a compiler. The path is below `dist`. */
-export const PORTABLE_SHIM = 'src/runtime/host/io/portable-shim.js';
 
 /** Path of a compiled part: in `build` of a checkout, in a folder for each architecture in a package. */
 export function nativePart(name: string): string {

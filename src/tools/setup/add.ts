@@ -6,12 +6,14 @@ import { parseDestination } from '../../cli/client/ssh-words.js';
 import { changeEncryption } from '../../cli/encryption.js';
 import { unfinished, usage } from '../../cli/error.js';
 import { formatTable } from '../../cli/output.js';
+import { askUser } from '../../cli/prompt.js';
 import { counted } from '../health/problems/index.js';
 import { chooseByRoute, chooseFirstAddress, selectAddresses } from './core/addresses.js';
 import {
   checkDuplicates,
   checkMembership,
   compareReleases,
+  findEnginePackage,
   hostnameOf,
   warnOfEngines,
 } from './core/checks.js';
@@ -32,6 +34,7 @@ interface AddFlags extends RolloutFlags {
   readonly managers?: string;
   readonly advertiseAddr?: string;
   readonly requireEncryption?: boolean;
+  readonly installEngine?: boolean;
 }
 
 const REPEAT = 'correct that, and repeat the command';
@@ -48,13 +51,13 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   const existing = await findSwarm(rollout, flags, destinations, hosts);
   const nodes = (await existing?.nodes()) ?? [];
   checkHosts(rollout, hosts, nodes);
-  const packages = rollout.assignPackages(hosts.filter(({ agent }) => agent === undefined));
+  const empty = hosts.filter(({ agent }) => agent === undefined);
   const newer = nodes.find((one) => compareReleases(versionOf(one), rollout.release) > 0);
-  if (newer !== undefined && packages.size > 0)
+  if (newer !== undefined && empty.length > 0)
     rollout.object(nodeName(newer), [
       `runs ${versionOf(newer)}, which is newer than ${rollout.release}: use a newer shoal, or give a newer --package`,
     ]);
-  rollout.stopAtObstacles();
+  const packages = await rollout.assignPackages(empty);
 
   const first = existing === undefined ? hosts[0] : undefined;
   const promoted = chooseManagers(hosts, first, nodes, wantedManagers);
@@ -72,9 +75,15 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
     flags.requireEncryption === false,
   );
   if (encryption.text !== undefined) rollout.progress.event(encryption.text);
+  const engines = await offerEngines(rollout, hosts, flags);
   if (flags.dryRun) return rollout.progress.event(DRY_RUN_END);
 
   await rollout.stage(packages);
+  await rollout.each(engines, async ({ host, engine }) => {
+    await host.installEngine(engine);
+    rollout.progress.event(`${host.name}: installed ${engine.name}`);
+  });
+  rollout.stopAtObstacles(REPEAT);
   await rollout.each([...packages], async ([host, one]) => {
     await host.install(one);
     rollout.progress.event(`${host.name}: installed ${one.version}`);
@@ -219,7 +228,23 @@ function printPlan(
   ]);
   for (const line of formatTable(['HOST', 'NAME', 'ADDRESS', 'ROLE', 'NOW'], rows).split('\n'))
     progress.event(`  ${line}`);
-  for (const text of warnOfEngines(hosts)) progress.event(`warning: ${text}`);
+}
+
+/** Returns the hosts that get their distribution's engine, and warns of those that stay without one. */
+async function offerEngines({ progress }: Rollout, hosts: readonly Host[], flags: AddFlags) {
+  const offers = hosts.flatMap((host) => {
+    const engine = findEnginePackage(host.facts);
+    return engine ? [{ host, engine }] : [];
+  });
+  const list = offers.map(({ host, engine }) => `${engine.name} on ${host.name}`).join(', ');
+  const mayAsk = list !== '' && !flags.dryRun && process.stdin.isTTY && process.stderr.isTTY;
+  const question = `Containers need an engine. Install the distribution's ${list}? [y/N] `;
+  const isWanted = flags.installEngine || (mayAsk && /^y(es)?$/i.test(await askUser(question)));
+  const accepted = isWanted ? offers : [];
+  if (accepted.length > 0) progress.event(`The command will install ${list}.`);
+  const others = hosts.filter((one) => !accepted.some(({ host }) => host === one));
+  for (const text of warnOfEngines(others)) progress.event(`warning: ${text}`);
+  return accepted;
 }
 
 async function createSwarm(

@@ -5,7 +5,7 @@ function withCommonFlags(command: Command): Command {
   return command
     .option(
       '--package <file>',
-      'tarball with Node, or .deb; repeatable (default: this program and its Node)',
+      'tarball with Node, or .deb; repeatable (default: found or built for each host)',
       collect,
     )
     .option('--accept-new-host-keys', 'trust hosts that ssh does not know yet, without asking')
@@ -24,6 +24,7 @@ export function addSetupCommands(node: Command): void {
       '--advertise-addr <list>',
       "interfaces, subnets or addresses among which each host's address is chosen",
     )
+    .option('--install-engine', "give hosts without an engine their distribution's, without asking")
     .option('--no-require-encryption', 'create a swarm without encryption on public addresses too')
     .addHelpText(
       'after',

@@ -15,7 +15,7 @@ import {
 import { awaitGreeting } from '../../cli/client/ssh-tunnel.js';
 import { formatDestination, type SshDestination } from '../../cli/client/ssh-words.js';
 import { CliError } from '../../cli/error.js';
-import type { AgentFacts, SurveyedHost } from './core/checks.js';
+import type { AgentFacts, EnginePackage, SurveyedHost } from './core/checks.js';
 import type { Package } from './package.js';
 import * as scripts from './scripts.js';
 import { parseFacts, parseProbes, type SetupFacts, type SetupProbe } from './wire/facts.js';
@@ -96,6 +96,14 @@ export class Host implements SurveyedHost {
   async install(one: Package): Promise<void> {
     const script = scripts.installScript(one, (await one.pack()).sha256);
     await this.#run('the installation', script, STEP_MS_MAX);
+  }
+
+  async installEngine(engine: EnginePackage): Promise<void> {
+    await this.#run(
+      `the installation of ${engine.name}`,
+      scripts.engineScript(engine),
+      STEP_MS_MAX,
+    );
   }
 
   /**

@@ -1,16 +1,12 @@
-// The package that goes to the hosts: a file that the user names, or a tarball of the running program and its Node.
+// The package that goes to the hosts: a file, or a tarball of the running program with the binaries of one architecture.
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { basename, dirname, join } from 'node:path';
+import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { gunzipSync, gzip } from 'node:zlib';
-import {
-  NATIVE_PARTS,
-  nativePart,
-  PORTABLE_SHIM,
-  packageRoot,
-} from '../../base/io/package-root.js';
+import { attempt } from '../../base/attempt.js';
+import { NATIVE_PARTS, nativePart, packageRoot } from '../../base/io/package-root.js';
 import { parseJson } from '../../base/json.js';
 import {
   decodeTarHeader,
@@ -28,21 +24,26 @@ export interface Package extends PackageFacts {
   pack(): Promise<{ readonly bytes: Buffer; readonly sha256: string }>;
 }
 
-const PACKAGE_BYTES_MAX = 1 << 30;
+export const PACKAGE_BYTES_MAX = 1 << 30;
 const KOFFI_MODULES = ['index', 'src/koffi/index', 'src/koffi/src/static'];
 const KOFFI_FILES = ['package.json', ...KOFFI_MODULES.flatMap((at) => [`${at}.js`, `${at}.cjs`])];
 
-/** Returns the named packages, else the running program. The result is empty if no host could run that. */
-export function readPackages(paths: readonly string[] = []): Package[] {
-  if (paths.length > 0) return paths.map(readPackage);
-  // The Node of a distribution or of conda needs libraries that other hosts lack.
+/** Returns the running program with its own Node, unless no host could run that. */
+export function packOwnProgram(): Package | undefined {
+  // The Node of a distribution or of conda needs libraries that other hosts lack, and that of Alpine another loader.
   const variables = Object.entries(process.config.variables as Record<string, unknown>);
   const isShared = variables.some(([name, value]) => /^node_shared/.test(name) && value === true);
-  if (process.platform !== 'linux' || isShared) return [];
-  const files = listOwnFiles();
+  if (process.platform !== 'linux' || isShared) return undefined;
+  const binaries = listOwnBinaries();
+  const start = asBuffer(binaries[0]).toString('latin1', 0, 4096);
+  return /\/lib(?:64)?\/ld-linux-/.test(start) ? packProgram(binaries) : undefined;
+}
+
+/** Returns the running program with these binaries, unless they lack Node. */
+export function packProgram(binaries: readonly TarFile[]): Package | undefined {
+  const files = [...listProgramFiles(), ...binaries];
   const facts = describeTree(files);
-  const compress = () => promisify(gzip)(encodeTar(files), { level: 1 });
-  return facts === undefined ? [] : [withContent(facts, compress)];
+  return facts && withContent(facts, () => promisify(gzip)(encodeTar(files), { level: 1 }));
 }
 
 function withContent(facts: PackageFacts, read: () => Promise<Buffer>): Package {
@@ -54,16 +55,22 @@ function withContent(facts: PackageFacts, read: () => Promise<Buffer>): Package 
   return { ...facts, pack: () => (packed ??= read().then(addSum)) };
 }
 
-function readPackage(path: string): Package {
+export function readPackage(path: string): Package {
   const stat = statSync(path, { throwIfNoEntry: false });
   if (!stat?.isFile()) throw usage(`--package ${path} is no file: check the path`);
   const bytes = stat.size <= PACKAGE_BYTES_MAX ? readFileSync(path) : Buffer.alloc(0);
-  const isDeb = bytes.toString('latin1', 0, 8) === '!<arch>\n';
-  const facts = isDeb ? describeDeb(basename(path)) : describeTree(unpack(bytes));
-  if (facts !== undefined) return withContent(facts, async () => bytes);
+  const one = parsePackage(basename(path), bytes);
+  if (one !== undefined) return one;
   throw usage(
     `--package ${path} is damaged, or no package of Shoal with Node inside: give shoal-VERSION+node-linux-ARCH.tar.gz, or shoal_VERSION_ARCH.deb under that name`,
   );
+}
+
+export function parsePackage(name: string, bytes: Buffer): Package | undefined {
+  const isDeb = bytes.toString('latin1', 0, 8) === '!<arch>\n';
+  const unpack = () => unpackTar(gunzipSync(bytes, { maxOutputLength: PACKAGE_BYTES_MAX }));
+  const facts = isDeb ? describeDeb(name) : describeTree(attempt(unpack) ?? []);
+  return facts && withContent(facts, async () => bytes);
 }
 
 /** Node cannot read the xz inside a .deb. The host's apt checks what the name does not say. */
@@ -73,19 +80,13 @@ function describeDeb(name: string): PackageFacts | undefined {
   return version && architecture ? { format: 'deb', version, architecture, glibc: '' } : undefined;
 }
 
-/** A damaged archive has no files. */
-function unpack(packed: Buffer): TarFile[] {
-  let bytes: Buffer;
-  try {
-    bytes = gunzipSync(packed, { maxOutputLength: PACKAGE_BYTES_MAX });
-  } catch {
-    return [];
-  }
+/** Each file becomes executable, as the binaries of a package are. */
+export function unpackTar(bytes: Buffer): TarFile[] {
   const files: TarFile[] = [];
   for (let at = TAR_BLOCK_BYTES; at <= bytes.length; at += TAR_BLOCK_BYTES) {
     const header = decodeTarHeader(bytes.subarray(at - TAR_BLOCK_BYTES, at));
     if (header === undefined) break;
-    files.push({ name: header.name, mode: 0, content: bytes.subarray(at, at + header.bytes) });
+    files.push({ name: header.name, mode: 0o755, content: bytes.subarray(at, at + header.bytes) });
     at += header.bytes + tarPaddingBytes(header.bytes);
   }
   return files;
@@ -127,54 +128,55 @@ function listGlibcVersions(binary: Buffer): string[] {
   return versions;
 }
 
-/** Lays out a checkout or any installed package as the tarball of `npm run package -- --node` does, without the manual. */
-function listOwnFiles(): TarFile[] {
-  const root = packageRoot();
-  const files: TarFile[] = [];
-  const add = (name: string, path = join(root, name)) => {
-    const stat = statSync(path, { throwIfNoEntry: false });
-    if (!stat?.isFile()) return;
-    const mode = stat.mode & 0o100 ? 0o755 : 0o644;
-    files.push({ name: `shoal/${name}`, mode, content: readFileSync(path) });
-  };
-  for (const name of readdirSync(root)) if (/^package\.json$|LICENSE/.test(name)) add(name);
-  for (const name of listBundle(join(root, 'dist'))) add(`dist/${name}`);
-  for (const name of listModules(join(root, 'dist'), PORTABLE_SHIM)) add(`dist/${name}`);
-  for (const name of readdirSync(join(root, 'packaging'), { recursive: true }))
-    add(`packaging/${name}`);
-  for (const name of NATIVE_PARTS) add(`build/${process.arch}/${name}`, nativePart(name));
+/** Returns the file of the package, or nothing if it is absent. */
+function readOwnFile(name: string, path = join(packageRoot(), name)): TarFile[] {
+  const stat = statSync(path, { throwIfNoEntry: false });
+  if (!stat?.isFile()) return [];
+  const mode = stat.mode & 0o100 ? 0o755 : 0o644;
+  return [{ name: `shoal/${name}`, mode, content: readFileSync(path) }];
+}
 
-  const folders = createRequire(join(root, 'package.json')).resolve.paths('koffi') ?? [];
-  const koffi = folders.map((folder) => join(folder, 'koffi')).find(existsSync) ?? root;
-  for (const name of KOFFI_FILES) add(`node_modules/koffi/${name}`, join(koffi, name));
-  const binary = `linux_${process.arch}/koffi.node`;
-  const places = ['build/koffi', `../@koromix/koffi-linux-${process.arch}`];
-  const found = places.map((place) => join(koffi, place, binary)).find(existsSync);
-  // An npm package has the binaries of some architectures only.
-  if (found === undefined) return [];
-  add(`node_modules/koffi/build/koffi/${binary}`, found);
+function findKoffi(): string {
+  const folders = createRequire(join(packageRoot(), 'package.json')).resolve.paths('koffi') ?? [];
+  return folders.map((folder) => join(folder, 'koffi')).find(existsSync) ?? packageRoot();
+}
 
-  add('bin/check-node.mjs');
-  add('bin/node', process.execPath);
+/** Lays out a checkout or any installed package as the tarball of a release does, without the manual and the binaries. */
+function listProgramFiles(): TarFile[] {
+  const [root, koffi] = [packageRoot(), findKoffi()];
+  const names = [
+    ...readdirSync(root).filter((name) => /^package\.json$|LICENSES?$/.test(name)),
+    ...listBundle(join(root, 'dist')).map((name) => `dist/${name}`),
+    ...readdirSync(join(root, 'packaging'), { recursive: true }).map((name) => `packaging/${name}`),
+    'bin/check-node.mjs',
+  ];
   const launcher = readFileSync(join(root, 'bin/shoal'), 'utf8').replace(
     '/usr/bin/env node',
     () => '"$(dirname "$(readlink -f "$0")")/node"',
   );
-  return [...files, { name: 'shoal/bin/shoal', mode: 0o755, content: Buffer.from(launcher) }];
+  return [
+    ...names.flatMap((name) => readOwnFile(name)),
+    ...KOFFI_FILES.flatMap((name) => readOwnFile(`node_modules/koffi/${name}`, join(koffi, name))),
+    { name: 'shoal/bin/shoal', mode: 0o755, content: Buffer.from(launcher) },
+  ];
+}
+
+/** Node comes first. */
+function listOwnBinaries(): TarFile[] {
+  const binary = `linux_${process.arch}/koffi.node`;
+  const places = ['build/koffi', `../@koromix/koffi-linux-${process.arch}`];
+  const found = places.map((place) => join(findKoffi(), place, binary)).find(existsSync);
+  // An npm package has the binaries of some architectures only.
+  if (found === undefined) return [];
+  return [
+    readOwnFile('bin/node', process.execPath),
+    readOwnFile('LICENSE.node'),
+    readOwnFile(`node_modules/koffi/build/koffi/${binary}`, found),
+    ...NATIVE_PARTS.map((name) => readOwnFile(`build/${process.arch}/${name}`, nativePart(name))),
+  ].flat();
 }
 
 /** Lists the programs, without their code caches and the chunks that a build of 0.5 has left in a checkout. */
 function listBundle(dist: string): string[] {
   return readdirSync(dist).filter((name) => /^(?!chunk-)[\w-]+\.\w+$/.test(name));
-}
-
-/** Lists a program that is not bundled, and all that it imports. The result is empty if the program is absent. */
-function listModules(dist: string, program: string): Set<string> {
-  const names = new Set(existsSync(join(dist, program)) ? [program] : []);
-  for (const name of names)
-    for (const [, path = ''] of readFileSync(join(dist, name), 'latin1').matchAll(
-      / from '(\.[\w./-]+)'/g,
-    ))
-      names.add(join(dirname(name), path));
-  return names;
 }

@@ -1,6 +1,6 @@
 // The steps that `shoal node add` and `shoal node upgrade` share.
 import { setTimeout as delay } from 'node:timers/promises';
-import { BUILD_INFO } from '../../base/io/build-info.js';
+import { FULL_VERSION } from '../../base/io/build-info.js';
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
 import type { SshDestination } from '../../cli/client/ssh-words.js';
 import { CliError, unfinished, usage } from '../../cli/error.js';
@@ -8,10 +8,17 @@ import { parseDurationFlag } from '../../cli/flags.js';
 import { exitCodeOfSignal } from '../../cli/foreground.js';
 import { formatBytes } from '../../cli/terminal/units.js';
 import { counted } from '../health/problems/index.js';
-import { choosePackage, releaseOf, warnOfPackage } from './core/checks.js';
+import {
+  choosePackage,
+  findPackageNeed,
+  releaseOf,
+  suitsHost,
+  warnOfPackage,
+} from './core/checks.js';
 import { Host } from './host.js';
-import { type Package, readPackages } from './package.js';
+import { type Package, packOwnProgram, readPackage } from './package.js';
 import { SetupProgress } from './progress.js';
+import { supplyPackages } from './supply.js';
 
 export interface RolloutFlags {
   readonly package?: readonly string[];
@@ -28,9 +35,11 @@ const POLL_MS = 500;
 /** One run of a command over many hosts. It collects the obstacles of all of them, so that one run names them all. */
 export class Rollout {
   readonly progress = new SetupProgress();
-  readonly packages: readonly Package[];
+  /** A node that runs one of these versions needs no upgrade. */
+  readonly versions: Set<string>;
   /** The version of the packages, without a commit. */
   readonly release: string;
+  readonly #named: readonly Package[];
   readonly #flags: RolloutFlags;
   readonly #timeoutMs: number;
   readonly #obstacles: string[] = [];
@@ -38,10 +47,10 @@ export class Rollout {
   constructor(flags: RolloutFlags) {
     this.#flags = flags;
     this.#timeoutMs = parseDurationFlag('--timeout', flags.timeout, '1s', '24h');
-    this.packages = readPackages(flags.package);
-    const [release = BUILD_INFO.version, other] = new Set(
-      this.packages.map(({ version }) => releaseOf(version)),
-    );
+    this.#named = (flags.package ?? []).map(readPackage);
+    const named = this.#named.map(({ version }) => version);
+    this.versions = new Set(named.length > 0 ? named : [FULL_VERSION]);
+    const [release = '', other] = new Set([...this.versions].map(releaseOf));
     if (other !== undefined)
       throw usage(`the packages have the versions ${release} and ${other}: give those of one`);
     this.release = release;
@@ -90,19 +99,34 @@ export class Rollout {
     return Host.survey(destination, { options: this.#flags.acceptNewHostKeys ? acceptsNew : [] });
   }
 
-  /** Returns the hosts that have a package. The others become obstacles. */
-  assignPackages(hosts: readonly Host[]): Map<Host, Package> {
+  /** Returns each host's package, or stops at the obstacles. A build takes minutes, so those that are known come first. */
+  async assignPackages(hosts: readonly Host[]): Promise<Map<Host, Package>> {
+    const needs = hosts.flatMap((host) => {
+      const need = findPackageNeed(host.facts, this.release);
+      if (Array.isArray(need)) this.object(host.name, need);
+      return Array.isArray(need) ? [] : [{ host, need }];
+    });
+    this.stopAtObstacles();
+    const own = this.#named.length === 0 && needs.length > 0 ? packOwnProgram() : undefined;
+    const supplied = new Map<unknown, Package[]>();
+    const say = (line: string) => this.progress.event(line);
     const assigned = new Map<Host, Package>();
-    for (const host of hosts) {
-      const chosen = choosePackage(host.facts, this.packages, this.release);
+    for (const { host, need } of needs) {
+      const runnable = own && suitsHost(own, need, host.facts) ? own : undefined;
+      const kind = runnable ?? need.fileName;
+      if (this.#named.length === 0 && !supplied.has(kind))
+        supplied.set(kind, await supplyPackages(need, runnable, say));
+      const chosen = choosePackage(host.facts, supplied.get(kind) ?? this.#named, this.release);
       if (Array.isArray(chosen)) this.object(host.name, chosen);
       else assigned.set(host, chosen);
     }
+    this.stopAtObstacles();
+    for (const { version } of assigned.values()) this.versions.add(version);
     return assigned;
   }
 
   warnOfPackages(assigned: ReadonlyMap<Host, Package>): void {
-    const isOwn = !this.#flags.package?.length;
+    const isOwn = this.#named.length === 0;
     const texts = [...assigned.values()].flatMap((one) => warnOfPackage(one, isOwn, Date.now()));
     for (const text of new Set(texts)) this.progress.event(`warning: ${text}`);
   }

@@ -2,7 +2,7 @@
 import type { HostPort } from '../../base/host-port.js';
 import { quoteWord } from '../../base/shell-words.js';
 import { SOCKET_DEFAULT } from '../../cli/client/address.js';
-import { LIBRARIES, type PackageFacts } from './core/checks.js';
+import { type EnginePackage, LIBRARIES, type PackageFacts } from './core/checks.js';
 
 /** Each release has a folder of its own here, so a running agent never sees the files of another one. */
 const RELEASES = '/opt/shoal-releases';
@@ -50,6 +50,7 @@ say missing-libraries "$(for name in ${[...LIBRARIES.keys()].join(' ')}; do case
 say systemd "$(ls -d /run/systemd/system)"
 say tun "$(ls /dev/net/tun)"
 say apt "$(command -v apt-get)"
+say dnf "$(command -v dnf)"
 say engine "$(ls /run/docker.sock /run/podman/podman.sock)"
 say dockerd "$(command -v dockerd)"
 say podman "$(command -v podman)"
@@ -95,7 +96,7 @@ export function stageScript(facts: PackageFacts, sha256: string): string {
       ? `mv package shoal.deb; ${APT} --simulate ./shoal.deb >&2; ready=shoal.deb`
       : `tar -xzf package --no-same-owner --no-same-permissions
         shoal/bin/node -e 'for (const path of process.argv.slice(1)) process.dlopen({ exports: {} }, path)' \
-          $(find "$work/shoal" -name '*.node')
+          $(find "$work/shoal" -mindepth 2 -name '*.node')
         shoal/bin/shoal agent --validate >&2; ready=shoal`;
   return `mkdir -p ${RELEASES}; rm -rf ${RELEASES}/.upload-*
 work=$(mktemp -d ${RELEASES}/.upload-XXXXXX); trap 'rm -rf "$work"' EXIT; cd "$work"
@@ -105,11 +106,18 @@ ${check}
 sync -f .; mv -T $ready ${path}`;
 }
 
-/**
- * Starts the staged release as the service, and deletes all others but the previous one.
- *
- * It writes nothing before its end, so a lost connection does not interrupt it.
- */
+/** Makes a script write nothing before its end, so that a lost connection does not interrupt it. */
+const uninterrupted = (steps: string) =>
+  `said=$(sh -ec ${quoteWord(steps)} 2>&1 </dev/null) || { printf '%s\\n' "$said" >&2; exit 1; }`;
+
+/** apt keeps its recommendations: Debian has docker's CLI and AppArmor's parser among them. */
+export const engineScript = ({ name, unit }: EnginePackage) =>
+  uninterrupted(`if command -v apt-get >/dev/null; then
+      apt-get update -qq || true; ${APT} --install-recommends ${name}
+    else dnf install -qy ${name}; fi
+    systemctl enable --now ${unit}`);
+
+/** Starts the staged release as the service, and deletes all others but the previous one. */
 export function installScript(facts: PackageFacts, sha256: string): string {
   const path = stagedPath(facts, sha256);
   const steps =
@@ -121,5 +129,5 @@ export function installScript(facts: PackageFacts, sha256: string): string {
         [ "$previous" = ${path}/bin/shoal ] || for old in ${RELEASES}/*; do
           case $old/bin/shoal in ${path}/bin/shoal | "$previous") ;; *) rm -rf "$old"; esac
         done`;
-  return `said=$(sh -ec ${quoteWord(steps)} 2>&1 </dev/null) || { printf '%s\\n' "$said" >&2; exit 1; }`;
+  return uninterrupted(steps);
 }

@@ -77,8 +77,8 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
   );
 }
 
-const isCurrent = ({ packages }: Rollout, node: NodeJson) =>
-  packages.some(({ version }) => runsVersion(node, version));
+const isCurrent = ({ versions }: Rollout, node: NodeJson) =>
+  [...versions].some((version) => runsVersion(node, version));
 
 /** Checks all nodes that need the upgrade, and returns their hosts with the package of each. */
 async function prepare(
@@ -106,9 +106,10 @@ async function prepare(
     wanted,
     async (node) => hostOf(node) ?? find(rollout, swarm, node),
   );
-  const packages = rollout.assignPackages(hosts);
-  rollout.stopAtObstacles();
-  return packages;
+  const packages = await rollout.assignPackages(hosts);
+  // A release's file may be of another commit than this client.
+  const left = wanted.filter((node) => !isCurrent(rollout, node)).map(({ ID }) => ID);
+  return new Map([...packages].filter(([host]) => left.includes(host.nodeId)));
 }
 
 /** Logs in where the node should be, and makes sure by its id that it is there. */

@@ -17,7 +17,9 @@ import {
   checkMembership,
   choosePackage,
   compareReleases,
+  findEnginePackage,
   type PackageFacts,
+  suitsHost,
   warnOfEngines,
   warnOfPackage,
 } from '../../../src/tools/setup/core/checks.js';
@@ -30,7 +32,7 @@ import {
   runsVersion,
   sortForUpgrade,
 } from '../../../src/tools/setup/core/plan.js';
-import { readPackages } from '../../../src/tools/setup/package.js';
+import { readPackage } from '../../../src/tools/setup/package.js';
 import { SetupProgress } from '../../../src/tools/setup/progress.js';
 import * as scripts from '../../../src/tools/setup/scripts.js';
 import { Swarm } from '../../../src/tools/setup/swarm.js';
@@ -132,7 +134,7 @@ t.test('a host gets a package, or a sentence with the remedy', async (t) => {
   const cases: [Partial<SetupFacts>, PackageFacts[], PackageFacts | RegExp][] = [
     [{}, [TARBALL], TARBALL],
     [{}, [DEB, TARBALL], DEB],
-    [{ hasApt: false }, [DEB, TARBALL], TARBALL],
+    [{ packageManager: 'dnf' }, [DEB, TARBALL], TARBALL],
     [{ installation: 'own' }, [DEB, TARBALL], TARBALL],
     [{ installation: 'deb' }, [TARBALL, DEB], DEB],
     [{ installation: 'deb' }, [TARBALL], /--package shoal_0.5.0_amd64.deb/],
@@ -163,6 +165,14 @@ t.test('a host gets a package, or a sentence with the remedy', async (t) => {
     if (want instanceof RegExp) t.match(Array.isArray(got) && got.join('\n'), want, want.source);
     else t.equal(got, want, JSON.stringify(facts));
   }
+});
+
+t.test('the running program goes only to hosts that can run it', async (t) => {
+  const need = { format: 'tar', architecture: 'x64', fileName: '' } as const;
+  t.ok(suitsHost(TARBALL, need, EMPTY));
+  t.notOk(suitsHost({ ...TARBALL, glibc: '2.38' }, need, EMPTY));
+  t.notOk(suitsHost(TARBALL, { ...need, architecture: 'arm64' }, EMPTY));
+  t.notOk(suitsHost(TARBALL, { ...need, format: 'deb' }, EMPTY));
 });
 
 const hostOf = (name: string, facts: Partial<SetupFacts>, agent?: Partial<AgentFacts>) => ({
@@ -201,9 +211,17 @@ t.test('a Node is named from the day after its end of life', async (t) => {
 t.test('names the remedy for a host without the socket of an engine', async (t) => {
   const warn = (text: string) => warnOfEngines([hostOf('a', parseFacts(text))]).join();
   t.match(warn(''), /^no container engine on a: .* install Docker or podman$/);
-  t.match(warn('podman=/usr/bin/podman'), /'systemctl enable --now podman.socket'$/);
+  t.match(warn('apt=y'), /^no container engine on a: .* with --install-engine$/);
+  t.match(warn('apt=y\npodman=/usr/bin/podman'), /'systemctl enable --now podman.socket'$/);
   t.match(warn('dockerd=/usr/sbin/dockerd'), /'systemctl enable --now docker'$/);
   t.equal(warn('podman=/usr/bin/podman\nengine=/run/podman/podman.sock'), '');
+});
+
+t.test("only a host without any engine is offered its distribution's", async (t) => {
+  const offer = (text: string) => findEnginePackage(parseFacts(text))?.name;
+  t.strictSame(['apt=y', 'dnf=y'].map(offer), ['docker.io', 'podman']);
+  for (const text of ['', 'apt=y\ndockerd=y', 'dnf=y\npodman=y', 'apt=y\nengine=y'])
+    t.equal(offer(text), undefined, text);
 });
 
 t.test('only empty hosts and members of this swarm pass', async (t) => {
@@ -439,7 +457,7 @@ t.test('a package says what it is, or is refused', async (t) => {
   const folder = scratch(t);
   const read = (name: string, content: Buffer | string) => {
     writeFileSync(join(folder, name), content);
-    return readPackages([join(folder, name)])[0];
+    return readPackage(join(folder, name));
   };
   const node = Buffer.concat([
     Buffer.alloc(18),
@@ -465,7 +483,7 @@ t.test('a package says what it is, or is refused', async (t) => {
   t.has(read('shoal_0.6.0_amd64.deb', '!<arch>\n'), { format: 'deb', architecture: 'x64' });
   const wrong = [tarball.subarray(0, -9), gzipSync(encodeTar(files.slice(1))), '', '!<arch>\n'];
   for (const content of wrong) t.throws(() => read('wrong', content), /is damaged, or no package/);
-  t.throws(() => readPackages([folder]), /is no file/);
+  t.throws(() => readPackage(folder), /is no file/);
 });
 
 t.test('the scripts are valid for a POSIX shell', async (t) => {
@@ -474,7 +492,8 @@ t.test('the scripts are valid for a POSIX shell', async (t) => {
     scripts.installScript(one, '00'),
   ]);
   const probe = scripts.probeScript([{ address: "it's", port: 1 }]);
-  for (const input of [scripts.SURVEY, scripts.RELAY, scripts.DOCTOR, probe, ...packaged])
+  const engine = scripts.engineScript({ name: 'docker.io', unit: 'docker' });
+  for (const input of [scripts.SURVEY, scripts.RELAY, scripts.DOCTOR, probe, engine, ...packaged])
     t.has(spawnSync('sh', ['-n'], { input, encoding: 'utf8' }), { status: 0, stderr: '' });
 });
 

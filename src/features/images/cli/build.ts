@@ -5,8 +5,8 @@ import type { BuildSecret, Recipe, StackBuild } from '../../../cli/compose/build
 import { isFolder } from '../../../cli/compose/build-paths.js';
 import type { Variables } from '../../../cli/compose/interpolate.js';
 import { specError } from '../../../cli/error.js';
+import { type BuiltImage, type LocalEngine, platformOf } from '../../../cli/local-engine.js';
 import { withoutVariant } from '../core/platform.js';
-import { type BuiltImage, type LocalEngine, platformOf } from './local-engine.js';
 
 const STANDARD_ERROR = 2;
 /** Docker's classic builder has none of these, and it is the default before version 23. */

@@ -1,10 +1,10 @@
 import type { Command } from 'commander';
 import { readPlatform } from '../../../cli/compose/build.js';
 import { clientOf, SOCKET_FLAG, type SocketFlags } from '../../../cli/flags.js';
+import { platformOf } from '../../../cli/local-engine.js';
 import { shortImageName } from '../../../model/image-name.js';
 import { formatBuiltImage } from '../../../model/images.js';
 import { choosePlatform, countPlatforms } from '../core/platform.js';
-import { platformOf } from './local-engine.js';
 import { withSavedImage } from './saved.js';
 import { withImageSession } from './session.js';
 

@@ -1,9 +1,14 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import {
+  type BuiltImage,
+  type LocalEngine,
+  lastLine,
+  platformOf,
+} from '../../../cli/local-engine.js';
 import { withoutVariant } from '../core/platform.js';
 import { type SavedImage, unpackSavedImage } from '../io/saved-image.js';
-import { type BuiltImage, type LocalEngine, lastLine, platformOf } from './local-engine.js';
 
 /**
  * Unpacks an image of the local engine into a temporary folder, which exists while `use` runs. Only the archive has

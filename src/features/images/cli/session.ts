@@ -2,7 +2,7 @@ import { printable } from '../../../base/printable.js';
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import type { NodeJson } from '../../../cli/client/docker-json.js';
 import { interruptedBy } from '../../../cli/foreground.js';
-import { LocalEngine } from './local-engine.js';
+import { LocalEngine } from '../../../cli/local-engine.js';
 import { ImageSender } from './send.js';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;

@@ -5,6 +5,7 @@ import type { StackBuild } from '../../../cli/compose/build.js';
 import type { Stack, StackService } from '../../../cli/compose/convert.js';
 import type { Variables } from '../../../cli/compose/interpolate.js';
 import { about, specError } from '../../../cli/error.js';
+import { type BuiltImage, platformOf } from '../../../cli/local-engine.js';
 import type { PlannedService } from '../../../cli/stack/step.js';
 import { withLabel } from '../../../cli/stack/update.js';
 import { isHostImage } from '../../../model/host-image.js';
@@ -13,7 +14,6 @@ import { BUILT_HOST, formatBuiltImage, isBuiltImage, toComponent } from '../../.
 import { choosePlatform, countPlatforms, withoutVariant } from '../core/platform.js';
 import { buildImage, checkPaths, secretArguments } from './build.js';
 import { fingerprintImage, hashOf } from './fingerprint.js';
-import { type BuiltImage, platformOf } from './local-engine.js';
 import { withSavedImage } from './saved.js';
 import type { ImageSession } from './session.js';
 

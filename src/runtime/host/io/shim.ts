@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import type { Duplex } from 'node:stream';
-import { builtProgram, nativePart, PORTABLE_SHIM } from '../../../base/io/package-root.js';
+import { builtProgram, nativePart } from '../../../base/io/package-root.js';
 import { failed, RuntimeError } from '../../core/runtime-error.js';
 import type { ProcessId } from './process.js';
 
@@ -31,7 +31,7 @@ export function findShim(wanted: Shim['kind'] | undefined): Shim | undefined {
       env: {},
     };
   }
-  const portable = builtProgram(PORTABLE_SHIM);
+  const portable = builtProgram('portable-shim.js');
   if (wanted === 'native' || !existsSync(portable)) return undefined;
   const node = [process.execPath, '--max-semi-space-size=1', portable] as const;
   const path = process.env['PATH'] ?? '/usr/bin:/bin';

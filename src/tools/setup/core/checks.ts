@@ -100,35 +100,47 @@ function checkSystem(facts: SetupFacts): string[] {
   ].flat();
 }
 
-/**
- * Returns the package for a host, or why it can have none. An installed host keeps its format.
- *
- * @param release The sentence names a package of this version.
- */
-export function choosePackage<Package extends PackageFacts>(
-  facts: SetupFacts,
-  packages: readonly Package[],
-  release: string,
-): Package | string[] {
+/** A release has the package that a host needs under the name `fileName`. */
+export type PackageNeed = Pick<PackageFacts, 'format' | 'architecture'> & { fileName: string };
+
+export const suitsHost = (one: PackageFacts, need: PackageNeed, { glibc }: SetupFacts) =>
+  one.format === need.format &&
+  one.architecture === need.architecture &&
+  compareReleases(one.glibc, glibc) <= 0;
+
+/** Returns what a host needs of this release, or why it can have no package. An installed host keeps its format. */
+export function findPackageNeed(facts: SetupFacts, release: string): PackageNeed | string[] {
   const obstacles = checkSystem(facts);
   if (obstacles.length > 0) return obstacles;
   if (facts.installation === 'foreign')
     return [
       "runs Shoal with neither the service of the .deb nor that of 'shoal install': change to one of those first",
     ];
-  const architecture = ARCHITECTURES.find(({ machine }) => machine === facts.machine);
-  if (architecture === undefined)
+  const row = ARCHITECTURES.find(({ machine }) => machine === facts.machine);
+  if (row === undefined)
     return [`has the processor ${facts.machine}, and Shoal runs on x86_64 and aarch64`];
-  const isDeb = facts.installation === 'deb';
-  const formats = { deb: isDeb || (facts.installation === 'none' && facts.hasApt), tar: !isDeb };
+  const { name: architecture, debian } = row;
+  if (facts.installation === 'deb')
+    return { format: 'deb', architecture, fileName: `shoal_${release}_${debian}.deb` };
+  const fileName = `shoal-${release}+node-linux-${architecture}.tar.gz`;
+  return { format: 'tar', architecture, fileName };
+}
+
+/** Returns the package for a host, or why it can have none. A .deb also serves an empty host that has apt. */
+export function choosePackage<Package extends PackageFacts>(
+  facts: SetupFacts,
+  packages: readonly Package[],
+  release: string,
+): Package | string[] {
+  const need = findPackageNeed(facts, release);
+  if (Array.isArray(need)) return need;
+  const takesBoth = facts.installation === 'none' && facts.packageManager === 'apt-get';
   const chosen = packages.find(
-    (one) => one.architecture === architecture.name && formats[one.format],
+    (one) => one.architecture === need.architecture && (one.format === need.format || takesBoth),
   );
   if (chosen === undefined)
     return [
-      isDeb
-        ? `has Shoal from a .deb: add --package shoal_${release}_${architecture.debian}.deb, which 'npm run package' builds`
-        : `needs a package for Linux on ${architecture.name} with a Node from nodejs.org: add --package shoal-${release}+node-linux-${architecture.name}.tar.gz, which 'npm run package -- --node NODE' builds`,
+      `${need.format === 'deb' ? 'has Shoal from a .deb' : `needs a package for Linux on ${need.architecture}`}: add --package ${need.fileName}, which 'npm run release' builds`,
     ];
   const unmet = checkLibraries(facts, chosen);
   return unmet.length > 0 ? unmet : chosen;
@@ -144,32 +156,49 @@ function checkLibraries(facts: SetupFacts, { glibc, libraries = [] }: PackageFac
     .map((name) => `lacks ${name}, which the package needs: install ${LIBRARIES.get(name)}`);
 }
 
-/** Returns the drawbacks of a package. @param isOwn The package is made of the running program and its Node. */
+/** Returns the drawbacks of a package. @param isOwn The user has named no package. */
 export function warnOfPackage(facts: PackageFacts, isOwn: boolean, nowMs: number): string[] {
   const use = isOwn
     ? 'run this command with FOLDER/bin first in PATH; a shoal that contains its Node needs a new package'
     : 'make a new package';
+  const remedy = isOwn && { remedy: 'start Docker or podman on this machine for a complete one' };
   return [
     ...checkNodeSupport(
       facts.nodeMajor,
       nowMs,
       `${use}, with 'npm run package -- --node FOLDER/bin/node'`,
     ),
-    ...nativeProblems(facts.missingParts ?? []).map(formatProblem),
+    ...nativeProblems(facts.missingParts ?? []).map((one) => formatProblem({ ...one, ...remedy })),
   ];
 }
 
 const ENGINE_REMEDIES = {
+  offered: 'repeat this command with --install-engine',
   none: 'install Docker or podman',
   docker: "start Docker with 'systemctl enable --now docker'",
   podman: `switch podman's socket on with '${PODMAN_SOCKET_ON}'`,
 };
 
+/** The engine that each package manager installs: its package, and the unit that opens its socket. */
+const ENGINE_PACKAGES = {
+  'apt-get': { name: 'docker.io', unit: 'docker' },
+  dnf: { name: 'podman', unit: 'podman.socket' },
+} as const;
+export type EnginePackage = (typeof ENGINE_PACKAGES)[keyof typeof ENGINE_PACKAGES];
+
+/** Returns the engine that a host's distribution offers, if the host has none. */
+export function findEnginePackage({ hasEngine, installedEngine, packageManager }: SetupFacts) {
+  if (hasEngine || installedEngine !== 'none') return undefined;
+  return packageManager && ENGINE_PACKAGES[packageManager];
+}
+
 /** Names the hosts that have no socket of an engine, with what each needs. */
 export function warnOfEngines(hosts: readonly SurveyedHost[]): string[] {
-  return Object.entries(ENGINE_REMEDIES).flatMap(([installed, remedy]) => {
+  return Object.entries(ENGINE_REMEDIES).flatMap(([state, remedy]) => {
     const bare = hosts.filter(
-      ({ facts }) => !facts.hasEngine && facts.installedEngine === installed,
+      ({ facts }) =>
+        !facts.hasEngine &&
+        state === (findEnginePackage(facts) ? 'offered' : facts.installedEngine),
     );
     if (bare.length === 0) return [];
     return `no container engine on ${bare.map(({ name }) => name).join(', ')}: only tasks of the image host run there until you ${remedy}`;

@@ -59,7 +59,7 @@ export function parseFacts(text: string) {
     missingLibraries: words('missing-libraries'),
     hasSystemd: has('systemd'),
     hasTun: has('tun'),
-    hasApt: has('apt'),
+    packageManager: has('apt') ? 'apt-get' : has('dnf') ? 'dnf' : undefined,
     /** The socket of an engine exists. */
     hasEngine: has('engine'),
     installedEngine: has('dockerd') ? 'docker' : has('podman') ? 'podman' : 'none',
