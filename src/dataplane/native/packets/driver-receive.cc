@@ -120,7 +120,7 @@ bool Driver::read_port(int index, int frames_max, int* rows, uint32_t* cursor) {
     stats_.at(Stat::PORT_FRAMES_READ) += 1;
     stats_.at(Stat::PORT_BYTES_READ) += frame_length;
     *cursor = offset + frame_length;
-    poller_.on_port_read(index);
+    poller_.on_port_read(index, frame_length);
   }
   return true;
 }
@@ -145,7 +145,7 @@ int Driver::read_underlay() {
     const uint32_t average = std::max(1u, bytes / static_cast<uint32_t>(train_count_));
     const int fitting = static_cast<int>(READ_BYTES_MAX / average);
     trains_per_read_ = std::min(std::max(fitting, TRAINS_PER_READ_MIN), slots_);
-    poller_.on_receiver_read(which);
+    poller_.on_receiver_read(which, average);
   }
   int rows = 0;
   while (has_trains() && add_rows(trains_[next_train_], &rows)) {

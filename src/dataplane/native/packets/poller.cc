@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "../clock.h"
 
@@ -13,17 +14,12 @@ namespace shoal {
 namespace {
 
 constexpr int EVENTS_MAX = 64;
-/** Tags in epoll's data, above the port indexes. */
-constexpr uint32_t WAKE_TAG = 0xffffffff;
-constexpr uint32_t RECEIVER_TAG = 0xfffffff0;
-/** While polling, epoll is checked once in this many calls of `wait`. */
-constexpr uint32_t WAITS_PER_EPOLL = 32;
-/** Idle time after which a descriptor returns to epoll while others are still busy. */
+/** Idle time after which a descriptor returns to epoll, and a bulk transfer counts as ended. */
 constexpr int64_t IDLE_MICROS = 2000;
-/** Upper limit of the poll time, as a multiple of `busy_poll_micros`. */
-constexpr int64_t POLL_TIME_FACTOR_MAX = 5;
-/** Most reads between two sleeps that still look like request and response, not like a stream. */
-constexpr int REQUEST_READS_MAX = 8;
+/** Larger frames and trains belong to a bulk transfer, from which polling only takes processor time. */
+constexpr uint32_t BULK_BYTES = 16 * 1024;
+/** A `sched_yield` that takes longer has let another thread run. */
+constexpr int64_t YIELD_MICROS_MAX = 5;
 
 }  // namespace
 
@@ -48,11 +44,10 @@ bool Poller::watch(int fd, uint32_t tag) {
 }
 
 void Poller::remove_port(int index) {
-  Port& port = (*ports_)[index];
-  if (!port.is_polled) epoll_ctl(epoll_, EPOLL_CTL_DEL, port.fd, nullptr);
-  port.is_polled = false;
-  polled_ports_.erase(std::remove(polled_ports_.begin(), polled_ports_.end(), index),
-                      polled_ports_.end());
+  const uint32_t tag = static_cast<uint32_t>(index);
+  if (!source(tag).is_active) epoll_ctl(epoll_, EPOLL_CTL_DEL, source(tag).fd, nullptr);
+  source(tag).is_active = false;
+  active_tags_.erase(std::remove(active_tags_.begin(), active_tags_.end(), tag), active_tags_.end());
 }
 
 bool Poller::watch_receiver(int which, int fd) {
@@ -60,99 +55,102 @@ bool Poller::watch_receiver(int which, int fd) {
   return watch(fd, RECEIVER_TAG + static_cast<uint32_t>(which));
 }
 
-void Poller::poll_port(int index) {
-  epoll_ctl(epoll_, EPOLL_CTL_DEL, (*ports_)[index].fd, nullptr);
-  (*ports_)[index].is_polled = true;
-  polled_ports_.push_back(index);
-}
-
-void Poller::poll_receiver(int which) {
-  epoll_ctl(epoll_, EPOLL_CTL_DEL, receivers_[which].fd, nullptr);
-  receivers_[which].is_polled = true;
-}
-
-/**
- * Called on the first packet after a sleep. The response to a request takes as long as the peer needs to wake up,
- * which differs a lot between machines; a thread that falls asleep just before it pays for a wake-up with every
- * request. So the poll time grows while packets arrive shortly after it ended, and shrinks otherwise. After a
- * stream it does not grow: there, polling only takes CPU time from the applications.
- */
-void Poller::adapt_poll_time() {
-  const int64_t longest = POLL_TIME_FACTOR_MAX * busy_poll_micros_;
-  const bool was_request = reads_since_sleep_ <= REQUEST_READS_MAX;
-  const bool slept_too_early = was_request && now_micros_ - last_packet_micros_ <= longest;
-  reads_since_sleep_ = 0;
-  poll_micros_ = slept_too_early ? std::min(longest, 2 * poll_micros_)
-                                 : std::max(busy_poll_micros_, poll_micros_ / 2);
+void Poller::on_read(uint32_t tag, uint32_t bytes, BusyPoll* next) {
+  next_ = next;
+  if (bytes > BULK_BYTES) last_bulk_micros_ = now_micros_;
+  Source& read = source(tag);
+  read.last_read_micros = now_micros_;
+  if (read.is_active) return;
+  epoll_ctl(epoll_, EPOLL_CTL_DEL, read.fd, nullptr);
+  read.is_active = true;
+  active_tags_.push_back(tag);
 }
 
 /** Returns idle descriptors to epoll, which reports at once what has arrived in the meantime. */
 void Poller::watch_idle() {
-  // Traffic flows both ways, so while one descriptor is busy the others are polled a little longer.
-  const bool is_idle = now_micros_ - last_packet_micros_ > poll_micros_;
-  const int64_t idle_since = is_idle ? INT64_MAX : now_micros_ - IDLE_MICROS;
-  for (size_t i = 0; i < polled_ports_.size();) {
-    const int index = polled_ports_[i];
-    Port& port = (*ports_)[index];
-    if (port.last_read_micros >= idle_since) {
-      ++i;
-      continue;
-    }
-    port.is_polled = false;
-    watch_port(index);
-    polled_ports_[i] = polled_ports_.back();
-    polled_ports_.pop_back();
-  }
-  for (int which = 0; which < 2; ++which) {
-    Receiver& receiver = receivers_[which];
-    if (!receiver.is_polled || receiver.last_read_micros >= idle_since) continue;
-    receiver.is_polled = false;
-    watch_receiver(which, receiver.fd);
+  for (size_t i = active_tags_.size(); i-- > 0;) {
+    Source& idle = source(active_tags_[i]);
+    if (now_micros_ - idle.last_read_micros <= IDLE_MICROS) continue;
+    idle.is_active = false;
+    watch(idle.fd, active_tags_[i]);
+    active_tags_[i] = active_tags_.back();
+    active_tags_.pop_back();
   }
 }
 
 int Poller::wait(int timeout_millis, bool has_backlog) {
+  watch_idle();
+  ready_ports_.clear();
+  BusyPoll* busy_poll = std::exchange(next_, nullptr);
+  if (has_backlog || now_micros_ - last_bulk_micros_ <= IDLE_MICROS) busy_poll = nullptr;
+  const int64_t start_micros = monotonic_micros();
+  int found = busy_poll == nullptr ? 0 : spin(busy_poll);
+  if (found == 0) found = find_ready(has_backlog ? 0 : timeout_millis);
   now_micros_ = monotonic_micros();
-  if (is_polling()) watch_idle();
-  const bool polling = is_polling();
-  int found = has_backlog ? UNDERLAY_READY : 0;
-  ready_ports_.assign(polled_ports_.begin(), polled_ports_.end());
-  if (!ready_ports_.empty()) found |= PORTS_READY;
-  for (int which = 0; which < 2; ++which) {
-    if (!receivers_[which].is_polled) continue;
-    receiver_ready_[which] = true;
-    found |= UNDERLAY_READY;
-  }
-  // Without yielding, polling would starve the application whose packets it is waiting for.
-  if (polling && !found_packets_) sched_yield();
-  if (!polling || waits_++ % WAITS_PER_EPOLL == 0)
-    found |= wait_for_events(found != 0 || polling ? 0 : timeout_millis);
-  found_packets_ = false;
+  if (busy_poll != nullptr) busy_poll->end_pause(now_micros_ - start_micros);
+  if (has_backlog) found |= UNDERLAY_READY;
   // Control messages are handled at this interval even under full load.
   if (now_micros_ - last_woken_micros_ >= int64_t{timeout_millis} * 1000) found |= WOKEN;
   if ((found & WOKEN) != 0) last_woken_micros_ = now_micros_;
   return found;
 }
 
-int Poller::wait_for_events(int timeout_millis) {
-  epoll_event events[EVENTS_MAX];
-  const int count = epoll_wait(epoll_, events, EVENTS_MAX, timeout_millis);
-  if (timeout_millis != 0) now_micros_ = monotonic_micros();
-  int found = 0;
-  for (int i = 0; i < count; ++i) {
-    const uint32_t tag = events[i].data.u32;
-    if (tag == WAKE_TAG) {
-      uint64_t value;
-      if (::read(wake_fd_, &value, sizeof value) > 0) found |= WOKEN;
-    } else if (tag >= RECEIVER_TAG) {
-      receiver_ready_[tag - RECEIVER_TAG] = true;
-      found |= UNDERLAY_READY;
-    } else {
-      ready_ports_.push_back(static_cast<int>(tag));
-      found |= PORTS_READY;
-    }
+/** Polls for as long as `busy_poll` allows, and tells it the outcome. @returns 0 if nothing is ready. */
+int Poller::spin(BusyPoll* busy_poll) {
+  const int64_t poll_micros = busy_poll->begin_pause();
+  if (poll_micros == 0) return 0;
+  int found = find_ready(0);
+  if (found != 0) return found;
+  const int64_t end_micros = monotonic_micros() + poll_micros;
+  bool was_displaced = false;
+  for (int64_t now = 0; found == 0 && now < end_micros;) {
+    const int64_t before = monotonic_micros();
+    sched_yield();
+    now = monotonic_micros();
+    was_displaced = now - before > YIELD_MICROS_MAX;
+    found = find_ready(0);
+  }
+  // A packet right after another thread's turn would have come sooner, or been read sooner, without polling.
+  if (found == 0 || was_displaced) {
+    busy_poll->on_failure();
+  } else {
+    busy_poll->on_success();
   }
   return found;
+}
+
+int Poller::find_ready(int timeout_millis) {
+  if (active_tags_.empty()) return find_ready_in_epoll(timeout_millis);
+  polled_.clear();
+  for (const uint32_t tag : active_tags_) polled_.push_back({source(tag).fd, POLLIN, 0});
+  polled_.push_back({epoll_, POLLIN, 0});
+  if (poll(polled_.data(), polled_.size(), timeout_millis) <= 0) return 0;
+  int found = polled_.back().revents == 0 ? 0 : find_ready_in_epoll(0);
+  for (size_t i = 0; i < active_tags_.size(); ++i)
+    if (polled_[i].revents != 0) found |= mark_ready(active_tags_[i]);
+  return found;
+}
+
+int Poller::find_ready_in_epoll(int timeout_millis) {
+  epoll_event events[EVENTS_MAX];
+  const int count = epoll_wait(epoll_, events, EVENTS_MAX, timeout_millis);
+  int found = 0;
+  for (int i = 0; i < count; ++i) found |= mark_ready(events[i].data.u32);
+  return found;
+}
+
+/** @returns The descriptor's bit in the result of `wait`. */
+int Poller::mark_ready(uint32_t tag) {
+  if (tag == WAKE_TAG) {
+    uint64_t value;
+    return ::read(wake_fd_, &value, sizeof value) > 0 ? WOKEN : 0;
+  }
+  if (tag >= RECEIVER_TAG) {
+    receiver_ready_[tag - RECEIVER_TAG] = true;
+    return UNDERLAY_READY;
+  }
+  ready_ports_.push_back(static_cast<int>(tag));
+  return PORTS_READY;
 }
 
 }  // namespace shoal

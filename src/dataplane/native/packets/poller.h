@@ -1,8 +1,12 @@
-// Finds the descriptors to read: by epoll while traffic is light, by busy polling while it is heavy.
+// Finds the descriptors to read: by sleeping until one is ready, or by busy polling where that has paid.
 #pragma once
+
+#include <poll.h>
 
 #include <cstdint>
 #include <vector>
+
+#include "busy-poll.h"
 
 namespace shoal {
 
@@ -11,24 +15,28 @@ constexpr int PORTS_READY = 1;
 constexpr int UNDERLAY_READY = 2;
 constexpr int WOKEN = 4;
 
-/** A TAP. */
-struct Port {
+/** A descriptor that delivers packets. */
+struct Source {
   int fd = -1;
-  bool accepts_udp_gso = true;
-  /** Read without being reported by epoll. */
-  bool is_polled = false;
+  /** Watched by poll(2) instead of epoll. */
+  bool is_active = false;
   int64_t last_read_micros = 0;
 };
 
+/** A TAP. */
+struct Port : Source {
+  bool accepts_udp_gso = true;
+};
+
 /**
- * A descriptor that delivered a packet is taken out of epoll and polled until it has been idle for a while: the
- * kernel runs epoll's callback for every single packet of a watched descriptor.
+ * A descriptor that delivered a packet is taken out of epoll until it has been idle for a while: the kernel runs
+ * epoll's callback for every single packet of a watched descriptor.
  */
 class Poller {
  public:
-  /** @param busy_poll_micros 0: epoll only. */
+  /** @param busy_poll_micros 0: no busy polling. */
   Poller(std::vector<Port>* ports, int64_t busy_poll_micros)
-      : ports_(ports), busy_poll_micros_(busy_poll_micros), poll_micros_(busy_poll_micros) {}
+      : ports_(ports), after_port_(busy_poll_micros), after_receiver_(busy_poll_micros) {}
   ~Poller();
   Poller(const Poller&) = delete;
 
@@ -40,7 +48,7 @@ class Poller {
   /** @param which 0: IPv4, 1: IPv6. */
   bool watch_receiver(int which, int fd);
 
-  /** Sleeps until a descriptor is ready or `timeout_millis` have passed; does not sleep while polling. */
+  /** Waits until a descriptor is ready or `timeout_millis` have passed. With a backlog it does not wait. */
   int wait(int timeout_millis, bool has_backlog);
 
   /** An eventfd that ends `wait` with `WOKEN`. */
@@ -49,62 +57,47 @@ class Poller {
   bool* receiver_ready() { return receiver_ready_; }
 
   /** Records that a port delivered a frame. */
-  void on_port_read(int index) {
-    Port& port = (*ports_)[index];
-    on_packet();
-    port.last_read_micros = now_micros_;
-    if (!port.is_polled && busy_poll_micros_ != 0) poll_port(index);
+  void on_port_read(int index, uint32_t bytes) {
+    on_read(static_cast<uint32_t>(index), bytes, &after_port_);
   }
 
-  /** Records that a receiver delivered datagrams. */
-  void on_receiver_read(int which) {
-    on_packet();
-    receivers_[which].last_read_micros = now_micros_;
-    if (!receivers_[which].is_polled && busy_poll_micros_ != 0) poll_receiver(which);
+  /** Records that a receiver delivered datagrams or trains of this average size. */
+  void on_receiver_read(int which, uint32_t bytes) {
+    on_read(RECEIVER_TAG + static_cast<uint32_t>(which), bytes, &after_receiver_);
   }
 
  private:
-  struct Receiver {
-    int fd = -1;
-    bool is_polled = false;
-    int64_t last_read_micros = 0;
-  };
+  /** Tags of descriptors, above the port indexes. */
+  static constexpr uint32_t WAKE_TAG = 0xffffffff;
+  static constexpr uint32_t RECEIVER_TAG = 0xfffffff0;
 
-  void on_packet() {
-    ++reads_since_sleep_;
-    if (busy_poll_micros_ != 0 && !is_polling()) adapt_poll_time();
-    last_packet_micros_ = now_micros_;
-    found_packets_ = true;
+  Source& source(uint32_t tag) {
+    return tag >= RECEIVER_TAG ? receivers_[tag - RECEIVER_TAG] : (*ports_)[tag];
   }
-
-  bool is_polling() const {
-    return !polled_ports_.empty() || receivers_[0].is_polled || receivers_[1].is_polled;
-  }
+  void on_read(uint32_t tag, uint32_t bytes, BusyPoll* next);
   bool watch(int fd, uint32_t tag);
-  void poll_port(int index);
-  void poll_receiver(int which);
-  void adapt_poll_time();
   void watch_idle();
-  int wait_for_events(int timeout_millis);
+  int spin(BusyPoll* busy_poll);
+  int find_ready(int timeout_millis);
+  int find_ready_in_epoll(int timeout_millis);
+  int mark_ready(uint32_t tag);
 
   std::vector<Port>* ports_;
-  const int64_t busy_poll_micros_;
-  /** Time to keep polling after the last packet: `busy_poll_micros_`, extended by `adapt_poll_time`. */
-  int64_t poll_micros_;
+  /** The answer to a port's frame comes from another node, and the answer to a datagram from a local application. */
+  BusyPoll after_port_, after_receiver_;
+  /** One of the two, by the last read since the last `wait`; null without a read. */
+  BusyPoll* next_ = nullptr;
   int epoll_ = -1;
   int wake_fd_ = -1;
-  Receiver receivers_[2];
-  std::vector<int> polled_ports_;
+  Source receivers_[2];
+  std::vector<uint32_t> active_tags_;
+  std::vector<pollfd> polled_;
   std::vector<int> ready_ports_;
   bool receiver_ready_[2] = {false, false};
-  /** Read once per `wait`. */
+  /** The end of the last `wait`. */
   int64_t now_micros_ = 0;
-  int64_t last_packet_micros_ = 0;
+  int64_t last_bulk_micros_ = 0;
   int64_t last_woken_micros_ = 0;
-  int reads_since_sleep_ = 0;
-  /** Packets were read since the last `wait`. */
-  bool found_packets_ = false;
-  uint32_t waits_ = 0;
 };
 
 }  // namespace shoal
