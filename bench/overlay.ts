@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { bareCipher } from './overlay/cipher.js';
+import { bareCipher, CIPHERS, isCipher } from './overlay/cipher.js';
 import {
   idlePercent,
   LOADS,
@@ -69,6 +69,7 @@ Needs root, iperf3, ethtool and gcc.
                       kernel-nft          the kernel's vxlan with the same rules in nftables, and conntrack
                       wireguard-go,nebula the programs of these names on the PATH
                       cipher              Shoal's cipher without I/O, the limit of encrypted TCP
+                      cipher-openssl      the same by this Node's OpenSSL, even if the processor has VAES
                       other-PATH          one of Shoal's paths with the build of --other
                     A path whose program is missing is skipped.
   --other DIR       a built checkout of another version; the default paths gain other-kernel-path and
@@ -107,7 +108,7 @@ const PATHS = [
   'kernel',
   'kernel-nft',
   ...Object.keys(VPNS),
-  'cipher',
+  ...CIPHERS,
   ...SHOAL_NAMES,
   ...SHOAL_NAMES.map((name) => `${OTHER}${name}`),
 ];
@@ -168,7 +169,7 @@ function transportOf(path: string) {
 
 function toolsOf(path: string): readonly Tool[] {
   if (isVpn(path)) return VPNS[path].tools;
-  if (path === 'cipher') return ['c++'];
+  if (isCipher(path)) return ['c++'];
   if (path === 'kernel-nft') return ['nft'];
   return (transportOf(path) ?? 'vxlan') === 'vxlan' ? [] : ['nft'];
 }
@@ -286,7 +287,7 @@ async function main(): Promise<number> {
   try {
     const shoal = { dir, agentFlags: options.agentFlags, build: options.other };
     for (const [i, name] of pathNames.entries())
-      if (name === 'cipher') ciphers.push(bareCipher(dir));
+      if (isCipher(name)) ciphers.push(bareCipher(name, dir));
       else if (!signal.aborted) paths.push(await openPath(name, `${prefix}-${i}`, shoal));
     const endpoints = 1 + MULTICAST_RECEIVERS;
     for (const [i, name] of groupNames.entries())

@@ -8,16 +8,18 @@
 /** The datagrams of one super-frame. */
 constexpr uint32_t BATCH = 46;
 
+extern "C" bool has_vector_code() { return shoal::Cipher::has_vector_code(); }
+
 /**
  * Encrypts and decrypts datagrams of `text_bytes` for `seconds`, and writes the seconds that each
  * took per datagram to `result`. Returns false if the cipher fails.
  */
-extern "C" bool time_cipher(uint32_t text_bytes, double seconds, double result[2]) {
+extern "C" bool time_cipher(bool uses_vectors, uint32_t text_bytes, double seconds,
+                            double result[2]) {
   using Clock = std::chrono::steady_clock;
   using namespace shoal;
   if (!Cipher::is_available()) return false;
   const EncryptionKey key = {};
-  const bool uses_vectors = Cipher::has_vector_code();
   Cipher sender(key, true, uses_vectors), receiver(key, false, uses_vectors);
   const uint32_t length = text_bytes + ENCRYPTION_BYTES;
   std::vector<uint8_t> datagrams(BATCH * length);

@@ -14,18 +14,27 @@ const SOURCES = [
   'src/dataplane/native/packets/vector-gcm.cc',
 ];
 
+/** `cipher` is what the addon chooses on this processor, and `cipher-openssl` always the OpenSSL of this Node. */
+export const CIPHERS = ['cipher', 'cipher-openssl'] as const;
+type CipherName = (typeof CIPHERS)[number];
+
+export const isCipher = (path: string): path is CipherName => CIPHERS.some((name) => name === path);
+
 /** The limit of an encrypted path: sender and receiver have a core each, and do nothing but run the cipher. */
-export function bareCipher(dir: string) {
-  const library = join(dir, 'cipher.so');
+export function bareCipher(name: CipherName, dir: string) {
+  const library = join(dir, `${name}.so`);
   const sources = SOURCES.map((path) => join(packageRoot(), path));
   run('c++', '-std=c++17', '-O3', '-fPIC', '-shared', ...sources, '-o', library);
-  const timeCipher = koffi.load(library).func('bool time_cipher(uint32_t, double, double *)');
+  const loaded = koffi.load(library);
+  const timeCipher = loaded.func('bool time_cipher(bool, uint32_t, double, double *)');
+  const usesVectors = name === 'cipher' && loaded.func('bool has_vector_code()')() === true;
+  const code = usesVectors ? 'own vector code' : `OpenSSL ${process.versions.openssl}`;
   return {
-    name: 'cipher',
-    title: 'bare cipher',
+    name,
+    title: `bare ${name}, ${code}`,
     measure(seconds: number): Partial<Round> {
       const times = new Float64Array(2);
-      if (!timeCipher(TEXT_BYTES, seconds, times))
+      if (!timeCipher(usesVectors, TEXT_BYTES, seconds, times))
         throw new Error("the cipher does not work with this Node's OpenSSL");
       const [encrypting = 0, decrypting = 0] = times;
       return {

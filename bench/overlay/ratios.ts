@@ -20,11 +20,12 @@ const BASELINES: Readonly<Record<string, readonly string[]>> = {
   native: ['kernel'],
   'native-sealed': ['native'],
   portable: ['kernel'],
+  'cipher-openssl': ['cipher'],
   nat: ['kernel-path-sealed'],
   'nat-sealed': ['kernel-path-sealed'],
   relay: ['kernel-path-sealed'],
   'relay-sealed': ['kernel-path-sealed'],
-} satisfies Record<ShoalPathName | 'kernel-nft', readonly string[]>;
+} satisfies Record<ShoalPathName | 'kernel-nft' | 'cipher-openssl', readonly string[]>;
 
 /** Metrics in the JSON's `ratios`. */
 const RATIOS = [

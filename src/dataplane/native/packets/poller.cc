@@ -47,7 +47,8 @@ void Poller::remove_port(int index) {
   const uint32_t tag = static_cast<uint32_t>(index);
   if (!source(tag).is_active) epoll_ctl(epoll_, EPOLL_CTL_DEL, source(tag).fd, nullptr);
   source(tag).is_active = false;
-  active_tags_.erase(std::remove(active_tags_.begin(), active_tags_.end(), tag), active_tags_.end());
+  active_tags_.erase(std::remove(active_tags_.begin(), active_tags_.end(), tag),
+                     active_tags_.end());
 }
 
 bool Poller::watch_receiver(int which, int fd) {
