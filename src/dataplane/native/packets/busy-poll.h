@@ -26,17 +26,20 @@ class BusyPoll {
   void end_pause(int64_t pause_micros) { was_short_ = pause_micros <= FACTOR_MAX * micros_; }
 
   /** A failure costs several times what a success saves, and weighs as much as five of them. */
-  void on_success() { skips_ = skips_ * 7 / 8; }
-  void on_failure() { skips_left_ = skips_ = std::min(2 * skips_ + 1, SKIPS_MAX); }
+  void on_success() { skips_ *= 7.0 / 8; }
+  void on_failure() {
+    skips_ = std::min(2 * skips_ + 1, SKIPS_MAX);
+    skips_left_ = static_cast<int>(skips_);
+  }
 
  private:
   static constexpr int64_t FACTOR_MAX = 5;
   /** Polls that keep failing stay far below the 99th percentile of the latency. */
-  static constexpr int SKIPS_MAX = 1023;
+  static constexpr double SKIPS_MAX = 1023;
 
   const int64_t micros_;
   bool was_short_ = false;
-  int skips_ = 0;
+  double skips_ = 0;
   int skips_left_ = 0;
 };
 
