@@ -53,12 +53,69 @@ t.test('links lead to files and headings that exist', async (t) => {
   t.strictSame(listAnchors("## Find `it`: the host's way\nText"), ['find-it-the-hosts-way']);
 });
 
-t.test("the README's table leads to every page of docs", async (t) => {
-  const readme = read('README.md');
-  const missing = pages
-    .map(({ path }) => path)
-    .filter((path) => dirname(path) === 'docs' && !readme.includes(`](${path})`));
-  t.strictSame(missing, []);
+/** Returns the files to which a text in this folder links. */
+const listTargets = (folder: string, text: string) =>
+  Array.from(text.matchAll(/\]\(([^#:)]+)[#)]/g), ([, file = '']) => join(folder, file));
+const manual = pages.filter(({ path }) => path.startsWith('docs/'));
+const contents = read('docs/README.md');
+
+t.test('the contents list each page once, and the index each decision', async (t) => {
+  const listed = [
+    'docs/README.md',
+    ...listTargets('docs', contents).filter((path) => path.startsWith('docs/')),
+    ...listTargets('docs/adr', read('docs/adr/README.md')),
+  ];
+  t.strictSame(listed.sort(), manual.map(({ path }) => path).sort());
+});
+
+/** Counts as `wc -w` does, so code and the bars of tables count too. */
+const countWords = (path: string) => read(path).match(/\S+/g)?.length ?? 0;
+
+t.test('the README and the guides stay short', async (t) => {
+  t.ok(countWords('README.md') <= 700, `README.md has ${countWords('README.md')} words`);
+  const guides = listTargets('docs', contents.slice(0, contents.indexOf('\n## Reference\n')));
+  t.ok(guides.length > 20, 'guides are found');
+  for (const path of guides)
+    t.ok(countWords(path) <= 1_600, `${path} has ${countWords(path)} words`);
+  const total = guides.reduce((sum, path) => sum + countWords(path), 0);
+  t.ok(total <= 24_000, `the guides have ${total} words`);
+});
+
+t.test("of the users' pages, only one speaks of older releases", async (t) => {
+  const OLDER =
+    /\b(?:[Rr]eleases?|Shoal|nodes? of|agents? of) 0\.\d\b(?!\.| ?(?:s\b|%))|[Ff]eature level \d/;
+  // The benchmarks compare with older releases, and the help of a command is quoted as it is.
+  const exempt =
+    /^docs\/(?:compatibility\.md|benchmarks\.md|reference\/commands\.md|adr\/|internals\/)/;
+  const found = manual
+    .filter(({ path }) => !exempt.test(path))
+    .flatMap(({ path, text }) => OLDER.exec(text)?.map((words) => `${path}: ${words}`) ?? []);
+  t.strictSame(found, []);
+  t.match(read('docs/compatibility.md'), OLDER);
+});
+
+t.test('the pages that programs and packages name keep their places', async (t) => {
+  // Released agents print the second in a remedy, and released alert rules name the first.
+  const released = { 'docs/problems.md': '## Codes', 'docs/scale.md': 'create --ingress --subnet' };
+  for (const [path, subject] of Object.entries(released)) t.match(read(path), subject, path);
+
+  const named = ['src', 'packaging', 'scripts']
+    .flatMap((folder) => readdirSync(join(root, folder), { recursive: true, withFileTypes: true }))
+    .filter((entry) => entry.isFile())
+    .flatMap((entry) => [
+      ...readFileSync(join(entry.parentPath, entry.name), 'utf8').matchAll(
+        /\b(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g,
+      ),
+    ]);
+  t.ok(named.length > 20, 'names are found');
+  const broken = named.filter(([, path, anchor]) => {
+    const page = pages.find((one) => one.path === path);
+    return !page || (anchor !== undefined && !listAnchors(page.prose).includes(anchor));
+  });
+  t.strictSame(
+    broken.map(([link]) => link),
+    [],
+  );
 });
 
 t.test('source files that the pages name exist', async (t) => {

@@ -389,7 +389,9 @@ t.test('an exported name has one meaning', async (t) => {
 });
 
 t.test('decision records are numbered consecutively', async (t) => {
-  const decisions = readdirSync(join(root, 'docs/adr')).sort();
+  const decisions = readdirSync(join(root, 'docs/adr'))
+    .filter((name) => name !== 'README.md')
+    .sort();
   for (const [index, name] of decisions.entries()) {
     t.match(name, /^\d{4}-[a-z0-9-]+\.md$/, name);
     t.equal(Number(name.slice(0, 4)), index + 1, `number of ${name}`);

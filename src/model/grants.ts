@@ -1,4 +1,4 @@
-/** What an admin can allow a deployer beyond its stacks. docs/access.md explains each kind. */
+/** What an admin can allow a deployer beyond its stacks. docs/reference/access.md explains each kind. */
 
 /** The form of each kind's name, or an empty text for a kind without one. */
 const GRANT_KINDS = {

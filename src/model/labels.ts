@@ -116,7 +116,7 @@ const ROUTE = { ...CHECK, level: ROUTE_LEVEL, isAppliedByProxy: true } as const;
 const ACME = { scopes: ['swarm'], refusedOn: ['swarm'], isKernelCapable: true, level: 8 } as const;
 const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, syntax: TEXT } as const;
 
-/** Every `shoal.*` label. A test compares the manual's tables with it. */
+/** Every `shoal.*` label. `npm run docs` writes the manual's tables from it. */
 export const LABELS = {
   'shoal.balance': {
     ...BALANCING,

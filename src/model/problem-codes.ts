@@ -118,7 +118,7 @@ export type ProblemCode = keyof typeof PROBLEMS;
 export const PROBLEM_CODES = Object.keys(PROBLEMS) as readonly ProblemCode[];
 export const isProblemCode = (text: string): text is ProblemCode => Object.hasOwn(PROBLEMS, text);
 
-/** The usual severities of the causes that only `shoal doctor` finds. docs/troubleshoot.md describes them. */
+/** The usual severities of the causes that only `shoal doctor` finds. docs/problems.md describes them. */
 const PROBE_CAUSES = {
   port_blocked: { severity: 'failure' },
   published_port_blocked: { severity: 'warning' },

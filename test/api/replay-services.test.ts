@@ -15,7 +15,7 @@ import {
 
 /**
  * Replays a CLI's recorded requests about services and tasks with the objects that the engine had. The
- * answers must equal the engine's in every field. docs/compatibility.md lists the remaining
+ * answers must equal the engine's in every field. docs/reference/docker.md lists the remaining
  * differences.
  */
 

@@ -1,5 +1,5 @@
 // The same scenarios for every executor of services: VIP and published port, TCP and UDP, IPv4 and IPv6. Where the
-// executors differ, the table in docs/services.md has a row.
+// executors differ, the table in docs/internals/data-path.md has a row.
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';

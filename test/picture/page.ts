@@ -1,4 +1,4 @@
-/** `npm run picture` breaks a lab in two ways, and saves its status page as the README's picture. */
+/** `npm run picture` breaks a lab in two ways, and saves its status page as the picture of docs/monitor.md. */
 import { join } from 'node:path';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { openBrowser, serveUi } from '../e2e/support/browser.js';

@@ -1,20 +1,18 @@
 import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import type { Route } from '../../src/api/index.js';
 import { skipUnless } from '../e2e/support/lab.js';
-import { listRoutes, replaceTable } from './tables.js';
+import { updateLimits } from './limits.js';
+import { listProblems, listRoutes, replaceTable, UNDESCRIBED } from './tables.js';
 
-t.test(
-  'the tables of options, metrics and routes are current',
-  { skip: skipUnless() },
-  async (t) => {
-    const program = fileURLToPath(new URL('update.ts', import.meta.url));
-    const args = [...process.execArgv, program, '--check'];
-    const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
-    t.equal(status, 0, stderr.trim() || "'npm run docs' would change nothing");
-  },
-);
+t.test('the generated references are current', { skip: skipUnless() }, async (t) => {
+  const program = fileURLToPath(new URL('update.ts', import.meta.url));
+  const args = [...process.execArgv, program, '--check'];
+  const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+  t.equal(status, 0, stderr.trim() || "'npm run docs' would change nothing");
+});
 
 t.test('an update keeps descriptions, marks new routes and drops removed ones', async (t) => {
   const page = (...rows: string[]) =>
@@ -40,4 +38,16 @@ t.test('an update keeps descriptions, marks new routes and drops removed ones', 
       '| `POST /reload` | admin | no | UNDESCRIBED |',
     ),
   );
+});
+
+t.test("an update corrects a problem's severity, keeps its text and marks new codes", async (t) => {
+  const [, first, second] = listProblems('| `swarm_state` | note | The node is locked. |');
+  t.strictSame(first, ['`swarm_state`', 'failure', 'The node is locked.']);
+  t.equal(second?.[2], UNDESCRIBED);
+});
+
+t.test('an update corrects a limit, and misses a row that is gone', async (t) => {
+  const page = readFileSync('docs/reference/limits.md', 'utf8');
+  t.equal(updateLimits(page.replace(/^\| nodes \|.*/m, '| nodes | 3 |')), page);
+  t.throws(() => updateLimits(page.replace('| nodes |', '| hosts |')), /a row 'nodes'/);
 });

@@ -3,26 +3,34 @@
 import type { Option } from 'commander';
 import { findAgentRule } from '../../src/api/core/route-table.js';
 import { SHOAL_PREFIX } from '../../src/api/index.js';
+import { PROBLEM_CODES, PROBLEMS } from '../../src/model/problem-codes.js';
 import type { AgentSurface } from './agent-surface.js';
 
 const BEGIN = '<!-- The table below is updated by `npm run docs`. -->\n';
 const END = '<!-- End of the table. -->';
 
-/** A new route has this description until its author writes one into the page. */
+/** A new route or problem has this description until its author writes one into the page. */
 export const UNDESCRIBED = 'UNDESCRIBED';
 
-const code = (text: string) => `\`${text}\``;
+export const code = (text: string) => `\`${text}\``;
 const codeFlags = (text: string) =>
   text.replace(/(?<![\w`-])--[a-z-]+|\bshoal\.[a-z.-]*[a-z]/g, code);
 
-/** Returns the page with a new table between its markers. */
-export function replaceTable(page: string, [head = [], ...rows]: readonly string[][]): string {
-  const [begin, end] = [page.indexOf(BEGIN), page.indexOf(END)];
-  if (begin < 0 || end < begin) throw new Error(`the page must contain ${BEGIN}and then ${END}`);
+export function formatTable([head = [], ...rows]: readonly string[][]): string {
   const format = (cells: readonly string[]) =>
     `| ${cells.map((cell) => cell.replace(/(?<!\\)\|/g, '\\|')).join(' | ')} |`;
-  const lines = [format(head), `|${'---|'.repeat(head.length)}`, ...rows.map(format)];
-  return `${page.slice(0, begin)}${BEGIN}\n${lines.join('\n')}\n\n${page.slice(end)}`;
+  return [format(head), `|${'---|'.repeat(head.length)}`, ...rows.map(format)].join('\n');
+}
+
+/** Returns the page with a new text between its markers. */
+export function replaceGenerated(page: string, text: string): string {
+  const [begin, end] = [page.indexOf(BEGIN), page.indexOf(END)];
+  if (begin < 0 || end < begin) throw new Error(`the page must contain ${BEGIN}and then ${END}`);
+  return `${page.slice(0, begin)}${BEGIN}\n${text}\n\n${page.slice(end)}`;
+}
+
+export function replaceTable(page: string, rows: readonly string[][]): string {
+  return replaceGenerated(page, formatTable(rows));
 }
 
 export function listOptions(options: readonly Option[]): string[][] {
@@ -65,4 +73,16 @@ export function listRoutes({ routes }: AgentSurface, page: string): string[][] {
       ];
     });
   return [['route', 'least role', 'open to other nodes', 'what it does'], ...rows];
+}
+
+/** The code has the order and the severities. The descriptions are taken from the page's present table. */
+export function listProblems(page: string): string[][] {
+  const present = page.matchAll(/^\| `(\w+)` \| (?:failure|warning|note) \| (.*) \|$/gm);
+  const descriptions = new Map(Array.from(present, ([, name, text = '']) => [name, text]));
+  const rows = PROBLEM_CODES.map((name) => [
+    code(name),
+    PROBLEMS[name].severity,
+    descriptions.get(name) ?? UNDESCRIBED,
+  ]);
+  return [['code', 'severity', 'the problem is listed when'], ...rows];
 }

@@ -1,5 +1,5 @@
 /**
- * `npm run docs` brings the manual's tables of agent options, metrics and routes up to date with the code. With
+ * `npm run docs` brings the manual's generated references up to date with the code. With
  * `--check` it writes nothing. It exits with 1, and says what to do, if a page is left out of date.
  */
 
@@ -9,24 +9,42 @@ import { Command } from 'commander';
 import { addAgentFlags } from '../../src/agent/command.js';
 import { AGENT_RULES } from '../../src/api/core/route-table.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { makeProgram } from '../../src/cli/program.js';
 import { readAgentSurface } from './agent-surface.js';
-import { listMetrics, listOptions, listRoutes, replaceTable, UNDESCRIBED } from './tables.js';
+import { describeCommands } from './commands.js';
+import { describeLabels } from './labels.js';
+import { updateLimits } from './limits.js';
+import {
+  listMetrics,
+  listOptions,
+  listProblems,
+  listRoutes,
+  replaceGenerated,
+  replaceTable,
+  UNDESCRIBED,
+} from './tables.js';
 
 /** @returns What is left to do, in one sentence each. */
 async function update(isCheck: boolean): Promise<string[]> {
   const surface = await readAgentSurface();
-  const tables: Readonly<Record<string, (page: string) => string[][]>> = {
-    'docs/reference/options.md': () => listOptions(addAgentFlags(new Command()).options),
-    'docs/reference/metrics.md': () => listMetrics(surface),
-    'docs/reference/api.md': (page) => listRoutes(surface, page),
+  const program = await makeProgram(['help', 'agent']);
+  const pages: Readonly<Record<string, (page: string) => string>> = {
+    'docs/reference/commands.md': (page) => replaceGenerated(page, describeCommands(program)),
+    'docs/reference/labels.md': (page) => replaceGenerated(page, describeLabels()),
+    'docs/reference/options.md': (page) =>
+      replaceTable(page, listOptions(addAgentFlags(new Command()).options)),
+    'docs/problems.md': (page) => replaceTable(page, listProblems(page)),
+    'docs/reference/metrics.md': (page) => replaceTable(page, listMetrics(surface)),
+    'docs/reference/api.md': (page) => replaceTable(page, listRoutes(surface, page)),
+    'docs/reference/limits.md': updateLimits,
   };
   const served = new Set(surface.routes.map(({ method, path }) => `${method} ${path}`));
   const stale = Object.keys(AGENT_RULES).filter((name) => !served.has(name));
   if (stale.length > 0) return [`the table of roles has rows without a route: ${stale.join(', ')}`];
-  return Object.entries(tables).flatMap(([name, list]) => {
+  return Object.entries(pages).flatMap(([name, render]) => {
     const path = join(packageRoot(), name);
     const before = readFileSync(path, 'utf8');
-    const after = replaceTable(before, list(before));
+    const after = render(before);
     if (after !== before && isCheck) return `${name} differs from the code: run 'npm run docs'`;
     if (after !== before) writeFileSync(path, after);
     return after.includes(UNDESCRIBED) ? `${name} has a new row: replace ${UNDESCRIBED} in it` : [];

@@ -12,7 +12,7 @@ const DAMAGE_CODES = [
   'CONTROL_STORE_CORRUPT',
 ];
 
-/** Returns `undefined` if the error is not about a damaged file. docs/nodes.md has the procedures. */
+/** Returns `undefined` if the error is not about a damaged file. docs/reference/nodes.md has the procedures. */
 export function describeDamage(error: unknown, isManager: boolean): DetectedProblem | undefined {
   if (!(error instanceof AgentError) || !DAMAGE_CODES.includes(error.code)) return undefined;
   const detail: { path?: string; file?: string; damage?: string } = error.detail;

@@ -1,6 +1,6 @@
 /**
  * The rules of flows to services. The executors `kernel`, `vtep` and `proxy` apply them and have none of their own.
- * Where they differ, the reason is here, and the difference is in the table of docs/services.md.
+ * Where they differ, the reason is here, and the difference is in docs/internals/data-path.md.
  */
 import type { Access } from '../../model/access-labels.js';
 import type { Ticket } from './balance/backend-set.js';

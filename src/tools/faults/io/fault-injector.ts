@@ -1,6 +1,6 @@
 /**
  * The process that carries out a node's faults. The agent starts it in the data directory. It outlives the agent, and
- * exits after the last fault. If it dies, the kernel ends its faults (docs/faults.md).
+ * exits after the last fault. If it dies, the kernel ends its faults (docs/reference/faults.md).
  */
 import type { KeyObject } from 'node:crypto';
 import { rmSync, statSync } from 'node:fs';

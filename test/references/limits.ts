@@ -1,0 +1,42 @@
+/** Writes the limits that the code exports into their rows of the manual's page of limits. */
+
+import { EVENTS_KEPT_MAX } from '../../src/api/io/events.js';
+import { BODY_BYTES_MAX } from '../../src/api/io/http.js';
+import { CREDENTIALS_MAX } from '../../src/control/store/core/decide-credential.js';
+import { NETWORKS_MAX } from '../../src/control/store/core/decide-network.js';
+import { NODES_MAX } from '../../src/control/store/core/decide-node.js';
+import { ATTACHMENTS_PER_NODE_MAX, TASKS_MAX } from '../../src/control/store/core/limits.js';
+import { VIPS_MAX } from '../../src/dataplane/overlay/core/tables.js';
+import { PREFERENCES_MAX } from '../../src/model/constraint.js';
+import { NAMED_DEVICES_MAX } from '../../src/model/devices.js';
+import { SWARM_ADDRESSES_MAX } from '../../src/model/floating-addresses.js';
+import { RULES_MAX } from '../../src/model/policy-rules.js';
+import { NODE_TASKS_MAX, PUBLISHED_PORTS_MAX } from '../../src/model/service-model.js';
+
+/** The key is the first cell of the row. */
+const FIGURES: Readonly<Record<string, number>> = {
+  nodes: NODES_MAX,
+  'replicas of all services, with the completions of jobs': TASKS_MAX,
+  networks: NETWORKS_MAX,
+  'floating addresses': SWARM_ADDRESSES_MAX,
+  'devices that services name': NAMED_DEVICES_MAX,
+  'ssh keys and client certificates': CREDENTIALS_MAX,
+  'placement preferences': PREFERENCES_MAX,
+  'rules in one label of network policy': RULES_MAX,
+  tasks: NODE_TASKS_MAX,
+  'published ports, in both modes': PUBLISHED_PORTS_MAX,
+  'attachments, with those of tasks': ATTACHMENTS_PER_NODE_MAX,
+  'virtual IPs that it knows': VIPS_MAX,
+  "bytes of a request's body": BODY_BYTES_MAX,
+  'events that `docker events` replays': EVENTS_KEPT_MAX,
+};
+
+export function updateLimits(page: string): string {
+  const lines = page.split('\n');
+  for (const [what, figure] of Object.entries(FIGURES)) {
+    const row = lines.findIndex((line) => line.startsWith(`| ${what} |`));
+    if (row < 0) throw new Error(`the page of limits must have a row '${what}'`);
+    lines[row] = `| ${what} | ${figure.toLocaleString('en-US')} |`;
+  }
+  return lines.join('\n');
+}
