@@ -1,0 +1,46 @@
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { packageRoot } from '../../../src/base/io/package-root.js';
+import { loadCompose, toStack } from '../../../src/cli/compose/load.js';
+import { labelWarnings } from '../../../src/model/label-problems.js';
+import type { Labels } from '../../../src/model/swarm-model.js';
+
+const folder = t.testdir({});
+const SERVICE = 'services:\n  web:\n    image: nginx\n';
+
+/** Completes an example that shows only a part of a file. Returns `undefined` for YAML of another kind. */
+function completeFile(block: string): string | undefined {
+  if (/^(?:#.*\n)*services:/.test(block))
+    return /\b(?:image|build):/.test(block) ? block : undefined;
+  if (block.startsWith('        ')) return `${SERVICE}    deploy:\n      labels:\n${block}`;
+  return /^(?: {4}\w|networks:)/.test(block) ? SERVICE + block : undefined;
+}
+
+function listWarnings(text: string): string[] {
+  const path = join(folder, 'compose.yml');
+  writeFileSync(path, text);
+  for (const [, name = ''] of text.matchAll(/\bfile: ([\w./]+)/g))
+    writeFileSync(join(folder, name), 'content');
+  const warnings: string[] = [];
+  const warn = (message: string) => warnings.push(message);
+  const env = { DB_PASSWORD: 'given' };
+  const loaded = loadCompose({ paths: [path], env, warn, stack: 'shop' });
+  for (const { spec } of toStack(loaded, 'shop', warn).services)
+    warnings.push(...labelWarnings('service', spec['Labels'] as Labels));
+  return warnings;
+}
+
+t.test("the manual's compose files are read without an error or a warning", async (t) => {
+  const pages = readdirSync(join(packageRoot(), 'docs'), { encoding: 'utf8', recursive: true })
+    .filter((name) => name.endsWith('.md'))
+    .map((name) => join('docs', name));
+  const examples = ['README.md', ...pages].flatMap((page) =>
+    Array.from(readFileSync(join(packageRoot(), page), 'utf8').matchAll(/^```yaml\n([^`]*)/gm))
+      .flatMap(([, block = '']) => completeFile(block) ?? [])
+      .map((text) => ({ page, text })),
+  );
+  t.ok(examples.length > 25, 'examples are found');
+  for (const { page, text } of examples) t.strictSame(listWarnings(text), [], page);
+  t.match(listWarnings(completeFile('        shoal.htp.host: a.example.org\n') ?? ''), [/unknown/]);
+});
