@@ -1,8 +1,12 @@
-import { closeSync, mkdtempSync, rmSync } from 'node:fs';
+import { closeSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { PausedClient, UNITS, type Unit } from './cost/client.js';
 import { KINDS, type Lane } from './cost/kinds.js';
-import { enableStatistics, HeldPrograms } from './cost/programs.js';
+import { type Costs, enableStatistics, HeldPrograms } from './cost/programs.js';
+import { captureArrivals, timeArrivals } from './cost/test-runs.js';
+import { findBusyThreads, listThreads, readThreads, sumThreads } from './cost/threads.js';
 import type { MeshContext } from './ingress/mesh.js';
 import {
   countOf,
@@ -13,142 +17,183 @@ import {
   readOptions,
 } from './support/command-line.js';
 import { readBuild } from './support/other-build.js';
-import { schedulerNanosOf } from './support/proc.js';
-import {
-  describe,
-  formatNumber,
-  machineInfo,
-  ownVersions,
-  printTable,
-  writeReport,
-} from './support/report.js';
-import { startIn } from './support/run.js';
-import {
-  type Figure,
-  figureOf,
-  findMedianInterval,
-  formatPairedRatio,
-  pairRatio,
-} from './support/statistics.js';
-import { compileLoad, requireRoot, requireTools } from './support/tools.js';
+import { describe, machineInfo, ownVersions, printTable, writeReport } from './support/report.js';
+import { tryRun } from './support/run.js';
+import { figureOf, formatPairedRatio, pairRatio, quantileOf } from './support/statistics.js';
+import { requireRoot, requireTools } from './support/tools.js';
 
 type Kind = keyof typeof KINDS;
 const KIND_NAMES = Object.keys(KINDS) as Kind[];
 
-const HELP = `shoal bench cost: the processor time of a packet and of a new flow, in each eBPF program and in the processes
+const HELP = `shoal bench cost: the processor time of a packet and of a new flow, in each eBPF program and in the packet threads
 
-Each kind of traffic gets a lab of two nodes. The kernel times the programs while a client sends short requests.
-Needs root, ethtool and gcc. While it runs, the kernel times all eBPF programs of the machine, which slows them a little.
+Each kind of traffic gets a lab of two nodes, in which a client sends short requests. Needs root, ethtool and gcc.
+While it runs, the kernel times all eBPF programs of the machine, which slows them a little.
 
   --json FILE    write all results as JSON
   --kinds LIST   ${KIND_NAMES.join(',')} (default: all)
   --other DIR    a built checkout of another version, which is measured in turn; before 0.5 none has a policy
-  --rounds N     rounds (default 60); results are medians
-  --seconds N    duration of each measurement (default 0.1)
+  --rounds N     rounds (default 100)
+  --seconds N    duration of each measurement (default 0.01)
 `;
 
-/** The modes of `tcp-load`, with the number of units in one of its requests. */
-const LOADS = {
-  packet: { mode: 'keep', unitsPerRequest: 2 },
-  flow: { mode: 'connect', unitsPerRequest: 1 },
-} as const;
-type Unit = keyof typeof LOADS;
-
-const CLIENTS = 16;
 const TCP_PORT = 7001;
 const FIRST_PORT = 8001;
-/** These rounds are not counted: V8 compiles the packet thread's code, and the maps fill. */
-const WARM_ROUNDS = 10;
+/** In this time V8 compiles the packet thread's code, and the maps fill. */
+const WARM_MS = 400;
+/** A test run takes microseconds, so it gets more rounds. */
+const TEST_ROUNDS_PER_ROUND = 3;
 /** A program that runs for fewer units than this share handles only the nodes' own traffic. */
 const SHARE_MIN = 0.05;
-
-/** Nanoseconds for one unit on both nodes together, by the name of a program or a sum. */
-type Costs = Record<string, number>;
-
-async function measure(lane: Lane, programs: HeldPrograms, unit: Unit, seconds: number) {
-  const { mode, unitsPerRequest } = LOADS[unit];
-  const argv = [mode, lane.address, lane.port, seconds, CLIENTS].map(String);
-  const [before, processesBefore] = [programs.read(), schedulerNanosOf(lane.pids)];
-  const { done } = startIn(
-    lane.client ?? '',
-    (seconds + 30) * 1000,
-    compileLoad('tcp-load'),
-    ...argv,
-  );
-  const units = (JSON.parse(await done) as { count: number }).count * unitsPerRequest;
-  const processes = (schedulerNanosOf(lane.pids) - processesBefore) / units;
-  const costs: Costs = {};
-  for (const [name, { runs, nanos }] of programs.read()) {
-    const earlier = before.get(name) ?? { runs, nanos };
-    if (runs - earlier.runs >= units * SHARE_MIN) costs[name] = (nanos - earlier.nanos) / units;
-  }
-  const all = Object.values(costs).reduce((sum, nanos) => sum + nanos, 0);
-  return { ...costs, 'all programs': all, processes } as Costs;
-}
+/** Other work on the machine, or on its host, only ever adds time. So the fastest rounds are those that repeat. */
+const QUANTILE = 0.05;
 
 interface Run {
   readonly context: MeshContext;
   readonly rounds: number;
   readonly seconds: number;
+  /** The client, the server and the nodes share this processor, so no figure has a transfer between caches. */
+  readonly cpu: string;
   readonly signal: AbortSignal;
 }
 
-/** Returns a row for each unit and part, with the figures of this build and then of the other. */
-async function measureKind(kind: Kind, { context, rounds, seconds, signal }: Run) {
-  const builds: { lane: Lane; programs?: HeldPrograms; samples: Record<Unit, Costs[]> }[] = [];
-  const units = Object.keys(LOADS) as Unit[];
-  try {
-    for (const isOther of context.other ? [false, true] : [false]) {
-      const lane = await KINDS[kind](context, FIRST_PORT + builds.length, isOther);
-      builds.push({ lane, samples: { packet: [], flow: [] } });
-    }
-    for (const unit of units)
-      for (let round = -WARM_ROUNDS; round < rounds && !signal.aborted; round++)
-        for (const build of round % 2 === 0 ? builds : builds.toReversed()) {
-          build.programs ??= new HeldPrograms(build.lane.pids);
-          const costs = await measure(build.lane, build.programs, unit, seconds);
-          if (round >= 0) build.samples[unit].push(costs);
-        }
-  } finally {
-    for (const { lane, programs } of builds) {
-      programs?.close();
-      await lane.close();
-    }
+interface Build {
+  readonly lane: Lane;
+  readonly programs: HeldPrograms;
+}
+
+interface Loaded extends Build {
+  readonly client: PausedClient;
+  /** The threads of the nodes that work for the load. */
+  readonly threads: readonly string[];
+}
+
+const withSum = (costs: Costs): Costs => ({
+  ...costs,
+  'all programs': Object.values(costs).reduce((sum, nanos) => sum + nanos, 0),
+});
+
+async function warmUp({ lane }: Build, client: PausedClient): Promise<string[]> {
+  await client.during(() => delay(WARM_MS));
+  const threads = listThreads(lane.pids);
+  const before = readThreads(threads);
+  await client.during(() => delay(WARM_MS));
+  return findBusyThreads(before, readThreads(threads), WARM_MS);
+}
+
+async function measureRound({ programs, client, threads }: Loaded, seconds: number) {
+  const read = () => [client.countUnits(), programs.read(), readThreads(threads)] as const;
+  const [unitsBefore, programsBefore, threadsBefore] = read();
+  await client.during(() => delay(seconds * 1000));
+  const [unitsAfter, programsAfter, threadsAfter] = read();
+  const units = unitsAfter - unitsBefore;
+  // The client has not got a processor.
+  if (units === 0) return {};
+  const costs: Costs = {};
+  for (const [name, { runs, nanos }] of programsAfter) {
+    const earlier = programsBefore.get(name) ?? { runs, nanos };
+    if (runs - earlier.runs >= units * SHARE_MIN) costs[name] = (nanos - earlier.nanos) / units;
   }
-  return units.flatMap((unit) => {
-    const parts = new Set(builds.flatMap(({ samples }) => samples[unit].flatMap(Object.keys)));
-    return [...parts].map((part) => {
-      const [own, other] = builds.map(({ samples }) =>
-        figureOf(samples[unit].map((costs) => costs[part] ?? Number.NaN)),
-      );
-      return { kind, unit, part, own, other, ratio: pairRatio(own, other) };
+  return { ...withSum(costs), ...sumThreads(threadsBefore, threadsAfter, units) };
+}
+
+/** Returns the rounds of each build by the kernel's statistics. */
+async function measureStatistics(builds: readonly Loaded[], { rounds, seconds, signal }: Run) {
+  const samples = new Map(builds.map((build) => [build, [] as Costs[]]));
+  const statistics = enableStatistics();
+  try {
+    for (let round = 0; round < rounds && !signal.aborted; round++)
+      for (const build of round % 2 === 0 ? builds : builds.toReversed())
+        samples.get(build)?.push(await measureRound(build, seconds));
+  } finally {
+    closeSync(statistics);
+  }
+  return [...samples.values()];
+}
+
+async function measureTestRuns(builds: readonly Loaded[], { rounds }: Run) {
+  const arrivals = [];
+  for (const { lane, client } of builds)
+    arrivals.push(await client.during(() => captureArrivals(lane.hosts)));
+  const nameOf = (id: number) =>
+    builds.map(({ programs }) => programs.findName(id)).find(Boolean) ?? `program ${id}`;
+  const samples = await timeArrivals(arrivals, rounds * TEST_ROUNDS_PER_ROUND, nameOf);
+  return samples.map((costs) => costs.map(withSum));
+}
+
+/** Returns a row for each program or kind of thread that works in most rounds. */
+function toRows(head: { kind: Kind; unit: Unit; method: string }, builds: readonly Costs[][]) {
+  return [...new Set(builds.flat().flatMap(Object.keys))].flatMap((part) => {
+    const samples = builds.map((rounds) => rounds.map((costs) => costs[part] ?? Number.NaN));
+    const [nanos, otherNanos] = samples.map((all) => {
+      const sorted = all.filter(Number.isFinite).sort((a, b) => a - b);
+      return sorted.length > all.length / 2 ? quantileOf(sorted, QUANTILE) : undefined;
     });
+    const [own, other] = samples.map(figureOf);
+    if (nanos === undefined && otherNanos === undefined) return [];
+    return { ...head, part, nanos, otherNanos, ratio: pairRatio(own, other), own, other };
   });
 }
 
-function formatCost(figure: Figure | undefined): string {
-  if (figure === undefined) return '–';
-  const interval = findMedianInterval(figure.samples.filter(Number.isFinite));
-  return `${formatNumber(figure.median)}${interval ? ` (${interval.map(formatNumber).join('–')})` : ''}`;
+async function measureUnit(kind: Kind, unit: Unit, builds: readonly Build[], run: Run) {
+  const clients: PausedClient[] = [];
+  try {
+    const loaded: Loaded[] = [];
+    for (const build of builds) {
+      const client = new PausedClient(build.lane, unit, run.cpu, run.context.lifetimeMs);
+      clients.push(client);
+      loaded.push({ ...build, client, threads: await warmUp(build, client) });
+    }
+    const rows = toRows({ kind, unit, method: 'statistics' }, await measureStatistics(loaded, run));
+    if (unit === 'packet')
+      rows.push(...toRows({ kind, unit, method: 'test run' }, await measureTestRuns(loaded, run)));
+    return rows;
+  } finally {
+    for (const client of clients) client.close();
+  }
 }
+
+async function measureKind(kind: Kind, run: Run) {
+  const builds: Build[] = [];
+  const rows: ReturnType<typeof toRows> = [];
+  try {
+    for (const isOther of run.context.other ? [false, true] : [false]) {
+      const lane = await KINDS[kind](run.context, FIRST_PORT + builds.length, isOther);
+      builds.push({ lane, programs: new HeldPrograms(lane.pids) });
+      for (const pid of [...lane.pids, ...lane.serverPids])
+        tryRun('taskset', '--all-tasks', '--cpu-list', '--pid', run.cpu, String(pid));
+    }
+    for (const unit of UNITS)
+      if (!run.signal.aborted) rows.push(...(await measureUnit(kind, unit, builds, run)));
+  } finally {
+    for (const { programs } of builds) programs.close();
+    await Promise.all(builds.map(({ lane }) => lane.close()));
+  }
+  return rows;
+}
+
+const formatNanos = (nanos: number | undefined) => nanos?.toFixed(0) ?? '–';
+
+/** Returns the number of the last processor that this process may use. */
+const findLastCpu = () =>
+  /^Cpus_allowed_list:.*\b(\d+)$/m.exec(readFileSync('/proc/self/status', 'utf8'))?.[1] ?? '0';
 
 async function main(): Promise<number> {
   const values = readOptions(HELP, {
     json: { type: 'string' },
     kinds: { type: 'string', default: KIND_NAMES.join(',') },
     other: { type: 'string' },
-    rounds: { type: 'string', default: '60' },
-    seconds: { type: 'string', default: '0.1' },
+    rounds: { type: 'string', default: '100' },
+    seconds: { type: 'string', default: '0.01' },
   });
   const kinds = namesOf('kinds', values.kinds, KIND_NAMES);
   const [rounds, seconds] = [countOf('rounds', values.rounds), numberOf('seconds', values.seconds)];
   const other = values.other === undefined ? undefined : readBuild('other', values.other);
   requireRoot();
-  requireTools(['ip', 'nsenter', 'sysctl', 'ethtool', 'cc']);
+  requireTools(['ip', 'nsenter', 'sysctl', 'ethtool', 'cc', 'taskset', 'tc']);
   const signal = interruption();
-  const statistics = enableStatistics();
   const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-cost-'));
-  const lifetimeMs = (600 + 8 * (WARM_ROUNDS + rounds) * seconds) * 1000;
+  const lifetimeMs = (600 + 8 * rounds * (seconds + 0.1)) * 1000;
   const context = {
     dir,
     tcpPort: TCP_PORT,
@@ -162,22 +207,24 @@ async function main(): Promise<number> {
     for (const kind of kinds) {
       if (signal.aborted) break;
       progress(kind);
-      rows.push(...(await measureKind(kind, { context, rounds, seconds, signal })));
+      rows.push(
+        ...(await measureKind(kind, { context, rounds, seconds, cpu: findLastCpu(), signal })),
+      );
     }
   } finally {
-    closeSync(statistics);
     rmSync(dir, { recursive: true, force: true });
   }
   const [machine, versions] = [machineInfo(), ownVersions()];
   console.log(describe(machine, versions));
   printTable([
-    ['kind', 'for a', 'in', 'ns (95 % interval)', ...(other ? ['other', 'ratio'] : [])],
-    ...rows.map(({ kind, unit, part, ratio, ...figures }) => [
+    ['kind', 'for a', 'by', 'in', 'ns', ...(other ? ['other', 'ratio (95 % interval)'] : [])],
+    ...rows.map(({ kind, unit, method, part, nanos, otherNanos, ratio }) => [
       kind,
       unit,
+      method,
       part,
-      formatCost(figures.own),
-      ...(other ? [formatCost(figures.other), ratio ? formatPairedRatio(ratio) : ''] : []),
+      formatNanos(nanos),
+      ...(other ? [formatNanos(otherNanos), ratio ? formatPairedRatio(ratio) : ''] : []),
     ]),
   ]);
   const report = { bench: 'cost', machine, versions, rounds, seconds, other: other?.dir, rows };

@@ -3,6 +3,9 @@ import { closeSync, readdirSync, readFileSync } from 'node:fs';
 import { attempt } from '../../src/base/attempt.js';
 import { bpf, openProgram } from '../../src/dataplane/kernel/io/bpf.js';
 
+/** Nanoseconds for one unit on both nodes together, by the name of a program or of threads. */
+export type Costs = Record<string, number>;
+
 export interface ProgramTime {
   readonly runs: number;
   readonly nanos: number;
@@ -23,7 +26,11 @@ const readField = (text: string, name: string) =>
 
 /** The programs that some processes hold. Those of one name, one on each node, count together. */
 export class HeldPrograms {
-  readonly #programs: readonly { readonly name: string; readonly fd: number }[];
+  readonly #programs: readonly {
+    readonly id: number;
+    readonly name: string;
+    readonly fd: number;
+  }[];
 
   constructor(pids: readonly number[]) {
     const ids = pids.flatMap((pid) =>
@@ -35,8 +42,12 @@ export class HeldPrograms {
       ),
     );
     this.#programs = [...new Set(ids.filter(Number.isFinite))]
-      .map(openProgram)
-      .map((fd) => ({ name: readName(fd), fd }));
+      .map((id) => ({ id, fd: openProgram(id) }))
+      .map(({ id, fd }) => ({ id, name: readName(fd), fd }));
+  }
+
+  findName(id: number): string | undefined {
+    return this.#programs.find((program) => program.id === id)?.name;
   }
 
   /** Returns the totals by name, which grow only while the statistics are enabled. */

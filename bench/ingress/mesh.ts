@@ -137,7 +137,7 @@ export async function openShoalMesh(
   port: number,
   entry: Entry,
   { isEncrypted = false, isOther = false, hasPolicy = false }: MeshVariant,
-): Promise<ProxyPath> {
+): Promise<ProxyPath & { readonly hosts: readonly string[] }> {
   const prefix = `si${process.pid}-${port}`;
   const sealed = isEncrypted ? '-sealed' : '';
   const overlay = await shoalPath(prefix, `kernel-path${sealed}`, {
@@ -182,6 +182,7 @@ export async function openShoalMesh(
       title: `${overlay.title}, ${entry}${hasPolicy ? ', 1,000 rules' : ''}`,
       ...target,
       udp: false,
+      hosts: overlay.hosts,
       pids: processesIn(overlay.hosts),
       close,
     };

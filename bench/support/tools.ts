@@ -32,6 +32,8 @@ const PACKAGES = {
   ss: 'iproute2',
   ping: 'iputils-ping',
   sysctl: 'procps',
+  taskset: 'util-linux',
+  tc: 'iproute2',
   unshare: 'util-linux',
   wg: 'wireguard-tools',
   'wireguard-go': 'wireguard-go',

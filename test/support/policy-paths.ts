@@ -126,6 +126,13 @@ export class ProgramPath implements PolicyPath {
   }
 
   wait(ms: number): void {
+    // The clock of this cache would have ticked.
+    const { passed } = this.programs.maps;
+    passed.set(indexKey(0), (passed.get(indexKey(0)) as Buffer).fill(0));
+    this.ageSessions(ms);
+  }
+
+  ageSessions(ms: number): void {
     const { tcp_peers, udp_peers, denials } = this.programs.maps;
     this.#thread.nowMs += ms;
     denials.set(indexKey(0), encode('policy_state', {}));

@@ -10,21 +10,21 @@ import { CONSTANTS, encode, indexKey, PRESENT } from '../../../src/dataplane/ker
 import { addressWords } from '../../../src/dataplane/services/ports/client-address.js';
 import { skipWithoutBpf } from '../../support/bpf.js';
 import { loadCountedPrograms } from '../../support/counted-programs.js';
-import { bytes, ethernet, ipv4, mac, udp } from '../../support/frames.js';
+import { bytes, ethernet, ip4, ipv4, mac, udp } from '../../support/frames.js';
 import { CLIENT, FlowRig, frameOf, macOf, VIP } from '../../support/kernel-flows.js';
 import { toUpdate } from '../../support/policy-paths.js';
 import { ACK, SYN } from '../../support/vips.js';
 
 const INSTRUCTIONS_MAX: Record<string, number> = {
-  from_balancer: 2600,
-  from_firewall: 2400,
-  from_outside: 7500,
-  from_ethernet: 5000,
+  from_balancer: 2500,
+  from_firewall: 2300,
+  from_outside: 7400,
+  from_ethernet: 4800,
   from_ip: 800,
-  from_device: 4200,
+  from_device: 4100,
   select_socket: 120,
-  from_endpoint: 8600,
-  from_agent: 5200,
+  from_endpoint: 8500,
+  from_agent: 5000,
   probe: 40,
 };
 
@@ -55,7 +55,11 @@ function openNode(t: Test, hasPolicy: boolean) {
       encode('endpoint', { ifindex: 1, mtu: 1450, mac: macNumber(n), ...fields }),
     );
   setEndpoint(CLIENT, { flags: CONSTANTS.IS_LOCAL });
-  setEndpoint(PEER, { flags: CONSTANTS.SEND_DIRECT, vtep: [...addressWords(PEER_HOST)] });
+  setEndpoint(PEER, {
+    flags: CONSTANTS.SEND_DIRECT,
+    vtep: [...addressWords(PEER_HOST)],
+    source: ip4(OWN_HOST).readUInt32BE(),
+  });
   const identitiesSet = [CLIENT, PEER].map((n) => ({
     vni: VNI,
     mac: macNumber(n),
@@ -78,9 +82,9 @@ function openNode(t: Test, hasPolicy: boolean) {
   /** Returns the calls for a frame, which the programs must forward by themselves. */
   const pass = (program: ProgramName, counter: 'tx_frames' | 'rx_frames', frame: Buffer) => {
     const before = programs.counters()[counter];
-    const { lookups, updates = 0, deletions = 0 } = count(() => runProgram(fds[program], frame));
+    const calls = count(() => runProgram(fds[program], frame));
     strictEqual(programs.counters()[counter], before + 1, 'the frame is forwarded');
-    return [lookups, updates + deletions];
+    return [calls.hashed, calls.indexed, calls.writes];
   };
   const encapsulate = (frame: Buffer) => {
     const datagram = udp(50_000, 4789, Buffer.concat([bytes('08000000 00000700'), frame]));
@@ -104,18 +108,23 @@ function openNode(t: Test, hasPolicy: boolean) {
   };
 }
 
-/** Look-ups and writes of maps. A lower figure is a gain to write down here. */
+/** A segment misses the cache of passed keys after a tick of its clock, and on another processor. */
+const findCheapest = (pass: () => number[]) =>
+  Array.from({ length: 8 }, pass).sort(([a = 0], [b = 0]) => a - b)[0];
+
+/** Look-ups in hash maps and tries, look-ups in arrays, which are much cheaper, and writes. A lower figure is a gain to write down here. */
 const PLAIN = {
-  firstSyn: [15, 2],
-  receivedSyn: [14, 0],
-  sentSynAck: [8, 0],
-  received: [9, 0],
-  sent: [8, 0],
-  sentSyn: [14, 0],
-  sentToVip: [7, 0],
-  receivedFromVip: [10, 0],
+  firstSyn: [9, 6, 2],
+  receivedSyn: [8, 6, 0],
+  sentSynAck: [2, 4, 0],
+  firstReceived: [3, 6, 0],
+  received: [2, 6, 0],
+  sent: [2, 4, 0],
+  sentSyn: [7, 5, 0],
+  sentToVip: [3, 2, 0],
+  receivedFromVip: [4, 6, 0],
 };
-const CALLS = { plain: PLAIN, policy: { ...PLAIN, receivedSyn: [15, 0], firstSyn: [16, 2] } };
+const CALLS = { plain: PLAIN, policy: { ...PLAIN, receivedSyn: [9, 6, 0], firstSyn: [10, 6, 2] } };
 
 for (const [kind, calls] of Object.entries(CALLS))
   t.test(
@@ -125,15 +134,16 @@ for (const [kind, calls] of Object.entries(CALLS))
       const node = openNode(t, kind === 'policy');
       t.strictSame(
         {
-          // The first datagram also checks its address, and creates the count of its flows.
+          // The first SYN creates its session and the count of its flows.
           firstSyn: node.receive([1999, 80], SYN),
           receivedSyn: node.receive([2000, 80], SYN),
           sentSynAck: node.send(PEER, [80, 2000], SYN | ACK),
-          received: node.receive([2000, 80], ACK),
+          firstReceived: node.receive([2000, 80], ACK),
+          received: findCheapest(() => node.receive([2000, 80], ACK)),
           sent: node.send(PEER, [80, 2000], ACK),
           sentSyn: node.send(PEER, [3000, 80], SYN),
           sentToVip: node.send(VIP, [1000, 80], ACK),
-          receivedFromVip: node.receive([80, node.moved], ACK),
+          receivedFromVip: findCheapest(() => node.receive([80, node.moved], ACK)),
         },
         calls,
       );

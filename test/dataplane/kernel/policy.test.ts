@@ -1,6 +1,7 @@
 // Gives the same rules and frames to the reference function, the eBPF programs and the packet core.
 
 import { deepStrictEqual as same } from 'node:assert';
+import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { markProbeSequence } from '../../../src/dataplane/core/policy.js';
@@ -414,6 +415,23 @@ onBothPaths("Shoal's own probes get their verdict, and are not counted", (t, pat
   passes(80, { flags: SYN, sequence: markProbeSequence(0) });
   path.apply(policyOf([]));
   t.notOk(passes(80, { flags: ACK }), 'the mark does not outlast a permission');
+});
+
+t.test('the cache of passed keys hides no long flow from the counts', { skip }, async (t) => {
+  const path = (kernel as ProgramPath).clear();
+  path.apply({ identitiesSet });
+  const data = segment(3, 40_000, 1, 5432, { flags: ACK });
+  for (const frame of [segment(3, 40_000, 1, 5432, { flags: SYN }), data]) path.receive(frame);
+  path.takeCounts();
+  path.ageSessions(SESSION_CHECK_MS + 1000);
+  // Each processor's cache expires within 1.3 s.
+  let lines: string[] = [];
+  for (let tries = 0; tries < 100 && lines.length === 0; tries++) {
+    await delay(20);
+    path.receive(data);
+    lines = describe(path.takeCounts());
+  }
+  t.same(lines, [`service:shop_api ${DB} 5432/tcp allowed 0`]);
 });
 
 onBothPaths('flows are counted without any rule, and long ones stay visible', (t, path) => {

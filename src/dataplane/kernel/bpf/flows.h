@@ -16,8 +16,7 @@ extern char flow_setup, flow_state, frontends, services, backend_slots, backends
 /** All VIPs have this MAC, and so has the gateway to outside clients. */
 #define VIP_MAC ((struct mac){{be16(0x0253), be16(0x484f), be16(0x414c)}})
 
-#define FIND(table, key) \
-  (bpf_map_lookup_elem(&table, key) ?: bpf_map_lookup_elem(&new_##table, key))
+#define FIND(table, key) (LOOKUP_HOT(table, key) ?: LOOKUP_HOT(new_##table, key))
 
 /** Written by the programs alone. */
 struct flow_state {

@@ -12,8 +12,9 @@ INLINE bool set_destination(Skb skb, const struct ethernet* ethernet, const stru
          !bpf_skb_store_bytes(skb, 0, mac, sizeof *mac, 0);
 }
 
-INLINE int punt(const struct port* port, struct counters* count) {
-  count->punts++;
+INLINE int punt(const struct port* port) {
+  struct counters* count = lookup(&counters, 0);
+  if (count) count->punts++;
   return bpf_redirect(port->tap, 0);
 }
 
@@ -24,7 +25,7 @@ INLINE __u32 flow_hash(Skb skb, const struct packet* packet) {
   __u32 hosts = mix(mix(packet->protocol, packet->source.words[3]), packet->destination.words[3]);
   if (packet->protocol != IPPROTO_TCP && packet->protocol != IPPROTO_UDP) return hosts;
   __u32 port_numbers;
-  __u32 hash = LOAD(skb, packet->transport, &port_numbers) ? mix(hosts, port_numbers) : hosts;
+  __u32 hash = LOAD_HOT(skb, packet->transport, &port_numbers) ? mix(hosts, port_numbers) : hosts;
   struct fragment* last = packet->is_fragment ? lookup(&fragments, 0) : 0;
   if (!last) return hash;
   __u32 id = mix(hosts, packet->id);
@@ -43,21 +44,22 @@ INLINE bool make_room(Skb skb) {
 
 /** Fills the room. DF stays clear, as with the kernel's vxlan device: routers may fragment. */
 INLINE int send_direct(Skb skb, const struct ethernet* ethernet, const struct endpoint* to,
-                       __u32 vni, __u32 hash) {
-  __u8 ecn = read_ecn(skb, ETH_HLEN + OVERHEAD_BYTES);
+                       __u32 vni, __u32 hash, __u8 ecn) {
   __u32 length = skb->len - ETH_HLEN;
+  // The header is summed in registers: words that are read just after narrower writes stall the processor.
+  struct ipv4 ip = {IPV4_WITHOUT_OPTIONS, ecn, be16(length), bpf_get_prandom_u32(), 0, TTL,
+                    IPPROTO_UDP,          0,   to->source,   to->vtep.words[3]};
+  ip.checksum = checksum(&ip, sizeof ip, 0);
   struct {
     struct ipv4 ip;
     struct tunnel tunnel;
     struct ethernet inner;
   } head = {
-      {IPV4_WITHOUT_OPTIONS, ecn, be16(length), bpf_get_prandom_u32(), 0, TTL, IPPROTO_UDP, 0,
-       to->source, to->vtep.words[3]},
+      ip,
       {be16(SOURCE_PORT_MIN | hash >> 20), to->udp_port, be16(length - sizeof(struct ipv4)), 0,
        VXLAN_FLAGS, be32(vni << 8)},
       {to->mac, ethernet->source, ethernet->type},
   };
-  head.ip.checksum = checksum(&head.ip, sizeof head.ip, 0);
   if (bpf_skb_store_bytes(skb, ETH_HLEN, &head, OVERHEAD_BYTES, BPF_F_RECOMPUTE_CSUM))
     return FAILED;
   // The kernel writes the outer Ethernet header.
@@ -98,16 +100,17 @@ INLINE int send_remote(Skb skb, const struct port* port, const struct ethernet* 
   __u32 bytes = skb->len;
   __u32 hash = flow_hash(skb, packet);
   __u32 datagrams = datagram_count(skb);
+  __u8 ecn = read_ecn(skb, ETH_HLEN);
   int verdict;
   if ((to.flags & SEND_DIRECT) && make_room(skb)) {
-    verdict = send_direct(skb, ethernet, &to, port->vni, hash);
+    verdict = send_direct(skb, ethernet, &to, port->vni, hash, ecn);
   } else if ((to.flags & SEND_BY_DEVICE) && set_tunnel_key(skb, &to, port->vni)) {
     verdict = set_destination(skb, ethernet, &to.mac) ? bpf_redirect(device, 0) : FAILED;
   } else {
-    return punt(port, count);
+    return punt(port);
   }
   if (verdict == FAILED) return drop(DROP_REWRITE_FAILED);
-  bpf_set_hash(skb, hash);
+  if (!skb->hash) bpf_set_hash(skb, hash);
   count->tx_frames++;
   count->tx_bytes += bytes;
   count->tx_datagrams += datagrams;
@@ -132,13 +135,12 @@ INLINE int route(Skb skb, const struct port* port, struct endpoint** local) {
   if (!to || (config->flags & SETTING_BYPASS) ||
       !read_packet(skb, ETH_HLEN, ethernet.type, &packet) ||
       !(fits(skb, &packet, port->mtu) || fits_as_jumbo(skb, port->mtu)))
-    return punt(port, count);
-  if (to->mtu < port->mtu && !suits_path(skb, &packet, to->mtu)) return punt(port, count);
+    return punt(port);
+  if (to->mtu < port->mtu && !suits_path(skb, &packet, to->mtu)) return punt(port);
   if (!(to->flags & IS_LOCAL))
     return send_remote(skb, port, &ethernet, &packet, to, config->device, count);
   // An identity MAC is valid only in frames from other nodes.
-  if (to->ifindex == port->veth || !is_same_mac(&to->mac, &ethernet.destination))
-    return punt(port, count);
+  if (to->ifindex == port->veth || !is_same_mac(&to->mac, &ethernet.destination)) return punt(port);
   count->local_frames++;
   count->local_bytes += skb->len;
   *local = to;

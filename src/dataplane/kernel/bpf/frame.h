@@ -95,7 +95,7 @@ struct packet {
 /** Null unless these bytes are in the linear part of the packet. */
 INLINE void* linear(Skb skb, __u64 offset, __u32 bytes) {
   // Keeps the compiler from checking one register and adding another.
-  asm volatile("" : "+r"(offset));
+  if (!__builtin_constant_p(offset)) asm volatile("" : "+r"(offset));
   if (offset > LINEAR_OFFSET_MAX) return 0;
   void* start = (void*)(long)*(volatile __u32*)&skb->data + offset;
   return start + bytes <= (void*)(long)*(volatile __u32*)&skb->data_end ? start : 0;
@@ -104,12 +104,15 @@ INLINE void* linear(Skb skb, __u64 offset, __u32 bytes) {
 /** Copies bytes of the packet; false past its end. */
 #define LOAD(skb, offset, to) (bpf_skb_load_bytes(skb, offset, to, sizeof *(to)) == 0)
 
-/** A faster `LOAD`. Used everywhere, it would take the verifier of Linux 6.12 ten times as long. */
-#define LOAD_HOT(skb, offset, to)                             \
-  ({                                                          \
-    typeof(*(to))* from_ = linear(skb, offset, sizeof *(to)); \
-    if (from_) __builtin_memcpy(to, from_, sizeof *(to));     \
-    from_ || LOAD(skb, offset, to);                           \
+/**
+ * A faster `LOAD`, which copies in words of 8 bytes: x64 and arm64 need no alignment. Used everywhere, it would take the
+ * verifier of Linux 6.12 ten times as long.
+ */
+#define LOAD_HOT(skb, offset, to)                         \
+  ({                                                      \
+    __u64* from_ = linear(skb, offset, sizeof *(to));     \
+    if (from_) __builtin_memcpy(to, from_, sizeof *(to)); \
+    from_ || LOAD(skb, offset, to);                       \
   })
 
 /**
@@ -117,10 +120,11 @@ INLINE void* linear(Skb skb, __u64 offset, __u32 bytes) {
  * code behind it once, and not once for each way of filling the structure.
  */
 INLINE void forget(Skb skb, void* structure, int bytes) {
-  __u32 unknown = skb->len;
-#pragma unroll
-  for (int i = 0; i < bytes / 4; i++)
-    asm volatile("%0 ^= %1; %0 ^= %1" : "+&w"(((__u32*)structure)[i]) : "w"(unknown) : "memory");
+  // No packet has 16 MiB, so the offset is 0. But the verifier must assume that any word of the structure is written.
+  __u64 offset = skb->len >> 24;
+  asm volatile("" : "+r"(offset) : : "memory");
+  volatile __u32* word = structure + (offset & (bytes - 4));
+  *word = *word;
 }
 
 /** Calls `forget` for a field and all behind it. */
@@ -151,9 +155,9 @@ INLINE __u32 mix(__u32 hash, __u32 word) { return (hash ^ hash >> 15 ^ word) * 0
 
 /** RFC 1071. @param bytes A constant multiple of 4. */
 INLINE __be16 checksum(const void* data, int bytes, __u64 sum) {
-#pragma unroll
+  UNROLLED
   for (int i = 0; i < bytes / 4; i++) sum += ((const __u32*)data)[i];
-#pragma unroll
+  UNROLLED
   for (int i = 0; i < 3; i++) sum = (sum & 0xffff) + (sum >> 16);
   return ~sum;
 }

@@ -10,6 +10,7 @@
 #include "layout.h"
 
 #define INLINE static inline __attribute__((always_inline))
+#define UNROLLED _Pragma("clang loop unroll(full)")
 #define PROGRAM(name) __attribute__((section("program/" #name))) int name
 
 // x64 and arm64 are little-endian.
@@ -26,6 +27,7 @@ typedef struct __sk_buff* Skb;
 
 HELPER(long, csum_level, Skb, __u64 level);
 HELPER(__u32, get_prandom_u32, void);
+HELPER(__u64, jiffies64, void);
 HELPER(__u64, ktime_get_coarse_ns, void);
 HELPER(__u64, ktime_get_ns, void);
 HELPER(long, l3_csum_replace, Skb, __u32 offset, __u64 from, __u64 to, __u64 size);
@@ -63,6 +65,14 @@ HELPER(long, skb_store_bytes, Skb, __u32 offset, const void* from, __u32 size, _
 #define DECAP_L4_UDP (1ull << 10)
 /** The size of `struct bpf_tunnel_key` that kernels before 5.19 accept. */
 #define TUNNEL_KEY_BYTES 28
+
+/** A call that the compiler merges with one for another map is indirect, and the kernel cannot inline it. */
+#define LOOKUP_HOT(map, key)                       \
+  ({                                               \
+    void* value_ = bpf_map_lookup_elem(&map, key); \
+    asm volatile("# " #map : "+r"(value_));        \
+    value_;                                        \
+  })
 
 INLINE void* lookup(void* map, __u32 key) { return bpf_map_lookup_elem(map, &key); }
 

@@ -5,7 +5,7 @@
 #include "policy-flow-key.h"
 #include "flows.h"
 
-extern char policy, denials, identities, policies, rules, vip_owners, tcp_peers, udp_peers,
+extern char policy, denials, identities, policies, rules, vip_owners, tcp_peers, udp_peers, passed,
     flow_counts;
 
 INLINE struct identity* find_identity(__u32 vni, const struct mac* mac) {
@@ -78,8 +78,8 @@ INLINE int refuse(Skb skb, const struct port* port) {
 }
 
 INLINE struct session* find_session(const struct policy_flow_key* flow_key) {
-  return flow_key->kind == FRAME_DATAGRAM ? bpf_map_lookup_elem(&udp_peers, &flow_key->session)
-                                          : bpf_map_lookup_elem(&tcp_peers, &flow_key->session);
+  return flow_key->kind == FRAME_DATAGRAM ? LOOKUP_HOT(udp_peers, &flow_key->session)
+                                          : LOOKUP_HOT(tcp_peers, &flow_key->session);
 }
 
 /** Writes in place if it can: an update of an LRU map takes locks. */
@@ -149,6 +149,27 @@ INLINE int evaluate(Skb skb, struct policy_flow_key* flow_key, struct session* s
   return CONTINUE;
 }
 
+/** The clock of `passed` ticks after 0.13 to 1.3 s, depending on the kernel's HZ. The kernel inlines a read of jiffies. */
+#define JIFFIES_PER_TICK 128
+
+/**
+ * Returns the key's slot in this CPU's cache. Only another generation can deny a TCP segment whose key has passed, and the
+ * counts need a session only every few seconds. So a key in the cache saves the look-up of its session.
+ *
+ * @param entry Set to what the slot must hold.
+ */
+INLINE struct passed_key* find_passed(const struct session_key* key, __u32 generation,
+                                      struct passed_key* entry) {
+  *entry = (struct passed_key){key->veth, *(__u32*)&key->peer, key->peer.words[2] | key->port << 16,
+                               generation + bpf_jiffies64() / JIFFIES_PER_TICK};
+  struct passed_key* slots = lookup(&passed, 0);
+  return slots ? &slots[(__u64)mix(entry->veth, entry->tail) * PASSED_SLOTS >> 32] : 0;
+}
+
+INLINE bool is_same_passed(const struct passed_key* a, const struct passed_key* b) {
+  return !((a->veth ^ b->veth) | (a->head ^ b->head) | (a->tail ^ b->tail) | (a->stamp ^ b->stamp));
+}
+
 /** For each frame to a local endpoint. @returns CONTINUE if it may be delivered. */
 INLINE int check_received(Skb skb, __u32 veth, __u16 flags) {
   // The host's own attachment to the ingress network gets only answers.
@@ -156,20 +177,24 @@ INLINE int check_received(Skb skb, __u32 veth, __u16 flags) {
   struct policy_flow_key flow_key;
   read_flow_key(skb, veth, false, &flow_key);
   if (flow_key.kind == FRAME_EXEMPT) return CONTINUE;
+  struct policy_setup* setup = lookup(&policy, 0);
+  if (!setup) return UNREACHABLE;
+  __u32 generation = *(volatile __u32*)&setup->generation;
+  bool is_segment = flow_key.kind == FRAME_SEGMENT;
+  struct passed_key entry;
+  struct passed_key* slot = is_segment ? find_passed(&flow_key.session, generation, &entry) : 0;
+  if (slot && is_same_passed(slot, &entry)) return CONTINUE;
   if (flags & IS_INGRESS) flow_key.session.peer_port = 0;
   struct session* found = flow_key.kind == FRAME_SYN ? 0 : find_session(&flow_key);
-  if (!found && flow_key.kind == FRAME_SEGMENT) return CONTINUE;
+  __s64 elapsed = found ? age(found->checked) : 0;
+  if (found ? found->generation == generation && elapsed <= SESSION_CHECK_MS * MILLISECOND
+            : is_segment) {
+    if (slot) *slot = entry;
+    return CONTINUE;
+  }
   struct session session = {};
   session.is_probe = flow_key.kind == FRAME_SYN && is_probe_sequence(flow_key.sequence);
-  if (found) {
-    struct policy_setup* setup = lookup(&policy, 0);
-    __s64 elapsed = age(found->checked);
-    if (setup && found->generation == setup->generation &&
-        elapsed <= SESSION_CHECK_MS * MILLISECOND)
-      return CONTINUE;
-    if (flow_key.kind == FRAME_SEGMENT || elapsed <= SESSION_IDLE_MS * MILLISECOND)
-      session = *found;
-  }
+  if (found && (is_segment || elapsed <= SESSION_IDLE_MS * MILLISECOND)) session = *found;
   forget(skb, &session, sizeof session);
   forget(skb, &flow_key, sizeof flow_key);
   return evaluate(skb, &flow_key, &session);
@@ -184,7 +209,7 @@ INLINE void note_sent(Skb skb, const struct port* port) {
   if (flow_key.kind == FRAME_SYN && bpf_map_lookup_elem(&tcp_peers, &flow_key.session))
     bpf_map_delete_elem(&tcp_peers, &flow_key.session);
   if (flow_key.kind != FRAME_DATAGRAM || is_group(&flow_key.session.peer)) return;
-  struct session* session = bpf_map_lookup_elem(&udp_peers, &flow_key.session);
+  struct session* session = LOOKUP_HOT(udp_peers, &flow_key.session);
   if (session && age(session->checked) <= SESSION_CHECK_MS * MILLISECOND) return;
   struct policy_setup* setup = lookup(&policy, 0);
   if (!setup) return;

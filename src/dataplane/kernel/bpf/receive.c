@@ -5,20 +5,18 @@
 // programs choose by rewriting that port, which survives reassembly and leaves the packet's mark to the host.
 #include "forward.h"
 
-/** The local endpoint for a frame whose source MAC is known to be behind `sender`; otherwise null. */
+/** The local endpoint for a frame whose source, `from`, is known to be behind `sender`; otherwise null. */
 INLINE struct endpoint* admit(__u32 vni, const struct ethernet* ethernet,
-                              const struct address* sender) {
-  struct endpoint* from = find_endpoint(vni, &ethernet->source);
+                              const struct endpoint* from, const struct address* sender) {
   if (!from || (from->flags & (IS_LOCAL | IS_ENCRYPTED)) || !is_same_address(&from->vtep, sender))
     return 0;
   struct endpoint* to = find_endpoint(vni, &ethernet->destination);
   return to && (to->flags & IS_LOCAL) ? to : 0;
 }
 
-/** Why `admit` has refused a frame. It repeats the look-ups, so that admitted frames pay nothing for the reason. */
+/** Why `admit` has refused a frame. It repeats the checks, so that admitted frames pay nothing for the reason. */
 INLINE enum drop_reason explain_refusal(__u32 vni, const struct ethernet* ethernet,
-                                        const struct address* sender) {
-  struct endpoint* from = find_endpoint(vni, &ethernet->source);
+                                        const struct endpoint* from, const struct address* sender) {
   if (!from) return DROP_MAC_UNKNOWN;
   if (from->flags & IS_LOCAL) return DROP_LOOPED;
   if (from->flags & IS_ENCRYPTED) return DROP_UNSEALED;
@@ -117,6 +115,14 @@ INLINE bool may_be_train(Skb skb, const struct tunnel* tunnel) {
          (skb->protocol == be16(ETH_P_IP) || !selects_device(tunnel->source_port));
 }
 
+/** @param from The sender's endpoint, if known. The address that this node answers it from needs no look-up. */
+INLINE bool is_to_node(const struct packet* outer, const struct endpoint* from) {
+  if (from && (from->flags & SEND_DIRECT) && is_mapped(&outer->destination) &&
+      from->source == outer->destination.words[3])
+    return true;
+  return bpf_map_lookup_elem(&addresses, &outer->destination);
+}
+
 /** TC_ACT_UNSPEC leaves a packet to the next filter and the host. @param port Set if it is decapsulated. */
 INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   struct packet outer;
@@ -131,10 +137,9 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   // A datagram too short for VXLAN is punted as well.
   if (!LOAD_HOT(skb, outer.transport, &tunnel))
     bpf_skb_load_bytes(skb, outer.transport, &tunnel, UDP_BYTES);
-  struct address destination = outer.destination;
-  if (tunnel.destination_port != config->udp_port || !bpf_map_lookup_elem(&addresses, &destination))
-    return TC_ACT_UNSPEC;
-  if (is_envelope(&tunnel)) return pass_envelope(skb, outer.transport, &tunnel);
+  if (tunnel.destination_port != config->udp_port) return TC_ACT_UNSPEC;
+  if (is_envelope(&tunnel))
+    return is_to_node(&outer, 0) ? pass_envelope(skb, outer.transport, &tunnel) : TC_ACT_UNSPEC;
 
   __u32 vni = be32(tunnel.vni) >> 8;
   __u32 frame = outer.transport + sizeof tunnel;
@@ -142,8 +147,10 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   bool is_train = may_be_train(skb, &tunnel);
   if (is_train && !(config->flags & SETTING_HANDOVER)) goto punt;
   if (!is_whole_vxlan(skb, &outer, &tunnel) || !LOAD_HOT(skb, frame, &ethernet)) goto punt;
-  struct endpoint* found = admit(vni, &ethernet, &outer.source);
+  struct endpoint* from = find_endpoint(vni, &ethernet.source);
+  struct endpoint* found = admit(vni, &ethernet, from, &outer.source);
   if (!found) goto punt;
+  if (!is_to_node(&outer, from)) return TC_ACT_UNSPEC;
   struct endpoint to = *found;
   ethernet.destination = to.mac;
   struct packet inner;
@@ -167,6 +174,7 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   return CONTINUE;
 
 punt:
+  if (!is_to_node(&outer, 0)) return TC_ACT_UNSPEC;
   count->punts++;
   return pass(skb, outer.transport, &tunnel, false);
 }
@@ -204,8 +212,9 @@ PROGRAM(from_device)(Skb skb) {
   if (skb->vlan_present) return drop(DROP_VLAN_TAGGED);
   if (!LOAD_HOT(skb, 0, &ethernet)) return drop(DROP_INNER_TRUNCATED);
   if (!read_tunnel_key(skb, &vni, &sender)) return drop(DROP_VTEP_UNKNOWN);
-  struct endpoint* found = admit(vni, &ethernet, &sender);
-  if (!found) return drop(explain_refusal(vni, &ethernet, &sender));
+  struct endpoint* from = find_endpoint(vni, &ethernet.source);
+  struct endpoint* found = admit(vni, &ethernet, from, &sender);
+  if (!found) return drop(explain_refusal(vni, &ethernet, from, &sender));
   struct endpoint to = *found;
   if (!set_destination(skb, &ethernet, &to.mac)) return drop(DROP_REWRITE_FAILED);
   count_received(count, skb->len, datagram_count(skb));

@@ -101,7 +101,7 @@ INLINE bool read_segment(Skb skb, __u32 veth, bool is_up, struct segment* segmen
         if (!LOAD(skb, payload, (__u32*)header)) return false;
         payload += UDP_BYTES;
       } else {
-        if (!LOAD(skb, payload, header) || header->length >> 4 < TCP_BYTES / 4) return false;
+        if (!LOAD_HOT(skb, payload, header) || header->length >> 4 < TCP_BYTES / 4) return false;
         payload += (header->length >> 4) * 4;
       }
     }
@@ -135,7 +135,7 @@ INLINE bool may_open(const struct segment* segment) {
 /** What a checksum changes by, RFC 1624. */
 INLINE __u32 difference(const __u32* from, const __u32* to, int words) {
   __u64 sum = 0;
-#pragma unroll
+  UNROLLED
   for (int i = 0; i < words; i++) sum += (__u64)~from[i] + to[i];
   return (__u16)~checksum(0, 0, sum);
 }

@@ -72,40 +72,41 @@ INLINE int translate(Skb skb, const struct port* port, bool is_to_vip) {
   return claim_ports(skb, port, &segment);
 }
 
-/** Checks the sender, and answers ARP and ND. */
-INLINE int screen(Skb skb, const struct port* port, bool is_bypassed, struct counters* count) {
-  struct ethernet ethernet;
-  // The kernel has moved a VLAN tag out of the frame.
-  if (skb->vlan_present || !LOAD_HOT(skb, 0, &ethernet)) return punt(port, count);
-  bool is_own = is_same_mac(&ethernet.source, &port->mac);
-  if (!is_own && (!(port->flags & IS_TRUSTED) || is_group(&ethernet.source)))
-    return punt(port, count);
-
-  struct packet packet;
-  if (ethernet.type == be16(ETH_P_ARP)) {
-    if (is_bypassed || !is_own || !answer_arp(skb, port)) return punt(port, count);
-    count->arp_replies++;
-  } else if (ethernet.type == be16(ETH_P_IPV6) &&
-             read_packet(skb, ETH_HLEN, ethernet.type, &packet) && may_be_ndp(skb, &packet)) {
-    if (is_bypassed || !is_own || !answer_solicitation(skb, port)) return punt(port, count);
-    count->advertisements++;
-  } else {
-    return CONTINUE;
-  }
+/** Answers a frame of ARP or ND, or punts it. */
+INLINE int answer(Skb skb, const struct port* port, bool is_arp) {
+  struct settings* config = lookup(&settings, 0);
+  struct counters* count = lookup(&counters, 0);
+  if (!config || !count) return UNREACHABLE;
+  if ((config->flags & SETTING_BYPASS) ||
+      !(is_arp ? answer_arp(skb, port) : answer_solicitation(skb, port)))
+    return punt(port);
+  if (is_arp) count->arp_replies++;
+  else count->advertisements++;
   return deliver(skb, port->veth, port->flags);
+}
+
+/** Checks the sender, and takes ARP and ND. */
+INLINE int screen(Skb skb, const struct port* port, const struct ethernet* ethernet) {
+  // The kernel has moved a VLAN tag out of the frame.
+  if (skb->vlan_present) return punt(port);
+  bool is_own = is_same_mac(&ethernet->source, &port->mac);
+  if (!is_own && (!(port->flags & IS_TRUSTED) || is_group(&ethernet->source))) return punt(port);
+  struct packet packet;
+  bool is_arp = ethernet->type == be16(ETH_P_ARP);
+  if (!is_arp && !(ethernet->type == be16(ETH_P_IPV6) &&
+                   read_packet(skb, ETH_HLEN, ethernet->type, &packet) && may_be_ndp(skb, &packet)))
+    return CONTINUE;
+  return is_own ? answer(skb, port, is_arp) : punt(port);
 }
 
 /** At the host's end of each veth. No frame continues into the host's own stack. */
 PROGRAM(from_endpoint)(Skb skb) {
-  struct settings* config = lookup(&settings, 0);
-  struct counters* count = lookup(&counters, 0);
-  if (!config || !count) return UNREACHABLE;
   struct port* port = lookup(&ports, skb->ifindex);
-  struct mac destination;
+  struct ethernet ethernet;
   if (!port) return drop(DROP_PORT_UNKNOWN);
-  if (!LOAD_HOT(skb, 0, &destination)) return drop(DROP_FRAME_TRUNCATED);
-  int verdict = screen(skb, port, config->flags & SETTING_BYPASS, count);
-  if (verdict == CONTINUE) verdict = translate(skb, port, is_vip_mac(&destination));
+  if (!LOAD_HOT(skb, 0, &ethernet)) return drop(DROP_FRAME_TRUNCATED);
+  int verdict = screen(skb, port, &ethernet);
+  if (verdict == CONTINUE) verdict = translate(skb, port, is_vip_mac(&ethernet.destination));
   if (verdict != CONTINUE) return verdict;
   note_sent(skb, port);
   return forward(skb, port);

@@ -66,6 +66,7 @@ export const CONSTANTS = {
   RULE_BITS: 192,
   SESSION_UNREADABLE: 256,
   SESSION_ECHO_REPLY: 257,
+  PASSED_SLOTS: 1024,
   SESSION_CHECK_MS: 10000,
   SESSION_IDLE_MS: 180000,
   PROBE_SEQUENCE: 0x53484c00,
@@ -127,4 +128,5 @@ export const STRUCTS = {
   count_key: { source: 'u64', destination: 'u64', vni: 'u32', verdict: 'u32', protocol: 'u32', port: 'be16', zero: 'u16' },
   session_key: { veth: 'u32', peer: 'mac', protocol: 'u16', port: 'be16', peer_port: 'be16' },
   session: { checked: 'u64', peer_number: 'u64', peer_group: 'u64', generation: 'u32', is_outgoing: 'u16', is_probe: 'u16' },
+  passed_key: { veth: 'u32', head: 'u32', tail: 'u32', stamp: 'u32' },
 } as const;
