@@ -291,12 +291,16 @@ t.test('frames for the vxlan device have the identity MAC too', { skip }, async 
 });
 
 t.test('VXLAN that the host only routes stays unchanged', { skip }, async (t) => {
-  const sent = datagramOf(frameOf(3, 1), { destination: '192.0.2.77' });
-  t.same(openPaths(t).kernel('from_ethernet', sent), {
-    verdict: TC_ACT.UNSPEC,
-    frame: sent,
-    counted: 'nothing',
-  });
+  const { kernel } = openPaths(t);
+  const toOther = (frame: Buffer) => datagramOf(frame, { destination: '192.0.2.77' });
+  const [known, unknown] = [toOther(frameOf(3, 1)), toOther(frameOf(8, 1))];
+  const envelope = Buffer.from(known).fill(0x50, 42, 43);
+  for (const sent of [known, unknown, envelope])
+    t.same(kernel('from_ethernet', sent), {
+      verdict: TC_ACT.UNSPEC,
+      frame: sent,
+      counted: 'nothing',
+    });
 });
 
 t.test('a punted datagram keeps a valid UDP checksum', { skip }, async (t) => {
