@@ -7,8 +7,16 @@ import { measureFleet } from './scale/fleet.js';
 import { createGrowthLab, GROWTH_NODES_MIN, measureGrowth } from './scale/growth.js';
 import { measureNetworks, measureRest, measureTasks, type Note } from './scale/lab.js';
 import { measureLinks } from './scale/links.js';
+import { measureTaskCost } from './scale/task-cost.js';
 import { openShoal } from './services/shoal.js';
-import { countOf, namesOf, numberOf, progress, readOptions } from './support/command-line.js';
+import {
+  countOf,
+  interruption,
+  namesOf,
+  numberOf,
+  progress,
+  readOptions,
+} from './support/command-line.js';
 import { readBuild } from './support/other-build.js';
 import {
   describe,
@@ -24,20 +32,32 @@ import { requireRoot, requireTools } from './support/tools.js';
 const HELP = `shoal bench scale: the cost of changes in large swarms, and of an agent at rest
 
 The part 'changes' simulates one node among up to 1,000. The others need root: 'links' only creates interfaces, 'growth'
-and 'fleet' run a swarm of each size of --nodes in network namespaces, and the rest run three agents there.
+and 'fleet' run a swarm of each size of --nodes in network namespaces, 'deploy' runs six agents there, 'replace'
+four, and the rest three.
 
   --json FILE    write all results as JSON
   --html FILE    write a page with plots
   --rounds N     rounds, in turn (default 3); results are medians
-  --parts LIST   changes,rest,tasks,networks,links,growth,fleet (default: changes)
-  --tasks N      tasks of the parts 'tasks' and 'links' (default 300)
+  --parts LIST   changes,rest,tasks,networks,links,growth,fleet,deploy,replace (default: changes)
+  --tasks N      tasks of the parts 'tasks', 'links' and 'deploy' (default 300)
   --nodes LIST   sizes of 'growth' and 'fleet', from 4 to 64 (default 4,16)
   --settle S     seconds that these two wait after the start of a swarm (default 45)
   --rest S       seconds for which they measure the cost at rest (default 20)
   --build DIR    run the agents of 'growth' from another built checkout
+  --other DIR    run 'deploy' and 'replace' beside another built checkout, and print the ratios
 `;
 
-const PARTS = ['changes', 'rest', 'tasks', 'networks', 'links', 'growth', 'fleet'] as const;
+const PARTS = [
+  'changes',
+  'rest',
+  'tasks',
+  'networks',
+  'links',
+  'growth',
+  'fleet',
+  'deploy',
+  'replace',
+] as const;
 const THREE_NODE_PARTS: readonly string[] = ['rest', 'tasks', 'networks'];
 const GROWTH_NODES = { min: GROWTH_NODES_MIN, max: 64 };
 const NODE_COUNTS = [10, 100, 1000];
@@ -53,6 +73,7 @@ function readFlags() {
     settle: { type: 'string', default: '45' },
     rest: { type: 'string', default: '20' },
     build: { type: 'string' },
+    other: { type: 'string' },
   });
   return {
     json: values.json,
@@ -64,6 +85,7 @@ function readFlags() {
     settleMs: 1000 * numberOf('settle', values.settle),
     restMs: 1000 * numberOf('rest', values.rest),
     build: values.build === undefined ? undefined : readBuild('build', values.build),
+    other: values.other === undefined ? undefined : readBuild('other', values.other),
   };
 }
 
@@ -128,6 +150,22 @@ async function measureSizes(
   }
 }
 
+async function measureBuilds(
+  part: 'deploy' | 'replace',
+  options: ReturnType<typeof readFlags>,
+  note: Note,
+): Promise<void> {
+  requireRoot();
+  requireTools(['ip', 'nsenter', 'busybox']);
+  const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-scale-'));
+  const figures = await measureTaskCost(part, dir, { ...options, signal: interruption() }).finally(
+    () => rmSync(dir, { recursive: true, force: true }),
+  );
+  for (const [name, metrics] of figures)
+    for (const [metric, { samples }] of Object.entries(metrics))
+      for (const value of samples) note(`${part}, ${name}: ${metric} [CPU ms]`, value);
+}
+
 function untilInterrupted(): Promise<void> {
   return new Promise((resolve) => {
     for (const signal of ['SIGINT', 'SIGTERM'])
@@ -155,6 +193,8 @@ async function main(): Promise<void> {
     requireTools(['curl']);
     await measureSizes(measureFleet, options, note);
   }
+  for (const part of ['deploy', 'replace'] as const)
+    if (options.parts.includes(part)) await measureBuilds(part, options, note);
   const figures = [...samples].map(([metric, values]) => [metric, figureOf(values)] as const);
   const machine = describe(machineInfo(), ownVersions());
   process.stdout.write(`${machine}\n`);

@@ -10,6 +10,7 @@ import {
   removeService,
   runningCount,
   scaleService,
+  until,
   untilTasks,
   updateService,
 } from './services/swarm.js';
@@ -18,29 +19,35 @@ import { ENGINE_TOOLS } from './support/docker-engine.js';
 import {
   describe,
   formatFigure,
-  formatRatio,
   machineInfo,
   ownVersions,
+  printRatios,
   printTable,
   writeReport,
 } from './support/report.js';
-import { type Figure, figureOf, ratioOf } from './support/statistics.js';
+import {
+  dropIntervals,
+  type Figure,
+  figureOf,
+  type PairedRatio,
+  pairRatio,
+} from './support/statistics.js';
 import { requireRoot, requireTools } from './support/tools.js';
 
 const HELP = `shoal bench services: services of a swarm compared with Docker Swarm, in one run
 
-Three nodes of each, in network namespaces; tasks only sleep. Shoal runs them with the host runtime, Docker as
-busybox containers. Needs root and, unless --only shoal is given, docker.io and busybox-static.
+Three nodes of each, in network namespaces. Each node has a Docker engine of the same version. The tasks are containers
+of busybox's httpd, on an overlay and behind a published port. Needs root, docker.io and busybox-static.
 
   --json FILE    write all results as JSON, with ratios of Shoal to Docker
   --html FILE    write a page with plots
-  --rounds N     rounds, in turn (default 3); results are medians
-  --parts LIST   create,scale,update,lost,many,memory (default: all)
+  --rounds N     rounds, in turn (default 6, the fewest that give an interval); results are medians
+  --parts LIST   create,start,scale,update,lost,many,memory (default: all)
   --tasks N      tasks of the part 'many', which runs with Shoal only (default 1000)
   --only NAME    docker or shoal
 `;
 
-const PARTS = ['create', 'scale', 'update', 'lost', 'many', 'memory'] as const;
+const PARTS = ['create', 'start', 'scale', 'update', 'lost', 'many', 'memory'] as const;
 type Part = (typeof PARTS)[number];
 const NAMES = ['docker', 'shoal'] as const;
 type Name = BenchSwarm['name'];
@@ -49,7 +56,7 @@ function readFlags() {
   const values = readOptions(HELP, {
     json: { type: 'string' },
     html: { type: 'string' },
-    rounds: { type: 'string', default: '3' },
+    rounds: { type: 'string', default: '6' },
     parts: { type: 'string', default: PARTS.join(',') },
     tasks: { type: 'string', default: '1000' },
     only: { type: 'string', default: NAMES.join(',') },
@@ -65,6 +72,11 @@ function readFlags() {
 }
 
 const SETTLE_MS = 3_000;
+const NETWORK = 'bench';
+const UPDATED_TASKS = 6;
+/** The last records of an update have reached all nodes by then. */
+const AFTERMATH_MS = 2200;
+let lastPort = 8000;
 
 /** Records a result of one swarm. */
 type Note = (metric: string, value: number) => void;
@@ -72,9 +84,22 @@ type Note = (metric: string, value: number) => void;
 const secondsSince = (fromMs: number) => (performance.now() - fromMs) / 1000;
 
 /** Creates a service and waits until all replicas run. */
-async function create(swarm: BenchSwarm, replicas: number, labels = {}): Promise<string> {
-  const name = `bench-${Math.round(performance.now())}`;
-  const id = await createService(swarm, name, replicas, [], [], labels);
+async function create(
+  swarm: BenchSwarm,
+  replicas: number,
+  labels = {},
+  constraints: string[] = [],
+): Promise<string> {
+  lastPort += 1;
+  const id = await createService(
+    swarm,
+    `bench-${lastPort}`,
+    replicas,
+    constraints,
+    [NETWORK],
+    labels,
+    lastPort,
+  );
   await untilTasks(swarm.client, id, 'create', (tasks) => runningCount(tasks) === replicas);
   return id;
 }
@@ -100,15 +125,40 @@ async function createAndScale(swarm: BenchSwarm, parts: readonly Part[], note: N
       );
       note(metric, secondsSince(fromMs));
     }
-  await removeService(swarm.client, id);
+  await remove(swarm, id);
 }
 
-async function update(swarm: BenchSwarm, note: Note): Promise<void> {
-  const id = await create(swarm, 6);
+async function start(swarm: BenchSwarm, note: Note): Promise<void> {
   const fromMs = performance.now();
-  await updateService(swarm, id);
+  const id = await create(swarm, 30);
+  note('start30', secondsSince(fromMs));
+  await remove(swarm, id);
+}
+
+/** The third node runs none of the tasks. Its cost includes that at rest. */
+async function update(swarm: BenchSwarm, id: string, note: Note): Promise<void> {
+  const [fromMs, cpuMs] = [performance.now(), swarm.cpuMs(2)];
+  await updateService(swarm.client, id);
   note('update6', secondsSince(fromMs));
+  await delay(AFTERMATH_MS);
+  note('cpuUninvolved', (swarm.cpuMs(2) - cpuMs) / UPDATED_TASKS);
+}
+
+/** Waits until the containers are gone too, so that their removal does not slow the other swarm. */
+async function remove(swarm: BenchSwarm, id: string): Promise<void> {
   await removeService(swarm.client, id);
+  await until('removal of the containers', async () => swarm.countContainers() === 0, 250);
+}
+
+/** Creates the overlay, and lets each node run a first task. */
+async function prepare(swarm: BenchSwarm): Promise<void> {
+  await swarm.client.call('POST', '/networks/create', { Name: NETWORK, Driver: 'overlay' });
+  const id = await create(swarm, 3);
+  if (!swarm.isServing(lastPort))
+    progress(
+      `${swarm.name}: the published port does not answer; Docker's needs IPVS in the kernel`,
+    );
+  await remove(swarm, id);
 }
 
 /** The killed node is not restarted, so this part is the last one. */
@@ -161,13 +211,24 @@ async function measure(
       noteOf(swarm.name)('rssManager', swarm.rssBytes(0) / 2 ** 20);
       noteOf(swarm.name)('rssWorker', swarm.rssBytes(1) / 2 ** 20);
     }
-  for (let round = 1; round <= rounds; round += 1)
-    for (const swarm of swarms) {
-      progress(`round ${round} of ${rounds}, ${swarm.name}`);
-      if (parts.includes('create') || parts.includes('scale'))
-        await createAndScale(swarm, parts, noteOf(swarm.name));
-      if (parts.includes('update')) await update(swarm, noteOf(swarm.name));
-    }
+  await Promise.all(swarms.map(prepare));
+  const inTurn = async (what: string, play: (swarm: BenchSwarm, note: Note) => Promise<void>) => {
+    for (let round = 1; round <= rounds; round += 1)
+      for (const swarm of round % 2 === 1 ? swarms : swarms.toReversed()) {
+        progress(`${what}, round ${round} of ${rounds}, ${swarm.name}`);
+        await play(swarm, noteOf(swarm.name));
+      }
+  };
+  if (parts.includes('create') || parts.includes('scale'))
+    await inTurn('scale', (swarm, note) => createAndScale(swarm, parts, note));
+  if (parts.includes('start')) await inTurn('start', start);
+  if (parts.includes('update')) {
+    const ids = new Map<BenchSwarm, string>();
+    for (const swarm of swarms)
+      ids.set(swarm, await create(swarm, UPDATED_TASKS, {}, [`node.id!=${swarm.nodes[2]}`]));
+    await inTurn('update', (swarm, note) => update(swarm, ids.get(swarm) ?? '', note));
+    await Promise.all(Array.from(ids, ([swarm, id]) => remove(swarm, id)));
+  }
   for (const swarm of swarms) {
     if (parts.includes('many') && swarm.name === 'shoal')
       await many(swarm, tasks, noteOf(swarm.name));
@@ -185,10 +246,7 @@ async function measure(
 async function main(): Promise<number> {
   const options = readFlags();
   requireRoot();
-  requireTools(['ip', 'nsenter'], {
-    tools: options.names.includes('docker') ? ENGINE_TOOLS : [],
-    hint: 'measure Shoal alone with --only shoal',
-  });
+  requireTools(['ip', 'nsenter', ...ENGINE_TOOLS]);
   const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-services-'));
   const prefix = `sb${process.pid % 10_000}`;
   const swarms: BenchSwarm[] = [];
@@ -202,32 +260,40 @@ async function main(): Promise<number> {
   try {
     for (const name of options.names) {
       progress(`starting three nodes, ${name}`);
-      swarms.push(await (name === 'docker' ? openDocker : openShoal)(prefix, dir));
+      swarms.push(
+        await (name === 'docker' ? openDocker(prefix, dir) : openShoal(prefix, dir, 'engine')),
+      );
     }
     const figures = await measure(swarms, options);
     const metrics = [...new Set(Object.values(figures).flatMap((one) => Object.keys(one)))];
-    const ratios: Record<string, number> = {};
+    const ratios: Record<string, PairedRatio> = {};
     for (const metric of metrics) {
-      const ratio = ratioOf(figures.shoal[metric], figures.docker[metric]);
+      const ratio = pairRatio(figures.shoal[metric], figures.docker[metric]);
       if (ratio !== undefined) ratios[metric] = ratio;
     }
-    const unitOf = (metric: string) => (metric.startsWith('rss') ? 'MiB' : 's');
+    const unitOf = (metric: string) =>
+      metric.startsWith('rss') ? 'MiB' : metric.startsWith('cpu') ? 'ms' : 's';
     const machine = describe(machineInfo(), ownVersions());
     process.stdout.write(`${machine}\n`);
     printTable([
-      ['median (min–max)', ...NAMES, 'against docker'],
+      ['median (min–max)', ...NAMES],
       ...metrics.map((metric) => [
         `${metric} [${unitOf(metric)}]`,
         ...NAMES.map((name) => formatFigure(figures[name][metric])),
-        formatRatio(ratios[metric], 'lower'),
       ]),
     ]);
+    printRatios({ 'shoal / docker': ratios });
     const panels = metrics.map((metric) => ({
       title: metric,
       unit: unitOf(metric),
       bars: NAMES.map((name) => ({ name, figure: figures[name][metric] })),
     }));
-    writeReport(options, { figures, ratios }, `Services on ${machine}`, panels);
+    writeReport(
+      options,
+      { figures, ratios: dropIntervals(ratios), pairs: ratios },
+      `Services on ${machine}`,
+      panels,
+    );
     return 0;
   } finally {
     process.off('SIGINT', onSignal);

@@ -1,14 +1,13 @@
 import { join } from 'node:path';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { DockerEngine, makeRootfs } from '../support/docker-engine.js';
-import { childrenOf, rssBytesOf } from '../support/proc.js';
+import { childrenOf, familyCpuMsOf, rssBytesOf } from '../support/proc.js';
 import { run, tryRun } from '../support/run.js';
 import { addNetns, deleteNetns, joinByVeth } from '../support/wire.js';
-import type { BenchSwarm } from './swarm.js';
+import { type BenchSwarm, isServingIn, WEB_TASK } from './swarm.js';
 
 const NODES = [1, 2, 3] as const;
 const NETWORK = '10.213.77';
-const IMAGE = 'shoal-bench/busybox';
 
 interface Node {
   readonly netns: string;
@@ -47,7 +46,7 @@ export async function openDocker(prefix: string, dir: string): Promise<BenchSwar
       );
       run('ip', '-n', bridge, 'link', 'set', `node${number}`, 'master', 'br0');
       await engine.start();
-      for (const tag of ['1', '2']) engine.docker('import', rootfs, `${IMAGE}:${tag}`);
+      engine.docker('import', rootfs, WEB_TASK.image);
     }
     const [first, ...others] = nodes as [Node, ...Node[]];
     first.engine.docker('swarm', 'init', '--advertise-addr', first.address);
@@ -57,11 +56,13 @@ export async function openDocker(prefix: string, dir: string): Promise<BenchSwar
     return {
       name: 'docker',
       client: new AgentClient(first.engine.socket),
-      task: { image: `${IMAGE}:1`, args: ['sleep', '1000000'] },
-      updated: { image: `${IMAGE}:2`, args: ['sleep', '1000000'] },
+      task: WEB_TASK,
       nodes: nodes.map(({ engine }) => engine.docker('info', '-f', '{{.Swarm.NodeID}}').trim()),
       kill: async (node) => killAll(nodes[node]?.netns ?? ''),
       rssBytes: (node) => rssBytesOf(nodes[node]?.engine.daemonPids() ?? []),
+      cpuMs: (node) => familyCpuMsOf(nodes[node]?.engine.daemonPids() ?? []),
+      isServing: (port) => isServingIn(first.netns, first.address, port),
+      countContainers: () => nodes.reduce((sum, { engine }) => sum + engine.countContainers(), 0),
       close,
     };
   } catch (error) {
@@ -71,7 +72,7 @@ export async function openDocker(prefix: string, dir: string): Promise<BenchSwar
 }
 
 /** Kills the processes in a network namespace and their descendants, which include those of containers. */
-function killAll(netns: string): void {
+export function killAll(netns: string): void {
   const pids = new Set(run('ip', 'netns', 'pids', netns).split('\n').filter(Boolean).map(Number));
   // The set grows during the iteration.
   for (const pid of pids) for (const child of childrenOf(pid)) pids.add(child);

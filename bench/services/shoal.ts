@@ -1,46 +1,66 @@
 import { join } from 'node:path';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { findProxies } from '../../src/data-process/processes.js';
 import { Lab } from '../../src/tools/lab/lab.js';
-import { rssBytesOf } from '../support/proc.js';
-import type { BenchSwarm } from './swarm.js';
+import { DockerEngine, makeRootfs } from '../support/docker-engine.js';
+import { familyCpuMsOf, rssBytesOf } from '../support/proc.js';
+import { killAll } from './docker.js';
+import { type BenchSwarm, isServingIn, WEB_TASK } from './swarm.js';
 
 interface NodeJson {
   readonly ID: string;
   readonly Description: { readonly Hostname: string };
 }
 
-/** A lab of three agents with the host runtime. */
+/** A lab of three agents. @param runtime With `engine`, each node has a Docker engine of its own. */
 export async function openShoal(
   prefix: string,
   dir: string,
+  runtime: 'host' | 'engine' = 'host',
 ): Promise<BenchSwarm & { readonly pids: readonly number[] }> {
   const lab = new Lab({ dir: join(dir, 'shoal'), prefix: `${prefix}s` });
+  const engines: DockerEngine[] = [];
+  const close = async () => {
+    await Promise.all(engines.map((engine) => engine.remove()));
+    await lab.down();
+  };
   try {
+    await lab.raise({ nodes: 3 });
+    for (const { name, netns } of runtime === 'engine' ? lab.nodes : []) {
+      const engine = new DockerEngine(netns, join(dir, `engine-${name}`), netns);
+      engines.push(engine);
+      await engine.start();
+      engine.docker('import', makeRootfs(dir), WEB_TASK.image);
+      await lab.startAgent(name, { extraFlags: ['--engine-socket', engine.socket] });
+    }
     const { nodes } = await lab.up({ nodes: 3 });
     const client = new AgentClient(nodes[0]?.socket ?? '');
     const known = (await client.call('GET', '/nodes')) as NodeJson[];
     const idOf = (name: string) =>
       known.find(({ Description }) => Description.Hostname === name)?.ID ?? '';
+    const pidsOf = (node: number) => [
+      nodes[node]?.pid ?? 0,
+      ...findProxies(lab.node(`node${node + 1}`).dataDir).map(({ pid }) => pid),
+      ...(engines[node]?.daemonPids() ?? []),
+    ];
     return {
       name: 'shoal',
       client,
-      task: { image: 'host', args: ['sleep', '1000000'] },
-      updated: { image: 'host', args: ['sleep', '1000001'] },
+      task: runtime === 'engine' ? WEB_TASK : { image: 'host', args: ['sleep', '1000000'] },
       nodes: nodes.map(({ name }) => idOf(name)),
       pids: nodes.flatMap(({ pid }) => pid ?? []),
       kill: async (node) => {
-        const { pid, namespace } = nodes[node] ?? {};
-        if (pid === undefined || namespace === undefined) throw new Error('no such node');
         await lab.partition([`node${node + 1}`]);
-        process.kill(pid, 'SIGKILL');
+        killAll(nodes[node]?.namespace ?? '');
       },
-      rssBytes: (node) => rssBytesOf([nodes[node]?.pid ?? 0]),
-      close: async () => {
-        await lab.down();
-      },
+      rssBytes: (node) => rssBytesOf(pidsOf(node)),
+      cpuMs: (node) => familyCpuMsOf(pidsOf(node)),
+      isServing: (port) => isServingIn(lab.node('node1').netns, lab.node('node1').address, port),
+      countContainers: () => engines.reduce((sum, engine) => sum + engine.countContainers(), 0),
+      close,
     };
   } catch (error) {
-    await lab.down();
+    await close();
     throw error;
   }
 }

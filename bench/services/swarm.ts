@@ -1,20 +1,41 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentClient } from '../../src/cli/client/agent-client.js';
+import { tryRun } from '../support/run.js';
 
-/** A swarm of three nodes with one manager, whose tasks only sleep. */
+/** Both swarms run this container. */
+export const WEB_TASK = { image: 'shoal-bench/busybox:1', args: ['httpd', '-f', '-h', '/etc'] };
+
+export const isServingIn = (netns: string, address: string, port: number) =>
+  tryRun(
+    'ip',
+    'netns',
+    'exec',
+    netns,
+    'timeout',
+    '2',
+    'busybox',
+    'wget',
+    '-qO-',
+    `http://${address}:${port}/passwd`,
+  );
+
+/** A swarm of three nodes with one manager. */
 export interface BenchSwarm {
   readonly name: 'docker' | 'shoal';
   /** API of the manager. */
   readonly client: AgentClient;
-  /** Command of the tasks, and another one to update to. */
   readonly task: { readonly image: string; readonly args: readonly string[] };
-  readonly updated: { readonly image: string; readonly args: readonly string[] };
   /** Node ids, the manager's first. */
   readonly nodes: readonly string[];
   /** Kills the agent or engine of a node together with its tasks, like a power cut. */
   kill(node: number): Promise<void>;
   /** Resident memory of the agent or engine of a node, without its tasks. */
   rssBytes(node: number): number;
+  /** Processor time of a node's agent and engine, and of all that they have started. */
+  cpuMs(node: number): number;
+  /** Returns whether the manager's host gets an answer from a published port. */
+  isServing(port: number): boolean;
+  countContainers(): number;
   close(): Promise<void>;
 }
 
@@ -26,14 +47,15 @@ interface TaskJson {
   readonly Spec: { readonly ContainerSpec: { readonly Image: string; readonly Args?: string[] } };
 }
 
-const POLL_MS = 20;
+const POLL_MS = 50;
+const UPDATE_CONFIG = { Parallelism: 1, Delay: 0, Monitor: 1_000_000, Order: 'stop-first' };
 const TIMEOUT_MS = 180_000;
 
 interface ServiceJson {
   readonly ID: string;
   readonly Version: { readonly Index: number };
   readonly Spec: Record<string, unknown>;
-  readonly UpdateStatus?: { readonly State: string };
+  readonly UpdateStatus?: { readonly State: string; readonly StartedAt: string };
 }
 
 /** Polls until `isDone`. @throws Error after three minutes. */
@@ -74,6 +96,7 @@ export async function createService(
   constraints: readonly string[] = [],
   networks: readonly string[] = [],
   labels: Readonly<Record<string, string>> = {},
+  port?: number,
 ): Promise<string> {
   const { ID } = (await client.call('POST', '/services/create', {
     Name: name,
@@ -84,7 +107,8 @@ export async function createService(
       Networks: networks.map((Target) => ({ Target })),
     },
     Mode: { Replicated: { Replicas: replicas } },
-    UpdateConfig: { Parallelism: 1, Delay: 0, Monitor: 1_000_000, Order: 'stop-first' },
+    EndpointSpec: { Ports: port === undefined ? [] : [{ PublishedPort: port, TargetPort: 80 }] },
+    UpdateConfig: UPDATE_CONFIG,
   })) as { ID: string };
   return ID;
 }
@@ -105,22 +129,26 @@ export function scaleService(client: AgentClient, id: string, replicas: number):
   }));
 }
 
-/** Updates a service and waits until the update is reported as completed. */
-export async function updateService({ client, updated }: BenchSwarm, id: string): Promise<void> {
+/** Replaces all tasks of a service, and waits until the update is reported as completed. */
+export async function updateService(
+  client: AgentClient,
+  id: string,
+  Parallelism = 1,
+): Promise<void> {
+  const readStatus = async () =>
+    ((await client.call('GET', `/services/${id}`)) as ServiceJson).UpdateStatus;
+  const earlier = await readStatus();
   await changeService(client, id, (spec) => {
-    const template = spec['TaskTemplate'] as Record<string, unknown>;
-    const container = template['ContainerSpec'] as Record<string, unknown>;
+    const template = spec['TaskTemplate'] as { readonly ForceUpdate?: number };
     return {
       ...spec,
-      TaskTemplate: {
-        ...template,
-        ContainerSpec: { ...container, Image: updated.image, Args: updated.args },
-      },
+      TaskTemplate: { ...template, ForceUpdate: (template.ForceUpdate ?? 0) + 1 },
+      UpdateConfig: { ...UPDATE_CONFIG, Parallelism },
     };
   });
   await until('update', async () => {
-    const { UpdateStatus } = (await client.call('GET', `/services/${id}`)) as ServiceJson;
-    return UpdateStatus?.State === 'completed';
+    const status = await readStatus();
+    return status?.State === 'completed' && status.StartedAt !== earlier?.StartedAt;
   });
 }
 

@@ -92,6 +92,10 @@ export class DockerEngine {
     return run('docker', '-H', `unix://${this.socket}`, ...args);
   }
 
+  countContainers(): number {
+    return readdirSync(join(this.#dir, 'data/containers')).length;
+  }
+
   /** dockerd and its containerd. */
   daemonPids(): readonly number[] {
     const pid = this.#child?.pid;

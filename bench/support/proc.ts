@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs';
+import { attempt } from '../../src/base/attempt.js';
 import { run } from './run.js';
 
 const TICK_MS = 10;
@@ -15,8 +16,8 @@ export function cpuMsOf(pid: number | undefined): number {
 }
 
 /** User and system time of all children that this process has waited for. */
-export function endedChildrenCpuMs(): number {
-  const text = readFileSync('/proc/self/stat', 'utf8');
+export function endedChildrenCpuMs(pid: number | 'self' = 'self'): number {
+  const text = readFileSync(`/proc/${pid}/stat`, 'utf8');
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
   return (Number(fields[13]) + Number(fields[14])) * TICK_MS;
 }
@@ -30,6 +31,18 @@ export function schedulerNanosOf(pids: readonly number[]): number {
       nanos += Number(text.split(' ')[0] ?? 0);
     }
   return nanos;
+}
+
+/** Returns the processor time of processes and their descendants, also of those that they have waited for. */
+export function familyCpuMsOf(roots: readonly number[]): number {
+  const pids = new Set(roots);
+  let ms = 0;
+  // The set grows during the iteration.
+  for (const pid of pids) {
+    ms += attempt(() => schedulerNanosOf([pid]) / 1e6 + endedChildrenCpuMs(pid)) ?? 0;
+    for (const child of childrenOf(pid)) pids.add(child);
+  }
+  return ms;
 }
 
 /** Resident memory of processes; one that has ended counts 0. */

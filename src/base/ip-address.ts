@@ -32,6 +32,12 @@ export function withoutPrefix(cidr: string): string {
   return cidr.replace(/\/.*/, '');
 }
 
+/** `10.0.1.0/24` for `10.0.1.5/24`. */
+export function subnetOfCidr(cidr: string): string {
+  const family = cidr.includes(':') ? ipaddr.IPv6 : ipaddr.IPv4;
+  return `${family.networkAddressFromCIDR(cidr)}/${cidr.split('/')[1]}`;
+}
+
 /** Where a TCP server listens, as `net.Server.listen` takes it. */
 export interface ListenAddress {
   readonly host: string;

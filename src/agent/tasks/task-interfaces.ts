@@ -19,6 +19,8 @@ export const RECORD_HEAD_START_MS = 50;
 /** Timeout for live nodes to apply a published change, which takes about 20 ms. */
 const ACKNOWLEDGED_MS_MAX = 5000;
 const CLIENTS_POLL_MS = 100;
+/** A task that is ready waits for others of its service that were attached less than this long ago. */
+const SIBLING_MS_MAX = 1000;
 
 export interface TaskInterfacesDependencies {
   readonly attachments: Pick<
@@ -46,6 +48,9 @@ export interface TaskInterfacesDependencies {
 interface Wired {
   /** Set by `drain`; stops a concurrent `announce` from making the task ready again. */
   isDraining: boolean;
+  /** A new task is `attaching`, then `starting`, and `ready` while it waits for its announcement. */
+  stage: 'attaching' | 'starting' | 'ready' | 'announced';
+  attachedMs: number;
   readonly serviceId: string;
   readonly netns: string;
   readonly address: string | undefined;
@@ -58,7 +63,7 @@ export class TaskInterfaces implements TaskNetworks {
   readonly #deps: TaskInterfacesDependencies;
   readonly #wired = new Map<string, Wired>();
   /** Tasks that pass together share gossip messages, table updates and confirmations. */
-  readonly #gates = { wire: new BatchGate(), announce: new BatchGate() };
+  readonly #gates = { wire: new BatchGate(), announce: new BatchGate(() => this.#isMoreComing()) };
 
   constructor(dependencies: TaskInterfacesDependencies) {
     this.#deps = dependencies;
@@ -68,6 +73,8 @@ export class TaskInterfaces implements TaskNetworks {
   async wire(task: TaskObject, netns: string, endpoint: EndpointState): Promise<void> {
     const wired: Wired = {
       isDraining: false,
+      stage: endpoint === 'starting' ? 'attaching' : 'announced',
+      attachedMs: 0,
       serviceId: task.serviceId,
       netns,
       address: task.networks[0]?.addresses.map(withoutPrefix)[0],
@@ -75,11 +82,18 @@ export class TaskInterfaces implements TaskNetworks {
       networks: task.networks.map(({ networkId }) => networkId),
     };
     this.#wired.set(task.id, wired);
+    await this.#wire(task, wired, endpoint).finally(() => {
+      if (wired.stage === 'attaching') wired.stage = 'starting';
+      wired.attachedMs = performance.now();
+    });
+  }
+
+  async #wire(task: TaskObject, wired: Wired, endpoint: EndpointState): Promise<void> {
     // Adopted tasks already run.
     if (endpoint === 'starting') await this.#gates.wire.pass();
     if (this.#wired.get(task.id) !== wired) return;
     for (const [index, network] of task.networks.entries()) {
-      await this.#attach(task, network, index, netns, endpoint);
+      await this.#attach(task, network, index, wired.netns, endpoint);
       // `unwire` was called during the await.
       if (this.#wired.get(task.id) !== wired) {
         for (const id of wired.attachments) void this.#deps.attachments.removeAssigned(id);
@@ -108,9 +122,12 @@ export class TaskInterfaces implements TaskNetworks {
   /** Makes the task ready. Resolves when all nodes send it work. */
   async announce(id: string): Promise<void> {
     const wired = this.#wired.get(id);
+    if (wired === undefined) return;
+    wired.stage = 'ready';
     await this.#gates.announce.pass();
+    wired.stage = 'announced';
     // The task may have been stopped or replaced during the await.
-    if (wired === undefined || wired.isDraining || this.#wired.get(id) !== wired) return;
+    if (wired.isDraining || this.#wired.get(id) !== wired) return;
     this.#setEndpoint(id, 'ready');
     this.#startChecks(id);
     // Yield once, so that all tasks of this turn wait for the same version of the records.
@@ -144,6 +161,18 @@ export class TaskInterfaces implements TaskNetworks {
     // The namespace is gone if the task has exited.
     const isBusy = () => attempt(() => this.#deps.countClients(wired.netns).open > 0);
     while (performance.now() < endMs && isBusy()) await delay(CLIENTS_POLL_MS);
+  }
+
+  /** Returns whether a further task is likely to be ready soon. Another service's program may take long to start. */
+  #isMoreComing(): boolean {
+    const tasks = [...this.#wired.values()].filter(({ isDraining }) => !isDraining);
+    const waiting = new Set(tasks.flatMap((one) => (one.stage === 'ready' ? one.serviceId : [])));
+    const sinceMs = performance.now() - SIBLING_MS_MAX;
+    return tasks.some(
+      ({ stage, serviceId, attachedMs }) =>
+        stage === 'attaching' ||
+        (stage === 'starting' && attachedMs > sinceMs && waiting.has(serviceId)),
+    );
   }
 
   /** A short connection leaves a closed socket behind for a minute. */

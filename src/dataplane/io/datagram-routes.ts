@@ -1,9 +1,10 @@
 import { withoutPrefix } from '../../base/ip-address.js';
 import { CLIENT_TABLE, GATEWAY4 } from './client-routes.js';
 import { EGRESS_GROUP, findEgressLink, findSecondAddress, markEgressLink } from './egress-link.js';
+import { hasNftTable } from './netlink/nft-batch.js';
 import { addRule, MAIN_TABLE, type RoutingRule } from './netlink/routes.js';
 import { type Netlink, withNetlink } from './netlink/socket.js';
-import { hasNftTable, replaceNftTable } from './nft.js';
+import { replaceNftTable } from './nft.js';
 import { replyFamilyOf } from './stray-replies.js';
 
 const TABLE = 'shoal_datagrams';
@@ -44,16 +45,16 @@ export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): 
   const isV6 = routes.address.includes(':');
   const family = replyFamilyOf(routes.address);
   // The task's connected sockets depend on that table.
-  if (await hasNftTable(netns, `${family.ip} ${FORMER_TABLE}`)) return;
-  const secondAddress = isV6 ? undefined : await withNetlink(netns, prepareEgressLink);
+  if (hasNftTable(netns, [family.ip, FORMER_TABLE])) return;
+  const second = isV6 ? undefined : await withNetlink(netns, prepareEgressLink);
   // The `fib` expression of IPv6 may ignore the rule that hides the egress link's routes.
   const egress = isV6 ? await withNetlink(netns, findEgressLink) : undefined;
   const load = (hasTimeout: boolean) =>
-    replaceNftTable(
-      netns,
-      `${family.ip} ${TABLE}`,
-      rulesetOf(routes, secondAddress, egress?.name, hasTimeout),
-    );
+    replaceNftTable(netns, {
+      table: [family.ip, TABLE],
+      body: rulesetOf(routes, second !== undefined, egress?.name, hasTimeout),
+      variables: second === undefined ? {} : { own: withoutPrefix(routes.address), second },
+    });
   // A kernel without CONFIG_NF_CONNTRACK_TIMEOUT keeps its own timeouts.
   await load(true).catch(() => load(false));
   // The rules come last: without the table they would cut off the flows that the task opens.
@@ -97,17 +98,15 @@ function toRanges(ports: readonly number[]): [first: number, last: number][] {
 
 function rulesetOf(
   { name, address }: DatagramRoutes,
-  secondAddress: string | undefined,
+  hasSecondAddress: boolean,
   egressName: string | undefined,
   hasTimeout: boolean,
 ): string {
-  const { ip, substitutes } = replyFamilyOf(address);
-  const own = withoutPrefix(address);
+  const { substitutes } = replyFamilyOf(address);
   const seconds = FLOW_TIMEOUT_SECONDS;
   const timeout = `ct timeout clients { protocol udp; policy = { unreplied: ${seconds}, replied: ${seconds} }; }`;
   const unmark = `meta mark set meta mark & ${~OTHER_ROUTE_BIT >>> 0}`;
   return `
-    table ${ip} ${TABLE} {
       ${hasTimeout ? timeout : ''}
       chain in {
         type filter hook prerouting priority -110
@@ -123,20 +122,16 @@ function rulesetOf(
         type nat hook input priority 90
         iifname "${name}" meta mark & ${OTHER_ROUTE_BIT} != 0 ${unmark} snat to ${substitutes}
       }
-      ${secondAddress === undefined ? '' : egressChains(own, secondAddress)}
-    }
-`;
+      ${hasSecondAddress ? EGRESS_CHAINS : ''}`;
 }
 
 /** Another source address makes the kernel route the datagram again, now by the main table. */
-function egressChains(own: string, second: string): string {
-  return `
+const EGRESS_CHAINS = `
       chain out {
         type route hook output priority -10
-        ip protocol udp ct direction original ip saddr ${own} rt ip nexthop ${GATEWAY4} ip saddr set ${second} ct mark set ct mark | ${OTHER_ROUTE_BIT}
+        ip protocol udp ct direction original ip saddr $own rt ip nexthop ${GATEWAY4} ip saddr set $second ct mark set ct mark | ${OTHER_ROUTE_BIT}
       }
       chain translate {
         type nat hook postrouting priority 90
-        ip saddr ${second} ct mark & ${OTHER_ROUTE_BIT} != 0 masquerade
+        ip saddr $second ct mark & ${OTHER_ROUTE_BIT} != 0 masquerade
       }`;
-}

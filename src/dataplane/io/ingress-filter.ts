@@ -1,7 +1,7 @@
-import { withoutPrefix } from '../../base/ip-address.js';
+import { subnetOfCidr, withoutPrefix } from '../../base/ip-address.js';
 import { replaceNftTable } from './nft.js';
 
-const TABLE = 'inet shoal_ingress';
+const TABLE = ['inet', 'shoal_ingress'] as const;
 /** Only transfers from a second port depend on these sets, so a full one costs no client its answer. */
 const FLOW_SET = 'flags dynamic,timeout; size 65536; timeout 150s;';
 const IS_SYN = 'tcp flags & (syn | ack) == syn';
@@ -31,16 +31,15 @@ export function filterIngressLink(
   cidrs: readonly string[],
   ports: TargetPorts,
 ): Promise<void> {
-  const perFamily = (rules: (ip: string, cidr: string, type: string) => string) =>
+  const perFamily = (rules: (ip: string, subnet: string, type: string) => string) =>
     cidrs
       .map((cidr) =>
-        cidr.includes(':') ? rules('ip6', cidr, 'ipv6_addr') : rules('ip', cidr, 'ipv4_addr'),
+        rules(ipOf(cidr), subnetOfCidr(cidr), cidr.includes(':') ? 'ipv6_addr' : 'ipv4_addr'),
       )
       .join('\n');
-  const ruleset = `
-    table ${TABLE} {
-      set tcp_ports { ${portSet(ports.tcp)} }
-      set udp_ports { ${portSet(ports.udp)} }
+  const body = `
+      set tcp_ports { type inet_service; }
+      set udp_ports { type inet_service; }
       ${perFamily(
         (ip, _, type) => `
       set ${ip}_requests { type ${type} . inet_service; ${FLOW_SET} }
@@ -49,7 +48,7 @@ export function filterIngressLink(
       chain in {
         type filter hook prerouting priority -300
         iifname != "${name}" accept
-        ${perFamily((ip, cidr) => `${ip} daddr ${withoutPrefix(cidr)} goto to_task`)}
+        ${perFamily((ip) => `${ip} daddr $own_${ip} goto to_task`)}
         icmpv6 type { ${DISCOVERY} } accept
         drop
       }
@@ -58,8 +57,8 @@ export function filterIngressLink(
         ${IS_SYN} drop
         meta l4proto tcp accept
         ${perFamily(
-          (ip, cidr) => `
-        udp dport @udp_ports ${ip} saddr ${cidr} update @${ip}_requests { ${ip} saddr . udp sport }
+          (ip, subnet) => `
+        udp dport @udp_ports ${ip} saddr ${subnet} update @${ip}_requests { ${ip} saddr . udp sport }
         ${ip} saddr . udp sport . udp dport @${ip}_transfers accept`,
         )}
         udp dport @udp_ports accept
@@ -74,7 +73,7 @@ export function filterIngressLink(
         oifname != "${name}" accept
         ${IS_SYN} drop
         meta l4proto tcp accept
-        ${ports.udp.length === 0 ? '' : perFamily((ip, cidr) => `${ip} daddr ${cidr} udp sport @udp_ports ct direction original drop`)}
+        ${ports.udp.length === 0 ? '' : perFamily((ip, subnet) => `${ip} daddr ${subnet} udp sport @udp_ports ct direction original drop`)}
         udp sport @udp_ports accept
         ${perFamily((ip) => {
           const peer = `${ip} daddr . udp dport`;
@@ -86,13 +85,13 @@ export function filterIngressLink(
         icmp type { ${ERRORS} } accept
         icmpv6 type { ${ERRORS}, packet-too-big, ${DISCOVERY} } accept
         drop
-      }
-    }
-`;
-  return replaceNftTable(netns, TABLE, ruleset);
+      }`;
+  return replaceNftTable(netns, {
+    table: TABLE,
+    body,
+    variables: Object.fromEntries(cidrs.map((cidr) => [`own_${ipOf(cidr)}`, withoutPrefix(cidr)])),
+    ports: { tcp_ports: ports.tcp, udp_ports: ports.udp },
+  });
 }
 
-function portSet(ports: readonly number[]): string {
-  const elements = ports.length === 0 ? '' : `elements = { ${[...new Set(ports)].join(', ')} };`;
-  return `type inet_service; ${elements}`;
-}
+const ipOf = (cidr: string) => (cidr.includes(':') ? 'ip6' : 'ip');

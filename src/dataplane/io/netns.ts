@@ -6,6 +6,8 @@ import { calls, check, isErrno, O_CLOEXEC, O_RDONLY, SysError } from './sys.js';
 const CLONE_NEWNET = 0x4000_0000;
 /** `statfs` type of namespace files, `NSFS_MAGIC` in linux/magic.h. */
 const NSFS_MAGIC = 0x6e73_6673;
+/** /proc/self would be the main thread. */
+const OWN_NETNS = '/proc/thread-self/ns/net';
 
 /** Folder of named namespaces, ip-netns(8). */
 export const NETNS_FOLDER = '/run/netns';
@@ -68,8 +70,7 @@ export function openNetns(path: string): number {
  * @throws SysError NETNS_NOT_FOUND, NETNS_INVALID; errors of `work`.
  */
 export function inNetns<Result>(path: string, work: () => Result): Result {
-  // /proc/self would be the main thread.
-  const home = openNetns('/proc/thread-self/ns/net');
+  const home = openNetns(OWN_NETNS);
   try {
     const target = openNetns(path);
     try {
@@ -97,6 +98,17 @@ function returnTo(home: number): void {
   if (calls().setns(home, CLONE_NEWNET) !== 0) {
     throw new AssertionFailed('the thread cannot return to its own network namespace');
   }
+}
+
+/** Runs `work` with the path of an empty namespace, which ends with it. */
+export async function withNewNetns<Result>(
+  work: (path: string) => Promise<Result>,
+): Promise<Result> {
+  const fd = inNetns(OWN_NETNS, () => {
+    check(calls().unshare(CLONE_NEWNET), 'unshare');
+    return openNetns(OWN_NETNS);
+  });
+  return work(`/proc/self/fd/${fd}`).finally(() => closeSync(fd));
 }
 
 /** Runs `work` with `inNetns`, or in the current namespace if `path` is `undefined`. */

@@ -1,12 +1,13 @@
 import { GATEWAY4 } from './client-routes.js';
 import type { DatagramRoutes } from './datagram-routes.js';
 import { findSecondAddress } from './egress-link.js';
+import { hasNftTable } from './netlink/nft-batch.js';
 import { withNetlink } from './netlink/socket.js';
-import { addNftTable } from './nft.js';
+import { replaceNftTable } from './nft.js';
 
-const TABLE = 'ip shoal_outbound';
-/** Has room for all ports, so elements need no timeout. */
-const PORT_SET = 'type inet_service; flags dynamic; size 65536;';
+const TABLE = ['ip', 'shoal_outbound'] as const;
+/** Has room for all ports, so elements need no timeout. Without the flag, the kernel refuses a copy of its own rules. */
+const PORT_SET = 'type inet_service; flags dynamic,timeout; size 65536;';
 
 /**
  * Gives egress to flows that a task opens from its IPv4 address on the ingress network, as FTP and TFTP servers do towards
@@ -21,33 +22,32 @@ export async function addOutboundRoutes(
   netns: string,
   { name, address, ports }: DatagramRoutes,
 ): Promise<void> {
+  // The table of a previous agent is kept, with the contents of its sets.
+  if (hasNftTable(netns, TABLE)) return;
   const second = await withNetlink(netns, findSecondAddress);
   if (second === undefined) return;
   const [own = ''] = address.split('/');
-  const published = ports.length === 0 ? '' : `elements = { ${[...new Set(ports)].join(', ')} };`;
-  const ruleset = `
-    table ${TABLE} {
+  const body = `
       set tcp_opened { ${PORT_SET} }
       set tcp_served { ${PORT_SET} }
-      set udp_served { ${PORT_SET} ${published} }
+      set udp_served { ${PORT_SET} }
       chain in {
         type filter hook input priority -20
-        ip daddr ${second} ip daddr set ${own}
+        ip daddr $second ip daddr set $own
         ip protocol udp iifname "${name}" add @udp_served { udp dport }
       }
       chain out {
         type route hook output priority -20
-        ip saddr ${own} rt ip nexthop ${GATEWAY4} goto outside
+        ip saddr $own rt ip nexthop ${GATEWAY4} goto outside
       }
       chain outside {
         tcp sport @tcp_served accept
         udp sport @udp_served accept
         tcp flags & (syn | ack) == syn | ack add @tcp_served { tcp sport } accept
         tcp flags & (syn | ack) == syn add @tcp_opened { tcp sport }
-        tcp sport @tcp_opened ip saddr set ${second}
-        ip protocol udp ip saddr set ${second}
-      }
-    }
-`;
-  await addNftTable(netns, TABLE, ruleset);
+        tcp sport @tcp_opened ip saddr set $second
+        ip protocol udp ip saddr set $second
+      }`;
+  const variables = { own, second };
+  await replaceNftTable(netns, { table: TABLE, body, variables, ports: { udp_served: ports } });
 }

@@ -1,4 +1,4 @@
-import { withoutPrefix } from '../../base/ip-address.js';
+import { subnetOfCidr, withoutPrefix } from '../../base/ip-address.js';
 import { GATEWAY4, GATEWAY6 } from './client-routes.js';
 import { getLink, loosenReversePathFilter } from './netlink/links.js';
 import { LOCAL_TABLE, setRoute } from './netlink/routes.js';
@@ -9,7 +9,7 @@ const TABLE = 'shoal_replies';
 
 interface Family {
   /** Name in nft rules. */
-  readonly ip: string;
+  readonly ip: 'ip' | 'ip6';
   readonly gateway: string;
   /**
    * A prefix that is routed to the gateway by the table `local`, which comes before all rules of the task. Its addresses
@@ -56,7 +56,8 @@ export const replyFamilyOf = (address: string): Family => (address.includes(':')
  */
 export async function catchStrayReplies(netns: string, name: string, cidr: string): Promise<void> {
   const family = replyFamilyOf(cidr);
-  await withNetlink(netns, async (netlink) => {
+  const own = withoutPrefix(cidr);
+  const link = await withNetlink(netns, async (netlink) => {
     const { index: link } = await getLink(netlink, name);
     await setRoute(netlink, {
       destination: family.reserved,
@@ -64,14 +65,18 @@ export async function catchStrayReplies(netns: string, name: string, cidr: strin
       link,
       gateway: family.gateway,
       isOnLink: true,
-      source: withoutPrefix(cidr),
+      source: own,
     });
     // By the task's own rules, the way back to a client may be another link.
     if (family === V4) await loosenReversePathFilter(netlink, name);
+    return link;
   });
-  const table = `${family.ip} ${TABLE}`;
   const load = (...chains: string[]) =>
-    replaceNftTable(netns, table, `table ${table} {${chains.join('')}\n}\n`);
+    replaceNftTable(netns, {
+      table: [family.ip, TABLE],
+      body: chains.join(''),
+      variables: { own, link },
+    });
   const rerouting = reroutingChains(cidr, family);
   // A kernel may lack CONFIG_NFT_DUP_IPV4 or CONFIG_NFT_DUP_IPV6.
   await load(rerouting, copyingChains(name, cidr, family)).catch(() => load(rerouting));
@@ -79,15 +84,14 @@ export async function catchStrayReplies(netns: string, name: string, cidr: strin
 
 /** Only a chain of the type `route` routes a changed packet again. Both run after the task's destination NAT. */
 function reroutingChains(cidr: string, { ip, gateway, detour }: Family): string {
-  const own = withoutPrefix(cidr);
   return `
     chain reroute {
       type route hook output priority -30
-      ${ip} saddr ${own} rt ${ip} nexthop != ${gateway} ${ip} daddr != ${cidr} fib daddr type unicast ${ip} saddr set ${ip} daddr ${ip} daddr set ${detour}
+      ${ip} saddr $own rt ${ip} nexthop != ${gateway} ${ip} daddr != ${subnetOfCidr(cidr)} fib daddr type unicast ${ip} saddr set ${ip} daddr ${ip} daddr set ${detour}
     }
     chain restore {
       type filter hook output priority -29
-      ${ip} daddr ${detour} ${ip} daddr set ${ip} saddr ${ip} saddr set ${own}
+      ${ip} daddr ${detour} ${ip} daddr set ${ip} saddr ${ip} saddr set $own
     }`;
 }
 
@@ -99,10 +103,10 @@ function copyingChains(name: string, cidr: string, { ip, detour, invalid }: Fami
   return `
     chain translated {
       type filter hook postrouting priority 290
-      oifname != "${name}" ${ip} saddr ${withoutPrefix(cidr)} ${ip} daddr != ${cidr} fib daddr type unicast goto copy
+      oifname != "${name}" ${ip} saddr $own ${ip} daddr != ${subnetOfCidr(cidr)} fib daddr type unicast goto copy
     }
     chain copy {
-      dup to ${detour} device "${name}"
+      dup to ${detour} device $link
       meta iif 0 meta oiftype ether ${ip} daddr set ${invalid} accept
       drop
     }`;

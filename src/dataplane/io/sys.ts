@@ -29,6 +29,7 @@ function loadCalls() {
   return {
     open: libc.func('open', 'int', ['str', 'int']),
     setns: libc.func('setns', 'int', ['int', 'int']),
+    unshare: libc.func('unshare', 'int', ['int']),
     ioctlPointer: libc.func('ioctl', 'int', ['int', 'ulong', 'void *']),
     ioctlValue: libc.func('ioctl', 'int', ['int', 'ulong', 'long']),
     socket: libc.func('socket', 'int', ['int', 'int', 'int']),

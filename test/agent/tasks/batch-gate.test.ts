@@ -4,7 +4,7 @@ import { BatchGate } from '../../../src/agent/tasks/batch-gate.js';
 
 t.test('the first callers of each burst pass at once, all others together', async (t) => {
   let nowMs = 5000;
-  const gate = new BatchGate(() => nowMs);
+  const gate = new BatchGate(undefined, () => nowMs);
   const timers = t.capture(globalThis, 'setTimeout');
   for (let burst = 0; burst < 2; burst++) {
     let passed = 0;

@@ -24,24 +24,31 @@ export interface NftElement {
   readonly expiresMs: number;
 }
 
+export type NftFamily = keyof typeof NFPROTO;
+
+export function nftHeader(family: NftFamily, table: string): Buffer[] {
+  return [Buffer.of(NFPROTO[family], 0, 0, 0), attribute(NFTA_TABLE, netlinkText(table))];
+}
+
 /**
- * Returns the attributes of a table's objects in the caller's namespace; `undefined` if the table or the named object does
+ * Returns the attributes of a table's objects; `undefined` if the table or the named object does
  * not exist, or if nftables is not available.
  *
  * @param names Attributes that name a chain or a set.
  */
-export function queryNft(
+export function queryNftIn(
+  netns: string | undefined,
   type: number,
   flags: number,
-  family: keyof typeof NFPROTO,
+  family: NftFamily,
   table: string,
   ...names: Buffer[]
 ): Map<number, Buffer>[] | undefined {
   const name = netlinkText(table);
-  const parts = [Buffer.of(NFPROTO[family], 0, 0, 0), attribute(NFTA_TABLE, name), ...names];
+  const parts = [...nftHeader(family, table), ...names];
   let netlink: Netlink | undefined;
   try {
-    netlink = new Netlink(undefined, NETLINK_NETFILTER);
+    netlink = new Netlink(netns, NETLINK_NETFILTER);
     // A dump of chains has those of all tables.
     return netlink
       .query({ what: 'list nftables', type, flags, parts })
@@ -54,9 +61,11 @@ export function queryNft(
   }
 }
 
+export const queryNft = queryNftIn.bind(undefined, undefined);
+
 /** The elements of a set in the caller's namespace; `undefined` without the set, or without nftables. */
 export function queryNftSet(
-  family: keyof typeof NFPROTO,
+  family: NftFamily,
   table: string,
   set: string,
 ): NftElement[] | undefined {

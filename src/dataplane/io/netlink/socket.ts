@@ -1,6 +1,7 @@
-import { closeSync } from 'node:fs';
+import { close, closeSync } from 'node:fs';
 import koffi from 'koffi';
 import { assert } from '../../../base/assert.js';
+import { attempt } from '../../../base/attempt.js';
 import { ACCEPT, BPF, DROP } from '../../wire/socket-filters.js';
 import { inNetnsOrHere } from '../netns.js';
 import {
@@ -26,7 +27,12 @@ import {
 const NETLINK_ROUTE = 0;
 export const NETLINK_NETFILTER = 12;
 const NOTIFICATIONS_PER_TURN = 256;
-const NLM_F_REQUEST_ACK = 0x05;
+const NLM_F_REQUEST = 0x01;
+const NLM_F_ACK = 0x04;
+/** The messages around a transaction of nftables name its subsystem, 10. */
+const [BATCH_BEGIN, BATCH_END] = [16, 17].map((type) =>
+  encodeNetlinkMessage({ type, flags: NLM_F_REQUEST, body: Buffer.of(0, 0, 0, 10) }),
+) as [Buffer, Buffer];
 const NLMSG_ERROR = 2;
 const NLMSG_DONE = 3;
 const NLMSGERR_BYTES = 20;
@@ -102,6 +108,19 @@ export class Netlink {
     return this.#replies(request.what);
   }
 
+  /** Makes one transaction of nftables, and closes the socket. @returns False if the kernel has refused it. */
+  async commit(requests: readonly NetlinkRequest[]): Promise<boolean> {
+    // Errors come in order, so the first reply is either one of them or the last request's success.
+    const encoded = requests.map((one) =>
+      encodeRequest(one, one === requests.at(-1) ? NLM_F_ACK : 0),
+    );
+    await this.#send(Buffer.concat([BATCH_BEGIN, ...encoded, BATCH_END]));
+    const replies = attempt(() => this.#replies('commit'));
+    // After a deletion, close(2) waits for an RCU grace period.
+    close(this.#fd);
+    return replies !== undefined;
+  }
+
   /** Makes the kernel apply the filters in requests for dumps. Before Linux 4.20 it sends everything. */
   filterDumps(): void {
     trySocketOption(this.#fd, 'NETLINK_GET_STRICT_CHK');
@@ -159,15 +178,19 @@ export class Netlink {
     if (this.#sending === undefined) closeSync(this.#fd);
   }
 
+  #send(bytes: Buffer): Promise<unknown> {
+    return new Promise((resolve) =>
+      calls().send.async(this.#fd, bytes, bytes.length, 0, resolve),
+    ).catch((error) => error);
+  }
+
   async #sendQueued(): Promise<void> {
     while (this.#queue.length > 0) {
       // A dump ends a batch: its replies would mix with those of later requests.
       const count = this.#queue.findIndex(({ request }) => request.flags === NLM_F_DUMP) + 1;
       const batch = this.#queue.splice(0, Math.min(count || Infinity, BATCH_REQUESTS_MAX));
       const bytes = Buffer.concat(batch.map(({ request }) => encodeRequest(request)));
-      const failure = await new Promise((resolve) =>
-        calls().send.async(this.#fd, bytes, bytes.length, 0, resolve),
-      ).catch((error) => error);
+      const failure = await this.#send(bytes);
       for (const { request, resolve, reject } of batch) {
         try {
           if (failure) reject(failure);
@@ -194,10 +217,10 @@ export class Netlink {
   }
 }
 
-function encodeRequest({ type, flags = 0, parts }: NetlinkRequest): Buffer {
+function encodeRequest({ type, flags = 0, parts }: NetlinkRequest, ack = NLM_F_ACK): Buffer {
   return encodeNetlinkMessage({
     type,
-    flags: flags | NLM_F_REQUEST_ACK,
+    flags: flags | NLM_F_REQUEST | ack,
     body: Buffer.concat(parts),
   });
 }
