@@ -11,6 +11,7 @@ import {
   runningCount,
   scaleService,
   until,
+  untilRunning,
   untilTasks,
   updateService,
 } from './services/swarm.js';
@@ -100,7 +101,7 @@ async function create(
     labels,
     lastPort,
   );
-  await untilTasks(swarm.client, id, 'create', (tasks) => runningCount(tasks) === replicas);
+  await untilRunning(swarm.client, id, replicas);
   return id;
 }
 

@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { Lab } from '../../src/tools/lab/lab.js';
-import { removeService, until, updateService } from '../services/swarm.js';
+import { removeService, untilRunning, updateService } from '../services/swarm.js';
 import { progress } from '../support/command-line.js';
 import { type Build, mainOf } from '../support/other-build.js';
 import { familyCpuMsOf, processesIn } from '../support/proc.js';
@@ -20,7 +20,6 @@ type Round = Partial<Record<keyof typeof UNITS, number>>;
 
 const NODES = { deploy: 6, replace: 4 };
 const REPLICAS = 6;
-const POLL_MS = 200;
 /** For 5 s after a new connection, records travel by gossipsub. */
 const SETTLE_MS = 6000;
 /** The last withdrawal of a record has reached all nodes by then. */
@@ -57,13 +56,7 @@ async function createWeb(client: AgentClient, Replicas: number, Constraints: str
     Mode: { Replicated: { Replicas } },
     EndpointSpec: { Ports: [{ PublishedPort: 8080, TargetPort: 80 }] },
   })) as { ID: string };
-  const isRunning = async () => {
-    const [web] = (await client.call('GET', '/services?status=true')) as {
-      ServiceStatus: { RunningTasks: number };
-    }[];
-    return web?.ServiceStatus.RunningTasks === Replicas;
-  };
-  await until('start of the tasks', isRunning, POLL_MS);
+  await untilRunning(client, ID, Replicas);
   return ID;
 }
 

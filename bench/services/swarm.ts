@@ -55,6 +55,7 @@ interface ServiceJson {
   readonly ID: string;
   readonly Version: { readonly Index: number };
   readonly Spec: Record<string, unknown>;
+  readonly ServiceStatus?: { readonly RunningTasks: number };
   readonly UpdateStatus?: { readonly State: string; readonly StartedAt: string };
 }
 
@@ -81,6 +82,15 @@ export function untilTasks(
   return until(what, async () =>
     holds((await client.call('GET', `/tasks?filters=${filters}`)) as TaskJson[]),
   );
+}
+
+/** Polls the count of running tasks, which costs the manager less than their list. */
+export function untilRunning(client: AgentClient, id: string, replicas: number): Promise<void> {
+  const isRunning = async () => {
+    const services = (await client.call('GET', '/services?status=true')) as ServiceJson[];
+    return services.find(({ ID }) => ID === id)?.ServiceStatus?.RunningTasks === replicas;
+  };
+  return until('start of the tasks', isRunning, 2 * POLL_MS);
 }
 
 export function runningCount(tasks: readonly TaskJson[]): number {

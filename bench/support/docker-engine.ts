@@ -1,6 +1,14 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { childrenOf } from './proc.js';
@@ -131,15 +139,16 @@ export class DockerEngine {
 /** Writes a root file system that contains only busybox. @returns The path of its tar file. */
 export function makeRootfs(dir: string): string {
   const root = join(dir, 'rootfs');
+  const tar = join(dir, 'rootfs.tar');
+  if (existsSync(tar)) return tar;
   for (const folder of ['bin', 'etc', 'tmp', 'proc', 'sys', 'dev', 'root'])
     mkdirSync(join(root, folder), { recursive: true });
   const busybox = run('which', 'busybox').trim();
   run('cp', busybox, join(root, 'bin/busybox'));
   const applets = run(busybox, '--list').trim().split('\n');
   for (const applet of applets)
-    if (applet !== 'busybox') run('ln', '-sf', 'busybox', join(root, 'bin', applet));
+    if (applet !== 'busybox') symlinkSync('busybox', join(root, 'bin', applet));
   writeFileSync(join(root, 'etc/passwd'), 'root:x:0:0:root:/root:/bin/sh\n');
-  const tar = join(dir, 'rootfs.tar');
   run('tar', '-C', root, '-cf', tar, '.');
   return tar;
 }

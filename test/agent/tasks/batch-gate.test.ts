@@ -18,3 +18,23 @@ t.test('the first callers of each burst pass at once, all others together', asyn
     nowMs += 1250;
   }
 });
+
+t.test('holds callers while others are on their way, for 2 s at most', async (t) => {
+  let [nowMs, isMoreComing, passed] = [5000, true, 0];
+  const gate = new BatchGate(
+    () => isMoreComing,
+    () => nowMs,
+  );
+  const timers = t.capture(globalThis, 'setTimeout');
+  const arriveAfter = async (ms: number) => {
+    void gate.pass().then(() => passed++);
+    nowMs += ms;
+    for (const [wake] of timers.args()) wake();
+    await setImmediate();
+    return passed;
+  };
+  t.strictSame([await arriveAfter(900), await arriveAfter(900), await arriveAfter(900)], [0, 0, 3]);
+  t.equal(await arriveAfter(900), 3);
+  isMoreComing = false;
+  t.equal(await arriveAfter(20), 5, 'the last one opens the gate');
+});

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import {
   TaskInterfaces,
@@ -89,3 +90,22 @@ t.test("waits for the proxy's connections, at most for the drain time", async (t
   });
   await t.resolves(lasting.made.drain(lasting.id));
 });
+
+for (const [serviceId, isAwaited] of [
+  [taskObject({}).serviceId, true],
+  ['other', false],
+] as const)
+  t.test(
+    `a ready task ${isAwaited ? 'waits for its sibling' : 'passes another service'}`,
+    async (t) => {
+      t.capture(performance, 'now', () => 10_000);
+      const { made, calls, id } = await wired();
+      const next = taskObject({ id: 'next' as never, serviceId: serviceId as never });
+      await made.wire(next, '/proc/2/ns/net', 'starting');
+      const announced = made.announce(id);
+      await delay(60);
+      t.equal(calls.includes('a1 ready'), !isAwaited);
+      await Promise.all([announced, made.announce(next.id)]);
+      t.ok(calls.includes('a1 ready'));
+    },
+  );
