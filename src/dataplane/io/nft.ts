@@ -36,7 +36,7 @@ const templates = new Map<string, Promise<NetlinkRequest[] | undefined>>();
 /**
  * Adds a table, or replaces an existing one. No packet passes between the two.
  *
- * nft runs only for the first task with such a body. The others get a copy of its result with their own values (ADR 73).
+ * nft runs only for the first task with such a body. The others get a copy of its result with their own values (ADR 70).
  *
  * @throws SysError NETNS_NOT_FOUND; LINK_CHANGE_FAILED, also if nftables is not available.
  */
