@@ -1,12 +1,12 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { MEMORY_FLAGS } from '../src/base/io/memory-settings.js';
 import { packageRoot } from '../src/base/io/package-root.js';
 import { Lab } from '../src/tools/lab/lab.js';
-import { countOf, interruption, progress, readOptions } from './support/command-line.js';
-import { type Build, mainOf, readBuild } from './support/other-build.js';
+import { countOf, interruption, namesOf, progress, readOptions } from './support/command-line.js';
+import { MemoryGroup } from './support/memory-group.js';
+import { type Build, readBuild } from './support/other-build.js';
 import { cpuMsOf, endedChildrenCpuMs, processesIn } from './support/proc.js';
 import {
   describe,
@@ -20,102 +20,188 @@ import { run } from './support/run.js';
 import { figureOf, formatPairedRatio, pairRatio } from './support/statistics.js';
 import { requireRoot } from './support/tools.js';
 
-const HELP = `node dist/bench/start.js: the processor time that commands and nodes need to start
+const PARTS = ['commands', 'nodes', 'memory'];
 
-  --other DIR   a built checkout to compare with
-  --rounds N    labs for each build, after one that fills its code caches (default 5)
+const HELP = `shoal bench start: the processor time that commands and nodes need to start, and a worker's memory
+
+  --parts LIST  of ${PARTS.join(', ')} (default: all)
+  --other DIR   a built checkout to compare the nodes with
+  --rounds N    rounds that count, after those that fill the code caches (default 6)
+  --limit MIB   limit of the worker's cgroup, which sizes its eBPF maps, or none (default 256)
   --json FILE   write the results as JSON
 `;
 
-const METRICS = {
-  emptyMs: 'an empty Node program, ms',
-  versionMs: 'shoal --version, ms',
-  listMs: 'shoal service ls, ms',
-  workerMs: "a worker's start and join, ms",
-  managerMs: "a manager's start and init, ms",
-  workerMib: "a worker's anonymous memory, MiB",
-} as const;
-type Round = Record<keyof typeof METRICS, number>;
-
-/** The kernel counts time in ticks of 10 ms, so a command runs several times. */
-const RUNS = 5;
-/** A command writes its code cache in each of its first 16 runs. */
-const FIRST_RUNS = 16;
-/** A node has started its data process, and in its first run has written its code caches, after this time. */
-const SETTLE_MS = 6000;
+/** The kernel counts time in ticks of 10 ms, so a command runs several times in a round. */
+const RUNS = 8;
+/** A command writes its code cache in each of its first 16 runs, and a node in its first two. */
+const FIRST_RUNS = { command: 16, node: 2 };
+/** A node has written its code caches after the first time, and has given back memory after the second. */
+const SETTLE_MS = { caches: 7000, memory: 12_000 };
 
 const signal = interruption();
+const wait = (ms: number) => delay(ms, undefined, { signal });
+const programOf = ({ dir }: Build) => join(dir, 'bin/shoal');
+const own: Build = { dir: packageRoot() };
+const cleanUps = new Set<() => Promise<void>>();
 
-function measureCommand(runs: number, ...args: string[]): number {
-  const beforeMs = endedChildrenCpuMs();
-  for (let i = 0; i < runs; i++) run(process.execPath, ...args);
-  return (endedChildrenCpuMs() - beforeMs) / runs;
-}
-
-function readAnonymousMib(pid: number): number {
-  const status = readFileSync(`/proc/${pid}/status`, 'utf8');
-  return Number(/^RssAnon:\s+(\d+)/m.exec(status)?.[1] ?? 0) / 1024;
-}
-
-async function measure(build: Build, runs: number): Promise<Round> {
+/** Returns a lab that is not started. */
+function planLab() {
   const dir = mkdtempSync(join(tmpdir(), 'shoal-start-'));
   const lab = new Lab({ dir: join(dir, 'lab') });
-  const main = mainOf(build);
-  const sum = (node: string, read: (pid: number) => number) =>
-    processesIn([lab.node(node).netns]).reduce((total, pid) => total + read(pid), 0);
-  try {
-    await lab.up({ nodes: 2, command: [process.execPath, ...MEMORY_FLAGS, main], signal });
-    await delay(SETTLE_MS, undefined, { signal });
-    const empty = join(dir, 'empty.js');
-    writeFileSync(empty, '');
-    return {
-      workerMs: sum('node2', cpuMsOf),
-      managerMs: sum('node1', cpuMsOf),
-      workerMib: sum('node2', readAnonymousMib),
-      emptyMs: measureCommand(RUNS, empty),
-      versionMs: measureCommand(runs, main, '--version'),
-      listMs: measureCommand(runs, main, 'service', 'ls', '--socket', lab.node('node1').socket),
-    };
-  } finally {
+  const down = async () => {
+    if (!cleanUps.delete(down)) return;
     await lab.down();
     rmSync(dir, { recursive: true, force: true });
+  };
+  cleanUps.add(down);
+  return { dir, lab, down };
+}
+
+/** Starts a node as its service does, without the settings that a lab makes for it. */
+const commandOf = (build: Build, prefix: readonly string[] = []) => [
+  ...['env', '-u', 'SHOAL_LEAN', '-u', 'MALLOC_ARENA_MAX'],
+  ...prefix,
+  programOf(build),
+];
+
+/** Returns the median of a series, and its paired ratio to another one. */
+function formatRow(title: string, samples: readonly number[], peer?: readonly number[]): string[] {
+  const [figure, other] = [figureOf(samples), peer && figureOf(peer)];
+  const ratio = pairRatio(figure, other);
+  return [
+    title,
+    formatFigure(figure),
+    ...(ratio ? [formatFigure(other), formatPairedRatio(ratio)] : []),
+  ];
+}
+
+async function measureCommands(rounds: number) {
+  const { dir, lab, down } = planLab();
+  await lab.up({ nodes: 1, command: commandOf(own), signal });
+  const empty = join(dir, 'empty.js');
+  writeFileSync(empty, '');
+  const list = ['service', 'ls', '--socket', lab.node('node1').socket];
+  const lines = [
+    ['node', empty],
+    [programOf(own), '--version'],
+    [programOf(own), ...list],
+  ];
+  const time = ([program = '', ...args]: readonly string[], runs: number) => {
+    const beforeMs = endedChildrenCpuMs();
+    for (let i = 0; i < runs; i++) run(program, ...args);
+    return (endedChildrenCpuMs() - beforeMs) / runs;
+  };
+  for (const line of lines.slice(1)) time(line, FIRST_RUNS.command);
+  const table = Array.from({ length: rounds }, () => lines.map((line) => time(line, RUNS)));
+  await down();
+  const [emptyMs = [], versionMs = [], listMs = []] = lines.map((_, i) =>
+    table.map((round) => round[i] as number),
+  );
+  printTable([
+    ['processor time, ms', 'command', 'empty Node program', 'ratio'],
+    formatRow('shoal --version', versionMs, emptyMs),
+    formatRow('shoal service ls', listMs, emptyMs),
+  ]);
+  return { emptyMs, versionMs, listMs };
+}
+
+/** Starts a manager and a worker. Their result comes later, so that the next lab can start while they are idle. */
+async function startPair(build: Build, settleMs: number) {
+  const { lab, down } = planLab();
+  await lab.up({ nodes: 2, command: commandOf(build), signal });
+  const sum = (node: string) =>
+    processesIn([lab.node(node).netns]).reduce((total, pid) => total + cpuMsOf(pid), 0);
+  const result = wait(settleMs).then(async () => {
+    const times = { workerMs: sum('node2'), managerMs: sum('node1') };
+    await down();
+    return times;
+  });
+  result.catch(() => {});
+  return { result };
+}
+
+async function measureNodes(rounds: number, builds: readonly Build[]) {
+  for (let i = 0; i < FIRST_RUNS.node; i++) await (await startPair(own, SETTLE_MS.caches)).result;
+  const started = builds.map(() => [] as Awaited<ReturnType<typeof startPair>>[]);
+  for (let round = 1; round <= rounds; round++) {
+    progress(`round ${round}`);
+    for (const [i, build] of builds.entries())
+      started[i]?.push(await startPair(build, SETTLE_MS.memory));
   }
+  const [ours = [], other] = await Promise.all(
+    started.map((pairs) => Promise.all(pairs.map(({ result }) => result))),
+  );
+  const row = (title: string, name: 'workerMs' | 'managerMs') =>
+    formatRow(
+      title,
+      ours.map((times) => times[name]),
+      other?.map((times) => times[name]),
+    );
+  printTable([
+    ['processor time, ms', 'this build', ...(other ? ['other', 'ratio'] : [])],
+    row("a worker's start and join", 'workerMs'),
+    row("a manager's start and init", 'managerMs'),
+  ]);
+  return { ours, other };
+}
+
+/** Each worker has a copy of Node, which no code cache fits: the figure is that of a first start, the highest. */
+async function measureMemory(rounds: number, limitMib: number | undefined) {
+  const { lab, down } = planLab();
+  await lab.up({ nodes: 1, signal });
+  const groups: MemoryGroup[] = [];
+  for (let round = 1; round <= rounds; round++) {
+    const group = new MemoryGroup(planLab().dir, limitMib);
+    groups.push(group);
+    cleanUps.add(() => group.remove());
+    await lab.up({ nodes: 1 + round, command: commandOf(own, group.prefix), signal });
+  }
+  await wait(SETTLE_MS.memory);
+  const readings = groups.map((group) => group.read());
+  await down();
+  const row = (title: string, name: keyof (typeof readings)[number]) =>
+    formatRow(
+      title,
+      readings.map((reading) => reading[name]),
+    );
+  printTable([
+    [`an idle worker's cgroup (limit: ${limitMib ?? 'none'})`, 'MiB'],
+    row('in use', 'usedMib'),
+    row('  anonymous', 'anonymousMib'),
+    row("  mapped pages of Node's binary", 'mappedMib'),
+    row('  kernel, with the eBPF maps', 'kernelMib'),
+    row('beside that, cached pages that are not mapped', 'unmappedMib'),
+  ]);
+  return readings;
 }
 
 async function main(): Promise<void> {
   const values = readOptions(HELP, {
+    parts: { type: 'string', default: PARTS.join(',') },
     other: { type: 'string' },
-    rounds: { type: 'string', default: '5' },
+    rounds: { type: 'string', default: '6' },
+    limit: { type: 'string', default: '256' },
     json: { type: 'string' },
   });
-  const count = countOf('rounds', values.rounds);
+  const parts = namesOf('parts', values.parts, PARTS);
+  const rounds = countOf('rounds', values.rounds);
+  const limitMib = values.limit === 'none' ? undefined : countOf('limit', values.limit);
   const others = values.other === undefined ? [] : [readBuild('other', values.other)];
   requireRoot();
   // With extra certificates, Node parses all root certificates at each start.
   delete process.env['NODE_EXTRA_CA_CERTS'];
-  const builds = [{ dir: packageRoot() }, ...others].map((build) => ({
-    ...build,
-    rounds: [] as Round[],
-  }));
-  for (const build of builds) await measure(build, FIRST_RUNS);
-  for (let round = 1; round <= count; round++) {
-    progress(`round ${round}`);
-    for (const build of builds) build.rounds.push(await measure(build, RUNS));
-  }
-  const rows = Object.entries(METRICS).map(([name, title]) => {
-    const figures = builds.map(({ rounds }) =>
-      figureOf(rounds.map((round) => round[name as keyof Round])),
-    );
-    const ratio = pairRatio(figures[0], figures[1]);
-    return [title, ...figures.map(formatFigure), ratio ? formatPairedRatio(ratio) : ''];
-  });
   const about = { machine: machineInfo(), versions: ownVersions() };
   console.log(describe(about.machine, about.versions));
-  printTable([['', 'this build', ...(others.length > 0 ? ['other', 'ratio'] : [])], ...rows]);
-  writeReport(values, { ...about, builds }, 'start', []);
+  const results = {
+    commands: parts.includes('commands') ? await measureCommands(rounds) : undefined,
+    nodes: parts.includes('nodes') ? await measureNodes(rounds, [own, ...others]) : undefined,
+    memory: parts.includes('memory') ? await measureMemory(rounds, limitMib) : undefined,
+  };
+  writeReport(values, { ...about, ...results }, 'start', []);
 }
 
 await main().catch((error: Error) => {
   progress(error.message);
   process.exitCode = signal.aborted ? 130 : 1;
 });
+for (const cleanUp of cleanUps) await cleanUp();

@@ -129,7 +129,9 @@ function buildTypeScript() {
 
 /** Each of these is a launcher `NAME.js`, and a CommonJS file `NAME.cjs` that it runs with V8's code cache. */
 const CACHED_PROGRAMS = [
+  'run-agent.js',
   'run-cli.js',
+  'run-common.js',
   'data-process/dataplane-worker.js',
   'data-process/shoal-proxy.js',
   'gossip/io/swim-worker.js',
@@ -171,7 +173,7 @@ export function bundleInto(outdir) {
       format: 'esm',
       target: `node${NODE_MIN[0]}`,
       // koffi finds its binary relative to its own file.
-      external: ['koffi', './run-cli.js'],
+      external: ['koffi', './run-agent.js', './run-cli.js', './run-common.js'],
       logLevel: 'error',
       logOverride: { 'ignored-bare-import': 'error' },
       ...options,

@@ -1,5 +1,14 @@
-import { applyMemorySettings } from './base/io/memory-settings.js';
+import { COMPILER_FLAGS, MEMORY_ENVIRONMENT } from './base/io/memory-settings.js';
 
-// May replace the process with execve(2), so the program is loaded after it.
-if (process.argv[2] === 'agent') await applyMemorySettings();
-await import('./run-cli.js');
+const COMMON = ['--version', '-v', 'version', 'service', 'network', 'swarm', 'secret', 'config'];
+const [, , word = ''] = process.argv;
+// The sources have no bundle that `run-common.js` could hand over to.
+const isBundled = !import.meta.url.includes('/src/main.');
+
+// Child processes do not inherit the agent's settings.
+if (process.env['SHOAL_LEAN']) for (const name in MEMORY_ENVIRONMENT) delete process.env[name];
+if (word === 'agent') {
+  for (const flag of COMPILER_FLAGS) (await import('node:v8')).setFlagsFromString(flag);
+  await import('./run-agent.js');
+} else if (isBundled && COMMON.includes(word)) await import('./run-common.js');
+else await import('./run-cli.js');

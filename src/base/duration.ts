@@ -29,3 +29,12 @@ export function parseDurationMs(text: string): number | undefined {
   const totalNs = parseDurationNs(text);
   return totalNs === undefined ? undefined : totalNs / 1e6;
 }
+
+export function formatSpan(ms: number): string {
+  const seconds = Math.max(Math.round(ms / 1000), 0);
+  if (seconds < 120) return `${seconds} s`;
+  if (seconds < 7200) return `${Math.floor(seconds / 60)} min`;
+  return seconds < 172_800
+    ? `${Math.floor(seconds / 3600)} h`
+    : `${Math.floor(seconds / 86_400)} days`;
+}

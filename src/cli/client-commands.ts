@@ -1,17 +1,21 @@
-import { FEATURE_COMMANDS } from '../features/cli.js';
+import { COMMON_FEATURE_COMMANDS, FEATURE_COMMANDS } from '../features/cli.js';
 import type { CommandModules, ShoalCommand } from './command-tree.js';
 
-/** All commands except `agent`, `version` and those of the features. */
-const MODULES: CommandModules = {
+/** `run-common.js` has only these commands. `main.ts` names them too. */
+const COMMON_MODULES: CommandModules = {
   network: async () => (await import('./network.js')).addNetworkCommands,
   swarm: async () => (await import('./swarm.js')).addSwarmCommands,
+  service: async () => (await import('./service/command.js')).addServiceCommands,
+  'secret config': async () => (await import('./blobs.js')).addBlobCommands,
+};
+
+/** All other commands except `agent`, `version` and those of the features. */
+const MODULES: CommandModules = {
   node: async () => (await import('./node.js')).addNodeCommands,
   run: async () => (await import('./run/command.js')).addRunCommand,
-  service: async () => (await import('./service/command.js')).addServiceCommands,
   'port-forward': async () => (await import('./port-forward/command.js')).addPortForwardCommand,
   hello: async () => (await import('./hello/command.js')).addHelloCommand,
   stack: async () => (await import('./stack/command.js')).addStackCommands,
-  'secret config': async () => (await import('./blobs.js')).addBlobCommands,
   import: async () => (await import('../tools/import/command.js')).addImportCommand,
   status: async () => (await import('../tools/health/status/command.js')).addStatusCommand,
   top: async () => (await import('../tools/health/top/command.js')).addTopCommand,
@@ -36,10 +40,23 @@ const MODULES: CommandModules = {
   bench: async () => (await import('../tools/bench/cli/command.js')).addBenchCommands,
 };
 
-/** Loads only the modules of the command `name`, for a faster start. Another word loads all modules. */
-export async function addClientCommands(program: ShoalCommand, name = ''): Promise<void> {
-  const all = [...Object.entries(MODULES), ...Object.entries(FEATURE_COMMANDS)];
-  const named = all.filter(([names]) => names.split(' ').includes(name));
-  const modules = await Promise.all((named.length > 0 ? named : all).map(([, load]) => load()));
-  for (const add of modules) add(program);
+type Loader = CommandModules[string];
+
+function findModules(tables: readonly CommandModules[], name: string): Loader[] {
+  const rows = tables.flatMap((table) => Object.entries(table));
+  return rows.filter(([names]) => names.split(' ').includes(name)).map(([, load]) => load);
 }
+
+async function addModules(program: ShoalCommand, loaders: readonly Loader[]): Promise<void> {
+  for (const add of await Promise.all(loaders.map((load) => load()))) add(program);
+}
+
+/** Loads only the modules of the command `name`, for a faster start. Another word loads all modules. */
+export function addClientCommands(program: ShoalCommand, name = ''): Promise<void> {
+  const tables = [COMMON_MODULES, MODULES, COMMON_FEATURE_COMMANDS, FEATURE_COMMANDS];
+  const named = findModules(tables, name);
+  return addModules(program, named.length > 0 ? named : tables.flatMap(Object.values));
+}
+
+export const addCommonCommands = (program: ShoalCommand, name: string): Promise<void> =>
+  addModules(program, findModules([COMMON_MODULES, COMMON_FEATURE_COMMANDS], name));

@@ -8,6 +8,11 @@ import { chooseAddress } from './client/address.js';
 import { AgentClient } from './client/agent-client.js';
 import { usage } from './error.js';
 
+export const REGISTRY_AUTH_FLAG = [
+  '--with-registry-auth',
+  "send the credentials of 'docker login' to the nodes",
+] as const;
+
 export const SOCKET_FLAG = [
   '--socket <path>',
   'unix socket or URL of the agent (default: $SHOAL_SOCKET, $SHOAL_HOST, $DOCKER_HOST, /run/shoal/docker.sock or the swarm of node add)',

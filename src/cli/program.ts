@@ -11,7 +11,27 @@ import { arrangeHelp, expandHelp, SUMMARY } from './help.js';
 import { pluginArguments } from './plugin.js';
 import { addHostFlags, takeHostFlags } from './remote/host-flags.js';
 import { checkPlace, followRoles } from './remote/places.js';
+import { exitAfterOutput, watchStandardStreams } from './standard-streams.js';
 import { checkCommand, explainUsage, unknownWord } from './usage-error.js';
+
+/** Declares the commands that `argv` needs; all of them if it is empty. */
+type AddCommands = (program: ShoalCommand, argv: readonly string[]) => Promise<void>;
+
+/** Runs the command line of this process, and exits with its code. */
+export function runProcess(run: (line: readonly string[]) => Promise<number>): void {
+  // The output is not waited for: after a bug no more of the program may run.
+  process.on('uncaughtException', (error) => process.exit(reportBug(error)));
+  process.on('unhandledRejection', (error) => process.exit(reportBug(error)));
+  // A command that waits for what can no longer happen has not succeeded.
+  process.on('beforeExit', () => process.exit(EXIT_BUG));
+  watchStandardStreams();
+  void run(process.argv.slice(2)).then(exitAfterOutput);
+}
+
+export const runCli = (line: readonly string[]) => runCommands(line, addAnyCommand);
+
+/** Builds the part of the command tree that `argv` needs, for a faster start; all of it for `help agent`. */
+export const makeProgram = (argv: readonly string[]) => buildProgram(argv, addAnyCommand);
 
 /**
  * Runs the `shoal` command.
@@ -22,7 +42,7 @@ import { checkCommand, explainUsage, unknownWord } from './usage-error.js';
  * @returns The exit code: 0 on success, 1 on an error, 2 on a usage or configuration error, 70 on a bug, or the exit code of the
  *   command that `run`, `lab exec` or `bench` executed.
  */
-export async function runCli(line: readonly string[]): Promise<number> {
+export async function runCommands(line: readonly string[], add: AddCommands): Promise<number> {
   let argv = line;
   let exitCode = EXIT_OK;
   let program: ShoalCommand | undefined;
@@ -31,11 +51,11 @@ export async function runCli(line: readonly string[]): Promise<number> {
     const words = pluginArguments(rest);
     if (words === undefined) return EXIT_OK;
     argv = words;
-    if (argv[0] === '__complete') return await printCompletions(argv.slice(1));
-    program = await makeProgram(argv);
+    if (argv[0] === '__complete') return await printCompletions(argv.slice(1), add);
+    program = await buildProgram(argv, add);
     argv = expandHelp(program, argv);
     // The advice may name a command of another module.
-    if (unknownWord(program, argv) !== undefined) checkCommand(await makeProgram([]), argv);
+    if (unknownWord(program, argv) !== undefined) checkCommand(await buildProgram([], add), argv);
     program.hook('preAction', (_, command) => checkPlace(command, address, words));
     program.hook('postAction', (_, command) => {
       exitCode = (command as ShoalCommand).exitCode ?? EXIT_OK;
@@ -51,10 +71,10 @@ export async function runCli(line: readonly string[]): Promise<number> {
   }
 }
 
-async function printCompletions(args: readonly string[]): Promise<number> {
+async function printCompletions(args: readonly string[], add: AddCommands): Promise<number> {
   const { complete } = await import('./completion/complete.js');
   const needsAgent = args.some((text) => text.includes('agent'));
-  const program = await makeProgram(needsAgent ? ['help', 'agent'] : []);
+  const program = await buildProgram(needsAgent ? ['help', 'agent'] : [], add);
   console.log((await complete(program, args)).join('\n'));
   return EXIT_OK;
 }
@@ -72,7 +92,7 @@ function report(error: unknown): number {
 }
 
 /** Prints an unexpected error with its stack. */
-export function reportBug(error: unknown): number {
+function reportBug(error: unknown): number {
   console.error(error instanceof Error ? error.stack : error);
   return EXIT_BUG;
 }
@@ -81,8 +101,7 @@ function oneLine(text: string): string {
   return printable(text.trim().replaceAll(/\s+/g, (space) => (space.includes('\n') ? ' ' : space)));
 }
 
-/** Builds the part of the command tree that `argv` needs, for a faster start; all of it for `help agent`. */
-export async function makeProgram(argv: readonly string[]): Promise<ShoalCommand> {
+async function buildProgram(argv: readonly string[], add: AddCommands): Promise<ShoalCommand> {
   const program = new ShoalCommand('shoal')
     .description(SUMMARY)
     .version(versionText(), '-v, --version', 'print the version')
@@ -97,9 +116,7 @@ export async function makeProgram(argv: readonly string[]): Promise<ShoalCommand
       writeErr: (text) => process.stdout.write(text),
     });
   addHostFlags(program);
-  await addAgentCommand(program, argv);
-  const isOwn = ['agent', 'version', '--version', '-v'].includes(argv[0] ?? '');
-  if (!isOwn) await addClientCommands(program, argv[0]);
+  await add(program, argv);
   program
     .command('version')
     .description('Print the version')
@@ -114,7 +131,13 @@ function versionText(): string {
   return `shoal ${version} (${platform}, commit ${commit || 'unknown'}, feature level ${SUPPORTED_LEVEL})`;
 }
 
-async function addAgentCommand(program: ShoalCommand, argv: readonly string[]): Promise<void> {
+async function addAnyCommand(program: ShoalCommand, argv: readonly string[]): Promise<void> {
+  await addAgentCommand(program, argv);
+  const isOwn = ['agent', 'version', '--version', '-v'].includes(argv[0] ?? '');
+  if (!isOwn) await addClientCommands(program, argv[0]);
+}
+
+export async function addAgentCommand(program: ShoalCommand, argv: readonly string[]) {
   const agent = program.command('agent').description('Run the agent on this host');
   if (!argv.includes('agent')) return;
   const { addAgentFlags, runAgentCommand } = await import('../agent/command.js');

@@ -8,11 +8,6 @@ import { dockerFolder } from './client/docker-context.js';
 import { readText } from './compose/read-text.js';
 import { specError, toolFailed } from './error.js';
 
-export const REGISTRY_AUTH_FLAG = [
-  '--with-registry-auth',
-  "send the credentials of 'docker login' to the nodes",
-] as const;
-
 /** Key of Docker Hub in the docker CLI's configuration. */
 const HUB = 'https://index.docker.io/v1/';
 const CONFIG_BYTES_MAX = 1 << 20;

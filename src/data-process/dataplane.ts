@@ -318,7 +318,7 @@ export class Dataplane {
     return this.kernel
       ? withKernelTotals(stats, this.kernel.counters(), this.kernel.drops(), {
           ...this.kernel.flows.vips.totals,
-          tableRefusals: this.kernel.policyRefusals,
+          tableRefusals: this.kernel.refusals,
         })
       : stats;
   }

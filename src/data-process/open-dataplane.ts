@@ -11,6 +11,7 @@ import type { PacketFds } from './processes.js';
 
 type Config = Omit<DataplaneConfig, 'driver' | 'kernel' | 'explain'> & {
   readonly driver: AgentConfig['dataPathDriver'];
+  readonly kernelFlows: number;
   /** A predecessor's `packetFdsOf`. They are copied. */
   readonly inherited: PacketFds;
 };
@@ -61,6 +62,7 @@ async function openWithKernel(config: Config): Promise<Dataplane> {
     {
       nodeId: self,
       udpPort: io.udpPort,
+      flowsMax: config.kernelFlows,
       host,
       inherited,
       onBypass(reason) {
@@ -76,6 +78,8 @@ async function openWithKernel(config: Config): Promise<Dataplane> {
           log.warn({}, 'published ports use the proxy: the kernel path needs nftables'),
       }),
   );
+  if (kernel.flowsMax !== config.kernelFlows)
+    log.info({ flows: kernel.flowsMax }, 'eBPF maps keep their size until a reboot');
   // The vxlan device holds the port; the programs divert datagrams to the packet thread's own.
   const own = { ...io, udpPort: 0, receiverFds: copyReceivers(inherited, () => true) };
   const explain = () => kernelChosenReason(config.driver);

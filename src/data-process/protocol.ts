@@ -19,7 +19,7 @@ import type { DataRowChange, LinkRow } from './rows.js';
 /** The part of the agent's configuration that a data process has for its life. */
 export interface DataSettings
   extends IngressDriverConfig,
-    Pick<AgentConfig, 'dataPathDriver' | 'relayBytesPerSecond' | 'outsideSubnet'> {
+    Pick<AgentConfig, 'dataPathDriver' | 'kernelFlows' | 'relayBytesPerSecond' | 'outsideSubnet'> {
   readonly nodeId: string;
   readonly io: PacketIoConfig;
   readonly staticVteps: readonly { readonly address: string }[];
@@ -58,6 +58,8 @@ export interface NetworkFacts {
   readonly reason: string;
   /** The kernel path works, but is bypassed while the host has IPsec policies. */
   readonly yieldsToIpsec: boolean;
+  /** The kernel path is bypassed, because a map had no room for an entry. */
+  readonly hasFullMap: boolean;
   readonly canEncrypt: boolean;
   readonly hostProblems: ReturnType<HostState['problems']>;
   readonly egress: Pick<EgressBridge, 'subnet' | 'notes' | 'hiddenRoutes'>;

@@ -2,6 +2,7 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { FULL_VERSION } from '../base/io/build-info.js';
+import { finishStart } from '../base/io/memory-settings.js';
 import { protectFromOomKiller } from '../base/io/oom-score.js';
 import type { Logger } from '../base/logger.js';
 import { InheritedSockets, listeningSockets } from '../dataplane/io/index.js';
@@ -212,6 +213,7 @@ process.on('uncaughtExceptionMonitor', ({ message, stack }) =>
 writeFileSync('/proc/self/comm', 'shoal-proxy');
 // The predecessor that has started this process may be of a release without the protection.
 protectFromOomKiller();
+finishStart();
 // Only root may connect.
 process.umask(0o077);
 const isRestarted = process.env[RESTARTED_VARIABLE] !== undefined;

@@ -2,11 +2,15 @@
 import type { CommandModules } from '../cli/command-tree.js';
 import type { DeployStep } from '../cli/stack/step.js';
 
+/** These extend a command of `run-common.js`. */
+export const COMMON_FEATURE_COMMANDS: CommandModules = {
+  service: async () => (await import('./jobs/cli.js')).addJobRunCommand,
+};
+
 export const FEATURE_COMMANDS: CommandModules = {
   https: async () => (await import('./https/cli/command.js')).addHttpsCommands,
   image: async () => (await import('./images/cli/command.js')).addImageCommands,
   volume: async () => (await import('./volumes/cli/command.js')).addVolumeCommands,
-  service: async () => (await import('./jobs/cli.js')).addJobRunCommand,
   address: async () => (await import('./floating/cli.js')).addAddressCommands,
   policy: async () => (await import('./policy/cli/command.js')).addPolicyCommands,
 };

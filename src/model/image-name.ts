@@ -14,3 +14,13 @@ export function splitRegistry(image: string): readonly [registry: string, rest: 
     /^(localhost|[^/.:A-Z]*[.:A-Z][^/]*)\/(.*)/.exec(image) ?? [];
   return [registry, rest];
 }
+
+const BUILT_IMAGE = /^shoal\.invalid\/[a-z0-9][a-z0-9._-]{0,127}:([0-9a-f]{64})$/;
+
+/** Returns the digest of a built image's configuration, and `undefined` for any other image. */
+export function parseBuiltImage(image: string): string | undefined {
+  const hex = BUILT_IMAGE.exec(image)?.[1];
+  return hex && `sha256:${hex}`;
+}
+
+export const isBuiltImage = (image: string): boolean => BUILT_IMAGE.test(image);

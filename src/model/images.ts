@@ -1,6 +1,9 @@
 /** This file names the images that travel between nodes, and has the routes by which a client sends one (ADR 57). */
 import * as z from 'zod';
 import { parseJson } from '../base/json.js';
+import { isBuiltImage } from './image-name.js';
+
+export { isBuiltImage, parseBuiltImage } from './image-name.js';
 
 /** Nodes and swarms below this feature level cannot exchange images. */
 export const IMAGES_LEVEL = 8;
@@ -13,7 +16,6 @@ export const PIN_MS_MAX = 5_000;
 /** No registry can have this name (RFC 6761 §6.4), so an engine never pulls another image in place of a built one. */
 export const BUILT_HOST = 'shoal.invalid';
 const COPY_HOST = `copy.${BUILT_HOST}`;
-const BUILT_IMAGE = /^shoal\.invalid\/[a-z0-9][a-z0-9._-]{0,127}:([0-9a-f]{64})$/;
 const NAME_CHARS_MAX = 128;
 
 export const digestSchema = z.string().regex(/^sha256:[0-9a-f]{64}$/);
@@ -34,14 +36,6 @@ export function toComponent(name: string): string {
  */
 export const formatBuiltImage = (name: string, configDigest: string): string =>
   `${BUILT_HOST}/${toComponent(name)}:${digestHex(configDigest)}`;
-
-/** Returns the digest of a built image's configuration, and `undefined` for any other image. */
-export function parseBuiltImage(image: string): string | undefined {
-  const hex = BUILT_IMAGE.exec(image)?.[1];
-  return hex && `sha256:${hex}`;
-}
-
-export const isBuiltImage = (image: string): boolean => BUILT_IMAGE.test(image);
 
 /**
  * Returns the tag that an image from another node gets in the engine, where a loaded image cannot have a registry's digest.

@@ -49,6 +49,7 @@ export const LOSSY_LINKS =
 const FREE_SPACE = 'free some space, or move the data folder (--data-dir)';
 const READ_WARNINGS = "if that goes on, read the agent's log: 'journalctl -u shoal -p warning'";
 const FEWER_ENDPOINTS = 'put fewer endpoints on the networks of this node';
+const LARGER_MAPS = 'raise --kernel-flows on that node and reboot it';
 const SHOW_FLOWS = "'shoal flows --open' shows who has the flows";
 const SHOW_HOST = "see 'shoal host show' and the agent's log on this node";
 const OTHER_PORT = {
@@ -374,18 +375,22 @@ export const createProblem = defineProblems({
     text: `packets take the slower ${f.driver} driver (${f.reason})`,
     remedy: "run 'systemctl restart shoal' on that node",
   }),
+  'kernel_path_off/full': (f: { driver: string }) => ({
+    text: `packets take the slower ${f.driver} driver, because an eBPF map is full`,
+    remedy: LARGER_MAPS,
+  }),
   'kernel_path_off/ipsec': (f: { driver: string; reason: string }) => ({
     severity: 'note',
     text: `packets take the slower ${f.driver} driver (${f.reason})`,
     remedy: "remove the policies that 'ip xfrm policy' lists, if the host does not need them",
   }),
   'table_full/flows': (f: Growth) => ({
-    text: `the table of flows was full, and new ones were dropped: ${grown(f)}`,
-    remedy: `spread the clients over more nodes; ${SHOW_FLOWS}`,
+    text: `the table of flows was full, so new ones may end when they pause: ${grown(f)}`,
+    remedy: `${LARGER_MAPS}, or spread the clients over more nodes; ${SHOW_FLOWS}`,
   }),
   'table_full/entries': (f: Growth) => ({
     text: `a table of the overlay refused entries: ${grown(f)}`,
-    remedy: FEWER_ENDPOINTS,
+    remedy: `${FEWER_ENDPOINTS}; if its --kernel-flows is below 131072, raise that and reboot it`,
   }),
   'table_full/clients': (f: Growth) => ({
     text: `the proxy was at its limit of flows, and refused clients: ${grown(f)}`,

@@ -57,6 +57,17 @@ t.test('a new bundle of the same length and time does not run the old code', asy
   t.strictSame([run(), countRuns()], ['two', 1]);
 });
 
+t.test('a process that lasts stops writing once it adds nothing', async (t) => {
+  const { folder, cache, run, countRuns } = makeProgram(t);
+  // Only the second run lasts, until after the write that is due at 6 s.
+  const program = `(function (require) {
+    setTimeout(() => {}, require('fs').existsSync('${cache}') ? 6500 : 0);
+  })`;
+  writeFileSync(join(folder, 'x.cjs'), program);
+  t.strictSame([run(), countRuns()], ['', 1]);
+  t.strictSame([run(), countRuns()], ['', 16]);
+});
+
 t.test('a damaged cache is replaced', async (t) => {
   const { cache, run, countRuns } = makeProgram(t);
   run();

@@ -64,6 +64,7 @@ async function makeHost(t: Test, labels = {}) {
         outsideSubnet: undefined,
         ingressDriver: 'auto',
         ingressThreads: 1,
+        kernelFlows: 16_384,
         ...settings,
       },
     });

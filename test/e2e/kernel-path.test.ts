@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
 import { endProxies } from '../../src/data-process/processes.js';
+import type { ProblemList } from '../../src/tools/health/problems/index.js';
 import { clearDecapsulationFlags, fillEndpoints, skipWithoutBpf } from '../support/bpf.js';
 import {
   type Endpoint,
@@ -234,7 +235,13 @@ t.test('after a failure the packet thread serves old and new attachments', { ski
   const { lab, a } = await world();
   const makeRoom = await fillEndpoints(`/run/netns/${lab.lab.node('node2').netns}`);
   await lab.addEndpoint(t, 'node1', 'mesh', { name: 'surplus' });
-  t.match((await untilDriver('native')).reason, /kernel path is off.*restart the agent/);
+  t.match((await untilDriver('native')).reason, /kernel path is off.*map is full/);
+  await until('the problem names the setting', EVENT_TIMEOUT_MS, async () => {
+    const { problems } = (await lab.call('node1', 'GET', '/shoal/v1/problems')) as ProblemList;
+    return problems.some(
+      ({ code, remedy }) => code === 'kernel_path_off' && remedy.includes('--kernel-flows'),
+    );
+  });
   makeRoom();
   await onEveryWire(async (name) => t.equal(await carries(t, name), 0));
   const late = await lab.addEndpoint(t, 'node2', 'mesh', { name: 'late' });

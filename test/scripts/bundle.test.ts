@@ -4,7 +4,14 @@ import t from 'tap';
 const readBundle = (program: string) => readFileSync(`dist/${program}.cjs`, 'utf8');
 
 t.test('V8 can keep the sources of lasting programs outside its heap', async (t) => {
-  for (const program of ['run-cli', 'shoal-proxy', 'dataplane-worker', 'swim-worker']) {
+  for (const program of [
+    'run-agent',
+    'run-cli',
+    'run-common',
+    'shoal-proxy',
+    'dataplane-worker',
+    'swim-worker',
+  ]) {
     const text = readBundle(program);
     const wide = Array.from(text.matchAll(/[\u0080-\uffff]/g), ({ index }) =>
       text.slice(Math.max(0, index - 40), index + 20),

@@ -1,5 +1,5 @@
 import { existsSync, readFileSync } from 'node:fs';
-import { availableParallelism, hostname } from 'node:os';
+import { availableParallelism, hostname, totalmem } from 'node:os';
 import * as z from 'zod';
 import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.js';
 import { AgentError, errorMessage } from '../../base/error.js';
@@ -11,6 +11,7 @@ import { splitPair } from '../../base/split-pair.js';
 import { decodeText } from '../../base/text-encoding.js';
 import { proxyThreads } from '../../dataplane/services/proxy/index.js';
 import { isEgressSubnet, SUBNET_WANTED } from '../../model/egress-subnet.js';
+import { chooseKernelFlows, KERNEL_FLOWS } from '../../model/kernel-flows.js';
 import { labelRefusal } from '../../model/label-problems.js';
 import { LINK_PROFILES } from '../../model/labels.js';
 import type { GenericResource } from '../../model/swarm-model.js';
@@ -77,6 +78,10 @@ const schema = z.strictObject({
   /** Subnet of the egress bridge; absent: one that is not in use. */
   'outside-subnet': z.string().refine(isEgressSubnet, `must be ${SUBNET_WANTED}`).optional(),
   'data-path-driver': z.enum(['auto', 'kernel', 'native', 'portable']).default('auto'),
+  'kernel-flows': numeric(z.number().int().min(KERNEL_FLOWS.min).max(KERNEL_FLOWS.max)).default(
+    // The second figure is the limit of the agent's cgroup.
+    () => chooseKernelFlows(Math.min(totalmem(), process.constrainedMemory() || totalmem())),
+  ),
   'ingress-driver': z.enum(['auto', 'native', 'portable']).default('auto'),
   'ingress-threads': numeric(z.number().int().min(1).max(16)).default(() =>
     proxyThreads(availableParallelism()),
@@ -329,6 +334,7 @@ function fromKeys(keys: Parsed, configFile: string) {
     outside: keys.outside,
     outsideSubnet: keys['outside-subnet'],
     dataPathDriver: keys['data-path-driver'],
+    kernelFlows: keys['kernel-flows'],
     ingressDriver: keys['ingress-driver'],
     ingressThreads: keys['ingress-threads'],
     ingressBind: bindOf(keys['ingress-bind']),

@@ -1,3 +1,4 @@
+import { finishStart } from '../../base/io/memory-settings.js';
 import type { Assignments, NodeIdentity } from '../../control/index.js';
 import { DataClient } from '../../data-process/client.js';
 import { ingressDriverKind } from '../../data-process/ingress-driver.js';
@@ -52,6 +53,7 @@ export async function openPlanes(
   });
   const { driver, reason } = data.facts;
   log.info({ driver, reason }, 'data path opened');
+  finishStart();
   return { gossip, data };
 }
 
@@ -63,6 +65,7 @@ function dataSettingsOf({ config, identity, assignments }: PlaneOptions): DataSe
     io: { udpPort, receiveBufferBytes, busyPollMicros, sourcePorts },
     staticVteps: config.staticVteps.map(({ address }) => ({ address })),
     dataPathDriver: config.dataPathDriver,
+    kernelFlows: config.kernelFlows,
     relayBytesPerSecond: config.relayBytesPerSecond,
     outsideSubnet: config.outsideSubnet,
     ingressDriver: config.ingressDriver,

@@ -16,12 +16,19 @@ const { dirname }: typeof import('node:path') = load('node:path');
 const RUNS_MAX = 16;
 /** A process that lasts writes once. Later runs wait longer, until V8 may have dropped the code of the start. */
 const WRITE_AFTER_MS = { first: 5000, more: 1000 };
+/** A cache is complete once a process that lasts has made it grow by less than this factor. */
+const GROWTH_MIN = 1.05;
 /** A cache is a checksum of 4 bytes, the number of runs that have added to it, and V8's data. */
 const HEADER_BYTES = 5;
 
 /** Runs `NAME.cjs` for its launcher `NAME.js`. A cache that is missing, stale, damaged or foreign only costs time. */
 export function runBundle(launcherUrl: string): void {
-  const stem = fileURLToPath(launcherUrl).replace(/\.js$/, '');
+  const script = compile(fileURLToPath(launcherUrl).replace(/\.js$/, ''));
+  script.runInThisContext()(createRequire(launcherUrl), launcherUrl);
+}
+
+/** Returns before the program runs, so that the first collection frees the bytes of both files. */
+function compile(stem: string): Script {
   const { bytes, stats } = readWithStats(`${stem}.cjs`);
   const word = /^[a-z_-]{1,20}$/.exec(process.argv[2] ?? '')?.[0] ?? '';
   // V8 refuses a cache of another version, or one that was made with other flags.
@@ -33,15 +40,15 @@ export function runBundle(launcherUrl: string): void {
   const script = new vm.Script(source, { filename: `${stem}.cjs`, cachedData: found?.data });
   const runs = script.cachedDataRejected ? 0 : (found?.runs ?? 0);
   // A process that fails at once writes nothing, so a mistyped command leaves no file.
-  const write = (exitCode = 0) => {
+  const write = (exitCode?: number) => {
     process.off('exit', write);
-    if (exitCode === 0) cache.write(script, runs + 1);
+    if (!exitCode) cache.write(script, runs, exitCode === undefined);
   };
   if (runs < RUNS_MAX && cache.isOwner(process.geteuid?.())) {
     process.on('exit', write);
     setTimeout(write, WRITE_AFTER_MS.first + runs * WRITE_AFTER_MS.more).unref();
   }
-  script.runInThisContext()(createRequire(launcherUrl), launcherUrl);
+  return script;
 }
 
 class CacheFile {
@@ -74,7 +81,7 @@ class CacheFile {
     }
   }
 
-  write(script: Script, runs: number): void {
+  write(script: Script, runs: number, isLasting: boolean): void {
     const partial = `${this.#path}.${process.pid}`;
     try {
       fs.accessSync(dirname(partial), fs.constants.W_OK);
@@ -82,7 +89,10 @@ class CacheFile {
       // Another process may have added more meanwhile.
       const other = script.cachedDataRejected ? undefined : this.read();
       const data = other !== undefined && other.data.length > own.length ? other.data : own;
-      const bytes = Buffer.concat([Buffer.of(0, 0, 0, 0, Math.max(runs, other?.runs ?? 0)), data]);
+      const isComplete =
+        isLasting && runs > 0 && own.length < GROWTH_MIN * (other?.data.length ?? 0);
+      const count = isComplete ? RUNS_MAX : Math.max(runs + 1, other?.runs ?? 0);
+      const bytes = Buffer.concat([Buffer.of(0, 0, 0, 0, count), data]);
       bytes.writeUInt32LE(this.#sum(bytes));
       fs.writeFileSync(partial, bytes, { flag: 'wx', mode: 0o644 });
       fs.renameSync(partial, this.#path);

@@ -1,4 +1,4 @@
-const F_SETFD = 2;
+/** `bin/shoal` applies these settings to the agent, and the agent to the data process. */
 
 /** Marks a process with these settings; limits glibc to one malloc arena. */
 export const MEMORY_ENVIRONMENT = { SHOAL_LEAN: '1', MALLOC_ARENA_MAX: '1' } as const;
@@ -17,37 +17,23 @@ export const COMPILER_FLAGS = process.versions.v8.startsWith('11.3.')
  */
 export const MEMORY_FLAGS = ['--max-semi-space-size=4', ...COMPILER_FLAGS] as const;
 
-/**
- * Replaces this process by execve(2) (same pid and standard streams) to apply settings that Node and the C library read
- * only at start. Returns in the new process, or if execve is not possible: the agent then needs more memory.
- */
-export async function applyMemorySettings(): Promise<void> {
-  const { SHOAL_LEAN: done, ...env } = process.env;
-  if (done !== undefined) {
-    // Child processes do not inherit the settings.
-    for (const name of Object.keys(MEMORY_ENVIRONMENT)) delete process.env[name];
-    return;
-  }
-  // execve would close the IPC channel to the parent process, and drop options such as --inspect.
-  if (process.platform !== 'linux' || process.channel !== undefined || process.execArgv.length > 0)
-    return;
-  const pairs = Object.entries({ ...env, ...MEMORY_ENVIRONMENT }).map(
-    ([key, value]) => `${key}=${value}`,
-  );
-  await replaceProcess(MEMORY_FLAGS, pairs).catch(() => {});
-}
+/** A start is over after this time, and has usually written its code caches. */
+const START_MS = 10_000;
 
-/** Runs this program again by execve(2). Returns only if that fails. @param environment `KEY=VALUE`. */
-export async function replaceProcess(
-  nodeFlags: readonly string[],
-  environment: readonly string[],
-): Promise<void> {
-  const { default: koffi } = await import('koffi');
-  const libc = koffi.load(null);
-  const execve = libc.func('execve', 'int', ['str', 'str *', 'str *']);
-  const fcntl = libc.func('fcntl', 'int', ['int', 'int', 'long']);
-  // Node sets FD_CLOEXEC on the standard streams.
-  for (const descriptor of [0, 1, 2]) fcntl(descriptor, F_SETFD, 0);
-  const argv = [process.execPath, ...nodeFlags, ...process.argv.slice(1)];
-  execve(process.execPath, [...argv, null], [...environment, null]);
+/**
+ * After the start, gives back about 20 MB that are no longer used. V8 shrinks its young
+ * generation only in a collection, which an idle process has minutes later. glibc keeps freed blocks between used ones.
+ */
+export function finishStart(): void {
+  const release = async () => {
+    const { setFlagsFromString } = await import('node:v8');
+    setFlagsFromString('--expose-gc');
+    const collect = (await import('node:vm')).runInNewContext('gc');
+    setFlagsFromString('--no-expose-gc');
+    collect({ type: 'minor' });
+    const { default: koffi } = await import('koffi');
+    koffi.load(null).func('malloc_trim', 'int', ['size_t'])(0);
+  };
+  // Another C library may lack the function.
+  setTimeout(() => release().catch(() => {}), START_MS).unref();
 }

@@ -1,9 +1,9 @@
 import { compareNames } from '../../base/compare-names.js';
-import { isBuiltImage } from '../../model/images.js';
+import { formatSpan } from '../../base/duration.js';
+import { isBuiltImage } from '../../model/image-name.js';
 import { readLabel } from '../../model/labels.js';
 import { PATH_LABELS } from '../../model/path-status.js';
 import { isImageProgress, readUnready } from '../../model/task-reasons.js';
-import { formatSpan } from '../../tools/health/problems/index.js';
 import type {
   BlobCollection,
   BlobJson,

@@ -24,7 +24,6 @@ import { addListFlags, type ListFlags } from '../format/list.js';
 import { prettyService } from '../format/pretty.js';
 import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
 import { formatValue } from '../output.js';
-import { registryAuthOf } from '../registry-auth.js';
 import { withBlobIds } from '../stack/blobs.js';
 import { waitConverged, waitingFor } from '../stack/wait.js';
 import { addExecCommand } from './exec.js';
@@ -63,10 +62,10 @@ function networkTargets(api: SwarmApi, spec: Json, names: readonly string[]): Pr
   );
 }
 
-function authOf(spec: Json, { withRegistryAuth }: CommonFlags): string | undefined {
-  return withRegistryAuth
-    ? registryAuthOf(String(containerOf(spec)['Image']), process.env)
-    : undefined;
+async function authOf(spec: Json, { withRegistryAuth }: CommonFlags) {
+  if (!withRegistryAuth) return undefined;
+  const { registryAuthOf } = await import('../registry-auth.js');
+  return registryAuthOf(String(containerOf(spec)['Image']), process.env);
 }
 
 async function converge(api: SwarmApi, id: string, flags: CommonFlags): Promise<void> {
@@ -82,7 +81,7 @@ async function create(
 ): Promise<void> {
   const api = new SwarmApi(clientOf(flags));
   const spec = await withIds(api, serviceSpec(image, args, flags));
-  const id = await api.createService(spec, authOf(spec, flags));
+  const id = await api.createService(spec, await authOf(spec, flags));
   console.log(id);
   await converge(api, id, flags);
 }
@@ -101,7 +100,7 @@ async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<v
       console.error(`warning: ${warning}`);
     if (isSame(before, after) && !flags.withRegistryAuth)
       throw usage("nothing to update: see 'shoal service update --help'");
-    await api.updateService(service, await withIds(api, after), authOf(after, flags));
+    await api.updateService(service, await withIds(api, after), await authOf(after, flags));
   }
   console.log(name);
   await converge(api, service.ID, flags);

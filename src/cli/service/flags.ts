@@ -1,5 +1,4 @@
-import { type FlagValues, repeatable } from '../flags.js';
-import { REGISTRY_AUTH_FLAG } from '../registry-auth.js';
+import { type FlagValues, REGISTRY_AUTH_FLAG, repeatable } from '../flags.js';
 
 const FAILURE_ACTIONS = { update: 'pause, continue or rollback', rollback: 'pause or continue' };
 

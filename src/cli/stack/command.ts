@@ -21,6 +21,7 @@ import {
   addOptions,
   clientOf,
   type FlagValues,
+  REGISTRY_AUTH_FLAG,
   repeatable,
   SOCKET_FLAG,
   type SocketFlags,
@@ -31,7 +32,7 @@ import { addListFlags, type ListFlags, printList, warnIfStale } from '../format/
 import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
 import { STACK_VIEW } from '../format/views.js';
 import { printJson } from '../output.js';
-import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
+import { registryAuthOf } from '../registry-auth.js';
 import { planBlobs } from './blobs.js';
 import { planStack } from './check.js';
 import { type DeployOptions, deployStack } from './deploy.js';

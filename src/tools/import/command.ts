@@ -1,6 +1,5 @@
 import type { ShoalCommand } from '../../cli/command-tree.js';
-import { collect, SOCKET_FLAG } from '../../cli/flags.js';
-import { REGISTRY_AUTH_FLAG } from '../../cli/registry-auth.js';
+import { collect, REGISTRY_AUTH_FLAG, SOCKET_FLAG } from '../../cli/flags.js';
 
 /** Declares `shoal import`. */
 export function addImportCommand(program: ShoalCommand): void {

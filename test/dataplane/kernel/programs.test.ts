@@ -3,7 +3,13 @@ import { closeSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import * as policy from '../../../src/dataplane/core/policy.js';
-import { BpfMap, bindMap, createMap } from '../../../src/dataplane/kernel/io/bpf.js';
+import {
+  BpfMap,
+  bindMap,
+  createMap,
+  mapInfo,
+  programId,
+} from '../../../src/dataplane/kernel/io/bpf.js';
 import { Programs } from '../../../src/dataplane/kernel/io/programs.js';
 import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
 import {
@@ -14,6 +20,7 @@ import {
   MAPS,
   type MapName,
   OLD_ENDPOINTS,
+  sizeMap,
 } from '../../../src/dataplane/kernel/wire/layout.js';
 import { KERNEL_DROPS, STRUCTS } from '../../../src/dataplane/kernel/wire/structs.js';
 import { OVERLAY_DROPS } from '../../../src/dataplane/overlay/core/counters.js';
@@ -22,6 +29,7 @@ import {
   NEIGHBORS_MAX,
   PORTS_MAX,
 } from '../../../src/dataplane/overlay/core/tables.js';
+import { chooseKernelFlows, KERNEL_FLOWS } from '../../../src/model/kernel-flows.js';
 import { skipWithoutBpf } from '../../support/bpf.js';
 
 const { BPF_FOLDER, BYTECODE_FILE, STRUCTS_FILE, clangVersion, compileBytecode, sourceHash } =
@@ -127,6 +135,37 @@ t.test('the endpoints of 0.2 are converted', { skip: skipWithoutBpf() }, async (
   const next = new Programs(Number(/prog_id:\s(\d+)/.exec(info)?.[1]));
   t.teardown(() => next.close());
   t.strictSame([...next.maps.endpoints.entries()], [[key, value]]);
+});
+
+t.test('maps of another size are adopted as they are', { skip: skipWithoutBpf() }, async (t) => {
+  const sizesOf = ({ maps }: Programs) => Object.values(maps).map(({ fd }) => mapInfo(fd));
+  for (const [before, now] of [
+    [KERNEL_FLOWS.min, KERNEL_FLOWS.usual],
+    [4 * KERNEL_FLOWS.min, KERNEL_FLOWS.min],
+  ]) {
+    const earlier = new Programs(undefined, {}, BYTECODE, before);
+    const next = new Programs(programId(earlier.fds.from_device), earlier.loaded, BYTECODE, now);
+    t.strictSame([next.flowsMax, sizesOf(next)], [before, sizesOf(earlier)]);
+    for (const programs of [earlier, next]) programs.close();
+  }
+});
+
+t.test('the maps follow the memory, and a large host has them whole', async (t) => {
+  const flowsOf = (mib: number) => chooseKernelFlows(mib * 2 ** 20);
+  t.strictSame([128, 256, 480, 1900, 16_000, 1e6].map(flowsOf), [
+    16_384,
+    16_384,
+    32_768,
+    131_072,
+    1 << 20,
+    1 << 20,
+  ]);
+  for (const name of Object.keys(MAPS) as MapName[]) {
+    t.strictSame(sizeMap(name, KERNEL_FLOWS.usual, 8), MAPS[name], name);
+    const { type, entriesMax } = sizeMap(name, KERNEL_FLOWS.min, 8);
+    if (type === 'hash' || type === 'lru') t.ok(entriesMax <= KERNEL_FLOWS.min, `small ${name}`);
+  }
+  t.equal(sizeMap('new_flows', KERNEL_FLOWS.min, 9).entriesMax, 2 * CONSTANTS.HALF_OPEN_MAX);
 });
 
 t.test('every drop has one of the reasons of userspace, and every reason is used', async (t) => {

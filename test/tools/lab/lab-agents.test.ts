@@ -50,11 +50,7 @@ t.test('attaches a namespace and runs a command that reaches it by name', { skip
   t.match(nodes, [{ state: 'ready' }, { state: 'ready' }]);
   const pid = nodes[0]?.pid;
   const argv = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
-  t.match(
-    argv.slice(1),
-    [/^--max-semi-space-size=/],
-    'restarted with memory settings under the same pid',
-  );
+  t.match(argv.slice(1), [/^--max-semi-space-size=/], 'has the memory settings');
   await post('/networks/create', { Name: 'mesh', Driver: 'overlay', Attachable: true });
 
   const blue = makeNetns(t);

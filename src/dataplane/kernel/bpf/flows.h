@@ -10,6 +10,7 @@ extern char flow_setup, flow_state, frontends, services, backend_slots, backends
     locals, flows, new_flows, replies, new_replies, returns, new_returns, oversize_udp_flows,
     firsts, events;
 
+#define E2BIG 7
 #define MILLISECOND 1000000ll
 #define SECOND (1000 * MILLISECOND)
 
@@ -135,6 +136,11 @@ INLINE void flow_report(const struct flow_key* key, const struct flow* flow, __u
   bpf_ringbuf_submit(event, 0);
 }
 
+/** Counts a flow that stays in the LRU maps, where newer ones may replace it. Its packet goes on. */
+INLINE void count_if_full(int error) {
+  if (error == -E2BIG) drop(DROP_FLOW_TABLE_FULL);
+}
+
 /** Writes a flow and its reply. If a map is full, the flow stays where it was. */
 INLINE void flow_store(void* flow_map, void* reply_map, struct flow_key* key,
                        const struct flow* flow) {
@@ -142,7 +148,7 @@ INLINE void flow_store(void* flow_map, void* reply_map, struct flow_key* key,
   flow_key_swap(key, &side);
   long error = bpf_map_update_elem(reply_map, key, &side, BPF_ANY);
   flow_key_swap(key, &side);
-  if (!error) bpf_map_update_elem(flow_map, key, flow, BPF_ANY);
+  count_if_full(error ?: bpf_map_update_elem(flow_map, key, flow, BPF_ANY));
 }
 
 /** Deletes a flow from the large maps; the pointer is then stale. */

@@ -71,7 +71,7 @@ INLINE void track_return(const struct segment* segment, struct return_path* path
     path->state = FLOW_ESTABLISHED;
     path->next_down =
         is_up ? be32(segment->header.sequence) + segment->payload : acknowledgment - path->fin_up;
-    bpf_map_update_elem(&returns, &segment->key, path, BPF_ANY);
+    count_if_full(bpf_map_update_elem(&returns, &segment->key, path, BPF_ANY));
   }
 }
 

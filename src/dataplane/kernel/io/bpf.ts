@@ -212,11 +212,12 @@ export const openProgram = (id: number): number => bpf('PROG_GET_FD_BY_ID', id);
 /** @returns A descriptor. */
 export const openMap = (id: number): number => bpf('MAP_GET_FD_BY_ID', id);
 
-export function mapInfo(fd: number): { id: number; name: string } {
+export function mapInfo(fd: number): { id: number; entriesMax: number; name: string } {
   // In `struct bpf_map_info`, 6 words precede the name.
   const info = Buffer.alloc(24 + NAME_BYTES);
   bpf('OBJ_GET_INFO_BY_FD', fd, info.length, info);
-  return { id: info.readUInt32LE(4), name: info.toString('latin1', 24, info.indexOf(0, 24)) };
+  const name = info.toString('latin1', 24, info.indexOf(0, 24));
+  return { id: info.readUInt32LE(4), entriesMax: info.readUInt32LE(16), name };
 }
 
 export function programId(fd: number): number {

@@ -6,6 +6,7 @@ import type { HostState } from '../../host/index.js';
 import {
   boundPort,
   findLink,
+  isErrno,
   listLinks,
   loadNative,
   type Netlink,
@@ -37,7 +38,7 @@ import {
 } from './devices.js';
 import { GRO_OWNER, keepGroDevice } from './gro-device.js';
 import { BpfPolicyMaps } from './policy-maps.js';
-import { type Inherited, type Started, start } from './start.js';
+import { type Inherited, type Started, type StartOptions, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
 
@@ -53,11 +54,8 @@ const REFRESH_INTERVAL_MS = 30_000;
 const REFRESH_DELAY_MS = 20;
 const OWNER = 'kernel path';
 
-export interface KernelPathOptions {
-  readonly nodeId: string;
-  readonly udpPort: number;
+export interface KernelPathOptions extends StartOptions {
   readonly host: HostState;
-  readonly inherited?: Inherited;
   /** Called when `bypassReason` changes. */
   readonly onBypass: (reason: string | undefined) => void;
 }
@@ -135,6 +133,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   #settling: NodeJS.Timeout | undefined;
   #settleCheck: NodeJS.Timeout | undefined;
   #failure: string | undefined;
+  #isFull = false;
   #hasIpsec = false;
   #isFrozen = false;
   #lastCounters: KernelCounters | undefined;
@@ -168,8 +167,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     options: KernelPathOptions,
     createServices: CreateServices<Services>,
   ): Promise<KernelPath<Services>> {
-    const { nodeId, udpPort, inherited } = options;
-    return new KernelPath(await start(nodeId, udpPort, inherited), options, createServices);
+    return new KernelPath(await start(options), options, createServices);
   }
 
   /** Returns the programs' descriptors for a successor: see `Programs.loaded`. */
@@ -179,6 +177,16 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
 
   get hasFailed(): boolean {
     return this.#failure !== undefined;
+  }
+
+  /** Returns whether the cause of the failure is a full map. */
+  get isFull(): boolean {
+    return this.#isFull;
+  }
+
+  /** Returns how many established flows the maps hold. */
+  get flowsMax(): number {
+    return this.#started.programs.flowsMax;
   }
 
   /** Returns why all packets go through the packet thread at present. */
@@ -270,9 +278,9 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     return this.#isFrozen ? { flows: [], overflow: 0 } : this.#policy.takeCounts();
   }
 
-  /** Counts the entries of policy that the maps did not take. */
-  get policyRefusals(): number {
-    return this.#policy.refusals;
+  /** Counts the entries that the maps did not take. */
+  get refusals(): number {
+    return this.#policy.refusals + Number(this.#isFull);
   }
 
   setSource(source: VtepSource): void {
@@ -317,9 +325,12 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     return this.#lastDrops ?? this.#started.programs.drops();
   }
 
-  fail(reason: string): void {
+  #fail(error: unknown): void {
     if (this.#failure !== undefined) return;
-    this.#failure = `${reason}; restart the agent to try again`;
+    this.#isFull = isErrno(error, 'E2BIG');
+    this.#failure = this.#isFull
+      ? 'an eBPF map is full; raise --kernel-flows and reboot'
+      : `${errorMessage(error)}; restart the agent to try again`;
     this.flows.abandon();
     this.#writeSettings();
     this.#onBypass(this.bypassReason);
@@ -446,14 +457,13 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
       change();
       if (wasAhead && !this.#tables.isAhead) this.#writeSettings();
     } catch (error) {
-      this.fail(errorMessage(error));
+      this.#fail(error);
     }
   }
 
   #queue(step: (netlink: Netlink) => Promise<unknown>): void {
     void this.#steps.run(async () => {
-      if (!this.#isFrozen)
-        await withNetlink(undefined, step).catch((error) => this.fail(error.message));
+      if (!this.#isFrozen) await withNetlink(undefined, step).catch((error) => this.#fail(error));
     });
   }
 }

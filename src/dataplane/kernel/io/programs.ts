@@ -1,7 +1,8 @@
 import { createHash } from 'node:crypto';
 import { closeSync } from 'node:fs';
-import { availableParallelism, totalmem } from 'node:os';
+import { availableParallelism } from 'node:os';
 import { errorMessage } from '../../../base/error.js';
+import { KERNEL_FLOWS } from '../../../model/kernel-flows.js';
 import type { HostItem } from '../../host/index.js';
 import { duplicate, isErrno } from '../../io/index.js';
 import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV4 } from '../../wire/ethernet.js';
@@ -11,15 +12,14 @@ import {
   decode,
   decodeCounters,
   decodeDrops,
-  FLOWS_MAX,
   indexKey,
   type KernelCounters,
   type KernelDrops,
   loadedMapName,
   MAPS,
   type MapName,
-  type MapShape,
   OLD_ENDPOINTS,
+  sizeMap,
 } from '../wire/layout.js';
 import {
   BpfMap,
@@ -28,6 +28,7 @@ import {
   createMap,
   linkProgram,
   loadProgram,
+  mapInfo,
   mapsOfProgram,
   openProgram,
   programId,
@@ -35,11 +36,6 @@ import {
 } from './bpf.js';
 
 export type ProgramName = keyof typeof BYTECODE;
-
-/** The maps may hold one flow for each this many bytes of the host's memory. */
-const MEMORY_BYTES_PER_FLOW = 16_384;
-const CPUS_PER_LRU = 8;
-const FLOWS_MIN = 65_536;
 
 /**
  * Loads the programs, and creates or adopts their maps. Nothing is pinned: all maps are bound to `from_device`, so the
@@ -52,26 +48,23 @@ export class Programs {
   readonly loaded: Record<string, number> = {};
   /** The `SETTING_DECAP_…` flags that this kernel supports. */
   readonly features: number;
-  /** A power of two, as the kernel's bucket arrays are. */
-  readonly flowsMax = Math.min(
-    FLOWS_MAX,
-    Math.max(FLOWS_MIN, 2 ** Math.round(Math.log2(totalmem() / MEMORY_BYTES_PER_FLOW))),
-  );
   readonly #open: number[] = [];
   readonly #baseline: { readonly counters: KernelCounters; readonly drops: KernelDrops };
 
   /**
    * @param predecessor Id of an earlier agent's `from_device`, whose maps are adopted.
    * @param loaded The `loaded` of that process. They are used if they are the same programs, which saves the verifier's time.
+   * @param flowsMax Sizes the maps that are created. Adopted maps keep their size.
    * @throws With a reason for users, if this host cannot run the programs.
    */
   constructor(
     predecessor?: number,
     loaded: Readonly<Record<string, number>> = {},
     bytecode: Readonly<Record<ProgramName, Compiled<MapName>>> = BYTECODE,
+    flowsMax: number = KERNEL_FLOWS.usual,
   ) {
     try {
-      this.#openMaps(predecessor);
+      this.#openMaps(predecessor, flowsMax);
       this.#deleteBypassed();
       const hash = createHash('sha256')
         .update(JSON.stringify([bytecode, MAPS]))
@@ -103,6 +96,11 @@ export class Programs {
         throw new Error('the kernel has no eBPF: use one with CONFIG_BPF_SYSCALL', { cause });
       throw cause;
     }
+  }
+
+  /** Returns how many established flows the maps hold. */
+  get flowsMax(): number {
+    return mapInfo(this.maps.flows.fd).entriesMax;
   }
 
   /** Returns the item that keeps a program at the ingress of a link. */
@@ -144,13 +142,13 @@ export class Programs {
     return fd;
   }
 
-  #openMaps(predecessor: number | undefined): void {
+  #openMaps(predecessor: number | undefined, flowsMax: number): void {
     const found =
       predecessor === undefined ? undefined : mapsOfProgram(this.#own(openProgram(predecessor)));
     this.#open.push(...(found?.values() ?? []));
     for (const name of Object.keys(MAPS) as MapName[]) {
       const label = loadedMapName(name);
-      const shape = { ...MAPS[name], entriesMax: this.#entriesOf(MAPS[name]) };
+      const shape = sizeMap(name, flowsMax, availableParallelism());
       this.maps[name] = new BpfMap(found?.get(label) ?? this.#own(createMap(label, shape)), shape);
     }
     // The earlier programs go on with their own map until they are replaced.
@@ -167,12 +165,6 @@ export class Programs {
     if ((flags & CONSTANTS.SETTING_BYPASS) === 0) return;
     for (const [key, value] of [...endpoints.entries()])
       if ((decode('endpoint', value).flags & CONSTANTS.IS_LOCAL) === 0) endpoints.delete(key);
-  }
-
-  #entriesOf({ type, entriesMax }: MapShape): number {
-    // Each CPU keeps free entries of an LRU map to itself.
-    if (type === 'lru') return entriesMax * Math.ceil(availableParallelism() / CPUS_PER_LRU);
-    return entriesMax === FLOWS_MAX ? this.flowsMax : entriesMax;
   }
 
   #load(name: ProgramName, compiled: Compiled<MapName>): number {
@@ -192,7 +184,7 @@ export class Programs {
 /** Returns why this host cannot load the programs; `undefined` if it can. Changes nothing. */
 export function kernelUnavailableReason(): string | undefined {
   try {
-    new Programs().close();
+    new Programs(undefined, {}, BYTECODE, KERNEL_FLOWS.min).close();
     return undefined;
   } catch (error) {
     return errorMessage(error);

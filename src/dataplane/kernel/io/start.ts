@@ -10,6 +10,7 @@ import {
   portTaken,
   withNetlink,
 } from '../../io/index.js';
+import { BYTECODE } from '../wire/bytecode.js';
 import { indexKey } from '../wire/layout.js';
 import {
   BALANCER_NAME,
@@ -36,17 +37,21 @@ export interface Started {
   readonly settings: { readonly owner: number; readonly device: number; readonly udp_port: number };
 }
 
+export interface StartOptions {
+  readonly nodeId: string;
+  readonly udpPort: number;
+  readonly flowsMax: number;
+  /** They are copied. */
+  readonly inherited: Inherited;
+}
+
 /**
  * Loads the programs and raises the vxlan device. The device of an earlier process of this node is adopted with its maps.
  *
- * @param inherited They are copied.
  * @throws With a reason for users; SwarmError SWARM_PORT_TAKEN.
  */
-export async function start(
-  nodeId: string,
-  udpPort: number,
-  inherited: Inherited = {},
-): Promise<Started> {
+export async function start(options: StartOptions): Promise<Started> {
+  const { nodeId, udpPort, inherited } = options;
   const lock = await lockKernelPath();
   if (lock === undefined) throw new Error('another agent in this network namespace uses it');
   const owner = createHash('sha256').update(`${nodeId} ${udpPort}`).digest().readUInt32LE();
@@ -54,7 +59,7 @@ export async function start(
   let fd: number | undefined;
   try {
     return await withNetlink(undefined, async (netlink) => {
-      programs = await load(netlink, owner, udpPort, inherited);
+      programs = await load(netlink, owner, options);
       const device = await raiseDevice(netlink, udpPort, programs.fds.from_device);
       const upcallFd = inherited[UPCALL_TAP];
       fd = upcallFd === undefined ? openBalancer() : duplicate(upcallFd);
@@ -77,14 +82,11 @@ export async function start(
 async function load(
   netlink: Netlink,
   owner: number,
-  udpPort: number,
-  inherited: Inherited,
+  { udpPort, flowsMax, inherited }: StartOptions,
 ): Promise<Programs> {
   const device = await findLink(netlink, DEVICE_NAME);
-  const programs = new Programs(
-    device && (await filterProgramId(netlink, device.index)),
-    inherited,
-  );
+  const predecessor = device && (await filterProgramId(netlink, device.index));
+  const programs = new Programs(predecessor, inherited, BYTECODE, flowsMax);
   // The owner is the first field of the settings, and is 0 in new maps.
   const earlierOwner = programs.maps.settings.get(indexKey(0))?.readUInt32LE() || owner;
   if (device === undefined || (earlierOwner === owner && device.udpPort === udpPort))
@@ -92,5 +94,5 @@ async function load(
   // Endpoints of another swarm must not reach networks that have their VNIs.
   programs.close();
   await removeDevices(netlink);
-  return new Programs();
+  return new Programs(undefined, {}, BYTECODE, flowsMax);
 }

@@ -1,4 +1,5 @@
 /** The maps, and the encoding of their keys and values. */
+import { KERNEL_FLOWS } from '../../../model/kernel-flows.js';
 import { FLOW_COUNTS_MAX, SESSIONS_MAX } from '../../core/policy.js';
 import { CONSTANTS, KERNEL_DROPS, STRUCTS } from './structs.js';
 
@@ -140,17 +141,15 @@ const shape = (
   entriesMax: number,
 ): MapShape => ({ type, keyBytes, valueBytes, entriesMax });
 
-/** Established flows of a node, and as many return paths; fewer on a host with little memory. */
-export const FLOWS_MAX = 1 << 20;
 /** Flows that are opening or have just closed. These maps are allocated at once. */
 export const NEW_FLOWS_MAX = 16_384;
 
 const established = (value: keyof Structs) =>
-  shape('hash', sizeOf('flow_key'), sizeOf(value), FLOWS_MAX);
+  shape('hash', sizeOf('flow_key'), sizeOf(value), KERNEL_FLOWS.usual);
 const recent = (value: keyof Structs) =>
   shape('lru', sizeOf('flow_key'), sizeOf(value), NEW_FLOWS_MAX);
 
-/** The sizes follow the limits of the packet thread's tables. */
+/** These sizes are those of a large host, and follow the limits of the packet thread's tables. */
 export const MAPS = {
   settings: shape('array', 4, sizeOf('settings'), 1),
   ports: shape('hash', 4, sizeOf('port'), 8192),
@@ -205,6 +204,29 @@ export const MAPS = {
 } as const;
 
 export type MapName = keyof typeof MAPS;
+
+/** With fewer flows than this, the other maps shrink in proportion. */
+const FULL_SIZE_FLOWS = 131_072;
+/** No map shrinks below this, which is the `HALF_OPEN_MAX` of flows that may begin in one second. */
+const SHRUNK_ENTRIES_MIN = CONSTANTS.HALF_OPEN_MAX;
+const CPUS_PER_LRU = 8;
+
+/**
+ * Returns the shape of a new map. Even an empty hash map takes 16 bytes for each possible entry, and an LRU map all its
+ * memory (ADR 71).
+ *
+ * @param flowsMax Established flows, and as many return paths.
+ */
+export function sizeMap(name: MapName, flowsMax: number, cpus: number): MapShape {
+  const full = MAPS[name];
+  if (full.type !== 'hash' && full.type !== 'lru') return full;
+  if (full.entriesMax === KERNEL_FLOWS.usual) return { ...full, entriesMax: flowsMax };
+  const share = Math.ceil((full.entriesMax * flowsMax) / FULL_SIZE_FLOWS);
+  const entries = Math.min(full.entriesMax, Math.max(SHRUNK_ENTRIES_MIN, share));
+  // Each CPU keeps free entries of an LRU map to itself.
+  const times = full.type === 'lru' ? Math.ceil(cpus / CPUS_PER_LRU) : 1;
+  return { ...full, entriesMax: entries * times };
+}
 
 /** The next agent adopts maps by these names: the released ones, or a new one where a layout has changed. */
 const RELEASED_NAMES: Partial<Record<MapName, string>> = {

@@ -83,7 +83,7 @@ export const OVERLAY_DROPS = [
   'kernel_bypassed',
   /** The kernel could not write a packet's headers, for lack of memory. */
   'rewrite_failed',
-  /** The kernel could not store a new flow. */
+  /** A flow found no room among the established ones. It goes on until newer flows take its place in the LRU map. */
   'flow_table_full',
   /** A backend reset a SYN while no agent ran; the client's retransmission goes to the next backend. */
   'backend_refused',

@@ -16,6 +16,8 @@ const PROGRAMS: Readonly<Record<string, string>> = {
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',
   sites: 'Measure address changes, relays and the traffic of idle workers',
   floating: 'Compare the outage of a floating address with keepalived',
+  start:
+    'Measure the processor time that commands and nodes need to start, and the memory of a worker',
   wear: 'Measure what a crash loop writes to the disk',
   faults: "Measure how exact the faults of 'shoal fault' are",
 };

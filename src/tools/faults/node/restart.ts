@@ -3,13 +3,14 @@
  * end of the fault. So its return depends on no other process, with or without a service manager.
  */
 import { readdirSync, readFileSync } from 'node:fs';
-import { replaceProcess } from '../../../base/io/memory-settings.js';
 import { silentLogger } from '../../../base/logger.js';
 import { FAULT_RESTART_VARIABLE } from '../../../model/fault-names.js';
 import { InjectorClient } from '../io/injector-client.js';
 import { reapChild } from '../io/sys.js';
 import type { FaultKind, PartState } from '../wire/messages.js';
 import { restartsAgent } from '../wire/syntax.js';
+
+const F_SETFD = 2;
 
 /** The part that keeps this agent down, if any. */
 export const restartingPart = (parts: readonly PartState[]) =>
@@ -24,7 +25,14 @@ export async function restartProgram(kind: FaultKind): Promise<never> {
   const environment = readFileSync('/proc/self/environ', 'utf8')
     .split('\0')
     .filter((pair) => pair !== '' && !pair.startsWith(`${FAULT_RESTART_VARIABLE}=`));
-  await replaceProcess(process.execArgv, [...environment, `${FAULT_RESTART_VARIABLE}=${kind}`]);
+  const { default: koffi } = await import('koffi');
+  const libc = koffi.load(null);
+  const execve = libc.func('execve', 'int', ['str', 'str *', 'str *']);
+  const fcntl = libc.func('fcntl', 'int', ['int', 'int', 'long']);
+  // Node sets FD_CLOEXEC on the standard streams.
+  for (const descriptor of [0, 1, 2]) fcntl(descriptor, F_SETFD, 0);
+  const argv = [process.execPath, ...process.execArgv, ...process.argv.slice(1), null];
+  execve(process.execPath, argv, [...environment, `${FAULT_RESTART_VARIABLE}=${kind}`, null]);
   throw new Error(`${process.execPath} cannot be executed`);
 }
 

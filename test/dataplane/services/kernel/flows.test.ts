@@ -5,6 +5,7 @@ import { closeSync, readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { Prng } from '../../../../src/base/prng.js';
 import { linkProgram, loadProgram, runProgram } from '../../../../src/dataplane/kernel/io/bpf.js';
+import { Programs } from '../../../../src/dataplane/kernel/io/programs.js';
 import { BYTECODE } from '../../../../src/dataplane/kernel/wire/bytecode.js';
 import {
   CONSTANTS,
@@ -460,6 +461,31 @@ t.test('a flood of forged handshakes replaces no established flow', { skip }, as
   );
   t.ok(a + b < 450 * 2 ** 20, `${count} flows take ${(a + b) >> 20} MiB`);
 });
+
+t.test(
+  'a flow that finds the table full is counted, and keeps its backend',
+  { skip },
+  async (t) => {
+    const rig = new FlowRig(t, 0, new Programs(undefined, {}, BYTECODE, 4));
+    rig.setBackends([2, 3, 4]);
+    const flows = Array.from({ length: 7 }, (_, i) => rig.connect(1 + i));
+    t.strictSame(
+      [rig.programs.maps.flows.entries().length, rig.programs.drops().flow_table_full],
+      [4, 3],
+    );
+    const send = () =>
+      flows.map(({ up }) => up({ flags: ACK, sequence: 100, acknowledgment: 500 })[5]);
+    const backends = flows.map(({ backend }) => backend);
+    t.strictSame(send(), backends);
+    rig.programs.maps.new_flows.drain();
+    const reached = send();
+    t.strictSame(reached.slice(0, 4), backends.slice(0, 4));
+    t.notOk(
+      reached.slice(4).some((to) => backends.includes(to ?? 0)),
+      'a replaced one reaches no task',
+    );
+  },
+);
 
 t.test('a task answers through the node that its client entered by', { skip }, async (t) => {
   const rig = new FlowRig(t, CONSTANTS.IS_INGRESS);

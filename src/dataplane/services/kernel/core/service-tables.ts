@@ -5,8 +5,8 @@ import type { FlowBackend, FlowService, FrontendId } from '../../offload.js';
 import { keepsBackend } from '../../policy.js';
 import type { FlowMaps } from './flow-store.js';
 
-/** Published ports beyond this many map entries stay with the proxy, so that all VIPs fit. */
-const PUBLISHED_ENTRIES_MAX = MAPS.frontends.entriesMax * 0.75;
+/** Published ports beyond this share of the frontends stay with the proxy, so that all VIPs fit. */
+const PUBLISHED_SHARE = 0.75;
 
 /** Holds a service, and what has been written to the maps for it. */
 export interface ServiceRow {
@@ -24,7 +24,7 @@ export interface ServiceRow {
   hasAllReady: boolean;
   ejected: number;
   ejections: number;
-  /** The service uses this many of the `PUBLISHED_ENTRIES_MAX` entries. */
+  /** The service uses this many of the entries for published ports. */
   entries: number;
 }
 
@@ -62,9 +62,11 @@ export class ServiceTables {
   readonly #maps: Readonly<Record<'frontends' | 'services' | 'backend_slots' | 'backends', Mirror>>;
   readonly #rows = new Map<string, ServiceRow>();
   readonly #withoutIpv6 = new Set<ServiceRow>();
+  readonly #publishedEntriesMax: number;
   #publishedEntries = 0;
 
-  constructor(maps: FlowMaps) {
+  constructor(maps: FlowMaps, frontendsMax = MAPS.frontends.entriesMax) {
+    this.#publishedEntriesMax = frontendsMax * PUBLISHED_SHARE;
     this.#live = maps.services;
     this.#maps = {
       frontends: new Mirror(maps.frontends),
@@ -226,7 +228,7 @@ export class ServiceTables {
     if (service.published === undefined) return service;
     const others = this.#publishedEntries - row.entries;
     const entries = service.backends.size + service.addresses.length;
-    const fits = others + entries <= PUBLISHED_ENTRIES_MAX;
+    const fits = others + entries <= this.#publishedEntriesMax;
     row.entries = fits ? entries : 0;
     this.#publishedEntries = others + row.entries;
     return fits ? service : { ...service, addresses: [], backends: new Map() };

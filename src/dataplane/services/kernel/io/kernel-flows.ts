@@ -62,7 +62,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
 
   constructor({ programs, balancer }: Started, host: KernelHost, options: FirewallOptions) {
     const { maps } = programs;
-    const tables = new ServiceTables(maps);
+    const tables = new ServiceTables(maps, mapInfo(maps.frontends.fd).entriesMax);
     // Both clocks are CLOCK_MONOTONIC.
     const originMs = Number(process.hrtime.bigint()) / 1e6 - performance.now();
     this.#programs = programs;

@@ -1,6 +1,8 @@
 import { compareNames } from '../../../../base/compare-names.js';
 import { SEVERITIES, type Severity } from '../../../../model/problem-codes.js';
 
+export { formatSpan } from '../../../../base/duration.js';
+
 const NAMED_MAX = 4;
 
 export const byName = (a: { name: string }, b: { name: string }) => compareNames(a.name, b.name);
@@ -26,15 +28,6 @@ export const shellName = ({ id, name }: { readonly id: string; readonly name: st
   isPlainWord(name) ? name : id;
 
 export const counted = (count: number, noun: string) => `${count} ${noun}${count === 1 ? '' : 's'}`;
-
-export function formatSpan(ms: number): string {
-  const seconds = Math.max(Math.round(ms / 1000), 0);
-  if (seconds < 120) return `${seconds} s`;
-  if (seconds < 7200) return `${Math.floor(seconds / 60)} min`;
-  return seconds < 172_800
-    ? `${Math.floor(seconds / 3600)} h`
-    : `${Math.floor(seconds / 86_400)} days`;
-}
 
 /** Returns words such as `2 failures` for each severity that occurs, the worst first. */
 export const countProblems = (problems: readonly { readonly severity: Severity }[]): string[] =>

@@ -143,5 +143,6 @@ function checkManager({ manager, assignments }: SwarmView): DetectedProblem[] {
 
 function checkKernelPath({ timeline, data: { facts } }: SwarmView<'data' | 'timeline'>) {
   if (!timeline.hadKernelPath || facts.driver === 'kernel') return undefined;
+  if (facts.hasFullMap) return createProblem('kernel_path_off/full', facts);
   return createProblem(`kernel_path_off/${facts.yieldsToIpsec ? 'ipsec' : 'failed'}`, facts);
 }

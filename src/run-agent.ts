@@ -1,0 +1,3 @@
+import { addAgentCommand, runCommands, runProcess } from './cli/program.js';
+
+runProcess((line) => runCommands(line, addAgentCommand));
