@@ -211,6 +211,9 @@ async function main(): Promise<number> {
         ...(await measureKind(kind, { context, rounds, seconds, cpu: findLastCpu(), signal })),
       );
     }
+  } catch (error) {
+    // The signal has ended the clients too.
+    if (!signal.aborted) throw error;
   } finally {
     rmSync(dir, { recursive: true, force: true });
   }

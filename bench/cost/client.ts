@@ -1,6 +1,7 @@
 /** A client that runs only during its rounds. Its packets and connections are those that its namespace counts. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { attempt } from '../../src/base/attempt.js';
 import { type Running, startIn } from '../support/run.js';
 import { compileLoad } from '../support/tools.js';
 import type { Lane } from './kinds.js';
@@ -36,7 +37,7 @@ export class PausedClient {
   /** Lets the client run until `action` ends. */
   async during<Result>(action: () => Promise<Result>): Promise<Result> {
     const { child, done } = this.#running;
-    if (child.exitCode !== null) await done;
+    if ((child.exitCode ?? child.signalCode) !== null) await done;
     child.kill('SIGCONT');
     try {
       return await action();
@@ -48,7 +49,9 @@ export class PausedClient {
   }
 
   countUnits(): number {
-    const text = readFileSync(`/proc/${this.#running.child.pid}/net/snmp`, 'utf8');
+    const file = `/proc/${this.#running.child.pid}/net/snmp`;
+    // If the client has ended, its next round says why.
+    const text = attempt(() => readFileSync(file, 'utf8')) ?? '';
     const [names = [], values = []] = text
       .split('\n')
       .filter((line) => line.startsWith('Tcp:'))

@@ -25,8 +25,13 @@ function findPrograms(netns: string, link: number): number[] {
     run('ip', '-n', netns, '-j', 'link'),
   );
   const name = links.find(({ ifindex }) => ifindex === link)?.ifname ?? '';
-  const filters = run('tc', '-n', netns, '-j', 'filter', 'show', 'dev', name, 'ingress');
-  return Array.from(filters.matchAll(/"id":(\d+)/g), ([, id]) => Number(id));
+  const filters: { protocol: string; options?: { prog: { id: number } } }[] = JSON.parse(
+    run('tc', '-n', netns, '-j', 'filter', 'show', 'dev', name, 'ingress') || '[]',
+  );
+  // Shoal also has a filter for an EtherType that no frame has.
+  return filters.flatMap(({ protocol, options }) =>
+    protocol === 'all' && options ? options.prog.id : [],
+  );
 }
 
 /** Call it while a client sends requests. Its connection must stay open until the frames have been timed. */
