@@ -155,9 +155,9 @@ INLINE __u32 mix(__u32 hash, __u32 word) { return (hash ^ hash >> 15 ^ word) * 0
 
 /** RFC 1071. @param bytes A constant multiple of 4. */
 INLINE __be16 checksum(const void* data, int bytes, __u64 sum) {
-  UNROLLED
+#pragma clang loop unroll(full)
   for (int i = 0; i < bytes / 4; i++) sum += ((const __u32*)data)[i];
-  UNROLLED
+#pragma clang loop unroll(full)
   for (int i = 0; i < 3; i++) sum = (sum & 0xffff) + (sum >> 16);
   return ~sum;
 }

@@ -10,7 +10,6 @@
 #include "layout.h"
 
 #define INLINE static inline __attribute__((always_inline))
-#define UNROLLED _Pragma("clang loop unroll(full)")
 #define PROGRAM(name) __attribute__((section("program/" #name))) int name
 
 // x64 and arm64 are little-endian.

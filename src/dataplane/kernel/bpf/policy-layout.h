@@ -91,16 +91,7 @@ struct session {
   __u16 is_probe;
 };
 
-/** A slot of `passed`, which is each CPU's cache of the session keys of TCP. */
-struct passed_key {
-  __u32 veth;
-  /** The first four bytes of the peer's MAC; its last two and the local port. */
-  __u32 head;
-  __u32 tail;
-  /** The sum of the generation and a clock, so a rise of either empties the cache. */
-  __u32 stamp;
-};
-
+/** The size of `passed`, each CPU's cache of TCP's session keys. A slot has two 64-bit words. */
 #define PASSED_SLOTS 1024
 
 // The packet thread has the same values in core/policy.ts, which explains them.

@@ -156,18 +156,15 @@ INLINE int evaluate(Skb skb, struct policy_flow_key* flow_key, struct session* s
  * Returns the key's slot in this CPU's cache. Only another generation can deny a TCP segment whose key has passed, and the
  * counts need a session only every few seconds. So a key in the cache saves the look-up of its session.
  *
- * @param entry Set to what the slot must hold.
+ * @param entry Set to what the slot must hold: the key, and a stamp that rises with the generation and with the clock.
  */
-INLINE struct passed_key* find_passed(const struct session_key* key, __u32 generation,
-                                      struct passed_key* entry) {
-  *entry = (struct passed_key){key->veth, *(__u32*)&key->peer, key->peer.words[2] | key->port << 16,
-                               generation + bpf_jiffies64() / JIFFIES_PER_TICK};
-  struct passed_key* slots = lookup(&passed, 0);
-  return slots ? &slots[(__u64)mix(entry->veth, entry->tail) * PASSED_SLOTS >> 32] : 0;
-}
-
-INLINE bool is_same_passed(const struct passed_key* a, const struct passed_key* b) {
-  return !((a->veth ^ b->veth) | (a->head ^ b->head) | (a->tail ^ b->tail) | (a->stamp ^ b->stamp));
+INLINE __u64* find_passed(const struct session_key* key, __u32 generation, __u64 entry[2]) {
+  __u64 stamp = generation + bpf_jiffies64() / JIFFIES_PER_TICK;
+  __u32 tail = key->peer.words[2] | key->port << 16;
+  entry[0] = (__u64)(*(__u32*)&key->peer) << 32 | key->veth;
+  entry[1] = stamp << 32 | tail;
+  __u64* slots = lookup(&passed, 0);
+  return slots ? &slots[2 * ((__u64)mix(key->veth, tail) * PASSED_SLOTS >> 32)] : 0;
 }
 
 /** For each frame to a local endpoint. @returns CONTINUE if it may be delivered. */
@@ -181,15 +178,15 @@ INLINE int check_received(Skb skb, __u32 veth, __u16 flags) {
   if (!setup) return UNREACHABLE;
   __u32 generation = *(volatile __u32*)&setup->generation;
   bool is_segment = flow_key.kind == FRAME_SEGMENT;
-  struct passed_key entry;
-  struct passed_key* slot = is_segment ? find_passed(&flow_key.session, generation, &entry) : 0;
-  if (slot && is_same_passed(slot, &entry)) return CONTINUE;
+  __u64 entry[2];
+  __u64* slot = is_segment ? find_passed(&flow_key.session, generation, entry) : 0;
+  if (slot && slot[0] == entry[0] && slot[1] == entry[1]) return CONTINUE;
   if (flags & IS_INGRESS) flow_key.session.peer_port = 0;
   struct session* found = flow_key.kind == FRAME_SYN ? 0 : find_session(&flow_key);
   __s64 elapsed = found ? age(found->checked) : 0;
   if (found ? found->generation == generation && elapsed <= SESSION_CHECK_MS * MILLISECOND
             : is_segment) {
-    if (slot) *slot = entry;
+    if (slot) __builtin_memcpy(slot, entry, sizeof entry);
     return CONTINUE;
   }
   struct session session = {};

@@ -135,7 +135,7 @@ INLINE bool may_open(const struct segment* segment) {
 /** What a checksum changes by, RFC 1624. */
 INLINE __u32 difference(const __u32* from, const __u32* to, int words) {
   __u64 sum = 0;
-  UNROLLED
+#pragma clang loop unroll(full)
   for (int i = 0; i < words; i++) sum += (__u64)~from[i] + to[i];
   return (__u16)~checksum(0, 0, sum);
 }

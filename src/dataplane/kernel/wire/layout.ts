@@ -197,7 +197,7 @@ export const MAPS = {
   tcp_peers: shape('lru', sizeOf('session_key'), sizeOf('session'), SESSIONS_MAX),
   /** The sessions of all protocols but TCP. */
   udp_peers: shape('lru', sizeOf('session_key'), sizeOf('session'), SESSIONS_MAX),
-  passed: shape('per-cpu', 4, sizeOf('passed_key') * CONSTANTS.PASSED_SLOTS, 1),
+  passed: shape('per-cpu', 4, 16 * CONSTANTS.PASSED_SLOTS, 1),
   flow_counts: shape('hash', sizeOf('count_key'), 8, FLOW_COUNTS_MAX),
   /** The size of a ring is in bytes. */
   events: shape('ring', 0, 0, 1 << 21),

@@ -128,5 +128,4 @@ export const STRUCTS = {
   count_key: { source: 'u64', destination: 'u64', vni: 'u32', verdict: 'u32', protocol: 'u32', port: 'be16', zero: 'u16' },
   session_key: { veth: 'u32', peer: 'mac', protocol: 'u16', port: 'be16', peer_port: 'be16' },
   session: { checked: 'u64', peer_number: 'u64', peer_group: 'u64', generation: 'u32', is_outgoing: 'u16', is_probe: 'u16' },
-  passed_key: { veth: 'u32', head: 'u32', tail: 'u32', stamp: 'u32' },
 } as const;
