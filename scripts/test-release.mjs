@@ -1,4 +1,4 @@
-// `npm run test:release`: every test, on every engine, Node and kernel. A skip is a failure.
+// `npm run test:release`: every test, on every engine, Node, kernel and architecture. A skip is a failure.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
@@ -40,7 +40,7 @@ async function run(...words) {
 
 await run('test');
 // The guests have a low priority and clocks that count instructions, so they can take what the labs leave idle.
-const kernels = run('test:kernels');
+const kernels = run('test:kernels').then(() => run('test:kernels', '--', '--arch', 'arm64'));
 await run('test:labs');
 // Each of these commands has one lab at a time.
 await Promise.all([kernels, run('test:hosts'), run('test:problems')]);

@@ -11,7 +11,8 @@ const PACKAGES = `aardvark-dns acl attr bird2 busybox-static caddy catatonit chr
   netavark nftables nginx-light nmap openssh-client openssh-server openssl pebble podman postgresql procps prometheus
   python3 redis-server redis-tools strace sudo systemd tcpdump tshark ufw util-linux wireguard-go wireguard-tools
   zsh zstd`;
-const RELEASE_PACKAGES = 'dbus firewalld mmdebstrap qemu-system-x86';
+const RELEASE_PACKAGES =
+  'dbus firewalld g++-aarch64-linux-gnu mmdebstrap qemu-system-arm qemu-system-x86';
 
 /**
  * @typedef {object} Tool
@@ -71,16 +72,17 @@ export function findMirror() {
 }
 
 /**
- * Fetches packages with lists of their own, so that the system's apt never learns of unstable.
+ * Fetches lists of packages into `work`, so that the system's apt never learns of the suite or the architecture.
+ * Returns the options with which apt uses these lists, and takes no package for installed.
  *
- * @param {string[]} names
- * @param {string} folder
+ * @param {string} work
+ * @param {string} suite
+ * @param {string} [architecture] Debian's name; the default is this machine's.
  */
-function unpackUnstable(names, folder) {
-  const work = join(folder, 'apt');
+export function openApt(work, suite, architecture) {
   mkdirSync(join(work, 'lists/partial'), { recursive: true });
   const keyring = '/usr/share/keyrings/debian-archive-keyring.gpg';
-  const source = `deb [signed-by=${keyring}] ${findMirror()} unstable main\n`;
+  const source = `deb [signed-by=${keyring}] ${findMirror()} ${suite} main\n`;
   writeFileSync(join(work, 'sources.list'), source);
   const options = [
     `Dir::Etc::SourceList=${work}/sources.list`,
@@ -89,8 +91,18 @@ function unpackUnstable(names, folder) {
     'Dir::State::status=/dev/null',
     `Dir::Cache=${work}`,
     'Acquire::Retries=3',
+    ...(architecture
+      ? [`APT::Architecture=${architecture}`, `APT::Architectures=${architecture}`]
+      : []),
   ].flatMap((option) => ['-o', option]);
   run('apt-get', [...options, 'update'], work);
+  return options;
+}
+
+/** @param {string[]} names @param {string} folder */
+function unpackUnstable(names, folder) {
+  const work = join(folder, 'apt');
+  const options = openApt(work, 'unstable');
   run('apt-get', [...options, 'download', ...names], work);
   for (const archive of readdirSync(work).filter((name) => name.endsWith('.deb')))
     run('dpkg-deb', ['--extract', archive, '.'], work);

@@ -1,6 +1,6 @@
 #!/busybox sh
-# The first process of a guest. It mounts the folders of /shares, runs /command with its output on the second serial port,
-# and ends the machine. Any failure ends this script, and with it the kernel.
+# The first process of a guest. It mounts the folders of /shares, runs /command with its output on the serial port that
+# /port names, and ends the machine. Any failure ends this script, and with it the kernel.
 set -e -o pipefail
 # The shell finds the other programs of busybox through /proc.
 /busybox mkdir /proc
@@ -10,7 +10,7 @@ if [ "$1" != switched ]; then
   # pivot_root(2) does not work on the initial file system.
   mkdir /new
   mount -t tmpfs -o mode=755 root /new
-  cp /busybox /init /shares /command /new
+  cp /busybox /init /port /shares /command /new
   exec switch_root /new /init switched
 fi
 
@@ -20,13 +20,15 @@ ln -s /run /var/run
 mount -t sysfs sysfs /sys
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
 mount -t devtmpfs dev /dev
+mkdir /dev/pts
+mount -t devpts devpts /dev/pts
 ln -s /proc/self/fd /dev/fd
 while read -r tag options path; do
   mkdir -p "$path"
   mount -t 9p -o "trans=virtio,version=9p2000.L,msize=512000,$options" "$tag" "$path"
 done </shares
 ln -s /usr/bin /usr/sbin /usr/lib64 /
-# /lib is the host's, except for the modules.
+# /lib is /usr/lib, except for the modules.
 for path in /usr/lib/*; do [ "$path" = /usr/lib/modules ] || echo "$path"; done |
   xargs sh -c 'ln -s "$@" /lib' links
 ln -s busybox /modprobe
@@ -35,11 +37,13 @@ echo /modprobe >/proc/sys/kernel/modprobe
 modprobe tun
 ip link set lo up
 
-stty -F /dev/ttyS1 raw
+port=$(cat /port)
+stty -F "$port" raw
 status=0
-/bin/sh /command </dev/null | tee /dev/ttyS1 || status=$?
+/bin/sh /command </dev/null | tee "$port" /output || status=$?
+# qemu's exit code cannot carry the status on every board.
+[ "$status" = 0 ] || grep -q '^not ok' /output ||
+  echo "not ok 0 - the process exited with $status: see the console" >"$port"
 # This waits until the port has sent everything.
-stty -F /dev/ttyS1 raw
-# A write to the device isa-debug-exit makes qemu exit with 1.
-[ "$status" = 0 ] || printf '\0' | dd of=/dev/port bs=1 seek=244
+stty -F "$port" raw
 poweroff -f

@@ -1,7 +1,7 @@
-// A virtual machine that runs one command on a kernel, with the host's programs. It has no network device.
+// A virtual machine that runs one command on a kernel. It has no network device.
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { root } from '../../scripts/setup.mjs';
@@ -17,10 +17,28 @@ interface Share {
   readonly isWritable?: boolean;
 }
 
-function listShares(kernel: Kernel): Share[] {
-  const node = process.execPath.startsWith('/usr/') ? [] : [dirname(process.execPath)];
+/** The parts of a guest that depend on its architecture. */
+export interface Board {
+  /** qemu's program, with the options for the processor and for serial ports on the chardevs `console` and `output`. */
+  readonly qemu: readonly string[];
+  /** The guest's names of the two serial ports. */
+  readonly ports: Readonly<Record<'console' | 'output', string>>;
+  /** The host's path of a static busybox. */
+  readonly busybox: string;
+  /** The guest's path of Node. */
+  readonly node: string;
+  /** `/usr`, `/etc` and the checkout, in the order of their mounts. */
+  readonly shares: readonly Share[];
+}
+
+export interface Guest {
+  readonly board: Board;
+  readonly kernel: Kernel;
+}
+
+function listShares({ board, kernel }: Guest): Share[] {
   return [
-    ...['/usr', '/etc', ...node, root].map((path) => ({ host: path, guest: path })),
+    ...board.shares,
     { host: join(kernel.folder, 'lib/modules'), guest: '/lib/modules' },
     { host: LOGS, guest: LOGS, isWritable: true },
   ];
@@ -40,12 +58,14 @@ function copyBootModules({ folder, release }: Kernel, target: string): void {
 }
 
 /** @returns The path of the archive. */
-function writeInitrd(kernel: Kernel, command: readonly string[], scratch: string): string {
+function writeInitrd(guest: Guest, command: readonly string[], scratch: string): string {
+  const { board, kernel } = guest;
   const folder = mkdtempSync(join(scratch, 'initrd-'));
   copyBootModules(kernel, folder);
-  cpSync('/bin/busybox', join(folder, 'busybox'));
+  cpSync(board.busybox, join(folder, 'busybox'));
   cpSync(fileURLToPath(new URL('init.sh', import.meta.url)), join(folder, 'init'));
-  const shares = listShares(kernel).map(
+  writeFileSync(join(folder, 'port'), `/dev/${board.ports.output}`);
+  const shares = listShares(guest).map(
     ({ guest, isWritable }, i) => `share${i} ${isWritable ? 'rw' : 'ro,cache=loose'} ${guest}\n`,
   );
   writeFileSync(join(folder, 'shares'), shares.join(''));
@@ -62,35 +82,35 @@ export const consoleFile = ({ folder }: Kernel) => `${folder}.log`;
 const escapeCommas = (value: string) => value.replaceAll(',', ',,');
 
 /**
- * Returns the host's command line that runs `command` in a guest. It prints the command's standard output, and exits
- * with 1 if the command fails. The command's errors go to the console.
+ * Returns the host's command line that runs Node with `args` in a guest, and prints its TAP output. The standard
+ * error goes to the console.
  */
 export function inGuest(
-  kernel: Kernel,
-  command: readonly string[],
+  guest: Guest,
+  args: readonly string[],
   env: Readonly<Record<string, string>>,
   scratch: string,
 ): string[] {
+  const { board, kernel } = guest;
   mkdirSync(LOGS, { recursive: true });
   const variables = Object.entries({ PATH: '/usr/sbin:/usr/bin', HOME: '/root', ...env });
-  const withEnv = ['/usr/bin/env', ...variables.map((pair) => pair.join('=')), ...command];
+  const withEnv = ['/usr/bin/env', ...variables.map((pair) => pair.join('=')), board.node, ...args];
   return [
-    ...['nice', '-n', '10', 'qemu-system-x86_64', '-nodefaults', '-nic', 'none'],
-    ...['-display', 'none', '-no-reboot', '-smp', '1', '-m', '2048', '-cpu', 'Nehalem'],
+    ...['nice', '-n', '10', ...board.qemu, '-nodefaults', '-nic', 'none'],
+    ...['-display', 'none', '-no-reboot', '-smp', '1', '-m', '2048'],
     // A busy guest's clock advances by 1 ns per instruction, so no timeout in it depends on the host's speed or load.
     ...['-accel', 'tcg', '-icount', 'shift=0'],
     ...['-kernel', join(kernel.folder, 'boot', `vmlinuz-${kernel.release}`)],
-    ...['-initrd', writeInitrd(kernel, withEnv, scratch)],
+    ...['-initrd', writeInitrd(guest, withEnv, scratch)],
     // Without slab_nomerge a cache that grows may have the name of another. The options after it save time: with
     // random addresses, qemu would translate the code of each new process again.
     ...[
       '-append',
-      'console=ttyS0 loglevel=3 panic=-1 slab_nomerge mitigations=off init_on_alloc=0 norandmaps',
+      `console=${board.ports.console} loglevel=3 panic=-1 slab_nomerge mitigations=off init_on_alloc=0 norandmaps`,
     ],
     ...['-chardev', `file,id=console,path=${escapeCommas(consoleFile(kernel))},append=on`],
-    ...['-serial', 'chardev:console'],
-    ...['-serial', 'stdio', '-device', 'isa-debug-exit,iobase=0xf4', '-device', 'virtio-rng-pci'],
-    ...listShares(kernel).flatMap(({ host, isWritable }, i) => [
+    ...['-chardev', 'stdio,id=output', '-device', 'virtio-rng-pci'],
+    ...listShares(guest).flatMap(({ host, isWritable }, i) => [
       '-virtfs',
       `local,path=${escapeCommas(host)},mount_tag=share${i},security_model=none,multidevs=remap,readonly=${isWritable ? 'off' : 'on'}`,
     ]),

@@ -11,70 +11,63 @@ import { testFilesOf } from '../../scripts/suites.mjs';
 import { runTests } from '../../scripts/tap.mjs';
 import { hasTool } from '../e2e/support/process.js';
 import { consoleFile, inGuest } from './machine.js';
-import { fetchKernel, SERIES } from './packages.js';
+import { fetchKernel } from './packages.js';
+import { PLATFORMS } from './platforms.js';
 
-const USAGE = `npm run test:kernels -- [--kernel ${SERIES.join('|')}|PACKAGE] [--grep PATTERN] [FILE or FOLDER…]`;
+const USAGE = `npm run test:kernels -- [--arch ${[...PLATFORMS.keys()].join('|')}] [--kernel SERIES|PACKAGE] [--grep PATTERN] [--jobs N] [FILE or FOLDER…]`;
 const CACHE = join(root, '.shoal/kernels');
-const FILES = [
-  'test/dataplane/kernel/conformance.test.ts',
-  'test/dataplane/kernel/policy.test.ts',
-  'test/dataplane/services/kernel/flows.test.ts',
-  'test/kernels/traffic.ts',
-];
 /** One file may take this long. */
 const TIMEOUT_SECONDS = 3600;
-/** The Debian package of each program that the host or a guest runs. */
-const TOOLS = {
-  'qemu-system-x86_64': 'qemu-system-x86',
-  busybox: 'busybox-static',
-  ethtool: 'ethtool',
-  ip: 'iproute2',
-  nft: 'nftables',
-  ping: 'iputils-ping',
-  sysctl: 'procps',
-  wg: 'wireguard-tools',
-};
 
-function checkHost(): void {
+function checkHost(tools: Readonly<Record<string, string>>): void {
   if (process.arch !== 'x64' || !hasTool('apt-get'))
-    throw new Error('the guests use the programs of this host: run it on Debian 12 for amd64');
-  const missing = Object.entries(TOOLS).flatMap(([tool, name]) => (hasTool(tool) ? [] : [name]));
+    throw new Error('the guests need the programs of this host: run it on Debian 12 for amd64');
+  const missing = Object.entries(tools).flatMap(([tool, name]) => (hasTool(tool) ? [] : [name]));
   if (missing.length > 0)
     throw new Error(`programs are missing: run 'apt-get install ${missing.join(' ')}'`);
 }
 
-function prepare() {
+function prepare(scratch: string) {
   try {
     const { values, positionals } = parseArgs({
       allowPositionals: true,
       options: {
-        kernel: { type: 'string', multiple: true, default: SERIES },
+        arch: { type: 'string', default: 'x64' },
+        kernel: { type: 'string', multiple: true },
         grep: { type: 'string', short: 'g', multiple: true },
+        jobs: { type: 'string', short: 'j', default: '1' },
       },
     });
-    const files = (positionals.length > 0 ? positionals : FILES).flatMap(testFilesOf);
-    checkHost();
-    const kernels = values.kernel.map((wanted) => fetchKernel(wanted, CACHE));
-    return { files, kernels, grep: values.grep };
+    if (!/^[1-9]\d*$/.test(values.jobs)) throw new Error('--jobs takes a whole number');
+    const platform = PLATFORMS.get(values.arch);
+    if (platform === undefined) throw new Error(`unknown architecture ${values.arch}`);
+    const files = (positionals.length > 0 ? positionals : platform.files).flatMap(testFilesOf);
+    checkHost(platform.tools);
+    const { apt, board } = platform.prepare(CACHE, scratch);
+    const { series } = platform;
+    const kernels = (values.kernel ?? Object.keys(series)).map((wanted) =>
+      fetchKernel(wanted, { apt, series }, CACHE),
+    );
+    return { files, board, kernels, grep: values.grep, jobs: Number(values.jobs) };
   } catch (error) {
     process.stderr.write(`${(error as Error).message.trimEnd()}\nusage: ${USAGE}\n`);
     process.exit(2);
   }
 }
 
-const { files, kernels, grep } = prepare();
 const scratch = mkdtempSync(join(tmpdir(), 'shoal-kernels-'));
 process.on('exit', () => rmSync(scratch, { recursive: true, force: true }));
+const { files, board, kernels, grep, jobs } = prepare(scratch);
 for (const kernel of kernels) {
   rmSync(consoleFile(kernel), { force: true });
   process.stdout.write(`Linux ${kernel.release} writes its console to ${consoleFile(kernel)}\n`);
 }
 process.exitCode = await runTests(files, {
-  jobs: 1,
+  jobs,
   timeoutSeconds: TIMEOUT_SECONDS,
   ...(grep && { env: { TAP_GREP: grep.join('\n') } }),
   machines: kernels.map((kernel) => ({
     name: kernel.release,
-    wrap: (command, env) => inGuest(kernel, command, env, scratch),
+    wrap: ([, ...args], env) => inGuest({ board, kernel }, args, env, scratch),
   })),
 });

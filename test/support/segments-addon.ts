@@ -1,9 +1,9 @@
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
+import { nativePart, packageRoot } from '../../src/base/io/package-root.js';
 import { loadNative } from '../../src/dataplane/io/native-binding.js';
 
 /** The functions of segments-addon.cc. */
@@ -21,16 +21,25 @@ const SOURCES = ['checksum', 'coalesce', 'segment'].map((name) => `${NATIVE}/pac
 /** The native driver is built with the same optimization. */
 const FLAGS = ['-std=c++17', '-fno-exceptions', '-O3', '-fPIC', '-fvisibility=hidden', '-shared'];
 
+/** A machine without a compiler needs this file among the native parts. */
+export const SEGMENTS_ADDON = 'segments.node';
+
+export function compileSegmentsAddon(compiler: string, output: string): void {
+  const includes = ['-I', NATIVE, '-I', 'node_modules/node-api-headers/include'];
+  const sources = ['test/support/segments-addon.cc', ...SOURCES];
+  execFileSync(compiler, [...FLAGS, ...includes, ...sources, '-o', output], { cwd: packageRoot() });
+}
+
 /** Compiles and loads the addon. Returns `undefined` where the native driver is not built. */
 export function loadSegmentsAddon(): SegmentsAddon | undefined {
   if (loadNative() === undefined) return undefined;
+  const load = createRequire(import.meta.url);
+  if (existsSync(nativePart(SEGMENTS_ADDON))) return load(nativePart(SEGMENTS_ADDON));
   const folder = mkdtempSync(join(tmpdir(), 'shoal-segments-'));
-  const output = join(folder, 'segments.node');
-  const includes = ['-I', NATIVE, '-I', 'node_modules/node-api-headers/include'];
-  const sources = ['test/support/segments-addon.cc', ...SOURCES];
+  const output = join(folder, SEGMENTS_ADDON);
   try {
-    execFileSync('g++', [...FLAGS, ...includes, ...sources, '-o', output], { cwd: packageRoot() });
-    return createRequire(import.meta.url)(output);
+    compileSegmentsAddon('g++', output);
+    return load(output);
   } finally {
     rmSync(folder, { recursive: true });
   }
