@@ -109,6 +109,8 @@ export function stageArchitecture(tree, { name, triplet }) {
     throw new Error(
       `no compiler for ${name}: install g++-${cross.replace('_', '-')}, or give --arch ${process.arch}`,
     );
+  // The download may fail, so it precedes the compiler's minutes.
+  addKoffi(tree, name);
   mkdirSync(join(tree, 'build', name), { recursive: true });
   for (const part of NATIVE) {
     const built = buildNative(part, cross);
@@ -119,7 +121,7 @@ export function stageArchitecture(tree, { name, triplet }) {
       built,
     ]);
   }
-  return addKoffi(tree, name);
+  return tree;
 }
 
 /**

@@ -1,6 +1,15 @@
 // Each way to get the client, on laptops without a compiler. The installations need npm's registry, and take minutes.
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import {
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { basename, dirname, join, resolve } from 'node:path';
 import t, { type Test } from 'tap';
 import { BUILD_INFO, FULL_VERSION } from '../../src/base/io/build-info.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
@@ -20,13 +29,14 @@ import { SshHosts } from '../e2e/support/ssh-hosts.js';
 import { serveFolder } from '../support/file-server.js';
 import { toolFolder } from '../support/tools.js';
 
-const options = {
+/** tap changes the object that it gets. */
+const options = () => ({
   skip:
     cannotRunNewcomer ||
     skipUnless('aarch64-linux-gnu-g++', 'script') ||
     (!toolFolder('node-26') && 'needs node-26'),
   timeout: 1_800_000,
-};
+});
 const PACE = { perSecond: 1, slowStartSeconds: 1, failingMsMax: 1 };
 const root = packageRoot();
 const bash = (script: string, env: Record<string, string> = {}) =>
@@ -42,21 +52,23 @@ async function fillNpmCache(folder: string): Promise<void> {
 async function importBuilderImage(t: Test, socket: string): Promise<void> {
   const folder = scratch(t);
   await fillNpmCache(folder);
-  await bash(`cd ${folder}; mkdir -m 1777 tmp; mkdir root; mv .npm root
-    programs=$(which sh env tar gzip xargs mv g++ as ld strip node npm)
-    { dpkg -L gcc-12 g++-12 cpp-12 libgcc-12-dev libstdc++-12-dev libc6-dev linux-libc-dev libc6 binutils-x86-64-linux-gnu |
+  const listed = await bash(`programs=$(which sh env tar gzip xargs mv g++ as ld strip node npm)
+    dpkg -L gcc-12 g++-12 cpp-12 libgcc-12-dev libstdc++-12-dev libc6-dev linux-libc-dev libc6 binutils-x86-64-linux-gnu |
         grep -vE '/share/|/gconv|lto1|/cc1$|san\\.|lto-dump'
       echo "$programs"; find $(dirname $(realpath $(which npm)))/../
-      ldd $programs $(g++ -print-prog-name=cc1plus) 2>/dev/null | grep -o '/[^ :]*'
-    } | while read -r path; do
-        while [ -f "$path" ]; do
-          echo "$(cd -P "\${path%/*}"; pwd)/\${path##*/}"
-          [ -L "$path" ] || break
-          link=$(readlink "$path"); case $link in /*) path=$link ;; *) path=\${path%/*}/$link ;; esac
-        done
-      done | sort -u >list
-    tar -cPf - --transform 's|^/||S' -T list /bin /lib /lib64 -C ${folder} tmp root |
-      docker -H unix://${socket} import -c 'ENV PATH=/usr/local/bin:/usr/bin' -c 'ENV npm_config_offline=true' - ${BUILDER_IMAGE}`);
+      ldd $programs $(g++ -print-prog-name=cc1plus) 2>/dev/null | grep -o '/[^ :]*'`);
+  const files = new Set(
+    listed.split('\n').filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile()),
+  );
+  for (const path of files)
+    if (lstatSync(path).isSymbolicLink())
+      files.add(resolve(realpathSync(dirname(path)), readlinkSync(path)));
+  const paths = [...files].map((path) => join(realpathSync(dirname(path)), basename(path)));
+  writeFileSync(join(folder, 'list'), [...new Set(paths)].join('\n'));
+  const settings = ['PATH=/usr/local/bin:/usr/bin', 'HOME=/root', 'npm_config_offline=true'];
+  await bash(`cd ${folder}; mkdir -m 1777 tmp; mkdir root; mv .npm root
+    tar -cPf - --transform 's|^/||S' -T list /bin /lib /lib64 tmp root |
+      docker -H unix://${socket} import ${settings.map((one) => `-c 'ENV ${one}'`).join(' ')} - ${BUILDER_IMAGE}`);
 }
 
 /** Stands in for nodejs.org. No Node for arm64 is at hand, so that archive has an empty program. */
@@ -95,27 +107,27 @@ async function reachHttps(t: Test, exports: string): Promise<void> {
   t.strictSame(await shop.fetchPages(), ['first']);
 }
 
-t.test('a fresh clone leads to HTTPS', options, async (t) => {
+t.test('a fresh clone leads to HTTPS', options(), async (t) => {
   const user = await createHome(t);
   const line = `git clone -q shoal.git; cd shoal; ${readInstallLine('./install.sh')}`;
   t.match(await runAsUser(user, `${line}; cd ..; rm -rf shoal`), /^Installed shoal /);
   await reachHttps(t, user.exports);
 });
 
-t.test('a Node that reports macOS leads to HTTPS', options, async (t) => {
+t.test('a Node that reports macOS leads to HTTPS', options(), async (t) => {
   const { exports } = await createHome(t, { isMac: true });
   await bash(`${exports}; cd ${root}; ${readInstallLine('./install.sh')}`);
   await reachHttps(t, exports);
 });
 
-t.test('a git URL and a Node with shared libraries lead to HTTPS', options, async (t) => {
+t.test('a git URL and a Node with shared libraries lead to HTTPS', options(), async (t) => {
   const user = await createHome(t, { node: `${toolFolder('node-26')}/bin/node` });
   const url = `git+file://${user.home}/shoal.git`;
   await runAsUser(user, readInstallLine('npm install').replace(/\.$/, url));
   await reachHttps(t, user.exports);
 });
 
-t.test('a Mac without an engine says that its agent lacks parts', options, async (t) => {
+t.test('a Mac without an engine says that its agent lacks parts', options(), async (t) => {
   const { home, exports } = await createHome(t, { isMac: true });
   await bash(`${exports}; cd ${root}; ${readInstallLine('./install.sh')}`);
   const [site] = await Promise.all([SshHosts.boot(t), fillNpmCache(home), writeNodeMirror(home)]);
@@ -127,7 +139,7 @@ t.test('a Mac without an engine says that its agent lacks parts', options, async
   await host.sh('shoal service create --name nap host sleep 600');
 });
 
-t.test('the builder compiles for the other architecture', options, async (t) => {
+t.test('the builder compiles for the other architecture', options(), async (t) => {
   const folder = scratch(t);
   await writeNodeMirror(folder);
   const before = process.env;
@@ -151,7 +163,7 @@ t.test('the builder compiles for the other architecture', options, async (t) => 
   t.match(headers, /^( +Machine: +AArch64\n){4}$/);
 });
 
-t.test('a release installs from any address, and a host gets its engine', options, async (t) => {
+t.test('a release installs from any address, and a host gets its engine', options(), async (t) => {
   const [mirror, folder] = [scratch(t), scratch(t)];
   await writeNodeMirror(mirror);
   const address = await serveFolder(t, folder);
