@@ -48,8 +48,10 @@ export async function adviseOnUnreachable(
     return { text, remedy: REQUEST_REMEDIES[error.code ?? ''] ?? '' };
   }
   const text = `no agent ${error.code === 'ENOENT' ? 'socket at' : 'listens on'} ${socket}`;
-  if (process.platform !== 'linux') return { text, remedy: ELSEWHERE };
-  const { pid, socket: own, isService } = await findAgent();
+  // The search loads koffi's binary, which a client on musl lacks.
+  const agent = process.platform === 'linux' && (await findAgent().catch(() => undefined));
+  if (!agent) return { text, remedy: ELSEWHERE };
+  const { pid, socket: own, isService } = agent;
   const give = remedies.socket;
   if (pid === undefined) {
     const start =
