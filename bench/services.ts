@@ -251,9 +251,14 @@ async function main(): Promise<number> {
   const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-services-'));
   const prefix = `sb${process.pid % 10_000}`;
   const swarms: BenchSwarm[] = [];
-  const close = async () => {
-    for (const swarm of swarms) await swarm.close();
-    rmSync(dir, { recursive: true, force: true });
+  // A signal makes the running measurement fail, which closes the swarms too.
+  let closed: Promise<void> | undefined;
+  const close = () => {
+    closed ??= (async () => {
+      for (const swarm of swarms) await swarm.close();
+      rmSync(dir, { recursive: true, force: true });
+    })();
+    return closed;
   };
   const onSignal = () => void close().finally(() => process.exit(130));
   process.once('SIGINT', onSignal);
