@@ -25,7 +25,7 @@ const SETTLE_MS = 6000;
 /** The last withdrawal of a record has reached all nodes by then. */
 const AFTERMATH_MS = 2200;
 
-export interface TaskCostOptions {
+interface TaskCostOptions {
   readonly rounds: number;
   readonly tasks: number;
   readonly other: Build | undefined;

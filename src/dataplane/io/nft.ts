@@ -20,7 +20,7 @@ const TEMPLATES_MAX = 64;
 type Value = string | number;
 
 /** A table in a task's namespace. All that differs between tasks is outside its `body`. */
-export interface TaskTable {
+interface TaskTable {
   readonly table: NftTable;
   /** The sets and chains, in the syntax of nft. */
   readonly body: string;
