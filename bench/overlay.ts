@@ -65,6 +65,7 @@ Needs root, iperf3, ethtool and gcc.
                     a path that ends with -sealed has an encrypted network. Further paths:
                       nat,nat-sealed      Shoal by the transport udp, as through NAT
                       relay,relay-sealed  Shoal through a third node without a limit
+                      one-thread-sealed,threads-sealed  kernel-path-sealed with one thread, and with at least two
                       kernel-path-policy,native-policy  Shoal with 1,000 rules of network policy
                       kernel-nft          the kernel's vxlan with the same rules in nftables, and conntrack
                       wireguard-go,nebula the programs of these names on the PATH

@@ -15,6 +15,8 @@ const BASELINES: Readonly<Record<string, readonly string[]>> = {
   'kernel-path': ['kernel'],
   'kernel-path-sealed': ['kernel', 'native-sealed', 'wireguard-go', 'nebula', 'cipher'],
   'kernel-path-policy': ['kernel-path', `${OTHER}kernel-path`, 'kernel-nft'],
+  'one-thread-sealed': ['kernel'],
+  'threads-sealed': ['one-thread-sealed'],
   'kernel-nft': ['kernel'],
   'native-policy': ['native', `${OTHER}native`],
   native: ['kernel'],

@@ -1,7 +1,9 @@
+import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { countLanes } from '../../src/dataplane/io/index.js';
 import type { LabDriver } from '../../src/tools/lab/agent.js';
 import { Lab } from '../../src/tools/lab/lab.js';
 import { type Build, mainOf, OTHER } from '../support/other-build.js';
@@ -25,11 +27,20 @@ interface Variant {
   readonly isEncrypted: boolean;
   /** The network has 1,000 rules. */
   readonly hasPolicy?: boolean;
+  /** The value of `--encryption-threads`, unless it is the default. */
+  readonly threads?: number;
 }
 
 export const SHOAL_PATHS = {
   'kernel-path': { driver: 'kernel', transport: 'vxlan', isEncrypted: false },
   'kernel-path-sealed': { driver: 'kernel', transport: 'vxlan', isEncrypted: true },
+  'one-thread-sealed': { driver: 'kernel', transport: 'vxlan', isEncrypted: true, threads: 1 },
+  'threads-sealed': {
+    driver: 'kernel',
+    transport: 'vxlan',
+    isEncrypted: true,
+    threads: Math.max(2, countLanes(availableParallelism(), totalmem())),
+  },
   'kernel-path-policy': {
     driver: 'kernel',
     transport: 'vxlan',
@@ -78,11 +89,11 @@ export async function shoalPath(
   name: ShoalPathName,
   { dir, agentFlags = [], build, endpoints: count = 2 }: ShoalOptions,
 ): Promise<ShoalPath> {
-  const { driver, transport, isEncrypted, hasPolicy }: Variant = SHOAL_PATHS[name];
+  const { driver, transport, isEncrypted, hasPolicy, threads }: Variant = SHOAL_PATHS[name];
   const lab = new Lab({ dir: join(dir, prefix), prefix });
   const isRelayed = transport === 'relay';
   const route = transport === 'vxlan' ? `${driver} driver` : `by ${transport}`;
-  const title = `${build ? 'other ' : ''}shoal, ${route}${isEncrypted ? ', encrypted' : ''}${hasPolicy ? ', 1,000 rules' : ''}`;
+  const title = `${build ? 'other ' : ''}shoal, ${route}${isEncrypted ? ', encrypted' : ''}${hasPolicy ? ', 1,000 rules' : ''}${threads ? `, threads: ${threads}` : ''}`;
   try {
     const nodes = Math.max(count, isRelayed ? 3 : 2);
     const shape = { nodes, wire: nodes > 2 ? 'bridge' : 'direct' } as const;
@@ -91,7 +102,11 @@ export async function shoalPath(
     await lab.up({
       ...shape,
       driver,
-      extraFlags: [...(isRelayed ? NO_RELAY_LIMIT : []), ...agentFlags],
+      extraFlags: [
+        ...(isRelayed ? NO_RELAY_LIMIT : []),
+        ...(threads ? [`--encryption-threads=${threads}`] : []),
+        ...agentFlags,
+      ],
       command: build && [process.execPath, ...MEMORY_FLAGS, mainOf(build)],
     });
     const clients = lab.nodes.map((node) => new AgentClient(node.socket));

@@ -26,6 +26,8 @@ const FLAGS = {
   '--data-path-driver <driver>': 'packet driver: auto, kernel, native or portable (default: auto)',
   '--kernel-flows <n>':
     "established flows of the kernel path; below 131072 its other tables shrink too. A change applies after a reboot (default: one for each 16 KiB of the host's or the cgroup's memory, from 16384 to 1048576)",
+  '--encryption-threads <n>':
+    'threads for encrypted networks on the kernel path (default: half the CPUs, at most 8, and at most one for each 256 MiB of memory)',
   '--ingress-driver <driver>':
     'driver of published ports: auto uses the kernel path where it can; native or portable sends all clients through that proxy (default: auto)',
   '--ingress-threads <n>':

@@ -10,6 +10,9 @@ import { assert } from '../base/assert.js';
 import { AgentError, errorMessage } from '../base/error.js';
 import {
   DriverVteps,
+  LaneDrivers,
+  type LaneSetup,
+  loadNative,
   openPacketIo,
   type PacketIo,
   type PacketIoConfig,
@@ -23,6 +26,7 @@ import {
   type CountedFlows,
   DEFAULT_SEGMENT_LIMITS,
   type FloodKind,
+  LANE_PORT,
   type PolicyEvaluator,
   type PolicyUpdate,
   programVteps,
@@ -56,6 +60,8 @@ export interface DataplaneWorkerData {
 export interface PacketState {
   readonly paths?: SavedPaths | undefined;
   readonly replayMarks?: readonly ReplayMark[];
+  /** The last state has the marks of each lane above 0. */
+  readonly laneMarks?: readonly (readonly ReplayMark[])[];
   /** The `SavedFlows` that have changed since the last state. They are text, which the threads and processes on its way copy faster than objects. */
   readonly flows?: string;
   /** The last state has the flows that were counted and not taken. */
@@ -82,6 +88,12 @@ export type DataplaneCommand =
       readonly evaluator: PolicyEvaluator;
     }
   | { readonly kind: 'remove-port'; readonly index: number }
+  /** Sets the number of lanes that peers may send on. */
+  | { readonly kind: 'announce-lanes'; readonly count: number }
+  /** Adds the lanes above 0. Precedes the first keys. */
+  | { readonly kind: 'lanes'; readonly lanes: readonly LaneSetup[] }
+  /** Transfers ownership of the file descriptor. */
+  | { readonly kind: 'lane-tap'; readonly lane: number; readonly fd: number }
   /** `PolicyStage.probe` describes this command. */
   | {
       readonly kind: 'probe';
@@ -181,7 +193,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         paths.vtepKeys.apply(command.keys);
         return true;
       case 'nonces':
-        io.allowNonces(command.first, command.count);
+        lanes.allowNonces(command.first, command.count);
         paths.cipher.allowNonces(command.first, command.count);
         return true;
       case 'add-port':
@@ -191,6 +203,20 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       case 'remove-port':
         io.removePort(command.index);
         return true;
+      case 'announce-lanes':
+        paths.cipher.sessions.lanes = command.count;
+        return true;
+      case 'lanes': {
+        const binding = loadNative();
+        assert(binding !== undefined, 'only the native driver has lanes');
+        for (const lane of command.lanes) lanes.add(binding, data.io, lane);
+        vteps.setAll();
+        return true;
+      }
+      case 'lane-tap':
+        if (command.lane === 0) io.addPort(LANE_PORT, command.fd);
+        else lanes.setTap(command.lane, command.fd);
+        return true;
       case 'probe':
         io.inject((batch) => {
           vtep.policy.probe(batch, command.index, command.connections);
@@ -199,16 +225,18 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         });
         return true;
       case 'restore': {
-        const { replayMarks = [], paths: saved, flows, counts } = command.state;
+        const { replayMarks = [], laneMarks = [], paths: saved, flows, counts } = command.state;
         if (counts !== undefined) vtep.policy.counts.addAll(counts);
         // The paths bring the peers' sessions, to whose keys some of the marks belong.
         if (saved !== undefined) paths.restore(saved);
         io.setReplayMarks(replayMarks);
+        lanes.restore(laneMarks);
         if (flows !== undefined) vtep.restoreFlows(JSON.parse(flows) as SavedFlows);
         return true;
       }
       case 'start':
         paths.start();
+        lanes.start();
         return true;
       case 'ask':
         report({ kind: 'answer', answer: answers[command.question](command.peer) });
@@ -229,7 +257,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       reports: () => paths.reports(),
       paths: () => paths.saved(),
       silenceMs: (peer) => paths.silenceMs(peer),
-      stop: () => ({ ...answers.state(''), counts: answers.counts('') }),
+      stop: () => ({ ...answers.state(''), counts: answers.counts(''), laneMarks: lanes.stop() }),
     };
   /** Blocks the event loop, in which the portable driver would read. @returns False if the thread must stop. */
   const awaitStart = (): boolean => {
@@ -275,8 +303,15 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
 
   const opened = openPacketIo(data.driver, data.io, { poll, sleepMs, stats: ioCounters });
   io = opened.io;
-  const vteps = new DriverVteps(io);
-  const paths = new PathPlane(data.paths, io, vtep, (event) => report({ kind: 'paths', event }));
+  const lanes = new LaneDrivers(io);
+  const vteps = new DriverVteps(lanes);
+  const paths = new PathPlane(
+    data.paths,
+    io,
+    vtep,
+    (event) => report({ kind: 'paths', event }),
+    lanes,
+  );
   const { reason, wakeFd } = opened;
   const { receiverFds, canEncrypt } = io;
   report({ kind: 'ready', driver: io.kind, reason, wakeFd, receiverFds, canEncrypt });

@@ -46,6 +46,7 @@ import type {
   WorkerAnswers,
 } from './dataplane-worker.js';
 import { kernelOffReason } from './driver-info.js';
+import { Lanes } from './lanes.js';
 import type { NonceCounter } from './nonce-counter.js';
 import { PeerKeys } from './peer-keys.js';
 import { SourceWatch } from './source-watch.js';
@@ -73,6 +74,8 @@ export interface DataplaneConfig {
   readonly staticVteps: readonly { readonly address: string }[];
   readonly paths: Pick<PathPlaneConfig, 'seed' | 'dataPort' | 'relayBytesPerSecond'>;
   readonly nonces: NonceCounter;
+  /** Only the kernel path with the native driver has more than one. */
+  readonly encryptionThreads: number;
   readonly log: Logger;
   readonly host: HostState;
   readonly events: DataplaneEvents;
@@ -93,6 +96,7 @@ export class Dataplane {
   readonly thread: ThreadReady;
   readonly #config: DataplaneConfig;
   readonly #keys: PeerKeys;
+  readonly #lanes: Lanes | undefined;
   readonly #nonceTimer: NodeJS.Timeout;
   readonly #source: SourceWatch;
   readonly #worker: Worker;
@@ -128,7 +132,7 @@ export class Dataplane {
       if (report.kind === 'answer') this.#questions.shift()?.(report.answer as never);
       else if (report.kind === 'outliers') this.#outliers = report.outliers;
       else if (report.kind === 'busy') this.kernel?.joinForPacketThread();
-      else if (report.kind === 'paths') events.onPath(report.event);
+      else if (report.kind === 'paths') this.#onPath(report.event);
       else if (report.kind === 'flood-limited') events.onFloodLimited(report.vni, report.limit);
       else if (report.kind === 'failed') throw new Error(report.message);
     });
@@ -146,6 +150,15 @@ export class Dataplane {
       this.kernel?.setSource({ address, staticVteps });
     });
     this.#keys = new PeerKeys(config.self, []);
+    this.#lanes =
+      config.kernel &&
+      new Lanes({
+        count: ready.driver === 'native' && ready.canEncrypt ? config.encryptionThreads : 1,
+        kernel: config.kernel,
+        receiverFds: ready.receiverFds,
+        log: config.log,
+        command: (command) => this.#command(command),
+      });
     this.#sendNonces();
     this.#nonceTimer = setInterval(() => {
       // Envelopes have other keys, so both use the same range.
@@ -216,6 +229,8 @@ export class Dataplane {
   /** Packets flow from now on. */
   start(): void {
     this.#command({ kind: 'start' });
+    // The answer follows the reports of the restored sessions.
+    void this.applied().then(() => this.#lanes?.start());
   }
 
   /** Replaces the swarm's keys. Datagrams in flight can be decrypted while their key is in the ring. */
@@ -249,6 +264,7 @@ export class Dataplane {
   /** Replaces all detours. The kernel path punts what cannot be sent as VXLAN. */
   setDetours(detours: readonly Detour[]): void {
     this.commandPaths({ kind: 'detours', detours });
+    this.#lanes?.setDetours(detours);
     const limitOf = ({ isVxlan, innerMtuBytes }: Detour) => (isVxlan ? innerMtuBytes : 0);
     this.kernel?.setPathLimits(new Map(detours.map((one) => [one.address, limitOf(one)])));
   }
@@ -262,11 +278,13 @@ export class Dataplane {
     const keys = this.#keys.setPeers(encryptedPeers);
     const hasTables = [keys, ...Object.values(update)].some((list) => list?.length > 0);
     if (!hasTables && policy === undefined) return;
+    if (encryptedPeers.size > 0 && this.#lanes?.open()) this.#sendNonces();
     // An endpoint is protected before it can be reached.
     if (policy !== undefined) this.kernel?.applyPolicy(policy);
     for (const index of update.portsRemoved) this.#command({ kind: 'remove-port', index });
     this.#command({ kind: 'tables', update, policy, keys });
     this.kernel?.apply(update);
+    this.#lanes?.setPeers(encryptedPeers);
   }
 
   /** The packet thread answers after it has applied all earlier commands. */
@@ -280,7 +298,7 @@ export class Dataplane {
 
   /** Resolves when the packet thread has applied all earlier commands, and wakes it only if there are any. */
   applied(): Promise<unknown> {
-    this.#applied ??= this.ask('barrier');
+    this.#applied ??= Promise.all([this.ask('barrier'), this.#lanes?.opened]);
     return this.#applied;
   }
 
@@ -337,7 +355,8 @@ export class Dataplane {
 
   ioStats(): PacketIoStats {
     const stats = readStats(this.#ioCounters);
-    return this.kernel ? withKernelIo(stats, this.kernel.counters()) : stats;
+    if (this.kernel === undefined || this.#lanes === undefined) return stats;
+    return withKernelIo(this.#lanes.addStats(stats), this.kernel.counters());
   }
 
   /** Stops changing the host and the file of nonces. The packet thread goes on, and so do the programs. */
@@ -357,7 +376,13 @@ export class Dataplane {
   async close(): Promise<void> {
     await this.stop();
     this.#detachLookup?.();
+    this.kernel?.lanes.close();
     await this.#exited;
+  }
+
+  #onPath(event: PathEvent): void {
+    if (event.kind === 'session') this.#lanes?.setAnnounced(event.peer, event.lanes);
+    this.#config.events.onPath(event);
   }
 
   #sendNonces(): void {

@@ -111,6 +111,7 @@ export class NodeNetwork {
       inherited,
       driver: settings.dataPathDriver,
       kernelFlows: settings.kernelFlows,
+      encryptionThreads: settings.encryptionThreads ?? 1,
       self: settings.nodeId,
       address: rows.one('address') ?? '',
       staticVteps: settings.staticVteps,

@@ -23,7 +23,11 @@ export function packetFdsOf({ thread, kernel }: Dataplane): PacketFds {
     ...RECEIVERS.map((name, i) => [name, thread.receiverFds[i]]),
     [UPCALL_TAP, kernel?.flows.tapFd],
   ];
-  return { ...Object.fromEntries(all.filter(([, fd]) => fd !== undefined)), ...kernel?.programFds };
+  return {
+    ...Object.fromEntries(all.filter(([, fd]) => fd !== undefined)),
+    ...kernel?.programFds,
+    ...kernel?.lanes.fds,
+  };
 }
 
 /**
@@ -80,6 +84,7 @@ async function openWithKernel(config: Config): Promise<Dataplane> {
   );
   if (kernel.flowsMax !== config.kernelFlows)
     log.info({ flows: kernel.flowsMax }, 'eBPF maps keep their size until a reboot');
+  kernel.lanes.inherit(inherited, config.encryptionThreads);
   // The vxlan device holds the port; the programs divert datagrams to the packet thread's own.
   const own = { ...io, udpPort: 0, receiverFds: copyReceivers(inherited, () => true) };
   const explain = () => kernelChosenReason(config.driver);
@@ -87,6 +92,7 @@ async function openWithKernel(config: Config): Promise<Dataplane> {
     return await Dataplane.open({ ...config, driver: 'auto', io: own, kernel, explain });
   } catch (error) {
     await kernel.yield();
+    kernel.lanes.close();
     throw error;
   }
 }

@@ -22,6 +22,8 @@ export interface DataSettings
     Pick<AgentConfig, 'dataPathDriver' | 'kernelFlows' | 'relayBytesPerSecond' | 'outsideSubnet'> {
   readonly nodeId: string;
   readonly io: PacketIoConfig;
+  /** Default: 1. */
+  readonly encryptionThreads?: number;
   readonly staticVteps: readonly { readonly address: string }[];
 }
 

@@ -216,7 +216,7 @@ export class DataProcess {
     this.#closePacketFds();
     if (settings.ingressDriver === 'auto') listeners.setOffload(network.dataplane.kernel?.flows);
     network.apply(applied);
-    await network.dataplane.ask('barrier');
+    await network.dataplane.applied();
     raisePriority(process.pid);
     const state = await stopPredecessor?.(network);
     network.dataplane.restore(state ?? { paths: this.rows.one('savedPaths') });

@@ -5,10 +5,12 @@ import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges
 import { AgentError, errorMessage } from '../../base/error.js';
 import { parseHostPort } from '../../base/host-port.js';
 import { groupIdOf } from '../../base/io/groups.js';
+import { usableProcessors } from '../../base/io/processors.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import { nearestWord } from '../../base/nearest-word.js';
 import { splitPair } from '../../base/split-pair.js';
 import { decodeText } from '../../base/text-encoding.js';
+import { countLanes, LANES_MAX } from '../../dataplane/io/index.js';
 import { proxyThreads } from '../../dataplane/services/proxy/index.js';
 import { isEgressSubnet, SUBNET_WANTED } from '../../model/egress-subnet.js';
 import { chooseKernelFlows, KERNEL_FLOWS } from '../../model/kernel-flows.js';
@@ -81,6 +83,9 @@ const schema = z.strictObject({
   'kernel-flows': numeric(z.number().int().min(KERNEL_FLOWS.min).max(KERNEL_FLOWS.max)).default(
     // The second figure is the limit of the agent's cgroup.
     () => chooseKernelFlows(Math.min(totalmem(), process.constrainedMemory() || totalmem())),
+  ),
+  'encryption-threads': numeric(z.number().int().min(1).max(LANES_MAX)).default(() =>
+    countLanes(usableProcessors(), Math.min(totalmem(), process.constrainedMemory() || Infinity)),
   ),
   'ingress-driver': z.enum(['auto', 'native', 'portable']).default('auto'),
   'ingress-threads': numeric(z.number().int().min(1).max(16)).default(() =>
@@ -336,6 +341,7 @@ function fromKeys(keys: Parsed, configFile: string) {
     dataPathDriver: keys['data-path-driver'],
     kernelFlows: keys['kernel-flows'],
     ingressDriver: keys['ingress-driver'],
+    encryptionThreads: keys['encryption-threads'],
     ingressThreads: keys['ingress-threads'],
     ingressBind: bindOf(keys['ingress-bind']),
     metricsAddress: parseListenAddress('metrics-address', keys['metrics-address']),

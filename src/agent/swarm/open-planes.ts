@@ -70,5 +70,6 @@ function dataSettingsOf({ config, identity, assignments }: PlaneOptions): DataSe
     outsideSubnet: config.outsideSubnet,
     ingressDriver: config.ingressDriver,
     ingressThreads: config.ingressThreads,
+    encryptionThreads: config.encryptionThreads,
   };
 }

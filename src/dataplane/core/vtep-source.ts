@@ -33,6 +33,11 @@ export class DriverVteps {
 
   setSource(source: VtepSource): void {
     this.#source = source;
+    this.setAll();
+  }
+
+  /** Passes all VTEPs again. */
+  setAll(): void {
     for (const [index, vtep] of this.#vteps) this.setVtep(index, ...vtep);
   }
 

@@ -1,6 +1,7 @@
 export type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
 export type { PacketIo, PacketIoConfig, PacketIoKind, PacketIoStats } from '../core/packet-io.js';
 export { chooseSource, DriverVteps, NO_SOURCE, type VtepSource } from '../core/vtep-source.js';
+export { LANES_MAX } from '../wire/encrypted.js';
 export { type AeadKey, openAeadKey } from './aead-key.js';
 export { addClientRoutes, CLIENT_TABLE } from './client-routes.js';
 export { NOT_INSTALLED, runCommand } from './command.js';
@@ -15,6 +16,7 @@ export {
 } from './egress-link.js';
 export { type TracedDrop, traceDrops } from './firewall-trace.js';
 export { filterIngressLink, type TargetPorts } from './ingress-filter.js';
+export { countLanes, LaneDrivers, type LaneSetup } from './lane-drivers.js';
 export { configureLink, deleteLink } from './link.js';
 export { lockNamespace } from './namespace-lock.js';
 export { NativePacketIo } from './native.js';
@@ -93,7 +95,7 @@ export { portTaken } from './portable-sys.js';
 export { InheritedSockets, listeningSockets, probeTransparentSockets } from './process-sockets.js';
 export { RawSocket } from './raw-socket.js';
 export { applyReplayMarks, readReplayMarks, type WindowedKey } from './replay-marks.js';
-export { preferNewerListener } from './reuse-port.js';
+export { openLaneSocket, preferNewerListener } from './reuse-port.js';
 export {
   type ClientCounts,
   countClients,

@@ -42,6 +42,8 @@ export interface NativeBinding extends ProxyBinding {
   wakeFd(handle: NativeHandle): number;
   /** @param family 0: IPv4, 1: IPv6. */
   receiverFd(handle: NativeHandle, family: number): number | undefined;
+  /** A thread runs the driver until `close`. Meanwhile only its port, VTEPs, keys and nonces may be set. */
+  startLane(handle: NativeHandle): void;
   addPort(handle: NativeHandle, index: number, fd: number): void;
   removePort(handle: NativeHandle, index: number): void;
   /** @param addresses The VTEP's, then the source or `::`. Each has 16 bytes, IPv4 as `::ffff:a.b.c.d`. */
@@ -63,7 +65,7 @@ export interface NativeBinding extends ProxyBinding {
   /** Returns whether the processor runs native/packets/vector-gcm.cc, and that has passed its self-test. */
   hasVectorCipher(): boolean;
   /** @param ownTag This node's, for envelopes; empty for encrypted datagrams. */
-  openKeys(ownTag: Uint8Array, mayUseVectors: 0 | 1): KeysHandle;
+  openKeys(ownTag: Uint8Array, mayUseVectors: 0 | 1, lane: number): KeysHandle;
   allowNonces(keys: KeysHandle, first: bigint, count: bigint): void;
   /** @param packed Id (3 bytes), secret (32) and salt (4) of each key, the encrypting one first; empty: removes the keys. */
   setKeys(keys: KeysHandle, index: number, packed: Uint8Array, tag: Uint8Array): void;

@@ -17,15 +17,18 @@ const NO_TAG = new Uint8Array(0);
 export class NativeKeys {
   readonly handle: KeysHandle;
   readonly #native: NativeBinding;
+  readonly #lane: number;
   readonly #receiveKeys = new Map<number, readonly WindowedKey[]>();
 
   /**
    * @param ownTag This node's tag, for envelopes. Default: the table is for encrypted datagrams.
    * @param mayUseVectors If false, OpenSSL encrypts on every processor.
+   * @param lane Each lane has its own marker and nonces under the same keys: see wire/encrypted.ts.
    */
-  constructor(native: NativeBinding, ownTag: Uint8Array = NO_TAG, mayUseVectors = true) {
+  constructor(native: NativeBinding, ownTag: Uint8Array = NO_TAG, mayUseVectors = true, lane = 0) {
+    this.#lane = lane;
     this.#native = native;
-    this.handle = native.openKeys(ownTag, mayUseVectors ? 1 : 0);
+    this.handle = native.openKeys(ownTag, mayUseVectors ? 1 : 0, lane);
   }
 
   /** Allows a range of nonce counters: see `PacketIo.allowNonces`. */
@@ -36,7 +39,8 @@ export class NativeKeys {
   /** Keys that stay keep their counter or replay window. @param tag The peer's, for envelopes. */
   setKeys(index: number, keys: EncryptionKeys | undefined, tag: Uint8Array = NO_TAG): void {
     const all = keys === undefined ? [] : [keys.encrypt, ...keys.decrypt];
-    this.#native.setKeys(this.handle, index, Buffer.concat(all.map(packKey)), tag);
+    const packed = Buffer.concat(all.map((key) => packKey(key, this.#lane)));
+    this.#native.setKeys(this.handle, index, packed, tag);
     if (keys === undefined) this.#receiveKeys.delete(index);
     else
       this.#receiveKeys.set(
@@ -82,10 +86,11 @@ export class NativeKeys {
 }
 
 /** Packs a key in the layout of `EncryptionKey` in native/packets/cipher.h. */
-function packKey({ id, secret, salt }: EncryptionKey): Buffer {
+function packKey({ id, secret, salt }: EncryptionKey, lane: number): Buffer {
   const packed = Buffer.alloc(KEY_ID_BYTES + KEY_SECRET_BYTES + KEY_SALT_BYTES);
   packed.writeUIntBE(id, 0, KEY_ID_BYTES);
   packed.set(secret, KEY_ID_BYTES);
   packed.set(salt, KEY_ID_BYTES + KEY_SECRET_BYTES);
+  packed.writeUInt8((salt[0] as number) ^ lane, KEY_ID_BYTES + KEY_SECRET_BYTES);
   return packed;
 }

@@ -21,6 +21,8 @@ import { readStats, STATS_FIELDS } from './stats.js';
 const EGRESS_ROW_BYTES = 1024 * 1024 + 128 * 1024;
 /** 256 receive slots of 65,728 bytes: a super-datagram of 64 KiB, its sender, and headroom. */
 const INGRESS_ROW_BYTES = 256 * 65_728;
+/** A lane reads fewer at a time, because each lane costs this memory under load. */
+const LANE_ROW_BYTES = 32 * 65_728;
 /** Interval between calls of `poll` while packets arrive. */
 const POLL_INTERVAL_MS = 100;
 /** `poll` follows this many batches of an interval at once, so that a path probe needs no second wake-up. */
@@ -53,6 +55,8 @@ export interface NativeDependencies {
   readonly sleepMs?: () => number;
   /** One number per `STATS_FIELDS`, possibly in shared memory. */
   readonly stats?: Float64Array;
+  /** A driver with a number above 0 is run by `startLane`. */
+  readonly lane?: number;
 }
 
 /**
@@ -80,7 +84,7 @@ export class NativePacketIo implements PacketIo {
   #hasRead = false;
   readonly #stats: Float64Array;
   readonly #egress = new PacketBatch(EGRESS_ROW_BYTES);
-  readonly #ingress = new PacketBatch(INGRESS_ROW_BYTES);
+  readonly #ingress: PacketBatch;
   readonly #keys: NativeKeys;
   #finished: Buffer | undefined;
   #running = false;
@@ -100,14 +104,16 @@ export class NativePacketIo implements PacketIo {
     this.#sleepMs = dependencies.sleepMs ?? (() => 0);
     this.#stats = dependencies.stats ?? new Float64Array(STATS_FIELDS.length);
     assert(this.#stats.length >= STATS_FIELDS.length, 'the array has room for every counter');
-    this.#keys = new NativeKeys(this.#native);
-    this.#handle = this.#open(config);
+    const ingressRowBytes = dependencies.lane ? LANE_ROW_BYTES : INGRESS_ROW_BYTES;
+    this.#ingress = new PacketBatch(ingressRowBytes);
+    this.#keys = new NativeKeys(this.#native, undefined, true, dependencies.lane);
+    this.#handle = this.#open(config, ingressRowBytes);
     this.wakeFd = this.#native.wakeFd(this.#handle);
     this.receiverFds = [0, 1].map((family) => this.#native.receiverFd(this.#handle, family));
     this.canEncrypt = this.#native.canEncrypt();
   }
 
-  #open(config: PacketIoConfig): NativeHandle {
+  #open(config: PacketIoConfig, ingressRowBytes: number): NativeHandle {
     try {
       return this.#native.open({
         ...config,
@@ -118,7 +124,7 @@ export class NativePacketIo implements PacketIo {
         egress: this.#egress,
         egressRowBytes: EGRESS_ROW_BYTES,
         ingress: this.#ingress,
-        ingressRowBytes: INGRESS_ROW_BYTES,
+        ingressRowBytes,
         stats: this.#stats,
       });
     } catch (error) {
@@ -198,6 +204,11 @@ export class NativePacketIo implements PacketIo {
     this.#ingress.clear();
     fill(this.#ingress);
     this.#native.performIngress(this.#handle, this.#ingress.outCount);
+  }
+
+  /** Runs the driver on a thread of the addon until `stop`. Its replay marks are out of reach meanwhile. */
+  startLane(): void {
+    this.#native.startLane(this.#handle);
   }
 
   /** Blocks until `poll` returns false or calls `stop`; the driver is then closed. */

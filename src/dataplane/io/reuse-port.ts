@@ -1,8 +1,37 @@
 import { closeSync, fchownSync } from 'node:fs';
-import { BPF } from '../wire/socket-filters.js';
+import { LANE_MARKER, LANES_MAX } from '../wire/encrypted.js';
+import { BPF, type Instruction } from '../wire/socket-filters.js';
 import { inNetns } from './netns.js';
-import { attachFilter, bindSocket, openTcpSocket, setSocketOption } from './sockets.js';
-import { calls, check, isErrno } from './sys.js';
+import {
+  AF,
+  attachFilter,
+  bindSocket,
+  boundPort,
+  openSocket,
+  openTcpSocket,
+  SOCK,
+  setSocketOption,
+} from './sockets.js';
+import { calls, check, configured, isErrno } from './sys.js';
+
+/** Selects the socket whose position in the group is the datagram's lane. */
+const BY_LANE: readonly Instruction[] = [
+  [BPF.LOAD_BYTE, 0, 0, 0],
+  [BPF.XOR, 0, 0, LANE_MARKER],
+  [BPF.JUMP_IF_AT_LEAST, 1, 0, LANES_MAX],
+  [BPF.RETURN_A, 0, 0, 0],
+  [BPF.RETURN, 0, 0, 0],
+];
+
+/** Opens the socket of the next lane, on the port of the packet thread's socket `first`. @throws SysError */
+export function openLaneSocket(first: number, isIpv6: boolean): number {
+  return configured(openSocket(isIpv6 ? AF.INET6 : AF.INET, SOCK.DGRAM), (fd) => {
+    for (const each of [first, fd]) setSocketOption(each, 'SO_REUSEPORT');
+    if (isIpv6) setSocketOption(fd, 'IPV6_V6ONLY');
+    bindSocket(fd, isIpv6 ? '::' : '0.0.0.0', boundPort(first));
+    attachFilter(fd, BY_LANE, 'SO_ATTACH_REUSEPORT_CBPF');
+  });
+}
 
 /**
  * Gives all new connections to a port to the second of its wildcard listeners, whenever it has two (SO_REUSEPORT in

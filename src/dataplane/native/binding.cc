@@ -7,13 +7,15 @@
 #include <vector>
 
 #include "napi-util.h"
-#include "packets/driver.h"
+#include "packets/lane.h"
 
 namespace shoal {
 namespace {
 
 struct Handle {
   std::unique_ptr<Driver> driver;
+  /** Set while a thread of its own runs the driver. */
+  std::unique_ptr<Lane> lane;
   /** Protect the typed arrays and keys that the driver uses from garbage collection. */
   std::vector<napi_ref> references;
 };
@@ -138,10 +140,17 @@ napi_value open(napi_env env, napi_callback_info info) {
   return external;
 }
 
+/** Also runs when the JavaScript thread ends, before the lane's arrays and keys are freed. */
+void stop_lane(void* handle) { static_cast<Handle*>(handle)->lane.reset(); }
+
 /** close(handle): closes all descriptors without waiting for garbage collection. */
 napi_value close_driver(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
-  if (Handle* handle = handle_of(env, args.values[0])) handle->driver.reset();
+  Handle* handle = handle_of(env, args.values[0]);
+  if (handle == nullptr) return nullptr;
+  if (handle->lane) napi_remove_env_cleanup_hook(env, stop_lane, handle);
+  stop_lane(handle);
+  handle->driver.reset();
   return nullptr;
 }
 
@@ -164,8 +173,16 @@ DRIVER_FUNCTION(receiver_fd) {
   return receiver == nullptr ? nullptr : integer_value(env, receiver->fd());
 }
 
+DRIVER_FUNCTION(start_lane) {
+  Handle* handle = handle_of(env, args.values[0]);
+  handle->lane = std::make_unique<Lane>(driver);
+  napi_add_env_cleanup_hook(env, stop_lane, handle);
+  return nullptr;
+}
+
 DRIVER_FUNCTION(add_port) {
-  driver->add_port(integer32(env, args.values[1]), integer32(env, args.values[2]));
+  const int index = integer32(env, args.values[1]), fd = integer32(env, args.values[2]);
+  driver->keys().change([=] { driver->add_port(index, fd); });
   return nullptr;
 }
 
@@ -177,13 +194,17 @@ DRIVER_FUNCTION(remove_port) {
 DRIVER_FUNCTION(set_vtep) {
   const Bytes addresses(env, args.values[2]);
   if (addresses.length != 32) return fail(env, "EINVAL", "two addresses must have 32 bytes");
-  driver->set_vtep(integer32(env, args.values[1]), addresses.data, addresses.data + 16,
-                   static_cast<uint16_t>(integer32(env, args.values[3])));
+  const int index = integer32(env, args.values[1]);
+  const auto udp_port = static_cast<uint16_t>(integer32(env, args.values[3]));
+  driver->keys().change([=, copy = std::vector<uint8_t>(addresses.data, addresses.data + 32)] {
+    driver->set_vtep(index, copy.data(), copy.data() + 16, udp_port);
+  });
   return nullptr;
 }
 
 DRIVER_FUNCTION(remove_vtep) {
-  driver->remove_vtep(integer32(env, args.values[1]));
+  const int index = integer32(env, args.values[1]);
+  driver->keys().change([=] { driver->remove_vtep(index); });
   return nullptr;
 }
 
@@ -242,6 +263,7 @@ NAPI_MODULE_INIT() {
       {"close", close_driver},
       {"wakeFd", wake_fd},
       {"receiverFd", receiver_fd},
+      {"startLane", start_lane},
       {"addPort", add_port},
       {"removePort", remove_port},
       {"setVtep", set_vtep},

@@ -34,7 +34,8 @@ napi_value has_vector_cipher(napi_env env, napi_callback_info) {
 napi_value open_keys(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
   auto* keys = new Encryption(read_tag(env, args.values[0]),
-                              integer32(env, args.values[1]) != 0 && Cipher::has_vector_code());
+                              integer32(env, args.values[1]) != 0 && Cipher::has_vector_code(),
+                              static_cast<uint8_t>(integer32(env, args.values[2])));
   const auto destroy = [](napi_env, void* data, void*) { delete static_cast<Encryption*>(data); };
   napi_value external;
   napi_create_external(env, keys, destroy, nullptr, &external);
@@ -57,7 +58,7 @@ napi_value allow_nonces(napi_env env, Encryption* keys, const napi_value* args) 
   uint64_t first = 0, count = 0;
   if (!read_counter(env, args[0], &first) || !read_counter(env, args[1], &count))
     return fail(env, "EINVAL", "first and count must be BigInts");
-  keys->allow_nonces(first, count);
+  keys->change([=] { keys->allow_nonces(first, count); });
   return nullptr;
 }
 
@@ -66,9 +67,13 @@ napi_value set_keys(napi_env env, Encryption* keys, const napi_value* args) {
   const NodeTag* tag = read_tag(env, args[2]);
   if (packed.length % sizeof(EncryptionKey) != 0)
     return fail(env, "EINVAL", "a key must have 39 bytes");
-  keys->set_keys(integer32(env, args[0]), tag == nullptr ? NodeTag{} : *tag,
-                 reinterpret_cast<const EncryptionKey*>(packed.data),
-                 static_cast<uint32_t>(packed.length / sizeof(EncryptionKey)));
+  const int peer = integer32(env, args[0]);
+  const auto* first = reinterpret_cast<const EncryptionKey*>(packed.data);
+  const auto count = static_cast<uint32_t>(packed.length / sizeof(EncryptionKey));
+  keys->change([=, tag = tag == nullptr ? NodeTag{} : *tag,
+                copy = std::vector<EncryptionKey>(first, first + count)] {
+    keys->set_keys(peer, tag, copy.data(), count);
+  });
   return nullptr;
 }
 

@@ -7,7 +7,7 @@ export {
   readOverlayStats,
   TOTAL_INDEX,
 } from './core/counters.js';
-export { programVteps, type TablesUpdate } from './core/diff.js';
+export { LANE_PORT, programVteps, type TablesUpdate } from './core/diff.js';
 export type { FloodKind } from './core/flood-limiter.js';
 export { IncrementalTables } from './core/incremental-tables.js';
 export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';

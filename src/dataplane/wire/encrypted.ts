@@ -11,11 +11,16 @@ import { assert } from '../../base/assert.js';
  * The ciphertext contains the VXLAN datagram with its header, which hides the VNI. In the first byte
  * VXLAN's I flag is clear, so that receivers without support drop the datagram (RFC 7348 §5). The nonce
  * is the key's salt (4 bytes) followed by the counter.
+ *
+ * Lane n above 0 (ADR 72) starts its datagrams with `LANE_MARKER` + n, and XORs n into the salt's first byte.
  */
 export const ENCRYPTED_HEADER_BYTES = 12;
 const AUTH_TAG_BYTES = 16;
 export const ENCRYPTION_OVERHEAD_BYTES = ENCRYPTED_HEADER_BYTES + AUTH_TAG_BYTES;
 export const ENCRYPTED_MARKER = 0x53;
+export const LANE_MARKER = 0x60;
+/** A further lane's marker would have the I flag. */
+export const LANES_MAX = 8;
 export const KEY_ID_MAX = 0xff_ffff;
 
 const COUNTER_OFFSET = 4;

@@ -8,8 +8,11 @@ export const BPF = {
   LOAD_X: 0x01,
   LOAD_X_IPV4_HEADER_BYTES: 0xb1,
   AND: 0x54,
+  XOR: 0xa4,
   JUMP_IF_EQUAL: 0x15,
+  JUMP_IF_AT_LEAST: 0x35,
   RETURN: 0x06,
+  RETURN_A: 0x16,
 };
 
 export type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, operand: number];

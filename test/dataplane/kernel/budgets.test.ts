@@ -18,12 +18,13 @@ import { ACK, SYN } from '../../support/vips.js';
 const INSTRUCTIONS_MAX: Record<string, number> = {
   from_balancer: 2500,
   from_firewall: 2300,
-  from_outside: 7400,
+  from_lane: 4300,
+  from_outside: 7600,
   from_ethernet: 4850,
   from_ip: 800,
   from_device: 4100,
   select_socket: 120,
-  from_endpoint: 8550,
+  from_endpoint: 8700,
   from_agent: 5000,
   probe: 40,
 };

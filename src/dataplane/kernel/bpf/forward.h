@@ -3,6 +3,7 @@
 
 #include "deliver.h"
 #include "ecn.h"
+#include "lane.h"
 
 #define TTL 64
 
@@ -101,11 +102,17 @@ INLINE int send_remote(Skb skb, const struct port* port, const struct ethernet* 
   __u32 hash = flow_hash(skb, packet);
   __u32 datagrams = datagram_count(skb);
   __u8 ecn = read_ecn(skb, ETH_HLEN);
+  __u32 lane;
   int verdict;
   if ((to.flags & SEND_DIRECT) && make_room(skb)) {
     verdict = send_direct(skb, ethernet, &to, port->vni, hash, ecn);
   } else if ((to.flags & SEND_BY_DEVICE) && set_tunnel_key(skb, &to, port->vni)) {
     verdict = set_destination(skb, ethernet, &to.mac) ? bpf_redirect(device, 0) : FAILED;
+  } else if ((lane = choose_lane(skb, packet, &to, hash))) {
+    struct lane_header header = {.hash = hash, .vtep = to.vtep, .vni = be32(port->vni << 8)};
+    verdict = set_destination(skb, ethernet, &to.mac) ? to_lane(skb, lane, &header) : FAILED;
+    // The lane counts them.
+    datagrams = 0;
   } else {
     return punt(port);
   }

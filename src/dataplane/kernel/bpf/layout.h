@@ -53,7 +53,7 @@ struct settings {
 #define SEND_BY_DEVICE 32
 /** The vxlan device must send from the address in the map `source`, not from that of its route. */
 #define SEND_FROM_SOURCE 64
-/** A remote endpoint in an encrypted network: only the packet thread exchanges frames with it. */
+/** A remote endpoint in an encrypted network: only the packet thread and the lanes exchange frames with it. */
 #define IS_ENCRYPTED 128
 
 /** An attachment, stored under the interface indexes of its veth and of its TAP. */
@@ -94,6 +94,25 @@ struct endpoint {
 struct neighbor_key {
   __u32 vni;
   struct address address;
+};
+
+/**
+ * Precedes each frame on the TAP of a lane, and ends with a VXLAN header. Its twin is in native/packets/lane.h. The
+ * programs of one release meet the lanes of another during an upgrade, so a changed layout needs other TAPs.
+ */
+struct lane_header {
+  /** The flow's hash, in a frame to encrypt. */
+  __u32 hash;
+  /** The index of `vtep` in the packet thread's tables, in a decrypted frame. */
+  __u32 index;
+  __u32 zero;
+  /** The kernel takes the start of this header for an Ethernet header, and this field for its type. */
+  __be16 type;
+  __u16 padding;
+  /** The other node. */
+  struct address vtep;
+  __be32 flags;
+  __be32 vni;
 };
 
 /** Per CPU. */

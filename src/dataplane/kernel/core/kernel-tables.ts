@@ -41,7 +41,7 @@ export interface UnderlayRoute {
  * safe for two reasons: the programs punt what they do not find, so a missing entry only costs time; and each entry is
  * complete in itself, so one write moves an endpoint.
  *
- * The remote endpoints of an encrypted segment have no `SEND_…` flag, so their frames are punted too.
+ * The remote endpoints of an encrypted segment have no `SEND_…` flag, so their frames are punted or go to a lane.
  */
 export class KernelTables {
   readonly #maps: Readonly<Record<TableName, Mirror>>;
@@ -117,6 +117,10 @@ export class KernelTables {
   /** Returns whether the maps have endpoints of an earlier process that the tables lack. */
   get isAhead(): boolean {
     return this.#maps.endpoints.hasAdopted;
+  }
+
+  vtepWords(index: number): readonly number[] {
+    return this.#vteps.get(index)?.words ?? [];
   }
 
   vtepAddresses(): Set<string> {
@@ -250,10 +254,15 @@ export class KernelTables {
     entry: Entry<'fdbSet'>,
     { isEncrypted, mtuBytes: segmentBytes }: Entry<'segmentsSet'>,
   ): Buffer | undefined {
+    const vtep = this.#vteps.get(entry.vtep);
     // The entry must exist: a return path holds only while the programs know its node.
     if (isEncrypted)
-      return encode('endpoint', { mtu: segmentBytes, mac: entry.identityMac, flags: IS_ENCRYPTED });
-    const vtep = this.#vteps.get(entry.vtep);
+      return encode('endpoint', {
+        mtu: segmentBytes,
+        vtep: vtep?.words ?? [],
+        mac: entry.identityMac,
+        flags: IS_ENCRYPTED,
+      });
     const route = vtep && this.#routeTo(vtep.address);
     if (vtep === undefined || route === undefined) return undefined;
     const mtuBytes = Math.min(segmentBytes, this.#pathLimits.get(vtep.address) ?? segmentBytes);

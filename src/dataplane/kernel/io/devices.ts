@@ -25,6 +25,7 @@ import type { Programs } from './programs.js';
 export const DEVICE_NAME = 'shoal-vxlan';
 export const BALANCER_NAME = 'shoal-flows';
 export const GRO_NAME = 'shoal-gro';
+export const LANE_PREFIX = 'shoal-lane';
 /** Rank of the receive program among the filters of a link. */
 export const RECEIVE_FILTER = 2;
 /** Rank of `from_outside`. */
@@ -46,7 +47,9 @@ export function tagOf({ name }: Link): string | undefined {
 }
 
 export const isOwnLink = (link: Link) =>
-  [DEVICE_NAME, BALANCER_NAME, GRO_NAME].includes(link.name) || tagOf(link) !== undefined;
+  [DEVICE_NAME, BALANCER_NAME, GRO_NAME].includes(link.name) ||
+  link.name.startsWith(LANE_PREFIX) ||
+  tagOf(link) !== undefined;
 
 /** One process per network namespace may own the links. */
 export const lockKernelPath = () => lockNamespace('shoal-kernel-path');

@@ -37,6 +37,7 @@ import {
   raiseLink,
 } from './devices.js';
 import { GRO_OWNER, keepGroDevice } from './gro-device.js';
+import { LANES_OWNER, LaneLinks } from './lane-links.js';
 import { BpfPolicyMaps } from './policy-maps.js';
 import { type Inherited, type Started, type StartOptions, start } from './start.js';
 import { Underlays } from './underlays.js';
@@ -115,6 +116,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly flows: Services;
   /** New ports are opened with `openPort`. */
   readonly veths: Veths;
+  readonly lanes: LaneLinks;
   readonly #started: Started;
   readonly #host: HostState;
   readonly #onBypass: KernelPathOptions['onBypass'];
@@ -150,6 +152,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#onBypass = options.onBypass;
     this.veths = new Veths(programs, () => this.#settling?.refresh());
     this.#underlays = new Underlays(programs, options.host, (index) => this.#checkFilters(index));
+    this.lanes = new LaneLinks(programs, options.host, (step) => this.#change(step));
     this.#policy = new BpfPolicyMaps(programs);
     this.#adopted = new AdoptedIdentities(programs.maps);
     this.#tables = new KernelTables(programs.maps, options.udpPort, (address) =>
@@ -293,6 +296,12 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#guard(() => this.#tables.setPathLimits(limits));
   }
 
+  /** Sets, by the index of the VTEP, over how many lanes the programs spread encrypted frames. */
+  spreadOverLanes(counts: ReadonlyMap<number, number>): void {
+    const peers = Array.from(counts, ([vtep, n]) => [this.#tables.vtepWords(vtep), n] as const);
+    this.#guard(() => this.lanes.spread(peers));
+  }
+
   /** Opens a port with `Veths.open`. After a failure the maps are no longer updated, so new ports must be TAPs. */
   async openPort(id: string, request: VethRequest): Promise<number | undefined> {
     const fd = await this.veths.open(id, request);
@@ -348,6 +357,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.flows.close();
     this.#underlays.close();
     this.#host.release(GRO_OWNER);
+    this.#host.release(LANES_OWNER);
     this.#started.programs.close();
     await once(this.#started.lock.close(), 'close');
   }

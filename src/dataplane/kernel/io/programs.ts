@@ -73,6 +73,7 @@ export class Programs {
       const device = loaded[keyOf('from_device')];
       const isReused = device !== undefined && programId(device) === predecessor;
       for (const name of Object.keys(bytecode) as ProgramName[]) {
+        if (name === 'from_lane') continue;
         const fd = isReused ? loaded[keyOf(name)] : undefined;
         this.fds[name] = this.#own(
           fd === undefined ? this.#load(name, bytecode[name]) : duplicate(fd),
@@ -101,6 +102,12 @@ export class Programs {
   /** Returns how many established flows the maps hold. */
   get flowsMax(): number {
     return mapInfo(this.maps.flows.fd).entriesMax;
+  }
+
+  /** Loads the program that only a node with lanes needs. */
+  loadLate(name: 'from_lane'): number {
+    this.fds[name] ??= this.#own(this.#load(name, BYTECODE[name]));
+    return this.fds[name];
   }
 
   /** Returns the item that keeps a program at the ingress of a link. */

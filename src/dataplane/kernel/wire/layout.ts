@@ -1,6 +1,7 @@
 /** The maps, and the encoding of their keys and values. */
 import { KERNEL_FLOWS } from '../../../model/kernel-flows.js';
 import { FLOW_COUNTS_MAX, SESSIONS_MAX } from '../../core/policy.js';
+import { LANES_MAX } from '../../wire/encrypted.js';
 import { CONSTANTS, KERNEL_DROPS, STRUCTS } from './structs.js';
 
 export { CONSTANTS };
@@ -164,6 +165,9 @@ export const MAPS = {
   underlays: shape('hash', 4, 1, 8192),
   /** The packet thread's sockets: IPv4, IPv6. */
   sockets: shape('sockets', 4, 4, 2),
+  /** The number of lanes over which the frames to a VTEP address are spread. */
+  lanes: shape('hash', sizeOf('address'), 4, 2048),
+  lane_taps: shape('array', 4, 4, LANES_MAX),
   counters: shape('per-cpu', 4, sizeOf('counters'), 1),
   drops: shape('per-cpu', 4, 8 * CONSTANTS.DROP_REASONS_MAX, 1),
   fragments: shape('per-cpu', 4, sizeOf('fragment'), 1),

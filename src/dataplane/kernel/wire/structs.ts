@@ -118,6 +118,7 @@ export const STRUCTS = {
   endpoint_key: { vni: 'u32', mac: 'mac', zero: 'u16' },
   endpoint: { ifindex: 'u32', mtu: 'u32', vtep: 'address', source: 'be32', next_hop: 'be32', udp_port: 'be16', flags: 'u16', mac: 'mac', zero: 'u16' },
   neighbor_key: { vni: 'u32', address: 'address' },
+  lane_header: { hash: 'u32', index: 'u32', zero: 'u32', type: 'be16', padding: 'u16', vtep: 'address', flags: 'be32', vni: 'be32' },
   counters: { tx_frames: 'u64', tx_bytes: 'u64', tx_datagrams: 'u64', rx_frames: 'u64', rx_bytes: 'u64', rx_datagrams: 'u64', local_frames: 'u64', local_bytes: 'u64', arp_replies: 'u64', advertisements: 'u64', punts: 'u64', drops: 'u64' },
   fragment: { packet: 'u32', hash: 'u32' },
   policy_setup: { generation: 'u32', is_incomplete: 'u32' },

@@ -26,13 +26,7 @@ constexpr uint8_t VXLAN_FLAG_I = 0x08;
 void write_sender(uint8_t* at, const sockaddr_storage* sender) {
   // Both families have the port at the same offset.
   memcpy(at + 16, &reinterpret_cast<const sockaddr_in*>(sender)->sin_port, 2);
-  if (sender->ss_family == AF_INET6) {
-    memcpy(at, &reinterpret_cast<const sockaddr_in6*>(sender)->sin6_addr, 16);
-    return;
-  }
-  memset(at, 0, 10);
-  memset(at + 10, 0xff, 2);
-  memcpy(at + 12, &reinterpret_cast<const sockaddr_in*>(sender)->sin_addr, 4);
+  write_address(at, sender);
 }
 
 /**
@@ -190,7 +184,7 @@ bool Driver::add_rows(const Train& train, int* rows) {
 bool Driver::decrypt_row(int row, uint8_t* datagram, uint32_t length) {
   const uint32_t offset = static_cast<uint32_t>(datagram - ingress_.arena);
   ingress_.row_flags[row] = 0;
-  if (length == 0 || datagram[0] != ENCRYPTED_MARKER) {
+  if (length == 0 || datagram[0] != encryption_->marker()) {
     ingress_.row_offset[row] = static_cast<int32_t>(offset);
     ingress_.row_length[row] = static_cast<int32_t>(length);
     ingress_.row_vtep[row] = 0;

@@ -75,6 +75,11 @@ class Driver final : FrameSink {
 
   int wake_fd() const { return poller_.wake_fd(); }
   const Receiver* receiver(bool is_ipv6) const { return receivers_[is_ipv6].get(); }
+  Encryption& keys() { return *encryption_; }
+  const BatchMemory& egress() const { return egress_; }
+  const BatchMemory& ingress() const { return ingress_; }
+  int vtep_count() const { return static_cast<int>(vteps_.size()); }
+  const VtepAddress& vtep(int index) const { return vteps_[index]; }
   /** Takes ownership of `fd`. */
   void add_port(int index, int fd);
   void remove_port(int index);

@@ -35,10 +35,17 @@ void ReplayWindow::refuse_up_to(uint64_t counter) {
   bits_[(newest_ / 64) % WORDS] = UINT64_MAX >> (63 - newest_ % 64);
 }
 
-Encryption::Encryption(const NodeTag* own_tag, bool uses_vectors)
+Encryption::Encryption(const NodeTag* own_tag, bool uses_vectors, uint8_t lane)
     : header_bytes_(own_tag == nullptr ? ENCRYPTION_HEADER_BYTES : ENVELOPE_HEADER_BYTES),
       own_tag_(own_tag == nullptr ? NodeTag{} : *own_tag),
-      uses_vectors_(uses_vectors) {}
+      uses_vectors_(uses_vectors),
+      marker_(lane == 0 ? ENCRYPTED_MARKER : LANE_MARKER + lane) {}
+
+void Encryption::change(Change change) {
+  if (owner_ == nullptr) return change();
+  owner_->post(std::move(change));
+  owner_->notify();
+}
 
 void Encryption::allow_nonces(uint64_t first, uint64_t count) {
   if (first != first_counter_) {
@@ -54,7 +61,7 @@ void Encryption::allow_nonces(uint64_t first, uint64_t count) {
 void Encryption::write_key_name(uint8_t* header, const NodeTag& sender,
                                 const EncryptionKey& key) const {
   if (!is_envelope()) {
-    header[0] = ENCRYPTED_MARKER;
+    header[0] = marker_;
     memcpy(header + 1, key.id, sizeof key.id);
     return;
   }
@@ -126,7 +133,7 @@ ReplayWindow* Encryption::window(int peer, size_t position) {
 }
 
 bool Encryption::encrypt(int peer, uint8_t* datagram, uint32_t length) {
-  if (!has(peer) || !peers_[peer].is_active || used_ >= allowed_) return false;
+  if (!has_keys(peer) || used_ >= allowed_) return false;
   SendKey& key = *peers_[peer].send_key;
   // A counter is used up even if encryption fails: nonces must never repeat.
   used_ += 1;

@@ -2,16 +2,20 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <unordered_map>
 #include <vector>
 
+#include "../proxy/event-loop.h"
 #include "cipher.h"
 
 namespace shoal {
 
 /** First byte of an encrypted datagram; its header is described in wire/encrypted.ts. */
 constexpr uint8_t ENCRYPTED_MARKER = 0x53;
+/** A lane above 0 has this plus its number in place of `ENCRYPTED_MARKER`. */
+constexpr uint8_t LANE_MARKER = 0x60;
 /** First byte of an envelope; its header is described in paths/wire/envelope.ts. */
 constexpr uint8_t ENVELOPE_MARKER = 0x50;
 constexpr uint32_t ENVELOPE_HEADER_BYTES = 18;
@@ -47,11 +51,19 @@ class ReplayWindow {
 enum class DecryptDrop : int { TRUNCATED, UNKNOWN_KEY, BAD_TAG, REPLAYED };
 
 /** The keys of all peers for one of the two formats. JavaScript numbers the peers. */
-class Encryption {
+class alignas(64) Encryption {
  public:
-  /** @param own_tag Null for encrypted VXLAN datagrams; otherwise the format is that of envelopes. */
-  Encryption(const NodeTag* own_tag, bool uses_vectors);
+  using Change = std::function<void()>;
 
+  /** @param own_tag Null for encrypted VXLAN datagrams; otherwise the format is that of envelopes. */
+  Encryption(const NodeTag* own_tag, bool uses_vectors, uint8_t lane);
+
+  /** Runs a change of the keys or of their driver at once, or queues it for the lane that uses them. */
+  void change(Change change);
+  void set_owner(Mailbox<Change>* lane) { owner_ = lane; }
+
+  uint8_t marker() const { return marker_; }
+  bool has_keys(int peer) const { return has(peer) && peers_[peer].is_active; }
   uint32_t header_bytes() const { return header_bytes_; }
   const NodeTag& own_tag() const { return own_tag_; }
   NodeTag tag_of(int peer) const { return has(peer) ? peers_[peer].tag : NodeTag{}; }
@@ -97,6 +109,8 @@ class Encryption {
   const uint32_t header_bytes_;
   const NodeTag own_tag_;
   const bool uses_vectors_;
+  const uint8_t marker_;
+  Mailbox<Change>* owner_ = nullptr;
   std::vector<Peer> peers_;
   /** By the name that a header gives them; different keys may have the same. */
   std::unordered_multimap<uint64_t, ReceiveKey*> receive_keys_;

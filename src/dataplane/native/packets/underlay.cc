@@ -103,6 +103,16 @@ std::unique_ptr<T> failed(int fd) {
 
 }  // namespace
 
+void write_address(uint8_t at[16], const sockaddr_storage* address) {
+  if (address->ss_family == AF_INET6) {
+    memcpy(at, &reinterpret_cast<const sockaddr_in6*>(address)->sin6_addr, 16);
+    return;
+  }
+  memset(at, 0, 10);
+  memset(at + 10, 0xff, 2);
+  memcpy(at + 12, &reinterpret_cast<const sockaddr_in*>(address)->sin_addr, 4);
+}
+
 void VtepAddress::set(const uint8_t to[16], const uint8_t from[16], uint16_t udp_port) {
   sockaddr_storage next{};
   in6_addr ip;

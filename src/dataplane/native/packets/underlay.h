@@ -21,6 +21,9 @@ struct UnderlayConfig {
   uint32_t source_ports;
 };
 
+/** Writes IPv4 as `::ffff:a.b.c.d`. */
+void write_address(uint8_t at[16], const sockaddr_storage* address);
+
 struct VtepAddress {
   bool is_known = false;
   sockaddr_storage address;

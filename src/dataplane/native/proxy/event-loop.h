@@ -1,6 +1,7 @@
-// Parts of the event loops of the TCP threads and the UDP relay.
+// Parts of the event loops of the TCP threads, the UDP relay and the lanes.
 #pragma once
 
+#include <fcntl.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -42,6 +43,9 @@ class Mailbox {
     fd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     return fd_ >= 0 && watch(epoll, fd_, tag, events);
   }
+
+  /** Replaces `open` for a loop that watches and reads an eventfd already. */
+  void share(int wake_fd) { fd_ = fcntl(wake_fd, F_DUPFD_CLOEXEC, 0); }
 
   void post(Command command) {
     std::lock_guard<std::mutex> lock(mutex_);

@@ -101,3 +101,5 @@ export function programVteps(
 // Upper bounds of the indexes: twice the entries, because freed indexes are not reused at once.
 export const VTEP_INDEXES_MAX = VTEPS_MAX * 2;
 export const PORT_INDEXES_MAX = PORTS_MAX * 2;
+/** The driver's port for frames that a lane has decrypted and the programs have punted. */
+export const LANE_PORT = PORT_INDEXES_MAX;

@@ -26,6 +26,8 @@ import { ABSENT } from './word-table.js';
 
 /** An Ethernet frame may exceed the MTU by its header and a VLAN tag that was removed on the way. */
 const FRAME_OVERHEAD_BYTES_MAX = ETHERNET_HEADER_BYTES + 4;
+/** Offsets in `struct lane_header` of kernel/bpf/layout.h. */
+const LANE_HEADER = { index: 4, vtep: 16, vxlan: 32 } as const;
 
 /**
  * Datagrams from the underlay: accepted from known VTEPs only, and delivered to local ports only
@@ -103,6 +105,23 @@ export class VtepRx {
       return counters.drop('vlan_tagged');
     if (!this.#isSourceValid(view, segment, offset + ETHERNET_SOURCE_OFFSET)) return;
     this.#deliver(batch, row, segment, offset, length);
+  }
+
+  /** Handles an egress row of `LANE_PORT` as the datagram that its lane has decrypted. */
+  handleFromLane(batch: PacketBatch, row: number): undefined {
+    const { view, rowOffset, rowLength, rowVtep } = batch;
+    const start = rowOffset[row] as number;
+    const vtep = view.getInt32(start + LANE_HEADER.index, true);
+    // The index may have passed to another node, or be that of a predecessor.
+    for (let word = 0; word < 4; word++)
+      if (view.getInt32(start + LANE_HEADER.vtep + 4 * word) !== this.#tables.vtepWord(vtep, word))
+        return this.#counters.drop('vtep_unknown');
+    rowOffset[row] = start + LANE_HEADER.vxlan;
+    rowLength[row] = (rowLength[row] as number) - LANE_HEADER.vxlan;
+    rowVtep[row] = vtep + 1;
+    this.handle(batch, row);
+    // The driver's offsets of checksums count from the start of the row.
+    rowOffset[row] = start;
   }
 
   /**

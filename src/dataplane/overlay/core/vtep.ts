@@ -2,7 +2,7 @@ import type { PacketBatch } from '../../core/batch.js';
 import type { PacketHandler } from '../../core/packet-io.js';
 import { BatchClock } from './batch-clock.js';
 import { CounterWriter, TOTAL_INDEX } from './counters.js';
-import type { TablesUpdate } from './diff.js';
+import { LANE_PORT, type TablesUpdate } from './diff.js';
 import { PolicyStage } from './policy-stage.js';
 import { type SegmentLimits, SegmentTable } from './segments.js';
 import type { ClientStage, VipStage, VtepParts } from './service-stages.js';
@@ -86,7 +86,9 @@ export class Vtep<Vips extends VipStage, Clients extends ClientStage> implements
 
   egress(batch: PacketBatch): void {
     this.#begin(batch);
-    for (let row = 0; row < batch.rowCount; row++) this.#tx.handle(batch, row);
+    for (let row = 0; row < batch.rowCount; row++)
+      if (batch.rowPort[row] === LANE_PORT) this.#rx.handleFromLane(batch, row);
+      else this.#tx.handle(batch, row);
   }
 
   ingress(batch: PacketBatch): void {

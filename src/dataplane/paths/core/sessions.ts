@@ -7,6 +7,8 @@ export interface PeerSessions {
   /** This node's session, while the peer's last probe or answer has echoed it. */
   readonly sending: string | undefined;
   readonly receiving: string | undefined;
+  /** `SessionOffer.lanes` of the peer. */
+  readonly lanes?: number | undefined;
 }
 
 const NONE: PeerSessions = { sending: undefined, receiving: undefined };
@@ -19,6 +21,8 @@ export class PathSessions {
   /** Each listener is called before the echo of a new session leaves, and must install its keys at once. */
   readonly onChange = new Set<(peer: string) => void>();
   readonly own: string;
+  /** The number of lanes that this node announces. */
+  lanes = 1;
   readonly #peers = new Map<string, PeerSessions>();
 
   constructor(own: string) {
@@ -31,22 +35,26 @@ export class PathSessions {
 
   offerTo(peer: string): SessionOffer {
     const echo = this.of(peer).receiving?.slice(0, ECHO_DIGITS) ?? '0'.repeat(ECHO_DIGITS);
-    return { own: this.own, echo };
+    return { own: this.own, echo, ...(this.lanes > 1 && { lanes: this.lanes }) };
   }
 
   /** @param offer `undefined` if the peer's release has no sessions, or if the peer was removed. */
   accept(peer: string, offer: SessionOffer | undefined): void {
     const isEchoed = offer !== undefined && this.own.slice(0, ECHO_DIGITS) === offer.echo;
-    const next = { sending: isEchoed ? this.own : undefined, receiving: offer?.own };
-    const { sending, receiving } = this.of(peer);
-    if (next.sending === sending && next.receiving === receiving) return;
+    const next = {
+      sending: isEchoed ? this.own : undefined,
+      receiving: offer?.own,
+      lanes: offer?.lanes,
+    };
+    const { sending, receiving, lanes } = this.of(peer);
+    if (next.sending === sending && next.receiving === receiving && next.lanes === lanes) return;
     if (offer === undefined) this.#peers.delete(peer);
     else this.#peers.set(peer, next);
     for (const listener of this.onChange) listener(peer);
   }
 
   /** Takes a peer's session from an earlier process, because the peer goes on using it. */
-  restore(peer: string, session: string): void {
-    this.accept(peer, { own: session, echo: '' });
+  restore(peer: string, session: string, lanes?: number): void {
+    this.accept(peer, { own: session, echo: '', ...(lanes !== undefined && { lanes }) });
   }
 }

@@ -42,6 +42,7 @@ export interface PeerMarks {
   readonly peer: string;
   readonly marks: readonly ReplayMark[];
   readonly session?: string | undefined;
+  readonly lanes?: number | undefined;
 }
 
 export function nodeTag(id: string): number {
@@ -116,14 +117,15 @@ export class RingCipher implements EnvelopeCipher {
       peer,
       marks: marks ?? readReplayMarks(this.#receiveKeys(index)),
       session: this.sessions.of(peer).receiving,
+      lanes: this.sessions.of(peer).lanes,
     }));
   }
 
   setReplayMarks(all: readonly PeerMarks[]): void {
-    for (const { peer: id, marks, session } of all) {
+    for (const { peer: id, marks, session, lanes } of all) {
       const peer = this.#peers.get(id);
       if (peer === undefined) continue;
-      if (session !== undefined) this.sessions.restore(id, session);
+      if (session !== undefined) this.sessions.restore(id, session, lanes);
       if (peer.hasKeys) applyReplayMarks(this.#receiveKeys(peer.index), marks);
       else peer.marks = marks;
     }

@@ -46,7 +46,7 @@ export type PathCommand =
 export type PathEvent =
   | { readonly kind: 'path'; readonly path: PathReport }
   /** A peer has a new session, which `saved` includes. */
-  | { readonly kind: 'session' }
+  | { readonly kind: 'session'; readonly peer: string; readonly lanes: number }
   /** A peer may take this process's nonce counters for replays. The main thread answers with a higher range. */
   | { readonly kind: 'raise-counters' }
   /** Carries envelopes as frames of a stream. The main thread answers with `tcp-taken`. */
@@ -92,6 +92,7 @@ export class PathPlane {
     io: PacketIo,
     overlay: PacketHandler,
     emit: (event: PathEvent) => void,
+    lanes: Pick<PacketIo, 'setKeys'> = io,
   ) {
     const { self, dataPort, relayBytesPerSecond } = config;
     const counters = new PathCounters(config.counters);
@@ -102,8 +103,11 @@ export class PathPlane {
       config.seed,
       io.kind === 'native' ? loadNative() : undefined,
     );
-    this.vtepKeys = new VtepKeys(io, this.cipher.sessions);
-    this.cipher.sessions.onChange.add(() => emit({ kind: 'session' }));
+    const { sessions } = this.cipher;
+    this.vtepKeys = new VtepKeys(lanes, sessions);
+    sessions.onChange.add((peer) =>
+      emit({ kind: 'session', peer, lanes: sessions.of(peer).lanes ?? 1 }),
+    );
     if (io instanceof NativePacketIo && this.cipher.keys instanceof NativeKeys) {
       io.carryEnvelopes(this.cipher.keys);
       this.#hops = new DriverHops(io, this.cipher, dataPort);

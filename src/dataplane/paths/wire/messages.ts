@@ -14,6 +14,8 @@ export interface SessionOffer {
   readonly own: string;
   /** The first `SESSION_ECHO_BYTES` of the receiver's session, as far as the sender knows; otherwise zeros. */
   readonly echo: string;
+  /** The number of the sender's lanes (ADR 72), if it has more than one. */
+  readonly lanes?: number;
 }
 
 export const SESSION_BYTES = 16;
@@ -73,7 +75,7 @@ export const FORWARD_HEADER_BYTES = 2 + NODE_TAG_BYTES;
 const KINDS = ['probe', 'answer', 'frame', 'fragment', 'forward'] as const;
 const KIND_FRAME = KINDS.indexOf('frame');
 const KIND_FORWARD = KINDS.indexOf('forward');
-const FLAG = { vxlan: 1, searching: 2, newRoute: 4, metered: 8, session: 16 };
+const FLAG = { vxlan: 1, searching: 2, newRoute: 4, metered: 8, session: 16, lanes: 32 };
 
 /** @param paddedBytes Smallest size of a probe. */
 export function encodePathMessage(message: PathMessage, paddedBytes = 0): Buffer {
@@ -160,7 +162,8 @@ function writeProbe(writer: ByteWriter, probe: PathProbe): void {
       (probe.isSearching ? FLAG.searching : 0) |
       (probe.isNewRoute ? FLAG.newRoute : 0) |
       (probe.isMetered ? FLAG.metered : 0) |
-      (probe.session ? FLAG.session : 0),
+      (probe.session ? FLAG.session : 0) |
+      (probe.session?.lanes ? FLAG.lanes : 0),
   );
   writer.u32(probe.id);
   writer.varint(probe.intervalSeconds);
@@ -168,6 +171,7 @@ function writeProbe(writer: ByteWriter, probe: PathProbe): void {
   writeEndpoint(writer, probe.publicEndpoint);
   writeEndpoint(writer, probe.observed);
   if (probe.session) writer.bytes(Buffer.from(probe.session.own + probe.session.echo, 'hex'));
+  if (probe.session?.lanes) writer.u8(probe.session.lanes);
 }
 
 function readProbe(reader: ByteReader, kind: PathProbe['kind']): PathProbe {
@@ -187,6 +191,7 @@ function readProbe(reader: ByteReader, kind: PathProbe['kind']): PathProbe {
       session: {
         own: reader.bytes(SESSION_BYTES).toString('hex'),
         echo: reader.bytes(SESSION_ECHO_BYTES).toString('hex'),
+        ...((flags & FLAG.lanes) !== 0 && { lanes: reader.u8() }),
       },
     }),
   };

@@ -1,0 +1,83 @@
+import type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
+import type { PacketIo, PacketIoConfig } from '../core/packet-io.js';
+import { LANES_MAX } from '../wire/encrypted.js';
+import { NativePacketIo } from './native.js';
+import type { NativeBinding } from './native-binding.js';
+
+/** Under load, a lane's socket and batches may hold 20 MiB. */
+const MEMORY_BYTES_PER_LANE = 256 * 2 ** 20;
+
+/** Returns the default number of lanes. The other half of the processors is for the kernel and the tasks. */
+export function countLanes(processors: number, memoryBytes: number): number {
+  const byMemory = Math.floor(memoryBytes / MEMORY_BYTES_PER_LANE);
+  return Math.max(1, Math.min(LANES_MAX, processors >> 1, byMemory));
+}
+
+/** The sockets of a lane, which it then owns, and the memory for its `STATS_FIELDS`. */
+export interface LaneSetup {
+  readonly receiverFds: PacketIo['receiverFds'];
+  readonly stats: Float64Array;
+}
+
+type Driver = Pick<PacketIo, 'setVtep' | 'removeVtep' | 'setKeys' | 'allowNonces'>;
+
+/** Gives VTEPs, keys and nonces to the packet thread's driver, which is lane 0, and to those of the further lanes. */
+export class LaneDrivers implements Driver {
+  readonly #all: Driver[];
+  readonly #lanes: NativePacketIo[] = [];
+  /** The marks of lanes that this process lacks are kept: the next process may have these lanes again. */
+  #marks: readonly (readonly ReplayMark[])[] = [];
+  #isStarted = false;
+
+  constructor(first: Driver) {
+    this.#all = [first];
+  }
+
+  /** Adds the next lane. It has only the VTEPs, keys and nonces that are set afterwards. */
+  add(binding: NativeBinding, config: PacketIoConfig, { receiverFds, stats }: LaneSetup): void {
+    const dependencies = { binding, stats, lane: this.#all.length, poll: () => true };
+    const lane = new NativePacketIo({ ...config, receiverFds }, dependencies);
+    this.#all.push(lane);
+    this.#lanes.push(lane);
+    if (this.#isStarted) lane.startLane();
+  }
+
+  /** Takes ownership of the TAP of a lane above 0. */
+  setTap(lane: number, fd: number): void {
+    this.#lanes[lane - 1]?.addPort(0, fd);
+  }
+
+  setVtep(index: number, address: string, udpPort: number, source?: string): void {
+    for (const driver of this.#all) driver.setVtep(index, address, udpPort, source);
+  }
+
+  removeVtep(index: number): void {
+    for (const driver of this.#all) driver.removeVtep(index);
+  }
+
+  setKeys(index: number, keys: EncryptionKeys | undefined): void {
+    for (const driver of this.#all) driver.setKeys(index, keys);
+  }
+
+  allowNonces(first: bigint, count: number): void {
+    for (const driver of this.#all) driver.allowNonces(first, count);
+  }
+
+  /** Takes the result of a predecessor's `stop`. Call it after `setKeys` and before `start`. */
+  restore(marks: readonly (readonly ReplayMark[])[]): void {
+    this.#marks = marks;
+    for (const [i, lane] of this.#lanes.entries()) lane.setReplayMarks(marks[i] ?? []);
+  }
+
+  start(): void {
+    this.#isStarted = true;
+    for (const lane of this.#lanes) lane.startLane();
+  }
+
+  /** Ends the threads, and closes their descriptors. @returns The replay marks of each lane above 0. */
+  stop(): (readonly ReplayMark[])[] {
+    for (const lane of this.#lanes) void lane.stop();
+    const own = this.#lanes.map((lane) => lane.replayMarks());
+    return [...own, ...this.#marks.slice(own.length)];
+  }
+}

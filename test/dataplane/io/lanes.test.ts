@@ -1,0 +1,230 @@
+/** Lanes on the loopback device. Socket pairs stand for their TAPs, and the test for the programs. */
+import { createDecipheriv } from 'node:crypto';
+import { closeSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import koffi from 'koffi';
+import t, { type Test } from 'tap';
+import type { EncryptionKeys, ReplayMark } from '../../../src/dataplane/core/encryption.js';
+import {
+  boundPort,
+  calls,
+  countLanes,
+  deriveEncryptionKeys,
+  duplicate,
+  encodeSocketAddress,
+  int32,
+  LaneDrivers,
+  loadNative,
+  NativePacketIo,
+  nativeUnavailableReason,
+  openLaneSocket,
+  openUdpSocket,
+  readStats,
+  STATS_FIELDS,
+  VNET_HEADER_BYTES,
+} from '../../../src/dataplane/io/index.js';
+import { decode, encode, offsetsOf, sizeOf } from '../../../src/dataplane/kernel/wire/layout.js';
+import { addressWords } from '../../../src/dataplane/services/ports/client-address.js';
+
+const binding = loadNative()!;
+const skip = binding === undefined && nativeUnavailableReason();
+const LOOPBACK = '127.0.0.1';
+const CONFIG = { udpPort: 0, receiveBufferBytes: 1 << 20, busyPollMicros: 0, sourcePorts: 1 };
+const VNI = 77;
+const PEER = 5;
+const FIRST = 1000n;
+const [IPPROTO_UDP, UDP_SEGMENT, F_SETFL] = [17, 103, 4];
+const libc = koffi.load(null);
+const socketpair = libc.func('int socketpair(int, int, int, void *)');
+const fcntl = libc.func('int fcntl(int, int, int)');
+
+const keysOf = (self: string, peer: string, fill = 1) =>
+  deriveEncryptionKeys([{ secret: Buffer.alloc(32, fill) }], self, peer) as EncryptionKeys;
+const frameOf = (n: number) => Buffer.alloc(100, n);
+
+function readOne(fd: number): Buffer | undefined {
+  const buffer = Buffer.alloc(2000);
+  const length = Number(
+    calls().recvfrom(fd, buffer, buffer.length, 0, Buffer.alloc(28), int32(28)),
+  );
+  return length < 0 ? undefined : buffer.subarray(0, length);
+}
+
+async function waitFor<Value>(read: () => Value | undefined | false): Promise<Value> {
+  for (;;) {
+    const value = read();
+    if (value) return value;
+    await delay(1);
+  }
+}
+
+/** A node whose packet thread never runs, so all that happens is independent of it. */
+class LaneNode {
+  readonly first = new NativePacketIo(CONFIG, { binding, poll: () => true });
+  readonly lanes = new LaneDrivers(this.first);
+  readonly port = boundPort(this.first.receiverFds[0]!);
+  /** Both ends of each TAP, and the counters, by lane. */
+  readonly taps: Int32Array[] = [];
+  readonly #stats: Float64Array[] = [];
+  /** The peer's socket. */
+  readonly wire = openUdpSocket(LOOPBACK, 0);
+
+  constructor(t: Test, count: number, keys: EncryptionKeys, marks: (readonly ReplayMark[])[] = []) {
+    for (let lane = 1; lane < count; lane++) {
+      const stats = new Float64Array(new SharedArrayBuffer(STATS_FIELDS.length * 8));
+      const receiverFds = [openLaneSocket(this.first.receiverFds[0]!, false)];
+      this.lanes.add(binding, CONFIG, { receiverFds, stats });
+      const pair = new Int32Array(2);
+      // AF_UNIX, SOCK_SEQPACKET and SOCK_NONBLOCK.
+      socketpair(1, 5 | 0o4000, 0, pair);
+      this.lanes.setTap(lane, duplicate(pair[0]!));
+      this.taps[lane] = pair;
+      this.#stats[lane] = stats;
+    }
+    this.lanes.allowNonces(FIRST, 2 ** 40);
+    this.lanes.setVtep(PEER, LOOPBACK, boundPort(this.wire));
+    this.lanes.setKeys(PEER, keys);
+    this.lanes.restore(marks);
+    this.lanes.start();
+    t.teardown(() => {
+      for (const fd of [this.wire, ...this.taps.flatMap((pair) => [...pair])]) closeSync(fd);
+      this.lanes.stop();
+      return this.first.stop();
+    });
+  }
+
+  stats(lane: number) {
+    return readStats(this.#stats[lane]!);
+  }
+
+  /** @returns The datagram that a lane makes of a frame. */
+  encrypt(lane: number, frame: Buffer): Promise<Buffer> {
+    const header = encode('lane_header', { vtep: [...addressWords(LOOPBACK)], vni: VNI << 8 });
+    const bytes = Buffer.concat([Buffer.alloc(VNET_HEADER_BYTES), header, frame]);
+    calls().send(this.taps[lane]![1], bytes, bytes.length, 0);
+    return waitFor(() => readOne(this.wire));
+  }
+
+  /** Several datagrams arrive as one train, which the first of them steers. */
+  receive(...datagrams: Buffer[]): void {
+    const [train, to] = [Buffer.concat(datagrams), encodeSocketAddress(LOOPBACK, this.port)];
+    calls().setsockopt(this.wire, IPPROTO_UDP, UDP_SEGMENT, int32(datagrams[0]!.length), 4);
+    calls().sendto(this.wire, train, train.length, 0, to, to.length);
+  }
+
+  async delivered(lane: number) {
+    const bytes = (await waitFor(() => readOne(this.taps[lane]![1]!))).subarray(VNET_HEADER_BYTES);
+    return { header: decode('lane_header', bytes), frame: bytes.subarray(sizeOf('lane_header')) };
+  }
+}
+
+t.test('no two datagrams have the same key and nonce', { skip }, async (t) => {
+  const keys = keysOf('a', 'b');
+  const node = new LaneNode(t, 8, keys);
+  const nonces: string[] = [];
+  const steps = [
+    () => {},
+    () => node.lanes.setKeys(PEER, keys),
+    () => {
+      node.lanes.setKeys(PEER, keysOf('a', 'b', 2));
+      node.lanes.setKeys(PEER, undefined);
+      node.lanes.setKeys(PEER, keys);
+    },
+    () => node.lanes.allowNonces(FIRST + 2n ** 48n, 2 ** 40),
+  ];
+  for (const step of steps) {
+    step();
+    for (let lane = 1; lane < 8; lane++) {
+      const datagram = await node.encrypt(lane, frameOf(lane));
+      const nonce = Buffer.concat([keys.encrypt.salt, datagram.subarray(4, 12)]);
+      nonce[0]! ^= lane;
+      const decipher = createDecipheriv('aes-256-gcm', keys.encrypt.secret, nonce);
+      decipher.setAAD(datagram.subarray(0, 12)).setAuthTag(datagram.subarray(-16));
+      const text = Buffer.concat([decipher.update(datagram.subarray(12, -16)), decipher.final()]);
+      t.same(
+        [datagram[0], text.readUIntBE(4, 3), text.subarray(8)],
+        [0x60 + lane, VNI, frameOf(lane)],
+      );
+      nonces.push(nonce.toString('hex'));
+    }
+  }
+  t.equal(new Set(nonces).size, nonces.length);
+  const ownSalt = Buffer.from(keys.encrypt.salt).toString('hex');
+  t.notOk(
+    nonces.some((nonce) => nonce.startsWith(ownSalt)),
+    "none is one of the packet thread's",
+  );
+});
+
+t.test('a datagram is accepted once, and only by its lane', { skip }, async (t) => {
+  const sender = new LaneNode(t, 3, keysOf('a', 'b'));
+  const receiver = new LaneNode(t, 3, keysOf('b', 'a'));
+  const datagram = await sender.encrypt(2, frameOf(1));
+  receiver.receive(datagram);
+  t.match(await receiver.delivered(2), {
+    header: { index: PEER, vtep: [...addressWords(LOOPBACK)], vni: VNI << 8 },
+    frame: frameOf(1),
+  });
+  receiver.receive(datagram);
+  await waitFor(() => receiver.stats(2).openReplayedDrops === 1);
+
+  receiver.receive(Buffer.concat([Buffer.of(0x61), datagram.subarray(1)]));
+  await waitFor(() => receiver.stats(1).openBadTagDrops === 1);
+  receiver.receive(await sender.encrypt(1, frameOf(2)), datagram);
+  receiver.receive(await sender.encrypt(1, frameOf(3)));
+  for (const n of [2, 3])
+    t.same((await receiver.delivered(1)).frame, frameOf(n), 'a train carries it to no other lane');
+
+  const fewer = new LaneNode(t, 1, keysOf('b', 'a'), receiver.lanes.stop());
+  const more = new LaneNode(t, 4, keysOf('b', 'a'), fewer.lanes.stop());
+  more.receive(datagram);
+  more.receive(await sender.encrypt(2, frameOf(4)));
+  t.same((await more.delivered(2)).frame, frameOf(4));
+  t.equal(more.stats(2).openReplayedDrops, 1, 'a process without the lane has kept its marks');
+});
+
+t.test('a stalled lane stops no other, and no change of keys', { skip }, async (t) => {
+  const sender = new LaneNode(t, 3, keysOf('a', 'b'));
+  const receiver = new LaneNode(t, 3, keysOf('b', 'a'));
+  // The lane blocks in the middle of a batch, when it writes to a full TAP that has lost O_NONBLOCK.
+  const [own, other] = receiver.taps[1]!;
+  let filling = 0;
+  while (Number(calls().send(own, frameOf(0), 100, 0)) > 0) filling++;
+  fcntl(own, F_SETFL, 0);
+  receiver.receive(await sender.encrypt(1, frameOf(1)));
+  await waitFor(() => receiver.stats(1).datagramsOpened === 1);
+
+  sender.lanes.setKeys(PEER, keysOf('a', 'b', 2));
+  receiver.lanes.setKeys(PEER, keysOf('b', 'a', 2));
+  const datagrams = [];
+  for (let n = 0; n < 20; n++) datagrams.push(await sender.encrypt(2, frameOf(n)));
+  for (const datagram of datagrams) receiver.receive(datagram);
+  for (let n = 0; n < 20; n++) t.same((await receiver.delivered(2)).frame, frameOf(n));
+  sender.receive(await receiver.encrypt(2, frameOf(7)));
+  t.same((await sender.delivered(2)).frame, frameOf(7));
+  t.equal(receiver.stats(1).portFramesWritten, 0, 'the lane was stalled all the time');
+
+  fcntl(own, F_SETFL, 0o4000);
+  for (; filling > 0; filling--) readOne(other!);
+  t.same((await receiver.delivered(1)).frame, frameOf(1));
+  receiver.receive(await sender.encrypt(1, frameOf(2)));
+  t.same((await receiver.delivered(1)).frame, frameOf(2), 'it has the new keys afterwards');
+});
+
+t.test('the packet core knows the offsets of the header', async (t) => {
+  t.match(offsetsOf('lane_header'), { index: 4, type: 12, vtep: 16, flags: 32 });
+});
+
+t.test('the default number of lanes follows processors and memory', async (t) => {
+  const MIB = 2 ** 20;
+  const cases = [
+    [1, 4096, 1],
+    [3, 4096, 1],
+    [4, 4096, 2],
+    [64, 65_536, 8],
+    [64, 128, 1],
+    [64, 1000, 3],
+  ] as const;
+  for (const [processors, memory, lanes] of cases)
+    t.equal(countLanes(processors, memory * MIB), lanes);
+});
