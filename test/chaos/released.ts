@@ -2,6 +2,7 @@ import { accessSync, existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { run, tryRun } from '../../bench/support/run.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { must } from '../e2e/support/process.js';
 
 /** The commits of the oldest release from which a swarm can be upgraded, and of the latest. */
 const COMMITS = { '0.1': 'd3df048', '0.5': 'ced4fe4' } as const;
@@ -59,6 +60,19 @@ export function buildReleased(release: Release): string {
   } finally {
     rmSync(partial, { recursive: true, force: true });
   }
+}
+
+/** Release 0.5 packs itself, as it does for its own `node add`. */
+export async function packReleased(folder: string): Promise<string> {
+  const path = join(folder, 'released.tar.gz');
+  const module = join(buildReleased('0.5'), 'dist/src/cli/setup/package.js');
+  const script = `import(process.argv[1]).then(async ({ readPackages }) =>
+    fs.writeFileSync(process.argv[2], (await readPackages()[0].pack()).bytes))`;
+  await must([process.execPath, '-e', script, module, path], {
+    timeoutMs: 120_000,
+    env: { NODE_OPTIONS: '' },
+  });
+  return path;
 }
 
 /** The bundle also exports the store, from which the golden log of level 1 is recorded. */

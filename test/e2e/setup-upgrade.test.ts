@@ -3,9 +3,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packOwnProgram } from '../../src/tools/setup/package.js';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
+import { hasReleasedSource, packReleased } from '../chaos/released.js';
 import { scratch, skipUnless } from './support/lab.js';
-import { must, start, until } from './support/process.js';
+import { start, until } from './support/process.js';
 import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.js';
 
 const skip =
@@ -13,19 +13,6 @@ const skip =
   skipUnless('nft', 'tc') ||
   (!hasReleasedSource('0.5') && 'needs the git history');
 const SELECT = 'export SHOAL_HOST=ssh://root@a';
-
-/** The release packs itself, as it does for its own `node add`. */
-async function packReleased(folder: string): Promise<string> {
-  const path = join(folder, 'released.tar.gz');
-  const module = join(buildReleased('0.5'), 'dist/src/cli/setup/package.js');
-  const script = `import(process.argv[1]).then(async ({ readPackages }) =>
-    fs.writeFileSync(process.argv[2], (await readPackages()[0].pack()).bytes))`;
-  await must([process.execPath, '-e', script, module, path], {
-    timeoutMs: 120_000,
-    env: { NODE_OPTIONS: '' },
-  });
-  return path;
-}
 
 t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) => {
   const oldPackage = process.env['SHOAL_TEST_OLD_PACKAGE'] ?? (await packReleased(scratch(t)));

@@ -1,4 +1,12 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmdirSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { keepLog } from '../../support/logs.js';
 import { scratch } from './lab.js';
@@ -34,6 +42,7 @@ const FIRMWARE = `
     # The kernel ends the first process of a PID namespace with SIGHUP for a reboot, and with SIGINT for a power off.
     unshare --pid --mount --net --uts --ipc --fork bash -ec "$BOOT" || echo "halted: $(kill -l $?)"
     find "$CGROUP" -mindepth 1 -depth -type d -delete
+    while [ -e "$DIR/off" ]; do sleep 0.1; done
   done`;
 
 /** Prepares what a container manager gives systemd. /sys and /proc/sys are read-only, except for the network's settings. */
@@ -74,8 +83,10 @@ let bootedCount = 0;
 export class SystemdHost {
   readonly #cgroup: string;
   readonly #firmware: Running;
+  readonly #disk: string;
 
-  private constructor(cgroup: string, firmware: Running) {
+  private constructor(cgroup: string, firmware: Running, disk: string) {
+    this.#disk = disk;
     this.#cgroup = cgroup;
     this.#firmware = firmware;
   }
@@ -93,7 +104,7 @@ export class SystemdHost {
     const firmware = launch(['setpriv', '--pdeathsig=KILL', ...unshare, 'bash', '-ec', FIRMWARE], {
       env,
     });
-    const host = new SystemdHost(cgroup, firmware);
+    const host = new SystemdHost(cgroup, firmware, env.DIR);
     t.teardown(async () => {
       if (t.passing?.() === false) await keepJournals(host);
       await firmware.stop('SIGKILL');
@@ -129,6 +140,41 @@ export class SystemdHost {
     const tookMs = performance.now() - startMs;
     await this.#booted();
     return { signal, tookMs };
+  }
+
+  /** Ends all processes at once. The disk is in memory, so it keeps what was not flushed. */
+  async cutPower(): Promise<void> {
+    writeFileSync(this.#switchFile, '');
+    writeFileSync(join(this.#cgroup, 'cgroup.kill'), '1');
+    await until(
+      'the host is off',
+      BOOT_MS_MAX,
+      () => !existsSync(join(this.#cgroup, 'init.scope')),
+    );
+  }
+
+  async restorePower(): Promise<void> {
+    rmSync(this.#switchFile, { force: true });
+    await this.#booted();
+  }
+
+  /** Shrinks the disk to what is in use, or gives it its size back. */
+  async setDiskFull(isFull: boolean): Promise<void> {
+    const { pid } = this.#firmware.child;
+    const enter = [
+      'nsenter',
+      `--target=${pid}`,
+      '--mount',
+      `--pid=/proc/${pid}/ns/pid_for_children`,
+    ];
+    const size = isFull ? '$(df -k --output=used "$0" | tail -1 | tr -d " ")k' : '50%';
+    // The kernel refuses the size if the host has written more meanwhile.
+    const script = `until mount -o "remount,size=${size}" "$0"; do :; done`;
+    await must([...enter, 'sh', '-c', script, this.#disk]);
+  }
+
+  get #switchFile(): string {
+    return `/proc/${this.#firmware.child.pid}/root${this.#disk}/off`;
   }
 
   async #booted(): Promise<void> {

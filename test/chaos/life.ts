@@ -1,0 +1,151 @@
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import {
+  countOf,
+  numberOf,
+  progress,
+  readOptions,
+  refuse,
+} from '../../bench/support/command-line.js';
+import { requireRoot, requireTools } from '../../bench/support/tools.js';
+import { Prng } from '../../src/base/prng.js';
+import { cannotRunSshHosts } from '../e2e/support/ssh-hosts.js';
+import { FAULT_NAMES } from './life/faults.js';
+import { OPERATION_NAMES } from './life/operations.js';
+import {
+  ALL_PAIRS,
+  chooseStep,
+  formatStep,
+  listPairs,
+  parseStep,
+  type Step,
+  shrinkSteps,
+} from './life/plan.js';
+import { type RunOptions, type RunResult, runLife } from './life/run.js';
+import { POSTGRES } from './life/sources.js';
+import { Results } from './test-lab.js';
+
+const HELP = `npm run chaos -- life: all features together under faults, judged from outside
+
+Five hosts with systemd and Docker run a built shop behind HTTPS on a floating address, a pinned PostgreSQL with a
+scheduled backup, a UDP service and a blog that a policy keeps from the database. Each step is an operation of the manual,
+by the commands of a laptop, and the faults that meet it. Five judges read what clients, commands and the wire have shown.
+
+  --seed N          chooses the steps (default 1); FIRST-LAST runs several in turn
+  --minutes N       no step begins later than this after a seed's first one (default 15)
+  --steps 'A B'     runs these steps instead, such as 'deploy drain+cut-link,subject=d,victim=a,after=1,for=30'
+  --covered FILE    keeps the pairs of operation and fault that have passed; steps prefer the others
+  --shrink-minutes N  time to look for a shorter list of steps that fails (default 20; 0: none)
+  --logs FOLDER     gets the hosts' journals and the requests of a run that fails
+  --verbose         print each command
+  --json            print the results as JSON
+
+Operations: ${OPERATION_NAMES.join(', ')}
+Faults: ${FAULT_NAMES.join(', ')}
+
+Exit code 1: a judge has found something; 2: wrong arguments or a missing tool.
+`;
+
+function readFlags(args: string[]) {
+  const values = readOptions(
+    HELP,
+    {
+      seed: { type: 'string', default: '1' },
+      minutes: { type: 'string', default: '15' },
+      steps: { type: 'string' },
+      covered: { type: 'string' },
+      'shrink-minutes': { type: 'string', default: '20' },
+      logs: { type: 'string' },
+      verbose: { type: 'boolean', default: false },
+      json: { type: 'boolean', default: false },
+    },
+    args,
+  );
+  const [first = '', last = first] = values.seed.split('-');
+  const shrink = values['shrink-minutes'];
+  return {
+    ...values,
+    firstSeed: countOf('seed', first),
+    lastSeed: countOf('seed', last, { min: Number(first) }),
+    runMs: numberOf('minutes', values.minutes) * 60_000,
+    shrinkMs: shrink === '0' ? 0 : numberOf('shrink-minutes', shrink) * 60_000,
+    steps: values.steps === undefined ? undefined : readSteps(values.steps),
+  };
+}
+
+function readSteps(text: string): Step[] {
+  try {
+    const steps = text.trim().split(/\s+/).map(parseStep);
+    if (steps.slice(1).some(({ operation }) => operation === 'upgrade'))
+      throw new Error("only the first step can be 'upgrade'");
+    return steps;
+  } catch (error) {
+    return refuse((error as Error).message);
+  }
+}
+
+function describeFailure({ findings, steps, script }: RunResult): string[] {
+  return [
+    ...findings.map(({ judge, text }) => `${judge}: ${text}`),
+    `to repeat: npm run chaos -- life --steps '${steps.map(formatStep).join(' ')}'`,
+    "these are its commands on the laptop, where 'machine' is a host's console and power switch:",
+    ...script.map((line) => `  ${line}`),
+  ];
+}
+
+/** A shorter list counts only if the same judge objects to it. */
+async function shrink(failed: RunResult, options: RunOptions, limitMs: number): Promise<RunResult> {
+  const endMs = performance.now() + limitMs;
+  let shortest = failed;
+  const fails = async (steps: readonly Step[]) => {
+    progress(`trying ${steps.map(formatStep).join(' ')}`);
+    const result = await runLife((index) => steps[index], { ...options, logs: undefined });
+    const isSame = result.findings.some(({ judge }) => judge === failed.findings[0]?.judge);
+    if (isSame) shortest = result;
+    return isSame;
+  };
+  await shrinkSteps(failed.steps, fails, () => performance.now() < endMs);
+  return shortest;
+}
+
+export async function life(args: string[]): Promise<void> {
+  const flags = readFlags(args);
+  requireRoot();
+  requireTools(['caddy', 'cc', 'docker-registry', 'dockerd', 'nft', 'pebble', 'tcpdump']);
+  if (cannotRunSshHosts || !POSTGRES) refuse(cannotRunSshHosts || 'needs PostgreSQL');
+  const file = flags.covered;
+  const covered = new Set(file && existsSync(file) ? readFileSync(file, 'utf8').split(/\s+/) : []);
+  const results = new Results(flags.json);
+  for (let seed = flags.firstSeed; seed <= flags.lastSeed; seed++) {
+    const prng = new Prng(seed);
+    const logs = flags.logs && join(flags.logs, `seed-${seed}`);
+    if (logs) mkdirSync(logs, { recursive: true });
+    const onPassed = (step: Step) => {
+      for (const pair of listPairs(step)) covered.add(pair);
+      if (file)
+        writeFileSync(file, `${ALL_PAIRS.filter((pair) => covered.has(pair)).join('\n')}\n`);
+    };
+    const options = { isVerbose: flags.verbose, logs };
+    const first = await runLife(
+      (index, elapsedMs) => {
+        if (flags.steps !== undefined) return flags.steps[index];
+        return elapsedMs < flags.runMs ? chooseStep(prng, covered, index === 0) : undefined;
+      },
+      { ...options, onPassed },
+    );
+    const isGood = first.findings.length === 0;
+    const missing = ALL_PAIRS.filter((pair) => !covered.has(pair));
+    const summary = `${first.steps.length} steps, ${first.requests} requests, ${first.failed} failed; ${ALL_PAIRS.length - missing.length} of ${ALL_PAIRS.length} pairs are covered`;
+    const details = isGood ? [] : describeFailure(await shrink(first, options, flags.shrinkMs));
+    const text = [summary, ...details].join('\n       ');
+    results.add({
+      name: `seed ${seed}`,
+      isGood,
+      text,
+      findings: first.findings,
+      pairs: first.steps.flatMap(listPairs),
+      missing,
+    });
+  }
+  results.finish();
+}

@@ -1,0 +1,246 @@
+/** Performs steps on a site as its operator would: repeats what has failed, and follows the remedies of `status`. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Finished } from '../../e2e/support/process.js';
+import { findFault } from './faults.js';
+import type { JudgeName, Observations, Period } from './judges.js';
+import { type Host, PROBES, type Probe } from './names.js';
+import type { Observers, Placement } from './observers.js';
+import { type Command, type Context, findOperation, listForbidden } from './operations.js';
+import type { Step } from './plan.js';
+import type { Site } from './site.js';
+
+/** After the last fault, a command must succeed and the swarm must work within this time. */
+const PATIENCE_MS = 240_000;
+/** A problem that lasts this long without a fault gets its remedy. */
+const REMEDY_AFTER_MS = 10_000;
+/** Without a fault, a database that an operation has stopped is back within this time of its last command. */
+const RESTART_MS = 60_000;
+const REPEAT_PAUSE_MS = 1_500;
+const NEVER = Number.POSITIVE_INFINITY;
+
+const SERVICES_OF_PROBE: Record<Probe, RegExp> = {
+  page: /^(shop_web|shoal-http)$/,
+  order: /^(shop_web|shoal-http|data_db\d*)$/,
+  blog: /^(blog_web|shoal-http)$/,
+  knock: /^(blog_web|shoal-http)$/,
+  udp: /^shop_clock$/,
+};
+
+/** The run cannot go on. */
+export class Stuck extends Error {
+  readonly judge: JudgeName;
+
+  constructor(judge: JudgeName, message: string) {
+    super(message);
+    this.judge = judge;
+  }
+}
+
+const listExposed = (placement: Placement, victim: Host) =>
+  PROBES.filter((probe) =>
+    [...placement].some(
+      ([service, hosts]) =>
+        SERVICES_OF_PROBE[probe].test(service) && hosts.every((host) => host === victim),
+    ),
+  );
+
+const lastLines = ({ stdout, stderr }: Finished) =>
+  `${stdout}${stderr}`.trim().split('\n').slice(-6).join(' | ').slice(-900);
+
+export class Driver {
+  /** These shell commands repeat the steps so far. */
+  readonly script: string[] = [];
+  readonly #site: Site;
+  readonly #seen: Observations;
+  readonly #observers: Observers;
+  readonly #log: (line: string) => void;
+  #placement: Placement = new Map();
+  #version = 'v0';
+  #serial = 0;
+  #faults: Period = { fromMs: 0, untilMs: 0 };
+  #interruptMs = 0;
+  #remedyAtMs = 0;
+
+  constructor(site: Site, seen: Observations, observers: Observers, log: (line: string) => void) {
+    this.#site = site;
+    this.#seen = seen;
+    this.#observers = observers;
+    this.#log = log;
+    seen.versions.push({ name: this.#version, fromMs: 0, untilMs: NEVER });
+  }
+
+  async perform(step: Step): Promise<void> {
+    const context = this.#describe(step);
+    const victim = step.victim === 'home' ? context.home : step.victim;
+    const operation = findOperation(step.operation);
+    const whole = { fromMs: Date.now(), untilMs: NEVER };
+    const planned = { ...whole, probes: operation.interrupts?.(context) ?? [] };
+    const before = this.#placement;
+    this.#seen.disturbances.push(whole);
+    this.#seen.excuses.push(planned);
+    this.#faults = { ...whole };
+    this.#interruptMs = step.interruptSeconds * 1000;
+    const operate = async () => {
+      await delay(Math.max(0, -step.offsetSeconds) * 1000);
+      await this.runAll(operation.commands(context));
+      await this.#checkRoles(context);
+    };
+    const outcomes = await Promise.allSettled([this.#inject(step, victim), operate()]);
+    this.script.push('wait');
+    planned.untilMs = Date.now() + RESTART_MS;
+    try {
+      for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
+      await this.settle();
+    } finally {
+      whole.untilMs = Date.now();
+      planned.untilMs = Math.min(planned.untilMs, whole.untilMs);
+      if (step.faults.some((name) => findFault(name).stopsTasks)) {
+        const probes = [before, this.#placement].flatMap((one) => listExposed(one, victim));
+        const untilMs = Math.min(whole.untilMs, this.#faults.untilMs + RESTART_MS);
+        this.#seen.excuses.push({ probes, fromMs: this.#faults.fromMs, untilMs });
+      }
+    }
+  }
+
+  async runAll(commands: readonly Command[]): Promise<void> {
+    for (const command of commands) await this.#runUntilDone(command);
+  }
+
+  /** Waits until clients get answers and `status` has no failure, and then reads the rows. */
+  async settle(): Promise<void> {
+    const startMs = Date.now();
+    for (; ; await delay(500)) {
+      const failing = this.#observers.listFailing();
+      const isLate = Date.now() > startMs + PATIENCE_MS;
+      const wait = 'shoal -H ssh://root@a status --brief --wait --ignore-warnings --timeout 5s';
+      const status = failing.length === 0 || isLate ? await this.#run(wait, true) : undefined;
+      if (status?.code === 0 && failing.length === 0 && (await this.#observers.readRows())) break;
+      if (isLate)
+        throw new Stuck('recovery', `failing: ${failing}; ${status?.stdout}${status?.stderr}`);
+      await this.#followRemedy(startMs);
+    }
+    this.#placement = (await this.#observers.readPlacement()) ?? this.#placement;
+  }
+
+  #describe({ via, subject }: Step): Context {
+    const [database = '', [home = 'a'] = []] =
+      [...this.#placement].find(([service]) => service.startsWith('data_db')) ?? [];
+    return { via, subject, home, database, version: this.#version, serial: ++this.#serial };
+  }
+
+  async #inject({ faults: names, offsetSeconds, faultSeconds }: Step, victim: Host): Promise<void> {
+    const faults = names.map(findFault);
+    const begins = faults.map((fault) => fault.begin(victim));
+    const ends = faults.flatMap((fault) => fault.end?.(victim) ?? []);
+    const pause = ends.length > 0 ? faultSeconds : 0;
+    const lead = Math.max(0, offsetSeconds);
+    this.script.push(`(${[`sleep ${lead}`, ...begins, `sleep ${pause}`, ...ends].join('; ')}) &`);
+    if (offsetSeconds < 0) this.script.push(`sleep ${-offsetSeconds}`);
+    const failsMs = Math.max(0, ...faults.map((fault) => fault.failsMs ?? 0));
+    const change = async (lines: readonly string[]) => {
+      const excuse = { probes: PROBES, fromMs: Date.now(), untilMs: NEVER };
+      if (failsMs > 0 && lines.length > 0) this.#seen.excuses.push(excuse);
+      for (const line of lines) {
+        const result = await this.#run(line);
+        if (result.code !== 0) throw new Error(`the injector failed: ${lastLines(result)}`);
+      }
+      excuse.untilMs = Date.now() + failsMs;
+    };
+    try {
+      await delay(lead * 1000);
+      this.#faults = { fromMs: Date.now(), untilMs: NEVER };
+      this.#observers.avoided = victim;
+      await change(begins);
+      await delay(pause * 1000);
+      await change(ends);
+    } finally {
+      this.#faults.untilMs = Date.now();
+    }
+  }
+
+  async #runUntilDone({ run, done, isOnce, fails, serves }: Command): Promise<void> {
+    const startMs = Date.now();
+    this.script.push(fails ? `! (${run})` : `until (${run}); do sleep 2; done`);
+    if (serves !== undefined)
+      this.#seen.versions.push({ name: serves, fromMs: startMs, untilMs: NEVER });
+    for (; ; await delay(REPEAT_PAUSE_MS)) {
+      const result = await this.#run(run, false, this.#interruptMs);
+      if (fails !== undefined && result.code === 0)
+        throw new Stuck('truth', `'${run}' exited with 0 for a version that cannot work`);
+      if (fails ? fails.test(result.stdout + result.stderr) : result.code === 0) break;
+      if (done !== undefined && isOnce && (await this.#run(done)).code === 0) return;
+      if (Date.now() > Math.max(startMs, this.#faults.untilMs) + PATIENCE_MS)
+        throw new Stuck('recovery', `'${run}' keeps failing: ${lastLines(result)}`);
+      await this.#followRemedy(startMs);
+    }
+    if (serves !== undefined) this.#keepOnly(serves);
+    if (done !== undefined) await this.#confirm(run, done);
+  }
+
+  #keepOnly(version: string): void {
+    this.#version = version;
+    for (const period of this.#seen.versions)
+      if (period.name !== version) period.untilMs = Math.min(period.untilMs, Date.now());
+  }
+
+  /** A fault may keep the check from running, so it counts only once the faults have ended. */
+  async #confirm(run: string, done: string): Promise<void> {
+    const startMs = Date.now();
+    for (; ; await delay(REPEAT_PAUSE_MS)) {
+      const result = await this.#run(done, true);
+      if (result.code === 0) return;
+      if (Date.now() > Math.max(startMs, this.#faults.untilMs) + RESTART_MS)
+        throw new Stuck(
+          'truth',
+          `'${run}' exited with 0, but '${done}' fails: ${lastLines(result)}`,
+        );
+    }
+  }
+
+  async #checkRoles(context: Context): Promise<void> {
+    const forbidden = listForbidden(context);
+    const line = forbidden[this.#serial % forbidden.length] ?? '';
+    if ((await this.#run(line, true)).code === 0)
+      this.#seen.findings.push({ judge: 'isolation', text: `a role has exceeded itself: ${line}` });
+  }
+
+  /** Takes the first command of a failure's remedy that changes something and leaves nothing to fill in. */
+  async #followRemedy(waitingSinceMs: number): Promise<void> {
+    if (
+      Date.now() <
+      Math.max(waitingSinceMs, this.#faults.untilMs, this.#remedyAtMs) + REMEDY_AFTER_MS
+    )
+      return;
+    this.#remedyAtMs = Date.now();
+    for (const { severity, summary, remedy } of (await this.#observers.listProblems()) ?? []) {
+      if (severity !== 'failure') continue;
+      this.#log(`status: ${summary}; remedy: ${remedy}`);
+      const [, command] =
+        /'shoal ((?:volume pin|service update|node rm|https rotate)[^'A-Z]*)'/.exec(remedy) ?? [];
+      if (command === undefined) continue;
+      this.script.push(`shoal ${command}`);
+      await this.#run(`shoal ${command}`);
+      return;
+    }
+  }
+
+  async #run(script: string, isQuiet = false, interruptMs = 0): Promise<Finished> {
+    const startMs = Date.now();
+    // The command `timeout` signals the whole group of processes, as a terminal does.
+    const limit =
+      interruptMs > 0
+        ? `-s INT -k 30 ${interruptMs / 1000}`
+        : `-s KILL ${(2 * PATIENCE_MS) / 1000}`;
+    const quoted = `'${script.replaceAll("'", "'\\''")}'`;
+    const result = await this.#site.start(`timeout ${limit} bash -o pipefail -ec ${quoted}`)
+      .finished;
+    if (interruptMs > 0 && Date.now() - startMs >= interruptMs) {
+      this.#interruptMs = 0;
+      this.script.splice(-1, 0, `timeout -s INT ${interruptMs / 1000} bash -c ${quoted}`);
+    }
+    const outcome = result.code === 0 ? '' : `: exit ${result.code}: ${lastLines(result)}`;
+    if (!isQuiet)
+      this.#log(`${script} (${((Date.now() - startMs) / 1000).toFixed(1)} s)${outcome}`);
+    return result;
+  }
+}

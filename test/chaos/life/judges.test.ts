@@ -1,0 +1,84 @@
+import { readFileSync } from 'node:fs';
+import t from 'tap';
+import { judgeAll, Observations } from './judges.js';
+import type { Probe } from './names.js';
+
+const NEVER = Number.POSITIVE_INFINITY;
+
+function ask(seen: Observations, probe: Probe, second: number, answer?: string) {
+  const times = { startMs: second * 1000, endMs: second * 1000 + 10 };
+  seen.requests.push({ probe, id: second, ...times, ...(answer ? { answer } : { error: 'reset' }) });
+}
+const listJudges = (seen: Observations) => judgeAll(seen).map(({ judge }) => judge);
+
+t.test('data: a row counts if it was acknowledged before the reading began', async (t) => {
+  const seen = new Observations();
+  for (const id of [1, 2, 9]) ask(seen, 'order', id, `row ${id}`);
+  seen.readings.push({ startMs: 5_000, ids: new Set([1, 2]) });
+  t.strictSame(judgeAll(seen), []);
+  seen.readings.push({ startMs: 10_000, ids: new Set([1, 9]) });
+  t.match(judgeAll(seen), [{ judge: 'data', text: /^1 of 'order' were acknowledged and lost/ }]);
+});
+
+t.test('data: a due time runs once, also if two tasks have it', async (t) => {
+  const seen = new Observations();
+  for (const task of ['x', 'y']) seen.reports.push({ atMs: 0, line: `backup ${task}` });
+  t.strictSame(judgeAll(seen), []);
+  for (const task of ['x', 'y']) seen.dueTimeOfTask.set(task, 'noon');
+  t.match(judgeAll(seen), [{ judge: 'data', text: /backup of noon/ }]);
+});
+
+t.test('isolation: no fault excuses a wrong answer', async (t) => {
+  const wrong = [
+    ['page', 'shop v1'],
+    ['page', 'blog'],
+    ['blog', 'shop v2'],
+    ['knock', 'open'],
+    ['udp', 'other'],
+    ['order', 'row 1'],
+  ] as const;
+  for (const [probe, answer] of wrong) {
+    const seen = new Observations();
+    seen.excuses.push({ probes: [probe], fromMs: 0, untilMs: NEVER });
+    seen.versions.push({ name: 'v1', fromMs: 0, untilMs: 5_000 });
+    ask(seen, 'page', 4, 'shop v1');
+    t.strictSame(judgeAll(seen), []);
+    ask(seen, probe, 6, answer);
+    t.strictSame(listJudges(seen), ['isolation'], `${probe}: ${answer}`);
+  }
+});
+
+t.test('service: an excuse has its probes and its time', async (t) => {
+  for (const [probe, second, judges] of [
+    ['order', 5, []],
+    ['order', 7, ['service']],
+    ['page', 5, ['service']],
+  ] as const) {
+    const seen = new Observations();
+    seen.excuses.push({ probes: ['order'], fromMs: 4_000, untilMs: 6_000 });
+    ask(seen, probe, second);
+    t.strictSame(listJudges(seen), judges);
+  }
+});
+
+t.test('truth: status agrees with a minute of failures, and with five of answers', async (t) => {
+  for (const [answer, second, failures, judges] of [
+    [undefined, 59, [], []],
+    [undefined, 61, [], ['truth']],
+    [undefined, 61, ['down'], []],
+    ['clock', 299, ['down'], []],
+    ['clock', 301, ['down'], ['truth']],
+    ['clock', 301, [], []],
+  ] as const) {
+    const seen = new Observations();
+    seen.excuses.push({ probes: ['udp'], fromMs: 0, untilMs: NEVER });
+    for (let i = 0; i <= second; i++) ask(seen, 'udp', i, answer);
+    seen.statuses.push({ startMs: second * 1000, endMs: second * 1000, failures });
+    t.strictSame(listJudges(seen), judges, `${answer} for ${second} s`);
+  }
+});
+
+t.test('the judges and the clients import nothing of the product', async (t) => {
+  for (const name of ['life/judges.ts', 'life/names.ts', 'life/leftovers.ts', 'programs/life-clients.ts'])
+    t.notMatch(readFileSync(`test/chaos/${name}`, 'utf8'), /from '[./]*\/src\//, name);
+});

@@ -1,0 +1,142 @@
+/** The judges read only what clients, commands and the wire have shown. They import nothing of the product. */
+import { PROBES, type Probe, type Request, type TaskReport } from './names.js';
+
+export type JudgeName = 'data' | 'isolation' | 'service' | 'truth' | 'recovery';
+
+export interface Finding {
+  readonly judge: JudgeName;
+  readonly text: string;
+}
+
+export interface Period {
+  readonly fromMs: number;
+  /** This is infinite while the period lasts. */
+  untilMs: number;
+}
+
+export interface StatusSample {
+  readonly startMs: number;
+  readonly endMs: number;
+  readonly failures: readonly string[];
+}
+
+export class Observations {
+  readonly requests: Request[] = [];
+  readonly reports: TaskReport[] = [];
+  /** Requests of these probes that overlap the period may fail. */
+  readonly excuses: (Period & { readonly probes: readonly Probe[] })[] = [];
+  /** The shop may answer with this version during the period. */
+  readonly versions: (Period & { readonly name: string })[] = [];
+  /** An operation or a fault was under way. */
+  readonly disturbances: Period[] = [];
+  readonly statuses: StatusSample[] = [];
+  /** Each is the database's rows, as read by a request that began at that time. */
+  readonly readings: { readonly startMs: number; readonly ids: ReadonlySet<number> }[] = [];
+  readonly dueTimeOfTask = new Map<string, string>();
+  /** These need no further judgement, such as a secret text on the wire. */
+  readonly findings: Finding[] = [];
+}
+
+export const FAILING_MS = 60_000;
+export const WORKING_MS = 300_000;
+
+const overlaps = (
+  { fromMs, untilMs }: Period,
+  { startMs, endMs }: Omit<StatusSample, 'failures'>,
+) => fromMs <= endMs && startMs <= untilMs;
+export const formatTime = (ms: number) => new Date(ms).toISOString().slice(11, 21);
+
+function summarize(what: string, requests: readonly Request[]): string[] {
+  return PROBES.flatMap((probe) => {
+    const own = requests.filter((one) => one.probe === probe).sort((a, b) => a.startMs - b.startMs);
+    const [first, last] = [own[0], own.at(-1)];
+    if (first === undefined || last === undefined) return [];
+    const outcomes = [...new Set(own.map(({ answer, error }) => answer ?? error))].slice(0, 3);
+    const times = `${formatTime(first.startMs)} to ${formatTime(last.startMs)}`;
+    return `${own.length} of '${probe}' ${what}, from ${times}: ${outcomes.join('; ')}`;
+  });
+}
+
+function judgeData({ requests, readings, reports, dueTimeOfTask }: Observations): string[] {
+  const rows = requests.filter(
+    ({ probe, id, answer }) => probe === 'order' && answer === `row ${id}`,
+  );
+  const lost = rows.filter(({ id, endMs }) =>
+    readings.some(({ startMs, ids }) => endMs < startMs && !ids.has(id)),
+  );
+  const runs = reports.flatMap(({ line }) => {
+    const [kind, task = ''] = line.split(' ');
+    return kind === 'backup' ? [dueTimeOfTask.get(task) ?? `task ${task}`] : [];
+  });
+  const repeated = new Set(runs.filter((run, i) => runs.indexOf(run) < i));
+  return [
+    ...summarize('were acknowledged and lost', lost),
+    ...[...repeated].map((run) => `the backup of ${run} ran more than once`),
+    ...reports
+      .filter(({ line }) => line === 'second-writer')
+      .map(({ atMs }) => `a second server was started on the volume at ${formatTime(atMs)}`),
+  ];
+}
+
+function judgeIsolation({ requests, versions }: Observations): string[] {
+  const isRight = (request: Request) =>
+    ({
+      page: versions.some((one) => request.answer === `shop ${one.name}` && overlaps(one, request)),
+      order: request.answer === `row ${request.id}`,
+      blog: request.answer === 'blog',
+      knock: request.answer === 'closed',
+      udp: request.answer === 'clock',
+    })[request.probe];
+  // A task that dies within its answer leaves an empty one, which is a failure of service.
+  return summarize(
+    'got a wrong answer',
+    requests.filter((request) => request.answer && !isRight(request)),
+  );
+}
+
+export const hasFailed = ({ answer }: Request) => !answer;
+
+function judgeService({ requests, excuses }: Observations): string[] {
+  const isExcused = (request: Request) =>
+    excuses.some((excuse) => excuse.probes.includes(request.probe) && overlaps(excuse, request));
+  return summarize(
+    'failed without a cause',
+    requests.filter((request) => hasFailed(request) && !isExcused(request)),
+  );
+}
+
+function judgeTruth({ requests, statuses, disturbances }: Observations): string[] {
+  const firstMs = requests[0]?.startMs ?? Number.POSITIVE_INFINITY;
+  const wrong = statuses.flatMap((status) => {
+    const { startMs, endMs, failures } = status;
+    const before = (ms: number) => ({ fromMs: startMs - ms, untilMs: endMs });
+    const within = (ms: number) => requests.filter((request) => overlaps(before(ms), request));
+    if (failures.length > 0) {
+      const isCalm =
+        firstMs <= startMs - WORKING_MS &&
+        !within(WORKING_MS).some(hasFailed) &&
+        !disturbances.some((one) => overlaps(one, { startMs: startMs - WORKING_MS, endMs }));
+      return isCalm ? [`all had worked for five minutes, and status said: ${failures[0]}`] : [];
+    }
+    if (firstMs > startMs - FAILING_MS) return [];
+    const recent = within(FAILING_MS);
+    return PROBES.filter((probe) => {
+      const own = recent.filter((request) => request.probe === probe);
+      return own.length > 0 && own.every(hasFailed);
+    }).map((probe) => `'${probe}' had failed for a minute, and status had no failure`);
+  });
+  return [...new Set(wrong)];
+}
+
+export function judgeAll(seen: Observations): Finding[] {
+  const judges = {
+    data: judgeData,
+    isolation: judgeIsolation,
+    service: judgeService,
+    truth: judgeTruth,
+  };
+  const judged = Object.entries(judges).flatMap(([judge, read]) =>
+    read(seen).map((text) => ({ judge: judge as JudgeName, text })),
+  );
+  return [...seen.findings, ...judged];
+}

@@ -1,0 +1,39 @@
+/** What the parts of `life` agree on. */
+export const MANAGERS = ['a', 'b', 'c'] as const;
+/** The last one is behind NAT. */
+export const WORKERS = ['d', 'e'] as const;
+export const HOSTS = [...MANAGERS, ...WORKERS] as const;
+export type Host = (typeof HOSTS)[number];
+
+/** The laptop is also the clients' host, the issuer, the name server, the registry and the router of `e`. */
+export const LAPTOP = '192.0.2.100';
+export const FLOATING = '192.0.2.50';
+export const SHOP = 'shop.example.org';
+export const BLOG = 'blog.example.org';
+export const REGISTRY = 'images.example.org:5000';
+export const UDP_PORT = 7000;
+/** Tasks send one line to this port of the laptop when they have something to tell the judges. */
+export const REPORT_PORT = 7001;
+/** Only encrypted networks and TLS carry this text. */
+export const SECRET_TEXT = 'for-the-shop-only';
+
+/** `page` and `order` go to the shop, `blog` and `knock` to the blog, and `udp` to the clock. */
+export const PROBES = ['page', 'order', 'blog', 'knock', 'udp'] as const;
+export type Probe = (typeof PROBES)[number];
+
+/** Times are those of the laptop's clock, which no fault changes. */
+export interface Request {
+  readonly probe: Probe;
+  readonly startMs: number;
+  readonly endMs: number;
+  /** An order has the id of its row. */
+  readonly id: number;
+  /** Exactly one of these two is set. */
+  readonly answer?: string;
+  readonly error?: string;
+}
+
+export interface TaskReport {
+  readonly atMs: number;
+  readonly line: string;
+}

@@ -1,0 +1,155 @@
+/** Fills the observations: runs the clients, listens on the wire, and asks what a user can ask. */
+import { spawn } from 'node:child_process';
+import { createInterface } from 'node:readline';
+import { setTimeout as delay } from 'node:timers/promises';
+import { builtProgram } from '../../../src/base/io/package-root.js';
+import type { Teardown } from '../../e2e/support/process.js';
+import { hasFailed, type Observations } from './judges.js';
+import { FLOATING, type Host, MANAGERS, PROBES, SECRET_TEXT, SHOP } from './names.js';
+import type { Site } from './site.js';
+
+const STATUS_EVERY_MS = 10_000;
+const WORKS_FOR_MS = 2_500;
+
+export interface Problem {
+  readonly code: string;
+  readonly severity: string;
+  readonly summary: string;
+  readonly remedy: string;
+}
+
+/** The hosts on which each service has running tasks. */
+export type Placement = ReadonlyMap<string, readonly Host[]>;
+
+export class Observers {
+  readonly #site: Site;
+  readonly #seen: Observations;
+  readonly #ending = new AbortController();
+  /** This manager is asked last, because it has a fault. */
+  avoided: Host | undefined;
+
+  constructor(t: Teardown, site: Site, seen: Observations) {
+    this.#site = site;
+    this.#seen = seen;
+    t.teardown(() => this.stop());
+  }
+
+  start(): void {
+    const clients = [process.execPath, builtProgram('test/chaos/programs/life-clients.js'), this.#site.pebble.rootFile];
+    createInterface({ input: this.#spawn(clients) }).on('line', (line) => {
+      const event = JSON.parse(line);
+      ('probe' in event ? this.#seen.requests : this.#seen.reports).push(event);
+    });
+    this.#listenOnWire();
+    void this.#pollStatus().catch((error) => {
+      if (!this.#ending.signal.aborted) throw error;
+    });
+  }
+
+  stop(): void {
+    this.#ending.abort();
+  }
+
+  /** Returns the probes that have not had only answers for the last seconds. */
+  listFailing(): string[] {
+    const recent = this.#seen.requests.filter(({ endMs }) => endMs > Date.now() - WORKS_FOR_MS);
+    return PROBES.filter((probe) => {
+      const own = recent.filter((request) => request.probe === probe);
+      return own.length === 0 || own.some(hasFailed);
+    });
+  }
+
+  async listProblems(): Promise<readonly Problem[] | undefined> {
+    const text = await this.#ask('shoal status --json');
+    return text === undefined ? undefined : JSON.parse(text).problems;
+  }
+
+  async readPlacement(): Promise<Placement | undefined> {
+    const format = '{{.Name}} {{.Node}} {{.CurrentState}}';
+    const text = await this.#ask(`shoal service ps --format '${format}' $(shoal service ls -q)`);
+    if (text === undefined) return undefined;
+    const placement = new Map<string, Host[]>();
+    for (const [, service = '', host] of text.matchAll(/^([\w-]+)\.\S+ (\w) Running/gm))
+      placement.set(service, [...(placement.get(service) ?? []), host as Host]);
+    return placement;
+  }
+
+  /** @returns Whether the database has answered. */
+  async readRows(): Promise<boolean> {
+    const startMs = Date.now();
+    const flags = `-sSf -m 20 --cacert ${this.#site.pebble.rootFile} --resolve ${SHOP}:443:${FLOATING}`;
+    const { code, stdout } = await this.#site.start(`curl ${flags} https://${SHOP}/cgi-bin/rows`)
+      .finished;
+    if (code === 0)
+      this.#seen.readings.push({ startMs, ids: new Set(stdout.split('\n').map(Number)) });
+    return code === 0;
+  }
+
+  async #pollStatus(): Promise<never> {
+    const filter = encodeURIComponent('{"service":["data_backup"]}');
+    const listRuns = `curl -sSf -m 10 --unix-socket /run/shoal/docker.sock 'http://agent/tasks?filters=${filter}'`;
+    for (;;) {
+      await delay(STATUS_EVERY_MS, 0, { signal: this.#ending.signal });
+      const startMs = Date.now();
+      const failures = (await this.listProblems())
+        ?.filter(({ severity }) => severity === 'failure')
+        .map(({ summary }) => summary);
+      if (failures !== undefined)
+        this.#seen.statuses.push({ startMs, endMs: Date.now(), failures });
+      for (const { ID, DueAt } of JSON.parse((await this.#ask(listRuns)) ?? '[]'))
+        if (DueAt !== undefined) this.#seen.dueTimeOfTask.set(ID, DueAt);
+    }
+  }
+
+  /** Runs a script at the console of the first host that answers as a manager. */
+  async #ask(script: string): Promise<string | undefined> {
+    const isAvoided = (host: Host) => Number(host === this.avoided);
+    for (const host of MANAGERS.toSorted((a, b) => isAvoided(a) - isAvoided(b))) {
+      const isManager =
+        'curl -sSf -m 5 -o /dev/null --unix-socket /run/shoal/docker.sock http://agent/swarm';
+      const text = await this.#site.on(host, `${isManager}; ${script}`).catch(() => undefined);
+      if (text !== undefined) return text;
+    }
+    return undefined;
+  }
+
+  #listenOnWire(): void {
+    let tail = '';
+    this.#spawn([
+      'tcpdump',
+      '-i',
+      'any',
+      '-Q',
+      'in',
+      '-Z',
+      'root',
+      '-U',
+      '-w',
+      '-',
+      'not port 22 and not port 5000',
+    ])
+      .setEncoding('latin1')
+      .on('data', (bytes: string) => {
+        const text = tail + bytes;
+        tail = text.slice(1 - SECRET_TEXT.length);
+        this.hasSeenPlainText ||= text.includes('clock');
+        if (text.includes(SECRET_TEXT) && !this.#seen.findings.includes(LEAK))
+          this.#seen.findings.push(LEAK);
+      });
+  }
+
+  /** The clock's answers are not encrypted, so a capture without them has not worked. */
+  hasSeenPlainText = false;
+
+  #spawn(command: readonly string[]) {
+    const [program = '', ...args] = this.#site.atLaptop(command);
+    return spawn('setpriv', ['--pdeathsig=KILL', program, ...args], {
+      // The scheduler shares processors by session.
+      detached: true,
+      signal: this.#ending.signal,
+      stdio: ['ignore', 'pipe', 'ignore'],
+    }).on('error', () => {}).stdout;
+  }
+}
+
+const LEAK = { judge: 'isolation', text: 'text of an encrypted network was on the wire' } as const;

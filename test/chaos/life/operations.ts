@@ -1,0 +1,282 @@
+/**
+ * What the driver does, as commands on the laptop. Each operation begins and ends with the same nodes in the same
+ * roles, so any list of operations can run.
+ */
+import { FLOATING, HOSTS, type Host, MANAGERS, type Probe, SHOP } from './names.js';
+import { DEPLOYER_GRANTS } from './sources.js';
+
+export interface Command {
+  /** This is repeated until it exits with 0. */
+  readonly run: string;
+  /** This must hold after an exit with 0. */
+  readonly done?: string;
+  /** The command refuses to do its work twice, so `done` also ends its repetition. */
+  readonly isOnce?: true;
+  /** The command must fail instead, and is repeated until its output matches this. */
+  readonly fails?: RegExp;
+  /** When the command has succeeded, the shop has only this version. */
+  readonly serves?: string;
+}
+
+export interface Context {
+  /** Commands go to this manager. */
+  readonly via: Host;
+  /** The operation is about this node, which is not `via`. */
+  readonly subject: Host;
+  /** This node has the database, under this name. */
+  readonly home: Host;
+  readonly database: string;
+  /** The shop has this version. */
+  readonly version: string;
+  /** No earlier step has had this number. */
+  readonly serial: number;
+}
+
+export interface Operation {
+  commands(context: Context): readonly Command[];
+  /** The database is not replicated, so these probes fail while the operation stops it. */
+  interrupts?(context: Context): readonly Probe[];
+}
+
+const admin = ({ via }: Pick<Context, 'via'>) => `shoal -H ssh://root@${via}`;
+const docker = ({ via }: Context) => `docker -H ssh://root@ci-${via}`;
+const deployer = ({ via }: Context) => `shoal -H ssh://root@ci-${via}`;
+const isManager = (host: Host) => MANAGERS.some((manager) => manager === host);
+const stopsDatabase = () => ['order'] as const;
+const ifAtHome = ({ subject, home }: Context) => (subject === home ? stopsDatabase() : []);
+
+const deployShop = (shoal: string, version: string) =>
+  `printf ${version} >shop/web/version; ${shoal} stack deploy -c shop/compose.yml --wait shop`;
+const deployAsAdmin = (c: Pick<Context, 'via'>, stack: string) =>
+  `${admin(c)} stack deploy -c ${stack}/compose.yml --resolve-image never --prune --wait ${stack}`;
+const release = (c: Context, version: string): Command => ({
+  run: deployShop(deployer(c), version),
+  serves: version,
+});
+const releaseBad = (kind: string, fails: RegExp): Operation => ({
+  commands: (c) => [
+    { run: deployShop(deployer(c), `${kind}${c.serial}`), fails },
+    release(c, c.version),
+  ],
+});
+
+const hasField = (c: Context, object: string, field: string, value: string | number) =>
+  `[ "$(${admin(c)} ${object} -f '{{.${field}}}')" = ${value} ]`;
+const scale = (c: Context, client: string, service: string, replicas: number): Command => ({
+  run: `${client} service scale ${service}=${replicas} >/dev/null`,
+  done: hasField(c, `service inspect ${service}`, 'Spec.Mode.Replicated.Replicas', replicas),
+});
+const setAvailability = (c: Context, value: string): Command => ({
+  run: `${admin(c)} node update --availability ${value} ${c.subject}`,
+  done: hasField(c, `node inspect ${c.subject}`, 'Spec.Availability', value),
+});
+const waitUntil = (condition: string): Command => ({ run: condition });
+const setRole = (c: Context, host: Host, role: 'manager' | 'worker'): Command[] => [
+  {
+    run: `${admin(c)} node ${role === 'manager' ? 'promote' : 'demote'} ${host}`,
+    done: hasField(c, `node inspect ${host}`, 'Spec.Role', role),
+  },
+  waitUntil(
+    `${admin(c)} node ls --format '{{.Hostname}}:{{.ManagerStatus}}' | grep -Ex '${host}:${role === 'manager' ? '(Reachable|Leader)' : ''}'`,
+  ),
+];
+const drain = (c: Context): Command[] => [
+  setAvailability(c, 'drain'),
+  waitUntil(
+    `tasks=$(${admin(c)} node ps --format '{{.CurrentState}}' ${c.subject}); ! grep Running <<<"$tasks"`,
+  ),
+];
+const replaceNode = (c: Context, erase: string): Command[] => [
+  ...drain(c),
+  ...(isManager(c.subject) ? setRole(c, c.subject, 'worker') : []),
+  { run: `ssh root@${c.subject} '${erase}'` },
+  {
+    run: `${admin(c)} node rm --force ${c.subject}`,
+    isOnce: true,
+    done: `nodes=$(${admin(c)} node ls --format '{{.Hostname}}'); ! grep -x ${c.subject} <<<"$nodes"`,
+  },
+  {
+    run: `${admin(c)} node add --managers 1 root@${c.subject}`,
+    done: hasField(c, `node inspect ${c.subject}`, 'Spec.Availability', 'active'),
+  },
+  ...(isManager(c.subject) ? setRole(c, c.subject, 'manager') : []),
+];
+
+/** The swarm that all runs begin with. Release 0.5 has no roles, so an admin deploys the shop. */
+export function listSetUp(
+  packageFlag: string,
+  swarmFlags: string,
+): [nodes: Command[], stacks: Command[]] {
+  const c = { via: 'a' } as const;
+  const nodes = [
+    `shoal node add ${packageFlag} root@a root@b root@c root@d`,
+    `${admin(c)} node add ${packageFlag} root@e`,
+    `${admin(c)} swarm update ${swarmFlags}`,
+  ];
+  const stacks = [
+    `${admin(c)} network create -d overlay --opt encrypted backend`,
+    deployAsAdmin(c, 'data'),
+    `${admin(c)} stack deploy -c blog/compose.yml --resolve-image never --detach blog`,
+    `${admin(c)} service update --detach --label-add shoal.address=${FLOATING} shoal-http`,
+    deployShop(admin(c), 'v0'),
+    deployAsAdmin(c, 'blog'),
+  ];
+  return [nodes.map((run) => ({ run })), stacks.map((run) => ({ run }))];
+}
+
+export function listRoleSetUp(c: Pick<Context, 'via'>): Command[] {
+  const grants = DEPLOYER_GRANTS.map((grant) => `--grant ${grant}`).join(' ');
+  return [
+    `${admin(c)} access ssh-key --name ci --role deployer --stack shop ${grants} ~/.ssh/ci.pub >ci.line`,
+    `${admin(c)} access ssh-key --name viewer --role viewer ~/.ssh/viewer.pub >viewer.line`,
+    ...HOSTS.map(
+      (host) => `cat ci.line viewer.line | ssh root@${host} 'cat >>.ssh/authorized_keys'`,
+    ),
+  ].map((run) => ({ run }));
+}
+
+export const OPERATIONS = {
+  /** Only a run's first step can be this one: the swarm is then set up with the last release. */
+  upgrade: {
+    commands: (c) => [
+      {
+        run: `${admin(c)} node upgrade`,
+        done: `[ "$(${admin(c)} node ls --format '{{.EngineVersion}}' | sort -u | wc -l)" = 1 ]`,
+      },
+      ...listRoleSetUp(c),
+    ],
+  },
+  deploy: { commands: (c) => [release(c, `v${c.serial}`)] },
+  'deploy-unchanged': {
+    commands: (c) => [
+      release(c, c.version),
+      { run: deployAsAdmin(c, 'data') },
+      { run: deployAsAdmin(c, 'blog') },
+    ],
+  },
+  'deploy-crashing': releaseBad('crash', /exit \(2\)/),
+  'deploy-deaf': releaseBad('deaf', /not ready after/),
+  'roll-back': {
+    commands: (c) => [
+      release(c, c.version),
+      {
+        run: `${deployer(c)} stack history shop | grep -o '^[0-9]\\+' | tail -1 >release`,
+      },
+      release(c, `v${c.serial}`),
+      { run: `${deployer(c)} stack rollback --to $(cat release) --wait shop`, serves: c.version },
+    ],
+  },
+  rename: {
+    commands: (c) => {
+      const name = `db${c.serial}`;
+      return [
+        { run: `sed -i 's/^  db[0-9]*:$/  ${name}:/' data/compose.yml` },
+        {
+          run: deployAsAdmin(c, 'data'),
+          done: `[ "$(${admin(c)} service ls -f name=data_db --format '{{.Name}}')" = data_${name} ]`,
+        },
+      ];
+    },
+    interrupts: stopsDatabase,
+  },
+  scale: {
+    commands: (c) => [6, 2, 3].map((replicas) => scale(c, docker(c), 'shop_web', replicas)),
+  },
+  restart: {
+    commands: (c) =>
+      ['shop_clock', 'shoal-http'].map((service) => ({
+        run: `${admin(c)} service update --force --quiet ${service}`,
+      })),
+  },
+  'move-data': {
+    commands: (c) => {
+      const target = c.subject === c.home ? c.via : c.subject;
+      return [
+        scale(c, admin(c), c.database, 0),
+        {
+          run: `${admin(c)} volume move --replace ${c.database}.1 ${target}`,
+          done: `${admin(c)} volume ls | grep -E '^data_rows +${target} .*${c.database}\\.1'`,
+        },
+        scale(c, admin(c), c.database, 1),
+      ];
+    },
+    interrupts: stopsDatabase,
+  },
+  prune: {
+    commands: (c) =>
+      [c.subject, c.home].map((host) => ({
+        run: `ssh root@${host} 'docker system prune --all --force'`,
+      })),
+  },
+  drain: { commands: (c) => [...drain(c), setAvailability(c, 'active')], interrupts: ifAtHome },
+  'change-roles': {
+    commands: (c) =>
+      isManager(c.subject)
+        ? [...setRole(c, c.subject, 'worker'), ...setRole(c, c.subject, 'manager')]
+        : [...setRole(c, 'd', 'manager'), ...setRole(c, 'd', 'worker')],
+  },
+  /** The removal also replaces the network keys. */
+  'remove-and-add': {
+    commands: (c) =>
+      replaceNode(
+        c,
+        'out=$(shoal swarm leave --force 2>&1) || echo "$out" | grep "not part of a swarm"',
+      ),
+    interrupts: ifAtHome,
+  },
+  reinstall: {
+    commands: (c) =>
+      replaceNode(
+        c,
+        '[ ! -e /usr/local/bin/shoal ] || shoal uninstall && rm -rf /usr/local/bin/shoal /opt/shoal-releases /var/lib/shoal',
+      ),
+    interrupts: ifAtHome,
+  },
+  'rotate-ca': {
+    commands: (c) => [
+      { run: `${admin(c)} swarm ca >ca.pem` },
+      {
+        run: `${admin(c)} swarm ca --rotate`,
+        done: `${admin(c)} swarm ca >new.pem; ! cmp -s ca.pem new.pem`,
+      },
+    ],
+  },
+  'rotate-keys': {
+    commands: (c) => [
+      { run: `${admin(c)} swarm join-token -q worker >token` },
+      {
+        run: `${admin(c)} swarm join-token -q --rotate worker`,
+        done: `${admin(c)} swarm join-token -q worker >new-token; ! cmp -s token new-token`,
+      },
+      { run: `${admin(c)} https rotate` },
+      waitUntil(`${admin(c)} https routes | grep '${SHOP}.* served'`),
+    ],
+  },
+  restore: {
+    commands: (c) => {
+      const others = MANAGERS.filter((host) => host !== c.via);
+      const forOthers = (verb: string) =>
+        others.map((host) => ({ run: `ssh root@${host} systemctl ${verb} shoal` }));
+      return [
+        { run: `${admin(c)} snapshot save --force swarm.snapshot` },
+        scale(c, admin(c), 'blog_web', 3),
+        ...forOthers('stop'),
+        { run: `${admin(c)} snapshot restore --force swarm.snapshot` },
+        ...forOthers('start'),
+        waitUntil(hasField(c, 'service inspect blog_web', 'Spec.Mode.Replicated.Replicas', 2)),
+        ...others.flatMap((host) => setRole(c, host, 'manager')),
+      ];
+    },
+  },
+} satisfies Record<string, Operation>;
+
+export type OperationName = keyof typeof OPERATIONS;
+export const OPERATION_NAMES = Object.keys(OPERATIONS) as OperationName[];
+export const findOperation = (name: OperationName): Operation => OPERATIONS[name];
+
+/** Each of these must fail, whatever else happens. */
+export const listForbidden = ({ via, database }: Context): string[] => [
+  `shoal -H ssh://root@viewer-${via} swarm join-token -q manager | grep -v hidden`,
+  `docker -H ssh://root@viewer-${via} service update --detach --label-add by=viewer shop_web`,
+  `docker -H ssh://root@ci-${via} service update --detach --label-add by=ci ${database}`,
+];

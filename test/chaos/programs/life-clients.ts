@@ -1,0 +1,77 @@
+/** The clients of `life`. Prints one JSON line for each request and for each report of a task, until it is ended. */
+import { createSocket } from 'node:dgram';
+import { readFileSync } from 'node:fs';
+import { get } from 'node:https';
+import { createServer } from 'node:net';
+import { createInterface } from 'node:readline';
+import { createSecureContext } from 'node:tls';
+import {
+  BLOG,
+  FLOATING,
+  LAPTOP,
+  PROBES,
+  type Probe,
+  REPORT_PORT,
+  SHOP,
+  UDP_PORT,
+} from '../life/names.js';
+
+const TIMEOUT_MS = 8_000;
+const secureContext = createSecureContext({ ca: readFileSync(process.argv[2] ?? '') });
+const print = (value: object) => process.stdout.write(`${JSON.stringify(value)}\n`);
+
+function fetchText(servername: string, path: string): Promise<string> {
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  const options = { host: FLOATING, servername, path, headers: { host: servername } };
+  const tls = { agent: false, secureContext, signal };
+  return new Promise((resolve, reject) => {
+    get({ ...options, ...tls }, async (response) => {
+      const body = await response.toArray().then((parts) => parts.join('').trim(), reject);
+      if (response.statusCode === 200) resolve(body ?? '');
+      else reject(new Error(`status ${response.statusCode} ${body?.slice(0, 160)}`));
+    }).on('error', reject);
+  });
+}
+
+/** Each question is a new flow, and is not repeated. */
+function askByUdp(): Promise<string> {
+  const socket = createSocket({ type: 'udp4', signal: AbortSignal.timeout(TIMEOUT_MS) });
+  return new Promise<string>((resolve, reject) => {
+    const end = (settle: () => void) => socket.close(settle).off('close', timeOut);
+    const timeOut = () => reject(new Error('no answer'));
+    socket.on('close', timeOut);
+    socket.once('error', (error) => end(() => reject(error)));
+    socket.once('message', (bytes) => end(() => resolve(bytes.toString().trim())));
+    socket.connect(UDP_PORT, FLOATING, () => socket.send('?'));
+  });
+}
+
+const CLIENTS: Record<Probe, readonly [everyMs: number, ask: (id: number) => Promise<string>]> = {
+  page: [250, () => fetchText(SHOP, '/')],
+  order: [1_000, (id) => fetchText(SHOP, `/cgi-bin/order?${id}`)],
+  blog: [500, () => fetchText(BLOG, '/')],
+  knock: [2_000, () => fetchText(BLOG, '/cgi-bin/knock')],
+  udp: [250, askByUdp],
+};
+
+let lastId = 0;
+for (const probe of PROBES) {
+  const [everyMs, ask] = CLIENTS[probe];
+  setInterval(async () => {
+    const [id, startMs] = [++lastId, Date.now()];
+    const outcome = await ask(id).then(
+      (answer) => ({ answer }),
+      ({ message }: Error) => ({ error: message }),
+    );
+    print({ probe, id, startMs, endMs: Date.now(), ...outcome });
+  }, everyMs);
+}
+
+createServer((socket) => {
+  createInterface({ input: socket })
+    .on('error', () => {})
+    .once('line', (line) => {
+      print({ atMs: Date.now(), line });
+      socket.end();
+    });
+}).listen(REPORT_PORT, LAPTOP);
