@@ -25,6 +25,7 @@ const RELEASE_PACKAGES =
 const TOOLS = {
   actionlint: { conda: ['actionlint'] },
   caddy: { conda: ['caddy'] },
+  mdbook: { conda: ['mdbook'] },
   traefik: { conda: ['traefik'] },
   'podman-5': { conda: ['podman=5'] },
   'docker-cli-29': { conda: ['docker-cli=29', 'docker-compose=5', 'docker-buildx'] },

@@ -1,9 +1,8 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { realpathSync } from 'node:fs';
 import { makeMemoryFolder } from '../../src/base/io/memory-folder.js';
 import { PROXY_FILES } from '../../src/features/https/node/proxy-files.js';
+import { importProgramImage } from './program-image.js';
 
 /** An engine asks no registry for this name, because port 1 of its loopback is closed. */
 export const CADDY_IMAGE = 'localhost:1/shoal-test/caddy:2';
@@ -40,34 +39,19 @@ export function importCaddyImage(
   engineSockets: readonly string[],
   { image = CADDY_IMAGE, program = findCaddies()[0]?.path ?? '' } = {},
 ): void {
-  const folder = mkdtempSync(join(tmpdir(), 'shoal-caddy-'));
-  try {
-    const root = join(folder, 'root');
-    const copy = (from: string, to: string) => {
-      mkdirSync(dirname(join(root, to)), { recursive: true });
-      cpSync(realpathSync(from), join(root, to));
-    };
-    copy(program, '/usr/bin/caddy');
-    // The official program is static. Others need the loader, which ldd omits for a program without libraries.
-    const libraries = spawnSync('ldd', [program, '/bin/true'], { encoding: 'utf8' }).stdout;
-    for (const [, path = ''] of libraries.matchAll(/(\/\S+) \(0x/g)) copy(path, path);
-    for (const path of ['config/caddy', 'data/caddy', 'etc/caddy', 'srv', 'tmp'])
-      mkdirSync(join(root, path), { recursive: true });
-    writeFileSync(join(root, 'etc/caddy/Caddyfile'), ':80 {\n\trespond "Caddy works!"\n}\n');
-    const tar = join(folder, 'root.tar');
-    execFileSync('tar', ['-C', root, '-cf', tar, '.']);
-    const changes = [
+  importProgramImage(engineSockets, {
+    image,
+    program,
+    path: '/usr/bin/caddy',
+    folders: ['config/caddy', 'data/caddy', 'etc/caddy', 'srv', 'tmp'],
+    files: { 'etc/caddy/Caddyfile': ':80 {\n\trespond "Caddy works!"\n}\n' },
+    changes: [
       'CMD ["caddy","run","--config","/etc/caddy/Caddyfile","--adapter","caddyfile"]',
       // podman takes one variable or port for each change.
       'ENV XDG_CONFIG_HOME=/config',
       'ENV XDG_DATA_HOME=/data',
-      'ENV PATH=/usr/sbin:/usr/bin:/sbin:/bin',
       'WORKDIR /srv',
       ...['80', '443', '443/udp', '2019'].map((port) => `EXPOSE ${port}`),
-    ].flatMap((change) => ['-c', change]);
-    for (const socket of engineSockets)
-      execFileSync('docker', ['-H', `unix://${socket}`, 'import', ...changes, tar, image]);
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+    ],
+  });
 }
