@@ -27,6 +27,7 @@ interface Platform {
 /** The guests run Debian 12's kernels with the host's programs. */
 const X64: Platform = {
   files: [
+    'test/dataplane/io/nft.test.ts',
     'test/dataplane/kernel/conformance.test.ts',
     'test/dataplane/kernel/policy.test.ts',
     'test/dataplane/services/kernel/flows.test.ts',

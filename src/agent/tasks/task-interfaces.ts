@@ -167,6 +167,10 @@ export class TaskInterfaces implements TaskNetworks {
   #isMoreComing(): boolean {
     const tasks = [...this.#wired.values()].filter(({ isDraining }) => !isDraining);
     const waiting = new Set(tasks.flatMap((one) => (one.stage === 'ready' ? one.serviceId : [])));
+    const isServed = (id: string) =>
+      tasks.some(({ stage, serviceId }) => stage === 'announced' && serviceId === id);
+    // A service may have no other task, and then its clients would wait too.
+    if (![...waiting].every(isServed)) return false;
     const sinceMs = performance.now() - SIBLING_MS_MAX;
     return tasks.some(
       ({ stage, serviceId, attachedMs }) =>

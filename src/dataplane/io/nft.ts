@@ -63,7 +63,7 @@ function compile(table: NftTable, script: string): Promise<NetlinkRequest[] | un
   const compiled = withNewNetns(async (netns) => {
     await runNft(script, netns);
     return dumpNftTable(netns, table);
-  }).catch(() => void templates.delete(script));
+  }).catch(() => undefined);
   templates.set(script, compiled);
   return compiled;
 }

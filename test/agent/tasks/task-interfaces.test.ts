@@ -91,21 +91,20 @@ t.test("waits for the proxy's connections, at most for the drain time", async (t
   await t.resolves(lasting.made.drain(lasting.id));
 });
 
-for (const [serviceId, isAwaited] of [
-  [taskObject({}).serviceId, true],
-  ['other', false],
+for (const [name, serviceId, isServed, isAwaited] of [
+  ['waits for its sibling', taskObject({}).serviceId, true, true],
+  ['passes another service', 'other', true, false],
+  ['that is the first of its service does not wait', taskObject({}).serviceId, false, false],
 ] as const)
-  t.test(
-    `a ready task ${isAwaited ? 'waits for its sibling' : 'passes another service'}`,
-    async (t) => {
-      t.capture(performance, 'now', () => 10_000);
-      const { made, calls, id } = await wired();
-      const next = taskObject({ id: 'next' as never, serviceId: serviceId as never });
-      await made.wire(next, '/proc/2/ns/net', 'starting');
-      const announced = made.announce(id);
-      await delay(60);
-      t.equal(calls.includes('a1 ready'), !isAwaited);
-      await Promise.all([announced, made.announce(next.id)]);
-      t.ok(calls.includes('a1 ready'));
-    },
-  );
+  t.test(`a ready task ${name}`, async (t) => {
+    t.capture(performance, 'now', () => 10_000);
+    const { made, calls, id } = await wired();
+    if (isServed) await made.wire(taskObject({ id: 'old' as never }), '/proc/3/ns/net', 'ready');
+    const next = taskObject({ id: 'next' as never, serviceId: serviceId as never });
+    await made.wire(next, '/proc/2/ns/net', 'starting');
+    const announced = made.announce(id);
+    await delay(60);
+    t.equal(calls.includes('a1 ready'), !isAwaited);
+    await Promise.all([announced, made.announce(next.id)]);
+    t.ok(calls.includes('a1 ready'));
+  });

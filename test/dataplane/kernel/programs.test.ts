@@ -165,7 +165,7 @@ t.test('the maps follow the memory, and a large host has them whole', async (t) 
     const { type, entriesMax } = sizeMap(name, KERNEL_FLOWS.min, 8);
     if (type === 'hash' || type === 'lru') t.ok(entriesMax <= KERNEL_FLOWS.min, `small ${name}`);
   }
-  t.equal(sizeMap('new_flows', KERNEL_FLOWS.min, 9).entriesMax, 2 * CONSTANTS.HALF_OPEN_MAX);
+  t.equal(sizeMap('new_flows', KERNEL_FLOWS.min, 9).entriesMax, 4 * CONSTANTS.HALF_OPEN_MAX);
 });
 
 t.test('every drop has one of the reasons of userspace, and every reason is used', async (t) => {

@@ -226,7 +226,9 @@ export function sizeMap(name: MapName, flowsMax: number, cpus: number): MapShape
   if (full.type !== 'hash' && full.type !== 'lru') return full;
   if (full.entriesMax === KERNEL_FLOWS.usual) return { ...full, entriesMax: flowsMax };
   const share = Math.ceil((full.entriesMax * flowsMax) / FULL_SIZE_FLOWS);
-  const entries = Math.min(full.entriesMax, Math.max(SHRUNK_ENTRIES_MIN, share));
+  // Unanswered SYNs from outside must leave room for other flows that open.
+  const least = name.startsWith('new_') ? 2 * SHRUNK_ENTRIES_MIN : SHRUNK_ENTRIES_MIN;
+  const entries = Math.min(full.entriesMax, Math.max(least, share));
   // Each CPU keeps free entries of an LRU map to itself.
   const times = full.type === 'lru' ? Math.ceil(cpus / CPUS_PER_LRU) : 1;
   return { ...full, entriesMax: entries * times };

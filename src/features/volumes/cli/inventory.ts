@@ -82,7 +82,7 @@ export function chooseVolumeNode(
   const hostnames = [...new Set([...holders, ...lost].map(({ hostname }) => hostname))];
   if (holders.length > 1 || lost.length > 0)
     throw usage(
-      `volume ${name} is on ${hostnames.sort(compareNames).join(', ')}${lost.length > 0 ? ', and not all of that is in the swarm' : ''}: give --node`,
+      `volume ${name} is on ${hostnames.sort(compareNames).join(', ')}${lost.length > 0 ? ', which includes a node that was removed' : ''}: give --node`,
     );
   return holders[0] && requireAnswer(holders[0]);
 }

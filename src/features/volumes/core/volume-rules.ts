@@ -141,8 +141,8 @@ function advise(replica: string, wait: DataWaitCode | undefined): string {
   if (wait === 'dataSpread')
     return `bring the volumes to one node with 'shoal volume move ${replica} NODE', or choose one with ${pin}`;
   if (wait === 'dataNodeRemoved' || wait === 'dataNodeLeft')
-    return `if a node has the data, or gets it from 'shoal volume import VOLUME FILE', run ${pin}; ${release}`;
-  return `start or reconnect that node; if it is lost for good, 'shoal volume import VOLUME FILE' of a backup and ${pin} bring the data back, and ${release}`;
+    return `if a node has the data, or gets it from 'shoal volume import --node NODE VOLUME FILE', run ${pin}; ${release}`;
+  return `start or reconnect that node; if it is lost for good, 'shoal volume import --node NODE VOLUME FILE' of a backup and ${pin} bring the data back, and ${release}`;
 }
 
 export const unpinnedVolumes = serviceRule(({ name, tasks, volumesAtRisk }, { isPublic }) => {

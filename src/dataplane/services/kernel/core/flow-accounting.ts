@@ -72,6 +72,7 @@ interface Entry {
 export class FlowAccounting {
   readonly #tables: ServiceTables;
   readonly #originMs: number;
+  readonly #openingMax: number;
   /** The key is the flow's id. */
   readonly #entries = new Map<number, Entry>();
   /**
@@ -97,7 +98,8 @@ export class FlowAccounting {
   #round = 0;
 
   /** @param originMs The programs' clock when that of the balancers was 0. */
-  constructor(tables: ServiceTables, originMs: number) {
+  constructor(tables: ServiceTables, originMs: number, openingMax = NEW_FLOWS_MAX) {
+    this.#openingMax = openingMax;
     this.#tables = tables;
     this.#originMs = originMs;
   }
@@ -180,7 +182,7 @@ export class FlowAccounting {
     }
     // More flows are opening than the LRU map holds, so it has evicted the oldest without an event.
     for (const entry of this.#opening) {
-      if (this.#opening.size <= NEW_FLOWS_MAX) break;
+      if (this.#opening.size <= this.#openingMax) break;
       this.#end(entry, 'closed', 0, 0);
     }
     for (const service of this.#touched) this.#tables.refresh(service, nowMs);

@@ -72,7 +72,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     this.#parts = {
       tables,
       store: new FlowStore(maps),
-      accounting: new FlowAccounting(tables, originMs),
+      accounting: new FlowAccounting(tables, originMs, mapInfo(maps.new_flows.fd).entriesMax),
       sender: new FlowSender((frame) => this.#tap.write(frame)),
     };
     this.#sweep = new FlowSweep(this.#parts, programs.flowsMax);

@@ -236,7 +236,7 @@ async function openClient(
     );
   if (wanted !== undefined)
     throw invalidRequest(
-      `${wanted.name} has no endpoint on this node in a network of ${service.name}: choose its node with --from`,
+      `${wanted.name} has no endpoint on this node in a network of ${service.name}: choose its node with --from; 'shoal service ps ${wanted.name}' shows it`,
     );
   const network = networks.find(({ spec }) => spec.attachable);
   if (network !== undefined) return temporaryClient(swarm, network);
