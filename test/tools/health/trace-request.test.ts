@@ -24,7 +24,7 @@ t.test('another node is advised only for a client on a network of the service', 
   for (const [request, message] of [
     [{ as: 'cli' }, /^cli and api share no network/],
     [{ as: 'worker', network: 'admin' }, /^service worker is not on network admin/],
-    [{ as: 'worker' }, /choose its node with --from$/],
+    [{ as: 'worker' }, /choose its node with --from; .shoal service ps worker. shows it$/],
   ] as const)
     await t.rejects(sendTraceRequest(swarm as never, { service: 'api', ...request } as never), {
       message,
