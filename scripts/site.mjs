@@ -1,6 +1,14 @@
 // `npm run site [-- FOLDER]`: builds the manual as a static site, with mdBook. docs/README.md gives the navigation.
 import { spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { root, setup } from './setup.mjs';
@@ -71,9 +79,15 @@ function copySources(target) {
   const pages = readdirSync(join(root, 'docs'), { encoding: 'utf8', recursive: true })
     .filter((name) => name.endsWith('.md'))
     .map((name) => join('docs', name));
-  for (const page of ['README.md', 'ARCHITECTURE.md', 'CHANGELOG.md', 'bench/README.md', ...pages]) {
+  for (const page of [
+    'README.md',
+    'ARCHITECTURE.md',
+    'CHANGELOG.md',
+    'bench/README.md',
+    ...pages,
+  ]) {
     const text = read(page);
-    const prose = text.replace(/^```[^]*?^```/gm, '').replace(/`[^`\n]*`/g, 'code');
+    const prose = text.replace(/^```.*?^```/gms, '').replace(/`[^`\n]*`/g, 'code');
     for (const { path } of listLinks(dirname(page), prose))
       if (!path.endsWith('.md')) cpSync(join(root, path), join(target, path), { recursive: true });
     mkdirSync(dirname(join(target, page)), { recursive: true });
@@ -87,8 +101,16 @@ const output = resolve(process.argv[2] ?? join(root, 'build/site'));
 const book = mkdtempSync(join(tmpdir(), 'shoal-site-'));
 try {
   copySources(join(book, 'src'));
-  cpSync(join(root, 'node_modules/@mermaid-js/tiny/dist/mermaid.tiny.js'), join(book, 'src/mermaid.js'));
-  const files = { 'book.toml': BOOK, 'site.css': STYLE, 'diagrams.js': DIAGRAMS, 'src/SUMMARY.md': formatSummary() };
+  cpSync(
+    join(root, 'node_modules/@mermaid-js/tiny/dist/mermaid.tiny.js'),
+    join(book, 'src/mermaid.js'),
+  );
+  const files = {
+    'book.toml': BOOK,
+    'site.css': STYLE,
+    'diagrams.js': DIAGRAMS,
+    'src/SUMMARY.md': formatSummary(),
+  };
   for (const [name, text] of Object.entries(files)) writeFileSync(join(book, name), text);
   const installed = toolFolder('mdbook');
   const program = installed === undefined ? 'mdbook' : join(installed, 'bin/mdbook');

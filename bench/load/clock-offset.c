@@ -12,19 +12,19 @@
 #include <time.h>
 #include <unistd.h>
 
-static const char *offset_text = "0";
-static int (*read_clock)(clockid_t, struct timespec *);
+static const char* offset_text = "0";
+static int (*read_clock)(clockid_t, struct timespec*);
 
 __attribute__((constructor)) static void map_offset(void) {
   read_clock = dlsym(RTLD_NEXT, "clock_gettime");
   int fd = open("/etc/clock-offset", O_RDONLY | O_CLOEXEC);
   if (fd < 0) return;
-  void *text = mmap(NULL, 16, PROT_READ, MAP_SHARED, fd, 0);
+  void* text = mmap(NULL, 16, PROT_READ, MAP_SHARED, fd, 0);
   if (text != MAP_FAILED) offset_text = text;
   close(fd);
 }
 
-int clock_gettime(clockid_t clock, struct timespec *now) {
+int clock_gettime(clockid_t clock, struct timespec* now) {
   if (read_clock == NULL) map_offset();
   int result = read_clock(clock, now);
   if (result == 0 && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE))
@@ -32,7 +32,7 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
   return result;
 }
 
-int gettimeofday(struct timeval *restrict now, void *restrict zone) {
+int gettimeofday(struct timeval* restrict now, void* restrict zone) {
   (void)zone;
   struct timespec exact;
   clock_gettime(CLOCK_REALTIME, &exact);
@@ -40,7 +40,7 @@ int gettimeofday(struct timeval *restrict now, void *restrict zone) {
   return 0;
 }
 
-time_t time(time_t *copy) {
+time_t time(time_t* copy) {
   struct timespec exact;
   clock_gettime(CLOCK_REALTIME, &exact);
   if (copy != NULL) *copy = exact.tv_sec;

@@ -9,7 +9,9 @@ export function nearestWord(word: string, known: readonly string[]): string | un
   const wanted = normalize(word);
   const [nearest] = known
     .map((candidate) => ({ candidate, edits: editDistance(wanted, normalize(candidate)) }))
-    .sort((a, b) => a.edits - b.edits || +isSlipOf(word, b.candidate) - +isSlipOf(word, a.candidate));
+    .sort(
+      (a, b) => a.edits - b.edits || +isSlipOf(word, b.candidate) - +isSlipOf(word, a.candidate),
+    );
   return nearest && nearest.edits <= Math.ceil(wanted.length / 3) ? nearest.candidate : undefined;
 }
 

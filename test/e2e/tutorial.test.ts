@@ -43,7 +43,9 @@ const skip = cannotRunNewcomer || skipUnless('redis-server');
 
 t.test('the tutorial works as it is written', { skip, timeout: 900_000 }, async (t) => {
   const site = await SshHosts.boot(t);
-  const hosts = await Promise.all(['a', 'b', 'c'].map((name) => site.add(name, { hasEngine: true })));
+  const hosts = await Promise.all(
+    ['a', 'b', 'c'].map((name) => site.add(name, { hasEngine: true })),
+  );
 
   // The hosts have no internet, so these stand in for Docker Hub, Let's Encrypt and the public DNS.
   (await raiseBuilder(t, site)).docker('tag', TEST_IMAGE, 'busybox');

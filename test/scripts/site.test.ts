@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { chromium } from 'playwright-core';
 import t from 'tap';
-import { toolFolder } from '../../scripts/tool-paths.mjs';
+import { toolFolder } from '../../scripts/tool-paths.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { scratch, skipUnless } from '../e2e/support/lab.js';
 import { must } from '../e2e/support/process.js';
@@ -12,15 +12,24 @@ const skip = (toolFolder('mdbook') === undefined && skipUnless('mdbook')) || ski
 
 t.test('the manual is a site', { skip, timeout: 300_000 }, async (t) => {
   const site = scratch(t);
-  await must([process.execPath, join(packageRoot(), 'scripts/site.mjs'), site], { timeoutMs: 120_000 });
+  await must([process.execPath, join(packageRoot(), 'scripts/site.mjs'), site], {
+    timeoutMs: 120_000,
+  });
   const list = (folder: string, ending: string) =>
-    readdirSync(folder, { encoding: 'utf8', recursive: true }).filter((name) => name.endsWith(ending));
+    readdirSync(folder, { encoding: 'utf8', recursive: true }).filter((name) =>
+      name.endsWith(ending),
+    );
   const read = (name: string) => readFileSync(join(site, name), 'utf8');
 
   const pages = list(join(packageRoot(), 'docs'), '.md').map((name) =>
     join('docs', name.replace('README.md', 'index.md').replace(/md$/, 'html')),
   );
-  t.strictSame(list(site, '.html').filter((name) => name.startsWith('docs/')).sort(), pages.sort());
+  t.strictSame(
+    list(site, '.html')
+      .filter((name) => name.startsWith('docs/'))
+      .sort(),
+    pages.sort(),
+  );
   const broken = [...pages, 'index.html', 'ARCHITECTURE.html', 'CHANGELOG.html'].flatMap((page) =>
     Array.from(read(page).matchAll(/ (?:href|src)="([^":#]*)(?:#([^"]+))?"/g))
       .filter(([, file, anchor]) => {

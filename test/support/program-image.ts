@@ -34,7 +34,10 @@ export function importProgramImage(
     for (const [name, text] of Object.entries(files)) writeFileSync(join(root, name), text);
     const tar = join(folder, 'root.tar');
     execFileSync('tar', ['-C', root, '-cf', tar, '.']);
-    const flags = ['ENV PATH=/usr/sbin:/usr/bin:/sbin:/bin', ...changes].flatMap((one) => ['-c', one]);
+    const flags = ['ENV PATH=/usr/sbin:/usr/bin:/sbin:/bin', ...changes].flatMap((one) => [
+      '-c',
+      one,
+    ]);
     for (const socket of engineSockets)
       execFileSync('docker', ['-H', `unix://${socket}`, 'import', ...flags, tar, image]);
   } finally {

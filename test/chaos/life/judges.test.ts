@@ -7,7 +7,12 @@ const NEVER = Number.POSITIVE_INFINITY;
 
 function ask(seen: Observations, probe: Probe, second: number, answer?: string) {
   const times = { startMs: second * 1000, endMs: second * 1000 + 10 };
-  seen.requests.push({ probe, id: second, ...times, ...(answer ? { answer } : { error: 'reset' }) });
+  seen.requests.push({
+    probe,
+    id: second,
+    ...times,
+    ...(answer ? { answer } : { error: 'reset' }),
+  });
 }
 const listJudges = (seen: Observations) => judgeAll(seen).map(({ judge }) => judge);
 
@@ -79,6 +84,11 @@ t.test('truth: status agrees with a minute of failures, and with five of answers
 });
 
 t.test('the judges and the clients import nothing of the product', async (t) => {
-  for (const name of ['life/judges.ts', 'life/names.ts', 'life/leftovers.ts', 'programs/life-clients.ts'])
+  for (const name of [
+    'life/judges.ts',
+    'life/names.ts',
+    'life/leftovers.ts',
+    'programs/life-clients.ts',
+  ])
     t.notMatch(readFileSync(`test/chaos/${name}`, 'utf8'), /from '[./]*\/src\//, name);
 });

@@ -35,7 +35,11 @@ export class Observers {
   }
 
   start(): void {
-    const clients = [process.execPath, builtProgram('test/chaos/programs/life-clients.js'), this.#site.pebble.rootFile];
+    const clients = [
+      process.execPath,
+      builtProgram('test/chaos/programs/life-clients.js'),
+      this.#site.pebble.rootFile,
+    ];
     createInterface({ input: this.#spawn(clients) }).on('line', (line) => {
       const event = JSON.parse(line);
       ('probe' in event ? this.#seen.requests : this.#seen.reports).push(event);

@@ -1,25 +1,37 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { findFault } from './faults.js';
-import { ALL_PAIRS, chooseStep, formatStep, listPairs, parseStep, type Step, shrinkSteps } from './plan.js';
+import {
+  ALL_PAIRS,
+  chooseStep,
+  formatStep,
+  listPairs,
+  parseStep,
+  type Step,
+  shrinkSteps,
+} from './plan.js';
 
-t.test('twenty seeds of thirteen steps cover all pairs, and each step can be read back', async (t) => {
-  const covered = new Set<string>();
-  const steps: Step[] = [];
-  for (let seed = 1; seed <= 20; seed++) {
-    const prng = new Prng(seed);
-    for (let index = 0; index < 13; index++) {
-      const step = chooseStep(prng, covered, index === 0);
-      if (index > 0 && step.operation === 'upgrade') t.fail('an upgrade is not the first step');
-      for (const pair of listPairs(step)) covered.add(pair);
-      steps.push(step);
+t.test(
+  'twenty seeds of thirteen steps cover all pairs, and each step can be read back',
+  async (t) => {
+    const covered = new Set<string>();
+    const steps: Step[] = [];
+    for (let seed = 1; seed <= 20; seed++) {
+      const prng = new Prng(seed);
+      for (let index = 0; index < 13; index++) {
+        const step = chooseStep(prng, covered, index === 0);
+        if (index > 0 && step.operation === 'upgrade') t.fail('an upgrade is not the first step');
+        for (const pair of listPairs(step)) covered.add(pair);
+        steps.push(step);
+      }
     }
-  }
-  t.strictSame([...covered].sort(), ALL_PAIRS.toSorted());
-  t.strictSame(steps.map(formatStep).map(parseStep), steps);
-  const hitsOneHost = ({ faults }: Step) => faults.filter((name) => !findFault(name).isOutside).length <= 1;
-  t.ok(steps.every(hitsOneHost));
-});
+    t.strictSame([...covered].sort(), ALL_PAIRS.toSorted());
+    t.strictSame(steps.map(formatStep).map(parseStep), steps);
+    const hitsOneHost = ({ faults }: Step) =>
+      faults.filter((name) => !findFault(name).isOutside).length <= 1;
+    t.ok(steps.every(hitsOneHost));
+  },
+);
 
 t.test('a step with a slip is refused with the choices', async (t) => {
   t.throws(() => parseStep('deplyo'), /'deplyo' instead of one of upgrade, deploy,/);
@@ -28,9 +40,10 @@ t.test('a step with a slip is refused with the choices', async (t) => {
 });
 
 t.test('shrinking keeps only the steps and faults that the failure needs', async (t) => {
-  const steps = 'deploy rename+cut-link+lose-issuer scale prune drain restart restore+kill-agent,interrupt=2'
-    .split(' ')
-    .map(parseStep);
+  const steps =
+    'deploy rename+cut-link+lose-issuer scale prune drain restart restore+kill-agent,interrupt=2'
+      .split(' ')
+      .map(parseStep);
   const fails = async (some: readonly Step[]) =>
     some.some(({ operation, faults }) => operation === 'rename' && faults.includes('cut-link'));
   const shortest = await shrinkSteps(steps, fails, () => true);

@@ -5,7 +5,14 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import { scratch } from '../../e2e/support/lab.js';
-import { launch, must, type Running, start, type Teardown, until } from '../../e2e/support/process.js';
+import {
+  launch,
+  must,
+  type Running,
+  start,
+  type Teardown,
+  until,
+} from '../../e2e/support/process.js';
 import { type SshHost, SshHosts } from '../../e2e/support/ssh-hosts.js';
 import { importCaddyImage } from '../../support/caddy.js';
 import { Dockerd } from '../../support/dockerd.js';
@@ -146,7 +153,9 @@ export class Site {
     await must(['docker', '-H', `unix://${socket}`, 'import', baseTar, BASE_IMAGE]);
     // The engine reads resolv.conf again only after some seconds.
     await until('the registry has the images', 60_000, () =>
-      this.on('a', `docker push -q ${BASE_IMAGE}; docker push -q ${PROXY_IMAGE}`).catch(() => false),
+      this.on('a', `docker push -q ${BASE_IMAGE}; docker push -q ${PROXY_IMAGE}`).catch(
+        () => false,
+      ),
     );
   }
 
