@@ -7,9 +7,10 @@ import {
   readOptions,
   refuse,
 } from '../../bench/support/command-line.js';
-import { requireRoot, requireTools } from '../../bench/support/tools.js';
+import { requireRoot } from '../../bench/support/tools.js';
 import { Prng } from '../../src/base/prng.js';
-import { cannotRunSshHosts } from '../e2e/support/ssh-hosts.js';
+import { skipUnless } from '../e2e/support/lab.js';
+import { cannotRunNewcomer } from '../e2e/support/newcomer.js';
 import { FAULT_NAMES } from './life/faults.js';
 import { OPERATION_NAMES } from './life/operations.js';
 import {
@@ -111,8 +112,8 @@ async function shrink(failed: RunResult, options: RunOptions, limitMs: number): 
 export async function life(args: string[]): Promise<void> {
   const flags = readFlags(args);
   requireRoot();
-  requireTools(['caddy', 'cc', 'docker-registry', 'dockerd', 'nft', 'pebble', 'tcpdump']);
-  if (cannotRunSshHosts || !POSTGRES) refuse(cannotRunSshHosts || 'needs PostgreSQL');
+  const lack = cannotRunNewcomer || skipUnless('cc', 'docker-registry', 'nft', 'tcpdump');
+  if (lack || !POSTGRES) refuse(`${lack || 'needs PostgreSQL'}: run 'npm run test:tools'`);
   const file = flags.covered;
   const covered = new Set(file && existsSync(file) ? readFileSync(file, 'utf8').split(/\s+/) : []);
   const results = new Results(flags.json);

@@ -18,7 +18,7 @@ const NAME = 'shop.example.org';
 const PAGE = readFileSync(join(packageRoot(), 'docs/tutorial.md'), 'utf8');
 const PARTS = /Save this as `(.+)`:\n\n```\w+\n([^`]+)```|```console\n([^`]+)```|<!-- (.+) -->/g;
 /** A reader repeats these until they show what the text promises for later. */
-const LOOKS = /^shoal (?:status|service (?:ls|ps)|node ls)/;
+const LOOKS = /^shoal (?:status|service ps|node ls)/;
 
 /** The lines must be there in their order. Spaces do not count, and `…` stands for any text. */
 function shows(output: string, expected: readonly string[]): boolean {

@@ -3,11 +3,11 @@ import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { chromium } from 'playwright-core';
 import t from 'tap';
-import { toolFolder } from '../../scripts/tool-paths.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { scratch, skipUnless } from '../e2e/support/lab.js';
 import { must } from '../e2e/support/process.js';
 
+const { toolFolder } = await import(new URL('../../scripts/tool-paths.mjs', import.meta.url).href);
 const skip = (toolFolder('mdbook') === undefined && skipUnless('mdbook')) || skipUnless('chromium');
 
 t.test('the manual is a site', { skip, timeout: 300_000 }, async (t) => {
