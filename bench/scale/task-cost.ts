@@ -24,6 +24,7 @@ const REPLICAS = 6;
 const SETTLE_MS = 6000;
 /** The last withdrawal of a record has reached all nodes by then. */
 const AFTERMATH_MS = 2200;
+const STOP_MS_MAX = 120_000;
 
 interface TaskCostOptions {
   readonly rounds: number;
@@ -62,10 +63,16 @@ async function createWeb(client: AgentClient, Replicas: number, Constraints: str
 
 async function deploy(side: Side, tasks: number): Promise<Round> {
   const readMs = watchNodes(side);
-  const beforeMs = readMs();
+  const countProcesses = () => processesIn(side.lab.nodes.map(({ netns }) => netns)).length;
+  const [beforeMs, idleCount] = [readMs(), countProcesses()];
   const id = await createWeb(clientOf(side), tasks);
   const deployed = (readMs() - beforeMs) / tasks;
   await removeService(clientOf(side), id);
+  // A supervisor that ends in the next round would take its time out of that round's sum.
+  for (const endMs = performance.now() + STOP_MS_MAX; countProcesses() > idleCount; ) {
+    if (performance.now() > endMs) throw new Error('the tasks of a round do not end');
+    await delay(500);
+  }
   return { deployed };
 }
 
