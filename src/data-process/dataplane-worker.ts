@@ -88,8 +88,8 @@ export type DataplaneCommand =
       readonly evaluator: PolicyEvaluator;
     }
   | { readonly kind: 'remove-port'; readonly index: number }
-  /** Sets the number of lanes that peers may send on. */
-  | { readonly kind: 'announce-lanes'; readonly count: number }
+  /** Lets peers send on the lanes. Follows their TAPs. */
+  | { readonly kind: 'announce-lanes' }
   /** Adds the lanes above 0. Precedes the first keys. */
   | { readonly kind: 'lanes'; readonly lanes: readonly LaneSetup[] }
   /** Transfers ownership of the file descriptor. */
@@ -135,8 +135,10 @@ export type DataplaneReport =
   | { readonly kind: 'outliers'; readonly outliers: readonly VipOutliers[] }
   | { readonly kind: 'paths'; readonly event: PathEvent }
   | { readonly kind: 'flood-limited'; readonly vni: number; readonly limit: FloodKind }
-  /** The thread sends this once, when `BUSY_DATAGRAMS` have arrived within a second. */
+  /** The thread sends this once, when `BUSY_DATAGRAMS` arrive in a second, on all lanes together. */
   | { readonly kind: 'busy' }
+  /** The lanes above 0 have ended, and are no longer announced. */
+  | { readonly kind: 'lanes-failed'; readonly message: string }
   | { readonly kind: 'port-taken'; readonly port: number }
   | { readonly kind: 'failed'; readonly message: string };
 
@@ -157,6 +159,7 @@ const RECEIVED = STATS_FIELDS.indexOf('datagramsReceived');
  */
 function run(port: MessagePort, data: DataplaneWorkerData): void {
   const ioCounters = new Float64Array(data.ioCounters);
+  const allStats: Float64Array[] = [ioCounters];
   const report = (message: DataplaneReport) => port.postMessage(message);
   const vtep = new ServiceVtep(
     {
@@ -204,12 +207,13 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         io.removePort(command.index);
         return true;
       case 'announce-lanes':
-        paths.cipher.sessions.lanes = command.count;
+        paths.announceLanes(lanes.count);
         return true;
       case 'lanes': {
         const binding = loadNative();
         assert(binding !== undefined, 'only the native driver has lanes');
-        for (const lane of command.lanes) lanes.add(binding, data.io, lane);
+        lanes.add(binding, data.io, command.lanes);
+        allStats.push(...command.lanes.map(({ stats }) => stats));
         vteps.setAll();
         return true;
       }
@@ -269,18 +273,20 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       else if (!apply(command)) return false;
     }
   };
-  let second: { readonly endMs: number; readonly received: number } | undefined = {
-    endMs: 0,
+  let since: { readonly atMs: number; readonly received: number } | undefined = {
+    atMs: 0,
     received: 0,
   };
   const watchRate = () => {
-    if (second === undefined) return;
-    const [nowMs, received = 0] = [performance.now(), ioCounters[RECEIVED]];
-    if (nowMs > second.endMs) second = { endMs: nowMs + 1000, received };
-    else if (received - second.received >= BUSY_DATAGRAMS) {
-      second = undefined;
+    if (since === undefined) return;
+    const atMs = performance.now();
+    const received = allStats.reduce((sum, stats) => sum + (stats[RECEIVED] ?? 0), 0);
+    // The traffic of other lanes does not wake this thread, so it may have slept for `SLEEP_MS_MAX`.
+    const seconds = Math.max(1, (atMs - since.atMs) / 1000);
+    if (received - since.received >= BUSY_DATAGRAMS * seconds) {
+      since = undefined;
       report({ kind: 'busy' });
-    }
+    } else if (seconds > 1) since = { atMs, received };
   };
   const tick = () => {
     watchRate();
@@ -303,9 +309,12 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
 
   const opened = openPacketIo(data.driver, data.io, { poll, sleepMs, stats: ioCounters });
   io = opened.io;
-  const lanes = new LaneDrivers(io);
+  const lanes = new LaneDrivers(io, (error) => {
+    paths.announceLanes(1);
+    report({ kind: 'lanes-failed', message: errorMessage(error) });
+  });
   const vteps = new DriverVteps(lanes);
-  const paths = new PathPlane(
+  const paths: PathPlane = new PathPlane(
     data.paths,
     io,
     vtep,

@@ -132,6 +132,7 @@ export class Dataplane {
       if (report.kind === 'answer') this.#questions.shift()?.(report.answer as never);
       else if (report.kind === 'outliers') this.#outliers = report.outliers;
       else if (report.kind === 'busy') this.kernel?.joinForPacketThread();
+      else if (report.kind === 'lanes-failed') this.#lanes?.fail(report.message);
       else if (report.kind === 'paths') this.#onPath(report.event);
       else if (report.kind === 'flood-limited') events.onFloodLimited(report.vni, report.limit);
       else if (report.kind === 'failed') throw new Error(report.message);

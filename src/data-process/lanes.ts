@@ -40,24 +40,27 @@ export class Lanes {
   #peers: ReadonlyMap<number, string> = new Map();
   #detoured = new Set<string>();
   #isRaised = false;
+  #hasFailed = false;
   #isStarted = false;
   /** Resolves when the lanes can deliver frames, or have failed. */
   opened: Promise<void> | undefined;
 
   constructor(options: LanesOptions) {
     this.#options = options;
-    if (options.count > 1) options.command({ kind: 'announce-lanes', count: options.count });
   }
 
   /** Call it before the packet thread gets its first keys. @returns Whether it has added the lanes. */
   open(): boolean {
-    const { count, log, command } = this.#options;
-    if (count === 1 || this.opened !== undefined) return false;
-    this.opened = this.#open().catch((error) => {
-      log.warn({ error: errorMessage(error) }, 'encryption uses only one thread');
-      command({ kind: 'announce-lanes', count: 1 });
-    });
+    if (this.#options.count === 1 || this.opened !== undefined) return false;
+    this.opened = this.#open().catch((error) => this.fail(errorMessage(error)));
     return true;
+  }
+
+  /** Leaves all frames to the packet thread, for the life of this process. */
+  fail(error: string): void {
+    this.#options.log.warn({ error }, 'encryption uses only one thread');
+    this.#hasFailed = true;
+    this.#spread();
   }
 
   /** Until this call the programs spread frames as a predecessor has told them. */
@@ -102,17 +105,17 @@ export class Lanes {
     }));
     this.#stats.push(...lanes.map(({ stats }) => stats));
     command({ kind: 'lanes', lanes });
-    await kernel.lanes.raise(count, (lane, fd) =>
+    this.#isRaised = await kernel.lanes.raise(count, (lane, fd) =>
       command({ kind: 'lane-tap', lane, fd: duplicate(fd) }),
     );
-    this.#isRaised = true;
+    if (this.#isRaised) command({ kind: 'announce-lanes' });
     this.#spread();
   }
 
   #spread(): void {
     if (!this.#isStarted) return;
     const counts = new Map<number, number>();
-    for (const [vtep, peer] of this.#isRaised ? this.#peers : []) {
+    for (const [vtep, peer] of this.#isRaised && !this.#hasFailed ? this.#peers : []) {
       const count = Math.min(this.#options.count, this.#announced.get(peer) ?? 1);
       if (count > 1 && !this.#detoured.has(peer)) counts.set(vtep, count);
     }

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { INGRESS_IFNAME } from '../../src/agent/host/interfaces.js';
+import { ENCRYPTED_MARKER, LANE_MARKER, LANES_MAX } from '../../src/dataplane/wire/encrypted.js';
 import type { EncryptionStatus } from '../../src/model/encryption.js';
 import { PacketSocket } from '../support/driver-lab.js';
 import { skipUnless, TestLab } from './support/lab.js';
@@ -8,8 +9,10 @@ import { EchoStream, iperf } from './support/tcp.js';
 
 const PATTERN = 'c0ffee5ea1ed';
 const PORT = 4789;
-/** First byte of encrypted datagrams. */
-const ENCRYPTED = 0x53;
+
+/** The first byte names the lane, and the number of lanes follows the machine's processors. */
+const isEncrypted = ([first = 0]: Buffer) =>
+  first === ENCRYPTED_MARKER || (first > LANE_MARKER && first < LANE_MARKER + LANES_MAX);
 
 /** Payloads of UDP datagrams over IPv4 to the data path port. */
 const payloadsOf = (frames: readonly Buffer[]) =>
@@ -18,7 +21,7 @@ const payloadsOf = (frames: readonly Buffer[]) =>
     return isUdp && frame.readUInt16BE(36) === PORT ? [frame.subarray(42)] : [];
   });
 
-const keyIdOf = (payload: Buffer) => (payload[0] === ENCRYPTED ? payload.readUIntBE(1, 3) : []);
+const keyIdOf = (payload: Buffer) => (isEncrypted(payload) ? payload.readUIntBE(1, 3) : []);
 
 t.test('encrypts traffic between nodes', { skip: skipUnless('iperf3') }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 3 });
@@ -37,12 +40,12 @@ t.test('encrypts traffic between nodes', { skip: skipUnless('iperf3') }, async (
   t.equal(await a.ping(address, { payloadBytes: 1394, dontFragment: true }), 1, 'full frames');
   const frames = underlay.received();
   const payloads = payloadsOf(frames);
-  const encrypted = payloads.filter((payload) => payload[0] === ENCRYPTED);
+  const encrypted = payloads.filter(isEncrypted);
   t.ok(encrypted.length >= 3, 'encrypted datagrams are sent');
   const { vni } = await lab.network('node1', 'private');
   t.notOk(
     // Other networks, such as the ingress network, are not encrypted.
-    payloads.some((payload) => payload[0] !== ENCRYPTED && payload.readUInt32BE(4) >>> 8 === vni),
+    payloads.some((payload) => !isEncrypted(payload) && payload.readUInt32BE(4) >>> 8 === vni),
     'no unencrypted datagrams of the network',
   );
   const pattern = Buffer.from(PATTERN, 'hex');

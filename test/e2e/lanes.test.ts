@@ -1,4 +1,5 @@
 import t, { type Test } from 'tap';
+import type { EncryptionStatus } from '../../src/model/encryption.js';
 import { skipWithoutBpf } from '../support/bpf.js';
 import { PacketSocket } from '../support/driver-lab.js';
 import { skipUnless, TestLab } from './support/lab.js';
@@ -150,4 +151,22 @@ t.test('several threads encrypt', { skip }, async (t) => {
   await upgrade('node2', 4, 3);
   await untilLanes([1, 2, 3]);
   await replay('a lane that has returned refuses the replay');
+
+  const rotated = startFlows(t, a.netns, b.address);
+  const captureKeyIds = async (what: string) => {
+    const socket = new PacketSocket(t, lab.lab.node('node2').netns, 'eth0');
+    await rotated(what);
+    return socket
+      .received()
+      .filter((frame) => [0x61, 0x62, 0x63].includes(frame[42]!) && frame.readUInt16BE(36) === 4789)
+      .map((frame) => frame.readUIntBE(43, 3));
+  };
+  const known = new Set(await captureKeyIds('four lanes carry the flows'));
+  await lab.call('node1', 'DELETE', `/nodes/${(await lab.status('node3')).node}?force=1`);
+  await until('the keys are replaced', WAIT_MS, async () => {
+    const status = await lab.call('node1', 'GET', '/shoal/v1/encryption');
+    return !(status as EncryptionStatus).rotatingKeys;
+  });
+  const used = await captureKeyIds('a rotation of the keys loses nothing');
+  t.ok(known.size > 0 && used.length > 0 && !used.some((id) => known.has(id)), 'keys are new');
 });

@@ -7,9 +7,10 @@ import { nativePart } from '../../src/base/io/package-root.js';
 import { type PauseArchitecture, pauseProgram } from '../../src/runtime/engine/wire/pause-image.js';
 import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from '../e2e/support/flow-clients.js';
 import { hostOf, scratch, shared, TestLab } from '../e2e/support/lab.js';
-import { EVENT_TIMEOUT_MS, start, until } from '../e2e/support/process.js';
+import { EVENT_TIMEOUT_MS, must, start, until } from '../e2e/support/process.js';
 
 const ECHO_BYTES = 200_000;
+const FLAGS = ['--encryption-threads', '2'];
 const NETWORKS = [
   { name: 'plain', subnet: '10.60.0.', options: {} },
   { name: 'encrypted', subnet: '10.61.0.', options: { encrypted: '' } },
@@ -25,7 +26,7 @@ interface Task {
 
 /** The clients are on node1 and outside, and the only task is on node2. */
 const world = shared(async () => {
-  const lab = await TestLab.up(t, { nodes: 2, driver: 'kernel' });
+  const lab = await TestLab.up(t, { nodes: 2, driver: 'kernel' }, () => FLAGS);
   for (const { name, subnet, options } of NETWORKS)
     await lab.createNetwork(name, {
       Options: options,
@@ -95,9 +96,12 @@ t.test('the eBPF programs carry a plain overlay', async (t) => {
   await untilCounted('kernel', 'rx_bytes', ECHO_BYTES);
 });
 
-t.test('the packet thread carries an encrypted overlay', async (t) => {
+t.test('two threads carry an encrypted overlay', async (t) => {
   await checkOverlay(t, 'encrypted');
   await untilCounted('io', 'datagramsSealed', ECHO_BYTES / 1500);
+  const { lab } = await world();
+  for (const { name } of lab.lab.nodes)
+    t.match(await must(lab.lab.commandIn(name, ['ip', 'link', 'show', 'shoal-lane1'])), /,UP/);
 });
 
 t.test('both nodes serve a published port', async (t) => {

@@ -1,3 +1,4 @@
+import { closeSync } from 'node:fs';
 import type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
 import type { PacketIo, PacketIoConfig } from '../core/packet-io.js';
 import { LANES_MAX } from '../wire/encrypted.js';
@@ -25,26 +26,36 @@ type Driver = Pick<PacketIo, 'setVtep' | 'removeVtep' | 'setKeys' | 'allowNonces
 export class LaneDrivers implements Driver {
   readonly #all: Driver[];
   readonly #lanes: NativePacketIo[] = [];
+  readonly #onFailure: (error: unknown) => void;
   /** The marks of lanes that this process lacks are kept: the next process may have these lanes again. */
   #marks: readonly (readonly ReplayMark[])[] = [];
   #isStarted = false;
 
-  constructor(first: Driver) {
+  /** @param onFailure Called when a lane has got no descriptor or thread. Only lane 0 is then left. */
+  constructor(first: Driver, onFailure: (error: unknown) => void) {
     this.#all = [first];
+    this.#onFailure = onFailure;
   }
 
-  /** Adds the next lane. It has only the VTEPs, keys and nonces that are set afterwards. */
-  add(binding: NativeBinding, config: PacketIoConfig, { receiverFds, stats }: LaneSetup): void {
-    const dependencies = { binding, stats, lane: this.#all.length, poll: () => true };
-    const lane = new NativePacketIo({ ...config, receiverFds }, dependencies);
-    this.#all.push(lane);
-    this.#lanes.push(lane);
-    if (this.#isStarted) lane.startLane();
+  get count(): number {
+    return this.#all.length;
+  }
+
+  /** Adds the next lanes. They have only the VTEPs, keys and nonces that are set afterwards. */
+  add(binding: NativeBinding, config: PacketIoConfig, setups: readonly LaneSetup[]): void {
+    this.#tryEach(setups, ({ receiverFds, stats }) => {
+      const dependencies = { binding, stats, lane: this.count, poll: () => true };
+      const lane = new NativePacketIo({ ...config, receiverFds }, dependencies);
+      this.#all.push(lane);
+      this.#lanes.push(lane);
+      if (this.#isStarted) lane.startLane();
+    });
   }
 
   /** Takes ownership of the TAP of a lane above 0. */
   setTap(lane: number, fd: number): void {
-    this.#lanes[lane - 1]?.addPort(0, fd);
+    if (lane < this.count) this.#lanes[lane - 1]?.addPort(0, fd);
+    else closeSync(fd);
   }
 
   setVtep(index: number, address: string, udpPort: number, source?: string): void {
@@ -71,13 +82,24 @@ export class LaneDrivers implements Driver {
 
   start(): void {
     this.#isStarted = true;
-    for (const lane of this.#lanes) lane.startLane();
+    this.#tryEach(this.#lanes, (lane) => lane.startLane());
   }
 
   /** Ends the threads, and closes their descriptors. @returns The replay marks of each lane above 0. */
   stop(): (readonly ReplayMark[])[] {
     for (const lane of this.#lanes) void lane.stop();
-    const own = this.#lanes.map((lane) => lane.replayMarks());
-    return [...own, ...this.#marks.slice(own.length)];
+    const own = this.#lanes.splice(0).map((lane) => lane.replayMarks());
+    this.#all.length = 1;
+    this.#marks = [...own, ...this.#marks.slice(own.length)];
+    return [...this.#marks];
+  }
+
+  #tryEach<Item>(items: readonly Item[], step: (item: Item) => void): void {
+    try {
+      for (const item of items) step(item);
+    } catch (error) {
+      this.stop();
+      this.#onFailure(error);
+    }
   }
 }

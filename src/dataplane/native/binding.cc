@@ -175,7 +175,10 @@ DRIVER_FUNCTION(receiver_fd) {
 
 DRIVER_FUNCTION(start_lane) {
   Handle* handle = handle_of(env, args.values[0]);
-  handle->lane = std::make_unique<Lane>(driver);
+  auto lane = std::make_unique<Lane>(driver);
+  if (lane->error() != 0)
+    return fail(env, "ESYSTEM", std::string("pthread_create: ") + strerror(lane->error()));
+  handle->lane = std::move(lane);
   napi_add_env_cleanup_hook(env, stop_lane, handle);
   return nullptr;
 }

@@ -61,7 +61,8 @@ async function waitFor<Value>(read: () => Value | undefined | false): Promise<Va
 /** A node whose packet thread never runs, so all that happens is independent of it. */
 class LaneNode {
   readonly first = new NativePacketIo(CONFIG, { binding, poll: () => true });
-  readonly lanes = new LaneDrivers(this.first);
+  readonly failures: unknown[] = [];
+  readonly lanes = new LaneDrivers(this.first, (error) => this.failures.push(error));
   readonly port = boundPort(this.first.receiverFds[0]!);
   /** Both ends of each TAP, and the counters, by lane. */
   readonly taps: Int32Array[] = [];
@@ -73,7 +74,7 @@ class LaneNode {
     for (let lane = 1; lane < count; lane++) {
       const stats = new Float64Array(new SharedArrayBuffer(STATS_FIELDS.length * 8));
       const receiverFds = [openLaneSocket(this.first.receiverFds[0]!, false)];
-      this.lanes.add(binding, CONFIG, { receiverFds, stats });
+      this.lanes.add(binding, CONFIG, [{ receiverFds, stats }]);
       const pair = new Int32Array(2);
       // AF_UNIX, SOCK_SEQPACKET and SOCK_NONBLOCK.
       socketpair(1, 5 | 0o4000, 0, pair);
@@ -209,6 +210,49 @@ t.test('a stalled lane stops no other, and no change of keys', { skip }, async (
   t.same((await receiver.delivered(1)).frame, frameOf(1));
   receiver.receive(await sender.encrypt(1, frameOf(2)));
   t.same((await receiver.delivered(1)).frame, frameOf(2), 'it has the new keys afterwards');
+});
+
+t.test('a lane reads the largest frame whole', { skip }, async (t) => {
+  const node = new LaneNode(t, 2, keysOf('a', 'b'));
+  const bytes = Buffer.alloc(VNET_HEADER_BYTES + sizeOf('lane_header') + 14 + 65_535);
+  calls().send(node.taps[1]![1], bytes, bytes.length, 0);
+  const read = await waitFor(() => node.stats(1).portBytesRead);
+  t.equal(read, bytes.length - VNET_HEADER_BYTES);
+});
+
+/** No thread can start meanwhile, because its stack would exceed the address space. */
+function withoutThreads<Value>(work: () => Value): Value {
+  const [usual, huge] = [Buffer.alloc(128), Buffer.alloc(128)];
+  const setDefault = libc.func('int pthread_setattr_default_np(void *)');
+  for (const one of [usual, huge]) libc.func('int pthread_getattr_default_np(void *)')(one);
+  libc.func('int pthread_attr_setstacksize(void *, size_t)')(huge, 2n ** 60n);
+  setDefault(huge);
+  try {
+    return work();
+  } finally {
+    setDefault(usual);
+  }
+}
+
+t.test('without a thread or a descriptor only lane 0 is left', { skip }, async (t) => {
+  const keys = keysOf('b', 'a');
+  const receiver = new LaneNode(t, 2, keys);
+  receiver.receive(await new LaneNode(t, 2, keysOf('a', 'b')).encrypt(1, frameOf(1)));
+  await receiver.delivered(1);
+  const marks = receiver.lanes.stop();
+
+  const threadless = withoutThreads(() => new LaneNode(t, 2, keys, marks));
+  t.match(threadless.failures, [{ message: /^pthread_create: / }]);
+  t.same(threadless.lanes.stop(), marks, 'the marks are kept for the next process');
+
+  const node = new LaneNode(t, 2, keys);
+  const stats = new Float64Array(STATS_FIELDS.length);
+  node.lanes.add(binding, CONFIG, [{ receiverFds: [2 ** 30], stats }]);
+  t.equal(node.failures.length, 1);
+  for (const { lanes } of [threadless, node]) {
+    t.equal(lanes.count, 1);
+    t.doesNotThrow(() => lanes.setVtep(PEER, LOOPBACK, 9), 'changes reach no closed driver');
+  }
 });
 
 t.test('the packet core knows the offsets of the header', async (t) => {

@@ -23,6 +23,7 @@ import {
   readOverlayStats,
 } from '../../../src/dataplane/overlay/core/counters.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../../src/dataplane/overlay/core/vtep.js';
+import { addressWords } from '../../../src/dataplane/services/ports/client-address.js';
 import { ServiceVtep } from '../../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../../src/dataplane/wire/address.js';
 import { skipWithoutBpf, withTunnelKey } from '../../support/bpf.js';
@@ -489,6 +490,18 @@ t.test('the vxlan device drops for the same reasons as the packet thread', { ski
     );
     t.equal(programs.counters().drops, reason ? 1 : 0, 'the total of the kernel path');
   }
+});
+
+t.test("a lane's frame is delivered only from its sender's node", { skip }, async (t) => {
+  const { programs } = openPaths(t, { segment: { isEncrypted: true } });
+  const run = (sender: string) => {
+    const vtep = [...addressWords(vtepAddressOf(sender))];
+    const header = encode('lane_header', { type: 0x0800, vtep, flags: 1 << 27, vni: 0x1001 << 8 });
+    return runProgram(programs.loadLate('from_lane'), Buffer.concat([header, frameOf(3, 1)]));
+  };
+  t.strictSame(run('b'), { verdict: TC_ACT.REDIRECT, frame: frameOf(3, 1) });
+  run('c');
+  t.match(programs.counters(), { rx_frames: 1, punts: 1 });
 });
 
 t.test('a program without its tables drops with a reason', { skip }, async (t) => {

@@ -51,8 +51,13 @@ export class LaneLinks {
     );
   }
 
-  /** Raises the TAPs, and keeps them in place. @param onTap Gets each TAP, and later each one that replaces it. */
-  async raise(count: number, onTap: (lane: number, fd: number) => void): Promise<void> {
+  /**
+   * Raises the TAPs, and keeps them in place.
+   *
+   * @param onTap Gets each TAP, and later each one that replaces it.
+   * @returns False if the kernel path has stopped.
+   */
+  async raise(count: number, onTap: (lane: number, fd: number) => void): Promise<boolean> {
     const program = this.#programs.loadLate('from_lane');
     const raise = async (netlink: Netlink, lane: number) => {
       onTap(lane, this.fds[tapOf(lane)] as number);
@@ -68,11 +73,12 @@ export class LaneLinks {
       });
     const lanes = Array.from({ length: count }, (_, lane) => lane);
     if (!(await this.#change((netlink) => Promise.all(lanes.map((lane) => raise(netlink, lane))))))
-      return;
+      return false;
     const items = lanes.flatMap((lane) =>
       linkItems(this.#programs.filter('from_lane', tapOf(lane)), () => recreate(lane)),
     );
     void this.#host.want(LANES_OWNER, items);
+    return true;
   }
 
   /** Replaces the VTEP addresses to which frames are spread, each with the number of lanes that both nodes have. */

@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "driver.h"
+#include "lane.h"
 
 namespace shoal {
 namespace {
@@ -12,7 +12,7 @@ namespace {
 /** Frames per batch, and per port before the next port is read. */
 constexpr int FRAMES_MAX = 64;
 constexpr int FRAMES_PER_PORT = 16;
-constexpr uint32_t FRAME_BYTES_MAX = 65535 + 14 + 8;
+constexpr uint32_t FRAME_BYTES_MAX = 65535 + 14 + 8 + sizeof(LaneHeader);
 /** Room in front of each frame for the VXLAN header. */
 constexpr uint32_t HEADROOM_BYTES = 64;
 /** Upper limit of one read of the underlay: half of a typical L2 cache. */

@@ -1,7 +1,6 @@
 #include "lane.h"
 
 #include <linux/if_ether.h>
-#include <pthread.h>
 
 namespace shoal {
 namespace {
@@ -15,12 +14,16 @@ constexpr int IDLE_WAIT_MILLIS = INT32_MAX;
 Lane::Lane(Driver* driver) : driver_(driver) {
   changes_.share(driver->wake_fd());
   driver->keys().set_owner(&changes_);
-  thread_ = std::thread([this] { run(); });
+  const auto enter = [](void* lane) -> void* {
+    static_cast<Lane*>(lane)->run();
+    return nullptr;
+  };
+  error_ = pthread_create(&thread_, nullptr, enter, this);
 }
 
 Lane::~Lane() {
   driver_->keys().change([this] { is_stopping_ = true; });
-  thread_.join();
+  if (error_ == 0) pthread_join(thread_, nullptr);
   driver_->keys().set_owner(nullptr);
 }
 

@@ -1,9 +1,10 @@
 // A further thread for encrypted networks (ADR 72). It decides nothing: kernel/bpf/lane.h and lane.c do.
 #pragma once
 
+#include <pthread.h>
+
 #include <array>
 #include <map>
-#include <thread>
 
 #include "driver.h"
 
@@ -23,6 +24,9 @@ class Lane final : FrameSink {
   /** Starts the thread. Until the destructor, the driver and its keys change only through `Encryption::change`. */
   explicit Lane(Driver* driver);
   ~Lane();
+
+  /** The error number if the thread could not start; otherwise 0. */
+  int error() const { return error_; }
 
   bool write(int header, const VnetHeader& vnet, iovec* pieces, int count) override;
   bool accepts_udp_gso(int) const override { return driver_->accepts_udp_gso(TAP); }
@@ -45,7 +49,9 @@ class Lane final : FrameSink {
   /** The headers of the current batch. The coalescer takes their positions for ports. */
   std::vector<LaneHeader> headers_;
   Coalescer coalescer_{this};
-  std::thread thread_;
+  /** `std::thread` would abort the process at its limit of threads. */
+  pthread_t thread_;
+  int error_;
 };
 
 }  // namespace shoal

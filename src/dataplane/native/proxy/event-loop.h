@@ -1,7 +1,6 @@
 // Parts of the event loops of the TCP threads, the UDP relay and the lanes.
 #pragma once
 
-#include <fcntl.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -35,7 +34,7 @@ template <typename Command>
 class Mailbox {
  public:
   ~Mailbox() {
-    if (fd_ >= 0) close(fd_);
+    if (fd_ >= 0 && !is_shared_) close(fd_);
   }
 
   /** @returns False with `errno` set. */
@@ -44,8 +43,11 @@ class Mailbox {
     return fd_ >= 0 && watch(epoll, fd_, tag, events);
   }
 
-  /** Replaces `open` for a loop that watches and reads an eventfd already. */
-  void share(int wake_fd) { fd_ = fcntl(wake_fd, F_DUPFD_CLOEXEC, 0); }
+  /** Replaces `open` for a loop that watches and reads an eventfd already. That must outlive the mailbox. */
+  void share(int wake_fd) {
+    fd_ = wake_fd;
+    is_shared_ = true;
+  }
 
   void post(Command command) {
     std::lock_guard<std::mutex> lock(mutex_);
@@ -73,6 +75,7 @@ class Mailbox {
 
  private:
   int fd_ = -1;
+  bool is_shared_ = false;
   std::mutex mutex_;
   std::vector<Command> commands_;
   std::atomic<bool> is_notified_{false};

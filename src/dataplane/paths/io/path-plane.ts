@@ -167,6 +167,14 @@ export class PathPlane {
     else this.#carrier.step(command, nowMs());
   }
 
+  /** Sets the number of lanes that peers may send on, and tells them at once. */
+  announceLanes(count: number): void {
+    if (count === this.cipher.sessions.lanes) return;
+    this.cipher.sessions.lanes = count;
+    for (const { peer, state } of this.reports())
+      if (state === 'working') this.command({ kind: 'ping', peer: peer.id });
+  }
+
   saved(): SavedPaths {
     return { routes: this.#carrier.save(nowMs()), replayMarks: this.cipher.replayMarks() };
   }
