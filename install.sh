@@ -4,6 +4,9 @@ set -eu
 
 # `npm run release -- --url ADDRESS` writes that address here.
 published=
+# Only a tree with this file is ever replaced.
+marker=INSTALLED_BY_SCRIPT
+link=../lib/shoal/bin/shoal
 
 usage() {
   cat <<'END'
@@ -21,6 +24,13 @@ fail() {
 }
 
 has() { command -v "$1" >/dev/null 2>&1; }
+exists() { [ -e "$1" ] || [ -L "$1" ]; }
+refuse() { fail "$1 is not from this script: remove it, or name another folder in SHOAL_PREFIX"; }
+
+clean_up() {
+  if exists "$work/previous" && ! exists "$tree"; then mv "$work/previous" "$tree"; fi
+  rm -rf "$work"
+}
 
 # Copies a file of the release into the work folder.
 get() {
@@ -89,16 +99,22 @@ main() {
   { mkdir -p "$prefix/bin" "$prefix/lib" && [ -w "$prefix/bin" ] && [ -w "$prefix/lib" ]; } 2>/dev/null ||
     fail "cannot write to $prefix: name another folder in SHOAL_PREFIX"
   prefix=$(CDPATH='' cd -- "$prefix" && pwd)
+  tree=$prefix/lib/shoal
+  ! exists "$tree" || [ -f "$tree/$marker" ] || refuse "$tree"
+  ! exists "$prefix/bin/shoal" || [ "$(readlink "$prefix/bin/shoal")" = "$link" ] || refuse "$prefix/bin/shoal"
   # Beside its final place, so that the new tree replaces the old one by a rename.
   work=$(mktemp -d "$prefix/lib/.shoal-XXXXXX")
-  trap 'rm -rf "$work"' EXIT
+  trap clean_up EXIT
   trap 'exit 130' HUP INT TERM
   if [ -n "$from" ]; then stage_release; else stage_checkout; fi
   version=$("$work/shoal/bin/shoal" --version) || fail 'the new command does not run: nothing was installed'
+  echo 'install.sh has made this folder, and replaces all of it.' >"$work/shoal/$marker"
 
-  [ ! -e "$prefix/lib/shoal" ] || mv "$prefix/lib/shoal" "$work/previous"
-  mv "$work/shoal" "$prefix/lib/shoal"
-  ln -sf ../lib/shoal/bin/shoal "$prefix/bin/shoal"
+  # Between the two renames there is no client.
+  trap '' HUP INT TERM
+  ! exists "$tree" || mv "$tree" "$work/previous"
+  mv "$work/shoal" "$tree"
+  ln -sf "$link" "$prefix/bin/shoal"
   printf 'Installed %s as %s.\n' "${version%% (*}" "$prefix/bin/shoal"
   [ "$(command -v shoal)" = "$prefix/bin/shoal" ] ||
     printf "Run this line, and add it to your shell's profile:\n  export PATH=\"%s:\$PATH\"\n" "$prefix/bin"

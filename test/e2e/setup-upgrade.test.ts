@@ -148,6 +148,18 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) =>
     t.match(await upgrade(), { code: 0, stdout: 'Upgraded 0 nodes. All nodes run 99.0.0.\n' });
   });
 
+  await t.test("a .deb of the same version does not hide a tarball's other commit", async (t) => {
+    const folder = scratch(t);
+    await site.laptop.sh(`cd ${folder}; mkdir -p shoal/bin shoal/dist; cp ${newer}/shoal/package.json shoal
+      head -c 20 ${newer}/shoal/bin/node >shoal/bin/node; echo '{"commit": "0000000"}' >shoal/dist/build-info.json
+      tar --format=ustar -czf other.tar.gz shoal/*.json shoal/*/*; echo '!<arch>' >shoal_99.0.0_amd64.deb`);
+    const { code, stderr } = await upgrade(
+      `--dry-run --package ${folder}/shoal_99.0.0_amd64.deb --package ${folder}/other.tar.gz`,
+    );
+    t.equal(code, 0, stderr);
+    t.equal(stderr.match(/ to 99\.0\.0\+0000000$/gm)?.length, 4);
+  });
+
   await t.test('a downgrade is refused', async (t) => {
     const { code, stderr } = await site.run(
       `${SELECT}; shoal node upgrade --package ${newer}/own.tar.gz`,

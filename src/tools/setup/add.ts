@@ -57,13 +57,14 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
     rollout.object(nodeName(newer), [
       `runs ${versionOf(newer)}, which is newer than ${rollout.release}: use a newer shoal, or give a newer --package`,
     ]);
-  const packages = await rollout.assignPackages(empty);
+  const needs = rollout.findNeeds(empty);
 
   const first = existing === undefined ? hosts[0] : undefined;
   const promoted = chooseManagers(hosts, first, nodes, wantedManagers);
   const addresses = await chooseAddresses(rollout, hosts, first, nodes, wantedAddresses);
   const probers = [...new Set([...hosts, ...(existing?.host ? [existing.host] : [])])];
   await checkControlPorts(rollout, probers, promoted, addresses);
+  const packages = await rollout.assignPackages(needs);
   rollout.progress.event(existing ? `The swarm is that of ${existing.name}:` : 'The swarm is new:');
   const isOrBecomesManager = (host: Host) =>
     host === first || promoted.includes(host) || host.agent?.isManager === true;

@@ -11,6 +11,7 @@ import { counted } from '../health/problems/index.js';
 import {
   choosePackage,
   findPackageNeed,
+  type PackageNeed,
   releaseOf,
   suitsHost,
   warnOfPackage,
@@ -28,6 +29,8 @@ export interface RolloutFlags {
   readonly socket?: string;
 }
 
+type Needs = readonly { host: Host; need: PackageNeed }[];
+
 export const DRY_RUN_END = 'All checks have passed, and nothing was changed.';
 const HOSTS_AT_ONCE = 8;
 const POLL_MS = 500;
@@ -35,7 +38,7 @@ const POLL_MS = 500;
 /** One run of a command over many hosts. It collects the obstacles of all of them, so that one run names them all. */
 export class Rollout {
   readonly progress = new SetupProgress();
-  /** A node that runs one of these versions needs no upgrade. */
+  /** The versions of the packages. Only a node that runs all of them is current whichever it would get. */
   readonly versions: Set<string>;
   /** The version of the packages, without a commit. */
   readonly release: string;
@@ -99,14 +102,19 @@ export class Rollout {
     return Host.survey(destination, { options: this.#flags.acceptNewHostKeys ? acceptsNew : [] });
   }
 
-  /** Returns each host's package, or stops at the obstacles. A build takes minutes, so those that are known come first. */
-  async assignPackages(hosts: readonly Host[]): Promise<Map<Host, Package>> {
+  /** Returns the kind of package that each host needs, or stops at the obstacles. */
+  findNeeds(hosts: readonly Host[]): Needs {
     const needs = hosts.flatMap((host) => {
       const need = findPackageNeed(host.facts, this.release);
       if (Array.isArray(need)) this.object(host.name, need);
       return Array.isArray(need) ? [] : [{ host, need }];
     });
     this.stopAtObstacles();
+    return needs;
+  }
+
+  /** Returns each host's package, or stops at the obstacles. A build takes minutes, so cheap checks come before. */
+  async assignPackages(needs: Needs): Promise<Map<Host, Package>> {
     const own = this.#named.length === 0 && needs.length > 0 ? packOwnProgram() : undefined;
     const supplied = new Map<unknown, Package[]>();
     const say = (line: string) => this.progress.event(line);
@@ -115,7 +123,7 @@ export class Rollout {
       const runnable = own && suitsHost(own, need, host.facts) ? own : undefined;
       const kind = runnable ?? need.fileName;
       if (this.#named.length === 0 && !supplied.has(kind))
-        supplied.set(kind, await supplyPackages(need, runnable, say));
+        supplied.set(kind, await supplyPackages(need, runnable, say, this.#flags.dryRun));
       const chosen = choosePackage(host.facts, supplied.get(kind) ?? this.#named, this.release);
       if (Array.isArray(chosen)) this.object(host.name, chosen);
       else assigned.set(host, chosen);

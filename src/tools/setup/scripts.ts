@@ -85,7 +85,7 @@ wait`;
 export const stagedPath = ({ format, version }: PackageFacts, sha256: string) =>
   `${RELEASES}/${version}-${sha256.slice(0, 12)}${format === 'deb' ? '.deb' : ''}`;
 
-const APT = `DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get install -qq --no-install-recommends \
+const APT = `DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get install -qq --no-remove --no-install-recommends \
 -o DPkg::Lock::Timeout=120 -o Dpkg::Options::=--force-confold`;
 
 /** Reads a package from its input, and gives it its final path only after it has passed all checks. */

@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { errorMessage } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
-import { FULL_VERSION } from '../../base/io/build-info.js';
+import { BUILD_INFO, FULL_VERSION } from '../../base/io/build-info.js';
 import { builtProgram, packageRoot } from '../../base/io/package-root.js';
 import { readBounded } from '../../base/io/read-bounded.js';
 import { readOrEmpty } from '../../base/io/read-or-empty.js';
@@ -30,26 +30,40 @@ const STEP_MS_MAX = 3_600_000;
 
 type Say = (line: string) => void;
 
-const isComplete = (one: Package) => one.missingParts?.length === 0;
 const hashOf = (content: string | Buffer) => createHash('sha256').update(content).digest('hex');
 
 /**
  * Returns the packages for a host. There is none if it needs a .deb that no release supplies.
  *
- * @param own The running program, if the host can run it.
- * @throws CliError if a download or a build fails.
+ * @param own The running program, if the host can run it. No other package may lack compiled parts.
+ * @param isDryRun A download or a build is only announced, and its package has the expected version.
+ * @throws CliError if there is no source, or if a download or a build fails.
  */
-export async function supplyPackages(need: PackageNeed, own: Package | undefined, say: Say) {
-  if (own && isComplete(own)) return [own];
+export async function supplyPackages(
+  need: PackageNeed,
+  own: Package | undefined,
+  say: Say,
+  isDryRun = false,
+): Promise<Package[]> {
+  const source = await findSource(need, own, say);
+  if (Array.isArray(source)) return source;
+  say(`${isDryRun ? 'Would get' : 'Getting'} ${need.fileName} from ${source.name}`);
+  if (!isDryRun) return [await source.get()];
+  const version = need.format === 'deb' ? BUILD_INFO.version : FULL_VERSION;
+  return [{ ...need, version, glibc: '', pack: async () => (await source.get()).pack() }];
+}
+
+/** Returns the packages that are at hand, or else the download or the build that gives one. */
+async function findSource(need: PackageNeed, own: Package | undefined, say: Say) {
+  if (own?.missingParts?.length === 0) return [own];
   // install.sh notes where it has found the client.
   const noted = readOrEmpty(join(packageRoot(), 'RELEASE_URL'));
   const address = (process.env['SHOAL_RELEASE_URL'] ?? noted).trim().replace(/\/$/, '');
-  if (address !== '') return [await download(address, need.fileName, say)];
-  return need.format === 'tar' ? [await build(need.architecture, own, say)] : [];
+  if (address !== '') return { name: address, get: () => download(address, need.fileName) };
+  return need.format === 'tar' ? findBuild(need.architecture, own, say) : [];
 }
 
-async function download(address: string, name: string, say: Say): Promise<Package> {
-  say(`Getting ${name} from ${address}`);
+async function download(address: string, name: string): Promise<Package> {
   const fail = (cause: string) =>
     unfinished(
       `no host was changed, because ${cause}: set SHOAL_RELEASE_URL to the address of this release, or to nothing for a build on this machine`,
@@ -76,30 +90,32 @@ async function readReleaseFile(address: string, name: string): Promise<Buffer> {
   return readBounded(body, PACKAGE_BYTES_MAX);
 }
 
-/** Packs the running program with the binaries that the builder writes. Without an engine they may be incomplete. */
-async function build(architecture: string, own: Package | undefined, say: Say): Promise<Package> {
+/** A build packs the running program with the binaries that the builder writes. */
+async function findBuild(architecture: string, own: Package | undefined, say: Say) {
   const script = readFileSync(builtProgram(BUILDER), 'utf8');
   const cache = process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache');
   const path = join(cache, 'shoal', architecture, `${hashOf(FULL_VERSION + script)}.tar`);
   const kept = existsSync(path) && packProgram(unpackTar(readFileSync(path)));
-  if (kept) return kept;
+  if (kept) return [kept];
 
   const finding = LocalEngine.find(process.env, new AbortController().signal);
   const engine = await finding.catch((error) => void say(`note: ${errorMessage(error)}`));
-  if (!engine && own) return own;
+  if (!engine && own) return [own];
+  const fail = (cause: string) =>
+    unfinished(`no host was changed, because ${cause}, or give --package or SHOAL_RELEASE_URL`);
+  if (!engine && !(await buildHere(architecture, 'check')).isOk)
+    throw fail(`this machine cannot compile for Linux on ${architecture}: start Docker or podman`);
   const place = engine ? `in a container of ${engine.name}` : 'on this machine';
-  say(`Building the package for ${architecture} ${place}, which may take some minutes`);
-  const ended = await (engine ? buildIn(engine, architecture, script) : buildHere(architecture));
-  const one = ended.isOk && packProgram(unpackTar(ended.archive));
-  if (!one)
-    throw unfinished(
-      `no host was changed, because the build ${place} failed (${lastLine(ended)}): correct that, or give --package or SHOAL_RELEASE_URL`,
-    );
-  if (!isComplete(one)) return one;
-  rmSync(dirname(path), { recursive: true, force: true });
-  mkdirSync(dirname(path), { recursive: true });
-  writeFileAtomically(path, ended.archive);
-  return one;
+  const get = async () => {
+    const ended = await (engine ? buildIn(engine, architecture, script) : buildHere(architecture));
+    const one = ended.isOk && packProgram(unpackTar(ended.archive));
+    if (!one) throw fail(`the build ${place} failed (${lastLine(ended)}): correct that`);
+    rmSync(dirname(path), { recursive: true, force: true });
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileAtomically(path, ended.archive);
+    return one;
+  };
+  return { name: `a build ${place}, which may take some minutes`, get };
 }
 
 /** Streams carry script and result, so the engine needs no access to this machine's files. */
@@ -108,6 +124,8 @@ async function buildIn(engine: LocalEngine, architecture: string, input: string)
   const read = async (output: AsyncIterable<Buffer>) => {
     archive = await readBounded(output, PACKAGE_BYTES_MAX).catch(() => archive);
   };
+  // An old image has an old Node, but still serves when the registry is away.
+  await engine.run(['pull', BUILDER_IMAGE], { timeoutMs: STEP_MS_MAX });
   const run = ['run', '--rm', '-i', '--log-driver=none', BUILDER_IMAGE];
   const args = [...run, 'node', '--input-type=module', '-', architecture, 'container'];
   const { isOk, stderr } = await engine.run(args, { input, read, timeoutMs: STEP_MS_MAX });
@@ -115,13 +133,13 @@ async function buildIn(engine: LocalEngine, architecture: string, input: string)
   return { isOk, archive, stderr: stderr.replace(/^(?:See|Run) 'docker run --help.*/m, '') };
 }
 
-function buildHere(architecture: string) {
+function buildHere(...args: string[]) {
   const limits = {
     encoding: 'buffer',
     maxBuffer: PACKAGE_BYTES_MAX,
     timeout: STEP_MS_MAX,
   } as const;
-  return promisify(execFile)(process.execPath, [builtProgram(BUILDER), architecture], limits).then(
+  return promisify(execFile)(process.execPath, [builtProgram(BUILDER), ...args], limits).then(
     ({ stdout }) => ({ isOk: true, archive: stdout, stderr: '' }),
     ({ stderr }) => ({ isOk: false, archive: Buffer.alloc(0), stderr: String(stderr) }),
   );

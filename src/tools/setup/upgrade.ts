@@ -71,14 +71,12 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
     done.push(next.host);
   }
   await swarm.rememberDestinations([...named, ...packages.keys()]);
-  const others = (await swarm.nodes()).filter((node) => !isCurrent(rollout, node)).length;
+  const isOther = (node: NodeJson) => ![...rollout.versions].some((one) => runsVersion(node, one));
+  const others = (await swarm.nodes()).filter(isOther).length;
   console.log(
     `Upgraded ${counted(packages.size, 'node')}. ${others === 0 ? `All nodes run ${rollout.release}` : `Another version remains on ${counted(others, 'node')}`}.`,
   );
 }
-
-const isCurrent = ({ versions }: Rollout, node: NodeJson) =>
-  [...versions].some((version) => runsVersion(node, version));
 
 /** Checks all nodes that need the upgrade, and returns their hosts with the package of each. */
 async function prepare(
@@ -97,7 +95,9 @@ async function prepare(
     );
   const hostOf = (node: NodeJson) => named.find(({ nodeId }) => nodeId === node.ID);
   const skipped = nodes.filter((node) => named.length > 0 && hostOf(node) === undefined);
-  const wanted = nodes.filter((node) => !skipped.includes(node) && !isCurrent(rollout, node));
+  const isCurrent = (node: NodeJson) =>
+    [...rollout.versions].every((one) => runsVersion(node, one));
+  const wanted = nodes.filter((node) => !skipped.includes(node) && !isCurrent(node));
   for (const node of wanted)
     rollout.object(nodeName(node), checkUpgrade(node, rollout.release, skipped));
   rollout.stopAtObstacles();
@@ -106,10 +106,11 @@ async function prepare(
     wanted,
     async (node) => hostOf(node) ?? find(rollout, swarm, node),
   );
-  const packages = await rollout.assignPackages(hosts);
-  // A release's file may be of another commit than this client.
-  const left = wanted.filter((node) => !isCurrent(rollout, node)).map(({ ID }) => ID);
-  return new Map([...packages].filter(([host]) => left.includes(host.nodeId)));
+  const packages = await rollout.assignPackages(rollout.findNeeds(hosts));
+  // A release's tarball may be of another commit than this client, and a .deb names none.
+  const lacks = ([host, one]: [Host, Package]) =>
+    wanted.some((node) => node.ID === host.nodeId && !runsVersion(node, one.version));
+  return new Map([...packages].filter(lacks));
 }
 
 /** Logs in where the node should be, and makes sure by its id that it is there. */

@@ -495,6 +495,7 @@ t.test('the scripts are valid for a POSIX shell', async (t) => {
   const engine = scripts.engineScript({ name: 'docker.io', unit: 'docker' });
   for (const input of [scripts.SURVEY, scripts.RELAY, scripts.DOCTOR, probe, engine, ...packaged])
     t.has(spawnSync('sh', ['-n'], { input, encoding: 'utf8' }), { status: 0, stderr: '' });
+  t.match(engine, /apt-get install .*--no-remove/, 'no installed package gives way to the engine');
 });
 
 t.test('progress overwrites its status on a terminal, and spares a pipe', async (t) => {

@@ -87,21 +87,30 @@ t.test('an engine builds the binaries once, and its failure stops the command', 
   const setEngine = (script: string) =>
     writeFileSync(
       join(folder, 'docker'),
-      `#!/bin/sh\nPATH=/usr/bin:/bin; cd ${folder}; [ $1 = run ] || exit 0\n${script}`,
+      `#!/bin/sh\nPATH=/usr/bin:/bin; cd ${folder}
+      case $1 in pull) echo "$@" >arguments; exit 1 ;; run) ${script} ;; esac`,
       { mode: 0o755 },
     );
   const find = () => supplyPackages(NEED, undefined, () => {});
+
+  setEngine('exit 1');
+  const said: string[] = [];
+  const planned = await supplyPackages(NEED, undefined, (line) => said.push(line), true);
+  t.has(planned, [{ version: FULL_VERSION, architecture: OTHER.name }]);
+  t.match(said, [/^Would get \S+ from a build in a container of docker/]);
+  t.notOk(existsSync(join(folder, 'arguments')), 'a dry run neither pulls nor builds');
 
   setEngine(`echo half; printf "no route\\nSee 'docker run --help'.\\n" >&2; exit 125`);
   await t.rejects(find(), /the build in a container of docker .* failed \(no route\): correct/);
   t.notOk(existsSync(join(folder, 'shoal')), 'nothing is kept');
 
-  setEngine('echo "$@" >arguments; cat >script; cat result');
+  setEngine('echo "$@" >>arguments; cat >script; cat result');
   const [built] = await find();
   t.has(built, { version: FULL_VERSION, architecture: OTHER.name, glibc: '2.34' });
   t.strictSame(built?.missingParts, []);
   const read = (name: string) => readFileSync(join(folder, name), 'utf8');
   t.match(read('arguments'), `${BUILDER_IMAGE} node --input-type=module - ${OTHER.name} container`);
+  t.match(read('arguments'), `pull ${BUILDER_IMAGE}\nrun `, 'a pull comes first, and may fail');
   t.ok(read('script') === readFileSync(builtProgram('build-binaries.mjs'), 'utf8'), 'the builder');
 
   setEngine('exit 1');
@@ -109,20 +118,29 @@ t.test('an engine builds the binaries once, and its failure stops the command', 
   t.equal((await again?.pack())?.sha256, (await built?.pack())?.sha256, 'an upload can be reused');
 });
 
-t.test('without an engine the builder runs here, and checks the Node that it gets', async (t) => {
-  const folder = isolate(t);
-  const name = `node-v24.1.0-linux-${OTHER.name}.tar.gz`;
-  mkdirSync(join(folder, 'latest-v24.x'));
-  writeFileSync(join(folder, 'latest-v24.x/SHASUMS256.txt'), `${'0'.repeat(64)}  ${name}\n`);
-  writeFileSync(join(folder, 'latest-v24.x', name), 'changed');
-  process.env['NODEJS_ORG_MIRROR'] = await serveFolder(t, folder);
-  const said: string[] = [];
-  await t.rejects(
-    supplyPackages(NEED, undefined, (text) => said.push(text)),
-    /the build on this machine failed \(the SHA-256 of \S+\.tar\.gz is wrong\)/,
-  );
-  t.match(said, [/^note: no container engine was found/, /^Building the package for \w+ on this/]);
-});
+t.test(
+  'without an engine the builder needs a compiler, and checks the Node that it gets',
+  async (t) => {
+    const folder = isolate(t);
+    const name = `node-v24.1.0-linux-${OTHER.name}.tar.gz`;
+    mkdirSync(join(folder, 'latest-v24.x'));
+    writeFileSync(join(folder, 'latest-v24.x/SHASUMS256.txt'), `${'0'.repeat(64)}  ${name}\n`);
+    writeFileSync(join(folder, 'latest-v24.x', name), 'changed');
+    process.env['NODEJS_ORG_MIRROR'] = await serveFolder(t, folder);
+    for (const isDryRun of [false, true])
+      await t.rejects(
+        supplyPackages(NEED, undefined, () => {}, isDryRun),
+        /cannot compile for Linux on \w+: start Docker or podman, or give --package or SHOAL_RELEASE_URL/,
+      );
+    writeFileSync(join(folder, `${OTHER.machine}-linux-gnu-g++`), '#!/bin/sh\n', { mode: 0o755 });
+    const said: string[] = [];
+    await t.rejects(
+      supplyPackages(NEED, undefined, (text) => said.push(text)),
+      /the build on this machine failed \(the SHA-256 of \S+\.tar\.gz is wrong\)/,
+    );
+    t.match(said, [/^note: no container engine was found/, /^Getting \S+ from a build on this/]);
+  },
+);
 
 t.test('the running program is the first choice if it is complete, else the last', async (t) => {
   isolate(t);
@@ -136,4 +154,6 @@ t.test('the running program is the first choice if it is complete, else the last
   t.match(said, [/^note: no container engine was found/]);
   process.env['SHOAL_RELEASE_URL'] = scratch(t);
   await t.rejects(supply(lesser), /SHA256SUMS cannot be read/, 'a release comes before it');
+  await supplyPackages(NEED, lesser, (line) => said.push(line), true);
+  t.equal(said.at(-1), `Would get ${NEED.fileName} from ${process.env['SHOAL_RELEASE_URL']}`);
 });
