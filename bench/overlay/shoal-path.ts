@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { countLanes } from '../../src/dataplane/io/index.js';
+import { countLanes } from '../../src/model/lanes.js';
 import type { LabDriver } from '../../src/tools/lab/agent.js';
 import { Lab } from '../../src/tools/lab/lab.js';
 import { type Build, mainOf, OTHER } from '../support/other-build.js';

@@ -10,12 +10,12 @@ import type { ListenAddress } from '../../base/ip-address.js';
 import { nearestWord } from '../../base/nearest-word.js';
 import { splitPair } from '../../base/split-pair.js';
 import { decodeText } from '../../base/text-encoding.js';
-import { countLanes, LANES_MAX } from '../../dataplane/io/index.js';
 import { proxyThreads } from '../../dataplane/services/proxy/index.js';
 import { isEgressSubnet, SUBNET_WANTED } from '../../model/egress-subnet.js';
 import { chooseKernelFlows, KERNEL_FLOWS } from '../../model/kernel-flows.js';
 import { labelRefusal } from '../../model/label-problems.js';
 import { LINK_PROFILES } from '../../model/labels.js';
+import { countLanes, LANES_MAX } from '../../model/lanes.js';
 import type { GenericResource } from '../../model/swarm-model.js';
 import {
   CLASSIC_STRATEGIES,

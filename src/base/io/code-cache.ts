@@ -2,6 +2,7 @@
 import type { Stats } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Script } from 'node:vm';
+import { isMemoryTight } from './memory-settings.js';
 
 // `import` would evaluate every lazy export of these modules, and so load a dozen others.
 const load = createRequire(import.meta.url);
@@ -44,7 +45,8 @@ function compile(stem: string): Script {
     process.off('exit', write);
     if (!exitCode) cache.write(script, runs, exitCode === undefined);
   };
-  if (runs < RUNS_MAX && cache.isOwner(process.geteuid?.())) {
+  // Writing holds several copies of the cache.
+  if (runs < RUNS_MAX && cache.isOwner(process.geteuid?.()) && !isMemoryTight()) {
     process.on('exit', write);
     setTimeout(write, WRITE_AFTER_MS.first + runs * WRITE_AFTER_MS.more).unref();
   }

@@ -17,6 +17,10 @@ export const COMPILER_FLAGS = process.versions.v8.startsWith('11.3.')
  */
 export const MEMORY_FLAGS = ['--max-semi-space-size=4', ...COMPILER_FLAGS] as const;
 
+/** Under such a limit of its cgroup, a peak of 15 MB evicts the pages of Node's code, and the node stalls. */
+export const isMemoryTight = (): boolean =>
+  (process.constrainedMemory() || Number.POSITIVE_INFINITY) < 192 * 2 ** 20;
+
 /** A start is over after this time, and has usually written its code caches. */
 const START_MS = 10_000;
 
@@ -30,10 +34,11 @@ export function finishStart(): void {
     setFlagsFromString('--expose-gc');
     const collect = (await import('node:vm')).runInNewContext('gc');
     setFlagsFromString('--no-expose-gc');
-    collect({ type: 'minor' });
+    collect({ type: isMemoryTight() ? 'major' : 'minor' });
     const { default: koffi } = await import('koffi');
     koffi.load(null).func('malloc_trim', 'int', ['size_t'])(0);
   };
   // Another C library may lack the function.
-  setTimeout(() => release().catch(() => {}), START_MS).unref();
+  for (const afterMs of isMemoryTight() ? [0, START_MS / 4, START_MS] : [START_MS])
+    setTimeout(() => release().catch(() => {}), afterMs).unref();
 }

@@ -16,7 +16,7 @@ export {
 } from './egress-link.js';
 export { type TracedDrop, traceDrops } from './firewall-trace.js';
 export { filterIngressLink, type TargetPorts } from './ingress-filter.js';
-export { countLanes, LaneDrivers, type LaneSetup } from './lane-drivers.js';
+export { LaneDrivers, type LaneSetup } from './lane-drivers.js';
 export { configureLink, deleteLink } from './link.js';
 export { lockNamespace } from './namespace-lock.js';
 export { NativePacketIo } from './native.js';

@@ -1,18 +1,8 @@
 import { closeSync } from 'node:fs';
 import type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
 import type { PacketIo, PacketIoConfig } from '../core/packet-io.js';
-import { LANES_MAX } from '../wire/encrypted.js';
 import { NativePacketIo } from './native.js';
 import type { NativeBinding } from './native-binding.js';
-
-/** Under load, a lane's socket and batches may hold 20 MiB. */
-const MEMORY_BYTES_PER_LANE = 256 * 2 ** 20;
-
-/** Returns the default number of lanes. The other half of the processors is for the kernel and the tasks. */
-export function countLanes(processors: number, memoryBytes: number): number {
-  const byMemory = Math.floor(memoryBytes / MEMORY_BYTES_PER_LANE);
-  return Math.max(1, Math.min(LANES_MAX, processors >> 1, byMemory));
-}
 
 /** The sockets of a lane, which it then owns, and the memory for its `STATS_FIELDS`. */
 export interface LaneSetup {

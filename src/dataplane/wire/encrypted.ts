@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.js';
+import { LANES_MAX } from '../../model/lanes.js';
 
 /**
  * VXLAN datagram encrypted with AES-256-GCM. The big-endian header of 12 bytes is authenticated, not encrypted:
@@ -19,8 +20,6 @@ const AUTH_TAG_BYTES = 16;
 export const ENCRYPTION_OVERHEAD_BYTES = ENCRYPTED_HEADER_BYTES + AUTH_TAG_BYTES;
 export const ENCRYPTED_MARKER = 0x53;
 export const LANE_MARKER = 0x60;
-/** A further lane's marker would have the I flag. */
-export const LANES_MAX = 8;
 export const KEY_ID_MAX = 0xff_ffff;
 
 const COUNTER_OFFSET = 4;
@@ -44,3 +43,5 @@ export function readKeyId(datagram: DataView, offset: number): number {
 export function readNonceCounter(datagram: DataView, offset: number): bigint {
   return datagram.getBigUint64(offset + COUNTER_OFFSET);
 }
+
+export { LANES_MAX };

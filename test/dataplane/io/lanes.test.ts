@@ -8,7 +8,6 @@ import type { EncryptionKeys, ReplayMark } from '../../../src/dataplane/core/enc
 import {
   boundPort,
   calls,
-  countLanes,
   deriveEncryptionKeys,
   duplicate,
   encodeSocketAddress,
@@ -25,6 +24,7 @@ import {
 } from '../../../src/dataplane/io/index.js';
 import { decode, encode, offsetsOf, sizeOf } from '../../../src/dataplane/kernel/wire/layout.js';
 import { addressWords } from '../../../src/dataplane/services/ports/client-address.js';
+import { countLanes } from '../../../src/model/lanes.js';
 
 const binding = loadNative()!;
 const skip = binding === undefined && nativeUnavailableReason();
