@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { NativePacketIo } from '../../../src/dataplane/io/native.js';
 import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
@@ -103,7 +104,10 @@ async function carriesEverything(t: Test, lab: Lab, label: string): Promise<void
     ['TCP over IPv6, four streams', ['-c', 'fd08::2', '-P', '4']],
   ] as const)
     checkTcp(t, await iperf(t, lab, ...args), `${label}, ${what}`);
-  const udp = await iperf(t, lab, '-c', '10.8.0.2', '-u', '-b', '50M', '-l', '1000');
+  // With the default buffer, iperf3 itself loses datagrams when it waits 15 ms for a processor.
+  const window = readFileSync('/proc/sys/net/core/rmem_max', 'utf8').trim();
+  const flags = ['-u', '-b', '50M', '-l', '1000', '-w', `${Math.min(Number(window), 2 ** 21)}`];
+  const udp = await iperf(t, lab, '-c', '10.8.0.2', ...flags);
   t.ok((udp.sum?.lost_percent ?? 100) < 20, 'UDP arrives');
 }
 
