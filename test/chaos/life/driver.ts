@@ -217,7 +217,7 @@ export class Driver {
       this.#log(`status: ${summary}; remedy: ${remedy}`);
       const [, command] =
         /'shoal ((?:volume pin|service update|node rm|https rotate)[^'A-Z]*)'/.exec(remedy) ?? [];
-      if (command === undefined) continue;
+      if (command === undefined || command.endsWith('--help')) continue;
       this.script.push(`shoal ${command}`);
       await this.#run(`shoal ${command}`);
       return;
