@@ -84,7 +84,7 @@ export class MemoryGroup {
     };
   }
 
-  /** Waits for the last processes, which must have been told to end. */
+  /** Removes the cgroup once its processes have exited. The caller stops them first. */
   async remove(): Promise<void> {
     for (let i = 0; i < 200 && readFileSync(this.#path('cgroup.procs'), 'utf8') !== ''; i++)
       await delay(50);
