@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {
   countOf,
@@ -35,9 +35,9 @@ by the commands of a laptop, and the faults that meet it. Five judges read what 
   --seed N          chooses the steps (default 1); FIRST-LAST runs several in turn
   --minutes N       no step begins later than this after a seed's first one (default 15)
   --steps 'A B'     runs these steps instead, such as 'deploy drain+cut-link,subject=d,victim=a,after=1,for=30'
-  --covered FILE    keeps the pairs of operation and fault that have passed; steps prefer the others
+  --covered FILE    keeps the pairs of operation and fault that have passed; steps prefer the others. Runs can share it
   --shrink-minutes N  time to look for a shorter list of steps that fails (default 20; 0: none)
-  --logs FOLDER     gets the hosts' journals and the requests of a run that fails
+  --logs FOLDER     gets a folder for each seed with its commands, and after a failure the requests and the hosts' state
   --verbose         print each command
   --json            print the results as JSON
 
@@ -97,10 +97,15 @@ function describeFailure({ findings, steps, script }: RunResult): string[] {
 /** A shorter list counts only if the same judge objects to it. */
 async function shrink(failed: RunResult, options: RunOptions, limitMs: number): Promise<RunResult> {
   const endMs = performance.now() + limitMs;
+  if (limitMs > 0) progress(describeFailure(failed).join('\n'));
   let shortest = failed;
   const fails = async (steps: readonly Step[]) => {
     progress(`trying ${steps.map(formatStep).join(' ')}`);
-    const result = await runLife((index) => steps[index], { ...options, logs: undefined });
+    const result = await runLife((index) => steps[index], { ...options, logs: undefined }).catch(
+      (error) => void progress(`the attempt has broken off: ${error}`),
+    );
+    // Without steps it has failed in its set-up.
+    if (result === undefined || result.steps.length === 0) return false;
     const isSame = result.findings.some(({ judge }) => judge === failed.findings[0]?.judge);
     if (isSame) shortest = result;
     return isSame;
@@ -115,26 +120,29 @@ export async function life(args: string[]): Promise<void> {
   const lack = cannotRunNewcomer || skipUnless('cc', 'docker-registry', 'nft', 'tcpdump');
   if (lack || !POSTGRES) refuse(`${lack || 'needs PostgreSQL'}: run 'npm run test:tools'`);
   const file = flags.covered;
-  const covered = new Set(file && existsSync(file) ? readFileSync(file, 'utf8').split(/\s+/) : []);
+  const passed: string[] = [];
+  // Other runs may add to the file at any time.
+  const readCovered = () =>
+    new Set(file && existsSync(file) ? readFileSync(file, 'utf8').split(/\s+/) : passed);
   const results = new Results(flags.json);
   for (let seed = flags.firstSeed; seed <= flags.lastSeed; seed++) {
     const prng = new Prng(seed);
-    const logs = flags.logs && join(flags.logs, `seed-${seed}`);
+    const logs = flags.logs && join(flags.logs, `seed-${seed}-${process.pid}`);
     if (logs) mkdirSync(logs, { recursive: true });
     const onPassed = (step: Step) => {
-      for (const pair of listPairs(step)) covered.add(pair);
-      if (file)
-        writeFileSync(file, `${ALL_PAIRS.filter((pair) => covered.has(pair)).join('\n')}\n`);
+      passed.push(...listPairs(step));
+      if (file) appendFileSync(file, `${listPairs(step).join('\n')}\n`);
     };
     const options = { isVerbose: flags.verbose, logs };
     const first = await runLife(
       (index, elapsedMs) => {
         if (flags.steps !== undefined) return flags.steps[index];
-        return elapsedMs < flags.runMs ? chooseStep(prng, covered, index === 0) : undefined;
+        return elapsedMs < flags.runMs ? chooseStep(prng, readCovered(), index === 0) : undefined;
       },
       { ...options, onPassed },
     );
     const isGood = first.findings.length === 0;
+    const covered = readCovered();
     const missing = ALL_PAIRS.filter((pair) => !covered.has(pair));
     const summary = `${first.steps.length} steps, ${first.requests} requests, ${first.failed} failed; ${ALL_PAIRS.length - missing.length} of ${ALL_PAIRS.length} pairs are covered`;
     const details = isGood ? [] : describeFailure(await shrink(first, options, flags.shrinkMs));

@@ -1,8 +1,9 @@
 /** Performs steps on a site as its operator would: repeats what has failed, and follows the remedies of `status`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Finished } from '../../e2e/support/process.js';
-import { findFault } from './faults.js';
+import { type Fault, findFault } from './faults.js';
 import type { JudgeName, Observations, Period } from './judges.js';
+import type { RunLogs } from './logs.js';
 import { type Host, PROBES, type Probe } from './names.js';
 import type { Observers, Placement } from './observers.js';
 import { type Command, type Context, findOperation, listForbidden } from './operations.js';
@@ -17,6 +18,11 @@ const REMEDY_AFTER_MS = 10_000;
 const RESTART_MS = 60_000;
 const REPEAT_PAUSE_MS = 1_500;
 const NEVER = Number.POSITIVE_INFINITY;
+
+/** These commands of a remedy change something, and leave nothing to fill in. */
+const REMEDY = /'shoal ((?:volume pin|service update|node rm|https rotate)[^'A-Z]*)'/;
+/** These remedies have a condition that never holds here: that a host is gone for good, or that two may write. */
+const UNFIT_REMEDY = /--help$|^node rm (--force )?\w$|shared-with/;
 
 const SERVICES_OF_PROBE: Record<Probe, RegExp> = {
   page: /^(shop_web|shoal-http)$/,
@@ -34,6 +40,12 @@ export class Stuck extends Error {
     super(message);
     this.judge = judge;
   }
+}
+
+/** Unlike `Promise.all`, it leaves nothing running when one part fails. */
+export async function awaitAll(parts: readonly Promise<void>[]): Promise<void> {
+  for (const outcome of await Promise.allSettled(parts))
+    if (outcome.status === 'rejected') throw outcome.reason;
 }
 
 const listExposed = (placement: Placement, victim: Host) =>
@@ -54,6 +66,7 @@ export class Driver {
   readonly #seen: Observations;
   readonly #observers: Observers;
   readonly #log: (line: string) => void;
+  readonly #logs: RunLogs;
   #placement: Placement = new Map();
   #version = 'v0';
   #serial = 0;
@@ -61,7 +74,14 @@ export class Driver {
   #interruptMs = 0;
   #remedyAtMs = 0;
 
-  constructor(site: Site, seen: Observations, observers: Observers, log: (line: string) => void) {
+  constructor(
+    site: Site,
+    seen: Observations,
+    observers: Observers,
+    logs: RunLogs,
+    log: (line: string) => void,
+  ) {
+    this.#logs = logs;
     this.#site = site;
     this.#seen = seen;
     this.#observers = observers;
@@ -122,6 +142,18 @@ export class Driver {
     this.#placement = (await this.#observers.readPlacement()) ?? this.#placement;
   }
 
+  /** The schedule follows a corrected clock only after a minute, so the steps do not wait for this. */
+  async awaitBackup(): Promise<void> {
+    const startMs = Date.now();
+    const hasRun = () =>
+      this.#seen.reports.some(({ atMs, line }) => atMs > startMs && line.startsWith('backup'));
+    for (; !hasRun(); await delay(500)) {
+      if (Date.now() > startMs + PATIENCE_MS)
+        throw new Stuck('recovery', 'the scheduled backup no longer runs');
+      await this.#followRemedy(startMs);
+    }
+  }
+
   #describe({ via, subject }: Step): Context {
     const [database = '', [home = 'a'] = []] =
       [...this.#placement].find(([service]) => service.startsWith('data_db')) ?? [];
@@ -136,10 +168,10 @@ export class Driver {
     const lead = Math.max(0, offsetSeconds);
     this.script.push(`(${[`sleep ${lead}`, ...begins, `sleep ${pause}`, ...ends].join('; ')}) &`);
     if (offsetSeconds < 0) this.script.push(`sleep ${-offsetSeconds}`);
-    const failsMs = Math.max(0, ...faults.map((fault) => fault.failsMs ?? 0));
-    const change = async (lines: readonly string[]) => {
+    const change = async (lines: readonly string[], causes: readonly Fault[]) => {
+      const failsMs = Math.max(0, ...causes.map((fault) => fault.failsMs ?? 0));
       const excuse = { probes: PROBES, fromMs: Date.now(), untilMs: NEVER };
-      if (failsMs > 0 && lines.length > 0) this.#seen.excuses.push(excuse);
+      if (failsMs > 0) this.#seen.excuses.push(excuse);
       for (const line of lines) {
         const result = await this.#run(line);
         if (result.code !== 0) throw new Error(`the injector failed: ${lastLines(result)}`);
@@ -150,9 +182,12 @@ export class Driver {
       await delay(lead * 1000);
       this.#faults = { fromMs: Date.now(), untilMs: NEVER };
       this.#observers.avoided = victim;
-      await change(begins);
+      await change(begins, faults);
       await delay(pause * 1000);
-      await change(ends);
+      await change(
+        ends,
+        faults.filter(({ end }) => end),
+      );
     } finally {
       this.#faults.untilMs = Date.now();
     }
@@ -204,7 +239,7 @@ export class Driver {
       this.#seen.findings.push({ judge: 'isolation', text: `a role has exceeded itself: ${line}` });
   }
 
-  /** Takes the first command of a failure's remedy that changes something and leaves nothing to fill in. */
+  /** Runs the first fitting command of a failure's remedy. */
   async #followRemedy(waitingSinceMs: number): Promise<void> {
     if (
       Date.now() <
@@ -215,9 +250,8 @@ export class Driver {
     for (const { severity, summary, remedy } of (await this.#observers.listProblems()) ?? []) {
       if (severity !== 'failure') continue;
       this.#log(`status: ${summary}; remedy: ${remedy}`);
-      const [, command] =
-        /'shoal ((?:volume pin|service update|node rm|https rotate)[^'A-Z]*)'/.exec(remedy) ?? [];
-      if (command === undefined || command.endsWith('--help')) continue;
+      const [, command] = REMEDY.exec(remedy) ?? [];
+      if (command === undefined || UNFIT_REMEDY.test(command)) continue;
       this.script.push(`shoal ${command}`);
       await this.#run(`shoal ${command}`);
       return;
@@ -232,8 +266,12 @@ export class Driver {
         ? `-s INT -k 30 ${interruptMs / 1000}`
         : `-s KILL ${(2 * PATIENCE_MS) / 1000}`;
     const quoted = `'${script.replaceAll("'", "'\\''")}'`;
-    const result = await this.#site.start(`timeout ${limit} bash -o pipefail -ec ${quoted}`)
-      .finished;
+    this.#logs.add('commands', `$ ${script}`);
+    const running = this.#site.start(`timeout ${limit} bash -o pipefail -ec ${quoted}`);
+    for (const stream of [running.child.stdout, running.child.stderr])
+      stream?.on('data', (text: string) => this.#logs.add('commands', `  ${text.trimEnd()}`));
+    const result = await running.finished;
+    this.#logs.add('commands', `exit ${result.code}: ${script.slice(0, 100)}`);
     if (interruptMs > 0 && Date.now() - startMs >= interruptMs) {
       this.#interruptMs = 0;
       this.script.splice(-1, 0, `timeout -s INT ${interruptMs / 1000} bash -c ${quoted}`);

@@ -1,5 +1,5 @@
 /** What the injector does, as commands on the laptop, and which failed requests each fault can explain. */
-import type { Host } from './names.js';
+import { type Host, LIST_PROCESSES } from './names.js';
 import { wireOf } from './site.js';
 
 export interface Fault {
@@ -22,10 +22,10 @@ const signalAgent = (signal: string) => (host: Host) =>
 const signalEngine = (signal: string) => (host: Host) =>
   `machine ${host} 'systemctl kill --kill-whom=main -s ${signal} docker || true'`;
 const signalDataProcess = (signal: string) => (host: Host) =>
-  `machine ${host} 'for pid in $(cat /sys/fs/cgroup/system.slice/shoal.service/cgroup.procs); do ! grep -qsx shoal-proxy /proc/$pid/comm || kill -${signal} $pid; done'`;
+  `machine ${host} 'for pid in $(${LIST_PROCESSES}); do ! grep -qsx shoal-proxy /proc/$pid/comm || kill -${signal} $pid || true; done'`;
 /** The engine must not know, so the signal goes to the processes. */
 const signalTasks = (signal: string) => (host: Host) =>
-  `machine ${host} 'for id in $(docker ps -q --no-trunc -f label=com.docker.swarm.task.id); do kill -${signal} $(cat /sys/fs/cgroup/system.slice/docker-$id.scope/cgroup.procs) || true; done'`;
+  `machine ${host} 'for id in $(docker ps -q --no-trunc -f label=com.docker.swarm.task.id); do kill -${signal} $(cat /sys/fs/cgroup/*/*$id*/cgroup.procs) || true; done'`;
 const setClock = (seconds: number) => (host: Host) =>
   `machine ${host} 'printf %15s ${seconds} 1<>/etc/clock-offset'`;
 

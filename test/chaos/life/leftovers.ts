@@ -1,17 +1,17 @@
 /** The judge of recovery compares the hosts of the empty swarm before and after a run, by asking their kernels. */
-import { HOSTS } from './names.js';
+import { HOSTS, LIST_PROCESSES } from './names.js';
 import type { Site } from './site.js';
 
-/** The first task creates the bridge and the subfolders, which stay. Logs and images have limits of their own. */
+/** The first task creates the bridge, the lanes and the subfolders, which stay. Logs and images have limits of their own. */
 const INVENTORY = `
-  procs=$(cat /sys/fs/cgroup/system.slice/shoal.service/cgroup.procs)
+  procs=$(${LIST_PROCESSES})
   sum() { awk '{ n += $(NF > 1 ? 2 : 1) } END { print n + 0 }'; }
-  echo links $(ip -o link | grep -vc ': shoal-out:')
+  echo links $(ip -o link | grep -Evc ': shoal-(out:|lane)')
   echo addresses $(ip -o -4 address | grep -vc ' shoal-out ')
   echo containers $(docker ps -aq | wc -l)
   echo processes $(echo $procs | wc -w)
   echo mounts $(grep -c ' /\\(run\\|var/lib\\)/shoal/[^ ]*/' /proc/self/mountinfo)
-  echo files $(find /run/shoal /var/lib/shoal \\( -name images -o -name control -o -name set-aside \\) -prune -o -type f -print | wc -l)
+  echo files $(find /run/shoal /var/lib/shoal \\( -name images -o -name manifests -o -name control -o -name set-aside \\) -prune -o -type f -print | wc -l)
   echo descriptors $(for pid in $procs; do ls /proc/$pid/fd; done | wc -l)
   echo MiB $(($(for pid in $procs; do grep RssAnon /proc/$pid/status; done | sum) / 1024))`;
 

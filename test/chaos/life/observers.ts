@@ -5,11 +5,13 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import type { Teardown } from '../../e2e/support/process.js';
 import { hasFailed, type Observations } from './judges.js';
+import type { RunLogs } from './logs.js';
 import { FLOATING, type Host, MANAGERS, PROBES, SECRET_TEXT, SHOP } from './names.js';
 import type { Site } from './site.js';
 
 const STATUS_EVERY_MS = 10_000;
 const WORKS_FOR_MS = 2_500;
+const CURL = 'curl -sSf --unix-socket /run/shoal/docker.sock';
 
 export interface Problem {
   readonly code: string;
@@ -24,11 +26,13 @@ export type Placement = ReadonlyMap<string, readonly Host[]>;
 export class Observers {
   readonly #site: Site;
   readonly #seen: Observations;
+  readonly #logs: RunLogs;
   readonly #ending = new AbortController();
   /** This manager is asked last, because it has a fault. */
   avoided: Host | undefined;
 
-  constructor(t: Teardown, site: Site, seen: Observations) {
+  constructor(t: Teardown, site: Site, seen: Observations, logs: RunLogs) {
+    this.#logs = logs;
     this.#site = site;
     this.#seen = seen;
     t.teardown(() => this.stop());
@@ -63,8 +67,10 @@ export class Observers {
     });
   }
 
+  /** This route has the list of `shoal status --json`, and costs no start of Node. */
   async listProblems(): Promise<readonly Problem[] | undefined> {
-    const text = await this.#ask('shoal status --json');
+    const text = await this.#ask(`${CURL} -m 30 http://agent/shoal/v1/problems`);
+    this.#logs.add('problems', text ?? 'no manager has answered');
     return text === undefined ? undefined : JSON.parse(text).problems;
   }
 
@@ -72,6 +78,7 @@ export class Observers {
     const format = '{{.Name}} {{.Node}} {{.CurrentState}}';
     const text = await this.#ask(`shoal service ps --format '${format}' $(shoal service ls -q)`);
     if (text === undefined) return undefined;
+    this.#logs.add('commands', `the tasks are:\n${text}`);
     const placement = new Map<string, Host[]>();
     for (const [, service = '', host] of text.matchAll(/^([\w-]+)\.\S+ (\w) Running/gm))
       placement.set(service, [...(placement.get(service) ?? []), host as Host]);
@@ -91,7 +98,7 @@ export class Observers {
 
   async #pollStatus(): Promise<never> {
     const filter = encodeURIComponent('{"service":["data_backup"]}');
-    const listRuns = `curl -sSf -m 10 --unix-socket /run/shoal/docker.sock 'http://agent/tasks?filters=${filter}'`;
+    const listRuns = `${CURL} -m 10 'http://agent/tasks?filters=${filter}'`;
     for (;;) {
       await delay(STATUS_EVERY_MS, 0, { signal: this.#ending.signal });
       const startMs = Date.now();
@@ -109,8 +116,7 @@ export class Observers {
   async #ask(script: string): Promise<string | undefined> {
     const isAvoided = (host: Host) => Number(host === this.avoided);
     for (const host of MANAGERS.toSorted((a, b) => isAvoided(a) - isAvoided(b))) {
-      const isManager =
-        'curl -sSf -m 5 -o /dev/null --unix-socket /run/shoal/docker.sock http://agent/swarm';
+      const isManager = `${CURL} -m 5 -o /dev/null http://agent/swarm`;
       const text = await this.#site.on(host, `${isManager}; ${script}`).catch(() => undefined);
       if (text !== undefined) return text;
     }
@@ -147,7 +153,7 @@ export class Observers {
 
   #spawn(command: readonly string[]) {
     const [program = '', ...args] = this.#site.atLaptop(command);
-    return spawn('setpriv', ['--pdeathsig=KILL', program, ...args], {
+    return spawn(program, args, {
       // The scheduler shares processors by session.
       detached: true,
       signal: this.#ending.signal,

@@ -86,6 +86,12 @@ const drain = (c: Context): Command[] => [
     `tasks=$(${admin(c)} node ps --format '{{.CurrentState}}' ${c.subject}); ! grep Running <<<"$tasks"`,
   ),
 ];
+/** A host that has joined again is a new node. The remedy of `status` leaves the node to the operator. */
+const pinAgain = (c: Context): Command => ({
+  run: `${admin(c)} volume pin ${c.database}.1 ${c.subject}`,
+  isOnce: true,
+  done: `${admin(c)} service ps --format '{{.Node}} {{.CurrentState}}' ${c.database} | grep '^${c.subject} Running'`,
+});
 const replaceNode = (c: Context, erase: string): Command[] => [
   ...drain(c),
   ...(isManager(c.subject) ? setRole(c, c.subject, 'worker') : []),
@@ -98,30 +104,39 @@ const replaceNode = (c: Context, erase: string): Command[] => [
   {
     run: `${admin(c)} node add --managers 1 root@${c.subject}`,
     done: hasField(c, `node inspect ${c.subject}`, 'Spec.Availability', 'active'),
+    // The command ends with `doctor`, which may object to a replica that waits for its data.
+    ...(c.subject === c.home && { isOnce: true as const }),
   },
+  ...(c.subject === c.home ? [pinAgain(c)] : []),
   ...(isManager(c.subject) ? setRole(c, c.subject, 'manager') : []),
 ];
 
-/** The swarm that all runs begin with. Release 0.5 has no roles, so an admin deploys the shop. */
+/**
+ * The swarm that all runs begin with. Release 0.5 has no roles, so an admin deploys the shop.
+ *
+ * @returns Lists that run in turn, except that those of `stacks` run at once.
+ */
 export function listSetUp(
   packageFlag: string,
   swarmFlags: string,
-): [nodes: Command[], stacks: Command[]] {
+): { nodes: Command[]; base: Command[]; stacks: Command[][] } {
   const c = { via: 'a' } as const;
   const nodes = [
     `shoal node add ${packageFlag} root@a root@b root@c root@d`,
     `${admin(c)} node add ${packageFlag} root@e`,
     `${admin(c)} swarm update ${swarmFlags}`,
   ];
-  const stacks = [
+  const base = [
     `${admin(c)} network create -d overlay --opt encrypted backend`,
-    deployAsAdmin(c, 'data'),
     `${admin(c)} stack deploy -c blog/compose.yml --resolve-image never --detach blog`,
     `${admin(c)} service update --detach --label-add shoal.address=${FLOATING} shoal-http`,
-    deployShop(admin(c), 'v0'),
-    deployAsAdmin(c, 'blog'),
   ];
-  return [nodes.map((run) => ({ run })), stacks.map((run) => ({ run }))];
+  const stacks = [
+    [deployAsAdmin(c, 'data')],
+    [deployShop(admin(c), 'v0'), deployAsAdmin(c, 'blog')],
+  ];
+  const toCommands = (lines: string[]) => lines.map((run) => ({ run }));
+  return { nodes: toCommands(nodes), base: toCommands(base), stacks: stacks.map(toCommands) };
 }
 
 export function listRoleSetUp(c: Pick<Context, 'via'>): Command[] {
@@ -141,7 +156,7 @@ export const OPERATIONS = {
     commands: (c) => [
       {
         run: `${admin(c)} node upgrade`,
-        done: `[ "$(${admin(c)} node ls --format '{{.EngineVersion}}' | sort -u | wc -l)" = 1 ]`,
+        done: `all=$(${admin(c)} node ls --format '{{.EngineVersion}}' | sort -u); [[ $(wc -l <<<"$all") = 1 && $all != 0.5.* ]]`,
       },
       ...listRoleSetUp(c),
     ],
@@ -158,12 +173,16 @@ export const OPERATIONS = {
   'deploy-deaf': releaseBad('deaf', /not ready after/),
   'roll-back': {
     commands: (c) => [
-      release(c, c.version),
+      // An unchanged deployment makes no release, and a swarm that was upgraded has none.
+      release(c, `v${c.serial}`),
       {
         run: `${deployer(c)} stack history shop | grep -o '^[0-9]\\+' | tail -1 >release`,
       },
-      release(c, `v${c.serial}`),
-      { run: `${deployer(c)} stack rollback --to $(cat release) --wait shop`, serves: c.version },
+      release(c, `undone${c.serial}`),
+      {
+        run: `${deployer(c)} stack rollback --to $(cat release) --wait shop`,
+        serves: `v${c.serial}`,
+      },
     ],
   },
   rename: {
@@ -171,6 +190,8 @@ export const OPERATIONS = {
       const name = `db${c.serial}`;
       return [
         { run: `sed -i 's/^  db[0-9]*:$/  ${name}:/' data/compose.yml` },
+        // The operator forgets --prune at first, so both services exist for a while.
+        { run: `${admin(c)} stack deploy -c data/compose.yml --resolve-image never data; sleep 8` },
         {
           run: deployAsAdmin(c, 'data'),
           done: `[ "$(${admin(c)} service ls -f name=data_db --format '{{.Name}}')" = data_${name} ]`,
@@ -249,20 +270,26 @@ export const OPERATIONS = {
         done: `${admin(c)} swarm join-token -q worker >new-token; ! cmp -s token new-token`,
       },
       { run: `${admin(c)} https rotate` },
-      waitUntil(`${admin(c)} https routes | grep '${SHOP}.* served'`),
+      waitUntil(`${admin(c)} https routes | grep '${SHOP}.* served' | grep -v 'not served'`),
     ],
   },
   restore: {
     commands: (c) => {
       const others = MANAGERS.filter((host) => host !== c.via);
-      const forOthers = (verb: string) =>
-        others.map((host) => ({ run: `ssh root@${host} systemctl ${verb} shoal` }));
+      // They must stay stopped through a cut of the power, and return one at a time: two would elect a leader.
+      const stop = (host: Host) => ({ run: `ssh root@${host} systemctl disable --now shoal` });
+      const start = (host: Host) => [
+        { run: `ssh root@${host} systemctl enable --now shoal` },
+        waitUntil(
+          `${admin(c)} node ls --format '{{.Hostname}}:{{.Status}}:{{.ManagerStatus}}' | grep -x ${host}:Ready:`,
+        ),
+      ];
       return [
         { run: `${admin(c)} snapshot save --force swarm.snapshot` },
         scale(c, admin(c), 'blog_web', 3),
-        ...forOthers('stop'),
+        ...others.map(stop),
         { run: `${admin(c)} snapshot restore --force swarm.snapshot` },
-        ...forOthers('start'),
+        ...others.flatMap(start),
         waitUntil(hasField(c, 'service inspect blog_web', 'Spec.Mode.Replicated.Replicas', 2)),
         ...others.flatMap((host) => setRole(c, host, 'manager')),
       ];

@@ -1,15 +1,14 @@
 /** One run: boots a site, sets up the swarm, performs steps until a judge objects, and removes everything. */
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import type { EventEmitter } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { progress } from '../../../bench/support/command-line.js';
 import { quoteWords } from '../../../src/base/shell-words.js';
 import type { Teardown } from '../../e2e/support/process.js';
 import { packReleased } from '../released.js';
-import { Driver, Stuck } from './driver.js';
+import { awaitAll, Driver, Stuck } from './driver.js';
 import { type Finding, formatTime, hasFailed, judgeAll, Observations } from './judges.js';
 import { type Inventory, listLeftovers, takeInventory } from './leftovers.js';
-import { HOSTS } from './names.js';
+import { RunLogs } from './logs.js';
 import { Observers } from './observers.js';
 import { listRoleSetUp, listSetUp } from './operations.js';
 import { formatStep, type Step } from './plan.js';
@@ -39,7 +38,7 @@ async function withTeardown<Result>(work: (t: Teardown) => Promise<Result>): Pro
   const registered: (() => unknown)[] = [];
   let ending: Promise<void> | undefined;
   const undoAll = async () => {
-    for (const undo of registered.reverse())
+    for (let undo = registered.pop(); undo !== undefined; undo = registered.pop())
       await Promise.resolve()
         .then(undo)
         .catch((error) => progress(`clean-up: ${error}`));
@@ -48,29 +47,50 @@ async function withTeardown<Result>(work: (t: Teardown) => Promise<Result>): Pro
     ending ??= undoAll();
     return ending;
   };
-  const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
-  const interrupt = () => void end().finally(() => process.exit(130));
-  for (const signal of signals) process.on(signal, interrupt);
+  let isInterrupted = false;
+  const interrupt = (cause: unknown) => {
+    if (isInterrupted) return;
+    isInterrupted = true;
+    progress(`ending the run: ${cause instanceof Error ? cause.stack : cause}`);
+    void end().finally(() => process.exit(cause instanceof Error ? 1 : 130));
+  };
+  // The labs' own listeners exit at once, before any teardown.
+  const emitter: EventEmitter = process;
+  const events = ['SIGINT', 'SIGTERM', 'SIGHUP', 'uncaughtException'];
+  const others = events.map((event) => [event, emitter.rawListeners(event)] as const);
+  for (const [event, listeners] of others) {
+    emitter.on(event, interrupt);
+    for (const listener of listeners) emitter.off(event, listener as () => void);
+  }
   try {
     return await work({ teardown: (undo) => registered.push(undo) });
   } finally {
     await end();
-    for (const signal of signals) process.off(signal, interrupt);
+    for (const [event, listeners] of others) {
+      for (const listener of listeners) emitter.on(event, listener as () => void);
+      emitter.off(event, interrupt);
+    }
   }
 }
 
 async function setUp(site: Site, driver: Driver, isOld: boolean): Promise<Inventory> {
   const packageFlag = isOld ? `--package ${await packReleased(site.folder)}` : '';
   const flags = [...site.pebble.flags, '--label-add', `shoal.http.image=${PROXY_IMAGE}`];
-  const [nodes, stacks] = listSetUp(packageFlag, quoteWords(flags));
-  await driver.runAll(nodes);
+  const { nodes, base, stacks } = listSetUp(packageFlag, quoteWords(flags));
+  await awaitAll([driver.runAll(nodes), site.fillRegistry()]);
   const inventory = await takeInventory(site);
-  await driver.runAll([...stacks, ...(isOld ? [] : listRoleSetUp({ via: 'a' }))]);
+  await driver.runAll(base);
+  const lists = [...stacks, isOld ? [] : listRoleSetUp({ via: 'a' })];
+  await awaitAll(lists.map((commands) => driver.runAll(commands)));
   return inventory;
 }
 
 async function checkLeftovers(site: Site, driver: Driver, before: Inventory): Promise<void> {
-  const removals = ['stack rm shop blog data', 'service rm shoal-http', 'network rm backend'];
+  const removals = [
+    'stack rm --detach=false shop blog data',
+    'service rm shoal-http',
+    'network rm backend',
+  ];
   await driver.runAll(removals.map((words) => ({ run: `shoal -H ssh://root@a ${words}` })));
   for (const endMs = Date.now() + LEFTOVERS_MS_MAX; ; await delay(2_000)) {
     const leftovers = listLeftovers(before, await takeInventory(site));
@@ -79,29 +99,20 @@ async function checkLeftovers(site: Site, driver: Driver, before: Inventory): Pr
   }
 }
 
-async function keepLogs(site: Site, seen: Observations, history: string[], folder: string) {
-  const write = (name: string, text: string) => writeFileSync(join(folder, name), `${text}\n`);
-  write('steps', history.join('\n'));
-  const requests = seen.requests.map(
-    ({ startMs, endMs, probe, answer, error }) =>
-      `${formatTime(startMs)} ${endMs - startMs} ms ${probe} ${answer ?? `FAILED ${error}`}`,
-  );
-  write('requests', requests.sort().join('\n'));
-  for (const host of HOSTS)
-    write(host, await site.on(host, 'journalctl -q -o short-precise').catch(String));
-}
-
 export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunResult> {
   return withTeardown(async (t) => {
-    const history: string[] = [];
+    const logs = new RunLogs(options.logs);
     const log = (text: string) => {
-      history.push(`${formatTime(Date.now())} ${text}`);
-      if (options.isVerbose) progress(history.at(-1) ?? '');
+      logs.add('steps', text);
+      if (options.isVerbose) progress(`${formatTime(Date.now())} ${text}`);
     };
     const site = await Site.boot(t);
     const seen = new Observations();
-    const observers = new Observers(t, site, seen);
-    const driver = new Driver(site, seen, observers, log);
+    let hasPassed = false;
+    // A signal and a mistake of the harness leave the hosts' state too.
+    t.teardown(() => hasPassed || logs.addFinalState(site, seen));
+    const observers = new Observers(t, site, seen, logs);
+    const driver = new Driver(site, seen, observers, logs, log);
     const steps: Step[] = [];
     let step = nextStep(0, 0);
     let setUpLines = 0;
@@ -113,11 +124,12 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
       for (const startMs = Date.now(); step && judgeAll(seen).length === 0; ) {
         steps.push(step);
         progress(`${steps.length}. ${formatStep(step)}`);
-        history.push(formatStep(step));
+        logs.add('steps', formatStep(step));
         await driver.perform(step);
         if (judgeAll(seen).length === 0) options.onPassed?.(step);
         step = nextStep(steps.length, Date.now() - startMs);
       }
+      if (judgeAll(seen).length === 0) await driver.awaitBackup();
       observers.stop();
       if (!observers.hasSeenPlainText) throw new Error('the capture of the wire is empty');
       if (judgeAll(seen).length === 0) await checkLeftovers(site, driver, inventory);
@@ -126,7 +138,8 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
       seen.findings.push({ judge: error.judge, text: error.message });
     }
     const findings = judgeAll(seen);
-    if (findings.length > 0 && options.logs) await keepLogs(site, seen, history, options.logs);
+    for (const { judge, text } of findings) logs.add('steps', `${judge}: ${text}`);
+    hasPassed = findings.length === 0;
     const { requests } = seen;
     const script = driver.script.slice(setUpLines);
     return {

@@ -30,6 +30,9 @@ const addressOf = (host: Host) =>
 /** This is the laptop's end of the host's cable. */
 export const wireOf = (host: Host) => `wire${numberOf(host)}`;
 
+/** A bridge otherwise has the MAC of one of its ports, which a cut of the power removes. */
+const FIX_MAC = 'ip link set lan address 02:00:00:00:01:00';
+
 /** Without the rule of `input`, an unsolicited packet would occupy the port in conntrack. */
 const ROUTER = `
   sysctl -qw net.ipv4.ip_forward=1
@@ -63,7 +66,6 @@ END
   mkdir shoal.service.d
   printf '%s\\n' [Service] Environment=LD_PRELOAD=/opt/clock-offset.so >shoal.service.d/clock.conf
   printf '%15s' 0 >/etc/clock-offset
-  echo 'nameserver ${LAPTOP}' >/etc/resolv.conf
   systemctl -q enable cable ssh
   cp ${folder}/clock-offset.so /opt/
   mkdir -p /etc/docker/certs.d/${REGISTRY}; cp ${folder}/registry.pem /etc/docker/certs.d/${REGISTRY}/ca.crt`;
@@ -78,9 +80,11 @@ export class Site {
   readonly folder: string;
   readonly pebble: Pebble;
   readonly #ssh: SshHosts;
+  readonly #baseTar: string;
   readonly #hosts = new Map<Host, SshHost>();
 
-  private constructor(folder: string, ssh: SshHosts, pebble: Pebble) {
+  private constructor(folder: string, ssh: SshHosts, pebble: Pebble, baseTar: string) {
+    this.#baseTar = baseTar;
     this.folder = folder;
     this.#ssh = ssh;
     this.pebble = pebble;
@@ -96,20 +100,22 @@ export class Site {
       ...['-nodes', '-subj', '/CN=images', '-addext', `subjectAltName=DNS:${REGISTRY_NAME}`],
       ...['-keyout', `${folder}/registry.key`, '-out', `${folder}/registry.pem`],
     ]);
-    const builder = await Dockerd.raise(['--bridge=none', '--iptables=false', '-s', 'vfs']);
-    t.teardown(() => builder.remove());
+    // The engine outlives this process, so a signal during its start must find it too.
+    const raising = Dockerd.raise(['--bridge=none', '--iptables=false', '-s', 'vfs']);
+    t.teardown(async () => (await raising).remove());
+    const builder = await raising;
     const ssh = await SshHosts.boot(t);
     const netns = { argv: (command: readonly string[]) => enterNetwork(ssh, command) };
     const pebble = await Pebble.start(t, { netns, address: LAPTOP, dnsPort: 53 });
     for (const name of [SHOP, BLOG]) await pebble.setAddresses(name, [FLOATING]);
     await pebble.setAddresses(REGISTRY_NAME, [LAPTOP]);
     start(t, netns.argv(['sh', '-ec', startRegistry(folder)]));
-    const site = new Site(folder, ssh, pebble);
-    await ssh.laptop.sh(`ln -s ${builder.socket} /run/docker.sock; ${ROUTER}
+    const site = new Site(folder, ssh, pebble, join(builder.dir, 'rootfs.tar'));
+    await ssh.laptop.sh(`ln -s ${builder.socket} /run/docker.sock; ${FIX_MAC}; ${ROUTER}
       echo '${SSH_CONFIG}' >/run/.ssh/config
       for key in ci viewer; do ssh-keygen -q -t ed25519 -N '' -f /run/.ssh/$key; done`);
     await Promise.all(HOSTS.map((host) => site.#addHost(host)));
-    await site.#fillRegistry(join(builder.dir, 'rootfs.tar'));
+    await site.#hideHost();
     await site.#serveConsole(t);
     return site;
   }
@@ -136,22 +142,25 @@ export class Site {
   }
 
   async #addHost(host: Host): Promise<void> {
-    const added = await this.#ssh.add(host, { hasEngine: true });
+    const added = await this.#ssh.add(host, { hasEngine: true, nameServer: LAPTOP });
     this.#hosts.set(host, added);
     // A host sees this machine's disk, but no other file system.
     const root = `/proc/${added.system.pid}/root/root`;
     await must(['cp', `${this.folder}/clock-offset.so`, `${this.folder}/registry.pem`, root]);
     await added.sh(prepareHost(host, '/root'));
-    if (host !== HIDDEN.host) return;
-    await this.#ssh.laptop.sh(`${plug(host)}; echo '${HIDDEN.address} ${host}' >/run/line
-      cat /run/line /etc/hosts | grep -v '^${added.address} ' >/run/hosts; cat /run/hosts >/etc/hosts`);
   }
 
-  async #fillRegistry(baseTar: string): Promise<void> {
+  /** Rewrites the laptop's `/etc/hosts`, so no other host may be added meanwhile. */
+  async #hideHost(): Promise<void> {
+    const { host } = HIDDEN;
+    await this.#ssh.laptop.sh(`${plug(host)}; echo '${HIDDEN.address} ${host}' >/run/line
+      cat /run/line /etc/hosts | grep -v '^${this.#find(host).address} ' >/run/hosts; cat /run/hosts >/etc/hosts`);
+  }
+
+  async fillRegistry(): Promise<void> {
     const socket = `/proc/${this.#find('a').system.pid}/root/run/docker.sock`;
     importCaddyImage([socket], { image: PROXY_IMAGE });
-    await must(['docker', '-H', `unix://${socket}`, 'import', baseTar, BASE_IMAGE]);
-    // The engine reads resolv.conf again only after some seconds.
+    await must(['docker', '-H', `unix://${socket}`, 'import', this.#baseTar, BASE_IMAGE]);
     await until('the registry has the images', 60_000, () =>
       this.on('a', `docker push -q ${BASE_IMAGE}; docker push -q ${PROXY_IMAGE}`).catch(
         () => false,
@@ -194,7 +203,7 @@ export class Site {
 }
 
 const enterNetwork = ({ laptop }: SshHosts, command: readonly string[]) => [
-  ...['nsenter', `--target=${laptop.pid}`, '--net'],
+  ...['setpriv', '--pdeathsig=KILL', 'nsenter', `--target=${laptop.pid}`, '--net'],
   ...command,
 ];
 

@@ -69,7 +69,7 @@ export class SshHosts {
   }
 
   /** Boots a host at the next address from 192.0.2.1, and enters its key into the laptop's `known_hosts`. */
-  async add(name: string, { hasEngine = false } = {}): Promise<SshHost> {
+  async add(name: string, { hasEngine = false, nameServer = '127.0.0.1' } = {}): Promise<SshHost> {
     const number = ++this.#count;
     const [address, address6] = [`192.0.2.${number}`, `2001:db8::${number}`];
     const system = await SystemdHost.boot(this.#t, '/', scratch(this.#t));
@@ -80,7 +80,7 @@ export class SshHosts {
       cat /run/.ssh/id_ed25519.pub`);
     const hostKey = await system.sh(`
       hostname ${name}; printf '127.0.0.1 localhost\\n127.0.1.1 ${name}\\n' >/etc/hosts
-      echo 'nameserver 127.0.0.1' >/etc/resolv.conf
+      echo 'nameserver ${nameServer}' >/etc/resolv.conf
       ip address flush dev eth0 scope global
       ip address add ${address}/24 dev eth0; ip address add ${address6}/64 dev eth0 nodad
       rm -rf /usr/{,local/}bin/{node,nodejs,shoal} /opt/shoal /root/.ssh /root/.bashrc
