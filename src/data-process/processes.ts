@@ -10,7 +10,6 @@ import {
   readdirSync,
   realpathSync,
   rmSync,
-  writeFileSync,
 } from 'node:fs';
 import { getPriority, setPriority } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -97,16 +96,15 @@ export function packetFdsVariable(fds: PacketFds, first: number): Record<string,
 }
 
 /**
- * Puts a session leader ahead of applications. All its threads need that: beside a busy packet thread, a main thread of
- * lower priority would not answer names or upcalls for many seconds. Between sessions the niceness counts only as that
- * of their autogroups (sched(7)).
+ * Puts a process ahead of others in its scheduling group. All its threads need that: beside a busy packet thread, a main
+ * thread of lower priority would not answer names or upcalls for many seconds. The group keeps its weight (sched(7)):
+ * `sched_yield` does not act between groups, so a heavier one that polls would delay the application it waits for.
  */
 export function raisePriority(pid: number): void {
   try {
     for (const thread of readdirSync(`/proc/${pid}/task`)) setPriority(Number(thread), NICENESS);
-    writeFileSync(`/proc/${pid}/autogroup`, String(NICENESS));
   } catch {
-    // The process lacks CAP_SYS_NICE, or the kernel has no autogroups.
+    // The process lacks CAP_SYS_NICE.
   }
 }
 

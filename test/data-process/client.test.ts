@@ -248,7 +248,7 @@ t.test('the threads that answer names and carry packets have one priority', { sk
   t.equal(getPriority(pid), -10, 'the main thread');
   t.ok(threads.filter((niceness) => niceness === -10).length >= 3, 'the packet and proxy threads');
   if (existsSync(`/proc/${pid}/autogroup`))
-    t.match(readFileSync(`/proc/${pid}/autogroup`, 'utf8'), /nice -10$/m);
+    t.match(readFileSync(`/proc/${pid}/autogroup`, 'utf8'), /nice 0$/m);
 });
 
 t.test('after a crash without an agent the standby serves the same rows', { skip }, async (t) => {

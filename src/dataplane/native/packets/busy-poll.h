@@ -7,9 +7,8 @@
 namespace shoal {
 
 /**
- * Polling saves a wake-up, but delays the answer if the thread that gives it waits for the same processor. The scheduler
- * does not report that, and `sched_yield` does not prevent it between scheduling groups. So after a poll that did not
- * pay, a growing number of pauses is spent asleep.
+ * Polling saves a wake-up. But it wastes time if no packet follows, and beside a busy thread it reads a packet only after
+ * that thread's time slice. So after a poll that did not pay, a growing number of pauses is spent asleep.
  */
 class BusyPoll {
  public:

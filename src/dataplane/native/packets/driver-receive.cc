@@ -115,6 +115,7 @@ bool Driver::read_port(int index, int frames_max, int* rows, uint32_t* cursor) {
     stats_.at(Stat::PORT_BYTES_READ) += frame_length;
     *cursor = offset + frame_length;
     poller_.on_port_read(index, frame_length);
+    if (poller_.is_fresh()) return false;
   }
   return true;
 }
@@ -125,7 +126,7 @@ int Driver::read_underlay() {
     next_receiver_ ^= 1;
     bool& is_ready = poller_.receiver_ready()[which];
     if (!is_ready) continue;
-    const int count = receivers_[which]->read(trains_per_read_, trains_);
+    const int count = receivers_[which]->read(poller_.is_fresh() ? 1 : trains_per_read_, trains_);
     if (count < trains_per_read_) is_ready = false;
     train_count_ = std::max(count, 0);
     next_train_ = 0;

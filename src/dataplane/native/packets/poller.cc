@@ -18,8 +18,6 @@ constexpr int EVENTS_MAX = 64;
 constexpr int64_t IDLE_MICROS = 2000;
 /** Larger frames and trains belong to a bulk transfer, from which polling only takes processor time. */
 constexpr uint32_t BULK_BYTES = 16 * 1024;
-/** A `sched_yield` that takes longer has let another thread run. */
-constexpr int64_t YIELD_MICROS_MAX = 5;
 
 }  // namespace
 
@@ -82,6 +80,7 @@ void Poller::watch_idle() {
 int Poller::wait(int timeout_millis, bool has_backlog) {
   watch_idle();
   ready_ports_.clear();
+  is_fresh_ = false;
   BusyPoll* busy_poll = std::exchange(next_, nullptr);
   if (has_backlog || now_micros_ - last_bulk_micros_ <= IDLE_MICROS) busy_poll = nullptr;
   const int64_t start_micros = monotonic_micros();
@@ -102,20 +101,19 @@ int Poller::spin(BusyPoll* busy_poll) {
   if (poll_micros == 0) return 0;
   int found = find_ready(0);
   if (found != 0) return found;
-  const int64_t end_micros = monotonic_micros() + poll_micros;
-  bool was_displaced = false;
-  for (int64_t now = 0; found == 0 && now < end_micros;) {
-    const int64_t before = monotonic_micros();
+  int64_t now = monotonic_micros();
+  const int64_t end_micros = now + poll_micros;
+  while (found == 0 && now < end_micros) {
     sched_yield();
-    now = monotonic_micros();
-    was_displaced = now - before > YIELD_MICROS_MAX;
     found = find_ready(0);
+    now = monotonic_micros();
   }
-  // A packet right after another thread's turn would have come sooner, or been read sooner, without polling.
-  if (found == 0 || was_displaced) {
-    busy_poll->on_failure();
-  } else {
+  // A packet after the end means that `sched_yield` gave a busy thread a time slice, which a wake-up would have cut short.
+  is_fresh_ = found != 0 && now < end_micros;
+  if (is_fresh_) {
     busy_poll->on_success();
+  } else {
+    busy_poll->on_failure();
   }
   return found;
 }

@@ -56,6 +56,9 @@ class Poller {
   std::vector<int>& ready_ports() { return ready_ports_; }
   bool* receiver_ready() { return receiver_ready_; }
 
+  /** Whether the last `wait` ended by polling. The packet is then probably alone, and a second read would only delay it. */
+  bool is_fresh() const { return is_fresh_; }
+
   /** Records that a port delivered a frame. */
   void on_port_read(int index, uint32_t bytes) {
     on_read(static_cast<uint32_t>(index), bytes, &after_port_);
@@ -94,6 +97,7 @@ class Poller {
   std::vector<pollfd> polled_;
   std::vector<int> ready_ports_;
   bool receiver_ready_[2] = {false, false};
+  bool is_fresh_ = false;
   /** The end of the last `wait`. */
   int64_t now_micros_ = 0;
   int64_t last_bulk_micros_ = 0;
