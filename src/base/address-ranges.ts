@@ -18,7 +18,6 @@ export interface BindTo {
   readonly interfaces: ReadonlySet<string>;
 }
 
-/** Returns whether an address (four words) is in one of the ranges. */
 export function rangesInclude(ranges: readonly AddressRange[], address: Int32Array): boolean {
   const isV4 = address[0] === 0 && address[1] === 0 && address[2] === 0xffff;
   return ranges.some(
@@ -44,7 +43,6 @@ export function parseBindTo(text: string): BindTo | undefined {
   return { ranges, interfaces };
 }
 
-/** Wildcard addresses. */
 const ALL_OF_FAMILY: ReadonlyMap<string, string> = new Map([
   ['0.0.0.0', '0.0.0.0/0'],
   ['::', '::/0'],
@@ -78,7 +76,6 @@ function parseRange(text: string): AddressRange | undefined {
   };
 }
 
-/** Mask of the first `bits` of a word. */
 function maskOf(bits: number): number {
   if (bits <= 0) return 0;
   return bits >= 32 ? -1 : -1 << (32 - bits);

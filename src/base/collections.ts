@@ -19,6 +19,11 @@ export function setOrDelete<Key, Value>(
   else map.set(key, value);
 }
 
+/** Deletes the key that was added first, if there are more than `sizeMax`. */
+export function dropOldest<Key>(keys: Map<Key, unknown> | Set<Key>, sizeMax: number): void {
+  if (keys.size > sizeMax) keys.delete(keys.keys().next().value as Key);
+}
+
 /** Changes the count of `key`. A count of zero takes no memory. @returns The new count. */
 export function addCount<Key>(counts: Map<Key, number>, key: Key, by = 1): number {
   const count = (counts.get(key) ?? 0) + by;
@@ -63,7 +68,6 @@ export class MultiMap<Key, Value> {
     return this.#sets.get(key) ?? NO_VALUES;
   }
 
-  /** Adds or removes a value. */
   set(key: Key, value: Value, isPresent = true): void {
     const values = entryOf(this.#sets, key, () => new Set<Value>());
     if (isPresent) values.add(value);
@@ -107,7 +111,6 @@ export function syncRows<Row>(
 export const sumOf = <Item>(items: readonly Item[], read: (item: Item) => number | undefined) =>
   items.reduce((total, item) => total + (read(item) ?? 0), 0);
 
-/** The sum for each name. */
 export function addCounts<Name extends string>(
   counts: Readonly<Record<Name, number>>,
   more: Readonly<Record<string, number>>,
@@ -117,7 +120,6 @@ export function addCounts<Name extends string>(
   return sums;
 }
 
-/** Splits a list into parts of at most `size` items. */
 export function chunks<Item>(items: readonly Item[], size: number): Item[][] {
   return Array.from({ length: Math.ceil(items.length / size) }, (_, index) =>
     items.slice(index * size, (index + 1) * size),

@@ -18,7 +18,6 @@ export abstract class AgentError<Detail extends { readonly code: string }> exten
   }
 }
 
-/** Returns the message of a caught value. */
 export function errorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
@@ -29,7 +28,6 @@ export function errorCode(error: unknown): string {
   return typeof code === 'string' ? code : '';
 }
 
-/** Returns a caught value as an `Error`. */
 export function toError(error: unknown): Error {
   return error instanceof Error ? error : new Error(String(error));
 }

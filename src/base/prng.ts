@@ -37,7 +37,6 @@ export class Prng {
     return Math.floor(this.nextFloat() * limit);
   }
 
-  /** True with probability `p`. */
   chance(p: number): boolean {
     return this.nextFloat() < p;
   }

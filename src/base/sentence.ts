@@ -1,6 +1,5 @@
 /** A template such as `node {node} is down` both writes a sentence and reads its fields back. */
 
-/** The names in braces. */
 export type FieldsOf<Template extends string> =
   Template extends `${string}{${infer Name}}${infer Rest}` ? Name | FieldsOf<Rest> : never;
 

@@ -19,7 +19,6 @@ export interface TarHeader {
   readonly bytes: number;
 }
 
-/** Returns the number of bytes that fill the last block of a file. */
 export const tarPaddingBytes = (bytes: number): number =>
   (TAR_BLOCK_BYTES - (bytes % TAR_BLOCK_BYTES)) % TAR_BLOCK_BYTES;
 
@@ -46,7 +45,6 @@ export function encodeTarHeader(name: string, mode: number, bytes: number, modif
   return head;
 }
 
-/** Writes an archive of regular files. */
 export function encodeTar(files: readonly TarFile[], modifiedAtMs = 0): Buffer {
   const blocks = files.flatMap(({ name, mode, content }) => [
     encodeTarHeader(name, mode, content.length, modifiedAtMs),

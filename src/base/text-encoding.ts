@@ -1,3 +1,5 @@
+import { attempt } from './attempt.js';
+
 /** Text of a file that a person wrote, or the reason why it cannot be decoded. */
 export type DecodedText =
   | { readonly text: string }
@@ -9,14 +11,15 @@ export type DecodedText =
  */
 export function decodeText(bytes: Uint8Array): DecodedText {
   const encoding = encodingOf(bytes);
-  try {
-    return { text: new TextDecoder(encoding, { fatal: true }).decode(bytes) };
-  } catch {
-    if (encoding !== 'utf-8')
-      return { error: `malformed ${encoding.toUpperCase()}: save it as UTF-8` };
-    return { error: 'not UTF-8: save it in that encoding', line: firstMalformedLine(bytes) };
-  }
+  const text = decode(bytes, encoding);
+  if (text !== undefined) return { text };
+  if (encoding !== 'utf-8')
+    return { error: `malformed ${encoding.toUpperCase()}: save it as UTF-8` };
+  return { error: 'not UTF-8: save it in that encoding', line: firstMalformedLine(bytes) };
 }
+
+const decode = (bytes: Uint8Array, encoding: string) =>
+  attempt(() => new TextDecoder(encoding, { fatal: true }).decode(bytes));
 
 function encodingOf(bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' {
   const [first, second] = bytes;
@@ -33,12 +36,8 @@ const NEWLINE = 10;
 function firstMalformedLine(bytes: Uint8Array): number {
   for (let line = 1, start = 0; start < bytes.length; line += 1) {
     const end = bytes.indexOf(NEWLINE, start);
-    const slice = bytes.subarray(start, end < 0 ? bytes.length : end);
-    try {
-      new TextDecoder('utf-8', { fatal: true }).decode(slice);
-    } catch {
+    if (decode(bytes.subarray(start, end < 0 ? bytes.length : end), 'utf-8') === undefined)
       return line;
-    }
     if (end < 0) break;
     start = end + 1;
   }

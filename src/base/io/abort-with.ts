@@ -16,6 +16,12 @@ export function abortWith(own: AbortController, ...signals: readonly AbortSignal
   return own.signal;
 }
 
+/** Calls `listener` when the signal aborts, or at once if it has. */
+export function onAbort(signal: AbortSignal, listener: () => void): void {
+  if (signal.aborted) listener();
+  else signal.addEventListener('abort', listener, { once: true });
+}
+
 /** Gives `work` a signal that aborts with one of `signals`, or after `limitMs`. Nothing is retained once it has ended. */
 export async function withTimeLimit<Result>(
   limitMs: number,

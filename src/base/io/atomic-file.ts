@@ -1,4 +1,4 @@
-import { closeSync, fsyncSync, openSync, renameSync, writeSync } from 'node:fs';
+import { closeSync, fsyncSync, openSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { flushedSync } from './slow-disk.js';
 
@@ -11,10 +11,7 @@ export function writeFileAtomically(path: string, data: string | Uint8Array, mod
   const partial = `${path}.partial`;
   const fd = openSync(partial, 'w', mode);
   try {
-    const bytes = typeof data === 'string' ? Buffer.from(data) : data;
-    for (let done = 0; done < bytes.length; ) {
-      done += writeSync(fd, bytes, done, bytes.length - done);
-    }
+    writeFileSync(fd, data);
     fsyncSync(fd);
     flushedSync();
   } finally {

@@ -1,7 +1,9 @@
 // Runs a bundled program with V8's code cache, which lies beside the bundle (ADR 25).
+
 import type { Stats } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Script } from 'node:vm';
+import { attempt } from '../attempt.js';
 import { isMemoryTight } from './memory-settings.js';
 
 // `import` would evaluate every lazy export of these modules, and so load a dozen others.
@@ -99,7 +101,7 @@ class CacheFile {
       fs.writeFileSync(partial, bytes, { flag: 'wx', mode: 0o644 });
       fs.renameSync(partial, this.#path);
     } catch {
-      removeQuietly(partial);
+      attempt(() => fs.unlinkSync(partial));
     }
   }
 
@@ -114,13 +116,5 @@ function readWithStats(path: string): { bytes: Buffer; stats: Stats } {
     return { stats: fs.fstatSync(fd), bytes: fs.readFileSync(fd) };
   } finally {
     fs.closeSync(fd);
-  }
-}
-
-function removeQuietly(path: string): void {
-  try {
-    fs.unlinkSync(path);
-  } catch {
-    // The file was not created.
   }
 }

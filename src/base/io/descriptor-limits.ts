@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { attempt } from '../attempt.js';
 import { type LimitCalls, type RaisedLimits, raiseLimits } from '../descriptor-limits.js';
 
 /** Set by `bin/shoal`, because Node raises the soft limit before any JavaScript runs. */
@@ -33,12 +34,7 @@ async function loadCalls(): Promise<LimitCalls> {
   const types = ['int', 'int', 'void *', 'void *'];
   const declare = (name: string) => libc.func(name, 'int', types);
   // The call with 64-bit limits is `prlimit64` in glibc, and `prlimit` in musl.
-  let prlimit: ReturnType<typeof declare>;
-  try {
-    prlimit = declare('prlimit64');
-  } catch {
-    prlimit = declare('prlimit');
-  }
+  const prlimit = attempt(() => declare('prlimit64')) ?? declare('prlimit');
   return {
     get: () => {
       const limits = new BigUint64Array(2);

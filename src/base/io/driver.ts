@@ -36,7 +36,6 @@ export class CoreDriver<Input, Ready> {
     this.input({ kind: 'timeout' });
   }
 
-  /** Steps the core and performs the resulting effects. */
   input(input: Input | { readonly kind: 'timeout' }): void {
     if (this.#stopped) return;
     this.#queue.push(input);

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { readOrEmpty } from './read-or-empty.js';
 
 /** Id of a group of this host, given by name or number; `undefined` if there is none. */
 export function groupIdOf(name: string): number | undefined {
@@ -10,7 +10,7 @@ export function groupIdOf(name: string): number | undefined {
     return Number.isInteger(id) ? id : undefined;
   };
   return (
-    find(existsSync('/etc/group') ? readFileSync('/etc/group', 'utf8') : '') ??
+    find(readOrEmpty('/etc/group')) ??
     // Groups of a directory service.
     find(spawnSync('getent', ['group', '--', name], { encoding: 'utf8', timeout: 5000 }).stdout)
   );

@@ -51,27 +51,16 @@ export class Metrics {
       });
       return;
     }
-    if (source.kind === 'gauge') {
-      const gauge: Gauge = new Gauge({
-        name,
-        help,
-        labelNames,
-        registers,
-        collect: () => {
-          gauge.reset();
-          for (const { labels = {}, value } of source.read()) gauge.set({ ...labels }, value);
-        },
-      });
-      return;
-    }
-    const counter: Counter = new Counter({
+    const metric: Gauge | Counter = new (source.kind === 'gauge' ? Gauge : Counter)({
       name,
       help,
       labelNames,
       registers,
       collect: () => {
-        counter.reset();
-        for (const { labels = {}, value } of source.read()) counter.inc({ ...labels }, value);
+        metric.reset();
+        for (const { labels = {}, value } of source.read())
+          if (metric instanceof Gauge) metric.set({ ...labels }, value);
+          else metric.inc({ ...labels }, value);
       },
     });
   }

@@ -1,5 +1,7 @@
 /** Decides who dies first when the host runs out of memory; see `oom_score_adj` in proc(5). */
+
 import { readFileSync, writeFileSync } from 'node:fs';
+import { attempt } from '../attempt.js';
 
 const PATH = '/proc/self/oom_score_adj';
 /** containerd has the same score. With -1000 the kernel could not end a process that leaks. */
@@ -10,11 +12,8 @@ const TASK_LEAD = 500;
 
 /** Makes this process and its children the OOM killer's last choice, if that is permitted. */
 export function protectFromOomKiller(): void {
-  try {
-    if (readOomScore() > PROTECTED_SCORE) writeFileSync(PATH, String(PROTECTED_SCORE));
-  } catch {
-    // The process lacks CAP_SYS_RESOURCE. `chooseTaskOomScore` raises the tasks instead.
-  }
+  // Without CAP_SYS_RESOURCE this fails, and `chooseTaskOomScore` raises the tasks instead.
+  attempt(() => readOomScore() > PROTECTED_SCORE && writeFileSync(PATH, String(PROTECTED_SCORE)));
 }
 
 /** Returns the score of a task that names none. It is never below the agent's, so setting it needs no privilege. */

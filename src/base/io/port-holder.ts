@@ -4,19 +4,13 @@ import { readOrEmpty } from './read-or-empty.js';
 /** Limits the search, which blocks the event loop. */
 const PROCESSES_MAX = 5000;
 
-const TABLES = {
-  tcp: ['/proc/net/tcp', '/proc/net/tcp6'],
-  udp: ['/proc/net/udp', '/proc/net/udp6'],
-} as const;
-
 const TCP_LISTEN = '0A';
 
 function inodesOf(protocol: 'tcp' | 'udp', port: number): Set<string> {
   const wanted = port.toString(16).toUpperCase().padStart(4, '0');
   const inodes = new Set<string>();
-  for (const table of TABLES[protocol]) {
-    const text = readOrEmpty(table);
-    for (const line of text.split('\n').slice(1)) {
+  for (const table of [protocol, `${protocol}6`]) {
+    for (const line of readOrEmpty(`/proc/net/${table}`).split('\n').slice(1)) {
       const columns = line.trim().split(/\s+/);
       const local = columns[1] ?? '';
       if (!local.endsWith(`:${wanted}`)) continue;

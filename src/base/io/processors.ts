@@ -1,16 +1,10 @@
-import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
+import { readOrEmpty } from './read-or-empty.js';
 
 /** Returns how many processors this process can keep busy. Node 20 ignores the quotas of cgroups. */
 export function usableProcessors(root = '/', processors = availableParallelism()): number {
-  const read = (...path: string[]) => {
-    try {
-      return readFileSync(join(root, ...path), 'utf8').trim();
-    } catch {
-      return '';
-    }
-  };
+  const read = (...path: string[]) => readOrEmpty(join(root, ...path)).trim();
   let usable = processors;
   for (const line of read('proc/self/cgroup').split('\n')) {
     const [, controllers = '', own = '/'] = line.split(':');

@@ -1,4 +1,4 @@
-/** Replaces `node:path`, which cores may not import. */
+/** Replaces `node:path`, which cores may not import, and which takes quadratic time for many `..`. */
 
 /** Makes a path absolute and resolves `.`, `..` and double slashes. */
 export function cleanPath(path: string): string {
