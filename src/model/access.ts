@@ -8,7 +8,6 @@ export type Role = (typeof ROLES)[number];
 
 export interface Rights {
   readonly role: Role;
-  /** The stacks that a deployer may change. */
   readonly stacks: readonly string[];
   /** What an admin has allowed a deployer beyond its stacks, as `KIND` or `KIND=NAME`. */
   readonly grants: readonly string[];

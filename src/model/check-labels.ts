@@ -25,7 +25,6 @@ export function readCheck(
   if (kind === undefined || !port || hasInvalidCheckLabel(labels)) return undefined;
   return {
     kind,
-    /** Port of the task. */
     port,
     path: readLabel('shoal.check.path', labels),
     /** Ranges of successful HTTP status codes. */

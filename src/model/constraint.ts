@@ -142,7 +142,6 @@ const ARCHITECTURE_NAMES: readonly (readonly string[])[] = [
   ['aarch64', 'arm64'],
 ];
 
-/** All names of an architecture. */
 export function architectures(name: string): readonly string[] {
   return ARCHITECTURE_NAMES.find((names) => names.includes(name)) ?? [name];
 }

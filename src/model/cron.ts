@@ -86,7 +86,6 @@ export interface Calendar {
   readonly timezone: string;
 }
 
-/** Returns the first due time after `afterMs`. */
 export function findNextDueMs(
   { pattern, timezone }: Calendar,
   afterMs: number,

@@ -99,7 +99,6 @@ export function describeWait({ reason, volume, other }: DataWait): string {
   return `${subject} ${predicates[reason]}`;
 }
 
-/** How a task uses the data of its node. */
 export interface DataUse {
   readonly taskId: string;
   readonly service: string;
@@ -113,7 +112,6 @@ export interface DataUse {
   readonly sharedWith: readonly string[];
   /** Absent unless the swarm has level 9 and the task is pinned. */
   readonly claims: readonly TaskClaim[] | undefined;
-  /** Its volumes with an identity. */
   readonly volumes: readonly { readonly name: string; readonly target: string }[];
 }
 

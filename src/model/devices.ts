@@ -31,7 +31,6 @@ export function readDevices({ container: { labels } }: TaskSpec): DeviceRequest 
   return request;
 }
 
-/** Returns the sorted names of the devices that nodes have to look for. */
 export function listNamedDevices(specs: readonly TaskSpec[]): string[] {
   const names = new Set(specs.flatMap((spec) => readDevices(spec).names));
   return [...names].sort().slice(0, NAMED_DEVICES_MAX);

@@ -1,3 +1,4 @@
+import { listSome } from '../base/list-some.js';
 import type { NetworkObject } from './swarm-model.js';
 
 /** The driver option by which the API shows an encryption that the network's own options did not ask for. */
@@ -27,7 +28,6 @@ export interface EncryptionStatus {
 
 export type NetworkEncryption = 'off' | 'accepting' | 'sending' | 'on';
 
-/** The fields of a network that decide about its encryption. */
 export type EncryptionFields = {
   readonly isSealed?: boolean | undefined;
   readonly encryptionPhase?: NetworkObject['encryptionPhase'] | undefined;
@@ -48,7 +48,5 @@ const NAMES_SHOWN_MAX = 5;
 
 /** Returns `node a`, or `nodes a, b and 7 more`. */
 export function listNames(noun: string, names: readonly string[]): string {
-  const shown = names.toSorted().slice(0, NAMES_SHOWN_MAX);
-  const more = names.length > shown.length ? ` and ${names.length - shown.length} more` : '';
-  return `${noun}${names.length === 1 ? '' : 's'} ${shown.join(', ')}${more}`;
+  return `${noun}${names.length === 1 ? '' : 's'} ${listSome(names.toSorted(), NAMES_SHOWN_MAX)}`;
 }

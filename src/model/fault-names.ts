@@ -4,7 +4,6 @@ export const FAULT_SOCKET = 'fault.sock';
 /** In the environment of an agent that a fault has restarted: the kind of the fault. */
 export const FAULT_RESTART_VARIABLE = 'SHOAL_FAULT_RESTART';
 
-/** The service that `shoal gameday` creates. */
 export const GAMEDAY_SERVICE = 'shoal-gameday';
 
 /** This label of the service gives the time without an update after which the managers remove it. */

@@ -97,7 +97,6 @@ export interface MissingBlobs {
 }
 
 export interface CommittedImage {
-  /** The host names of the nodes that have the image now. */
   readonly nodes: readonly string[];
   /** The warning says why no second node has the image, although the swarm has several. */
   readonly warning?: string;

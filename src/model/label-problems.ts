@@ -43,7 +43,7 @@ export function labelRefusal(
   const isKept = (one: LabelName) =>
     find(one).level !== undefined && !find(one).olderValues && labels[one] === stored[one];
   const name = invalidLabels(labels).find(
-    (one) => find(one).refusedOn.includes(scope) && !isKept(one),
+    (one) => find(one).refusedOn?.includes(scope) && !isKept(one),
   );
   return name && describeInvalid(name, labels[name] ?? '');
 }
@@ -114,7 +114,8 @@ function describeInvalid(name: LabelName, text: string, show = (all: string) => 
   if (ambiguity !== undefined) return `label ${name}=${show(text)} is ambiguous: ${ambiguity}`;
   const reason = syntax.explain?.(text.trim());
   if (reason !== undefined) return `label ${name} is not valid: ${reason}`;
-  const verdict = refusedOn.length === 0 && ifInvalid === undefined ? 'is ignored' : 'is not valid';
+  const verdict =
+    refusedOn === undefined && ifInvalid === undefined ? 'is ignored' : 'is not valid';
   return `label ${name}=${show(text)} ${verdict}: it must be ${syntax.wanted}`;
 }
 

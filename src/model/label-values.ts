@@ -1,8 +1,8 @@
 import { BIND_WANTED, parseBindTo, parseRanges, RANGES_WANTED } from '../base/address-ranges.js';
 import { parseByteSize } from '../base/byte-size.js';
 import { parseDurationMs } from '../base/duration.js';
+import { listChoices } from '../base/list-some.js';
 
-/** The syntax of a label's values. */
 export interface Syntax<Value> {
   /** Describes valid values, after `it must be`. */
   readonly wanted: string;
@@ -17,11 +17,7 @@ export interface Syntax<Value> {
 }
 
 export function oneOfSyntax<Word extends string>(...words: readonly Word[]): Syntax<Word> {
-  return {
-    wanted: `${words.slice(0, -1).join(', ')} or ${words.at(-1)}`,
-    words,
-    parse: (text) => words.find((word) => word === text),
-  };
+  return { wanted: listChoices(words), words, parse: (text) => words.find((one) => one === text) };
 }
 
 export function anyCase<Value>(syntax: Syntax<Value>): Syntax<Value> {
@@ -47,7 +43,6 @@ export function positive(max: number, wanted = `a number from 1 to ${max}`): Syn
   return { wanted, parse: (text) => (text.startsWith('0') ? undefined : parse(text)) };
 }
 
-/** Accepts `word` besides the values of `syntax`. */
 export function orWord<Value>(word: string, value: Value, syntax: Syntax<Value>): Syntax<Value> {
   return {
     wanted: `${word}, or ${syntax.wanted}`,

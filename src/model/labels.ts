@@ -62,7 +62,7 @@ export interface Label<Value = unknown> {
   /** Where it has an effect. */
   readonly scopes: readonly LabelScope[];
   /** Where an invalid value is refused. Elsewhere it gives a warning. Only a label with a `level` may be added to these. */
-  readonly refusedOn: readonly LabelScope[];
+  readonly refusedOn?: readonly LabelScope[];
   /** Below this feature level the swarm refuses to set or change the label. */
   readonly level?: number;
   /** Releases below `level` know these values, so they need no level. */
@@ -71,8 +71,8 @@ export interface Label<Value = unknown> {
   readonly isAppliedByNode?: true;
   /** On a service with a host name the HTTP proxy applies the label, which needs nodes of `ROUTE_LEVEL`. */
   readonly isAppliedByProxy?: true;
-  /** False if any value but the default takes published ports off the kernel path. */
-  readonly isKernelCapable: boolean;
+  /** Any value but the default takes published ports off the kernel path. */
+  readonly needsProxy?: true;
   /** Shoal writes it, and users need not. */
   readonly isInternal?: true;
   readonly syntax: Syntax<Value>;
@@ -90,31 +90,32 @@ export const LINK_PROFILES = ['lan', 'wan'] as const;
 
 const HOUR_MS = 3_600_000;
 
-const BALANCING = { scopes: ['service'], refusedOn: [], isKernelCapable: true } as const;
-const CHECK = { scopes: ['service'], refusedOn: ['service'], isKernelCapable: true } as const;
+const BALANCING = { scopes: ['service'], refusedOn: [] } as const;
+const STRICT = { scopes: ['service'], refusedOn: ['service'] } as const;
 /** The eBPF programs enforce no limits. */
-const ACCESS = { scopes: ['service'], refusedOn: ['service'], isKernelCapable: false } as const;
+const ACCESS = { ...STRICT, needsProxy: true } as const;
 /** About nodes that are cut off. */
-const SITE = { refusedOn: ['service', 'swarm', 'secret'], isKernelCapable: true } as const;
+const SITE = { refusedOn: ['service', 'swarm', 'secret'] } as const;
 const POLICY = {
   scopes: ['service', 'network', 'swarm'],
   refusedOn: ['service', 'network', 'swarm'],
-  isKernelCapable: true,
   level: 7,
   isAppliedByNode: true,
 } as const;
-const SCHEDULE = { ...CHECK, level: 7 } as const;
+const SCHEDULE = { ...STRICT, level: 7 } as const;
 /** Labels of the container, because a change must replace the tasks. */
 const DEVICE = {
-  ...({ scopes: ['container'], refusedOn: ['container'], isKernelCapable: true } as const),
-  ...({ level: 7, isAppliedByNode: true } as const),
-};
-const FLOATING = { ...CHECK, level: 7 } as const;
-const HTTP = { ...CHECK, level: 8 } as const;
+  scopes: ['container'],
+  refusedOn: ['container'],
+  level: 7,
+  isAppliedByNode: true,
+} as const;
+const FLOATING = { ...STRICT, level: 7 } as const;
+const HTTP = { ...STRICT, level: 8 } as const;
 export const ROUTE_LEVEL = 9;
-const ROUTE = { ...CHECK, level: ROUTE_LEVEL, isAppliedByProxy: true } as const;
-const ACME = { scopes: ['swarm'], refusedOn: ['swarm'], isKernelCapable: true, level: 8 } as const;
-const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, syntax: TEXT } as const;
+const ROUTE = { ...STRICT, level: ROUTE_LEVEL, isAppliedByProxy: true } as const;
+const ACME = { scopes: ['swarm'], refusedOn: ['swarm'], level: 8 } as const;
+const INTERNAL = { isInternal: true, syntax: TEXT } as const;
 
 /** Every `shoal.*` label. `npm run docs` writes the manual's tables from it. */
 export const LABELS = {
@@ -169,7 +170,7 @@ export const LABELS = {
   // `preserve`: as the source address if possible, otherwise as with `snat`, where the source is the accepting node.
   'shoal.client-address': {
     ...BALANCING,
-    isKernelCapable: false,
+    needsProxy: true,
     syntax: oneOfSyntax('preserve', 'snat', 'proxy-v1', 'proxy-v2'),
     default: 'preserve',
     help: 'how tasks see clients of ports in ingress mode',
@@ -218,47 +219,47 @@ export const LABELS = {
     help: 'time after which a task that is not ready has failed',
   },
   'shoal.check': {
-    ...CHECK,
+    ...STRICT,
     syntax: oneOfSyntax('tcp', 'http'),
     help: "active check by the task's node",
   },
   'shoal.check.port': {
-    ...CHECK,
+    ...STRICT,
     syntax: positive(65_535, 'a port number'),
     help: 'port of the task that is checked',
   },
   'shoal.check.path': {
-    ...CHECK,
+    ...STRICT,
     syntax: HTTP_PATH,
     default: '/',
     help: 'path of the HTTP request',
   },
   'shoal.check.status': {
-    ...CHECK,
+    ...STRICT,
     syntax: HTTP_STATUSES,
     default: '200-399',
     help: 'HTTP status codes that count as a success',
   },
   'shoal.check.interval': {
-    ...CHECK,
+    ...STRICT,
     syntax: duration('a duration from 100ms to 1h', 100, HOUR_MS),
     default: '5s',
     help: 'time between two checks, ±10 %',
   },
   'shoal.check.timeout': {
-    ...CHECK,
+    ...STRICT,
     syntax: duration('a duration from 10ms to 1m', 10, 60_000),
     default: '2s',
     help: 'time after which a check fails',
   },
   'shoal.check.fall': {
-    ...CHECK,
+    ...STRICT,
     syntax: positive(100),
     default: '3',
     help: 'consecutive failures that exclude a task',
   },
   'shoal.check.rise': {
-    ...CHECK,
+    ...STRICT,
     syntax: positive(100),
     default: '2',
     help: 'consecutive successes that re-admit a task',
@@ -272,8 +273,7 @@ export const LABELS = {
     help: 'clients that may connect',
   },
   'shoal.bind': {
-    ...ACCESS,
-    isKernelCapable: true,
+    ...STRICT,
     syntax: LISTEN_ADDRESSES,
     ifInvalid: { ranges: [], interfaces: new Set<string>() },
     help: 'node addresses to listen on',
@@ -470,33 +470,25 @@ export const LABELS = {
 
   'shoal.strategy': {
     scopes: ['service', 'swarm'],
-    refusedOn: [],
-    isKernelCapable: true,
     syntax: oneOfSyntax('spread', 'binpack', 'random'),
     default: 'spread',
     ifInvalid: 'spread',
     help: 'how nodes are chosen for new tasks',
   },
   'shoal.volumes': {
-    scopes: ['service'],
-    refusedOn: ['service'],
-    isKernelCapable: true,
+    ...STRICT,
     level: 7,
     syntax: anyCase(oneOfSyntax('pinned', 'free')),
     help: 'whether each replica stays on the node that has its data',
   },
   'shoal.volumes.shared-with': {
-    scopes: ['service'],
-    refusedOn: ['service'],
+    ...STRICT,
     level: 9,
-    isKernelCapable: true,
     syntax: NAMES,
     help: 'services and containers that may write to its volumes while it runs',
   },
   'shoal.docker-socket': {
-    scopes: ['service'],
-    refusedOn: ['service'],
-    isKernelCapable: true,
+    ...STRICT,
     level: ACCESS_LEVEL,
     olderValues: ['agent', 'engine'],
     isAppliedByNode: true,
@@ -506,15 +498,12 @@ export const LABELS = {
   },
   'shoal.ssh': {
     scopes: ['node'],
-    refusedOn: [],
-    isKernelCapable: true,
     syntax: TEXT,
     help: 'the ssh destination at which shoal node upgrade finds the node',
   },
   'shoal.restart-grace': {
     scopes: ['node', 'agent'],
     refusedOn: ['node', 'agent'],
-    isKernelCapable: true,
     // Gossip forgets a member after a day.
     syntax: duration('a duration from 0 to 24h, such as 90s or 10m', 0, 24 * HOUR_MS),
     default: '60s',

@@ -1,15 +1,13 @@
-import { type LabelValue, readLabel } from './labels.js';
+import { readLabel } from './labels.js';
 import type { Labels } from './swarm-model.js';
+
+/** Engine label by which an agent announces a profile other than `lan`. */
+export const LINK_PROFILE_LABEL = 'shoal.link-profile';
 
 /**
  * `wan`: the node's link is metered. All periodic traffic to and from it, with all nodes together, must stay below 20 MB
  * a month, or 7.7 bytes a second: 2 for the session, 3 for gossip, 2 for the data port.
  */
-export type LinkProfile = LabelValue<typeof LINK_PROFILE_LABEL>;
-
-/** Engine label by which an agent announces a profile other than `lan`. */
-export const LINK_PROFILE_LABEL = 'shoal.link-profile';
-
 export function isMetered(engineLabels: Labels): boolean {
   return readLabel(LINK_PROFILE_LABEL, engineLabels) === 'wan';
 }

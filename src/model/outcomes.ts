@@ -1,5 +1,5 @@
 /** Counts what clients have got in the last minute (ADR 63). Only flows move the counts, so an idle node runs no timer. */
-import { entryOf } from '../base/collections.js';
+import { dropOldest, entryOf } from '../base/collections.js';
 
 export const SLICE_MS = 2000;
 export const OUTCOME_WINDOW_MS = 60_000;
@@ -199,5 +199,5 @@ export class StrayFilter {
 
 function keepLatest(times: Map<string, number>, key: string, nowMs: number, sizeMax: number) {
   times.delete(key);
-  if (times.set(key, nowMs).size > sizeMax) times.delete(times.keys().next().value ?? key);
+  dropOldest(times.set(key, nowMs), sizeMax);
 }

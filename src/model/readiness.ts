@@ -49,7 +49,6 @@ export function withTaskPorts(service: {
   return { ...labels, ...detected, 'shoal.http.task-ports': httpPorts.join() };
 }
 
-/** Returns the labels without a `shoal.http.port` that `withTaskPorts` has added. */
 export function withoutDetectedPort(labels: Labels): Labels {
   const { 'shoal.http.port': _, ...others } = labels;
   return 'shoal.http.port-detected' in labels ? others : labels;

@@ -20,7 +20,6 @@ import type {
 export type RestartPolicy = NonNullable<TaskSpec['restart']>;
 export type HealthConfig = NonNullable<ContainerSpec['health']>;
 export type Mount = Parsed<typeof schemas.mountSchema>;
-/** File of a secret or config in the task. */
 export type FileTarget = Parsed<typeof schemas.fileTargetSchema>;
 export type SecretReference = Parsed<typeof schemas.secretReferenceSchema>;
 export type ConfigReference = Parsed<typeof schemas.configReferenceSchema>;
@@ -28,12 +27,10 @@ export type ContainerSpec = Parsed<typeof schemas.containerSpecSchema>;
 export type Resources = Parsed<typeof schemas.resourcesSchema>;
 export type Platform = NonNullable<Placement['platforms']>[number];
 export type Placement = NonNullable<TaskSpec['placement']>;
-/** Network attachment of the tasks. */
 export type NetworkTarget = Parsed<typeof schemas.networkTargetSchema>;
 export type TaskSpec = Parsed<typeof schemas.taskSpecSchema>;
 export type PortConfig = Parsed<typeof schemas.portConfigSchema>;
 export type VirtualIp = Parsed<typeof schemas.virtualIpSchema>;
-/** Addresses of a task on a network. */
 export type TaskNetwork = Parsed<typeof schemas.taskNetworkSchema>;
 /** Service data replicated to every node, for DNS and load balancing without a manager. */
 export type ServiceEntry = Parsed<typeof schemas.serviceEntrySchema>;
@@ -203,7 +200,6 @@ export function isTerminal(state: TaskState): boolean {
 
 export type Health = 'none' | 'starting' | 'healthy' | 'unhealthy';
 
-/** Last reported status of a task. */
 export interface TaskStatus {
   readonly state: TaskState;
   readonly atMs: number;
@@ -291,7 +287,6 @@ export function slotName({
   return `${serviceName}.${slot > 0 ? slot : (nodeId ?? '')}`;
 }
 
-/** Names the stack that an object belongs to. */
 export const NAMESPACE_LABEL = 'com.docker.stack.namespace';
 
 /** The networks of the task take precedence over the service's own list, which Docker has deprecated. */

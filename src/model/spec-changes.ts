@@ -33,7 +33,6 @@ const COMPOSE_NAMES: Readonly<Record<string, string>> = {
   rollback: 'rollback_config',
 };
 
-/** The parts of an object that users set. */
 interface Settings {
   readonly spec?: object;
   readonly joinTokens?: object;

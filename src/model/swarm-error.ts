@@ -5,7 +5,6 @@ import { AgentError } from '../base/error.js';
  * `message` is for the `shoal` command and logs.
  */
 export type SwarmErrorDetail =
-  /** The node is not part of a swarm. */
   | { readonly code: 'SWARM_INACTIVE'; readonly reason?: string }
   /** The request requires a manager, and this node is a worker. */
   | { readonly code: 'SWARM_NOT_MANAGER' }
@@ -33,13 +32,11 @@ export type SwarmErrorDetail =
   | { readonly code: 'SWARM_JOIN_TIMEOUT'; readonly reason?: string }
   /** No manager is reachable; retry later. */
   | { readonly code: 'SWARM_NO_MANAGER'; readonly isUnreachable?: boolean }
-  /** The managers have no quorum. */
   | { readonly code: 'SWARM_NO_QUORUM' }
   /** The change may have been committed; read the object before a retry. */
   | { readonly code: 'SWARM_OUTCOME_UNKNOWN' }
   /** The manager's state is encrypted; unlock it first. */
   | { readonly code: 'SWARM_LOCKED' }
-  /** `unlock` on a node that is not locked. */
   | { readonly code: 'SWARM_NOT_LOCKED' }
   /** Wrong unlock key; another manager can print the current one. */
   | { readonly code: 'SWARM_UNLOCK_KEY_REFUSED' }
@@ -64,7 +61,6 @@ export type SwarmErrorDetail =
   /** The object has changed; read it again and retry with its new version. */
   | { readonly code: 'SWARM_OUT_OF_SEQUENCE' }
   | { readonly code: 'SWARM_NODE_NOT_DOWN'; readonly nodeId: string }
-  /** Invalid request; see `message`. */
   | { readonly code: 'SWARM_INVALID' }
   /** The object's current state does not allow the change; `message` says why. */
   | { readonly code: 'SWARM_PRECONDITION' }

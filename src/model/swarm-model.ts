@@ -36,7 +36,6 @@ export type NodeState = 'unknown' | 'down' | 'ready' | 'disconnected';
 export const NODE_LEFT_MESSAGE = 'the node left the swarm';
 /** `stateMessage` of a node that is down and has stopped its tasks. */
 export const NODE_SHUT_DOWN_MESSAGE = 'the host was shut down';
-/** Routes that a node reports. */
 export const ROUTES_MAX = 64;
 
 /** Desired state of a node, set by the operator. */
@@ -80,7 +79,6 @@ export interface NodeDescription {
   readonly engineLabels: Labels;
   /** Network drivers and other plugins, shown by `docker node inspect`. */
   readonly plugins: readonly { readonly type: string; readonly name: string }[];
-  /** CA certificates that the node trusts. */
   readonly trustRootPem: string;
   /** DER of the issuer's subject and public key, base64. */
   readonly certIssuerSubject: string;
@@ -115,11 +113,9 @@ export interface NodeObject extends ObjectMeta {
   readonly observedRole?: NodeRole;
   /** Present if the node is a member of the raft group. */
   readonly manager?: ManagerInfo;
-  /** Absent if the node has no session. */
   readonly session?: NodeSession;
 }
 
-/** A node's session with a manager. */
 export interface NodeSession {
   readonly manager: NodeId;
   /** Incremented by the node at each connection attempt; the largest is the latest. */
@@ -152,7 +148,6 @@ export type SubnetSpec = Parsed<typeof subnetSpecSchema>;
 /** Desired state of a network, set by the user. An empty `ipam` allocates subnets from the default pool. */
 export type NetworkSpec = Parsed<typeof networkSpecSchema>;
 
-/** An allocated subnet. */
 export interface Subnet extends SubnetSpec {
   readonly gateway: string;
 }
@@ -182,7 +177,6 @@ export interface AttachmentObject extends ObjectMeta {
   readonly id: AttachmentId;
   readonly networkId: NetworkId;
   readonly nodeId: NodeId;
-  /** DNS name on the network. */
   readonly name: string;
   readonly aliases: readonly string[];
   /** `10.0.1.5/24` and, with IPv6, `fd00::5/64`. */

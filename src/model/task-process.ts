@@ -70,7 +70,6 @@ export interface TaskExit {
   readonly oomKilled?: boolean;
 }
 
-/** The present or last run of a task. */
 export interface TaskRun extends Partial<TaskExit> {
   readonly state: 'prepared' | 'running' | 'exited';
   readonly pid: number;
@@ -84,19 +83,18 @@ export type StopOrder = { readonly signal?: string; readonly graceMs: number };
 /** Absent values are those of the task's spec. */
 export type StopOptions = Partial<StopOrder>;
 
-/** Access to the inside of a running task. */
-export interface TaskInsight<Id = TaskId> {
+export interface TaskInsight {
   /**
    * Starts another process inside a running task. It is killed when the task exits, `signal` aborts or the agent exits.
    *
    * @throws RuntimeError `RUNTIME_NOT_FOUND`, `RUNTIME_FAILED` (the task does not run). A command that cannot be
    *   executed exits with 126 or 127 and an explanation on standard error instead.
    */
-  exec(id: Id, spec: ExecSpec, streams: ExecStreams, signal: AbortSignal): Promise<ExecProcess>;
+  exec(id: TaskId, spec: ExecSpec, streams: ExecStreams, signal: AbortSignal): Promise<ExecProcess>;
   /** @throws RuntimeError `RUNTIME_NOT_FOUND`, `RUNTIME_FAILED` (the task does not run). */
-  stats(id: Id): Promise<TaskStats>;
+  stats(id: TaskId): Promise<TaskStats>;
   /** Processes of the task, oldest first. Throws like `stats`. */
-  top(id: Id): Promise<readonly TaskProcess[]>;
+  top(id: TaskId): Promise<readonly TaskProcess[]>;
 }
 
 export interface LogRange {

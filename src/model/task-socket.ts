@@ -1,4 +1,5 @@
 /** The role of a task that mounts Docker's socket (ADR 39). */
+import { cleanPath } from '../base/paths.js';
 import type { Rights } from './access.js';
 import { readLabel } from './labels.js';
 import { NAMESPACE_LABEL, type TaskObject, type TaskSpec } from './service-model.js';
@@ -6,11 +7,7 @@ import type { Labels } from './swarm-model.js';
 
 /** Resolves `.` and `..` in an absolute path. On all current distributions `/var/run` is a link to `/run`. */
 export function canonicalSource(path: string): string {
-  const names: string[] = [];
-  for (const name of path.split('/'))
-    if (name === '..') names.pop();
-    else if (name !== '' && name !== '.') names.push(name);
-  return `/${names.join('/')}`.replace(/^\/var\/run(?=\/|$)/, '/run');
+  return cleanPath(path).replace(/^\/var\/run(?=\/|$)/, '/run');
 }
 
 /** Returns the rights of the socket under a service's labels, or `undefined` if they are not restricted. */

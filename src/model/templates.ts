@@ -9,7 +9,6 @@ import {
 import type { NodeId, ServiceId, TaskId } from './swarm-model.js';
 import { OLD_NODE_GUARD } from './task-socket.js';
 
-/** Node properties available in templates. */
 export interface TemplateNode {
   readonly id: string;
   readonly hostname: string;
@@ -17,7 +16,6 @@ export interface TemplateNode {
   readonly architecture: string;
 }
 
-/** Task properties available in templates. */
 export type TemplatedTask = Pick<
   TaskObject,
   'id' | 'serviceId' | 'serviceName' | 'serviceLabels' | 'slot' | 'nodeId'
@@ -29,7 +27,6 @@ export type TemplateValue =
   | { readonly [name: string]: TemplateValue };
 /** Returns what an error may say of a part of the template. */
 type Quote = (part: string) => string;
-/** Functions with one string argument, by name. */
 export type TemplateFunctions = ReadonlyMap<string, (name: string, quote: Quote) => string>;
 
 /** A few actions that print all labels would otherwise make gigabytes of a small spec. */

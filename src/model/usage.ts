@@ -35,7 +35,6 @@ export const nodeUsage = usage.extend({
   intervalMs: amount,
   cpuCount: amount.min(1),
   memoryTotalBytes: amount,
-  /** These tasks run on the node. */
   tasks: z.array(taskUsage),
 });
 export type NodeUsage = Parsed<typeof nodeUsage>;

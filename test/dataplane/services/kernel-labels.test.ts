@@ -41,15 +41,12 @@ t.test(
   'a label takes a port off the kernel path exactly if the table of labels says so',
   async (t) => {
     for (const name of LABEL_NAMES) {
-      const { syntax, isKernelCapable, default: fallback }: Label = LABELS[name];
+      const { syntax, needsProxy: mark, default: fallback }: Label = LABELS[name];
+      const isMarked = mark === true;
       const values = syntax.words ?? SAMPLES.filter((text) => syntax.parse(text) !== undefined);
       t.not(values.length, 0, `${name} has a sample`);
       for (const value of values)
-        t.equal(
-          needsProxy({ [name]: value }),
-          !isKernelCapable && value !== fallback,
-          `${name}=${value}`,
-        );
+        t.equal(needsProxy({ [name]: value }), isMarked && value !== fallback, `${name}=${value}`);
     }
   },
 );
