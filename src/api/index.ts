@@ -1,23 +1,10 @@
-export {
-  type ApiBackend,
-  type ClassicCommands,
-  type FeatureBackend,
-  requireManager,
-} from './core/backend.js';
+export * from './core/backend.js';
 export { isSameRequest } from './core/equal-spec.js';
 export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';
 export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
-export {
-  type Call,
-  json,
-  plainRoute,
-  type Reply,
-  type Route,
-  type RoutePath,
-  readingRoute,
-} from './io/call.js';
+export * from './io/call.js';
 export type * from './io/container-backend.js';
 export { admitCredential, admitUnlisted } from './io/credentials.js';
 export { admitPins } from './io/deployer.js';
@@ -31,7 +18,7 @@ export { removeStaleSocket } from './io/socket.js';
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
 export { askAgent, requestJson, requestStream, type Upstream } from './io/upstream.js';
 export type { clusterJson } from './wire/cluster-json.js';
-export { ApiError, attachRefusal, conflict } from './wire/errors.js';
+export * from './wire/errors.js';
 export { read as readBody } from './wire/fields.js';
 export type { HostContainer } from './wire/host-container-json.js';
 export type { nodeJson } from './wire/node-json.js';

@@ -78,6 +78,8 @@ const INACTIVE: LocalSwarm = {
 
 /** An in-memory swarm with just enough behaviour for all routes. */
 export class FakeBackend implements ApiBackend, SwarmManager {
+  /** No test of the API calls these routes. */
+  readonly classic = undefined as never;
   readonly credentialRows = new Map<string, Credential>();
   hasQuorum = true;
   /** Arguments of each write, in order. */

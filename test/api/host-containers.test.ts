@@ -4,6 +4,7 @@ import t, { type Test } from 'tap';
 import { ApiServer, type HostContainers } from '../../src/api/index.js';
 import { spanText } from '../../src/base/docker-units.js';
 import { silentLogger } from '../../src/base/logger.js';
+import type { TaskId } from '../../src/model/swarm-model.js';
 import { FakeBackend } from './fake-backend.js';
 import { call, temporaryFolder } from './harness.js';
 
@@ -19,7 +20,7 @@ class FakeHost implements HostContainers {
     return [
       {
         id: ID,
-        taskId: 'task1',
+        taskId: 'task1' as TaskId,
         name: NAME,
         image: 'host',
         command: ['sleep', '9'],

@@ -407,9 +407,8 @@ t.test('an unexpected error returns 500 with its message', async (t) => {
   backend.updateNode = async () => {
     throw new Error('disk on fire');
   };
-  const { call, api } = await serve(t, backend);
+  const { call } = await serve(t, backend);
   const spec = { Role: 'worker', Availability: 'active' };
   const answer = await call('POST', '/nodes/mn2/update?version=9', spec);
   t.same([answer.status, answer.body], [500, { message: 'disk on fire' }]);
-  t.equal(api.stats().failed, 1);
 });

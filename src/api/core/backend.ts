@@ -32,7 +32,6 @@ export interface ApiBackend {
   /** The manager on this node; `undefined` on workers, outside a swarm, and while it is locked. */
   readonly manager: SwarmManager | undefined;
   facts(): HostFacts;
-  /** Current problems of this node and its swarm. */
   problems?(): Promise<readonly string[]>;
   /** Returns those problems that name a manager's state which is not in use. */
   unusedState?(): readonly string[];
@@ -75,8 +74,7 @@ export interface ApiBackend {
    */
   logs(query: TaskLogQuery, signal: AbortSignal): AsyncIterable<readonly TaskLogRecord[]>;
 
-  /** The classic Swarm API, if enabled. */
-  readonly classic?: ClassicCommands;
+  readonly classic: ClassicCommands;
 
   /** A JSON value: members, digests of the tables, counters, driver. */
   status(): unknown;
@@ -88,7 +86,6 @@ export interface ApiBackend {
   publishedPorts(): Promise<readonly PortItem[]>;
   /** @throws SwarmError outside a swarm. */
   hostState(): Promise<HostAnswer>;
-  /** Prometheus text. */
   metrics(): Promise<string>;
 
   /** The swarm's whole state as this manager has it, secrets included. */
@@ -133,5 +130,4 @@ export function requireManager(backend: Pick<ApiBackend, 'manager' | 'swarm'>): 
   throw new SwarmError({ code: 'SWARM_NOT_MANAGER' }, 'this node is not a manager');
 }
 
-/** Features provide these methods. */
 export type FeatureBackend = Pick<ApiBackend, 'prepareService' | 'hasOwnCopy' | 'stacksOfVolume'>;

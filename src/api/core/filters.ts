@@ -1,4 +1,5 @@
 import { parseJson } from '../../base/json.js';
+import { splitPair } from '../../base/split-pair.js';
 import {
   type Constraint,
   checkPatternSize,
@@ -14,7 +15,6 @@ export type Filters = ReadonlyMap<string, readonly string[]>;
 /** About as many as fit into a request line. */
 export const FILTER_VALUES_MAX = 1000;
 
-/** Filters of Docker's container list. */
 export const CONTAINER_FILTERS = [
   ...['ancestor', 'before', 'exited', 'expose', 'health', 'id', 'isolation', 'is-task', 'label'],
   ...['name', 'network', 'publish', 'since', 'status', 'volume'],
@@ -59,6 +59,12 @@ export function matchesAny(
   return filters.get(key)?.some(test) ?? true;
 }
 
+export const matchesValue = (filters: Filters, key: string, ...subjects: readonly string[]) =>
+  matchesAny(filters, key, (value) => subjects.includes(value));
+
+export const matchesPrefix = (filters: Filters, key: string, ...subjects: readonly string[]) =>
+  matchesAny(filters, key, (value) => subjects.some((one) => one.startsWith(value)));
+
 /** Caches the compiled values of a request's filter, so that each is compiled once. */
 const compiledValues = new WeakMap<readonly string[], readonly (Constraint | string)[]>();
 
@@ -82,17 +88,12 @@ function compileValues(key: string, values: readonly string[]): (Constraint | st
 
 /** Values are `k` or `k=v`; all of them must match. */
 export function matchesLabels(filters: Filters, key: string, labels: Labels): boolean {
-  return (
-    filters.get(key)?.every((wanted) => {
-      const split = wanted.indexOf('=');
-      if (split < 0) return Object.hasOwn(labels, wanted);
-      const name = wanted.slice(0, split);
-      return Object.hasOwn(labels, name) && labels[name] === wanted.slice(split + 1);
-    }) ?? true
-  );
+  return (filters.get(key) ?? []).every((wanted) => {
+    const [name, value] = splitPair(wanted, undefined);
+    return Object.hasOwn(labels, name) && labels[name] === (value ?? labels[name]);
+  });
 }
 
-/** @throws ApiError if a value is not in `allowed`. */
 export function requireValues(filters: Filters, key: string, allowed: readonly string[]): void {
   for (const value of filters.get(key) ?? []) {
     if (!allowed.includes(value)) throw invalid(`'${key}=[${value}]'`);

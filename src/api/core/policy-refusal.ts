@@ -1,3 +1,4 @@
+import { listSome } from '../../base/list-some.js';
 import { levelOf } from '../../model/feature-level.js';
 import { LABELS, readLabel } from '../../model/labels.js';
 import {
@@ -38,10 +39,9 @@ export function refuseUnenforceable(
     )
     .map(({ description }) => description.hostname);
   if (old.length === 0) return;
-  const more = old.length > NAMED_MAX ? ` and ${old.length - NAMED_MAX} more` : '';
   throw controlRefusal(
     'FailedPrecondition',
-    `the policy cannot be enforced, because tasks run on nodes with an older Shoal (${old.slice(0, NAMED_MAX).join(', ')}${more}): upgrade or drain these nodes first`,
+    `the policy cannot be enforced, because tasks run on nodes with an older Shoal (${listSome(old, NAMED_MAX)}): upgrade or drain these nodes first`,
   );
 }
 

@@ -1,3 +1,4 @@
+import { compareText } from '../../base/collections.js';
 import type { HistoryItem } from '../../model/history.js';
 import {
   type ServiceObject,
@@ -5,13 +6,7 @@ import {
   type TaskObject,
   taskName,
 } from '../../model/service-model.js';
-import type {
-  AttachmentObject,
-  Labels,
-  NetworkObject,
-  NodeView,
-  SecretSpec,
-} from '../../model/swarm-model.js';
+import type { Labels, NetworkObject, NodeView, SecretSpec } from '../../model/swarm-model.js';
 import { badRequest } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
 import type { HistoryQuery } from '../wire/records.js';
@@ -21,34 +16,24 @@ import {
   matchesAny,
   matchesLabels,
   matchesPattern,
+  matchesPrefix,
+  matchesValue,
   requireValues,
 } from './filters.js';
 
 export const NODE_FILTERS = ['id', 'label', 'membership', 'name', 'node.label', 'role'];
 
 export function selectNodes(nodes: readonly NodeView[], filters: Filters): NodeView[] {
-  for (const [key, allowed] of [
-    ['role', ['manager', 'worker']],
-    ['membership', ['accepted', 'pending']],
-  ] as const) {
-    for (const value of filters.get(key) ?? []) {
-      if (!(allowed as readonly string[]).includes(value)) {
-        throw badRequest(`invalid ${key} filter: '${value}'`);
-      }
-    }
-  }
+  const choices = { role: ['manager', 'worker'], membership: ['accepted', 'pending'] };
+  for (const [key, allowed] of Object.entries(choices))
+    for (const value of filters.get(key) ?? [])
+      if (!allowed.includes(value)) throw badRequest(`invalid ${key} filter: '${value}'`);
   return nodes.filter(
     ({ id, spec, description }) =>
-      matchesAny(filters, 'id', (value) => id.startsWith(value)) &&
-      matchesAny(
-        filters,
-        'name',
-        (value) =>
-          description.hostname.startsWith(value) ||
-          (spec.name !== '' && spec.name.startsWith(value)),
-      ) &&
-      matchesAny(filters, 'role', (value) => spec.role === value) &&
-      matchesAny(filters, 'membership', (value) => value === 'accepted') &&
+      matchesPrefix(filters, 'id', id) &&
+      matchesPrefix(filters, 'name', description.hostname, spec.name) &&
+      matchesValue(filters, 'role', spec.role) &&
+      matchesValue(filters, 'membership', 'accepted') &&
       matchesLabels(filters, 'label', description.engineLabels) &&
       matchesLabels(filters, 'node.label', spec.labels),
   );
@@ -57,9 +42,7 @@ export function selectNodes(nodes: readonly NodeView[], filters: Filters): NodeV
 export const NETWORK_FILTERS = ['dangling', 'driver', 'id', 'label', 'name', 'scope', 'type'];
 export const PRUNE_FILTERS = ['label', 'label!', 'until'];
 
-/**
- * @param used Ids of the networks with an attachment.
- */
+/** @param used Ids of the networks with an attachment. */
 export function selectNetworks(
   networks: readonly NetworkObject[],
   used: ReadonlySet<string>,
@@ -71,9 +54,9 @@ export function selectNetworks(
     ({ id, spec }) =>
       matchesPattern(filters, 'id', id) &&
       matchesPattern(filters, 'name', spec.name) &&
-      matchesAny(filters, 'driver', (value) => spec.driver === value) &&
-      matchesAny(filters, 'scope', (value) => value === 'swarm') &&
-      matchesAny(filters, 'type', (value) => value === 'custom') &&
+      matchesValue(filters, 'driver', spec.driver) &&
+      matchesValue(filters, 'scope', 'swarm') &&
+      matchesValue(filters, 'type', 'custom') &&
       matchesLabels(filters, 'label', spec.labels) &&
       (dangling === undefined || dangling === !used.has(id)),
   );
@@ -98,24 +81,20 @@ export function selectHostContainers(
       (isAll || filters.has('status') || state === 'running') &&
       matchesPattern(filters, 'id', id) &&
       (matchesPattern(filters, 'name', name) || matchesPattern(filters, 'name', `/${name}`)) &&
-      matchesAny(
-        filters,
-        'status',
-        (value) => value === (state === 'prepared' ? 'created' : state),
-      ) &&
+      matchesValue(filters, 'status', state === 'prepared' ? 'created' : state) &&
       matchesAny(
         filters,
         'exited',
         (value) => state === 'exited' && Number.parseInt(value, 10) === exitCode,
       ) &&
-      matchesAny(filters, 'health', (value) => value === health) &&
+      matchesValue(filters, 'health', health) &&
       matchesAny(filters, 'publish', (value) =>
         ports.some((port) => isInRange(port.publishedPort, port.protocol, value)),
       ) &&
       matchesAny(filters, 'expose', (value) =>
         ports.some((port) => isInRange(port.targetPort, port.protocol, value)),
       ) &&
-      matchesAny(filters, 'ancestor', (value) => value === 'host' || value === image) &&
+      matchesValue(filters, 'ancestor', 'host', image) &&
       matchesLabels(filters, 'label', labels),
   );
 }
@@ -136,35 +115,10 @@ export function selectBlobs<
 >(blobs: readonly Blob[], filters: Filters): Blob[] {
   return blobs.filter(
     ({ id, spec }) =>
-      matchesAny(filters, 'id', (value) => id.startsWith(value)) &&
-      matchesAny(filters, 'name', (value) => spec.name.startsWith(value)) &&
-      matchesAny(filters, 'names', (value) => spec.name === value) &&
+      matchesPrefix(filters, 'id', id) &&
+      matchesPrefix(filters, 'name', spec.name) &&
+      matchesValue(filters, 'names', spec.name) &&
       matchesLabels(filters, 'label', spec.labels),
-  );
-}
-
-/** Workers list only networks with a local attachment, as in Docker. */
-export function visibleNetworks(
-  networks: readonly NetworkObject[],
-  controlAvailable: boolean,
-  locallyUsed: ReadonlySet<string>,
-): readonly NetworkObject[] {
-  return controlAvailable ? networks : networks.filter(({ id }) => locallyUsed.has(id));
-}
-
-/** Unused networks that match the filters, without the ingress network. */
-export function prunable(
-  networks: readonly NetworkObject[],
-  used: readonly AttachmentObject[],
-  filters: Filters,
-  untilMs: number,
-): NetworkObject[] {
-  const busy = new Set<string>(used.map(({ networkId }) => networkId));
-  return networks.filter(
-    ({ id, spec, createdAtMs }) =>
-      !spec.ingress &&
-      !busy.has(id) &&
-      isSelectedForPrune(spec.labels, createdAtMs, filters, untilMs),
   );
 }
 
@@ -212,7 +166,7 @@ export const SERVICE_FILTERS = ['id', 'label', 'mode', 'name', 'runtime'];
 
 /** Docker lists services and tasks in this order. */
 export const byId = (a: { readonly id: string }, b: { readonly id: string }) =>
-  a.id < b.id ? -1 : Number(a.id > b.id);
+  compareText(a.id, b.id);
 
 export function selectServices(
   services: readonly ServiceObject[],
@@ -222,10 +176,10 @@ export function selectServices(
   return services
     .filter(
       ({ id, spec }) =>
-        matchesAny(filters, 'id', (value) => id.startsWith(value)) &&
-        matchesAny(filters, 'name', (value) => spec.name.startsWith(value)) &&
-        matchesAny(filters, 'mode', (value) => spec.mode.kind === value) &&
-        matchesAny(filters, 'runtime', (value) => value === 'container') &&
+        matchesPrefix(filters, 'id', id) &&
+        matchesPrefix(filters, 'name', spec.name) &&
+        matchesValue(filters, 'mode', spec.mode.kind) &&
+        matchesValue(filters, 'runtime', 'container') &&
         matchesLabels(filters, 'label', show(spec.labels)),
     )
     .sort(byId);
@@ -263,17 +217,14 @@ export function selectTasks(
     if (!(TASK_STATES as readonly string[]).includes(value.toLowerCase()))
       throw badRequest(`Invalid desired-state filter: '${value}'`);
   }
+  const states = filters.get('desired-state')?.map((value) => value.toLowerCase());
   return tasks
     .filter(
       (task) =>
-        matchesAny(filters, 'id', (value) => task.id.startsWith(value)) &&
-        matchesAny(filters, 'name', (value) => taskName(task).startsWith(value)) &&
-        matchesAny(
-          filters,
-          'desired-state',
-          (value) => task.desiredState === value.toLowerCase(),
-        ) &&
-        matchesAny(filters, 'runtime', (value) => value === 'container' || value === '') &&
+        matchesPrefix(filters, 'id', task.id) &&
+        matchesPrefix(filters, 'name', taskName(task)) &&
+        (states?.includes(task.desiredState) ?? true) &&
+        matchesValue(filters, 'runtime', 'container', '') &&
         matchesLabels(filters, 'label', show(task.serviceLabels)),
     )
     .sort(byId);

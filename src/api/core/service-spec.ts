@@ -1,3 +1,4 @@
+import { withoutUndefined } from '../../base/collections.js';
 import { errorMessage } from '../../base/error.js';
 import { readCheck } from '../../model/check-labels.js';
 import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model/constraint.js';
@@ -27,29 +28,19 @@ const STOP_GRACE_MS = 10_000;
 
 /** Fills in the defaults (`insertDefaults=true`). The previous spec is not changed. */
 export function withDefaults(service: ServiceObject): ServiceObject {
-  return { ...service, spec: defaultsOf(service.spec) };
-}
-
-function defaultsOf(spec: ServiceSpec): ServiceSpec {
-  const { task } = spec;
+  const { spec } = service;
+  const { container, resources = {}, restart = { condition: 'any' }, placement = {} } = spec.task;
+  const task = {
+    ...spec.task,
+    container: { stopGracePeriodMs: STOP_GRACE_MS, dns: {}, ...container },
+    resources,
+    restart: { ...restart, delayMs: firstDelayMs(restart) },
+    placement,
+  };
+  const update = updateDefaults(spec, 'update');
   return {
-    ...spec,
-    task: {
-      ...task,
-      container: {
-        ...task.container,
-        stopGracePeriodMs: task.container.stopGracePeriodMs ?? STOP_GRACE_MS,
-        dns: task.container.dns ?? {},
-      },
-      resources: task.resources ?? {},
-      restart: {
-        ...(task.restart ?? { condition: 'any' }),
-        delayMs: firstDelayMs(task.restart),
-      },
-      placement: task.placement ?? {},
-    },
-    update: updateDefaults(spec, 'update'),
-    rollback: updateDefaults(spec, 'rollback'),
+    ...service,
+    spec: { ...spec, task, update, rollback: updateDefaults(spec, 'rollback') },
   };
 }
 
@@ -197,11 +188,7 @@ function containerFor(
     ...(privileges !== undefined && {
       privileges: { ...olderPrivileges, NoNewPrivileges: false },
     }),
-    ...(!isBefore('1.41') && {
-      ...(capabilityAdd !== undefined && { capabilityAdd }),
-      ...(capabilityDrop !== undefined && { capabilityDrop }),
-      ...(ulimits !== undefined && { ulimits }),
-    }),
+    ...(!isBefore('1.41') && withoutUndefined({ capabilityAdd, capabilityDrop, ulimits })),
     ...(!isBefore('1.40') && sysctls !== undefined && { sysctls }),
   };
 }

@@ -52,7 +52,6 @@ export interface SwarmManager {
   removeNode(id: string, force: boolean): Promise<void>;
 
   createNetwork(spec: NetworkSpec): Promise<NetworkObject>;
-  /** Returns a problem for each network that overlaps a route of a node. */
   subnetConflicts(networks: readonly NetworkObject[]): readonly DetectedProblem[];
   /** Gives the ingress network a subnet without such an overlap. */
   moveIngress(): Promise<NetworkObject>;

@@ -18,11 +18,8 @@ export function compareApiVersions(a: string, b: string): number {
  * @throws ApiError for an unsupported version, with Docker's message.
  */
 export function splitVersion(path: string): { readonly version: string; readonly route: string } {
-  const match = /^\/v(\d{1,6}(?:\.\d{1,6}){0,3})(\/.*)$/s.exec(path);
-  if (match?.[1] === undefined || match[2] === undefined) {
-    return { version: API_VERSION, route: path };
-  }
-  const version = match[1];
+  const [, version, route = path] = /^\/v(\d{1,6}(?:\.\d{1,6}){0,3})(\/.*)$/s.exec(path) ?? [];
+  if (version === undefined) return { version: API_VERSION, route };
   if (compareApiVersions(version, API_VERSION) > 0) {
     throw badRequest(
       `client version ${version} is too new. Maximum supported API version is ${API_VERSION}`,
@@ -33,5 +30,5 @@ export function splitVersion(path: string): { readonly version: string; readonly
       `client version ${version} is too old. Minimum supported API version is ${API_VERSION_MIN}, please upgrade your client to a newer version`,
     );
   }
-  return { version, route: match[2] };
+  return { version, route };
 }

@@ -6,7 +6,7 @@ import { ADMIN_RIGHTS, type Caller, ROLES } from '../../model/access.js';
 import { TURN_HEADER } from '../../model/releases.js';
 import { requireManager } from '../core/backend.js';
 import type { RouteMatch, RouteRule } from '../core/route-table.js';
-import { ApiError, roleRefusal } from '../wire/errors.js';
+import { forbidden, roleRefusal } from '../wire/errors.js';
 import { readTurnHeader } from '../wire/shoal-requests.js';
 import { admitVolume } from './deployer.js';
 import { HOP_HEADER } from './gateway.js';
@@ -71,8 +71,7 @@ function findOddity({ method, url = '', headers }: IncomingMessage): string | un
 function authorizePeer({ peers }: RouteRule, { headers }: IncomingMessage): void {
   if (headers[PEER_HEADER] === undefined || peers === 'members') return;
   if (peers === 'managers' && headers[PEER_ROLE_HEADER] === 'manager') return;
-  throw new ApiError(
-    { code: 'API_FORBIDDEN' },
+  throw forbidden(
     peers === undefined
       ? 'other nodes are not allowed to do this: run the command on that node'
       : 'only managers are allowed to do this: run the command on a manager',

@@ -4,7 +4,6 @@ import type { TurnRef } from '../../model/releases.js';
 import type { AGENT_RULES, RouteRule } from '../core/route-table.js';
 import type { RefusalContext } from '../wire/errors.js';
 
-/** A request, as passed to a route. */
 export interface Call {
   readonly caller: Caller;
   /** The row of the table by which the request was admitted. */
@@ -31,7 +30,6 @@ export interface Call {
 
 export type Answer =
   | { readonly kind: 'json'; readonly status: number; readonly value: unknown }
-  /** Serialized JSON. */
   | { readonly kind: 'json-text'; readonly text: string }
   | { readonly kind: 'empty'; readonly status: number }
   | {
@@ -41,12 +39,12 @@ export type Answer =
       readonly headers?: Readonly<Record<string, string>>;
     }
   /**
-   * `open` writes the head, and ends the response by itself or when `closing` aborts. `more` writes to the same
-   * response, which then ends after both.
+   * `open` writes the head, and ends the response by itself or when `ended` aborts: the client has gone, or the server
+   * closes. `more` writes to the same response, which then ends after both.
    */
   | {
       readonly kind: 'stream';
-      open(response: ServerResponse, closing: AbortSignal, more?: () => Promise<void>): void;
+      open(response: ServerResponse, ended: AbortSignal, more?: () => Promise<void>): void;
     };
 
 export type Reply =
@@ -79,22 +77,27 @@ export type RoutePath<M extends Method> = PathsIn<M, keyof typeof AGENT_RULES>;
 export type Route = ServedRoute &
   { [M in Method]: { readonly method: M; readonly path: RoutePath<M> } }[Method];
 
-/** Declares a route without options. */
-export function plainRoute<M extends Method>(
-  method: M,
-  path: RoutePath<M>,
-  handle: Route['handle'],
-): Route {
-  return { method, path, handle } as Route;
-}
+export const routeWith =
+  (options: Omit<ServedRoute, 'method' | 'path' | 'handle'>) =>
+  <M extends Method>(method: M, path: RoutePath<M>, handle: Route['handle']) =>
+    ({ method, path, handle, ...options }) as Route;
 
-/** Declares one route that reads the swarm's objects. */
-export function readingRoute<M extends Method>(
-  method: M,
-  path: RoutePath<M>,
-  handle: Route['handle'],
-): Route {
-  return { ...plainRoute(method, path, handle), readsSwarm: true };
+export const plainRoute = routeWith({});
+export const readingRoute = routeWith({ readsSwarm: true });
+export const replacingRoute = routeWith({ replacesSwarm: true });
+/** Changes an object, and refuses in the words of Docker's control plane. */
+export const changingRoute = routeWith({
+  readsSwarm: true,
+  refusalContext: () => ({ byControlPlane: true }),
+});
+
+/** Returns the call with these parameters of its query replaced. `undefined` removes one. */
+export function withParameters(call: Call, changes: Record<string, string | undefined>): Call {
+  const query = new URLSearchParams(call.query);
+  for (const [name, value] of Object.entries(changes))
+    if (value === undefined) query.delete(name);
+    else query.set(name, value);
+  return { ...call, query, url: `${call.url.split('?', 1)[0]}?${query}` };
 }
 
 export const json = (value: unknown, status = 200): Answer => ({ kind: 'json', status, value });

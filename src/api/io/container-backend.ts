@@ -1,4 +1,5 @@
 import type { TaskObject } from '../../model/service-model.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import type {
   LogRange,
   LogRecord,
@@ -11,7 +12,6 @@ import type { OverlayEndpoint } from '../wire/records.js';
 import type { TaskPorts } from './port-forward.js';
 import type { Upstream } from './upstream.js';
 
-/** Containers of this host and of other nodes, as the API needs them. */
 export interface ContainerBackend {
   /** This host's container engine, if it has one; serves everything that is not the swarm's. */
   engine(): Upstream | undefined;
@@ -38,15 +38,13 @@ export interface RemoteContainer {
   readonly task?: TaskObject;
 }
 
-/** The host runtime's tasks as containers. */
-export interface HostContainers extends TaskInsight<string> {
+export interface HostContainers extends TaskInsight {
   list(): Promise<readonly HostContainer[]>;
-  logs(taskId: string, query: LogRange, signal: AbortSignal): AsyncIterable<readonly LogRecord[]>;
-  stop(taskId: string, how: StopOrder): Promise<void>;
-  remove(taskId: string): Promise<void>;
+  logs(taskId: TaskId, query: LogRange, signal: AbortSignal): AsyncIterable<readonly LogRecord[]>;
+  stop(taskId: TaskId, how: StopOrder): Promise<void>;
+  remove(taskId: TaskId): Promise<void>;
 }
 
-/** A response of the engine. */
 export interface EngineAnswer {
   readonly status: number;
   readonly json: unknown;

@@ -5,7 +5,7 @@ import { withoutSandboxes } from '../wire/engine-json.js';
 import { apiNotFound } from '../wire/errors.js';
 import { hostContainerJson } from '../wire/host-container-json.js';
 import { asNumber, asObject } from '../wire/json-values.js';
-import { type Call, json, type Reply } from './call.js';
+import { type Call, json, type Reply, withParameters } from './call.js';
 import type { HostRoutes } from './host-routes.js';
 import type { OverlayContainers } from './overlay-containers.js';
 import { requestJson, type Upstream } from './upstream.js';
@@ -46,13 +46,10 @@ const listEngine = (call: Call, engine: Upstream, overlays: OverlayContainers | 
 /** With a limit, Docker lists containers in all states. The limit applies to the whole list, without sandboxes. */
 function withQuery(call: Call, limit: number, filters: Filters | undefined): Call {
   if (limit === 0 && filters === undefined) return call;
-  const query = new URLSearchParams(call.query);
-  if (limit > 0) {
-    query.delete('limit');
-    query.set('all', '1');
-  }
-  if (filters !== undefined) query.set('filters', JSON.stringify(Object.fromEntries(filters)));
-  return { ...call, query, url: `${call.url.split('?', 1)[0]}?${query}` };
+  return withParameters(call, {
+    ...(limit > 0 && { limit: undefined, all: '1' }),
+    ...(filters && { filters: JSON.stringify(Object.fromEntries(filters)) }),
+  });
 }
 
 /**

@@ -5,7 +5,7 @@ import type { Duplex } from 'node:stream';
 import { attempt } from '../../base/attempt.js';
 import { ADMIN_RIGHTS, type Caller, type Credential, hasExpired } from '../../model/access.js';
 import type { SwarmManager } from '../core/swarm-manager.js';
-import { ApiError } from '../wire/errors.js';
+import { ApiError, unavailable } from '../wire/errors.js';
 
 const CHECK_INTERVAL_MS = 250;
 /** A client that is refused from the start has this time to ask, and to read the reason. */
@@ -102,8 +102,7 @@ export async function admitCredential(
   return closeWhenRefused(socket, () => {
     if (needsQuorum()) {
       if (isStale() || findManager() === undefined)
-        throw new ApiError(
-          { code: 'API_UNAVAILABLE' },
+        throw unavailable(
           "only a manager with a quorum can check this credential: try again, or use another manager; if this one is locked or damaged, use a plain ssh login or the node's socket",
         );
       if (performance.now() - askedAtMs > CONFIRM_INTERVAL_MS) void confirm();

@@ -18,7 +18,7 @@ import { hideProxyLogins } from '../wire/hidden-values.js';
 import { asList, asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
 import { API_VERSION_MIN } from '../wire/system-json.js';
-import { type Call, json, type Reply, type ServedRoute } from './call.js';
+import { type Call, json, type Reply, type ServedRoute, withParameters } from './call.js';
 import { isDockerSwarmNetwork, localNetworks, pruneLocalNetworks } from './engine-networks.js';
 import { watchClose } from './long-operation.js';
 import { parseTimeMs } from './time-parameter.js';
@@ -31,7 +31,6 @@ export interface MergeOptions {
   engine(): Upstream | undefined;
   /** Newest API version that both this agent and the engine support. */
   apiVersion(): string;
-  /** States of the host runtime's tasks. */
   taskStates(): Promise<readonly string[]>;
   hasOverlay(name: string): boolean;
   /** Forwards the request to the engine; `body` replaces one that was already read. */
@@ -56,11 +55,7 @@ export function mergeWithEngine(route: ServedRoute, options: MergeOptions): Serv
   };
 }
 
-const mergesOf = ({
-  apiVersion,
-  hasOverlay,
-  forward,
-}: MergeOptions): Readonly<Record<string, Merge>> => ({
+const mergesOf = ({ apiVersion, hasOverlay, forward }: MergeOptions): Record<string, Merge> => ({
   'GET /version': async (route, call, engine) =>
     merged(
       await route.handle(call),
@@ -93,7 +88,6 @@ const mergesOf = ({
     merged(await route.handle(call), await pruneLocalNetworks(engine, call), mergedPrune),
 });
 
-/** Oldest API version that both this agent and the engine support. */
 function oldestVersion(engineVersion: unknown): string {
   const theirs = String(asObject(engineVersion)['MinAPIVersion'] ?? API_VERSION_MIN);
   return compareApiVersions(theirs, API_VERSION_MIN) > 0 ? theirs : API_VERSION_MIN;
@@ -116,7 +110,6 @@ async function info(route: ServedRoute, call: Call, options: MergeOptions): Prom
   return json(infoWithContainerCounts(mergedInfo(own.value, shown), tasks, sandboxes));
 }
 
-/** Tries the swarm's networks, then the engine's local ones. */
 async function swarmNetworkFirst(
   route: ServedRoute,
   call: Call,
@@ -138,8 +131,8 @@ async function events(route: ServedRoute, call: Call, options: MergeOptions): Pr
   if (own.kind !== 'stream') return own;
   return {
     kind: 'stream',
-    open: (response, closing) =>
-      own.open(response, closing, () => followEngine(options, call, response)),
+    open: (response, ended) =>
+      own.open(response, ended, () => followEngine(options, call, response)),
   };
 }
 
@@ -152,11 +145,7 @@ async function followEngine(
   const until = call.query.get('until') ?? '';
   const untilMs = parseTimeMs(until, call.nowMs) ?? Number.POSITIVE_INFINITY;
   const signal = watchClose(response);
-  const pathSince = (atMs: number) => {
-    const query = new URLSearchParams(call.query);
-    query.set('since', (atMs / 1000).toFixed(3));
-    return `${call.url.split('?', 1)[0]}?${query}`;
-  };
+  const pathSince = (atMs: number) => withParameters(call, { since: (atMs / 1000).toFixed(3) }).url;
   let path = call.url;
   while (!signal.aborted) {
     const engine = options.engine();

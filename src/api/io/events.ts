@@ -1,7 +1,13 @@
-import type { ServerResponse } from 'node:http';
+import { onAbort } from '../../base/io/abort-with.js';
 import type { ApiBackend } from '../core/backend.js';
-import { type Filters, matchesAny, matchesLabels, parseFilters } from '../core/filters.js';
-import { ApiError, badRequest } from '../wire/errors.js';
+import {
+  type Filters,
+  matchesAny,
+  matchesLabels,
+  matchesValue,
+  parseFilters,
+} from '../core/filters.js';
+import { badRequest, unavailable } from '../wire/errors.js';
 import type { SwarmEvent } from '../wire/records.js';
 import { eventLine } from '../wire/system-json.js';
 import type { Call, Reply } from './call.js';
@@ -12,10 +18,8 @@ export const EVENT_STREAMS_MAX = 64;
 /** Unsent data after which a slow client is disconnected. */
 export const EVENT_BACKLOG_BYTES_MAX = 1024 * 1024;
 
-/** Past events kept for `since`. */
 export const EVENTS_KEPT_MAX = 256;
 
-/** Maximum delay of `setTimeout`. */
 const TIMER_MS_MAX = 0x7fff_ffff;
 
 const EVENT_FILTERS = [
@@ -27,9 +31,9 @@ function matches(filters: Filters, event: SwarmEvent): boolean {
   const name = event.attributes['name'] ?? '';
   const kinds = ['config', 'container', 'image', 'network', 'node', 'secret', 'service', 'volume'];
   return (
-    matchesAny(filters, 'type', (value) => value === event.kind) &&
-    matchesAny(filters, 'event', (value) => value === event.action) &&
-    matchesAny(filters, 'scope', (value) => value === 'swarm') &&
+    matchesValue(filters, 'type', event.kind) &&
+    matchesValue(filters, 'event', event.action) &&
+    matchesValue(filters, 'scope', 'swarm') &&
     matchesLabels(filters, 'label', event.attributes) &&
     kinds.every((kind) =>
       matchesAny(
@@ -44,10 +48,9 @@ function matches(filters: Filters, event: SwarmEvent): boolean {
 /** Serves `GET /events`, with `since` back to the agent's start at most. */
 export class EventStreams {
   readonly #backend: ApiBackend;
-  readonly #open = new Set<ServerResponse>();
+  #open = 0;
   readonly #takeShare = shareLimit('event streams', EVENT_STREAMS_MAX);
 
-  /** Past events, oldest first. */
   readonly #kept: SwarmEvent[] = [];
   readonly #unsubscribe: (() => void) | undefined;
 
@@ -60,7 +63,7 @@ export class EventStreams {
   }
 
   get count(): number {
-    return this.#open.size;
+    return this.#open;
   }
 
   close(): void {
@@ -75,70 +78,37 @@ export class EventStreams {
       if (text === '' || timeMs !== undefined) return timeMs;
       throw badRequest(`invalid ${name}: ${text} is neither a time nor a duration`);
     });
-    if (this.#open.size >= EVENT_STREAMS_MAX) {
-      throw new ApiError(
-        { code: 'API_UNAVAILABLE' },
-        `too many event streams (limit: ${EVENT_STREAMS_MAX}): close one first`,
-      );
-    }
+    if (this.#open >= EVENT_STREAMS_MAX)
+      throw unavailable(`too many event streams (limit: ${EVENT_STREAMS_MAX}): close one first`);
+    const isPast = ({ atMs }: SwarmEvent) =>
+      atMs >= (sinceMs ?? Infinity) && atMs <= (untilMs ?? Infinity);
     return {
       kind: 'stream',
-      open: (response, closing, more) => {
+      open: (response, ended, more) => {
         this.#takeShare(call.caller, response);
-        this.#run(
-          response,
-          closing,
-          filters,
-          this.#past(filters, sinceMs, untilMs),
-          untilMs === undefined ? undefined : untilMs - call.nowMs,
-          more?.(),
-        );
+        const others = more?.();
+        this.#open += 1;
+        // The CLI waits for the response head.
+        response.writeHead(200, { 'Content-Type': 'application/json' }).flushHeaders();
+        for (const event of this.#kept)
+          if (isPast(event) && matches(filters, event)) response.write(eventLine(event));
+        const unsubscribe = this.#backend.onEvent?.((event) => {
+          if (response.writableEnded || response.destroyed || !matches(filters, event)) return;
+          response.write(eventLine(event));
+          if (response.writableLength > EVENT_BACKLOG_BYTES_MAX) response.destroy();
+        });
+        const end = () => void Promise.resolve(others).then(() => response.end());
+        const timer =
+          untilMs === undefined
+            ? undefined
+            : setTimeout(end, Math.min(Math.max(untilMs - call.nowMs, 0), TIMER_MS_MAX));
+        onAbort(ended, () => {
+          this.#open -= 1;
+          unsubscribe?.();
+          clearTimeout(timer);
+          response.end();
+        });
       },
     };
-  }
-
-  #past(
-    filters: Filters,
-    sinceMs: number | undefined,
-    untilMs = Number.POSITIVE_INFINITY,
-  ): SwarmEvent[] {
-    if (sinceMs === undefined) return [];
-    return this.#kept.filter(
-      (event) => event.atMs >= sinceMs && event.atMs <= untilMs && matches(filters, event),
-    );
-  }
-
-  #run(
-    response: ServerResponse,
-    closing: AbortSignal,
-    filters: Filters,
-    past: readonly SwarmEvent[],
-    durationMs: number | undefined,
-    more: Promise<void> | undefined,
-  ): void {
-    this.#open.add(response);
-    response.writeHead(200, { 'Content-Type': 'application/json' });
-    // The CLI waits for the response head.
-    response.flushHeaders();
-    for (const event of past) response.write(eventLine(event));
-    const end = () => response.end();
-    const unsubscribe = this.#backend.onEvent?.((event) => {
-      if (response.writableEnded || response.destroyed || !matches(filters, event)) return;
-      response.write(eventLine(event));
-      if (response.writableLength > EVENT_BACKLOG_BYTES_MAX) response.destroy();
-    });
-    const endAfterMore = () => void Promise.resolve(more).then(end);
-    const timer =
-      durationMs === undefined
-        ? undefined
-        : setTimeout(endAfterMore, Math.min(Math.max(durationMs, 0), TIMER_MS_MAX));
-    closing.addEventListener('abort', end, { once: true });
-    response.once('close', () => {
-      this.#open.delete(response);
-      unsubscribe?.();
-      clearTimeout(timer);
-      closing.removeEventListener('abort', end);
-    });
-    if (closing.aborted) end();
   }
 }

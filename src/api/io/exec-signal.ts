@@ -3,7 +3,7 @@ import * as z from 'zod';
 import { attempt } from '../../base/attempt.js';
 import { conflict } from '../wire/errors.js';
 import { read } from '../wire/fields.js';
-import { empty, type Route } from './call.js';
+import { empty, plainRoute, type Route } from './call.js';
 import type { HostExecs } from './host-exec.js';
 import { optionalJson, type Upstream } from './upstream.js';
 
@@ -21,20 +21,16 @@ export function execSignalRoute(
   host: HostExecs | undefined,
   engine: () => Upstream | undefined,
 ): Route {
-  return {
-    method: 'POST',
-    path: '/shoal/v1/exec/:id/signal',
-    async handle(call) {
-      const id = call.param('id');
-      const { signal } = read(request, await call.body());
-      const pid = host?.has(id) ? host.runningPid(id) : await pidInContainer(engine(), id);
-      // Like a terminal, this also reaches the children of a shell, unless the signal has a meaning for one program only.
-      const isSent =
-        pid !== undefined && ((!signal.includes('USR') && kill(-pid, signal)) || kill(pid, signal));
-      if (!isSent) throw conflict('the command does not run');
-      return empty(204);
-    },
-  };
+  return plainRoute('POST', '/shoal/v1/exec/:id/signal', async (call) => {
+    const id = call.param('id');
+    const { signal } = read(request, await call.body());
+    const pid = host?.has(id) ? host.runningPid(id) : await pidInContainer(engine(), id);
+    // Like a terminal, this also reaches the children of a shell, unless the signal has a meaning for one program only.
+    const isSent =
+      pid !== undefined && ((!signal.includes('USR') && kill(-pid, signal)) || kill(pid, signal));
+    if (!isSent) throw conflict('the command does not run');
+    return empty(204);
+  });
 }
 
 async function pidInContainer(engine: Upstream | undefined, id: string) {

@@ -1,11 +1,13 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
+import { dropOldest, MultiMap } from '../../base/collections.js';
 import type { Caller } from '../../model/access.js';
 import type { ApiBackend } from '../core/backend.js';
 import { parseStop } from '../core/parameters.js';
 import { compareApiVersions } from '../core/version.js';
-import { ApiError, apiNotFound, conflict } from '../wire/errors.js';
+import { ApiError, apiNotFound, conflict, notSupported } from '../wire/errors.js';
 import { hideValues } from '../wire/hidden-values.js';
+import { asObject } from '../wire/json-values.js';
 import { API_VERSION } from '../wire/system-json.js';
 import { taskJson } from '../wire/task-json.js';
 import { type Call, empty, json, type Reply, type Route, type ServedRoute } from './call.js';
@@ -67,7 +69,7 @@ export class Gateway {
   /** Commands on other nodes and those of deployers, by exec id, oldest first. */
   readonly #execs = new Map<string, ExecPlace>();
   /** Closes attached connections, by the container reference in their path. */
-  readonly #attached = new Map<string, Set<() => void>>();
+  readonly #attached = new MultiMap<string, () => void>();
 
   constructor(containers: ContainerBackend | undefined, backend: ApiBackend) {
     this.#containers = containers;
@@ -183,29 +185,15 @@ export class Gateway {
     if (ports !== undefined && isPortForward(request.url))
       return forwardPort(ports, request, socket, head);
     const exec = EXEC.exec(request.url ?? '')?.[1] ?? '';
-    if (this.#host?.execs.has(exec) === true) {
-      await this.#host.execs.attach(exec, request, socket, head);
-      return;
-    }
+    if (this.#host?.execs.has(exec)) return this.#host.execs.attach(exec, request, socket, head);
     const upstream = (await this.#remoteNodeOf(request)) ?? this.#engine;
     if (upstream === undefined) throw withoutEngine(request.url ?? '');
-    const close = await (caller.role === 'admin' ? splice : spliceIfUpgraded)(
-      upstream,
-      request,
-      socket,
-      head,
-    );
+    const connect = caller.role === 'admin' ? splice : spliceIfUpgraded;
+    const close = await connect(upstream, request, socket, head);
     const [, ref = '', verb] = CONTAINER_VERB.exec(request.url ?? '') ?? [];
-    if (verb === 'attach') this.#trackAttached(ref, socket, close);
-  }
-
-  #trackAttached(ref: string, socket: Duplex, close: () => void): void {
-    const closers = this.#attached.get(ref) ?? new Set();
-    this.#attached.set(ref, closers.add(close));
-    socket.once('close', () => {
-      closers.delete(close);
-      if (closers.size === 0 && this.#attached.get(ref) === closers) this.#attached.delete(ref);
-    });
+    if (verb !== 'attach') return;
+    this.#attached.set(ref, close);
+    socket.once('close', () => this.#attached.set(ref, close, false));
   }
 
   /**
@@ -214,7 +202,7 @@ export class Gateway {
    */
   #closeAttached({ url }: Call): void {
     const [, ref = '', verb] = CONTAINER_VERB.exec(url) ?? [];
-    if (verb === 'start') for (const close of this.#attached.get(ref) ?? []) close();
+    if (verb === 'start') for (const close of this.#attached.get(ref)) close();
   }
 
   /**
@@ -287,10 +275,16 @@ export class Gateway {
         const node = await this.#remoteNodeOf(request);
         const upstream = node ?? this.#engine;
         if (upstream === undefined) throw apiNotFound('page not found');
-        const isExec =
-          node !== undefined && request.method === 'POST' && /\/exec$/.test(request.url ?? '');
-        if (isExec) await this.#createRemoteExec(node, request, response);
-        else await forward(upstream, request, response, body);
+        const path = request.url ?? '';
+        if (node === undefined || request.method !== 'POST' || !path.endsWith('/exec'))
+          return forward(upstream, request, response, body);
+        const made = await requestJson(node, {
+          method: 'POST',
+          path,
+          json: await readJson(request),
+        });
+        response.writeHead(made.status, { 'Content-Type': 'application/json' });
+        response.end(`${JSON.stringify(this.#remember({ nodeId: node.nodeId }, made.json))}\n`);
       },
     };
   }
@@ -336,24 +330,11 @@ export class Gateway {
     );
   }
 
-  async #createRemoteExec(
-    node: Upstream,
-    request: IncomingMessage,
-    response: ServerResponse,
-  ): Promise<void> {
-    const body = await readJson(request);
-    const path = request.url ?? '/';
-    const { status, json: answer } = await requestJson(node, { method: 'POST', path, json: body });
-    response.writeHead(status, { 'Content-Type': 'application/json' });
-    response.end(`${JSON.stringify(this.#remember({ nodeId: node.nodeId }, answer))}\n`);
-  }
-
   /** Remembers where a new command is, because later requests have only its id. Returns the answer for the client. */
   #remember(place: ExecPlace, answer: unknown): unknown {
-    const id = (answer as { readonly Id?: unknown } | undefined)?.Id;
+    const id = asObject(answer)['Id'];
     if (typeof id === 'string') this.#execs.set(id, place);
-    const [oldest] = this.#execs.keys();
-    if (this.#execs.size > EXECS_MAX && oldest !== undefined) this.#execs.delete(oldest);
+    dropOldest(this.#execs, EXECS_MAX);
     return answer ?? { message: 'the node sent no answer' };
   }
 }
@@ -363,5 +344,5 @@ function withoutEngine(url: string): ApiError {
   if (container !== undefined) return apiNotFound(`No such container: ${container}`);
   const exec = EXEC.exec(url)?.[1];
   if (exec !== undefined) return apiNotFound(`No such exec instance: ${exec}`);
-  return new ApiError({ code: 'API_UNSUPPORTED' }, 'this node has no container engine');
+  return notSupported('this node has no container engine');
 }

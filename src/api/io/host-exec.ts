@@ -3,9 +3,10 @@ import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import * as z from 'zod';
+import { dropOldest } from '../../base/collections.js';
 import { errorMessage } from '../../base/error.js';
 import type { Caller } from '../../model/access.js';
-import type { ExecProcess, ExecSpec, ExecStreams, TerminalSize } from '../../model/task-process.js';
+import type { ExecProcess, ExecSpec, ExecStreams } from '../../model/task-process.js';
 import { apiNotFound, badRequest, conflict, roleRefusal } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
 import { encodeOutput } from '../wire/log-frames.js';
@@ -47,12 +48,16 @@ export function readDeployerExec(caller: Caller, body: unknown): object {
   return data;
 }
 
+export function requireRunning({ id, state }: HostContainer): void {
+  if (state !== 'running') throw conflict(`Container ${id} is not running`);
+}
+
 interface Exec {
   readonly container: HostContainer;
   readonly spec: ExecSpec;
   readonly hasInput: boolean;
-  process: ExecProcess | undefined;
-  exitCode: number | undefined;
+  process?: ExecProcess;
+  exitCode?: number;
 }
 
 /** Docker's exec API for tasks of the host runtime. */
@@ -79,7 +84,7 @@ export class HostExecs {
 
   /** `POST /containers/{id}/exec`. */
   create(container: HostContainer, body: unknown): { readonly Id: string } {
-    if (container.state !== 'running') throw conflict(`Container ${container.id} is not running`);
+    requireRunning(container);
     const parsed = execBody.safeParse(withMemberNames(execBody, body));
     if (!parsed.success) throw badRequest('No exec command specified');
     const { Cmd: command, Env: env, WorkingDir: dir, User: user, Privileged } = parsed.data;
@@ -94,15 +99,8 @@ export class HostExecs {
       ...(user ? { user } : {}),
       ...(Privileged === true ? { privileged: true } : {}),
     };
-    this.#execs.set(id, {
-      container,
-      spec,
-      hasInput: parsed.data.AttachStdin ?? false,
-      process: undefined,
-      exitCode: undefined,
-    });
-    const [oldest] = this.#execs.keys();
-    if (this.#execs.size > EXECS_MAX && oldest !== undefined) this.#execs.delete(oldest);
+    this.#execs.set(id, { container, spec, hasInput: parsed.data.AttachStdin ?? false });
+    dropOldest(this.#execs, EXECS_MAX);
     return { Id: id };
   }
 
@@ -111,11 +109,15 @@ export class HostExecs {
     const exec = this.#get(id);
     if (method === 'GET' && verb === 'json') return json(execJson(id, exec));
     if (method === 'POST' && verb === 'resize') {
-      exec.process?.resize(sizeOf(call.query));
+      const [rows = 0, columns = 0] = ['h', 'w'].map((name) => Number(call.query.get(name)));
+      exec.process?.resize({ rows, columns });
       return empty(200);
     }
-    if (method === 'POST' && verb === 'start') return this.#startDetached(exec);
-    throw apiNotFound('page not found');
+    if (method !== 'POST' || verb !== 'start') throw apiNotFound('page not found');
+    this.#run(exec, { output: () => undefined }, new AbortController().signal).catch(() => {
+      exec.exitCode = CANNOT_EXECUTE;
+    });
+    return empty(200);
   }
 
   /** `POST /exec/{id}/start` on a connection that then carries the command's input and output. */
@@ -148,21 +150,6 @@ export class HostExecs {
     exec.exitCode = await exec.process.exited;
   }
 
-  #startDetached(exec: Exec): Reply {
-    return {
-      kind: 'raw',
-      serve: async (request, response) => {
-        request.resume();
-        const running = this.#run(exec, { output: () => undefined }, new AbortController().signal);
-        running.catch(() => {
-          exec.exitCode = CANNOT_EXECUTE;
-        });
-        response.writeHead(200, { 'Content-Length': '0' });
-        response.end();
-      },
-    };
-  }
-
   #get(id: string): Exec {
     const exec = this.#execs.get(id);
     if (exec !== undefined) return exec;
@@ -191,11 +178,6 @@ function execJson(id: string, { container, spec, process, exitCode }: Exec) {
     Pid: process?.pid ?? 0,
   };
 }
-
-const sizeOf = (query: URLSearchParams): TerminalSize => ({
-  rows: Number(query.get('h') ?? 0),
-  columns: Number(query.get('w') ?? 0),
-});
 
 async function* inputOf(socket: Duplex, head: Buffer): AsyncGenerator<Buffer> {
   if (head.length > 0) yield head;

@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import type { TaskStats } from '../../model/task-process.js';
 import { flagOf, GRACE_MS_MAX, parseStop } from '../core/parameters.js';
-import { ApiError, conflict } from '../wire/errors.js';
+import { conflict, notSupported } from '../wire/errors.js';
 import {
   type HostContainer,
   hostInspectJson,
@@ -13,7 +13,7 @@ import {
 import { encodeLines } from '../wire/log-frames.js';
 import { type Call, empty, json, type Reply } from './call.js';
 import type { HostContainers } from './container-backend.js';
-import { HostExecs } from './host-exec.js';
+import { HostExecs, requireRunning } from './host-exec.js';
 import { readLogQuery } from './logs.js';
 import { watchClose } from './long-operation.js';
 
@@ -55,8 +55,7 @@ export class HostRoutes {
       case 'GET logs':
         return this.#logs(container, call);
       case 'GET top':
-        if (container.state !== 'running')
-          throw conflict(`Container ${container.id} is not running`);
+        requireRunning(container);
         return json(hostTopJson(await this.#host.top(taskId)));
       case 'GET stats':
         return this.#stats(container, call);
@@ -84,8 +83,7 @@ export class HostRoutes {
         await this.#host.remove(taskId);
         return empty(204);
       default:
-        throw new ApiError(
-          { code: 'API_UNSUPPORTED' },
+        throw notSupported(
           `tasks of the host runtime do not support ${verb === '' ? method : verb}: ${container.name} is a command of its node, not a container`,
         );
     }
@@ -95,7 +93,7 @@ export class HostRoutes {
   async #kill(container: HostContainer, call: Call): Promise<Reply> {
     const signal = call.query.get('signal') || 'SIGKILL';
     const isKill = /^(?:SIG)?KILL$|^9$/i.test(signal);
-    if (container.state !== 'running') throw conflict(`Container ${container.id} is not running`);
+    requireRunning(container);
     if (isKill) await this.#host.stop(container.taskId, { signal: 'SIGKILL', graceMs: 0 });
     else {
       // An unknown signal is refused at once.
@@ -125,11 +123,7 @@ export class HostRoutes {
 
   #logs(container: HostContainer, call: Call): Reply {
     const query = readLogQuery(call);
-    const format = {
-      timestamps: flagOf(call.query, 'timestamps'),
-      details: false,
-      framed: !container.tty,
-    };
+    const format = { timestamps: flagOf(call.query, 'timestamps'), framed: !container.tty };
     return {
       kind: 'raw',
       serve: async (_request, response) => {

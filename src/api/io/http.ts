@@ -2,6 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { type Duplex, Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { readBounded } from '../../base/io/read-bounded.js';
+import { parseJson } from '../../base/json.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import {
   ApiError,
@@ -12,6 +13,7 @@ import {
   swarmRefusal,
 } from '../wire/errors.js';
 import type { Answer, Reply } from './call.js';
+import { watchClose } from './long-operation.js';
 
 export type Headers = Readonly<Record<string, string>>;
 
@@ -76,11 +78,9 @@ export async function readJson(request: IncomingMessage): Promise<unknown> {
   if ((type.split(';', 1)[0] ?? '').trim().toLowerCase() !== 'application/json') {
     throw badRequest(`unsupported Content-Type header (${type}): must be 'application/json'`);
   }
-  try {
-    return JSON.parse(bytes.toString('utf8'));
-  } catch {
-    throw badRequest('invalid JSON: the request body is not one JSON value');
-  }
+  const body = parseJson(bytes.toString('utf8'));
+  if (body === undefined) throw badRequest('invalid JSON: the request body is not one JSON value');
+  return body;
 }
 
 /** Status and message of an expected error; `undefined` for a failure of the agent. */
@@ -103,41 +103,28 @@ export function send(
   answer: Answer,
   closing: AbortSignal,
 ): void {
-  if (response.destroyed || response.headersSent) return;
+  if (response.headersSent) return;
   if (closing.aborted) response.setHeader('Connection', 'close');
-  switch (answer.kind) {
-    case 'stream':
-      answer.open(response, closing);
-      return;
-    case 'empty':
-      if (answer.status !== 204) response.setHeader('Content-Length', '0');
-      response.writeHead(answer.status);
-      response.end();
-      return;
-    case 'json':
-      // The type has no charset, because the CLI prints errors of any other content type as raw JSON.
-      response.setHeader('Content-Type', 'application/json');
-      sendBody(response, isHead, answer.status, `${JSON.stringify(answer.value ?? null)}\n`);
-      return;
-    case 'json-text':
-      response.setHeader('Content-Type', 'application/json');
-      sendBody(response, isHead, 200, `${answer.text}\n`);
-      return;
-    case 'text':
-      for (const [name, value] of Object.entries(answer.headers ?? {})) {
-        response.setHeader(name, value);
-      }
-      response.setHeader('Content-Type', answer.type);
-      sendBody(response, isHead, 200, answer.text);
-      return;
+  if (answer.kind === 'stream') answer.open(response, watchClose(response, closing));
+  else if (answer.kind === 'empty') {
+    if (answer.status !== 204) response.setHeader('Content-Length', '0');
+    response.writeHead(answer.status).end();
+  } else {
+    const { status = 200, type, text, headers } = toText(answer);
+    // Docker answers HEAD with a length of zero.
+    const length = isHead ? 0 : Buffer.byteLength(text);
+    response.writeHead(status, { ...headers, 'Content-Type': type, 'Content-Length': length });
+    response.end(isHead ? undefined : text);
   }
 }
 
-function sendBody(response: ServerResponse, isHead: boolean, status: number, body: string): void {
-  // Docker answers HEAD with a length of zero.
-  response.setHeader('Content-Length', isHead ? 0 : Buffer.byteLength(body));
-  response.writeHead(status);
-  response.end(isHead ? undefined : body);
+type TextAnswer = Extract<Answer, { kind: 'text' }> & { readonly status?: number };
+
+function toText(answer: Exclude<Answer, { kind: 'stream' | 'empty' }>): TextAnswer {
+  if (answer.kind === 'text') return answer;
+  const text = answer.kind === 'json' ? JSON.stringify(answer.value ?? null) : answer.text;
+  // The type has no charset, because the CLI prints errors of any other content type as raw JSON.
+  return { ...answer, kind: 'text', type: 'application/json', text: `${text}\n` };
 }
 
 /** Answers on a connection without a response object, and closes it. `status`: `404 Not Found`. */
@@ -165,19 +152,10 @@ export function answerRaw(socket: Duplex, headers: Headers, status: string, mess
 export function streamed(chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Reply {
   return {
     kind: 'stream',
-    open: (response, closing) => void sendChunks(response, closing, chunks),
+    open(response, signal) {
+      response.writeHead(200, { 'Content-Type': 'application/octet-stream' });
+      const source = Readable.from(chunks, { objectMode: false });
+      pipeline(source, response, { signal }).catch(() => response.destroy());
+    },
   };
-}
-
-async function sendChunks(
-  response: ServerResponse,
-  closing: AbortSignal,
-  chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-): Promise<void> {
-  response.writeHead(200, { 'Content-Type': 'application/octet-stream' });
-  try {
-    await pipeline(Readable.from(chunks, { objectMode: false }), response, { signal: closing });
-  } catch {
-    response.destroy();
-  }
 }

@@ -5,7 +5,7 @@ import type { LogRange } from '../../model/task-process.js';
 import type { ApiBackend } from '../core/backend.js';
 import { flagOf } from '../core/parameters.js';
 import { compareApiVersions } from '../core/version.js';
-import { ApiError, badRequest } from '../wire/errors.js';
+import { badRequest, unavailable } from '../wire/errors.js';
 import { encodeLines, encodeOutput, type LogFormat } from '../wire/log-frames.js';
 import type { TaskLogQuery } from '../wire/records.js';
 import type { Call, Reply } from './call.js';
@@ -18,23 +18,18 @@ const RAW = 'application/vnd.docker.raw-stream';
 const MULTIPLEXED = 'application/vnd.docker.multiplexed-stream';
 
 /** Serves `GET /services/{id}/logs` and `GET /tasks/{id}/logs`. */
-export class LogStreams {
-  readonly #backend: ApiBackend;
-  readonly #takeShare = shareLimit('log streams', LOG_STREAMS_MAX);
-  #open = 0;
+export function logStreams(backend: ApiBackend) {
+  const takeShare = shareLimit('log streams', LOG_STREAMS_MAX);
+  let streams = 0;
 
-  constructor(backend: ApiBackend) {
-    this.#backend = backend;
-  }
-
-  reply(call: Call, source: Pick<TaskLogQuery, 'serviceId' | 'taskId'>, isTty: boolean): Reply {
+  return (
+    call: Call,
+    source: Pick<TaskLogQuery, 'serviceId' | 'taskId'>,
+    isTty: boolean,
+  ): Reply => {
     const query = { ...source, ...readLogQuery(call) };
-    if (this.#open >= LOG_STREAMS_MAX) {
-      throw new ApiError(
-        { code: 'API_UNAVAILABLE' },
-        `too many log streams (limit: ${LOG_STREAMS_MAX}): close one first`,
-      );
-    }
+    if (streams >= LOG_STREAMS_MAX)
+      throw unavailable(`too many log streams (limit: ${LOG_STREAMS_MAX}): close one first`);
     const format = {
       timestamps: flagOf(call.query, 'timestamps'),
       details: flagOf(call.query, 'details'),
@@ -44,45 +39,38 @@ export class LogStreams {
     const isMultiplexed = format.framed && compareApiVersions(call.version, '1.42') >= 0;
     return {
       kind: 'stream',
-      open: (response, closing) => {
-        this.#takeShare(call.caller, response);
+      open(response, ended) {
+        takeShare(call.caller, response);
         response.writeHead(200, { 'Content-Type': isMultiplexed ? MULTIPLEXED : RAW });
         // The client waits for the head, even if no task writes anything.
         response.flushHeaders();
-        void this.#run(response, closing, query, format);
+        streams += 1;
+        void copyLines(() => backend.logs(query, ended), format, response, ended).then(() => {
+          streams -= 1;
+        });
       },
     };
-  }
+  };
+}
 
-  async #run(
-    response: ServerResponse,
-    closing: AbortSignal,
-    query: TaskLogQuery,
-    format: LogFormat,
-  ): Promise<void> {
-    this.#open += 1;
-    const stop = new AbortController();
-    const end = () => stop.abort();
-    response.once('close', end);
-    closing.addEventListener('abort', end, { once: true });
-    if (closing.aborted) end();
-    try {
-      for await (const lines of this.#backend.logs(query, stop.signal)) {
-        if (stop.signal.aborted) break;
-        const bytes = encodeLines(lines, format);
-        if (!response.write(bytes)) await once(response, 'drain', { signal: stop.signal });
-      }
-    } catch (error) {
-      if (!stop.signal.aborted) {
-        const message = `Error grabbing logs: ${errorMessage(error)}\n`;
-        response.write(encodeOutput('failure', Buffer.from(message), format.framed));
-      }
-    } finally {
-      this.#open -= 1;
-      closing.removeEventListener('abort', end);
-      response.end();
+export type LogStreams = ReturnType<typeof logStreams>;
+
+async function copyLines(
+  read: () => ReturnType<ApiBackend['logs']>,
+  format: LogFormat,
+  response: ServerResponse,
+  signal: AbortSignal,
+): Promise<void> {
+  try {
+    for await (const lines of read()) {
+      if (signal.aborted) break;
+      if (!response.write(encodeLines(lines, format))) await once(response, 'drain', { signal });
     }
+  } catch (error) {
+    const message = Buffer.from(`Error grabbing logs: ${errorMessage(error)}\n`);
+    if (!signal.aborted) response.write(encodeOutput('failure', message, format.framed));
   }
+  response.end();
 }
 
 /** Reads the query of a log request. Errors are Docker's. */

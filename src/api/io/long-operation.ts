@@ -1,14 +1,17 @@
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { abortWith } from '../../base/io/abort-with.js';
 import type { Reply } from './call.js';
 
 /** A long operation sends an empty line this often, so that its client can tell it from a lost node. */
 const HEARTBEAT_MS = 5_000;
 
-export function watchClose(response: ServerResponse): AbortSignal {
+/** Returns a signal that aborts when the response closes, or with one of `signals`. */
+export function watchClose(response: ServerResponse, ...signals: AbortSignal[]): AbortSignal {
   const closed = new AbortController();
+  if (response.destroyed) closed.abort();
   response.once('close', () => closed.abort());
-  return closed.signal;
+  return abortWith(closed, ...signals);
 }
 
 /** The response has empty lines while the work goes on, and then a line of JSON with `result` or `error`. */

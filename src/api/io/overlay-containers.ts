@@ -1,8 +1,9 @@
+import { attempt } from '../../base/attempt.js';
 import { CONTAINER_FILTERS, parseFilters } from '../core/filters.js';
 import { connectRequest, requestedEndpoints } from '../wire/engine-json.js';
 import { asList, asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
-import { type Call, empty, json, type Method, type Reply } from './call.js';
+import { type Call, empty, json, type Method, type Reply, withParameters } from './call.js';
 import type { ContainerNetworks, EngineAnswer } from './container-backend.js';
 import { optionalJson, requestJson, type Upstream } from './upstream.js';
 
@@ -10,7 +11,6 @@ const CREATE = /^(?:\/v[\d.]+)?\/containers\/create(?:\?|$)/;
 const CONTAINER = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)\/(start|restart|json)(?:\?|$)/;
 const NETWORK = /^(?:\/v[\d.]+)?\/networks\/([^/?]+)\/(connect|disconnect)(?:\?|$)/;
 const REMOVAL = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)(?:\?|$)/;
-const LIST = /^(?:\/v[\d.]+)?\/containers\/json(?:\?|$)/;
 
 /** Interface names tried until the engine finds a free one. */
 const NAMES_TRIED_MAX = 32;
@@ -36,9 +36,7 @@ export class OverlayContainers {
       return this.#change(decodeURIComponent(network), change === 'connect', call, engine);
     const [, ref = '', verb] = CONTAINER.exec(call.url) ?? [];
     if (verb === undefined) return undefined;
-    if (verb === 'json') {
-      return method === 'GET' && ref !== '' ? this.#inspect(call, engine) : undefined;
-    }
+    if (verb === 'json') return method === 'GET' ? this.#inspect(call, engine) : undefined;
     const id = await this.#networks.find(decodeURIComponent(ref));
     if (method !== 'POST' || id === undefined) return undefined;
     const path = call.url;
@@ -49,8 +47,7 @@ export class OverlayContainers {
 
   /** The engine's containers with their overlays. The filter `network` also matches overlays and the networks of sandboxes. */
   async list(call: Call, engine: Upstream): Promise<EngineAnswer> {
-    const filters = LIST.test(call.url) ? call.query.get('filters') : null;
-    const wanted = filters === null ? undefined : networksOf(filters);
+    const wanted = networksOf(call.query.get('filters'));
     if (wanted === undefined) {
       const { status, json: list } = await requestJson(engine, { path: call.url });
       return { status, json: Array.isArray(list) ? await this.#completeList(list, engine) : list };
@@ -58,9 +55,7 @@ export class OverlayContainers {
     const isLocal = wanted.refs.some((ref) => this.#networks.overlay(ref) === undefined);
     const direct = isLocal ? (await requestJson(engine, { path: call.url })).json : [];
     const ids = new Set(asList(direct).map((one) => asObject(one)['Id']));
-    const query = new URLSearchParams(call.query);
-    query.set('filters', JSON.stringify(wanted.others));
-    const path = `${call.url.split('?')[0]}?${query}`;
+    const { url: path } = withParameters(call, { filters: JSON.stringify(wanted.others) });
     const { status, json: list } = await requestJson(engine, { path });
     if (!Array.isArray(list)) return { status, json: list };
     const refs = wanted.refs.map((ref) => this.#networks.overlay(ref)?.name ?? ref);
@@ -171,18 +166,11 @@ const answered = ({ status, json: value }: EngineAnswer): Reply =>
   value === undefined ? empty(status) : json(value, status);
 
 /** Splits off the `network` filter; `undefined` if there is none. */
-function networksOf(
-  text: string,
-): { readonly refs: readonly string[]; readonly others: object } | undefined {
-  let filters: ReturnType<typeof parseFilters>;
-  try {
-    filters = parseFilters(text, CONTAINER_FILTERS);
-  } catch {
-    // The engine reports the error.
-    return undefined;
-  }
-  const refs = filters.get('network');
-  if (refs === undefined || refs.length === 0) return undefined;
+function networksOf(text: string | null) {
+  // The engine reports an invalid filter.
+  const filters = attempt(() => parseFilters(text, CONTAINER_FILTERS));
+  const refs = filters?.get('network');
+  if (filters === undefined || refs === undefined) return undefined;
   const others = [...filters].filter(([name]) => name !== 'network');
   return { refs, others: Object.fromEntries(others) };
 }

@@ -4,7 +4,6 @@ import { joinStreams } from '../../base/io/join-streams.js';
 import { badRequest } from '../wire/errors.js';
 import { splice, type Upstream } from './upstream.js';
 
-/** The ports inside tasks, for `shoal port-forward`. */
 export interface TaskPorts {
   /** Connects to a TCP port of a running task of this node. @throws ApiError API_CONFLICT */
   connect(taskId: string, port: number): Promise<Duplex>;

@@ -1,5 +1,6 @@
 import type { IncomingMessage } from 'node:http';
 import { attempt } from '../../base/attempt.js';
+import { withoutUndefined } from '../../base/collections.js';
 import type { Logger } from '../../base/logger.js';
 import type { Caller } from '../../model/access.js';
 import { type Actor, RECORD_MESSAGE, type RequestItem, toLogFields } from '../../model/history.js';
@@ -96,14 +97,7 @@ export class RequestRecorder {
   #toActor({ name, role, via, credential, from }: RecordedCaller): Actor {
     const by = name.slice(0, TEXT_CHARS_MAX) || (via === 'socket' ? 'local' : 'unknown');
     const on = this.#backend.facts().hostname;
-    return {
-      by,
-      ...(role && { role }),
-      via,
-      ...(credential && { credential }),
-      ...(from && { from }),
-      on,
-    };
+    return withoutUndefined({ by, role, via, credential, from: from || undefined, on });
   }
 
   #addAccess(trail: Trail): void {

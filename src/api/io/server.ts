@@ -25,7 +25,7 @@ import {
   UPGRADE_RULES,
 } from '../core/route-table.js';
 import { splitVersion } from '../core/version.js';
-import { ApiError, apiNotFound, badRequest, type RefusalContext } from '../wire/errors.js';
+import { apiNotFound, badRequest, type RefusalContext } from '../wire/errors.js';
 import type { Freshness } from '../wire/records.js';
 import { readTurnHeader } from '../wire/shoal-requests.js';
 import { API_VERSION } from '../wire/system-json.js';
@@ -46,7 +46,7 @@ import {
   send,
   toApiRefusal,
 } from './http.js';
-import { LogStreams } from './logs.js';
+import { logStreams } from './logs.js';
 import { RequestRecorder } from './recorder.js';
 import { blobRoutes } from './routes/blobs.js';
 import { classicRoutes } from './routes/classic.js';
@@ -78,7 +78,6 @@ export const CLOSE_GRACE_MS = 2_000;
 /** Image names with a registry exceed find-my-way's default of 100. */
 const PARAM_LENGTH_MAX = 4096;
 
-/** Status and message, by the code of Node's error. */
 const CLIENT_ERRORS: Readonly<Record<string, readonly [string, string]>> = {
   HPE_HEADER_OVERFLOW: ['431 Request Header Fields Too Large', 'the request head is too large'],
   ERR_HTTP_REQUEST_TIMEOUT: ['408 Request Timeout', 'the request took too long to arrive'],
@@ -100,34 +99,21 @@ export interface ApiDependencies {
   readonly containers?: ContainerBackend;
   /** Without this, the server has no routes to other nodes. */
   readonly nodes?: SwarmNodes;
-  /** Further Shoal routes. */
   readonly routes?: readonly Route[];
 }
 
 interface FoundRoute {
   readonly route: ServedRoute;
-  /** The path of the request, without the version. */
   readonly path: string;
   readonly version: string;
   readonly params: RouteMatch['params'];
-}
-
-export interface ApiStats {
-  requests: number;
-  /** Status 4xx. */
-  refused: number;
-  /** Status 5xx. */
-  failed: number;
-  connectionsDropped: number;
-  /** Connections closed for invalid HTTP. */
-  malformed: number;
 }
 
 /** Docker's Engine API and Shoal's own routes, on a unix socket and TCP. */
 export class ApiServer {
   readonly #server: Server;
   readonly #router = Router({ maxParamLength: PARAM_LENGTH_MAX });
-  readonly #routes = new Map<unknown, ServedRoute>();
+  readonly #routes: ServedRoute[] = [];
   readonly #log: Logger;
   readonly #backend: ApiBackend;
   readonly #headers: Readonly<Record<string, string>>;
@@ -143,13 +129,6 @@ export class ApiServer {
   readonly #upgraded = new Set<Duplex>();
   readonly #closeGraceMs: number;
   readonly #closing = new AbortController();
-  readonly #stats: ApiStats = {
-    requests: 0,
-    refused: 0,
-    failed: 0,
-    connectionsDropped: 0,
-    malformed: 0,
-  };
 
   private constructor(
     { closeGraceMs = CLOSE_GRACE_MS }: ApiConfig,
@@ -169,7 +148,7 @@ export class ApiServer {
       Server: `Shoal/${backend.facts().agentVersion} (linux)`,
     };
     this.#events = new EventStreams(backend);
-    const logs = new LogStreams(backend);
+    const logs = logStreams(backend);
     const ownRoutes = [
       ...systemRoutes(backend, this.#events),
       ...swarmRoutes(backend),
@@ -187,13 +166,10 @@ export class ApiServer {
       ...routes,
       ...classicRoutes(backend.classic),
     ].map((route) => this.#gateway.swarmRoute(route));
-    const fallbackRoutes = routesWithoutEngine().map((route) =>
-      this.#gateway.containerRoute(route),
-    );
-    for (const route of [...ownRoutes, ...fallbackRoutes]) {
-      const handler = () => undefined;
-      this.#routes.set(handler, route);
-      this.#router.on(route.method, route.path, handler);
+    const fallbacks = routesWithoutEngine().map((route) => this.#gateway.containerRoute(route));
+    for (const route of [...ownRoutes, ...fallbacks]) {
+      this.#routes.push(route);
+      this.#router.on(route.method, route.path, () => undefined, route);
     }
     this.#server = this.#createServer(containers === undefined ? REQUEST_TIMEOUT_MS : 0);
   }
@@ -220,11 +196,7 @@ export class ApiServer {
   }
 
   routes(): ServedRoute[] {
-    return [...this.#routes.values()];
-  }
-
-  stats(): Readonly<ApiStats> {
-    return { ...this.#stats };
+    return this.#routes;
   }
 
   /** Serves a connection. `caller` is asked at each request, and throws an ApiError for a revoked credential. */
@@ -249,9 +221,7 @@ export class ApiServer {
     this.#closing.abort();
     this.#events.close();
     this.#recorder.endPeriod();
-    const closed = new Promise<void>((resolve) => {
-      this.#server.close(() => resolve());
-    });
+    const closed = once(this.#server.close(), 'close');
     this.#server.closeIdleConnections();
     await Promise.all(this.#tcpListeners.map((listener) => listener.close()));
     const timer = setTimeout(() => {
@@ -271,24 +241,16 @@ export class ApiServer {
       requestTimeout,
     });
     server.maxConnections = CONNECTIONS_MAX;
-    server.on('request', (request, response) => {
-      void this.#serve(request, response);
-    });
-    server.on('drop', () => {
-      this.#stats.connectionsDropped += 1;
-    });
+    server.on('request', (request, response) => void this.#serve(request, response));
     server.on('clientError', (error: NodeJS.ErrnoException, socket) => {
-      this.#stats.malformed += 1;
       const [status, message] = CLIENT_ERRORS[error.code ?? ''] ?? NOT_HTTP;
       answerRaw(socket, this.#headers, status, message);
     });
     server.on('upgrade', (request, socket, head) => {
-      this.#stats.requests += 1;
       this.#upgraded.add(socket);
       socket.on('error', () => socket.destroy());
       socket.once('close', () => this.#upgraded.delete(socket));
       this.#upgrade(request, socket, head).catch((error) => {
-        this.#stats.refused += 1;
         const { status, message } = toApiRefusal(error, undefined) ?? internalError(error);
         this.#recorder.end(request, status, message);
         answerRaw(socket, this.#headers, `${status} ${STATUS_CODES[status] ?? ''}`, message);
@@ -313,11 +275,8 @@ export class ApiServer {
   async #admit(caller: Caller, request: IncomingMessage, match: RouteMatch) {
     this.#recorder.begin(request, caller, match.name);
     refuseCrossSite(request);
-    const sources = {
-      backend: this.#backend,
-      taskOfExec: (id: string) => this.#gateway.taskOfExec(id),
-    };
-    return authorize(sources, caller, request, match);
+    const taskOfExec = (id: string) => this.#gateway.taskOfExec(id);
+    return authorize({ backend: this.#backend, taskOfExec }, caller, request, match);
   }
 
   #setCaller(socket: Duplex, caller: () => Caller): void {
@@ -341,15 +300,13 @@ export class ApiServer {
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    this.#stats.requests += 1;
     // A disconnected client does not cancel its request.
     response.on('error', () => response.destroy());
     for (const [name, value] of Object.entries(this.#headers)) response.setHeader(name, value);
     const startedMs = performance.now();
     response.setHeader('Api-Version', this.#gateway.apiVersion);
     const url = request.url ?? '/';
-    const split = url.indexOf('?');
-    const path = split < 0 ? url : url.slice(0, split);
+    const [path = ''] = url.split('?', 1);
     let route: ServedRoute | undefined;
     try {
       // A response that queues behind another gets no `close`, so its stream would never end. Keep-alive queues one at most.
@@ -377,7 +334,7 @@ export class ApiServer {
         caller,
         rule: match.rule,
         param: (name) => params[name] ?? '',
-        query: new URLSearchParams(split < 0 ? '' : url.slice(split + 1)),
+        query: new URLSearchParams(url.slice(path.length + 1)),
         header: (name) => String(request.headers[name] ?? ''),
         version: found.version,
         url,
@@ -396,13 +353,9 @@ export class ApiServer {
     } catch (error) {
       this.#refuse(request, response, error, path, route?.refusalContext?.bind(route));
     }
+    const tookMs = Math.round(performance.now() - startedMs);
     this.#log.debug(
-      {
-        method: request.method,
-        path,
-        status: response.statusCode,
-        tookMs: Math.round(performance.now() - startedMs),
-      },
+      { method: request.method, path, status: response.statusCode, tookMs },
       'api request',
     );
   }
@@ -410,15 +363,12 @@ export class ApiServer {
   #find(method: string, path: string): FoundRoute {
     const { route: inner, version } = splitVersion(path);
     const found = this.#router.find(method as Router.HTTPMethod, inner);
-    const route = found === null ? undefined : this.#routes.get(found.handler);
-    if (found === null || route === undefined) {
-      if (attempt(() => decodeURIComponent(inner)) === undefined)
-        throw badRequest('the path is not percent-encoded UTF-8');
-      const unknown = this.#gateway.unknownRoute(inner);
-      if (unknown !== undefined) return { route: unknown, path: inner, version, params: {} };
-      throw apiNotFound('page not found');
-    }
-    return { route, path: inner, version, params: found.params };
+    if (found !== null) return { route: found.store, path: inner, version, params: found.params };
+    if (attempt(() => decodeURIComponent(inner)) === undefined)
+      throw badRequest('the path is not percent-encoded UTF-8');
+    const route = this.#gateway.unknownRoute(inner);
+    if (route === undefined) throw apiNotFound('page not found');
+    return { route, path: inner, version, params: {} };
   }
 
   #matchRule(method: string, { route, path, params }: FoundRoute): RouteMatch {
@@ -458,11 +408,7 @@ export class ApiServer {
     this.#recorder.end(request, status, message);
     if (retryAfterSeconds !== undefined && !response.headersSent)
       response.setHeader('Retry-After', retryAfterSeconds);
-    if (status >= 500) this.#stats.failed += 1;
-    else this.#stats.refused += 1;
-    if (error instanceof ApiError && error.code === 'API_BODY_TOO_LARGE') {
-      response.setHeader('Connection', 'close');
-    }
+    if (errorCode(error) === 'API_BODY_TOO_LARGE') response.setHeader('Connection', 'close');
     const code = error instanceof AgentError ? error.code : 'INTERNAL';
     const value = path.includes(SHOAL_PREFIX) ? { message, code } : { message };
     send(response, request.method === 'HEAD', json(value, status), this.#closing.signal);

@@ -1,6 +1,6 @@
 import type { Writable } from 'node:stream';
 import type { Caller } from '../../model/access.js';
-import { ApiError } from '../wire/errors.js';
+import { unavailable } from '../wire/errors.js';
 
 /**
  * Keeps a quarter of a limit for admins. One credential or service gets a quarter at most.
@@ -13,10 +13,7 @@ export function shareLimit(what: string, limit: number) {
     if (role === 'admin' || stream.destroyed) return;
     const holder = `${via} ${credential}`;
     const refuse = (whose: string, count: number, remedy: string) =>
-      new ApiError(
-        { code: 'API_UNAVAILABLE' },
-        `too many ${what} of ${whose} (limit: ${count}): ${remedy}`,
-      );
+      unavailable(`too many ${what} of ${whose} (limit: ${count}): ${remedy}`);
     const own = [...holders.values()].filter((one) => one === holder).length;
     if (own >= limit / 4) throw refuse(name, own, 'close one first');
     if (holders.size >= limit * 0.75)

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { chmod, chown, lstat, mkdir, unlink } from 'node:fs/promises';
 import type { Server } from 'node:http';
 import { connect } from 'node:net';
@@ -16,48 +17,37 @@ const PROBE_TIMEOUT_MS = 1000;
 /** Two agents may start at the same time and replace each other's socket. */
 const CLAIM_ATTEMPTS_MAX = 3;
 
-type Listener = 'missing' | 'dead' | 'alive';
-
-const refused = (path: string, why: string) =>
-  new ApiError({ code: 'API_SOCKET_REFUSED', path }, `cannot listen on ${path}: ${why}`);
+export const socketRefused = (path: string, why: string) =>
+  new ApiError({ code: 'API_SOCKET_REFUSED' }, `cannot listen on ${path}: ${why}`);
 
 const taken = (path: string) =>
   new ApiError(
-    { code: 'API_SOCKET_TAKEN', path },
+    { code: 'API_SOCKET_TAKEN' },
     `another agent or engine listens on ${path}: stop it, or choose another socket path`,
   );
 
 /** Only ECONNREFUSED proves that no process listens: a busy one may time out. */
-function probe(path: string): Promise<Listener> {
-  return new Promise((resolve) => {
-    const socket = connect({ path });
-    const settle = (listener: Listener) => {
-      socket.destroy();
-      resolve(listener);
-    };
-    socket.setTimeout(PROBE_TIMEOUT_MS, () => settle('alive'));
-    socket.once('connect', () => settle('alive'));
-    socket.once('error', (error) => {
-      const code = errorCode(error);
-      if (code === 'ENOENT') settle('missing');
-      else settle(code === 'ECONNREFUSED' ? 'dead' : 'alive');
-    });
-  });
+async function probe(path: string): Promise<'missing' | 'dead' | 'alive'> {
+  const socket = connect({ path, signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
+  const failure = await once(socket, 'connect').catch(errorCode);
+  socket.destroy();
+  if (failure === 'ENOENT') return 'missing';
+  return failure === 'ECONNREFUSED' ? 'dead' : 'alive';
 }
 
 /** Removes a stale socket. Throws if `path` is in use or not a socket. */
 export async function removeStaleSocket(path: string): Promise<void> {
   const found = await lstat(path).catch((error) => {
     if (errorCode(error) === 'ENOENT') return undefined;
-    throw refused(path, String(error.message));
+    throw socketRefused(path, String(error.message));
   });
   if (found === undefined) return;
-  if (!found.isSocket()) throw refused(path, 'it exists and is not a socket; remove it');
+  if (!found.isSocket()) throw socketRefused(path, 'it exists and is not a socket; remove it');
   const listener = await probe(path);
   if (listener === 'alive') throw taken(path);
   if (listener === 'dead') {
     await unlink(path).catch((error) => {
-      if (errorCode(error) !== 'ENOENT') throw refused(path, String(error.message));
+      if (errorCode(error) !== 'ENOENT') throw socketRefused(path, String(error.message));
     });
   }
 }
@@ -66,20 +56,13 @@ export async function removeStaleSocket(path: string): Promise<void> {
  * Binds with a umask, so that the socket never has wider permissions than its mode. `listen` binds
  * synchronously. Worker threads cannot change the umask.
  */
-function bind(server: Server, path: string): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const onError = (error: Error) => reject(error);
-    server.once('error', onError);
-    const umask = isMainThread ? process.umask(0o777 & ~SOCKET_MODE) : undefined;
-    try {
-      server.listen({ path }, () => {
-        server.removeListener('error', onError);
-        resolve();
-      });
-    } finally {
-      if (umask !== undefined) process.umask(umask);
-    }
-  });
+function bind(server: Server, path: string): Promise<unknown> {
+  const umask = isMainThread ? process.umask(0o777 & ~SOCKET_MODE) : undefined;
+  try {
+    return once(server.listen({ path }), 'listening');
+  } finally {
+    if (umask !== undefined) process.umask(umask);
+  }
 }
 
 /**
@@ -94,20 +77,18 @@ export async function listenOnSocket(
   log: Logger,
 ): Promise<void> {
   if (Buffer.byteLength(path) > SOCKET_PATH_BYTES_MAX) {
-    throw refused(path, `the path is longer than ${SOCKET_PATH_BYTES_MAX} bytes`);
+    throw socketRefused(path, `the path is longer than ${SOCKET_PATH_BYTES_MAX} bytes`);
   }
-  try {
-    await mkdir(dirname(path), { recursive: true });
-  } catch (error) {
-    throw refused(path, errorMessage(error));
-  }
+  await mkdir(dirname(path), { recursive: true }).catch((error) => {
+    throw socketRefused(path, errorMessage(error));
+  });
   for (let attempt = 1; ; attempt++) {
     await removeStaleSocket(path);
     try {
       await bind(server, path);
       break;
     } catch (error) {
-      if (errorCode(error) !== 'EADDRINUSE') throw refused(path, errorMessage(error));
+      if (errorCode(error) !== 'EADDRINUSE') throw socketRefused(path, errorMessage(error));
       if (attempt >= CLAIM_ATTEMPTS_MAX) throw taken(path);
     }
   }

@@ -1,18 +1,26 @@
 import type { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
-import { createServer as createTcpServer, type Server, type Socket } from 'node:net';
+import {
+  type AddressInfo,
+  createServer as createTcpServer,
+  type Server,
+  type Socket,
+} from 'node:net';
 import {
   createServer as createTlsServer,
   type TLSSocket,
   type Server as TlsServer,
 } from 'node:tls';
+import { errorCode } from '../../base/error.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
 import type { Caller } from '../../model/access.js';
-import { ApiError } from '../wire/errors.js';
+import { ApiError, forbidden } from '../wire/errors.js';
 import { adminCaller } from './admission.js';
 import { admitUnlisted } from './credentials.js';
+import { socketRefused } from './socket.js';
 
 /** Open connections on the port; further ones are dropped. */
 export const TCP_CONNECTIONS_MAX = 512;
@@ -84,10 +92,18 @@ export async function openTcp(
       onRejected(socket._parent?.remoteAddress ?? '', `the certificate is invalid: ${reason}`);
     log.debug({ remote: socket.remoteAddress, error: error.message }, 'API TLS handshake failed');
   });
-  await listenOn(listener, host, port);
-  const address = listener.address();
+  await once(listener.listen({ host, port }), 'listening').catch((error) => {
+    const path = `${host}:${port}`;
+    if (errorCode(error) !== 'EADDRINUSE') throw socketRefused(path, error.message);
+    throw new ApiError(
+      { code: 'API_SOCKET_TAKEN' },
+      `${path} is in use by ${portHolder('tcp', port)}: stop it, or choose another address`,
+    );
+  });
+  // An error of `accept` must not end the agent.
+  listener.on('error', () => {});
   return {
-    port: typeof address === 'object' && address !== null ? address.port : port,
+    port: (listener.address() as AddressInfo).port,
     useTls(next) {
       material = next;
       if (next === undefined) return;
@@ -116,32 +132,11 @@ export function refuseCrossSite({ socket, method, headers }: IncomingMessage): v
     upgrade?.toLowerCase() === 'websocket'
       ? origin !== undefined && !origin.endsWith(`//${host}`)
       : /^(?:cross|same)-site$/.test(String(headers['sec-fetch-site'])) && !isLink;
-  if (isForeign)
-    throw new ApiError({ code: 'API_FORBIDDEN' }, 'requests of other web sites are not allowed');
+  if (isForeign) throw forbidden('requests of other web sites are not allowed');
 }
 
 function identify(socket: TLSSocket, material: TlsMaterial | undefined) {
   const certificate = socket.getPeerX509Certificate();
   if (!socket.authorized || certificate === undefined || material === undefined) return undefined;
   return (material.identify ?? admitUnlisted)(socket, certificate);
-}
-
-function listenOn(listener: Server, host: string, port: number): Promise<void> {
-  const path = `${host}:${port}`;
-  return new Promise((resolve, reject) => {
-    listener.once('error', (error: NodeJS.ErrnoException) =>
-      reject(
-        error.code === 'EADDRINUSE'
-          ? new ApiError(
-              { code: 'API_SOCKET_TAKEN', path },
-              `${path} is in use by ${portHolder('tcp', port)}: stop it, or choose another address`,
-            )
-          : new ApiError(
-              { code: 'API_SOCKET_REFUSED', path },
-              `cannot listen on ${path}: ${error.message}`,
-            ),
-      ),
-    );
-    listener.listen({ host, port }, () => resolve());
-  });
 }

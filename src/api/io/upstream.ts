@@ -11,21 +11,17 @@ import { errorMessage } from '../../base/error.js';
 import { readBounded } from '../../base/io/read-bounded.js';
 import { parseJson } from '../../base/json.js';
 import { compareApiVersions } from '../core/version.js';
-import { ApiError } from '../wire/errors.js';
+import { ApiError, notSupported } from '../wire/errors.js';
 import { readUpgradeBody, readUpgradeHead } from './http.js';
 import { watchClose } from './long-operation.js';
 
 /** Another server of Docker's API: this host's engine, or the agent of another node. */
 export interface Upstream {
-  /** Error messages use this name. */
   readonly name: string;
   /** `nodeId` is absent for this host's engine. */
   readonly nodeId?: string;
-  /** Prefix of all paths. */
   readonly prefix: string;
-  /** Headers added to each request. */
   readonly headers: Readonly<Record<string, string>>;
-  /** Newest supported API version. */
   readonly apiVersion: string;
   /** The node did not respond to the last ping: a request may hang. */
   readonly isAway?: boolean;
@@ -80,7 +76,7 @@ export async function forward(
     outgoing = ask({
       method: request.method,
       path: pathFor(upstream, request.url ?? '/'),
-      headers: { ...headersFor(request.headers, body), ...upstream.headers },
+      headers: headersFor(upstream, request.headers, body),
       createConnection: () => connection,
     });
     disconnected.addEventListener('abort', () => outgoing.destroy());
@@ -98,7 +94,7 @@ export async function forward(
     !answer.headers['api-version']
   ) {
     outgoing.destroy();
-    throw new ApiError({ code: 'API_UNSUPPORTED' }, upstream.tooOldText);
+    throw notSupported(upstream.tooOldText);
   }
   writeHead(response, answer);
   answer.on('error', () => response.destroy());
@@ -160,13 +156,7 @@ export async function requestStream(
   const outgoing = ask({
     method,
     path: pathFor(upstream, path),
-    headers: {
-      ...headersFor(
-        body === undefined ? headers : { ...headers, 'content-type': 'application/json' },
-        body,
-      ),
-      ...upstream.headers,
-    },
+    headers: headersFor(upstream, { ...headers, ...(body && JSON_TYPE) }, body),
     createConnection: () => connection,
     signal,
   });
@@ -259,7 +249,9 @@ function answerOf(outgoing: ClientRequest): Promise<IncomingMessage> {
   });
 }
 
-function headersFor(headers: IncomingHttpHeaders, body: string | undefined) {
+const JSON_TYPE = { 'content-type': 'application/json' };
+
+function headersFor(upstream: Upstream, headers: IncomingHttpHeaders, body: string | undefined) {
   const kept = Object.entries(headers).filter(
     ([name]) => !HOP_BY_HOP.has(name) && !(body !== undefined && name === 'content-length'),
   );
@@ -267,6 +259,7 @@ function headersFor(headers: IncomingHttpHeaders, body: string | undefined) {
     ...Object.fromEntries(kept),
     host: 'docker',
     ...(body === undefined ? {} : { 'content-length': Buffer.byteLength(body) }),
+    ...upstream.headers,
   };
 }
 
@@ -280,7 +273,6 @@ function writeHead(response: ServerResponse, answer: IncomingMessage): void {
   response.flushHeaders();
 }
 
-/** Headers that the agent sets in all its responses. */
 const OWN_HEADERS = new Set(['api-version', 'server']);
 
 /** Events and progress messages are much shorter. */

@@ -48,9 +48,7 @@ const detachBody = z.object({
 
 export function readDetach(body: unknown): DetachRequest {
   const detach = read(detachBody, body);
-  const request = Object.fromEntries(
-    Object.entries(detach).filter(([, value]) => value != null && value !== false),
-  ) as DetachRequest;
+  const request = withoutAbsent({ ...detach, host: detach.host || undefined });
   if (Object.keys(request).length === 0) {
     throw badRequest('specify what to detach: an id, a network, a netns, a pid or the host');
   }

@@ -1,26 +1,21 @@
 import type { ConfigObject, SecretObject, SecretSpec } from '../../model/swarm-model.js';
-import { metaJson } from './go-json.js';
+import { metaJson, orAbsent } from './go-json.js';
 
 /** Omits the secret's contents. */
 export function secretJson({ spec, ...meta }: SecretObject) {
-  return { ...metaJson(meta), Spec: specJson(spec) };
+  const Spec = { Name: spec.name, Labels: spec.labels, Templating: templatingJson(spec) };
+  return { ...metaJson(meta), Spec };
 }
 
 export function configJson({ spec, data, ...meta }: ConfigObject) {
-  const { Templating, ...named } = specJson(spec);
-  return {
-    ...metaJson(meta),
-    Spec: { ...named, Data: data, ...(Templating !== undefined && { Templating }) },
+  const Spec = {
+    Name: spec.name,
+    Labels: spec.labels,
+    Data: data,
+    Templating: templatingJson(spec),
   };
+  return { ...metaJson(meta), Spec };
 }
 
-function specJson({ name, labels, templating }: SecretSpec): {
-  Name: string;
-  Labels: object;
-  Templating?: object;
-} {
-  if (templating === undefined) return { Name: name, Labels: labels };
-  const { name: engine, options } = templating;
-  const Options = Object.keys(options).length === 0 ? {} : { Options: options };
-  return { Name: name, Labels: labels, Templating: { Name: engine, ...Options } };
-}
+const templatingJson = ({ templating }: SecretSpec) =>
+  templating && { Name: templating.name, Options: orAbsent(templating.options) };

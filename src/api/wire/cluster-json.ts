@@ -1,6 +1,6 @@
 import type { ClusterObject, ClusterSpec } from '../../model/swarm-model.js';
 import { DEFAULT_CLUSTER_CA } from '../../model/swarm-model.js';
-import { metaJson } from './go-json.js';
+import { list, metaJson, number } from './go-json.js';
 import type { LocalSwarm } from './records.js';
 import { nanosecondsOf } from './time.js';
 
@@ -31,7 +31,7 @@ export function clusterInfoJson(cluster: ClusterObject) {
       CertIssuerPublicKey: cluster.certIssuerPublicKey,
     },
     RootRotationInProgress: cluster.rootRotationInProgress,
-    DefaultAddrPool: cluster.defaultAddressPool.length === 0 ? null : cluster.defaultAddressPool,
+    DefaultAddrPool: list(cluster.defaultAddressPool) ?? null,
     SubnetSize: cluster.subnetSize,
     DataPathPort: cluster.dataPathPort,
   };
@@ -41,15 +41,13 @@ function caJson({ nodeCertExpiryMs, ca }: ClusterSpec) {
   const { forceRotate, externalCas } = ca ?? DEFAULT_CLUSTER_CA;
   return {
     NodeCertExpiry: nanosecondsOf(nodeCertExpiryMs),
-    ...(externalCas.length > 0 && {
-      ExternalCAs: externalCas.map(({ protocol, url, options, caCertPem }) => ({
-        Protocol: protocol,
-        URL: url,
-        Options: options,
-        CACert: caCertPem,
-      })),
-    }),
-    ...(forceRotate > 0 && { ForceRotate: forceRotate }),
+    ExternalCAs: list(externalCas)?.map(({ protocol, url, options, caCertPem }) => ({
+      Protocol: protocol,
+      URL: url,
+      Options: options,
+      CACert: caCertPem,
+    })),
+    ForceRotate: number(forceRotate),
   };
 }
 
@@ -72,21 +70,21 @@ export function swarmWarnings(local: LocalSwarm): readonly string[] {
 
 /** The `Swarm` section of `GET /info`. */
 export function localSwarmJson(local: LocalSwarm) {
-  const warnings = swarmWarnings(local);
+  const managers = local.remoteManagers.map(({ nodeId, address }) => ({
+    NodeID: nodeId,
+    Addr: address,
+  }));
   return {
     NodeID: local.nodeId,
     NodeAddr: local.nodeAddress,
     LocalNodeState: local.state,
     ControlAvailable: local.controlAvailable,
     Error: local.error,
-    RemoteManagers:
-      local.remoteManagers.length === 0
-        ? null
-        : local.remoteManagers.map(({ nodeId, address }) => ({ NodeID: nodeId, Addr: address })),
-    ...(local.nodes === undefined ? {} : { Nodes: local.nodes }),
-    ...(local.managers === undefined ? {} : { Managers: local.managers }),
-    ...(local.cluster === undefined ? {} : { Cluster: clusterInfoJson(local.cluster) }),
-    ...(warnings.length === 0 ? {} : { Warnings: warnings }),
+    RemoteManagers: list(managers) ?? null,
+    Nodes: local.nodes,
+    Managers: local.managers,
+    Cluster: local.cluster && clusterInfoJson(local.cluster),
+    Warnings: list(swarmWarnings(local)),
   };
 }
 

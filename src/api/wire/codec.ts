@@ -47,7 +47,6 @@ export const pointerTo = <Value, Json>({ schema, write }: Codec<Value, Json>) =>
   write: (value: Value | undefined) => (value === undefined ? undefined : write(value)),
 });
 
-/** A list that is absent if it is empty. */
 export const sliceOf = <Value, Json>({ schema, write }: Codec<Value, Json>) => ({
   schema: fields.nonEmptyList(schema),
   write: (values: readonly Value[] | undefined) => list(values)?.map(write),

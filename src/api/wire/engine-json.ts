@@ -1,4 +1,4 @@
-import { asList, asObject, asTexts } from './json-values.js';
+import { asList, asObject, asText, asTexts } from './json-values.js';
 import type { OverlayEndpoint } from './records.js';
 
 /** Label of sandbox containers, which are hidden from users; see the `engine` runtime. */
@@ -7,7 +7,6 @@ export const HIDDEN_SANDBOX_LABEL = 'com.docker.shoal.sandbox';
 const isSandbox = (one: unknown) =>
   asObject(asObject(one)['Labels'])[HIDDEN_SANDBOX_LABEL] !== undefined;
 
-/** `GET /containers/json` without sandboxes. */
 export function withoutSandboxes(list: unknown): unknown[] {
   return asList(list).filter((one) => !isSandbox(one));
 }
@@ -66,10 +65,11 @@ export function infoWithContainerCounts(
   const hidden = asList(sandboxes)
     .filter(isSandbox)
     .map((one) => String(asObject(one)['State'] ?? ''));
-  const countOf = (states: readonly string[], isOne: (state: string) => boolean) =>
-    states.filter(isOne).length;
   const of = (name: string, isOne: (state: string) => boolean) =>
-    Math.max(0, Number(counted[name] ?? 0) + countOf(tasks, isOne) - countOf(hidden, isOne));
+    Math.max(
+      0,
+      Number(counted[name] ?? 0) + tasks.filter(isOne).length - hidden.filter(isOne).length,
+    );
   return {
     ...counted,
     Containers: of('Containers', () => true),
@@ -82,7 +82,6 @@ export function infoWithContainerCounts(
   };
 }
 
-/** Adds Shoal to the engine's components. */
 export function mergedVersion(
   own: unknown,
   engine: unknown,
@@ -117,13 +116,9 @@ function endpointOf(json: unknown): OverlayEndpoint {
 }
 
 /** Reads the body of `POST /networks/{id}/connect` or `disconnect`. */
-export function connectRequest(body: unknown): {
-  readonly container: string;
-  readonly endpoint: OverlayEndpoint;
-} {
+export function connectRequest(body: unknown) {
   const { Container: container, EndpointConfig: endpoint } = asObject(body);
-  const ref = typeof container === 'string' ? container : '';
-  return { container: ref, endpoint: endpointOf(endpoint) };
+  return { container: asText(container), endpoint: endpointOf(endpoint) };
 }
 
 /** Endpoints in a request to create a container, by the network's name or id. */

@@ -3,55 +3,39 @@ import { AgentError, errorMessage } from '../../base/error.js';
 import type { Rights } from '../../model/access.js';
 import { type ObjectKind, SwarmError, type SwarmErrorDetail } from '../../model/swarm-error.js';
 
-/** Errors of the API layer. */
-export type ApiErrorDetail =
-  /** Malformed request. */
-  | { readonly code: 'API_BAD_REQUEST' }
-  | { readonly code: 'API_BODY_TOO_LARGE' }
-  /** No such route, container, image or volume. */
-  | { readonly code: 'API_NOT_FOUND' }
-  | { readonly code: 'API_CONFLICT' }
+const API_STATUS = {
+  API_BAD_REQUEST: 400,
+  API_FORBIDDEN: 403,
+  API_NOT_FOUND: 404,
+  API_CONFLICT: 409,
+  API_BODY_TOO_LARGE: 413,
   /** Refused by the classic Swarm API, with its message. */
-  | { readonly code: 'API_REFUSED' }
-  /** A request of Docker's API that Shoal does not support. */
-  | { readonly code: 'API_UNSUPPORTED' }
-  /** An engine or node cannot be reached, or too many streams are open. */
-  | { readonly code: 'API_UNAVAILABLE' }
+  API_REFUSED: 500,
   /** A container could not be attached to a network of the swarm. */
-  | { readonly code: 'API_NOT_ATTACHED' }
-  /** Refused options of a container, as by the engine. */
-  | { readonly code: 'API_FORBIDDEN' }
-  /** An error of Docker's control plane. */
-  | { readonly code: 'API_CONTROL_REFUSED'; readonly status: ControlStatus }
+  API_NOT_ATTACHED: 500,
   /** Another process listens on the socket. */
-  | { readonly code: 'API_SOCKET_TAKEN'; readonly path: string }
-  /** The socket cannot be created. */
-  | { readonly code: 'API_SOCKET_REFUSED'; readonly path: string };
+  API_SOCKET_TAKEN: 500,
+  API_SOCKET_REFUSED: 500,
+  API_UNSUPPORTED: 501,
+  /** An engine or node cannot be reached, or too many streams are open. */
+  API_UNAVAILABLE: 503,
+};
+
+export type ApiErrorDetail =
+  | { readonly code: keyof typeof API_STATUS }
+  /** An error of Docker's control plane. */
+  | { readonly code: 'API_CONTROL_REFUSED'; readonly status: ControlStatus };
 
 /** gRPC status names, which appear in the error messages of Docker's control plane. */
-export type ControlStatus = 'InvalidArgument' | 'FailedPrecondition' | 'Unimplemented' | 'Unknown';
-
-const CONTROL_STATUS: Readonly<Record<ControlStatus, number>> = {
+const CONTROL_STATUS = {
   InvalidArgument: 400,
   FailedPrecondition: 400,
+  PermissionDenied: 403,
+  AlreadyExists: 409,
   Unimplemented: 501,
   Unknown: 500,
 };
-
-const API_STATUS: Readonly<Record<Exclude<ApiErrorDetail['code'], 'API_CONTROL_REFUSED'>, number>> =
-  {
-    API_BAD_REQUEST: 400,
-    API_FORBIDDEN: 403,
-    API_NOT_FOUND: 404,
-    API_CONFLICT: 409,
-    API_BODY_TOO_LARGE: 413,
-    API_REFUSED: 500,
-    API_NOT_ATTACHED: 500,
-    API_SOCKET_TAKEN: 500,
-    API_SOCKET_REFUSED: 500,
-    API_UNSUPPORTED: 501,
-    API_UNAVAILABLE: 503,
-  };
+export type ControlStatus = keyof typeof CONTROL_STATUS;
 
 export class ApiError extends AgentError<ApiErrorDetail> {}
 
@@ -60,22 +44,22 @@ export const badRequest = (message: string) => new ApiError({ code: 'API_BAD_REQ
 export const apiNotFound = (message: string) => new ApiError({ code: 'API_NOT_FOUND' }, message);
 
 export const conflict = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
+export const forbidden = (message: string) => new ApiError({ code: 'API_FORBIDDEN' }, message);
+export const unavailable = (message: string) => new ApiError({ code: 'API_UNAVAILABLE' }, message);
+export const notSupported = (message: string) => new ApiError({ code: 'API_UNSUPPORTED' }, message);
 
 /** @param needed What the caller lacks, such as `the role admin`. */
 export function roleRefusal({ role, stacks }: Rights, action: string, needed: string): ApiError {
   const held = role === 'deployer' ? `deployer of ${stacks.join(', ')}` : role;
-  const message = `the role ${held} may not ${action}: this needs ${needed}`;
-  return new ApiError({ code: 'API_FORBIDDEN' }, message);
+  return forbidden(`the role ${held} may not ${action}: this needs ${needed}`);
 }
 
 export const controlRefusal = (status: ControlStatus, message: string) =>
   new ApiError({ code: 'API_CONTROL_REFUSED', status }, message);
 
-/** An error response: HTTP status and Docker's message. */
 export interface ApiRefusal {
   readonly status: number;
   readonly message: string;
-  /** The header `Retry-After` gets this value. */
   readonly retryAfterSeconds?: number;
 }
 
@@ -91,6 +75,12 @@ export interface RefusalContext {
   /** For a service's spec, errors about unsupported options have that format too. */
   readonly isServiceSpec?: boolean;
 }
+
+/** An error in the form of Docker's control plane. */
+const rpcRefusal = (status: ControlStatus, message: string): ApiRefusal => ({
+  status: CONTROL_STATUS[status],
+  message: `rpc error: code = ${status} desc = ${message}`,
+});
 
 export const INACTIVE_TEXT =
   'This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm and try again.';
@@ -130,10 +120,11 @@ function leaveText(last: boolean, { managers, isLocked }: RefusalContext): strin
   return `${LEAVING_TEXT}${loss}The only way to restore a swarm that has lost consensus is to reinitialize it with \`--force-new-cluster\`. Use \`--force\` to suppress this message.`;
 }
 
-function nameTakenText(kind: ObjectKind, name: string): string {
-  if (kind === 'network') return `network with name ${name} already exists`;
+function nameRefusal(kind: ObjectKind, name: string): ApiRefusal {
+  if (kind === 'network')
+    return { status: 409, message: `network with name ${name} already exists` };
   const conflict = kind === 'service' ? 'name conflicts with an existing object: ' : '';
-  return `rpc error: code = AlreadyExists desc = ${conflict}${kind} ${name} already exists`;
+  return rpcRefusal('AlreadyExists', `${conflict}${kind} ${name} already exists`);
 }
 
 /**
@@ -180,11 +171,7 @@ export function swarmRefusal(
     case 'SWARM_TOKEN_MALFORMED':
       return { status: 500, message: 'invalid join token' };
     case 'SWARM_TOKEN_REFUSED':
-      return {
-        status: 400,
-        message:
-          'rpc error: code = InvalidArgument desc = A valid join token is necessary to join this cluster',
-      };
+      return rpcRefusal('InvalidArgument', 'A valid join token is necessary to join this cluster');
     case 'SWARM_CA_MISMATCH':
       return {
         status: 500,
@@ -213,47 +200,34 @@ export function swarmRefusal(
         message: `${detail.kind} ${detail.ref} is ambiguous (${detail.count} matches found)`,
       };
     case 'SWARM_NAME_TAKEN':
-      return { status: 409, message: nameTakenText(detail.kind, detail.name) };
+      return nameRefusal(detail.kind, detail.name);
     case 'SWARM_IN_USE':
-      return {
-        status: 400,
-        message:
-          detail.kind === 'secret' || detail.kind === 'config'
-            ? `rpc error: code = InvalidArgument desc = ${detail.kind} '${detail.id}' is in use by ${detail.by}`
-            : `rpc error: code = FailedPrecondition desc = ${detail.kind} ${detail.id} is in use by ${detail.by}`,
-      };
+      return detail.kind === 'secret' || detail.kind === 'config'
+        ? rpcRefusal('InvalidArgument', `${detail.kind} '${detail.id}' is in use by ${detail.by}`)
+        : rpcRefusal('FailedPrecondition', `${detail.kind} ${detail.id} is in use by ${detail.by}`);
     case 'SWARM_OUT_OF_SEQUENCE':
-      return { status: 500, message: 'rpc error: code = Unknown desc = update out of sequence' };
+      return rpcRefusal('Unknown', 'update out of sequence');
     case 'SWARM_NODE_NOT_DOWN':
-      return {
-        status: 400,
-        message: `rpc error: code = FailedPrecondition desc = node ${detail.nodeId} is not down and can't be removed`,
-      };
+      return rpcRefusal(
+        'FailedPrecondition',
+        `node ${detail.nodeId} is not down and can't be removed`,
+      );
     case 'SWARM_NOT_ATTACHABLE':
-      return {
-        status: 403,
-        message: `rpc error: code = PermissionDenied desc = network ${detail.network} not manually attachable`,
-      };
+      return rpcRefusal('PermissionDenied', `network ${detail.network} not manually attachable`);
     case 'SWARM_INVALID':
-      return {
-        status: 400,
-        message: context.byControlPlane
-          ? `rpc error: code = InvalidArgument desc = ${message}`
-          : message,
-      };
+      return context.byControlPlane
+        ? rpcRefusal('InvalidArgument', message)
+        : { status: 400, message };
     case 'SWARM_PRECONDITION':
-      return { status: 400, message: `rpc error: code = FailedPrecondition desc = ${message}` };
+      return rpcRefusal('FailedPrecondition', message);
     case 'SWARM_INTERNAL':
     case 'SWARM_EXHAUSTED':
     case 'SWARM_OUTCOME_UNKNOWN':
       return { status: 500, message };
     case 'SWARM_UNSUPPORTED':
-      return {
-        status: 501,
-        message: context.isServiceSpec
-          ? `rpc error: code = Unimplemented desc = ${message}`
-          : message,
-      };
+      return context.isServiceSpec
+        ? rpcRefusal('Unimplemented', message)
+        : { status: 501, message };
     case 'SWARM_UNREACHABLE':
       return { status: 503, message };
     case 'SWARM_PORT_TAKEN':
@@ -281,9 +255,6 @@ export function attachRefusal(network: string, error: unknown): ApiError {
 }
 
 export function apiRefusal(detail: ApiErrorDetail, message: string): ApiRefusal {
-  if (detail.code !== 'API_CONTROL_REFUSED') return { status: API_STATUS[detail.code], message };
-  return {
-    status: CONTROL_STATUS[detail.status],
-    message: `rpc error: code = ${detail.status} desc = ${message}`,
-  };
+  if (detail.code === 'API_CONTROL_REFUSED') return rpcRefusal(detail.status, message);
+  return { status: API_STATUS[detail.code], message };
 }

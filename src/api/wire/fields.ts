@@ -2,6 +2,7 @@ import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
 import { SwarmError } from '../../model/swarm-error.js';
 import { badRequest } from './errors.js';
+import { goFlag, goText, list, orAbsent } from './go-json.js';
 import { withMemberNames } from './member-names.js';
 
 /**
@@ -43,8 +44,7 @@ export const isAddress = (value: string) =>
   ipaddr.IPv4.isValidFourPartDecimal(value) || ipaddr.IPv6.isValid(value);
 
 function messageOf(error: z.ZodError): string {
-  const issue = error.issues[0];
-  if (issue === undefined) return 'invalid request body';
+  const [issue] = error.issues as [z.core.$ZodIssue];
   const path = issue.path.map(String).join('.');
   const problem = issue.message.replace(/^Invalid input: /, '');
   if (/^(invalid|unrecognized) /.test(problem)) return problem;
@@ -74,20 +74,14 @@ type Present<T> = {
   readonly [K in keyof T as IsOptional<T[K]> extends true ? K : never]?: NonNullable<T[K]>;
 } & { readonly [K in keyof T as IsOptional<T[K]> extends true ? never : K]: T[K] };
 
-/** Drops the members that are `undefined` or `null`. */
 export function withoutAbsent<T extends object>(members: T): Present<T> {
   const present = Object.entries(members).filter(([, value]) => value != null);
   return Object.fromEntries(present) as Present<T>;
 }
 
-export const optionalText = z
-  .string()
-  .nullish()
-  .transform((value) => (value == null || value === '' ? undefined : value));
-export const trueOrAbsent = z
-  .boolean()
-  .nullish()
-  .transform((value) => (value === true ? true : undefined));
+export const optionalText = text.transform(goText);
+export const trueOrAbsent = flag.transform(goFlag);
+
 /** `false` differs from absence: a pointer in Go. */
 export const optionalFlag = z
   .boolean()
@@ -98,31 +92,20 @@ export const optionalWhole = whole.nullish().transform((value) => value ?? undef
 export const nonZero = optionalWhole.transform((value) => (value === 0 ? undefined : value));
 const NS_PER_MS = 1_000_000;
 const toMs = (ns: number | undefined) => (ns === undefined ? undefined : ns / NS_PER_MS);
-/** Converts nanoseconds to milliseconds with a fraction. */
 export const nonZeroDuration = nonZero.transform(toMs);
 export const optionalDuration = optionalWhole.transform(toMs);
 
 export const nonEmptyList = <T extends z.ZodType>(item: T) =>
-  z
-    .array(item)
-    .max(SPEC_ITEMS_MAX, `at most ${SPEC_ITEMS_MAX} entries`)
-    .nullish()
-    .transform((value) => (value == null || value.length === 0 ? undefined : value));
-export const nonEmptyMap = labels.transform((value) =>
-  Object.keys(value).length === 0 ? undefined : value,
-);
+  listOf(item, SPEC_ITEMS_MAX).transform(list);
+export const nonEmptyMap = labels.transform(orAbsent);
 
 /** One of `allowed`, or absent. `refusal` returns the whole error message. */
 export const oneOf = <const W extends readonly string[]>(
   allowed: W,
   refusal: (given: string) => string,
 ) =>
-  z
-    .string()
-    .nullish()
-    .transform((given, context): W[number] | undefined => {
-      if (given == null || given === '') return undefined;
-      if (allowed.includes(given)) return given;
-      context.addIssue({ code: 'custom', message: refusal(given) });
-      return z.NEVER;
-    });
+  optionalText.transform((given, context): W[number] | undefined => {
+    if (given === undefined || allowed.includes(given)) return given;
+    context.addIssue({ code: 'custom', message: refusal(given) });
+    return z.NEVER;
+  });

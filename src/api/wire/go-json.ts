@@ -12,12 +12,11 @@ export const goFlag = (value: boolean | undefined) => (value === true ? true : u
 export const list = <T>(value: readonly T[] | undefined) =>
   value === undefined || value.length === 0 ? undefined : value;
 
+export const orAbsent = <T extends object>(value: T) =>
+  Object.keys(value).length === 0 ? undefined : value;
+
 /** Sorted by key, like maps in Go's JSON. */
-export function map(value: Readonly<Record<string, string>> | undefined) {
-  if (value === undefined) return undefined;
-  const entries = Object.entries(value);
-  return entries.length === 0 ? undefined : sorted(value);
-}
+export const map = (value: Readonly<Record<string, string>> = {}) => orAbsent(sorted(value));
 
 /** Like `map`, without `omitempty`. */
 export const sorted = (value: Readonly<Record<string, string>>) =>

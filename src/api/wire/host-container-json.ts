@@ -4,6 +4,7 @@ import {
   inspectedPortsJson,
   listedPortsJson,
 } from '../../model/container-ports.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import type { TaskProcess, TaskRun, TaskStats } from '../../model/task-process.js';
 import { formatTimeMs, TIME_ZERO } from './time.js';
 
@@ -44,7 +45,6 @@ export function hostContainerJson(container: HostContainer, nowMs: number) {
 /** `GET /containers/{id}/json` */
 export function hostInspectJson(container: HostContainer) {
   const { id, name, image, command, env, labels, state, pid, createdAtMs } = container;
-  const { startedAtMs, finishedAtMs } = container;
   return {
     Id: id,
     Created: formatTimeMs(createdAtMs),
@@ -60,8 +60,8 @@ export function hostInspectJson(container: HostContainer) {
       Pid: pid,
       ExitCode: container.exitCode ?? 0,
       Error: container.error ?? '',
-      StartedAt: startedAtMs === undefined ? TIME_ZERO : formatTimeMs(startedAtMs),
-      FinishedAt: finishedAtMs === undefined ? TIME_ZERO : formatTimeMs(finishedAtMs),
+      StartedAt: formatTimeMs(container.startedAtMs ?? 0),
+      FinishedAt: formatTimeMs(container.finishedAtMs ?? 0),
       ...(container.health === 'none'
         ? {}
         : { Health: { Status: container.health, FailingStreak: 0, Log: [] } }),
@@ -118,10 +118,7 @@ export function hostStatsJson(
   return {
     read: stats === undefined ? TIME_ZERO : formatTimeMs(stats.atMs),
     preread: before === undefined ? TIME_ZERO : formatTimeMs(before.atMs),
-    pids_stats: {
-      current: stats?.pids ?? 0,
-      ...(stats?.pidsLimit === undefined ? {} : { limit: stats.pidsLimit }),
-    },
+    pids_stats: { current: stats?.pids ?? 0, limit: stats?.pidsLimit },
     blkio_stats: {},
     num_procs: 0,
     storage_stats: {},
@@ -139,26 +136,25 @@ export function hostStatsJson(
   };
 }
 
-const pad = (value: number) => String(value).padStart(2, '0');
+const pad = (value: number) => String(Math.floor(value)).padStart(2, '0');
+
+const formatCpuTime = (ms: number) =>
+  [ms / 3_600_000, (ms / 60_000) % 60, (ms / 1000) % 60].map(pad).join(':');
 
 /** `GET /containers/{id}/top`, with the columns of `ps -ef`. */
 export function hostTopJson(processes: readonly TaskProcess[]) {
   return {
     Titles: ['UID', 'PID', 'PPID', 'C', 'STIME', 'TTY', 'TIME', 'CMD'],
-    Processes: processes.map((one) => {
-      const seconds = Math.floor(one.cpuMs / 1000);
-      const time = `${pad(Math.floor(seconds / 3600))}:${pad(Math.floor(seconds / 60) % 60)}:${pad(seconds % 60)}`;
-      return [
-        String(one.uid),
-        String(one.pid),
-        String(one.parentPid),
-        '0',
-        formatTimeMs(one.startedAtMs).slice(11, 16),
-        one.tty,
-        time,
-        one.command,
-      ];
-    }),
+    Processes: processes.map((one) => [
+      String(one.uid),
+      String(one.pid),
+      String(one.parentPid),
+      '0',
+      formatTimeMs(one.startedAtMs).slice(11, 16),
+      one.tty,
+      formatCpuTime(one.cpuMs),
+      one.command,
+    ]),
   };
 }
 
@@ -166,7 +162,7 @@ export function hostTopJson(processes: readonly TaskProcess[]) {
 export interface HostContainer extends TaskRun {
   /** 64 hexadecimal digits. */
   readonly id: string;
-  readonly taskId: string;
+  readonly taskId: TaskId;
   readonly name: string;
   readonly image: string;
   readonly command: readonly string[];

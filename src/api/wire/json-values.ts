@@ -14,7 +14,6 @@ export const asText = (value: unknown): string => (typeof value === 'string' ? v
 export const asNumber = (value: unknown): number =>
   typeof value === 'number' && Number.isFinite(value) ? value : 0;
 
-/** Keeps members with string values. */
 export function asTextMap(value: unknown): Readonly<Record<string, string>> {
   const texts = Object.entries(asObject(value)).filter(([, one]) => typeof one === 'string');
   return Object.fromEntries(texts) as Readonly<Record<string, string>>;

@@ -1,3 +1,4 @@
+import { entryOf } from '../../base/collections.js';
 import type { LogRecord } from '../../model/task-process.js';
 import type { TaskLogRecord } from './records.js';
 import { formatTimeMs } from './time.js';
@@ -20,14 +21,13 @@ const NS_PER_S = 1_000_000_000n;
 export interface LogFormat {
   readonly timestamps: boolean;
   /** Ids of node, service and task before each line, by which the CLI names the task. */
-  readonly details: boolean;
+  readonly details?: boolean;
   /** Multiplexes stdout and stderr; a terminal has a single stream. */
   readonly framed: boolean;
 }
 
 type Line = LogRecord & Partial<TaskLogRecord>;
 
-/** Encodes a block of lines into one buffer. */
 export function encodeLines(lines: readonly Line[], format: LogFormat): Uint8Array {
   const headerBytes = format.framed ? HEADER_BYTES : 0;
   const times = format.timestamps ? timesOf(lines) : [];
@@ -82,13 +82,9 @@ function timesOf(lines: readonly Line[]): string[] {
 
 function detailsOf(lines: readonly Line[]): Uint8Array[] {
   const byTask = new Map<string | undefined, Uint8Array>();
-  return lines.map(({ nodeId, serviceId, taskId }) => {
-    const details =
-      byTask.get(taskId) ??
-      Buffer.from(
-        `com.docker.swarm.node.id=${nodeId},com.docker.swarm.service.id=${serviceId},com.docker.swarm.task.id=${taskId} `,
-      );
-    byTask.set(taskId, details);
-    return details;
-  });
+  const encode = ({ nodeId, serviceId, taskId }: Line) =>
+    Buffer.from(
+      `com.docker.swarm.node.id=${nodeId},com.docker.swarm.service.id=${serviceId},com.docker.swarm.task.id=${taskId} `,
+    );
+  return lines.map((line) => entryOf(byTask, line.taskId, () => encode(line)));
 }

@@ -1,12 +1,12 @@
 import { ENCRYPTION_OPTION, readEncryption } from '../../model/encryption.js';
 import { type ServiceObject, type TaskObject, taskName } from '../../model/service-model.js';
 import type { AttachmentObject, NetworkObject, NodeView } from '../../model/swarm-model.js';
+import { list } from './go-json.js';
 import type { LocalAttachment } from './records.js';
 import { formatTimeMs, TIME_ZERO } from './time.js';
 
 export const VNI_OPTION = 'com.docker.network.driver.overlay.vxlanid_list';
 
-/** Digits of the node's id in a peer's name. */
 const PEER_NAME_LENGTH = 12;
 
 /** Objects on a network, as far as this node knows them. */
@@ -116,7 +116,6 @@ function containersJson(usage: NetworkUsage): Record<string, unknown> {
   );
 }
 
-/** Nodes with an attachment to the network. */
 function peersJson(usage: NetworkUsage) {
   const carrying = new Set<string>(usage.attachments.map(({ nodeId }) => nodeId));
   return usage.nodes
@@ -174,12 +173,10 @@ function servicesJson(network: NetworkObject, usage: NetworkUsage) {
 
 /** `GET /networks/{id}`, with containers and peers if this node has attachments to the network. */
 export function networkInspectJson(network: NetworkObject, usage: NetworkUsage, verbose: boolean) {
-  const plain = networkJson(network);
-  const peers = peersJson(usage);
   return {
-    ...plain,
+    ...networkJson(network),
     Containers: usage.local.length === 0 ? null : containersJson(usage),
-    ...(peers.length === 0 ? {} : { Peers: peers }),
+    Peers: list(peersJson(usage)),
     ...(verbose && usage.attachments.length > 0 ? { Services: servicesJson(network, usage) } : {}),
   };
 }

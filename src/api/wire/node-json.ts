@@ -1,6 +1,6 @@
 import { RUNTIME_PLUGIN } from '../../model/host-image.js';
 import type { NodeView } from '../../model/swarm-model.js';
-import { list, metaJson } from './go-json.js';
+import { goFlag, goText, list, metaJson, orAbsent } from './go-json.js';
 import { genericResourceJson } from './spec-parts.js';
 
 /** `GET /nodes/{id}`. Omits the empty fields that Go omits. */
@@ -9,7 +9,7 @@ export function nodeJson(node: NodeView) {
   return {
     ...metaJson(node),
     Spec: {
-      ...(spec.name === '' ? {} : { Name: spec.name }),
+      Name: goText(spec.name),
       Labels: spec.labels,
       Role: spec.role,
       Availability: spec.availability,
@@ -24,9 +24,7 @@ export function nodeJson(node: NodeView) {
       },
       Engine: {
         EngineVersion: description.engineVersion,
-        ...(Object.keys(description.engineLabels).length === 0
-          ? {}
-          : { Labels: description.engineLabels }),
+        Labels: orAbsent(description.engineLabels),
         Plugins: description.plugins
           .filter(({ type }) => type !== RUNTIME_PLUGIN)
           .map(({ type, name }) => ({ Type: type, Name: name })),
@@ -37,19 +35,11 @@ export function nodeJson(node: NodeView) {
         CertIssuerPublicKey: description.certIssuerPublicKey,
       },
     },
-    Status: {
-      State: node.state,
-      ...(node.stateMessage === '' ? {} : { Message: node.stateMessage }),
-      Addr: node.address,
+    Status: { State: node.state, Message: goText(node.stateMessage), Addr: node.address },
+    ManagerStatus: manager && {
+      Leader: goFlag(manager.leader),
+      Reachability: manager.reachability,
+      Addr: manager.address,
     },
-    ...(manager === undefined
-      ? {}
-      : {
-          ManagerStatus: {
-            ...(manager.leader ? { Leader: true } : {}),
-            Reachability: manager.reachability,
-            Addr: manager.address,
-          },
-        }),
   };
 }

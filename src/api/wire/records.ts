@@ -30,7 +30,6 @@ export interface HostFacts {
   readonly dataDir: string;
   /** The overlay's driver, for example `native (TAP + UDP GSO)`, and the reason for its choice. */
   readonly dataPathDriver: { readonly name: string; readonly reason: string };
-  /** The driver for published ports. */
   readonly ingressDriver: { readonly name: string; readonly reason: string };
   /** Lines at the end of `docker info`. */
   readonly warnings: readonly string[];
@@ -40,7 +39,6 @@ export interface HostFacts {
 
 export type LocalState = 'inactive' | 'pending' | 'active' | 'error' | 'locked';
 
-/** This node's membership in the swarm. */
 export interface LocalSwarm {
   readonly state: LocalState;
   /** `nodeId` is empty outside a swarm. */
@@ -48,7 +46,6 @@ export interface LocalSwarm {
   readonly nodeAddress: string;
   /** The reason for state `error` or `pending`; otherwise empty. */
   readonly error: string;
-  /** This node is a manager. */
   readonly controlAvailable: boolean;
   readonly requiresEncryption?: boolean;
   /** This node is a manager that cannot serve requests yet. */
@@ -89,7 +86,6 @@ export interface JoinRequest extends EntryRequest {
   readonly joinToken: string;
 }
 
-/** Age of this node's state of the swarm. */
 export interface Freshness {
   /** Time since this manager last had a quorum; absent if the state is current. */
   readonly staleMs?: number;
@@ -103,7 +99,6 @@ export interface HistoryQuery {
 }
 
 export interface FlowsQuery {
-  /** Maximum number of listed flows. */
   readonly limit: number;
   /** Id or name. */
   readonly service?: string;
@@ -140,7 +135,6 @@ export interface PortItem {
   readonly port: string;
   readonly newFlows: number;
   readonly openFlows: number;
-  /** Refused flows by reason. */
   readonly refused: Readonly<Record<string, number>>;
   readonly connects: number;
   readonly failedConnects: number;
@@ -182,7 +176,6 @@ export interface AttachRequest {
   readonly nameServers?: readonly string[];
 }
 
-/** Requested endpoint of a container on an overlay. */
 export interface OverlayEndpoint {
   readonly aliases: readonly string[];
   readonly ip?: string | undefined;
@@ -197,7 +190,6 @@ export interface DetachRequest {
   readonly host?: boolean;
 }
 
-/** An attachment on this node. */
 export interface LocalAttachment extends Omit<AttachmentObject, keyof ObjectMeta | 'nodeId'> {
   readonly networkName: string;
   readonly target: AttachTarget;
@@ -231,7 +223,6 @@ export interface SwarmEvent {
   readonly atMs: number;
 }
 
-/** Outcome of reloading the agent's configuration. */
 export interface ReloadResult {
   /** Changed keys that are now in effect. */
   readonly applied: readonly string[];
@@ -244,18 +235,15 @@ export interface ReloadResult {
 /** Lists what the agent keeps in the host's network namespace. */
 export interface HostAnswer {
   readonly items: readonly {
-    /** Says what the item is needed for. */
     readonly owner: string;
     /** There are such items for each task or attachment. */
     readonly isOfTask: boolean;
     readonly kind: string;
     readonly name: string;
     readonly state: 'present' | 'missing';
-    /** Counts the item's repairs. */
     readonly repairs: number;
     /** Another program keeps undoing it. */
     readonly isContested: boolean;
-    /** Says why the item could not be applied. */
     readonly error?: string;
   }[];
   /** Sentences about what this host does not offer. */

@@ -38,22 +38,15 @@ const modeBody = z.object({
 });
 
 function modeOf(body: z.output<typeof modeBody> | null | undefined): ServiceMode {
-  const {
-    Replicated: replicated,
-    Global: global,
-    ReplicatedJob: job,
-    GlobalJob: globalJob,
-  } = body ?? {};
-  if ([replicated, global, job, globalJob].filter((mode) => mode != null).length > 1)
+  const { Replicated, Global, ReplicatedJob: job, GlobalJob } = body ?? {};
+  if ([Replicated, Global, job, GlobalJob].filter((mode) => mode != null).length > 1)
     throw badRequest('must specify only one service mode');
-  if (global != null) return { kind: 'global' };
-  if (globalJob != null) return { kind: 'global-job' };
-  if (job != null) {
-    const maxConcurrent = job.MaxConcurrent ?? 1;
-    const totalCompletions = job.TotalCompletions ?? maxConcurrent;
-    return { kind: 'replicated-job', maxConcurrent, totalCompletions };
-  }
-  return { kind: 'replicated', replicas: replicated?.Replicas ?? 1 };
+  if (Global != null) return { kind: 'global' };
+  if (GlobalJob != null) return { kind: 'global-job' };
+  if (job == null) return { kind: 'replicated', replicas: Replicated?.Replicas ?? 1 };
+  const maxConcurrent = job.MaxConcurrent ?? 1;
+  const totalCompletions = job.TotalCompletions ?? maxConcurrent;
+  return { kind: 'replicated-job', maxConcurrent, totalCompletions };
 }
 
 const taskBody = z.object({

@@ -1,64 +1,48 @@
 import * as z from 'zod';
 import type { Parsed } from '../../base/parsed.js';
-import type { EncryptionRequest } from '../../model/encryption.js';
-import {
-  CAUSE_CHARS_MAX,
-  RELEASE_OUTCOMES,
-  type TurnRef,
-  type TurnRequest,
-} from '../../model/releases.js';
+import { CAUSE_CHARS_MAX, RELEASE_OUTCOMES, type TurnRef } from '../../model/releases.js';
 import { PATH_CHARS_MAX } from '../../model/service-model.js';
 import { badRequest } from './errors.js';
 import { flag, read } from './fields.js';
-import type { FlowsQuery, HistoryQuery, RecoverRequest } from './records.js';
+import type { FlowsQuery, HistoryQuery } from './records.js';
 
-const HISTORY_LIMIT_MAX = 10_000;
-const FLOWS_LIMIT_MAX = 10_000;
+const LIMIT_MAX = 10_000;
 const LIMIT_DEFAULT = 100;
 
-function limitOf(query: URLSearchParams, max: number): number {
+function limitOf(query: URLSearchParams): number {
   const limit = query.get('limit') ?? String(LIMIT_DEFAULT);
-  if (/^\d{1,5}$/.test(limit) && Number(limit) >= 1 && Number(limit) <= max) return Number(limit);
-  throw badRequest(`invalid limit '${limit}': use a number from 1 to ${max}`);
+  if (/^\d{1,5}$/.test(limit) && Number(limit) >= 1 && Number(limit) <= LIMIT_MAX)
+    return Number(limit);
+  throw badRequest(`invalid limit '${limit}': use a number from 1 to ${LIMIT_MAX}`);
 }
 
 export function readHistoryQuery(query: URLSearchParams): HistoryQuery {
   const object = query.get('object') ?? '';
-  return { limit: limitOf(query, HISTORY_LIMIT_MAX), ...(object !== '' && { object }) };
+  return { limit: limitOf(query), ...(object !== '' && { object }) };
 }
 
 export function readFlowsQuery(query: URLSearchParams): FlowsQuery {
   const service = query.get('service') ?? '';
-  return { limit: limitOf(query, FLOWS_LIMIT_MAX), ...(service !== '' && { service }) };
+  return { limit: limitOf(query), ...(service !== '' && { service }) };
 }
 
-const pathBody = z.object({
+/** Names a file on the agent's host. */
+export const pathBody = z.object({
   path: z
     .string()
     .max(PATH_CHARS_MAX)
     .refine((path) => path.startsWith('/'), 'expected an absolute path'),
 });
 
-/** Reads the path of a file on the agent's host. */
-export function readPath(body: unknown): string {
-  return read(pathBody, body).path;
-}
+export const recoverBody = z.object({ force: flag });
 
-export function readRecover(body: unknown): RecoverRequest {
-  return read(z.object({ force: flag }), body);
-}
-
-const encryptionBody = z.object({
+export const encryptionBody = z.object({
   required: z.boolean().exactOptional(),
   networks: z.array(z.string().max(255)).max(4_096).default([]),
 });
 
-export function readEncryptionRequest(body: unknown): EncryptionRequest {
-  return read(encryptionBody, body);
-}
-
 export const turnPart = z.string().regex(/^[\w.-]{1,64}$/, 'expected letters, digits, . - and _');
-const turnBody = z.discriminatedUnion('action', [
+export const turnBody = z.discriminatedUnion('action', [
   z.object({
     action: z.literal('take'),
     version: z.int().min(0),
@@ -78,10 +62,6 @@ const turnBody = z.discriminatedUnion('action', [
   }),
 ]);
 
-export function readTurnRequest(body: unknown): TurnRequest {
-  return read(turnBody, body);
-}
-
 export function readTurnRef(stack: unknown, id: unknown): TurnRef {
   return read(z.object({ stack: turnPart, id: turnPart }), { stack, id });
 }
@@ -94,7 +74,7 @@ export function readTurnHeader(header: string | string[] | undefined): TurnRef |
 
 const DISCOVERY_CHARS_MAX = 512;
 const discovery = z.string().max(DISCOVERY_CHARS_MAX);
-const discoveryBody = z.object({
+export const discoveryBody = z.object({
   discovery,
   address: z
     .string()
@@ -103,12 +83,8 @@ const discoveryBody = z.object({
     .default(''),
 });
 
-export function readDiscovery(body: unknown): z.output<typeof discoveryBody> {
-  return read(discoveryBody, body);
-}
-
 const file = z.string().max(PATH_CHARS_MAX);
-const manageBody = z.object({
+export const manageBody = z.object({
   host: z.string().min(1).max(253),
   port: z.int().min(0).max(65_535),
   /** The endpoint has no TLS. */
@@ -122,7 +98,3 @@ const manageBody = z.object({
 
 /** Options of `shoal swarm manage`. */
 export type ManageRequest = Parsed<typeof manageBody>;
-
-export function readManage(body: unknown): ManageRequest {
-  return read(manageBody, body);
-}

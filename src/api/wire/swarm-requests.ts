@@ -5,7 +5,6 @@ import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../model/swarm-mod
 import type { Rotation } from '../../model/swarm-requests.js';
 import { badRequest } from './errors.js';
 import {
-  count,
   flag,
   isCidr,
   labels,
@@ -94,28 +93,32 @@ function clusterSpecOf(body: z.output<typeof clusterSpec>, base: ClusterSpec): C
   };
 }
 
-const initBody = z.object({
+const entryBody = z.object({
   ListenAddr: text,
   AdvertiseAddr: text,
   DataPathAddr: text,
-  DataPathPort: count
-    .nullish()
-    .transform((value) => value ?? 0)
-    .refine(
-      (port) => port === 0 || (port >= DATA_PATH_PORT_MIN && port <= DATA_PATH_PORT_MAX),
-      `expected a port from ${DATA_PATH_PORT_MIN} to ${DATA_PATH_PORT_MAX}`,
-    ),
+  Availability: availability,
+});
+
+const entryOf = (entry: z.output<typeof entryBody>) => ({
+  listenAddress: entry.ListenAddr || DEFAULT_LISTEN_ADDRESS,
+  advertiseAddress: entry.AdvertiseAddr,
+  dataPathAddress: entry.DataPathAddr,
+  availability: entry.Availability,
+});
+
+const initBody = entryBody.extend({
+  DataPathPort: optionalCount.refine(
+    (port) => !port || (port >= DATA_PATH_PORT_MIN && port <= DATA_PATH_PORT_MAX),
+    `expected a port from ${DATA_PATH_PORT_MIN} to ${DATA_PATH_PORT_MAX}`,
+  ),
   DefaultAddrPool: listOf(
     z.string().refine(isCidr, 'expected an address block in CIDR notation'),
     64,
   ),
-  SubnetSize: count
-    .nullish()
-    .transform((value) => value ?? 0)
-    .refine((size) => size <= 128, 'expected a prefix length'),
+  SubnetSize: optionalCount.refine((size) => (size ?? 0) <= 128, 'expected a prefix length'),
   ForceNewCluster: flag,
   AutoLockManagers: flag,
-  Availability: availability,
   Spec: clusterSpec.nullish(),
 });
 
@@ -124,41 +127,24 @@ export function readInit(body: unknown): InitRequest {
   const spec =
     init.Spec == null ? DEFAULT_CLUSTER_SPEC : clusterSpecOf(init.Spec, DEFAULT_CLUSTER_SPEC);
   return {
-    listenAddress: init.ListenAddr || DEFAULT_LISTEN_ADDRESS,
-    advertiseAddress: init.AdvertiseAddr,
-    dataPathAddress: init.DataPathAddr,
+    ...entryOf(init),
     dataPathPort: init.DataPathPort || DEFAULT_DATA_PATH_PORT,
     defaultAddressPool: init.DefaultAddrPool,
     subnetSize: init.SubnetSize || DEFAULT_SUBNET_SIZE,
     forceNewCluster: init.ForceNewCluster,
     autolock: init.AutoLockManagers || spec.autolock,
-    availability: init.Availability,
     spec: { ...spec, autolock: init.AutoLockManagers || spec.autolock },
   };
 }
 
-const joinBody = z.object({
-  ListenAddr: text,
-  AdvertiseAddr: text,
-  DataPathAddr: text,
-  RemoteAddrs: listOf(z.string(), 64),
-  JoinToken: text,
-  Availability: availability,
-});
+const joinBody = entryBody.extend({ RemoteAddrs: listOf(z.string(), 64), JoinToken: text });
 
 export function readJoin(body: unknown): JoinRequest {
   const join = read(joinBody, body);
   if (join.RemoteAddrs.length === 0) {
     throw badRequest('at least 1 RemoteAddr is required to join');
   }
-  return {
-    listenAddress: join.ListenAddr || DEFAULT_LISTEN_ADDRESS,
-    advertiseAddress: join.AdvertiseAddr,
-    dataPathAddress: join.DataPathAddr,
-    remoteAddresses: join.RemoteAddrs,
-    joinToken: join.JoinToken,
-    availability: join.Availability,
-  };
+  return { ...entryOf(join), remoteAddresses: join.RemoteAddrs, joinToken: join.JoinToken };
 }
 
 /**
@@ -188,13 +174,8 @@ const nodeSpecBody = z.object({
 });
 
 export function readNodeSpec(body: unknown): NodeSpec {
-  const spec = read(nodeSpecBody, body);
-  return {
-    name: spec.Name,
-    labels: spec.Labels,
-    role: spec.Role,
-    availability: spec.Availability,
-  };
+  const { Name, Labels, Role, Availability } = read(nodeSpecBody, body);
+  return { name: Name, labels: Labels, role: Role, availability: Availability };
 }
 
 const UNLOCK_KEY = /^SWMKEY-1-[A-Za-z0-9+/]{1,256}$/;

@@ -136,14 +136,12 @@ export function infoJson(
     RuncCommit: NO_COMMIT,
     InitCommit: NO_COMMIT,
     SecurityOptions: [],
-    ...(cluster === undefined
-      ? {}
-      : {
-          DefaultAddressPools: cluster.defaultAddressPool.map((pool) => ({
-            Base: pool,
-            Size: cluster.subnetSize,
-          })),
-        }),
+    ...(cluster && {
+      DefaultAddressPools: cluster.defaultAddressPool.map((Base) => ({
+        Base,
+        Size: cluster.subnetSize,
+      })),
+    }),
     CDISpecDirs: [],
     Warnings: warnings.length === 0 ? null : warnings,
   };

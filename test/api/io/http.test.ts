@@ -56,8 +56,8 @@ t.test('refuses a large chunked body', async (t) => {
   response.resume();
 });
 
-t.test('answers malformed HTTP in JSON and counts it', async (t) => {
-  const { socketPath, api } = await serve(t);
+t.test('answers malformed HTTP in JSON', async (t) => {
+  const { socketPath } = await serve(t);
   const answers = await Promise.all([
     converse(socketPath, 'hello\r\n\r\n'),
     converse(socketPath, `GET /${'x'.repeat(HEAD_BYTES_MAX)} HTTP/1.1\r\n\r\n`),
@@ -73,7 +73,6 @@ t.test('answers malformed HTTP in JSON and counts it', async (t) => {
     t.match(answer, /\r\nContent-Type: application\/json\r\n/);
     t.match(answer, /\r\n\r\n\{"message":".*"\}\n$/);
   }
-  t.equal(api.stats().malformed, 2);
 });
 
 t.test('accepts long headers, such as credentials of many registries', async (t) => {

@@ -10,7 +10,15 @@ import type { SwarmManager } from '../../core/swarm-manager.js';
 import { configJson, secretJson } from '../../wire/blob-json.js';
 import { readBlob, readBlobUpdate } from '../../wire/blob-requests.js';
 import { isOwnObject } from '../../wire/hidden-values.js';
-import { type Call, empty, json, type Route, readingRoute } from '../call.js';
+import {
+  type Call,
+  changingRoute,
+  empty,
+  json,
+  type Route,
+  readingRoute,
+  routeWith,
+} from '../call.js';
 import { refuseExcess } from '../deployer.js';
 
 /** Describes what differs between secrets and configs. */
@@ -58,50 +66,33 @@ function routesOf<Blob extends SecretObject | ConfigObject>(
     resolve(kind.name, ref, kind.list(), ({ spec }) => [spec.name]);
   const describeLabels = (name: string, labels: Labels) =>
     labelWarnings(kind.name, labels).map((text) => `${kind.name} ${name}: ${text}`);
-  const refusalContext = () => ({ byControlPlane: true });
+  const createRoute = routeWith({ refusalContext: () => ({ byControlPlane: true }) });
   return [
-    {
-      method: 'POST',
-      path: `${root}/create`,
-      handle: async (call) => {
-        const { spec, data } = readBlob(await call.body());
-        refuseExcess(backend, call.caller, (scope) => blobExcesses(scope, spec));
-        const id = await kind.create(spec, data);
-        call.warn(describeLabels(spec.name, spec.labels));
-        return json({ ID: id }, 201);
-      },
-      refusalContext,
-    },
+    createRoute('POST', `${root}/create`, async (call) => {
+      const { spec, data } = readBlob(await call.body());
+      refuseExcess(backend, call.caller, (scope) => blobExcesses(scope, spec));
+      const id = await kind.create(spec, data);
+      call.warn(describeLabels(spec.name, spec.labels));
+      return json({ ID: id }, 201);
+    }),
     readingRoute('GET', root, (call) => {
       const filters = parseFilters(call.query.get('filters'), kind.filters);
       return json(selectBlobs(kind.list(), filters).map((blob) => kind.show(blob, call)));
     }),
     readingRoute('GET', `${root}/:id`, (call) => json(kind.show(find(call.param('id')), call))),
-    {
-      method: 'POST',
-      path: `${root}/:id/update`,
-      readsSwarm: true,
-      handle: async (call) => {
-        const update = readBlobUpdate(await call.body());
-        const version = requestedVersion(call.query, kind.name);
-        const { id, spec } = find(call.param('id'));
-        const changed = { ...spec, labels: update.labels };
-        refuseExcess(backend, call.caller, (scope) => blobExcesses(scope, changed, spec));
-        await kind.update(id, version, update);
-        call.warn(describeLabels(spec.name, update.labels));
-        return empty();
-      },
-      refusalContext,
-    },
-    {
-      method: 'DELETE',
-      path: `${root}/:id`,
-      readsSwarm: true,
-      handle: async (call) => {
-        await kind.remove(find(call.param('id')).id);
-        return empty(204);
-      },
-      refusalContext,
-    },
+    changingRoute('POST', `${root}/:id/update`, async (call) => {
+      const update = readBlobUpdate(await call.body());
+      const version = requestedVersion(call.query, kind.name);
+      const { id, spec } = find(call.param('id'));
+      const changed = { ...spec, labels: update.labels };
+      refuseExcess(backend, call.caller, (scope) => blobExcesses(scope, changed, spec));
+      await kind.update(id, version, update);
+      call.warn(describeLabels(spec.name, update.labels));
+      return empty();
+    }),
+    changingRoute('DELETE', `${root}/:id`, async (call) => {
+      await kind.remove(find(call.param('id')).id);
+      return empty(204);
+    }),
   ];
 }

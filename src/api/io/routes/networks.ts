@@ -1,7 +1,7 @@
+import { errorCode } from '../../../base/error.js';
 import { labelWarnings } from '../../../model/label-problems.js';
 import { formatProblem } from '../../../model/problem-texts.js';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
-import { SwarmError } from '../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { networkExcesses } from '../../core/deployer/objects.js';
@@ -9,17 +9,17 @@ import { parseFilters } from '../../core/filters.js';
 import { flagOf } from '../../core/parameters.js';
 import { resolve } from '../../core/references.js';
 import {
+  isSelectedForPrune,
   NETWORK_FILTERS,
   PRUNE_FILTERS,
-  prunable,
   selectNetworks,
-  visibleNetworks,
 } from '../../core/selection.js';
 import type { SwarmManager } from '../../core/swarm-manager.js';
 import { badRequest } from '../../wire/errors.js';
+import { read } from '../../wire/fields.js';
 import { networkInspectJson, networkJson, predefinedNetworkJson } from '../../wire/network-json.js';
 import { readNetworkSpec } from '../../wire/network-requests.js';
-import { readEncryptionRequest } from '../../wire/shoal-requests.js';
+import { encryptionBody } from '../../wire/shoal-requests.js';
 import {
   type Call,
   empty,
@@ -35,8 +35,11 @@ import { parseTimeMs } from '../time-parameter.js';
 export function networkRoutes(backend: ApiBackend): Route[] {
   const local = () => [...backend.localAttachments(), ...backend.assignedAttachments()];
   const localIds = () => new Set<string>(local().map(({ networkId }) => networkId));
-  const visible = () =>
-    visibleNetworks(backend.networks(), backend.manager !== undefined, localIds());
+  /** Workers list only networks with a local attachment, as in Docker. */
+  const visible = () => {
+    const used = backend.manager === undefined ? localIds() : undefined;
+    return backend.networks().filter(({ id }) => used?.has(id) ?? true);
+  };
   const find = (ref: string): NetworkObject =>
     resolve('network', ref, visible(), ({ spec }) => [spec.name]);
 
@@ -65,15 +68,16 @@ export function networkRoutes(backend: ApiBackend): Route[] {
     // Workers cannot remove the swarm's networks, and have no others.
     if (manager === undefined) return json({ NetworksDeleted: null });
     const deleted: string[] = [];
-    const candidates = prunable(backend.networks(), backend.attachments(), filters, untilMs);
-    for (const { id, spec } of candidates) {
+    const used = new Set(backend.attachments().map(({ networkId }) => networkId));
+    for (const { id, spec, createdAtMs } of backend.networks()) {
+      if (spec.ingress || used.has(id)) continue;
+      if (!isSelectedForPrune(spec.labels, createdAtMs, filters, untilMs)) continue;
       try {
         await manager.removeNetwork(id);
         deleted.push(spec.name);
       } catch (error) {
         // Used or removed since it was selected.
-        const code = error instanceof SwarmError ? error.code : '';
-        if (code !== 'SWARM_IN_USE' && code !== 'SWARM_NOT_FOUND') throw error;
+        if (!['SWARM_IN_USE', 'SWARM_NOT_FOUND'].includes(errorCode(error))) throw error;
       }
     }
     return json({ NetworksDeleted: deleted.length === 0 ? null : deleted });
@@ -101,7 +105,7 @@ export function networkRoutes(backend: ApiBackend): Route[] {
       return json({ id, subnets: subnets.map(({ subnet }) => subnet) });
     }),
     plainRoute('POST', '/shoal/v1/encryption', async (call) => {
-      const request = readEncryptionRequest(await call.body());
+      const request = read(encryptionBody, await call.body());
       const manager = requireManager(backend);
       await manager.updateEncryption(request);
       return json(manager.encryption());

@@ -7,7 +7,7 @@ import { resolve } from '../../core/references.js';
 import { NODE_FILTERS, selectNodes } from '../../core/selection.js';
 import { nodeJson } from '../../wire/node-json.js';
 import { readNodeSpec } from '../../wire/swarm-requests.js';
-import { empty, json, type Route, readingRoute } from '../call.js';
+import { changingRoute, empty, json, type Route, readingRoute } from '../call.js';
 import { updateSpec } from '../spec-update.js';
 
 export function nodeRoutes(backend: ApiBackend): Route[] {
@@ -19,32 +19,24 @@ export function nodeRoutes(backend: ApiBackend): Route[] {
     }),
     readingRoute('GET', '/nodes/:id', (call) => json(nodeJson(find(call.param('id'))))),
     readingRoute('DELETE', '/nodes/:id', async (call) => {
-      await requireManager(backend).removeNode(
-        find(call.param('id')).id,
-        flagOf(call.query, 'force'),
-      );
+      const { id } = find(call.param('id'));
+      await requireManager(backend).removeNode(id, flagOf(call.query, 'force'));
       return empty();
     }),
-    {
-      method: 'POST',
-      path: '/nodes/:id/update',
-      readsSwarm: true,
-      handle: async (call) => {
-        const spec = readNodeSpec(await call.body());
-        const version = requestedVersion(call.query, 'node');
-        const manager = requireManager(backend);
-        const { id } = find(call.param('id'));
-        await updateSpec(
-          backend,
-          version,
-          () => manager.nodes().find((node) => node.id === id),
-          (current) => manager.updateNode(id, current, spec),
-        );
-        call.warn(labelWarnings('node', spec.labels));
-        return empty();
-      },
-      refusalContext: () => ({ byControlPlane: true }),
-    },
+    changingRoute('POST', '/nodes/:id/update', async (call) => {
+      const spec = readNodeSpec(await call.body());
+      const version = requestedVersion(call.query, 'node');
+      const manager = requireManager(backend);
+      const { id } = find(call.param('id'));
+      await updateSpec(
+        backend,
+        version,
+        () => manager.nodes().find((node) => node.id === id),
+        (current) => manager.updateNode(id, current, spec),
+      );
+      call.warn(labelWarnings('node', spec.labels));
+      return empty();
+    }),
   ];
 }
 

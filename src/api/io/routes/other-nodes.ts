@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { resolve } from '../../core/references.js';
 import { apiNotFound } from '../../wire/errors.js';
-import { json, plainRoute, type Route } from '../call.js';
+import { type Call, json, plainRoute, type Reply, type Route } from '../call.js';
 import { forward, type Upstream } from '../upstream.js';
 import { SHOAL_PREFIX } from './shoal.js';
 
@@ -29,26 +29,23 @@ export function otherNodeRoutes(
   nodes: SwarmNodes,
   serveHere: (request: IncomingMessage, response: ServerResponse) => void,
 ): Route[] {
-  const forwarding = (['GET', 'POST', 'DELETE'] as const).map(
-    (method): Route => ({
-      method,
-      path: OTHER_NODE_PATH,
-      handle(call) {
-        const node = resolve('node', call.param('node'), nodes.list(), ({ hostname }) => [
-          hostname,
-        ]);
-        const url = urlOnOtherNode(call.url);
-        return {
-          kind: 'raw',
-          async serve(request, response) {
-            request.url = url;
-            if (node.isSelf) return serveHere(request, response);
-            const upstream = { ...nodes.upstream(node.id), name: `node ${node.hostname}` };
-            await forward(upstream, request, response);
-          },
-        };
+  function handle(call: Call): Reply {
+    const node = resolve('node', call.param('node'), nodes.list(), ({ hostname }) => [hostname]);
+    const url = urlOnOtherNode(call.url);
+    return {
+      kind: 'raw',
+      async serve(request, response) {
+        request.url = url;
+        if (node.isSelf) return serveHere(request, response);
+        const upstream = { ...nodes.upstream(node.id), name: `node ${node.hostname}` };
+        await forward(upstream, request, response);
       },
-    }),
-  );
-  return [plainRoute('GET', '/shoal/v1/nodes', () => json(nodes.list())), ...forwarding];
+    };
+  }
+  return [
+    plainRoute('GET', '/shoal/v1/nodes', () => json(nodes.list())),
+    ...(['GET', 'POST', 'DELETE'] as const).map((method) =>
+      plainRoute(method, OTHER_NODE_PATH, handle),
+    ),
+  ];
 }

@@ -1,5 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { networkInterfaces } from 'node:os';
+import { withoutUndefined } from '../../../base/collections.js';
+import { errorCode } from '../../../base/error.js';
 import {
   IMPORT_CONSTRAINT_LABEL,
   IMPORT_PENDING_LABEL,
@@ -12,7 +14,6 @@ import {
   type ServiceObject,
   type ServiceSpec,
 } from '../../../model/service-model.js';
-import { SwarmError } from '../../../model/swarm-error.js';
 import type { ServiceUpdate } from '../../../model/swarm-requests.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { withStoredForm } from '../../core/equal-spec.js';
@@ -32,12 +33,21 @@ import {
 } from '../../core/service-spec.js';
 import { lostRoleWarnings } from '../../core/socket-spec.js';
 import { badRequest } from '../../wire/errors.js';
+import { goText } from '../../wire/go-json.js';
 import { isOwnObject, refuseHiddenValues, showLabels, showSpec } from '../../wire/hidden-values.js';
 import { serviceJson } from '../../wire/service-json.js';
 import { readServiceSpec } from '../../wire/service-requests.js';
-import { type Call, empty, json, type Reply, type Route, readingRoute } from '../call.js';
+import {
+  type Call,
+  empty,
+  json,
+  type Reply,
+  type Route,
+  readingRoute,
+  routeWith,
+} from '../call.js';
 import { admitService, admitUpdate } from '../deployer.js';
-import { JsonCache, jsonList } from '../json-cache.js';
+import { cacheJson, jsonList } from '../json-cache.js';
 import type { LogStreams } from '../logs.js';
 import { updateSpec } from '../spec-update.js';
 
@@ -45,14 +55,14 @@ import { updateSpec } from '../spec-update.js';
 const NAME_ATTEMPTS_MAX = 8;
 
 export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
-  const cache = new JsonCache<ServiceObject>(serviceJson);
+  const cachedJson = cacheJson(serviceJson);
   const find = (ref: string): ServiceObject => findService(backend, ref);
 
   /** The cache has only whole answers. */
   function textOf({ caller }: Call, service: ServiceObject): string {
     const { spec, previousSpec = spec } = service;
     if (isOwnObject(caller, spec.labels) && isOwnObject(caller, previousSpec.labels))
-      return cache.textOf(service);
+      return cachedJson(service);
     const whole = serviceJson(service);
     const PreviousSpec = whole.PreviousSpec && showSpec(caller, whole.PreviousSpec);
     return JSON.stringify({ ...whole, Spec: showSpec(caller, whole.Spec), PreviousSpec });
@@ -65,8 +75,8 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       showLabels(call.caller, one),
     );
     if (!flagOf(call.query, 'status'))
-      return listed(services.map((service) => textOf(call, service)));
-    return listed(
+      return jsonList(services.map((service) => textOf(call, service)));
+    return jsonList(
       services.map((service) => {
         const counts = countTasks(service, manager.tasksOfService(service.id));
         const status = {
@@ -98,8 +108,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
 
   async function create(call: Call): Promise<Reply> {
     const spec = await specOf(call);
-    const encoded = call.header('x-registry-auth');
-    const auth = encoded === '' ? {} : { encoded };
+    const auth = authOf(call);
     for (let attempt = 1; ; attempt++) {
       const named = spec.name === '' ? { ...spec, name: randomName(randomInt) } : spec;
       checkServiceSpec(named);
@@ -113,7 +122,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
         );
         return json({ ID: id, Warnings: warningsJson([...warnings, ...ofData], named) }, 201);
       } catch (error) {
-        const isTaken = error instanceof SwarmError && error.code === 'SWARM_NAME_TAKEN';
+        const isTaken = errorCode(error) === 'SWARM_NAME_TAKEN';
         if (!isTaken || spec.name !== '' || attempt >= NAME_ATTEMPTS_MAX) throw error;
       }
     }
@@ -159,31 +168,20 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   }
 
   const refusalContext = () => ({ byControlPlane: true, isServiceSpec: true });
+  const specRoute = routeWith({ readsSwarm: true, refusalContext });
   return [
-    { method: 'POST', path: '/services/create', handle: create, refusalContext, readsSwarm: true },
+    specRoute('POST', '/services/create', create),
     readingRoute('GET', '/services', list),
     readingRoute('GET', '/services/:id', inspect),
-    {
-      method: 'POST',
-      path: '/services/:id/update',
-      handle: update,
-      refusalContext,
-      readsSwarm: true,
-    },
-    {
-      method: 'DELETE',
-      path: '/services/:id',
-      readsSwarm: true,
-      handle: async (call) => {
-        await requireManager(backend).removeService(find(call.param('id')).id, call.turn);
-        return empty();
-      },
-      refusalContext,
-    },
+    specRoute('POST', '/services/:id/update', update),
+    specRoute('DELETE', '/services/:id', async (call) => {
+      await requireManager(backend).removeService(find(call.param('id')).id, call.turn);
+      return empty();
+    }),
     readingRoute('GET', '/services/:id/logs', (call) => {
       const service = find(call.param('id'));
       const isTty = service.spec.task.container.tty === true;
-      return logs.reply(call, { serviceId: service.id }, isTty);
+      return logs(call, { serviceId: service.id }, isTty);
     }),
   ];
 }
@@ -224,8 +222,6 @@ function importWarnings(before: ServiceSpec, after: ServiceSpec): readonly strin
   ];
 }
 
-const listed = (texts: readonly string[]): Reply => ({ kind: 'json-text', text: jsonList(texts) });
-
 /** @throws SwarmError SWARM_NOT_FOUND, SWARM_AMBIGUOUS, or if this node is no manager. */
 export function findService(backend: ApiBackend, ref: string): ServiceObject {
   const manager = requireManager(backend);
@@ -250,6 +246,9 @@ function withNetworkIds(backend: ApiBackend, spec: ServiceSpec): ServiceSpec {
   return { ...spec, task: { ...spec.task, networks: targets } };
 }
 
+const authOf = (call: Call) =>
+  withoutUndefined({ encoded: goText(call.header('x-registry-auth')) });
+
 function updateOf(call: Call, spec: ServiceSpec, service: ServiceObject): ServiceUpdate {
   const authFrom = call.query.get('registryAuthFrom') ?? '';
   if (!['', 'spec', 'previous-spec'].includes(authFrom))
@@ -259,11 +258,10 @@ function updateOf(call: Call, spec: ServiceSpec, service: ServiceObject): Servic
   const rollback = call.query.get('rollback') ?? '';
   if (!['', 'none', 'previous'].includes(rollback))
     throw badRequest(`unrecognized rollback option ${rollback}`);
-  const encoded = call.header('x-registry-auth');
   return {
     spec,
     rollback: rollback === 'previous',
-    auth: encoded === '' ? {} : { encoded },
+    auth: authOf(call),
     authFrom: authFrom === 'previous-spec' ? 'previous-spec' : 'spec',
   };
 }

@@ -1,13 +1,14 @@
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { selectHistory } from '../../core/selection.js';
 import { readAttach, readDetach } from '../../wire/attach-requests.js';
+import { read } from '../../wire/fields.js';
 import {
+  pathBody,
   readFlowsQuery,
   readHistoryQuery,
-  readPath,
-  readRecover,
+  recoverBody,
 } from '../../wire/shoal-requests.js';
-import { type Call, json, plainRoute, type Route, readingRoute } from '../call.js';
+import { type Call, json, plainRoute, type Route, readingRoute, replacingRoute } from '../call.js';
 import { streamed } from '../http.js';
 
 /** Path prefix of Shoal's own routes. Their error responses also have a `code`. */
@@ -48,24 +49,18 @@ export function shoalRoutes(backend: ApiBackend): Route[] {
     plainRoute('POST', '/shoal/v1/snapshot/inspect', async (call) =>
       json(await backend.inspectSnapshot(await readSnapshotFile(call))),
     ),
-    {
-      method: 'POST',
-      path: '/shoal/v1/snapshot/restore',
-      replacesSwarm: true,
-      handle: async (call) => {
-        const file = await readSnapshotFile(call);
-        // A node outside a swarm, or with state that it cannot open, may start one from a snapshot.
-        if (!['inactive', 'error', 'locked'].includes(backend.swarm().state))
-          requireManager(backend);
-        return json(await backend.restoreSnapshot(file));
-      },
-    },
+    replacingRoute('POST', '/shoal/v1/snapshot/restore', async (call) => {
+      const file = await readSnapshotFile(call);
+      // A node outside a swarm, or with state that it cannot open, may start one from a snapshot.
+      if (!['inactive', 'error', 'locked'].includes(backend.swarm().state)) requireManager(backend);
+      return json(await backend.restoreSnapshot(file));
+    }),
     plainRoute('GET', '/shoal/v1/recover', async () => json(await backend.explainRecovery())),
     plainRoute('POST', '/shoal/v1/recover', async (call) =>
-      json(await backend.recover(readRecover(await call.body()))),
+      json(await backend.recover(read(recoverBody, await call.body()))),
     ),
   ];
 }
 
 const readSnapshotFile = async (call: Call) =>
-  call.query.get('upload') === 'true' ? call.stream : readPath(await call.body());
+  call.query.get('upload') === 'true' ? call.stream : read(pathBody, await call.body()).path;

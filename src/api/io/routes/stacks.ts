@@ -1,8 +1,9 @@
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { apiNotFound } from '../../wire/errors.js';
+import { read } from '../../wire/fields.js';
 import { showSpec } from '../../wire/hidden-values.js';
 import { serviceSpecJson } from '../../wire/service-json.js';
-import { readTurnRef, readTurnRequest } from '../../wire/shoal-requests.js';
+import { readTurnRef, turnBody } from '../../wire/shoal-requests.js';
 import { empty, json, plainRoute, type Route, readingRoute } from '../call.js';
 
 /** No route here changes a service: a rollback reads a release, and writes through Docker's routes. */
@@ -22,7 +23,7 @@ export function stackRoutes(backend: ApiBackend): Route[] {
     }),
     plainRoute('POST', '/shoal/v1/stacks/:stack/turns/:id', async (call) => {
       const turn = readTurnRef(call.param('stack'), call.param('id'));
-      const request = readTurnRequest(await call.body());
+      const request = read(turnBody, await call.body());
       await requireManager(backend).changeTurn(turn, request);
       return empty(204);
     }),

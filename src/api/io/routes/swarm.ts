@@ -7,7 +7,15 @@ import { refuseUnenforceable, weakerDefaultWarnings } from '../../core/policy-re
 import { clusterJson } from '../../wire/cluster-json.js';
 import { HIDDEN_MARK } from '../../wire/hidden-values.js';
 import { readClusterSpec, readInit, readJoin, readUnlock } from '../../wire/swarm-requests.js';
-import { empty, json, plainRoute, type Route, readingRoute } from '../call.js';
+import {
+  changingRoute,
+  empty,
+  json,
+  plainRoute,
+  type Route,
+  readingRoute,
+  replacingRoute,
+} from '../call.js';
 import { updateSpec } from '../spec-update.js';
 
 export function swarmRoutes(backend: ApiBackend): Route[] {
@@ -29,63 +37,47 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
       };
       return json({ ...clusterJson(requireCluster()), ...hidden });
     }),
-    {
-      method: 'POST',
-      path: '/swarm/update',
-      readsSwarm: true,
-      handle: async (call) => {
-        const body = await call.body();
-        const version = requestedVersion(call.query, 'swarm');
-        const { spec, root } = readClusterSpec(body, requireCluster().spec);
-        const manager = requireManager(backend);
-        const before = requireCluster().spec.labels;
-        refuseUnenforceable(
-          { before, after: spec.labels },
-          () => manager.nodes(),
-          () => manager.tasks(),
-        );
-        const rotation = {
-          workerToken: flagOf(call.query, 'rotateWorkerToken'),
-          managerToken: flagOf(call.query, 'rotateManagerToken'),
-          managerUnlockKey: flagOf(call.query, 'rotateManagerUnlockKey'),
-          ...root,
-        };
-        await updateSpec(backend, version, requireCluster, (current) =>
-          manager.updateCluster(current, spec, rotation),
-        );
-        call.warn([
-          ...labelWarnings('swarm', spec.labels),
-          ...weakerDefaultWarnings(before, spec.labels),
-        ]);
-        return empty();
-      },
-      refusalContext: () => ({ byControlPlane: true }),
-    },
+    changingRoute('POST', '/swarm/update', async (call) => {
+      const body = await call.body();
+      const version = requestedVersion(call.query, 'swarm');
+      const { spec, root } = readClusterSpec(body, requireCluster().spec);
+      const manager = requireManager(backend);
+      const before = requireCluster().spec.labels;
+      refuseUnenforceable(
+        { before, after: spec.labels },
+        () => manager.nodes(),
+        () => manager.tasks(),
+      );
+      const rotation = {
+        workerToken: flagOf(call.query, 'rotateWorkerToken'),
+        managerToken: flagOf(call.query, 'rotateManagerToken'),
+        managerUnlockKey: flagOf(call.query, 'rotateManagerUnlockKey'),
+        ...root,
+      };
+      await updateSpec(backend, version, requireCluster, (current) =>
+        manager.updateCluster(current, spec, rotation),
+      );
+      call.warn([
+        ...labelWarnings('swarm', spec.labels),
+        ...weakerDefaultWarnings(before, spec.labels),
+      ]);
+      return empty();
+    }),
     readingRoute('GET', '/swarm/unlockkey', () => {
       requireCluster();
       // An empty key tells the CLI that autolock is off.
       return json({ UnlockKey: requireManager(backend).unlockKey() ?? '' });
     }),
-    {
-      method: 'POST',
-      path: '/swarm/init',
-      replacesSwarm: true,
-      handle: async (call) => {
-        const request = readInit(await call.body());
-        const nodeId = await backend.init(request);
-        call.warn(labelWarnings('swarm', request.spec.labels));
-        return json(nodeId);
-      },
-    },
-    {
-      method: 'POST',
-      path: '/swarm/join',
-      replacesSwarm: true,
-      handle: async (call) => {
-        await backend.join(readJoin(await call.body()));
-        return empty();
-      },
-    },
+    replacingRoute('POST', '/swarm/init', async (call) => {
+      const request = readInit(await call.body());
+      const nodeId = await backend.init(request);
+      call.warn(labelWarnings('swarm', request.spec.labels));
+      return json(nodeId);
+    }),
+    replacingRoute('POST', '/swarm/join', async (call) => {
+      await backend.join(readJoin(await call.body()));
+      return empty();
+    }),
     {
       method: 'POST',
       path: '/swarm/leave',

@@ -7,7 +7,7 @@ import { selectTasks, TASK_FILTERS } from '../../core/selection.js';
 import { hideValues, isOwnObject, showLabels } from '../../wire/hidden-values.js';
 import { taskJson } from '../../wire/task-json.js';
 import { type Call, type Reply, type Route, readingRoute } from '../call.js';
-import { JsonCache, jsonList } from '../json-cache.js';
+import { cacheJson, jsonList } from '../json-cache.js';
 import type { LogStreams } from '../logs.js';
 import { findSwarmNode } from './nodes.js';
 import { findService } from './services.js';
@@ -15,11 +15,11 @@ import { findService } from './services.js';
 export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   let networks: ReadonlyMap<string, NetworkObject> = new Map();
   const networkOf = (id: string) => networks.get(id);
-  const cache = new JsonCache<TaskObject>((task) => taskJson(task, networkOf));
+  const cachedJson = cacheJson<TaskObject>((task) => taskJson(task, networkOf));
   /** The cache has only whole answers. */
   const textOf = ({ caller }: Call, task: TaskObject) => {
     const attached = task.networks.map(({ networkId }) => networkOf(networkId));
-    if (isOwnObject(caller, task.serviceLabels)) return cache.textOf(task, attached);
+    if (isOwnObject(caller, task.serviceLabels)) return cachedJson(task, attached);
     const whole = taskJson(task, networkOf);
     return JSON.stringify({ ...whole, Spec: hideValues(whole.Spec) });
   };
@@ -39,7 +39,7 @@ export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     const tasks = selectTasks(tasksByReferences(backend, filters), filters, (one) =>
       showLabels(call.caller, one),
     );
-    return { kind: 'json-text', text: jsonList(tasks.map((task) => textOf(call, task))) };
+    return jsonList(tasks.map((task) => textOf(call, task)));
   }
 
   return [
@@ -50,7 +50,7 @@ export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     }),
     readingRoute('GET', '/tasks/:id/logs', (call) => {
       const task = find(call.param('id'));
-      return logs.reply(call, { taskId: task.id }, task.spec.container.tty === true);
+      return logs(call, { taskId: task.id }, task.spec.container.tty === true);
     }),
   ];
 }

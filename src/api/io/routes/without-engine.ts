@@ -1,6 +1,6 @@
 import { BUILT_HOST } from '../../../model/images.js';
-import { ApiError, apiNotFound } from '../../wire/errors.js';
-import { type Call, json, type Method, type Reply, type Route, type ServedRoute } from '../call.js';
+import { apiNotFound, notSupported } from '../../wire/errors.js';
+import { json, type Method, type Reply, type Route, type ServedRoute } from '../call.js';
 
 const VERBS: readonly Method[] = ['POST', 'PUT', 'DELETE', 'GET', 'HEAD'];
 const USAGE = { LayersSize: 0, Images: [], Containers: [], Volumes: [], BuildCache: [] };
@@ -15,8 +15,7 @@ export function routesWithoutEngine(): ServedRoute[] {
     // `docker service create` asks for an image's digest, and warns if this fails.
     route('GET', '/distribution/*', (call) => {
       const name = call.param('*').replace(/\/json$/, '');
-      throw new ApiError(
-        { code: 'API_UNSUPPORTED' },
+      throw notSupported(
         `cannot look up ${name} in its registry: this node has no container engine`,
       );
     }),
@@ -71,11 +70,9 @@ const missing = (path: string, message: (name: string) => string): ServedRoute[]
   // HEAD keeps its released answer, 501: without a body, a 404 looks like a missing route.
   VERBS.filter((method) => method !== 'HEAD').flatMap((method) =>
     // `POST /containers/create` and the like are about no object.
-    [...(method === 'POST' ? [] : [path]), `${path}/*`].map((one) => ({
-      method,
-      path: one,
-      handle: (call: Call) => notFound(message(call.param('name'))),
-    })),
+    [...(method === 'POST' ? [] : [path]), `${path}/*`].map((one) =>
+      route(method, one, (call) => notFound(message(call.param('name')))),
+    ),
   );
 
 const unsupportedBelow = (root: string): ServedRoute[] =>
@@ -85,7 +82,7 @@ const unsupportedBelow = (root: string): ServedRoute[] =>
   ]);
 
 function unsupported(): Reply {
-  throw new ApiError({ code: 'API_UNSUPPORTED' }, 'this needs a container engine on the node');
+  throw notSupported('this needs a container engine on the node');
 }
 
 function notFound(message: string): Reply {
