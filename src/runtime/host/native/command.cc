@@ -1,6 +1,5 @@
 #include "command.h"
 
-#include <fcntl.h>
 #include <grp.h>
 #include <limits.h>
 #include <linux/capability.h>
@@ -21,7 +20,7 @@ constexpr int EXIT_NOT_FOUND = 127;
 constexpr int CAPABILITY_MAX = 63;
 constexpr unsigned int CLOSE_ON_EXEC = 4;
 
-static void each_descriptor(int first, bool close_now) {
+void close_from(int first, bool close_now) {
   if (syscall(SYS_close_range, first, ~0u, close_now ? 0 : CLOSE_ON_EXEC) == 0) return;
   long count = sysconf(_SC_OPEN_MAX);
   for (int fd = first; fd < (count < 65536 ? count : 65536); fd++) {
@@ -30,16 +29,10 @@ static void each_descriptor(int first, bool close_now) {
   }
 }
 
-void close_on_exec_from(int first) { each_descriptor(first, false); }
-void close_from(int first) { each_descriptor(first, true); }
-
 bool Cgroups::open(const Plan& plan, Failure& failure) {
   for (int i = 0; i < plan.cgroup_count; i++) {
     fds[count] = ::open(plan.cgroups[i], O_WRONLY | O_CLOEXEC);
-    if (fds[count] < 0) {
-      failure.set("%s: %s", plan.cgroups[i], strerror(errno));
-      return false;
-    }
+    if (fds[count] < 0) return failure.set_errno(plan.cgroups[i]);
     count++;
   }
   return true;
@@ -69,8 +62,7 @@ static bool keep_capabilities(uint64_t mask) {
 }
 
 static void reset_signals() {
-  struct sigaction action;
-  memset(&action, 0, sizeof(action));
+  struct sigaction action = {};
   action.sa_handler = SIG_DFL;
   for (int i = 1; i < NSIG; i++) sigaction(i, &action, nullptr);
   sigset_t none;
@@ -85,6 +77,13 @@ static bool set_streams(const CommandStreams& streams) {
     in = out = err = streams.terminal;
   }
   return dup2(in, 0) == 0 && dup2(out, 1) == 1 && dup2(err, 2) == 2;
+}
+
+void close_streams(const CommandStreams& streams) {
+  if (streams.out >= 0 && streams.out != streams.in) close(streams.out);
+  if (streams.err >= 0 && streams.err != streams.in) close(streams.err);
+  if (streams.in >= 0) close(streams.in);
+  if (streams.terminal >= 0) close(streams.terminal);
 }
 
 static const char* path_of(const Plan& plan) {
@@ -127,53 +126,35 @@ static int execute(const Plan& plan, Failure& failure) {
 
 static bool set_up(const Plan& plan, const Cgroups& cgroups, const CommandStreams& streams,
                    Failure& failure) {
-  const char* doing = "session";
   setsid();
-  do {
-    doing = "cgroup";
-    bool joined = true;
+  for (int i = 0; i < cgroups.count; i++) {
     // 0 is the writing process.
-    for (int i = 0; i < cgroups.count; i++) joined = joined && write_text(cgroups.fds[i], "0");
-    if (!joined) break;
-    doing = "output";
-    if (!set_streams(streams)) break;
-    if (plan.oom_score != nullptr) {
-      doing = "oom_score_adj";
-      int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
-      bool done = fd >= 0 && write_text(fd, plan.oom_score);
-      if (fd >= 0) close(fd);
-      if (!done) break;
-    }
-    doing = "ulimit";
-    bool limited = true;
-    for (int i = 0; i < plan.limit_count; i++)
-      limited = limited && setrlimit(static_cast<__rlimit_resource_t>(plan.limits[i].resource),
-                                     &plan.limits[i].value) == 0;
-    if (!limited) break;
-    doing = "working directory";
-    if (chdir(plan.cwd) != 0) break;
-    doing = "capabilities";
-    if (!set_capabilities(plan)) break;
-    doing = "user";
-    if (setgroups(static_cast<size_t>(plan.group_count), plan.groups) != 0 ||
-        setresgid(plan.gid, plan.gid, plan.gid) != 0 ||
-        setresuid(plan.uid, plan.uid, plan.uid) != 0)
-      break;
-    if (plan.uid == 0 && !keep_capabilities(plan.capabilities)) break;
-    doing = "privileges";
-    if (plan.no_new_privileges && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0) break;
-    umask(022);
-    prctl(PR_SET_DUMPABLE, 1, 0, 0, 0);
-    return true;
-  } while (false);
-  failure.set("%s: %s", doing, strerror(errno));
-  return false;
+    if (!write_text(cgroups.fds[i], "0")) return failure.set_errno("cgroup");
+  }
+  if (!set_streams(streams)) return failure.set_errno("output");
+  if (plan.oom_score != nullptr && !write_value("/proc/self/oom_score_adj", plan.oom_score))
+    return failure.set_errno("oom_score_adj");
+  for (int i = 0; i < plan.limit_count; i++) {
+    auto resource = static_cast<__rlimit_resource_t>(plan.limits[i].resource);
+    if (setrlimit(resource, &plan.limits[i].value) != 0) return failure.set_errno("ulimit");
+  }
+  if (chdir(plan.cwd) != 0) return failure.set_errno("working directory");
+  if (!set_capabilities(plan)) return failure.set_errno("capabilities");
+  if (setgroups(static_cast<size_t>(plan.group_count), plan.groups) != 0 ||
+      setresgid(plan.gid, plan.gid, plan.gid) != 0 || setresuid(plan.uid, plan.uid, plan.uid) != 0)
+    return failure.set_errno("user");
+  if (plan.uid == 0 && !keep_capabilities(plan.capabilities)) return failure.set_errno("user");
+  if (plan.no_new_privileges && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0)
+    return failure.set_errno("privileges");
+  umask(022);
+  prctl(PR_SET_DUMPABLE, 1, 0, 0, 0);
+  return true;
 }
 
 int run_command(const Plan& plan, const Cgroups& cgroups, const CommandStreams& streams,
                 Failure& failure) {
   reset_signals();
-  close_on_exec_from(3);
+  close_from(3, false);
   if (!set_up(plan, cgroups, streams, failure)) return EXIT_NOT_EXECUTABLE;
   // The change of user has cleared the parent-death signal.
   prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0);

@@ -18,12 +18,14 @@ struct CommandStreams {
   int terminal = -1;
 };
 
+/// Closes our copies of the command's streams.
+void close_streams(const CommandStreams& streams);
+
 /// Executes the command of the plan. Returns only on errors, with the exit code to use.
 int run_command(const Plan& plan, const Cgroups& cgroups, const CommandStreams& streams,
                 Failure& failure);
 
-/// Sets the close-on-exec flag of all descriptors from `first` on.
-void close_on_exec_from(int first);
-void close_from(int first);
+/// Closes all descriptors from `first` on, now or at the next execve.
+void close_from(int first, bool close_now);
 
 }  // namespace shoal

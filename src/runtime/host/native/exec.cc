@@ -1,6 +1,5 @@
 #include "exec.h"
 
-#include <fcntl.h>
 #include <poll.h>
 #include <pty.h>
 #include <sched.h>
@@ -26,10 +25,13 @@ struct Relay {
   size_t start = 0, end = 0;
 
   bool is_open() const { return to >= 0; }
+  void connect(int source, int target) {
+    from = source;
+    to = target;
+  }
   void close_both() {
-    if (from >= 0) close(from);
-    if (to >= 0) close(to);
-    from = to = -1;
+    release(from);
+    release(to);
   }
   short wants_from() const { return from >= 0 && start == end ? POLLIN : 0; }
   short wants_to() const { return start < end ? POLLOUT : 0; }
@@ -91,8 +93,7 @@ struct Exec {
   int code = 0;
   /// Standard input, output and error.
   Relay relays[3];
-  char commands[128];
-  size_t command_size = 0;
+  CommandReader commands;
 };
 
 static Exec self;
@@ -104,27 +105,16 @@ static void kill_command() {
   kill(self.command, SIGKILL);
 }
 
+static void on_command(const char* command) {
+  winsize size = {0, 0, 0, 0};
+  if (sscanf(command, "size %hu %hu", &size.ws_row, &size.ws_col) == 2 && self.terminal >= 0)
+    ioctl(self.terminal, TIOCSWINSZ, &size);
+}
+
 static void read_commands() {
-  ssize_t got = read(self.agent, self.commands + self.command_size,
-                     sizeof(self.commands) - 1 - self.command_size);
-  if (got < 0 && (errno == EINTR || errno == EAGAIN)) return;
-  if (got <= 0) {
-    close(self.agent);
-    self.agent = -1;
-    return kill_command();
-  }
-  self.command_size += static_cast<size_t>(got);
-  self.commands[self.command_size] = 0;
-  char* line = self.commands;
-  while (char* end = strchr(line, '\n')) {
-    winsize size = {0, 0, 0, 0};
-    if (sscanf(line, "size %hu %hu", &size.ws_row, &size.ws_col) == 2 && self.terminal >= 0)
-      ioctl(self.terminal, TIOCSWINSZ, &size);
-    line = end + 1;
-  }
-  self.command_size -= static_cast<size_t>(line - self.commands);
-  memmove(self.commands, line, self.command_size);
-  if (self.command_size == sizeof(self.commands) - 1) self.command_size = 0;
+  if (self.commands.pump(self.agent, on_command)) return;
+  release(self.agent);
+  kill_command();
 }
 
 static void on_child() {
@@ -181,10 +171,8 @@ static bool make_streams(CommandStreams& streams) {
   if (self.plan.with_tty) {
     winsize size = {self.plan.rows, self.plan.columns, 0, 0};
     if (openpty(&self.terminal, &streams.terminal, nullptr, nullptr, &size) != 0) return false;
-    relays[0].from = 0;
-    relays[0].to = fcntl(self.terminal, F_DUPFD_CLOEXEC, 3);
-    relays[1].from = self.terminal;
-    relays[1].to = 1;
+    relays[0].connect(0, fcntl(self.terminal, F_DUPFD_CLOEXEC, 3));
+    relays[1].connect(self.terminal, 1);
     return true;
   }
   int in[2], out[2], err[2];
@@ -193,12 +181,9 @@ static bool make_streams(CommandStreams& streams) {
   streams.in = in[0];
   streams.out = out[1];
   streams.err = err[1];
-  relays[0].from = 0;
-  relays[0].to = in[1];
-  relays[1].from = out[0];
-  relays[1].to = 1;
-  relays[2].from = err[0];
-  relays[2].to = 2;
+  relays[0].connect(0, in[1]);
+  relays[1].connect(out[0], 1);
+  relays[2].connect(err[0], 2);
   return true;
 }
 
@@ -227,10 +212,7 @@ void run_exec(int agent) {
     write_text(2, "\n");
     _exit(code);
   }
-  const int given[] = {streams.in, streams.out, streams.err, streams.terminal};
-  for (int fd : given) {
-    if (fd >= 0) close(fd);
-  }
+  close_streams(streams);
   // The PID in the host's namespace: setns(CLONE_NEWPID) only affects children, so fork returns that one.
   char text[64];
   snprintf(text, sizeof(text), "%d 0", self.command);

@@ -13,11 +13,16 @@ bool LogWriter::open(int folder, uint64_t bytes_max, unsigned files_max) {
   return fd_ >= 0;
 }
 
+/// The name is valid until the next call.
+static const char* file_name(unsigned number) {
+  static char name[32];
+  snprintf(name, sizeof(name), "log.%u", number);
+  return name;
+}
+
 void LogWriter::open_file() {
-  char name[32];
-  if (fd_ >= 0) close(fd_);
-  snprintf(name, sizeof(name), "log.%u", number_);
-  fd_ = openat(folder_, name, O_CREAT | O_WRONLY | O_APPEND | O_CLOEXEC, 0600);
+  release(fd_);
+  fd_ = openat(folder_, file_name(number_), O_CREAT | O_WRONLY | O_APPEND | O_CLOEXEC, 0600);
   // The first file may be from before a reboot.
   off_t end = lseek(fd_, 0, SEEK_END);
   size_ = end < 0 ? 0 : static_cast<uint64_t>(end);
@@ -26,19 +31,13 @@ void LogWriter::open_file() {
 void LogWriter::next_file() {
   number_++;
   open_file();
-  if (number_ <= files_max_) return;
-  char name[32];
-  snprintf(name, sizeof(name), "log.%u", number_ - files_max_);
-  unlinkat(folder_, name, 0);
+  if (number_ > files_max_) unlinkat(folder_, file_name(number_ - files_max_), 0);
 }
 
 void LogWriter::copy_to(int folder) {
   if (number_ == 0) return;
-  for (unsigned number = 1; number <= number_; number++) {
-    char name[32];
-    snprintf(name, sizeof(name), "log.%u", number);
-    copy_file(folder_, folder, name);
-  }
+  for (unsigned number = 1; number <= number_; number++)
+    copy_file(folder_, folder, file_name(number));
   folder_ = folder;
   open_file();
 }

@@ -49,8 +49,7 @@ static bool apply_limit(Plan& plan, const Step& step) {
   Limit& limit = plan.limits[plan.limit_count++];
   limit.resource = static_cast<int>(number(step, 0));
   // strtoull converts -1 to RLIM_INFINITY.
-  limit.value.rlim_cur = strtoull(step.argument[1], nullptr, 10);
-  limit.value.rlim_max = strtoull(step.argument[2], nullptr, 10);
+  limit.value = {number(step, 1), number(step, 2)};
   return true;
 }
 

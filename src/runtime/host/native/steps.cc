@@ -1,7 +1,6 @@
 #include "steps.h"
 
 #include <dirent.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <net/if.h>
 #include <sys/ioctl.h>
@@ -38,8 +37,7 @@ static State state;
 static bool raise_loopback() {
   int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
   if (fd < 0) return false;
-  ifreq request;
-  memset(&request, 0, sizeof(request));
+  ifreq request = {};
   strcpy(request.ifr_name, "lo");
   request.ifr_flags = IFF_UP | IFF_RUNNING;
   bool done = ioctl(fd, SIOCSIFFLAGS, &request) == 0;
@@ -126,10 +124,10 @@ static bool is_hidden(const char* folder, const char* name) {
 static bool cover(const char* folder, const char* at, Failure& failure) {
   struct stat facts;
   int from = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (from < 0 || fstat(from, &facts) != 0 || state.cover_count == COVERS_MAX) {
-    failure.set("%s: %s", folder, from < 0 ? strerror(errno) : "too many mount points to make");
-    if (from >= 0) close(from);
-    return false;
+  if (from < 0) return failure.set_errno(folder);
+  if (fstat(from, &facts) != 0 || state.cover_count == COVERS_MAX) {
+    close(from);
+    return failure.set("%s: too many mount points to make", folder);
   }
   char options[64];
   snprintf(options, sizeof(options), "mode=%o,uid=%u,gid=%u,size=64m", facts.st_mode & 07777,
@@ -175,8 +173,7 @@ static bool mount_point(const char* path, bool is_folder, Failure& failure) {
   for (int links = 0; links <= LINKS_MAX; links++) {
     if (stat(wanted, &facts) == 0) {
       if (S_ISDIR(facts.st_mode) == is_folder) return true;
-      failure.set("%s is %sa directory", path, is_folder ? "not " : "");
-      return false;
+      return failure.set("%s is %sa directory", path, is_folder ? "not " : "");
     }
     if (lstat(wanted, &facts) != 0) break;
     // A dangling link: create its target.
@@ -195,28 +192,21 @@ static bool mount_point(const char* path, bool is_folder, Failure& failure) {
     if (slash == nullptr) break;
     slash[slash == folder ? 1 : 0] = 0;
   } while (stat(folder, &facts) != 0 && folder[1] != 0);
-  if (realpath(folder, real) == nullptr) {
-    failure.set("%s: %s", folder, strerror(errno));
-    return false;
-  }
+  if (realpath(folder, real) == nullptr) return failure.set_errno(folder);
   if (!is_ours(facts.st_dev) && !cover(real, real, failure)) return false;
   // Use the resolved path, since `wanted` may contain links.
   char made[2 * PATH_MAX];
   size_t skip = folder[1] == 0 ? 1 : strlen(folder) + 1;
   snprintf(made, sizeof(made), "%s/%s", real[1] == 0 ? "" : real, wanted + skip);
-  if (make_entry(made, is_folder)) return true;
-  failure.set("make %s: %s", path, strerror(errno));
-  return false;
+  return make_entry(made, is_folder) || failure.set("make %s: %s", path, strerror(errno));
 }
 
 /// Replaces the root directory with a covered copy, in which new entries can be created.
 static bool cover_root(const char* at, Failure& failure) {
   if (!cover("/", at, failure)) return false;
   if (chdir(at) != 0 || syscall(SYS_pivot_root, ".", ".") != 0 || umount2(".", MNT_DETACH) != 0 ||
-      chdir("/") != 0) {
-    failure.set("new root: %s", strerror(errno));
-    return false;
-  }
+      chdir("/") != 0)
+    return failure.set_errno("new root");
   return true;
 }
 
@@ -278,16 +268,6 @@ static bool make_file(const Step& step) {
               fchmod(fd, static_cast<mode_t>(strtoul(step.argument[1], nullptr, 8))) == 0;
   close(fd);
   explicit_bzero(step.argument[4], step.length[4]);
-  return done;
-}
-
-static bool write_value(const char* path, const char* value) {
-  int fd = open(path, O_WRONLY | O_CLOEXEC);
-  if (fd < 0) return false;
-  bool done = write_text(fd, value);
-  int code = errno;
-  close(fd);
-  errno = code;
   return done;
 }
 
@@ -384,8 +364,6 @@ static bool perform(const Step& step, Failure& failure) {
       return make_file(step);
     case 'w':
       return write_value(a[0], a[1]);
-    case 'l':
-      return symlink(a[1], a[0]) == 0;
     case 'h':
       return hide(a[0]);
     case 'c':
@@ -404,23 +382,9 @@ static bool perform(const Step& step, Failure& failure) {
 }
 
 static int arguments_of(char op) {
-  switch (op) {
-    case 'm':
-    case 'f':
-      return 5;
-    case 'a':
-    case 'o':
-      return 3;
-    case 'h':
-    case 'c':
-    case 'x':
-    case 'q':
-    case 'u':
-    case 'z':
-      return 1;
-    default:
-      return 2;
-  }
+  if (strchr("mf", op) != nullptr) return 5;
+  if (strchr("ao", op) != nullptr) return 3;
+  return strchr("hcxquz", op) != nullptr ? 1 : 2;
 }
 
 bool perform_steps(const Plan& plan, bool of_run, Failure& failure) {
@@ -436,17 +400,14 @@ bool perform_steps(const Plan& plan, bool of_run, Failure& failure) {
     }
     if (!is_due) continue;
     int wanted = arguments_of(step.op);
-    if (step.count < wanted) {
-      failure.set("malformed plan");
-      return false;
-    }
+    if (step.count < wanted) return failure.set("malformed plan");
     bool is_optional = step.count > wanted;
     if (perform(step, failure) || is_optional) {
       failure.text[0] = 0;
       continue;
     }
     const char* about = step.op == 'o' ? step.argument[1] : step.argument[0];
-    if (failure.text[0] == 0) failure.set("%s: %s", about, strerror(errno));
+    if (failure.text[0] == 0) failure.set_errno(about);
     return false;
   }
   return true;

@@ -15,7 +15,6 @@
 //
 // At the end of a shutdown, init sends SIGTERM to all processes and waits for them. So after SIGTERM the supervisor exits
 // as soon as its task has, and records an exit code of 0 as 143: the task has not completed its work.
-#include <fcntl.h>
 #include <poll.h>
 #include <pty.h>
 #include <sched.h>
@@ -71,8 +70,7 @@ struct Supervisor {
   int pending_signal = 0;
   unsigned long oom_kills = 0;
 
-  char commands[256];
-  size_t command_size = 0;
+  CommandReader commands;
   LogWriter log;
   OutputStream outputs[2];
 };
@@ -157,8 +155,7 @@ static void save_folder() {
 static void answer_agent(const char* text) {
   if (self.agent < 0) return;
   if (!write_text(self.agent, text)) errno = 0;
-  close(self.agent);
-  self.agent = -1;
+  release(self.agent);
 }
 
 [[noreturn]] static void fail_prepare(const char* message) {
@@ -205,14 +202,14 @@ static void answer_agent(const char* text) {
   if (!perform_steps(plan, true, failure)) fail_first(report, EXIT_SUPERVISOR, failure);
   pid_t command = plan.with_init ? fork() : 0;
   if (command < 0) {
-    failure.set("fork: %s", strerror(errno));
+    failure.set_errno("fork");
     fail_first(report, EXIT_SUPERVISOR, failure);
   }
   if (command == 0) {
     int code = run_command(plan, self.cgroups, streams, failure);
     fail_first(report, code, failure);
   }
-  close_from(0);
+  close_from(0, true);
   run_init(command);
 }
 
@@ -228,16 +225,13 @@ static void on_report() {
     ssize_t got = read(self.report, self.message + self.message_size,
                        sizeof(self.message) - 1 - self.message_size);
     if (got < 0 && errno == EINTR) continue;
-    if (got <= 0) {
-      if (got < 0) return;
-      break;
-    }
+    if (got < 0) return;
+    if (got == 0) break;
     self.message_size += static_cast<size_t>(got);
     if (self.message_size == sizeof(self.message) - 1) break;
   }
   self.message[self.message_size] = 0;
-  close(self.report);
-  self.report = -1;
+  release(self.report);
   if (self.message_size > 0) return;
   char text[128];
   snprintf(text, sizeof(text), "%lu %d %llu %llu\n", self.run, self.first,
@@ -250,9 +244,7 @@ static void on_report() {
 
 static void pump(OutputStream& stream) {
   if (self.log.written > self.plan.save_bytes) save_folder();
-  if (stream.fd < 0 || stream.pump(self.log)) return;
-  close(stream.fd);
-  stream.fd = -1;
+  if (stream.fd >= 0 && !stream.pump(self.log)) release(stream.fd);
 }
 
 /// Reads remaining output after the exit. Other processes may keep the pipe open, so this does not wait for its end.
@@ -263,8 +255,7 @@ static void drain(OutputStream& stream) {
     pump(stream);
   }
   stream.finish(self.log);
-  if (stream.fd >= 0) close(stream.fd);
-  stream.fd = -1;
+  release(stream.fd);
 }
 
 /// Number of OOM kills since the task was created.
@@ -320,13 +311,6 @@ static bool make_outputs(CommandStreams& streams) {
   return true;
 }
 
-static void close_streams(const CommandStreams& streams) {
-  if (streams.out >= 0 && streams.out != streams.in) close(streams.out);
-  if (streams.err >= 0 && streams.err != streams.in) close(streams.err);
-  if (streams.in >= 0) close(streams.in);
-  if (streams.terminal >= 0) close(streams.terminal);
-}
-
 static void start_run(unsigned long run) {
   self.run = run;
   self.began = monotonic_seconds();
@@ -368,22 +352,6 @@ static void on_command(const char* command) {
     if (self.phase == Phase::STARTING && signal != SIGKILL) self.pending_signal = signal;
     else kill_first(signal);
   }
-}
-
-static void read_commands() {
-  ssize_t got =
-      read(self.ctl, self.commands + self.command_size, sizeof(self.commands) - self.command_size);
-  if (got <= 0) return;
-  self.command_size += static_cast<size_t>(got);
-  size_t start = 0;
-  while (void* end = memchr(self.commands + start, '\n', self.command_size - start)) {
-    *static_cast<char*>(end) = 0;
-    on_command(self.commands + start);
-    start = static_cast<size_t>(static_cast<char*>(end) - self.commands) + 1;
-  }
-  self.command_size -= start;
-  memmove(self.commands, self.commands + start, self.command_size);
-  if (self.command_size == sizeof(self.commands)) self.command_size = 0;
 }
 
 static void on_signals() {
@@ -433,7 +401,7 @@ static void end_without_folder() {
     if (watched[2].revents != 0) pump(self.outputs[0]);
     if (watched[3].revents != 0) pump(self.outputs[1]);
     if (watched[4].revents != 0) on_signals();
-    if (watched[1].revents != 0) read_commands();
+    if (watched[1].revents != 0) self.commands.pump(self.ctl, on_command);
   }
 }
 
@@ -443,34 +411,23 @@ static bool make_pipes(Failure& failure) {
     self.life = openat(self.folder, "life", O_RDWR | O_NONBLOCK | O_CLOEXEC);
   }
   if (self.ctl >= 0 && self.life >= 0) return true;
-  failure.set("pipes in %s: %s", self.plan.folder, strerror(errno));
-  return false;
+  return failure.set("pipes in %s: %s", self.plan.folder, strerror(errno));
 }
 
 /// Opens files of the host's mount namespace, then enters the task's namespaces.
 static bool enter_namespaces(Failure& failure) {
   const Plan& plan = self.plan;
   self.folder = open(plan.folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (self.folder < 0) {
-    failure.set("%s: %s", plan.folder, strerror(errno));
-    return false;
-  }
+  if (self.folder < 0) return failure.set_errno(plan.folder);
   if (plan.disk_parent != nullptr)
     self.disk_parent = open(plan.disk_parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (!make_pipes(failure) || !self.cgroups.open(plan, failure)) return false;
   if (plan.oom_events != nullptr) self.oom_events = open(plan.oom_events, O_RDONLY | O_CLOEXEC);
-  if (plan.with_log && !self.log.open(self.folder, plan.log_bytes_max, plan.log_files_max)) {
-    failure.set("log: %s", strerror(errno));
-    return false;
-  }
-  if (unshare(static_cast<int>(plan.namespaces)) != 0) {
-    failure.set("namespaces: %s", strerror(errno));
-    return false;
-  }
-  if (plan.hostname != nullptr && sethostname(plan.hostname, strlen(plan.hostname)) != 0) {
-    failure.set("hostname: %s", strerror(errno));
-    return false;
-  }
+  if (plan.with_log && !self.log.open(self.folder, plan.log_bytes_max, plan.log_files_max))
+    return failure.set_errno("log");
+  if (unshare(static_cast<int>(plan.namespaces)) != 0) return failure.set_errno("namespaces");
+  if (plan.hostname != nullptr && sethostname(plan.hostname, strlen(plan.hostname)) != 0)
+    return failure.set_errno("hostname");
   return perform_steps(plan, false, failure);
 }
 
@@ -490,9 +447,7 @@ void run_supervisor(int agent) {
   sigfillset(&all);
   sigprocmask(SIG_SETMASK, &all, nullptr);
   // Protect the small supervisor from the OOM killer, if permitted: it must outlive the task.
-  int score = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
-  bool is_protected = score >= 0 && write_text(score, "-999");
-  if (score >= 0) close(score);
+  bool is_protected = write_value("/proc/self/oom_score_adj", "-999");
   if (is_protected && self.plan.oom_score == nullptr) self.plan.oom_score = "0";
   if (!enter_namespaces(failure)) fail_prepare(failure.text);
   erase_contents(self.plan);
