@@ -1,4 +1,3 @@
-import { unreachable } from '../../base/assert.js';
 import type { Core } from '../../base/core.js';
 import type { Health, HealthConfig } from '../../model/service-model.js';
 
@@ -9,7 +8,7 @@ export const HEALTH_DEFAULTS = {
   startPeriodMs: 0,
   startIntervalMs: 5000,
   retries: 3,
-} as const;
+};
 
 /** Check output that is kept. */
 export const HEALTH_OUTPUT_BYTES_MAX = 4096;
@@ -48,13 +47,12 @@ export function healthCommand(config: HealthConfig): readonly string[] {
   return kind === 'CMD-SHELL' ? ['/bin/sh', '-c', args[0] ?? ''] : args;
 }
 
-export function healthTimeoutMs(config: HealthConfig): number {
-  return positive(config.timeoutMs, HEALTH_DEFAULTS.timeoutMs);
+function settingOf(config: HealthConfig, name: keyof typeof HEALTH_DEFAULTS): number {
+  const value = config[name] ?? 0;
+  return value > 0 ? value : HEALTH_DEFAULTS[name];
 }
 
-function positive(value: number | undefined, fallback: number): number {
-  return value !== undefined && value > 0 ? value : fallback;
-}
+export const healthTimeoutMs = (config: HealthConfig) => settingOf(config, 'timeoutMs');
 
 /**
  * Schedules health checks and evaluates their results by Docker's rules (moby, daemon/health.go):
@@ -96,23 +94,12 @@ export class HealthMonitor implements Core<HealthInput, HealthReady> {
   }
 
   step(input: HealthInput, nowMs: number): void {
-    switch (input.kind) {
-      case 'timeout':
-        this.#onTimeout(nowMs);
-        break;
-      case 'result':
-        this.#onResult(input.exitCode, input.output, nowMs);
-        break;
-      default:
-        unreachable(input);
-    }
+    if (input.kind === 'timeout') this.#onTimeout(nowMs);
+    else this.#onResult(input.exitCode, input.output, nowMs);
   }
 
   takeReady(): HealthReady {
-    const ready = {
-      probe: this.#isProbeDue,
-      ...(this.#change === undefined ? {} : { change: this.#change }),
-    };
+    const ready = { probe: this.#isProbeDue, ...(this.#change && { change: this.#change }) };
     this.#isProbeDue = false;
     this.#change = undefined;
     return ready;
@@ -131,16 +118,15 @@ export class HealthMonitor implements Core<HealthInput, HealthReady> {
 
   #onResult(exitCode: number | undefined, output: string, nowMs: number): void {
     if (this.#probeMs === undefined) return;
-    const isEarly =
-      this.#health === 'starting' && this.#probeMs - this.#startedMs < this.#startPeriodMs;
+    const isEarly = this.#isStarting(this.#probeMs);
     this.#probeMs = undefined;
     if (exitCode === 0) {
       this.#failingStreak = 0;
       this.#become('healthy', output);
     } else if (!isEarly) {
       this.#failingStreak += 1;
-      const retries = positive(this.#config.retries, HEALTH_DEFAULTS.retries);
-      if (this.#failingStreak >= retries) this.#become('unhealthy', output);
+      if (this.#failingStreak >= settingOf(this.#config, 'retries'))
+        this.#become('unhealthy', output);
     }
     this.#deadlineMs = nowMs + this.#intervalMs(nowMs);
   }
@@ -151,14 +137,12 @@ export class HealthMonitor implements Core<HealthInput, HealthReady> {
     this.#change = { ...this.state, output };
   }
 
-  get #startPeriodMs(): number {
-    return positive(this.#config.startPeriodMs, HEALTH_DEFAULTS.startPeriodMs);
+  #isStarting(atMs: number): boolean {
+    const isInPeriod = atMs - this.#startedMs < settingOf(this.#config, 'startPeriodMs');
+    return isInPeriod && this.#health === 'starting';
   }
 
   #intervalMs(nowMs: number): number {
-    const isStarting = this.#health === 'starting' && nowMs - this.#startedMs < this.#startPeriodMs;
-    return isStarting
-      ? positive(this.#config.startIntervalMs, HEALTH_DEFAULTS.startIntervalMs)
-      : positive(this.#config.intervalMs, HEALTH_DEFAULTS.intervalMs);
+    return settingOf(this.#config, this.#isStarting(nowMs) ? 'startIntervalMs' : 'intervalMs');
   }
 }

@@ -4,7 +4,6 @@ import type { ContainerSpec } from '../../model/service-model.js';
 import type { RuntimeTask } from './runtime.js';
 import { rejected } from './runtime-error.js';
 
-/** The fields of a task that decide its names. */
 export interface NameSettings extends Pick<RuntimeTask, 'network' | 'hosts'> {
   readonly container: Pick<ContainerSpec, 'dns' | 'hosts'>;
 }

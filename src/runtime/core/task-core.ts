@@ -49,7 +49,6 @@ export const ENDED_KEPT_MAX = 500;
 export const KEPT_TASKS_MAX = NODE_TASKS_MAX + 2 * ENDED_KEPT_MAX;
 
 export interface TaskCoreConfig {
-  /** This many preparations run at once. */
   readonly preparesMax: number;
   /** A longer preparation no longer counts towards `preparesMax`; neither does one that pulls an image. */
   readonly prepareSlotMs: number;
@@ -91,7 +90,6 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   readonly #config: TaskCoreConfig;
   readonly #remembered: ReadonlyMap<TaskId, RememberedTask>;
   readonly #entries = new Map<TaskId, TaskEntry>();
-  /** These runtimes have been listed. */
   readonly #listed = new Set<RuntimeKind>();
   /**
    * Maps the runtimes that do not run at present to their error. Their tasks wait until the runtime is listed again.
@@ -195,7 +193,6 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     return published;
   }
 
-  /** Returns whether a restart that a user has requested is in progress. */
   isRestarting(id: TaskId): boolean {
     const entry = this.#entries.get(id);
     return entry?.userRestart !== undefined && !isEnded(entry);

@@ -196,7 +196,6 @@ export function hostPorts(entry: TaskEntry): HostPorts {
   });
 }
 
-/** Returns the host ports for which the node still has to choose a number. */
 export function unnumberedPorts(entry: TaskEntry): readonly PortConfig[] {
   if (usesHostNetwork(entry)) return [];
   const chosen = chosenPorts(entry);

@@ -7,7 +7,6 @@ import type { KnownTask, PreparedTask, RunningTask, RuntimeKind } from './runtim
 
 /** Inputs and outputs of `TaskCore`. */
 
-/** A task that a manager assigned to this node. */
 export interface RuntimeAssignment {
   readonly task: TaskObject;
   readonly runtime: RuntimeKind;
@@ -36,7 +35,6 @@ export type WatchReport = { readonly serving: TaskServing } | { readonly message
 export type TaskInput =
   | {
       readonly kind: 'assignments';
-      /** All tasks of this node. */
       readonly tasks: readonly RuntimeAssignment[];
       /**
        * The list is from a manager, not from the disk. Tasks that a list from the disk lacks go on: a lost file must
@@ -67,7 +65,6 @@ export type TaskInput =
   | ({ readonly kind: 'watched'; readonly id: TaskId } & WatchReport)
   | { readonly kind: 'timeout' };
 
-/** Result of an action. */
 export type ActionOutcome =
   | ({ readonly kind: 'prepared' } & PreparedTask)
   | ({ readonly kind: 'started' } & RunningTask)
@@ -88,7 +85,6 @@ export type ActionOutcome =
       readonly isUnavailable?: boolean;
     };
 
-/** A running task with ports published on its node. */
 export interface PublishedTask {
   readonly task: TaskObject;
   /** `netns` is `undefined` for the host's own network. */

@@ -2,6 +2,8 @@ import { randomInt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
+import { dropOldest } from '../../base/collections.js';
+import { errorCode } from '../../base/error.js';
 import type { PortConfig } from '../../model/service-model.js';
 
 /** The kernel's default ephemeral range, from which Docker allocates too. */
@@ -35,8 +37,7 @@ export class FreePorts {
       // Reserved before the test, during which another request may arrive.
       this.#recent.add(key);
       if (await isFree(protocol, port)) {
-        const [oldest] = this.#recent;
-        if (this.#recent.size > RECENT_MAX && oldest !== undefined) this.#recent.delete(oldest);
+        dropOldest(this.#recent, RECENT_MAX);
         return port;
       }
       this.#recent.delete(key);
@@ -48,25 +49,16 @@ export class FreePorts {
 /** Tests all addresses, of both families if the host has IPv6. */
 async function isFree(protocol: PortConfig['protocol'], port: number): Promise<boolean> {
   const open = protocol === 'udp' ? openDatagrams : openListener;
-  try {
-    await open('::', port);
-    return true;
-  } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    if (code !== 'EAFNOSUPPORT' && code !== 'EADDRNOTAVAIL') return false;
-  }
-  return open('0.0.0.0', port).then(
-    () => true,
-    () => false,
-  );
+  const failureOn = (host: string) => open(host, port).then(() => undefined, errorCode);
+  const failure = await failureOn('::');
+  if (failure !== 'EAFNOSUPPORT' && failure !== 'EADDRNOTAVAIL') return failure === undefined;
+  return (await failureOn('0.0.0.0')) === undefined;
 }
 
 async function openListener(host: string, port: number): Promise<void> {
-  const server = createServer();
-  server.listen({ host, port, ipv6Only: false });
+  const server = createServer().listen({ host, port, ipv6Only: false });
   await once(server, 'listening');
-  server.close();
-  await once(server, 'close');
+  await once(server.close(), 'close');
 }
 
 async function openDatagrams(host: string, port: number): Promise<void> {

@@ -84,9 +84,6 @@ async function stopTask(
 
 /** @returns False if the work fails or takes longer. */
 async function succeedsWithin(work: Promise<void> | undefined, limitMs: number): Promise<boolean> {
-  const succeeded = Promise.resolve(work).then(
-    () => true,
-    () => false,
-  );
-  return (await waitAtMost(limitMs, succeeded)) ?? false;
+  const [outcome] = (await waitAtMost(limitMs, Promise.allSettled([work]))) ?? [];
+  return outcome?.status === 'fulfilled';
 }

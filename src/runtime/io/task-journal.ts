@@ -1,7 +1,8 @@
-import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import * as z from 'zod';
-import { errorCode, errorMessage } from '../../base/error.js';
+import { errorMessage } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
 import { servingSchema } from '../../model/readiness.js';
@@ -56,13 +57,8 @@ export class TaskJournal {
   }
 
   read(): ReadonlyMap<TaskId, TaskStatus> {
-    let text = '';
-    try {
-      text = readFileSync(this.#path, 'utf8');
-    } catch (error) {
-      if (errorCode(error) === 'ENOENT') return new Map();
-    }
-    const parsed = schema.safeParse(parseJson(text));
+    if (!existsSync(this.#path)) return new Map();
+    const parsed = schema.safeParse(parseJson(readOrEmpty(this.#path)));
     if (parsed.success) return new Map(Object.entries(parsed.data.tasks) as [TaskId, TaskStatus][]);
     this.#log.warn({ path: this.#path }, 'saved task statuses are corrupt: ignored');
     return new Map();
@@ -73,7 +69,6 @@ export class TaskJournal {
     this.#acknowledged.add(status);
   }
 
-  /** Schedules a write. */
   touch(): void {
     this.#timer ??= setTimeout(() => this.flush(), WRITE_DELAY_MS);
   }
@@ -93,14 +88,9 @@ export class TaskJournal {
   flush(): void {
     if (this.#timer === undefined && this.#attempts.size === 0) return;
     this.#stopTimers();
-    const tasks = Object.fromEntries(
-      [...this.#statuses].map(
-        ([id, { state, atMs, message, error, container, ports, serving }]) => [
-          id,
-          { state, atMs, message, error, container, ports, serving },
-        ],
-      ),
-    );
+    const tasks: Record<string, object> = {};
+    for (const [id, { state, atMs, message, error, container, ports, serving }] of this.#statuses)
+      tasks[id] = { state, atMs, message, error, container, ports, serving };
     const text = `${JSON.stringify({ schema: 1, tasks })}\n`;
     const hasOnlyCopy = [...this.#statuses.values()].some(
       (one) => isTerminal(one.state) && !this.#acknowledged.has(one),

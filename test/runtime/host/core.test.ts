@@ -1,3 +1,4 @@
+import { constants } from 'node:os';
 import t from 'tap';
 import { resolvConfOf } from '../../../src/runtime/core/name-files.js';
 import type { RuntimeTask } from '../../../src/runtime/core/runtime.js';
@@ -136,7 +137,7 @@ t.test('capabilities, signals, environment', async (t) => {
     ['0', undefined],
     ['toString', undefined],
   ] as const) {
-    t.equal(signalOf(text), want, text);
+    t.equal(signalOf(text, constants.signals), want, text);
   }
   t.strictSame(environmentOf(['A=1', 'B=2'], ['A=x=y', 'B', 'C=']), ['A=x=y', 'C=']);
 });

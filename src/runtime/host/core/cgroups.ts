@@ -1,6 +1,5 @@
 import type { Resources } from '../../../model/service-model.js';
 
-/** The host's control group hierarchies. */
 export interface CgroupLayout {
   readonly version: 1 | 2;
   /** Mount point of the hierarchy of each controller. */

@@ -1,3 +1,4 @@
+import { parseByteSize } from '../../../base/byte-size.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { rejected } from '../../core/runtime-error.js';
 
@@ -22,15 +23,6 @@ const WITHOUT_EFFECT = new Set([
   'tag',
 ]);
 
-const UNITS: Readonly<Record<string, number>> = { k: 2 ** 10, m: 2 ** 20, g: 2 ** 30, t: 2 ** 40 };
-
-/** Parses a size as Docker does: `10m`, `1.5g`, `512`. */
-function sizeOf(text: string): number | undefined {
-  const match = /^(\d+(?:\.\d+)?) ?([kmgt]?)(?:i?b)?$/i.exec(text);
-  if (match === null) return undefined;
-  return Math.floor(Number(match[1]) * (UNITS[(match[2] ?? '').toLowerCase()] ?? 1));
-}
-
 /** @throws RuntimeError RUNTIME_REJECTED for unsupported drivers and options. */
 export function logOptionsOf(driver: RuntimeTask['logDriver']): LogOptions {
   const name = driver?.name || 'json-file';
@@ -47,7 +39,8 @@ export function logOptionsOf(driver: RuntimeTask['logDriver']): LogOptions {
     }
   }
   const { 'max-size': size, 'max-file': files } = options;
-  const fileBytesMax = size === undefined || size === '-1' ? FILE_BYTES_DEFAULT : sizeOf(size);
+  const fileBytesMax =
+    size === undefined || size === '-1' ? FILE_BYTES_DEFAULT : parseByteSize(size);
   if (fileBytesMax === undefined || fileBytesMax < 1 || fileBytesMax > LOG_FILE_BYTES_MAX) {
     throw rejected(`invalid value for max-size: ${size}`);
   }

@@ -18,31 +18,7 @@ import {
  * Translates a plan to scripts for `sh`, util-linux and coreutils, for machines without a compiler for the native shim.
  * The scripts do the same as `native/steps.cc` and `native/command.cc`, as far as these tools allow.
  */
-export interface PortableScripts {
-  /** Sets up the task's namespaces. Contains secrets, so it is never written to a file. */
-  readonly setup: string;
-  /** Runs the command as the first process of a PID namespace; reports on descriptor 3 whether it started. */
-  readonly run: string;
-  /** Runs the command of `exec`. */
-  readonly command: string;
-  readonly folder: string;
-  /** Present if `folder` is in memory; see the op `K`. */
-  readonly disk:
-    | {
-        readonly folder: string;
-        readonly afterMs: number;
-        readonly afterBytes: number;
-        readonly savesSuccess: boolean;
-      }
-    | undefined;
-  readonly hostname: string;
-  readonly namespaces: number;
-  readonly cgroups: readonly string[];
-  readonly oomEvents: string | undefined;
-  readonly log: { readonly fileBytesMax: number; readonly filesMax: number } | undefined;
-  readonly hasTerminal: boolean;
-  readonly target: { readonly pid: number; readonly startTime: string } | undefined;
-}
+export type PortableScripts = NonNullable<ReturnType<typeof portableScriptsOf>>;
 
 const decoder = new TextDecoder();
 
@@ -143,13 +119,15 @@ function mountCommand(
   if ((flags & MS_BIND) !== 0) return `mount --${recursive}bind ${from} ${at}`;
   if ((flags & MS_PRIVATE) !== 0) return `mount --make-${recursive}private ${at}`;
   if ((flags & MS_SLAVE) !== 0) return `mount --make-${recursive}slave ${at}`;
-  const options = [
-    ...((flags & MS_RDONLY) !== 0 ? ['ro'] : []),
-    ...((flags & MS_NOSUID) !== 0 ? ['nosuid'] : []),
-    ...((flags & MS_NODEV) !== 0 ? ['nodev'] : []),
-    ...((flags & MS_NOEXEC) !== 0 ? ['noexec'] : []),
-    ...(data === '' ? [] : [data]),
-  ];
+  const named = Object.entries({
+    ro: MS_RDONLY,
+    nosuid: MS_NOSUID,
+    nodev: MS_NODEV,
+    noexec: MS_NOEXEC,
+  });
+  const options = [...named.flatMap(([name, bit]) => (flags & bit ? name : [])), data].filter(
+    Boolean,
+  );
   const wanted = options.length > 0 ? `-o ${shQuote(options.join(','))}` : '';
   return `mount -t ${shQuote(type)} ${wanted} ${from} ${at}`;
 }
@@ -185,8 +163,6 @@ function stepCommand(
     }
     case 'w':
       return `{ printf %s ${shQuote(second)} > ${shQuote(first)}; }`;
-    case 'l':
-      return `ln -s ${shQuote(second)} ${shQuote(first)}`;
     case 'h':
       return `hidden=$hidden$newline${shQuote(first)}`;
     case 'c':
@@ -219,15 +195,13 @@ const COUNTS: Readonly<Record<string, number>> = {
 };
 
 /** @returns `undefined` if the plan has an unknown step. */
-export function portableScriptsOf(records: readonly PlanRecord[]): PortableScripts | undefined {
+export function portableScriptsOf(records: readonly PlanRecord[]) {
   const settings = new Map<string, string[][]>();
   const steps: string[][] = [[], []];
   const sources = new Map<string, string>();
   let part = 0;
   for (const [op, ...values] of records) {
-    const bytes = values.map((value) =>
-      typeof value === 'string' ? new TextEncoder().encode(value) : value,
-    );
+    const bytes = values.map((value) => Buffer.from(value));
     if (op >= 'A' && op <= 'Z') {
       entryOf(settings, op, () => []).push(bytes.map((value) => decoder.decode(value)));
     } else if (op === 'y') part = 1;
@@ -251,10 +225,14 @@ export function portableScriptsOf(records: readonly PlanRecord[]): PortableScrip
   const target = settings.get('X')?.[0];
   const command = commandScript(settings, all, one);
   return {
+    /** Sets up the task's namespaces. Contains secrets, so it is never written to a file. */
     setup: `${before}${steps[0]?.join('\n')}\necho R >&3\nexec sleep infinity </dev/null >/dev/null 2>&1 3>&- 6<&-\n`,
+    /** Runs the command as the first process of a PID namespace; reports on descriptor 3 whether it started. */
     run: `${before}${steps[1]?.join('\n')}\n${runScript(command, one('I') !== '0')}`,
+    /** Runs the command of `exec`. */
     command: `fail() { echo "$1" >&2; exit "$2"; }\n${command}`,
     folder,
+    /** Present if `folder` is in memory; see the op `K`. */
     disk: disk && {
       folder: `${disk[0]}/${disk[1]}`,
       afterMs: 1000 * Number(disk[2]),
@@ -265,10 +243,9 @@ export function portableScriptsOf(records: readonly PlanRecord[]): PortableScrip
     namespaces: Number(one('N') ?? 0),
     cgroups: all('G'),
     oomEvents: one('O'),
-    log: log === undefined ? undefined : { fileBytesMax: Number(log[0]), filesMax: Number(log[1]) },
+    log: log && { fileBytesMax: Number(log[0]), filesMax: Number(log[1]) },
     hasTerminal: settings.has('T'),
-    target:
-      target === undefined ? undefined : { pid: Number(target[0]), startTime: target[1] ?? '' },
+    target: target && { pid: Number(target[0]), startTime: target[1] ?? '' },
   };
 }
 

@@ -14,7 +14,6 @@ import {
   RLIMIT_DATA,
   RLIMIT_NOFILE,
   RLIMITS,
-  SIGTERM,
   signalOf,
 } from './linux.js';
 import { logOptionsOf } from './log-options.js';
@@ -23,7 +22,6 @@ import { resolveUser } from './users.js';
 import { type ViewFacts, viewPlanOf } from './view.js';
 
 const PATH_DEFAULT = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
-/** Arguments of a command, and variables of an environment. */
 export const STRINGS_MAX = 4000;
 /** The kernel's limit for one argument or variable. */
 const STRING_BYTES_MAX = 131_071;
@@ -39,6 +37,7 @@ export interface HostRuntimeFacts extends ViewFacts {
   readonly diskParent?: string;
   readonly passwd: string;
   readonly group: string;
+  readonly signals: Readonly<Record<string, number>>;
   readonly hostname: string;
   /** Default descriptor limits of tasks; absent: those of the agent. */
   readonly descriptors?: DescriptorLimits;
@@ -65,7 +64,7 @@ export function taskPlanOf(
     limits: limitsOf(task, cgroups, facts.descriptors),
   };
   const log = logOptionsOf(task.logDriver);
-  const stopSignal = container.stopSignal === undefined ? SIGTERM : signalOf(container.stopSignal);
+  const stopSignal = signalOf(container.stopSignal ?? 'SIGTERM', facts.signals);
   if (stopSignal === undefined) throw rejected(`invalid signal: ${container.stopSignal}`);
   checkPrivileges(container.privileges);
   const namespaces =

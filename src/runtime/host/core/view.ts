@@ -1,5 +1,6 @@
+import { cleanPath, isBelow, parentOf } from '../../../base/paths.js';
 import { sysctlPath, UNPRIVILEGED_SYSCTLS } from '../../../model/network-sysctls.js';
-import type { Mount } from '../../../model/service-model.js';
+import { type FileTarget, type Mount } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { failed, rejected } from '../../core/runtime-error.js';
 import type { PlanRecord } from '../wire/plan.js';
@@ -14,7 +15,6 @@ import {
   MS_REMOUNT,
   MS_SLAVE,
 } from './linux.js';
-import { cleanPath, isBelow, parentOf } from './paths.js';
 
 /** The mount namespace of a task, as steps of its plan. */
 
@@ -61,7 +61,6 @@ export interface ViewFacts {
   readonly rootEntries: ReadonlySet<string>;
   /** Their folders exist and are named without links; none lies in another. */
   readonly hidden: HiddenPaths;
-  /** Creates the folder of a volume if necessary. */
   readonly volumeFolder: (mount: Mount) => string;
 }
 
@@ -171,9 +170,9 @@ function deviceMounts({ devices = [] }: RuntimeTask): Mount[] {
 
 function kernelFiles(plan: ViewPlan, task: RuntimeTask): void {
   const readOnly = task.isPrivileged ? 0 : MS_RDONLY;
-  if (task.network !== 'host') plan.step('u', 'lo');
-  // sysfs shows the network interfaces of the namespace in which it was mounted, so the task needs its own.
   if (task.network !== 'host') {
+    plan.step('u', 'lo');
+    // sysfs shows the network interfaces of the namespace in which it was mounted, so the task needs its own.
     plan.step('m', '/sys', 'sysfs', 'sysfs', `${QUIET | readOnly}`, '', 'optional');
   } else if (!task.isPrivileged) {
     plan.step('a', '/sys', '1', `${MS_RDONLY}`, 'optional');
@@ -280,13 +279,7 @@ function bind(plan: ViewPlan, mount: Mount, path: string, isRecursive: boolean):
 }
 
 /** A secret or config. */
-interface TaskFile {
-  readonly target: string;
-  readonly uid: string;
-  readonly gid: string;
-  readonly mode: number;
-  readonly data: Uint8Array;
-}
+type TaskFile = FileTarget & { readonly target: string; readonly data: Uint8Array };
 
 function filesOf(task: RuntimeTask): readonly TaskFile[] {
   const files: TaskFile[] = [];

@@ -16,25 +16,20 @@ export function readCgroupLayout(): CgroupLayout | undefined {
 }
 
 /** @returns `missing`: options whose limits could not be applied. */
-export function createCgroups(plan: CgroupPlan): {
-  readonly areCreated: boolean;
-  readonly missing: string[];
-} {
-  try {
-    for (const folder of plan.folders) mkdirSync(folder, { recursive: true });
-  } catch {
-    const missing = [...plan.limits.map(({ option }) => option), ...plan.unsupported];
-    return { areCreated: false, missing: [...new Set(missing)] };
-  }
-  for (const { path, value } of plan.delegations) tryWrite(path, value);
-  const failed = plan.limits.filter(({ path, value }) => !tryWrite(path, value));
-  const missing = [...failed.map(({ option }) => option), ...plan.unsupported];
-  return { areCreated: true, missing: [...new Set(missing)] };
+export function createCgroups({ folders, delegations, limits, unsupported }: CgroupPlan) {
+  const areCreated = folders.every((folder) =>
+    succeeds(() => mkdirSync(folder, { recursive: true })),
+  );
+  const write = ({ path, value }: { readonly path: string; readonly value: string }) =>
+    areCreated && succeeds(() => writeFileSync(path, value, { flag: 'r+' }));
+  for (const delegation of delegations) write(delegation);
+  const failed = limits.filter((limit) => !write(limit)).map(({ option }) => option);
+  return { areCreated, missing: [...new Set([...failed, ...unsupported])] };
 }
 
-function tryWrite(path: string, value: string): boolean {
+function succeeds(work: () => unknown): boolean {
   try {
-    writeFileSync(path, value, { flag: 'r+' });
+    work();
     return true;
   } catch {
     return false;

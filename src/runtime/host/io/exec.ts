@@ -1,5 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Duplex } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
 import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
 import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import type { ExecProcess, ExecSpec, ExecStreams } from '../../core/runtime.js';
@@ -30,8 +31,7 @@ export async function runExec(
   signal: AbortSignal,
 ): Promise<ExecProcess> {
   const plan = encodePlan(execRecords(record, folder, first, spec));
-  const [program, ...args] = shim.execCommand;
-  const child = spawn(program, args, {
+  const child = spawn(shim.program, [...shim.args, 'exec'], {
     cwd: '/',
     env: shim.env,
     stdio: [streams.stdin === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe', 'pipe'],
@@ -87,10 +87,9 @@ function execCommandOf({ command }: TaskRecord, spec: ExecSpec): CommandRecord {
   if (strings.length > STRINGS_MAX || strings.some(hasNul)) {
     throw rejected('the command is too long or contains a NUL');
   }
-  const identity =
-    spec.user === undefined || spec.user === ''
-      ? command
-      : resolveUser(spec.user, [], readOrEmpty('/etc/passwd'), readOrEmpty('/etc/group'));
+  const identity = spec.user
+    ? resolveUser(spec.user, [], readOrEmpty('/etc/passwd'), readOrEmpty('/etc/group'))
+    : command;
   if (typeof identity === 'string') throw rejected(identity);
   const { uid, gid, groups } = identity;
   const home = 'home' in identity ? [`HOME=${identity.home}`] : [];
@@ -98,7 +97,7 @@ function execCommandOf({ command }: TaskRecord, spec: ExecSpec): CommandRecord {
   return {
     argv: spec.command,
     env: environmentOf([...terminal, ...command.env, ...home], spec.env ?? []),
-    cwd: spec.dir === undefined || spec.dir === '' ? command.cwd : spec.dir,
+    cwd: spec.dir || command.cwd,
     uid,
     gid,
     groups,
@@ -122,28 +121,9 @@ async function transfer(child: ChildProcess, streams: ExecStreams): Promise<numb
       child[stream]?.destroy();
     }
   };
-  void feed(child, streams.stdin);
+  // If the command closes its input, or the source fails, the input just ends.
+  if (child.stdin && streams.stdin) pipeline(streams.stdin, child.stdin).catch(() => {});
   const [code] = await Promise.all([exited, deliver('stdout'), deliver('stderr')]);
   child.stdin?.destroy();
   return code;
-}
-
-async function feed(child: ChildProcess, input: ExecStreams['stdin']): Promise<void> {
-  const { stdin } = child;
-  if (stdin === null || input === undefined) return;
-  // EPIPE: the command has closed its input.
-  stdin.on('error', () => {});
-  try {
-    for await (const chunk of input) {
-      if (!stdin.writable) return;
-      if (stdin.write(chunk)) continue;
-      await new Promise<void>((resolve) => {
-        stdin.once('drain', resolve);
-        stdin.once('close', resolve);
-      });
-    }
-  } catch {
-    // The source failed: treat it as the end of input.
-  }
-  stdin.end();
 }

@@ -7,18 +7,17 @@ import {
   realpathSync,
   statSync,
 } from 'node:fs';
-import { hostname } from 'node:os';
+import { constants, hostname } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
 import { readOrEmpty } from '../../../base/io/read-or-empty.js';
+import { cleanPath, isBelow } from '../../../base/paths.js';
+import { isVolumeName } from '../../../model/pins.js';
 import type { Mount } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { rejected } from '../../core/runtime-error.js';
-import { cleanPath, isBelow } from '../core/paths.js';
 import type { HostRuntimeFacts } from '../core/task-plan.js';
 import type { HiddenPaths } from '../core/view.js';
-
-const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 
 /** Reads what a task's plan needs to know about this host. */
 export function hostFactsOf(
@@ -34,6 +33,7 @@ export function hostFactsOf(
     rootEntries: new Set(readdirSync('/')),
     passwd: readOrEmpty('/etc/passwd'),
     group: readOrEmpty('/etc/group'),
+    signals: constants.signals,
     hostname: hostname(),
     ...(descriptors === undefined ? {} : { descriptors }),
     volumeFolder: (mount) => makeVolume(volumes, diskPath, mount),
@@ -69,7 +69,7 @@ function makeVolume(volumes: string, task: string, mount: Mount): string {
     throw rejected('the host runtime does not support driver options of volumes');
   }
   const name = mount.source ?? '';
-  if (name !== '' && !VOLUME_NAME.test(name)) {
+  if (name !== '' && !isVolumeName(name)) {
     throw rejected(
       `"${name}" includes invalid characters for a local volume name, only "[a-zA-Z0-9][a-zA-Z0-9_.-]" are allowed`,
     );
@@ -83,12 +83,8 @@ function makeVolume(volumes: string, task: string, mount: Mount): string {
   const subpath = mount.volume?.subpath;
   if (subpath === undefined || subpath === '') return path;
   const inside = realpathSync(path);
-  try {
-    const real = realpathSync(join(inside, cleanPath(subpath)));
-    if (isBelow(real, inside)) return real;
-  } catch {
-    // Reported below.
-  }
+  const [real] = realPath(join(inside, cleanPath(subpath)));
+  if (real !== undefined && isBelow(real, inside)) return real;
   throw rejected(`cannot access path ${join(path, subpath)}: no such folder in the volume`);
 }
 
@@ -104,14 +100,11 @@ function copyOwnership(covered: string, volume: string): void {
 export function checkBindSources(task: RuntimeTask): void {
   for (const { type, source = '', bind } of task.container.mounts ?? []) {
     if (type !== 'bind' || !source.startsWith('/')) continue;
-    if (bind?.createMountpoint === true && !existsSync(source))
-      mkdirSync(source, { recursive: true });
-    try {
-      statSync(source);
-    } catch {
+    if (existsSync(source)) continue;
+    if (bind?.createMountpoint !== true)
       throw rejected(
         `invalid mount config for type "bind": bind source path does not exist: ${source}`,
       );
-    }
+    mkdirSync(source, { recursive: true });
   }
 }

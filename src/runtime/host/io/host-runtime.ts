@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { EventEmitter } from 'node:events';
 import { chmodSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
-import { release } from 'node:os';
+import { constants, release } from 'node:os';
 import { basename, join } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
 import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
@@ -62,9 +62,8 @@ const TASKS_MAX = 4096;
 const START_MS_MAX = 30_000;
 
 /** Opens the runtime and takes over the tasks of previous agents. */
-export async function openHostRuntime(options: HostRuntimeOptions): Promise<Runtime> {
-  return await HostRuntime.open(options);
-}
+export const openHostRuntime = (options: HostRuntimeOptions): Promise<Runtime> =>
+  HostRuntime.open(options);
 
 /** Writes a file that a task of any user can read, whatever the agent's umask is. */
 function writePublic(path: string, text: string): void {
@@ -201,7 +200,7 @@ class HostRuntime implements Runtime {
   async stop(id: TaskId, how: StopOrder): Promise<void> {
     const task = this.#tasks.get(id);
     if (task === undefined) return;
-    const number = how.signal === undefined ? task.record.stopSignal : signalOf(how.signal);
+    const number = signalOf(how.signal ?? `${task.record.stopSignal}`, constants.signals);
     if (number === undefined) throw rejected(`invalid signal: ${how.signal}`);
     await task.stop(number, how.graceMs);
   }
@@ -287,10 +286,8 @@ class HostRuntime implements Runtime {
     const record = folder.record();
     const supervisor = folder.supervisor();
     if (record !== undefined && supervisor !== undefined) {
-      this.#tasks.set(
-        record.id,
-        new HostTask(this.#shim, record, folder, supervisor, this.#listener),
-      );
+      const task = new HostTask(this.#shim, record, folder, supervisor, this.#listener);
+      this.#tasks.set(record.id, task);
       return;
     }
     // The file is damaged, or the previous agent crashed during the preparation and did not report the task.

@@ -16,7 +16,7 @@ import type {
 import { failed } from '../../core/runtime-error.js';
 import type { TaskRecord } from '../core/task-record.js';
 import { runExec } from './exec.js';
-import { HealthChecker } from './health-checker.js';
+import { type HealthChecks, startHealthChecks } from './health-checker.js';
 import { killProcess, type ProcessId } from './process.js';
 import type { Shim } from './shim.js';
 import type { Exit, Start, TaskFolder } from './task-folder.js';
@@ -43,7 +43,7 @@ export class HostTask {
   readonly #unwatch: () => void;
   #start: Start | undefined;
   #exit: Exit | undefined;
-  #health: { readonly run: number; readonly checker: HealthChecker } | undefined;
+  #health: (HealthChecks & { readonly run: number }) | undefined;
   #hasSupervisorExited = false;
   #isClosed = false;
 
@@ -89,7 +89,7 @@ export class HostTask {
 
   get health(): Health {
     if (!hasHealthCheck(this.record.health)) return 'none';
-    return this.#health?.checker.state.health ?? 'starting';
+    return this.#health?.monitor.state.health ?? 'starting';
   }
 
   get prepared(): PreparedTask {
@@ -119,11 +119,7 @@ export class HostTask {
     return await runExec(this.#shim, this.record, path, this.firstProcess, spec, streams, signal);
   }
 
-  /**
-   * The first process of the current run.
-   *
-   * @throws RuntimeError RUNTIME_FAILED
-   */
+  /** The first process of the current run. @throws RuntimeError RUNTIME_FAILED */
   get firstProcess(): ProcessId {
     const { running } = this;
     if (running !== undefined) return running.first;
@@ -192,7 +188,7 @@ export class HostTask {
   /** Stops watching the task without stopping it. */
   close(): void {
     this.#unwatch();
-    this.#health?.checker.stop();
+    this.#health?.stop();
     this.#isClosed = true;
     this.#notify();
     this.#changes.clear();
@@ -214,11 +210,12 @@ export class HostTask {
     const { running } = this;
     const { health: config } = this.record;
     if (!hasHealthCheck(config) || this.#isClosed) return;
-    if (running === undefined || running.run !== this.#health?.run) this.#health?.checker.stop();
-    if (running === undefined || running.run === this.#health?.run) return;
+    if (running !== undefined && running.run === this.#health?.run) return;
+    this.#health?.stop();
+    if (running === undefined) return;
     const { run } = running;
     const kept = this.folder.readJson<HealthFile>(HEALTH_FILE);
-    const checker = new HealthChecker(
+    const checks = startHealthChecks(
       config,
       running.atMs,
       kept?.run === run ? kept : undefined,
@@ -228,7 +225,7 @@ export class HostTask {
         this.#listener({ kind: 'health', id: this.id, health, output });
       },
     );
-    this.#health = { run, checker };
+    this.#health = { ...checks, run };
   }
 
   #onSupervisorExit(): void {

@@ -1,5 +1,5 @@
 import { watch } from 'node:fs';
-import { type FileHandle, open, readdir } from 'node:fs/promises';
+import { type FileHandle, open, readdir, stat } from 'node:fs/promises';
 import type { LogRange, LogRecord } from '../../core/runtime.js';
 import { parseLogRecord } from '../wire/log-record.js';
 import { logNumbers } from './task-folder.js';
@@ -19,7 +19,6 @@ export interface LogSource {
   onChange(listener: () => void): () => void;
 }
 
-/** File number and byte offset in a task's log. */
 interface Position {
   readonly file: number;
   readonly offset: number;
@@ -35,7 +34,7 @@ export async function* readLogs(
   signal: AbortSignal,
 ): AsyncGenerator<readonly LogRecord[]> {
   if (!query.stdout && !query.stderr) return;
-  const changes = query.follow ? new Changes(task, signal) : undefined;
+  const changes = query.follow ? watchChanges(task, signal) : undefined;
   try {
     const start = await startOf(task.folder.logPath, query);
     const untilNs = query.untilMs === undefined ? undefined : nanoseconds(query.untilMs);
@@ -92,10 +91,8 @@ async function startOf(folder: string, query: LogRange): Promise<Position> {
 
 async function endOf(folder: string, files: readonly number[]): Promise<Position> {
   const file = files.at(-1) ?? 1;
-  const handle = await openLog(folder, file);
-  const offset = (await handle?.stat())?.size ?? 0;
-  await handle?.close();
-  return { file, offset };
+  const stats = await stat(`${folder}/log.${file}`).catch(() => undefined);
+  return { file, offset: stats?.size ?? 0 };
 }
 
 /** Searches backwards for the start of the last `missing` records; uses memory for one chunk and one line. */
@@ -136,7 +133,7 @@ async function tailOf(
 async function* recordsFrom(
   task: LogSource,
   start: Position,
-  changes: Changes | undefined,
+  changes: ReturnType<typeof watchChanges> | undefined,
   signal: AbortSignal,
 ): AsyncGenerator<readonly LogRecord[]> {
   let folder = task.folder.logPath;
@@ -184,48 +181,33 @@ async function* recordsFrom(
 }
 
 /** Signals that a task's log may have grown or that reading was aborted. */
-class Changes {
-  readonly #close: () => void;
-  #promise: Promise<void> | undefined;
-  #resolve: (() => void) | undefined;
-
-  constructor(task: LogSource, signal: AbortSignal) {
-    const wake = () => this.#wake();
-    signal.addEventListener('abort', wake);
-    let folder = task.folder.logPath;
-    let stopWatching = watchFolder(folder, wake);
-    const stopListening = task.onChange(() => {
-      if (folder !== task.folder.logPath) {
-        stopWatching();
-        folder = task.folder.logPath;
-        stopWatching = watchFolder(folder, wake);
-      }
-      wake();
-    });
-    this.#close = () => {
+function watchChanges(task: LogSource, signal: AbortSignal) {
+  let resolveNext: (() => void) | undefined;
+  const wake = () => resolveNext?.();
+  signal.addEventListener('abort', wake);
+  let folder = task.folder.logPath;
+  let stopWatching = watchFolder(folder, wake);
+  const stopListening = task.onChange(() => {
+    if (folder !== task.folder.logPath) {
+      stopWatching();
+      folder = task.folder.logPath;
+      stopWatching = watchFolder(folder, wake);
+    }
+    wake();
+  });
+  return {
+    /** Resolves at the next change after this call. Only the latest call counts. */
+    next: () =>
+      new Promise<void>((resolve) => {
+        resolveNext = resolve;
+      }),
+    close() {
       signal.removeEventListener('abort', wake);
       stopListening();
       stopWatching();
       wake();
-    };
-  }
-
-  /** Resolves at the next change after this call. */
-  next(): Promise<void> {
-    this.#promise ??= new Promise((resolve) => {
-      this.#resolve = resolve;
-    });
-    return this.#promise;
-  }
-
-  #wake(): void {
-    this.#promise = undefined;
-    this.#resolve?.();
-  }
-
-  close(): void {
-    this.#close();
-  }
+    },
+  };
 }
 
 function watchFolder(folder: string, wake: () => void): () => void {

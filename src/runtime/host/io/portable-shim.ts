@@ -86,7 +86,6 @@ class Supervisor {
   /** A sleeping process that keeps the task's namespaces. */
   #holder: ChildProcess | undefined;
   #run = 0;
-  /** The process that starts the current run. */
   #child: ChildProcess | undefined;
   /** First process of the current run, once the command has started. */
   #first: ProcessId | undefined;

@@ -30,14 +30,9 @@ export function processesOf(firstPid: number): readonly TaskProcess[] {
   const bootSeconds = Number(/^btime (\d+)$/m.exec(readFileSync('/proc/stat', 'utf8'))?.[1] ?? 0);
   const clock = { bootMs: bootSeconds * 1000, ticksPerSecond: TICKS_PER_SECOND };
   const processes = pidsBeside(firstPid).flatMap((pid) => {
-    try {
-      const read = (file: string) => readFileSync(`/proc/${pid}/${file}`, 'utf8');
-      const files = { stat: read('stat'), status: read('status'), cmdline: read('cmdline') };
-      return processOf(pid, files, clock) ?? [];
-    } catch {
-      // The process exited in the meantime.
-      return [];
-    }
+    const read = (file: string) => readOrEmpty(`/proc/${pid}/${file}`);
+    const files = { stat: read('stat'), status: read('status'), cmdline: read('cmdline') };
+    return processOf(pid, files, clock) ?? [];
   });
   return processes.sort((a, b) => a.startedAtMs - b.startedAtMs || a.pid - b.pid);
 }

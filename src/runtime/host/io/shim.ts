@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import type { Duplex } from 'node:stream';
 import { builtProgram, nativePart } from '../../../base/io/package-root.js';
@@ -11,8 +12,9 @@ const ANSWER_BYTES_MAX = 4096;
 /** The program that supervises a task, and runs further commands inside it. */
 export interface Shim {
   readonly kind: 'native' | 'portable';
-  readonly taskCommand: readonly [string, ...string[]];
-  readonly execCommand: readonly [string, ...string[]];
+  readonly program: string;
+  /** The word `task` or `exec` follows these. */
+  readonly args: readonly string[];
   readonly env: NodeJS.ProcessEnv;
 }
 
@@ -23,20 +25,14 @@ export interface Shim {
  */
 export function findShim(wanted: Shim['kind'] | undefined): Shim | undefined {
   const native = nativePart(NATIVE_SHIM);
-  if (wanted !== 'portable' && existsSync(native)) {
-    return {
-      kind: 'native',
-      taskCommand: [native, 'task'],
-      execCommand: [native, 'exec'],
-      env: {},
-    };
-  }
+  if (wanted !== 'portable' && existsSync(native))
+    return { kind: 'native', program: native, args: [], env: {} };
   const portable = builtProgram('portable-shim.js');
   if (wanted === 'native' || !existsSync(portable)) return undefined;
-  const node = [process.execPath, '--max-semi-space-size=1', portable] as const;
+  const args = ['--max-semi-space-size=1', portable];
   const path = process.env['PATH'] ?? '/usr/bin:/bin';
   const env = { PATH: `${path}:/usr/local/sbin:/usr/sbin:/sbin` };
-  return { kind: 'portable', taskCommand: [...node, 'task'], execCommand: [...node, 'exec'], env };
+  return { kind: 'portable', program: process.execPath, args, env };
 }
 
 /**
@@ -50,23 +46,19 @@ export async function startSupervisor(
   plan: Uint8Array,
   signal: AbortSignal,
 ): Promise<ProcessId> {
-  const [program, ...args] = shim.taskCommand;
-  const child = spawn(program, args, {
+  const child = spawn(shim.program, [...shim.args, 'task'], {
     cwd: '/',
     env: shim.env,
     detached: true,
     stdio: ['ignore', 'ignore', 'ignore', 'pipe'],
   });
-  const spawned = new Promise<void>((resolve, reject) => {
-    child.once('spawn', resolve);
-    child.once('error', reject);
-  });
   child.unref();
   const kill = () => child.kill('SIGKILL');
   signal.addEventListener('abort', kill, { once: true });
   try {
-    await spawned;
-    return await sendPlan(child.stdio[3] as Duplex, plan, true);
+    await once(child, 'spawn');
+    const pipe = child.stdio[3] as Duplex;
+    return await sendPlan(pipe, plan).finally(() => pipe.destroy());
   } catch (error) {
     kill();
     throw error instanceof RuntimeError ? error : failed(`task supervisor: ${error}`);
@@ -78,10 +70,9 @@ export async function startSupervisor(
 /**
  * Sends a plan to a shim and waits for the answer.
  *
- * @param isLast Closes the pipe after the answer.
  * @throws RuntimeError RUNTIME_FAILED with the shim's error message.
  */
-export async function sendPlan(pipe: Duplex, plan: Uint8Array, isLast = false): Promise<ProcessId> {
+export async function sendPlan(pipe: Duplex, plan: Uint8Array): Promise<ProcessId> {
   // EPIPE: the shim rejected the plan early; its answer has the reason.
   pipe.on('error', () => {});
   pipe.write(plan);
@@ -94,7 +85,6 @@ export async function sendPlan(pipe: Duplex, plan: Uint8Array, isLast = false): 
       if (text.includes('\n') || text.length > ANSWER_BYTES_MAX) resolve();
     });
   });
-  if (isLast) pipe.destroy();
   const ready = /^R (\d+) (\d+)\n/.exec(text);
   if (ready !== null) return { pid: Number(ready[1]), startTime: ready[2] ?? '' };
   const why = text.replace(/^E /, '').trim();

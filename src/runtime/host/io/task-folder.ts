@@ -13,6 +13,7 @@ import {
 } from 'node:fs';
 import { Socket } from 'node:net';
 import { join } from 'node:path';
+import { attempt } from '../../../base/attempt.js';
 import { errorCode } from '../../../base/error.js';
 import { readOrEmpty } from '../../../base/io/read-or-empty.js';
 import { parseJson } from '../../../base/json.js';
@@ -134,16 +135,10 @@ export class TaskFolder {
 
   /** Sends a command to the supervisor; does nothing if it has exited. */
   send(command: string): void {
-    try {
-      const fd = openSync(this.file('ctl'), O_WRONLY | O_NONBLOCK);
-      try {
-        writeSync(fd, `${command}\n`);
-      } finally {
-        closeSync(fd);
-      }
-    } catch {
-      // No pipe, or no reader.
-    }
+    const fd = attempt(() => openSync(this.file('ctl'), O_WRONLY | O_NONBLOCK));
+    if (fd === undefined) return;
+    attempt(() => writeSync(fd, `${command}\n`));
+    closeSync(fd);
   }
 
   /**

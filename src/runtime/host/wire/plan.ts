@@ -67,8 +67,6 @@ export type PlanOp =
   | 'f'
   /** Writes to an existing file: path, text. */
   | 'w'
-  /** Creates a symbolic link: path, target. */
-  | 'l'
   /** Leaves a path out of the copies that later steps `c`, `p` and `q` make of its folder. */
   | 'h'
   /** Replaces a folder with a tmpfs that has the same entries. */
