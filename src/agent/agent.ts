@@ -24,9 +24,8 @@ import { publicReason } from '../tools/page/core/disclosure.js';
 import { StatusPage } from '../tools/page/node/status-page.js';
 import { createBackend } from './api/backend.js';
 import { EngineNetworks } from './api/container-networks.js';
-import { createContainerBackend } from './api/containers.js';
+import { createContainerBackend, swarmNodes } from './api/containers.js';
 import { rebalanceRoutes } from './api/rebalance-routes.js';
-import { swarmNodes } from './api/swarm-nodes.js';
 import { taskPortRoutes, taskPorts } from './api/task-ports.js';
 import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.js';
 import type { AgentConfig } from './host/config.js';
@@ -115,7 +114,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   logConfigWarnings(config, log);
   for (const problem of limitProblems.map(formatProblem))
     log.warn({ ...descriptors, problem }, 'file descriptor limit is low');
-  const state = StateFile.load(join(config.dataDir, STATE_FILE));
+  const state = new StateFile(join(config.dataDir, STATE_FILE));
   const facts = readFacts(config);
   const onFatal = (error: Error) => {
     log.fatal({ error: error.message, stack: error.stack }, 'unrecoverable error');

@@ -44,7 +44,7 @@ export function cleanUpHost(
   const { dataDir } = config;
   return takeOver(dataDir, async () => {
     const left = await removeWorkloads(config, graceMsMax).finally(() => endProxies(dataDir));
-    const { attachments } = StateFile.load(join(dataDir, STATE_FILE));
+    const { attachments } = new StateFile(join(dataDir, STATE_FILE));
     await removeNetworking(attachments, new HostState(dataDir, openWarnings(config)));
     removeDetachedGroup();
     // An agent that was killed has left its socket. One on which another process listens stays.

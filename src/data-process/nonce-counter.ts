@@ -129,7 +129,7 @@ function readReservedEnd(path: string): bigint {
   // A truncated number has lost its line feed, and is too small.
   if (!/^\s*(\d{1,20}[ \r]*\n\s*|\d{19,20} *)$/.test(text)) {
     throw new PreflightError(
-      { code: 'PREFLIGHT_DATA_DIR', path },
+      { code: 'PREFLIGHT_DATA_DIR' },
       `${path} is corrupt: replace its content with a number larger than any before, such as ${2n ** 62n}`,
     );
   }

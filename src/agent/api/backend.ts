@@ -38,7 +38,6 @@ export interface BackendOptions
   readonly provided: FeatureBackend;
 }
 
-/** Connects the API to this node. */
 export function createBackend(
   options: BackendOptions,
 ): ApiBackend & { emit(event: Omit<SwarmEvent, 'atMs'>): void } {

@@ -1,8 +1,8 @@
 import { createSocket } from 'node:dgram';
 import { readFile, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:net';
+import { type AddressInfo, createServer } from 'node:net';
 import { type ApiBackend, ApiError, attachRefusal, type LocalAttachment } from '../../api/index.js';
-import { errorMessage } from '../../base/error.js';
+import { errorCode, errorMessage } from '../../base/error.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { Assignments, Manager } from '../../control/index.js';
 import { parseUpstreams, usableUpstreams } from '../../dataplane/names/index.js';
@@ -13,7 +13,6 @@ import {
   overlayResolvConf,
   withSecondNameServer,
 } from '../../model/resolv-conf.js';
-import { SwarmError } from '../../model/swarm-error.js';
 import {
   SHORT_ID_CHARS,
   type UserContainer,
@@ -26,7 +25,6 @@ import { setNamespaceSysctls } from '../host/namespace-sysctls.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import type { ContainerRecord, ContainerRecords, RequestedNetwork } from './container-records.js';
 
-/** The parts of a swarm that the networks of containers use. */
 export interface ContainerSwarm extends Pick<ActiveSwarm, 'localAttachments' | 'hasEgress'> {
   readonly manager: Pick<Manager, 'networks' | 'task'> | undefined;
   readonly assignments: Pick<Assignments, 'networks' | 'tasks'>;
@@ -46,7 +44,6 @@ export interface ContainerInterfacesOptions {
 /** Overlay interfaces, resolver and published ports of containers while they run. */
 export class ContainerInterfaces {
   readonly #options: ContainerInterfacesOptions;
-  /** Containers whose ports are published. */
   readonly #published = new Set<string>();
 
   constructor(options: ContainerInterfacesOptions) {
@@ -135,11 +132,9 @@ export class ContainerInterfaces {
   }
 
   async detach({ id }: LocalAttachment): Promise<void> {
-    try {
-      await this.#options.backend.detach({ id });
-    } catch (error) {
-      if (!(error instanceof SwarmError && error.code === 'SWARM_NOT_FOUND')) throw error;
-    }
+    await this.#options.backend.detach({ id }).catch((error) => {
+      if (errorCode(error) !== 'SWARM_NOT_FOUND') throw error;
+    });
   }
 
   /** Restores the resolver configuration that `create` replaced. */
@@ -262,8 +257,7 @@ function freePort({ protocol, publishedPort }: ContainerPort): Promise<number | 
     const socket = protocol === 'tcp' ? createServer().listen(publishedPort) : createSocket('udp6');
     socket.once('error', () => resolve(undefined));
     socket.once('listening', () => {
-      const address = socket.address();
-      const port = typeof address === 'object' && address !== null ? address.port : undefined;
+      const { port } = socket.address() as AddressInfo;
       socket.close(() => resolve(port));
     });
     if ('bind' in socket) socket.bind(publishedPort);

@@ -2,16 +2,20 @@ import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import {
   ApiError,
+  apiNotFound,
+  badRequest,
   type ContainerNetworks,
   type ContainerPlan,
   conflict,
   type EngineAnswer,
+  forbidden,
   type OverlayEndpoint,
 } from '../../api/index.js';
 import { attempt } from '../../base/attempt.js';
 import { errorMessage } from '../../base/error.js';
 import { KeyedQueue } from '../../base/io/operation-queue.js';
 import { networkNotFound } from '../../model/swarm-error.js';
+import type { Labels } from '../../model/swarm-model.js';
 import {
   type EngineSocket,
   requestedOfSandbox,
@@ -39,7 +43,6 @@ import { listHostPorts, localTask } from './local-tasks.js';
 const TASK_LABEL = 'com.docker.shoal.task';
 /** Events after which a container's interfaces may have to change. Podman says `remove` for `destroy`. */
 const RELEVANT_EVENTS = /^(?:start|die|destroy|remove|rename)$/;
-/** Network modes in which the container shares its namespace. */
 const SHARED_NAMESPACE = /^(?:host$|container:)/;
 const RETRY_MS = 30_000;
 
@@ -81,7 +84,7 @@ export class EngineNetworks implements ContainerNetworks {
         onConnected: () => void this.#reconcileAll(),
         onEvent: ({ id, action }) => {
           if (this.#records.get(id) !== undefined && RELEVANT_EVENTS.test(action))
-            void this.#reconcileLater(id);
+            void this.settle(id);
         },
       },
     );
@@ -89,7 +92,6 @@ export class EngineNetworks implements ContainerNetworks {
     this.#interfaces = new ContainerInterfaces({ ...options, ...parts });
   }
 
-  /** Starts to follow the engine's events. */
   open(): void {
     this.#engine.start();
   }
@@ -124,14 +126,14 @@ export class EngineNetworks implements ContainerNetworks {
     const split = splitCreate(body, name, (ref) => this.overlay(ref) !== undefined);
     const { sandboxOptions: said, endpoints } = split;
     const ports = userPorts(said);
-    if (typeof ports === 'string') throw new ApiError({ code: 'API_BAD_REQUEST' }, ports);
+    if (typeof ports === 'string') throw badRequest(ports);
     const wishes = [...overlays.values()];
     return async (send) => {
       const sandbox = { name, said, endpoints, ...((await this.#engine.isPodman()) && { token }) };
       this.#planned.add(name);
       try {
         const answer = await this.#engine.createContainer(sandbox, split, send);
-        const { Id: id } = (answer.json ?? {}) as ListedParts;
+        const { Id: id } = (answer.json ?? {}) as ContainerParts;
         const created = id === undefined ? undefined : await this.#engine.find(id);
         if (created === undefined) {
           await this.#engine.removeSandbox(name);
@@ -182,17 +184,13 @@ export class EngineNetworks implements ContainerNetworks {
     await this.#operations.run(container.id, async () => {
       const before = this.#records.get(container.id);
       if (before?.sandbox === undefined && SHARED_NAMESPACE.test(container.networkMode))
-        throw new ApiError(
-          { code: 'API_FORBIDDEN' },
+        throw forbidden(
           'container sharing network namespace with another container or host cannot be connected to any other network',
         );
       const { id, name } = container;
       const record = before ?? { id, name, ports: [], wishes: [] };
       if (record.wishes.some((requested) => requested.networkId === network.id))
-        throw new ApiError(
-          { code: 'API_FORBIDDEN' },
-          `endpoint with name ${name} already exists in network ${network.name}`,
-        );
+        throw forbidden(`endpoint with name ${name} already exists in network ${network.name}`);
       const wishes = [...record.wishes, requestedNetwork(network, endpoint)];
       this.#records.set({ ...record, wishes });
       try {
@@ -235,36 +233,26 @@ export class EngineNetworks implements ContainerNetworks {
     return this.#engine.namedEndpoint(await this.#mustFind(id), network, endpoint);
   }
 
-  settle(id: string): Promise<void> {
-    return this.#reconcileLater(id);
-  }
-
   async addToInspect(inspected: unknown): Promise<unknown> {
-    const { Id: id, Config: config } = inspected as InspectedParts;
+    const { Id: id, Config: config } = inspected as ContainerParts;
     const record = this.#records.get(id ?? '');
     const task = config?.Labels?.[TASK_LABEL];
     if (record === undefined && task === undefined) return undefined;
     const sandbox = record?.sandbox && (await this.#engine.networkSettings(record.sandbox.name));
-    return shownInspect(
-      this.#engine.withoutNameFiles(inspected),
-      this.#shownOf(inspected, record, task),
-      sandbox,
-    );
+    const shown = this.#shownOf(inspected, record, task);
+    return shownInspect(this.#engine.withoutNameFiles(inspected), shown, sandbox);
   }
 
   async addToList(list: readonly unknown[]): Promise<readonly unknown[]> {
     const sandboxes = this.#records.size === 0 ? undefined : await this.#engine.sandboxes();
     return list.map((one) => {
-      const { Id: id, Labels: labels } = one as ListedParts;
+      const { Id: id, Labels: labels } = one as ContainerParts;
       const record = this.#records.get(id ?? '');
       const task = labels?.[TASK_LABEL];
       if (record === undefined && task === undefined) return one;
       const sandbox = sandboxes?.get(record?.sandbox?.name ?? '');
-      return shownInList(
-        this.#engine.withoutNameFiles(one),
-        this.#shownOf(one, record, task),
-        sandbox,
-      );
+      const shown = this.#shownOf(one, record, task);
+      return shownInList(this.#engine.withoutNameFiles(one), shown, sandbox);
     });
   }
 
@@ -273,7 +261,7 @@ export class EngineNetworks implements ContainerNetworks {
       const attachments = this.#attachmentsOfTask(task ?? '');
       const object = localTask(this.#options.node, task ?? '');
       const ports = listHostPorts(object);
-      const { NetworkMode: mode = '' } = (json as HostConfigPart).HostConfig ?? {};
+      const { NetworkMode: mode = '' } = (json as ContainerParts).HostConfig ?? {};
       if (!mode.startsWith('container:')) return { attachments, ports: [] };
       // The sandbox is hidden: clients such as Traefik would look for it. Docker shows the first network.
       const host = {
@@ -297,18 +285,13 @@ export class EngineNetworks implements ContainerNetworks {
     const attachments = this.#options.node.active?.attachments.list() ?? [];
     return attachments
       .filter(({ assigned }) => assigned?.service?.taskId === taskId)
-      .map(({ saved }) => ({
-        networkId: saved.networkId,
-        networkName: saved.networkName,
-        aliases: saved.aliases,
-        endpoint: saved,
-      }));
+      .map(({ saved }) => ({ ...saved, endpoint: saved }));
   }
 
   async #mustFind(ref: string): Promise<UserContainer> {
     const container = await this.#engine.find(ref);
     if (container !== undefined) return container;
-    throw new ApiError({ code: 'API_NOT_FOUND' }, `No such container: ${ref}`);
+    throw apiNotFound(`No such container: ${ref}`);
   }
 
   /** Makes the interfaces match the container's state. */
@@ -332,7 +315,7 @@ export class EngineNetworks implements ContainerNetworks {
     this.#records.delete(id);
   }
 
-  #reconcileLater(id: string): Promise<void> {
+  settle(id: string): Promise<void> {
     clearTimeout(this.#retries.get(id));
     this.#retries.delete(id);
     return this.#operations
@@ -340,7 +323,7 @@ export class EngineNetworks implements ContainerNetworks {
       .catch((error: Error) => {
         // After a reboot the managers may return later than the engine.
         if (!this.#isClosed && !this.#retries.has(id))
-          this.#retries.set(id, setTimeout(() => void this.#reconcileLater(id), RETRY_MS).unref());
+          this.#retries.set(id, setTimeout(() => void this.settle(id), RETRY_MS).unref());
         const detail = { container: id, error: error.message };
         this.#options.log.warn(detail, 'updating the networks of a container failed');
       });
@@ -348,7 +331,7 @@ export class EngineNetworks implements ContainerNetworks {
 
   /** Runs after each connection to the engine, because events may have been missed. */
   async #reconcileAll(): Promise<void> {
-    for (const { id } of this.#records.all()) await this.#reconcileLater(id);
+    for (const { id } of this.#records.all()) await this.settle(id);
     try {
       const sandboxes = await this.#engine.sandboxes();
       const known = new Set([
@@ -364,15 +347,13 @@ export class EngineNetworks implements ContainerNetworks {
   }
 }
 
-type InspectedParts = {
+/** Has the members of a listed or inspected container that say whose it is. */
+interface ContainerParts {
   readonly Id?: string;
-  readonly Config?: { readonly Labels?: Readonly<{ [name: string]: string }> | null } | null;
-};
-type HostConfigPart = { readonly HostConfig?: { readonly NetworkMode?: string } | null };
-type ListedParts = {
-  readonly Id?: string;
-  readonly Labels?: Readonly<{ [name: string]: string }> | null;
-};
+  readonly Labels?: Labels | null;
+  readonly Config?: { readonly Labels?: Labels | null } | null;
+  readonly HostConfig?: { readonly NetworkMode?: string } | null;
+}
 
 const requestedNetwork = (
   network: { readonly id: string; readonly name: string },

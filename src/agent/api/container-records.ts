@@ -1,7 +1,7 @@
-import { readFileSync, renameSync } from 'node:fs';
+import { existsSync, renameSync } from 'node:fs';
 import * as z from 'zod';
-import { errorCode } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { parseJson } from '../../base/json.js';
 
 /** User containers on overlay networks, per node. */
@@ -59,13 +59,8 @@ export class ContainerRecords {
   /** @param onDamage Called if the file is corrupt. It gets the suffix `.damaged` then: containers lose their overlays. */
   constructor(path: string, onDamage: () => void) {
     this.#path = path;
-    let text = '';
-    try {
-      text = readFileSync(path, 'utf8');
-    } catch (error) {
-      if (errorCode(error) === 'ENOENT') return;
-    }
-    const parsed = schema.safeParse(parseJson(text));
+    if (!existsSync(path)) return;
+    const parsed = schema.safeParse(parseJson(readOrEmpty(path)));
     if (!parsed.success) {
       renameSync(path, `${path}.damaged`);
       onDamage();

@@ -5,18 +5,19 @@ import {
   type ContainerNetworks,
   HOP_HEADER,
   type HostContainers,
+  type SwarmNodes,
   type Upstream,
 } from '../../api/index.js';
 import { isTerminal, type TaskObject, taskName } from '../../model/service-model.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { TaskId } from '../../model/swarm-model.js';
+import type { TaskInsight } from '../../model/task-process.js';
 import { type KnownTask, type Runtime, RuntimeError } from '../../runtime/index.js';
 import type { Engine } from '../host/engine.js';
 import { DOCKER_PREFIX } from '../peers/peer-protocol.js';
-import type { OwnNode } from '../swarm/swarm-view.js';
+import { type OwnNode, requireSwarm } from '../swarm/swarm-view.js';
 import { listHostPorts, localTask } from './local-tasks.js';
 
-/** Shorter references are not matched against prefixes of ids. */
 const PREFIX_CHARS_MIN = 6;
 
 /** Locates containers for the Docker API: in the engine, the host runtime, or on another node. */
@@ -26,11 +27,10 @@ export function createContainerBackend(
   hostRuntime: Runtime | undefined,
   networks: ContainerNetworks | undefined,
 ): ContainerBackend {
-  const taskOf = (id: string) => localTask(node, id);
   return {
     engine: () => (engine?.socketPath === undefined ? undefined : engine),
     ...(networks && { networks }),
-    ...(hostRuntime && { host: hostContainers(hostRuntime, taskOf) }),
+    ...(hostRuntime && { host: hostContainers(hostRuntime as Runtime & TaskInsight, node) }),
     findRemote(ref) {
       const manager = node.active?.manager;
       if (manager === undefined) return undefined;
@@ -55,6 +55,16 @@ export function createContainerBackend(
         tooOldText: `the task runs on node ${name}, whose agent does not take this command from other nodes: run it on ${name}, or upgrade that agent`,
       };
     },
+  };
+}
+
+export function swarmNodes(node: OwnNode): SwarmNodes {
+  return {
+    list() {
+      const { identity, assignments } = requireSwarm(node);
+      return assignments.nodes.map((entry) => ({ ...entry, isSelf: entry.id === identity.nodeId }));
+    },
+    upstream: (nodeId) => nodeUpstream(node, nodeId, ''),
   };
 }
 
@@ -89,32 +99,18 @@ function findTask(tasks: readonly TaskObject[], ref: string): TaskObject | undef
   return candidates.length === 1 ? candidates[0] : undefined;
 }
 
-/** Tasks of the host runtime, in the form of containers. */
-function hostContainers(
-  runtime: Runtime,
-  taskOf: (id: string) => TaskObject | undefined,
-): HostContainers {
-  const id = (taskId: string) => taskId as TaskId;
+function hostContainers(runtime: Runtime & TaskInsight, node: OwnNode): HostContainers {
   return {
     async list() {
       const known = await runtime.list();
-      return known.map((task) => hostContainer(task, taskOf(task.id)));
+      return known.map((task) => hostContainer(task, localTask(node, task.id)));
     },
-    logs: (taskId, query, signal) => runtime.logs(id(taskId), query, signal),
-    stop: (taskId, how) => runtime.stop(id(taskId), how).catch(throwForApi),
-    remove: (taskId) => runtime.remove(id(taskId)),
-    exec(taskId, spec, streams, signal) {
-      if (runtime.exec === undefined) throw unsupported('exec');
-      return runtime.exec(id(taskId), spec, streams, signal);
-    },
-    stats(taskId) {
-      if (runtime.stats === undefined) throw unsupported('stats');
-      return runtime.stats(id(taskId));
-    },
-    top(taskId) {
-      if (runtime.top === undefined) throw unsupported('top');
-      return runtime.top(id(taskId));
-    },
+    stop: (id, how) => runtime.stop(id, how).catch(throwForApi),
+    logs: (...request) => runtime.logs(...request),
+    remove: (id) => runtime.remove(id),
+    exec: (...request) => runtime.exec(...request),
+    stats: (id) => runtime.stats(id),
+    top: (id) => runtime.top(id),
   };
 }
 
@@ -124,18 +120,15 @@ function throwForApi(error: unknown): never {
   throw new ApiError({ code }, error.message, { cause: error });
 }
 
-const unsupported = (operation: string) =>
-  new RuntimeError({ code: 'RUNTIME_REJECTED' }, `this runtime does not support ${operation}`);
-
 /** @param task Has the spec, which the runtime does not keep. */
 function hostContainer(known: KnownTask, task: TaskObject | undefined) {
   const { container } = task?.spec ?? {};
-  const { id: taskId, containerId: id, labels, startedAtMs, ...rest } = known;
+  const { id: taskId, containerId: id, labels, startedAtMs } = known;
+  const finishedAtMs = known.state === 'exited' ? task?.endedAtMs : undefined;
   return {
-    ...rest,
+    ...known,
     id,
     taskId,
-    labels,
     name: labels['com.docker.swarm.task.name'] ?? taskId,
     image: container?.image ?? 'host',
     command: [...(container?.command ?? []), ...(container?.args ?? [])],
@@ -143,9 +136,6 @@ function hostContainer(known: KnownTask, task: TaskObject | undefined) {
     tty: container?.tty ?? false,
     ports: known.state === 'running' ? listHostPorts(task) : [],
     createdAtMs: task?.createdAtMs ?? startedAtMs ?? 0,
-    ...(startedAtMs === undefined ? {} : { startedAtMs }),
-    ...(known.state === 'exited' && task?.endedAtMs !== undefined
-      ? { finishedAtMs: task.endedAtMs }
-      : {}),
+    ...(finishedAtMs !== undefined && { finishedAtMs }),
   };
 }

@@ -1,4 +1,5 @@
 import type { SwarmEvent } from '../../api/index.js';
+import { withoutUndefined } from '../../base/collections.js';
 import type { StoreChange } from '../../control/index.js';
 import type { ServiceObject } from '../../model/service-model.js';
 import type { NodeObject } from '../../model/swarm-model.js';
@@ -10,8 +11,7 @@ type Attributes = Record<string, string>;
 export function eventOf(change: StoreChange, nowMs: number): SwarmEvent | undefined {
   const action = actionOf(change);
   const subject = action && subjectOf(change);
-  if (subject === undefined || action === undefined) return undefined;
-  return { ...subject, action, atMs: timeOf(change, action, nowMs) };
+  return subject && { ...subject, action, atMs: timeOf(change, action, nowMs) };
 }
 
 function actionOf(change: StoreChange): 'create' | 'update' | 'remove' | undefined {
@@ -51,13 +51,10 @@ function subjectOf(change: StoreChange): Subject | undefined {
   }
 }
 
-/** `name.old` and `name.new`, if they differ. */
 function changeOf(name: string, before: string | undefined, after: string | undefined): Attributes {
-  if (before === after) return {};
-  return {
-    ...(before !== undefined && { [`${name}.old`]: before }),
-    ...(after !== undefined && { [`${name}.new`]: after }),
-  };
+  return before === after
+    ? {}
+    : (withoutUndefined({ [`${name}.old`]: before, [`${name}.new`]: after }) as Attributes);
 }
 
 function ofService(

@@ -1,6 +1,13 @@
 import { Socket } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { conflict, json, type Route, resolveReference, type TaskPorts } from '../../api/index.js';
+import {
+  conflict,
+  json,
+  plainRoute,
+  type Route,
+  resolveReference,
+  type TaskPorts,
+} from '../../api/index.js';
 import {
   inNetnsOrHere,
   listeningPorts,
@@ -46,14 +53,10 @@ export function taskPorts(node: OwnNode): TaskPorts {
 /** The client asks here first: an agent that cannot forward ports lacks this route, and a task that cannot be reached is refused. */
 export function taskPortRoutes(node: OwnNode): Route[] {
   return [
-    {
-      method: 'GET',
-      path: '/shoal/v1/tasks/:id/ports',
-      handle(call) {
-        const ports = listeningPorts(netnsOf(node, call.param('id')), 'tcp', true);
-        return json({ listening: [...ports].sort((a, b) => a - b) });
-      },
-    },
+    plainRoute('GET', '/shoal/v1/tasks/:id/ports', (call) => {
+      const ports = listeningPorts(netnsOf(node, call.param('id')), 'tcp', true);
+      return json({ listening: [...ports].sort((a, b) => a - b) });
+    }),
   ];
 }
 

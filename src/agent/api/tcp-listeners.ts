@@ -9,7 +9,7 @@ import {
 } from '../../api/index.js';
 import { errorMessage } from '../../base/error.js';
 import { CLIENT_NAME, type Manager, RESTRICTED_NAME } from '../../control/index.js';
-import { type AgentConfig, type ApiTls, ConfigError } from '../host/config.js';
+import { type AgentConfig, type ApiTls, invalidConfig } from '../host/config.js';
 import type { Log } from '../host/log.js';
 import type { Reloader } from '../host/reloader.js';
 import type { OwnNode } from '../swarm/swarm-view.js';
@@ -80,10 +80,7 @@ function useFiles(files: NonNullable<ApiTls['files']>, use: (material: TlsMateri
   try {
     use({ certPem: read(files.cert), keyPem: read(files.key), caPem: read(files.ca) });
   } catch (error) {
-    throw new ConfigError(
-      { code: 'CONFIG_INVALID', key: 'tls-cert' },
-      `invalid certificate files of the API: ${errorMessage(error)}`,
-    );
+    throw invalidConfig('tls-cert', `invalid certificate files of the API: ${errorMessage(error)}`);
   }
 }
 
@@ -105,8 +102,7 @@ function useSwarmCa(
       if (changes.some(({ table }) => table === 'secrets')) renew(manager);
     });
   });
-  const timer = setInterval(() => renew(), DAY_MS);
-  timer.unref();
+  const timer = setInterval(() => renew(), DAY_MS).unref();
   renew();
   return () => {
     isStopped = true;
@@ -136,11 +132,8 @@ function identifyClients(node: OwnNode, isSwarmCa: boolean): NonNullable<TlsMate
   const findManager = () => node.active?.manager;
   return async (socket, certificate) => {
     // The attributes are not escaped here, and one that is repeated is an array.
-    const {
-      O,
-      OU,
-      UID: id,
-    } = { ...certificate.toLegacyObject().subject } as Record<string, unknown>;
+    const subject: Record<string, unknown> = { ...certificate.toLegacyObject().subject };
+    const { O, OU, UID: id } = subject;
     const isOwn = O !== undefined && O === findManager()?.group.clusterId;
     const isListed = (OU === CLIENT_NAME || OU === RESTRICTED_NAME) && typeof id === 'string';
     if (isListed && (isOwn || isStoreClosed(node.describe()))) {

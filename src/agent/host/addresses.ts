@@ -1,10 +1,10 @@
 import type { InitRequest } from '../../api/index.js';
+import { attempt } from '../../base/attempt.js';
 import { type HostPort, splitHostPort } from '../../base/host-port.js';
 import { canonicalAddress, withoutZone } from '../../base/ip-address.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { SavedSwarm } from './state-file.js';
 
-/** An address of this host, as `os.networkInterfaces()` reports it. */
 export interface HostAddress {
   readonly interfaceName: string;
   readonly address: string;
@@ -102,7 +102,6 @@ export function parseRemote(text: string): HostPort {
   return { address: canonicalAddress(withoutZone(host)) ?? host, port: port ?? CONTROL_PORT };
 }
 
-/** Addresses of this node in its swarm. */
 export type NodeAddresses = Readonly<Omit<SavedSwarm, 'managers' | 'manager'>>;
 
 /** The address options of `swarm init` and `swarm join`; empty: choose automatically. */
@@ -169,17 +168,14 @@ export function updateAddresses(saved: SavedSwarm, host: readonly HostAddress[])
       !saved.otherInterfaces?.includes(one.interfaceName),
   );
   if (candidates.length === 0) return saved;
-  try {
-    const address = defaultAdvertiseAddress(saved.listen, candidates);
-    return {
-      ...saved,
-      advertise: { ...advertise, address },
-      dataPathAddress: isOwn(dataPathAddress) ? dataPathAddress : address,
-    };
-  } catch {
-    // Several candidates: only the operator can choose.
-    return saved;
-  }
+  // Among several candidates only the operator can choose.
+  const address = attempt(() => defaultAdvertiseAddress(saved.listen, candidates));
+  if (address === undefined) return saved;
+  return {
+    ...saved,
+    advertise: { ...advertise, address },
+    dataPathAddress: isOwn(dataPathAddress) ? dataPathAddress : address,
+  };
 }
 
 export function isRoutableIpv6(address: string): boolean {

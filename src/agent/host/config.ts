@@ -24,11 +24,8 @@ import {
 } from '../../tools/classic/index.js';
 import { parseGenericResources } from './generic-resources.js';
 
-export type ConfigErrorDetail =
-  /** Invalid flag or config file key. */
-  { readonly code: 'CONFIG_INVALID'; readonly key: string };
-
-export class ConfigError extends AgentError<ConfigErrorDetail> {}
+/** `key` names the invalid flag, or key of the config file. */
+export class ConfigError extends AgentError<{ code: 'CONFIG_INVALID'; key: string }> {}
 
 /** Read if it exists and `--config` is not given. */
 export const CONFIG_FILE_DEFAULT = '/etc/shoal/agent.json';
@@ -164,13 +161,13 @@ export interface AgentConfig extends Readonly<ReturnType<typeof fromKeys>> {
   readonly warnings: readonly string[];
 }
 
-function invalid(key: string, message: string): ConfigError {
+export function invalidConfig(key: string, message: string): ConfigError {
   return new ConfigError({ code: 'CONFIG_INVALID', key }, message);
 }
 
 function readConfigFile(path: string, explicit: boolean): Record<string, unknown> {
   if (!existsSync(path)) {
-    if (explicit) throw invalid('config', `config file ${path} does not exist`);
+    if (explicit) throw invalidConfig('config', `config file ${path} does not exist`);
     return {};
   }
   const text = readConfigText(path);
@@ -178,13 +175,13 @@ function readConfigFile(path: string, explicit: boolean): Record<string, unknown
   try {
     value = JSON.parse(text);
   } catch (error) {
-    throw invalid(
+    throw invalidConfig(
       'config',
       `config file ${path} is not JSON: ${syntaxProblem(text, error as Error)}`,
     );
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-    throw invalid('config', `config file ${path} must contain a JSON object`);
+    throw invalidConfig('config', `config file ${path} must contain a JSON object`);
   }
   return value as Record<string, unknown>;
 }
@@ -194,11 +191,11 @@ function readConfigText(path: string): string {
   try {
     bytes = readFileSync(path);
   } catch (error) {
-    throw invalid('config', `config file ${path} cannot be read: ${errorMessage(error)}`);
+    throw invalidConfig('config', `config file ${path} cannot be read: ${errorMessage(error)}`);
   }
   const decoded = decodeText(bytes);
   if ('text' in decoded) return decoded.text;
-  throw invalid('config', `config file ${path}, line ${decoded.line ?? 1}: ${decoded.error}`);
+  throw invalidConfig('config', `config file ${path}, line ${decoded.line ?? 1}: ${decoded.error}`);
 }
 
 /** Node 20 reports an offset, but no line. */
@@ -214,7 +211,8 @@ function syntaxProblem(text: string, { message }: Error): string {
 function parseListenAddress(key: string, text: string): ListenAddress | undefined {
   if (text === 'none') return undefined;
   const parsed = parseHostPort(text, '127.0.0.1');
-  if (parsed === undefined) throw invalid(key, `${key} must be host:port or none, not '${text}'`);
+  if (parsed === undefined)
+    throw invalidConfig(key, `${key} must be host:port or none, not '${text}'`);
   return { host: parsed.address, port: parsed.port };
 }
 
@@ -253,11 +251,11 @@ export function parseConfig(
     ];
     const key = String(steps[0]);
     const where = locate(key, steps.join('.'));
-    throw invalid(key, `${where}: ${describeProblem(issue, settings)}`);
+    throw invalidConfig(key, `${where}: ${describeProblem(issue, settings)}`);
   }
   const loaded = fromKeys(parsed.data, path);
   const problem = labelRefusal('agent', loaded.labels);
-  if (problem !== undefined) throw invalid('label', problem);
+  if (problem !== undefined) throw invalidConfig('label', problem);
   const warnings = Object.entries(parsed.data).flatMap(([key, taken]) => {
     const text = describeTolerated(key, settings[key], taken);
     return text === undefined ? [] : `${locate(key)} ${text}`;
@@ -372,21 +370,21 @@ function transfersOf(keys: Parsed): TransferLimit | undefined {
   const { 'transfer-bytes-per-second': bytesPerSecond, 'pull-proxy-port': pullProxyPort } = keys;
   if (bytesPerSecond !== undefined) return { bytesPerSecond, pullProxyPort };
   if (pullProxyPort === undefined) return undefined;
-  throw invalid('pull-proxy-port', '--pull-proxy-port requires --transfer-bytes-per-second');
+  throw invalidConfig('pull-proxy-port', '--pull-proxy-port requires --transfer-bytes-per-second');
 }
 
 function bindOf(text: string | undefined): BindTo | undefined {
   if (text === undefined) return undefined;
   const bind = parseBindTo(text.trim());
   if (bind === undefined)
-    throw invalid('ingress-bind', `ingress-bind must be ${BIND_WANTED}, not '${text}'`);
+    throw invalidConfig('ingress-bind', `ingress-bind must be ${BIND_WANTED}, not '${text}'`);
   return bind;
 }
 
 function genericResourcesOf(keys: Parsed): readonly GenericResource[] {
   const resources = parseGenericResources(keys['generic-resource']);
   if (typeof resources === 'string')
-    throw invalid('generic-resource', `generic-resource: ${resources}`);
+    throw invalidConfig('generic-resource', `generic-resource: ${resources}`);
   return resources;
 }
 
@@ -395,7 +393,7 @@ function tlsOf(keys: Parsed): ApiTls | undefined {
   const isClassic = keys['classic-address'] !== 'none' && !keys['classic-plain'];
   const given = [keys['tls-cert'], keys['tls-key'], keys['tls-ca']];
   if (address === undefined && !isClassic && given.some((file) => file !== undefined))
-    throw invalid('tls-address', '--tls-cert requires --tls-address');
+    throw invalidConfig('tls-address', '--tls-cert requires --tls-address');
   const tls = tlsFilesOf(keys);
   return address && { address, ...tls };
 }
@@ -405,7 +403,7 @@ function tlsFilesOf(keys: Parsed): Pick<ApiTls, 'files'> {
   if (cert !== undefined && key !== undefined && ca !== undefined)
     return { files: { cert, key, ca } };
   if (cert !== undefined || key !== undefined || ca !== undefined)
-    throw invalid('tls-cert', '--tls-cert, --tls-key and --tls-ca must be given together');
+    throw invalidConfig('tls-cert', '--tls-cert, --tls-key and --tls-ca must be given together');
   return {};
 }
 
@@ -414,7 +412,7 @@ function classicOf(keys: Parsed): ClassicConfig | undefined {
   const address = parseListenAddress(key, keys[key]);
   const url = keys['classic-discovery'];
   const discovery = url === undefined ? undefined : parseDiscovery(url);
-  if (typeof discovery === 'string') throw invalid('classic-discovery', discovery);
+  if (typeof discovery === 'string') throw invalidConfig('classic-discovery', discovery);
   if (address === undefined) return undefined;
   const isPlain = keys['classic-plain'];
   if (isPlain) refuseInsecure(key, address, keys['tcp-insecure'], 'omit --classic-plain');
@@ -446,7 +444,7 @@ export function refuseInsecure(
   instead: string,
 ): void {
   if (isInsecure || isLoopback(host)) return;
-  throw invalid(
+  throw invalidConfig(
     key,
     `an API without TLS on ${host}:${port} gives every client root access to this host: ${instead}, or add --tcp-insecure`,
   );

@@ -1,20 +1,16 @@
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { errorCode } from '../../base/error.js';
 import { startTimeOf } from '../../base/io/process-stat.js';
+import { readTextIfAny } from '../../base/io/read-or-empty.js';
 import { PreflightError } from './preflight.js';
 
 const LOCK_FILE = 'agent.lock';
 
 /** The running process that has locked the data directory. */
 export function lockHolder(dataDir: string): number | undefined {
-  try {
-    const [pid, startTime = ''] = readFileSync(join(dataDir, LOCK_FILE), 'utf8').split(' ');
-    return startTimeOf(Number(pid)) === startTime ? Number(pid) : undefined;
-  } catch (error) {
-    if (errorCode(error) === 'ENOENT') return undefined;
-    throw error;
-  }
+  const [pid, startTime = ''] = readTextIfAny(join(dataDir, LOCK_FILE))?.split(' ') ?? [];
+  return startTimeOf(Number(pid)) === startTime ? Number(pid) : undefined;
 }
 
 /** Releases the lock of the program that this process ran before execve(2). */
@@ -53,16 +49,13 @@ export function lockDataDir(dataDir: string): () => void {
     const pid = lockHolder(dataDir);
     if (pid !== undefined) {
       throw new PreflightError(
-        { code: 'PREFLIGHT_LOCKED', pid },
+        { code: 'PREFLIGHT_LOCKED' },
         `another agent (process ${pid}) uses ${dataDir}: stop it, or choose another --data-dir; --replace takes its place`,
       );
     }
     rmSync(path, { force: true });
   }
-  throw new PreflightError(
-    { code: 'PREFLIGHT_LOCKED', pid: 0 },
-    `${path} cannot be replaced: delete it`,
-  );
+  throw new PreflightError({ code: 'PREFLIGHT_LOCKED' }, `${path} cannot be replaced: delete it`);
 }
 
 const NOT_A_FOLDER = 'is not a folder: remove the file in its path';
@@ -90,7 +83,7 @@ export function explainDataDirError(dataDir: string, error: unknown): unknown {
       : contains(dataDir, path) || contains(path, dataDir);
   if (!isRelated || PROBLEMS[code] === undefined) return error;
   return new PreflightError(
-    { code: 'PREFLIGHT_DATA_DIR', path: dataDir },
+    { code: 'PREFLIGHT_DATA_DIR' },
     `the data folder ${dataDir} ${PROBLEMS[code]}, or choose another --data-dir`,
   );
 }

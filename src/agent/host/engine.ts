@@ -1,9 +1,10 @@
 import { once } from 'node:events';
-import { existsSync, realpathSync } from 'node:fs';
-import { request } from 'node:http';
+import { realpathSync } from 'node:fs';
+import { get } from 'node:http';
 import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { API_VERSION, type Upstream } from '../../api/index.js';
+import { attempt } from '../../base/attempt.js';
 import type { Logger } from '../../base/logger.js';
 import type { AgentConfig } from './config.js';
 
@@ -118,23 +119,20 @@ export class Engine implements Upstream {
 }
 
 /** `undefined` if no engine responds. */
-function apiVersionAt(socketPath: string, timeoutMs: number): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const ping = request({
-      socketPath,
-      agent: false,
-      path: '/_ping',
-      headers: { host: 'docker' },
-      signal: AbortSignal.timeout(timeoutMs),
-    });
-    ping.on('error', () => resolve(undefined));
-    ping.on('response', (response) => {
-      response.resume();
-      const version = response.headers['api-version'];
-      resolve(typeof version === 'string' ? version : undefined);
-    });
-    ping.end();
+async function apiVersionAt(socketPath: string, timeoutMs: number): Promise<string | undefined> {
+  const signal = AbortSignal.timeout(timeoutMs);
+  const ping = get({
+    socketPath,
+    agent: false,
+    path: '/_ping',
+    headers: { host: 'docker' },
+    signal,
   });
+  const [response] = await once(
+    ping.on('error', () => {}),
+    'response',
+  ).catch(() => []);
+  return response?.resume().headers['api-version'];
 }
 
 export async function connectUnix(path: string, signal: AbortSignal): Promise<Duplex> {
@@ -144,11 +142,7 @@ export async function connectUnix(path: string, signal: AbortSignal): Promise<Du
 }
 
 /** Excludes the agent's own socket, which may be installed at the path of an engine's. */
-const isOther = (own: string) => (path: string) => {
-  try {
-    return existsSync(path) && (!existsSync(own) || realpathSync(path) !== realpathSync(own));
-  } catch {
-    // The socket was removed between the two calls.
-    return false;
-  }
-};
+function isOther(own: string) {
+  const realPath = (path: string) => attempt(() => realpathSync(path));
+  return (path: string) => ![undefined, realPath(own)].includes(realPath(path));
+}

@@ -30,7 +30,7 @@ function agentId(dataDir: string): string {
     const id = readFileSync(path, 'utf8').trim();
     if (/^[0-9a-f-]{36}$/.test(id)) return id;
     throw new PreflightError(
-      { code: 'PREFLIGHT_DATA_DIR', path },
+      { code: 'PREFLIGHT_DATA_DIR' },
       `${path} is damaged: write the id into it that this node's containers have as the label ${OWNER_LABEL}, or delete it if there are none`,
     );
   }

@@ -1,3 +1,4 @@
+import { groupBy } from '../../base/collections.js';
 import type { GenericResource } from '../../model/swarm-model.js';
 
 /**
@@ -33,11 +34,8 @@ export function parseGenericResources(
 
 /** Environment variables of a task for its assigned resources: `DOCKER_RESOURCE_GPU=UUID1,UUID2`. */
 export function resourceVariables(resources: readonly GenericResource[]): readonly string[] {
-  const byName = new Map<string, string[]>();
-  for (const { name, value } of resources)
-    byName.set(name, [...(byName.get(name) ?? []), `${value}`]);
-  return [...byName].map(
-    ([name, values]) => `DOCKER_RESOURCE_${name.toUpperCase()}=${values.join(',')}`,
+  return [...groupBy(resources, ({ name }) => name)].map(
+    ([name, all]) => `DOCKER_RESOURCE_${name.toUpperCase()}=${all.map(({ value }) => value)}`,
   );
 }
 

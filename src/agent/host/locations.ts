@@ -8,7 +8,7 @@ import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
 import { decodeText } from '../../base/text-encoding.js';
-import { type AgentConfig, CONFIG_FILE_DEFAULT, ConfigError, parseConfig } from './config.js';
+import { type AgentConfig, CONFIG_FILE_DEFAULT, invalidConfig, parseConfig } from './config.js';
 
 /** `RuntimeDirectory` of `shoal.service`. */
 export const SERVICE_FOLDER = '/run/shoal';
@@ -40,10 +40,7 @@ export function locateAgent({
 }: Locations & { readonly config?: string | undefined }): AgentConfig {
   const file = readLocations(config ?? CONFIG_FILE_DEFAULT);
   if (file === undefined && config !== undefined)
-    throw new ConfigError(
-      { code: 'CONFIG_INVALID', key: 'config' },
-      `config file ${config} cannot be read: give --data-dir instead`,
-    );
+    throw invalidConfig('config', `config file ${config} cannot be read: give --data-dir instead`);
   const isService = (config ?? flags['data-dir']) === undefined;
   return parseConfig({ ...file, ...(isService && readLocations(RECORD)) }, flags);
 }

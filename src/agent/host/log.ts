@@ -1,8 +1,9 @@
 import { closeSync, fstatSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { type DestinationStream, destination, type Logger, pino } from 'pino';
+import { attempt } from '../../base/attempt.js';
 import { errorMessage } from '../../base/error.js';
-import { type AgentConfig, ConfigError } from './config.js';
+import { type AgentConfig, invalidConfig } from './config.js';
 import { readFileTail, readJournalTail, takeLastLines } from './log-tail.js';
 
 export type Log = Logger;
@@ -46,14 +47,10 @@ export class LogOutput implements DestinationStream {
       if (this.#kept.length > 2 * KEPT_BYTES) this.#kept = takeLastLines(this.#kept, KEPT_BYTES);
       return;
     }
-    try {
-      writeFileSync(this.#file, line);
-    } catch {
-      // A full disk loses the line, but must not stop the agent.
-    }
+    // A full disk loses the line, but must not stop the agent.
+    attempt(() => writeFileSync(this.#file as number, line));
   }
 
-  /** Returns the last lines of the log. */
   async readRecent(): Promise<string> {
     const isInJournal = this.#file === undefined && this.#isJournal;
     const stored = isInJournal
@@ -68,8 +65,8 @@ function openLogFile(path: string): number {
     mkdirSync(dirname(path), { recursive: true });
     return openSync(path, 'a');
   } catch (error) {
-    throw new ConfigError(
-      { code: 'CONFIG_INVALID', key: 'log-file' },
+    throw invalidConfig(
+      'log-file',
       `cannot open the log file (${errorMessage(error)}): choose another --log-file`,
     );
   }

@@ -6,28 +6,30 @@ import { findOverlap } from '../../model/egress-subnet.js';
 import type { DetectedProblem } from '../../model/problem-codes.js';
 import { createProblem, formatProblem } from '../../model/problem-texts.js';
 
-export type PreflightErrorDetail =
-  | { readonly code: 'PREFLIGHT_NOT_ROOT' }
-  | { readonly code: 'PREFLIGHT_CAPABILITY'; readonly missing: readonly string[] }
-  | { readonly code: 'PREFLIGHT_DEVICE'; readonly path: string }
-  | { readonly code: 'PREFLIGHT_COMMAND'; readonly command: string }
-  | { readonly code: 'PREFLIGHT_SUBNET'; readonly subnet: string }
+type PreflightCode =
+  | 'PREFLIGHT_NOT_ROOT'
+  | 'PREFLIGHT_CAPABILITY'
+  | 'PREFLIGHT_DEVICE'
+  | 'PREFLIGHT_COMMAND'
+  | 'PREFLIGHT_SUBNET'
   /** The data directory cannot be written, or a file in it is corrupt. */
-  | { readonly code: 'PREFLIGHT_DATA_DIR'; readonly path: string }
+  | 'PREFLIGHT_DATA_DIR'
   /** An agent on another host uses the same identity. */
-  | { readonly code: 'PREFLIGHT_CLONED' }
+  | 'PREFLIGHT_CLONED'
   /** Another agent uses the same data directory. */
-  | { readonly code: 'PREFLIGHT_LOCKED'; readonly pid: number };
+  | 'PREFLIGHT_LOCKED';
 
-export class PreflightError extends AgentError<PreflightErrorDetail> {
+export class PreflightError extends AgentError<{ readonly code: PreflightCode }> {
   /** The requirements that `shoal doctor` checks without an agent have one. */
   readonly problem: DetectedProblem | undefined;
 
-  constructor(detail: PreflightErrorDetail, cause: string | DetectedProblem) {
+  constructor(detail: { readonly code: PreflightCode }, cause: string | DetectedProblem) {
     super(detail, typeof cause === 'string' ? cause : formatProblem(cause));
     this.problem = typeof cause === 'string' ? undefined : cause;
   }
 }
+
+const unmet = (code: PreflightCode, cause: DetectedProblem) => new PreflightError({ code }, cause);
 
 /** Required capabilities, with their bit numbers from linux/capability.h. */
 const CAPABILITIES = [
@@ -57,30 +59,16 @@ function commandExists(name: string): boolean {
 /** Checks the requirements of the agent. @throws PreflightError */
 export function preflight(outsideSubnet?: string): void {
   checkOutsideSubnet(outsideSubnet);
-  if (process.getuid?.() !== 0) {
-    throw new PreflightError({ code: 'PREFLIGHT_NOT_ROOT' }, createProblem('requirement/root'));
-  }
+  if (process.getuid?.() !== 0)
+    throw unmet('PREFLIGHT_NOT_ROOT', createProblem('requirement/root'));
   const status = readFileSync('/proc/self/status', 'utf8');
   const missing = missingCapabilities(/^CapEff:\s*([0-9a-f]+)/m.exec(status)?.[1] ?? '');
-  if (missing.length > 0) {
-    throw new PreflightError(
-      { code: 'PREFLIGHT_CAPABILITY', missing },
-      createProblem('requirement/capability', { missing }),
-    );
-  }
-  if (!existsSync(TUN_DEVICE)) {
-    throw new PreflightError(
-      { code: 'PREFLIGHT_DEVICE', path: TUN_DEVICE },
-      createProblem('requirement/tun', { path: TUN_DEVICE }),
-    );
-  }
-  for (const { name, packageName } of COMMANDS) {
-    if (commandExists(name)) continue;
-    throw new PreflightError(
-      { code: 'PREFLIGHT_COMMAND', command: name },
-      createProblem('requirement/command', { name, packageName }),
-    );
-  }
+  if (missing.length > 0)
+    throw unmet('PREFLIGHT_CAPABILITY', createProblem('requirement/capability', { missing }));
+  if (!existsSync(TUN_DEVICE))
+    throw unmet('PREFLIGHT_DEVICE', createProblem('requirement/tun', { path: TUN_DEVICE }));
+  const absent = COMMANDS.find(({ name }) => !commandExists(name));
+  if (absent) throw unmet('PREFLIGHT_COMMAND', createProblem('requirement/command', absent));
 }
 
 /** The bridge would take an address of the host's own network. @throws PreflightError */
@@ -96,7 +84,7 @@ export function checkOutsideSubnet(
     );
     if (overlap !== undefined && name !== EGRESS_BRIDGE)
       throw new PreflightError(
-        { code: 'PREFLIGHT_SUBNET', subnet },
+        { code: 'PREFLIGHT_SUBNET' },
         `outside-subnet ${subnet} overlaps ${overlap} on ${name}: choose a subnet that this host does not use`,
       );
   }

@@ -5,7 +5,7 @@ import { type Duplex, pipeline } from 'node:stream';
 import { errorCode } from '../../base/error.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import type { Throttle } from '../../base/io/throttle.js';
-import { ConfigError } from './config.js';
+import { invalidConfig } from './config.js';
 
 const CONNECTIONS_MAX = 64;
 const IDLE_MS_MAX = 300_000;
@@ -34,8 +34,8 @@ export async function openPullProxy(port: number, throttle: Throttle): Promise<(
     await once(server.listen(port, '127.0.0.1'), 'listening');
   } catch (error) {
     if (errorCode(error) !== 'EADDRINUSE') throw error;
-    throw new ConfigError(
-      { code: 'CONFIG_INVALID', key: 'pull-proxy-port' },
+    throw invalidConfig(
+      'pull-proxy-port',
       `pull-proxy-port ${port} is in use by ${portHolder('tcp', port)}: choose another`,
     );
   }

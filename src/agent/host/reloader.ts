@@ -6,6 +6,7 @@ import type { AgentConfig } from './config.js';
 import type { Log } from './log.js';
 
 type Key = keyof AgentConfig['keys'];
+type ReloadLog = Pick<Log, 'info' | 'warn' | 'error'>;
 
 interface Handler {
   readonly keys: readonly Key[];
@@ -19,17 +20,13 @@ export function logConfigWarnings({ warnings }: AgentConfig, log: Pick<Log, 'war
 /** Applies a changed configuration to the running agent. A key without a handler needs a restart. */
 export class Reloader {
   readonly #load: () => AgentConfig;
-  readonly #log: Pick<Log, 'info' | 'warn' | 'error'>;
+  readonly #log: ReloadLog;
   readonly #handlers = new Set<Handler>();
   /** The values in effect. */
   readonly #current: Partial<Record<Key, unknown>>;
   #last: Promise<unknown> = Promise.resolve();
 
-  constructor(
-    config: AgentConfig,
-    load: () => AgentConfig,
-    log: Pick<Log, 'info' | 'warn' | 'error'>,
-  ) {
+  constructor(config: AgentConfig, load: () => AgentConfig, log: ReloadLog) {
     this.#current = { ...config.keys };
     this.#load = load;
     this.#log = log;

@@ -43,12 +43,12 @@ export function restartService(dataDir: string, flags: readonly string[]): strin
   if (pid === undefined || unit === undefined) return undefined;
   if (flags.length > 0)
     throw new PreflightError(
-      { code: 'PREFLIGHT_LOCKED', pid },
+      { code: 'PREFLIGHT_LOCKED' },
       `the agent runs as ${unit}, which would not get --${flags[0]}: set it in the configuration file instead`,
     );
   if (systemctl('restart', unit).status !== 0)
     throw new PreflightError(
-      { code: 'PREFLIGHT_COMMAND', command: 'systemctl' },
+      { code: 'PREFLIGHT_COMMAND' },
       `restarting ${unit} failed: see 'journalctl -u ${unit}'`,
     );
   return unit;

@@ -1,7 +1,6 @@
-import { readFileSync } from 'node:fs';
 import * as z from 'zod';
-import { errorCode } from '../../base/error.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
+import { readTextIfAny } from '../../base/io/read-or-empty.js';
 import { parseJson } from '../../base/json.js';
 import { createProblem } from '../../model/problem-texts.js';
 import { PreflightError } from './preflight.js';
@@ -29,7 +28,6 @@ const attachment = z.object({
   name: z.string(),
   aliases: z.array(z.string()),
   createdAtMs: z.number(),
-  /** Id of the user's container, if any. */
   container: z.string().optional(),
   /** The container's `--dns`. */
   nameServers: z.array(z.string()).optional(),
@@ -68,28 +66,17 @@ export class StateFile {
   readonly #path: string;
   #state: AgentState;
 
-  private constructor(path: string, state: AgentState) {
-    this.#path = path;
-    this.#state = state;
-  }
-
   /** @throws PreflightError if the file exists but is corrupt. Starting without it would lose the swarm. */
-  static load(path: string): StateFile {
-    let text: string;
-    try {
-      text = readFileSync(path, 'utf8');
-    } catch (error) {
-      if (errorCode(error) === 'ENOENT') return new StateFile(path, EMPTY);
-      throw error;
-    }
-    const parsed = schema.safeParse(parseJson(text));
-    if (!parsed.success) {
+  constructor(path: string) {
+    const text = readTextIfAny(path);
+    const state = text === undefined ? EMPTY : schema.safeParse(parseJson(text)).data;
+    if (state === undefined)
       throw new PreflightError(
-        { code: 'PREFLIGHT_DATA_DIR', path },
+        { code: 'PREFLIGHT_DATA_DIR' },
         createProblem('requirement/state_file', { path }),
       );
-    }
-    return new StateFile(path, parsed.data);
+    this.#path = path;
+    this.#state = state;
   }
 
   get swarm(): SavedSwarm | undefined {

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { connect, isIP } from 'node:net';
 import type { HostPort } from '../../base/host-port.js';
 import { type AddressOptions, type NodeAddresses, resolveAddresses } from './addresses.js';
@@ -29,14 +30,12 @@ export async function inWorkingFamily(
 }
 
 /** `undefined` if no connection opens. */
-function sourceAddressTo({ address: host, port }: HostPort): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const socket = connect({ host, port, timeout: CONNECT_MS_MAX });
-    const finish = (source?: string) => {
-      socket.destroy();
-      resolve(source);
-    };
-    socket.on('connect', () => finish(socket.localAddress));
-    socket.on('timeout', () => finish()).on('error', () => finish());
-  });
+async function sourceAddressTo({ address: host, port }: HostPort): Promise<string | undefined> {
+  const socket = connect({ host, port, signal: AbortSignal.timeout(CONNECT_MS_MAX) });
+  const source = await once(socket, 'connect').then(
+    () => socket.localAddress,
+    () => undefined,
+  );
+  socket.destroy();
+  return source;
 }

@@ -84,7 +84,6 @@ export interface AcknowledgementDependencies {
   areTablesCurrent(): boolean;
   /** Resolves when the packet thread and the proxy use the tables published last. */
   tablesApplied(): Promise<void>;
-  /** Connections from this node to each of the tasks. */
   flowsTo(taskIds: readonly string[]): Promise<readonly number[]>;
   /** Resolves to those of the facts that hold on a node that takes no rounds. */
   readonly request: PeerClient['confirm'];
@@ -112,7 +111,6 @@ export class NodeAcknowledgements {
   #waitCount = 0;
   readonly #counts = {
     acknowledged: 0,
-    /** Waits that timed out. */
     expired: 0,
     /** Sum over the acknowledged waits. */
     waitedMsTotal: 0,
@@ -346,7 +344,6 @@ export class NodeAcknowledgements {
     setTimeout(() => isBehind() && records.sync(peer), OVERDUE_MS).unref();
   }
 
-  /** Resolves when new tables are published, or after `timeoutMs`. */
   #tablesChanged(timeoutMs: number): Promise<void> {
     return new Promise((resolve) => {
       const wake = () => {

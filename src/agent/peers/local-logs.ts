@@ -5,7 +5,6 @@ import type { TaskId } from '../../model/swarm-model.js';
 import type { LogRange, Runtime } from '../../runtime/index.js';
 import { type LogBlock, LogMerge } from './log-merge.js';
 
-/** Reads the log of one task of this node. */
 export type ReadTaskLog = Runtime['logs'];
 
 /** How long a task's next lines are waited for. A followed log does not mark the end of its existing lines. */

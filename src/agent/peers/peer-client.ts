@@ -6,8 +6,8 @@ import { abortWith } from '../../base/io/abort-with.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { LogRange } from '../../runtime/index.js';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
-import { LogFrameReader } from './log-frames.js';
-import type { LogBlock, NodeLogItem } from './log-merge.js';
+import { logFrameReader } from './log-frames.js';
+import type { LogBlock } from './log-merge.js';
 import {
   FACTS_PATH,
   factsMessage,
@@ -30,7 +30,6 @@ export interface PeerClientOptions {
   readonly readLog: ReadTaskLog;
 }
 
-/** Sends requests to other nodes. */
 export class PeerClient {
   readonly #options: PeerClientOptions;
   readonly #closing = new AbortController();
@@ -74,15 +73,9 @@ export class PeerClient {
     signal: AbortSignal,
   ): Promise<ClientRequest> {
     const tunnel = await this.#options.gossip.openTunnel(nodeId, signal);
-    const opened = request({
-      method,
-      path,
-      headers: { host: 'node' },
-      createConnection: () => tunnel,
-    });
+    const options = { method, path, headers: { host: 'node' }, createConnection: () => tunnel };
     // Callers see errors while they wait for the response. Later ones must not be unhandled.
-    opened.on('error', () => undefined);
-    return opened;
+    return request(options).on('error', () => undefined);
   }
 
   /** Resolves to those of the facts that hold on another node. */
@@ -106,18 +99,14 @@ export class PeerClient {
     schema: z.ZodType<Answer>,
     signal: AbortSignal,
   ): Promise<Answer> {
-    const opened = request({ method: 'POST', host: nodeId, path, agent: this.#pool });
+    const opened = request({ method: 'POST', host: nodeId, path, agent: this.#pool, signal });
     opened.on('error', () => undefined);
-    const abort = () => opened.destroy(new Error('aborted'));
-    signal.addEventListener('abort', abort);
     try {
       opened.end(JSON.stringify(body));
       return await readPeerJson(await responseOf(opened, nodeId), schema);
     } catch (error) {
       opened.destroy();
       throw error;
-    } finally {
-      signal.removeEventListener('abort', abort);
     }
   }
 
@@ -135,19 +124,12 @@ export class PeerClient {
     signal.addEventListener('abort', abort);
     try {
       opened.end(JSON.stringify({ ...query, tasks }));
-      const reader = new LogFrameReader();
+      const readFrames = logFrameReader(tasks);
       for await (const chunk of blocksOf(await responseOf(opened, nodeId))) {
         // The node is not at fault while the reader pauses.
         clearTimeout(timeout);
-        const frames = reader.push(chunk);
-        if (frames === undefined) throw new Error(`node ${nodeId} sent a malformed log stream`);
-        const block: NodeLogItem[] = [];
-        for (const frame of frames) {
-          if (frame.kind === 'heartbeat') continue;
-          const taskId = tasks[frame.task] ?? '';
-          if (frame.kind === 'record') block.push({ taskId, record: frame.record });
-          else block.push({ taskId, failed: frame.reason });
-        }
+        const block = readFrames(chunk);
+        if (block === undefined) throw new Error(`node ${nodeId} sent a malformed log stream`);
         yield block;
         timeout = startTimeout();
       }

@@ -4,7 +4,6 @@ import { REQUEST_FACTS_MAX } from '../../gossip/index.js';
 
 /** HTTP requests between the nodes of a swarm, sent through tunnels of the gossip layer. */
 
-/** Tasks in one request for logs. */
 export const LOG_TASKS_MAX = 1_000;
 export const LOGS_PATH = '/logs';
 export const FACTS_PATH = '/facts';
@@ -14,7 +13,6 @@ export const DOCKER_PREFIX = '/docker';
 /** Prefix of requests of the classic Swarm's endpoint. */
 export const ENGINE_PREFIX = '/engine';
 
-/** Interval of heartbeats in a log stream. */
 export const HEARTBEAT_MS = 10_000;
 /** Timeout for the headers of a request or response. */
 export const PEER_ANSWER_MS_MAX = 15_000;

@@ -2,22 +2,23 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import {
+  ApiServer,
   HOP_HEADER,
   isLocalPortForward,
   PEER_HEADER,
   PEER_ROLE_HEADER,
   SHOAL_PREFIX,
+  watchClose,
 } from '../../api/index.js';
 import { errorMessage } from '../../base/error.js';
 import type { HostPort } from '../../base/host-port.js';
-import { abortWith } from '../../base/io/abort-with.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { Log } from '../host/log.js';
 import type { NodeAcknowledgements } from './acknowledgements.js';
 import { readEnvelopes } from './envelope-streams.js';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
-import { encodeLogFrame, type LogFrame } from './log-frames.js';
+import { encodeLogFrame, HEARTBEAT_FRAME } from './log-frames.js';
 import {
   DOCKER_PREFIX,
   ENGINE_PREFIX,
@@ -32,11 +33,7 @@ import {
   readPeerJson,
 } from './peer-protocol.js';
 
-/** This node's Docker API. */
-export interface NodeDocker {
-  onRequest(request: IncomingMessage, response: ServerResponse): void;
-  onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void;
-}
+export type NodeDocker = Pick<ApiServer, 'onRequest' | 'onUpgrade'>;
 
 export interface PeerServerOptions {
   readonly gossip: Pick<Gossip, 'onTunnel'>;
@@ -104,7 +101,7 @@ export class PeerServer {
       if (request.method === 'POST' && request.url === FACTS_PATH) {
         await this.#serveFacts(request, response);
       } else if (this.#options.managers !== undefined && request.url === MANAGERS_PATH) {
-        answer(response, { managers: this.#options.managers() });
+        answer(response, 200, { managers: this.#options.managers() });
       } else if (this.#options.onEnvelopes !== undefined && request.url === ENVELOPES_PATH) {
         await readEnvelopes(request, this.#options.onEnvelopes);
         response.end();
@@ -113,18 +110,18 @@ export class PeerServer {
         request.headers[PEER_ROLE_HEADER] = this.#isFromManager(request) ? 'manager' : 'worker';
         this.#options.docker.onRequest(request, response);
       } else if (!this.#isFromManager(request)) {
-        refuse(response, 403, 'only managers are allowed to do this');
+        answer(response, 403, { message: 'only managers are allowed to do this' });
       } else if (request.method === 'POST' && request.url === LOGS_PATH) {
         await this.#serveLogs(request, response);
       } else if (this.#options.docker !== undefined && dockerPathOf(request) !== undefined) {
         this.#options.docker.onRequest(toLocal(request), response);
       } else {
-        refuse(response, 404, 'no such route');
+        answer(response, 404, { message: 'no such route' });
       }
     } catch (error) {
       this.#options.log.debug({ error: errorMessage(error) }, 'request of a peer failed');
       if (response.headersSent) response.destroy();
-      else refuse(response, 400, errorMessage(error));
+      else answer(response, 400, { message: errorMessage(error) });
     }
   }
 
@@ -149,41 +146,28 @@ export class PeerServer {
   async #serveFacts(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const peer = this.#peers.get(request.socket) ?? '';
     const { facts } = await readPeerJson(request, factsMessage);
-    const confirmed = await this.#options.confirm(peer, facts, this.#closedSignal(response));
-    answer(response, { facts: confirmed });
+    const signal = watchClose(response, this.#closing.signal);
+    answer(response, 200, { facts: await this.#options.confirm(peer, facts, signal) });
   }
 
   async #serveLogs(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { tasks, ...query } = await readPeerJson(request, logsRequest);
-    const signal = this.#closedSignal(response);
+    const signal = watchClose(response, this.#closing.signal);
     response.writeHead(200, { 'Content-Type': 'application/octet-stream' });
     response.flushHeaders();
-    const heartbeat = encodeLogFrame({ kind: 'heartbeat' });
-    const timer = setInterval(() => response.write(heartbeat), HEARTBEAT_MS);
+    const timer = setInterval(() => response.write(HEARTBEAT_FRAME), HEARTBEAT_MS);
     const indexes = new Map(tasks.map((id, index) => [id, index]));
     try {
       for await (const block of readLocalLogs(this.#options.readLog, tasks, query, signal)) {
-        const frames = block.map((item): LogFrame => {
-          const task = indexes.get(item.taskId) ?? 0;
-          return 'record' in item
-            ? { kind: 'record', task, record: item.record }
-            : { kind: 'failed', task, reason: item.failed };
-        });
+        const frames = block.map((item) => encodeLogFrame(item, indexes.get(item.taskId) ?? 0));
         // Rejects if the client disconnects; the loop ends then.
-        if (!response.write(Buffer.concat(frames.map(encodeLogFrame))))
+        if (!response.write(Buffer.concat(frames)))
           await once(response, 'drain', { signal }).catch(() => undefined);
       }
     } finally {
       clearInterval(timer);
     }
     response.end();
-  }
-
-  /** Aborts when the client disconnects or the server closes. */
-  #closedSignal(response: ServerResponse): AbortSignal {
-    const disconnected = new AbortController();
-    response.once('close', () => disconnected.abort());
-    return abortWith(disconnected, this.#closing.signal);
   }
 }
 
@@ -203,12 +187,7 @@ function toLocal(request: IncomingMessage): IncomingMessage {
   return request;
 }
 
-function answer(response: ServerResponse, body: object): void {
-  response.writeHead(200, { 'Content-Type': 'application/json' });
-  response.end(JSON.stringify(body));
-}
-
-function refuse(response: ServerResponse, status: number, message: string): void {
+function answer(response: ServerResponse, status: number, body: object): void {
   response.writeHead(status, { 'Content-Type': 'application/json' });
-  response.end(`${JSON.stringify({ message })}\n`);
+  response.end(`${JSON.stringify(body)}\n`);
 }

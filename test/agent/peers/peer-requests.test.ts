@@ -5,9 +5,10 @@ import { openLog } from '../../../src/agent/host/log.js';
 import type { ReadTaskLog } from '../../../src/agent/peers/local-logs.js';
 import {
   encodeLogFrame,
-  type LogFrame,
-  LogFrameReader,
+  HEARTBEAT_FRAME,
+  logFrameReader,
 } from '../../../src/agent/peers/log-frames.js';
+import type { NodeLogItem } from '../../../src/agent/peers/log-merge.js';
 import { PeerClient } from '../../../src/agent/peers/peer-client.js';
 import { PeerServer, type PeerServerOptions } from '../../../src/agent/peers/peer-server.js';
 import type { LogRange, LogRecord } from '../../../src/runtime/index.js';
@@ -155,16 +156,12 @@ t.test('throws when the other node disconnects', async (t) => {
 });
 
 t.test('decodes log frames from chunks of any size', async (t) => {
-  const frame: fc.Arbitrary<LogFrame> = fc.oneof(
-    fc.constant({ kind: 'heartbeat' as const }),
+  const tasks = Array.from({ length: 0x1_0000 }, (_, index) => String(index));
+  const taskId = fc.nat(0xffff).map(String);
+  const item: fc.Arbitrary<NodeLogItem> = fc.oneof(
+    fc.record({ taskId, failed: fc.string() }),
     fc.record({
-      kind: fc.constant('failed' as const),
-      task: fc.nat(0xffff),
-      reason: fc.string(),
-    }),
-    fc.record({
-      kind: fc.constant('record' as const),
-      task: fc.nat(0xffff),
+      taskId,
       record: fc.record({
         stream: fc.constantFrom('stdout' as const, 'stderr' as const),
         atNs: fc.bigInt(0n, 2n ** 63n),
@@ -173,21 +170,29 @@ t.test('decodes log frames from chunks of any size', async (t) => {
     }),
   );
   fc.assert(
-    fc.property(fc.array(frame), fc.integer({ min: 1, max: 50 }), (frames, step) => {
-      const bytes = Buffer.concat(frames.map(encodeLogFrame));
-      const reader = new LogFrameReader();
-      const out: LogFrame[] = [];
+    fc.property(fc.array(item), fc.integer({ min: 1, max: 50 }), (items, step) => {
+      const frames = items.flatMap((one) => [
+        HEARTBEAT_FRAME,
+        encodeLogFrame(one, Number(one.taskId)),
+      ]);
+      const bytes = Buffer.concat(frames);
+      const read = logFrameReader(tasks);
+      const out: NodeLogItem[] = [];
       for (let at = 0; at < bytes.length; at += step)
-        out.push(...(reader.push(bytes.subarray(at, at + step)) ?? []));
-      return t.same(out, frames);
+        out.push(...(read(bytes.subarray(at, at + step)) ?? []));
+      return t.same(out, items);
     }),
     { numRuns: fuzzRuns(60) },
   );
   fc.assert(
-    fc.property(fc.uint8Array(), (bytes) => void new LogFrameReader().push(bytes)),
+    fc.property(fc.uint8Array(), (bytes) => void logFrameReader(tasks)(bytes)),
     { numRuns: fuzzRuns(200) },
   );
-  t.equal(new LogFrameReader().push(Buffer.from('ffffffff00', 'hex')), undefined, 'too large');
+  t.equal(logFrameReader(tasks)(Buffer.from('ffffffff00', 'hex')), undefined, 'too large');
+  t.equal(logFrameReader(tasks)(Buffer.from('0000000101', 'hex')), undefined, 'too short');
+  const record = { stream: 'stderr', atNs: 5n, data: Buffer.from('a') } as const;
+  const released = '0000000c 02 0003 0000000000000005 61'.replaceAll(' ', '');
+  t.equal(encodeLogFrame({ taskId: '3', record }, 3).toString('hex'), released);
 });
 
 t.test('confirms facts to workers too', async (t) => {

@@ -51,7 +51,7 @@ export function idleChecks({ dataDir, gossipPort }: AgentConfig, mayHoldPorts: b
   return {
     addresses: () => duplicateAddresses(ownAddresses().slice(0, ADDRESSES_MAX)),
     async ports() {
-      const { swarm } = StateFile.load(join(dataDir, STATE_FILE));
+      const { swarm } = new StateFile(join(dataDir, STATE_FILE));
       if (mayHoldPorts) return [];
       const control =
         swarm?.manager === false ? undefined : (swarm?.listen.port ?? CONTROL_PORT_DEFAULT);
