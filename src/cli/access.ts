@@ -1,20 +1,13 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import type { Command } from 'commander';
 import { attempt } from '../base/attempt.js';
 import { quoteWords } from '../base/shell-words.js';
 import { type Credential, hasExpired } from '../model/access.js';
 import { parseAgentAddress, SOCKET_DEFAULT } from './client/address.js';
+import { ShoalCommand } from './command-tree.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
-import {
-  addOptions,
-  clientOf,
-  type FlagValues,
-  repeatable,
-  SOCKET_FLAG,
-  type SocketFlags,
-} from './flags.js';
+import { addOptions, clientOf, type FlagValues, repeatable, type SocketFlags } from './flags.js';
 import { shortId } from './format/units.js';
 import { formatTable, printJson } from './output.js';
 
@@ -23,7 +16,6 @@ const COMMON_FLAGS = [
   ['--name <name>', "name of the client, shown by 'shoal access ls' and in the history", 'client'],
   repeatable('--stack <name>', 'stack that a deployer may change'),
   repeatable('--grant <kind=name>', 'what a deployer may use beyond its stacks, such as port=25'),
-  SOCKET_FLAG,
 ] as const;
 
 type IssueFlags = FlagValues<typeof COMMON_FLAGS> & { readonly role: string };
@@ -47,12 +39,8 @@ async function issueCertificate(flags: IssueFlags & { out: string; days: string 
   // Older agents have only the first route, on which they would ignore the role.
   const path = isAdmin ? '/shoal/v1/client-certificate' : '/shoal/v1/credentials';
   const body = { ...describeHolder(flags), kind: 'certificate', days };
-  const {
-    id,
-    caPem = '',
-    certPem = '',
-    keyPem = '',
-  } = await clientOf(flags).call('POST', path, body);
+  const issued = await clientOf(flags).call('POST', path, body);
+  const { id, caPem = '', certPem = '', keyPem = '' } = issued;
   const folder = resolve(flags.out);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   writeFileSync(join(folder, 'ca.pem'), caPem);
@@ -96,8 +84,7 @@ function formatCredentials(credentials: readonly Credential[], nowMs: number): s
   );
 }
 
-/** Declares `shoal certificate` and `shoal access …`. */
-export function addAccessCommands(program: Command): void {
+export function addAccessCommands(program: ShoalCommand): void {
   const certificate = program
     .command('certificate')
     .description('Issue a client certificate for the Docker API over TLS')
@@ -105,16 +92,14 @@ export function addAccessCommands(program: Command): void {
     .option('--days <n>', 'validity in days', '365')
     .option(...ROLE_FLAG, 'admin');
   addOptions(certificate, COMMON_FLAGS)
-    .addHelpText(
-      'after',
-      `
-The certificate is valid for all managers whose agent runs with --tls-address, for example 0.0.0.0:2376.
-
-Examples:
-  shoal certificate --out ~/.docker/swarm
-  shoal certificate --out ./ci --name ci --role deployer --stack shop --days 30`,
+    .notes(
+      'The certificate is valid for all managers whose agent runs with --tls-address, for example 0.0.0.0:2376.',
     )
-    .action(issueCertificate);
+    .examples(
+      'shoal certificate --out ~/.docker/swarm',
+      'shoal certificate --out ./ci --name ci --role deployer --stack shop --days 30',
+    )
+    .agentAction(issueCertificate);
   const access = program
     .command('access')
     .description('Add ssh keys with a role, and list and revoke keys and certificates');
@@ -124,19 +109,15 @@ Examples:
     .description('Give an ssh key a role, and print its line for authorized_keys')
     .requiredOption(...ROLE_FLAG);
   addOptions(sshKey, COMMON_FLAGS)
-    .addHelpText(
-      'after',
-      '\nExamples:\n  shoal access ssh-key --name ci --role deployer --stack shop ci.pub',
-    )
-    .action(addSshKey);
+    .examples('shoal access ssh-key --name ci --role deployer --stack shop ci.pub')
+    .agentAction(addSshKey);
   access
     .command('ls')
     .alias('list')
     .description('List the client certificates and ssh keys')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
-    .addHelpText('after', '\nExamples:\n  shoal access ls')
-    .action(async (flags: SocketFlags<'json'>) => {
+    .examples('shoal access ls')
+    .agentAction(async (flags: SocketFlags<'json'>) => {
       const credentials = await clientOf(flags).call('GET', '/shoal/v1/credentials');
       if (flags.json) printJson(credentials);
       else console.log(formatCredentials(credentials, Date.now()));
@@ -145,9 +126,8 @@ Examples:
     .command('revoke')
     .argument('<credential...>', 'id or name')
     .description('Revoke client certificates or ssh keys, and close their connections')
-    .option(...SOCKET_FLAG)
-    .addHelpText('after', '\nExamples:\n  shoal access revoke ci')
-    .action((refs: string[], flags: SocketFlags) =>
+    .examples('shoal access revoke ci')
+    .agentAction((refs: string[], flags: SocketFlags) =>
       forEachArgument(refs, async (ref) => {
         await clientOf(flags).call('DELETE', `/shoal/v1/credentials/${encodeURIComponent(ref)}`);
         console.log(ref);

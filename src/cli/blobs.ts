@@ -7,7 +7,7 @@ import type { ShoalCommand } from './command-tree.js';
 import { readBytes } from './compose/read-text.js';
 import { removeEach } from './each.js';
 import { CliError, specError, usage } from './error.js';
-import { clientOf, collect, mappingOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
+import { clientOf, collect, mappingOf, type SocketFlags } from './flags.js';
 import { parseFilterFlags } from './format/filters.js';
 import { blobType } from './format/go-types.js';
 import {
@@ -99,7 +99,6 @@ const EXAMPLES = {
   ],
 };
 
-/** Declares `shoal secret …` and `shoal config …`. */
 export function addBlobCommands(program: ShoalCommand): void {
   for (const noun of ['secret', 'config'] as const) {
     const kind = `${noun}s` as const;
@@ -120,9 +119,8 @@ export function addBlobCommands(program: ShoalCommand): void {
         '--template-driver <driver>',
         "'golang' expands the content as a template for each task",
       )
-      .option(...SOCKET_FLAG)
       .examples(...EXAMPLES[noun])
-      .action((name, file, flags) => create(kind, name, file, flags));
+      .agentAction((name, file, flags) => create(kind, name, file, flags));
     if (noun === 'secret')
       make.option('-d, --driver <driver>', "secret driver; Shoal's managers refuse all drivers");
     addListFlags(group.command('ls').alias('list'), 'blob')
@@ -137,7 +135,6 @@ export function addBlobCommands(program: ShoalCommand): void {
       .alias('remove')
       .argument(`<${noun}...>`)
       .description(`Remove ${kind} that no service uses`)
-      .option(...SOCKET_FLAG)
-      .action((refs, flags) => removeEach(kind, refs, flags));
+      .agentAction((refs, flags) => removeEach(kind, refs, flags));
   }
 }

@@ -5,6 +5,11 @@ export type CommandModules = Readonly<
   Record<string, () => Promise<(program: ShoalCommand) => void>>
 >;
 
+export const SOCKET_FLAG = [
+  '--socket <path>',
+  'unix socket or URL of the agent (default: $SHOAL_SOCKET, $SHOAL_HOST, $DOCKER_HOST, /run/shoal/docker.sock or the swarm of node add)',
+] as const;
+
 const SWITCH = /^(--[^=]+)=(?:(true|1)|false|0)$/i;
 
 /** This command also takes docker's `--flag=true` and `--flag=false` for each flag without a value. */
@@ -34,6 +39,11 @@ export class ShoalCommand extends Command {
       const result = await work.apply(this, args);
       if (typeof result === 'number') this.exitCode = result;
     });
+  }
+
+  /** The action of a command that calls an agent. It adds `--socket`, which names that agent. */
+  agentAction(work: Parameters<ShoalCommand['action']>[0]): this {
+    return this.option(...SOCKET_FLAG).action(work);
   }
 
   override passThroughOptions(passThrough = true): this {

@@ -22,7 +22,6 @@ export async function forEachArgument(
   if (refusal !== undefined) throw refusal;
 }
 
-/** Removes services, secrets or configs, and prints the argument of each that is gone. */
 export function removeEach(kind: 'services' | BlobCollection, refs: string[], flags: SocketFlags) {
   const api = new SwarmApi(clientOf(flags));
   return forEachArgument(refs, (ref) => api.remove(kind, ref).then(() => console.log(ref)));

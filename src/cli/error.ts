@@ -9,7 +9,6 @@ export type SshFailure =
   | 'lost';
 
 export type CliErrorDetail =
-  /** Invalid command line. */
   | { readonly code: 'CLI_USAGE' }
   /** No agent answers on the socket. */
   | { readonly code: 'CLI_UNREACHABLE'; readonly socket: string }
@@ -36,7 +35,6 @@ export type CliErrorDetail =
   /** Stopped by a signal; `exitCode` is 128 plus its number. */
   | { readonly code: 'CLI_INTERRUPTED'; readonly exitCode: number };
 
-/** An expected error of a `shoal` command. */
 export class CliError extends AgentError<CliErrorDetail> {}
 
 export function usage(message: string): CliError {
@@ -91,7 +89,6 @@ export const EXIT_BUG = 70;
 /** `shoal run` failed before the command started, as with `docker run`. */
 export const EXIT_RUN_FAILED = 125;
 
-/** Exit code of a failed command. */
 export function exitCodeOf(error: AgentError<{ readonly code: string }>): number {
   // The service unit does not restart the agent after this exit code.
   if (error.code === 'CONFIG_INVALID' || error.code === 'PREFLIGHT_CLONED') return EXIT_USAGE;

@@ -2,23 +2,21 @@ import { accessSync, constants, statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname } from 'node:path';
 import type { Command } from 'commander';
+import { attempt } from '../base/attempt.js';
 import { parseDurationMs } from '../base/duration.js';
 import { splitPair } from '../base/split-pair.js';
 import { chooseAddress } from './client/address.js';
 import { AgentClient } from './client/agent-client.js';
 import { usage } from './error.js';
 
+export { SOCKET_FLAG } from './command-tree.js';
+
 export const REGISTRY_AUTH_FLAG = [
   '--with-registry-auth',
   "send the credentials of 'docker login' to the nodes",
 ] as const;
 
-export const SOCKET_FLAG = [
-  '--socket <path>',
-  'unix socket or URL of the agent (default: $SHOAL_SOCKET, $SHOAL_HOST, $DOCKER_HOST, /run/shoal/docker.sock or the swarm of node add)',
-] as const;
-
-/** The flags of a command that has `SOCKET_FLAG`, these switches, and these flags with a value. */
+/** The flags of a command that has `--socket`, these switches, and these flags with a value. */
 export type SocketFlags<Switch extends string = never, Text extends string = never> = Readonly<
   Partial<Record<Switch, boolean> & Record<Text | 'socket', string>>
 >;
@@ -61,8 +59,8 @@ type KeyOf<Text> = Text extends `${infer Names} <${string}`
 /** The reverse of `KeyOf`. */
 export const flagOfKey = (key: string) => `--${key.replace(/[A-Z]/g, '-$&').toLowerCase()}`;
 
-/** What commander passes to an action for a table of flags. Only a flag with a default is always set. */
-export type FlagValues<Table extends readonly Flag[]> = {
+/** What an action gets for a table of flags, and for `--socket`. Only a flag with a default is always set. */
+export type FlagValues<Table extends readonly Flag[]> = SocketFlags & {
   readonly [One in Table[number] as KeyOf<One[0]>]?: One extends ReturnType<typeof repeatable>
     ? readonly string[]
     : One[0] extends `${string}>`
@@ -70,7 +68,6 @@ export type FlagValues<Table extends readonly Flag[]> = {
       : boolean;
 } & Readonly<Record<KeyOf<Extract<Table[number], readonly [string, string, string]>[0]>, string>>;
 
-/** Turns the values of a repeatable `key=value` option into an object. */
 export function mappingOf(values: readonly string[] | undefined): Record<string, string> {
   return Object.fromEntries((values ?? []).map((one) => splitPair(one, '')));
 }
@@ -87,13 +84,11 @@ export function labelsAfter(
   return { ...Object.fromEntries(kept), ...mappingOf(add) };
 }
 
-/** Throws a usage error unless `limit` is valid for the API. */
 export function checkLimit(limit: string): void {
   if (/^[1-9]\d{0,4}$/.test(limit) && Number(limit) <= 10_000) return;
   throw usage(`--limit must be a number from 1 to 10000, not '${limit}'`);
 }
 
-/** Throws a usage error unless `address` is an IPv4 or IPv6 literal. */
 export function checkIp(address: string | undefined): void {
   if (address === undefined || isIP(address) !== 0) return;
   throw usage(`--ip must be an IPv4 or IPv6 address, not '${address}'`);
@@ -101,7 +96,6 @@ export function checkIp(address: string | undefined): void {
 
 const LABEL_PATTERN = /^[a-zA-Z0-9_]([a-zA-Z0-9_.-]{0,251}[a-zA-Z0-9_])?$/;
 
-/** Throws a usage error unless `name` is a valid DNS name. */
 export function checkName(flag: string, name: string): void {
   if (LABEL_PATTERN.test(name)) return;
   throw usage(`${flag} must be a host name of letters, digits, '-', '_' and '.', not '${name}'`);
@@ -109,13 +103,12 @@ export function checkName(flag: string, name: string): void {
 
 /** Throws a usage error unless a report can be written to `path`. */
 export function checkWritable(path: string): void {
-  try {
+  const isWritable = attempt(() => {
     const existing = statSync(path, { throwIfNoEntry: false });
     accessSync(existing ? path : `${dirname(path)}/`, constants.W_OK);
-    if (/[^/]$/.test(path) && !existing?.isDirectory()) return;
-  } catch {
-    // The error below covers this case.
-  }
+    return /[^/]$/.test(path) && !existing?.isDirectory();
+  });
+  if (isWritable) return;
   throw usage(`cannot write '${path}': name a file in a folder that exists and is writable`);
 }
 

@@ -6,7 +6,7 @@ import { type SwarmFlowsFlags, showSwarmFlows } from '../features/policy/cli/flo
 import type { AgentClient } from './client/agent-client.js';
 import type { ShoalCommand } from './command-tree.js';
 import { usage } from './error.js';
-import { checkLimit, clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
+import { checkLimit, clientOf, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 import { formatAge, formatBytes } from './terminal/units.js';
 
@@ -38,10 +38,8 @@ async function checkPublished(client: AgentClient, service: string): Promise<voi
   const ports = await client.call('GET', '/shoal/v1/ports');
   if (ports.some(({ serviceId, serviceName }) => [serviceId, serviceName].includes(service)))
     return;
-  const nearest = nearestWord(
-    service,
-    ports.map(({ serviceName }) => serviceName),
-  );
+  const names = ports.map(({ serviceName }) => serviceName);
+  const nearest = nearestWord(service, names);
   const remedy = nearest === undefined ? "see 'shoal top services'" : `did you mean ${nearest}?`;
   console.error(
     printable(`warning: no service ${service} publishes a port on this node: ${remedy}`),
@@ -74,7 +72,6 @@ async function flows(flags: FlowsFlags): Promise<void> {
   console.log(formatFlows(answer, process.stdout.isTTY === true));
 }
 
-/** Declares `shoal flows`. */
 export function addFlowsCommand(program: ShoalCommand): void {
   program
     .command('flows')
@@ -92,12 +89,11 @@ export function addFlowsCommand(program: ShoalCommand): void {
     .option('--verdict <verdicts>', 'show only these of allowed, audited and denied')
     .option('--limit <n>', 'maximum number of lines, up to 10000', '100')
     .option('--json', 'print JSON; with --follow, one object a line')
-    .option(...SOCKET_FLAG)
     .examples(
       'shoal flows',
       'shoal flows --follow --verdict denied,audited',
       'shoal flows --swarm --service shop_db --json',
       'shoal flows --open --service web --limit 20',
     )
-    .action(flows);
+    .agentAction(flows);
 }

@@ -1,9 +1,9 @@
 import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process';
 import { constants } from 'node:os';
+import { errorCode } from '../base/error.js';
 import { statOf } from '../base/io/process-stat.js';
 import { CliError, toolFailed } from './error.js';
 
-/** Signals forwarded to the command. */
 const FORWARDED = [
   'SIGINT',
   'SIGTERM',
@@ -21,13 +21,9 @@ export function exitCodeOfSignal(signal: NodeJS.Signals): number {
   return 128 + constants.signals[signal];
 }
 
-/** The error of a command that a signal has stopped. */
 export function interruptedBy(signal: NodeJS.Signals, message: string, options?: ErrorOptions) {
-  return new CliError(
-    { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) },
-    message,
-    options,
-  );
+  const exitCode = exitCodeOfSignal(signal);
+  return new CliError({ code: 'CLI_INTERRUPTED', exitCode }, message, options);
 }
 
 /** Returns a controller that the first of these signals aborts, with the error of `interruptedBy`. */
@@ -36,6 +32,14 @@ export function stopOnSignals(...signals: readonly NodeJS.Signals[]): AbortContr
   for (const signal of signals)
     process.once(signal, () => stop.abort(interruptedBy(signal, `interrupted by ${signal}`)));
   return stop;
+}
+
+/** @returns A function that removes the listener. */
+export function onSignals(signals: readonly NodeJS.Signals[], listener: NodeJS.SignalsListener) {
+  for (const signal of signals) process.on(signal, listener);
+  return () => {
+    for (const signal of signals) process.off(signal, listener);
+  };
 }
 
 /** Process group and terminal of this process: fields 5, 7 and 8 of proc_pid_stat(5). */
@@ -71,17 +75,11 @@ export function forwardSignals(
   child: ChildProcess,
   onSignal: (signal: NodeJS.Signals) => void = () => {},
 ): { stop(): void } {
-  const listener = (signal: NodeJS.Signals) => {
+  const stop = onSignals(FORWARDED, (signal) => {
     onSignal(signal);
-    if (SENT_BY_TERMINAL.has(signal) && terminalOfSelf().inForeground) return;
-    child.kill(signal);
-  };
-  for (const signal of FORWARDED) process.on(signal, listener);
-  return {
-    stop: () => {
-      for (const signal of FORWARDED) process.off(signal, listener);
-    },
-  };
+    if (!SENT_BY_TERMINAL.has(signal) || !terminalOfSelf().inForeground) child.kill(signal);
+  });
+  return { stop };
 }
 
 /**
@@ -92,16 +90,14 @@ export function forwardSignals(
  */
 export function exitOf(child: ChildProcess): Promise<number> {
   return new Promise((resolve, reject) => {
-    child.once('error', (error) => reject(cannotStart(child.spawnfile, error)));
+    child.once('error', (error) => {
+      const reason = errorCode(error) === 'ENOENT' ? 'not installed' : error.message;
+      reject(toolFailed(child.spawnfile, `cannot run ${child.spawnfile}: ${reason}`));
+    });
     child.once('exit', (code, signal) => {
       resolve(signal === null ? (code ?? 1) : exitCodeOfSignal(signal));
     });
   });
-}
-
-function cannotStart(tool: string, error: NodeJS.ErrnoException): CliError {
-  const reason = error.code === 'ENOENT' ? 'not installed' : error.message;
-  return toolFailed(tool, `cannot run ${tool}: ${reason}`);
 }
 
 /** Runs a command in the foreground; returns and throws like `exitOf`. */
@@ -111,10 +107,5 @@ export async function runForeground(
   options: SpawnOptions = {},
 ): Promise<number> {
   const child = spawnForeground(command, args, options);
-  const signals = forwardSignals(child);
-  try {
-    return await exitOf(child);
-  } finally {
-    signals.stop();
-  }
+  return exitOf(child).finally(forwardSignals(child).stop);
 }

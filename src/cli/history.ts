@@ -1,10 +1,10 @@
-import type { Command } from 'commander';
 import { nearestWord } from '../base/nearest-word.js';
 import { printable } from '../base/printable.js';
 import { describeActor, describeDetails, type HistoryItem } from '../model/history.js';
 import { readReason } from '../model/task-reasons.js';
 import type { AgentClient } from './client/agent-client.js';
-import { addOptions, checkLimit, clientOf, type FlagValues, SOCKET_FLAG } from './flags.js';
+import { ShoalCommand } from './command-tree.js';
+import { addOptions, checkLimit, clientOf, type FlagValues } from './flags.js';
 import { formatTable, printJson } from './output.js';
 import { describeTerminal, paint } from './terminal/lines.js';
 
@@ -13,7 +13,6 @@ const HISTORY_FLAGS = [
   ['--object <ref>', 'show only this kind of object, id, name, caller or role'],
   ['--all', "also show attachments, ids, the store's commands and whole errors, as in a pipe"],
   ['--json', 'print all of it as JSON'],
-  SOCKET_FLAG,
 ] as const;
 type HistoryFlags = FlagValues<typeof HISTORY_FLAGS>;
 
@@ -47,7 +46,6 @@ const CHANGES: ReadonlyMap<string, string> = new Map([
   ['service_rollback', 'rolled back after a failure'],
 ]);
 
-/** Returns the API path for the flags. */
 export function historyPathOf(flags: Pick<HistoryFlags, 'limit' | 'object'>) {
   checkLimit(flags.limit);
   const query = new URLSearchParams({ limit: flags.limit });
@@ -168,17 +166,13 @@ async function history(flags: HistoryFlags): Promise<void> {
   for (const line of text.split('\n')) console.log(paint([line], terminal));
 }
 
-/** Declares `shoal history`. */
-export function addHistoryCommand(program: Command): void {
+export function addHistoryCommand(program: ShoalCommand): void {
   addOptions(program.command('history'), HISTORY_FLAGS)
     .description('Show who changed or accessed what in the swarm (on a manager)')
-    .addHelpText(
-      'after',
-      `
-Examples:
-  shoal history
-  shoal history --object node2 --limit 20
-  shoal history --object network --json`,
+    .examples(
+      'shoal history',
+      'shoal history --object node2 --limit 20',
+      'shoal history --object network --json',
     )
-    .action(history);
+    .agentAction(history);
 }

@@ -1,7 +1,7 @@
 import type { HostAnswer } from '../api/index.js';
 import type { ShoalCommand } from './command-tree.js';
 import { EXIT_FAILURE, EXIT_OK } from './error.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
+import { clientOf, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 
 type HostFlags = SocketFlags<'all' | 'json'>;
@@ -28,7 +28,6 @@ export function formatHostFacts({ items, notes }: HostAnswer, showsAll: boolean)
   return [table, '', summary + more, ...notes].join('\n');
 }
 
-/** Declares `shoal host show`. */
 export function addHostCommands(program: ShoalCommand): void {
   program
     .command('host')
@@ -37,10 +36,9 @@ export function addHostCommands(program: ShoalCommand): void {
     .description("List Shoal's links, routes, rules and settings on this host, and what is missing")
     .option('--all', 'also list the links and filters of each task')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .notes('Exits with 1 if something is missing.')
     .examples('shoal host show', 'shoal host show --all --json')
-    .action(async (flags: HostFlags) => {
+    .agentAction(async (flags: HostFlags) => {
       const answer = await clientOf(flags).call('GET', '/shoal/v1/host');
       if (flags.json) printJson(answer);
       else console.log(formatHostFacts(answer, flags.all === true));

@@ -22,7 +22,6 @@ const AGENT_FLAGS = [
 ] as const;
 type AgentFlags = FlagValues<typeof AGENT_FLAGS>;
 
-/** Declares `shoal install`, `shoal uninstall` and `shoal shutdown`. */
 export function addInstallCommands(program: ShoalCommand): void {
   program
     .command('install')

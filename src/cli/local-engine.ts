@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import * as z from 'zod';
 import { parseJson } from '../base/json.js';
-import { CliError } from './error.js';
+import { CliError, toolFailed } from './error.js';
 
 /** An engine that takes longer to tell its version counts as absent. */
 const PROBE_MS_MAX = 20_000;
@@ -90,8 +90,8 @@ export class LocalEngine {
     const remedy = env['SHOAL_BUILDER']?.trim()
       ? "set SHOAL_BUILDER to podman, a context of docker or an engine's URL, or unset it"
       : 'start Docker or podman on this machine, or name another engine in SHOAL_BUILDER';
-    throw new CliError(
-      { code: 'CLI_TOOL_FAILED', tool: 'docker' },
+    throw toolFailed(
+      'docker',
       `no container engine was found (${[...reasons].join('; ')}): ${remedy}`,
     );
   }
@@ -105,15 +105,12 @@ export class LocalEngine {
     for (const name of REDIRECTING) delete env[name];
     if (!chosen.startsWith('tcp://')) for (const name of TLS_VARIABLES) delete env[name];
     const podman = new LocalEngine('podman', 'podman', env, signal);
-    const docker = (where: string) =>
-      where.includes('://')
-        ? new LocalEngine('docker', `docker (${where})`, { ...env, DOCKER_HOST: where }, signal)
-        : new LocalEngine(
-            'docker',
-            `docker (context ${where})`,
-            { ...env, DOCKER_CONTEXT: where },
-            signal,
-          );
+    const docker = (where: string) => {
+      const [name, variable] = where.includes('://')
+        ? [where, 'DOCKER_HOST']
+        : [`context ${where}`, 'DOCKER_CONTEXT'];
+      return new LocalEngine('docker', `docker (${name})`, { ...env, [variable]: where }, signal);
+    };
     if (chosen !== '') return yield chosen.toLowerCase() === 'podman' ? podman : docker(chosen);
 
     const { DOCKER_HOST: host = '', DOCKER_CONTEXT: current } = given;
@@ -164,7 +161,7 @@ export class LocalEngine {
   }
 
   failure(message: string): CliError {
-    return new CliError({ code: 'CLI_TOOL_FAILED', tool: this.program }, `${this.name} ${message}`);
+    return toolFailed(this.program, `${this.name} ${message}`);
   }
 
   /** Rejects only if the signal aborts. */

@@ -6,14 +6,7 @@ import { query, SwarmApi } from './client/swarm-api.js';
 import type { ShoalCommand } from './command-tree.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
-import {
-  addOptions,
-  clientOf,
-  type FlagValues,
-  mappingOf,
-  repeatable,
-  SOCKET_FLAG,
-} from './flags.js';
+import { addOptions, clientOf, type FlagValues, mappingOf, repeatable } from './flags.js';
 import { FilterOption, parseFilterFlags } from './format/filters.js';
 import { networkType } from './format/go-types.js';
 import { addInspectFlags, type InspectFlags, printInspected } from './format/inspect.js';
@@ -39,7 +32,6 @@ const NETWORK_FLAGS = [
   ['--scope <scope>', 'scope: swarm or local'],
   ['--config-only', 'only hold settings for other networks of the container engine'],
   ['--config-from <network>', 'copy the settings of such a network'],
-  SOCKET_FLAG,
 ] as const;
 type CreateFlags = FlagValues<typeof NETWORK_FLAGS>;
 
@@ -50,7 +42,6 @@ const CONNECT_FLAGS = [
   ['--ip6 <address>', 'IPv6 address to request'],
   repeatable('--link <container>', 'link to another container'),
   repeatable('--link-local-ip <address>', 'link-local address'),
-  SOCKET_FLAG,
 ] as const;
 type ConnectFlags = FlagValues<typeof CONNECT_FLAGS>;
 
@@ -160,7 +151,7 @@ export function addNetworkObjectCommands(network: ShoalCommand): void {
     .argument('<name>')
     .description('Create a network')
     .examples('shoal network create --attachable mesh')
-    .action(create);
+    .agentAction(create);
   addListFlags(network.command('ls').alias('list'), 'network')
     .description('List networks')
     .option('--no-trunc', 'do not truncate ids')
@@ -176,33 +167,29 @@ export function addNetworkObjectCommands(network: ShoalCommand): void {
     .argument('<network...>')
     .description('Remove networks')
     .option('-f, --force', 'do not fail if a network does not exist')
-    .option(...SOCKET_FLAG)
-    .action(remove);
+    .agentAction(remove);
   network
     .command('prune')
     .description('Remove all unused networks')
     .addOption(new FilterOption('--filter', 'prune'))
     .option('-f, --force', 'do not ask for confirmation')
-    .option(...SOCKET_FLAG)
-    .action(prune);
+    .agentAction(prune);
   addOptions(network.command('connect'), CONNECT_FLAGS)
     .argument('<network>')
     .argument('<container>')
     .description("Connect a container of this host's engine to a network")
-    .action(connect);
+    .agentAction(connect);
   network
     .command('disconnect')
     .argument('<network>')
     .argument('<container>')
     .description("Disconnect a container of this host's engine from a network")
     .option('-f, --force', 'disconnect even if the container is gone')
-    .option(...SOCKET_FLAG)
-    .action(disconnect);
+    .agentAction(disconnect);
   network
     .command('move-ingress')
     .description(
       "Move the ingress network off the nodes' LANs; restarts all tasks with ingress ports at once",
     )
-    .option(...SOCKET_FLAG)
-    .action(moveIngress);
+    .agentAction(moveIngress);
 }

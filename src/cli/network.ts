@@ -2,15 +2,7 @@ import { resolve } from 'node:path';
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../api/index.js';
 import type { ShoalCommand } from './command-tree.js';
 import { usage } from './error.js';
-import {
-  addOptions,
-  checkIp,
-  checkName,
-  clientOf,
-  type FlagValues,
-  repeatable,
-  SOCKET_FLAG,
-} from './flags.js';
+import { addOptions, checkIp, checkName, clientOf, type FlagValues, repeatable } from './flags.js';
 import { addNetworkObjectCommands } from './network-objects.js';
 import { formatTable, printJson } from './output.js';
 
@@ -28,10 +20,8 @@ type TargetFlags = FlagValues<typeof TARGET_FLAGS>;
  * is made absolute, because the agent has another working directory.
  */
 export function targetOf(flags: TargetFlags): AttachTarget {
-  const given = [flags.netns, flags.pid, flags.host || undefined].filter(
-    (one) => one !== undefined,
-  );
-  if (given.length !== 1)
+  const given = [flags.netns, flags.pid, flags.host || undefined];
+  if (given.filter((one) => one !== undefined).length !== 1)
     throw usage('select one network namespace: --netns PATH, --pid N or --host');
   if (flags.netns !== undefined) {
     const isName = /^[^/]+$/.test(flags.netns) && flags.netns !== '.' && flags.netns !== '..';
@@ -54,7 +44,6 @@ const ATTACH_FLAGS = [
   repeatable('--alias <name>', 'additional DNS name'),
   ['--ifname <name>', 'interface name in the namespace (default: the first free ethN)'],
   ['--json', 'print JSON'],
-  SOCKET_FLAG,
 ] as const;
 type AttachFlags = FlagValues<typeof ATTACH_FLAGS>;
 
@@ -89,18 +78,13 @@ export function detachRequestOf(ref: string, flags: TargetFlags): DetachRequest 
   if ((flags.netns ?? flags.pid ?? flags.host) === undefined) return { id: ref };
   const target = targetOf(flags);
   if (target.kind === 'host') return { network: ref, host: true };
-  return {
-    network: ref,
-    ...(target.kind === 'pid' ? { pid: target.pid } : { netns: target.path }),
-  };
+  if (target.kind === 'pid') return { network: ref, pid: target.pid };
+  return { network: ref, netns: target.path };
 }
 
 async function detach(ref: string, flags: AttachFlags): Promise<void> {
-  const detached = await clientOf(flags).call(
-    'POST',
-    '/shoal/v1/detach',
-    detachRequestOf(ref, flags),
-  );
+  const client = clientOf(flags);
+  const detached = await client.call('POST', '/shoal/v1/detach', detachRequestOf(ref, flags));
   if (flags.json) printJson(detached);
   else for (const a of detached) console.log(`${a.name} is detached from ${a.networkName}`);
 }
@@ -132,7 +116,6 @@ async function list(flags: AttachFlags): Promise<void> {
   );
 }
 
-/** Declares `shoal network …`. */
 export function addNetworkCommands(program: ShoalCommand): void {
   const network = program
     .command('network')
@@ -145,7 +128,7 @@ export function addNetworkCommands(program: ShoalCommand): void {
       'shoal network attach mesh --pid 4711 --ip 10.0.1.9 --alias db',
       'shoal network attach mesh --host',
     )
-    .action(attach);
+    .agentAction(attach);
   addOptions(network.command('detach'), TARGET_FLAGS)
     .argument(
       '<network|id>',
@@ -153,18 +136,16 @@ export function addNetworkCommands(program: ShoalCommand): void {
     )
     .description('Detach a network namespace from a network')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .examples(
       'shoal network detach mesh --netns blue',
       "shoal network detach 3f2a9c   # id from 'shoal network attachments'",
     )
-    .action(detach);
+    .agentAction(detach);
   network
     .command('attachments')
     .description('List the attachments of this host')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .examples('shoal network attachments', 'shoal network attachments --json')
-    .action(list);
+    .agentAction(list);
   addNetworkObjectCommands(network);
 }

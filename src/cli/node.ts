@@ -1,19 +1,12 @@
-import type { Command } from 'commander';
 import { compareNames } from '../base/compare-names.js';
 import { addSetupCommands } from '../tools/setup/command.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { NodeJson } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
+import { ShoalCommand } from './command-tree.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
-import {
-  clientOf,
-  LABEL_ADD_FLAG,
-  LABEL_RM_FLAG,
-  labelsAfter,
-  SOCKET_FLAG,
-  type SocketFlags,
-} from './flags.js';
+import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, labelsAfter, type SocketFlags } from './flags.js';
 import { parseFilterFlags } from './format/filters.js';
 import { nodeType } from './format/go-types.js';
 import {
@@ -98,8 +91,7 @@ async function remove(refs: readonly string[], flags: NodeFlags): Promise<void> 
   });
 }
 
-/** Declares `shoal node …`. */
-export function addNodeCommands(program: Command): void {
+export function addNodeCommands(program: ShoalCommand): void {
   const node = program.command('node').description('Manage swarm nodes');
   addListFlags(node.command('ls').alias('list'), 'node').description('List nodes').action(list);
   addTaskListFlags(node.command('ps'))
@@ -118,8 +110,7 @@ export function addNodeCommands(program: Command): void {
     .option('--role <role>', 'role: worker or manager')
     .option(...LABEL_ADD_FLAG)
     .option(...LABEL_RM_FLAG)
-    .option(...SOCKET_FLAG)
-    .action(update);
+    .agentAction(update);
   for (const [verb, role, description] of [
     ['promote', 'manager', 'Promote nodes to managers'],
     ['demote', 'worker', 'Demote managers to workers'],
@@ -128,8 +119,7 @@ export function addNodeCommands(program: Command): void {
       .command(verb)
       .argument('<node...>')
       .description(description)
-      .option(...SOCKET_FLAG)
-      .action((refs: readonly string[], flags: NodeFlags) =>
+      .agentAction((refs: readonly string[], flags: NodeFlags) =>
         change(refs, flags, (spec) => ({ ...spec, Role: role })),
       );
   node
@@ -138,7 +128,6 @@ export function addNodeCommands(program: Command): void {
     .argument('<node...>')
     .description('Remove nodes from the swarm')
     .option('-f, --force', 'remove nodes that are not down')
-    .option(...SOCKET_FLAG)
-    .action(remove);
+    .agentAction(remove);
   addSetupCommands(node);
 }

@@ -9,14 +9,12 @@ const METADATA_COMMAND = 'docker-cli-plugin-metadata';
 /** File name of the plugin; docker runs it with `shoal` as the first argument. */
 const PLUGIN_NAME = 'docker-shoal';
 
-function metadata(): string {
-  return JSON.stringify({
-    SchemaVersion: '0.1.0',
-    Vendor: 'Shoal',
-    Version: BUILD_INFO.version,
-    ShortDescription: 'Overlay networks, stacks and services of a Shoal swarm',
-  });
-}
+const METADATA = {
+  SchemaVersion: '0.1.0',
+  Vendor: 'Shoal',
+  Version: BUILD_INFO.version,
+  ShortDescription: 'Overlay networks, stacks and services of a Shoal swarm',
+};
 
 /**
  * Handles calls by the docker CLI: answers its metadata query, and removes the plugin name that precedes the
@@ -26,7 +24,7 @@ function metadata(): string {
  */
 export function pluginArguments(argv: readonly string[]): readonly string[] | undefined {
   if (argv[0] === METADATA_COMMAND) {
-    console.log(metadata());
+    console.log(JSON.stringify(METADATA));
     return undefined;
   }
   return argv[0] === 'shoal' ? argv.slice(1) : argv;
@@ -37,7 +35,6 @@ function pluginFolder(flag: string | undefined): string {
   return join(dockerFolder(process.env), 'cli-plugins');
 }
 
-/** Declares `shoal plugin …`. */
 export function addPluginCommands(program: ShoalCommand): void {
   const plugin = program
     .command('plugin')

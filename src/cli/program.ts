@@ -17,7 +17,6 @@ import { checkCommand, explainUsage, unknownWord } from './usage-error.js';
 /** Declares the commands that `argv` needs; all of them if it is empty. */
 type AddCommands = (program: ShoalCommand, argv: readonly string[]) => Promise<void>;
 
-/** Runs the command line of this process, and exits with its code. */
 export function runProcess(run: (line: readonly string[]) => Promise<number>): void {
   // The output is not waited for: after a bug no more of the program may run.
   process.on('uncaughtException', (error) => process.exit(reportBug(error)));
@@ -91,7 +90,6 @@ function report(error: unknown): number {
   return EXIT_FAILURE;
 }
 
-/** Prints an unexpected error with its stack. */
 function reportBug(error: unknown): number {
   console.error(error instanceof Error ? error.stack : error);
   return EXIT_BUG;

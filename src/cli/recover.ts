@@ -1,7 +1,7 @@
 import type { RecoveryReport } from '../agent/swarm/recovery-report.js';
 import type { ShoalCommand } from './command-tree.js';
 import { refusedWith } from './error.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
+import { clientOf, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 
 /** Recovery restarts the manager before it answers. */
@@ -56,16 +56,14 @@ async function recover(flags: RecoverFlags): Promise<void> {
     );
 }
 
-/** Declares `shoal recover`. */
 export function addRecoverCommand(program: ShoalCommand): void {
   program
     .command('recover')
     .description('Recover the swarm after losing half or more of its managers')
     .option('--force', 'make this node the only manager; changes that it does not have are lost')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .notes(`Without --force the command only shows the state of each manager. Use --force if half or more of the
 managers are permanently lost; it fails if the managers have a leader.`)
     .examples('shoal recover', 'shoal recover --force')
-    .action(recover);
+    .agentAction(recover);
 }

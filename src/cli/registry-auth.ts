@@ -5,6 +5,7 @@ import { parseJson } from '../base/json.js';
 import { isHostImage } from '../model/host-image.js';
 import { familiarImageName } from '../model/image-name.js';
 import { dockerFolder } from './client/docker-context.js';
+import type { Warn } from './compose/interpolate.js';
 import { readText } from './compose/read-text.js';
 import { specError, toolFailed } from './error.js';
 
@@ -66,11 +67,7 @@ export function registryAuthOf(
 }
 
 /** The key must be exactly the server's, and a malformed value is skipped with a warning, as in the docker CLI. */
-function fromVariable(
-  server: string,
-  env: NodeJS.ProcessEnv,
-  warn: (message: string) => void,
-): Login | undefined {
+function fromVariable(server: string, env: NodeJS.ProcessEnv, warn: Warn): Login | undefined {
   const { data } = variableSchema.safeParse(parseJson(env['DOCKER_AUTH_CONFIG']?.trim() || '{}'));
   if (data === undefined)
     warn(

@@ -1,15 +1,13 @@
 import type { ShoalCommand } from './command-tree.js';
 import { EXIT_FAILURE, EXIT_OK } from './error.js';
-import { clientOf, SOCKET_FLAG } from './flags.js';
+import { clientOf } from './flags.js';
 
-/** Declares `shoal reload`. */
 export function addReloadCommand(program: ShoalCommand): void {
   program
     .command('reload')
     .description("Apply the configuration file to this host's running agent")
-    .option(...SOCKET_FLAG)
     .examples('shoal reload')
-    .action(async (flags: { readonly socket?: string }) => {
+    .agentAction(async (flags: { readonly socket?: string }) => {
       const result = await clientOf(flags).call('POST', '/shoal/v1/reload');
       const { applied, needRestart, errors } = result;
       console.log(`Applied: ${applied.join(', ') || 'no changes'}`);

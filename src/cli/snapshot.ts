@@ -13,7 +13,7 @@ import { isOnThisHost } from './client/address.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { ShoalCommand } from './command-tree.js';
 import { CliError, usage } from './error.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from './flags.js';
+import { clientOf, type SocketFlags } from './flags.js';
 import { formatTable, printJson } from './output.js';
 
 /** A restore restarts the manager before it answers. */
@@ -130,7 +130,6 @@ async function restore(file: string, flags: SnapshotFlags): Promise<void> {
     );
 }
 
-/** Declares `shoal snapshot …`. */
 export function addSnapshotCommands(program: ShoalCommand): void {
   const snapshot = program
     .command('snapshot')
@@ -140,35 +139,32 @@ export function addSnapshotCommands(program: ShoalCommand): void {
     .argument('<file>')
     .description('Save the state of the swarm to a file (on a running manager)')
     .option('--force', 'overwrite an existing file')
-    .option(...SOCKET_FLAG)
     .notes('The file contains all secrets unencrypted; only its owner can read it.')
     .examples(
       'shoal snapshot save /var/backups/swarm.snapshot',
       'shoal snapshot save --force swarm.snapshot',
     )
-    .action(save);
+    .agentAction(save);
   snapshot
     .command('inspect')
     .argument('<file>')
     .description('Show the contents of a snapshot file, without secret values')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .examples(
       'shoal snapshot inspect swarm.snapshot',
       'shoal snapshot inspect swarm.snapshot --json',
     )
-    .action(inspect);
+    .agentAction(inspect);
   snapshot
     .command('restore')
     .argument('<file>')
     .description('Restore a snapshot, with this node as the only manager')
     .option('--force', 'restore instead of only showing the effects')
     .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .notes('Without --force the command only shows the effects of the restore.')
     .examples(
       'shoal snapshot restore swarm.snapshot',
       'shoal snapshot restore swarm.snapshot --force',
     )
-    .action(restore);
+    .agentAction(restore);
 }

@@ -1,11 +1,11 @@
-import type { Command } from 'commander';
 import { printableLines } from '../base/printable.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { Json, SwarmJson } from './client/docker-json.js';
+import { ShoalCommand } from './command-tree.js';
 import { readText } from './compose/read-text.js';
 import { parseDuration } from './compose/units.js';
 import { usage } from './error.js';
-import { addOptions, clientOf, type FlagValues, flagOfKey, SOCKET_FLAG } from './flags.js';
+import { addOptions, clientOf, type FlagValues, flagOfKey } from './flags.js';
 import { poll, waitingFor } from './stack/wait.js';
 
 const PEM_BYTES_MAX = 1 << 20;
@@ -31,7 +31,6 @@ const CERT_EXPIRY_FLAG = [
   'validity of node certificates, such as 2160h',
 ] as const;
 
-/** The flags that `swarm init` and `swarm update` share. */
 export const SETTING_FLAGS = [
   [
     '--autolock',
@@ -79,7 +78,6 @@ const CA_FLAGS = [
   CERT_EXPIRY_FLAG,
   ['-d, --detach', 'do not wait for the nodes to renew their certificates'],
   ['-q, --quiet', 'print nothing during and after a rotation'],
-  SOCKET_FLAG,
 ] as const;
 type CaFlags = FlagValues<typeof CA_FLAGS>;
 
@@ -117,8 +115,8 @@ async function ca(flags: CaFlags): Promise<void> {
   console.log(printableLines((await client.get('/swarm')).TLSInfo?.TrustRoot?.trim() ?? ''));
 }
 
-export function addCaCommand(swarm: Command): void {
+export function addCaCommand(swarm: ShoalCommand): void {
   addOptions(swarm.command('ca'), CA_FLAGS)
     .description("Print or replace the swarm's root certificate")
-    .action(ca);
+    .agentAction(ca);
 }

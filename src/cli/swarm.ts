@@ -12,7 +12,6 @@ import {
   labelsAfter,
   parseNumberFlag,
   repeatable,
-  SOCKET_FLAG,
   type SocketFlags,
 } from './flags.js';
 import { askUser } from './prompt.js';
@@ -43,7 +42,6 @@ const INIT_FLAGS = [
   repeatable('--default-addr-pool <cidr>', 'address pool for subnets of networks'),
   ['--default-addr-pool-mask-length <bits>', 'prefix length of subnets from the pool', '24'],
   ['--force-new-cluster', "form a new swarm from this manager's state, without the other managers"],
-  SOCKET_FLAG,
 ] as const;
 
 const JOIN_FLAGS = [
@@ -53,7 +51,6 @@ const JOIN_FLAGS = [
     "address of this node's engine in the node group (only with token://TOKEN)",
   ],
   ['--token <token>', "join token, printed by 'shoal swarm join-token'"],
-  SOCKET_FLAG,
 ] as const;
 
 const SWARM_UPDATE_FLAGS = [
@@ -63,25 +60,28 @@ const SWARM_UPDATE_FLAGS = [
   repeatable('--encrypt-network <network>', 'switch a network to encryption'),
   LABEL_ADD_FLAG,
   LABEL_RM_FLAG,
-  SOCKET_FLAG,
 ] as const;
 
 type UpdateFlags = FlagValues<typeof SWARM_UPDATE_FLAGS>;
 type SwarmFlags = SocketFlags<'force' | 'rotate' | 'quiet'>;
 
+const entryJson = (flags: FlagValues<typeof ADDRESS_FLAGS>) => ({
+  ListenAddr: flags.listenAddr,
+  AdvertiseAddr: flags.advertiseAddr ?? '',
+  DataPathAddr: flags.dataPathAddr ?? '',
+  Availability: flags.availability,
+});
+
 async function init(flags: FlagValues<typeof INIT_FLAGS>): Promise<void> {
   const { defaultAddrPoolMaskLength: maskLength } = flags;
   const client = clientOf(flags);
   const id = await client.call('POST', '/swarm/init', {
-    ListenAddr: flags.listenAddr,
-    AdvertiseAddr: flags.advertiseAddr ?? '',
-    DataPathAddr: flags.dataPathAddr ?? '',
+    ...entryJson(flags),
     DataPathPort: parseNumberFlag('--data-path-port', flags.dataPathPort ?? '0', 5),
     DefaultAddrPool: flags.defaultAddrPool ?? [],
     SubnetSize: parseNumberFlag('--default-addr-pool-mask-length', maskLength, 5),
     ForceNewCluster: flags.forceNewCluster === true,
     AutoLockManagers: flags.autolock === true,
-    Availability: flags.availability,
     Spec: withSettings({}, { ...flags, autolock: flags.autolock === true }),
   });
   console.log(`Swarm initialized: current node (${id}) is now a manager.\n`);
@@ -92,19 +92,16 @@ async function init(flags: FlagValues<typeof INIT_FLAGS>): Promise<void> {
   if (flags.autolock) await printUnlockKey(client);
 }
 
+const readToken = async (client: AgentClient, role: 'worker' | 'manager') =>
+  (await client.get('/swarm')).JoinTokens[role === 'worker' ? 'Worker' : 'Manager'];
+
 async function printJoin(client: AgentClient, role: 'worker' | 'manager'): Promise<void> {
-  const { JoinTokens } = await client.get('/swarm');
-  const token = role === 'worker' ? JoinTokens.Worker : JoinTokens.Manager;
-  const address = await ownAddress(client);
+  const token = await readToken(client, role);
+  const { NodeID, NodeAddr, RemoteManagers } = (await client.get('/info')).Swarm;
+  const own = RemoteManagers?.find((manager) => manager.NodeID === NodeID);
+  const address = own?.Addr ?? `${NodeAddr}:${CONTROL_PORT}`;
   console.log(`To add a ${role} to this swarm, run the following command:\n`);
   console.log(`    shoal swarm join --token ${token} ${address}\n`);
-}
-
-async function ownAddress(client: AgentClient): Promise<string> {
-  const info = await client.get('/info');
-  const { NodeID, NodeAddr, RemoteManagers } = info.Swarm;
-  const own = RemoteManagers?.find((manager) => manager.NodeID === NodeID);
-  return own?.Addr ?? `${NodeAddr}:${CONTROL_PORT}`;
 }
 
 async function join(address: string, flags: FlagValues<typeof JOIN_FLAGS>): Promise<void> {
@@ -113,12 +110,9 @@ async function join(address: string, flags: FlagValues<typeof JOIN_FLAGS>): Prom
     throw usage("--token is required: get it with 'shoal swarm join-token' on a manager");
   const client = clientOf(flags);
   await client.call('POST', '/swarm/join', {
-    ListenAddr: flags.listenAddr,
-    AdvertiseAddr: flags.advertiseAddr ?? '',
-    DataPathAddr: flags.dataPathAddr ?? '',
+    ...entryJson(flags),
     RemoteAddrs: [/:\d+$/.test(address) ? address : `${address}:${CONTROL_PORT}`],
     JoinToken: flags.token,
-    Availability: flags.availability,
   });
   const info = await client.get('/info');
   for (const warning of info.Warnings ?? []) console.error(warning);
@@ -143,8 +137,7 @@ async function joinToken(role: string, flags: SwarmFlags): Promise<void> {
     if (!flags.quiet) console.log(`Successfully rotated ${role} join token.\n`);
   }
   if (!flags.quiet) return printJoin(client, role);
-  const { JoinTokens } = await client.get('/swarm');
-  console.log(role === 'worker' ? JoinTokens.Worker : JoinTokens.Manager);
+  console.log(await readToken(client, role));
 }
 
 async function update(flags: UpdateFlags): Promise<void> {
@@ -203,46 +196,42 @@ async function unlock(given: string | undefined, flags: SwarmFlags): Promise<voi
   await clientOf(flags).call('POST', '/swarm/unlock', { UnlockKey: key });
 }
 
-/** Declares `shoal swarm …`. */
 export function addSwarmCommands(program: ShoalCommand): void {
   const swarm = program.command('swarm').description('Manage the swarm');
   addOptions(swarm.command('init'), INIT_FLAGS)
     .description('Initialize a swarm with this node as its first manager')
-    .action(init);
+    .agentAction(init);
   addOptions(swarm.command('join'), JOIN_FLAGS)
     .argument(
       '<address>',
       'address of a manager (default port: 2377), or token://TOKEN to join a node group',
     )
     .description('Join a swarm as a worker or manager, or join a node group')
-    .action(join);
+    .agentAction(join);
   swarm
     .command('leave')
     .argument('[group]', 'token://TOKEN to leave only this node group')
     .description('Leave the swarm, or a node group')
     .option('-f, --force', 'leave even if this node is a manager')
-    .option(...SOCKET_FLAG)
-    .action(leave);
+    .agentAction(leave);
   swarm
     .command('join-token')
     .argument('<role>', 'worker or manager')
     .description('Print the join command and token for new workers or managers')
     .option('--rotate', 'replace the token; the old one becomes invalid')
     .option('-q, --quiet', 'print only the token')
-    .option(...SOCKET_FLAG)
-    .action(joinToken);
+    .agentAction(joinToken);
   addOptions(swarm.command('update'), SWARM_UPDATE_FLAGS)
     .description(
       "Change the swarm's settings, its labels (defaults for services and secrets) or its encryption",
     )
-    .action(update);
+    .agentAction(update);
   swarm
     .command('unlock-key')
     .description('Print or replace the unlock key of the managers')
     .option('--rotate', 'replace the key')
     .option('-q, --quiet', 'print only the key')
-    .option(...SOCKET_FLAG)
-    .action(unlockKey);
+    .agentAction(unlockKey);
   swarm
     .command('unlock')
     .argument(
@@ -250,8 +239,7 @@ export function addSwarmCommands(program: ShoalCommand): void {
       'unlock key (default: read from standard input, where other users cannot see it)',
     )
     .description('Unlock this manager after a restart')
-    .option(...SOCKET_FLAG)
-    .action(unlock);
+    .agentAction(unlock);
   addCaCommand(swarm);
   addClassicCommands(swarm.commandsGroup('Classic Swarm:'));
 }

@@ -26,7 +26,6 @@ export function explainUsage(
   return `${error.message.replace(/^error: |\.$/g, '')}: see '${path} --help'`;
 }
 
-/** Returns the word that should be a command and is none. */
 export function unknownWord(program: Command, argv: readonly string[]): string | undefined {
   const { command, rest } = resolveCommand(program, argv);
   const [word] = rest;

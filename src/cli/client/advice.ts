@@ -81,10 +81,8 @@ async function advise(refusal: DockerRefusal, lookUp: LookUp): Promise<string> {
   return isDiskFull ? `a disk of the agent's host is full (${text}): free some space` : text;
 }
 
-function explainMissingRoute(
-  { socket, path, status, code, isAgent }: Refused,
-  read: DockerRefusal,
-) {
+function explainMissingRoute(refused: Refused, read: DockerRefusal) {
+  const { socket, path, status, code, isAgent } = refused;
   if (status !== 404 || !path.startsWith('/shoal/')) return undefined;
   if (code !== undefined && read.code !== 'API_NO_ROUTE') return undefined;
   const node = /^\/shoal\/v1\/nodes\/([^/]+)\//.exec(path)?.[1];
@@ -151,13 +149,10 @@ async function listNames(kind: string, lookUp: LookUp): Promise<readonly string[
 /** Replaces `service 79bq…` by `service web`. An id stays if its object cannot be read. */
 export async function nameObjects(text: string, lookUp: LookUp): Promise<string> {
   const found = [...text.matchAll(KIND_AND_ID)].slice(0, NAMED_IDS_MAX);
-  const named = new Map(
-    await Promise.all(
-      found.map(
-        async ([whole, kind = '', id = '']) => [whole, await describe(kind, id, lookUp)] as const,
-      ),
-    ),
+  const names = await Promise.all(
+    found.map(([, kind = '', id = '']) => describe(kind, id, lookUp)),
   );
+  const named = new Map(found.map(([whole], at) => [whole, names[at]]));
   return text.replace(KIND_AND_ID, (whole) => named.get(whole) ?? whole);
 }
 

@@ -16,7 +16,7 @@ import { readDockerRefusal } from '../../model/older-texts.js';
 import { CliError } from '../error.js';
 import { explainRefusal, type LookUp, nameObjects } from './advice.js';
 import { type AgentDialer, dialerOf, isAgent } from './dialer.js';
-import type { ApiResources } from './docker-json.js';
+import { type ApiResources, type Json } from './docker-json.js';
 import type { RouteAnswer } from './routes.js';
 
 const RESPONSE_BYTES_MAX = 64 << 20;
@@ -45,7 +45,6 @@ export function ignoreNotFound(error: unknown): undefined {
   if (!isNotFound(error)) throw error;
 }
 
-/** Client of the agent's HTTP API. */
 export class AgentClient {
   readonly socketPath: string;
   readonly #dialer: AgentDialer;
@@ -119,10 +118,7 @@ export class AgentClient {
 
   async #refused({ response, value }: Answer, path: string): Promise<CliError> {
     const { statusCode: status = 500 } = response;
-    const { message, code } = (typeof value === 'object' && value !== null ? value : {}) as {
-      message?: unknown;
-      code?: unknown;
-    };
+    const { message, code } = (value ?? {}) as Json;
     const refused = {
       socket: this.socketPath,
       path,
@@ -144,7 +140,6 @@ export class AgentClient {
     return { response, value: parseBody(body.toString()) };
   }
 
-  /** Reads an error response, and rejects with its error. */
   async #throwRefusal(response: IncomingMessage, path: string): Promise<never> {
     throw await this.#refused(await this.#read(response), path);
   }

@@ -43,7 +43,6 @@ export function dialerOf(address: string, ssh: SshSettings = {}): AgentDialer {
   return dialer;
 }
 
-/** Makes later clients of `address` use `dialer`. */
 export const useDialer = (address: string, dialer: AgentDialer) =>
   void dialers.set(address, dialer);
 

@@ -32,10 +32,7 @@ export function readCurrentContext(env: NodeJS.ProcessEnv): string | undefined {
 }
 
 /** @throws CliError CLI_USAGE if there is no such context. */
-export function readContext(
-  name: string,
-  env: NodeJS.ProcessEnv,
-): { readonly host: string; readonly tls: TlsFiles | undefined } {
+export function readContext(name: string, env: NodeJS.ProcessEnv) {
   const store = join(dockerFolder(env), 'contexts');
   const ids = existsSync(join(store, 'meta')) ? readdirSync(join(store, 'meta')) : [];
   const all = ids.map((id) => ({

@@ -2,7 +2,7 @@ import { dirname } from 'node:path/posix';
 import { type Duplex, PassThrough, type Readable } from 'node:stream';
 import { quoteWord } from '../../base/shell-words.js';
 import { lacksDialStdio } from '../../model/older-texts.js';
-import { CliError } from '../error.js';
+import { CliError, toolFailed } from '../error.js';
 import { SshConnection, type SshExit, type SshSettings } from './ssh.js';
 import { formatDestination, formatSshLine, type SshDestination } from './ssh-words.js';
 import { GREETING, Tunnel } from './tunnel.js';
@@ -51,8 +51,7 @@ export class SshTunnel {
   #explainExit({ code, stderr }: SshExit): CliError {
     const { destination } = this.#ssh;
     const name = formatDestination(destination);
-    const failed = (message: string) =>
-      new CliError({ code: 'CLI_TOOL_FAILED', tool: 'shoal' }, message);
+    const failed = (message: string) => toolFailed('shoal', message);
     if (code === EXIT_NOT_FOUND && !stderr.includes('node'))
       return failed(`Shoal is not installed on ${name}: run 'shoal node add ${name}'`);
     if (lacksDialStdio(stderr))

@@ -31,7 +31,6 @@ function ofStack(stack: string): RequestFilters {
   return { label: [`${NAMESPACE_LABEL}=${stack}`] };
 }
 
-/** Typed calls of Docker's API. */
 export class SwarmApi {
   /** A feature calls its own routes through it. */
   readonly client: AgentClient;
@@ -97,11 +96,6 @@ export class SwarmApi {
     return this.tasks({ ...ofStack(stack), ...filters });
   }
 
-  /** Replaces the ids in a text of the agent by the names of their objects. */
-  withNames(text: string): Promise<string> {
-    return this.client.withNames(text);
-  }
-
   async nodeNames(): Promise<ReadonlyMap<string, string>> {
     const nodes = await this.client.get('/nodes');
     return new Map(nodes.map((node) => [node.ID, node.Description.Hostname ?? '']));
@@ -117,10 +111,7 @@ export class SwarmApi {
   }
 
   async createNetwork(body: unknown): Promise<string> {
-    const made = (await this.#write('POST', '/networks/create', body)) as {
-      Id: string;
-      Warning?: string;
-    };
+    const made = await this.#write<{ Id: string; Warning?: string }>('/networks/create', body);
     if (made.Warning) console.error(`WARNING: ${printable(made.Warning)}`);
     return made.Id;
   }
@@ -139,12 +130,11 @@ export class SwarmApi {
   }
 
   async createBlob(kind: BlobCollection, spec: unknown): Promise<string> {
-    const made = (await this.#write('POST', `/${kind}/create`, spec)) as { ID: string };
-    return made.ID;
+    return (await this.#write<{ ID: string }>(`/${kind}/create`, spec)).ID;
   }
 
   async updateBlob(kind: BlobCollection, { ID, Version }: BlobJson, spec: unknown): Promise<void> {
-    await this.#write('POST', `/${kind}/${ID}/update?version=${Version.Index}`, spec);
+    await this.#write(`/${kind}/${ID}/update?version=${Version.Index}`, spec);
   }
 
   /** Asks the image's registry, through the node's container engine. */
@@ -159,8 +149,7 @@ export class SwarmApi {
   }
 
   async createService(spec: unknown, auth?: string): Promise<string> {
-    const made = (await this.#postService('/services/create', spec, auth)) as { ID: string };
-    return made.ID;
+    return (await this.#postService('/services/create', spec, auth)).ID;
   }
 
   async updateService({ ID, Version }: ServiceJson, spec: unknown, auth?: string): Promise<void> {
@@ -172,20 +161,25 @@ export class SwarmApi {
     await this.#postService(path, Spec);
   }
 
-  #write(method: 'POST' | 'DELETE', path: string, body?: unknown, auth?: string): Promise<unknown> {
-    return this.client.call(method, path, body, { ...this.#writeHeaders, ...authHeader(auth) });
+  #write<Answer>(path: string, body: unknown, auth?: string): Promise<Answer> {
+    const headers = { ...this.#writeHeaders, ...authHeader(auth) };
+    return this.client.call('POST', path, body, headers) as Promise<Answer>;
   }
 
-  async #postService(path: string, spec: unknown, auth?: string): Promise<unknown> {
-    const answer = await this.#write('POST', path, spec, auth);
-    const { Warnings } = (answer ?? {}) as { Warnings?: readonly string[] | null };
+  async #postService(path: string, spec: unknown, auth?: string) {
+    const answer = await this.#write<{ ID: string; Warnings?: string[] | null }>(path, spec, auth);
     if (!this.#isQuiet)
-      for (const warning of Warnings ?? []) console.error(`WARNING: ${printable(warning)}`);
+      for (const warning of answer?.Warnings ?? []) console.error(`WARNING: ${printable(warning)}`);
     return answer;
   }
 
   async remove(kind: BlobCollection | 'services' | 'networks', id: string): Promise<void> {
-    await this.#write('DELETE', `/${kind}/${encodeURIComponent(id)}`);
+    await this.client.call(
+      'DELETE',
+      `/${kind}/${encodeURIComponent(id)}`,
+      undefined,
+      this.#writeHeaders,
+    );
   }
 
   /** Best effort; the managers refuse to remove an object that a service uses. */

@@ -1,4 +1,6 @@
-import { existsSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
+import { attempt } from '../../base/attempt.js';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { SOCKET_DEFAULT } from './address.js';
 
 /** What this host knows about its own agent, which the configuration file or the systemd service describes. */
@@ -81,15 +83,12 @@ async function findHostAgent(): Promise<HostAgent> {
 }
 
 function howToGetAccess(socket: string, { sudo }: Remedies): string {
-  try {
-    const { gid } = statSync(socket);
-    const group = readFileSync('/etc/group', 'utf8')
-      .split('\n')
-      .map((line) => line.split(':'))
-      .find((fields) => fields[2] === String(gid))?.[0];
-    if (gid !== 0) return `use ${sudo}, or join the group ${group ?? gid} and log in again`;
-  } catch {
-    // The socket's folder is closed too, so its group would not help.
-  }
-  return `run as root, for example with ${sudo}`;
+  // If the socket's folder is closed too, its group would not help.
+  const gid = attempt(() => statSync(socket).gid);
+  if (!gid) return `run as root, for example with ${sudo}`;
+  const groups = readOrEmpty('/etc/group')
+    .split('\n')
+    .map((line) => line.split(':'));
+  const [group = gid] = groups.find((fields) => fields[2] === String(gid)) ?? [];
+  return `use ${sudo}, or join the group ${group} and log in again`;
 }

@@ -35,7 +35,6 @@ export function uninstallCompletion(root = '/'): void {
     if (isOurs(path)) rmSync(path);
 }
 
-/** Declares `shoal completion`. */
 export function addCompletionCommand(program: ShoalCommand): void {
   program
     .command('completion')

@@ -110,11 +110,8 @@ function convertBuild(
       `${where}.dockerfile_inline`,
       'dockerfile and dockerfile_inline exclude each other: remove one',
     );
-  const locate = (path: string, folder = context.folder) =>
-    resolveIn(
-      folder,
-      path.replace(/^~(?=\/|$)/, () => context.home),
-    );
+  const withHome = (path: string) => path.replace(/^~(?=\/|$)/, () => context.home);
+  const locate = (path: string, folder = context.folder) => resolveIn(folder, withHome(path));
   const locateContext = (one: string) => (isFolder(one) ? locate(one) : one);
   const root = locateContext(build.context);
   const dockerfile = build.dockerfile || undefined;

@@ -28,7 +28,6 @@ export interface Stack {
 }
 
 interface StackObject {
-  /** Name in the swarm. */
   readonly name: string;
   /** Path in the file, such as `services.web`. */
   readonly where: string;
@@ -82,27 +81,18 @@ export function convertStack(file: ComposeFile, context: ConvertContext): Stack 
     networks: [...used].toSorted().map((name) => convertNetwork(name, file, context)),
     secrets: blobsOf(secretsOfSwarm(file, builds), 'secrets', context),
     configs: blobsOf(Object.entries(file.configs), 'configs', context),
-    services: inOrder(file.services).map((name) => ({
-      name: `${context.stack}_${name}`,
-      where: `services.${name}`,
-      dependsOn: Object.entries(file.services[name]?.depends_on ?? {})
-        .filter(([dependency]) => Object.hasOwn(file.services, dependency))
-        .map(([dependency, { condition }]) => ({
-          service: `${context.stack}_${dependency}`,
-          condition,
-        })),
-      runsOnce: awaited.has(name),
-      spec: budget.spendOn(
-        `services.${name}`,
-        new ServiceConverter(name, file, {
-          ...context,
-          budget,
-          runsOnce: awaited.has(name),
-          builtImage: builds.has(name) ? toComponent(`${context.stack}_${name}`) : undefined,
-        }).convert(),
-      ),
-      ...(builds.has(name) && { build: builds.get(name) as StackBuild }),
-    })),
+    services: inOrder(file.services).map((name) => {
+      const [where, inSwarm] = [`services.${name}`, `${context.stack}_${name}`];
+      const build = builds.get(name);
+      const runsOnce = awaited.has(name);
+      const builtImage = build && toComponent(inSwarm);
+      const own = { ...context, budget, runsOnce, builtImage };
+      const spec = budget.spendOn(where, new ServiceConverter(name, file, own).convert());
+      const dependsOn = Object.entries(file.services[name]?.depends_on ?? {})
+        .filter(([other]) => Object.hasOwn(file.services, other))
+        .map(([other, { condition }]) => ({ service: `${context.stack}_${other}`, condition }));
+      return { name: inSwarm, where, dependsOn, runsOnce, spec, ...(build && { build }) };
+    }),
   };
 }
 

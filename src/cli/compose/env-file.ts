@@ -8,6 +8,7 @@ import {
   interpolate,
   metered,
   type Variables,
+  type Warn,
 } from './interpolate.js';
 import { aboutKey } from './locations.js';
 import type { ComposeService } from './model.js';
@@ -18,7 +19,7 @@ const ENV_BYTES_MAX = 1 << 20;
 /** All files of one input share this state. */
 export interface EnvFileReading {
   readonly budget: Budget;
-  readonly warn: (message: string) => void;
+  readonly warn: Warn;
 }
 
 /** Variables for interpolation: those of `outer`, else those of `paths`, by default `.env` in `folder`. */
@@ -181,22 +182,15 @@ const ESCAPES: Readonly<Record<string, string>> = {
  *
  * @throws CliError CLI_SPEC with the line.
  */
-export function parseEnvFile(
-  text: string,
-  path: string,
-  warn: (message: string) => void,
-): readonly EnvEntry[] {
+export function parseEnvFile(text: string, path: string, warn: Warn): readonly EnvEntry[] {
   const entries: EnvEntry[] = [];
   const source = text.replaceAll(/\r\n?/g, '\n');
   let offset = 0;
   for (let number = 1; offset < source.length; number += 1) {
     const lineEnd = endOfLine(source, offset);
-    const line = source.slice(offset, lineEnd);
-    const start = line.trimStart();
-    if (start === '' || start.startsWith('#')) {
-      offset = lineEnd + 1;
-      continue;
-    }
+    const start = source.slice(offset, lineEnd).trimStart();
+    offset = lineEnd + 1;
+    if (start === '' || start.startsWith('#')) continue;
     const where = `${path}:${number}`;
     const declaration = start.replace(EXPORT, '');
     const found = NAME.exec(declaration.trimEnd());
@@ -205,7 +199,6 @@ export function parseEnvFile(
     const [head, name = '', separator] = found;
     if (separator === '') {
       entries.push({ name, where, template: undefined, literal: undefined });
-      offset = lineEnd + 1;
       continue;
     }
     const valueOffset = lineEnd - declaration.length + head.length;
@@ -228,7 +221,6 @@ export function parseEnvFile(
     }
     const value = literal.replace(/[ \t]#.*/s, '').trim();
     entries.push({ name, where, template: keepHashes(value), literal });
-    offset = lineEnd + 1;
   }
   return entries;
 }

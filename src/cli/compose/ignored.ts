@@ -1,4 +1,5 @@
 import { BUILD_KEYS, HARMLESS, IGNORED, UNSUPPORTED } from './ignored-keys.js';
+import type { Warn } from './interpolate.js';
 import type { ComposeFile, ComposeService } from './model.js';
 import { findExposedHttpPort } from './ports.js';
 
@@ -8,7 +9,7 @@ type Ignored = readonly [path: string, reason: string];
 export function warnIgnored(
   file: ComposeFile,
   builds: ReadonlyMap<string, unknown>,
-  warn: (message: string) => void,
+  warn: Warn,
 ): void {
   const services = Object.entries(file.services);
   const harmless = new Set(services.flatMap(([, service]) => harmlessKeys(service)));

@@ -1,7 +1,8 @@
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
 
-/** Looks up a variable; `undefined` if it is not set. */
+export type Warn = (message: string) => void;
+
 export type Variables = (name: string) => string | undefined;
 
 const NAME = /^[_a-zA-Z][_a-zA-Z0-9]*/;
@@ -35,19 +36,14 @@ export function hasLiteralDollars(text: string): boolean {
  * @param warn Called for variables that are not set; they become empty.
  * @throws CliError CLI_SPEC for a malformed reference, or a missing variable with `?`.
  */
-export function interpolate(
-  text: string,
-  variables: Variables,
-  where: string,
-  warn: (message: string) => void,
-): string {
+export function interpolate(text: string, variables: Variables, where: string, warn: Warn): string {
   return interpolateUntil(text, { variables, where, warn }, 0).value;
 }
 
 interface Context {
   readonly variables: Variables;
   readonly where: string;
-  readonly warn: (message: string) => void;
+  readonly warn: Warn;
 }
 
 /** Interpolates up to the end of the text, or, if nested, to the closing brace. */
@@ -79,9 +75,8 @@ interface Interpolated {
 }
 
 function plain(text: string, context: Context): Interpolated {
-  const name = NAME.exec(text.slice(1))?.[0];
-  if (name === undefined) return { value: '$', rest: text.slice(1) };
-  return { value: valueOfVariable(name, context), rest: text.slice(1 + name.length) };
+  const name = NAME.exec(text.slice(1))?.[0] ?? '';
+  return { value: name ? valueOfVariable(name, context) : '$', rest: text.slice(1 + name.length) };
 }
 
 function valueOfVariable(name: string, { variables, warn }: Context): string {
@@ -124,7 +119,7 @@ function alternativeOf(text: string, context: Context, depth: number): Interpola
 export function interpolateTree(
   tree: unknown,
   variables: Variables,
-  warn: (message: string) => void,
+  warn: Warn,
   where = '',
 ): unknown {
   if (typeof tree === 'string') return interpolate(tree, variables, where, warn);

@@ -5,7 +5,7 @@ import { Budget } from './budget.js';
 import { isBuilt, readBuild } from './build.js';
 import { convertStack, type Stack } from './convert.js';
 import { readEnvironment, readLabels, readVariables } from './env-file.js';
-import { escapeDollars, metered, type Variables } from './interpolate.js';
+import { escapeDollars, metered, type Variables, type Warn } from './interpolate.js';
 import { type Locator, located } from './locations.js';
 import { type ComposeFile, type ComposeService, checkCompose } from './model.js';
 import { Project } from './project.js';
@@ -18,15 +18,15 @@ export interface LoadOptions {
   /** `-` is standard input. Later files override earlier ones. */
   readonly paths: readonly string[];
   /** Default: `.env` next to the first file. */
-  readonly envFiles?: readonly string[];
-  readonly profiles?: readonly string[];
-  readonly skipInterpolation?: boolean;
+  readonly envFiles?: readonly string[] | undefined;
+  readonly profiles?: readonly string[] | undefined;
+  readonly skipInterpolation?: boolean | undefined;
   /** Services that have both `image` and `build` are built too. */
-  readonly buildsAll?: boolean;
+  readonly buildsAll?: boolean | undefined;
   /** Name of the stack, if it is known: the default of `COMPOSE_PROJECT_NAME`. */
-  readonly stack?: string;
+  readonly stack?: string | undefined;
   readonly env: NodeJS.ProcessEnv;
-  readonly warn: (message: string) => void;
+  readonly warn: Warn;
 }
 
 /** A compose file after include, extends, merging, interpolation and validation, with env files in `environment`. */
@@ -105,7 +105,7 @@ const normalProjectName = (name: string) =>
     .replace(/^[_-]+/, '');
 
 /** Passes each warning on once, up to a limit. */
-export function withoutRepeats(warn: (message: string) => void): (message: string) => void {
+export function withoutRepeats(warn: Warn): Warn {
   const shown = new Set<string>();
   return (message) => {
     if (shown.size > WARNINGS_MAX || shown.has(message)) return;
@@ -115,7 +115,7 @@ export function withoutRepeats(warn: (message: string) => void): (message: strin
 }
 
 /** Converts the file to requests for Docker's API. @param stack Name of the stack. */
-export function toStack(loaded: LoadedCompose, stack: string, warn: (m: string) => void): Stack {
+export function toStack(loaded: LoadedCompose, stack: string, warn: Warn): Stack {
   const { file, folder, locations, buildsAll } = loaded;
   const context = { stack, folder, buildsAll, home: homedir(), warn: withoutRepeats(warn) };
   return located(locations, () => convertStack(file, context));
@@ -129,14 +129,11 @@ export function formatCompose(file: ComposeFile, isInterpolated: boolean): strin
   return stringify(JSON.parse(json), { compat: 'yaml-1.1', blockQuote: false, lineWidth: 0 });
 }
 
-function profilesOf(variables: Variables): readonly string[] {
-  return (variables('COMPOSE_PROFILES') ?? '')
-    .split(',')
-    .map((one) => one.trim())
-    .filter((one) => one !== '');
-}
+const profilesOf = (variables: Variables) =>
+  variables('COMPOSE_PROFILES')
+    ?.split(',')
+    .flatMap((one) => one.trim() || []) ?? [];
 
-/** Drops services whose profiles are not active. */
 function withProfiles(file: ComposeFile, names: readonly string[]): ComposeFile {
   const active = new Set(names);
   const services = Object.entries(file.services)

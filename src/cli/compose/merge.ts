@@ -1,3 +1,4 @@
+import { cleanPath } from '../../base/paths.js';
 import { splitPair } from '../../base/split-pair.js';
 import type { Budget } from './budget.js';
 import type { Locator } from './locations.js';
@@ -86,14 +87,8 @@ function asNamed(key: string, value: unknown): unknown {
 const asLongBuild = (build: unknown) => (typeof build === 'string' ? { context: build } : build);
 
 /** The same text for all spellings of a mount's target, such as `/v` and `/v/`. */
-export function mountPointOf(target: string): string {
-  // Node's `normalize` copies the path at each `..`, which takes quadratic time.
-  const names: string[] = [];
-  for (const name of target.split('/'))
-    if (name === '..') names.pop();
-    else if (name !== '' && name !== '.') names.push(name);
-  return `${target.startsWith('/') ? '/' : ''}${names.join('/')}`;
-}
+export const mountPointOf = (target: string): string =>
+  cleanPath(target).slice(target.startsWith('/') ? 0 : 1);
 
 /** Key of a list element: a later element replaces an earlier one with the same key. */
 function identityOf(key: string, value: unknown): string {
@@ -107,7 +102,6 @@ function identityOf(key: string, value: unknown): string {
   return JSON.stringify(value);
 }
 
-/** The replaced keys of the mapping at `key`. */
 export function replacedBelow(replaced: Replaced, key: string): Replaced {
   const below = replaced.get(key);
   return typeof below === 'object' ? below : NONE_REPLACED;

@@ -63,18 +63,12 @@ const mapping = z.union([
   mapOf(scalar.nullable()),
   list.transform((lines) => Object.fromEntries(lines.map((line) => splitPair(line, null)))),
 ]);
-const number = z
-  .custom<string | number>(
-    (one) => typeof one !== 'object' && DECIMAL.test(String(one)),
-    mustBe('a number'),
-  )
-  .transform(Number);
-const whole = z
-  .custom<string | number>(
-    (one) => typeof one !== 'object' && /^-?\d+$/.test(String(one)),
-    mustBe('a whole number'),
-  )
-  .transform(Number);
+const numeric = (pattern: RegExp, form: string) =>
+  z
+    .custom((one) => typeof one !== 'object' && pattern.test(String(one)), mustBe(form))
+    .transform(Number);
+const number = numeric(DECIMAL, 'a number');
+const whole = numeric(/^-?\d+$/, 'a whole number');
 /** Accepts the spellings of YAML 1.1, in any letter case. */
 const flag = scalar.pipe(
   z.stringbool({
@@ -284,24 +278,23 @@ const buildSchema = z.preprocess(
   }),
 );
 
+const requiredFile = (path: string) => ({ path, required: true, format: undefined });
+const envFileSchema = object({
+  path: text,
+  required: flag.default(true),
+  format: z.literal('raw').optional(),
+});
+const envFilesSchema = z.union([
+  textOrList.transform((paths) => paths.map(requiredFile)),
+  listOf(z.union([text.transform(requiredFile), envFileSchema])),
+]);
+
 export const serviceSchema = object({
   image: text.optional(),
   command: z.union([text, list]).nullable().optional(),
   entrypoint: z.union([text, list]).nullable().optional(),
   environment: mapping.optional(),
-  env_file: z
-    .union([
-      textOrList.transform((paths) =>
-        paths.map((path) => ({ path, required: true, format: undefined })),
-      ),
-      listOf(
-        z.union([
-          text.transform((path) => ({ path, required: true, format: undefined })),
-          object({ path: text, required: flag.default(true), format: z.literal('raw').optional() }),
-        ]),
-      ),
-    ])
-    .optional(),
+  env_file: envFilesSchema.optional(),
   labels: mapping.optional(),
   deploy: deploySchema.nullable().optional(),
   ports: listOf(portSchema).optional(),
@@ -362,18 +355,21 @@ export const serviceSchema = object({
   platform: z.unknown().optional(),
 });
 
-const externalSchema = z.union([flag, object({ name: text })]).optional();
-
-export const composeNetworkSchema = object({
+/** Networks, volumes, secrets and configs have these keys. */
+const definition = {
   name: text.optional(),
   driver: text.optional(),
   driver_opts: mapping.optional(),
+  external: z.union([flag, object({ name: text })]).optional(),
+  labels: mapping.optional(),
+};
+
+export const composeNetworkSchema = object({
+  ...definition,
   attachable: flag.optional(),
   internal: flag.optional(),
   enable_ipv6: flag.optional(),
   enable_ipv4: flag.optional(),
-  external: externalSchema,
-  labels: mapping.optional(),
   ipam: object({
     driver: text.optional(),
     config: listOf(
@@ -388,23 +384,13 @@ export const composeNetworkSchema = object({
   }).optional(),
 }).nullable();
 
-export const volumeDefinitionSchema = object({
-  name: text.optional(),
-  driver: text.optional(),
-  driver_opts: mapping.optional(),
-  external: externalSchema,
-  labels: mapping.optional(),
-}).nullable();
+export const volumeDefinitionSchema = object(definition).nullable();
 
 export const blobSchema = object({
-  name: text.optional(),
+  ...definition,
   file: text.optional(),
   environment: text.optional(),
   content: text.optional(),
-  external: externalSchema,
-  labels: mapping.optional(),
-  driver: text.optional(),
-  driver_opts: mapping.optional(),
   template_driver: text.optional(),
 }).nullable();
 

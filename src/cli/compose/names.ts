@@ -1,5 +1,6 @@
 import { lowerKeywords } from '../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
+import type { Warn } from './interpolate.js';
 
 /** Label with the image name from the compose file, before it is resolved to a digest. */
 export const IMAGE_LABEL = 'com.docker.stack.image';
@@ -11,7 +12,7 @@ export interface ConvertContext {
   readonly home: string;
   /** Services that have both `image` and `build` are built too. */
   readonly buildsAll?: boolean;
-  readonly warn: (message: string) => void;
+  readonly warn: Warn;
 }
 
 /** A top-level network, volume, secret or config. */

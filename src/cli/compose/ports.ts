@@ -4,6 +4,7 @@ import { listTcpPorts } from '../../model/container-ports.js';
 import type { PortsJson } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
+import type { Warn } from './interpolate.js';
 import type { ComposePort, ComposeService } from './model.js';
 
 /** A port in Docker's API. */
@@ -25,7 +26,7 @@ export function convertPorts(
   ports: readonly ComposePort[],
   label: string | undefined,
   where: string,
-  { budget, warn }: { readonly budget: Budget; readonly warn: (message: string) => void },
+  { budget, warn }: { readonly budget: Budget; readonly warn: Warn },
 ) {
   const found = new Map<string, { readonly json: PortJson; readonly addresses: Set<string> }>();
   for (const [at, port] of ports.entries()) {

@@ -166,7 +166,6 @@ function within(prefix: string, locate: Locator): Locator {
   return (path) => (path.startsWith(`${prefix}.`) ? locate(path.slice(prefix.length)) : undefined);
 }
 
-/** Makes the relative paths of a file absolute. */
 function absolute(tree: Tree, resolvePath: (relative: string) => string): Tree {
   const toAbsolute = (path: unknown) =>
     typeof path === 'string' && !path.startsWith('/') && !path.startsWith('~')

@@ -1,5 +1,6 @@
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
+import type { Warn } from './interpolate.js';
 import type { ComposeService } from './model.js';
 import { fieldsIfAny } from './spec-parts.js';
 import { DECIMAL, parseBytes } from './units.js';
@@ -16,11 +17,7 @@ const parseCpus: Parse = (text, where) => {
 const parseMemory: Parse = (text, where) => (text === '-1' ? 0 : parseBytes(text, where));
 
 /** Converts `deploy.resources`, and the keys of the service that mean the same. @param where Path of the service. */
-export function convertResources(
-  service: ComposeService,
-  where: string,
-  warn: (message: string) => void,
-): Json {
+export function convertResources(service: ComposeService, where: string, warn: Warn): Json {
   const { limits, reservations } = service.deploy?.resources ?? {};
   const read = (key: string, amount: Amount, parse: Parse) =>
     (amount ?? '') === '' ? undefined : parse(String(amount), `${where}.${key}`);
@@ -69,7 +66,7 @@ function swapBytes(
   limit: string,
   memoryBytes: number | undefined,
   where: string,
-  warn: (message: string) => void,
+  warn: Warn,
 ): number | undefined {
   const totalBytes = limit === '-1' ? -1 : parseBytes(limit, where);
   if (totalBytes === 0) return undefined;

@@ -1,9 +1,11 @@
 import { parseJson } from '../../base/json.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
+import { titleCase } from '../format/units.js';
 import type { EnvFileReading } from './env-file.js';
 import { aboutKey } from './locations.js';
 import { readText, resolveIn } from './read-text.js';
+import { fieldsIfAny } from './spec-parts.js';
 
 const PROFILE_BYTES_MAX = 1 << 20;
 const SECCOMP_MODES = new Map([
@@ -14,12 +16,7 @@ const APPARMOR_MODES = new Map([
   ['unconfined', 'disabled'],
   ['docker-default', 'default'],
 ]);
-const SELINUX_FIELDS = new Map([
-  ['user', 'User'],
-  ['role', 'Role'],
-  ['type', 'Type'],
-  ['level', 'Level'],
-]);
+const SELINUX_FIELD = /^(?:user|role|type|level)$/;
 
 /** Splits `NAME=VALUE`, or the older `NAME:VALUE`. */
 function splitOption(option: string): readonly [string, string] {
@@ -56,12 +53,10 @@ export function convertSecurity(
     else if (name === 'apparmor' && APPARMOR_MODES.has(value))
       privileges['AppArmor'] = { Mode: APPARMOR_MODES.get(value) };
     else if (name === 'label' && value === 'disable') selinux['Disable'] = true;
-    else if (name === 'label' && SELINUX_FIELDS.has(field))
-      selinux[SELINUX_FIELDS.get(field) ?? ''] = label;
+    else if (name === 'label' && SELINUX_FIELD.test(field)) selinux[titleCase(field)] = label;
     else context.warn(`${where}[${at}] is ignored: a service has no option '${option}'`);
   }
-  if (Object.keys(selinux).length > 0) privileges['SELinuxContext'] = selinux;
-  return Object.keys(privileges).length > 0 ? privileges : undefined;
+  return fieldsIfAny({ ...privileges, SELinuxContext: fieldsIfAny(selinux) });
 }
 
 /** Accepts the spellings of Go's `strconv.ParseBool`, which the engine uses. */

@@ -10,7 +10,7 @@ import { type ConvertContext, IMAGE_LABEL, labelsOf, nameInSwarm, stackLabels } 
 import { BIND_LABEL, convertPorts, findExposedHttpPort } from './ports.js';
 import { convertResources } from './resources.js';
 import { convertSecurity } from './security.js';
-import { convertFileReference, convertMode, fieldsIfAny } from './spec-parts.js';
+import { BLOB_NAMES, convertFileReference, convertMode, fieldsIfAny } from './spec-parts.js';
 import { parseBytes, parseDuration } from './units.js';
 import { checkTargets, convertTmpfs, convertVolume } from './volumes.js';
 import { splitWords } from './words.js';
@@ -39,7 +39,6 @@ export function convertNetworks(service: ComposeService): NonNullable<ComposeSer
   return Object.keys(networks).length > 0 || networkModeOf(service) ? networks : { default: null };
 }
 
-/** Converts a service of the file to a spec of Docker's API. */
 export class ServiceConverter {
   readonly #name: string;
   readonly #service: ComposeService;
@@ -252,10 +251,7 @@ export class ServiceConverter {
   #references(kind: 'secrets' | 'configs'): Json {
     const references = this.#service[kind];
     if (references === undefined) return {};
-    const [noun, label, nameKey] =
-      kind === 'secrets'
-        ? (['secret', 'Secrets', 'SecretName'] as const)
-        : (['config', 'Configs', 'ConfigName'] as const);
+    const { singular: noun, list, name: nameKey } = BLOB_NAMES[kind];
     const all = references.map((reference, at) => {
       const long = typeof reference === 'string' ? { source: reference } : reference;
       const where = this.#at(`${kind}[${at}]`);
@@ -265,7 +261,7 @@ export class ServiceConverter {
       return convertFileReference(noun, nameInSwarm(this.#context.stack, long.source, blob), long);
     });
     const byName = (one: Json) => String(one[nameKey]);
-    return { [label]: all.toSorted((a, b) => (byName(a) < byName(b) ? -1 : 1)) };
+    return { [list]: all.toSorted((a, b) => (byName(a) < byName(b) ? -1 : 1)) };
   }
 
   #restart(): Json {

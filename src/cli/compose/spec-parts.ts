@@ -7,6 +7,12 @@ import type { ComposeFileReference } from './model.js';
 
 const FILE_MODE = 0o444;
 
+/** Names of each kind in messages and in a container spec. */
+export const BLOB_NAMES = {
+  secrets: { singular: 'secret', list: 'Secrets', id: 'SecretID', name: 'SecretName' },
+  configs: { singular: 'config', list: 'Configs', id: 'ConfigID', name: 'ConfigName' },
+} as const;
+
 /** Returns the fields that have a value, or `undefined` if none has. */
 export function fieldsIfAny(fields: Json): Json | undefined {
   const given = withoutUndefined(fields);
@@ -43,8 +49,5 @@ export function convertFileReference(
   { source, target, uid = '0', gid = '0', mode = FILE_MODE }: ComposeFileReference,
 ): Json {
   const Name = target ?? (kind === 'secret' ? source : `/${source}`);
-  return {
-    File: { Name, UID: uid, GID: gid, Mode: mode },
-    [kind === 'secret' ? 'SecretName' : 'ConfigName']: name,
-  };
+  return { File: { Name, UID: uid, GID: gid, Mode: mode }, [BLOB_NAMES[`${kind}s`].name]: name };
 }

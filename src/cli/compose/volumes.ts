@@ -1,3 +1,4 @@
+import { withoutUndefined } from '../../base/collections.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import { mountPointOf } from './merge.js';
@@ -92,11 +93,11 @@ function parseShort(text: string, { warn }: VolumeContext, where: string): LongV
 }
 
 function common({ target, read_only: readOnly, consistency }: LongVolume): Json {
-  return {
+  return withoutUndefined({
     Target: target,
-    ...(readOnly === true && { ReadOnly: true }),
-    ...(consistency !== undefined && { Consistency: consistency }),
-  };
+    ReadOnly: readOnly || undefined,
+    Consistency: consistency,
+  });
 }
 
 function bindMount(
@@ -112,17 +113,12 @@ function bindMount(
     warn(
       `${where}: ${path} is mounted, but the container may open only what is listed under devices`,
     );
-  const options = {
+  const BindOptions = fieldsIfAny({
     ...RECURSION[bind?.recursive ?? 'enabled'],
-    ...(bind?.propagation !== undefined && { Propagation: bind.propagation }),
-    ...(bind?.create_host_path === true && { CreateMountpoint: true }),
-  };
-  return {
-    Type: 'bind',
-    Source: path,
-    ...common(volume),
-    ...(Object.keys(options).length > 0 && { BindOptions: options }),
-  };
+    Propagation: bind?.propagation,
+    CreateMountpoint: bind?.create_host_path || undefined,
+  });
+  return { Type: 'bind', Source: path, ...common(volume), ...(BindOptions && { BindOptions }) };
 }
 
 function volumeMount(volume: LongVolume, context: VolumeContext, where: string): Json {

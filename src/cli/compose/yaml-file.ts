@@ -31,7 +31,6 @@ const YAML_ERRORS: Partial<Record<YAMLError['code'], string>> = {
   MULTILINE_IMPLICIT_KEY: "expected 'key: value', with a colon and an ordinary space",
 };
 
-/** Name of a file in messages. */
 export function nameOfFile(path: string): string {
   if (path === '-') return 'standard input';
   const near = relative('.', path);

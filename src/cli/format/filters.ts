@@ -1,4 +1,5 @@
 import { Option } from 'commander';
+import { listChoices } from '../../base/list-some.js';
 import { TASK_STATES } from '../../model/service-model.js';
 import type { RequestFilters } from '../client/swarm-api.js';
 import { usage } from '../error.js';
@@ -33,9 +34,6 @@ export type FilterKind = keyof typeof FILTER_KEYS;
 
 /** Docker's API has these keys for some lists, and its manual omits them. The agent judges them. */
 const UNLISTED_KEYS = ['_up-to-date', 'names', 'runtime', 'service'];
-
-const listChoices = (words: readonly string[]) =>
-  `${words.slice(0, -1).join(', ')} or ${words.at(-1)}`;
 
 /** `--filter` checks its keys and values itself, because the API names no choices, and matches nothing for some wrong values. */
 export class FilterOption extends Option {

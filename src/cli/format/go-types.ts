@@ -87,13 +87,7 @@ const time: GoType = (json) => {
 
 const version: GoType = (json) => {
   const index = Number((json as Json | undefined)?.['Index'] ?? 0);
-  return {
-    kind: 'named',
-    value: index,
-    text: String(index),
-    json,
-    methods: { Index: () => index },
-  };
+  return { kind: 'named', value: index, text: `${index}`, json, methods: { Index: () => index } };
 };
 
 const fileMode: GoType = (json) => {
@@ -127,6 +121,8 @@ const bytes =
     json: json ?? null,
   });
 
+const textStruct = (...names: string[]) =>
+  struct(Object.fromEntries(names.map((name) => [name, text])));
 const texts = list(text);
 const labels = map(text);
 const stored = { ID: text, Version: version, CreatedAt: time, UpdatedAt: time };
@@ -333,15 +329,7 @@ const networkStruct = struct({
   Ingress: flag,
   ConfigFrom: struct({ Network: text }),
   ConfigOnly: flag,
-  Containers: map(
-    struct({
-      Name: text,
-      EndpointID: text,
-      MacAddress: text,
-      IPv4Address: text,
-      IPv6Address: text,
-    }),
-  ),
+  Containers: map(textStruct('Name', 'EndpointID', 'MacAddress', 'IPv4Address', 'IPv6Address')),
   Options: labels,
   Labels: labels,
   Peers: list(struct({ Name: text, IP: text })),

@@ -24,7 +24,6 @@ export interface ListFlags extends SocketFlags<'quiet' | 'json' | 'trunc' | 'res
   readonly filter?: readonly string[];
 }
 
-/** Says how a list shows its items. */
 export interface ListView<Item> {
   /** Each field of the templates has a header and a value. */
   readonly columns: Readonly<Record<string, readonly [string, (item: Item) => string | boolean]>>;
@@ -69,7 +68,6 @@ export function warnIfStale({ staleMs }: AgentClient): void {
   );
 }
 
-/** Turns the errors of a template into usage errors. */
 export function blamingFormat<Result>(work: () => Result): Result {
   try {
     return work();

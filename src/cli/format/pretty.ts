@@ -44,7 +44,6 @@ const moment = (iso: string | undefined) => formatGoTime(iso ?? '').toLowerCase(
 const bracketed = (items: readonly unknown[]) => items.length > 0 && `[${items.join(' ')}]`;
 const spaced = (items: readonly unknown[]) => items.map((item) => `${item} `).join('');
 
-/** @param networks Holds the names of the service's networks. */
 export function prettyService(service: ServiceJson, networks: readonly string[], nowMs: number) {
   const { Spec, UpdateStatus: update = {} } = service;
   const { TaskTemplate: task, Mode } = Spec;

@@ -1,5 +1,6 @@
 import { compareNames } from '../../base/compare-names.js';
 import { formatSpan } from '../../base/duration.js';
+import { formatHost } from '../../base/host-port.js';
 import { isBuiltImage } from '../../model/image-name.js';
 import { readLabel } from '../../model/labels.js';
 import { PATH_LABELS } from '../../model/path-status.js';
@@ -68,7 +69,6 @@ function replicasOf({ ServiceStatus, Spec: { Mode, TaskTemplate } }: ServiceJson
 function portRanges({ Endpoint, Spec }: ServiceJson): string {
   // The first floating address stands for all, as it does in `shoal status`.
   const [address = '*'] = readLabel('shoal.address', Spec.Labels ?? {}) ?? [];
-  const host = address.includes(':') ? `[${address}]` : address;
   const sorted = (Endpoint?.Ports ?? [])
     .filter(({ PublishMode, PublishedPort }) => PublishMode !== 'host' && PublishedPort)
     .map((port) => ({ ...port, PublishedPort: port.PublishedPort ?? 0 }))
@@ -88,7 +88,7 @@ function portRanges({ Endpoint, Spec }: ServiceJson): string {
   return ranges
     .map(({ first, last }) => {
       const published = span(first.PublishedPort, last.PublishedPort);
-      return `${host}:${published}->${span(first.TargetPort, last.TargetPort)}/${first.Protocol}`;
+      return `${formatHost(address)}:${published}->${span(first.TargetPort, last.TargetPort)}/${first.Protocol}`;
     })
     .join(', ');
 }
@@ -153,10 +153,8 @@ export interface TaskViewOptions {
   readonly timezones?: ReadonlyMap<string, string | undefined>;
 }
 
-export function viewTasks(
-  tasks: readonly TaskJson[],
-  { services, nodes, nowMs, truncate, indent, isPiped, timezones }: TaskViewOptions,
-): { readonly view: ListView<TaskJson>; readonly sorted: readonly TaskJson[] } {
+export function viewTasks(tasks: readonly TaskJson[], options: TaskViewOptions) {
+  const { services, nodes, nowMs, truncate, indent, isPiped, timezones } = options;
   const nameOf = ({ ServiceID, Slot, NodeID = '' }: TaskJson) =>
     `${services.get(ServiceID) ?? ServiceID}.${Slot || NodeID}`;
   const sorted = tasks.toSorted(

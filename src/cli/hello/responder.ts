@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { hostname } from 'node:os';
-import { CliError, usage } from '../error.js';
+import { toolFailed, usage } from '../error.js';
 
 /** This port needs no privileges. */
 export const HELLO_PORT = 8080;
@@ -36,8 +36,7 @@ export async function serveHello(args: readonly string[]): Promise<void> {
   });
   const stopped = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
   await once(server.listen(port), 'listening').catch(({ code }: NodeJS.ErrnoException) => {
-    const message = `port ${port} cannot be opened (${code}): give hello another one`;
-    throw new CliError({ code: 'CLI_TOOL_FAILED', tool: 'hello' }, message);
+    throw toolFailed('hello', `port ${port} cannot be opened (${code}): give hello another one`);
   });
   console.log(`listening on port ${port}`);
   await stopped;

@@ -12,17 +12,14 @@ import { joinStreams } from '../../base/io/join-streams.js';
 import { resetSocket } from '../../base/io/reset-socket.js';
 import { printable } from '../../base/printable.js';
 import type { ShoalCommand } from '../command-tree.js';
-import { CliError, usage } from '../error.js';
-import { addOptions, clientOf, type FlagValues, SOCKET_FLAG } from '../flags.js';
+import { CliError, toolFailed, usage } from '../error.js';
+import { addOptions, clientOf, type FlagValues } from '../flags.js';
 import { TaskFollower } from './task-follower.js';
 
 /** A node takes as many from one manager. */
 const CONNECTIONS_MAX = 128;
 
-const FORWARD_FLAGS = [
-  ['--address <ip>', 'local address to listen on', '127.0.0.1'],
-  SOCKET_FLAG,
-] as const;
+const FORWARD_FLAGS = [['--address <ip>', 'local address to listen on', '127.0.0.1']] as const;
 type ForwardFlags = FlagValues<typeof FORWARD_FLAGS>;
 
 export interface PortPair {
@@ -31,7 +28,6 @@ export interface PortPair {
   readonly remote: number;
 }
 
-/** Declares `shoal port-forward`. */
 export function addPortForwardCommand(program: ShoalCommand): void {
   addOptions(program.command('port-forward'), FORWARD_FLAGS)
     .description('Forward local TCP ports to a task, on whichever node it runs')
@@ -43,7 +39,7 @@ export function addPortForwardCommand(program: ShoalCommand): void {
     .notes(`The ports need not be published. The command runs until it is interrupted or the service is removed,
 and follows the service when its task is replaced.`)
     .examples('shoal port-forward web 8080:80', 'shoal port-forward db.1 5432 :9187')
-    .action(portForward);
+    .agentAction(portForward);
 }
 
 /** Parses `8080:80`, `80` or `:80`. @throws CliError CLI_USAGE */
@@ -63,10 +59,10 @@ async function portForward(target: string, ports: readonly string[], flags: Forw
   );
   const { task, listening } = await follower.start();
   const stopped = Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')]);
-  const accept = limited((client, port) => relay(follower, client, port));
+  const open = new Set<Socket>();
   const lines: string[] = [];
   for (const { local, remote } of pairs) {
-    const server = await listen(address, local, (client) => accept(client, remote));
+    const server = await listen(address, local, (client) => relay(follower, open, client, remote));
     const from = formatHostPort({ address, port: (server.address() as AddressInfo).port });
     lines.push(`Forwarding ${from} to port ${remote} of ${task.name} on ${task.hostname}`);
     if (listening.includes(remote)) continue;
@@ -89,37 +85,21 @@ function isLoopback(address: string): boolean {
   return loopback.check(address, isIP(address) === 6 ? 'ipv6' : 'ipv4');
 }
 
-type Accept = (client: Socket, port: number) => void;
-
-function limited(accept: Accept): Accept {
-  let open = 0;
-  return (client, port) => {
-    client.on('error', () => client.destroy());
-    if (open >= CONNECTIONS_MAX) {
-      warn(`connection refused: ${CONNECTIONS_MAX} are open, so close some first`);
-      resetSocket(client);
-      return;
-    }
-    open++;
-    client.once('close', () => open--);
-    accept(client, port);
-  };
-}
-
-function relay(follower: TaskFollower, client: Socket, port: number): void {
-  follower
-    .connect(port, () => !client.destroyed)
-    .then(
-      (task) =>
-        joinStreams(client, task, (side) =>
-          side === client ? resetSocket(client) : side.destroy(),
-        ),
-      (error) => {
-        if (!(error instanceof CliError)) throw error;
-        warn(`connection to port ${port} failed: ${error.message}`);
-        resetSocket(client);
-      },
-    );
+async function relay(follower: TaskFollower, open: Set<Socket>, client: Socket, port: number) {
+  client.on('error', () => client.destroy());
+  if (open.size >= CONNECTIONS_MAX) {
+    warn(`connection refused: ${CONNECTIONS_MAX} are open, so close some first`);
+    return resetSocket(client);
+  }
+  open.add(client.once('close', () => open.delete(client)));
+  try {
+    const task = await follower.connect(port, () => !client.destroyed);
+    joinStreams(client, task, (side) => (side === client ? resetSocket(client) : side.destroy()));
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error;
+    warn(`connection to port ${port} failed: ${error.message}`);
+    resetSocket(client);
+  }
 }
 
 const WHY_NOT: Readonly<Record<string, string>> = {
@@ -137,7 +117,7 @@ async function listen(
   await once(server.listen({ host, port }), 'listening').catch((error: NodeJS.ErrnoException) => {
     const why = WHY_NOT[error.code ?? ''] ?? error.message;
     const message = `cannot listen on ${formatHostPort({ address: host, port })}, because ${why}`;
-    throw new CliError({ code: 'CLI_TOOL_FAILED', tool: 'port-forward' }, message);
+    throw toolFailed('port-forward', message);
   });
   return server.on('error', ({ message }) => warn(`a connection was not accepted: ${message}`));
 }

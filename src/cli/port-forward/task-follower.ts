@@ -1,8 +1,14 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { type AgentClient, isForbidden, refusalStatus } from '../client/agent-client.js';
-import { CliError, refusedWith } from '../error.js';
-import { type ChosenTask, findRunningTask, isNotRunning } from '../service/running-task.js';
+import { errorCode } from '../../base/error.js';
+import {
+  type AgentClient,
+  isAgentAway,
+  isForbidden,
+  refusalStatus,
+} from '../client/agent-client.js';
+import { refusedWith } from '../error.js';
+import { type ChosenTask, findRunningTask } from '../service/running-task.js';
 
 /** A connection waits this long for a task that is being replaced, or for an agent that restarts. */
 const WAIT_MS_MAX = 30_000;
@@ -90,7 +96,4 @@ const portsPath = ({ nodeId, id }: ChosenTask) =>
 const isRefusedByNode = (error: unknown) => [404, 409].includes(refusalStatus(error));
 
 /** The service lacks a task, or an agent cannot be reached. */
-const mayPass = (error: unknown) =>
-  isNotRunning(error) ||
-  refusalStatus(error) === 503 ||
-  (error instanceof CliError && error.code === 'CLI_UNREACHABLE');
+const mayPass = (error: unknown) => errorCode(error) === 'CLI_NO_TASK' || isAgentAway(error);

@@ -1,18 +1,17 @@
-import type { Command } from 'commander';
 import { SOCKET_DEFAULT } from '../client/address.js';
+import { ShoalCommand } from '../command-tree.js';
 import { usage } from '../error.js';
 
-/** Declares `shoal dial-stdio`. */
-export function addDialStdioCommand(program: Command): void {
+export function addDialStdioCommand(program: ShoalCommand): void {
   program
     .command('dial-stdio')
     .description("Connect standard input and output to this host's agent, for ssh://")
     .option('--socket <path>', 'unix socket of the agent', SOCKET_DEFAULT)
     .option('--credential <id>', 'give the client only the rights of this credential')
-    .addHelpText(
-      'after',
-      '\nThe shoal command of another host runs this one, and so does the line that `shoal access ssh-key` prints.\n\nExamples:\n  shoal -H ssh://root@node1 status',
+    .notes(
+      'The shoal command of another host runs this one, and so does the line that `shoal access ssh-key` prints.',
     )
+    .examples('shoal -H ssh://root@node1 status')
     .action(async ({ socket, credential }: { socket: string; credential?: string }) => {
       if (process.stdin.isTTY)
         throw usage("this command is for programs: run 'shoal -H ssh://USER@HOST status' instead");

@@ -13,10 +13,7 @@ export function addHostFlags(program: Command): void {
 }
 
 /** Splits the arguments into the address that the first flags name, and the rest. @throws CliError CLI_USAGE */
-export function takeHostFlags(argv: readonly string[]): {
-  readonly address: string | undefined;
-  readonly rest: readonly string[];
-} {
+export function takeHostFlags(argv: readonly string[]) {
   const [, long, longValue, short, shortValue] = FLAG.exec(argv[0] ?? '') ?? [];
   const flag = long ?? short;
   if (flag === undefined) return { address: undefined, rest: argv };

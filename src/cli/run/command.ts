@@ -7,15 +7,7 @@ import { splitPair } from '../../base/split-pair.js';
 import { type AgentClient, isNotFound } from '../client/agent-client.js';
 import type { ShoalCommand } from '../command-tree.js';
 import { CliError, runFailed, usage } from '../error.js';
-import {
-  addOptions,
-  checkIp,
-  checkName,
-  clientOf,
-  type FlagValues,
-  repeatable,
-  SOCKET_FLAG,
-} from '../flags.js';
+import { addOptions, checkIp, checkName, clientOf, type FlagValues, repeatable } from '../flags.js';
 import { exitOf, forwardSignals, interruptedBy, spawnForeground } from '../foreground.js';
 import { makeSandboxFiles, type SandboxFiles, sandboxCommandLine } from './sandbox.js';
 
@@ -28,7 +20,6 @@ const RUN_FLAGS = [
   repeatable('-e, --env <key=value>', 'environment variable'),
   ['-w, --workdir <dir>', 'working directory'],
   ['--rm', 'ignored: everything is always removed when the command exits'],
-  SOCKET_FLAG,
 ] as const;
 type RunFlags = FlagValues<typeof RUN_FLAGS>;
 
@@ -48,7 +39,6 @@ export function parseEnv(
   return env;
 }
 
-/** Validates the flags. */
 export function runRequestOf(command: readonly string[], flags: RunFlags, own: NodeJS.ProcessEnv) {
   const networks = flags.network ?? [];
   if (networks.length === 0)
@@ -77,7 +67,6 @@ export function runRequestOf(command: readonly string[], flags: RunFlags, own: N
   };
 }
 
-/** Declares `shoal run`. */
 export function addRunCommand(program: ShoalCommand): void {
   addOptions(program.command('run'), RUN_FLAGS)
     .description('Run a command of this host on overlay networks')
@@ -93,9 +82,11 @@ it is not executable; 125 if shoal failed.`)
       'shoal run --network mesh -- curl http://web/',
       'shoal run --network mesh --network back --hostname box -- bash',
     )
-    .action(async (command: readonly string[], flags: RunFlags) => {
+    .agentAction(async (command: readonly string[], flags: RunFlags) => {
       const request = runRequestOf(command, flags, process.env);
-      return runOnNetworks(clientOf(flags), request);
+      const client = clientOf(flags);
+      const files = makeSandboxFiles();
+      return runInSandbox(client, request, files).finally(files.close);
     });
 }
 
@@ -115,11 +106,6 @@ const ENDING = new Set<NodeJS.Signals>(['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'
  *   executable.
  * @throws CliError CLI_RUN_FAILED (exit 125), CLI_INTERRUPTED.
  */
-async function runOnNetworks(client: AgentClient, request: RunRequest): Promise<number> {
-  const files = makeSandboxFiles();
-  return runInSandbox(client, request, files).finally(files.close);
-}
-
 async function runInSandbox(client: AgentClient, request: RunRequest, files: SandboxFiles) {
   const name = request.name ?? request.hostname ?? randomBytes(6).toString('hex');
   const hostname = request.hostname ?? name;
@@ -184,12 +170,8 @@ function interrupted(signal: NodeJS.Signals): CliError {
 }
 
 async function untilReady(gate: Duplex, exited: Promise<number>): Promise<void> {
-  const ready = once(gate, 'data', { signal: AbortSignal.timeout(READY_TIMEOUT_MS) }).then(
-    () => true,
-    () => false,
-  );
-  const early = exited.then(() => false);
-  if (await Promise.race([ready, early])) return;
+  const ready = once(gate, 'data', { signal: AbortSignal.timeout(READY_TIMEOUT_MS) });
+  if (await Promise.race([ready.catch(() => false), exited.then(() => false)])) return;
   const remedy = process.getuid?.() === 0 ? '' : ': run as root';
   throw runFailed(`cannot create the namespaces of the command${remedy}`);
 }

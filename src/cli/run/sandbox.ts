@@ -1,11 +1,9 @@
 import { spawnSync } from 'node:child_process';
 import {
   closeSync,
-  existsSync,
   ftruncateSync,
   mkdtempSync,
   openSync,
-  readFileSync,
   rmSync,
   writeFileSync,
   writeSync,
@@ -13,6 +11,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { takeOriginalSoftLimit } from '../../base/io/descriptor-limits.js';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { overlayResolvConf } from '../../model/resolv-conf.js';
 
 /**
@@ -44,8 +43,6 @@ if [ -n "$workdir" ]; then cd -- "$workdir" || exit 126; fi
 exec "$@"
 `;
 
-const HOST_RESOLV_CONF = '/etc/resolv.conf';
-
 export type SandboxFiles = ReturnType<typeof makeSandboxFiles>;
 
 /** Makes the files that are mounted over those of the host. */
@@ -53,8 +50,7 @@ export function makeSandboxFiles() {
   const folder = mkdtempSync(join(tmpdir(), 'shoal-run-'));
   const resolvConf = join(folder, 'resolv.conf');
   const hosts = join(folder, 'hosts');
-  const hostConf = existsSync(HOST_RESOLV_CONF) ? readFileSync(HOST_RESOLV_CONF, 'utf8') : '';
-  writeFileSync(resolvConf, overlayResolvConf(hostConf), { mode: 0o644 });
+  writeFileSync(resolvConf, overlayResolvConf(readOrEmpty('/etc/resolv.conf')), { mode: 0o644 });
   const fd = openSync(hosts, 'w', 0o644);
   /** Rewrites `/etc/hosts` in place, because the file is mounted; works after `unlink`. */
   const writeHosts = (hostname: string, addresses: readonly string[]) => {

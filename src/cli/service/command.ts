@@ -4,14 +4,7 @@ import type { ShoalCommand } from '../command-tree.js';
 import { splitWords } from '../compose/words.js';
 import { removeEach } from '../each.js';
 import { usage } from '../error.js';
-import {
-  addOptions,
-  clientOf,
-  flagOfKey,
-  repeatable,
-  SOCKET_FLAG,
-  type SocketFlags,
-} from '../flags.js';
+import { addOptions, clientOf, flagOfKey, repeatable, type SocketFlags } from '../flags.js';
 import { parseFilterFlags } from '../format/filters.js';
 import { serviceType } from '../format/go-types.js';
 import {
@@ -44,12 +37,8 @@ const CONVERGE_SECONDS = 300;
 type CommonFlags = SocketFlags<'quiet' | 'detach' | 'rollback' | 'withRegistryAuth'>;
 
 /** Adds the ids of the secrets and configs that the spec references by name. */
-function withIds(api: SwarmApi, spec: Json): Promise<Json> {
-  return withBlobIds(spec, async (kind, name) => {
-    const { ID } = await api.existingBlob(kind, name);
-    return { id: ID, name };
-  });
-}
+const withIds = (api: SwarmApi, spec: Json) =>
+  withBlobIds(spec, async (kind, name) => ({ id: (await api.existingBlob(kind, name)).ID, name }));
 
 /** A stored spec has the ids of its networks, so these replace the names that it refers to. */
 function networkTargets(api: SwarmApi, spec: Json, names: readonly string[]): Promise<string[]> {
@@ -144,10 +133,11 @@ async function ps(names: readonly string[], flags: ListFlags): Promise<void> {
   const services = await Promise.all(names.map((name) => api.service(name)));
   const filters = await taskFilters(client, flags, { service: services.map(({ ID }) => ID) });
   // Docker does not shorten the ids of this list.
-  await printTasks(client, await api.tasks(filters), {
-    ...flags,
-    ...(flags.quiet && { trunc: false }),
-  });
+  await printTasks(
+    client,
+    await api.tasks(filters),
+    flags.quiet ? { ...flags, trunc: false } : flags,
+  );
 }
 
 function inspect(names: readonly string[], flags: InspectFlags): Promise<void> {
@@ -169,10 +159,8 @@ function inspect(names: readonly string[], flags: InspectFlags): Promise<void> {
 const WAITING_FLAGS = [
   ['-d, --detach', 'do not wait for the service to converge'],
   ['-q, --quiet', 'suppress progress output'],
-  SOCKET_FLAG,
 ] as const;
 
-/** Declares `shoal service …`. */
 export function addServiceCommands(program: ShoalCommand): void {
   const service = program.command('service').description('Manage services');
   addOptions(service.command('create'), [...CREATE_FLAGS, ...WAITING_FLAGS])
@@ -184,7 +172,7 @@ export function addServiceCommands(program: ShoalCommand): void {
       'shoal service create --name web --replicas 3 -p 8080:80 --network mesh nginx:1.27',
       'shoal service create --name hi --user nobody -p 8081:8080 host shoal hello',
     )
-    .action(create);
+    .agentAction(create);
 
   const change = addOptions(service.command('update'), UPDATE_FLAGS)
     .argument('<service>')
@@ -193,16 +181,16 @@ export function addServiceCommands(program: ShoalCommand): void {
     change
       .option(...repeatable(`${flagOfKey(list)}-add <value>`, `add or update ${item}`))
       .option(...repeatable(`${flagOfKey(list)}-rm <name>`, `remove ${item}`));
-  addOptions(change, WAITING_FLAGS).action(update);
+  addOptions(change, WAITING_FLAGS).agentAction(update);
 
   addOptions(service.command('scale'), WAITING_FLAGS)
     .argument('<service=replicas...>')
     .description('Scale replicated services')
-    .action(scale);
+    .agentAction(scale);
   addOptions(service.command('rollback'), WAITING_FLAGS)
     .argument('<service>')
     .description("Revert a service's last update")
-    .action((name, flags) => update(name, { ...flags, rollback: true }));
+    .agentAction((name, flags) => update(name, { ...flags, rollback: true }));
   addListFlags(service.command('ls').alias('list'), 'service')
     .description('List services')
     .examples("shoal service ls --filter mode=global --format 'table {{.Name}}\\t{{.Replicas}}'")
@@ -220,12 +208,11 @@ export function addServiceCommands(program: ShoalCommand): void {
     .alias('remove')
     .argument('<service...>')
     .description('Remove services')
-    .option(...SOCKET_FLAG)
-    .action((refs, flags) => removeEach('services', refs, flags));
+    .agentAction((refs, flags) => removeEach('services', refs, flags));
   addOptions(service.command('logs'), LOG_FLAGS)
     .argument('<service|task>')
     .description('Fetch the logs of a service or task')
-    .action(followLogs);
+    .agentAction(followLogs);
   addExecCommand(service);
   addRebalanceCommand(service);
 }

@@ -4,8 +4,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentClient } from '../client/agent-client.js';
 import type { ShoalCommand } from '../command-tree.js';
 import { CliError, runFailed, usage } from '../error.js';
-import { addOptions, clientOf, type FlagValues, repeatable, SOCKET_FLAG } from '../flags.js';
-import { exitCodeOfSignal, interruptedBy } from '../foreground.js';
+import { addOptions, clientOf, type FlagValues, repeatable } from '../flags.js';
+import { exitCodeOfSignal, interruptedBy, onSignals } from '../foreground.js';
 import { isReaderGone, write } from '../standard-streams.js';
 import { LogDemultiplexer } from './logs.js';
 import { type ChosenTask, findRunningTask } from './running-task.js';
@@ -24,11 +24,9 @@ const EXEC_FLAGS = [
   repeatable('-e, --env <key=value>', 'environment variable; KEY alone passes its value here'),
   ['-u, --user <user>', "user, or user:group (default: the task's)"],
   ['-w, --workdir <path>', "working directory (default: the task's)"],
-  SOCKET_FLAG,
 ] as const;
 type ExecFlags = FlagValues<typeof EXEC_FLAGS>;
 
-/** Declares `shoal service exec`. */
 export function addExecCommand(service: ShoalCommand): void {
   addOptions(service.command('exec'), EXEC_FLAGS)
     .description('Run a command in a task, on whichever node it runs')
@@ -41,7 +39,7 @@ export function addExecCommand(service: ShoalCommand): void {
     .notes(`Exit code: that of the command; 128+n if signal n ended it; 127 if the command was not found; 126 if
 it is not executable, or --user or --workdir is wrong; 125 if the task was not reached or was lost.`)
     .examples('shoal service exec web hostname', 'shoal service exec -it web.2 sh')
-    .action(exec);
+    .agentAction(exec);
 }
 
 async function exec(target: string, words: readonly string[], flags: ExecFlags): Promise<number> {
@@ -150,16 +148,12 @@ function relaySignals(session: Session) {
   let interrupts = 0;
   let stop = () => {};
   const abandoned = new Promise<never>((_, reject) => {
-    const relay = async (signal: NodeJS.Signals) => {
+    stop = onSignals(FORWARDED, async (signal) => {
       const isInsisting = signal === 'SIGINT' && ++interrupts >= INTERRUPTS_MAX;
       if (!isInsisting && ((await sendSignal(session, signal)) || signal.includes('USR'))) return;
       const message = `${signal} received: the command may still run in ${session.task.name}`;
       reject(interruptedBy(signal, message));
-    };
-    for (const signal of FORWARDED) process.on(signal, relay);
-    stop = () => {
-      for (const signal of FORWARDED) process.off(signal, relay);
-    };
+    });
   });
   return { abandoned, stop };
 }

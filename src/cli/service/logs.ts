@@ -1,13 +1,14 @@
-import { Writable } from 'node:stream';
+import { PassThrough, Writable } from 'node:stream';
 import { entryOf } from '../../base/collections.js';
 import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
+import { splitPair } from '../../base/split-pair.js';
 import { suggestName } from '../client/advice.js';
 import { AgentClient, ignoreNotFound, isAgentAway, isNotFound } from '../client/agent-client.js';
 import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, ignoreCliError, usage } from '../error.js';
-import { clientOf, type FlagValues, SOCKET_FLAG } from '../flags.js';
+import { clientOf, type FlagValues } from '../flags.js';
 import { isReaderGone, write } from '../standard-streams.js';
 
 const HEADER_BYTES = 8;
@@ -28,7 +29,6 @@ export const LOG_FLAGS = [
   ['--no-resolve', 'show the ids of services and nodes instead of their names'],
   ['--no-task-ids', 'leave out the ids of tasks'],
   ['--no-trunc', 'do not truncate the ids of tasks'],
-  SOCKET_FLAG,
 ] as const;
 
 type LineHandler = (stream: 'stdout' | 'stderr', line: Buffer) => unknown;
@@ -63,22 +63,13 @@ export class LogDemultiplexer extends Writable {
 }
 
 /** Splits `[TIMESTAMP ]com.docker.swarm.task.id=…,… LINE` into details and line; the timestamp stays with the line. */
-export function splitDetails(
-  text: string,
-  timestamps: boolean,
-): { readonly details: ReadonlyMap<string, string>; readonly line: string } {
+export function splitDetails(text: string, timestamps: boolean) {
   const [time = '', ...others] = timestamps ? text.split(' ') : [''];
   const rest = timestamps ? others.join(' ') : text;
   const at = rest.indexOf(' ');
+  const pairs = rest.slice(0, Math.max(at, 0)).split(',');
   const details = new Map(
-    rest
-      .slice(0, Math.max(at, 0))
-      .split(',')
-      .map((pair) => {
-        const equals = pair.indexOf('=');
-        const decode = (part: string) => decodeURIComponent(part);
-        return [decode(pair.slice(0, equals)), decode(pair.slice(equals + 1))] as const;
-      }),
+    pairs.map((pair) => splitPair(pair, '').map(decodeURIComponent) as [string, string]),
   );
   const line = rest.slice(at + 1);
   return { details, line: timestamps ? `${time} ${line}` : line };
@@ -92,12 +83,7 @@ export async function readLastLines(socketPath: string, { ID, Spec }: TaskJson, 
   };
   // The log of a task with a terminal has no frames.
   const sink = Spec.ContainerSpec?.TTY
-    ? new Writable({
-        write: (bytes, _encoding, done) => {
-          add(bytes);
-          done();
-        },
-      })
+    ? new PassThrough().on('data', add)
     : new LogDemultiplexer((_stream, bytes) => add(bytes));
   await new AgentClient(socketPath, LAST_LINES_MS)
     .download(`/tasks/${ID}/logs?stdout=1&stderr=1&tail=${count}`, sink)

@@ -13,7 +13,7 @@ import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import type { ShoalCommand } from '../command-tree.js';
 import { unfinished, usage } from '../error.js';
-import { clientOf, SOCKET_FLAG, type SocketFlags } from '../flags.js';
+import { clientOf, type SocketFlags } from '../flags.js';
 import { interruptedBy } from '../foreground.js';
 import { formatTable, printJson } from '../output.js';
 
@@ -33,7 +33,6 @@ const WHY_SKIPPED: Readonly<Record<SkipReason, string>> = {
 
 type RebalanceFlags = SocketFlags<'dryRun' | 'withVolumes' | 'json'>;
 
-/** Declares `shoal service rebalance`. */
 export function addRebalanceCommand(service: ShoalCommand): void {
   service
     .command('rebalance')
@@ -45,11 +44,10 @@ export function addRebalanceCommand(service: ShoalCommand): void {
       'also move tasks with volumes or writable bind mounts; data is not copied',
     )
     .option('--json', 'with --dry-run, print JSON')
-    .option(...SOCKET_FLAG)
     .notes(`Each task stops only after its successor has run on the other node for the service's --update-monitor.
 The command may be interrupted at any time.`)
     .examples('shoal service rebalance --dry-run', 'shoal service rebalance web')
-    .action(rebalance);
+    .agentAction(rebalance);
 }
 
 async function rebalance(names: readonly string[], flags: RebalanceFlags): Promise<void> {

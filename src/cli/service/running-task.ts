@@ -8,10 +8,6 @@ const LISTED_TASKS_MAX = 8;
 
 export type ChosenTask = ReturnType<typeof describe>;
 
-/** The service exists, but the task that was asked for does not run now. */
-export const isNotRunning = (error: unknown) =>
-  error instanceof CliError && error.code === 'CLI_NO_TASK';
-
 /**
  * Lists the running tasks of the service that a target names, those on working nodes first.
  *

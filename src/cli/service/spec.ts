@@ -17,7 +17,6 @@ import {
   ulimitOf,
 } from './values.js';
 
-/** `service update` has some of these flags. */
 type SpecFlags = Omit<ServiceFlags, 'mode'>;
 
 function duration(value: string | undefined, flag: string): number | undefined {

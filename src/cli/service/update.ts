@@ -71,7 +71,6 @@ function merge(before: Json | undefined, after: Json | undefined): Json | undefi
   return merged;
 }
 
-/** Applies the flags to the current spec. */
 export function updatedSpec(
   spec: Json,
   flags: UpdateFlags,
@@ -262,7 +261,6 @@ function describePorts(spec: Json): string {
   return `give the port inside the task, not the published one (${[...targets].slice(0, 10).join(', ')})`;
 }
 
-/** Whether an update would change nothing. */
 export function isSame(before: Json, after: Json): boolean {
   return isDeepStrictEqual(JSON.parse(JSON.stringify(before)), after);
 }

@@ -1,3 +1,4 @@
+import { withoutUndefined } from '../../base/collections.js';
 import { splitPair } from '../../base/split-pair.js';
 import type { Json } from '../client/docker-json.js';
 import { readRawEnvFile } from '../compose/env-file.js';
@@ -66,36 +67,28 @@ const MOUNT_FIELDS = [
 export function mountOf(value: string): Json {
   const where = '--mount';
   const fields = readFields(value, where, MOUNT_FIELDS);
-  const {
-    type = 'volume',
-    source = fields.src,
-    target = fields.dst ?? fields.destination,
-  } = fields;
+  const { type = 'volume', source = fields.src } = fields;
+  const target = fields.target ?? fields.dst ?? fields.destination;
   if (target === undefined) throw specError(where, `target is missing in '${value}'`);
   const { readonly: readOnly = fields.ro, 'tmpfs-size': size, 'tmpfs-mode': mode } = fields;
   const tmpfs = fieldsIfAny({
     SizeBytes: size === undefined ? undefined : parseBytes(size, where),
     Mode: mode === undefined ? undefined : Number.parseInt(mode, 8),
   });
-  const {
-    'bind-propagation': propagation,
-    'volume-driver': driver,
-    'volume-nocopy': noCopy,
-  } = fields;
-  return {
+  const { 'bind-propagation': propagation, 'volume-driver': driver } = fields;
+  const volume = withoutUndefined({
+    NoCopy: fields['volume-nocopy'] === 'true' || undefined,
+    DriverConfig: fieldsIfAny({ Name: driver }),
+  });
+  return withoutUndefined({
     Type: type,
-    ...(source !== undefined && { Source: source }),
+    Source: source,
     Target: target,
-    ...((readOnly === 'true' || readOnly === '1') && { ReadOnly: true }),
-    ...(propagation !== undefined && { BindOptions: { Propagation: propagation } }),
-    ...((driver ?? noCopy) !== undefined && {
-      VolumeOptions: {
-        ...(noCopy === 'true' && { NoCopy: true }),
-        ...(driver !== undefined && { DriverConfig: { Name: driver } }),
-      },
-    }),
-    ...(tmpfs && { TmpfsOptions: tmpfs }),
-  };
+    ReadOnly: readOnly === 'true' || readOnly === '1' || undefined,
+    BindOptions: fieldsIfAny({ Propagation: propagation }),
+    VolumeOptions: (driver ?? fields['volume-nocopy']) === undefined ? undefined : volume,
+    TmpfsOptions: tmpfs,
+  });
 }
 
 /** `NAME` or `source=NAME,target=FILE,uid=0,gid=0,mode=0400`; the id is added later. */

@@ -13,6 +13,7 @@ import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack, StackBlob } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
 import { readBytes } from '../compose/read-text.js';
+import { BLOB_NAMES } from '../compose/spec-parts.js';
 import { CliError, specError } from '../error.js';
 import type { DeployStep } from './step.js';
 
@@ -24,11 +25,6 @@ export const FILE_BYTES_MAX = 1 << 20;
 /** The managers store this much of all secrets and configs together, in base64. */
 const DATA_CHARS_MAX = 128 << 20;
 
-/** Names of each kind in messages and in a container spec. */
-const NAMES = {
-  secrets: { singular: 'secret', list: 'Secrets', id: 'SecretID', name: 'SecretName' },
-  configs: { singular: 'config', list: 'Configs', id: 'ConfigID', name: 'ConfigName' },
-} as const;
 const KINDS = ['secrets', 'configs'] as const;
 
 /** A version of a secret or config in the swarm. */
@@ -64,7 +60,7 @@ export async function planBlobs(
   const planned = new Map<string, PlannedBlob>();
   let dataChars = 0;
   for (const kind of KINDS) {
-    const { singular } = NAMES[kind];
+    const { singular } = BLOB_NAMES[kind];
     const present = groupVersions(await api.blobs(kind, stack.name));
     for (const blob of stack[kind]) {
       const { name, where, external } = blob;
@@ -121,24 +117,17 @@ export async function deployBlob(
   blob: MatchedBlob,
   print: (line: string) => void,
 ): Promise<BlobId> {
-  const {
-    kind,
-    match,
-    versions: [latest],
-  } = blob;
+  const { kind, match, versions } = blob;
   if (match !== undefined) {
     // An older agent has raised the version in `matchBlob`.
-    if (!blob.isKept)
-      await api.updateBlob(
-        kind,
-        await api.existingBlob(kind, match.ID),
-        toBody(blob, match.Spec.Name),
-      );
+    const body = toBody(blob, match.Spec.Name);
+    if (!blob.isKept) await api.updateBlob(kind, await api.existingBlob(kind, match.ID), body);
     return { id: match.ID, name: match.Spec.Name };
   }
+  const [latest] = versions;
   const name = latest ? `${blob.name}-${numberOf(blob.name, latest) + 1}` : blob.name;
   print(
-    `Creating ${NAMES[kind].singular} ${name}${latest ? `, a new version of ${blob.name}` : ''}`,
+    `Creating ${BLOB_NAMES[kind].singular} ${name}${latest ? `, a new version of ${blob.name}` : ''}`,
   );
   return { id: await api.createBlob(kind, toBody(blob, name)), name };
 }
@@ -190,7 +179,7 @@ export async function withBlobIds(
 ): Promise<Json> {
   const lists: Record<string, Json[]> = {};
   for (const kind of KINDS) {
-    const { singular, list, id, name } = NAMES[kind];
+    const { singular, list, id, name } = BLOB_NAMES[kind];
     for (const reference of referencesOf(spec, kind)) {
       const found = await find(kind, String(reference[name]));
       if (found === undefined) throw specError(kind, `${singular} not found: ${reference[name]}`);
@@ -202,7 +191,7 @@ export async function withBlobIds(
 }
 
 function referencesOf(spec: Json, kind: BlobCollection): readonly Json[] {
-  return (containerOf(spec)[NAMES[kind].list] ?? []) as readonly Json[];
+  return (containerOf(spec)[BLOB_NAMES[kind].list] ?? []) as readonly Json[];
 }
 
 /**
@@ -227,7 +216,7 @@ export async function removeOldBlobs(
     specs ??= readNeededSpecs(api, stack);
     const named = new Set(
       (await specs).flatMap((spec) => [
-        ...referencesOf(spec, kind).map((one) => one[NAMES[kind].name]),
+        ...referencesOf(spec, kind).map((one) => one[BLOB_NAMES[kind].name]),
         ...(kind === 'secrets' ? steps.flatMap((step) => step.listSecrets?.(spec) ?? []) : []),
       ]),
     );

@@ -1,10 +1,11 @@
-import { type Command, Option } from 'commander';
+import { Option } from 'commander';
 import { groupBy } from '../../base/collections.js';
 import { compareNames } from '../../base/compare-names.js';
 import { printable } from '../../base/printable.js';
 import { loadDeploySteps } from '../../features/cli.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
+import { ShoalCommand } from '../command-tree.js';
 import type { Stack } from '../compose/convert.js';
 import { findComposeFiles } from '../compose/default-files.js';
 import {
@@ -23,7 +24,6 @@ import {
   type FlagValues,
   REGISTRY_AUTH_FLAG,
   repeatable,
-  SOCKET_FLAG,
   type SocketFlags,
 } from '../flags.js';
 import { interruptedBy } from '../foreground.js';
@@ -71,18 +71,12 @@ interface StackFlags
 const warn = (message: string) => console.error(`warning: ${printable(message)}`);
 
 function load(flags: FileFlags, stack?: string): LoadedCompose {
-  const options = { env: process.env, warn, ...(flags.envFile && { envFiles: flags.envFile }) };
+  const options = { env: process.env, warn, envFiles: flags.envFile };
   const paths = flags.composeFile ?? findComposeFiles(process.cwd(), options);
   // An override often has settings for development, so the user must see that it is used.
   if (flags.composeFile === undefined) console.error(printable(`Using ${paths.join(' and ')}`));
-  return loadCompose({
-    ...options,
-    paths,
-    ...(stack !== undefined && { stack }),
-    ...(flags.profile && { profiles: flags.profile }),
-    ...(flags.skipInterpolation && { skipInterpolation: true }),
-    ...(flags.build && { buildsAll: true }),
-  });
+  const { profile: profiles, skipInterpolation, build: buildsAll } = flags;
+  return loadCompose({ ...options, paths, stack, profiles, skipInterpolation, buildsAll });
 }
 
 function checkStackName(name: string): void {
@@ -269,8 +263,7 @@ function warnAsDeployment(loaded: LoadedCompose): void {
   }
 }
 
-/** Declares `shoal stack …`. */
-export function addStackCommands(program: Command): void {
+export function addStackCommands(program: ShoalCommand): void {
   const stack = program.command('stack').description('Manage stacks defined by compose files');
   addOptions(stack.command('deploy'), FILE_FLAGS)
     .alias('up')
@@ -292,26 +285,20 @@ export function addStackCommands(program: Command): void {
     )
     .option('--wait-timeout <seconds>', 'timeout for each service', String(WAIT_SECONDS))
     .option('-q, --quiet', 'suppress progress output')
-    .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-The whole file is checked first. Each service starts when its depends_on conditions are met. If a secret or
+    .notes(`The whole file is checked first. Each service starts when its depends_on conditions are met. If a secret or
 config has changed, a new version is created and the services that use it are updated. A service with 'build'
-and no 'image' is built on this machine, and its image is sent to the swarm.
-
-Examples:
-  shoal stack deploy --wait shop
-  shoal stack deploy -c compose.yml -c compose.prod.yml --prune --wait shop`,
+and no 'image' is built on this machine, and its image is sent to the swarm.`)
+    .examples(
+      'shoal stack deploy --wait shop',
+      'shoal stack deploy -c compose.yml -c compose.prod.yml --prune --wait shop',
     )
-    .action(deploy);
+    .agentAction(deploy);
   stack
     .command('history')
     .argument('<stack>')
     .description('List the last releases of a stack, with their changes and outcomes')
     .option('--json', 'print JSON, with the images of all services')
-    .option(...SOCKET_FLAG)
-    .action(showHistory);
+    .agentAction(showHistory);
   stack
     .command('rollback')
     .argument('<stack>')
@@ -324,18 +311,10 @@ Examples:
     .option('--wait-timeout <seconds>', 'timeout for each service', String(WAIT_SECONDS))
     .option(...REGISTRY_AUTH_FLAG)
     .option('-q, --quiet', 'suppress progress output')
-    .option(...SOCKET_FLAG)
-    .addHelpText(
-      'after',
-      `
-Services that were added since are removed, and removed ones return. Volumes are not touched, and migrations and
-other services that run once do not run again.
-
-Examples:
-  shoal stack rollback --wait shop
-  shoal stack rollback --to 7 shop`,
-    )
-    .action(rollBack);
+    .notes(`Services that were added since are removed, and removed ones return. Volumes are not touched, and migrations and
+other services that run once do not run again.`)
+    .examples('shoal stack rollback --wait shop', 'shoal stack rollback --to 7 shop')
+    .agentAction(rollBack);
   addListFlags(stack.command('ls').alias('list')).description('List stacks').action(list);
   addListFlags(stack.command('services'), 'service')
     .argument('<stack>')
@@ -351,8 +330,7 @@ Examples:
     .argument('<stack...>')
     .description('Remove stacks with their services, secrets, configs and networks')
     .option('-d, --detach', 'do not wait for the tasks to end (default); --detach=false waits')
-    .option(...SOCKET_FLAG)
-    .action(remove);
+    .agentAction(remove);
   addOptions(stack.command('config'), FILE_FLAGS)
     .description('Print the final compose file after merging, interpolation and validation')
     .option('--skip-interpolation', 'do not interpolate variables')

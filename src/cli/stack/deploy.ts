@@ -18,7 +18,7 @@ import {
   withBlobIds,
 } from './blobs.js';
 import { planStack } from './check.js';
-import { type ImageOptions, ImageResolver } from './images.js';
+import { type ImageOptions, imageResolver } from './images.js';
 import { DeployOrder } from './order.js';
 import type { DeployStep, PlannedService } from './step.js';
 import { awaitFreeStack, DeployTurn } from './turn.js';
@@ -66,12 +66,12 @@ export async function changeStack(
   source: StackSource,
   options: DeployOptions,
 ): Promise<boolean> {
-  const resolver = new ImageResolver(api, options, options.waiting.signal);
+  const resolveImage = imageResolver(api, options, options.waiting.signal);
   for (;;) {
     const history = await awaitFreeStack(api, name, options.waiting);
     const watch = options.wait ? new DeployWatch(api, name, history?.nowMs) : undefined;
     const { stack, origin } = await source(history);
-    const deployment = await planDeployment(api, stack, history !== undefined, resolver, options);
+    const deployment = await planDeployment(api, stack, !!history, resolveImage, options);
     options.waiting.signal.throwIfAborted();
     const needsTurn = history !== undefined && deployment.hasChanges;
     const turn = needsTurn ? await DeployTurn.take(api, history, origin) : undefined;
@@ -87,7 +87,7 @@ async function planDeployment(
   api: SwarmApi,
   stack: Stack,
   hasReleases: boolean,
-  resolver: ImageResolver,
+  resolveImage: ReturnType<typeof imageResolver>,
   { prune, steps, variablesOf }: DeployOptions,
 ) {
   const plan = await planStack(api, stack, prune, steps);
@@ -99,7 +99,7 @@ async function planDeployment(
   const resolved = await Promise.all(
     plan.services.map(async (service) => ({
       ...service,
-      ...(await about(`${service.where}.image`, resolver.resolve(service))),
+      ...(await about(`${service.where}.image`, resolveImage(service))),
     })),
   );
   const ids: BlobIds = { secrets: new Map(), configs: new Map() };
@@ -115,10 +115,8 @@ async function planDeployment(
   const services: ResolvedService[] = [];
   for (const service of resolved) {
     const spec = await withVersions(service.spec, ids, steps);
-    services.push({
-      ...service,
-      ...(await decideService(api, { ...service, spec }, plan.networkIds, hasReleases)),
-    });
+    const decision = await decideService(api, { ...service, spec }, plan.networkIds, hasReleases);
+    services.push({ ...service, ...decision });
   }
   const hasChanges =
     plan.newNetworks.length + plan.pruned.length > 0 ||

@@ -13,6 +13,7 @@ import {
   withContainer,
 } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
+import type { Warn } from '../compose/interpolate.js';
 import { CliError } from '../error.js';
 import type { PlannedService } from './step.js';
 
@@ -23,7 +24,7 @@ export interface ImageOptions {
   readonly resolveImage: (typeof RESOLVE_MODES)[number] | undefined;
   /** Value of `X-Registry-Auth` for an image, if any is to be sent. */
   readonly authOf: (image: string) => string | undefined;
-  readonly warn: (message: string) => void;
+  readonly warn: Warn;
 }
 
 export const STATUS_NO_ENGINE = 501;
@@ -32,39 +33,27 @@ const LOOK_UPS_MAX = 4;
 const SLOT_MS = 60_000;
 
 /** Pins the images of one deployment. Each is looked up once, so its services get the same digest. */
-export class ImageResolver {
-  readonly #api: SwarmApi;
-  readonly #options: ImageOptions;
-  readonly #signal: AbortSignal;
-  readonly #answers = new Map<string, Promise<DistributionJson | undefined>>();
-  readonly #slots = new WorkSlots(LOOK_UPS_MAX, SLOT_MS);
+export function imageResolver(api: SwarmApi, options: ImageOptions, stop: AbortSignal) {
+  const answers = new Map<string, Promise<DistributionJson | undefined>>();
+  const slots = new WorkSlots(LOOK_UPS_MAX, SLOT_MS);
   /** Registries that have used up their time, and are asked no more. */
-  readonly #silent = new Set<string>();
-
-  constructor(api: SwarmApi, options: ImageOptions, signal: AbortSignal) {
-    this.#api = api;
-    this.#options = options;
-    this.#signal = signal;
-  }
+  const silent = new Set<string>();
 
   /** Pins the image of the file to the registry's digest, or else to the service's digest for the same name and tag. */
-  async resolve({
-    spec,
-    present,
-  }: PlannedService): Promise<{ readonly spec: Json; readonly auth: string | undefined }> {
+  async function resolve({ spec, present }: PlannedService) {
     const image = familiarImageName(String(containerOf(spec)['Image']));
     if (isBuiltImage(image)) return { spec, auth: undefined };
-    const auth = this.#options.authOf(image);
+    const auth = options.authOf(image);
     if (image.includes('@') || isHostImage(image)) return { spec, auth };
     const before = present?.Spec.TaskTemplate;
     const [name = '', digest] = before?.ContainerSpec.Image.split('@') ?? [];
     const isSame = familiarImageName(name) === image;
     const kept = isSame ? digest : undefined;
     // The first digest for a tag that a service already has would replace its tasks, although nothing has changed.
-    const mode = this.#options.resolveImage ?? (kept === undefined ? 'changed' : 'always');
+    const mode = options.resolveImage ?? (kept === undefined ? 'changed' : 'always');
     if (mode === 'always' || (mode === 'changed' && !isSame)) {
-      const lookUp = () => this.#slots.run(() => this.#lookUp(image, auth));
-      const { Descriptor, Platforms } = (await entryOf(this.#answers, image, lookUp)) ?? {};
+      const ask = () => slots.run(() => lookUp(image, auth));
+      const { Descriptor, Platforms } = (await entryOf(answers, image, ask)) ?? {};
       // Nodes report 32-bit ARM as `armv7l` and the like, which `arm` would not match.
       const platforms = Platforms?.map(({ architecture, os }) => ({
         Architecture: architecture === 'arm' ? '' : architecture,
@@ -77,25 +66,30 @@ export class ImageResolver {
     return { spec: pinned(spec, `${name}@${kept}`, before?.Placement?.Platforms), auth };
   }
 
-  async #lookUp(image: string, auth: string | undefined): Promise<DistributionJson | undefined> {
-    const isDefault = this.#options.resolveImage === undefined;
+  async function lookUp(
+    image: string,
+    auth: string | undefined,
+  ): Promise<DistributionJson | undefined> {
+    const isDefault = options.resolveImage === undefined;
     const [registry] = splitRegistry(image);
     const limit = isDefault ? timeoutSignal(PIN_MS_MAX) : undefined;
-    const signal = limit ? AbortSignal.any([this.#signal, limit]) : this.#signal;
+    const signal = limit ? AbortSignal.any([stop, limit]) : stop;
     let reason = `${registry} gave no answer within ${PIN_MS_MAX / 1000} s`;
     try {
-      if (!this.#silent.has(registry)) return await this.#api.distribution(image, auth, signal);
+      if (!silent.has(registry)) return await api.distribution(image, auth, signal);
     } catch (error) {
-      this.#signal.throwIfAborted();
-      if (limit?.aborted) this.#silent.add(registry);
+      stop.throwIfAborted();
+      if (limit?.aborted) silent.add(registry);
       else if (!(error instanceof CliError)) throw error;
       else if (isDefault && refusalStatus(error) === STATUS_NO_ENGINE) return undefined;
       else reason = error.message;
     }
     const remedy = isDefault ? '; if a registry has it, deploy with --resolve-image always' : '';
-    this.#options.warn(`image ${image} was not resolved to a digest: ${reason}${remedy}`);
+    options.warn(`image ${image} was not resolved to a digest: ${reason}${remedy}`);
     return undefined;
   }
+
+  return resolve;
 }
 
 function pinned(spec: Json, Image: string, platforms: readonly PlatformJson[] | undefined): Json {

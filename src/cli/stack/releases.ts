@@ -1,4 +1,3 @@
-/** The commands `stack history` and `stack rollback`. */
 import { IMPORT_PENDING_LABEL } from '../../model/import-pin.js';
 import {
   describeChange,

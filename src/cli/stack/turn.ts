@@ -21,23 +21,14 @@ const isRefused = (error: unknown, code: string) =>
 /** Waits until no other deployment has the turn. Returns `undefined` if the swarm keeps no releases. */
 export async function awaitFreeStack(api: SwarmApi, stack: string, options: WaitOptions) {
   const remedy = 'nothing was changed; try again when that has ended';
-  const waiting = {
-    ...options,
-    print: options.notify ?? options.print,
-    onStalled: undefined,
-    remedy,
-  };
-  const { history } = await poll<{ readonly history: StackHistory | undefined }>(
-    waiting,
-    async () => {
-      const history = await api.stackHistory(stack);
-      if (history?.turn === undefined) return { result: { history }, text: '' };
-      const since = new Date(history.turn.startedAtMs).toISOString().slice(11, 19);
-      return {
-        text: `${stack}: waiting for the ${describeOrigin(history.turn.origin)}, begun at ${since} UTC`,
-      };
-    },
-  );
+  const print = options.notify ?? options.print;
+  const { history } = await poll({ ...options, print, onStalled: undefined, remedy }, async () => {
+    const history = await api.stackHistory(stack);
+    if (history?.turn === undefined) return { result: { history }, text: '' };
+    const since = new Date(history.turn.startedAtMs).toISOString().slice(11, 19);
+    const other = describeOrigin(history.turn.origin);
+    return { text: `${stack}: waiting for the ${other}, begun at ${since} UTC` };
+  });
   return history;
 }
 
@@ -63,7 +54,7 @@ export class DeployTurn {
       if (isRefused(error, 'SWARM_OUT_OF_SEQUENCE')) return undefined;
       throw error;
     }
-    turn.#keep();
+    turn.#timer = setInterval(() => turn.#renew(), RENEW_MS).unref();
     return turn;
   }
 
@@ -85,12 +76,10 @@ export class DeployTurn {
     await this.#send({ action: 'end', ...(result && { result }) }).catch(ignoreCliError);
   }
 
-  #keep(): void {
-    const renew = () =>
-      this.#send({ action: 'renew' }).catch((error) => {
-        if (isRefused(error, 'SWARM_PRECONDITION')) this.#lost.abort(error);
-      });
-    this.#timer = setInterval(renew, RENEW_MS).unref();
+  #renew(): void {
+    this.#send({ action: 'renew' }).catch((error) => {
+      if (isRefused(error, 'SWARM_PRECONDITION')) this.#lost.abort(error);
+    });
   }
 
   async #send(request: TurnRequest): Promise<void> {

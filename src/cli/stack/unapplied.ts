@@ -21,7 +21,6 @@ function differingKeys(a: Texts, b: Texts): string[] {
   return Object.keys({ ...a, ...b }).filter((key) => a[key] !== b[key]);
 }
 
-/** Returns a network's settings under their names in the compose file. */
 function settingsOf(network: Json): Texts {
   const { encrypted: _, ...options } = (network['Options'] ?? {}) as Texts;
   const named = (prefix: string, values: unknown) =>

@@ -65,7 +65,6 @@ export async function decideService(
   return { isKept, hasFailed };
 }
 
-/** Creates a service of a stack, or updates the present one. */
 export async function deployService(
   api: SwarmApi,
   service: PlannedService & ServiceDecision,

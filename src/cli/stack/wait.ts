@@ -93,7 +93,6 @@ export async function waitConverged(
   });
 }
 
-/** Waits until the tasks of a stack have ended, or those of its service `id`. */
 export async function awaitStopped(api: SwarmApi, name: string, options: WaitOptions, id?: string) {
   await poll({ ...options, remedy: `see 'shoal stack ps ${name}'` }, async () => {
     const tasks = (await api.stackTasks(name)).filter((one) => !id || one.ServiceID === id);
@@ -201,7 +200,7 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
     const reason = lastError(await api.tasks({ service: [service.ID] }));
     throw specError(
       '',
-      `${name}: ${isRolledBack ? 'update failed and was rolled back' : await api.withNames(message)}${reason}`,
+      `${name}: ${isRolledBack ? 'update failed and was rolled back' : await api.client.withNames(message)}${reason}`,
     );
   }
   return { service, ...progress };
@@ -252,7 +251,6 @@ function scaleOf({ Spec }: ServiceJson): number | undefined {
 export const newestFirst = (tasks: readonly TaskJson[]) =>
   tasks.toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt));
 
-/** The error of the newest task that has one. */
 function findLastError(tasks: readonly TaskJson[]): string | undefined {
   return newestFirst(tasks).find(({ Status }) => Status.Err)?.Status.Err;
 }

@@ -81,17 +81,8 @@ export class DeployWatch {
   /** @param kept The present service, if the deployment has not written it. */
   async add({ name, where, runsOnce }: StackService, kept: ServiceJson | undefined): Promise<void> {
     const identity = identify(kept ?? (await this.#api.service(name)));
-    const failed = new Map<string, TaskJson>();
-    this.#watched.push({
-      name,
-      where,
-      runsOnce,
-      identity,
-      isWritten: !kept,
-      failed,
-      shown: '',
-      peak: 0,
-    });
+    const progress = { failed: new Map<string, TaskJson>(), shown: '', peak: 0 };
+    this.#watched.push({ name, where, runsOnce, identity, isWritten: !kept, ...progress });
   }
 
   /** @throws CliError once a service is known to have failed. */
@@ -265,7 +256,7 @@ export class DeployWatch {
   async #readCause({ name }: Watched, state: string, message: string): Promise<string> {
     const isOver = state === 'rollback_completed';
     const history = isOver ? await this.#api.stackHistory(this.#stack) : undefined;
-    return this.#api.withNames(
+    return this.#api.client.withNames(
       history?.releases.at(-1)?.cause?.replace(`${name}: `, '') ?? message,
     );
   }

@@ -78,7 +78,6 @@ function showLeaf(value: Value): string {
   return String(value ?? '<nil>');
 }
 
-/** Names the type of a value for an error message. */
 export function describeValue(value: Value): string {
   const scalar = scalarOf(value);
   if (isComposite(scalar)) return `a ${scalar.kind}`;

@@ -102,10 +102,7 @@ function pullEverywhere(cluster: ClassicCluster, image: string, headers: PullHea
   const nodes = cluster.members().filter(({ problem }) => problem === undefined);
   return {
     kind: 'stream',
-    open: (response, closing) => {
-      const disconnected = new AbortController();
-      const signal = AbortSignal.any([disconnected.signal, closing]);
-      response.once('close', () => disconnected.abort());
+    open: (response, signal) => {
       response.writeHead(200, { 'Content-Type': 'application/json' });
       const write = (line: object) =>
         response.writable && response.write(`${JSON.stringify(line)}\n`);

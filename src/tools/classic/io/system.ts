@@ -5,6 +5,7 @@ import { linesOf, requestStream } from '../../../api/io/upstream.js';
 import { asList, asNumber, asObject, type JsonValue } from '../../../api/wire/json-values.js';
 import { formatTimeMs } from '../../../api/wire/time.js';
 import { attempt } from '../../../base/attempt.js';
+import { onAbort } from '../../../base/io/abort-with.js';
 import { clusterInfo, systemStatus } from '../core/info.js';
 import type { ClassicStrategy } from '../core/scheduler.js';
 import { clusterEvent, type ListOrigin } from '../wire/lists.js';
@@ -66,10 +67,8 @@ export function followCluster(
   cluster: ClassicCluster,
   path: string,
   response: ServerResponse,
-  closing: AbortSignal,
+  signal: AbortSignal,
 ): void {
-  const disconnected = new AbortController();
-  const signal = AbortSignal.any([disconnected.signal, closing]);
   const isBounded = /[?&]until=[^&]/.test(path);
   const streams = new Map<string, Promise<void>>();
   response.writeHead(200, { 'Content-Type': 'application/json' });
@@ -93,10 +92,9 @@ export function followCluster(
   connect();
   const timer = isBounded ? undefined : setInterval(connect, CONNECT_INTERVAL_MS);
   const end = () => response.end();
-  signal.addEventListener('abort', end, { once: true });
-  response.once('close', () => {
+  onAbort(signal, () => {
     clearInterval(timer);
-    disconnected.abort();
+    end();
   });
   if (isBounded) void Promise.all(streams.values()).then(end);
 }
