@@ -90,7 +90,7 @@ export const LINK_PROFILES = ['lan', 'wan'] as const;
 
 const HOUR_MS = 3_600_000;
 
-const BALANCING = { scopes: ['service'], refusedOn: [] } as const;
+const BALANCING = { scopes: ['service'] } as const;
 const STRICT = { scopes: ['service'], refusedOn: ['service'] } as const;
 /** The eBPF programs enforce no limits. */
 const ACCESS = { ...STRICT, needsProxy: true } as const;
