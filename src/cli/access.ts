@@ -4,7 +4,7 @@ import { attempt } from '../base/attempt.js';
 import { quoteWords } from '../base/shell-words.js';
 import { type Credential, hasExpired } from '../model/access.js';
 import { parseAgentAddress, SOCKET_DEFAULT } from './client/address.js';
-import { ShoalCommand } from './command-tree.js';
+import type { ShoalCommand } from './command-tree.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
 import { addOptions, clientOf, type FlagValues, repeatable, type SocketFlags } from './flags.js';

@@ -3,7 +3,7 @@ import { printable } from '../base/printable.js';
 import { describeActor, describeDetails, type HistoryItem } from '../model/history.js';
 import { readReason } from '../model/task-reasons.js';
 import type { AgentClient } from './client/agent-client.js';
-import { ShoalCommand } from './command-tree.js';
+import type { ShoalCommand } from './command-tree.js';
 import { addOptions, checkLimit, clientOf, type FlagValues } from './flags.js';
 import { formatTable, printJson } from './output.js';
 import { describeTerminal, paint } from './terminal/lines.js';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import * as z from 'zod';
 import { parseJson } from '../base/json.js';
-import { CliError, toolFailed } from './error.js';
+import { type CliError, toolFailed } from './error.js';
 
 /** An engine that takes longer to tell its version counts as absent. */
 const PROBE_MS_MAX = 20_000;

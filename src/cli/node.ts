@@ -3,7 +3,7 @@ import { addSetupCommands } from '../tools/setup/command.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { NodeJson } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
-import { ShoalCommand } from './command-tree.js';
+import type { ShoalCommand } from './command-tree.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
 import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, labelsAfter, type SocketFlags } from './flags.js';

@@ -1,7 +1,7 @@
 import { printableLines } from '../base/printable.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { Json, SwarmJson } from './client/docker-json.js';
-import { ShoalCommand } from './command-tree.js';
+import type { ShoalCommand } from './command-tree.js';
 import { readText } from './compose/read-text.js';
 import { parseDuration } from './compose/units.js';
 import { usage } from './error.js';

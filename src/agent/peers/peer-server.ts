@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import {
-  ApiServer,
+  type ApiServer,
   HOP_HEADER,
   isLocalPortForward,
   PEER_HEADER,

@@ -5,7 +5,7 @@ import type { Caller } from '../../model/access.js';
 import type { ApiBackend } from '../core/backend.js';
 import { parseStop } from '../core/parameters.js';
 import { compareApiVersions } from '../core/version.js';
-import { ApiError, apiNotFound, conflict, notSupported } from '../wire/errors.js';
+import { type ApiError, apiNotFound, conflict, notSupported } from '../wire/errors.js';
 import { hideValues } from '../wire/hidden-values.js';
 import { asObject } from '../wire/json-values.js';
 import { API_VERSION } from '../wire/system-json.js';

@@ -16,7 +16,7 @@ import { readDockerRefusal } from '../../model/older-texts.js';
 import { CliError } from '../error.js';
 import { explainRefusal, type LookUp, nameObjects } from './advice.js';
 import { type AgentDialer, dialerOf, isAgent } from './dialer.js';
-import { type ApiResources, type Json } from './docker-json.js';
+import type { ApiResources, Json } from './docker-json.js';
 import type { RouteAnswer } from './routes.js';
 
 const RESPONSE_BYTES_MAX = 64 << 20;

@@ -2,7 +2,7 @@ import { dirname } from 'node:path/posix';
 import { type Duplex, PassThrough, type Readable } from 'node:stream';
 import { quoteWord } from '../../base/shell-words.js';
 import { lacksDialStdio } from '../../model/older-texts.js';
-import { CliError, toolFailed } from '../error.js';
+import { type CliError, toolFailed } from '../error.js';
 import { SshConnection, type SshExit, type SshSettings } from './ssh.js';
 import { formatDestination, formatSshLine, type SshDestination } from './ssh-words.js';
 import { GREETING, Tunnel } from './tunnel.js';

@@ -1,5 +1,5 @@
 import { SOCKET_DEFAULT } from '../client/address.js';
-import { ShoalCommand } from '../command-tree.js';
+import type { ShoalCommand } from '../command-tree.js';
 import { usage } from '../error.js';
 
 export function addDialStdioCommand(program: ShoalCommand): void {

@@ -5,7 +5,7 @@ import { printable } from '../../base/printable.js';
 import { loadDeploySteps } from '../../features/cli.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
-import { ShoalCommand } from '../command-tree.js';
+import type { ShoalCommand } from '../command-tree.js';
 import type { Stack } from '../compose/convert.js';
 import { findComposeFiles } from '../compose/default-files.js';
 import {

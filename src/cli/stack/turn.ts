@@ -54,7 +54,7 @@ export class DeployTurn {
       if (isRefused(error, 'SWARM_OUT_OF_SEQUENCE')) return undefined;
       throw error;
     }
-    turn.#timer = setInterval(() => turn.#renew(), RENEW_MS).unref();
+    turn.#keep();
     return turn;
   }
 
@@ -76,10 +76,12 @@ export class DeployTurn {
     await this.#send({ action: 'end', ...(result && { result }) }).catch(ignoreCliError);
   }
 
-  #renew(): void {
-    this.#send({ action: 'renew' }).catch((error) => {
-      if (isRefused(error, 'SWARM_PRECONDITION')) this.#lost.abort(error);
-    });
+  #keep(): void {
+    const renew = () =>
+      this.#send({ action: 'renew' }).catch((error) => {
+        if (isRefused(error, 'SWARM_PRECONDITION')) this.#lost.abort(error);
+      });
+    this.#timer = setInterval(renew, RENEW_MS).unref();
   }
 
   async #send(request: TurnRequest): Promise<void> {

@@ -1,6 +1,6 @@
 import { cleanPath, isBelow, parentOf } from '../../../base/paths.js';
 import { sysctlPath, UNPRIVILEGED_SYSCTLS } from '../../../model/network-sysctls.js';
-import { type FileTarget, type Mount } from '../../../model/service-model.js';
+import type { FileTarget, Mount } from '../../../model/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { failed, rejected } from '../../core/runtime-error.js';
 import type { PlanRecord } from '../wire/plan.js';
