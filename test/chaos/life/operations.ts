@@ -241,7 +241,7 @@ export const OPERATIONS = {
     commands: (c) =>
       replaceNode(
         c,
-        'out=$(shoal swarm leave --force 2>&1) || echo "$out" | grep "not part of a swarm"',
+        'out=$(shoal swarm leave --force 2>&1) || echo "$out" | grep "in no swarm"',
       ),
     interrupts: ifAtHome,
   },
