@@ -24,7 +24,12 @@ export class VirtualSwarm {
   newTaskId = () => `t${this.#ids++}` as TaskId;
 
   apply(...commands: CommandBody[]): string | undefined {
-    const changes = this.store.apply(commands, this.nowMs);
+    return this.applySkewed(0, ...commands);
+  }
+
+  /** The commands come from a manager whose clock is ahead by this much. */
+  applySkewed(skewMs: number, ...commands: CommandBody[]): string | undefined {
+    const changes = this.store.apply(commands, this.nowMs + skewMs);
     if (typeof changes === 'string') return changes;
     this.#core?.step({ kind: 'changes', changes }, this.nowMs);
     return undefined;
@@ -34,6 +39,10 @@ export class VirtualSwarm {
     const mode: ServiceSpec['mode'] = { kind: 'replicated', replicas };
     const spec = serviceSpec(`s${id}`, { mode, task: { container: { image: 'host' }, ...task } });
     assert.equal(this.apply({ kind: 'service_create', id, spec }), undefined);
+  }
+
+  elect(): void {
+    this.#core = undefined;
   }
 
   run(ms: number): void {

@@ -12,6 +12,7 @@ import type { NodeId, NodeObject, TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { isActive, type NodeLoads } from './node-load.js';
 import type { TaskAssignment } from './scheduler.js';
+import type { OwnTimes } from './own-times.js';
 import type { CommandGroup, OrchestrateCommand, View } from './view.js';
 
 export interface DraftScope {
@@ -20,6 +21,7 @@ export interface DraftScope {
   /** Schedules follow this Unix time. Unlike `nowMs` it jumps when the host's clock is set. */
   readonly wallMs: number;
   readonly newTaskId: () => TaskId;
+  readonly times: OwnTimes;
   /** When this leader first saw a task with a delayed start. */
   readonly firstSeenMs: (task: TaskObject) => number;
   /** Since when nodes have been down, or disconnected before that. */
@@ -90,13 +92,13 @@ export class Draft {
   #wakeAtMs: number | undefined;
 
   constructor(service: ServiceObject, scope: DraftScope, loads: AssumedLoads) {
-    this.service = service;
+    this.service = scope.times.translateService(service);
     this.scope = scope;
     this.pins = scope.view.pinsOf(service.spec.name);
     this.isPinned = isPinned(service.spec, this.pins);
     this.tasks = new Map();
     for (const task of scope.view.tasksOfService(service.id)) {
-      this.tasks.set(task.id, task);
+      this.tasks.set(task.id, scope.times.translateTask(task));
       const { state, error } = task.status;
       if (state === 'pending' && error !== undefined && isActive(task)) this.unplacedCount++;
     }

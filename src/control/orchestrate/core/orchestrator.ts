@@ -16,6 +16,7 @@ import { AssumedLoads, Draft, type DraftScope } from './draft.js';
 import { noncompliantTasks } from './enforcer.js';
 import { settleMoves } from './moves.js';
 import { isActive, NodeLoads } from './node-load.js';
+import { OwnTimes } from './own-times.js';
 import { type PinPlacement, PinScheduler, type ReplicaPin } from './pins.js';
 import { reap } from './reaper.js';
 import { startReady } from './restart.js';
@@ -93,6 +94,7 @@ export interface OrchestratorStats {
 export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> {
   readonly #config: OrchestratorConfig;
   readonly #view: View;
+  readonly #times: OwnTimes;
   readonly #loads = new NodeLoads();
   readonly #dirty = new Set<ServiceId>();
   /** These services have tasks on nodes that have changed, and wait for their turn. */
@@ -123,6 +125,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   constructor(config: OrchestratorConfig, view: View, nowMs: number) {
     this.#config = config;
     this.#view = view;
+    this.#times = new OwnTimes(view, nowMs);
     for (const node of view.nodes()) {
       this.#loads.setNode(node.id, node);
       // The last change of a node that is away is usually that of its state.
@@ -176,6 +179,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   }
 
   #onChange(change: ViewChange, nowMs: number): void {
+    this.#times.observe(change, nowMs);
     switch (change.table) {
       case 'cluster':
         for (const { id } of this.#view.services()) this.#markDirty(id, nowMs);
@@ -341,6 +345,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         nowMs,
         wallMs: this.#config.wallMs?.() ?? nowMs,
         newTaskId: this.#config.newTaskId,
+        times: this.#times,
         firstSeenMs: (task) => this.#firstSeenMs.get(task.id) ?? nowMs,
         awayAtMs: this.#awayAtMs,
         returnedAtMs: this.#returnedAtMs,

@@ -25,7 +25,7 @@ export function withdrawStranded(draft: Draft): void {
     const node = draft.nodeOf(task);
     if (node === undefined || node.state === 'down' || canRun(node, task.spec)) continue;
     // The node has lost the runtime with its last change, or earlier.
-    const dueMs = node.updatedAtMs + RUNTIME_AWAY_MS;
+    const dueMs = draft.scope.times.updatedAtMs(node) + RUNTIME_AWAY_MS;
     if (dueMs > draft.nowMs) draft.wakeAt(dueMs);
     // Without a session, the stored state of the task may be old.
     else if (node.state !== 'ready') draft.wakeAt(draft.nowMs + RUNTIME_AWAY_MS);

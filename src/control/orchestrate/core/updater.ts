@@ -78,7 +78,7 @@ function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: Co
   const keep = current.find(isRunning) ?? current[0];
   if (keep === undefined) return;
   // With start-first, the outdated task serves until the new one has run for the overlap.
-  const takeoverMs = Math.min(keep.runningAtMs ?? 0, draft.nowMs) + config.overlapMs;
+  const takeoverMs = (keep.runningAtMs ?? 0) + config.overlapMs;
   const overlaps = isRunning(keep) && takeoverMs > draft.nowMs;
   if (overlaps) draft.wakeAt(takeoverMs);
   const isTakenOver = (isRunning(keep) && !overlaps) || config.order === 'stop-first';

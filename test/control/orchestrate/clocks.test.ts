@@ -1,0 +1,91 @@
+import t from 'tap';
+import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
+import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.js';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
+import type { TaskState } from '../../../src/model/service-model.js';
+import type { ServiceId } from '../../../src/model/swarm-model.js';
+import { VirtualSwarm } from './virtual-swarm.js';
+
+const id = 'web'.padEnd(25, '0') as ServiceId;
+const STEP_MS = 250;
+const policy = { parallelism: 1, delayMs: 2_000, monitorMs: 5_000, order: 'start-first' } as const;
+
+interface Scene {
+  /** The clock of the manager that proposes all commands but the orchestrator's. */
+  readonly skewMs: number;
+  /** The tasks of this image fail 2 s after their start. */
+  readonly broken?: string;
+  readonly rollsBack?: true;
+  readonly electsAtMs?: number;
+}
+
+/** Updates two replicas, and returns each change of the update's state and of the running images with its time. */
+function play({ skewMs, broken, rollsBack, electsAtMs }: Scene): string[] {
+  const swarm = new VirtualSwarm(SUPPORTED_LEVEL);
+  swarm.nowMs = 100_000_000;
+  const specOf = (image: string) =>
+    ({
+      name: 'web',
+      labels: {},
+      mode: { kind: 'replicated', replicas: 2 },
+      task: { container: { image } },
+      update: { ...policy, failureAction: 'pause', maxFailureRatio: 0 },
+    }) as const;
+  const startedMs = new Map<string, number>();
+  let isBroken = false;
+  const watch = (forMs: number, electsAt?: number) => {
+    const events: string[] = [];
+    for (let ms = 0, last = ''; ms < forMs; ms += STEP_MS) {
+      if (ms === electsAt) swarm.elect();
+      swarm.run(STEP_MS);
+      for (const task of [...swarm.store.tasks()].filter((one) => !isFinished(one))) {
+        if (task.desiredState === 'ready') continue;
+        startedMs.set(task.id, startedMs.get(task.id) ?? swarm.nowMs);
+        const isOld = swarm.nowMs - (startedMs.get(task.id) ?? 0) >= 2_000;
+        const fails = isBroken && task.spec.container.image === broken && isOld;
+        const state: TaskState = isWanted(task) ? (fails ? 'failed' : 'running') : 'shutdown';
+        const status = { state, atMs: 0, message: '' };
+        swarm.applySkewed(skewMs, commandOf({ kind: 'task_status', id: task.id, status }));
+      }
+      const running = [...swarm.store.tasks()].filter(({ status }) => status.state === 'running');
+      const images = running.map(({ spec }) => spec.container.image).sort();
+      const now = `${swarm.store.service(id)?.updateStatus?.state} ${images}`;
+      if (now !== last) events.push(`${ms} ${now}`);
+      last = now;
+    }
+    return events;
+  };
+  const update = (fields: object) =>
+    swarm.applySkewed(skewMs, {
+      kind: 'service_update',
+      id,
+      version: swarm.store.service(id)?.version ?? 0,
+      authFrom: 'spec',
+      ...fields,
+    });
+  swarm.applySkewed(skewMs, { kind: 'service_create', id, spec: specOf('old') });
+  watch(3_000);
+  update({ spec: specOf('new') });
+  if (rollsBack) {
+    watch(30_000);
+    update({});
+  }
+  isBroken = true;
+  return watch(30_000, electsAtMs);
+}
+
+for (const [name, scene, end] of [
+  ['an update', {}, / completed new,new$/],
+  ['a failing update', { broken: 'new' }, / paused /],
+  ['a failing rollback', { broken: 'old', rollsBack: true }, / rollback_paused /],
+] as const)
+  t.test(`${name} takes the same course whatever the clocks of other managers say`, async (t) => {
+    const expected = play({ ...scene, skewMs: 0 });
+    t.match(expected.at(-1), end);
+    for (const skewMs of [3_600_000, 20_000, -20_000, -3_600_000])
+      t.same(play({ ...scene, skewMs }), expected, `${skewMs} ms`);
+  });
+
+t.test('a new leader does not wait for times in the future', async (t) => {
+  t.match(play({ skewMs: 3_600_000, electsAtMs: 1_500 }).at(-1), / completed new,new$/);
+});
