@@ -113,7 +113,7 @@ export function explainRestore(snapshot: SnapshotInfo): string {
           "  - revoked credentials return, unless this node is a running manager of that swarm: check 'shoal access ls';",
         ]
       : []),
-    '  - stop all other managers of that swarm first: otherwise two swarms with the same id run.',
+    '  - unless this node is one of its managers, stop all of those for good: otherwise two swarms with the same id run.',
   ].join('\n');
 }
 

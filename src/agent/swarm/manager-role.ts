@@ -123,6 +123,11 @@ export class ManagerRole {
   async #demote(swarm: Swarm, saved: SavedSwarm, manager: Manager): Promise<void> {
     const { log, state, local, isActive } = this.#options;
     if (!isActive(swarm) || local.manager !== manager) return;
+    const { successor } = manager.eras;
+    if (successor !== undefined) {
+      log.warn({ node: successor.nodeId }, 'swarm was recovered by another manager');
+      swarm.session.enterEra(successor.era, successor.remote);
+    }
     log.info('demoted to worker');
     const managers = [...swarm.session.managers()];
     // A manager that others have demoted is one of several, and they have its log.
@@ -136,12 +141,13 @@ export class ManagerRole {
 }
 
 /** Whether the swarm was recovered from other state than this manager's. */
-function isObsolete(swarm: Swarm, manager: Manager): boolean {
-  return (swarm.session.assignments()?.era ?? 0) > manager.group.member.era;
+export function isObsolete(swarm: Swarm, manager: Manager): boolean {
+  return swarm.session.era > manager.group.member.era;
 }
 
-/** The node's role according to the latest assignments. */
+/** The node's role according to the latest assignments, unless a recovery has outdated them. */
 function roleOf(swarm: Swarm): 'manager' | 'worker' | undefined {
   const { session, identity } = swarm;
-  return session.assignments()?.nodes.find(({ id }) => id === identity.nodeId)?.role;
+  if (session.tables?.era !== session.era) return undefined;
+  return session.tables.nodes.get(identity.nodeId)?.role;
 }

@@ -53,7 +53,7 @@ import { removeLeftovers } from './leftovers.js';
 import { LocalManager } from './local-manager.js';
 import { ingressHint, underlayRoutes } from './local-routes.js';
 import { gossipAddress, watchManagers } from './manager-hints.js';
-import { ManagerRole } from './manager-role.js';
+import { isObsolete, ManagerRole } from './manager-role.js';
 import type { AgentHooks } from './node-feature.js';
 import { registrationOf } from './registration.js';
 import { describeDataPath, describeSwarm, NO_SWARM, warningsOf } from './status.js';
@@ -694,6 +694,8 @@ export class SwarmNode implements OwnNode {
     this.#phase = { kind: 'error', cause: 'removed', problem };
     await swarm.leave();
     await swarm.session.close();
+    // A restored snapshot lacks the managers that joined after it.
+    if (swarm.manager && isObsolete(swarm, swarm.manager)) await this.#local.end(swarm.identity, true);
     await this.#local.close();
     await this.#forget();
   }

@@ -37,4 +37,5 @@ export {
 export { PeerAuthorizer, showsNewRoot } from './io/peer-authorizer.js';
 export { listUnrotated, refuseExternalCas, startRotation } from './io/rotation.js';
 export { createSigningRequest } from './io/x509.js';
+export { parseCaReply } from './wire/ca-messages.js';
 export { type CaState, parseCaState } from './wire/ca-state.js';

@@ -23,6 +23,7 @@ export function caBackend(group: ManagerGroup): CaServerBackend {
     clusterId,
     log,
     nowMs: () => group.nowMs(),
+    era: () => group.member.era,
     ca: () => group.ca,
     joinTokens: () => group.cluster.joinTokens,
     managers: () => group.managers(),

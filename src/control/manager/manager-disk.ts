@@ -18,7 +18,7 @@ const KEY_PURPOSE = 'node-key';
 const memberSchema = z.object({
   schema: z.literal(1),
   raftId: z.int().min(1),
-  /** Incremented when the swarm is recovered from this manager's state. */
+  /** Names the raft group: 0 for a swarm's first, and see `nextEra`. */
   era: z.int().min(0),
 });
 

@@ -95,6 +95,7 @@ import {
 } from '../store/index.js';
 import { rootsOf } from '../transport/certificates.js';
 import { parseMemberContext } from '../wire/member-context.js';
+import { EraWatch } from './era-watch.js';
 import { LeaderTasks } from './leader-tasks.js';
 import { caBackend, issueCredential } from './manager-ca.js';
 import { dispatchBackend } from './manager-dispatch.js';
@@ -125,6 +126,7 @@ const removedSchema = z.object({ raftId: z.int().min(1) });
  */
 export class Manager {
   readonly group: ManagerGroup;
+  readonly eras = new EraWatch(this, () => this.#end());
   readonly #features: readonly ManagerHooks[];
   readonly #dispatcher: Dispatcher;
   readonly #caServer: CaServer;
@@ -185,6 +187,7 @@ export class Manager {
       replica.onRestored(() => this.#dispatcher.changed()),
       replica.onStatus(() => this.#check()),
       addHousekeeping(() => this.#check()),
+      addHousekeeping(() => void this.eras.check(this.#reachable)),
     ];
     this.#timer = setTimeout(() => this.#check(), CHECK_INTERVAL_MS);
     this.#timer.unref();
@@ -218,7 +221,7 @@ export class Manager {
     return performance.now() - this.#freshAtMs > CUT_OFF_MS;
   }
 
-  /** Called once, when this manager was demoted or removed. */
+  /** Called once, when this manager was demoted, removed or superseded by a recovery. */
   onEnd(listener: () => void): void {
     this.#endListeners.add(listener);
   }

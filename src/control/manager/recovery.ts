@@ -87,6 +87,9 @@ export async function storedEra(dataDir: string): Promise<number> {
   return Math.max(member?.era ?? 0, await savedEra(dataDir));
 }
 
+/** The time orders recoveries that know nothing of each other, such as two restores of one snapshot. */
+const nextEra = (...known: number[]) => Math.max(Date.now(), Math.max(...known) + 1);
+
 function encodeSnapshotFile(
   store: Pick<StoreMachine, 'state' | 'capture'>,
   position: Pick<SnapshotHead, 'era' | 'index' | 'term'>,
@@ -185,8 +188,7 @@ export async function seedGroup(place: RecoveryOptions, raftId: number): Promise
  * managers had are lost. The manager must be stopped; after the next start it is the leader.
  */
 export async function forceNewGroup(place: RecoveryOptions): Promise<MemberFile> {
-  const before = await readMember(place.dataDir);
-  const member: MemberFile = { schema: 1, raftId: newRaftId(), era: before.era + 1 };
+  const member: MemberFile = { schema: 1, raftId: newRaftId(), era: nextEra(await storedEra(place.dataDir)) };
   await seedGroup(place, member.raftId);
   await writeMember(place.dataDir, member);
   return member;
@@ -198,7 +200,7 @@ export async function restoreGroup(
   { head, data }: SnapshotFile,
   era: number,
 ): Promise<MemberFile> {
-  const member: MemberFile = { schema: 1, raftId: newRaftId(), era: Math.max(era, head.era) + 1 };
+  const member: MemberFile = { schema: 1, raftId: newRaftId(), era: nextEra(era, head.era) };
   await writeMember(place.dataDir, member);
   const storage = await openStorage(place.dataDir, place.vault, place.log);
   const meta = { index: 1, term: 1, members: membersOf(member.raftId, place) };
@@ -246,20 +248,21 @@ export async function settleRecovered(
 }
 
 /**
- * Issues an identity with the snapshot's CA, for a node outside the swarm.
+ * Issues an identity with the snapshot's CA, for a node outside the swarm, or for the worker `own`.
  * @throws SwarmError `SWARM_INVALID` if the snapshot has no cluster.
  */
 export async function recoverIdentity(
   { data }: SnapshotFile,
   nowMs: number,
+  own?: NodeIdentity,
 ): Promise<NodeIdentity> {
   const { state } = inspectSnapshot(data);
   const cluster = state.row('cluster', ONLY_ROW);
   const ca = parseCaState(state.row('secrets', ONLY_ROW)?.ca);
   if (cluster === undefined || ca === undefined)
     throw invalidRequest('the snapshot has no cluster');
-  return issueOwnIdentity(ca, randomBytes(32), {
-    nodeId: newId<NodeId>(),
+  return issueOwnIdentity(ca, own?.seed ?? randomBytes(32), {
+    nodeId: own?.nodeId ?? newId<NodeId>(),
     clusterId: cluster.id,
     atMs: nowMs,
     lifeMs: cluster.spec.nodeCertExpiryMs,

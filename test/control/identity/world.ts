@@ -83,6 +83,7 @@ export class CaWorld {
       log,
       nowMs,
       isRemoved,
+      era: () => 0,
       ca: () => this.state,
       joinTokens: () => this.tokens,
       managers: () => [this.remote],

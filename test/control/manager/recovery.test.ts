@@ -44,7 +44,7 @@ t.test('one of three managers continues alone with its state', async (t) => {
     await Promise.all(world.hosts.map((host) => host.close()));
 
     const member = await forceNewGroup(await optionsOf(world, survivor));
-    t.equal(member.era, 1);
+    t.ok(member.era > 0);
     await survivor.reopen();
     await settle(survivor);
     t.ok(survivor.isLeader);
@@ -74,7 +74,7 @@ t.test('one of three managers continues alone with its state', async (t) => {
     if (node === undefined) throw new Error('no node');
     await survivor.manager.updateNode(back.id, node.version, { ...node.spec, role: 'manager' });
     back.setManager(await world.becomeManager(back.dataDir, back.identity));
-    t.equal(back.manager.group.member.era, 1, 'has the new era');
+    t.equal(back.manager.group.member.era, member.era, 'has the new era');
     t.equal(overlaysOf(back.manager).length, 2);
     t.ok(await back.manager.createNetwork(networkSpec('together')));
   });
@@ -141,8 +141,8 @@ t.test('a restored snapshot replaces the state, also on agents', async (t) => {
 
     const era = await storedEra(host.dataDir);
     await removeState(host.dataDir);
-    const member = await restoreGroup(await optionsOf(world, host), file, era);
-    t.equal(member.era, 1);
+    const member = await restoreGroup(await optionsOf(world, host), file, era + 2 * Date.now());
+    t.ok(member.era > 1.9 * Date.now(), 'later than every known era, whatever the clock says');
     await host.reopen();
     await until('leader', () => host.isLeader);
     await settle(host);

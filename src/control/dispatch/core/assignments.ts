@@ -29,7 +29,7 @@ import type { Removal } from './removals.js';
 
 /** Assignments that all nodes share. Rows are immutable: a changed row is a new object. */
 export interface SharedAssignments {
-  /** Incremented when the swarm is recovered with older state; versions are ordered within an era. */
+  /** Rises when the swarm is recovered with older state; versions are ordered within an era. */
   readonly era: number;
   /** Version of the cluster's state. */
   readonly version: number;
@@ -45,7 +45,7 @@ export interface SharedAssignments {
 export interface AssignmentTables extends SharedAssignments, OwnAssignments {}
 
 export interface AssignmentsSource {
-  /** Counts the recoveries of the swarm with older state: see `SharedAssignments.era`. The default is 0. */
+  /** See `SharedAssignments.era`. The default is 0. */
   readonly era?: number;
   readonly version: number;
   /** The leader, if known; agents prefer other managers. */

@@ -346,7 +346,8 @@ export class Dispatcher {
   }
 
   #end(session: AgentSession, reason: GoodbyeReason, number?: number): void {
-    session.send({ kind: 'goodbye', reason, ...(number !== undefined && { session: number }) });
+    const { era } = this.#shared;
+    session.send({ kind: 'goodbye', reason, era, ...(number !== undefined && { session: number }) });
     session.channel.end();
   }
 

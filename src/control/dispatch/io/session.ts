@@ -38,7 +38,6 @@ import {
 } from '../core/session-timers.js';
 import {
   type AgentMessage,
-  type GoodbyeReason,
   type ManagerMessage,
   parseManagerMessage,
 } from '../wire/messages.js';
@@ -61,6 +60,7 @@ const REQUESTS_MAX = 256;
 const DEFAULT_HEARTBEAT_MS = 5_000;
 /** The longest pause between attempts as a share of the heartbeat interval, which is long on a metered link. */
 const RETRY_SHARE = 0.15;
+const SUPERSEDED = 'its state is from before the latest recovery of the swarm';
 
 export interface SessionConfig {
   readonly dataDir: string;
@@ -146,6 +146,8 @@ export class Session {
   #leftStale = false;
   /** Start of the time in which all managers had older state than this agent. */
   #behindSinceMs: number | undefined;
+  /** An era of which this node has learned before it has its assignments. */
+  #announcedEra = 0;
   /** Session number. Based on the clock, so that it also increases across restarts. */
   #number = 0;
   #heartbeatMs = DEFAULT_HEARTBEAT_MS;
@@ -211,6 +213,17 @@ export class Session {
   /** The latest assignments; `undefined` before the first ones. */
   get tables(): AssignmentTables | undefined {
     return this.#tables;
+  }
+
+  /** The latest era that this node knows. It never follows a manager of an earlier one. */
+  get era(): number {
+    return Math.max(this.#announcedEra, this.#tables?.era ?? 0);
+  }
+
+  /** Makes the next sessions go to the managers of a recovered swarm, of which one is at `remote`. */
+  enterEra(era: number, remote: ControlAddress): void {
+    this.#announcedEra = era;
+    this.#lastRemote = remote;
   }
 
   /** The assignments are from a manager, not only from the disk. */
@@ -447,11 +460,11 @@ export class Session {
     this.#timer = setTimeout(() => this.#timeOut(), WELCOME_MS_MAX);
   }
 
-  /** Oldest state to accept: the current one, or any after `BEHIND_MS_MAX` without such a manager. */
+  /** Oldest state to accept: the current one, or any of its era after `BEHIND_MS_MAX` without such a manager. */
   #oldestAccepted(): { readonly era: number; readonly version: number } {
     const sinceMs = this.#behindSinceMs;
     const acceptsAny = sinceMs !== undefined && performance.now() - sinceMs > BEHIND_MS_MAX;
-    return acceptsAny || this.#tables === undefined ? { era: 0, version: 0 } : this.#tables;
+    return acceptsAny || this.#tables?.era !== this.era ? { era: this.era, version: 0 } : this.#tables;
   }
 
   #timeOut(): void {
@@ -532,7 +545,7 @@ export class Session {
         this.#settle(message.request, (pending) => pending.reject(errorOf(message.refusal)));
         break;
       case 'goodbye':
-        this.#onGoodbye(message.reason, message.session ?? 0);
+        this.#onGoodbye(message);
         break;
     }
   }
@@ -622,10 +635,14 @@ export class Session {
     this.#notify();
   }
 
-  #onGoodbye(reason: GoodbyeReason, number: number): void {
-    if (reason === 'removed') this.#stop('removed');
-    if (reason === 'behind') this.#behindSinceMs ??= performance.now();
-    if (reason === 'replaced') {
+  #onGoodbye(goodbye: Extract<ManagerMessage, { kind: 'goodbye' }>): void {
+    const { reason, session: number = 0, era = this.era } = goodbye;
+    if (era < this.era) this.#logFailure(this.#remote, new Error(SUPERSEDED));
+    else if (reason === 'removed') {
+      this.#announcedEra = era;
+      this.#stop('removed');
+    } else if (reason === 'behind') this.#behindSinceMs ??= performance.now();
+    else if (reason === 'replaced') {
       // Before the welcome it only means that this host's clock went back.
       this.#number = Math.max(this.#number, number);
       if (this.#isOpen) {

@@ -158,7 +158,7 @@ const tableSchema = <Row, Id>(row: z.ZodType<Row>, id: z.ZodType<Id>) =>
   z.object({ put: z.array(row), remove: z.array(id) }).exactOptional();
 
 const changeSchema = z.object({
-  /** Incremented when the swarm is recovered with older state; versions are ordered within an era. */
+  /** Rises when the swarm is recovered with older state; versions are ordered within an era. */
   era: versionSchema.default(0),
   version: versionSchema,
   cluster: clusterFactsSchema.exactOptional(),
@@ -227,6 +227,7 @@ const managerMessageSchema = z.discriminatedUnion('kind', [
     reason: goodbyeReasonSchema,
     /** With `replaced`, this is the number of the newer session. */
     session: z.int().min(0).exactOptional(),
+    era: versionSchema.exactOptional(),
     /** The manager's time, by which the node's certificate has expired. */
     nowMs: z.number().exactOptional(),
   }),

@@ -39,6 +39,7 @@ export interface CaServerBackend {
   readonly clusterId: ClusterId;
   readonly log: Logger;
   readonly nowMs: () => number;
+  era(): number;
   ca(): CaState;
   joinTokens(): { readonly worker: string; readonly manager: string };
   managers(): readonly ControlAddress[];
@@ -188,9 +189,10 @@ export class CaServer {
   }
 
   async #reply(request: CaRequest, socket: TLSSocket, remoteAddress: string): Promise<CaReply> {
+    const backend = this.#backend;
     try {
       if (request.kind === 'ca_get')
-        return { kind: 'ca', caPem: trustBundle(this.#backend.ca()), nowMs: this.#backend.nowMs() };
+        return { kind: 'ca', caPem: trustBundle(backend.ca()), nowMs: backend.nowMs(), era: backend.era() };
       if (request.kind === 'join') return await this.#join(request, remoteAddress);
       return await this.#renew(request, socket);
     } catch (error) {

@@ -33,7 +33,12 @@ const caRequestSchema = z.union([
 
 const caReplySchema = z.union([
   /** All root CAs of the swarm; a joining node trusts the one that its token names. */
-  z.object({ kind: z.literal('ca'), caPem: pemSchema, nowMs: z.number().exactOptional() }),
+  z.object({
+    kind: z.literal('ca'),
+    caPem: pemSchema,
+    nowMs: z.number().exactOptional(),
+    era: z.int().min(0).exactOptional(),
+  }),
   z.object({
     kind: z.literal('certificate'),
     nodeId: nodeIdSchema,

@@ -19,6 +19,8 @@ const CRASHES = { count: 3, withinMs: 600_000 };
 const FLUSH_MEMORY_MS = 10_000;
 /** Refusals in a longer time may be long over. */
 const RECENT_MS = 300_000;
+/** A former manager that has proof of a recovery steps down within this time. */
+const STEP_DOWN_MS = 10_000;
 
 const firstSeenAt = (sinceMs: number) => ({
   ageMs: performance.now() - sinceMs,
@@ -138,6 +140,11 @@ function checkManager({ manager, assignments }: SwarmView): DetectedProblem[] {
   return [
     raft.readOnly ? createProblem('disk_full/paused') : [],
     isOdd ? createProblem('state_differs', { nodeId: manager.identity.nodeId, others }) : [],
+    manager.eras.rivals
+      .filter(({ sinceMs }) => performance.now() - sinceMs > STEP_DOWN_MS)
+      .map(({ remote: { address }, era }) =>
+        createProblem('state_differs/split', { address, isNewer: era > manager.group.member.era }),
+      ),
   ].flat();
 }
 

@@ -1,0 +1,156 @@
+import { randomBytes } from 'node:crypto';
+import t from 'tap';
+import { issueOwnIdentity } from '../../../src/control/manager/manager-ca.js';
+import {
+  forceNewGroup,
+  type NodeIdentity,
+  openManager,
+  openVault,
+  parseSnapshotFile,
+  recoverIdentity,
+  removeState,
+  restoreGroup,
+  saveSnapshotFile,
+  settleRecovered,
+} from '../../../src/control/index.js';
+import type { SnapshotFile } from '../../../src/control/manager/recovery.js';
+import { networkSpec, REGISTRATION } from '../support.js';
+import { HOST, type ManagerHost, until, World } from './managers.js';
+
+const OTHER_HOST = '127.0.0.2';
+const WAIT_MS = 30_000;
+
+const eraOf = (host: ManagerHost) => host.manager.group.member.era;
+const save = async ({ manager }: ManagerHost) => {
+  await manager.fresh();
+  return parseSnapshotFile(saveSnapshotFile(manager));
+};
+
+/** Starts a stopped manager as the only one: from `file`, or else from its own log. */
+async function recover(
+  host: ManagerHost,
+  file?: SnapshotFile,
+  { identity = host.identity, advertise = host.remote } = {},
+): Promise<void> {
+  const { dataDir, world } = host;
+  const vault = await openVault(dataDir);
+  const place = { ...world.place(dataDir), listen: advertise, advertise, vault };
+  const options = { ...place, nodeId: identity.nodeId };
+  if (file === undefined) await forceNewGroup(options);
+  else await removeState(dataDir).then(() => restoreGroup(options, file, 0));
+  const { manager } = await openManager({ ...place, identity });
+  host.setManager(manager);
+  const own = { raftId: manager.group.member.raftId, address: `${advertise.address}:${manager.port}` };
+  await settleRecovered(manager.group, own, REGISTRATION);
+}
+
+/** Waits until a whole check of `host` has seen a rival. */
+async function untilRival(host: ManagerHost): Promise<void> {
+  await until('a rival is seen', () => host.manager.eras.rivals.length > 0, WAIT_MS);
+  const seen = host.manager.eras.rivals[0];
+  await until('the next check has run', () => host.manager.eras.rivals[0] !== seen, WAIT_MS);
+}
+
+for (const how of ['restore', 'own log'] as const)
+  t.test(`former managers with a leader of their own find their successor: ${how}`, async (t) => {
+    await World.run({ managers: 3 }, async (world) => {
+      await world.settled();
+      const [host, former] = [world.first, world.hosts.slice(1)];
+      const file = how === 'restore' ? await save(host) : undefined;
+      // The former managers start together after a restore, and never stop in the other case.
+      await Promise.all((file ? world.hosts : [host]).map((one) => one.close()));
+      await recover(host, file);
+      if (file) await Promise.all(former.map((one) => one.reopen()));
+      await until('both have ended', () => former.every(({ ended }) => ended > 0), WAIT_MS);
+      for (const { manager } of former)
+        t.match(manager.eras.successor, { nodeId: host.id, era: eraOf(host), remote: host.remote });
+      t.equal(host.ended, 0);
+      t.ok(await host.manager.createNetwork(networkSpec('after')));
+    });
+  });
+
+t.test("the CA's key alone deposes no manager", async (t) => {
+  await World.run({ managers: 3 }, async (world) => {
+    await world.settled();
+    const [healthy, host] = [world.first, world.hostAt(2)];
+    const file = await save(host);
+    const { ca, clusterId } = host.manager.group;
+    const validity = { clusterId, atMs: Date.now(), lifeMs: 3_600_000 };
+    const identities: Record<string, NodeIdentity> = {
+      'a new node': await recoverIdentity(file, Date.now()),
+      "a manager's id with another key": await issueOwnIdentity(ca, randomBytes(32), {
+        nodeId: host.id,
+        ...validity,
+      }),
+    };
+    for (const [name, identity] of Object.entries(identities)) {
+      await host.close();
+      await until('no rival', () => healthy.manager.eras.rivals.length === 0, WAIT_MS);
+      await recover(host, file, { identity });
+      await untilRival(healthy);
+      t.equal(healthy.manager.eras.successor, undefined, name);
+    }
+    t.equal(healthy.ended + world.hostAt(1).ended, 0);
+  });
+});
+
+t.test('a demoted manager is only a rival, and a removed one not even that', async (t) => {
+  await World.run({ managers: 3 }, async (world) => {
+    await world.settled();
+    const [healthy, host] = [world.first, world.hostAt(2)];
+    await host.close();
+    await world.manager.fresh();
+    const node = world.manager.node(host.id);
+    if (node === undefined) throw new Error('no node');
+    await world.manager.updateNode(host.id, node.version, { ...node.spec, role: 'worker' });
+    await until('demoted', () => world.manager.node(host.id)?.manager === undefined);
+    // A worker is asked at the control port of the asking manager.
+    Object.assign(healthy.manager.group.options, { addressHint: () => OTHER_HOST });
+    await recover(host, undefined, { advertise: { ...healthy.remote, address: OTHER_HOST } });
+    await untilRival(healthy);
+    t.equal(healthy.manager.eras.successor, undefined);
+    await world.manager.removeNode(host.id, true);
+    await until('no rival', () => healthy.manager.eras.rivals.length === 0, WAIT_MS);
+    t.equal(healthy.ended, 0);
+  });
+});
+
+t.test('of two restores of one snapshot, agents keep to the later one', async (t) => {
+  await World.run({ managers: 2 }, async (world) => {
+    await world.settled();
+    const { session } = await world.worker();
+    const [first, second] = [world.first, world.hostAt(1)];
+    const file = await save(first);
+    const late = await world.worker();
+    await Promise.all(world.hosts.map((one) => one.close()));
+    await recover(first, file);
+    await until('the agent follows', () => session.tables?.era === eraOf(first), WAIT_MS);
+    await until('the later node has ended', () => late.session.ended === 'removed', WAIT_MS);
+    t.equal(late.session.era, eraOf(first), 'it knows that a recovery has removed it');
+
+    await first.close();
+    await recover(second, file);
+    await until('the agent follows', () => session.tables?.era === eraOf(second), WAIT_MS);
+    await second.close();
+    await first.reopen();
+    await first.manager.removeNode(session.identity.nodeId, true);
+    const refusals = () => world.logged(/before the latest recovery/).length;
+    await until('the agent has met the earlier one', () => refusals() > 0, WAIT_MS);
+    t.equal(session.ended, undefined, 'which cannot remove it');
+  });
+});
+
+t.test('an agent never returns to an earlier era, however long it waits', async (t) => {
+  await World.run({}, async (world) => {
+    const { session } = await world.worker();
+    session.enterEra(1, { address: HOST, port: 1 });
+    session.reopen();
+    const refusals = () => world.manager.stats().dispatcher.behind;
+    await until('refused', () => refusals() > 1, WAIT_MS);
+    const now = performance.now.bind(performance);
+    t.teardown(t.capture(performance, 'now', () => now() + 60_000).restore);
+    const before = refusals();
+    await until('refused again', () => refusals() > before + 1 || session.connected, 3 * WAIT_MS);
+    t.notOk(session.connected);
+  });
+});
