@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { attempt } from '../base/attempt.js';
@@ -62,7 +63,9 @@ async function addSshKey(file: string, flags: IssueFlags): Promise<void> {
   const endpoint = parseAgentAddress(client.socketPath, process.env);
   const path = endpoint.kind === 'tcp' ? SOCKET_DEFAULT : endpoint.path;
   if (/\p{Cc}/u.test(path)) throw usage("the socket's path has a control character: rename it");
-  const body = { ...describeHolder(flags), kind: 'ssh' };
+  const digest = createHash('sha256').update(key.slice(key.indexOf(' ') + 1), 'base64');
+  const fingerprint = `SHA256:${digest.digest('base64').replace('=', '')}`;
+  const body = { ...describeHolder(flags), kind: 'ssh', fingerprint };
   const { id = '' } = await client.call('POST', '/shoal/v1/credentials', body);
   const command = quoteWords(['shoal', 'dial-stdio', '--credential', id, '--socket', path]);
   // Within quotes, sshd knows only this one escape (sshd(8), AUTHORIZED_KEYS FILE FORMAT).

@@ -1,4 +1,5 @@
 /** Who calls the API, and with which rights (ADR 66). */
+import { isSameSet } from '../base/collections.js';
 
 export const ACCESS_LEVEL = 9;
 
@@ -14,6 +15,11 @@ export interface Rights {
 }
 
 export const ADMIN_RIGHTS: Rights = { role: 'admin', stacks: [], grants: [] };
+
+export function isSameRights(a: Rights, b: Rights): boolean {
+  const isSame = (key: 'stacks' | 'grants') => isSameSet(new Set(a[key]), new Set(b[key]));
+  return a.role === b.role && isSame('stacks') && isSame('grants');
+}
 
 export const mayChangeStack = ({ role, stacks }: Rights, stack: string | undefined): boolean =>
   role === 'admin' || (role === 'deployer' && stack !== undefined && stacks.includes(stack));
@@ -40,6 +46,8 @@ export interface Credential extends Rights {
   readonly expiresAtMs?: number;
   /** The public key of the root CA that signed a certificate, as in `certIssuerPublicKey`. */
   readonly issuer?: string;
+  /** The fingerprint of an ssh key, as `ssh-keygen -l` prints it. It proves nothing: sshd checks the key. */
+  readonly fingerprint?: string;
 }
 
 export const hasExpired = ({ expiresAtMs }: Pick<Credential, 'expiresAtMs'>, nowMs: number) =>
@@ -47,7 +55,7 @@ export const hasExpired = ({ expiresAtMs }: Pick<Credential, 'expiresAtMs'>, now
 
 /** Only a certificate has a lifetime. */
 export type CredentialRequest = Rights &
-  Pick<Credential, 'name'> &
+  Pick<Credential, 'name' | 'fingerprint'> &
   ({ readonly kind: 'ssh' } | { readonly kind: 'certificate'; readonly lifeMs: number });
 
 /** A certificate has the contents of the three files that the docker CLI needs for TLS. */

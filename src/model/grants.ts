@@ -1,4 +1,5 @@
 /** What an admin can allow a deployer beyond its stacks. docs/reference/access.md explains each kind. */
+import { canonicalCapability, isCapability } from './capabilities.js';
 
 /** The form of each kind's name, or an empty text for a kind without one. */
 const GRANT_KINDS = {
@@ -35,6 +36,7 @@ const FORMS = Object.entries(GRANT_KINDS).map(([kind, form]) => (form ? `${kind}
 /** Says how to write a grant of the text's kind, or lists all kinds if it has none. */
 export function describeGrantForm(text: string): string {
   const form = FORMS.find((one) => one.split('=')[0] === text.split('=', 1)[0]);
+  if (form === 'cap=NAME') return `${form} with a name from capabilities(7), such as cap=NET_ADMIN`;
   return form?.replace('=PATH', '=/PATH') ?? `one of ${FORMS.join(', ')}`;
 }
 
@@ -46,14 +48,12 @@ const NAME_FORMS: Readonly<Record<string, RegExp>> = {
 };
 const ANY_NAME = /^=[\w*/[][\w.:*/=[\]-]{0,255}$/;
 
-/** Engines accept a capability in any case, with or without its prefix. */
-export const canonicalCapability = (name: string) => name.toUpperCase().replace(/^CAP_/, '');
-
 /** Returns the grant as `Rights.grants` has it, or `undefined` if the text is none. */
 export function parseGrant(text: string): Grant | undefined {
   const [kind = ''] = text.split('=', 1);
   if (!Object.hasOwn(GRANT_KINDS, kind)) return undefined;
   const rest = text.slice(kind.length);
   if (!(NAME_FORMS[GRANT_KINDS[kind as GrantKind]] ?? ANY_NAME).test(rest)) return undefined;
-  return (kind === 'cap' ? `cap=${canonicalCapability(rest.slice(1))}` : text) as Grant;
+  if (kind !== 'cap') return text as Grant;
+  return isCapability(rest.slice(1)) ? `cap=${canonicalCapability(rest.slice(1))}` : undefined;
 }

@@ -1,4 +1,6 @@
 import { execFile } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from 'tap';
 import {
   AGENT_RULES,
@@ -11,6 +13,7 @@ import { ROLES, type Role } from '../../src/model/access.js';
 import { NAMESPACE_LABEL, taskName } from '../../src/model/service-model.js';
 import { taskId } from '../support/tasks.js';
 import { FakeBackend, TOKEN } from './fake-backend.js';
+import { temporaryFolder } from './harness.js';
 import { containerOf, MARKER, openRoles } from './roles-bed.js';
 
 t.setTimeout(180_000);
@@ -297,6 +300,26 @@ t.test('a spec with hidden values is never written back', async (t) => {
   for (const request of ['POST /services/create', 'POST /services/blog_web/update?version=1'])
     t.match(await ask('admin', request, Spec), { status: 400, text: 'give the real values' });
   t.strictSame(backend.asked, []);
+});
+
+t.test("a deployer's `docker cp` says that it needs an admin", async (t) => {
+  const { socketOf } = await openRoles(t);
+  const file = join(temporaryFolder(t), 'file');
+  writeFileSync(file, 'text');
+  const container = containerOf('shop', 1);
+  for (const paths of [
+    [file, `${container}:/tmp/`],
+    [file, `${container}:/tmp/file`],
+    [`${container}:/tmp/file`, file],
+  ])
+    t.match(
+      await new Promise((resolve) => {
+        const args = ['-H', `unix://${socketOf('deployer')}`, 'cp', ...paths];
+        execFile('docker', args, (_error, _out, err) => resolve(err));
+      }),
+      /may not call (?:PUT|GET) \S+\/archive: this needs the role admin/,
+      paths.join(' '),
+    );
 });
 
 t.test("docker's commands work for a viewer, and print a refusal", async (t) => {

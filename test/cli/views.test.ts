@@ -41,3 +41,17 @@ t.test('the list of tasks and the progress of a deployment say what a task lacks
     `web: 0/1 running: ${message}`,
   );
 });
+
+t.test('the progress of a migration says that it is complete', async (t) => {
+  const describe = (...states: string[]) => {
+    const Mode = { Replicated: { Replicas: states.length } };
+    const service = { Spec: { Name: 'migrate', Mode, TaskTemplate: {} } } as unknown as ServiceJson;
+    const tasks = states.map(
+      (State, Slot) => ({ Slot, DesiredState: 'running', Status: { State } }) as TaskJson,
+    );
+    return measureProgress(service, tasks, 'completion').text;
+  };
+  t.equal(describe('running'), 'migrate: 1/1 running');
+  t.equal(describe('complete'), 'migrate: 1/1 complete');
+  t.equal(describe('running', 'complete'), 'migrate: 2/2 complete or running');
+});

@@ -191,6 +191,8 @@ export const ENGINE_RULES: Readonly<Record<string, RouteRule>> = {
   'GET /containers/:id/logs': viewer,
   'GET /containers/:id/stats': viewer,
   'POST /containers/:id/exec': owner('container'),
+  // `docker cp` takes a refusal of this for a missing folder, and would never show the refusal of the copy.
+  'HEAD /containers/:id/archive': owner('container'),
   'POST /exec/:id/start': owner('exec'),
   'POST /exec/:id/resize': owner('exec'),
   'GET /exec/:id/json': owner('exec'),

@@ -310,8 +310,9 @@ export class ApiServer {
     let route: ServedRoute | undefined;
     try {
       // A response that queues behind another gets no `close`, so its stream would never end. Keep-alive queues one at most.
-      if (response.socket === null && this.#findCaller(request).role !== 'admin') {
-        if (this.#waiting.has(request.socket)) request.socket.destroy();
+      if (response.socket === null) {
+        if (this.#waiting.has(request.socket) && this.#findCaller(request).role !== 'admin')
+          request.socket.destroy();
         this.#waiting.add(request.socket);
         await once(response, 'socket');
         if (request.socket.destroyed) return;

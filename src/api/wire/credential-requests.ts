@@ -24,10 +24,11 @@ export function readClientCertificate(body: unknown): CredentialRequest {
 const credentialBody = z.strictObject({
   kind: z.enum(['certificate', 'ssh']),
   name,
-  role: z.enum(ROLES),
+  role: z.string(),
   stacks: z.array(turnPart).max(STACKS_MAX).default([]),
   grants: z.array(z.string()).max(GRANTS_MAX).default([]),
   days: days.optional(),
+  fingerprint: z.string().max(64).exactOptional(),
 });
 
 function readGrant(text: string): string {
@@ -38,7 +39,10 @@ function readGrant(text: string): string {
 
 export function readCredential(body: unknown): CredentialRequest {
   const { kind, days, ...asked } = read(credentialBody, body);
-  const { role, stacks, grants } = asked;
+  const { stacks, grants } = asked;
+  const role = ROLES.find((one) => one === asked.role);
+  if (role === undefined)
+    throw badRequest(`'${asked.role.slice(0, 80)}' is no role: write viewer, deployer or admin`);
   if (role === 'deployer' && stacks.length === 0)
     throw badRequest('a deployer needs a stack: name one with --stack');
   if (role !== 'deployer' && stacks.length + grants.length > 0)
@@ -46,7 +50,7 @@ export function readCredential(body: unknown): CredentialRequest {
   // An admin's certificate could always have any name.
   if (['local', 'shoal'].includes(asked.name) && (role !== 'admin' || kind === 'ssh'))
     throw badRequest(`the history uses the name ${asked.name} itself: give another --name`);
-  const common = { ...asked, grants: grants.map(readGrant) };
+  const common = { ...asked, role, grants: grants.map(readGrant) };
   if (kind === 'ssh' && days === undefined) return { ...common, kind };
   if (kind === 'certificate' && days) return { ...common, kind, lifeMs: days * DAY_MS };
   throw badRequest('a certificate needs days, and an ssh key has none');

@@ -131,9 +131,11 @@ export function measureProgress(
   const recent = isShort ? tasks.filter(({ ID }) => !old.has(ID)) : [];
   const unready = recent.find(({ Status }) => readUnready(Status.State, Status.Message));
   const reason = lastError(recent) || (unready ? `: ${unready.Status.Message}` : '');
+  const states = new Set(converged.map(({ Status }) => Status.State));
+  const word = job ? 'complete' : [...states].sort().join(' or ') || 'running';
   const text = job?.Schedule
     ? `next run: ${describeNextRun(service, Date.now())}`
-    : `${count}/${desired} ${job ? 'complete' : 'running'}${reason}`;
+    : `${count}/${desired} ${word}${reason}`;
   return {
     name: Spec.Name,
     state,

@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
 import { Agent, createServer, type IncomingMessage, request } from 'node:http';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -8,7 +9,7 @@ import t from 'tap';
 import { awaitGreeting } from '../../../src/cli/client/ssh-tunnel.js';
 import { Tunnel } from '../../../src/cli/client/tunnel.js';
 import { ADMIN_RIGHTS, SSH_LOGIN_PATH } from '../../../src/model/access.js';
-import { shoalCommand } from '../../cli/shoal.js';
+import { shoalCommand, startShoal } from '../../cli/shoal.js';
 import { serve, temporaryFolder } from '../harness.js';
 
 const PATH = '/shoal/v1/credentials';
@@ -28,7 +29,7 @@ t.test('a request for a credential is checked as a whole', async (t) => {
   const { call, backend } = await serve(t);
   const deployer = { ...VIEWER, role: 'deployer', stacks: ['shop'] };
   const refused: readonly (readonly [object, RegExp])[] = [
-    [{ ...VIEWER, role: 'root' }, /role/],
+    [{ ...VIEWER, role: 'deploy' }, /"'deploy' is no role: write viewer, deployer or admin"/],
     [{ ...VIEWER, role: undefined }, /role/],
     [{ ...VIEWER, readOnly: true }, /readOnly/],
     [{ ...VIEWER, role: 'admin', stacks: ['shop'] }, /use --role deployer/],
@@ -41,6 +42,7 @@ t.test('a request for a credential is checked as a whole', async (t) => {
     [{ ...deployer, grants: ['port=80-90'] }, /is no grant: write port=NUMBER"/],
     [{ ...deployer, grants: ['bind=srv/'] }, /is no grant: write bind=\/PATH"/],
     [{ ...deployer, grants: ['host=x'] }, /is no grant: write host"/],
+    [{ ...deployer, grants: ['cap=NET_ADMN'] }, /is no grant: write cap=NAME with a name from/],
     [{ ...VIEWER, role: 'admin', name: 'local' }, /give another --name/],
     [{ ...VIEWER, kind: 'certificate', days: 1, name: 'shoal' }, /give another --name/],
     ...['a,OU=b', 'a\nb', 'a\n', 'a"b', "a'b", 'a b', '-a', ''].map(
@@ -64,6 +66,23 @@ t.test('a request for a credential is checked as a whole', async (t) => {
   t.match(await call('DELETE', `${PATH}/ci`), { status: 204 });
   t.match(await call('DELETE', `${PATH}/ci`), { status: 404 });
   t.match(await old({ name: 'local' }), { status: 201 }, 'the older route takes any name');
+});
+
+t.test('repeating `access ssh-key` prints the same line, and issues nothing', async (t) => {
+  const { socketPath, backend } = await serve(t);
+  const file = join(temporaryFolder(t), 'key.pub');
+  const issue = (key: string, ...flags: string[]) => {
+    writeFileSync(file, `ssh-ed25519 ${key} me@host\n`);
+    const common = ['access', 'ssh-key', '--socket', socketPath, '--name', 'ci', '--role', 'deployer'];
+    return startShoal([...common, ...flags, file]).finished;
+  };
+  const { stdout } = await issue('AAAA', '--stack', 'shop', '--stack', 'blog');
+  t.match(stdout, /^restrict,/);
+  t.equal((await issue('AAAA', '--stack', 'blog', '--stack', 'shop')).stdout, stdout);
+  t.match(await issue('AAAA', '--stack', 'shop'), { code: 1, stderr: /other rights: run 'shoal access revoke / });
+  t.equal(backend.credentials().length, 1);
+  await issue('BBBB', '--stack', 'shop');
+  t.equal(backend.credentials().length, 2, 'a successor may have the same name');
 });
 
 t.test('a revocation takes a whole name, or an id as it is listed', async (t) => {

@@ -103,9 +103,10 @@ t.test('only 64 refused connections stay open', async (t) => {
   t.equal(accepted.filter((one) => !one.destroyed).length, 128 + 64);
 });
 
-t.test("a viewer's pipelined requests keep no stream", async (t) => {
-  const { addKey, call } = await start(t);
-  const logIn = await addKey('a');
+for (const role of ['viewer', 'admin'])
+t.test(`pipelined requests keep no stream: ${role}`, async (t) => {
+  const { addKey, call, open } = await start(t);
+  const logIn = role === 'admin' ? open : await addKey('a');
   const countStreams = async () =>
     ((await call('GET', '/info')).body as { NEventsListener: number }).NEventsListener;
   for (const count of [2, 64]) {

@@ -1,5 +1,5 @@
 /** What the tasks of a deployer may have. */
-import { canonicalCapability } from '../../../model/grants.js';
+import { canonicalCapability } from '../../../model/capabilities.js';
 import { isHostImage } from '../../../model/host-image.js';
 import { isVolumeName } from '../../../model/pins.js';
 import type {

@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream';
-import { type Caller, SSH_LOGIN_HEADER, SSH_LOGIN_PATH } from '../../../model/access.js';
+import { type Caller, isSameRights, SSH_LOGIN_HEADER, SSH_LOGIN_PATH } from '../../../model/access.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { resolveCredential } from '../../core/references.js';
 import {
@@ -23,9 +23,15 @@ export function credentialRoutes(
       return json(await manager().createCredential(request), 201);
     }),
     // Release 0.5 would ignore a role on the route above, and issue an admin's certificate.
-    plainRoute('POST', '/shoal/v1/credentials', async (call) => {
+    readingRoute('POST', '/shoal/v1/credentials', async (call) => {
       const request = readCredential(await call.body());
-      return json(await manager().createCredential(request), 201);
+      const { name, fingerprint } = request;
+      const known = manager()
+        .credentials()
+        .find((one) => fingerprint && one.fingerprint === fingerprint && one.name === name);
+      if (known === undefined) return json(await manager().createCredential(request), 201);
+      if (isSameRights(known, request)) return json({ id: known.id });
+      throw conflict(`${name} has this key with other rights: run 'shoal access revoke ${known.id}' first`);
     }),
     readingRoute('GET', '/shoal/v1/credentials', () => json(manager().credentials())),
     readingRoute('DELETE', '/shoal/v1/credentials/:id', async (call) => {

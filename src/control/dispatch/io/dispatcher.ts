@@ -1,6 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { CoreDriver } from '../../../base/io/driver.js';
+import { isSameSet } from '../../../base/collections.js';
 import type { Logger } from '../../../base/logger.js';
 import { heartbeatMsOf } from '../../../model/link-profile.js';
 import {
@@ -669,10 +670,6 @@ const chainOf = (row: unknown) => (row as CertificateRow | undefined)?.issued?.c
 /** Returns true for a service that was removed or is being removed. */
 function isHidden(row: unknown): boolean {
   return row === undefined || (row as ServiceObject).pendingDelete === true;
-}
-
-function isSameSet<Item>(a: ReadonlySet<Item>, b: ReadonlySet<Item>): boolean {
-  return a.size === b.size && [...a].every((item) => b.has(item));
 }
 
 const NOT_NOW = {

@@ -1,47 +1,4 @@
-/** Ordered by number (linux/capability.h). */
-const CAPABILITIES = [
-  'CHOWN',
-  'DAC_OVERRIDE',
-  'DAC_READ_SEARCH',
-  'FOWNER',
-  'FSETID',
-  'KILL',
-  'SETGID',
-  'SETUID',
-  'SETPCAP',
-  'LINUX_IMMUTABLE',
-  'NET_BIND_SERVICE',
-  'NET_BROADCAST',
-  'NET_ADMIN',
-  'NET_RAW',
-  'IPC_LOCK',
-  'IPC_OWNER',
-  'SYS_MODULE',
-  'SYS_RAWIO',
-  'SYS_CHROOT',
-  'SYS_PTRACE',
-  'SYS_PACCT',
-  'SYS_ADMIN',
-  'SYS_BOOT',
-  'SYS_NICE',
-  'SYS_RESOURCE',
-  'SYS_TIME',
-  'SYS_TTY_CONFIG',
-  'MKNOD',
-  'LEASE',
-  'AUDIT_WRITE',
-  'AUDIT_CONTROL',
-  'SETFCAP',
-  'MAC_OVERRIDE',
-  'MAC_ADMIN',
-  'SYSLOG',
-  'WAKE_ALARM',
-  'BLOCK_SUSPEND',
-  'AUDIT_READ',
-  'PERFMON',
-  'BPF',
-  'CHECKPOINT_RESTORE',
-] as const;
+import { CAPABILITIES, canonicalCapability, isCapability } from '../../../model/capabilities.js';
 
 /** Docker's default set. */
 const DEFAULTS = [
@@ -64,12 +21,11 @@ const DEFAULTS = [
 export const ALL_CAPABILITIES = (1n << BigInt(CAPABILITIES.length)) - 1n;
 
 function bitOf(name: string): bigint | undefined {
-  const plain = name.toUpperCase().replace(/^CAP_/, '');
-  const at = (CAPABILITIES as readonly string[]).indexOf(plain);
+  const at = CAPABILITIES.indexOf(canonicalCapability(name));
   return at < 0 ? undefined : 1n << BigInt(at);
 }
 
-const isAll = (name: string) => name.toUpperCase().replace(/^CAP_/, '') === 'ALL';
+const isAll = (name: string) => canonicalCapability(name) === 'ALL';
 
 /**
  * The capabilities of a task by Docker's rules: names take precedence over `ALL`, in both lists.
@@ -80,7 +36,7 @@ export function capabilitiesOf(
   added: readonly string[],
   dropped: readonly string[],
 ): bigint | string {
-  const unknown = [...added, ...dropped].find((name) => !isAll(name) && bitOf(name) === undefined);
+  const unknown = [...added, ...dropped].find((name) => !isCapability(name));
   if (unknown !== undefined) return unknown;
   const bits = (names: readonly string[]) =>
     names.reduce((sum, name) => sum | (bitOf(name) ?? 0n), 0n);
