@@ -45,6 +45,9 @@ function requestFor(name: string, stack: string, exec = 'unknown'): string {
     .replace(/\/events$/, '/events?until=1');
 }
 
+/** The answer to `HEAD` has no body. */
+const inBody = (request: string, text: RegExp) => (request.startsWith('HEAD ') ? /^$/ : text);
+
 async function createExec({ ask }: Bed, role: Role, container: string): Promise<string> {
   const { body } = await ask(role, `POST /containers/${container}/exec`, COMMAND);
   return (body as { Id: string }).Id;
@@ -93,7 +96,7 @@ for (const role of ROLES)
         else {
           const after = [bed.backend.asked, bed.engine.asked, bed.node.asked].flat().length;
           const message = new RegExp(`the role ${role} .*needs the role ${rule.role}`);
-          t.match({ status, text, after }, { status: 403, text: message, after: before }, way);
+          t.match({ status, text, after }, { status: 403, text: inBody(way, message), after: before }, way);
         }
       }
     }
@@ -109,7 +112,7 @@ t.test('a deployer reaches no object of another stack, on any node', async (t) =
     for (const way of peers ? [request, request.replace('/v1/', '/v1/nodes/there/')] : [request])
       t.match(
         await bed.ask('deployer', way),
-        { status: 403, text: 'deployer of shop may not' },
+        { status: 403, text: inBody(way, /deployer of shop may not/) },
         way,
       );
   }
