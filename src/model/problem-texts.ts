@@ -132,7 +132,8 @@ export const createProblem = defineProblems({
   }),
   'state_differs/split': (f: { address: string; isNewer: boolean }) => ({
     text: `the swarm is split: the manager at ${f.address} runs it too, ${f.isNewer ? 'after' : 'without'} the latest recovery`,
-    remedy: "decide which side continues; on each manager of the other one run 'shoal swarm leave --force', and join again",
+    remedy:
+      "decide which side continues; on each manager of the other one run 'shoal swarm leave --force', and join again",
   }),
   'unused_state/store': (f: { dataDir: string }) => ({
     text: `${f.dataDir} holds a manager's state, although the node is in no swarm`,

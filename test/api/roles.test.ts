@@ -96,7 +96,11 @@ for (const role of ROLES)
         else {
           const after = [bed.backend.asked, bed.engine.asked, bed.node.asked].flat().length;
           const message = new RegExp(`the role ${role} .*needs the role ${rule.role}`);
-          t.match({ status, text, after }, { status: 403, text: inBody(way, message), after: before }, way);
+          t.match(
+            { status, text, after },
+            { status: 403, text: inBody(way, message), after: before },
+            way,
+          );
         }
       }
     }

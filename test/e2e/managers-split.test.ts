@@ -36,7 +36,13 @@ t.test('former managers that start together follow the restored swarm', { skip }
     );
   for (const node of ['node1', 'node2']) await lab.lab.stopAgent(node);
   await until('the workers change over', 6 * EVENT_TIMEOUT_MS, async () => {
-    const { stdout } = await lab.docker('node4', 'node', 'ls', '--format', '{{.Hostname}} {{.Status}}');
+    const { stdout } = await lab.docker(
+      'node4',
+      'node',
+      'ls',
+      '--format',
+      '{{.Hostname}} {{.Status}}',
+    );
     return stdout.includes('node3 Ready') && stdout.includes('node4 Ready');
   });
 });

@@ -695,7 +695,8 @@ export class SwarmNode implements OwnNode {
     await swarm.leave();
     await swarm.session.close();
     // A restored snapshot lacks the managers that joined after it.
-    if (swarm.manager && isObsolete(swarm, swarm.manager)) await this.#local.end(swarm.identity, true);
+    if (swarm.manager && isObsolete(swarm, swarm.manager))
+      await this.#local.end(swarm.identity, true);
     await this.#local.close();
     await this.#forget();
   }

@@ -25,43 +25,43 @@ export interface Rival {
  * without noticing it. Each side misses the other's nodes, so a manager asks the nodes that it misses for their era.
  */
 export class EraWatch {
+  /** The rival that has proven that it supersedes this manager's group. */
+  successor: Rival | undefined;
   readonly #manager: Manager;
-  readonly #onSuccessor: () => void;
   #rivals = new Map<NodeId, Rival>();
-  #successor: Rival | undefined;
   #cursor = 0;
   #isAsking = false;
 
-  constructor(manager: Manager, onSuccessor: () => void) {
+  constructor(manager: Manager) {
     this.#manager = manager;
-    this.#onSuccessor = onSuccessor;
   }
 
   get rivals(): readonly Rival[] {
     return [...this.#rivals.values()];
   }
 
-  /** The rival that has proven that it supersedes this manager's group. */
-  get successor(): Rival | undefined {
-    return this.#successor;
-  }
-
   /** Asks the unreachable managers, the known rivals, and one other absent node in turn. Never rejects. */
-  async check(reachable: ReadonlySet<NodeId>): Promise<void> {
+  async check(reachable: ReadonlySet<NodeId>, onSuccessor: () => void): Promise<void> {
     if (this.#isAsking) return;
     this.#isAsking = true;
     const missed = [...this.#manager.group.replica.state.rows('node')].filter(
       ({ id, manager, state, description }) =>
-        !reachable.has(id) && (manager || (state !== 'ready' && !isMetered(description.engineLabels))),
+        !reachable.has(id) &&
+        (manager || (state !== 'ready' && !isMetered(description.engineLabels))),
     );
     const turn = this.#cursor++ % missed.length;
-    const asked = missed.filter(({ id, manager }, i) => manager || this.#rivals.has(id) || i === turn);
+    const asked = missed.filter(
+      ({ id, manager }, i) => manager || this.#rivals.has(id) || i === turn,
+    );
     this.#rivals = new Map((await Promise.all(asked.map((node) => this.#askNode(node)))).flat());
     // A manager that was away may not know yet that the rival was demoted, so it first waits for a leader.
-    if (this.#findSuccessor() && ((await this.#manager.fresh()) === undefined || this.#manager.isCutOff))
-      this.#successor = this.#findSuccessor();
+    if (
+      this.#findSuccessor() &&
+      ((await this.#manager.fresh()) === undefined || this.#manager.isCutOff)
+    )
+      this.successor = this.#findSuccessor();
     this.#isAsking = false;
-    if (this.#successor !== undefined) this.#onSuccessor();
+    if (this.successor !== undefined) onSuccessor();
   }
 
   /** Every former manager and every snapshot has the CA's key, so the proof is the own key of a present manager. */

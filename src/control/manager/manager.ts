@@ -126,7 +126,7 @@ const removedSchema = z.object({ raftId: z.int().min(1) });
  */
 export class Manager {
   readonly group: ManagerGroup;
-  readonly eras = new EraWatch(this, () => this.#end());
+  readonly eras = new EraWatch(this);
   readonly #features: readonly ManagerHooks[];
   readonly #dispatcher: Dispatcher;
   readonly #caServer: CaServer;
@@ -187,7 +187,7 @@ export class Manager {
       replica.onRestored(() => this.#dispatcher.changed()),
       replica.onStatus(() => this.#check()),
       addHousekeeping(() => this.#check()),
-      addHousekeeping(() => void this.eras.check(this.#reachable)),
+      addHousekeeping(() => void this.eras.check(this.#reachable, () => this.#end())),
     ];
     this.#timer = setTimeout(() => this.#check(), CHECK_INTERVAL_MS);
     this.#timer.unref();

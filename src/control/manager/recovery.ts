@@ -188,7 +188,11 @@ export async function seedGroup(place: RecoveryOptions, raftId: number): Promise
  * managers had are lost. The manager must be stopped; after the next start it is the leader.
  */
 export async function forceNewGroup(place: RecoveryOptions): Promise<MemberFile> {
-  const member: MemberFile = { schema: 1, raftId: newRaftId(), era: nextEra(await storedEra(place.dataDir)) };
+  const member: MemberFile = {
+    schema: 1,
+    raftId: newRaftId(),
+    era: nextEra(await storedEra(place.dataDir)),
+  };
   await seedGroup(place, member.raftId);
   await writeMember(place.dataDir, member);
   return member;

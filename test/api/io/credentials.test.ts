@@ -73,13 +73,25 @@ t.test('repeating `access ssh-key` prints the same line, and issues nothing', as
   const file = join(temporaryFolder(t), 'key.pub');
   const issue = (key: string, ...flags: string[]) => {
     writeFileSync(file, `ssh-ed25519 ${key} me@host\n`);
-    const common = ['access', 'ssh-key', '--socket', socketPath, '--name', 'ci', '--role', 'deployer'];
+    const common = [
+      'access',
+      'ssh-key',
+      '--socket',
+      socketPath,
+      '--name',
+      'ci',
+      '--role',
+      'deployer',
+    ];
     return startShoal([...common, ...flags, file]).finished;
   };
   const { stdout } = await issue('AAAA', '--stack', 'shop', '--stack', 'blog');
   t.match(stdout, /^restrict,/);
   t.equal((await issue('AAAA', '--stack', 'blog', '--stack', 'shop')).stdout, stdout);
-  t.match(await issue('AAAA', '--stack', 'shop'), { code: 1, stderr: /other rights: run 'shoal access revoke / });
+  t.match(await issue('AAAA', '--stack', 'shop'), {
+    code: 1,
+    stderr: /other rights: run 'shoal access revoke /,
+  });
   t.equal(backend.credentials().length, 1);
   await issue('BBBB', '--stack', 'shop');
   t.equal(backend.credentials().length, 2, 'a successor may have the same name');

@@ -104,28 +104,28 @@ t.test('only 64 refused connections stay open', async (t) => {
 });
 
 for (const role of ['viewer', 'admin'])
-t.test(`pipelined requests keep no stream: ${role}`, async (t) => {
-  const { addKey, call, open } = await start(t);
-  const logIn = role === 'admin' ? open : await addKey('a');
-  const countStreams = async () =>
-    ((await call('GET', '/info')).body as { NEventsListener: number }).NEventsListener;
-  for (const count of [2, 64]) {
-    const socket = await logIn();
-    socket.resume().end(head('GET /events').repeat(count));
-    await new Promise((resolve) => socket.once('close', resolve));
-    for (let tries = 0; tries < 100 && (await countStreams()) > 0; tries++) await delay(20);
-    t.equal(await countStreams(), 0, `${count} requests`);
-  }
+  t.test(`pipelined requests keep no stream: ${role}`, async (t) => {
+    const { addKey, call, open } = await start(t);
+    const logIn = role === 'admin' ? open : await addKey('a');
+    const countStreams = async () =>
+      ((await call('GET', '/info')).body as { NEventsListener: number }).NEventsListener;
+    for (const count of [2, 64]) {
+      const socket = await logIn();
+      socket.resume().end(head('GET /events').repeat(count));
+      await new Promise((resolve) => socket.once('close', resolve));
+      for (let tries = 0; tries < 100 && (await countStreams()) > 0; tries++) await delay(20);
+      t.equal(await countStreams(), 0, `${count} requests`);
+    }
 
-  // With keep-alive, a request can arrive before the previous response has let go of the socket.
-  const socket = await logIn();
-  let answers = '';
-  socket.on('data', (bytes) => {
-    answers += bytes;
+    // With keep-alive, a request can arrive before the previous response has let go of the socket.
+    const socket = await logIn();
+    let answers = '';
+    socket.on('data', (bytes) => {
+      answers += bytes;
+    });
+    for (const total of [2, 4, 6]) {
+      socket.write(head('GET /_ping').repeat(2));
+      while (answers.split('HTTP/1.1 200').length <= total) await once(socket, 'data');
+    }
+    t.notOk(socket.destroyed);
   });
-  for (const total of [2, 4, 6]) {
-    socket.write(head('GET /_ping').repeat(2));
-    while (answers.split('HTTP/1.1 200').length <= total) await once(socket, 'data');
-  }
-  t.notOk(socket.destroyed);
-});

@@ -40,7 +40,10 @@ async function recover(
   else await removeState(dataDir).then(() => restoreGroup(options, file, 0));
   const { manager } = await openManager({ ...place, identity });
   host.setManager(manager);
-  const own = { raftId: manager.group.member.raftId, address: `${advertise.address}:${manager.port}` };
+  const own = {
+    raftId: manager.group.member.raftId,
+    address: `${advertise.address}:${manager.port}`,
+  };
   await settleRecovered(manager.group, own, REGISTRATION);
 }
 

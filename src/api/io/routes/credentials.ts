@@ -1,5 +1,10 @@
 import type { Duplex } from 'node:stream';
-import { type Caller, isSameRights, SSH_LOGIN_HEADER, SSH_LOGIN_PATH } from '../../../model/access.js';
+import {
+  type Caller,
+  isSameRights,
+  SSH_LOGIN_HEADER,
+  SSH_LOGIN_PATH,
+} from '../../../model/access.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { resolveCredential } from '../../core/references.js';
 import {
@@ -31,7 +36,9 @@ export function credentialRoutes(
         .find((one) => fingerprint && one.fingerprint === fingerprint && one.name === name);
       if (known === undefined) return json(await manager().createCredential(request), 201);
       if (isSameRights(known, request)) return json({ id: known.id });
-      throw conflict(`${name} has this key with other rights: run 'shoal access revoke ${known.id}' first`);
+      throw conflict(
+        `${name} has this key with other rights: run 'shoal access revoke ${known.id}' first`,
+      );
     }),
     readingRoute('GET', '/shoal/v1/credentials', () => json(manager().credentials())),
     readingRoute('DELETE', '/shoal/v1/credentials/:id', async (call) => {

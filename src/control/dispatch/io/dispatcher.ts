@@ -348,7 +348,12 @@ export class Dispatcher {
 
   #end(session: AgentSession, reason: GoodbyeReason, number?: number): void {
     const { era } = this.#shared;
-    session.send({ kind: 'goodbye', reason, era, ...(number !== undefined && { session: number }) });
+    session.send({
+      kind: 'goodbye',
+      reason,
+      era,
+      ...(number !== undefined && { session: number }),
+    });
     session.channel.end();
   }
 

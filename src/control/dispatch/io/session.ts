@@ -36,11 +36,7 @@ import {
   staleMsMax,
   WELCOME_MS_MAX,
 } from '../core/session-timers.js';
-import {
-  type AgentMessage,
-  type ManagerMessage,
-  parseManagerMessage,
-} from '../wire/messages.js';
+import { type AgentMessage, type ManagerMessage, parseManagerMessage } from '../wire/messages.js';
 import { AssignmentsFile } from './assignments-file.js';
 import { ManagerClock } from './manager-clock.js';
 import { TaskReports } from './task-reports.js';
@@ -464,7 +460,9 @@ export class Session {
   #oldestAccepted(): { readonly era: number; readonly version: number } {
     const sinceMs = this.#behindSinceMs;
     const acceptsAny = sinceMs !== undefined && performance.now() - sinceMs > BEHIND_MS_MAX;
-    return acceptsAny || this.#tables?.era !== this.era ? { era: this.era, version: 0 } : this.#tables;
+    return acceptsAny || this.#tables?.era !== this.era
+      ? { era: this.era, version: 0 }
+      : this.#tables;
   }
 
   #timeOut(): void {

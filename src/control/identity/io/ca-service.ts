@@ -192,7 +192,12 @@ export class CaServer {
     const backend = this.#backend;
     try {
       if (request.kind === 'ca_get')
-        return { kind: 'ca', caPem: trustBundle(backend.ca()), nowMs: backend.nowMs(), era: backend.era() };
+        return {
+          kind: 'ca',
+          caPem: trustBundle(backend.ca()),
+          nowMs: backend.nowMs(),
+          era: backend.era(),
+        };
       if (request.kind === 'join') return await this.#join(request, remoteAddress);
       return await this.#renew(request, socket);
     } catch (error) {
