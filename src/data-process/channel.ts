@@ -9,6 +9,8 @@ const UNREAD_BYTES_MAX = 4 << 20;
 /** Counted in timer ticks, so that a pause of this process is not blamed on the other. */
 const UNANSWERED_SECONDS_MAX = 30;
 
+const utf8 = new TextDecoder();
+
 interface Message {
   readonly id: number;
   /** Only calls have a method; answers have none. */
@@ -41,8 +43,7 @@ export class ProcessChannel<Remote extends Calls<Remote>> {
     const decoder = new FrameDecoder(FRAME_BYTES_MAX);
     stream.on('data', (chunk: Buffer) => {
       try {
-        for (const body of decoder.push(chunk))
-          this.#receive(JSON.parse(new TextDecoder().decode(body)));
+        for (const body of decoder.push(chunk)) this.#receive(JSON.parse(utf8.decode(body)));
         if (decoder.broken) this.close();
       } catch {
         this.close();

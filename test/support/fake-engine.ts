@@ -24,6 +24,8 @@ export class FakeEngine {
   apiVersion = '1.41';
   minApiVersion = '1.12';
   answer: Answer;
+  /** A client has asked for the events. */
+  hasSubscriber = false;
   #server: Server | undefined;
 
   constructor(answer: Answer) {
@@ -71,6 +73,7 @@ export class FakeEngine {
     }
     if (path === '/events') {
       response.writeHead(200).flushHeaders();
+      this.hasSubscriber = true;
       return;
     }
     const request = { path, version, body };

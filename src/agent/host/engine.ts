@@ -13,6 +13,8 @@ const ENGINE_SOCKETS = ['/run/docker.sock', '/var/run/docker.sock', '/run/podman
 /** The agent's start waits for the first ping; later ones allow for a busy engine. */
 const FIRST_PING_MS_MAX = 2_000;
 const PING_MS_MAX = 5_000;
+/** An engine that answers is pinged less often by this factor, because the end of its events shows that it has exited. */
+const PRESENT_FACTOR = 5;
 
 export interface EngineOptions {
   /** Paths to try if none is configured. */
@@ -88,11 +90,22 @@ export class Engine implements Upstream {
     clearTimeout(this.#timer);
   }
 
+  /** A connection to the engine has ended, so it may be away. */
+  suspect(): void {
+    if (this.#timer !== undefined && !this.#isClosed) this.#checkAfter(1);
+  }
+
+  #checkAfter(intervals: number): void {
+    const delayMs = intervals * this.#options.pingIntervalMs;
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => void this.#check(PING_MS_MAX), delayMs).unref();
+  }
+
   async #check(timeoutMs: number): Promise<void> {
+    this.#timer = undefined;
     const version = await this.#ping(timeoutMs);
     if (this.#isClosed) return;
-    const { pingIntervalMs } = this.#options;
-    this.#timer = setTimeout(() => void this.#check(PING_MS_MAX), pingIntervalMs).unref();
+    this.#checkAfter(version === undefined ? 1 : PRESENT_FACTOR);
     if (version === (this.#isAway ? undefined : this.#apiVersion)) return;
     this.#isAway = version === undefined;
     this.#apiVersion = version ?? this.#apiVersion;

@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { groupBy } from '../../base/collections.js';
 import { withTimeLimit } from '../../base/io/abort-with.js';
 import { CoreDriver } from '../../base/io/driver.js';
+import { oncePerTick } from '../../base/io/once-per-tick.js';
 import {
   type AcknowledgementInput,
   type AcknowledgementReady,
@@ -101,6 +102,8 @@ export class NodeAcknowledgements {
   readonly #waits = new Map<number, (outcome: Outcome) => void>();
   /** Wakes the requests that wait for new tables. */
   readonly #waiting = new Set<() => void>();
+  /** The waits of tasks that change together share one round. */
+  readonly #askSoon = oncePerTick(() => this.#driver.input({ kind: 'timeout' }));
   readonly #closing = new AbortController();
   #peers: readonly string[] = [];
   /** Holds the time until which each restarting member is waited for. */
@@ -286,7 +289,8 @@ export class NodeAcknowledgements {
     const id = this.#waitCount;
     return new Promise((resolve) => {
       this.#waits.set(id, resolve);
-      this.#driver.input({ kind: 'wait', id, ...wait });
+      this.#driver.input({ kind: 'wait', id, ...wait, isDeferred: true });
+      this.#askSoon();
     });
   }
 

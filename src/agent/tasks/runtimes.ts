@@ -90,6 +90,7 @@ export class Runtimes {
         namesDir: join(config.dataDir, NAMES_FOLDER),
         prefersLocalImages,
         imagePeers,
+        onLost: () => engine.suspect(),
       };
       all.push(new EngineRuntime(engineConfig, part));
     }

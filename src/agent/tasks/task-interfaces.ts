@@ -21,6 +21,14 @@ const ACKNOWLEDGED_MS_MAX = 5000;
 const CLIENTS_POLL_MS = 100;
 /** A task that is ready waits for others of its service that were attached less than this long ago. */
 const SIBLING_MS_MAX = 1000;
+/** A service may have no other task, and then its clients wait too. So its first task on a node waits only this long. */
+const FIRST_TASK_MS_MAX = 100;
+
+/**
+ * Lets the tasks that change together write their records, so that all wait for the same version. No timer runs
+ * meanwhile, which would send the records ahead of the question about them.
+ */
+const afterOtherTasks = () => new Promise((resolve) => process.nextTick(resolve));
 
 export interface TaskInterfacesDependencies {
   readonly attachments: Pick<
@@ -50,7 +58,8 @@ interface Wired {
   isDraining: boolean;
   /** A new task is `attaching`, then `starting`, and `ready` while it waits for its announcement. */
   stage: 'attaching' | 'starting' | 'ready' | 'announced';
-  attachedMs: number;
+  /** The task has become `starting` or `ready` at this time. */
+  stageMs: number;
   readonly serviceId: string;
   readonly netns: string;
   readonly address: string | undefined;
@@ -74,7 +83,7 @@ export class TaskInterfaces implements TaskNetworks {
     const wired: Wired = {
       isDraining: false,
       stage: endpoint === 'starting' ? 'attaching' : 'announced',
-      attachedMs: 0,
+      stageMs: 0,
       serviceId: task.serviceId,
       netns,
       address: task.networks[0]?.addresses.map(withoutPrefix)[0],
@@ -84,7 +93,7 @@ export class TaskInterfaces implements TaskNetworks {
     this.#wired.set(task.id, wired);
     await this.#wire(task, wired, endpoint).finally(() => {
       if (wired.stage === 'attaching') wired.stage = 'starting';
-      wired.attachedMs = performance.now();
+      wired.stageMs = performance.now();
     });
   }
 
@@ -124,14 +133,14 @@ export class TaskInterfaces implements TaskNetworks {
     const wired = this.#wired.get(id);
     if (wired === undefined) return;
     wired.stage = 'ready';
+    wired.stageMs = performance.now();
     await this.#gates.announce.pass();
     wired.stage = 'announced';
     // The task may have been stopped or replaced during the await.
     if (wired.isDraining || this.#wired.get(id) !== wired) return;
     this.#setEndpoint(id, 'ready');
     this.#startChecks(id);
-    // Yield once, so that all tasks of this turn wait for the same version of the records.
-    await setImmediate();
+    await afterOtherTasks();
     await this.#deps.acknowledgements.published(wired.networks, ACKNOWLEDGED_MS_MAX);
   }
 
@@ -146,8 +155,7 @@ export class TaskInterfaces implements TaskNetworks {
     if (wired !== undefined) wired.isDraining = true;
     this.#deps.checks.remove(id);
     this.#setEndpoint(id, 'draining');
-    // Yield once, so that all tasks of this turn wait for the same version of the records.
-    await setImmediate();
+    await afterOtherTasks();
     const drainMs = this.#deps.drainMs(wired?.serviceId ?? '');
     const endMs = performance.now() + drainMs;
     await this.#deps.acknowledgements.drained({
@@ -166,16 +174,17 @@ export class TaskInterfaces implements TaskNetworks {
   /** Returns whether a further task is likely to be ready soon. Another service's program may take long to start. */
   #isMoreComing(): boolean {
     const tasks = [...this.#wired.values()].filter(({ isDraining }) => !isDraining);
-    const waiting = new Set(tasks.flatMap((one) => (one.stage === 'ready' ? one.serviceId : [])));
+    const ready = tasks.filter(({ stage }) => stage === 'ready');
+    const waiting = new Set(ready.map(({ serviceId }) => serviceId));
     const isServed = (id: string) =>
       tasks.some(({ stage, serviceId }) => stage === 'announced' && serviceId === id);
-    // A service may have no other task, and then its clients would wait too.
-    if (![...waiting].every(isServed)) return false;
-    const sinceMs = performance.now() - SIBLING_MS_MAX;
+    const nowMs = performance.now();
+    const overdue = ready.filter(({ stageMs }) => nowMs - stageMs >= FIRST_TASK_MS_MAX);
+    if (!overdue.every(({ serviceId }) => isServed(serviceId))) return false;
     return tasks.some(
-      ({ stage, serviceId, attachedMs }) =>
+      ({ stage, serviceId, stageMs }) =>
         stage === 'attaching' ||
-        (stage === 'starting' && attachedMs > sinceMs && waiting.has(serviceId)),
+        (stage === 'starting' && nowMs - stageMs < SIBLING_MS_MAX && waiting.has(serviceId)),
     );
   }
 

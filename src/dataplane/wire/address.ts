@@ -1,4 +1,5 @@
 import ipaddr from 'ipaddr.js';
+import { attempt } from '../../base/attempt.js';
 import { isDottedDecimal } from '../../base/ip-address.js';
 
 /** Addresses on the packet path are IPv6, or IPv4 as `::ffff:a.b.c.d` (RFC 4291 §2.5.5.2). */
@@ -14,8 +15,8 @@ export function parseAddress(text: string): Uint8Array | undefined {
     bytes.set(text.split('.').map(Number), 12);
     return bytes;
   }
-  if (!text.includes(':') || text.includes('%') || !ipaddr.IPv6.isValid(text)) return undefined;
-  return Uint8Array.from(ipaddr.IPv6.parse(text).toByteArray());
+  if (!text.includes(':') || text.includes('%')) return undefined;
+  return attempt(() => new Uint8Array(ipaddr.IPv6.parse(text).toByteArray()));
 }
 
 /** Formats the 16 bytes at `offset`; IPv4-mapped addresses as IPv4. */

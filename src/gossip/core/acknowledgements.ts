@@ -38,6 +38,8 @@ export type AcknowledgementInput =
       readonly optional?: readonly string[];
       /** The wait depends on silent members too. */
       readonly isPatient?: boolean;
+      /** Further waits may follow at once, so the requests leave with the next other input. */
+      readonly isDeferred?: boolean;
     }
   /** Ends a wait without reporting it as settled. */
   | { readonly kind: 'cancel'; readonly id: number }
@@ -138,6 +140,7 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
           among: input.among,
           missing: new Set(),
         });
+        if (input.isDeferred) return;
         break;
       case 'cancel':
         this.#drop(input.id);

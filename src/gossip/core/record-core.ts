@@ -289,6 +289,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #apply(input: RecordInput, nowMs: number): void {
     switch (input.kind) {
       case 'timeout':
+        // Other inputs leave due writes alone: on a slow node their `ask` comes late, and would need a second round.
+        if (Math.min(...this.#flushes.values()) <= nowMs) this.#flush(nowMs + COALESCE_MS, []);
         break;
       case 'subscribe':
         this.#subscribe(input.topic, nowMs);
@@ -490,7 +492,6 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   #onTimeout(nowMs: number): void {
     this.#planConnections(nowMs);
-    if (Math.min(...this.#flushes.values()) <= nowMs) this.#flush(nowMs + COALESCE_MS, []);
     this.#rounds.timeout(nowMs);
     this.#collectRounds(nowMs);
     if (this.#gapMs <= nowMs) this.#retryGaps(nowMs);

@@ -5,6 +5,7 @@ import { Engine } from '../../../src/agent/host/engine.js';
 import { openLog } from '../../../src/agent/host/log.js';
 import { Runtimes } from '../../../src/agent/tasks/runtimes.js';
 import { FakeEngine } from '../../support/fake-engine.js';
+import { until } from '../../support/until.js';
 
 const log = openLog({ logLevel: 'silent' } as never);
 
@@ -62,6 +63,20 @@ t.test('follows an engine that starts later, stops, and returns upgraded', async
   t.strictSame(announced(), [true, '1.52']);
   t.equal(engine.apiVersion, '1.52');
   t.strictSame(await list(), []);
+});
+
+t.test('suspects an engine whose events have ended', async (t) => {
+  const fake = fakeEngine(t);
+  await fake.start();
+  const engine = await watch(t, [fake.socketPath], join(fake.dir, 'own'));
+  const suspicions = t.capture(engine, 'suspect', engine.suspect);
+  const config = loadConfig({ 'data-dir': fake.dir });
+  const runtimes = await Runtimes.open(config, { id: 'a' }, engine, undefined, log);
+  t.teardown(() => runtimes.close());
+  await until(() => fake.hasSubscriber);
+  await fake.stop();
+  await until(() => suspicions.calls.length > 0 && engine.isAway);
+  t.equal(suspicions.calls.length, 1);
 });
 
 t.test("does not take the agent's own socket for an engine", async (t) => {

@@ -227,3 +227,11 @@ t.test('a drain waits for a silent node only while the task has clients', async 
   t.strictSame(node.asked, ['new: has net 1 3', 'new: free t1']);
   t.match(node.acknowledgements.stats(), { expired: 0 });
 });
+
+t.test('tasks that drain together share one request', async (t) => {
+  const node = new Node(t);
+  node.acknowledgements.setMembers(['new']);
+  node.set('a', 3);
+  await Promise.all(['t1', 't2'].map((taskId) => node.drain(10_000, { taskId })));
+  t.strictSame(node.asked, ['new: has net 1 3,has net 1 3 free t1,has net 1 3 free t2']);
+});

@@ -1,4 +1,4 @@
-import { setTimeout as delay } from 'node:timers/promises';
+import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import {
   TaskInterfaces,
@@ -78,6 +78,16 @@ t.test('drains connections after all nodes have stopped sending work', async (t)
   t.strictSame(calls, ['a1 draining', `drained ${id} on n1 within 7 ms`]);
 });
 
+t.test('asks about tasks that drain together after all writes, and before any timer', async (t) => {
+  const { made, calls, id } = await wired();
+  const other = taskObject({ id: 'other' as never, networks: NETWORKS as never });
+  await made.wire(other, '/proc/2/ns/net', 'starting');
+  calls.length = 0;
+  const turn = setImmediate().then(() => calls.map((call) => call.split(' ')[0]));
+  await Promise.all([made.drain(id), made.drain(other.id)]);
+  t.strictSame(await turn, ['a1', 'a1', 'drained', 'drained']);
+});
+
 t.test("waits for the proxy's connections, at most for the drain time", async (t) => {
   let open = 3;
   const countClients = () => ({ open: --open, closed: 0 });
@@ -91,18 +101,21 @@ t.test("waits for the proxy's connections, at most for the drain time", async (t
   await t.resolves(lasting.made.drain(lasting.id));
 });
 
-for (const [name, serviceId, isServed, isAwaited] of [
-  ['waits for its sibling', taskObject({}).serviceId, true, true],
-  ['passes another service', 'other', true, false],
-  ['that is the first of its service does not wait', taskObject({}).serviceId, false, false],
+for (const [name, serviceId, isServed, afterMs, isAwaited] of [
+  ['waits for its sibling', taskObject({}).serviceId, true, 900, true],
+  ['passes another service', 'other', true, 0, false],
+  ['that is the first of its service waits a moment', taskObject({}).serviceId, false, 99, true],
+  ['that is the first of its service goes on soon', taskObject({}).serviceId, false, 100, false],
 ] as const)
   t.test(`a ready task ${name}`, async (t) => {
-    t.capture(performance, 'now', () => 10_000);
+    let nowMs = 10_000;
+    t.capture(performance, 'now', () => nowMs);
     const { made, calls, id } = await wired();
     if (isServed) await made.wire(taskObject({ id: 'old' as never }), '/proc/3/ns/net', 'ready');
     const next = taskObject({ id: 'next' as never, serviceId: serviceId as never });
     await made.wire(next, '/proc/2/ns/net', 'starting');
     const announced = made.announce(id);
+    nowMs += afterMs;
     await delay(60);
     t.equal(calls.includes('a1 ready'), !isAwaited);
     await Promise.all([announced, made.announce(next.id)]);

@@ -91,6 +91,21 @@ t.test('combines the writes of 10 ms into one message with the last value per ke
   t.same(a.take('gossip'), [], 'an unchanged value is not written');
 });
 
+t.test('a write and its question share one round, also if the node is slow to ask', async (t) => {
+  const a = settled();
+  a.give({ kind: 'publish', topic: NET, key: 'k', value: Buffer.from('v') });
+  a.nowMs += 500;
+  a.give({ kind: 'hurry', topic: NET });
+  a.give({ kind: 'ask', requests: [{ request: 1, member: 'b', facts: ['fact'] }] });
+  const sent = a
+    .take('sends')
+    .flatMap(({ message }) => (message.kind === 'request' ? message : []));
+  t.same(
+    sent.map(({ deltas, facts }) => [deltas.length, facts]),
+    [[1, ['fact']]],
+  );
+});
+
 t.test('splits a burst into messages of limited size', async (t) => {
   const a = settled();
   for (let i = 0; i < 100; i++) {

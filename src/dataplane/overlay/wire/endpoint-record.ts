@@ -3,7 +3,6 @@ import * as z from 'zod';
 import { assert } from '../../../base/assert.js';
 import { attempt } from '../../../base/attempt.js';
 import { isDottedDecimal } from '../../../base/ip-address.js';
-import { parseAddress } from '../../wire/address.js';
 import { formatMac, MAC_GROUP_BIT_HIGH, macHigh, parseMac } from '../../wire/ethernet.js';
 import { VNI_MAX } from '../../wire/vxlan.js';
 
@@ -115,7 +114,8 @@ export function decodeEndpointRecord(bytes: Uint8Array): EndpointRecord | undefi
 
 function isCanonicalAddress(text: string): boolean {
   if (isDottedDecimal(text)) return true;
-  return parseAddress(text) !== undefined && ipaddr.process(text).toString() === text;
+  const parsed = text.includes('%') ? undefined : attempt(() => ipaddr.IPv6.parse(text));
+  return parsed?.isIPv4MappedAddress() === false && parsed.toString() === text;
 }
 
 function isCanonicalCidr(text: string): boolean {

@@ -90,6 +90,8 @@ export interface EngineRuntimeConfig extends PullOptions {
   readonly filesDir: string;
   /** Folder for the containers' `hosts` and `resolv.conf`. */
   readonly namesDir: string;
+  /** The stream of the engine's events has ended. */
+  readonly onLost?: () => void;
 }
 
 /** What listeners know of a task's current run. */
@@ -145,8 +147,10 @@ export class EngineRuntime implements Runtime {
           reported.signalledAtMs = performance.now();
         if (id !== undefined && CHANGES.test(action)) void this.#refresh(id as TaskId);
       },
-      onLost: (reason) =>
-        log.warn({ reason, socket: this.#client.socketPath() }, 'engine connection lost'),
+      onLost: (reason) => {
+        log.warn({ reason, socket: this.#client.socketPath() }, 'engine connection lost');
+        config.onLost?.();
+      },
     });
     this.#events.start({ [OWNER_LABEL]: config.owner });
   }
